@@ -296,6 +296,18 @@ static bool may_be_neighbor(const peer_t *self, const peer_header_t *header)
            self->voter_count > 1 && (self->conflicts.has_leader || self->conflicts.is_serving);
 }
 
+/* The last PINGs of a removed member may arrive after further removals, and then look like those of a rival. A running
+ * rival replies, reports its own conflict or keeps sending. */
+static bool may_have_exited(peer_t *self, const peer_header_t *header, const peer_claim_t *claim,
+                            uint64_t now_us)
+{
+    if (claim->reply_to || claim->conflict || !roster_has_removed(&self->committed, header->from)) {
+        return false;
+    }
+    const peer_stray_t *stray = strays_note(&self->conflicts, header, now_us);
+    return stray && now_us < stray->first_heard_us + CONFLICT_LATE * self->silent_us;
+}
+
 /* Returns the sender's conflict, as far as this member can tell. */
 static conflict_t judge(peer_t *self, const peer_header_t *header, const peer_claim_t *claim,
                         uint64_t now_us, outbox_t *out)
@@ -306,7 +318,8 @@ static conflict_t judge(peer_t *self, const peer_header_t *header, const peer_cl
             return CONFLICT_RIVAL;
         }
         bool prevails = !compare_with_rival(self, claim, now_us, out) && state->is_serving;
-        return prevails ? CONFLICT_RIVAL : CONFLICT_NONE;
+        return prevails && !may_have_exited(self, header, claim, now_us) ? CONFLICT_RIVAL
+                                                                         : CONFLICT_NONE;
     }
     if (claim->reply_to && claim->is_duplicate) {
         conflicts_stop(self, CONFLICT_DUPLICATE, out);
