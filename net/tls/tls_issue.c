@@ -7,11 +7,12 @@
 #include <openssl/x509v3.h>
 #include <stdlib.h>
 
+#include "base/utf8.h"
 #include "base/xalloc.h"
 #include "net/pem/pem.h"
 
-/* Certificates are backdated by BACKDATE_S, so that they are valid on machines whose clocks are behind. */
-enum { SERIAL_BYTES = 16, YEAR_DAYS = 365, BACKDATE_S = 3600 };
+/* Server certificates are backdated by BACKDATE_S, so that they are valid on machines whose clocks are behind. */
+enum { SERIAL_BYTES = 16, YEAR_DAYS = 365, BACKDATE_S = 3600, REQUEST_BYTES_MAX = 4096 };
 
 struct tls_ca {
     X509 *certificate;
@@ -82,6 +83,7 @@ static void take_pem(BIO *bio, buf_t *out)
 {
     const uint8_t *data = NULL;
     long len = BIO_get_mem_data(bio, &data);
+    buf_reserve(out, (size_t)len + 1); /* so that buf_take_text leaves no copy of a key */
     buf_append(out, data, (size_t)len);
     BIO_free(bio);
 }
@@ -91,16 +93,24 @@ typedef struct {
     const char *name;
     const char *hosts;
     unsigned days;
+    unsigned backdate_days;
+    time_t until_s; /* replaces `days` unless it is 0 */
     const char *constraints;
     const char *usage;
     const char *extended_usage; /* NULL = unrestricted */
 } certificate_spec_t;
 
-static void set_times(X509 *created, unsigned days, const X509 *issuer)
+static void set_times(X509 *created, const certificate_spec_t *spec, const X509 *issuer)
 {
     const ASN1_TIME *end = issuer ? X509_get0_notAfter(issuer) : NULL;
-    must_succeed(X509_time_adj_ex(X509_getm_notBefore(created), 0, -BACKDATE_S, NULL) != NULL);
-    must_succeed(X509_time_adj_ex(X509_getm_notAfter(created), (int)days, 0, NULL) != NULL);
+    ASN1_TIME *from = X509_getm_notBefore(created);
+    ASN1_TIME *until = X509_getm_notAfter(created);
+    /* Browsers limit the validity period of server certificates only. */
+    bool is_server = spec->extended_usage && strstr(spec->extended_usage, "serverAuth");
+    must_succeed(is_server ? X509_time_adj_ex(from, -(int)spec->backdate_days, -BACKDATE_S, NULL)
+                           : ASN1_TIME_set(from, 1));
+    must_succeed(spec->until_s ? ASN1_TIME_set(until, spec->until_s)
+                               : X509_time_adj_ex(until, (int)spec->days, 0, NULL));
     if (end && ASN1_TIME_compare(X509_get0_notAfter(created), end) > 0) {
         must_succeed(X509_set1_notAfter(created, end) == 1);
     }
@@ -115,21 +125,19 @@ static const EVP_MD *digest_of(EVP_PKEY *key)
     return !has_own ? EVP_sha256() : strcmp(name, "UNDEF") == 0 ? NULL : EVP_get_digestbyname(name);
 }
 
-/* Creates a key and a certificate that is signed by `by`, or is self-signed if `by` is NULL. Strict clients, such as
+/* Creates a certificate for `pair` that is signed by `by`, or is self-signed if `by` is NULL. Strict clients, such as
  * Python's, require the key identifiers. */
-static void issue(const certificate_spec_t *spec, const tls_ca_t *by, buf_t *certificate,
-                  buf_t *key)
+static void certify(const certificate_spec_t *spec, const tls_ca_t *by, EVP_PKEY *pair,
+                    buf_t *certificate)
 {
     X509 *created = X509_new();
-    EVP_PKEY *pair = EVP_EC_gen("P-256");
     BIO *certificate_pem = BIO_new(BIO_s_mem());
-    BIO *key_pem = BIO_new(BIO_s_secmem());
-    must_succeed(created && pair && certificate_pem && key_pem);
+    must_succeed(created && certificate_pem);
     X509 *issuer = by ? by->certificate : created;
     X509_NAME *name = X509_get_subject_name(created);
     must_succeed(X509_set_version(created, X509_VERSION_3) == 1);
     set_serial(created);
-    set_times(created, spec->days, by ? issuer : NULL);
+    set_times(created, spec, by ? issuer : NULL);
     must_succeed(X509_NAME_add_entry_by_txt(name, spec->field, MBSTRING_UTF8,
                                             (const uint8_t *)spec->name, -1, -1, 0));
     must_succeed(X509_set_issuer_name(created, X509_get_subject_name(issuer)) &&
@@ -147,10 +155,25 @@ static void issue(const certificate_spec_t *spec, const tls_ca_t *by, buf_t *cer
     EVP_PKEY *signer = by ? by->key : pair;
     must_succeed(X509_sign(created, signer, digest_of(signer)) > 0);
     must_succeed(PEM_write_bio_X509(certificate_pem, created) == 1);
-    must_succeed(PEM_write_bio_PrivateKey(key_pem, pair, NULL, NULL, 0, NULL, NULL) == 1);
     take_pem(certificate_pem, certificate);
-    take_pem(key_pem, key);
     X509_free(created);
+}
+
+static EVP_PKEY *generate_key(buf_t *key)
+{
+    EVP_PKEY *pair = EVP_EC_gen("P-256");
+    BIO *pem = BIO_new(BIO_s_secmem());
+    must_succeed(pair && pem &&
+                 PEM_write_bio_PrivateKey(pem, pair, NULL, NULL, 0, NULL, NULL) == 1);
+    take_pem(pem, key);
+    return pair;
+}
+
+static void issue(const certificate_spec_t *spec, const tls_ca_t *by, buf_t *certificate,
+                  buf_t *key)
+{
+    EVP_PKEY *pair = generate_key(key);
+    certify(spec, by, pair, certificate);
     EVP_PKEY_free(pair);
 }
 
@@ -224,15 +247,88 @@ void tls_ca_destroy(tls_ca_t **self_p)
     }
 }
 
+static certificate_spec_t spec_of(const tls_subject_t *subject)
+{
+    return (certificate_spec_t){.field = "CN",
+                                .name = subject->common_name,
+                                .hosts = subject->hosts,
+                                .days = subject->days,
+                                .backdate_days = subject->backdate_days,
+                                .constraints = "critical,CA:FALSE",
+                                .usage = "critical,digitalSignature",
+                                .extended_usage =
+                                    *subject->hosts ? "serverAuth,clientAuth" : "clientAuth"};
+}
+
 void tls_ca_sign(const tls_ca_t *self, const tls_subject_t *subject, buf_t *certificate, buf_t *key)
 {
-    const certificate_spec_t spec = {.field = "CN",
-                                     .name = subject->common_name,
-                                     .hosts = subject->hosts,
-                                     .days = subject->days,
-                                     .constraints = "critical,CA:FALSE",
-                                     .usage = "critical,digitalSignature",
-                                     .extended_usage =
-                                         *subject->hosts ? "serverAuth,clientAuth" : "clientAuth"};
+    const certificate_spec_t spec = spec_of(subject);
     issue(&spec, self, certificate, key);
+}
+
+/* ---- signing requests ---- */
+
+void tls_request_generate(buf_t *request, buf_t *key)
+{
+    EVP_PKEY *pair = generate_key(key);
+    X509_REQ *created = X509_REQ_new();
+    BIO *pem = BIO_new(BIO_s_mem());
+    must_succeed(created && pem && X509_REQ_set_pubkey(created, pair) == 1);
+    must_succeed(X509_REQ_sign(created, pair, EVP_sha256()) > 0);
+    must_succeed(PEM_write_bio_X509_REQ(pem, created) == 1);
+    take_pem(pem, request);
+    X509_REQ_free(created);
+    EVP_PKEY_free(pair);
+}
+
+static X509_REQ *read_request(slice_t pem)
+{
+    char password[] = ""; /* without one, an encrypted block makes OpenSSL prompt on the terminal */
+    if (pem.len == 0 || pem.len > REQUEST_BYTES_MAX) {
+        return NULL;
+    }
+    BIO *bio = BIO_new_mem_buf(pem.data, (int)pem.len);
+    must_succeed(bio != NULL);
+    X509_REQ *request = PEM_read_bio_X509_REQ(bio, NULL, NULL, password);
+    BIO_free(bio);
+    return request;
+}
+
+/* Accepting one type of key bounds the time that verification takes, and excludes weak keys. */
+static bool is_valid_p256(EVP_PKEY *key)
+{
+    char group[32] = "";
+    EVP_PKEY_CTX *context = EVP_PKEY_CTX_new(key, NULL);
+    bool is_valid = context && EVP_PKEY_get_group_name(key, group, sizeof group, NULL) == 1 &&
+                    strcmp(group, SN_X9_62_prime256v1) == 0 &&
+                    EVP_PKEY_public_check_quick(context) == 1;
+    EVP_PKEY_CTX_free(context);
+    return is_valid;
+}
+
+const char *tls_ca_sign_request(const tls_ca_t *self, slice_t request, const char *common_name,
+                                int64_t until_s, buf_t *certificate)
+{
+    const int64_t last_s = 253402300799; /* X.509 ends with the year 9999 */
+    slice_t name = slice_str(common_name);
+    if (name.len == 0 || name.len > TLS_COMMON_NAME_MAX || !utf8_is_valid(name)) {
+        return "the name in a certificate must be 1 to 64 bytes of UTF-8";
+    }
+    X509_REQ *parsed = read_request(request);
+    EVP_PKEY *key = parsed ? X509_REQ_get0_pubkey(parsed) : NULL;
+    const char *error = until_s <= 0          ? "the expiry time is invalid"
+                        : !key                ? "the signing request is not PKCS#10 in PEM format"
+                        : !is_valid_p256(key) ? "the signing request must have a P-256 key"
+                        : X509_REQ_verify(parsed, key) != 1
+                            ? "the signing request has an invalid signature"
+                            : NULL;
+    if (!error) {
+        certificate_spec_t spec =
+            spec_of(&(tls_subject_t){.common_name = common_name, .hosts = ""});
+        spec.until_s = (time_t)(until_s < last_s ? until_s : last_s);
+        certify(&spec, self, key, certificate);
+    }
+    X509_REQ_free(parsed);
+    ERR_clear_error();
+    return error;
 }
