@@ -136,7 +136,23 @@ typedef enum {
       "quoral: the request is too large for the memory budget of the smallest voter (1/32 of it, or 1/16 for a " \
       "restore or undo): split it, use a narrower prefix, or add memory") \
     X(LEASES_EXCEED_MEMORY, GRPC_RESOURCE_EXHAUSTED, \
-      "quoral: too many leases for the memory budget of the smallest voter: revoke unused leases, or add memory")
+      "quoral: too many leases for the memory budget of the smallest voter: revoke unused leases, or add memory") \
+    X(CREDENTIAL_REFUSED,   GRPC_UNAUTHENTICATED, \
+      "quoral: the credential is missing, unknown or revoked: create one with quoralctl credentials create") \
+    X(CREDENTIAL_EXPIRED,   GRPC_UNAUTHENTICATED, \
+      "quoral: the credential has expired: create a new one with quoralctl credentials create") \
+    X(NOT_SECURED,          GRPC_UNAVAILABLE, \
+      "quoral: this member has not applied the cluster secret yet: try again when the cluster has a leader") \
+    X(NO_SECRET,            GRPC_FAILED_PRECONDITION, \
+      "quoral: credentials and secured workers need a cluster that runs with --secret") \
+    X(AUTH_REQUIRED,        GRPC_FAILED_PRECONDITION, \
+      "quoral: authentication cannot be disabled in a cluster that runs with --secret") \
+    X(CREDENTIAL_EXISTS,    GRPC_FAILED_PRECONDITION, "quoral: another credential already has one of these keys") \
+    X(CREDENTIAL_NOT_FOUND, GRPC_NOT_FOUND,           "quoral: credential not found") \
+    X(CREDENTIAL_BUILT_IN,  GRPC_FAILED_PRECONDITION, \
+      "quoral: the built-in credential cannot be revoked: replace the cluster secret instead") \
+    X(TOO_MANY_CREDENTIALS, GRPC_FAILED_PRECONDITION, \
+      "quoral: the cluster already has 10000 credentials: revoke expired or unused ones")
 /* clang-format on */
 
 typedef enum {

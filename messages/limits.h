@@ -357,6 +357,10 @@
 #define LIMIT_LOGINS_OF_ADDRESS   50 /* for all users from it */
 #define LIMIT_LOGIN_OF_ADDRESS_US 200000
 #define LIMIT_PASSWORD_BYTES      72 /* bcrypt looks at no more */
+/* Every gateway holds all credentials, and a worker may receive them in one response of about 1 MiB. */
+#define LIMIT_CREDENTIALS           10000
+#define LIMIT_CREDENTIAL_USER_BYTES 64   /* the user's name is the certificate's common name */
+#define LIMIT_SIGNING_REQUEST_BYTES 4096 /* enough for an RSA key of 8192 bits */
 #define LIMIT_AUTHOR_BYTES                                                                         \
     128 /* each change keeps so much of its user's name, and of its client's address */
 #define LIMIT_SIMPLE_TOKEN_LETTERS 16 /* as in etcd: 91 bits */

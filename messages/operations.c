@@ -24,7 +24,10 @@ static uint64_t level_of(uint32_t operation)
                   {OP_ALARM, LEVEL_ALARMS},
                   {OP_RESTORE, LEVEL_RESTORE},
                   {OP_RESTORE_KEYS, LEVEL_RESTORE_KEYS},
-                  {OP_LEASE_CHECKPOINT, LEVEL_CHECKPOINTS}};
+                  {OP_LEASE_CHECKPOINT, LEVEL_CHECKPOINTS},
+                  {OP_SECURE, LEVEL_CREDENTIALS},
+                  {OP_CREDENTIAL_ADD, LEVEL_CREDENTIALS},
+                  {OP_CREDENTIAL_REVOKE, LEVEL_CREDENTIALS}};
     if (operation >= OP_AUTH_ENABLE && operation <= OP_ROLE_REVOKE_PERMISSION) {
         return LEVEL_USERS;
     }

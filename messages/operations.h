@@ -39,7 +39,11 @@ enum {
     /* Of our own, repair_t: a majority agrees that this member's store differs. */
     OP_REPAIR = 19001,
     OP_RESTORE = 19002,     /* of our own: messages/restore_request.h */
-    OP_RESTORE_KEYS = 19003 /* the same with only_changes */
+    OP_RESTORE_KEYS = 19003, /* the same with only_changes */
+    /* Credentials (docs/internals/security.md). The requests are in log_entry.proto and native.proto. */
+    OP_SECURE = 19004,
+    OP_CREDENTIAL_ADD = 19005,
+    OP_CREDENTIAL_REVOKE = 19006
 };
 
 /* Fields of OP_HEADER. Those of clients are there while users are enforced. */

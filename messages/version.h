@@ -7,7 +7,7 @@
 /* Which log operations, messages of other members and layouts of the store this program knows, as one number. What is
  * new belongs to a level and is used only once every member has it: docs/reference/versions.md, which lists the
  * levels. */
-#define FEATURE_LEVEL 9
+#define FEATURE_LEVEL 10
 
 /* What begins with a level. */
 #define LEVEL_RECORD_LOG                                                                           \
@@ -24,6 +24,7 @@
 #define LEVEL_CHECKPOINTS   7 /* the remaining TTL of leases: actors/lease/lease_checkpoints.c */
 #define LEVEL_JOIN          8 /* the leader manages the members that run with --join */
 #define LEVEL_COMPRESSION   9 /* the store compresses large values: mvcc_compression.h */
+#define LEVEL_CREDENTIALS   10 /* users have credentials: docs/internals/security.md */
 
 /* What clients and tools see: they compare it with the versions of etcd. */
 #define API_VERSION         "3.7.1"

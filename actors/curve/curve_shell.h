@@ -14,6 +14,7 @@
 
 #include "actors/runtime/metrics.h"
 #include "actors/runtime/outbox.h"
+#include "messages/credential.h"
 #include "net/zmtp/curve_certificate.h"
 #include "net/urls.h"
 
@@ -27,6 +28,7 @@ typedef struct {
     const char
         *secret_key[CURVE_DOMAINS]; /* a certificate file; NULL = the domain is without CURVE */
     const char *allowed_keys[CURVE_DOMAINS]; /* a directory */
+    const cluster_secret_t *secret; /* replaces both for CURVE_NATIVE; NULL without --secret */
     const urls_t *peer_urls; /* what --initial-advertise-peer-urls says; NULL = it is not given */
     metrics_t *metrics;      /* the thread is the only writer */
     void (*log)(void *context, log_level_t level, const char *text, const log_field_t *fields);

@@ -22,6 +22,7 @@
 #include "base/shared.h"
 #include "messages/alarm.h"
 #include "messages/conflict.h"
+#include "messages/credential.h"
 #include "messages/errors.h"
 #include "store/mvcc/capacity.h"
 
@@ -77,6 +78,7 @@ typedef struct {
         unix_offset_us; /* what makes wall-clock time of a step's time: ids of members that are added */
     uint64_t seed;      /* for lease ids */
     tokens_cfg_t tokens;
+    const cluster_secret_t *secret; /* NULL without --secret */
     capacity_cfg_t quota;     /* of the store */
     const metrics_t *backups; /* of the backup actor; NULL = the member makes none */
     const metrics_t *applier; /* of the applier; NULL = the load of clients is not counted */

@@ -1,0 +1,53 @@
+#include "messages/credential.h"
+
+#include <stdio.h>
+
+#include "base/wire.h"
+#include "messages/field_numbers.h"
+
+void credential_encode(const credential_t *self, uint32_t field, buf_t *out)
+{
+    buf_t wire = {0};
+    buf_field_bytes(&wire, PB_STORED_CREDENTIAL_TLS_KEY,
+                    slice(self->tls_key, CREDENTIAL_KEY_BYTES));
+    buf_field_bytes(&wire, PB_STORED_CREDENTIAL_CURVE_KEY,
+                    slice(self->curve_key, CREDENTIAL_KEY_BYTES));
+    buf_field_u64(&wire, PB_STORED_CREDENTIAL_EXPIRES_S, self->expires_s);
+    buf_field_u64(&wire, PB_STORED_CREDENTIAL_IS_BUILT_IN, self->is_built_in);
+    buf_field_bytes(out, field, buf_slice(&wire));
+    buf_deinit(&wire);
+}
+
+bool credential_decode(slice_t wire, credential_t *out)
+{
+    *out = (credential_t){0};
+    slice_t tls_key = {0};
+    slice_t curve_key = {0};
+    wire_field_t field;
+    int rc = 0;
+    while ((rc = wire_next(&wire, &field)) == 0) {
+        switch (field.number << 3 | field.type) {
+        case PB_STORED_CREDENTIAL_TLS_KEY << 3 | WIRE_LEN: tls_key = field.data; break;
+        case PB_STORED_CREDENTIAL_CURVE_KEY << 3 | WIRE_LEN: curve_key = field.data; break;
+        case PB_STORED_CREDENTIAL_EXPIRES_S << 3 | WIRE_VARINT: out->expires_s = field.value; break;
+        case PB_STORED_CREDENTIAL_IS_BUILT_IN << 3 | WIRE_VARINT:
+            out->is_built_in = field.value != 0;
+            break;
+        default: break;
+        }
+    }
+    if (rc != WIRE_END || tls_key.len != CREDENTIAL_KEY_BYTES ||
+        curve_key.len != CREDENTIAL_KEY_BYTES) {
+        return false;
+    }
+    memcpy(out->tls_key, tls_key.data, CREDENTIAL_KEY_BYTES);
+    memcpy(out->curve_key, curve_key.data, CREDENTIAL_KEY_BYTES);
+    return true;
+}
+
+void credential_id(const credential_t *self, char id[CREDENTIAL_ID_TEXT + 1])
+{
+    for (size_t i = 0; i < CREDENTIAL_ID_BYTES; i++) {
+        (void)snprintf(id + 2 * i, 3, "%02x", self->tls_key[i]);
+    }
+}

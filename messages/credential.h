@@ -1,0 +1,39 @@
+/* credential: the keys by which a cluster with --secret knows a client, and what the gateways need from the secret
+ * (docs/internals/security.md). Pure. */
+#pragma once
+
+#include "base/buf.h"
+
+enum {
+    CREDENTIAL_KEY_BYTES = 32,
+    /* An ID is this many bytes of `tls_key`, in lowercase hexadecimal. */
+    CREDENTIAL_ID_BYTES = 8,
+    CREDENTIAL_ID_TEXT = 2 * CREDENTIAL_ID_BYTES
+};
+
+typedef struct {
+    uint8_t tls_key[CREDENTIAL_KEY_BYTES];   /* SHA-256 of the DER SubjectPublicKeyInfo */
+    uint8_t curve_key[CREDENTIAL_KEY_BYTES]; /* the public key */
+    uint64_t expires_s;                      /* the certificate's notAfter, in Unix time */
+    bool is_built_in;                        /* it is the secret's own */
+} credential_t;
+
+/* Appends a StoredCredential (messages/store.proto) as the given field. */
+void credential_encode(const credential_t *self, uint32_t field, buf_t *out);
+/* Returns false if `wire` is not a StoredCredential with both keys. */
+bool credential_decode(slice_t wire, credential_t *out) __attribute__((warn_unused_result));
+void credential_id(const credential_t *self, char id[CREDENTIAL_ID_TEXT + 1]);
+
+/* Owned by main, which fills it before the actors start. Any thread may call the functions. */
+typedef struct {
+    credential_t built_in, first_root;
+    uint8_t curve_secret_key[CREDENTIAL_KEY_BYTES]; /* of the ZeroMQ ports */
+    void *context;
+    /* Signs a client certificate for the public key of a PEM signing request. `user` may contain any bytes. Appends the
+     * PEM to `certificate`, and sets out->tls_key and out->expires_s, which is capped at the CA's expiry. Returns NULL,
+     * or an error for the client that the caller frees. */
+    char *(*sign)(void *context, slice_t user, slice_t request, uint64_t lifetime_s,
+                  buf_t *certificate, credential_t *out);
+    /* Returns the Unix time. Expiry follows the wall clock, as it does in a TLS handshake. */
+    uint64_t (*unix_us)(void);
+} cluster_secret_t;
