@@ -1,6 +1,7 @@
 #include "actors/gateway/web/services_query.h"
 
 #include "base/digit.h"
+#include "base/hash.h"
 #include "messages/instance_set.h"
 #include "messages/limits.h"
 #include "net/http/http_target.h"
@@ -79,4 +80,42 @@ const char *services_query_read(slice_t query, services_query_t *out)
         error = "state selects instances, so it needs the name of a service";
     }
     return error;
+}
+
+static void swap(const void **rows, size_t i, size_t j)
+{
+    const void *row = rows[i];
+    rows[i] = rows[j];
+    rows[j] = row;
+}
+
+/* Sorts only the positions [from, to): a quicksort that skips the partitions outside them, so that a page of 10,000
+ * rows takes linear time. No two rows are equal. The keyed hash keeps clients from arranging bad pivots. */
+static void sort_page(const void **rows, size_t n, size_t from, size_t to, row_order_t *order)
+{
+    while (n > 1 && from < to && from < n) {
+        swap(rows, hash_id(n) % n, n - 1);
+        size_t pivot = 0;
+        for (size_t i = 0; i + 1 < n; i++) {
+            if (order(rows[i], rows[n - 1]) < 0) {
+                swap(rows, i, pivot++);
+            }
+        }
+        swap(rows, pivot, n - 1);
+        sort_page(rows, pivot, from, to, order);
+        size_t skipped = pivot + 1;
+        rows += skipped;
+        n -= skipped;
+        from = from > skipped ? from - skipped : 0;
+        to = to > skipped ? to - skipped : 0;
+    }
+}
+
+size_t services_query_select(const services_query_t *query, const void **rows, size_t n,
+                             row_order_t *order)
+{
+    size_t left = n > query->offset ? n - query->offset : 0;
+    size_t count = left < query->limit ? left : query->limit;
+    sort_page(rows, n, query->offset, query->offset + count, order);
+    return count;
 }

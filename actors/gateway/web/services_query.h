@@ -1,4 +1,4 @@
-/* services_query: parses the query of /v3/services (docs/reference/http.md). Pure. */
+/* services_query: parses the query of /v3/services (docs/reference/http.md), and selects its page. Pure. */
 #pragma once
 
 #include "base/buf.h"
@@ -14,3 +14,8 @@ typedef struct {
 
 /* Returns NULL, or a static text that says what is wrong. */
 const char *services_query_read(slice_t query, services_query_t *out);
+
+typedef int row_order_t(const void *a, const void *b);
+/* Moves the query's page to rows[query->offset], and returns its length. */
+size_t services_query_select(const services_query_t *query, const void **rows, size_t n,
+                             row_order_t *order);

@@ -6,7 +6,6 @@
 #include <strings.h>
 
 #include "actors/runtime/metrics_text.h"
-#include "base/hash.h"
 #include "base/json_writer.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
@@ -46,48 +45,7 @@ typedef struct {
     reported_health_t health;
 } service_summary_t;
 
-/* ---- selecting one page of rows ---- */
-
-typedef int row_order_t(const void *a, const void *b);
-
-static void swap(const void **rows, size_t i, size_t j)
-{
-    const void *row = rows[i];
-    rows[i] = rows[j];
-    rows[j] = row;
-}
-
-/* Sorts only the positions [from, to): a quicksort that skips the partitions outside them, so that a page of 10,000
- * rows takes linear time. No two rows are equal. The keyed hash keeps clients from arranging bad pivots. */
-static void sort_page(const void **rows, size_t n, size_t from, size_t to, row_order_t *order)
-{
-    while (n > 1 && from < to && from < n) {
-        swap(rows, hash_id(n) % n, n - 1);
-        size_t pivot = 0;
-        for (size_t i = 0; i + 1 < n; i++) {
-            if (order(rows[i], rows[n - 1]) < 0) {
-                swap(rows, i, pivot++);
-            }
-        }
-        swap(rows, pivot, n - 1);
-        sort_page(rows, pivot, from, to, order);
-        size_t skipped = pivot + 1;
-        rows += skipped;
-        n -= skipped;
-        from = from > skipped ? from - skipped : 0;
-        to = to > skipped ? to - skipped : 0;
-    }
-}
-
-/* Moves the query's page to rows[query->offset], and returns its length. */
-static size_t select_page(const services_query_t *query, const void **rows, size_t n,
-                          row_order_t *order)
-{
-    size_t left = n > query->offset ? n - query->offset : 0;
-    size_t count = left < query->limit ? left : query->limit;
-    sort_page(rows, n, query->offset, query->offset + count, order);
-    return count;
-}
+/* ---- the order of rows ---- */
 
 /* strverscmp compares runs of digits as numbers, so that 10.0.0.9 comes before 10.0.0.10. */
 static int worst_first(const void *a, const void *b)
@@ -422,7 +380,7 @@ static void report_services(services_report_t *self)
     }
     json_write_close(&self->json, '}');
     json_write_u64(&self->json, "matches", n);
-    size_t count = select_page(self->query, rows, n, worst_first);
+    size_t count = services_query_select(self->query, rows, n, worst_first);
     write_services(self, count ? rows + self->query->offset : rows, count);
     json_write_close(&self->json, '}');
     free(rows);
@@ -469,7 +427,7 @@ static void write_instances(services_report_t *self, const service_summary_t *se
         }
     }
     json_write_u64(&self->json, "matches", n);
-    size_t count = select_page(query, rows, n, by_address);
+    size_t count = services_query_select(query, rows, n, by_address);
     json_write_open(&self->json, "instances", '[');
     for (size_t i = 0; i < count && self->json.out->len < self->end; i++) {
         write_instance(&self->json, service->name, rows[query->offset + i]);
@@ -565,6 +523,33 @@ static void write_gauge(buf_t *out, const char *metric, const char *help, size_t
     buf_printf(out, "%s %zu\n", metric, value);
 }
 
+static int compare_name(const void *name, const void *service)
+{
+    return strcmp(name, ((const service_summary_t *)service)->name);
+}
+
+/* A service whose only instances are invalid is down, but may have no history. This appends those that are not among
+ * the `known` services, with names that the caller frees, and returns the new number. */
+static size_t add_invalid(const services_report_t *self, service_summary_t *services, size_t known)
+{
+    const skipped_keys_t *skipped = directory_skipped(self->source->directory);
+    size_t n = known;
+    for (size_t i = 0; i < skipped->n; i++) {
+        const char *rest = skipped->items[i].key + strlen(DIRECTORY_PREFIX);
+        char *name = xstrndup(rest, strcspn(rest, "/"));
+        service_summary_t *found = bsearch(name, services, known, sizeof *services, compare_name);
+        if (found && found->health == HEALTH_STOPPED) {
+            found->health = HEALTH_DOWN;
+        }
+        if (found || (n > known && strcmp(name, services[n - 1].name) == 0)) {
+            free(name);
+        } else {
+            services[n++] = (service_summary_t){.name = name, .health = HEALTH_DOWN};
+        }
+    }
+    return n;
+}
+
 /* The worst services come first, so that the limit omits healthy services before failed ones. */
 void services_report_metrics(const services_source_t *source, buf_t *out)
 {
@@ -573,14 +558,22 @@ void services_report_metrics(const services_source_t *source, buf_t *out)
         .source = source, .query = &query, .history = directory_history(source->directory)};
     size_t records = service_history_size(self.history);
     self.is_readable = xcalloc(records + 1, sizeof *self.is_readable);
-    service_summary_t *services = xcalloc(records + 1, sizeof *services);
-    const void **rows = xcalloc(records + 1, sizeof *rows);
-    size_t n = summarize_all(&self, services, rows, (size_t[HEALTHS]){0});
-    size_t count = select_page(&query, rows, n, worst_first);
+    size_t skipped = directory_skipped(source->directory)->n;
+    service_summary_t *services = xcalloc(records + skipped + 1, sizeof *services);
+    const void **rows = xcalloc(records + skipped + 1, sizeof *rows);
+    size_t known = summarize_all(&self, services, rows, (size_t[HEALTHS]){0});
+    size_t n = add_invalid(&self, services, known);
+    for (size_t i = known; i < n; i++) {
+        rows[i] = &services[i];
+    }
+    size_t count = services_query_select(&query, rows, n, worst_first);
     write_samples(out, rows, count);
     write_gauge(out, "quoral_services_omitted", "Services beyond this page's limit.", n - count);
     write_gauge(out, "quoral_service_skipped_instances", "Keys that are not valid instances.",
-                directory_skipped(source->directory)->n);
+                skipped);
+    for (size_t i = known; i < n; i++) {
+        free((void *)(uintptr_t)services[i].name);
+    }
     free(rows);
     free(services);
     free(self.is_readable);

@@ -426,7 +426,13 @@ TEST(metrics_are_bounded_and_keep_the_services_that_are_down)
 {
     rig_t *rig = *state;
     put_many(rig, LIMIT_SERVICES_IN_METRICS, "good", "{\"address\":\"x\"}");
-    put_many(rig, LIMIT_SKIPPED_KEYS + 1, "bad", "{}");
+    put(rig, "typo/1", "", "");
+    put(rig, "typo/2", "", "");
+    put(rig, "redeployed/1", "x", ",\"state\":\"draining\"");
+    put(rig, "redeployed/2", "", "");
+    for (char name[] = "a"; name[0] <= 'a' + LIMIT_SKIPPED_KEYS / LIMIT_SERVICES_IN_METRICS; name[0]++) {
+        put_many(rig, LIMIT_SERVICES_IN_METRICS, name, "{}");
+    }
     put(rig, "z\"\\/1", "x", "");
     erase(rig, "z\"\\/1", REMOVAL_EXPIRED);
     buf_t out = {0};
@@ -434,8 +440,10 @@ TEST(metrics_are_bounded_and_keep_the_services_that_are_down)
                                                  .may_read = may_read}, &out);
     rig->text = buf_take_text(&out);
     assert_non_null(strstr(rig->text, "\nquoral_service_down{service=\"z\\\"\\\\\"} 1\n"));
-    assert_non_null(strstr(rig->text, "{service=\"a00498\",state=\"ready\"} 1\n"));
-    assert_null(strstr(rig->text, "a00499"));
-    assert_non_null(strstr(rig->text, "\nquoral_services_omitted 1\n"));
+    assert_non_null(strstr(rig->text, "{service=\"a00496\",state=\"ready\"} 1\n"));
+    assert_null(strstr(rig->text, "a00497"));
+    assert_non_null(strstr(rig->text, "\nquoral_service_down{service=\"typo\"} 1\n"));
+    assert_non_null(strstr(rig->text, "\nquoral_service_down{service=\"redeployed\"} 1\n"));
+    assert_non_null(strstr(rig->text, "\nquoral_services_omitted 3\n"));
     assert_non_null(strstr(rig->text, "\nquoral_service_skipped_instances 5000\n"));
 }
