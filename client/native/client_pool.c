@@ -74,6 +74,12 @@ static void dequeue(client_pool_t *self, client_pool_list_t *list,
 
 /* ---- attempts ---- */
 
+/* Returns whether a queued request is a retry that has only one attempt left. */
+static bool is_last_attempt(const client_pool_t *self, const client_pool_request_t *request)
+{
+    return request->attempts_n > 0 && request->attempts_n + 1 == self->workers.cfg.attempts;
+}
+
 static void add_attempt(const client_pool_t *self, client_pool_worker_t *worker,
                         client_pool_request_t *request, uint64_t now_us)
 {
@@ -88,10 +94,8 @@ static void add_attempt(const client_pool_t *self, client_pool_worker_t *worker,
     worker->outstanding++;
     worker->awaited++;
     request->moved_us = now_us;
-    if (++request->attempts_n > 1) {
-        worker->retries++;
-        worker->has_last_attempt = request->attempts_n == self->workers.cfg.attempts;
-    }
+    worker->has_last_attempt = is_last_attempt(self, request);
+    request->attempts_n++;
 }
 
 /* Takes the request out of its attempt, which the worker still has. Returns NULL if that was done before. */
@@ -102,7 +106,6 @@ static client_pool_request_t *detach(client_pool_t *self, client_pool_attempt_t 
         return NULL;
     }
     attempt->request = NULL;
-    attempt->worker->retries -= request->attempts_n > 1;
     if (--attempt->worker->awaited == 0) {
         client_pool_workers_idle(&self->workers, attempt->worker);
     }
@@ -271,7 +274,7 @@ client_pool_request_t *client_pool_submit(client_pool_t *self,
     *request = (client_pool_request_t){.tag = submission->tag,
                                        .is_idempotent = submission->is_idempotent,
                                        .is_blocking = submission->is_blocking,
-                                       .number = self->next_number++,
+                                       .number = self->workers.next_number++,
                                        .timeout_ms = submission->timeout_ms,
                                        .deadline_us = deadline_ms * US_PER_MS,
                                        .bytes = len,
@@ -334,6 +337,8 @@ static client_pool_request_t *match(client_pool_t *self, client_pool_worker_t *w
                                     uint64_t now_us)
 {
     if (header->status != CLIENT_POOL_PLAIN) {
+        worker->takes_fallback =
+            header->status != CLIENT_POOL_REJECTED || header->code == CLIENT_POOL_FALLBACK;
         client_pool_workers_set_window(&self->workers, worker, header->window,
                                        header->status == CLIENT_POOL_REJECTED ? body : NULL,
                                        now_us);
@@ -493,6 +498,8 @@ static bool send_to(const client_pool_t *self, const client_pool_worker_t *worke
     uint64_t remaining_ms = (request->deadline_us - now_us + US_PER_MS - 1) / US_PER_MS;
     client_pool_header_t header = {
         .flags = (uint8_t)((request->attempts_n > 0 ? CLIENT_POOL_RETRY : 0) |
+                           (is_last_attempt(self, request) ? CLIENT_POOL_LAST : 0) |
+                           (worker->drain_number > 0 ? CLIENT_POOL_FALLBACK : 0) |
                            (worker->invited_step == self->steps ? CLIENT_POOL_INVITED : 0)),
         .window = (uint16_t)worker->window,
         .id = (uint32_t)request->number,
@@ -508,7 +515,8 @@ static bool try_send(client_pool_t *self, client_pool_list_t *list, client_pool_
                      uint64_t now_us)
 {
     client_pool_worker_t *worker = NULL;
-    while ((worker = client_pool_workers_choose(&self->workers, request->attempts_n, now_us))) {
+    bool is_last = is_last_attempt(self, request);
+    while ((worker = client_pool_workers_choose(&self->workers, is_last, now_us))) {
         if (send_to(self, worker, request, now_us)) {
             dequeue(self, list, request, now_us);
             add_attempt(self, worker, request, now_us);
@@ -530,19 +538,18 @@ static client_pool_request_t *next_to_send(const client_pool_t *self, uint64_t n
 
 static void dispatch(client_pool_t *self, uint64_t now_us)
 {
-    /* If no worker can take a retry, none can take one that has used at least as many attempts. */
-    unsigned stuck_attempts = self->workers.cfg.attempts;
-    client_pool_request_t *next = self->retries.first;
-    while (next && stuck_attempts > 1) {
-        client_pool_request_t *request = next;
-        next = request->next;
-        if (request->attempts_n < stuck_attempts &&
-            !try_send(self, &self->retries, request, now_us)) {
-            stuck_attempts = request->attempts_n;
+    while (self->retries.first) {
+        if (!try_send(self, &self->retries, self->retries.first, now_us)) {
+            return; /* a last attempt needs an idle worker, so no request may overtake it */
         }
     }
     while (self->queue.first && try_send(self, &self->queue, next_to_send(self, now_us), now_us)) {
     }
+}
+
+static uint64_t first_number(const client_pool_list_t *list)
+{
+    return list->first ? list->first->number : UINT64_MAX;
 }
 
 void client_pool_step(client_pool_t *self, uint64_t now_us)
@@ -550,8 +557,9 @@ void client_pool_step(client_pool_t *self, uint64_t now_us)
     if (now_us >= self->expiry_us) {
         expire(self, now_us);
     }
-    if (now_us >= self->workers.plan_us) {
-        client_pool_workers_plan(&self->workers, forget_all, now_us);
+    if (now_us >= self->workers.plan_us || self->workers.may_fall_back) {
+        uint64_t oldest = earlier(first_number(&self->retries), first_number(&self->queue));
+        client_pool_workers_plan(&self->workers, forget_all, oldest, now_us);
     }
     dispatch(self, now_us);
     self->steps++;

@@ -38,7 +38,6 @@ typedef struct {
     client_pool_list_t results; /* finished requests that are not blocking */
     size_t held;                /* requests that have not been collected */
     size_t held_bytes;
-    uint64_t next_number;
     uint64_t steps;
     uint64_t reply_us;  /* a moving average of the time from sending to the reply or timeout */
     uint64_t finished;  /* counts the requests that have got a result */

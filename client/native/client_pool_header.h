@@ -13,7 +13,12 @@ typedef enum {
     CLIENT_POOL_READY,
 } client_pool_status_t;
 
-enum { CLIENT_POOL_RETRY = 1, CLIENT_POOL_INVITED = 2 };
+enum {
+    CLIENT_POOL_RETRY = 1,
+    CLIENT_POOL_INVITED = 2,
+    CLIENT_POOL_LAST = 4,
+    CLIENT_POOL_FALLBACK = 8
+};
 enum { CLIENT_POOL_HEADER_BYTES_MAX = 17 + UINT8_MAX };
 #define CLIENT_POOL_NO_DEADLINE UINT32_MAX
 
@@ -21,7 +26,7 @@ typedef struct {
     client_pool_status_t status;
     union {
         uint8_t flags; /* of a request */
-        uint8_t code;  /* of a reply with CLIENT_POOL_FAILED */
+        uint8_t code;  /* of a reply with CLIENT_POOL_FAILED or CLIENT_POOL_REJECTED */
     };
     uint16_t window;
     uint32_t id;

@@ -38,6 +38,7 @@ static void close_link(client_pool_workers_t *self, client_pool_worker_t *worker
     worker->link = NULL;
     worker->is_connecting = false;
     worker->is_connected = false;
+    worker->takes_fallback = false;
     worker->credit = 0;
     free(worker->rejection);
     worker->rejection = NULL;
@@ -97,6 +98,11 @@ static void apply_newest(const client_pool_workers_t *self, client_pool_worker_t
     const service_instance_t *instance = worker->newest;
     worker->newest = NULL;
     worker->is_listed = instance != NULL;
+    if (!instance || instance->state != INSTANCE_SET_DRAINING || instance->value.weight == 0) {
+        worker->drain_number = 0;
+    } else if (worker->rank != CLIENT_RANK_NONE) {
+        worker->drain_number = self->next_number;
+    }
     worker->rank = instance ? client_filter_rank(self->cfg.filter, instance) : CLIENT_RANK_NONE;
     if (!instance || instance->state != INSTANCE_SET_DRAINING) {
         worker->drain_revision = 0;
@@ -165,7 +171,8 @@ int64_t client_pool_workers_drained(client_pool_workers_t *self)
     int64_t seen = self->revision;
     for (size_t i = 0; i < self->linked_n; i++) {
         const client_pool_worker_t *worker = self->linked[i];
-        if (worker->awaited > 0 && worker->drain_revision > 0 && worker->drain_revision <= seen) {
+        bool is_needed = worker->awaited > 0 || worker->is_wanted;
+        if (is_needed && worker->drain_revision > 0 && worker->drain_revision <= seen) {
             seen = worker->drain_revision - 1;
         }
     }
@@ -267,6 +274,25 @@ static void mark_wanted(client_pool_workers_t *self, uint64_t now_us)
     }
 }
 
+/* If no other worker is reachable, wants each draining worker while a request from before its drain is queued. */
+static void mark_fallbacks(client_pool_workers_t *self, uint64_t oldest)
+{
+    self->may_fall_back = false;
+    for (size_t i = 0; i < self->all_n; i++) {
+        if (self->all[i]->is_wanted && self->all[i]->disconnects == 0) {
+            return;
+        }
+    }
+    for (size_t i = 0; i < self->linked_n; i++) {
+        client_pool_worker_t *worker = self->linked[i];
+        self->may_fall_back |= worker->drain_number > 0;
+        if (worker->takes_fallback && oldest < worker->drain_number) {
+            worker->is_wanted = true;
+            worker->window = worker->rejection ? 1 : worker->window;
+        }
+    }
+}
+
 static void drop_unwanted(client_pool_workers_t *self, void (*forget)(client_pool_worker_t *))
 {
     size_t kept = 0;
@@ -323,10 +349,11 @@ static uint64_t next_plan_us(const client_pool_workers_t *self, uint64_t now_us)
 }
 
 void client_pool_workers_plan(client_pool_workers_t *self, void (*forget)(client_pool_worker_t *),
-                              uint64_t now_us)
+                              uint64_t oldest, uint64_t now_us)
 {
     for (size_t i = self->linked_n; i-- > 0;) {
         client_pool_worker_t *worker = self->linked[i];
+        self->is_drain_changed |= worker->drain_revision > 0;
         if (worker->window == 0 && now_us >= worker->probe_us) {
             worker->window = 1;
         }
@@ -336,6 +363,7 @@ void client_pool_workers_plan(client_pool_workers_t *self, void (*forget)(client
         }
     }
     mark_wanted(self, now_us);
+    mark_fallbacks(self, oldest);
     drop_unwanted(self, forget);
     open_links(self, true, LIMIT_POOL_CONNECTIONS, now_us);
     /* Retries leave some connections free, so that unreachable workers cannot lock a new one out. */
@@ -352,18 +380,20 @@ static unsigned group_of(const client_pool_worker_t *worker, uint64_t now_us)
     if (!worker->is_wanted || !worker->is_connected) {
         return UNUSABLE;
     }
+    if (worker->drain_number > 0) {
+        return AVOIDED;
+    }
     bool is_avoided =
         worker->failures > 0 && (now_us < worker->paused_until_us || worker->outstanding > 0);
     return is_avoided ? AVOIDED + worker->rank : worker->rank;
 }
 
-/* A plain worker may never answer a request that has failed, so only awaited ones count toward the limit. Any retry may
- * be what killed its last worker, so a last attempt shares its worker with no other retry. */
+/* A plain worker may never answer a request that has failed, so only awaited ones count toward the limit. A last
+ * attempt runs alone, so that no other request can make it fail. */
 static bool can_take(const client_pool_workers_t *self, const client_pool_worker_t *worker,
-                     unsigned attempts)
+                     bool is_last_attempt)
 {
-    if (attempts > 0 && worker->retries > 0 &&
-        (worker->has_last_attempt || attempts + 1 == self->cfg.attempts)) {
+    if (worker->awaited > 0 && (is_last_attempt || worker->has_last_attempt)) {
         return false;
     }
     return worker->outstanding < self->cfg.in_flight && worker->outstanding < worker->window &&
@@ -380,7 +410,7 @@ static bool is_less_loaded(const client_pool_worker_t *a, const client_pool_work
 
 /* Load alone would ignore the weights of idle workers, so turns are assigned by smooth weighted round robin: each
  * candidate earns its weight, and the one with the most credit pays the total. */
-client_pool_worker_t *client_pool_workers_choose(client_pool_workers_t *self, unsigned attempts,
+client_pool_worker_t *client_pool_workers_choose(client_pool_workers_t *self, bool is_last_attempt,
                                                  uint64_t now_us)
 {
     unsigned group = UNUSABLE - 1;
@@ -396,7 +426,7 @@ client_pool_worker_t *client_pool_workers_choose(client_pool_workers_t *self, un
     int64_t total = 0;
     for (size_t i = 0; i < self->linked_n; i++) {
         client_pool_worker_t *worker = self->linked[i];
-        if (group_of(worker, now_us) == group && can_take(self, worker, attempts)) {
+        if (group_of(worker, now_us) == group && can_take(self, worker, is_last_attempt)) {
             worker->credit += worker->weight;
             total += worker->weight;
             turn = !turn || worker->credit > turn->credit ? worker : turn;

@@ -19,6 +19,7 @@ typedef struct {
     uint32_t weight;
     int64_t create_revision;
     int64_t drain_revision;           /* when it began to drain, or 0 */
+    uint64_t drain_number;            /* `next_number` then, if it was usable before; or 0 */
     bool is_listed;                   /* an instance still has this address */
     const service_instance_t *newest; /* set only during client_pool_workers_update */
 
@@ -43,8 +44,8 @@ typedef struct {
     client_pool_attempt_t *last;
     uint32_t outstanding;      /* their number */
     uint32_t awaited;          /* those that have no result yet */
-    uint32_t retries;          /* awaited requests whose earlier worker was lost */
-    bool has_last_attempt;     /* one of those has no attempt left */
+    bool has_last_attempt;     /* the newest request that it was sent is a last attempt */
+    bool takes_fallback;       /* its replies suggest that it would run a FALLBACK request */
     uint64_t invited_step;     /* the step that answers its last invitation */
     uint64_t answered_sent_us; /* when the newest request that it has answered was sent */
     uint64_t alone_us;         /* how long it took for the last request that it got while idle */
@@ -82,6 +83,9 @@ typedef struct {
     size_t healthy_n; /* wanted workers without a recent failure, connected or about to be */
     uint64_t plan_us; /* when to call client_pool_workers_plan; 0 after a change */
 
+    uint64_t next_number; /* of the next request; maintained by client_pool */
+    bool may_fall_back;   /* only draining workers are reachable, so each step needs a plan */
+
     int64_t revision; /* of the instances; 0 before they are known */
     size_t instances_n;
     bool is_drain_changed; /* the result of client_pool_workers_drained may have changed */
@@ -117,11 +121,11 @@ void client_pool_workers_succeeded(client_pool_workers_t *self, client_pool_work
 void client_pool_workers_idle(client_pool_workers_t *self, const client_pool_worker_t *worker);
 
 /* Decides which workers are wanted, and opens and closes links. `forget` must drop the outstanding requests of a worker
- * that is about to be closed; none of them is awaited. */
+ * that is about to be closed; none of them is awaited. `oldest` is the lowest number of a queued request. */
 void client_pool_workers_plan(client_pool_workers_t *self, void (*forget)(client_pool_worker_t *),
-                              uint64_t now_us);
-/* Returns the worker for a request that has used this many attempts, or NULL if the request must wait. */
-client_pool_worker_t *client_pool_workers_choose(client_pool_workers_t *self, unsigned attempts,
+                              uint64_t oldest, uint64_t now_us);
+/* Returns the worker for a request, or NULL if the request must wait. */
+client_pool_worker_t *client_pool_workers_choose(client_pool_workers_t *self, bool is_last_attempt,
                                                  uint64_t now_us);
 /* Returns why requests wait. The caller frees the text. */
 char *client_pool_workers_explain(const client_pool_workers_t *self);

@@ -16,6 +16,8 @@ enum {
     SHORTEST_JOB_US = 10, /* shorter jobs count as this long, which bounds the queue */
     INVITE_GAP_US = 2000, /* how long invited callers have before the next ones are invited too */
     BLOCKED_MAX = 4096,   /* further callers get no invitation, and try again on their own timer */
+    /* A last attempt may kill the worker, so the requests behind it get this long to be handed back. */
+    LAST_DELAY_US = 20000,
 };
 
 /* A pool, which its routing ID identifies. */
@@ -110,7 +112,7 @@ static void measure(client_serve_t *self, uint64_t duration_us)
  * place, or else a distant caller would always lose its turn to a near one. */
 static int free_places(const client_serve_t *self, bool is_invited, uint64_t now_us)
 {
-    if (self->is_draining || now_us >= self->stall_us) {
+    if (self->is_closed || now_us >= self->stall_us) {
         return 0;
     }
     int backlog = self->retries > 0 ? 0 : self->backlog + is_invited;
@@ -166,22 +168,29 @@ static void release_place(client_serve_t *self, const client_serve_job_t *job)
 
 /* Answers and frees a job that holds no place. */
 static void refuse(client_serve_t *self, client_serve_job_t *job, client_pool_status_t status,
-                   const char *why)
+                   uint8_t code, const char *why)
 {
     client_stats_add(self->cfg.stats, QUORAL_STAT_REFUSALS, 1);
-    send_envelope(self, job->caller, (client_pool_header_t){.status = status, .id = job->id});
+    send_envelope(self, job->caller,
+                  (client_pool_header_t){.status = status, .code = code, .id = job->id});
     self->cfg.send(self->cfg.arg, slice_str(why), false);
     free_if_unused(self, job->caller);
     self->cfg.free_job(job);
 }
 
+static bool rejects(const client_serve_t *self, const client_serve_job_t *job)
+{
+    return job->is_fallback ? self->is_closed : self->is_draining;
+}
+
 static void hand_back(client_serve_t *self, client_serve_job_t *job)
 {
-    if (self->is_draining) {
-        refuse(self, job, CLIENT_POOL_REJECTED, "it is draining");
+    if (rejects(self, job)) {
+        refuse(self, job, CLIENT_POOL_REJECTED, self->is_closed ? 0 : CLIENT_POOL_FALLBACK,
+               "it is draining");
     } else {
         block(self, job->caller);
-        refuse(self, job, CLIENT_POOL_BUSY, "");
+        refuse(self, job, CLIENT_POOL_BUSY, 0, "");
     }
 }
 
@@ -213,6 +222,10 @@ static void admit(client_serve_t *self, client_serve_job_t *job, const client_po
         header->flags & CLIENT_POOL_INVITED && (double)remaining_us > 2 * self->typical_us;
     job->id = header->id;
     job->is_retry = header->flags & CLIENT_POOL_RETRY;
+    job->is_fallback = header->flags & CLIENT_POOL_FALLBACK;
+    if (header->flags & CLIENT_POOL_LAST) {
+        job->delay_us = (uint32_t)earlier(LAST_DELAY_US, remaining_us / 10);
+    }
     if (header->remaining_ms != CLIENT_POOL_NO_DEADLINE) {
         job->deadline_us = job->moved_us + remaining_us;
     }
@@ -220,9 +233,9 @@ static void admit(client_serve_t *self, client_serve_job_t *job, const client_po
     if (!slice_equal(header->service, slice_str(self->cfg.service)) &&
         !self->cfg.is_alias(self->cfg.arg, header->service)) {
         char *why = xasprintf("it serves %s", self->cfg.service);
-        refuse(self, job, CLIENT_POOL_REJECTED, why);
+        refuse(self, job, CLIENT_POOL_REJECTED, 0, why);
         free(why);
-    } else if (free_places(self, is_invited, now_us) <= 0) {
+    } else if (rejects(self, job) || free_places(self, is_invited, now_us) <= 0) {
         hand_back(self, job);
     } else {
         enqueue(self, job);
@@ -328,10 +341,13 @@ bool client_serve_finish(client_serve_t *self, client_serve_job_t **job_p, quora
     return has_reply;
 }
 
-void client_serve_drain(client_serve_t *self)
+void client_serve_drain(client_serve_t *self, bool is_closed)
 {
-    self->is_draining = true;
-    hand_back_queue(self);
+    if (is_closed || !self->is_draining) {
+        self->is_draining = true;
+        self->is_closed = is_closed;
+        hand_back_queue(self);
+    }
 }
 
 uint64_t client_serve_step(client_serve_t *self, uint64_t now_us)

@@ -22,6 +22,8 @@ typedef struct client_serve_job {
     struct client_serve_job *next;
     uint32_t id;
     bool is_retry;
+    bool is_fallback;
+    uint32_t delay_us; /* how long its handler must wait once it is started */
     uint64_t moved_us; /* when it arrived, and later when it started */
 } client_serve_job_t;
 
@@ -52,6 +54,7 @@ typedef struct {
     uint64_t stall_us; /* when the running jobs count as slow; never while a handler is free */
     uint64_t invite_us;
     bool is_draining;
+    bool is_closed;
 } client_serve_t;
 
 void client_serve_init(client_serve_t *self, const client_serve_cfg_t *cfg);
@@ -67,7 +70,7 @@ client_serve_job_t *client_serve_start(client_serve_t *self, uint64_t now_us);
  * error message unless `code` is QUORAL_OK. A plain caller gets no error, because it would take it for a result. */
 bool client_serve_finish(client_serve_t *self, client_serve_job_t **job_p, quoral_code_t code,
                          uint64_t now_us) __attribute__((warn_unused_result));
-/* Hands back all requests that have not started, including later ones. Plain callers are still served. */
-void client_serve_drain(client_serve_t *self);
+/* Hands back the requests of pools that have not started. Until `is_closed`, they may return with FALLBACK. */
+void client_serve_drain(client_serve_t *self, bool is_closed);
 /* Does the work that is due, and returns the time of the next. Call it after the other functions. */
 uint64_t client_serve_step(client_serve_t *self, uint64_t now_us);

@@ -110,7 +110,7 @@ static void read_input(serving_t *self, uint64_t now_us)
                      !self->core.first && !self->socket.is_unread;
     quoral_service_state_t state = self->state;
     if (state >= QUORAL_SERVICE_DRAINING) {
-        client_serve_drain(&self->core);
+        client_serve_drain(&self->core, state > QUORAL_SERVICE_DRAINING);
     }
     if (self->watchers_n > 0) { /* an older message would have woken that thread */
         self->empty_us = now_us;
@@ -192,6 +192,9 @@ static void run_job(serving_t *self, client_serve_job_t *job)
 {
     quoral_answer_t answer;
     pthread_mutex_unlock(&self->lock);
+    if (job->delay_us > 0) {
+        usleep(job->delay_us);
+    }
     client_answer_compute(&answer, job, self->handler, self->service.arg);
     pthread_mutex_lock(&self->lock);
     if (client_serve_finish(&self->core, &job, answer.code, client_now_us())) {

@@ -53,7 +53,7 @@ class ModelWorker(Actor):
             request = model.requests[int(job.body[0])]
             request.runs.append(self.name)
             model.started.append(request)
-            model.at(now + request.seconds, self.die if request.kind == "poison" else self.finish, job)
+            model.at(now + job.delay + request.seconds, self.die if request.kind == "poison" else self.finish, job)
             if self.core.concurrency == 1:
                 self.deaf_from, self.deaf_until = now, now + (request.seconds if request.kind == "gil" else 0.002)
         self.wake_at(self.core.step(now))

@@ -10,7 +10,7 @@ from quoral import Code, Event, Instance, Reason, Stats, _instance, _pool_worker
 from quoral._filter import Filter
 from quoral._pool import CLOSE, OPEN, Drain, PoolCore, Request
 from quoral._pool_sockets import host_and_port
-from quoral._pool_wire import BUSY, REJECTED, parse_reply, parse_request, reply_header
+from quoral._pool_wire import BUSY, FALLBACK, REJECTED, parse_reply, parse_request, reply_header
 
 SEEDS = int(os.environ.get("QUORAL_POOL_SEEDS", 40))
 
@@ -61,11 +61,11 @@ class World:
         request_id, empty, body = self.inbox[address].pop(index)
         self.core.message(self.links[address], [request_id, empty, b"re", body], self.now)
 
-    def hand_back(self, address, status, why=b""):
+    def hand_back(self, address, status, why=b"", code=0):
         header, empty, body = self.inbox[address].pop(0)
         if not self.requests[body].is_done:
             self.sent[body].pop()
-        self.core.message(self.links[address], [reply_header(status, 0, 0, parse_reply(header)[3]), empty, why],
+        self.core.message(self.links[address], [reply_header(status, code, 0, parse_reply(header)[3]), empty, why],
                           self.now)
 
     def answer_all(self):
@@ -105,7 +105,10 @@ class World:
             self.inbox.pop(address, None)
         else:
             assert address in self.established and self.links[address] is worker
-            assert self.core.workers.filter.rank(self.decider(address)) is not None
+            if parse_request(frames[0])[0] & FALLBACK:
+                assert self.decider(address).state == "draining"
+            else:
+                assert self.core.workers.filter.rank(self.decider(address)) is not None
             assert parse_request(frames[0])[4] == b"s" and frames[1] == b""
             self.inbox[address].append(frames)
             self.sent[frames[2]].append(address)
@@ -411,6 +414,17 @@ class Draining(unittest.TestCase):
         world.answer("a")
         world.step()
         self.assertEqual((drain.is_done, world.where(queued), world.links), (True, [], {}))
+
+    def test_only_worker_gets_the_requests_from_before_its_drain_unless_it_rejects_them_for_good(self):
+        for code, expected in ((FALLBACK, ["a"]), (0, [])):
+            world = world_of("a")
+            early = world.ask()
+            world.hand_back("a", REJECTED, b"it is draining", code)
+            drain = world.put("a", "draining")
+            late = world.ask()
+            self.assertEqual((world.where(early), drain.is_done), (expected, not expected))
+            world.answer_all()
+            self.assertEqual((world.where(late), drain.is_done), ([], True))
 
     def test_key_of_a_crashed_predecessor_sends_nothing_to_a_draining_worker(self):
         world = world_of("a")

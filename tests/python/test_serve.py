@@ -1,7 +1,10 @@
 """The worker's state machine and the header, alone and with pools under load on virtual time."""
 
+import base64
 import itertools
 import math
+import os
+import pathlib
 import random
 import unittest
 
@@ -64,6 +67,19 @@ class Load(unittest.TestCase):
             model.run()
             self.assertEqual(([one for one in model.requests if one.error], len(poison.runs)), ([poison], 3))
 
+    def test_jobs_that_kill_at_once_make_no_other_job_fail(self):
+        for (pools, fatal, attempts), seed in itertools.product([(8, 1, 3), (1, 4, 2)], range(30)):
+            with self.subTest(pools=pools, seed=seed):
+                model = Model(attempts * fatal + 1, pools, is_plain=pools == 1, seed=seed)
+                for pool in model.pools:
+                    pool.core.attempts = attempts
+                for i in range(60):
+                    kind = "poison" if i in range(0, 15 * fatal, 15) else ""
+                    model.submit(0 if kind else 0.0001, after=i // 15 * 0.0004 * (fatal > 1), kind=kind,
+                                 idempotent=True, pool=i % pools)
+                model.run()
+                self.assertEqual([one.number for one in model.requests if one.error and not one.kind], [])
+
     def test_requests_that_arrive_while_the_gil_is_held_start_only_if_time_remains(self):
         model = Model(1, 2)
         model.submit(10, kind="gil")
@@ -103,7 +119,7 @@ class Schedules(unittest.TestCase):
             for i in range(1, 400):
                 now += chance.choice([0, 0.0001, 0.003])
                 if i == 250:
-                    core.drain()
+                    core.drain(seed % 2 == 0)
                 if i < 300 and chance.random() < 0.6:
                     service = chance.choice([b"s"] * 9 + [b"other"])
                     header = request_header(chance.choice([0, 0, 0, 1, 2]), chance.randint(1, 3), i,
@@ -143,6 +159,35 @@ class Parsers(unittest.TestCase):
             damaged[chance.randrange(18)] ^= chance.randrange(1, 256)
             self.assertNotEqual(parse_request(bytes(damaged)), fields)
             self.assertEqual(parse_reply(bytes(damaged)) is None, damaged[:4] != b"QRP1" or damaged[4] > READY)
+
+    def test_mutated_headers_are_read_as_documented_and_break_neither_side(self):
+        """Starts from the corpus of the C fuzzer. Set QUORAL_POOL_SEEDS for a long run."""
+        corpus = (pathlib.Path(__file__).parents[1] / "fuzz/corpus/pool_header.txt").read_text().split()
+        seen = set()
+        for seed in range(int(os.environ.get("QUORAL_POOL_SEEDS", 40))):
+            chance, pool, core = random.Random(seed), Model(1).pools[0], ServeCore("resize", 1, Stats())
+            for _ in range(100):
+                frame = base64.b64decode(chance.choice(corpus))
+                for _ in range(chance.randrange(4)):
+                    at = chance.randrange(24)
+                    new = chance.choice([b"", b"%c" % chance.randrange(8), chance.randbytes(1)])
+                    frame = frame[:at] + new + frame[at + chance.choice([0, 1, 1, 1, 99]):]
+                status, flags, window, number, ms, length = (int.from_bytes(frame[begin:end], "big") for begin, end in (
+                    (4, 5), (5, 6), (6, 8), (8, 12), (12, 16), (16, 17)))
+                is_reply = frame[:4] == b"QRP1" and len(frame) >= 12 and status <= 5
+                is_request = is_reply and status == 0 and len(frame) >= 17 + length
+                request = (flags, window, number, ms / 1000 if ms < 2**32 - 1 else math.inf, frame[17:17 + length])
+                self.assertEqual(parse_reply(frame), (status, flags, window, number) if is_reply else None, frame)
+                self.assertEqual(parse_request(frame), request if is_request else None, frame)
+                seen.add((is_reply, is_request))
+                pool.links["a"].last_id = number - 1  # so that the header answers a request
+                pool.submit(pool.model.submit(0))
+                pool.receive("a", [frame, b"", b"\xff"])
+                core.receive([b"peer", frame, b"", b"x"], 0, 0)
+                if job := core.start(0):
+                    core.finish(job, 0, job.body, 0)
+            self.assertEqual((len(core.output), core.held), (100, {}))
+        self.assertEqual(len(seen), 3)
 
     def test_plain_messages_split_at_their_first_empty_frame(self):
         chance = random.Random(1)

@@ -177,21 +177,36 @@ def test_another_service_on_the_port_of_a_dead_worker_runs_nothing(service):
     assert other.started() == []
 
 
-@scenario(also_in_ci=[("c", "asyncio")])
-def test_sigterm_during_a_job_finishes_it_and_hands_back_the_backlog(service):
+def drain_with_backlog(service):
     caller = service.caller()
     leaving = caller.reach(service.worker())
     service.wait_for_announcement()
     caller.send("hold", *JOBS)
+    caller.wait_for("requests", 2 + len(JOBS))
     leaving.wait_for_start("hold")
     leaving.terminate()
     wait_until("the drain starts during the job", lambda: leaving.registration().get("state") != "ready")
+    return caller, leaving
+
+
+@scenario(also_in_ci=[("c", "asyncio")])
+def test_sigterm_during_a_job_finishes_it_and_hands_back_the_backlog(service):
+    caller, leaving = drain_with_backlog(service)
+    successor = service.worker()
+    assert caller.receive(len(JOBS)) == echoes(JOBS)
     leaving.release()
     assert caller.receive() == ["ok hold"]
     assert leaving.program.wait() == 0 and leaving.started() == ["hold"]
-    successor = service.worker()
-    assert caller.receive(len(JOBS)) == echoes(JOBS)
     assert sorted(successor.started()) == sorted(JOBS)
+
+
+@scenario()
+def test_an_only_worker_runs_the_backlog_before_it_leaves(service):
+    caller, leaving = drain_with_backlog(service)
+    leaving.release()
+    assert caller.receive(1 + len(JOBS)) == echoes(["hold", *JOBS])
+    assert leaving.program.wait() == 0 and sorted(leaving.started()) == sorted(["hold", *JOBS])
+    assert caller.request("late", 20).startswith("failed 4 0 quoral: not sent")
 
 
 @scenario(workers=PYTHON, also_in_ci=[("python", "python")])
@@ -237,6 +252,20 @@ def test_jobs_behind_a_fatal_one_survive_even_if_no_worker_hands_them_back(servi
         survivor.send(survivor.recv())
     poison, *others = caller.receive(1 + len(JOBS))
     assert poison.startswith(LOST) and others == echoes(JOBS)
+
+
+@scenario(workers=SOCKET)
+def test_a_last_attempt_is_flagged_and_has_its_worker_to_itself(service):
+    caller = service.caller(attempts=2)
+    caller.send("last", idempotent=True)
+    with service.plain_worker(zmq.REP) as dying:
+        dying.recv()
+    router = service.plain_worker(zmq.ROUTER)
+    request = router.recv_multipart()
+    assert REQUEST.unpack_from(request[1])[2] == 1 | 4
+    assert caller.request("crash", 50).startswith("failed 4 0 quoral: not sent")
+    router.send_multipart(request)
+    assert caller.receive() == ["ok last"]
 
 
 @scenario(workers=["c"])

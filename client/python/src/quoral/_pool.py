@@ -8,14 +8,13 @@ from __future__ import annotations
 
 import bisect
 import heapq
-import itertools
 import math
 import random
 from typing import Callable, List, Optional, Tuple
 
 from ._filter import Filter
 from ._fleet import Event
-from ._pool_wire import BUSY, FAILED, INVITED, PLAIN, READY, REJECTED, RETRY, parse_reply, request_header
+from ._pool_wire import BUSY, FAILED, FALLBACK, INVITED, LAST, PLAIN, READY, REJECTED, RETRY, parse_reply, request_header
 from ._pool_workers import CONNECTED, CONNECTING, IDLE, Worker, Workers
 from ._stats import Stats
 from .errors import Code, Error
@@ -73,7 +72,7 @@ class PoolCore:
         self.invited: List[Worker] = []  # those that have sent READY since the last step
         self.reply_time = 0.0  # a moving average of the time from sending a request to its reply or timeout
         self.timers: List[Tuple[float, int, Request]] = []  # a heap, which may still hold finished requests
-        self.numbers, self.unfinished = itertools.count(1), 0
+        self.unfinished = 0
         self.drains: List[Drain] = []
         self.discovery_problem = ""  # set by the owner while the list of instances is missing or stale
 
@@ -83,7 +82,7 @@ class PoolCore:
     # ---- input from the program and the discovery ----
 
     def submit(self, request: Request) -> None:
-        request.number = next(self.numbers)
+        request.number = self.workers.submitted = self.workers.submitted + 1
         self.stats.requests += 1
         self.unfinished += 1
         self.queue.append(request)
@@ -130,6 +129,7 @@ class PoolCore:
         if status != PLAIN:
             worker.window, worker.probe_at = window, now + PROBE_WAIT
             worker.problem = frames[2][:200].decode(errors="replace") if status == REJECTED else ""
+            worker.takes_fallback = status != REJECTED or code == FALLBACK
         if status == READY:
             self.invited.append(worker)
             return
@@ -217,7 +217,7 @@ class PoolCore:
                 else:
                     del worker.abandoned[next(iter(worker.abandoned))]
         self._expire_requests(now)
-        self.workers.step(now)
+        self.workers.step(now, self.retries[:1] + self.queue[:1])
         deadline = self._send(now)
         self.invited.clear()
         if self.drains:
@@ -263,26 +263,24 @@ class PoolCore:
     def _send(self, now: float) -> float:
         """Sends as many queued requests as possible. Returns when more could be sent without any input."""
         candidates: List[Worker] = []
-        until, skipped = math.inf, 0
-        while self.queue or skipped < len(self.retries):
+        until = math.inf
+        while self.queue or self.retries:
             if not candidates:
                 candidates, until = self._candidates(now)
-                if not candidates:
-                    return until
-            if skipped < len(self.retries):
-                allowed = [worker for worker in candidates if self._may_retry_on(worker, self.retries[skipped])]
-                if not allowed:
-                    skipped += 1
-                    continue
-                request, worker = self.retries.pop(skipped), self.workers.choose(allowed)
-            else:
-                request, worker = self.queue.pop(-1 if self._is_overloaded(now) else 0), self.workers.choose(candidates)
+            # A last attempt runs alone, so that no other request can make it fail. All wait until a worker is idle.
+            is_last = bool(self.retries) and self.retries[0].attempts + 1 == self.attempts
+            allowed = [worker for worker in candidates if not worker.requests] if is_last else candidates
+            if not allowed:
+                return until
+            request = self.retries.pop(0) if self.retries else self.queue.pop(-1 if self._is_overloaded(now) else 0)
+            worker = self.workers.choose(allowed)
+            worker.has_last_attempt = is_last
             self._send_to(worker, request, now)
             if worker.request_failures:  # with this request it ranks below the healthy workers again
-                candidates, skipped = [], 0
+                candidates = []
             elif not self._has_capacity(worker):
                 candidates.remove(worker)
-        return until if self.retries else math.inf
+        return math.inf
 
     def _candidates(self, now: float) -> Tuple[List[Worker], float]:
         """Returns the workers that can take a request, and the time at which that may change without input."""
@@ -290,7 +288,7 @@ class PoolCore:
         found = []
         for worker in best:
             if not worker.window:
-                if now >= worker.probe_at:
+                if now >= worker.probe_at or (worker.problem and self.workers.fallbacks):
                     worker.window = 1
                 else:
                     until = min(until, worker.probe_at)
@@ -300,12 +298,8 @@ class PoolCore:
 
     def _has_capacity(self, worker: Worker) -> bool:
         """A plain worker may never answer a request that has failed, so only awaited ones count toward the limit."""
-        return worker.load < min(self.in_flight, worker.window) and len(worker.requests) < worker.limit
-
-    def _may_retry_on(self, worker: Worker, request: Request) -> bool:
-        """Any retry may be what killed its last worker, so a last attempt shares its worker with no other retry."""
-        most = max((other.attempts for other in worker.requests.values()), default=0)
-        return most < 2 or max(most, request.attempts + 1) < self.attempts
+        limit = 1 if worker.has_last_attempt else worker.limit
+        return worker.load < min(self.in_flight, worker.window) and len(worker.requests) < limit
 
     def _is_overloaded(self, now: float) -> bool:
         """Whether the oldest request would probably finish too late. Sending it would make the next one late too."""
@@ -314,6 +308,7 @@ class PoolCore:
 
     def _send_to(self, worker: Worker, request: Request, now: float) -> None:
         flags = (RETRY if request.attempts else 0) | (INVITED if worker in self.invited else 0)
+        flags |= (LAST if worker.has_last_attempt else 0) | (FALLBACK if self.workers.fallbacks else 0)
         self.stats.queue_seconds += max(now - request.moved_at, 0)
         request.worker, request.id, request.moved_at = worker, next_id(worker), now
         worker.requests[request.id] = request
@@ -324,7 +319,7 @@ class PoolCore:
     def _finish_drains(self) -> None:
         for drain in self.drains:
             worker = self.workers.by_name.get(drain.name)
-            drain.is_done = worker is None or worker.rank is not None or not worker.requests
+            drain.is_done = worker is None or worker.rank is not None or not self.workers.is_needed(worker)
         self.drains = [drain for drain in self.drains if not drain.is_done]
 
 

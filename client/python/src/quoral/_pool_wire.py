@@ -8,7 +8,7 @@ from typing import Optional, Tuple
 
 MAGIC = b"QRP1"
 PLAIN, OK, FAILED, BUSY, REJECTED, READY = range(6)  # statuses; a plain worker echoes the request's, which is PLAIN
-RETRY, INVITED = 1, 2  # flags of a request
+RETRY, INVITED, LAST, FALLBACK = 1, 2, 4, 8  # flags of a request
 NO_DEADLINE = 0xffffffff
 WINDOW_MAX = 0xffff
 REPLY = struct.Struct(">4sBBHI")  # magic, status, error code, window, ID

@@ -46,6 +46,9 @@ class Worker:
         self.request_failures, self.avoid_until = 0, 0.0
         self.turn = 0.0  # its virtual time in stride scheduling, which advances by 1 / weight per turn
         self.last_id = 0
+        self.has_last_attempt = False  # whether the newest request that it was sent is a last attempt
+        self.takes_fallback = False  # whether its replies suggest that it would run a request with FALLBACK
+        self.drain_number = 0  # the number of the last request before its drain; 0 unless it was in use until then
         self.requests: Dict[int, Request] = {}  # by request ID
         self.abandoned: Dict[int, float] = {}  # request ID -> when its caller stopped waiting; oldest first
 
@@ -74,6 +77,8 @@ class Workers:
         self.by_address: Dict[str, Worker] = {}  # those that have instances or a connection
         self.linked: Dict[Worker, None] = {}  # those that are not IDLE; a dict keeps the order reproducible
         self.wanted: Dict[Worker, None] = {}  # those that should stay linked
+        self.fallbacks: List[Worker] = []  # draining workers that get requests, because no other worker can
+        self.submitted = 0  # the number of the newest request, which the owner sets
         self.turn = 0.0  # the virtual time of the last turn
         self.plan_at = math.inf
         self.retries_at = 0.0
@@ -108,13 +113,17 @@ class Workers:
     def _update(self, worker: Worker) -> None:
         """Takes the worker's group and weight from the instance that changed last."""
         if not worker.instances:
-            worker.rank = None
+            worker.rank, worker.drain_number = None, 0
             if worker.state == IDLE:
                 del self.by_address[worker.address]
             return
         instance = max(worker.instances.values(), key=lambda one: (one.state != "suspect", one.revision, one.name))
         if instance.weight not in (0, worker.weight):
             worker.turn = self.turn + self.chance.random() / instance.weight  # so that even first requests are spread
+        if instance.state != "draining" or not instance.weight:
+            worker.drain_number = 0
+        elif worker.rank is not None:
+            worker.drain_number = self.submitted
         worker.rank, worker.weight = self.filter.rank(instance), instance.weight
 
     def connected(self, worker: Worker, now: float) -> None:
@@ -132,18 +141,28 @@ class Workers:
     def close(self, worker: Worker, now: float) -> None:
         """Closes a connection that has no requests."""
         del self.linked[worker]
-        worker.state, self.plan_at = IDLE, now
+        worker.state, worker.takes_fallback, self.plan_at = IDLE, False, now
         worker.abandoned.clear()
         self._update(worker)
         self.on_link(worker, False)
 
     # ---- connections ----
 
-    def step(self, now: float) -> None:
+    def step(self, now: float, oldest: List[Request]) -> None:
+        """`oldest` has the first request of each queue."""
         if now >= self.plan_at:
             self._plan(now)
-        for worker in [worker for worker in self.linked if not (worker in self.wanted or worker.requests)]:
-            self.close(worker, now)
+        unwanted = [worker for worker in self.linked if worker not in self.wanted]
+        self.fallbacks = []
+        if unwanted and oldest and all(worker.connect_failures for worker in self.wanted):
+            number = min(oldest).number
+            self.fallbacks = [worker for worker in unwanted if worker.takes_fallback and number <= worker.drain_number]
+        for worker in unwanted:
+            if not self.is_needed(worker):
+                self.close(worker, now)
+
+    def is_needed(self, worker: Worker) -> bool:
+        return bool(worker.requests) or worker in self.fallbacks
 
     def _plan(self, now: float) -> None:
         self.plan_at = math.inf
@@ -182,7 +201,7 @@ class Workers:
         """
         found: List[Worker] = []
         best, until = (True, math.inf), math.inf
-        for worker in self.wanted:
+        for worker in self.fallbacks or self.wanted:
             if worker.state != CONNECTED:
                 if worker.state == IDLE or worker.connect_failures or now >= worker.opened_at + FIRST_CONNECT_WAIT:
                     continue

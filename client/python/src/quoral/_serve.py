@@ -8,6 +8,7 @@ import contextvars
 import inspect
 import math
 import threading
+import time
 from typing import Any, Callable, FrozenSet, Iterable, Iterator, List, Optional, Tuple
 
 import zmq
@@ -144,7 +145,7 @@ class Server:
         if state < GONE or not self.core.is_draining:
             self._active_at = now
         if state >= DRAINING:
-            self.core.drain()
+            self.core.drain(state > DRAINING)
         return state < GONE
 
     def receive_first(self) -> None:
@@ -197,6 +198,8 @@ class Server:
     # ---- the handler ----
 
     def call(self, job: Job) -> Outcome:
+        if job.delay:
+            time.sleep(job.delay)
         token = current_deadline.set(job.deadline)
         try:
             return outcome_of(job, self._handler(*job.body))
@@ -206,6 +209,8 @@ class Server:
             current_deadline.reset(token)
 
     async def call_async(self, job: Job) -> Outcome:
+        if job.delay:
+            await asyncio.sleep(job.delay)
         current_deadline.set(job.deadline)
         try:
             result = self._handler(*job.body)

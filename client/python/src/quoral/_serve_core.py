@@ -9,7 +9,8 @@ import math
 from collections import OrderedDict, deque
 from typing import Callable, Deque, Dict, List, Optional, Tuple
 
-from ._pool_wire import BUSY, FAILED, INVITED, OK, READY, REJECTED, RETRY, WINDOW_MAX, parse_request, reply_header
+from ._pool_wire import (BUSY, FAILED, FALLBACK, INVITED, LAST, OK, READY, REJECTED, RETRY, WINDOW_MAX, parse_request,
+                         reply_header)
 from ._stats import Stats
 
 BACKLOG = 0.01  # seconds of work that may wait for each handler, so that it is not idle during a round trip
@@ -17,19 +18,20 @@ LONG_JOB = 0.05  # beside jobs of this length a round trip costs little, so no r
 SHORTEST_JOB = 1e-5  # shorter jobs count as this long, which bounds the queue
 STALL_MIN = 0.002  # a job that is shorter than this never counts as slow
 INVITE_GAP = 0.002  # how long invited callers have before the next ones are invited too
+LAST_DELAY = 0.02  # a last attempt may kill the worker, so the requests behind it get this long to be handed back
 BLOCKED_MAX = 4096  # further callers get no invitation, and try again on their own timer
 Caller = Tuple[bytes, ...]  # a pool's routing ID, or a plain caller's envelope
 
 
 class Job:
-    """A request. That of a plain caller has no ID."""
+    """A request. That of a plain caller has no ID. Once it is started, its handler must wait for `delay`."""
 
-    __slots__ = ("caller", "body", "id", "is_retry", "arrived_at", "deadline", "started_at")
+    __slots__ = ("caller", "body", "id", "flags", "delay", "arrived_at", "deadline", "started_at")
 
     def __init__(self, caller: Caller, body: List[bytes], arrived_at: float):
         self.caller, self.body, self.arrived_at = caller, body, arrived_at
         self.id: Optional[int] = None
-        self.is_retry, self.deadline, self.started_at = False, math.inf, 0.0
+        self.flags, self.delay, self.deadline, self.started_at = 0, 0.0, math.inf, 0.0
 
 
 class ServeCore:
@@ -51,7 +53,7 @@ class ServeCore:
         self.backlog = 0  # how many jobs may wait
         self.stall_at = math.inf  # when the running jobs count as slow; infinite while a handler is free
         self.invite_at = 0.0
-        self.is_draining = False
+        self.is_draining = self.is_closed = False
 
     # ---- input ----
 
@@ -69,16 +71,19 @@ class ServeCore:
             self.queue.append(job)
             return
         flags, window, job.id, remaining, service = header
-        job.is_retry, job.deadline = bool(flags & RETRY), arrived_at + remaining
-        self.stats.retries += job.is_retry
+        job.flags, job.deadline = flags, arrived_at + remaining
+        self.stats.retries += flags & RETRY
+        if flags & LAST:
+            job.delay = min(LAST_DELAY, remaining / 10)
         if service != self.service and not self.is_alias(service):
             self._refuse(job, REJECTED, b"it serves " + self.service)
-        elif self.is_draining or self._places(now, bool(flags & INVITED) and remaining > 2 * self.typical) <= 0:
+        elif (self.is_draining and not flags & FALLBACK
+              or self._places(now, flags & INVITED > 0 and remaining > 2 * self.typical) <= 0):
             self._hand_back(job)
         else:
             self.queue.append(job)
             self.waiting += 1
-            self.retries += job.is_retry
+            self.retries += flags & RETRY
             held = self.held[job.caller] = self.held.get(job.caller, 0) + 1
             if held >= window:
                 self._block(job.caller)
@@ -104,10 +109,11 @@ class ServeCore:
             window = self._window(job.caller, places)
         self.output.append([*job.caller, reply_header(FAILED if code else OK, code, window, job.id), b"", *reply])
 
-    def drain(self) -> None:
-        """Hands back all requests that have not started, including later ones. Plain callers are still served."""
-        self.is_draining = True
-        self._hand_back_queue()
+    def drain(self, is_closed: bool) -> None:
+        """Hands back the requests of pools that have not started. Until `is_closed`, they may return with FALLBACK."""
+        if is_closed or not self.is_draining:
+            self.is_draining, self.is_closed = True, is_closed
+            self._hand_back_queue()
 
     # ---- progress ----
 
@@ -150,7 +156,7 @@ class ServeCore:
 
         An invited request gets an extra place, or else a distant caller would always lose its turn to a near one.
         """
-        if self.is_draining or now >= self.stall_at:
+        if self.is_closed or now >= self.stall_at:
             return 0
         backlog = 0 if self.retries else self.backlog + is_invited
         return self.concurrency + backlog - self.running - self.waiting
@@ -178,7 +184,7 @@ class ServeCore:
     # ---- requests that do not start ----
 
     def _release(self, job: Job) -> None:
-        self.retries -= job.is_retry
+        self.retries -= job.flags & RETRY
         held = self.held.pop(job.caller) - 1
         if held:
             self.held[job.caller] = held
@@ -194,13 +200,13 @@ class ServeCore:
                     self._hand_back(job)
 
     def _hand_back(self, job: Job) -> None:
-        if self.is_draining:
-            self._refuse(job, REJECTED, b"it is draining")
+        if self.is_closed or (self.is_draining and not job.flags & FALLBACK):
+            self._refuse(job, REJECTED, b"it is draining", 0 if self.is_closed else FALLBACK)
         else:
             self._refuse(job, BUSY, b"")
             self._block(job.caller)
 
-    def _refuse(self, job: Job, status: int, why: bytes) -> None:
+    def _refuse(self, job: Job, status: int, why: bytes, code: int = 0) -> None:
         assert job.id is not None
         self.stats.refusals += 1
-        self.output.append([*job.caller, reply_header(status, 0, 0, job.id), b"", why])
+        self.output.append([*job.caller, reply_header(status, code, 0, job.id), b"", why])

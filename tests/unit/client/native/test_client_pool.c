@@ -23,6 +23,7 @@ typedef struct {
     bool rejects_sends;           /* the connection has ended, and the pool does not know yet */
     client_pool_worker_t *linked; /* NULL without a link */
     bool is_established;
+    bool has_status; /* it has sent a message that is not plain */
     unsigned opened;
     unsigned received;
     uint32_t held[LIMIT_POOL_IN_FLIGHT]; /* ids, which are also the numbers of the requests */
@@ -72,6 +73,7 @@ static void on_close(void *arg, void *link)
     peer->linked = NULL;
     peer->is_established = false;
     peer->rejects_sends = false;
+    peer->has_status = false;
     peer->held_n = 0;
 }
 
@@ -88,6 +90,8 @@ static bool on_send(void *arg, void *link, slice_t header, const client_pool_req
     assert_in_range(rig->now_us + (uint64_t)rig->header.remaining_ms * MS, record->deadline_us,
                     record->deadline_us + 2 * MS);
     assert_int_equal(rig->header.flags & CLIENT_POOL_RETRY, record->sent > 0);
+    assert_int_equal(!!(rig->header.flags & CLIENT_POOL_FALLBACK),
+                     peer->is_listed && peer->instance.state == INSTANCE_SET_DRAINING);
     if (peer->rejects_sends) {
         return false;
     }
@@ -269,6 +273,7 @@ static void tell(rig_t *rig, size_t i, client_pool_header_t header, slice_t body
 {
     uint8_t bytes[CLIENT_POOL_HEADER_BYTES_MAX];
     header.service = slice_str("resize");
+    rig->peers[i].has_status |= header.status != CLIENT_POOL_PLAIN;
     slice_t frames[] = {client_pool_header_write(&header, bytes), slice(NULL, 0), body};
     client_pool_reply(&rig->pool, rig->peers[i].linked, frames, 3, &(client_body_t){0}, rig->now_us);
     settle(rig);
@@ -676,6 +681,23 @@ TEST(a_drain_is_announced_once_its_requests_have_results)
     assert_int_equal(drained(rig), rig->revision);
 }
 
+TEST(an_only_worker_gets_the_requests_from_before_its_drain)
+{
+    rig_t *rig = *state;
+    add_equal(rig, 1);
+    record_t *early = ask(rig, HOUR_MS, false);
+    int64_t revision = change(rig, 0, INSTANCE_SET_DRAINING);
+    const record_t *late = ask(rig, HOUR_MS, false);
+    early->sent = 0;
+    tell(rig, 0, (client_pool_header_t){.status = CLIENT_POOL_REJECTED, .code = CLIENT_POOL_FALLBACK}, slice_str("x"));
+    assert_int_equal(early->sent, 1);
+    answer_with(rig, 0, 0, CLIENT_POOL_BUSY, 0);
+    assert_int_equal(drained(rig), revision - 1);
+    invite(rig, 0, 1);
+    answer_with(rig, 0, 0, CLIENT_POOL_OK, 1);
+    assert_true(early->results == 1 && late->sent == 0 && drained(rig) == revision);
+}
+
 TEST(the_key_of_a_crashed_predecessor_does_not_speak_for_its_address)
 {
     rig_t *rig = *state;
@@ -798,7 +820,7 @@ static void act(rig_t *rig, prng_t *prng)
     }
 }
 
-/* No drain is announced while a caller waits for that worker, and only ready workers and suspects get requests. */
+/* No drain is announced while a caller waits for that worker, and a plain worker gets nothing in its drain. */
 static void check_peers(rig_t *rig, const unsigned *received_before)
 {
     for (size_t i = 0; i < rig->peers_n; i++) {
@@ -807,7 +829,7 @@ static void check_peers(rig_t *rig, const unsigned *received_before)
         for (size_t k = 0; k < peer->held_n && is_draining; k++) {
             assert_true(rig->records[peer->held[k]].results > 0 || drained(rig) < peer->instance.revision);
         }
-        if (!peer->is_listed || is_draining || peer->instance.state == INSTANCE_SET_UNREADY) {
+        if (!peer->is_listed || (is_draining && !peer->has_status) || peer->instance.state == INSTANCE_SET_UNREADY) {
             assert_int_equal(peer->received, received_before[i]);
         }
         assert_true(!peer->linked || peer->linked->outstanding <= IN_FLIGHT);

@@ -249,11 +249,22 @@ TEST(a_draining_worker_finishes_its_job_and_those_of_plain_callers)
     ask(rig, 'a');
     ask(rig, 'a');
     ask_for(rig, 'p', NULL, 0, 0);
-    client_serve_drain(&rig->core);
+    client_serve_drain(&rig->core, true);
     ask(rig, 'b');
     finish(rig, QUORAL_OK);
     finish(rig, QUORAL_OK);
     assert_sent(rig, "a rejected 2 0;b rejected 4 0;a ok 1 0;p plain 0 0;");
+}
+
+TEST(a_draining_worker_runs_fallback_requests_until_it_is_closed)
+{
+    rig_t *rig = *state;
+    client_serve_drain(&rig->core, false);
+    assert_int_equal(ask(rig, 'a')->refusals, 1);
+    assert_int_equal(ask_for(rig, 'a', "resize", CLIENT_POOL_FALLBACK, HOUR_MS)->starts, 1);
+    finish(rig, QUORAL_OK);
+    client_serve_drain(&rig->core, true);
+    assert_int_equal(ask_for(rig, 'a', "resize", CLIENT_POOL_FALLBACK, HOUR_MS)->refusals, 1);
 }
 
 TEST(only_a_pool_is_told_of_a_failed_handler)
@@ -286,7 +297,7 @@ TEST(a_request_is_either_started_or_handed_back_whatever_the_callers_do)
             } else if (what < 1999) {
                 pass(rig, prng_below(&prng, 2 + seed % 30));
             } else {
-                client_serve_drain(&rig->core);
+                client_serve_drain(&rig->core, true);
             }
         }
         tear_down(&(void *){rig});
