@@ -198,7 +198,20 @@ def test_programs_in_the_manual(member, store, language):
         program.expect("/config/db.*10.0.0.5")
         store.delete(b"/config/db")
         program.expect("delete.*/config/db|{}")
+        store.put(b"/config/large", b"x" * 20000)
+        program.expect("gap: |/config/large")
+        store.delete(b"/config/large")
         program.process.kill()
+
+
+def test_subscriber_in_the_readme_reports_a_large_value(member, store):
+    source = re.search(r"```python\n(import zmq.*?)```", pathlib.Path(support.ROOT, "README.md").read_text("utf-8"),
+                       re.S)[1]
+    program = Program(sys.executable, "-uc", source.replace(":2382", ":%d" % member.publish_port))
+    support.wait_until("it has subscribed", lambda: store.put(b"/config/db", b"1") and "/config/db" in program.read())
+    assert "gap" not in program.read()
+    store.put(b"/config/large", b"x" * 20000)
+    program.expect("gap: ")
 
 
 def test_example_follows_a_cluster_through_failures(new_cluster, example):
