@@ -6,6 +6,7 @@
 
 #include "base/go_quote.h"
 #include "base/go_value.h"
+#include "base/units.h"
 #include "base/xalloc.h"
 #include "cli/go_csv.h"
 
@@ -84,6 +85,15 @@ static char *set_strings(cli_flag_t *flag, const char *value)
     return error;
 }
 
+/* These flags are integers in etcdctl, and also take "5m" or "8MiB" here. */
+static bool set_with_unit(cli_flag_t *flag, const char *value)
+{
+    if (strcmp(flag->def->name, "ttl") == 0) {
+        return units_parse_duration(value, 1000000000, &flag->number);
+    }
+    return strstr(flag->def->name, "-bytes") && units_parse_size(value, &flag->number);
+}
+
 char *flags_set(cli_flag_t *flag, const char *value)
 {
     const char *function = NULL;
@@ -96,7 +106,7 @@ char *flags_set(cli_flag_t *flag, const char *value)
         break;
     case FLAG_INT:
         function = "ParseInt";
-        reason = go_parse_int(value, 0, &flag->number);
+        reason = set_with_unit(flag, value) ? NULL : go_parse_int(value, 0, &flag->number);
         break;
     case FLAG_DURATION: (void)go_parse_duration(value, &flag->number, &error); break;
     case FLAG_STRINGS: error = set_strings(flag, value); break;

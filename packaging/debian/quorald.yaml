@@ -1,5 +1,5 @@
 # Configuration of quorald. The keys are the names of the flags in quorald(8), and etcd's configuration files also work.
-# Durations are integers in nanoseconds, except for heartbeat-interval and election-timeout. After a change, run:
+# Write durations and sizes with a unit, such as 6h or 8GiB. After a change, run:
 #
 #   systemctl restart quorald
 

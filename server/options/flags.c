@@ -8,6 +8,7 @@
 #include "base/go_quote.h"
 #include "base/go_value.h"
 #include "base/confusable.h"
+#include "base/units.h"
 #include "base/xalloc.h"
 #include "server/options/founders.h"
 #include "server/options/gates.h"
@@ -137,21 +138,36 @@ char *flag_find_damage(flag_t flag, const char *text)
     return NULL;
 }
 
+static bool counts_bytes(flag_t flag)
+{
+    return strstr(flag_info(flag)->name, "-bytes") != NULL;
+}
+
+bool flag_parse_with_unit(flag_t flag, const char *text, int64_t *number)
+{
+    if (flag == FLAG_HEARTBEAT || flag == FLAG_ELECTION || flag == FLAG_AUTH_TTL) {
+        return units_parse_duration(text, flag == FLAG_AUTH_TTL ? 1000000000 : 1000000, number);
+    }
+    return counts_bytes(flag) && units_parse_size(text, number);
+}
+
 char *flag_expected(flag_t flag)
 {
     const flag_info_t *info = flag_info(flag);
-    const char *unit = "";
     if (flag == FLAG_HEARTBEAT || flag == FLAG_ELECTION) {
-        unit = " of milliseconds";
-    } else if (flag == FLAG_QUOTA || flag == FLAG_MAX_REQUEST_BYTES ||
-               flag == FLAG_MAX_RESPONSE_BYTES || flag == FLAG_MEMORY_BUDGET) {
-        unit = " of bytes";
+        return xstrdup("a whole number of milliseconds, such as 500 or 2s");
+    }
+    if (flag == FLAG_AUTH_TTL) {
+        return xstrdup("a whole number of seconds, such as 300 or 5m");
+    }
+    if (counts_bytes(flag)) {
+        return xstrdup("a size, such as 1048576, 64MiB or 8GB");
     }
     switch (info->type) {
     case FLAG_TYPE_BOOL: return xstrdup("true or false");
-    case FLAG_TYPE_INT: return xasprintf("a whole number%s", unit);
+    case FLAG_TYPE_INT: return xstrdup("a whole number");
     case FLAG_TYPE_UINT:
-    case FLAG_TYPE_UINT32: return xasprintf("a whole number%s, 0 or more", unit);
+    case FLAG_TYPE_UINT32: return xstrdup("a whole number, 0 or more");
     case FLAG_TYPE_DURATION: return xstrdup("a duration with a unit, such as 300ms or 1h30m");
     case FLAG_TYPE_CHOICE:
     case FLAG_TYPE_LEVEL: return xasprintf("one of %s", info->detail);
@@ -189,6 +205,13 @@ char *flag_set_put(flag_set_t *self, flag_t flag, const char *text)
     flag_value_t *value = &self->values[flag];
     char *error = tolerates_damage(flag) ? NULL : flag_find_damage(flag, text);
     if (error) {
+        return error;
+    }
+    int64_t number = 0;
+    if (flag_parse_with_unit(flag, text, &number)) {
+        char *digits = xasprintf("%lld", (long long)number);
+        error = flag_set_put(self, flag, digits);
+        free(digits);
         return error;
     }
     switch (info->type) {

@@ -86,6 +86,8 @@ void flag_set_reset(flag_set_t *self, flag_t flag);
 /* NULL = the value holds now; else why it does not fit, in the words of Go's flag package; yours. */
 char *flag_set_put(flag_set_t *self, flag_t flag, const char *text)
     __attribute__((warn_unused_result));
+/* Converts a text such as "8GiB" or "2s" for a flag that counts bytes, milliseconds or seconds. */
+bool flag_parse_with_unit(flag_t flag, const char *text, int64_t *number);
 /* What must stand in place of a value that does not fit: "true or false", yours; NULL = the error says it. */
 char *flag_expected(flag_t flag);
 /* Returns whether the flag's value means the same as this text. */

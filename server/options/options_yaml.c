@@ -1,5 +1,5 @@
 /* Parses the configuration file as etcd does. It is one YAML (or JSON) mapping whose keys are named like flags.
- * Numbers, durations (in nanoseconds) and booleans are plain scalars, and lists contain scalars. A null or empty value
+ * Numbers without a unit and booleans are plain scalars, and lists contain scalars. A null or empty value
  * keeps the default. options_ignored.c handles the keys that set nothing. */
 #include <stdlib.h>
 #include <string.h>
@@ -103,7 +103,10 @@ static void note_octal(config_reader_t *self, const char *key, const char *text,
 static void put_number(config_reader_t *self, flag_t flag, const char *key, const char *text)
 {
     char *digits = self->event.is_plain ? yaml_integer(text) : NULL;
-    if (digits) {
+    int64_t number = 0;
+    if (flag_parse_with_unit(flag, text, &number)) {
+        put(self, flag, key, text);
+    } else if (digits) {
         put(self, flag, key, digits);
         note_octal(self, key, text, digits);
     } else {
@@ -125,12 +128,8 @@ static void put_duration(config_reader_t *self, flag_t flag, const char *key, co
         char duration[GO_DURATION_BYTES];
         go_format_duration(nanoseconds, duration);
         put(self, flag, key, duration);
-    } else if (go_parse_duration(text, &nanoseconds, NULL)) {
-        fail(self, self->event.line,
-             xasprintf("%s must be an integer number of nanoseconds: %lld for %s", key,
-                       (long long)nanoseconds, text));
     } else {
-        fail(self, self->event.line, xasprintf("%s must be an integer number of nanoseconds", key));
+        put(self, flag, key, text);
     }
     free(digits);
 }

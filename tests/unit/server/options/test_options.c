@@ -225,13 +225,14 @@ static const struct {
     {"---name", "bad flag syntax: ---name\n"},
     {"--pre-vote=maybe",
      "invalid boolean value \"maybe\" for -pre-vote: parse error (expected true or false)\n"},
-    {"--heartbeat-interval=1s", "invalid value \"1s\" for flag -heartbeat-interval: parse "
-                                "error (expected a whole number of milliseconds, 0 or more)\n"},
-    {"--quota-backend-bytes=10MB", "invalid value \"10MB\" for flag -quota-backend-bytes: "
-                                   "parse error (expected a whole number of bytes)\n"},
+    {"--heartbeat-interval=1us",
+     "invalid value \"1us\" for flag -heartbeat-interval: parse "
+     "error (expected a whole number of milliseconds, such as 500 or 2s)\n"},
+    {"--quota-backend-bytes=10M", "invalid value \"10M\" for flag -quota-backend-bytes: "
+                                  "parse error (expected a size, such as 1048576, 64MiB or 8GB)\n"},
     {"--heartbeat-interval=99999999999999999999",
      "invalid value \"99999999999999999999\" for flag -heartbeat-interval: value out of "
-     "range (expected a whole number of milliseconds, 0 or more)\n"},
+     "range (expected a whole number of milliseconds, such as 500 or 2s)\n"},
     {"--snapshot-count=-1", "invalid value \"-1\" for flag -snapshot-count: parse error "
                             "(expected a whole number, 0 or more)\n"},
     {"--grpc-keepalive-min-time=5",
@@ -774,12 +775,12 @@ TEST(test_environment_conflicts)
     }
     result_of_t r = run("", "ETCD_HEARTBEAT_INTERVAL=zzz");
     assert_error(&r, "invalid value \\\"zzz\\\" for ETCD_HEARTBEAT_INTERVAL: parse error (expected "
-                     "a whole number of milliseconds, 0 or more)");
+                     "a whole number of milliseconds, such as 500 or 2s)");
     done(&r);
     r = run("", "ETCD_DATA_DIR=\"m1\"");
-    assert_error(
-        &r, "invalid value \\\"\\\\\\\"m1\\\\\\\"\\\" for ETCD_DATA_DIR: it is enclosed in "
-            "quotation marks, which are treated as part of the value");
+    assert_error(&r,
+                 "invalid value \\\"\\\\\\\"m1\\\\\\\"\\\" for ETCD_DATA_DIR: it is enclosed in "
+                 "quotation marks, which are treated as part of the value");
     done(&r);
     r = run("--name=y", "ETCD_NAME=");
     assert_int_equal(r.code, 0);

@@ -101,6 +101,24 @@ TEST(test_file)
     options_deinit(&r.options);
 }
 
+TEST(durations_and_sizes_take_units)
+{
+    result_of_t r = load(slice_str("grpc-keepalive-interval: 6h\n"
+                                   "election-timeout: 1.5s\n"
+                                   "auth-token-ttl: '10m'\n"
+                                   "quota-backend-bytes: 8GiB\n"
+                                   "max-request-bytes: \"2 MB\"\n"
+                                   "memory-budget-bytes: 0x1000000B\n"));
+    assert_int_equal(r.code, 0);
+    assert_int_equal(r.options.keepalive_interval_us, UINT64_C(21600000000));
+    assert_int_equal(r.options.election_ms, 1500);
+    assert_int_equal(r.options.auth.simple_ttl_us, 600000000);
+    assert_int_equal(r.options.quota_bytes, UINT64_C(8) << 30);
+    assert_int_equal(r.options.max_request_bytes, 2000000);
+    assert_int_equal(r.options.memory_bytes, 0x1000000B);
+    options_deinit(&r.options);
+}
+
 /* A document marker with nothing after it does not start a document. */
 TEST(test_files_that_say_nothing)
 {
@@ -139,21 +157,20 @@ TEST(test_bad_files)
          "line 2: initial-cluster must not be a mapping; use a single string: name=url,name=url"},
         {"log-outputs: stderr", "line 1: log-outputs must be a list"},
         {"log-outputs: [[a]]", "line 1: log-outputs must contain only scalar values"},
-        {"name: x\nheartbeat-interval: '100'", "line 2: heartbeat-interval must be a whole number "
-                                               "of milliseconds, 0 or more, without quotes"},
-        {"heartbeat-interval: 1s",
-         "line 1: heartbeat-interval must be a whole number of milliseconds, 0 or more"},
+        {"name: x\nheartbeat-interval: '100'",
+         "line 2: heartbeat-interval must be a whole number "
+         "of milliseconds, such as 500 or 2s, without quotes"},
+        {"heartbeat-interval: 1.5ms",
+         "line 1: heartbeat-interval must be a whole number of milliseconds, such as 500 or 2s"},
         {"heartbeat-interval: 100.5",
-         "line 1: heartbeat-interval must be a whole number of milliseconds, 0 or more"},
-        {"quota-backend-bytes: 10MB",
-         "line 1: quota-backend-bytes must be a whole number of bytes"},
+         "line 1: heartbeat-interval must be a whole number of milliseconds, such as 500 or 2s"},
+        {"quota-backend-bytes: 10M",
+         "line 1: quota-backend-bytes must be a size, such as 1048576, 64MiB or 8GB"},
         {"snapshot-count: -1", "line 1: invalid value \\\"-1\\\" for snapshot-count: parse error "
                                "(expected a whole number, 0 or more)"},
-        {"grpc-keepalive-timeout: 10m", "line 1: grpc-keepalive-timeout must be an integer number "
-                                        "of nanoseconds: 600000000000 for "
-                                        "10m"},
         {"grpc-keepalive-timeout: long",
-         "line 1: grpc-keepalive-timeout must be an integer number of nanoseconds"},
+         "line 1: invalid value \\\"long\\\" for grpc-keepalive-timeout: parse error (expected a "
+         "duration with a unit, such as 300ms or 1h30m)"},
         {"pre-vote: 'true'", "line 1: pre-vote must be true or false"},
         {"pre-vote: maybe", "line 1: pre-vote must be true or false"},
         {"name: *x", "line 1: unknown anchor 'x' referenced"},
@@ -255,10 +272,8 @@ TEST(test_templates)
         const char *content, *doubt;
         bool is_unfilled;
     } cases[] = {
-        {"name: '{{ name }}'", "name \"{{ name }}\" contains an unexpanded placeholder",
-         true},
-        {"data-dir: ${DATA}", "data-dir \"${DATA}\" contains an unexpanded placeholder",
-         true},
+        {"name: '{{ name }}'", "name \"{{ name }}\" contains an unexpanded placeholder", true},
+        {"data-dir: ${DATA}", "data-dir \"${DATA}\" contains an unexpanded placeholder", true},
         {"initial-cluster-token: ${TOKEN}",
          "initial-cluster-token \"${TOKEN}\" contains an unexpanded placeholder", false},
         {"data-dir: ~/x", "data-dir \"~/x\" is used literally: quorald does not expand ~ or $",
@@ -267,7 +282,8 @@ TEST(test_templates)
          "advertise-client-urls \"http://$IP:1\" is used literally: quorald does not expand ~ or $",
          false},
         {"initial-cluster-token: x${7a",
-         "initial-cluster-token \"x${7a\" is used literally: quorald does not expand ~ or $", false},
+         "initial-cluster-token \"x${7a\" is used literally: quorald does not expand ~ or $",
+         false},
         {"name: 'm1 # first'",
          "name \"m1 # first\" is used literally, including what looks like a comment", false},
         {"name: m1 // first",
@@ -380,9 +396,10 @@ TEST(test_letter_case_of_keys_does_not_matter)
             *c = (char)(*c >= 'a' && *c <= 'z' ? *c - 'a' + 'A' : *c);
         }
         if (info->in_file) {
-            const char *instead = i == FLAG_INITIAL_CLUSTER ? "; use a single string: name=url,name=url"
-                                  : info->type == FLAG_TYPE_URLS ? "; use a single comma-separated string"
-                                                                 : "";
+            const char *instead =
+                i == FLAG_INITIAL_CLUSTER      ? "; use a single string: name=url,name=url"
+                : info->type == FLAG_TYPE_URLS ? "; use a single comma-separated string"
+                                               : "";
             char *error = xasprintf("line 1: %s must not be a mapping%s", info->name, instead);
             assert_file_error(slice_str(text), error);
             free(error);
@@ -410,8 +427,7 @@ TEST(test_documented_spelling_wins)
         result_of_t r = load(slice_str(files[i]));
         assert_int_equal(r.code, 0);
         assert_string_equal(r.options.name, "right");
-        assert_int_equal(
-            count_notes(&r.options, "duplicate key in configuration file"), 1);
+        assert_int_equal(count_notes(&r.options, "duplicate key in configuration file"), 1);
         options_deinit(&r.options);
     }
 }
