@@ -3,8 +3,8 @@
 #include <assert.h>
 
 #define REJOIN                                                                                     \
-    "stop the member, move its data directory aside, and add it again (with --join, just start "   \
-    "it)"
+    "stop the member, move its data directory aside (`quorald reset`), and add it again "          \
+    "(with --join, just start it)"
 #define GUIDE "see \"Resolve a conflict\" in the recovery guide"
 
 static const struct {

@@ -36,7 +36,7 @@
     "one of the two members was first started with a different --initial-cluster or "              \
     "--initial-cluster-token or without --initial-cluster-state=existing, or it was restored or "  \
     "has lost its data; decide which cluster to keep, then move the other member's data "          \
-    "directory aside and start it with the correct flags"
+    "directory aside (`quorald reset`) and start it with the correct flags"
 
 /* A format that takes the cluster's level. */
 #define ABOVE_MAX_LEVEL                                                                            \

@@ -109,9 +109,10 @@ static void decide(joiner_t *self, uint64_t now_us)
         return;
     }
     self->has_news = false;
-    if (!joiner_apply_decide(self)) {
+    if (self->cfg.mode == JOINER_RESTORED || !joiner_apply_decide(self)) {
         joiner_found_decide(self, now_us);
     }
+    self->requested_id = 0;
 }
 
 /* Logs a status only after it has lasted for several polls, so that a normal start stays quiet. */

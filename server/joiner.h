@@ -12,9 +12,10 @@
 typedef struct joiner joiner_t;
 
 typedef enum {
-    JOINER_EMPTY,      /* the member has no log; ends with FOUND, JOIN or FAIL */
-    JOINER_DAMAGED,    /* its data is unusable; ends with JOIN or FAIL */
-    JOINER_REGISTERING /* it is running, and keeps its ID; ends with REGISTERED or FAIL */
+    JOINER_EMPTY,       /* the member has no log; ends with FOUND, JOIN or FAIL */
+    JOINER_DAMAGED,     /* its data is unusable; ends with JOIN or FAIL */
+    JOINER_REGISTERING, /* it is running, and keeps its ID; ends with REGISTERED or FAIL */
+    JOINER_RESTORED     /* it has not run since `quorald restore`; ends with FOUND or FAIL */
 } joiner_mode_t;
 
 /* joiner_new copies everything. */
@@ -34,9 +35,11 @@ typedef struct {
     slice_t promise;    /* EMPTY: the bytes of the last SAVE_PROMISE, if they are still on disk */
     slice_t evidence;   /* EMPTY: likewise for SAVE_EVIDENCE */
     bool has_set_aside; /* EMPTY: never found a cluster. DAMAGED: FAIL at once. */
+    /* RESTORED: the cluster will admit no applicants, so wait for all founders, and add them as `member add` does. */
+    bool adds_founders;
 
     /* REGISTERING: the member's identity and newest configuration, whose members are contacted as well as the founders.
-     * DAMAGED: the same, as far as they can still be read; otherwise 0 and empty. */
+     * DAMAGED: the same, as far as they can still be read; otherwise 0 and empty. RESTORED: only the IDs. */
     uint64_t cluster_id, member_id;
     slice_t configuration;
 } joiner_cfg_t;
@@ -50,7 +53,8 @@ typedef enum {
 
     /* Each of the following is the last action. After FOUND and JOIN, and at every start with a WAL, the shell must
      * durably delete the promise before the member runs. Otherwise, losing only the WAL would let an ID vote twice.
-     * It deletes the evidence too, whose purpose the WAL now serves. */
+     * It deletes the evidence too, whose purpose the WAL now serves. A RESTORED member has a WAL, and appends the
+     * configuration of FOUND to it. */
     JOINER_FOUND, /* create the WAL with wal_initial_cluster and the configuration in `bytes` */
     JOINER_JOIN, /* set damaged data aside, then create an empty WAL with the configuration in `bytes` */
     JOINER_REGISTERED, /* `text` is a warning for the log, or NULL */

@@ -39,6 +39,10 @@ bytes_t *joiner_apply_request(const joiner_t *self)
     Quoral__JoinRequest request = QUORAL__JOIN_REQUEST__INIT;
     request.round = self->poll;
     request.application = application.cluster_id ? &application : NULL;
+    if (self->cfg.mode == JOINER_RESTORED) {
+        request.restored_id = self->restored_id;
+        request.founders_hash = self->founders_hash;
+    }
     bytes_t *encoded = join_message_encode(&request.base);
     free(member.peer_urls);
     return encoded;

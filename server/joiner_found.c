@@ -97,7 +97,9 @@ static void make_promise(joiner_t *self, const bytes_t *proposal)
 /* No other process has seen this promise, so the ID can still make one. */
 void joiner_decline_promise(joiner_t *self, const char *reason, uint64_t now_us)
 {
-    assert(self->promised && !self->obstacle);
+    assert(self->promised || self->restored_id);
+    self->restored_id = 0;
+    free(self->obstacle);
     bytes_unref(&self->promised);
     self->promised_cluster_id = 0;
     self->obstacle = xstrdup(reason);
@@ -109,8 +111,10 @@ void joiner_found_init(joiner_t *self, slice_t promise)
     self->founders_hash = joiner_founders_hash(&self->founders);
     self->founder_id = joiner_draw_id(self);
     self->round_first_poll = self->poll + 1;
+    self->restored_id = self->cfg.mode == JOINER_RESTORED ? self->cfg.cluster_id
+                                                          : joiner_restore_confirmed(promise);
     /* An ID has never voted while its promise is on disk, so an unreadable promise is no worse than an empty disk. */
-    if (promise.len > 0 && !restore_promise(self, promise)) {
+    if (promise.len > 0 && !self->restored_id && !restore_promise(self, promise)) {
         release_promise(self);
     }
 }
@@ -158,7 +162,12 @@ bytes_t *joiner_answer(joiner_t *self, slice_t request)
     if (decoded->application) {
         joiner_note_applicant(self, decoded->application);
     }
-    char *reason = survivor_reason(self);
+    if (decoded->restored_id && decoded->founders_hash == self->founders_hash) {
+        self->requested_id = decoded->restored_id;
+        self->has_news = true;
+    }
+    char *reason =
+        self->restored_id ? xstrdup("it takes part in a restore") : survivor_reason(self);
     Quoral__JoinReply reply = QUORAL__JOIN_REPLY__INIT;
     reply.round = decoded->round;
     reply.state = reason ? QUORAL__JOIN_REPLY__STATE__SURVIVOR : promise_state(self);
@@ -172,6 +181,8 @@ bytes_t *joiner_answer(joiner_t *self, slice_t request)
     reply.n_founders = self->founders.count;
     reply.expected = self->cfg.expected;
     reply.never_votes = self->cfg.never_votes;
+    reply.restored_id = self->restored_id;
+    reply.is_restored = self->cfg.mode == JOINER_RESTORED;
     bytes_t *encoded = join_message_encode(&reply.base);
     free(reply.peer_urls);
     free(reply.founders);
@@ -182,8 +193,7 @@ bytes_t *joiner_answer(joiner_t *self, slice_t request)
 
 /* ---- the proposal ---- */
 
-/* Returns both lists if the contact's --join differs from this member's, or NULL. The caller frees the text. */
-static char *compare_founders(const joiner_t *self, const joiner_contact_t *contact)
+char *joiner_compare_founders(const joiner_t *self, const joiner_contact_t *contact)
 {
     const Quoral__JoinReply *reply = contact->reply;
     bool is_same = reply->n_founders == self->founders.count;
@@ -238,7 +248,7 @@ static char *check_founder(const joiner_t *self, size_t at)
             "the founder %s does not found a new cluster, because %s; its log says what to do", url,
             reply->reason);
     }
-    char *difference = compare_founders(self, self->round[at]);
+    char *difference = joiner_compare_founders(self, self->round[at]);
     if (difference) {
         return difference;
     }
@@ -384,7 +394,7 @@ static void wait_for_silent(joiner_t *self)
     for (size_t i = 0; i < self->contact_count; i++) {
         const joiner_contact_t *contact = &self->contacts[i];
         char *difference =
-            contact->is_founder && contact->reply ? compare_founders(self, contact) : NULL;
+            contact->is_founder && contact->reply ? joiner_compare_founders(self, contact) : NULL;
         if (difference) {
             joiner_wait(self, difference);
             return;
@@ -420,6 +430,16 @@ static char *advise_survivor(const joiner_t *self, const char *reason)
 
 void joiner_found_decide(joiner_t *self, uint64_t now_us)
 {
+    if (self->cfg.mode == JOINER_RESTORED) {
+        joiner_restore_decide(self, has_listened(self, now_us));
+        return;
+    }
+    if (joiner_restore_confirm(self, self->requested_id) || self->restored_id) {
+        joiner_wait(self, xstrdup("waiting for the member that was restored from a backup; start "
+                                  "it, and check its log. If you have given that restore up, stop "
+                                  "this member and run `quorald reset`"));
+        return;
+    }
     if (self->promised && self->founders_cluster_id == 0 &&
         joiner_was_pinged_by(self, self->promised_cluster_id)) {
         joiner_found_complete(self); /* the sender has seen the promises of all founders */

@@ -5,6 +5,7 @@
  *   joiner_evidence.c  storing the evidence of earlier clusters
  *   joiner_founders.c  the processes that take part in founding
  *   joiner_found.c     founding: proposals and promises
+ *   joiner_restore.c   confirming a restore, and waiting for confirmations
  *   joiner_apply.c     applying to an existing cluster */
 #pragma once
 
@@ -16,6 +17,7 @@
 _Static_assert(LIMIT_URLS <= LIMIT_MEMBERS, "all hosts of a name fit into a configuration");
 
 enum {
+    JOINER_CONFIRMATION_BYTES = 16, /* a cluster ID and its complement; every promise is longer */
     JOINER_CONTACTS_MAX = 2 * LIMIT_MEMBERS, /* all founders, and as many other members */
     JOINER_PINGERS_MAX = 8                   /* more than one is already a misconfiguration */
 };
@@ -69,6 +71,10 @@ struct joiner {
     bytes_t *promised; /* the configuration; NULL if there is no promise */
     uint64_t promised_cluster_id;
     bool is_withdrawn;
+
+    /* Restoring. Each is the ID of a restored cluster, or 0. */
+    uint64_t restored_id;  /* this member's own, or the one that it has confirmed */
+    uint64_t requested_id; /* the one that has asked since the last decision */
 
     /* Applying: */
     uint64_t applicant_id;
@@ -125,16 +131,27 @@ bool joiner_evidence_save(joiner_t *self);
 bool joiner_founders_answer(const joiner_t *self);
 /* Returns whether those replies all belong to the current round, and if so fills in `round`. */
 bool joiner_founders_gather(joiner_t *self);
+bool joiner_is_in_round(const joiner_t *self, uint64_t member_id);
 /* Returns the least number of founders, which is also the number of voters in a new cluster. */
 size_t joiner_founders_needed(const joiner_t *self);
 
 /* ---- joiner_found.c ---- */
 
 void joiner_found_init(joiner_t *self, slice_t promise);
-/* Called when no member of any cluster answers. */
+/* Called when no member of any cluster answers, and always for a restored member. */
 void joiner_found_decide(joiner_t *self, uint64_t now_us);
 /* Founds the promised cluster. */
 void joiner_found_complete(joiner_t *self);
+/* Returns both lists if the contact's --join differs from this member's, or NULL. The caller frees the text. */
+char *joiner_compare_founders(const joiner_t *self, const joiner_contact_t *contact);
+
+/* ---- joiner_restore.c ---- */
+
+/* Queues SAVE_PROMISE and returns true if this member may confirm the restore. `cluster_id` may be 0. */
+bool joiner_restore_confirm(joiner_t *self, uint64_t cluster_id);
+/* Returns the cluster ID if the stored promise is a confirmation, or 0. */
+uint64_t joiner_restore_confirmed(slice_t stored);
+void joiner_restore_decide(joiner_t *self, bool has_listened);
 
 /* ---- joiner_apply.c ---- */
 

@@ -17,6 +17,7 @@
 #include "server/memory_shell.h"
 #include "server/node_shell.h"
 #include "server/options/options_shell.h"
+#include "server/restore_shell.h"
 #include "server/signals_shell.h"
 
 extern char **environ;
@@ -106,6 +107,8 @@ int main(int argc, char **argv)
         code = 0;
     } else if (code < 0 && options.action == OPTIONS_HEALTH) {
         code = health_socket_query(stdout);
+    } else if (code < 0 && (options.action == OPTIONS_RESTORE || options.action == OPTIONS_RESET)) {
+        code = restore_shell_run(&options);
     } else if (code < 0) {
         code = serve(argv, &options, log);
     }

@@ -10,6 +10,7 @@
 #include "server/node_wal_shell.h"
 #include "server/replacement_shell.h"
 #include "store/data_dir/data_dir_join.h"
+#include "store/data_dir/data_dir_reset.h"
 #include "store/data_dir/restore_leftovers.h"
 #include "store/wal/wal_dir.h"
 
@@ -71,6 +72,8 @@ static char *prepare_new(void *context, bool is_founding)
     if (rc == 0 && self->mark != DAMAGE_NONE) {
         rc = data_dir_clear_marks(cfg->dir, &error);
     }
+    /* The note would make this member a sole voter, if the restored files were deleted by hand. */
+    rc = rc ? rc : data_dir_delete_note(cfg->dir, NOTE_UNCONFIRMED, &error);
     if (rc == 0 && is_founding) {
         rc = data_dir_limit(cfg->dir, &error);
     }
@@ -94,8 +97,8 @@ static char *find_or_create(opening_t *self, bool *is_new)
         error = replacement_run(&self->wal, &data->recovered, &error);
     } else if (!error && !self->has_log) {
         error = node_wal_create(&self->wal);
-    } else if (!error && self->wal.options->join.founders.count > 0) {
-        error = node_join_resume(self->wal.join, &data->recovered);
+    } else if (!error) {
+        error = node_wal_resume(&self->wal, &data->recovered);
     }
     *is_new = self->is_damaged || !self->has_log;
     if (error || !*is_new || node_wal_read(&self->wal, &data->recovered, &error) != 0) {
@@ -175,6 +178,7 @@ char *node_data_open(node_data_t *self, const node_join_cfg_t *cfg, metrics_t me
                          .metrics = metrics};
     bool is_new = false;
     char *error = force_flag_init(&self->force, cfg);
+    error = error ? error : data_dir_check_reset(cfg->dir);
     error = error ? error : replacement_begin(cfg->options, cfg->dir, &opening.mark);
     error = error ? error : find_or_create(&opening, &is_new);
     error = error || is_new ? error : check_conflicts(&opening);

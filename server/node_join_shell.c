@@ -47,16 +47,32 @@ static char *run_joiner(const node_join_cfg_t *cfg, joiner_shell_t *shell,
     return NULL;
 }
 
+static char *listen_for_peers(const node_join_cfg_t *cfg, const node_join_damage_t *former)
+{
+    char *error = node_listeners_probe(cfg->listeners);
+    error = error ? error
+                  : find_addresses(cfg, former->identity.member_id, former->configuration,
+                                   former->timeout_us);
+    return error ? error : node_listeners_serve_peers(cfg->listeners, cfg->inbound);
+}
+
+static joiner_shell_t *new_shell(const node_join_cfg_t *cfg, joiner_cfg_t joiner)
+{
+    const joiner_shell_cfg_t shell = {.options = cfg->options,
+                                      .log = cfg->log,
+                                      .curve = cfg->curve,
+                                      .relay = cfg->relay,
+                                      .inbound = cfg->inbound,
+                                      .stop_fd = -1};
+    return joiner_shell_new(&shell, joiner);
+}
+
 char *node_join(const node_join_cfg_t *cfg, const node_join_damage_t *damage,
                 node_join_result_t *result)
 {
     *result = (node_join_result_t){0};
     const node_join_damage_t former = damage ? *damage : (node_join_damage_t){0};
-    char *error = node_listeners_probe(cfg->listeners);
-    error = error ? error
-                  : find_addresses(cfg, former.identity.member_id, former.configuration,
-                                   former.timeout_us);
-    error = error ? error : node_listeners_serve_peers(cfg->listeners, cfg->inbound);
+    char *error = listen_for_peers(cfg, &former);
     bytes_t *promise = NULL;
     if (error || (!damage && data_dir_read_note(cfg->dir, NOTE_PROMISE, &promise, &error) != 0)) {
         return error;
@@ -67,22 +83,16 @@ char *node_join(const node_join_cfg_t *cfg, const node_join_damage_t *damage,
         return error;
     }
     char *set_aside = data_dir_find_set_aside(cfg->dir);
-    joiner_shell_cfg_t shell_cfg = {.options = cfg->options,
-                                    .log = cfg->log,
-                                    .curve = cfg->curve,
-                                    .relay = cfg->relay,
-                                    .inbound = cfg->inbound,
-                                    .stop_fd = -1};
     joiner_shell_t *shell =
-        joiner_shell_new(&shell_cfg, (joiner_cfg_t){.mode = damage ? JOINER_DAMAGED : JOINER_EMPTY,
-                                                    .incarnation = clock_unix_us(),
-                                                    .timeout_us = former.timeout_us,
-                                                    .promise = bytes_slice(promise),
-                                                    .evidence = bytes_slice(evidence),
-                                                    .has_set_aside = set_aside != NULL,
-                                                    .cluster_id = former.identity.cluster_id,
-                                                    .member_id = former.identity.member_id,
-                                                    .configuration = former.configuration});
+        new_shell(cfg, (joiner_cfg_t){.mode = damage ? JOINER_DAMAGED : JOINER_EMPTY,
+                                      .incarnation = clock_unix_us(),
+                                      .timeout_us = former.timeout_us,
+                                      .promise = bytes_slice(promise),
+                                      .evidence = bytes_slice(evidence),
+                                      .has_set_aside = set_aside != NULL,
+                                      .cluster_id = former.identity.cluster_id,
+                                      .member_id = former.identity.member_id,
+                                      .configuration = former.configuration});
     free(set_aside);
     bytes_unref(&promise);
     bytes_unref(&evidence);
@@ -96,4 +106,22 @@ char *node_join_resume(const node_join_cfg_t *cfg, const wal_recovered_t *recove
     uint64_t index = 0;
     const bytes_t *configuration = wal_recovered_configuration(recovered, &index);
     return find_addresses(cfg, recovered->identity.member_id, bytes_slice(configuration), 0);
+}
+
+char *node_join_restored(const node_join_cfg_t *cfg, wal_identity_t identity, bool has_auth,
+                         node_join_result_t *result)
+{
+    *result = (node_join_result_t){0};
+    char *error = listen_for_peers(cfg, &(node_join_damage_t){0});
+    if (error) {
+        return error;
+    }
+    joiner_shell_t *shell =
+        new_shell(cfg, (joiner_cfg_t){.mode = JOINER_RESTORED,
+                                      .adds_founders = has_auth && cfg->options->join.is_open,
+                                      .cluster_id = identity.cluster_id,
+                                      .member_id = identity.member_id});
+    error = run_joiner(cfg, shell, result);
+    joiner_shell_destroy(&shell);
+    return error;
 }

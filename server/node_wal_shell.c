@@ -422,3 +422,37 @@ char *node_wal_make_writable(const node_wal_cfg_t *cfg, wal_recovered_t *recover
     }
     return error;
 }
+
+/* ---- the first start after `quorald restore` ---- */
+
+static char *confirm_restore(const node_wal_cfg_t *cfg, wal_recovered_t *recovered, bool has_auth)
+{
+    node_join_result_t result;
+    char *error = node_join_restored(cfg->join, recovered->identity, has_auth, &result);
+    error = error ? error : repair(cfg->dir, recovered);
+    error = error ? error : append_in_new_term(recovered, cfg->dir, result.configuration);
+    bytes_unref(&result.configuration);
+    if (error || node_wal_read(cfg, recovered, &error) != 0) {
+        return error;
+    }
+    log_write(cfg->log, LEVEL_INFO, LOG_HERE, "the founders have confirmed the restore",
+              LOG_FIELDS(log_hex("cluster-id", recovered->identity.cluster_id)));
+    return NULL;
+}
+
+char *node_wal_resume(const node_wal_cfg_t *cfg, wal_recovered_t *recovered)
+{
+    const data_dir_t *dir = cfg->join->dir;
+    bool uses_join = cfg->options->join.founders.count > 0;
+    bytes_t *note = NULL;
+    char *error = NULL;
+    if (data_dir_read_note(dir, NOTE_UNCONFIRMED, &note, &error) != 0) {
+        return error;
+    }
+    if (!note) {
+        return uses_join ? node_join_resume(cfg->join, recovered) : NULL;
+    }
+    error = uses_join ? confirm_restore(cfg, recovered, bytes_len(note) > 0) : NULL;
+    bytes_unref(&note);
+    return error || data_dir_delete_note(dir, NOTE_UNCONFIRMED, &error) != 0 ? error : NULL;
+}

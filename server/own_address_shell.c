@@ -198,3 +198,19 @@ char *own_address_check_founder(const options_t *options)
     resolver_destroy(&resolver);
     return obstacle;
 }
+
+bool own_address_may_be_founder(const options_t *options)
+{
+    own_facts_t facts = {
+        .is_local = is_local, .find_source = find_source, .is_certified = is_certified};
+    if (options->peer_curve_secret_key) {
+        read_key_urls(options->peer_curve_secret_key, &facts.key_urls);
+    }
+    own_address_t own = {0};
+    char *error = find_once(options, &facts, &own); /* the member reports it when it starts */
+    bool may_be = error || own.is_founder || own.certainty >= OWN_MAY_BE_FOUNDER;
+    free(error);
+    own_address_deinit(&own);
+    urls_deinit(&facts.key_urls);
+    return may_be && !options->join.never_votes;
+}

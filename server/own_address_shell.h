@@ -22,3 +22,5 @@ char *own_address_apply(const own_address_cfg_t *cfg, options_t *options)
     __attribute__((warn_unused_result));
 /* Runs own_address_check_unique on the present DNS records. */
 char *own_address_check_founder(const options_t *options) __attribute__((warn_unused_result));
+/* Returns false only if this member is certainly not a founder. Does not wait for DNS records to appear. */
+bool own_address_may_be_founder(const options_t *options);

@@ -27,6 +27,7 @@ void options_deinit(options_t *self)
     }
     free(self->notes);
     free(self->file);
+    free(self->restore_file);
     free(self->refuses_new);
     for (size_t i = 0; i < self->log.output_count; i++) {
         free(self->log.outputs[i]);
@@ -231,8 +232,15 @@ static int parse(flag_set_t *flags, int argc, char *const *argv, char *const *en
         return 0;
     }
     code = load_values(flags, environment, read_file, self);
+    if (code == 0 && options_needs_packaged_file(flags, self)) {
+        code = load_file(flags, "/etc/quoral/quorald.yaml", read_file, self);
+    }
     if (code != 0) {
         return code;
+    }
+    char *misuse = options_check_command(flags, self);
+    if (misuse) {
+        return fail(self, misuse);
     }
     size_t checked = self->note_count;
     char *error = options_prepare_join(flags, self);

@@ -20,6 +20,8 @@ typedef enum {
     OPTIONS_VERSION,
     OPTIONS_PRINT_WIRING,
     OPTIONS_HEALTH,
+    OPTIONS_RESTORE,
+    OPTIONS_RESET,
 } options_action_t;
 
 /* A log line to be written once the log is open. */
@@ -81,6 +83,8 @@ typedef struct {
 
 typedef struct {
     options_action_t action;
+    char *restore_file;   /* for OPTIONS_RESTORE */
+    bool keeps_revision;  /* likewise */
     char host_name[256];  /* an input of options_parse: with --join, the default of --name */
     option_note_t *notes; /* in order; with exit code 1, the last one is the error */
     size_t note_count, note_capacity;

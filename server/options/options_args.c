@@ -128,6 +128,10 @@ int options_parse_args(flag_set_t *flags, int argc, char *const *argv, bool *hel
             next++;
             break;
         }
+        if (options_take_command_word(self, word)) {
+            next++;
+            continue;
+        }
         if (word[0] != '-' || word[1] == '\0') {
             break;
         }

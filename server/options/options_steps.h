@@ -98,3 +98,10 @@ void options_disable_conflicting_defaults(options_t *self);
 /* If there is a configuration file, rewrites the flags in a message as its keys: "--name is …" becomes "configuration
  * file c: line 3: name is …". Takes `text`; the caller frees the result. */
 char *options_locate(const options_t *self, char *text);
+
+/* Returns whether this word of the command line is a command or one of its arguments, and if so stores it. */
+bool options_take_command_word(options_t *self, const char *word);
+/* Returns whether there is a command, but no setting at all. It then applies to the Debian package's member. */
+bool options_needs_packaged_file(const flag_set_t *flags, const options_t *self);
+/* Returns NULL, or an error that the caller frees. */
+char *options_check_command(const flag_set_t *flags, const options_t *self);

@@ -128,20 +128,25 @@ int data_dir_check_movable(const data_dir_t *self, char **error)
     return rc || dir_is_missing(self->io, self->root) ? rc : try_move(self, self->root, error);
 }
 
-static int move_data(const data_dir_t *self, char **error)
+int move_store(io_t *io, const char *from, const char *to, char **error)
+{
+    return move_entries(io, from, to, is_store, error);
+}
+
+int move_data(const data_dir_t *self, const char *name, bool (*is_chosen)(const char *name),
+              char **error)
 {
     io_t *io = self->io;
-    char *aside = xasprintf("%s/" SET_ASIDE_DIR, self->path);
+    char *aside = xasprintf("%s/%s", self->path, name);
     char *member = xasprintf("%s/member", aside);
     bool is_separate = false;
     int rc = is_wal_separate(self, &is_separate, error);
-    char *wal =
-        is_separate ? xasprintf("%s/" SET_ASIDE_DIR, self->wal) : xasprintf("%s/wal", member);
+    char *wal = is_separate ? xasprintf("%s/%s", self->wal, name) : xasprintf("%s/wal", member);
     rc = rc ? rc : make_durable_dir(io, aside, self->path, error);
     rc = rc ? rc : make_durable_dir(io, member, aside, error);
     rc = rc ? rc : make_durable_dir(io, wal, is_separate ? self->wal : member, error);
     rc = rc ? rc : move_entries(io, self->wal, wal, wal_is_own_file, error);
-    rc = rc ? rc : move_entries(io, self->member, member, is_store, error);
+    rc = rc ? rc : move_entries(io, self->member, member, is_chosen, error);
     free(wal);
     free(member);
     free(aside);
@@ -161,7 +166,7 @@ int finish_setting_aside(const data_dir_t *self, char **error)
         rc = dir_create_file(self->io, self->member, SETTING_ASIDE_FILE, error);
     }
     free(aside);
-    rc = rc ? rc : move_data(self, error);
+    rc = rc ? rc : move_data(self, SET_ASIDE_DIR, is_store, error);
     for (data_dir_note_t note = 0; note < NOTE_COUNT; note++) {
         rc = rc ? rc : data_dir_delete_note(self, note, error);
     }

@@ -9,7 +9,10 @@ static const char *const files[NOTE_COUNT] = {[NOTE_PROMISE] = "PROMISE",
                                               [NOTE_EARLIER_CLUSTER] = "EARLIER_CLUSTER",
                                               [NOTE_CONFLICT] = "CONFLICT",
                                               [NOTE_FORCED] = "FORCED",
-                                              [NOTE_SMALLEST_BUDGET] = "SMALLEST_BUDGET"};
+                                              [NOTE_SMALLEST_BUDGET] = "SMALLEST_BUDGET",
+                                              [NOTE_RESTORED] = "RESTORED",
+                                              [NOTE_UNCONFIRMED] = "UNCONFIRMED",
+                                              [NOTE_RESETTING] = "RESETTING"};
 
 /* No valid note is this long. A longer file is read in part, and its user rejects it. */
 enum { NOTE_BYTES_MAX = 1 << 20 };

@@ -24,15 +24,14 @@ typedef struct {
 
 /* ---- directories ---- */
 
-/* Removes a file or a directory recursively. A missing one is not an error. */
-static int remove_tree(io_t *io, const char *path)
+int restore_remove_tree(io_t *io, const char *path)
 {
     char **names = NULL;
     size_t count = 0;
     int rc = io_list(io, path, &names, &count);
     for (size_t i = 0; rc >= 0 && i < count; i++) {
         char *inside = xasprintf("%s/%s", path, names[i]);
-        rc = remove_tree(io, inside);
+        rc = restore_remove_tree(io, inside);
         free(inside);
     }
     io_names_free(&names, count);
@@ -126,7 +125,7 @@ static int clear_wal_dir(const member_restore_t *self, bool keeps_dir)
     for (size_t i = 0; rc == 0 && i < count; i++) {
         if (is_wal_content(names[i]) || (!keeps_dir && strcmp(names[i], "LOCK") == 0)) {
             char *path = xasprintf("%s/%s", self->cfg->wal_dir, names[i]);
-            rc = remove_tree(self->io, path);
+            rc = restore_remove_tree(self->io, path);
             free(path);
         }
     }
@@ -216,7 +215,7 @@ static char *begin(member_restore_t *self)
         return error;
     }
     char *member = staging_path(self, "member");
-    int rc = remove_tree(self->io, member);
+    int rc = restore_remove_tree(self->io, member);
     error = rc ? io_failure("remove", member, rc) : claim_wal_dir(self);
     free(member);
     return error;
@@ -228,7 +227,7 @@ static void end(member_restore_t *self, bool is_done)
     int rc = 0;
     if (self->lock) {
         rc = !is_done && self->has_wal_dir ? clear_wal_dir(self, self->keeps_wal_dir) : 0;
-        rc = rc ? rc : remove_tree(self->io, self->staging);
+        rc = rc ? rc : restore_remove_tree(self->io, self->staging);
         (void)io_close(self->io, &self->lock);
     }
     if (!is_done && self->was_missing) {
@@ -260,18 +259,17 @@ static char *fill_store(const member_restore_t *self, data_dir_t *dir)
     return synced ? io_failure("sync", data_dir_store(dir), synced) : error;
 }
 
-/* Creates the WAL as it would be after installing a snapshot from another member. */
-static char *create_wal(const member_restore_t *self, const data_dir_t *dir)
+char *restore_create_wal(io_t *io, const restore_cfg_t *cfg, const char *path)
 {
-    const wal_initial_t initial = {.identity = self->cfg->identity,
+    const wal_initial_t initial = {.identity = cfg->identity,
                                    .term = LOAD_TERM,
                                    .base_index = LOAD_INDEX,
                                    .base_term = LOAD_TERM,
                                    .configuration_index = 1,
-                                   .configuration = self->cfg->configuration,
+                                   .configuration = cfg->configuration,
                                    .commit = LOAD_INDEX};
     char *error = NULL;
-    return wal_create(self->io, data_dir_wal(dir), &initial, &error) ? error : NULL;
+    return wal_create(io, path, &initial, &error) ? error : NULL;
 }
 
 static char *build(const member_restore_t *self)
@@ -284,7 +282,7 @@ static char *build(const member_restore_t *self)
     }
     error = fill_store(self, dir);
     if (!error && data_dir_limit(dir, &error) == 0) {
-        error = create_wal(self, dir);
+        error = restore_create_wal(self->io, self->cfg, data_dir_wal(dir));
     }
     data_dir_close(&dir);
     return error;

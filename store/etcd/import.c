@@ -216,6 +216,7 @@ static char *take_auth(etcd_import_t *self)
         return xstrdup(BOLT_DAMAGED);
     }
     state.is_enabled = state.is_enabled && !self->cfg->disables_auth;
+    self->out->has_auth = state.is_enabled;
     sum_number(self, state.is_enabled);
     sum_number(self, state.revision);
     char *error = written(self, mvcc_auth_set_state(self->mvcc, &state));
@@ -273,6 +274,13 @@ static char *set_revisions(etcd_import_t *self)
     out->compacted = self->compacted;
     if (self->cfg->bump) {
         out->revision = out->compacted = latest + (int64_t)self->cfg->bump;
+    } else if (self->cfg->clock_revision > latest) {
+        out->revision = out->compacted = self->cfg->clock_revision;
+    } else if (self->cfg->clock_revision) {
+        return xasprintf("the new revision is derived from the time, and would not exceed the "
+                         "backup's (%" PRId64 "): correct this machine's clock, or pass "
+                         "--keep-revision and restart all clients",
+                         latest);
     }
     return NULL;
 }

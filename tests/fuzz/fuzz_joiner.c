@@ -51,6 +51,7 @@ static void reply(joiner_t *joiner, const char *url, uint64_t round, slice_t *in
     base.state = input_byte(input) % 5;
     base.cluster_id = base.state ? 1 : 0;
     base.member_id = 2;
+    base.restored_id = base.state == QUORAL__JOIN_REPLY__STATE__SURVIVOR;
     base.name = b;
     base.peer_urls = &founders[1];
     base.n_peer_urls = 1;
@@ -96,7 +97,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     error = error ? error : urls_parse(&founders, "http://a:1,http://b:1");
     assert(!error);
     uint8_t flags = input_byte(&input);
-    joiner_mode_t mode = flags % 3;
+    joiner_mode_t mode = flags % 16 == 15 ? JOINER_RESTORED : flags % 3;
     slice_t stored = input_bytes(&input, 255);
     const joiner_cfg_t cfg = {.mode = mode,
                               .name = "a",
@@ -104,6 +105,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
                               .founders = &founders,
                               .expected = flags >> 6,
                               .is_founder = true,
+                              .adds_founders = flags & 16,
                               .incarnation = 1,
                               .election_timeout_us = 1000000,
                               .promise = stored,

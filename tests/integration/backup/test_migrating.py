@@ -5,6 +5,7 @@ The machines share a network namespace that has the page's addresses. The test s
 
 import os
 import re
+import shlex
 import subprocess
 
 import pytest
@@ -24,7 +25,9 @@ class Service(support.Server):
     def __init__(self, machine, binary, data_dir):
         super().__init__(binary, data_dir, label="%s of %s" % (os.path.basename(binary), machine.name))
         self.host, self.client_port, self.peer_port = machine.address, 2379, 2380
-        self.extra = ["--name=" + machine.name, "--initial-cluster=" + MEMBERS, "--advertise-client-urls=" + self.url,
+        is_etcd = data_dir.endswith("etcd")
+        members = ["--initial-cluster=" + MEMBERS] if is_etcd else ["--join=" + MEMBERS, "--allow-open-join"]
+        self.extra = ["--name=" + machine.name, *members, "--advertise-client-urls=" + self.url,
                       "--initial-advertise-peer-urls=" + self.peer_url, *TIMING]
 
 
@@ -51,14 +54,17 @@ class Machine:
         """Returns the output."""
         own, cluster, others = command.partition(" --initial-cluster ")
         own = re.sub(r"\bm1\b", self.name, own).replace("10.0.0.1", self.address)
-        service = re.fullmatch("systemctl (start|stop) (etcd|quorald)", own)
+        service = re.fullmatch("systemctl (start|stop)(?: --no-block)? (etcd|quorald)", own)
         if service and service.group(1) == "start":
             self.services[service.group(2)].start(wait=False)
             return ""
         if service:
             self.services[service.group(2)].terminate()
             return ""
-        done = subprocess.run(["bash", "-c", self.here(own + cluster + others)], stdout=subprocess.PIPE,
+        line = self.here(own + cluster + others)
+        if line.startswith("quorald "):  # the flags stand in for /etc/quoral/quorald.yaml
+            line += " " + shlex.join(self.services["quorald"].command()[1:])
+        done = subprocess.run(["bash", "-c", line], stdout=subprocess.PIPE,
                               stderr=subprocess.STDOUT, text=True, env=self.environment, check=False)
         assert done.returncode == 0, "%s printed:\n%s" % (command, done.stdout)
         return done.stdout

@@ -6,17 +6,22 @@
 #include <unistd.h>
 
 #include "base/xalloc.h"
+#include "store/data_dir/data_dir_reset.h"
 #include "store/data_dir/generations.h"
 #include "store/mvcc/mvcc_load.h"
 #include "store/data_dir/restore.h"
+#include "store/io/dir.h"
 #include "store/wal/wal_dir.h"
 #include "tests/support/test.h"
 #include "tests/support/tmpdir.h"
+
+#define OLD_SEGMENT "0000000000000007.wal"
 
 typedef struct {
     char *root, *data, *wal;
     const char *refusal; /* the error that loading the store returns; NULL = none */
     bytes_t *configuration;
+    const char *backup; /* if not NULL, restores replace an existing member with this backup */
 } fixture_t;
 
 static int set_up(void **state)
@@ -63,7 +68,22 @@ static char *restore(fixture_t *self, io_t *io, const char *wal_dir)
                                .configuration = self->configuration,
                                .fill = fill,
                                .context = self};
-    return restore_member(io, &cfg);
+    if (!self->backup) {
+        return restore_member(io, &cfg);
+    }
+    const data_dir_reset_cfg_t reset = {.name = "before",
+                                        .restore = &cfg,
+                                        .backup = slice_str(self->backup),
+                                        .has_auth = &(bool){false}};
+    const data_dir_cfg_t paths = {.path = self->data, .wal_path = wal_dir};
+    data_dir_t *dir = NULL;
+    char *error = NULL;
+    char *aside = NULL;
+    assert_int_equal(data_dir_lock(&dir, io, &paths, &error), 0);
+    error = data_dir_reset(dir, &reset, &aside);
+    free(aside);
+    data_dir_close(&dir);
+    return error;
 }
 
 /* Opens the directory as a starting member would, and checks its contents. */
@@ -209,6 +229,64 @@ TEST(a_killed_restore_is_complete_or_can_be_repeated)
         self->wal = xasprintf("%s/log", self->root);
     }
     assert_true(complete > 0); /* some runs were killed during the final cleanup */
+}
+
+static bool has_file(const char *dir, const char *name)
+{
+    char *path = xasprintf("%s/%s", dir, name);
+    bool yes = dir_has_file(io_posix(), path);
+    free(path);
+    return yes;
+}
+
+static bool may_start(const fixture_t *self, const char *wal_dir)
+{
+    const data_dir_cfg_t paths = {.path = self->data, .wal_path = wal_dir};
+    data_dir_t *dir = NULL;
+    char *error = NULL;
+    assert_int_equal(data_dir_lock(&dir, io_posix(), &paths, &error), 0);
+    error = data_dir_check_reset(dir);
+    bool yes = !error;
+    free(error);
+    data_dir_close(&dir);
+    return yes;
+}
+
+/* The old member's files are stand-ins, which count as damaged. */
+static void create_old_member(const fixture_t *self, const char *wal_dir)
+{
+    const data_dir_cfg_t paths = {.path = self->data, .wal_path = wal_dir};
+    data_dir_t *dir = NULL;
+    char *error = NULL;
+    assert_int_equal(data_dir_open(&dir, io_posix(), &paths, &error), 0);
+    assert_int_equal(dir_create_file(io_posix(), data_dir_store(dir), "old", &error), 0);
+    assert_int_equal(dir_create_file(io_posix(), data_dir_wal(dir), OLD_SEGMENT, &error), 0);
+    data_dir_close(&dir);
+}
+
+TEST(a_killed_replacement_keeps_the_old_data_together_and_never_starts_a_mixture)
+{
+    bool is_done = false;
+    for (uint64_t changes = 0; !is_done; changes++) {
+        tear_down(state);
+        set_up(state);
+        fixture_t *self = *state;
+        const char *wal_dir = changes % 2 ? self->wal : NULL;
+        self->backup = "backup";
+        create_old_member(self, wal_dir);
+        is_done = restore_killed_after(self, wal_dir, changes);
+        bool is_old =
+            has_file(self->data, "member/store/1/old") &&
+            (has_file(self->data, "member/wal/" OLD_SEGMENT) || has_file(self->wal, OLD_SEGMENT));
+        bool is_new = may_start(self, wal_dir) && !is_old;
+        assert_int_equal(restore_again(self, wal_dir), is_new);
+        assert_true(may_start(self, wal_dir));
+        assert_true(has_file(self->data, "member/UNCONFIRMED"));
+        assert_true(has_file(self->data, "member/EARLIER_CLUSTER"));
+        assert_true(has_file(self->data, "before/member/store/1/old"));
+        assert_true(wal_dir ? has_file(wal_dir, "before/" OLD_SEGMENT)
+                            : has_file(self->data, "before/member/wal/" OLD_SEGMENT));
+    }
 }
 
 /* ---- in this process ---- */

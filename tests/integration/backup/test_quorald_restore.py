@@ -1,0 +1,136 @@
+"""`quorald restore` on one founder and `quorald reset` on the others restore a cluster that uses --join."""
+
+import json
+import os
+import pathlib
+import subprocess
+
+import pytest
+
+from harness import membership, support
+from harness.client import Ctl
+from harness.cluster import BRISK
+
+
+def run(member, *words, code=0):
+    """Runs a command with the member's own flags, and returns its output."""
+    done = subprocess.run([*member.command(), *words], env=member.environment(), capture_output=True, text=True,
+                          timeout=support.PATIENCE_S, check=False)
+    assert done.returncode == code, done.stderr
+    return done.stdout + done.stderr
+
+
+def read(ctl):
+    """Returns the revision and the number of keys."""
+    answer = json.loads(ctl("get", "", "--prefix", "--consistency=s", "-w", "json"))
+    return answer["header"]["revision"], answer.get("count", 0)
+
+
+def save(ctl, directory):
+    """Takes a backup with one key, and then writes another."""
+    ctl("put", "saved", "1")
+    ctl("snapshot", "save", directory + "/backup.db")
+    ctl("put", "later", "2")
+    return directory + "/backup.db"
+
+
+def test_a_restore_waits_until_the_old_cluster_and_a_second_restore_are_gone(new_cluster, build, directory):
+    cluster = new_cluster(join=True, timing=BRISK)
+    first, second, third = cluster.members
+    ctl = Ctl(build.ctl, first)
+    backup = save(ctl, directory)
+    assert "stop the member first" in run(first, "restore", backup, code=1)
+    membership.kill(cluster, first)
+    run(first, "restore", backup)
+    first.start(wait=False).wait_for_log("run `quorald reset` on each")
+    assert Ctl(build.ctl, second)("get", "later") == "later\n2\n"
+
+    membership.kill(cluster, second, third)
+    run(second, "restore", backup)
+    second.start(wait=False).wait_for_log("were restored; stop one of them")
+    second.kill()
+    run(second, "reset")
+    first.wait_for_log("serves once 2 of the 3 founders")
+    second.start()
+    first.wait_ready(support.PATIENCE_S)
+    assert "compacted" in ctl.run("get", "saved", "--rev=3", "--consistency=s").stderr
+
+    third.start(wait=False).wait_for_log("quorald reset")
+    third.kill()
+    run(third, "reset")
+    third.start()
+    cluster.wait_for_voters("m0", "m1", "m2")
+    assert read(Ctl(build.ctl, third))[1] == 1
+
+    outsider = cluster.add("outsider", start=False)
+    assert "not one of the founders" in run(outsider, "restore", backup, code=1)
+
+
+def test_a_single_member_keeps_its_old_data_and_never_reuses_a_revision(build, directory):
+    member = support.Server(build.server, directory + "/data", ["--wal-dir=%s/wal" % directory]).start()
+    ctl = Ctl(build.ctl, member, flags=["--max-recv-bytes=8MiB"])
+    backup = save(ctl, directory)
+    member.kill()
+    damaged = pathlib.Path(directory, "damaged.db")
+    damaged.write_bytes(pathlib.Path(backup).read_bytes()[:-32] + bytes(32))
+    assert "nothing was changed" in run(member, "restore", str(damaged), code=1)
+    assert "requires --join" in run(member, "restore", backup, "--initial-cluster-state=existing", code=1)
+    assert os.listdir(member.data_dir) == ["member"]
+
+    run(member, "restore", backup)
+    aside = min(os.listdir(member.data_dir))
+    old = support.Server(build.server, member.data_dir + "/" + aside, ["--wal-dir=%s/wal/%s" % (directory, aside)])
+    assert read(Ctl(build.ctl, old.start())) == (3, 2)
+    member.start()
+    ctl("put", "after", "3")
+    member.kill()
+    assert "already restored" in run(member, "restore", backup, code=1)
+    member.start()
+    seen, count = read(ctl)
+    assert count == 2
+
+    def restore_again(*flags):
+        member.kill()
+        run(member, "reset")
+        run(member, "restore", backup, *flags)
+        member.start()
+        return read(ctl)
+
+    assert restore_again()[0] > seen
+    assert restore_again("--keep-revision") == (2, 1)
+
+
+def test_root_restores_as_the_owner_of_the_data_directory(build, directory):
+    member = support.Server(build.server, directory + "/source").start()
+    backup = save(Ctl(build.ctl, member), directory)
+    os.chmod(backup, 0o600)
+    home = pathlib.Path(directory, "home")
+    home.mkdir(0o700)
+    try:
+        os.chown(home, 2379, 2379)
+    except OSError:
+        pytest.skip("needs root")
+    (home.parent / "quorald.yaml").write_text("data-dir: new/data\nlog-outputs: [quorald.log]\n")
+    subprocess.run([build.server, "restore", backup, "--config-file=../quorald.yaml"], cwd=home, check=True)
+    assert {(path.stat().st_uid, path.stat().st_gid) for path in home.rglob("*")} == {(2379, 2379)}
+
+
+@pytest.mark.hunt
+def test_reset_founders_wait_for_a_backup_and_join_it_although_it_has_authentication(new_cluster, build, directory):
+    cluster = new_cluster("--bcrypt-cost=4", join=True, timing=BRISK)
+    first, _, third = cluster.members
+    for words in ("user add root:pw", "user grant-role root root", "auth enable"):
+        Ctl(build.ctl, first)(*words.split())
+    backup = save(Ctl(build.ctl, first, flags=["--user=root:pw"]), directory)
+    cluster.stop()
+    for member in cluster.members:
+        run(member, "reset")
+        member.start(wait=False)
+    third.wait_for_log("does not found a new cluster")
+    third.kill()
+    assert "passwords" in run(third, "restore", backup)
+    third.start()
+    first.wait_ready(support.PATIENCE_S)
+    support.wait_until("all vote", lambda: Ctl(build.ctl, third, flags=["--user=root:pw"])("member", "list").count(
+        ", false") == 3, interval=0.5)
+    assert read(Ctl(build.ctl, first, flags=["--user=root:pw"]))[1] == 1
