@@ -6,5 +6,6 @@
     "automatic repair is off, because authentication is enabled and the members run with "         \
     "--allow-open-join"
 #define OPEN_JOIN_REMEDY                                                                           \
-    "Replace that flag with peer TLS or CURVE. Until then, a new member needs `quoralctl member "  \
+    "Replace that flag with --secret on all members. Until then, a new member needs `quoralctl "   \
+    "member "                                                                                      \
     "add`, and one that has lost its data needs `member remove` first."

@@ -2,6 +2,8 @@
 
 #include <arpa/inet.h>
 
+#include "net/url_match.h"
+
 #define BLANKS " \t\r\n"
 
 static bool is_same_address(const char *a, const char *b)
@@ -22,4 +24,22 @@ void hosts_parse_line(char *line, const char *address, buf_t *out)
     while (is_wanted && (word = strtok_r(NULL, BLANKS, &rest)) != NULL) {
         buf_append(out, word, strlen(word) + 1);
     }
+}
+
+bool hosts_is_name(const char *text)
+{
+    enum { HOST_BYTES_MAX = 254 }; /* RFC 1035, with a trailing dot */
+    static const char allowed[] =
+        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.";
+    size_t len = strlen(text);
+    return len > 0 && len <= HOST_BYTES_MAX && strspn(text, allowed) == len && *text != '.' &&
+           !strstr(text, "..");
+}
+
+bool hosts_is_valid(const char *host)
+{
+    struct in6_addr address;
+    bool is_numeric = host[strspn(host, "0123456789.")] == '\0';
+    return host_parse_address(host, &address) ? !url_host_is_any(host)
+                                              : !is_numeric && hosts_is_name(host);
 }

@@ -10,6 +10,7 @@
 #include "actors/runtime/wall_clock.h"
 #include "actors/gateway/zmq/zmq_gateway.h"
 #include "base/memory_budget.h"
+#include "messages/credential.h"
 #include "server/options/options.h"
 #include "store/data_dir/generations.h"
 #include "store/wal/wal_recover.h"
@@ -31,6 +32,7 @@ typedef struct {
     uint64_t seed;        /* must differ at each start */
     /* The key for JWTs, or NULL for simple tokens. Each core that uses it takes a reference. */
     jwt_key_t *token_key;
+    const cluster_secret_t *secret; /* NULL without --secret */
     /* AUTH_SEED_BYTES unpredictable bytes for simple tokens. Tests pass NULL to derive them from `seed`. */
     const uint8_t *secret_seed;
     /* Tests use smaller limits. 0 selects the default from messages/limits.h. */

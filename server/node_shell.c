@@ -33,6 +33,7 @@
 #include "server/node_listeners_shell.h"
 #include "server/node_native_shell.h"
 #include "server/node_pages_shell.h"
+#include "server/node_secret_shell.h"
 #include "server/registration_shell.h"
 #include "server/request_log_shell.h"
 #include "server/node_tls_shell.h"
@@ -61,7 +62,8 @@ struct node {
     join_registration_t *registration; /* NULL without --join */
     affinity_shell_t *affinity;        /* places the actors' threads; may be NULL */
     runtime_t *actors[ACTORS_MAX];
-    int actor_count;         /* including ACTOR_NONE */
+    int actor_count; /* including ACTOR_NONE */
+    node_secret_t secret;
     tls_files_t *tls;        /* for clients; NULL without TLS */
     tls_relay_t *peer_relay; /* TLS for peers */
     certificate_watch_t *certificates;
@@ -191,6 +193,7 @@ static char *make_cores(node_t *self, cores_t *cores)
                   .disk = disk_watch_latest,
                   .context = self->disk_watch},
         .seed = clock_random_seed(),
+        .secret = self->secret.shared,
         .token_key = self->token_key,
         .secret_seed = secret_seed,
         .answers = self->gateways.sinks[0],
@@ -437,16 +440,20 @@ static char *assemble(node_t *self)
     data_dir_cfg_t dir = {.path = self->options->data_dir, .wal_path = self->options->wal_dir};
     error = node_descriptors_begin(self->options, self->log, &self->metrics[ACTOR_NONE]);
     error = error ? error : node_libc_start(self->options, self->log, &self->affinity);
+    error = error ? error : node_secret_init(&self->secret, self->options);
     error = error ? error : start_curve(self);
     if (!error && data_dir_lock(&self->dir, io_posix(), &dir, &error) == 0) {
         error = node_tls_open(self->options, self->log, &self->tls);
         error = error ? error
-                      : node_tls_open_relay(self->options, self->log, &self->metrics[ACTOR_NONE],
-                                            &self->peer_relay);
+                      : node_tls_open_relay(self->options, self->secret.ca, self->log,
+                                            &self->metrics[ACTOR_NONE], &self->peer_relay);
         error = error ? error : node_auth_key(self->options, &self->token_key);
         self->inbound = inbound_new(curve_domain(self->curve, CURVE_PEER), self->peer_relay);
         const node_join_cfg_t join = join_cfg(self);
         error = error ? error : node_data_open(&self->data, &join, self->metrics);
+    }
+    if (!error && self->secret.ca) {
+        error = node_tls_issue(self->options, self->secret.ca, self->log, &self->tls);
     }
     if (!error) {
         self->smallest_budget =
@@ -566,6 +573,7 @@ void node_stop(node_t **node_p)
     log_listeners_deinit(&self->listeners_log);
     affinity_shell_destroy(&self->affinity);
     node_gateways_deinit(&self->gateways);
+    node_secret_deinit(&self->secret);
     node_data_deinit(&self->data);
     disk_watch_destroy(&self->disk_watch);
     data_dir_close(&self->dir);

@@ -9,6 +9,7 @@
 
 #include "base/xalloc.h"
 #include "net/tls/tls_issue.h"
+#include "server/node_secret_shell.h"
 
 static void warn_with(log_t *log, const char *text, const char *name, const char *value)
 {
@@ -193,7 +194,7 @@ char *node_tls_open(const options_t *options, log_t *log, tls_files_t **files_p)
         .urls = {&options->listen_client, &options->listen_client_http}};
     char *certificate = NULL;
     char *key = NULL;
-    if (!tls->is_on) {
+    if (!tls->is_on || options->secret_path) {
         return NULL;
     }
     char *error =
@@ -203,6 +204,40 @@ char *node_tls_open(const options_t *options, log_t *log, tls_files_t **files_p)
     free(certificate);
     free(key);
     return error;
+}
+
+/* ---- certificates from the cluster secret ---- */
+
+static char *issue(const options_t *options, const tls_ca_t *ca, tls_cfg_t cfg, const char *hosts,
+                   tls_files_t **files_p)
+{
+    char *error = NULL;
+    cfg.ca = (tls_file_t){.bytes = slice_str(options->secret.ca), .path = options->secret_path};
+    *files_p = tls_files_new(&(tls_paths_t){.issuer = ca, .hosts = hosts}, &cfg, &error);
+    return error;
+}
+
+char *node_tls_issue(const options_t *options, const tls_ca_t *ca, log_t *log,
+                     tls_files_t **files_p)
+{
+    char *hosts = node_secret_hosts(options);
+    char *error = issue(options, ca, cfg_of(&options->client_tls, true), hosts, files_p);
+    if (!error) {
+        log_write(log, LEVEL_INFO, LOG_HERE, "issued this member's certificate",
+                  LOG_FIELDS(log_text("names", hosts)));
+    }
+    warn_of_mode(log, options->secret_path);
+    free(hosts);
+    return error;
+}
+
+/* The CA also signs the certificates of clients, but those have no host names. */
+static char *issue_for_peers(const options_t *options, const tls_ca_t *ca, bool is_server,
+                             tls_files_t **files_p)
+{
+    tls_cfg_t cfg = cfg_of(&options->peer_tls, is_server);
+    cfg.allowed_names = TLS_MEMBER_HOST;
+    return issue(options, ca, cfg, TLS_MEMBER_HOST, files_p);
 }
 
 /* ---- peers ---- */
@@ -232,8 +267,8 @@ static void count(void *context, bool is_accepted)
     metrics_add(context, is_accepted ? METRIC_PEER_TLS_ACCEPTED : METRIC_PEER_TLS_REFUSED, 1);
 }
 
-char *node_tls_open_relay(const options_t *options, log_t *log, metrics_t *metrics,
-                          tls_relay_t **relay_p)
+char *node_tls_open_relay(const options_t *options, const tls_ca_t *ca, log_t *log,
+                          metrics_t *metrics, tls_relay_t **relay_p)
 {
     const tls_options_t *tls = &options->peer_tls;
     const tls_endpoint_t endpoint = {.tls = tls,
@@ -243,6 +278,7 @@ char *node_tls_open_relay(const options_t *options, log_t *log, metrics_t *metri
                                      .urls = {&options->listen_peer}};
     tls_relay_cfg_t cfg = {.client_defaults = cfg_of(tls, false),
                            .checks_origin = tls->checks_origin,
+                           .has_secret = ca != NULL,
                            .log = write_log,
                            .log_context = log,
                            .count = count,
@@ -253,7 +289,10 @@ char *node_tls_open_relay(const options_t *options, log_t *log, metrics_t *metri
     char *error =
         tls->is_auto ? find_pair(&endpoint, options->data_dir, log, &certificate, &key) : NULL;
     const tls_paths_t paths = paths_of(tls, &peer_flags, certificate, key);
-    if (!error && tls->is_on) {
+    if (!error && ca) {
+        error = issue_for_peers(options, ca, true, &cfg.server);
+        error = error ? error : issue_for_peers(options, ca, false, &cfg.client);
+    } else if (!error && tls->is_on) {
         error = open_server(tls, paths, log, &cfg.server);
     }
     if (!error && has_files) {

@@ -9,6 +9,7 @@
 
 #include "base/go_quote.h"
 #include "base/xalloc.h"
+#include "net/hosts.h"
 #include "server/options/founders.h"
 
 enum { IPV4_OFFSET = 12, IPV4_LOOPBACK_NET = 127 };
@@ -85,7 +86,7 @@ static bool leads_here(const own_search_t *self, const char *host, const char *p
 
 static bool is_certified(const own_search_t *self, const tls_options_t *tls, const char *host)
 {
-    return !tls->is_on || tls->is_auto ||
+    return !tls->is_on || tls->is_auto || self->options->secret_path ||
            self->facts->is_certified(self->facts->context, tls->certificate, host);
 }
 
@@ -131,7 +132,7 @@ static char *find_domain_name(const options_t *options)
         }
     }
     char *name = xasprintf("%.*s%s", (int)strcspn(options->name, "."), options->name, domain);
-    if (!founders_is_host_name(name)) {
+    if (!hosts_is_name(name)) {
         free(name);
         return NULL;
     }
@@ -381,7 +382,7 @@ static bool find_source(const own_search_t *self, char text[INET6_ADDRSTRLEN])
 
 static bool try_host(const own_search_t *self, const url_t *listener, const char *host)
 {
-    bool is_usable = host && (is_address(host) || founders_is_host_name(host)) &&
+    bool is_usable = host && (is_address(host) || hosts_is_name(host)) &&
                      is_certified(self, &self->options->peer_tls, host) &&
                      leads_here(self, host, listener->port);
     if (is_usable) {
@@ -413,7 +414,8 @@ static char *derive_peer_url(const own_search_t *self)
     const url_t *listener = choose_listener(options);
     const char *name = self->domain_name;
     bool is_specific = !url_host_is_any(listener->host);
-    bool has_tls = options->peer_tls.is_on;
+    /* Only a certificate file restricts the choice of host. */
+    bool has_tls = options->peer_tls.is_on && !options->secret_path;
     if (try_host(self, listener, self->listed) ||
         (is_specific && try_host(self, listener, listener->host)) ||
         try_host(self, listener, name)) {

@@ -114,7 +114,7 @@ static char *bind_private(zsock_t *socket, int fd)
 
 bool peer_socket_connect(zsock_t *socket, const char *url, const char *address, tls_relay_t *relay)
 {
-    if (!endpoint_is_encrypted(url)) {
+    if (!endpoint_is_encrypted(url) && !tls_relay_is_required(relay)) {
         char *endpoint = endpoint_at(url, address);
         set_int(socket, ZMQ_IPV6, strchr(address, ':') != NULL);
         set_int(socket, ZMQ_CONNECT_TIMEOUT, CONNECT_MS);

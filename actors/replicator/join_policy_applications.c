@@ -240,7 +240,7 @@ static policy_decision_t decide_on_newcomer(const policy_view_t *view,
     if (view->is_open && view->has_auth) {
         return refuse_because(xstrdup(
             "authentication is enabled, so --allow-open-join admits no new members; secure the "
-            "peer connections with TLS or CURVE, or add this member with `member add --learner`"));
+            "cluster with --secret, or add this member with `member add --learner`"));
     }
     return admit(view, application);
 }

@@ -78,7 +78,7 @@ static char *sign_members(const certificates_job_t *self, const members_yaml_t *
     for (size_t i = 0; i < members->count && !error; i++) {
         /* Include localhost, for programs on the member's own machine. */
         char *hosts =
-            xasprintf("%s,localhost,127.0.0.1,::1," MEMBERS_YAML_HOST, members->items[i].hosts);
+            xasprintf("%s,localhost,127.0.0.1,::1," TLS_MEMBER_HOST, members->items[i].hosts);
         error = sign(self, "member", members->items[i].name, hosts);
         free(hosts);
     }

@@ -4,7 +4,6 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <unistd.h>
-#include <zmq.h>
 
 #include "base/xalloc.h"
 #include "cli/utl/members_yaml.h"
@@ -44,16 +43,16 @@ static char *write_certificate(const char *dir, const char *name, mode_t mode,
 
 static char *generate(curve_certificate_t *pair)
 {
-    char public[CURVE_KEY_TEXT + 1] = "";
-    char secret[CURVE_KEY_TEXT + 1] = "";
+    char *public = NULL;
+    char *secret = NULL;
+    char *error = pki_curve_keypair(&public, &secret);
     *pair = (curve_certificate_t){.name = xstrdup(""), .peer_urls = xstrdup("")};
-    pair->has_secret = zmq_has("curve") && zmq_curve_keypair(public, secret) == 0 &&
-                       curve_key_decode(slice_str(public), pair->public_key) &&
+    pair->has_secret = !error && curve_key_decode(slice_str(public), pair->public_key) &&
                        curve_key_decode(slice_str(secret), pair->secret_key);
-    explicit_bzero(secret, sizeof secret);
-    return pair->has_secret
-               ? NULL
-               : xstrdup("cannot generate a key pair: libzmq was built without CURVE support");
+    explicit_bzero(secret, strlen(secret));
+    free(secret);
+    free(public);
+    return error;
 }
 
 static char *load(const char *dir, const char *name, curve_certificate_t *pair)

@@ -6,6 +6,7 @@
 
 #include "base/xalloc.h"
 #include "messages/limits.h"
+#include "net/tls/tls_issue.h"
 
 /* A member's name must fit into a certificate's common name. */
 enum { NAME_MAX_BYTES = 64, HOST_MAX_BYTES = 253 };
@@ -168,6 +169,6 @@ void members_yaml_print(const members_yaml_t *self, size_t index, buf_t *out)
                   "native-curve-allowed-keys: /etc/quoral/" MEMBERS_YAML_KEY_LIST "\n");
     print_security("client", out);
     print_security("peer", out);
-    buf_text(out, "  allowed-hostname: [" MEMBERS_YAML_HOST
+    buf_text(out, "  allowed-hostname: [" TLS_MEMBER_HOST
                   "] # rejects client certificates signed by the same CA\n");
 }

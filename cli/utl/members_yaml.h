@@ -3,8 +3,6 @@
 
 #include "base/buf.h"
 
-/* An extra host name in every member's certificate. It distinguishes members from clients of the same CA. */
-#define MEMBERS_YAML_HOST "member.quoral"
 /* The list of allowed CURVE keys. It is a file, so that scp without -r and Kubernetes secrets can carry it. */
 #define MEMBERS_YAML_KEY_LIST "native-clients.keys"
 

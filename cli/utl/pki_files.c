@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <zmq.h>
 
 #include "base/xalloc.h"
 #include "cli/atomic_file.h"
@@ -47,4 +48,14 @@ void pki_wipe(buf_t *secret)
         explicit_bzero(secret->data, secret->len);
     }
     buf_deinit(secret);
+}
+
+char *pki_curve_keypair(char **public_p, char **secret_p)
+{
+    enum { Z85_KEY_BYTES = 41 };
+    *public_p = xcalloc(1, Z85_KEY_BYTES);
+    *secret_p = xcalloc(1, Z85_KEY_BYTES);
+    return zmq_has("curve") && zmq_curve_keypair(*public_p, *secret_p) == 0
+               ? NULL
+               : xstrdup("cannot generate a key pair: libzmq was built without CURVE support");
 }

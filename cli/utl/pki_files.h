@@ -18,3 +18,5 @@ char *pki_write(const char *dir, const char *name, mode_t mode, slice_t content)
 char *pki_make_dir(const char *path);
 /* Overwrites the buffer before freeing it. */
 void pki_wipe(buf_t *secret);
+/* Generates a CURVE key pair in Z85. The caller frees both texts, even after an error. */
+char *pki_curve_keypair(char **public_p, char **secret_p);

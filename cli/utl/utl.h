@@ -27,6 +27,7 @@ extern const command_t command_hashkv;
 extern const command_t command_verify;
 extern const command_t command_salvage;
 extern const command_t command_clear_conflict;
+extern const command_t command_init;
 extern const command_t command_certificates;
 
 extern const program_t program_quoralutl;

@@ -22,6 +22,9 @@ enum { CERTIFICATE, KEY, CA, REVOKED, FILES };
 static const int groups[] = {CERTIFICATE, CA, REVOKED, FILES};
 enum { GROUPS = 3 };
 enum { READ_BYTES = 65536 };
+/* An issued certificate is valid for this long in both directions, which tolerates wrong clocks and stays below the 825
+ * days that Apple's clients accept. */
+enum { ISSUED_DAYS = 365, RENEW_AFTER_S = 30 * 24 * 3600 };
 
 /* The metadata by which a change is detected. Zeroed if the file does not exist. */
 typedef struct {
@@ -30,8 +33,8 @@ typedef struct {
 } file_stamp_t;
 
 struct tls_files {
-    char *paths[FILES]; /* NULL if not configured */
-    char *names[FILES]; /* for messages: the flag and the path */
+    char *paths[FILES]; /* NULL if not configured, or given in memory */
+    char *names[FILES]; /* for messages: the flag and the path; NULL if not configured */
     /* Identifies a pipe or device, which is never read again. Zeroed for a regular file. */
     file_stamp_t pipes[FILES];
     pem_skipped_t skipped[FILES]; /* the damaged blocks in `bytes` */
@@ -42,6 +45,9 @@ struct tls_files {
     buf_t bytes[FILES];         /* the contents in use */
     char *last_error;           /* the error of the last reload, or NULL */
     tls_context_t *context;
+    const tls_ca_t *issuer; /* NULL unless the certificate is issued in memory */
+    char *hosts;
+    int64_t issued_s;
 };
 
 /* Reads the metadata of all files. Returns true if none has changed in the last STABLE_AFTER_S seconds. */
@@ -155,7 +161,7 @@ static tls_file_t content(const tls_files_t *self, int file, pem_skipped_t skipp
 {
     const buf_t *bytes = &self->bytes[file];
     const uint8_t *data = bytes->len ? bytes->data : (const uint8_t *)"";
-    return (tls_file_t){.bytes = self->paths[file] ? slice(data, bytes->len) : (slice_t){0},
+    return (tls_file_t){.bytes = self->names[file] ? slice(data, bytes->len) : (slice_t){0},
                         .path = self->names[file],
                         .skipped = &skipped[file]};
 }
@@ -254,9 +260,9 @@ static char *reload_group(tls_files_t *self, int first, int end, bool *changed_p
     char *error = NULL;
     bool is_new = false;
     for (int i = first; i < end && !error; i++) {
-        if (self->pipes[i].inode) {
+        if (self->pipes[i].inode || !self->paths[i]) {
             buf_append(&fresh[i], self->bytes[i].data, self->bytes[i].len);
-        } else if (self->paths[i]) {
+        } else {
             error = read_file(self->paths[i], &fresh[i]);
         }
         is_new |= !slice_equal(buf_slice(&fresh[i]), buf_slice(&self->bytes[i]));
@@ -275,8 +281,28 @@ static char *reload_group(tls_files_t *self, int first, int end, bool *changed_p
     return error;
 }
 
+static char *issue(tls_files_t *self)
+{
+    const tls_subject_t subject = {.common_name = TLS_MEMBER_HOST,
+                                   .hosts = self->hosts,
+                                   .days = ISSUED_DAYS,
+                                   .backdate_days = ISSUED_DAYS};
+    for (int i = CERTIFICATE; i <= KEY; i++) {
+        wipe(&self->bytes[i]);
+        self->names[i] = self->names[i] ? self->names[i] : xstrdup("this member's certificate");
+    }
+    self->issued_s = time(NULL);
+    tls_ca_sign(self->issuer, &subject, &self->bytes[CERTIFICATE], &self->bytes[KEY]);
+    return apply(self);
+}
+
 bool tls_files_reload(tls_files_t *self, char **why_p)
 {
+    /* The clock may also have been set back. */
+    if (self->issuer && llabs(time(NULL) - self->issued_s) > RENEW_AFTER_S) {
+        *why_p = issue(self);
+        return !*why_p;
+    }
     file_stamp_t stamps[FILES];
     bool is_stable = read_stamps(self, stamps);
     bool has_changed = false;
@@ -318,7 +344,10 @@ tls_context_t *tls_files_reload_and_log(tls_files_t *self, bool is_first, const 
     char *why = NULL;
     bool has_changed = tls_files_reload(self, &why);
     if (has_changed) {
-        log_about(log, context, false, "reloaded the changed TLS files", of, "", NULL);
+        log_about(log, context, false,
+                  self->issuer ? "renewed this member's certificate"
+                               : "reloaded the changed TLS files",
+                  of, "", NULL);
     }
     if ((has_changed || is_first) && tls_context_is_expired(self->context, time(NULL))) {
         log_about(log, context, true, "this server's certificate", of,
@@ -372,6 +401,8 @@ tls_files_t *tls_files_new(const tls_paths_t *paths, const tls_cfg_t *cfg, char 
     self->allowed_names = path_of(cfg->allowed_names);
     self->allowed_cns = path_of(cfg->allowed_cns);
     self->cipher_suites = path_of(cfg->cipher_suites);
+    self->issuer = paths->issuer;
+    self->hosts = path_of(paths->hosts);
     self->cfg = *cfg;
     self->cfg.allowed_names = self->allowed_names;
     self->cfg.allowed_cns = self->allowed_cns;
@@ -380,14 +411,18 @@ tls_files_t *tls_files_new(const tls_paths_t *paths, const tls_cfg_t *cfg, char 
     *error_p = NULL;
     const char *const flags[FILES] = {paths->certificate_flag, paths->key_flag, paths->ca_flag,
                                       paths->revoked_flag};
+    const tls_file_t given[FILES] = {cfg->certificate, cfg->key, cfg->ca, cfg->revoked};
     for (int i = 0; i < FILES && !*error_p; i++) {
         if (self->paths[i]) {
             self->names[i] =
                 flags[i] ? xasprintf("--%s=%s", flags[i], self->paths[i]) : xstrdup(self->paths[i]);
             *error_p = read_first(self, i, paths);
+        } else if (given[i].bytes.data) {
+            self->names[i] = xstrdup(given[i].path ? given[i].path : "credentials");
+            buf_append(&self->bytes[i], given[i].bytes.data, given[i].bytes.len);
         }
     }
-    *error_p = *error_p ? *error_p : apply(self);
+    *error_p = *error_p ? *error_p : self->issuer ? issue(self) : apply(self);
     if (*error_p) {
         tls_files_destroy(&self);
     }
@@ -404,6 +439,7 @@ void tls_files_destroy(tls_files_t **self_p)
             free(self->names[i]);
             wipe(&self->bytes[i]);
         }
+        free(self->hosts);
         free(self->allowed_names);
         free(self->allowed_cns);
         free(self->cipher_suites);

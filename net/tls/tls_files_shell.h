@@ -4,6 +4,7 @@
 
 #include "base/log_field.h"
 #include "net/tls/tls_context.h"
+#include "net/tls/tls_issue.h"
 
 typedef struct tls_files tls_files_t;
 
@@ -15,9 +16,13 @@ typedef struct {
     /* Whether a path may be a pipe or a device. It is read once, to its end, however long that takes. */
     bool allows_pipes;
     const tls_files_t *earlier; /* may already have read one of these pipes; may be NULL */
+    /* If set, this CA issues the certificate and key for `hosts` in memory, and reloading renews them. It must outlive
+     * the result. */
+    const tls_ca_t *issuer;
+    const char *hosts;
 } tls_paths_t;
 
-/* Reads the files, which supply the file contents of `cfg`. The rest of `cfg` is copied. On failure, returns NULL and
+/* Copies `cfg`, and replaces its content of each file that has a path. On failure, returns NULL and
  * sets *error_p, which the caller frees: "open /x/server.crt: no such file or directory". */
 tls_files_t *tls_files_new(const tls_paths_t *paths, const tls_cfg_t *cfg, char **error_p)
     __attribute__((warn_unused_result));

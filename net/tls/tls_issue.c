@@ -247,6 +247,16 @@ void tls_ca_destroy(tls_ca_t **self_p)
     }
 }
 
+bool tls_ca_has_signed(const tls_ca_t *self, slice_t certificate)
+{
+    STACK_OF(X509) *chain = NULL;
+    free(pem_read_chain(certificate, &chain, NULL));
+    bool has_signed = chain && X509_verify(sk_X509_value(chain, 0), self->key) == 1;
+    pem_certificates_destroy(&chain);
+    ERR_clear_error();
+    return has_signed;
+}
+
 static certificate_spec_t spec_of(const tls_subject_t *subject)
 {
     return (certificate_spec_t){.field = "CN",

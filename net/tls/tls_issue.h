@@ -21,6 +21,8 @@ void tls_ca_generate(const char *common_name, unsigned days, buf_t *certificate,
 char *tls_ca_new(slice_t certificate, slice_t key, tls_ca_t **self_p)
     __attribute__((warn_unused_result));
 void tls_ca_destroy(tls_ca_t **self_p);
+/* Checks only the signature of the certificate, not its dates. */
+bool tls_ca_has_signed(const tls_ca_t *self, slice_t certificate);
 
 typedef struct {
     const char *common_name; /* UTF-8, 1 to TLS_COMMON_NAME_MAX characters */

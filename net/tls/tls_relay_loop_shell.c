@@ -262,6 +262,17 @@ static bool drop_if_abandoned(tls_relay_t *self, relay_target_t *target)
     return true;
 }
 
+/* `error` is NULL if the peer has closed the connection. The caller frees the result. */
+static char *explain_handshake(const tls_relay_t *self, const char *error)
+{
+    const char *reason = error ? error : "the peer closed the connection";
+    const char *advice =
+        strstr(reason, "unknown authority")
+            ? "the peer has a different cluster secret, or none; give all members the same --secret"
+            : "check that the peer is running, and has the same --secret";
+    return self->cfg.has_secret ? xasprintf("%s (%s)", advice, reason) : xstrdup(reason);
+}
+
 static void finish_outbound_handshake(tls_relay_t *self, relay_target_t *target,
                                       tls_handshake_result_t *connection)
 {
@@ -278,8 +289,9 @@ static void finish_outbound_handshake(tls_relay_t *self, relay_target_t *target,
             close_link(self, target->link);
         }
     } else {
-        fail(self, target, connection->error ? connection->error : "the peer closed the connection",
-             true);
+        char *reason = explain_handshake(self, connection->error);
+        fail(self, target, reason, true);
+        free(reason);
     }
 }
 

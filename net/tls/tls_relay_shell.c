@@ -100,20 +100,27 @@ void tls_relay_listen(tls_relay_t *self, int fd, bool may_be_plain)
     wake_and_unlock(self);
 }
 
+bool tls_relay_is_required(const tls_relay_t *self)
+{
+    return self && self->cfg.has_secret;
+}
+
 int tls_relay_connect(tls_relay_t *self, const char *url, const char *address)
 {
     urls_t urls = {0};
     private_socket_t local = {.fd = -1};
     char *error = urls_parse_each(&urls, &url, 1);
-    bool is_valid = !error && url_is_encrypted(&urls.items[0]) && !url_is_unix(&urls.items[0]);
+    bool is_valid = !error && (self->cfg.has_secret || url_is_encrypted(&urls.items[0])) &&
+                    !url_is_unix(&urls.items[0]);
     if (is_valid && private_socket_listen(&local)) {
         relay_target_t *target = xcalloc(1, sizeof *target);
-        *target = (relay_target_t){.url = xstrdup(url),
-                                   .address = xstrdup(address),
-                                   .host = xstrdup(urls.items[0].host),
-                                   .port = xstrdup(urls.items[0].port),
-                                   .local = local,
-                                   .backoff_us = BACKOFF_US};
+        *target = (relay_target_t){
+            .url = xstrdup(url),
+            .address = xstrdup(address),
+            .host = xstrdup(self->cfg.has_secret ? TLS_MEMBER_HOST : urls.items[0].host),
+            .port = xstrdup(urls.items[0].port),
+            .local = local,
+            .backoff_us = BACKOFF_US};
         pthread_mutex_lock(&self->lock);
         target->next = self->new_targets;
         self->new_targets = target;

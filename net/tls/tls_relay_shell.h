@@ -20,6 +20,9 @@ typedef struct {
     tls_cfg_t client_defaults;
     /* If a client's certificate has addresses or DNS names, one of them must match the client's address. */
     bool checks_origin;
+    /* The members share a cluster secret. http:// URLs then use TLS too, and a server's certificate is verified for
+     * TLS_MEMBER_HOST instead of the URL's host. */
+    bool has_secret;
     uint64_t greeting_us; /* the time a dialed member has to send a byte; 0 = 5 s */
     /* Called from any thread. */
     tls_log_fn_t log;
@@ -40,6 +43,8 @@ int tls_relay_open_inbound(tls_relay_t *self);
  * function above. */
 void tls_relay_listen(tls_relay_t *self, int fd, bool may_be_plain);
 
+/* Returns whether all connections must use the relay, whatever their URL. Accepts NULL. */
+bool tls_relay_is_required(const tls_relay_t *self);
 /* Connects to an https://host:port URL at one of the host's IP addresses, and reconnects until the returned private
  * listener is closed. The caller owns the listener and must refuse other processes on it. Returns -1 if the URL is
  * invalid or there is no listener. Thread-safe. */

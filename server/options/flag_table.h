@@ -56,7 +56,7 @@
     X(JOIN, "join", STRING, "", RULE, CLUSTERING, true, "", "List of the cluster's founders, each as [NAME=]HOST[:PORT] or as a URL; the same on every member. May be repeated. Members then form, join and repair the cluster automatically.") \
     X(BOOTSTRAP_EXPECT, "bootstrap-expect", UINT, "0", RULE, CLUSTERING, true, "", "Number of founders, if --join is one DNS name for all of them.") \
     X(REPLICA, "replica", BOOL, "false", RULE, CLUSTERING, true, "", "With --join: run as a read replica, which never votes.") \
-    X(OPEN_JOIN, "allow-open-join", BOOL, "false", RULE, CLUSTERING, true, "", "With --join: let any process that can reach the peer port join, without peer TLS or CURVE.") \
+    X(OPEN_JOIN, "allow-open-join", BOOL, "false", RULE, CLUSTERING, true, "", "With --join: let any process that can reach the peer port join. Use --secret instead, unless the network is trusted.") \
     X(ADVERTISE_PEER, "initial-advertise-peer-urls", URLS, "http://localhost:2380", ON, CLUSTERING, true, "", "List of this member's peer URLs to advertise to the rest of the cluster.") \
     X(INITIAL_CLUSTER, "initial-cluster", STRING, "default=http://localhost:2380", ON, CLUSTERING, true, "", "Initial cluster configuration for bootstrapping.") \
     X(CLUSTER_STATE, "initial-cluster-state", CHOICE, "new", ON, CLUSTERING, true, "new,existing", "Initial cluster state ('new' or 'existing'); ignored on restarts.") \
@@ -85,6 +85,8 @@
     X(COMPACTION_MODE, "auto-compaction-mode", STRING, "periodic", RULE, CLUSTERING, true, "", "How to interpret --auto-compaction-retention: periodic (time) or revision.") \
     X(V2_DEPRECATION, "v2-deprecation", CHOICE, "write-only", RULE, CLUSTERING, true, "write-only,write-only-skip-check,write-only-drop-data,gone", "Deprecated; the value is ignored.") \
     \
+    X(SECRET, "secret", STRING, "", RULE, SECURITY, true, "", "Path to the cluster secret from 'quoralutl init'; the same on every member. It encrypts and authenticates the client, peer and ZeroMQ ports.") \
+    X(EXTRA_NAMES, "extra-names", STRINGS, "", RULE, SECURITY, true, "", "With --secret: list of additional DNS names and IP addresses for this member's certificate, such as a load balancer's.") \
     X(CERT_FILE, "cert-file", STRING, "", RULE, SECURITY, false, "", "Path to the client server TLS cert file.") \
     X(KEY_FILE, "key-file", STRING, "", RULE, SECURITY, false, "", "Path to the client server TLS key file.") \
     X(CLIENT_CERT_AUTH, "client-cert-auth", BOOL, "false", RULE, SECURITY, false, "", "Enable client cert authentication.") \

@@ -8,9 +8,9 @@
 #include "base/go_quote.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
+#include "net/hosts.h"
 #include "net/url_match.h"
 
-enum { HOST_BYTES_MAX = 254 }; /* RFC 1035, with a trailing dot */
 _Static_assert(LIMIT_MEMBERS <= LIMIT_URLS, "the founders fit into one list of URLs");
 
 /* The texts point into a copy of the list, or are constants. */
@@ -18,15 +18,6 @@ typedef struct {
     const char *name, *scheme, *host;
     unsigned long port;
 } founder_entry_t;
-
-bool founders_is_host_name(const char *text)
-{
-    static const char allowed[] =
-        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.";
-    size_t len = strlen(text);
-    return len > 0 && len <= HOST_BYTES_MAX && strspn(text, allowed) == len && *text != '.' &&
-           !strstr(text, "..");
-}
 
 char *founders_format_url(const char *scheme, const char *host, const char *port)
 {
@@ -82,7 +73,7 @@ static const char *parse_address(char *text, founder_entry_t *entry)
         *colon = '\0';
     }
     bool is_numeric = entry->host[strspn(entry->host, "0123456789.")] == '\0';
-    if (!is_address(entry->host) && (is_numeric || !founders_is_host_name(entry->host))) {
+    if (!is_address(entry->host) && (is_numeric || !hosts_is_name(entry->host))) {
         return "the host must be a DNS name or an IP address";
     }
     if (url_host_is_any(entry->host)) {

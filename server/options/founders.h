@@ -18,8 +18,6 @@ void founders_append(char **list_p, const char *text);
  * Otherwise it has the name of its host, where either of the two may be shortened to its first DNS label. */
 const url_t *founders_find_name(const urls_t *urls, char *const *names, const char *name);
 
-/* Returns whether the text consists of the characters of a DNS name, and is not too long for one. */
-bool founders_is_host_name(const char *text);
 /* Returns SCHEME://HOST:PORT, with brackets around an IPv6 address. The caller frees it. */
 char *founders_format_url(const char *scheme, const char *host, const char *port);
 /* Adds the URL that has this host, and the scheme and port of `model`. Does nothing if the list is full. */

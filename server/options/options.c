@@ -45,6 +45,9 @@ void options_deinit(options_t *self)
     free(self->discovery_srv);
     free(self->discovery_srv_name);
     free(self->dns_zone);
+    free(self->secret_path);
+    free(self->extra_names);
+    credentials_file_deinit(&self->secret);
     free(self->peer_curve_secret_key);
     free(self->peer_curve_allowed_keys);
     free(self->native_curve_secret_key);
@@ -181,11 +184,19 @@ static int load_values(flag_set_t *flags, char *const *environment, options_read
     if (*path == '\0') {
         return options_parse_env(flags, environment, self);
     }
+    const char *secret = "";
+    bool wants_secret = flags->values[FLAG_SECRET].is_set ||
+                        (options_env_value(FLAG_SECRET, environment, self, &secret) == 0 && *secret);
     char *copy = xstrdup(path);
     flag_set_deinit(flags);
     flag_set_init(flags);
     int code = load_file(flags, copy, read_file, self);
     free(copy);
+    if (code == 0 && wants_secret && !flags->values[FLAG_SECRET].is_set) {
+        return fail(self, xasprintf("--secret and QUORAL_SECRET are ignored with a configuration "
+                                    "file: set `secret` in %s",
+                                    self->file));
+    }
     return code;
 }
 
@@ -243,7 +254,8 @@ static int parse(flag_set_t *flags, int argc, char *const *argv, char *const *en
         return fail(self, misuse);
     }
     size_t checked = self->note_count;
-    char *error = options_prepare_join(flags, self);
+    char *error = options_prepare_secret(flags, read_file, self);
+    error = error ? error : options_prepare_join(flags, self);
     error = error ? error : options_check(flags, self);
     error = error ? error : options_check_join(flags, self);
     options_check_suspicious(flags, self);

@@ -8,6 +8,7 @@
 #include "actors/gateway/web/console/console.h"
 #include "messages/leader_priority.h"
 #include "net/bootstrap.h"
+#include "net/credentials_file.h"
 #include "server/options/flags.h"
 #include "server/log/log_line.h"
 
@@ -101,6 +102,9 @@ typedef struct {
 
     urls_t listen_peer, listen_client, listen_metrics;
     urls_t listen_client_http; /* if empty, listen_client also serves HTTP */
+    char *secret_path;         /* NULL without --secret, and then the next two are empty */
+    credentials_file_t secret;
+    char *extra_names; /* comma-separated */
     tls_options_t client_tls, peer_tls;
     auth_options_t auth;
     bool client_cert_auth; /* --client-cert-auth: a client's certificate names its user */

@@ -564,8 +564,8 @@ char *options_check(const flag_set_t *flags, options_t *options)
     if (!error) {
         error = check_times(&self);
     }
-    if (!error && options->join.founders.count == 0 && flags->values[FLAG_LISTEN_CLIENT].is_set &&
-        !flags->values[FLAG_ADVERTISE_CLIENT].is_set) {
+    if (!error && options->join.founders.count == 0 && !options->secret_path &&
+        flags->values[FLAG_LISTEN_CLIENT].is_set && !flags->values[FLAG_ADVERTISE_CLIENT].is_set) {
         error = xstrdup("--advertise-client-urls is required when --listen-client-urls is set "
                         "explicitly");
     }

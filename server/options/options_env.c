@@ -29,13 +29,19 @@ static int fail(options_t *self, const char *text, const char *variable)
     return 1;
 }
 
+/* Scripts around etcd keep passwords, or the name of a Kubernetes secret, in this variable. */
+static bool is_foreign(const char *name)
+{
+    return strcmp(name, "ETCD_SECRET") == 0;
+}
+
 int options_env_value(flag_t flag, char *const *environment, options_t *self, const char **value)
 {
     char *names[PREFIX_COUNT];
     const char *values[PREFIX_COUNT];
     for (size_t i = 0; i < PREFIX_COUNT; i++) {
         names[i] = flag_env_name(flag, prefixes[i]);
-        values[i] = find_variable(environment, names[i]);
+        values[i] = is_foreign(names[i]) ? "" : find_variable(environment, names[i]);
     }
     int code = 0;
     if (*values[0] && *values[1] && strcmp(values[0], values[1]) != 0) {
@@ -108,7 +114,7 @@ static int check_variable(const flag_set_t *flags, const char *variable, options
     full[(size_t)(name - variable) + len] = '\0';
     const char *value = name + len + 1;
     const log_field_t *fields = LOG_FIELDS(log_text("environment-variable", full));
-    flag_t flag = find_flag(variable);
+    flag_t flag = is_foreign(full) ? FLAG_COUNT : find_flag(variable);
     int code = 0;
     if (is_command(flag)) {
         options_note(self, LEVEL_WARN, "cannot set special environment variable", fields);
@@ -158,7 +164,8 @@ static int put(flag_set_t *flags, flag_t flag, const char *value, char *const *e
         free(name);
         return 0;
     }
-    bool secret = flag == FLAG_DISCOVERY_PASSWORD || flag == FLAG_DISCOVERY_USER;
+    bool secret = flag == FLAG_DISCOVERY_PASSWORD || flag == FLAG_DISCOVERY_USER ||
+                  (flag == FLAG_SECRET && options_is_secret_content(value));
     const char *shown = secret ? "(hidden)" : value;
     char *error = flag_set_put(flags, flag, value);
     int code = error && !(is_etcd_name && is_unknown_to_etcd(flag)) ? 1 : 0;

@@ -28,7 +28,7 @@ static bool names_tls(const char *urls)
 
 static bool clients_use_tls(const flag_set_t *flags)
 {
-    return names_tls(flags->values[FLAG_LISTEN_CLIENT].text) ||
+    return *flags->values[FLAG_SECRET].text || names_tls(flags->values[FLAG_LISTEN_CLIENT].text) ||
            names_tls(flags->values[FLAG_LISTEN_CLIENT_HTTP].text) ||
            names_tls(flags->values[FLAG_LISTEN_METRICS].text);
 }

@@ -10,7 +10,7 @@
 #include "server/options/founders.h"
 #include "server/options/options_steps.h"
 
-static bool is_on(const flag_set_t *flags, flag_t flag)
+bool options_is_on(const flag_set_t *flags, flag_t flag)
 {
     const flag_value_t *value = &flags->values[flag];
     return flag_info(flag)->type == FLAG_TYPE_BOOL ? value->yes : value->is_set && *value->text;
@@ -19,17 +19,24 @@ static bool is_on(const flag_set_t *flags, flag_t flag)
 /* Returns the first of the flags that is on, or FLAG_COUNT, which also ends the list. */
 static flag_t first_on(const flag_set_t *flags, const flag_t *list)
 {
-    while (*list != FLAG_COUNT && !is_on(flags, *list)) {
+    while (*list != FLAG_COUNT && !options_is_on(flags, *list)) {
         list++;
     }
     return *list;
 }
 
+/* With a configuration file, `is_set` is always true for this flag. */
+bool options_has_advertised_client(const flag_set_t *flags, const options_t *self)
+{
+    return options_is_on(flags, FLAG_ADVERTISE_CLIENT) &&
+           (!self->file || self->places[FLAG_ADVERTISE_CLIENT].key);
+}
+
 /* ---- defaults ---- */
 
-static void set_default(flag_set_t *flags, flag_t flag, const char *text)
+void options_set_default(flag_set_t *flags, flag_t flag, const char *text)
 {
-    if (!is_on(flags, flag)) {
+    if (!options_is_on(flags, flag)) {
         char *error = flag_set_put(flags, flag, text);
         assert(!error);
         flags->values[flag].is_set = false;
@@ -38,10 +45,11 @@ static void set_default(flag_set_t *flags, flag_t flag, const char *text)
 
 static const char *peer_scheme(const flag_set_t *flags)
 {
-    bool has_tls = is_on(flags, FLAG_LISTEN_PEER)
-                       ? strcasestr(flags->values[FLAG_LISTEN_PEER].text, "https://") != NULL
-                       : is_on(flags, FLAG_PEER_CERT_FILE) || is_on(flags, FLAG_PEER_AUTO_TLS);
-    return has_tls ? "https" : "http";
+    bool has_tls =
+        options_is_on(flags, FLAG_LISTEN_PEER)
+            ? strcasestr(flags->values[FLAG_LISTEN_PEER].text, "https://") != NULL
+            : options_is_on(flags, FLAG_PEER_CERT_FILE) || options_is_on(flags, FLAG_PEER_AUTO_TLS);
+    return has_tls || options_is_on(flags, FLAG_SECRET) ? "https" : "http";
 }
 
 /* Returns an error, or NULL. */
@@ -54,15 +62,15 @@ static char *default_peer_listener(flag_set_t *flags, const join_options_t *join
         is_common = is_common && strcmp(founders->items[i].port, founders->items[0].port) == 0;
     }
     const url_t *model = own ? own : is_common ? &founders->items[0] : NULL;
-    if (model && strcmp(model->port, "2379") == 0 && !is_on(flags, FLAG_LISTEN_PEER) &&
-        !is_on(flags, FLAG_LISTEN_CLIENT)) {
+    if (model && strcmp(model->port, "2379") == 0 && !options_is_on(flags, FLAG_LISTEN_PEER) &&
+        !options_is_on(flags, FLAG_LISTEN_CLIENT)) {
         return xasprintf("--join lists %s, but 2379 is the client port; list the founders' peer "
                          "ports, which default to %d",
                          model->text, FOUNDERS_DEFAULT_PORT);
     }
     char *url = model ? xasprintf("%s://0.0.0.0:%s", peer_scheme(flags), model->port)
                       : xasprintf("%s://0.0.0.0:%d", peer_scheme(flags), FOUNDERS_DEFAULT_PORT);
-    set_default(flags, FLAG_LISTEN_PEER, url);
+    options_set_default(flags, FLAG_LISTEN_PEER, url);
     free(url);
     return NULL;
 }
@@ -72,7 +80,9 @@ static char *read_founders(const flag_set_t *flags, options_t *self)
 {
     const flag_value_t *value = &flags->values[FLAG_JOIN];
     join_options_t *join = &self->join;
-    char *reason = founders_parse(value->all, peer_scheme(flags), &join->founders, &join->names);
+    char *list = self->secret_path ? options_with_https(value->all) : xstrdup(value->all);
+    char *reason = founders_parse(list, peer_scheme(flags), &join->founders, &join->names);
+    free(list);
     if (!reason) {
         return NULL;
     }
@@ -123,7 +133,7 @@ static char *check_without_join(const flag_set_t *flags, options_t *self)
 char *options_prepare_join(flag_set_t *flags, options_t *self)
 {
     join_options_t *join = &self->join;
-    if (!is_on(flags, FLAG_JOIN)) {
+    if (!options_is_on(flags, FLAG_JOIN)) {
         return check_without_join(flags, self);
     }
     char *error = read_founders(flags, self);
@@ -131,27 +141,25 @@ char *options_prepare_join(flag_set_t *flags, options_t *self)
     if (error) {
         return error;
     }
-    join->never_votes = is_on(flags, FLAG_REPLICA);
-    join->is_open = is_on(flags, FLAG_OPEN_JOIN);
-    /* With a configuration file, `is_set` is always true for this flag. */
-    join->advertise_client_is_given = is_on(flags, FLAG_ADVERTISE_CLIENT) &&
-                                      (!self->file || self->places[FLAG_ADVERTISE_CLIENT].key);
+    join->never_votes = options_is_on(flags, FLAG_REPLICA);
+    join->is_open = options_is_on(flags, FLAG_OPEN_JOIN);
+    join->advertise_client_is_given = options_has_advertised_client(flags, self);
     if (!flags->values[FLAG_NAME].is_set) {
         if (!self->host_name[0] || strcmp(self->host_name, "localhost") == 0) {
             return xstrdup("--join requires --name, because this machine has no unique host name");
         }
-        set_default(flags, FLAG_NAME, self->host_name);
+        options_set_default(flags, FLAG_NAME, self->host_name);
         /* A member that adopts --join, or gets a new host name, must still find its data. */
-        set_default(flags, FLAG_DATA_DIR, "default.etcd");
+        options_set_default(flags, FLAG_DATA_DIR, "default.etcd");
     }
     error = default_peer_listener(flags, join);
     if (error) {
         return error;
     }
-    if (is_on(flags, FLAG_CERT_FILE) || is_on(flags, FLAG_AUTO_TLS)) {
-        set_default(flags, FLAG_LISTEN_CLIENT, "https://0.0.0.0:2379");
+    if (options_is_on(flags, FLAG_CERT_FILE) || options_is_on(flags, FLAG_AUTO_TLS)) {
+        options_set_default(flags, FLAG_LISTEN_CLIENT, "https://0.0.0.0:2379");
     } else if (join->is_open) {
-        set_default(flags, FLAG_LISTEN_CLIENT, "http://0.0.0.0:2379");
+        options_set_default(flags, FLAG_LISTEN_CLIENT, "http://0.0.0.0:2379");
     }
     return NULL;
 }
@@ -170,7 +178,7 @@ static char *check_open(const flag_set_t *flags)
                ? NULL
                : xasprintf("--allow-open-join and --%s are mutually exclusive: anyone who can "
                            "reach the peer port could join and read all data. Authenticate "
-                           "members with peer TLS or peer CURVE instead",
+                           "members with --secret, peer TLS or peer CURVE instead",
                            flag_info(flag)->name);
 }
 
@@ -179,7 +187,8 @@ static char *check_certificates(const options_t *self)
     const tls_options_t *tls = &self->peer_tls;
     if (!tls->is_on) {
         return xstrdup("--join gives new members access to all data, so they must be "
-                       "authenticated: set up peer TLS (--peer-cert-file) or peer CURVE "
+                       "authenticated: give each the same --secret (from `quoralutl init`), "
+                       "set up peer TLS (--peer-cert-file) or peer CURVE "
                        "(--peer-curve-secret-key), or use --allow-open-join on a trusted network");
     }
     if (tls->is_auto) {
@@ -235,7 +244,7 @@ static void check_bootstrap_flags(const flag_set_t *flags, options_t *self)
     static const flag_t list[] = {FLAG_INITIAL_CLUSTER, FLAG_CLUSTER_STATE, FLAG_CLUSTER_TOKEN,
                                   FLAG_DISCOVERY_SRV};
     for (size_t i = 0; i < sizeof list / sizeof *list; i++) {
-        if (is_on(flags, list[i])) {
+        if (options_is_on(flags, list[i])) {
             options_warn(self, list[i],
                          "has no effect with --join; remove it, or this member cannot replace "
                          "itself if it loses its data");
@@ -244,7 +253,7 @@ static void check_bootstrap_flags(const flag_set_t *flags, options_t *self)
                                                flag_info(list[i])->name));
         }
     }
-    if (is_on(flags, FLAG_FORCE_NEW)) {
+    if (options_is_on(flags, FLAG_FORCE_NEW)) {
         options_refuse_new(self, xstrdup("--force-new-cluster requires the data of a member, but "
                                          "the data directory is empty"));
     }
@@ -259,7 +268,7 @@ char *options_check_join(const flag_set_t *flags, options_t *self)
     char *error = NULL;
     if (join->is_open) {
         error = check_open(flags);
-    } else if (!self->peer_curve_secret_key) {
+    } else if (!self->peer_curve_secret_key && !self->secret_path) {
         error = check_certificates(self);
     }
     error = error ? error : check_urls(self);
@@ -270,7 +279,7 @@ char *options_check_join(const flag_set_t *flags, options_t *self)
         founders_find_name(&join->founders, join->names, self->name)) {
         error = xstrdup(REPLICA_IS_FOUNDER);
     }
-    self->advertise_peer_is_given = is_on(flags, FLAG_ADVERTISE_PEER);
+    self->advertise_peer_is_given = options_is_on(flags, FLAG_ADVERTISE_PEER);
     check_bootstrap_flags(flags, self);
     return error;
 }

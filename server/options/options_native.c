@@ -105,7 +105,7 @@ static void derive(const urls_t *client, unsigned long offset, urls_t *out)
 static bool may_derive(const flag_set_t *flags, const urls_t *client)
 {
     return client->count == 0 || !url_is_encrypted(&client->items[0]) ||
-           *flags->values[FLAG_NATIVE_CURVE_SECRET].text;
+           *flags->values[FLAG_NATIVE_CURVE_SECRET].text || *flags->values[FLAG_SECRET].text;
 }
 
 static char *check_listen(const flag_set_t *flags, flag_t flag, unsigned long offset,

@@ -40,7 +40,7 @@ static char *check_urls(const peer_check_t *self)
     options_t *options = self->options;
     tls_options_t *tls = &options->peer_tls;
     const urls_t *urls = &options->listen_peer;
-    bool has_files = *tls->certificate || *tls->key || tls->is_auto;
+    bool has_files = *tls->certificate || *tls->key || tls->is_auto || options->secret_path;
     for (size_t i = 0; i < urls->count; i++) {
         tls->is_on |= url_is_encrypted(&urls->items[i]);
     }
@@ -148,9 +148,10 @@ char *options_check_peer_tls(const flag_set_t *flags, options_t *options)
                            .allowed_names = xstrdup(text_of(&self, FLAG_PEER_HOSTNAME)),
                            .allowed_cns = xstrdup(text_of(&self, FLAG_PEER_ALLOWED_CN)),
                            .is_auto = is_yes(&self, FLAG_PEER_AUTO_TLS) && !has_files,
-                           .verifies = is_yes(&self, FLAG_PEER_CERT_AUTH) ||
+                           .verifies = options->secret_path || is_yes(&self, FLAG_PEER_CERT_AUTH) ||
                                        *text_of(&self, FLAG_PEER_CA_FILE),
-                           .checks_origin = !is_yes(&self, FLAG_PEER_SKIP_SAN),
+                           .checks_origin =
+                               !options->secret_path && !is_yes(&self, FLAG_PEER_SKIP_SAN),
                            .validity_years = options->client_tls.validity_years,
                            .version_min = options->client_tls.version_min,
                            .version_max = options->client_tls.version_max,

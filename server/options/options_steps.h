@@ -26,6 +26,20 @@ char *options_parse_yaml(flag_set_t *flags, slice_t content, options_t *self)
  * search for it. The names of the flags come before or after that text. */
 char *options_check(const flag_set_t *flags, options_t *self) __attribute__((warn_unused_result));
 
+/* Returns whether a boolean flag is true, or another flag is given and not empty. */
+bool options_is_on(const flag_set_t *flags, flag_t flag);
+/* Gives the flag this value, unless it is on. */
+void options_set_default(flag_set_t *flags, flag_t flag, const char *text);
+bool options_has_advertised_client(const flag_set_t *flags, const options_t *self);
+
+/* Reads the file in --secret, and changes the defaults of other flags for it. It runs before options_prepare_join. */
+char *options_prepare_secret(flag_set_t *flags, options_read_t read_file, options_t *self)
+    __attribute__((warn_unused_result));
+/* Returns whether the value of --secret seems to be the secret itself, which must not be logged. */
+bool options_is_secret_content(const char *value);
+/* Returns the list with https:// in place of each http://. The caller frees it. */
+char *options_with_https(const char *urls);
+
 /* Parses --join, and changes the defaults of other flags for it. It runs before options_check. */
 char *options_prepare_join(flag_set_t *flags, options_t *self) __attribute__((warn_unused_result));
 /* Checks that joining is authorized, and that no flag conflicts with it. The other flags must have been checked. */

@@ -137,7 +137,7 @@ static char *check_urls(const tls_check_t *self, const urls_t *urls, bool is_for
         const url_t *url = &urls->items[i];
         bool is_encrypted = url_is_encrypted(url);
         tls->is_on |= is_encrypted;
-        if (is_encrypted && !self->has_files && !tls->is_auto) {
+        if (is_encrypted && !self->has_files && !tls->is_auto && !self->options->secret_path) {
             return is_for_metrics
                        ? xstrdup("client TLS key/cert (--cert-file, --key-file) must be provided "
                                  "for metrics secure url")
@@ -167,8 +167,8 @@ static char *check_clients(const tls_check_t *self)
     static const flag_t lists[] = {FLAG_CLIENT_CRL_FILE, FLAG_CLIENT_HOSTNAME,
                                    FLAG_CLIENT_ALLOWED_CN};
     tls_options_t *tls = &self->options->client_tls;
-    tls->verifies =
-        self->flags->values[FLAG_CLIENT_CERT_AUTH].yes || *text_of(self, FLAG_TRUSTED_CA_FILE);
+    tls->verifies = self->options->secret_path || self->flags->values[FLAG_CLIENT_CERT_AUTH].yes ||
+                    *text_of(self, FLAG_TRUSTED_CA_FILE);
     for (size_t i = 0; i < sizeof lists / sizeof *lists && !tls->verifies; i++) {
         if (*text_of(self, lists[i])) {
             return xasprintf("--%s needs --trusted-ca-file or --client-cert-auth: otherwise "
@@ -193,7 +193,7 @@ static char *check_files(const tls_check_t *self)
     const tls_options_t *tls = &self->options->client_tls;
     const char *client_key = text_of(self, FLAG_CLIENT_KEY_FILE);
     const char *client_certificate = text_of(self, FLAG_CLIENT_CERT_FILE);
-    if (!tls->is_auto && (!*tls->certificate || !*tls->key)) {
+    if (!tls->is_auto && !self->options->secret_path && (!*tls->certificate || !*tls->key)) {
         return xasprintf("KeyFile and CertFile must both be present[key: %s, cert: %s] "
                          "(--key-file, --cert-file)",
                          tls->key, tls->certificate);

@@ -149,8 +149,8 @@ static void on_scalar(config_reader_t *self, flag_t flag, const char *key)
     switch (flag_info(flag)->type) {
     case FLAG_TYPE_DURATION: put_duration(self, flag, key, text); return;
     case FLAG_TYPE_STRINGS:
-        /* This flag is a comma-separated string in files too. */
-        if (flag != FLAG_HOST_WHITELIST) {
+        /* These flags are comma-separated strings in files too. */
+        if (flag != FLAG_HOST_WHITELIST && flag != FLAG_EXTRA_NAMES) {
             fail(self, self->event.line, xasprintf("%s must be a list", key));
             return;
         }

@@ -51,9 +51,9 @@ class Cluster:
         ]
 
     def join_flags(self):
-        """--join, and --allow-open-join unless the members have peer certificates or CURVE keys."""
+        """--join, and --allow-open-join unless the members have a secret, peer certificates or CURVE keys."""
         flags = self.timing + self.members[0].extra
-        is_secured = any(flag.startswith(("--peer-cert-file", "--peer-curve-secret-key")) for flag in flags)
+        is_secured = any(flag.startswith(("--secret", "--peer-cert-file", "--peer-curve-secret-key")) for flag in flags)
         return ["--join=" + self.founders] + ([] if is_secured else ["--allow-open-join"])
 
     def joining_flags(self, server):

@@ -11,6 +11,7 @@ from harness import netns, resources, support
 from harness.client import Client, Ctl
 from harness.cluster import Cluster
 from harness.native_cluster import NativeCluster
+from harness.secret_cluster import SecretCluster
 from harness.secured_cluster import SecuredCluster
 
 TSAN_TCP = "ignore_interceptors_accesses=1:suppressions=" + os.path.join(support.ROOT, "tests", "tsan_tcp.supp")
@@ -117,11 +118,13 @@ def new_cluster(build):
     """new_cluster(*flags) starts a cluster and waits for a leader. Its data is in memory unless `directory` is given.
 
     `secured` is a list of prefixes: it enables TLS, CURVE and authentication, and lets the user `app` access them.
-    Other keywords (size, timing, make) are those of Cluster.
+    `secret` secures the cluster with --secret instead. Other keywords (size, timing, make) are those of Cluster.
     """
-    def new(*flags, binary=None, directory=None, zeromq=False, secured=None, start=True, **keywords):
+    def new(*flags, binary=None, directory=None, zeromq=False, secured=None, secret=False, start=True, **keywords):
         arguments = (binary or build.server, directory or support.scratch("cluster", in_memory=True))
-        if secured is not None:
+        if secret:
+            cluster = SecretCluster(*arguments, extra=flags, **keywords)
+        elif secured is not None:
             cluster = SecuredCluster(*arguments, prefixes=secured, extra=flags, **keywords)
         else:
             cluster = (NativeCluster if zeromq else Cluster)(*arguments, extra=flags, **keywords)
