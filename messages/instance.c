@@ -53,6 +53,9 @@ void instance_write(buf_t *out, const instance_t *instance)
     if (instance->has_suspect_ms) {
         json_write_u64(&json, "suspect_ms", instance->suspect_ms);
     }
+    if (instance->curve_key) {
+        json_write_text(&json, "curve_key", instance->curve_key);
+    }
     write_resolver_address(&json, instance->address);
     json_write_close(&json, '}');
 }
@@ -124,6 +127,15 @@ static void read_metadata(json_t *value, instance_t *instance)
     }
 }
 
+/* A malformed key must not read as none, which means plaintext. It does not invalidate the instance either, because
+ * members of all versions must agree on that. */
+static char *read_curve_key(const json_t *value)
+{
+    enum { KEY_BYTES = 40 };
+    const char *text = json_string_length(value) == KEY_BYTES ? json_string_value(value) : "invalid";
+    return value ? xstrdup(text) : NULL;
+}
+
 static const char *read_members(const json_t *root, instance_t *instance)
 {
     const char *address = json_string_value(json_object_get(root, "address"));
@@ -142,6 +154,7 @@ static const char *read_members(const json_t *root, instance_t *instance)
         return "weight must be a whole number from 0 to 1000000";
     }
     instance->address = xstrdup(address);
+    instance->curve_key = read_curve_key(optional(root, "curve_key"));
     /* An invalid suspect_ms is ignored, because older versions accepted it as an unknown member. */
     instance->has_suspect_ms =
         read_number(optional(root, "suspect_ms"), INSTANCE_SUSPECT_MS_MAX, &instance->suspect_ms);
@@ -200,6 +213,7 @@ int instance_rewrite(buf_t *out, slice_t value, instance_state_t state)
 void instance_deinit(instance_t *instance)
 {
     free(instance->address);
+    free(instance->curve_key);
     for (size_t i = 0; i < instance->metadata_n; i++) {
         free(instance->metadata[i].name);
         free(instance->metadata[i].value);
@@ -212,6 +226,7 @@ instance_t instance_copy(const instance_t *instance)
 {
     instance_t copy = *instance;
     copy.address = xstrdup(instance->address);
+    copy.curve_key = instance->curve_key ? xstrdup(instance->curve_key) : NULL;
     copy.metadata = NULL;
     copy.metadata_n = 0;
     for (size_t i = 0; i < instance->metadata_n; i++) {

@@ -33,6 +33,7 @@ typedef struct {
 
 typedef struct {
     char *address;
+    char *curve_key; /* of a secured worker, or NULL; it may be invalid, so check it before use */
     instance_metadata_t *metadata; /* NULL if there is none */
     size_t metadata_n;
     uint32_t weight; /* 0 means that it receives no work */

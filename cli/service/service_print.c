@@ -31,10 +31,11 @@ void service_warn_of_format(const cli_t *cli)
 /* An instance, with the details of the event or list that it appears in. */
 typedef struct {
     const quoral_instance_t *instance;
-    const char *event;  /* "" in a list */
-    const char *reason; /* reason for the event, or "" */
-    uint64_t time_ms;   /* 0 if unknown */
-    const char *layout; /* "" under /services/ */
+    const char *event;     /* "" in a list */
+    const char *reason;    /* reason for the event, or "" */
+    uint64_t time_ms;      /* 0 if unknown */
+    const char *layout;    /* "" under /services/ */
+    const char *curve_key; /* or NULL */
     bool is_removed;
 } instance_line_t;
 
@@ -97,6 +98,7 @@ static void put_instance(json_writer_t *json, const instance_line_t *line)
         json_write_text(json, instance->metadata[i].name, instance->metadata[i].value);
     }
     json_write_close(json, '}');
+    json_omitempty_text(json, "curve_key", line->curve_key ? line->curve_key : "");
     json_omitempty_text(json, "layout", line->layout);
     json_omitempty_text(json, "reason", line->reason);
     json_omitempty_u64(json, "time_ms", line->time_ms);
@@ -117,6 +119,9 @@ static void print_line(cli_t *cli, const instance_line_t *line)
         print_stored(cli, " ", instance->metadata[i].name);
         print_stored(cli, "=", instance->metadata[i].value);
     }
+    if (line->curve_key) {
+        print_stored(cli, " curve_key=", line->curve_key);
+    }
     if (line->reason[0]) {
         fprintf(cli->out, " (%s)", line->reason);
     }
@@ -133,7 +138,8 @@ void service_print_instances(cli_t *cli, const service_rows_t *rows)
         instance_line_t line = {.instance = &rows->items[i].instance,
                                 .event = "",
                                 .reason = "",
-                                .layout = rows->items[i].layout};
+                                .layout = rows->items[i].layout,
+                                .curve_key = rows->items[i].curve_key};
         if (json) {
             put_instance(json, &line);
         } else {
@@ -154,6 +160,7 @@ void service_print_event(cli_t *cli, const service_event_t *event)
                             .reason = instance_set_reason_name(event->reason),
                             .time_ms = event->time_ms,
                             .layout = event->row.layout,
+                            .curve_key = event->row.curve_key,
                             .is_removed = event->event == INSTANCE_SET_REMOVED};
     if (is_json(cli)) {
         json_writer_t *json = json_line_begin(cli->out);

@@ -70,7 +70,8 @@ struct service_view {
 
 static service_row_t discovered_row(const quoral_instance_t *instance, bool is_suspect)
 {
-    service_row_t row = {.instance = *instance, .layout = ""};
+    service_row_t row = {
+        .instance = *instance, .layout = "", .curve_key = client_instance_curve_key(instance)};
     if (is_suspect) {
         row.instance.state = (quoral_instance_state_t)INSTANCE_SET_SUSPECT;
     }

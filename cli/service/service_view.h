@@ -14,8 +14,9 @@ typedef struct service_view service_view_t;
 
 typedef struct {
     quoral_instance_t
-        instance;       /* its state is an instance_set_state_t, so that it can be "suspect" */
-    const char *layout; /* "" under /services/ */
+        instance;          /* its state is an instance_set_state_t, so that it can be "suspect" */
+    const char *layout;    /* "" under /services/ */
+    const char *curve_key; /* NULL unless it is a secured worker */
 } service_row_t;
 
 typedef struct {

@@ -5,6 +5,9 @@
 
 #include "client/quoral.h"
 
+/* CURVE adds this many bytes to a frame, and libzmq counts them toward ZMQ_MAXMSGSIZE. */
+enum { CLIENT_CURVE_OVERHEAD = 33 };
+
 /* Returns the value of an integer option, or -1 if the socket has failed. */
 int client_borrowed_get(void *socket, int option);
 /* Sets an integer option and returns its earlier value. */

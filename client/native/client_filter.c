@@ -72,7 +72,7 @@ bool client_filter_matches(const client_filter_t *self, const instance_t *instan
             return false;
         }
     }
-    return true;
+    return !self->is_secure || instance->curve_key;
 }
 
 bool client_filter_is_local(const client_filter_t *self, const instance_t *instance)

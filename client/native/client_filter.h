@@ -9,7 +9,8 @@
 typedef struct {
     instance_metadata_t *metadata;
     size_t metadata_n;
-    char *zone; /* NULL if no zone is preferred */
+    char *zone;     /* NULL if no zone is preferred */
+    bool is_secure; /* only instances with a curve_key match; set after client_filter_init */
 } client_filter_t;
 
 /* The groups of candidates, best first. Work goes to the best group that is not empty. If no zone is preferred, every

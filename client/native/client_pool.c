@@ -343,6 +343,9 @@ static client_pool_request_t *match(client_pool_t *self, client_pool_worker_t *w
                                        header->status == CLIENT_POOL_REJECTED ? body : NULL,
                                        now_us);
     }
+    if (header->status == CLIENT_POOL_REJECTED && header->code == QUORAL_PERMISSION_DENIED) {
+        client_pool_workers_denied(&self->workers, worker);
+    }
     if (header->status == CLIENT_POOL_READY) {
         worker->invited_step = self->steps;
         return NULL;
@@ -552,6 +555,17 @@ static uint64_t first_number(const client_pool_list_t *list)
     return list->first ? list->first->number : UINT64_MAX;
 }
 
+static void deny_all(client_pool_t *self, client_pool_list_t *list, uint64_t now_us)
+{
+    while (list->first) {
+        client_pool_request_t *request = list->first;
+        dequeue(self, list, request, now_us);
+        fail(self, request, QUORAL_PERMISSION_DENIED,
+             xasprintf("permission denied: the caller needs a valid credential with --call %s",
+                       self->workers.cfg.service));
+    }
+}
+
 void client_pool_step(client_pool_t *self, uint64_t now_us)
 {
     if (now_us >= self->expiry_us) {
@@ -562,6 +576,10 @@ void client_pool_step(client_pool_t *self, uint64_t now_us)
         client_pool_workers_plan(&self->workers, forget_all, oldest, now_us);
     }
     dispatch(self, now_us);
+    if (self->workers.was_denied && client_pool_workers_are_denying(&self->workers)) {
+        deny_all(self, &self->retries, now_us);
+        deny_all(self, &self->queue, now_us);
+    }
     self->steps++;
 }
 

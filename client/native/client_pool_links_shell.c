@@ -18,9 +18,11 @@ enum {
     READ_BURST = LIMIT_POOL_IN_FLIGHT + 1, /* messages of one link, before the others have a turn */
     NEVER_MS = 1000000000,
     HEARTBEATS_PER_TIMEOUT = 3,
+    ZAP_DENIED = 400,
 };
 
 static const char no_descriptors[] = "the process is out of file descriptors";
+static const char denied[] = "permission denied";
 
 struct client_pool_link {
     client_pool_worker_t *worker;
@@ -82,8 +84,15 @@ static void set_int(void *socket, int option, int value)
     assert(rc == 0);
 }
 
-static void set_options(const client_pool_links_t *self, void *socket)
+static bool is_secured(const client_pool_links_t *self, const client_pool_link_t *link)
 {
+    return link->worker->curve_key[0] && !self->keys.server[0];
+}
+
+static void set_options(const client_pool_links_t *self, const client_pool_link_t *link)
+{
+    void *socket = link->socket;
+    const char *server_key = is_secured(self, link) ? link->worker->curve_key : self->keys.server;
     set_int(socket, ZMQ_LINGER, 0);
     /* With ZMQ_IMMEDIATE, or with reconnecting turned off, libzmq discards the unread replies of a connection that
      * ends. So reconnecting is only put off, and the socket is closed after its replies have been read. */
@@ -96,15 +105,14 @@ static void set_options(const client_pool_links_t *self, void *socket)
     set_int(socket, ZMQ_HEARTBEAT_TIMEOUT, self->heartbeat_timeout_ms);
     /* The heartbeat timeout does not start while the ping waits behind a request that the worker does not read. */
     set_int(socket, ZMQ_TCP_MAXRT, self->heartbeat_timeout_ms);
-    /* libzmq applies this limit before it decrypts, and CURVE adds 33 bytes to a frame. */
-    int64_t frame_max = LIMIT_POOL_BYTES + (self->keys.server[0] ? 33 : 0);
+    int64_t frame_max = LIMIT_POOL_BYTES + (server_key[0] ? CLIENT_CURVE_OVERHEAD : 0);
     int rc = zmq_setsockopt(socket, ZMQ_MAXMSGSIZE, &frame_max, sizeof frame_max);
-    if (self->keys.server[0]) {
-        rc |= zmq_setsockopt(socket, ZMQ_CURVE_SERVERKEY, self->keys.server, CURVE_KEY_TEXT);
+    if (server_key[0]) {
+        rc |= zmq_setsockopt(socket, ZMQ_CURVE_SERVERKEY, server_key, CURVE_KEY_TEXT);
         rc |= zmq_setsockopt(socket, ZMQ_CURVE_PUBLICKEY, self->keys.public, CURVE_KEY_TEXT);
         rc |= zmq_setsockopt(socket, ZMQ_CURVE_SECRETKEY, self->keys.secret, CURVE_KEY_TEXT);
     }
-    assert(rc == 0); /* quoral_pool_new has checked the keys */
+    assert(rc == 0); /* quoral_pool_new and `start` have checked the keys */
 }
 
 static void close_socket(const client_pool_links_t *self, void **socket_p)
@@ -139,7 +147,7 @@ static const char *dial(client_pool_links_t *self, client_pool_link_t *link, con
     if (!link->socket || !link->monitor) {
         return no_descriptors;
     }
-    set_options(self, link->socket);
+    set_options(self, link);
     set_int(link->socket, ZMQ_IPV6, is_ipv6);
     set_int(link->monitor, ZMQ_LINGER, 0);
     if (zmq_socket_monitor(link->socket, name, events) != 0 ||
@@ -177,6 +185,13 @@ static const char *start(client_pool_links_t *self, client_pool_link_t *link)
     client_pool_address_t address;
     if (!client_pool_address_parse(link->worker->address, &address)) {
         return "the address is not tcp://HOST:PORT, HOST:PORT or ipc://PATH";
+    }
+    uint8_t key[CURVE_KEY_BYTES];
+    if (is_secured(self, link) && !curve_key_decode(slice_str(link->worker->curve_key), key)) {
+        return "its curve_key is not 40 characters of Z85";
+    }
+    if (is_secured(self, link) && !self->keys.secret[0]) {
+        return "it is a secured worker, and this client has no credentials";
     }
     if (address.is_ipc) {
         return dial(self, link, link->worker->address, false);
@@ -353,23 +368,33 @@ static bool read_reply(client_pool_links_t *self, const client_pool_link_t *link
     return n > 0;
 }
 
-/* Returns the monitor's next event, or 0. */
-static uint16_t next_event(client_pool_links_t *self, const client_pool_link_t *link)
+/* Returns the monitor's next event and sets its *value, or returns 0. */
+static uint16_t next_event(client_pool_links_t *self, const client_pool_link_t *link,
+                           uint32_t *value)
 {
     uint16_t event = 0;
     size_t n = receive(self, link->monitor);
     if (n > 0) {
         memcpy(&event, self->frames[0].data, sizeof event);
+        memcpy(value, self->frames[0].data + sizeof event, sizeof *value);
     }
     close_parts(self->parts, n);
     return event;
 }
 
 static const char *problem_of(const client_pool_links_t *self, const client_pool_link_t *link,
-                              uint16_t event)
+                              uint16_t event, uint32_t value)
 {
     if (link->is_established) {
         return "the connection was lost";
+    }
+    if (is_secured(self, link) && event == ZMQ_EVENT_HANDSHAKE_FAILED_AUTH) {
+        return value == ZAP_DENIED
+                   ? denied
+                   : "the worker does not know this caller, and cannot ask the cluster";
+    }
+    if (is_secured(self, link) && event == ZMQ_EVENT_DISCONNECTED) {
+        return "CURVE handshake failed: another process has the worker's address";
     }
     switch (event) {
     case ZMQ_EVENT_CLOSED: return "connection refused, or host unreachable";
@@ -393,7 +418,8 @@ static void read_events(client_pool_links_t *self, client_pool_link_t *link, cli
         link->problem = dial_next(self, link);
     }
     uint16_t event = 0;
-    while (!link->problem && (event = next_event(self, link))) {
+    uint32_t value = 0;
+    while (!link->problem && (event = next_event(self, link, &value))) {
         if (event == ZMQ_EVENT_HANDSHAKE_SUCCEEDED) {
             link->is_established = true;
             client_pool_workers_connected(&pool->workers, link->worker);
@@ -401,7 +427,7 @@ static void read_events(client_pool_links_t *self, client_pool_link_t *link, cli
             close_sockets(self, link);
             link->problem = dial_next(self, link);
         } else {
-            link->problem = problem_of(self, link, event);
+            link->problem = problem_of(self, link, event, value);
         }
     }
     link->has_events = false;
@@ -417,7 +443,11 @@ static void read_link(client_pool_links_t *self, client_pool_link_t *link, clien
         /* Replies that arrived before the connection ended still count. */
         while (link->is_established && read_reply(self, link, pool, now_us)) {
         }
+        client_pool_worker_t *denying = link->problem == denied ? link->worker : NULL;
         client_pool_lost(pool, link->worker, link->problem, now_us);
+        if (denying) {
+            client_pool_workers_denied(&pool->workers, denying);
+        }
         return;
     }
     for (int i = 0; i < READ_BURST && link->is_unread; i++) {
@@ -451,6 +481,8 @@ int client_pool_links_init(client_pool_links_t *self, const quoral_pool_options_
                                   .heartbeat_timeout_ms = (int)options->heartbeat_timeout_ms};
     if (options->server_key) {
         memcpy(self->keys.server, options->server_key, CURVE_KEY_TEXT);
+    }
+    if (options->secret_key) {
         memcpy(self->keys.public, options->public_key, CURVE_KEY_TEXT);
         memcpy(self->keys.secret, options->secret_key, CURVE_KEY_TEXT);
     }

@@ -15,8 +15,9 @@ typedef struct client_pool_link client_pool_link_t;
 
 typedef struct {
     void *context;
-    int epoll_fd;              /* the owner may add descriptors, with `data.u64` 0 */
-    client_credentials_t keys; /* empty without CURVE */
+    int epoll_fd; /* the owner may add descriptors, with `data.u64` 0 */
+    /* The pool's own keys, for every worker. If `server` is empty, the client's key pair, for secured workers. */
+    client_credentials_t keys;
     int heartbeat_timeout_ms;
     client_pool_link_t *slots[LIMIT_POOL_CONNECTIONS];
     size_t slots_n; /* all later slots are free */

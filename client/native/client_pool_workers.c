@@ -47,6 +47,7 @@ static void close_link(client_pool_workers_t *self, client_pool_worker_t *worker
 static void free_worker(client_pool_worker_t *worker)
 {
     free(worker->address);
+    free(worker->curve_key);
     free(worker);
 }
 
@@ -64,18 +65,21 @@ void client_pool_workers_deinit(client_pool_workers_t *self)
 /* ---- instances ---- */
 
 static client_pool_worker_t *find_or_add(client_pool_workers_t *self, table_t *by_order,
-                                         const char *address)
+                                         const instance_t *instance)
 {
+    const char *address = instance->address;
+    const char *curve_key = instance->curve_key ? instance->curve_key : "";
     uint64_t order = hash_u64(hash_slice_stable(slice_str(address)) ^ self->cfg.seed);
     size_t cursor = 0;
     client_pool_worker_t *worker = NULL;
     while ((worker = table_next(by_order, order, &cursor))) {
-        if (strcmp(worker->address, address) == 0) {
+        if (strcmp(worker->address, address) == 0 && strcmp(worker->curve_key, curve_key) == 0) {
             return worker;
         }
     }
     worker = xcalloc(1, sizeof *worker);
     worker->address = xstrdup(address);
+    worker->curve_key = xstrdup(curve_key);
     worker->order = order;
     table_add(by_order, order, worker);
     self->all = xgrow(self->all, &self->all_capacity, self->all_n + 1, sizeof(void *));
@@ -147,7 +151,7 @@ void client_pool_workers_update(client_pool_workers_t *self,
     }
     for (size_t i = 0; i < instances_n; i++) {
         const service_instance_t *instance = instances[i];
-        client_pool_worker_t *worker = find_or_add(self, &by_order, instance->value.address);
+        client_pool_worker_t *worker = find_or_add(self, &by_order, &instance->value);
         if (!worker->newest || is_newer(instance, worker->newest)) {
             worker->newest = instance;
         }
@@ -187,6 +191,7 @@ void client_pool_workers_connected(client_pool_workers_t *self, client_pool_work
     worker->is_connecting = false;
     worker->disconnects = 0;
     worker->problem = NULL;
+    worker->is_denied = false;
     worker->window = self->cfg.in_flight;
     worker->limit = self->cfg.in_flight;
     self->plan_us = 0;
@@ -197,6 +202,7 @@ void client_pool_workers_disconnected(client_pool_workers_t *self, client_pool_w
 {
     close_link(self, worker);
     worker->problem = problem;
+    worker->is_denied = false;
     worker->reconnect_us =
         now_us + backoff_delay(worker->disconnects++, RECONNECT_US, RECONNECT_MAX_US);
     self->plan_us = 0;
@@ -206,6 +212,7 @@ void client_pool_workers_set_window(client_pool_workers_t *self, client_pool_wor
                                     uint32_t window, const slice_t *rejection, uint64_t now_us)
 {
     worker->window = window;
+    worker->is_denied = false;
     if (window == 0) {
         worker->probe_us = now_us + PROBE_US;
         self->plan_us = earlier(self->plan_us, worker->probe_us);
@@ -218,6 +225,12 @@ void client_pool_workers_set_window(client_pool_workers_t *self, client_pool_wor
         worker->rejection = client_address_printable(text);
         free(text);
     }
+}
+
+void client_pool_workers_denied(client_pool_workers_t *self, client_pool_worker_t *worker)
+{
+    worker->is_denied = true;
+    self->was_denied = true;
 }
 
 /* All failures during one pause count as one, since they usually have one cause. */
@@ -440,6 +453,18 @@ client_pool_worker_t *client_pool_workers_choose(client_pool_workers_t *self, bo
     return turn->outstanding == 0 ? turn : least;
 }
 
+bool client_pool_workers_are_denying(const client_pool_workers_t *self)
+{
+    bool is_denied = false;
+    for (size_t i = 0; i < self->all_n && self->all[i]->rank != CLIENT_RANK_NONE; i++) {
+        if (!self->all[i]->is_denied && self->all[i]->disconnects == 0) {
+            return false;
+        }
+        is_denied |= self->all[i]->is_denied;
+    }
+    return is_denied;
+}
+
 char *client_pool_workers_explain(const client_pool_workers_t *self)
 {
     const char *service = self->cfg.service;
@@ -468,7 +493,8 @@ char *client_pool_workers_explain(const client_pool_workers_t *self)
     if (self->instances_n == 0) {
         return xasprintf("%s has no instances", service);
     }
-    return xasprintf("no instance of %s is ready%s (%zu registered)", service,
+    return xasprintf("no instance of %s is %sready%s (%zu registered)", service,
+                     self->cfg.filter->is_secure ? "secured and " : "",
                      self->cfg.filter->metadata_n > 0 ? " and matches the filter" : "",
                      self->instances_n);
 }

@@ -9,10 +9,12 @@
 typedef struct client_pool_request client_pool_request_t;
 typedef struct client_pool_attempt client_pool_attempt_t;
 
-/* One address at which instances are registered. */
+/* One address at which instances are registered. A secured worker that restarts there has a new key and counts as
+ * another, so it inherits no connection or backoff. */
 typedef struct {
     char *address;
-    uint64_t order; /* a hash of the address; the pool uses the workers with the lowest values */
+    char *curve_key; /* "" unless it is secured */
+    uint64_t order;  /* a hash of the address; the pool uses the workers with the lowest values */
 
     /* From the instance that changed last at this address. */
     client_rank_t rank;
@@ -31,6 +33,7 @@ typedef struct {
     unsigned disconnects; /* since the last handshake */
     uint64_t reconnect_us;
     const char *problem; /* why the last connection ended, or NULL */
+    bool is_denied;      /* its last answer was that this client may not call */
     unsigned failures;   /* pauses since it last replied in time */
     uint64_t paused_until_us;
     int64_t credit;    /* of the weighted round robin */
@@ -86,6 +89,8 @@ typedef struct {
     uint64_t next_number; /* of the next request; maintained by client_pool */
     bool may_fall_back;   /* only draining workers are reachable, so each step needs a plan */
 
+    bool was_denied; /* by any worker so far; other pools skip the search for denials */
+
     int64_t revision; /* of the instances; 0 before they are known */
     size_t instances_n;
     bool is_drain_changed; /* the result of client_pool_workers_drained may have changed */
@@ -114,6 +119,8 @@ void client_pool_workers_set_window(client_pool_workers_t *self, client_pool_wor
 /* Reports a timeout, a rejection or a lost connection, after which the worker is avoided. */
 void client_pool_workers_failed(client_pool_workers_t *self, client_pool_worker_t *worker,
                                 uint64_t now_us);
+/* Reports that a secured worker has denied access. Call it after reporting the rejection or the lost connection. */
+void client_pool_workers_denied(client_pool_workers_t *self, client_pool_worker_t *worker);
 /* Reports a reply that came in time. */
 void client_pool_workers_succeeded(client_pool_workers_t *self, client_pool_worker_t *worker,
                                    uint64_t now_us);
@@ -127,5 +134,7 @@ void client_pool_workers_plan(client_pool_workers_t *self, void (*forget)(client
 /* Returns the worker for a request, or NULL if the request must wait. */
 client_pool_worker_t *client_pool_workers_choose(client_pool_workers_t *self, bool is_last_attempt,
                                                  uint64_t now_us);
+/* Returns whether a worker denies this client access, and all others do too or are unreachable. */
+bool client_pool_workers_are_denying(const client_pool_workers_t *self);
 /* Returns why requests wait. The caller frees the text. */
 char *client_pool_workers_explain(const client_pool_workers_t *self);

@@ -194,6 +194,22 @@ static void hand_back(client_serve_t *self, client_serve_job_t *job)
     }
 }
 
+static bool is_denied(const client_serve_t *self, const client_serve_job_t *job)
+{
+    return self->cfg.may_call && !self->cfg.may_call(self->cfg.arg, job);
+}
+
+static void deny(client_serve_t *self, client_serve_job_t *job)
+{
+    if (job->caller) {
+        unblock(self, job->caller);
+        refuse(self, job, CLIENT_POOL_REJECTED, QUORAL_PERMISSION_DENIED, "permission denied");
+    } else { /* a plain caller would take a message for a result */
+        client_stats_add(self->cfg.stats, QUORAL_STAT_REFUSALS, 1);
+        self->cfg.free_job(job);
+    }
+}
+
 static void hand_back_queue(client_serve_t *self)
 {
     if (self->waiting == 0) {
@@ -235,6 +251,8 @@ static void admit(client_serve_t *self, client_serve_job_t *job, const client_po
         char *why = xasprintf("it serves %s", self->cfg.service);
         refuse(self, job, CLIENT_POOL_REJECTED, 0, why);
         free(why);
+    } else if (is_denied(self, job)) {
+        deny(self, job);
     } else if (rejects(self, job) || free_places(self, is_invited, now_us) <= 0) {
         hand_back(self, job);
     } else {
@@ -271,6 +289,8 @@ void client_serve_receive(client_serve_t *self, client_serve_job_t **job_p, uint
     if (end == 2 && client_pool_header_read_request(job->frames[1], &header)) {
         job->caller = find_or_add(self, job->frames[0]);
         admit(self, job, &header, now_us);
+    } else if (is_denied(self, job)) {
+        deny(self, job);
     } else {
         enqueue(self, job);
     }
@@ -286,6 +306,13 @@ client_serve_job_t *client_serve_start(client_serve_t *self, uint64_t now_us)
         if (job->caller && now_us >= job->deadline_us) {
             release_place(self, job);
             hand_back(self, job);
+            continue;
+        }
+        if (is_denied(self, job)) {
+            if (job->caller) {
+                release_place(self, job);
+            }
+            deny(self, job);
             continue;
         }
         if (++self->running == self->cfg.concurrency) {

@@ -35,6 +35,8 @@ typedef struct {
     void (*send)(void *arg, slice_t frame, bool has_more);
     void (*free_job)(client_serve_job_t *job);
     bool (*is_alias)(void *arg, slice_t service); /* whether the worker serves that one too */
+    /* Whether the job's sender may call now. It is asked on arrival and just before the start. NULL accepts all. */
+    bool (*may_call)(void *arg, const client_serve_job_t *job);
     void *arg;
 } client_serve_cfg_t;
 

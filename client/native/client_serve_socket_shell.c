@@ -70,7 +70,12 @@ uint32_t quoral_answer_remaining_ms(const quoral_answer_t *self)
     return (uint32_t)earlier((self->deadline_us - now_us - 1) / US_PER_MS + 1, UINT32_MAX);
 }
 
-void client_answer_compute(quoral_answer_t *answer, const client_serve_job_t *job,
+const char *quoral_answer_caller(const quoral_answer_t *self)
+{
+    return self ? self->user : NULL;
+}
+
+void client_answer_compute(quoral_answer_t *answer, const client_serve_job_t *job, const char *user,
                            quoral_handler_t *handler, void *arg)
 {
     const slice_t *body = job->frames + job->body_at;
@@ -79,7 +84,7 @@ void client_answer_compute(quoral_answer_t *answer, const client_serve_job_t *jo
     for (size_t i = 0; i < frames_n; i++) {
         frames[i] = (quoral_bytes_t){body[i].data, body[i].len};
     }
-    *answer = (quoral_answer_t){.deadline_us = job->deadline_us};
+    *answer = (quoral_answer_t){.deadline_us = job->deadline_us, .user = user};
     handler(arg, frames, frames_n, answer);
     free(frames);
     /* A pool closes the connection on an oversized frame, which would fail its other requests and repeat this one. */
@@ -174,6 +179,13 @@ void client_serve_socket_free_job(client_serve_job_t *job)
     served_request_t *request = (served_request_t *)job;
     clear(&(served_frames_t){.items = request->parts, .n = job->frames_n});
     free(request);
+}
+
+/* The routing frame may lack the connection's metadata. */
+const char *client_serve_socket_key(const client_serve_job_t *job)
+{
+    const served_request_t *request = (const served_request_t *)job;
+    return zmq_msg_gets(&request->parts[job->frames_n - 1], "User-Id");
 }
 
 /* A ROUTER socket never blocks: it drops a reply whose caller is gone. */

@@ -16,6 +16,7 @@ struct quoral_answer {
     served_frames_t frames; /* the reply, or the error message */
     quoral_code_t code;
     uint64_t deadline_us;
+    const char *user; /* NULL unless the worker is secured */
 };
 
 typedef struct {
@@ -36,10 +37,12 @@ void client_serve_socket_close(client_serve_socket_t *self);
 client_serve_job_t *client_serve_socket_receive(client_serve_socket_t *self);
 void client_serve_socket_send(client_serve_socket_t *self, slice_t frame, bool has_more);
 void client_serve_socket_free_job(client_serve_job_t *job);
+/* Returns the User-Id that the ZAP handler gave the job's connection, or NULL. */
+const char *client_serve_socket_key(const client_serve_job_t *job);
 /* Sends the body of a reply. */
 void client_serve_socket_send_answer(client_serve_socket_t *self, quoral_answer_t *answer);
 
 /* Runs the handler, which leaves at least one frame in *answer. Release that with client_answer_deinit. */
-void client_answer_compute(quoral_answer_t *answer, const client_serve_job_t *job,
+void client_answer_compute(quoral_answer_t *answer, const client_serve_job_t *job, const char *user,
                            quoral_handler_t *handler, void *arg);
 void client_answer_deinit(quoral_answer_t *answer);

@@ -125,6 +125,10 @@ const service_instance_t *client_listed_instance(const quoral_instances_t *list,
 /* Makes quoral_discovery_destroy delete the key of quoral_discovery_announce, which otherwise remains until its lease
  * expires. Call it just before destroying the discovery. */
 void client_discovery_withdraw(quoral_discovery_t *self);
+/* Like quoral_service_new_with, and registers `curve_key` unless it is NULL. */
+quoral_service_t *client_service_new(quoral_client_t *client,
+                                     const quoral_service_options_t *options,
+                                     const quoral_service_plan_t *given, const char *curve_key);
 /* Deregisters the instance without waiting, and cuts short a drain. */
 void client_service_leave(quoral_service_t *self);
 /* Returns whether the client has registered this instance's address for the service `name`. */

@@ -526,6 +526,13 @@ quoral_reason_t quoral_discovery_reason(quoral_discovery_t *self)
     return (quoral_reason_t)told(self).reason;
 }
 
+const char *client_instance_curve_key(const quoral_instance_t *instance)
+{
+    const entry_t *entry = (const void *)((const char *)instance - offsetof(entry_t, shown));
+    const service_instance_t *listed = shared_object(entry->instance);
+    return listed->value.curve_key;
+}
+
 bool quoral_discovery_is_suspect(quoral_discovery_t *self)
 {
     if (!self) {

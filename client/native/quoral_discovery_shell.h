@@ -6,3 +6,5 @@
 /* For a client without on_log: returns the next line about a skipped instance, or NULL. The caller holds the client's
  * lock, and frees the line. */
 char *client_discovery_report_skipped(quoral_discovery_t *self);
+/* Returns the instance's curve_key, or NULL. `instance` must be the pointer from a list or an event, not a copy. */
+const char *client_instance_curve_key(const quoral_instance_t *instance);

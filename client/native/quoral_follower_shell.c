@@ -54,6 +54,7 @@ struct quoral_follower {
     client_list_t unresolved;
     uint64_t resolve_us; /* when to look at them again */
     bool announces;
+    bool has_logged_secured;
     size_t left_out;
     uint64_t
         report_us; /* when to log that the socket has no connections; UINT64_MAX if that is not planned */
@@ -203,10 +204,17 @@ static void apply_instances(quoral_follower_t *self)
 {
     int64_t revision = self->revision; /* read first, so that the list is at least this recent */
     quoral_instances_t *list = quoral_discovery_instances(self->discovery);
-    size_t instances_n = quoral_instances_size(list);
-    const service_instance_t **instances = xcalloc(instances_n + 1, sizeof(void *));
-    for (size_t i = 0; i < instances_n; i++) {
-        instances[i] = client_listed_instance(list, i);
+    size_t instances_n = 0;
+    const service_instance_t **instances = xcalloc(quoral_instances_size(list) + 1, sizeof(void *));
+    for (size_t i = 0; i < quoral_instances_size(list); i++) {
+        const service_instance_t *instance = client_listed_instance(list, i);
+        if (!instance->value.curve_key) {
+            instances[instances_n++] = instance;
+        } else if (!self->has_logged_secured &&
+                   client_filter_matches(&self->filter, &instance->value)) {
+            self->has_logged_secured = true;
+            log_problem(self, instance->value.address, "it is a secured worker; use a pool");
+        }
     }
     size_t left_out =
         client_follower_set(&self->core, &self->filter, instances, instances_n, client_now_us());

@@ -15,6 +15,7 @@
 
 #include "base/deadline.h"
 #include "base/xalloc.h"
+#include "client/native/client_guard_shell.h"
 #include "client/native/client_pool_links_shell.h"
 #include "client/native/client_shell.h"
 #include "client/native/client_thread_shell.h"
@@ -464,6 +465,9 @@ static bool read_options(const quoral_pool_options_t *given, quoral_pool_options
         return client_refuse("heartbeat_timeout_ms must be between %d and %d",
                              HEARTBEAT_TIMEOUT_MIN_MS, HEARTBEAT_TIMEOUT_MAX_MS);
     }
+    if (options->secure && options->server_key) {
+        return client_refuse("secure cannot be combined with server_key");
+    }
     char *error = client_check_keys(options->server_key, options->public_key, options->secret_key);
     bool is_valid = !error || client_refuse("%s", error);
     free(error);
@@ -505,6 +509,7 @@ static bool start(quoral_pool_t *self, quoral_client_t *client,
     if (!open_descriptors(self, options) || !client_read_filter(options->filter, &self->filter)) {
         return false;
     }
+    self->filter.is_secure = options->secure;
     quoral_discovery_options_t callbacks = {
         .on_event = on_event, .on_revision = on_revision, .arg = self};
     self->discovery = quoral_discovery_new(client, self->name, &callbacks);
@@ -521,8 +526,13 @@ static quoral_pool_t *new_pool(quoral_client_t *client, const char *name,
     if (!client) {
         return client_refuse_no_client();
     }
-    if (!read_options(given, &options)) {
+    if (!read_options(given, &options) ||
+        (options.secure && !client_guard_has_credentials(client))) {
         return NULL;
+    }
+    if (!options.server_key && client->sockets.secret_key[0]) {
+        options.public_key = client->sockets.public_key;
+        options.secret_key = client->sockets.secret_key;
     }
     quoral_pool_t *self = xcalloc(1, sizeof *self);
     self->name = xstrdup(name ? name : "");

@@ -14,6 +14,7 @@
 #include "base/deadline.h"
 #include "base/xalloc.h"
 #include "client/native/client_borrowed_shell.h"
+#include "client/native/client_guard_shell.h"
 #include "client/native/client_serve_socket_shell.h"
 #include "client/native/client_shell.h"
 #include "client/native/client_thread_shell.h"
@@ -40,6 +41,8 @@ typedef struct {
     pthread_mutex_t lock;
     pthread_cond_t changed; /* there is a job or no leader, or the worker is stopping */
     quoral_worker_t *worker;
+    client_guard_t *guard;  /* NULL unless the worker is secured */
+    client_caller_t caller; /* the one that may_call found last */
     client_serve_t core;
     client_serve_socket_t socket;
     bool has_leader;
@@ -79,10 +82,17 @@ static void send_frame(void *arg, slice_t frame, bool has_more)
     client_serve_socket_send(&self->socket, frame, has_more);
 }
 
+static bool may_call(void *arg, const client_serve_job_t *job)
+{
+    serving_t *self = arg;
+    return client_guard_find(self->guard, client_serve_socket_key(job), &self->caller);
+}
+
+/* A secured worker has no aliases, because another service would have other callers. */
 static bool is_alias(void *arg, slice_t service)
 {
     const serving_t *self = arg;
-    return client_service_has_name(quoral_worker_service(self->worker), service);
+    return !self->guard && client_service_has_name(quoral_worker_service(self->worker), service);
 }
 
 static void stop(serving_t *self)
@@ -111,6 +121,10 @@ static void read_input(serving_t *self, uint64_t now_us)
     quoral_service_state_t state = self->state;
     if (state >= QUORAL_SERVICE_DRAINING) {
         client_serve_drain(&self->core, state > QUORAL_SERVICE_DRAINING);
+    }
+    if (client_guard_failure(self->guard)) {
+        client_serve_drain(&self->core, true);
+        stop(self);
     }
     if (self->watchers_n > 0) { /* an older message would have woken that thread */
         self->empty_us = now_us;
@@ -191,11 +205,13 @@ static void wait_for(serving_t *self, int event_fd, int timer_fd, bool watches)
 static void run_job(serving_t *self, client_serve_job_t *job)
 {
     quoral_answer_t answer;
+    client_caller_t caller = self->caller;
     pthread_mutex_unlock(&self->lock);
     if (job->delay_us > 0) {
         usleep(job->delay_us);
     }
-    client_answer_compute(&answer, job, self->handler, self->service.arg);
+    client_answer_compute(&answer, job, self->guard ? caller.user : NULL, self->handler,
+                          self->service.arg);
     pthread_mutex_lock(&self->lock);
     if (client_serve_finish(&self->core, &job, answer.code, client_now_us())) {
         client_serve_socket_send_answer(&self->socket, &answer);
@@ -278,6 +294,31 @@ static bool start_threads(serving_t *self)
     return rc == 0 || client_refuse("cannot create a thread: %s", strerror(rc));
 }
 
+/* Applies the option `secure` before the socket is bound. */
+static bool protect(serving_t *self, const quoral_worker_options_t *options)
+{
+    if (!options->secure) {
+        if (self->client->sockets.secret_key[0]) {
+            client_borrowed_log(self->client,
+                                "the worker of %s accepts any caller; set the option secure to let "
+                                "the cluster's roles decide",
+                                self->service.name);
+        }
+        return true;
+    }
+    if (options->secret_key) {
+        return client_refuse("secure cannot be combined with secret_key");
+    }
+    if (client_guard_has_credentials(self->client)) {
+        self->guard = client_guard_new(&(client_guard_cfg_t){.client = self->client,
+                                                             .service = self->service.name,
+                                                             .context = self->socket.context,
+                                                             .router = self->socket.router,
+                                                             .failure_fd = self->leader_fd});
+    }
+    return self->guard != NULL;
+}
+
 /* The threads wait for the lock, which the caller holds. They come first, so that a registered worker has them. */
 static bool start(serving_t *self, quoral_worker_options_t options)
 {
@@ -289,6 +330,7 @@ static bool start(serving_t *self, quoral_worker_options_t options)
                               .send = send_frame,
                               .free_job = client_serve_socket_free_job,
                               .is_alias = is_alias,
+                              .may_call = options.secure ? may_call : NULL,
                               .arg = self});
     self->state_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     self->leader_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
@@ -302,8 +344,9 @@ static bool start(serving_t *self, quoral_worker_options_t options)
     service.on_state = on_state;
     service.arg = self;
     options.size = offsetof(quoral_worker_options_t, concurrency); /* the rest is handled here */
-    if (start_threads(self)) {
-        self->worker = quoral_worker_new(self->client, self->socket.router, &service, &options);
+    if (protect(self, &options) && start_threads(self)) {
+        self->worker = client_worker_new(self->client, self->socket.router, &service, &options,
+                                         self->guard ? client_guard_public_key(self->guard) : NULL);
     }
     self->empty_us = client_now_us();
     return self->worker != NULL;
@@ -325,13 +368,15 @@ static bool run(serving_t *self, const quoral_worker_options_t *options)
     if (self->socket.error) {
         return client_refuse("the worker's socket failed: %s", zmq_strerror(self->socket.error));
     }
-    return is_started;
+    const char *failure = client_guard_failure(self->guard);
+    return is_started && (!failure || client_refuse("%s", failure));
 }
 
 static void destroy(serving_t *self)
 {
     client_serve_deinit(&self->core);
     client_serve_socket_close(&self->socket);
+    client_guard_destroy(&self->guard);
     /* This follows the last replies, because it passes the signal to the application's handler, which may exit. */
     quoral_worker_destroy(&self->worker);
     const int fds[] = {self->state_fd, self->leader_fd, self->timer_fd};
@@ -363,6 +408,9 @@ bool quoral_serve(quoral_client_t *client, const quoral_service_options_t *servi
     }
     if (known.concurrency > CONCURRENCY_MAX) {
         return client_refuse("concurrency must be at most %d", CONCURRENCY_MAX);
+    }
+    if (!client) {
+        return client_refuse_no_client();
     }
     char *name = xstrdup(service->name ? service->name : "");
     serving_t *self = xmalloc(sizeof *self);

@@ -98,9 +98,10 @@ static bool read_plan(const quoral_service_plan_t *given, quoral_service_plan_t 
 }
 
 static instance_t value_of(const quoral_service_options_t *options,
-                           const quoral_service_plan_t *plan)
+                           const quoral_service_plan_t *plan, const char *curve_key)
 {
     instance_t value = {.address = xstrdup(options->address),
+                        .curve_key = curve_key ? xstrdup(curve_key) : NULL,
                         .weight = options->weight == 0  ? 1
                                   : options->weight < 0 ? 0
                                                         : (uint32_t)options->weight,
@@ -166,9 +167,10 @@ static void set_state(quoral_service_t *self, instance_state_t state)
 
 /* Readers ignore a value that is too large. The limits on its parts do not prevent that, because JSON escapes a control
  * character with six bytes. */
-static bool value_fits(const quoral_service_options_t *options, const quoral_service_plan_t *plan)
+static bool value_fits(const quoral_service_options_t *options, const quoral_service_plan_t *plan,
+                       const char *curve_key)
 {
-    quoral_service_t sample = {.value = value_of(options, plan)};
+    quoral_service_t sample = {.value = value_of(options, plan, curve_key)};
     sample.value.state = INSTANCE_DRAINING; /* the longest name of a state */
     service_follows_init(&sample.follows, plan);
     buf_t text = {0};
@@ -192,12 +194,19 @@ quoral_service_t *quoral_service_new_with(quoral_client_t *client,
                                           const quoral_service_options_t *options,
                                           const quoral_service_plan_t *given)
 {
+    return client_service_new(client, options, given, NULL);
+}
+
+quoral_service_t *client_service_new(quoral_client_t *client,
+                                     const quoral_service_options_t *options,
+                                     const quoral_service_plan_t *given, const char *curve_key)
+{
     if (!client) {
         return client_refuse_no_client();
     }
     quoral_service_plan_t plan;
     if (!is_usable(options) || !read_plan(given, &plan) ||
-        !service_follows_belong_to(&plan, client) || !value_fits(options, &plan)) {
+        !service_follows_belong_to(&plan, client) || !value_fits(options, &plan, curve_key)) {
         return NULL;
     }
     quoral_service_t *self = xcalloc(1, sizeof *self);
@@ -207,7 +216,7 @@ quoral_service_t *quoral_service_new_with(quoral_client_t *client,
     self->name = xstrdup(options->name);
     self->ttl_s = options->ttl_s ? options->ttl_s : TTL_S;
     self->registration = registration_of(options, self->instance);
-    self->value = value_of(options, &plan);
+    self->value = value_of(options, &plan, curve_key);
     service_follows_init(&self->follows, &plan);
     follow(self);
     self->is_ready = options->is_ready;

@@ -37,6 +37,7 @@ struct quoral_worker {
     quoral_client_t *client;
     quoral_service_t *service;
     quoral_service_options_t callbacks; /* only is_ready, on_state and arg are set */
+    const char *curve_key;              /* borrowed until the instance is created; may be NULL */
     uint32_t drain_ms;
     int gone_fd;
     atomic_ullong gone_us; /* when the instance deregistered, or 0 */
@@ -242,7 +243,7 @@ static bool register_address(quoral_worker_t *self, const char *address,
     service.is_ready = service.is_ready ? is_ready : NULL;
     service.on_state = on_state;
     service.arg = self;
-    self->service = quoral_service_new_with(self->client, &service, options->plan);
+    self->service = client_service_new(self->client, &service, options->plan, self->curve_key);
     self->has_service = self->service != NULL;
     obey_signals(self);
     return self->has_service;
@@ -293,9 +294,9 @@ static bool start(quoral_worker_t *self, const quoral_service_options_t *service
     return is_started;
 }
 
-static quoral_worker_t *new_worker(quoral_client_t *client, void *socket,
+quoral_worker_t *client_worker_new(quoral_client_t *client, void *socket,
                                    const quoral_service_options_t *service,
-                                   const quoral_worker_options_t *given)
+                                   const quoral_worker_options_t *given, const char *curve_key)
 {
     if (!client) {
         return client_refuse_no_client();
@@ -309,8 +310,8 @@ static quoral_worker_t *new_worker(quoral_client_t *client, void *socket,
         !client_read_options(given, &options, sizeof options, "quoral_worker_options_t")) {
         return NULL;
     }
-    if (options.concurrency || options.stats) {
-        return client_refuse("concurrency and stats are options of quoral_serve only");
+    if (options.concurrency || options.stats || options.secure) {
+        return client_refuse("secure, concurrency and stats are options of quoral_serve only");
     }
     bool receives = type == ZMQ_REP || type == ZMQ_ROUTER || type == ZMQ_PULL;
     if (!receives && type != ZMQ_PUSH && type != ZMQ_PUB && type != ZMQ_XPUB) {
@@ -322,6 +323,7 @@ static quoral_worker_t *new_worker(quoral_client_t *client, void *socket,
         .is_ready = service->is_ready, .on_state = service->on_state, .arg = service->arg};
     self->drain_ms = service->drain_ms ? service->drain_ms : DRAIN_MS;
     self->socket = socket;
+    self->curve_key = curve_key;
     if (receives) {
         self->quiet_ms = type == ZMQ_PULL ? PULL_QUIET_MS : CLIENT_WORKER_QUIET_MS;
     }
@@ -336,7 +338,7 @@ quoral_worker_t *quoral_worker_new(quoral_client_t *client, void *socket,
                                    const quoral_service_options_t *service,
                                    const quoral_worker_options_t *options)
 {
-    quoral_worker_t *self = new_worker(client, socket, service, options);
+    quoral_worker_t *self = client_worker_new(client, socket, service, options, NULL);
     client_refusal_keep(CLIENT_MISSING_WORKER);
     return self;
 }

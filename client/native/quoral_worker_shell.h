@@ -6,6 +6,10 @@
 /* Callers stop sending before the instance deregisters, so only requests in transit can still arrive. */
 enum { CLIENT_WORKER_QUIET_MS = 200 };
 
+/* Like quoral_worker_new, and registers `curve_key` unless it is NULL. */
+quoral_worker_t *client_worker_new(quoral_client_t *client, void *socket,
+                                   const quoral_service_options_t *service,
+                                   const quoral_worker_options_t *given, const char *curve_key);
 /* Call this if there is input after the deregistration. Returns true, and logs that, if another drain window has
  * passed, because callers that do not follow the service may never stop. */
 bool client_worker_gives_up(quoral_worker_t *self);

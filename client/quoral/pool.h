@@ -38,8 +38,8 @@ typedef struct quoral_pool quoral_pool_t;
 typedef struct {
     size_t size;                   /* set to sizeof(quoral_pool_options_t) */
     const quoral_filter_t *filter; /* NULL uses all instances */
-    /* The workers' public key and the caller's key pair, each 40 characters of Z85. Set all three to use CURVE, or
-     * none. The client's keys for the cluster are not used for workers. */
+    /* The workers' public key and the caller's key pair, each 40 characters of Z85. Set all three for workers that
+     * have a `secret_key`. With none, the pool uses the client's credentials for secured workers. */
     const char *server_key;
     const char *public_key;
     const char *secret_key;
@@ -51,6 +51,8 @@ typedef struct {
     bool unannounced;
     size_t attempts;       /* how often an idempotent request may run, at most 100; 0 means 3 */
     quoral_stats_t *stats; /* counts the pool's requests; may be NULL */
+    /* Use only secured workers. It needs a client with credentials, and excludes the three keys. */
+    bool secure;
 } quoral_pool_options_t;
 
 /* The flag for a request that is safe to execute more than once. If its worker is lost, it is sent to another. */

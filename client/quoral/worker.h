@@ -23,6 +23,9 @@ typedef struct {
     /* Only for quoral_serve: how many handlers may run at a time, each on its own thread. At most 1,024; 0 means 1. */
     size_t concurrency;
     quoral_stats_t *stats; /* only for quoral_serve: counts its requests; may be NULL */
+    /* Only for quoral_serve: encrypts requests, and accepts only users with the right to call the service. It needs
+     * credentials for a cluster that runs with --secret, and excludes `secret_key`. */
+    bool secure;
 } quoral_worker_options_t;
 
 /* The reply to one request of quoral_serve. */
@@ -37,8 +40,9 @@ typedef void quoral_handler_t(void *arg, const quoral_bytes_t *frames, size_t fr
  * request to `handler`, along with `service->arg`. `options` may be NULL. Requests of pools that it cannot start soon,
  * or that have not started when it drains, go back to their pools.
  *
- * Returns true after the worker has drained and flushed its last replies. Returns false if an argument is invalid or
- * the socket fails; quoral_error gives the reason. It also fails if it is called from a callback. */
+ * Returns true after the worker has drained and flushed its last replies. Returns false if an argument is invalid, the
+ * socket fails, or the cluster refuses a `secure` worker; quoral_error gives the reason. It also fails if it is called
+ * from a callback. */
 QUORAL_API bool quoral_serve(quoral_client_t *client, const quoral_service_options_t *service,
                              const quoral_worker_options_t *options, quoral_handler_t *handler);
 
@@ -53,6 +57,10 @@ QUORAL_API void quoral_answer_fail(quoral_answer_t *self, quoral_code_t code, co
 
 /* Returns the time until the caller stops waiting, 0 after that, or UINT32_MAX if the request has no deadline. */
 QUORAL_API uint32_t quoral_answer_remaining_ms(const quoral_answer_t *self);
+
+/* Returns the name of the user who sent the request, which is valid until the handler returns. Returns NULL unless the
+ * worker has the option `secure`. */
+QUORAL_API const char *quoral_answer_caller(const quoral_answer_t *self);
 
 /* The registration of a socket that the application runs. The library touches the socket only inside the functions
  * below, so a worker belongs to the thread that owns the socket. */

@@ -175,6 +175,7 @@ int main(int argc, char **argv)
         .unannounced = option(argv, "unannounced=", NULL) != NULL};
 #ifndef RELEASED
     options.attempts = (size_t)atol(option(argv, "attempts=", "0"));
+    options.secure = option(argv, "secure=", NULL) != NULL;
     options.stats = quoral_stats_new();
 #endif
     quoral_client_t *client = quoral_client_new(&(quoral_client_options_t){.endpoints = argv[1]}, NULL);

@@ -7,9 +7,10 @@
  *   huge       replies with more than 64 MiB
  *   fail       fails with NOT_FOUND
  *   remaining  returns the milliseconds until the deadline
+ *   caller     returns the caller's user name, or "None"
  *   stats      returns the counters
  *
- * With -DRELEASED, it compiles against versions before 0.14.0, and lacks the last three. */
+ * With -DRELEASED, it compiles against versions before 0.14.0, and lacks the last four. */
 #include <errno.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -42,6 +43,8 @@ static void handle(void *stats, const quoral_bytes_t *frames, size_t frames_n,
     } else if (is(job, "remaining")) {
         snprintf(text, sizeof text, "%u", quoral_answer_remaining_ms(answer));
         job = quoral_str(text);
+    } else if (is(job, "caller")) {
+        job = quoral_str(quoral_answer_caller(answer) ? quoral_answer_caller(answer) : "None");
     } else if (is(job, "stats")) {
         job = quoral_str(stats_text(stats, text));
     }
@@ -49,6 +52,12 @@ static void handle(void *stats, const quoral_bytes_t *frames, size_t frames_n,
     for (size_t i = 0; i < frames_n; i++) {
         quoral_answer_add(answer, i == 0 ? job : frames[i]);
     }
+}
+
+static void on_log(void *arg, const char *line)
+{
+    (void)arg;
+    puts(line);
 }
 
 int main(int argc, char **argv)
@@ -68,21 +77,22 @@ int main(int argc, char **argv)
                                        .secret_key = option(argv, "secret_key=", NULL)};
 #ifndef RELEASED
     options.concurrency = (size_t)atol(option(argv, "concurrency=", "0"));
+    options.secure = option(argv, "secure=", NULL) != NULL;
     service.arg = options.stats = quoral_stats_new();
 #endif
     quoral_client_t *client =
-        quoral_client_new(&(quoral_client_options_t){.endpoints = argv[1]}, NULL);
+        quoral_client_new(&(quoral_client_options_t){.endpoints = argv[1], .on_log = on_log}, NULL);
     quoral_service_options_t second = {.name = option(argv, "alias=", NULL),
                                        .address = option(argv, "alias_address=", NULL)};
     quoral_service_t *alias = second.name ? quoral_service_new(client, &second) : NULL;
-    if (!quoral_serve(client, &service, &options, handle)) {
+    bool has_drained = quoral_serve(client, &service, &options, handle);
+    if (!has_drained) {
         puts(quoral_error());
-        return 2;
     }
     quoral_service_destroy(&alias);
     quoral_client_destroy(&client);
 #ifndef RELEASED
     quoral_stats_destroy(&options.stats);
 #endif
-    return 0;
+    return has_drained ? 0 : 2;
 }

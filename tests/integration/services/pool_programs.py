@@ -28,12 +28,14 @@ class Launcher:
     def start(self, kind, name, service, options):
         language, _, release = kind.partition("@")
         version = released.version(release, "quoral") if release else None
+        environment = {"QUORAL_CREDENTIALS": options.pop("credentials", "")}
         arguments = [self.world.members.native, service, *("%s=%s" % option for option in options.items())]
         if language == "c":
-            return Program(self.compiled(name, version) if version else self.world.test_program(name), *arguments)
+            return Program(self.compiled(name, version) if version else self.world.test_program(name), *arguments,
+                           **environment)
         if language == "asyncio":
             arguments.append("asyncio=1")
-        return Program(sys.executable, os.path.join(PYTHON_PROGRAMS, name + ".py"), *arguments,
+        return Program(sys.executable, os.path.join(PYTHON_PROGRAMS, name + ".py"), *arguments, **environment,
                        PYTHONPATH=os.path.join(version.source if version else support.ROOT, "client", "python", "src"))
 
     def compiled(self, name, version):

@@ -10,7 +10,7 @@ from ._lease import LeaseState
 from ._lock import LockState
 from ._prefix import Prefix
 from ._registration import ServiceState
-from ._serve import remaining_time
+from ._serve import caller, remaining_time
 from ._stats import Stats
 from ._worker import Worker
 from .client import Client
@@ -26,6 +26,6 @@ __version__ = "0.14.0"
 __all__ = [
     "Change", "Client", "Code", "Deleted", "Discovery", "Error", "Event", "Follower", "Found", "HandlerError",
     "Instance", "KeyValue", "Lease", "LeaseState", "Lock", "LockState", "Operation", "Outcome", "Pool", "Prefix",
-    "Reason", "Service", "ServiceState", "Snapshot", "Stats", "Worker", "Written", "delete", "delete_all", "get",
-    "get_all", "key", "put", "raw", "remaining_time", "txn",
+    "Reason", "Service", "ServiceState", "Snapshot", "Stats", "Worker", "Written", "caller", "delete", "delete_all",
+    "get", "get_all", "key", "put", "raw", "remaining_time", "txn",
 ]

@@ -187,6 +187,8 @@ class Binding:
 
 def with_zone(options: Mapping[str, Any], zone: Optional[str]) -> Dict[str, Any]:
     """Returns the options for `Client.service`, with the zone added to their metadata."""
+    if "secure" in options:
+        raise TypeError("secure is an option of serve() only, because bind() cannot check each request")
     for name in options:
         if name not in inspect.signature(Service).parameters:  # Python's own error would name Client.service
             raise TypeError("%r is not an option of serve() or bind()" % name)

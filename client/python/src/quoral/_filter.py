@@ -14,12 +14,15 @@ STATE_RANKS = {"ready": 0, "suspect": 2}  # the odd ranks are for instances outs
 class Filter:
     """The metadata that instances must have, and the zone to prefer. The constructor validates both."""
 
-    def __init__(self, metadata: Optional[Mapping[str, str]] = None, zone: Optional[str] = None):
+    def __init__(self, metadata: Optional[Mapping[str, str]] = None, zone: Optional[str] = None, secure: bool = False):
+        self.is_secure = _checks.one("secure", secure, bool)  # only instances with a curve_key match
         self.metadata = check_metadata(metadata)
         self.zone = "" if zone is None else _checks.text("zone", zone)
 
     def matches(self, instance: Instance) -> bool:
         """Returns whether the instance has all the required metadata, whatever its state, weight and zone."""
+        if self.is_secure and not instance.value.curve_key:
+            return False
         return all(instance.metadata.get(name) == text for name, text in self.metadata.items())
 
     def rank(self, instance: Instance) -> Optional[int]:

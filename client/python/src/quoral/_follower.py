@@ -20,7 +20,7 @@ from ._checks import refuse
 from ._engine import Engine, clock, logger
 from ._families import Families, needs_lookup
 from ._filter import Filter
-from ._fleet import Event
+from ._fleet import Event, Instance
 from ._peers import ADDRESSES_MAX, Peers
 from .errors import Code, Error
 from .services import Closing, Discovery
@@ -144,7 +144,11 @@ class Follower(Closing):
         finally:
             self._socket.setsockopt(option, previous)
 
-    def _is_usable(self, address: str) -> bool:
+    def _is_usable(self, instance: Instance) -> bool:
+        address = instance.address
+        if instance.value.curve_key:
+            self._log_once("secured", "cannot connect to %r: it is a secured worker; use a pool" % address)
+            return False
         if address in self._peers.connected or is_connectable(address):
             return address not in self._rejected
         self._log_once("address", "cannot connect to %r: the address must be tcp://HOST:PORT or ipc://PATH" % address)
@@ -153,7 +157,7 @@ class Follower(Closing):
     def _apply(self) -> None:
         instances = [instance for instance in self._discovery.instances() if self._filter.matches(instance)]
         self._rejected &= {instance.address for instance in instances}
-        added, removed = self._peers.update([one for one in instances if self._is_usable(one.address)])
+        added, removed = self._peers.update([one for one in instances if self._is_usable(one)])
         self._disconnect(removed)
         for address in added:
             if needs_lookup(address) and not self._socket.getsockopt(zmq.SOCKS_PROXY):  # a proxy resolves names itself

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import socket
-from typing import Any, List
+from typing import Any, List, Tuple
 
 import zmq
 import zmq.backend
@@ -40,6 +40,12 @@ def receive(end: zmq.Socket[bytes], flags: int = 0) -> List[bytes]:
     while end.get(RCVMORE):
         frames.append(end.recv())
     return frames
+
+
+def receive_with_key(router: zmq.Socket[bytes], flags: int = 0) -> Tuple[List[bytes], str]:
+    """Also returns the User-Id that the ZAP handler gave the connection. The routing frame may lack it."""
+    route, frame = router.recv(flags), router.recv(copy=False)
+    return [route, frame.bytes, *(receive(router) if frame.more else ())], str(frame["User-Id"])
 
 
 def send(end: zmq.Socket[bytes], frames: List[bytes]) -> None:

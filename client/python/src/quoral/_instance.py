@@ -22,6 +22,7 @@ class Value(NamedTuple):
     state: str = "ready"
     suspect_ms: int = SUSPECT_MS  # how long it is still offered after a mass expiry
     has_suspect_ms: bool = False  # set explicitly, which selects the rule for suspects even if it equals the default
+    curve_key: str = ""  # of a secured worker; it may be invalid
 
 
 def _host_and_port(address: str) -> Optional[str]:
@@ -37,6 +38,8 @@ def write(value: Value, follows: Tuple[List[str], List[str]] = ([], [])) -> byte
                                "state": value.state}
     if value.has_suspect_ms:
         members["suspect_ms"] = value.suspect_ms
+    if value.curve_key:
+        members["curve_key"] = value.curve_key
     dialed = _host_and_port(value.address)
     if dialed:
         members["Addr"] = dialed
@@ -92,6 +95,11 @@ def _number(value: object, most: int) -> Optional[int]:
     return int(value) if 0 <= value <= most and value == int(value) else None
 
 
+def _curve_key(value: object) -> str:
+    """A malformed key must not read as none, which means plaintext."""
+    return value if isinstance(value, str) and len(value.encode()) == 40 else "invalid"
+
+
 def read(data: bytes) -> Optional[Value]:
     """Decodes a value. Returns None if it does not describe a valid instance."""
     value = parse(data)
@@ -122,7 +130,8 @@ def parse(data: bytes) -> Union[Value, str]:
     texts = [(name, text) for name, text in metadata.items() if isinstance(text, str)] if isinstance(
         metadata, dict) else []
     return Value(address, dict(texts[:METADATA_MAX]), weight, state.lower(),
-                 SUSPECT_MS if suspect_ms is None else suspect_ms, suspect_ms is not None)
+                 SUSPECT_MS if suspect_ms is None else suspect_ms, suspect_ms is not None,
+                 _curve_key(members["curve_key"]) if "curve_key" in members else "")
 
 
 def is_name(name: str) -> bool:

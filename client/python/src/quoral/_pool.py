@@ -73,6 +73,7 @@ class PoolCore:
         self.reply_time = 0.0  # a moving average of the time from sending a request to its reply or timeout
         self.timers: List[Tuple[float, int, Request]] = []  # a heap, which may still hold finished requests
         self.unfinished = 0
+        self.was_denied = False  # by any worker so far; other pools skip the search for denials
         self.drains: List[Drain] = []
         self.discovery_problem = ""  # set by the owner while the list of instances is missing or stale
 
@@ -130,6 +131,9 @@ class PoolCore:
             worker.window, worker.probe_at = window, now + PROBE_WAIT
             worker.problem = frames[2][:200].decode(errors="replace") if status == REJECTED else ""
             worker.takes_fallback = status != REJECTED or code == FALLBACK
+            worker.is_denied = status == REJECTED and code == Code.PERMISSION_DENIED
+            if worker.is_denied:
+                self.was_denied = True
         if status == READY:
             self.invited.append(worker)
             return
@@ -165,7 +169,7 @@ class PoolCore:
     def _measure(self, seconds: float) -> None:
         self.reply_time += (seconds - self.reply_time) / 8 if self.reply_time else seconds
 
-    def broken(self, worker: Worker, problem: str, now: float) -> None:
+    def broken(self, worker: Worker, problem: str, now: float, is_denied: bool = False) -> None:
         """Handles a connection that broke or could not be established. Report its last replies first."""
         if worker.state == IDLE:
             return
@@ -180,6 +184,8 @@ class PoolCore:
                 tries = " (sent %d times)" % request.attempts if request.attempts > 1 else ""
                 why = "worker %r was lost: %s%s" % (worker.address, problem, tries)
                 self._fail(request, Code.UNAVAILABLE, why, now)
+        worker.is_denied = is_denied
+        self.was_denied |= is_denied
         self.workers.failed(worker, problem, now)
 
     def _requeue(self, request: Request, now: float) -> None:
@@ -219,6 +225,10 @@ class PoolCore:
         self._expire_requests(now)
         self.workers.step(now, self.retries[:1] + self.queue[:1])
         deadline = self._send(now)
+        if self.was_denied and (self.queue or self.retries) and self.workers.are_denying():
+            for request in self.retries + self.queue:
+                self._fail(request, Code.PERMISSION_DENIED,
+                           "permission denied: the caller needs a valid credential with --call " + self.service, now)
         self.invited.clear()
         if self.drains:
             self._finish_drains()

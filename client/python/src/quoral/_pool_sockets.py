@@ -16,6 +16,7 @@ from collections import deque
 from typing import Deque, Dict, List, Optional, Tuple
 
 import zmq
+from zmq.utils import z85
 
 from ._binding import is_name
 from ._frames import Wakeup, has_input, receive, send
@@ -32,6 +33,9 @@ CURVE_OVERHEAD = 33  # bytes per frame, which libzmq counts toward ZMQ_MAXMSGSIZ
 RECONNECT_NEVER_MS = 10 ** 9
 FAILED_WITH_KEYS = "CURVE handshake failed: check that server_key is the workers' public key, and that they use CURVE"
 FAILED_WITHOUT_KEYS = "ZeroMQ handshake failed: the worker needs a REP or ROUTER socket; if it uses CURVE, pass keys"
+FAILED_WITH_CREDENTIALS = "CURVE handshake failed: another process has the worker's address"
+UNDECIDED = "the worker does not know this caller, and cannot ask the cluster"
+ZAP_DENIED = 400
 PROBLEMS = {
     int(zmq.EVENT_CLOSED): "connection refused, or the host is unreachable",
     int(zmq.EVENT_CONNECT_RETRIED): "the process is out of file descriptors, or the network is unreachable",
@@ -45,6 +49,13 @@ def host_and_port(address: str) -> Optional[Tuple[str, int]]:
     """Parses a TCP address. Returns None if it is invalid; ZeroMQ itself would truncate a port above 65535."""
     found = re.fullmatch(r"(?:tcp://)?(?:\[([0-9A-Za-z:.%_-]+)\]|([0-9A-Za-z._-]+)):([0-9]{1,5})", address)
     return (found[1] or found[2], int(found[3])) if found and 1 <= int(found[3]) <= 65535 else None
+
+
+def is_key(text: str) -> bool:
+    try:
+        return len(z85.decode(text)) == 32  # type: ignore[no-untyped-call]
+    except (ValueError, KeyError, struct.error):
+        return False
 
 
 def tcp_endpoint(host: str, port: int) -> str:
@@ -61,8 +72,9 @@ class PoolSockets:
     edge-triggered (ZMQ_FD in zmq_getsockopt): after any use of a socket, input may be waiting without a signal.
     """
 
-    def __init__(self, core: PoolCore, keys: Optional[Keys]):
-        self.core, self.keys = core, keys
+    def __init__(self, core: PoolCore, keys: Optional[Keys], credentials: Optional[Keys] = None):
+        """The pool's own `keys` apply to every worker. Otherwise, the client's `credentials` are for secured ones."""
+        self.core, self.keys, self.credentials = core, keys, credentials
         self.context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
         self.selector = selectors.DefaultSelector()
         self.links: Dict[Worker, Tuple[zmq.Socket[bytes], zmq.Socket[bytes]]] = {}  # each DEALER and its monitor
@@ -114,9 +126,21 @@ class PoolSockets:
                 self.unread.setdefault(worker, False)
         return bool(self.core.commands)
 
+    def _is_secured(self, worker: Worker) -> bool:
+        return bool(worker.curve_key) and not self.keys
+
+    def _keys_for(self, worker: Worker) -> Optional[Keys]:
+        if self._is_secured(worker) and self.credentials:
+            return self.credentials._replace(server=worker.curve_key.encode())
+        return self.keys
+
     def _open(self, worker: Worker, now: float) -> None:
         found = host_and_port(worker.address)
-        if worker.address.startswith("ipc://"):
+        if self._is_secured(worker) and not is_key(worker.curve_key):
+            self.core.broken(worker, "its curve_key is not 40 characters of Z85", now)
+        elif self._is_secured(worker) and not self.credentials:
+            self.core.broken(worker, "it is a secured worker, and this client has no credentials", now)
+        elif worker.address.startswith("ipc://"):
             self._open_endpoint(worker, worker.address, now)
         elif found is None:  # other transports do not report their handshake
             self.core.broken(worker, "the address must be tcp://HOST:PORT, HOST:PORT or ipc://PATH", now)
@@ -159,7 +183,7 @@ class PoolSockets:
             try:
                 dealer = undo.enter_context(self.context.socket(zmq.DEALER))
                 monitor = undo.enter_context(self.context.socket(zmq.PAIR))
-                self._connect(dealer, monitor, endpoint)
+                self._connect(dealer, monitor, endpoint, self._keys_for(worker))
             except zmq.ZMQError as error:
                 self.core.broken(worker, "cannot connect: %s" % error.strerror, now)
                 return
@@ -170,7 +194,8 @@ class PoolSockets:
             self.selector.register(int(end.getsockopt(zmq.FD)), selectors.EVENT_READ, (worker, end is monitor))
         self.events.register(int(monitor.getsockopt(zmq.FD)), selectors.EVENT_READ)
 
-    def _connect(self, dealer: zmq.Socket[bytes], monitor: zmq.Socket[bytes], endpoint: str) -> None:
+    def _connect(self, dealer: zmq.Socket[bytes], monitor: zmq.Socket[bytes], endpoint: str,
+                 keys: Optional[Keys]) -> None:
         timeout_ms = math.ceil(self.core.heartbeat_timeout * 1000)
         # The core bounds both queues. The receive queue must never be full: libzmq aborts if a heartbeat is due then
         # on a connection that was reset. TCP_MAXRT covers a full send buffer, behind which no heartbeat is sent.
@@ -179,12 +204,12 @@ class PoolSockets:
                               (zmq.RCVTIMEO, round(QUICK * 1000)),
                               (zmq.HEARTBEAT_IVL, timeout_ms // PINGS_PER_TIMEOUT),
                               (zmq.HEARTBEAT_TIMEOUT, timeout_ms), (zmq.TCP_MAXRT, timeout_ms),
-                              (zmq.MAXMSGSIZE, BYTES_MAX + (CURVE_OVERHEAD if self.keys else 0))):
+                              (zmq.MAXMSGSIZE, BYTES_MAX + (CURVE_OVERHEAD if keys else 0))):
             dealer.setsockopt(option, value)
-        if self.keys:
-            dealer.setsockopt(zmq.CURVE_SERVERKEY, self.keys.server)
-            dealer.setsockopt(zmq.CURVE_PUBLICKEY, self.keys.public)
-            dealer.setsockopt(zmq.CURVE_SECRETKEY, self.keys.secret)
+        if keys:
+            dealer.setsockopt(zmq.CURVE_SERVERKEY, keys.server)
+            dealer.setsockopt(zmq.CURVE_PUBLICKEY, keys.public)
+            dealer.setsockopt(zmq.CURVE_SECRETKEY, keys.secret)
         self.opened += 1
         address = "inproc://monitor-%d" % self.opened
         dealer.monitor(address, WATCHED)
@@ -213,9 +238,12 @@ class PoolSockets:
             dealer, monitor = self.links[worker]
             self._receive_replies(worker, dealer, BURST, now)
             while has_events and has_input(monitor):
-                event = struct.unpack_from("=H", monitor.recv_multipart()[0])[0]
+                event, value = struct.unpack_from("=HI", monitor.recv_multipart()[0])
                 if event == HANDSHAKE_SUCCEEDED:
                     self.core.connected(worker, now)
+                elif event == zmq.EVENT_HANDSHAKE_FAILED_AUTH and self._is_secured(worker):
+                    is_denied = value == ZAP_DENIED
+                    self.core.broken(worker, "permission denied" if is_denied else UNDECIDED, now, is_denied)
                 else:
                     self._receive_replies(worker, dealer, math.inf, now)  # all that arrived before the disconnect
                     self.core.broken(worker, self._problem(worker, event), now)
@@ -233,4 +261,6 @@ class PoolSockets:
         if worker.state == CONNECTED:
             return ("it closed the connection, did not answer heartbeats, or sent a frame that was above 64 MiB or "
                     "took longer than heartbeat_timeout to arrive")
+        if self._is_secured(worker):
+            return PROBLEMS.get(event, FAILED_WITH_CREDENTIALS)
         return PROBLEMS.get(event, FAILED_WITH_KEYS if self.keys else FAILED_WITHOUT_KEYS)

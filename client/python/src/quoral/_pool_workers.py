@@ -27,11 +27,17 @@ def backoff(first: float, most: float, failures: int) -> float:
     return min(first * (1 << min(failures - 1, 16)), most)
 
 
+def worker_id(address: str, curve_key: str) -> str:
+    """A secured worker that restarts on its port has a new key, and shares no connection or backoff with the old."""
+    return address + "\0" + curve_key if curve_key else address
+
+
 class Worker:
     """An address, and the pool's connection to it. It outlives its instances until its requests have finished."""
 
-    def __init__(self, address: str, order: float):
-        self.address = address
+    def __init__(self, address: str, order: float, curve_key: str = ""):
+        self.address, self.curve_key = address, curve_key
+        self.is_denied = False  # its last answer was that this client may not call
         self.order = order  # random, so that different pools connect to different subsets of a large service
         self.instances: Dict[str, Instance] = {}  # by name; a restarted worker shares its predecessor's address
         self.rank: Optional[int] = None  # its group in the filter; None if it must not get requests
@@ -74,7 +80,7 @@ class Workers:
         self.filter, self.chance = selection, chance
         self.on_link = on_link  # asks the owner to open (true) or close a worker's connection
         self.by_name: Dict[str, Worker] = {}  # by the names of their instances
-        self.by_address: Dict[str, Worker] = {}  # those that have instances or a connection
+        self.by_address: Dict[str, Worker] = {}  # those that have instances or a connection, by `worker_id`
         self.linked: Dict[Worker, None] = {}  # those that are not IDLE; a dict keeps the order reproducible
         self.wanted: Dict[Worker, None] = {}  # those that should stay linked
         self.fallbacks: List[Worker] = []  # draining workers that get requests, because no other worker can
@@ -101,9 +107,10 @@ class Workers:
             self._update(old)
 
     def _add(self, instance: Instance, before: Optional[Instance]) -> None:
-        worker = self.by_address.get(instance.address)
+        address, key = instance.address, instance.value.curve_key
+        worker = self.by_address.get(worker_id(address, key))
         if worker is None:
-            worker = self.by_address[instance.address] = Worker(instance.address, self.chance.random())
+            worker = self.by_address[worker_id(address, key)] = Worker(address, self.chance.random(), key)
         worker.instances[instance.name], self.by_name[instance.name] = instance, worker
         if before is None or before.create_revision != instance.create_revision:  # it may be a new process
             worker.connect_failures = worker.request_failures = 0
@@ -115,7 +122,7 @@ class Workers:
         if not worker.instances:
             worker.rank, worker.drain_number = None, 0
             if worker.state == IDLE:
-                del self.by_address[worker.address]
+                del self.by_address[worker_id(worker.address, worker.curve_key)]
             return
         instance = max(worker.instances.values(), key=lambda one: (one.state != "suspect", one.revision, one.name))
         if instance.weight not in (0, worker.weight):
@@ -129,7 +136,7 @@ class Workers:
     def connected(self, worker: Worker, now: float) -> None:
         if worker.connect_failures:
             self.plan_at = now
-        worker.state, worker.connect_failures, worker.problem = CONNECTED, 0, ""
+        worker.state, worker.connect_failures, worker.problem, worker.is_denied = CONNECTED, 0, "", False
 
     def failed(self, worker: Worker, problem: str, now: float) -> None:
         """Closes a connection that broke or could not be established, and schedules the next attempt."""
@@ -222,6 +229,16 @@ class Workers:
         worker.turn = self.turn + 1 / worker.weight
         return min(candidates, key=lambda worker: (worker.load + 1) / worker.weight) if worker.load else worker
 
+    def are_denying(self) -> bool:
+        """Returns whether a worker denies this client access, and all others do too or are unreachable."""
+        is_denied = False
+        for worker in self.by_address.values():
+            if worker.rank is not None:
+                if not (worker.is_denied or worker.connect_failures):
+                    return False
+                is_denied |= worker.is_denied
+        return is_denied
+
     def why_none(self) -> str:
         """Explains why a request has not been sent."""
         if any(worker.state == CONNECTED and not worker.problem for worker in self.wanted):
@@ -235,6 +252,8 @@ class Workers:
             return "no connection to a worker is established yet (%r)" % next(iter(self.wanted)).address
         if not workers:
             return "the service has no instances"
+        if self.filter.is_secure and not any(worker.curve_key for worker in workers):
+            return "no instance is secured"
         if not any(self.filter.matches(one) for worker in workers for one in worker.instances.values()):
             return "no instance has the metadata %r" % self.filter.metadata
         return "no instance is ready and has a weight above 0"

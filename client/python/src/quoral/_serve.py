@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import contextvars
 import inspect
-import math
 import threading
 import time
 from typing import Any, Callable, FrozenSet, Iterable, Iterator, List, Optional, Tuple
@@ -17,8 +16,9 @@ from zmq.utils import z85
 from . import _checks
 from ._binding import Key, check_key
 from ._checks import refuse
-from ._engine import clock, logger
-from ._frames import DONTWAIT, has_input, receive, send, to_frame
+from ._engine import Engine, clock, logger
+from ._frames import DONTWAIT, has_input, receive, receive_with_key, send, to_frame
+from ._guard import Guard, require_credentials
 from ._pool import BYTES_MAX
 from ._registration import ServiceState
 from ._serve_core import Job, ServeCore
@@ -35,7 +35,8 @@ BURST = 1024  # messages to receive between two jobs, so that a flood cannot kee
 SEND_QUEUE = 5 * IN_FLIGHT_MAX
 DRAINING, GONE = ServiceState.DRAINING, ServiceState.GONE
 Outcome = Tuple[int, List[bytes]]  # 0 and the reply, or an error code and its message
-current_deadline = contextvars.ContextVar("quoral_deadline", default=math.inf)
+NO_JOB = Job((), [], 0.0)
+current_job = contextvars.ContextVar("quoral_job", default=NO_JOB)
 
 
 def remaining_time() -> float:
@@ -43,7 +44,12 @@ def remaining_time() -> float:
 
     It is infinite if the request has no deadline, and outside a handler.
     """
-    return max(current_deadline.get() - clock(), 0.0)
+    return max(current_job.get().deadline - clock(), 0.0)
+
+
+def caller() -> Optional[str]:
+    """In a handler of `serve(secure=True)`, returns the name of the user who sent the request. Otherwise, None."""
+    return current_job.get().user
 
 
 def reply_frames(result: object) -> List[bytes]:
@@ -100,6 +106,8 @@ class Server:
         if allowed is not None and not secret_key:
             raise refuse("allowed_keys requires secret_key")
         self._name, self._handler = name, handler
+        self._has_secret_key, self._has_allowlist = bool(secret_key), allowed is not None
+        self._guard: Optional[Guard] = None
         self.core = ServeCore(check_name("name", name), _checks.whole("concurrency", concurrency, 1),
                               Stats() if stats is None else _checks.one("stats", stats, Stats))
         self.is_stopping = False  # no further job starts
@@ -118,6 +126,20 @@ class Server:
             zap.bind("inproc://zeromq.zap.01")
             threading.Thread(target=authenticate, args=(zap, allowed, name), name="quoral-zap", daemon=True).start()
 
+    def protect(self, engine: Engine, secure: bool) -> str:
+        """Applies the option `secure` before the socket is bound. Returns the public key to register, or ""."""
+        if not _checks.one("secure", secure, bool):
+            if engine.sockets.keys and not self._has_allowlist:
+                logger.warning("the worker of %s accepts any caller; pass secure=True to let the cluster's roles "
+                               "decide", self._name)
+            return ""
+        if self._has_secret_key:
+            raise refuse("secure cannot be combined with secret_key or allowed_keys")
+        require_credentials(engine)
+        self._guard = Guard(engine, self._name, self.socket)
+        self.core.user_of = self._guard.user_of
+        return self._guard.public_key
+
     def flush(self) -> None:
         """Blocks until the last replies have been sent. Close the socket first."""
         self._context.term()
@@ -125,9 +147,13 @@ class Server:
     @contextlib.contextmanager
     def serving(self, worker: Worker) -> Iterator[None]:
         """Surrounds a loop. `worker` is the socket's registration."""
-        self._worker, self.core.is_alias = worker, worker._has_name
+        self._worker = worker
+        if not self._guard:  # another service would have other callers
+            self.core.is_alias = worker._has_name
         with signals.watched() if worker._stop is None else contextlib.nullcontext():
             yield
+        if self._guard and self._guard.failure:
+            raise self._guard.failure
 
     @property
     def is_over(self) -> bool:
@@ -146,18 +172,22 @@ class Server:
             self._active_at = now
         if state >= DRAINING:
             self.core.drain(state > DRAINING)
+        if self._guard and self._guard.failure:
+            self.is_stopping = True
+            self.core.drain(True)
         return state < GONE
 
     def receive_first(self) -> None:
         """After a wait, receives one message, so that its job starts sooner than after a whole `exchange`."""
         try:
-            frames = receive(self.socket, DONTWAIT)
+            frames, key = receive_with_key(self.socket, DONTWAIT) if self._guard else (
+                receive(self.socket, DONTWAIT), "")
         except zmq.Again:
             self._begin_turn(True, clock())
             return
         self._active_at = now = clock()
         self._begin_turn(True, now)
-        self.core.receive(frames, self._empty_at, now)
+        self.core.receive(frames, self._empty_at, now, key)
 
     def exchange(self, has_waited: bool) -> float:
         """Sends and receives all that it can. Returns when to call it again, unless `fd` becomes readable first."""
@@ -169,7 +199,8 @@ class Server:
             if core.output:
                 self._send_output()
             if has_input(socket):
-                core.receive(receive(socket), self._empty_at, now)
+                frames, key = receive_with_key(socket) if self._guard else (receive(socket), "")
+                core.receive(frames, self._empty_at, now, key)
                 self._active_at = now
                 continue
             due, self._empty_at = core.step(now), now
@@ -200,18 +231,18 @@ class Server:
     def call(self, job: Job) -> Outcome:
         if job.delay:
             time.sleep(job.delay)
-        token = current_deadline.set(job.deadline)
+        token = current_job.set(job)
         try:
             return outcome_of(job, self._handler(*job.body))
         except (Exception, asyncio.CancelledError) as error:  # the handler may run an event loop of its own
             return self.failure(job, error)
         finally:
-            current_deadline.reset(token)
+            current_job.reset(token)
 
     async def call_async(self, job: Job) -> Outcome:
         if job.delay:
             await asyncio.sleep(job.delay)
-        current_deadline.set(job.deadline)
+        current_job.set(job)
         try:
             result = self._handler(*job.body)
             return outcome_of(job, await result if inspect.isawaitable(result) else result)

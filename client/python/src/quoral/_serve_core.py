@@ -12,6 +12,7 @@ from typing import Callable, Deque, Dict, List, Optional, Tuple
 from ._pool_wire import (BUSY, FAILED, FALLBACK, INVITED, LAST, OK, READY, REJECTED, RETRY, WINDOW_MAX, parse_request,
                          reply_header)
 from ._stats import Stats
+from .errors import Code
 
 BACKLOG = 0.01  # seconds of work that may wait for each handler, so that it is not idle during a round trip
 LONG_JOB = 0.05  # beside jobs of this length a round trip costs little, so no request waits for one
@@ -26,10 +27,12 @@ Caller = Tuple[bytes, ...]  # a pool's routing ID, or a plain caller's envelope
 class Job:
     """A request. That of a plain caller has no ID. Once it is started, its handler must wait for `delay`."""
 
-    __slots__ = ("caller", "body", "id", "flags", "delay", "arrived_at", "deadline", "started_at")
+    __slots__ = ("caller", "body", "id", "flags", "delay", "arrived_at", "deadline", "started_at", "key", "user")
 
-    def __init__(self, caller: Caller, body: List[bytes], arrived_at: float):
+    def __init__(self, caller: Caller, body: List[bytes], arrived_at: float, key: str = ""):
         self.caller, self.body, self.arrived_at = caller, body, arrived_at
+        self.key = key  # of its connection, if the worker is secured
+        self.user: Optional[str] = None
         self.id: Optional[int] = None
         self.flags, self.delay, self.deadline, self.started_at = 0, 0.0, math.inf, 0.0
 
@@ -42,6 +45,7 @@ class ServeCore:
     def __init__(self, service: str, concurrency: int, stats: Stats):
         self.service, self.concurrency, self.stats = service.encode(), concurrency, stats
         self.is_alias: Callable[[bytes], bool] = lambda name: False  # whether the worker serves that service too
+        self.user_of: Optional[Callable[[str], Optional[str]]] = None  # looks a key up, if the worker is secured
         self.output: List[List[bytes]] = []
         self.queue: Deque[Job] = deque()
         self.waiting = 0  # the queued jobs of pools; counting those of plain callers would let them lock pools out
@@ -57,7 +61,7 @@ class ServeCore:
 
     # ---- input ----
 
-    def receive(self, frames: List[bytes], arrived_at: float, now: float) -> None:
+    def receive(self, frames: List[bytes], arrived_at: float, now: float, key: str = "") -> None:
         """Handles a message of a ROUTER socket. `arrived_at` is the earliest time at which it can have arrived."""
         try:
             end = frames.index(b"", 0, -1)
@@ -66,9 +70,12 @@ class ServeCore:
         self.stats.requests += 1
         # More routing frames mean a proxy. The pool would take this worker's name, window and drain for the proxy's.
         header = parse_request(frames[1]) if end == 2 else None
-        job = Job(tuple(frames[:1 if header else end]), frames[end + 1:], arrived_at)
+        job = Job(tuple(frames[:1 if header else end]), frames[end + 1:], arrived_at, key)
         if header is None:
-            self.queue.append(job)
+            if self.user_of and not self.user_of(key):
+                self._deny(job)
+            else:
+                self.queue.append(job)
             return
         flags, window, job.id, remaining, service = header
         job.flags, job.deadline = flags, arrived_at + remaining
@@ -77,6 +84,8 @@ class ServeCore:
             job.delay = min(LAST_DELAY, remaining / 10)
         if service != self.service and not self.is_alias(service):
             self._refuse(job, REJECTED, b"it serves " + self.service)
+        elif self.user_of and not self.user_of(key):
+            self._deny(job)
         elif (self.is_draining and not flags & FALLBACK
               or self._places(now, flags & INVITED > 0 and remaining > 2 * self.typical) <= 0):
             self._hand_back(job)
@@ -127,6 +136,13 @@ class ServeCore:
                 self._release(job)
                 self._hand_back(job)
                 continue
+            if self.user_of:  # the caller may have lost its right while the job was queued
+                job.user = self.user_of(job.key)
+                if not job.user:
+                    if job.id is not None:
+                        self._release(job)
+                    self._deny(job)
+                    continue
             self.running += 1
             if self.running == self.concurrency:
                 self.stall_at = now + max(2 * self.typical, STALL_MIN)
@@ -205,6 +221,13 @@ class ServeCore:
         else:
             self._refuse(job, BUSY, b"")
             self._block(job.caller)
+
+    def _deny(self, job: Job) -> None:
+        if job.id is None:  # a plain caller would take a message for a result
+            self.stats.refusals += 1
+        else:
+            self.blocked.pop(job.caller, None)
+            self._refuse(job, REJECTED, b"permission denied", Code.PERMISSION_DENIED)
 
     def _refuse(self, job: Job, status: int, why: bytes, code: int = 0) -> None:
         assert job.id is not None

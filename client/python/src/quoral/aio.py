@@ -554,7 +554,7 @@ class Client:
         return binding.register(socket, lambda public: Worker(socket, self.service(name, public, **options), stop))
 
     async def serve(self, name: str, handler: Callable[..., Any], *, concurrency: int = 100, secret_key: Key = "",
-                    allowed_keys: Optional[Iterable[Key]] = None, stats: Optional[Stats] = None,
+                    allowed_keys: Optional[Iterable[Key]] = None, stats: Optional[Stats] = None, secure: bool = False,
                     **options: Any) -> None:
         """Answers requests until the instance has drained. See quoral.Client.serve for the arguments.
 
@@ -563,6 +563,7 @@ class Client:
         """
         server = Server(name, handler, secret_key, allowed_keys, concurrency, stats)
         try:
+            options["_curve_key"] = server.protect(self._engine, secure)
             async with await self._bind(server.socket, name, secret_key=secret_key, **options) as worker:
                 with server.serving(worker._worker):
                     await TaskLoop(server).run()

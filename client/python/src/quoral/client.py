@@ -206,8 +206,8 @@ class Client:
     def service(self, name: str, address: str, *, instance: str = "", metadata: Optional[Mapping[str, str]] = None,
                 weight: int = 1, ttl: int = 10, is_ready: Optional[Callable[[], bool]] = None, health: float = 1.0,
                 drain: float = 10.0, suspect: Optional[float] = None, follows: Sequence[Prefix] = (),
-                applies_itself: bool = False,
-                on_state: Optional[Callable[[ServiceState], None]] = None) -> services.Service:
+                applies_itself: bool = False, on_state: Optional[Callable[[ServiceState], None]] = None,
+                _curve_key: str = "") -> services.Service:
         """Registers this program as an instance of the service `name`, and keeps it registered.
 
         `instance` names the instance; the default is random. `address`, `metadata` and `weight` are published to the
@@ -226,7 +226,7 @@ class Client:
         return self._engine.add(services.Service(
             self._engine, name, address, instance=instance, metadata=metadata, weight=weight, ttl=ttl,
             is_ready=is_ready, health=health, drain=drain, suspect=suspect, follows=follows,
-            applies_itself=applies_itself, on_state=on_state))
+            applies_itself=applies_itself, on_state=on_state, _curve_key=_curve_key))
 
     def discover(self, name: str, announce: bool = False, on_event: Optional[Callable[[Event], None]] = None,
                  on_revision: Optional[Callable[[int], None]] = None,
@@ -241,7 +241,7 @@ class Client:
 
     def pool(self, name: str, *, metadata: Optional[Mapping[str, str]] = None, zone: Optional[str] = None,
              announce: bool = True, timeout: Optional[float] = None, in_flight: int = 16, attempts: int = 3,
-             heartbeat_timeout: float = 3.0, server_key: Key = "", public_key: Key = "",
+             heartbeat_timeout: float = 3.0, secure: bool = False, server_key: Key = "", public_key: Key = "",
              secret_key: Key = "") -> pools.Pool:
         """Returns a pool that sends requests to the instances of the service `name`, which are REP or ROUTER sockets.
 
@@ -249,12 +249,15 @@ class Client:
         draining worker waits until the pool has its replies. `timeout` is the default for requests.
 
         `in_flight` limits the unanswered requests per worker. A worker counts as lost if it does not answer a heartbeat
-        within `heartbeat_timeout` seconds. For CURVE, pass the workers' public key as `server_key`, and a key pair.
-        An idempotent request fails once `attempts` workers were lost while they had it.
+        within `heartbeat_timeout` seconds. An idempotent request fails once `attempts` workers were lost while they had
+        it.
+
+        The pool calls secured workers with the client's credentials, and with `secure` it uses no others. For workers
+        that have a `secret_key`, pass their public key as `server_key`, and a key pair.
         """
         return self._engine.add(pools.Pool(
-            self._engine, name, Filter(metadata, zone), check_keys(server_key, public_key, secret_key), announce,
-            timeout, in_flight, heartbeat_timeout, attempts))
+            self._engine, name, Filter(metadata, zone, secure), check_keys(server_key, public_key, secret_key),
+            announce, timeout, in_flight, heartbeat_timeout, attempts))
 
     # ---- the program's ZeroMQ sockets ----
 
@@ -288,19 +291,23 @@ class Client:
         return binding.register(socket, lambda public: Worker(socket, self.service(name, public, **options), stop))
 
     def serve(self, name: str, handler: Callable[..., Any], *, concurrency: int = 1, stats: Optional[Stats] = None,
-              secret_key: Key = "", allowed_keys: Optional[Iterable[Key]] = None, **options: Any) -> None:
+              secure: bool = False, secret_key: Key = "", allowed_keys: Optional[Iterable[Key]] = None,
+              **options: Any) -> None:
         """Answers requests as an instance of the service `name`, and returns after SIGTERM or SIGINT has drained it.
 
         `handler` is called on this thread with a request's frames as its arguments, and returns the reply: bytes, a
         string or a list of frames. It may raise HandlerError. Any other Exception is logged, and the caller gets
         UNKNOWN. With a `concurrency` above 1, it runs on that many other threads. The worker counts in `stats`.
 
-        `allowed_keys` lists the CURVE public keys of the clients that may connect. The other options are those of
-        `Client.bind`.
+        With `secure`, requests are encrypted, only users with the right to call `name` are accepted, and
+        `quoral.caller` returns the user. Error is raised if the cluster has no secret or refuses this worker.
+        Alternatively, `allowed_keys` lists the CURVE public keys of the clients that may connect. The other options are
+        those of `Client.bind`.
         """
         self._engine.check_wait()
         server = Server(name, _checks.callback("the handler", handler), secret_key, allowed_keys, concurrency, stats)
         try:
+            options["_curve_key"] = server.protect(self._engine, secure)
             with self.bind(server.socket, name, secret_key=secret_key, **options) as worker, server.serving(worker):
                 if concurrency == 1:
                     InlineLoop(server).run()

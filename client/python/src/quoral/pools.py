@@ -26,6 +26,7 @@ from ._engine import Engine, Pending, call_back, clock, logger
 from ._filter import Filter
 from ._fleet import Event
 from ._frames import to_frame
+from ._guard import require_credentials
 from ._pool import Drain, PoolCore, Request
 from ._pool_direct import Direct, may_run_handlers
 from ._pool_sockets import PoolSockets
@@ -75,8 +76,12 @@ class Pool(Closing):
         self._has_stopped = False  # it has also delivered all results
         if keys:  # libzmq accepts any 40 characters, and would then fail every handshake
             check_key("server_key", keys.server)
+        if selection.is_secure:
+            if keys:
+                raise _checks.refuse("secure cannot be combined with server_key")
+            require_credentials(engine)
         engine.check_open()
-        self._sockets = PoolSockets(self._core, keys)
+        self._sockets = PoolSockets(self._core, keys, engine.sockets.keys)
         self._direct = Direct(self._core, self._sockets)
         self._thread = threading.Thread(target=self._run, name="quoral-pool", daemon=True)
         self._thread.start()

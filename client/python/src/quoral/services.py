@@ -120,12 +120,13 @@ class Service(Closing):
                  metadata: Optional[Mapping[str, str]] = None, weight: int = 1, ttl: int = 10,
                  is_ready: Optional[Callable[[], bool]] = None, health: float = 1.0, drain: float = 10.0,
                  suspect: Optional[float] = None, follows: Sequence[Prefix] = (), applies_itself: bool = False,
-                 on_state: Optional[Callable[[ServiceState], None]] = None):
+                 on_state: Optional[Callable[[ServiceState], None]] = None, _curve_key: str = ""):
         super().__init__(engine)
         self.name = check_name("name", name)
         self.instance = secrets.token_hex(8) if instance in ("", None) else check_name("instance", instance)
         self._follows, self._keys = check_follows(engine, follows, applies_itself)
-        self._value = check_value(address, {} if metadata is None else metadata, weight, suspect, self._keys)
+        self._value = check_value(address, {} if metadata is None else metadata, weight, suspect, self._keys,
+                                  _curve_key)
         self._applies_itself, self._declared_revision = bool(applies_itself), 0
         # For each prefix: its _change_count at the last history reset, if everything was applied then. Otherwise -1,
         # and _declared_revision decides.
@@ -298,7 +299,7 @@ def check_name(what: str, name: str) -> str:
 
 
 def check_value(address: str, metadata: Mapping[str, str], weight: int, suspect: Optional[float],
-                keys: Tuple[List[str], List[str]]) -> _instance.Value:
+                keys: Tuple[List[str], List[str]], curve_key: str = "") -> _instance.Value:
     """Validates and returns an instance's value. Other clients would silently ignore an invalid one."""
     if not 1 <= len(_checks.text("the address", address).encode()) <= ADDRESS_MAX:
         raise refuse("the address must be 1 to %d bytes long" % ADDRESS_MAX)
@@ -306,7 +307,8 @@ def check_value(address: str, metadata: Mapping[str, str], weight: int, suspect:
     size = sum(len(name.encode()) + len(text.encode()) for name, text in texts.items())
     if len(texts) > _instance.METADATA_MAX or size > METADATA_BYTES_MAX:
         raise refuse("metadata is limited to %d entries and %d bytes" % (_instance.METADATA_MAX, METADATA_BYTES_MAX))
-    value = _instance.Value(address, texts, _checks.whole("weight", weight, 0, _instance.WEIGHT_MAX), "unready")
+    value = _instance.Value(address, texts, _checks.whole("weight", weight, 0, _instance.WEIGHT_MAX), "unready",
+                            curve_key=curve_key)
     if suspect is not None:
         seconds = _checks.seconds("suspect", suspect, 0, _instance.SUSPECT_MS_MAX / 1000)
         value = value._replace(suspect_ms=int(seconds * 1000), has_suspect_ms=True)

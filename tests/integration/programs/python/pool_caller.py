@@ -71,9 +71,12 @@ async def run_async(endpoints, service, options):
 
 
 def main(endpoints, service, *words):
+    sys.excepthook = lambda kind, error, trace: print(repr(error))
     sys.stdout.reconfigure(line_buffering=True)
     options = {name: int(value) if value.isdigit() else value for name, value in (word.split("=", 1) for word in words)}
     options["heartbeat_timeout"] = options.pop("heartbeat_timeout_ms", 3_600_000) / 1000
+    if "secure" in options:
+        options["secure"] = True
     if options.pop("asyncio", False):
         asyncio.run(run_async(endpoints, service, options))
     else:

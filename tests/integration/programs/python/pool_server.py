@@ -40,6 +40,8 @@ def handle(job, *rest):
         raise ValueError("a private detail")
     elif job == b"remaining":
         return "%d" % min(quoral.remaining_time() * 1000, 2**32 - 1)
+    elif job == b"caller":
+        return str(quoral.caller())
     elif job == b"stats":
         return "%d %d %d %d %d" % (STATS.requests, STATS.errors, STATS.retries, STATS.refusals,
                                    STATS.queue_seconds * 1e6)
@@ -69,6 +71,8 @@ def main(endpoints, service, *words):
     options = {"bind": "tcp://127.0.0.1:*", "ttl": 600, "drain": 600, **options}
     if STATS is not None:
         options["stats"] = STATS
+    if "secure" in options:
+        options["secure"] = True
     if options.pop("asyncio", False):
         asyncio.run(serve_async(endpoints, service, options))
     else:

@@ -1,0 +1,158 @@
+"""Decides who may connect to a secured worker, and keeps its list of callers current (docs/internals/security.md)."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import math
+import threading
+from collections import deque
+from typing import Deque, Dict, List, Optional
+
+import zmq
+from zmq.utils import z85
+
+from . import _pb, _wire
+from ._call import LEARNER_TEXT, Call
+from ._engine import Engine, clock
+from ._frames import Wakeup, has_input, receive, send
+from ._pool import BYTES_MAX
+from ._pool_sockets import CURVE_OVERHEAD
+from .errors import Code, Error
+
+REFRESH = 2.0  # seconds between two refreshes, and the timeout of each
+EARLY_REFRESH = 0.25  # the same while a handshake waits, which bounds the load that strangers can put on the cluster
+HELD_MAX = 256  # handshakes that wait for one refresh; further callers try again
+KEY_BYTES = 32
+ZAP_ENFORCE_DOMAIN = 93  # a draft option of libzmq: fail handshakes if no handler is bound
+ALLOWED, DENIED, UNDECIDED = b"200", b"400", b"500"
+REVOKED = (Code.PERMISSION_DENIED, Code.UNAUTHENTICATED)
+UNSUPPORTED = (Code.FAILED_PRECONDITION, Code.UNIMPLEMENTED, Code.INVALID_ARGUMENT)
+Handshake = List[bytes]  # a ZAP request (RFC 27) with its envelope; the last frame is the caller's public key
+
+
+def require_credentials(engine: Engine) -> None:
+    if not engine.sockets.keys:
+        raise Error(Code.FAILED_PRECONDITION,
+                    "quoral: secure=True needs credentials for a cluster that runs with --secret")
+
+
+def key_text(key: bytes) -> str:
+    return str(z85.encode(key).decode())  # type: ignore[no-untyped-call]
+
+
+def read_users(response: _wire.Message) -> Dict[str, str]:
+    """Returns the user names in a CallersResponse by their keys in Z85."""
+    users = {}
+    for caller in map(_wire.Message, response.all(_pb.NATIVE_CALLERS_RESPONSE_CALLERS)):
+        key, user = caller.delimited(_pb.NATIVE_CALLER_CURVE_KEY), caller.delimited(_pb.NATIVE_CALLER_USER)
+        if len(key) == KEY_BYTES and user:
+            users[key_text(key)] = user.decode(errors="surrogateescape")
+    return users
+
+
+class Guard:
+    """The ZAP handler of a socket that is not bound yet. It runs until the socket's context is terminated.
+
+    It has its own thread, so that busy request handlers delay neither connections nor revocations. Other threads may
+    call `user_of` and read `failure`.
+    """
+
+    def __init__(self, engine: Engine, service: str, router: zmq.Socket[bytes]):
+        self._engine, self._service = engine, service
+        self.failure: Optional[Error] = None  # why the worker must stop
+        self._users: Dict[str, str] = {}  # replaced rather than modified
+        self._digest: Optional[bytes] = None  # None before the first list
+        self._asked_at, self._is_asking = -math.inf, False
+        self._answers: Deque[Call] = deque()
+        # Only a refresh that starts after a handshake can prove that its key is not a new credential.
+        self._waiting: List[Handshake] = []  # for the next refresh
+        self._checking: List[Handshake] = []  # for the running one
+        public_key, secret_key = zmq.curve_keypair()
+        self.public_key = public_key.decode()
+        router.setsockopt(zmq.CURVE_SECRETKEY, secret_key)
+        router.setsockopt(zmq.CURVE_SERVER, 1)
+        router.setsockopt(zmq.MAXMSGSIZE, BYTES_MAX + CURVE_OVERHEAD)  # it also applies during the handshake
+        router.setsockopt(zmq.ZAP_DOMAIN, b"quoral")
+        with contextlib.suppress(zmq.ZMQError):
+            router.setsockopt(ZAP_ENFORCE_DOMAIN, 1)
+        self._wakeup, self._zap = Wakeup(), router.context.socket(zmq.ROUTER)
+        self._zap.linger = 0
+        self._zap.bind("inproc://zeromq.zap.01")
+        threading.Thread(target=self._run, name="quoral-zap", daemon=True).start()
+
+    def user_of(self, key: str) -> Optional[str]:
+        """Returns the user of a connection's key, or None if it may not call."""
+        return self._users.get(key)
+
+    def _run(self) -> None:
+        poller = zmq.Poller()
+        poller.register(self._zap, zmq.POLLIN)
+        poller.register(self._wakeup.fd, zmq.POLLIN)
+        with self._zap, contextlib.closing(self._wakeup):
+            try:
+                while True:
+                    poller.poll(math.ceil(self._turn() * 1000))
+            except zmq.ContextTerminated:
+                pass
+            except BaseException as error:  # without a ZAP handler, libzmq may let callers choose their own User-Id
+                self._users = {}
+                self.failure = Error(Code.INTERNAL, "quoral: the thread that checks callers has failed: %r" % error)
+
+    def _turn(self) -> float:
+        """Returns the seconds until the next turn."""
+        self._wakeup.clear()
+        if self._answers:
+            status = DENIED if self._apply(self._answers.pop()) else UNDECIDED
+            for handshake in self._checking:
+                self._reply(handshake, status)
+            self._is_asking, self._checking = False, []
+        if has_input(self._zap):
+            handshake = receive(self._zap)
+            if key_text(handshake[-1]) in self._users or len(self._waiting) >= HELD_MAX:
+                self._reply(handshake, UNDECIDED)
+            else:
+                self._waiting.append(handshake)
+        if self._is_asking:
+            return REFRESH
+        wait = self._asked_at + (EARLY_REFRESH if self._waiting else REFRESH) - clock()
+        if wait <= 0:
+            self._ask()
+        return max(wait, 0)
+
+    def _reply(self, handshake: Handshake, status_if_unknown: bytes) -> None:
+        """libzmq attaches the reply's User-Id, here the key, to every message of the connection."""
+        key = key_text(handshake[-1])
+        send(self._zap, [*handshake[:4], ALLOWED if key in self._users else status_if_unknown, b"", key.encode(), b""])
+
+    def _ask(self) -> None:
+        """The call is one of the library's own, so it does not wait behind the program's."""
+        self._asked_at, self._is_asking, self._checking, self._waiting = clock(), True, self._waiting, []
+        body = (_wire.delimited(_pb.NATIVE_CALLERS_REQUEST_SERVICE, self._service.encode())
+                + _wire.delimited(_pb.NATIVE_CALLERS_REQUEST_DIGEST, self._digest or b""))
+        call = Call("quoral.Native/Callers", body, self._on_done, self._asked_at + REFRESH, is_repeatable=True,
+                    moves_deadline=True)
+        self._engine.post(functools.partial(self._engine.session.call, call))
+
+    def _on_done(self, call: Call, now: float) -> None:
+        """Runs on the client's thread."""
+        self._answers.append(call)
+        self._wakeup.set()
+
+    def _apply(self, call: Call) -> bool:
+        """Returns whether the list is current."""
+        if call.error:
+            is_unsupported = self._digest is None and call.code in UNSUPPORTED and call.error.text != LEARNER_TEXT
+            if is_unsupported or call.code in REVOKED:
+                need = "a cluster that runs with --secret" if is_unsupported else "a valid credential with --serve"
+                self.failure = Error(call.code, "quoral: a secured worker of %s needs %s (%s)" % (
+                    self._service, need, call.error.text))
+            return False
+        try:
+            response = _wire.Message(call.answer)
+            if not response.number(_pb.NATIVE_CALLERS_RESPONSE_IS_UNCHANGED):
+                self._users = read_users(response)
+                self._digest = response.delimited(_pb.NATIVE_CALLERS_RESPONSE_DIGEST)
+        except _wire.Malformed:
+            return False
+        return True
