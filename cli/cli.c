@@ -37,8 +37,8 @@ const flag_def_t cli_global_flags[] = {
     {"command-timeout", 0, FLAG_DURATION, "5s",
      "timeout for commands that do not run continuously"},
     {"credentials", 0, FLAG_STRING, "",
-     "client directory created by `quoralutl certificates`, for TLS and CURVE; QUORAL_CREDENTIALS "
-     "also sets it"},
+     "credentials file, or a client's directory from `quoralutl certificates`; overrides "
+     "QUORAL_CREDENTIALS"},
     {"debug", 0, FLAG_BOOL, "false", "print the effective settings to stderr"},
     {"dial-timeout", 0, FLAG_DURATION, "2s",
      "timeout for connecting to one endpoint; if set, it also limits the wait for a server that is "
@@ -47,7 +47,8 @@ const flag_def_t cli_global_flags[] = {
      "domain whose SRV records list the endpoints (not supported yet)"},
     {"discovery-srv-name", 0, FLAG_STRING, "", "service name in SRV records (not supported yet)"},
     {"endpoints", 0, FLAG_STRINGS, "127.0.0.1:2379",
-     "client addresses of the cluster's members, separated by commas"},
+     "client addresses of the cluster's members, separated by commas; overrides QUORAL_ENDPOINTS "
+     "and the credentials file"},
     {"hex", 0, FLAG_BOOL, "false", "print keys and values as hexadecimal bytes"},
     {"insecure-discovery", 0, FLAG_BOOL, "true",
      "accept SRV records that point to endpoints without TLS"},
@@ -112,6 +113,7 @@ static void print_setting(const cli_flag_t *flag, FILE *out)
         go_format_duration(flag->number, text);
         fputs(text, out);
         break;
+    case FLAG_REPEATED:
     case FLAG_STRINGS:
         fputc('[', out);
         for (size_t i = 0; i < flag->strings.n; i++) {
@@ -155,13 +157,16 @@ int cli_configure(cli_t *self)
         free(error);
         return code;
     }
-    endpoints_normalize(&flags_find(&self->flags, "endpoints", strlen("endpoints"))->strings);
+    int code = refuse_empty_paths(self);
+    code = code != 0 ? code : tls_flags_apply_credentials(self);
+    if (code != 0) {
+        return code;
+    }
+    endpoints_apply_defaults(self);
     if (flags_bool(&self->flags, "debug")) {
         print_settings(self);
     }
-    int code = refuse_empty_paths(self);
-    code = code != 0 ? code : refuse_missing_features(self);
-    code = code != 0 ? code : tls_flags_apply_credentials(self);
+    code = refuse_missing_features(self);
     code = code != 0 ? code : tls_flags_read(self, "", &self->tls);
     if (code != 0) {
         return code;

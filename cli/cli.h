@@ -10,6 +10,7 @@
 #include "cli/program.h"
 #include "client/grpc/grpc_client.h"
 #include "etcd/rpc.pb-c.h"
+#include "net/credentials_file.h"
 
 /* Who has logged in at a cluster: cli/login.h. */
 typedef struct login {
@@ -36,6 +37,9 @@ typedef struct cli {
     bool native_is_learnt;      /* the members have said them */
     uint64_t native_cluster_id; /* of those members, or 0 */
     bool native_tls_failed;     /* the members could not be asked for them, because TLS failed */
+
+    credentials_file_t credentials; /* after cli_configure; empty unless --credentials is a file */
+    bool has_default_endpoints;     /* neither --endpoints nor its etcdctl-style variable is set */
 } cli_t;
 
 /* The flags that every command of quoralctl accepts. */

@@ -182,6 +182,7 @@ const char *flag_kind_name(flag_kind_t kind)
 {
     switch (kind) {
     case FLAG_INT: return " int";
+    case FLAG_REPEATED:
     case FLAG_STRING: return " string";
     case FLAG_DURATION: return " duration";
     case FLAG_STRINGS: return " strings";

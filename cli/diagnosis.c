@@ -28,6 +28,17 @@ static const struct {
 
 static void print_remedy(const cli_t *cli, const char *reason)
 {
+    if (cli->tls.name && strcmp(cli->command, "make-mirror") != 0) {
+        if (strstr(reason, "signed by unknown authority")) {
+            (void)fputs(" (the credentials belong to another cluster, or to an earlier secret)",
+                        cli->err);
+            return;
+        }
+        if (strstr(reason, "expired certificate")) {
+            (void)fputs(" (the credential has expired: create a new one)", cli->err);
+            return;
+        }
+    }
     const char *dashes = strcmp(cli->command, "make-mirror") == 0 ? "--[dest-]" : "--";
     for (size_t i = 0; i < sizeof remedies / sizeof remedies[0]; i++) {
         if (strstr(reason, remedies[i].reason) != NULL) {

@@ -32,6 +32,12 @@ static const char *lookup(char *const *env, const char *name)
     return NULL;
 }
 
+const char *environment_get(char *const *env, const char *name)
+{
+    const char *value = lookup(env, name);
+    return value != NULL && value[0] != 0 ? value : NULL;
+}
+
 const char *environment_value(char *const *env, const char *name)
 {
     for (size_t i = 0; i < PREFIXES_N; i++) {

@@ -18,3 +18,5 @@ char *environment_apply(flags_t *flags, const flag_def_t *const *tables, char *c
                         bool watch_variables, FILE *err);
 /* The value of PREFIX_name with either prefix; "" when unset. */
 const char *environment_value(char *const *env, const char *name);
+/* The value of the variable with exactly this name; NULL if it is unset or empty. */
+const char *environment_get(char *const *env, const char *name);

@@ -110,6 +110,7 @@ char *flags_set(cli_flag_t *flag, const char *value)
         break;
     case FLAG_DURATION: (void)go_parse_duration(value, &flag->number, &error); break;
     case FLAG_STRINGS: error = set_strings(flag, value); break;
+    case FLAG_REPEATED: strings_add(&flag->strings, value); break;
     case FLAG_STRING:
         free(flag->text);
         flag->text = xstrdup(value);

@@ -12,7 +12,8 @@ typedef enum flag_kind {
     FLAG_INT,
     FLAG_STRING,
     FLAG_DURATION,
-    FLAG_STRINGS, /* comma separated, repeatable */
+    FLAG_STRINGS,  /* comma separated, repeatable */
+    FLAG_REPEATED, /* repeatable; a comma is part of the value */
 } flag_kind_t;
 
 /* Tables of these end with {0}. */
@@ -39,7 +40,7 @@ typedef struct flag {
     bool yes;          /* FLAG_BOOL */
     int64_t number;    /* FLAG_INT; FLAG_DURATION in nanoseconds */
     char *text;        /* FLAG_STRING */
-    strings_t strings; /* FLAG_STRINGS */
+    strings_t strings; /* FLAG_STRINGS, FLAG_REPEATED */
 } cli_flag_t;
 
 /* Zeroed is empty. */

@@ -21,7 +21,7 @@
 #define SERVER_FLAG "native-curve-server-key"
 
 const flag_def_t cli_native_flags[] = {
-    {"native-endpoints", 0, FLAG_STRING, "127.0.0.1:2381",
+    {"native-endpoints", 0, FLAG_STRING, NATIVE_ENDPOINT_DEFAULT,
      "ZeroMQ addresses of the members (their --listen-native-urls); if you set only --endpoints, "
      "the members there are asked for them"},
     {SECRET_FLAG, 0, FLAG_STRING, "",
@@ -66,8 +66,8 @@ static char *read_server(const char *path, client_credentials_t *keys)
 
 static int read_credentials(cli_t *cli, client_credentials_t *keys)
 {
-    const char *directory = flags_string(&cli->flags, "credentials");
-    char *error = directory[0] ? client_credentials_read(directory, keys) : NULL;
+    const char *path = flags_string(&cli->flags, "credentials");
+    char *error = path[0] ? client_credentials_keys(path, &cli->credentials, keys) : NULL;
     int code = error ? cli_fail(cli, EXIT_BAD_ARGS, "--credentials: %s", error) : EXIT_DONE;
     free(error);
     return code;
@@ -112,7 +112,8 @@ static const char TLS_FAILED[] = "the TLS handshake with the members failed; che
 
 /* Why endpoints did not report a ZeroMQ port. */
 typedef struct {
-    bool wants_login, is_closed, tls_failed;
+    const char *refusal; /* see product_ask_as */
+    bool is_closed, tls_failed;
 } obstacles_t;
 
 /* Returns whether TLS failed, and prints why. For endpoints from the command line, wait_for_servers() has already
@@ -149,7 +150,7 @@ static char *learn_endpoint(cli_t *cli, const char *endpoint, obstacles_t *obsta
     }
     *code_p = login_try(cli, grpc, ASK_MS); /* while users are enforced only they are told */
     Quoral__MemberResponse *member =
-        *code_p == EXIT_DONE ? product_ask_as(grpc, ASK_MS, &obstacles->wants_login) : NULL;
+        *code_p == EXIT_DONE ? product_ask_as(grpc, ASK_MS, &obstacles->refusal) : NULL;
     obstacles->tls_failed |= report_tls_failure(cli, grpc);
     if (member && member->native_port && !cli->native_cluster_id) {
         cli->native_cluster_id = ask_cluster_id(grpc);
@@ -168,6 +169,12 @@ static char *learn_endpoint(cli_t *cli, const char *endpoint, obstacles_t *obsta
     return native;
 }
 
+char *native_learn_endpoint(cli_t *cli, const char *endpoint)
+{
+    int code = EXIT_DONE;
+    return learn_endpoint(cli, endpoint, &(obstacles_t){0}, &code);
+}
+
 /* Published ports of containers lead to several members of one host, which all say the same. */
 static void add_new(strings_t *list, const char *endpoint)
 {
@@ -180,7 +187,7 @@ static void add_new(strings_t *list, const char *endpoint)
 }
 
 /* Those of all that say it, with commas between them. */
-static char *learn_endpoints(cli_t *cli, const strings_t *endpoints, bool *wants_login_p,
+static char *learn_endpoints(cli_t *cli, const strings_t *endpoints, const char **refusal_p,
                              int *code_p)
 {
     strings_t learnt = {0};
@@ -192,14 +199,14 @@ static char *learn_endpoints(cli_t *cli, const strings_t *endpoints, bool *wants
         }
         free(native);
     }
-    if (learnt.n == 0 && obstacles.wants_login) {
-        hint_login(cli->err);
+    if (learnt.n == 0 && obstacles.refusal) {
+        hint_login_if_needed(cli->err, obstacles.refusal);
     } else if (learnt.n == 0 && obstacles.is_closed) {
         fputs("Warning: the members' ZeroMQ ports are closed; see their logs for the reason. A "
               "member with TLS opens them only if it has CURVE keys (--native-curve-secret-key)\n",
               cli->err);
     }
-    *wants_login_p = obstacles.wants_login;
+    *refusal_p = obstacles.refusal;
     cli->native_tls_failed = learnt.n == 0 && obstacles.tls_failed;
     char *list = xstrdup("");
     for (size_t i = 0; i < learnt.n; i++) {
@@ -240,8 +247,8 @@ static char *find_endpoints(cli_t *cli, int *code_p)
     if (*code_p != EXIT_DONE) {
         return NULL;
     }
-    bool wants_login = false;
-    char *list = learn_endpoints(cli, endpoints, &wants_login, code_p);
+    const char *refusal = NULL;
+    char *list = learn_endpoints(cli, endpoints, &refusal, code_p);
     if (*code_p == EXIT_DONE && list[0]) {
         cli->native_is_learnt = true;
         return list;
@@ -250,7 +257,7 @@ static char *find_endpoints(cli_t *cli, int *code_p)
     if (*code_p != EXIT_DONE) {
         return NULL;
     }
-    if (is_variable) {
+    if (is_variable && !cli->credentials.user) {
         fprintf(cli->err,
                 "Warning: no member at the endpoints from the environment reported a ZeroMQ port; "
                 "trying %s\n",
@@ -259,9 +266,7 @@ static char *find_endpoints(cli_t *cli, int *code_p)
     }
     const char *no_port = "no member at --endpoints reported a ZeroMQ port; pass the ZeroMQ "
                           "addresses with --native-endpoints";
-    const char *cause = wants_login              ? api_error_text(API_USER_EMPTY)
-                        : cli->native_tls_failed ? TLS_FAILED
-                                                 : no_port;
+    const char *cause = refusal ? refusal : cli->native_tls_failed ? TLS_FAILED : no_port;
     *code_p = cli_fail(cli, EXIT_BAD_CONNECTION, "%s", cause);
     return NULL;
 }

@@ -23,5 +23,8 @@ quoral_result_t *native_get(cli_t *cli, quoral_client_t *client, const char *key
  * endpoints, and it is unreachable too, the error is the TLS failure. */
 const char *native_result_text(const cli_t *cli, const quoral_result_t *result);
 
+/* Asks the member at a client endpoint for its ZeroMQ endpoint. Returns NULL, or a text that the caller frees. */
+char *native_learn_endpoint(cli_t *cli, const char *endpoint);
+
 /* cli_configure, then a client by these flags. NULL: *code_p is the exit code, the error is printed. */
 quoral_client_t *native_connect(cli_t *cli, native_talk_t talk, int *code_p);

@@ -35,11 +35,12 @@ static Quoral__MemberResponse *first_version(const grpc_status_t *status)
 
 Quoral__MemberResponse *product_ask(grpc_client_t *client, int64_t timeout_ms)
 {
-    bool wants_login = false;
-    return product_ask_as(client, timeout_ms, &wants_login);
+    const char *refusal = NULL;
+    return product_ask_as(client, timeout_ms, &refusal);
 }
 
-Quoral__MemberResponse *product_ask_as(grpc_client_t *client, int64_t timeout_ms, bool *wants_login)
+Quoral__MemberResponse *product_ask_as(grpc_client_t *client, int64_t timeout_ms,
+                                       const char **refusal_p)
 {
     Quoral__MemberRequest request = QUORAL__MEMBER_REQUEST__INIT;
     ProtobufCMessage *answer = NULL;
@@ -49,7 +50,13 @@ Quoral__MemberResponse *product_ask_as(grpc_client_t *client, int64_t timeout_ms
         return (Quoral__MemberResponse *)answer;
     }
     Quoral__MemberResponse *member = first_version(&status);
-    *wants_login = cli_is_error(&status, API_USER_EMPTY);
+    static const api_error_t refusals[] = {API_USER_EMPTY, API_CREDENTIAL_REFUSED,
+                                           API_CREDENTIAL_EXPIRED};
+    for (size_t i = 0; i < sizeof refusals / sizeof *refusals; i++) {
+        if (cli_is_error(&status, refusals[i])) {
+            *refusal_p = api_error_text(refusals[i]);
+        }
+    }
     grpc_status_deinit(&status);
     return member;
 }

@@ -9,6 +9,7 @@
 grpc_client_t *product_connect(grpc_tls_t *tls, const char *endpoint, int64_t dial_timeout_ms);
 /* Calls Native/Member. Returns NULL if the server is not Quoral or does not respond. The caller frees the response. */
 Quoral__MemberResponse *product_ask(grpc_client_t *client, int64_t timeout_ms);
-/* Like product_ask. On failure, *wants_login reports whether the server requires a login. */
+/* Like product_ask. If the server requires a login or refuses the credential, *refusal_p is set to its static
+ * error text. */
 Quoral__MemberResponse *product_ask_as(grpc_client_t *client, int64_t timeout_ms,
-                                       bool *wants_login);
+                                       const char **refusal_p);

@@ -6,7 +6,9 @@
 #include <unistd.h>
 
 #include "base/xalloc.h"
+#include "cli/environment.h"
 #include "client/native/client_credentials_shell.h"
+#include "net/tls/tls_issue.h"
 
 static const cli_flag_t *find(const cli_t *cli, const char *prefix, const char *name)
 {
@@ -40,13 +42,23 @@ static int use_file(cli_t *cli, const char *flag, const char *file)
 
 int tls_flags_apply_credentials(cli_t *cli)
 {
-    const slice_t variable = slice_str(CREDENTIALS_VARIABLE "=");
-    for (char *const *env = cli->env; *env && !flags_changed(&cli->flags, "credentials"); env++) {
-        if (slice_starts_with(slice_str(*env), variable)) {
-            set_text(cli, "credentials", *env + variable.len);
-        }
+    const char *variable = environment_get(cli->env, CREDENTIALS_VARIABLE);
+    bool has_flag = flags_changed(&cli->flags, "credentials");
+    if (!has_flag && !variable) {
+        return EXIT_DONE;
     }
-    if (!flags_string(&cli->flags, "credentials")[0]) {
+    if (!has_flag) {
+        set_text(cli, "credentials", variable);
+    }
+    char *error =
+        client_credentials_load(flags_string(&cli->flags, "credentials"), &cli->credentials);
+    if (error) {
+        int code = cli_fail(cli, EXIT_BAD_ARGS, "%s: %s",
+                            has_flag ? "--credentials" : CREDENTIALS_VARIABLE, error);
+        free(error);
+        return code;
+    }
+    if (cli->credentials.user) {
         return EXIT_DONE;
     }
     int code = flags_changed(&cli->flags, "cacert") ? EXIT_DONE : use_file(cli, "cacert", "ca.crt");
@@ -55,6 +67,20 @@ int tls_flags_apply_credentials(cli_t *cli)
         code = code != 0 ? code : use_file(cli, "key", "client.key");
     }
     return code;
+}
+
+/* Supplies from the credentials file what no flag overrides. */
+static void use_credentials(const cli_t *cli, const tls_paths_t *paths, tls_cfg_t *cfg)
+{
+    const credentials_file_t *file = &cli->credentials;
+    const char *path = flags_string(&cli->flags, "credentials");
+    if (!paths->ca[0]) {
+        cfg->ca = (tls_file_t){.bytes = slice_str(file->ca), .path = path};
+    }
+    if (!paths->certificate[0]) {
+        cfg->certificate = (tls_file_t){.bytes = slice_str(file->certificate), .path = path};
+        cfg->key = (tls_file_t){.bytes = slice_str(file->key), .path = path};
+    }
 }
 
 int tls_flags_read(cli_t *cli, const char *prefix, grpc_tls_t *tls)
@@ -77,12 +103,17 @@ int tls_flags_read(cli_t *cli, const char *prefix, grpc_tls_t *tls)
                         "KeyFile and CertFile must both be present[key: %s, cert: %s]", paths.key,
                         paths.certificate);
     }
-    bool has_files = paths.certificate[0] || paths.ca[0];
+    if (!prefix[0] && cli->credentials.user) {
+        use_credentials(cli, &paths, &cfg);
+    }
+    bool has_files = paths.certificate[0] || paths.ca[0] || cfg.ca.path;
     if (!has_files && cfg.verifies && find(cli, prefix, "insecure-transport")->yes) {
         return EXIT_DONE;
     }
     char *error = NULL;
-    *tls = (grpc_tls_t){.is_wanted = true, .files = tls_files_new(&paths, &cfg, &error)};
+    *tls = (grpc_tls_t){.is_wanted = true,
+                        .files = tls_files_new(&paths, &cfg, &error),
+                        .name = cfg.ca.path ? TLS_MEMBER_HOST : NULL};
     int code = tls->files != NULL ? EXIT_DONE : cli_fail(cli, EXIT_BAD_ARGS, "%s", error);
     char *damage = tls->files != NULL ? tls_files_damage(tls->files) : NULL;
     if (damage != NULL) {

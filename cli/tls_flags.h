@@ -3,8 +3,8 @@
 
 #include "cli/cli.h"
 
-/* Fills in --cacert, --cert and --key, where they were not given, from the directory of --credentials or
- * QUORAL_CREDENTIALS. Returns 0, or the exit code after printing the error. */
+/* Reads the file of --credentials or QUORAL_CREDENTIALS. If it is a directory, fills in --cacert, --cert and --key
+ * where they were not given. Returns 0, or the exit code after printing the error. */
 int tls_flags_apply_credentials(cli_t *cli) __attribute__((warn_unused_result));
 /* Reads --cert, --key, --cacert and the --insecure flags, each with `prefix`. Returns 0, after which the caller
  * deinitialises *tls, or prints the error and returns an exit code. */

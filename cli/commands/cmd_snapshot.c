@@ -11,6 +11,7 @@
 #include "base/buf.h"
 #include "base/wire.h"
 #include "base/xalloc.h"
+#include "cli/commands/cluster.h"
 #include "cli/commands/commands.h"
 #include "messages/field_numbers.h"
 
@@ -273,6 +274,22 @@ static char *join(const strings_t *items)
     return text;
 }
 
+/* Directs the next call to a member that has just served a linearizable read, so that the backup is current. */
+static int choose_member(cli_t *cli)
+{
+    Etcdserverpb__MemberListResponse *members = NULL;
+    char *error = NULL;
+    if (cluster_fetch_members(cli, false, &members, &error) != 0) {
+        int code = cli_fail(cli, EXIT_INTERRUPTED,
+                            "%s (without a quorum, name one member with --endpoints)", error);
+        free(error);
+        return code;
+    }
+    etcdserverpb__member_list_response__free_unpacked(members, NULL);
+    grpc_client_stay(cli->client);
+    return EXIT_DONE;
+}
+
 static int run_save(cli_t *cli, const strings_t *args)
 {
     if (args->n != 1) {
@@ -289,11 +306,14 @@ static int run_save(cli_t *cli, const strings_t *args)
         return code;
     }
     const strings_t *endpoints = flags_strings(&cli->flags, "endpoints");
-    if (endpoints->n != 1) {
+    if (endpoints->n != 1 && !cli->has_default_endpoints) {
         char *all = join(endpoints);
         code = cli_fail(cli, EXIT_INTERRUPTED,
                         "snapshot must be requested to one selected node, not multiple [%s]", all);
         free(all);
+        return code;
+    }
+    if (endpoints->n != 1 && (code = choose_member(cli)) != EXIT_DONE) {
         return code;
     }
     save_t self = {.fd = fileno(cli->out)};
@@ -322,9 +342,8 @@ static const command_t command_save = {
     .text =
         "Saves a backup of the store to a snapshot file in etcd's format. If FILE is -, the\n"
         "snapshot is written to standard output. With authentication, you need the role root.\n\n"
-        "Name exactly one member with --endpoints. If you have exported ETCDCTL_ENDPOINTS or\n"
-        "QUORALCTL_ENDPOINTS, override that variable instead:\n\n"
-        "  ETCDCTL_ENDPOINTS=10.0.0.1:2379 quoralctl snapshot save backup.db",
+        "--endpoints must name exactly one member. With the endpoints of QUORAL_ENDPOINTS or a\n"
+        "credentials file, the command chooses a member that is up to date.",
     .run = run_save,
 };
 

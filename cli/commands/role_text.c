@@ -5,6 +5,7 @@
 
 #include "base/buf.h"
 #include "cli/kv_requests.h"
+#include "cli/print/screen_text.h"
 
 static bool is_open(const ProtobufCBinaryData *end)
 {
@@ -72,24 +73,54 @@ static void append_role(buf_t *out, const char *name, const Etcdserverpb__AuthRo
     append_permissions(out, role, ETCDSERVERPB__AUTH_PERMISSION__TYPE__WRITE);
 }
 
-int role_print(cli_t *cli, const char *name)
+void role_summarize(const Etcdserverpb__AuthRoleGetResponse *role, buf_t *out)
+{
+    for (size_t i = 0; i < role->n_perm; i++) {
+        const Etcdserverpb__AuthPermission *permission = role->perm[i];
+        const ProtobufCBinaryData *end = &permission->range_end;
+        buf_printf(out, "  %-10s",
+                   permission->permtype == ETCDSERVERPB__AUTH_PERMISSION__TYPE__READ ? "read"
+                   : permission->permtype == ETCDSERVERPB__AUTH_PERMISSION__TYPE__WRITE
+                       ? "write"
+                       : "readwrite");
+        screen_escape(out, slice(permission->key.data, permission->key.len), "*", (locale_t)0);
+        if (is_open(end)) {
+            buf_text(out, " and all later keys");
+        } else if (end->len > 0 && is_prefix(permission)) {
+            buf_byte(out, '*');
+        } else if (end->len > 0) {
+            buf_text(out, " up to ");
+            screen_escape(out, slice(end->data, end->len), "*", (locale_t)0);
+        }
+        buf_byte(out, '\n');
+    }
+}
+
+int role_fetch(cli_t *cli, const char *name, Etcdserverpb__AuthRoleGetResponse **role_p)
 {
     Etcdserverpb__AuthRequest request = ETCDSERVERPB__AUTH_REQUEST__INIT;
     ProtobufCMessage *answer = NULL;
     request.name = (char *)(uintptr_t)name;
     int code = auth_ask(cli, "RoleGet", &request.base,
                         &etcdserverpb__auth_role_get_response__descriptor, &answer);
+    *role_p = (Etcdserverpb__AuthRoleGetResponse *)answer;
+    return code;
+}
+
+int role_print(cli_t *cli, const char *name)
+{
+    Etcdserverpb__AuthRoleGetResponse *role = NULL;
+    int code = role_fetch(cli, name, &role);
     if (code != EXIT_DONE) {
         return code;
     }
-    const Etcdserverpb__AuthRoleGetResponse *role = (const void *)answer;
     auth_view_t view = {.header = role->header,
-                        .answer = answer,
+                        .answer = &role->base,
                         .permissions = role->perm,
                         .permissions_n = role->n_perm};
     append_role(&view.text, name, role);
     code = auth_view_print(cli, &view);
-    protobuf_c_message_free_unpacked(answer, NULL);
+    protobuf_c_message_free_unpacked(&role->base, NULL);
     return code;
 }
 

@@ -6,11 +6,10 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/utf8.h"
 #include "base/xalloc.h"
 #include "cli/utl/curve_keys.h"
 #include "cli/utl/members_yaml.h"
-#include "cli/utl/pki_files.h"
+#include "cli/pki_files.h"
 #include "cli/utl/utl.h"
 #include "net/tls/tls_issue.h"
 
@@ -152,21 +151,6 @@ static char *find_authority(const certificates_job_t *self, buf_t *certificate,
 
 /* ---- arguments ---- */
 
-/* Validates a client's name, which is also used as a directory name. */
-static char *check_client(const char *name)
-{
-    slice_t text = slice_str(name);
-    bool is_valid = text.len > 0 && *name != '.' && !strchr(name, '/') && utf8_is_valid(text) &&
-                    strlen(name) <= TLS_COMMON_NAME_MAX;
-    for (size_t i = 0; i < text.len; i++) {
-        is_valid = is_valid && (uint8_t)name[i] >= ' ' && name[i] != 0x7f;
-    }
-    return is_valid ? NULL
-                    : xasprintf("\"%s\" is not a valid client name: it must have at most %d bytes, "
-                                "contain no \"/\", and not start with a dot",
-                                name, TLS_COMMON_NAME_MAX);
-}
-
 /* A directory that served both a member and a client would give the members' secret key to the client. */
 static char *check_directory(const cli_t *cli, const char *name, const char *other_kind)
 {
@@ -194,7 +178,7 @@ static char *check(const cli_t *cli, const members_yaml_t *members)
         error = check_directory(cli, members->items[i].name, "client");
     }
     for (size_t i = 0; i < clients->n && !error; i++) {
-        error = check_client(clients->items[i]);
+        error = pki_check_client_name(clients->items[i]);
         error = error ? error : check_directory(cli, clients->items[i], "member");
         for (size_t k = 0; k < members->count && !error; k++) {
             if (strcmp(clients->items[i], members->items[k].name) == 0) {

@@ -8,7 +8,7 @@
 #include "base/go_quote.h"
 #include "base/host_port.h"
 #include "base/xalloc.h"
-#include "cli/utl/pki_files.h"
+#include "cli/pki_files.h"
 #include "cli/utl/utl.h"
 #include "messages/limits.h"
 #include "net/credentials_file_shell.h"

@@ -7,7 +7,7 @@
 
 #include "base/xalloc.h"
 #include "cli/utl/members_yaml.h"
-#include "cli/utl/pki_files.h"
+#include "cli/pki_files.h"
 #include "client/native/client_credentials_shell.h"
 #include "net/zmtp/curve_key_list.h"
 
@@ -29,17 +29,6 @@ static bool exists(const char *dir, const char *name)
 }
 
 /* ---- key pairs ---- */
-
-static char *write_certificate(const char *dir, const char *name, mode_t mode,
-                               const curve_certificate_t *pair)
-{
-    buf_t text = {0};
-    buf_reserve(&text, LIMIT_CURVE_FILE_BYTES); /* reallocation would leave copies of the key */
-    curve_certificate_print(pair, mode != PKI_MODE_PUBLIC, &text);
-    char *error = pki_write(dir, name, mode, buf_slice(&text));
-    pki_wipe(&text);
-    return error;
-}
 
 static char *generate(curve_certificate_t *pair)
 {
@@ -83,9 +72,9 @@ static char *ensure_pair(const char *dir, const char *name, curve_certificate_t 
                           dir, name, secret_name);
     } else {
         error = generate(pair);
-        error = error ? error : write_certificate(dir, secret_name, PKI_MODE_OWNER, pair);
+        error = error ? error : pki_write_curve(dir, secret_name, PKI_MODE_OWNER, pair);
     }
-    error = error ? error : write_certificate(dir, name, PKI_MODE_PUBLIC, pair);
+    error = error ? error : pki_write_curve(dir, name, PKI_MODE_PUBLIC, pair);
     free(secret_name);
     return error;
 }
@@ -136,7 +125,7 @@ static char *update_client(curve_keys_job_t *self, const char *name)
     memcpy(listed.key, pair.public_key, CURVE_KEY_BYTES);
     error = error ? error : update_list(self, &listed);
     if (!error) {
-        error = write_certificate(dir, CREDENTIALS_SERVER_FILE, PKI_MODE_PUBLIC, &self->server);
+        error = pki_write_curve(dir, CREDENTIALS_SERVER_FILE, PKI_MODE_PUBLIC, &self->server);
     }
     if (!error) {
         fprintf(self->out, "%s: native, " CREDENTIALS_SECRET_FILE ", " CREDENTIALS_SERVER_FILE "\n",
@@ -167,7 +156,7 @@ static char *check_member(const curve_keys_job_t *self, const char *dir)
 
 static char *update_member(const curve_keys_job_t *self, const char *dir)
 {
-    char *error = write_certificate(dir, CREDENTIALS_SECRET_FILE, PKI_MODE_GROUP, &self->server);
+    char *error = pki_write_curve(dir, CREDENTIALS_SECRET_FILE, PKI_MODE_GROUP, &self->server);
     if (!error) {
         error = pki_write(dir, MEMBERS_YAML_KEY_LIST, PKI_MODE_PUBLIC, buf_slice(&self->list));
     }

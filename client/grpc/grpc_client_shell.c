@@ -491,6 +491,10 @@ static char *add_endpoint(grpc_client_t *self, const char *text)
     if (endpoint.security == GRPC_SECURITY_TLS) {
         self->cfg.tls = grpc_tls_files(self->tls, &error);
     }
+    if (self->tls->name != NULL) {
+        free(endpoint.tls_name);
+        endpoint.tls_name = xstrdup(self->tls->name);
+    }
     grpc_connection_init(&self->connections[self->connections_n++], &self->cfg, &endpoint);
     return error;
 }

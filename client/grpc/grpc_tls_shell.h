@@ -7,6 +7,7 @@
 typedef struct grpc_tls {
     bool is_wanted;     /* use TLS for endpoints without a scheme, too */
     tls_files_t *files; /* NULL means the system's CAs, which are loaded on first use */
+    const char *name;   /* static; the name to verify instead of each endpoint's host, or NULL */
 } grpc_tls_t;
 
 /* Returns the certificates, loading the system's CAs if necessary. On failure, returns NULL and sets *error_p, which

@@ -8,6 +8,7 @@
 
 #include "base/xalloc.h"
 #include "messages/limits.h"
+#include "net/credentials_file_shell.h"
 
 static char *read_open(int fd, buf_t *out, unsigned *mode)
 {
@@ -77,4 +78,28 @@ char *client_credentials_read(const char *directory, client_credentials_t *out)
 {
     char *error = read_keys(directory, CREDENTIALS_SERVER_FILE, out->server, NULL);
     return error ? error : read_keys(directory, CREDENTIALS_SECRET_FILE, out->public, out->secret);
+}
+
+char *client_credentials_load(const char *path, credentials_file_t *out)
+{
+    struct stat info;
+    *out = (credentials_file_t){0};
+    /* Container platforms offer secrets as variables, and an error that quoted this "path" would log the keys. */
+    if (strstr(path, "PRIVATE KEY")) {
+        return xstrdup("expected the path of a credentials file, but got its content");
+    }
+    return stat(path, &info) == 0 && S_ISDIR(info.st_mode) ? NULL
+                                                           : credentials_file_read(path, out);
+}
+
+char *client_credentials_keys(const char *path, const credentials_file_t *file,
+                              client_credentials_t *out)
+{
+    if (!file->user) {
+        return client_credentials_read(path, out);
+    }
+    memcpy(out->server, file->curve_server_key, sizeof out->server);
+    memcpy(out->public, file->curve_public_key, sizeof out->public);
+    memcpy(out->secret, file->curve_secret_key, sizeof out->secret);
+    return NULL;
 }

@@ -1,8 +1,12 @@
-/* client_credentials: reads CURVE keys from a client's credentials directory, which `quoralutl certificates` creates.
+/* client_credentials: reads a client's credentials file, or its directory from `quoralutl certificates`.
  * Reads files; keeps no state. Functions return NULL, or an error that the caller frees. */
 #pragma once
 
+#include "net/credentials_file.h"
 #include "net/zmtp/curve_certificate.h"
+
+#define NATIVE_ENDPOINTS_VARIABLE "QUORAL_NATIVE_ENDPOINTS"
+#define NATIVE_ENDPOINT_DEFAULT   "127.0.0.1:2381"
 
 #define CREDENTIALS_VARIABLE    "QUORAL_CREDENTIALS"
 #define CREDENTIALS_SECRET_FILE "native_secret" /* the owner's key pair */
@@ -15,6 +19,12 @@ typedef struct {
     char secret[CURVE_KEY_TEXT + 1];
 } client_credentials_t;
 
+/* Reads the credentials file at `path`. If that is a directory, it succeeds and leaves *out empty. */
+char *client_credentials_load(const char *path, credentials_file_t *out)
+    __attribute__((warn_unused_result));
+/* Gets the CURVE keys after client_credentials_load: from `file`, or from the directory. */
+char *client_credentials_keys(const char *path, const credentials_file_t *file,
+                              client_credentials_t *out) __attribute__((warn_unused_result));
 char *client_credentials_read(const char *directory, client_credentials_t *out)
     __attribute__((warn_unused_result));
 /* Reads one certificate file, which must contain a secret key if `is_secret` and must not otherwise. *mode receives the

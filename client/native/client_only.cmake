@@ -22,7 +22,8 @@ list(REMOVE_ITEM used ${PROJECT_SOURCE_DIR}/base/scan.c ${PROJECT_SOURCE_DIR}/me
     ${PROJECT_SOURCE_DIR}/messages/join_messages.c)
 add_library(quoral_own STATIC EXCLUDE_FROM_ALL ${own})
 add_library(quoral_used STATIC EXCLUDE_FROM_ALL ${used} ${PROJECT_SOURCE_DIR}/net/zmtp/zmtp.c
-    ${PROJECT_SOURCE_DIR}/net/zmtp/curve_certificate.c)
+    ${PROJECT_SOURCE_DIR}/net/zmtp/curve_certificate.c ${PROJECT_SOURCE_DIR}/net/credentials_file.c
+    ${PROJECT_SOURCE_DIR}/net/credentials_file_shell.c)
 foreach(library quoral_own quoral_used)
     target_include_directories(${library} BEFORE PRIVATE ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR}/generated)
     target_compile_definitions(${library} PRIVATE _GNU_SOURCE)

@@ -149,7 +149,7 @@ static const char *failure_at(const client_sockets_t *self, client_port_kind_t k
                    ? "CURVE handshake failed: check that this is the ZeroMQ request port (by "
                      "default, client port + 2) and that the credentials belong to this cluster"
                    : "CURVE handshake failed: the server requires CURVE keys, and this "
-                     "client has none (set QUORAL_CREDENTIALS to its credentials directory)";
+                     "client has none (set QUORAL_CREDENTIALS to its credentials)";
     }
     bool takes_all = kind == CLIENT_PORT_NATIVE || self->look.port.port.is_ready;
     return takes_all && has_keys

@@ -460,32 +460,47 @@ quoral_client_t *client_new_for_cluster(const quoral_client_options_t *options, 
     return self;
 }
 
+/* Localhost is a default only with a credentials file, whose keys fit no other cluster that may be running there. */
+static const char *default_endpoints(const credentials_file_t *file)
+{
+    const char *variable = secure_getenv(NATIVE_ENDPOINTS_VARIABLE);
+    return variable && variable[0]  ? variable
+           : file->native_endpoints ? file->native_endpoints
+           : file->user             ? NATIVE_ENDPOINT_DEFAULT
+                                    : NULL;
+}
+
 quoral_client_t *quoral_client_new_with_credentials(const quoral_client_options_t *options,
-                                                    const char *directory, char **error_p)
+                                                    const char *path, char **error_p)
 {
     if (!options) {
         return refuse(error_p, xstrdup("options is NULL"));
     }
     bool has_keys = options->server_key || options->public_key || options->secret_key;
-    if (!directory && !has_keys) {
-        directory = secure_getenv(CREDENTIALS_VARIABLE);
+    if (!path && !has_keys) {
+        path = secure_getenv(CREDENTIALS_VARIABLE);
     }
-    if (!directory || !directory[0]) {
-        return client_new_for_cluster(options, 0, error_p);
-    }
-    if (has_keys) {
-        return refuse(error_p,
-                      xstrdup("pass either CURVE keys or a credentials directory, not both"));
-    }
+    quoral_client_options_t all = *options;
+    credentials_file_t file = {0};
     client_credentials_t keys = {0};
-    char *error = client_credentials_read(directory, &keys);
-    quoral_client_options_t keyed = *options;
-    keyed.server_key = keys.server;
-    keyed.public_key = keys.public;
-    keyed.secret_key = keys.secret;
+    char *error = NULL;
+    if (path && path[0]) {
+        error = has_keys ? xstrdup("pass either CURVE keys or credentials, not both")
+                         : client_credentials_load(path, &file);
+        error = error ? error : client_credentials_keys(path, &file, &keys);
+        all.server_key = keys.server;
+        all.public_key = keys.public;
+        all.secret_key = keys.secret;
+    }
+    all.endpoints = all.endpoints ? all.endpoints : default_endpoints(&file);
+    if (!error && !all.endpoints) {
+        error = xstrdup("no endpoints were given: pass them, or set " NATIVE_ENDPOINTS_VARIABLE
+                        ", or set " CREDENTIALS_VARIABLE " to a credentials file");
+    }
     quoral_client_t *self =
-        error ? refuse(error_p, error) : client_new_for_cluster(&keyed, 0, error_p);
+        error ? refuse(error_p, error) : client_new_for_cluster(&all, 0, error_p);
     explicit_bzero(&keys, sizeof keys);
+    credentials_file_deinit(&file);
     return self;
 }
 

@@ -11,10 +11,12 @@ extern "C" {
  * thread, which runs all callbacks. */
 typedef struct quoral_client quoral_client_t;
 
-/* Options of quoral_client_new. Only `endpoints` is required. */
+/* Options of quoral_client_new. All are optional if the environment variable QUORAL_CREDENTIALS names a
+ * credentials file. */
 typedef struct {
     /* The members' ZeroMQ request sockets, separated by commas: "tcp://10.0.0.1:2381,10.0.0.2:2381,ipc:///run/q". The
-     * client tries them in order, starting at a random one. See also quoral_client_learn_endpoints. */
+     * client tries them in order, starting at a random one. See also quoral_client_learn_endpoints. NULL means the
+     * environment variable QUORAL_NATIVE_ENDPOINTS, or else the endpoints in the credentials file. */
     const char *endpoints;
     uint32_t timeout_ms; /* default timeout of requests; 0 means 5000 */
     /* How long to wait for a member's first response before trying the next member. 0 means 1000. */
@@ -23,8 +25,7 @@ typedef struct {
      * 1000 by default. */
     uint32_t heartbeat_ms;
     /* CURVE keys, each 40 characters of Z85: the members' public key and the client's key pair. Set all three or none.
-     * If none is set, they are read from the directory named by the environment variable QUORAL_CREDENTIALS, if that is
-     * set. */
+     * If none is set, they are read from the file or directory named by QUORAL_CREDENTIALS, if that is set. */
     const char *server_key;
     const char *public_key;
     const char *secret_key;
@@ -42,11 +43,11 @@ typedef struct {
 QUORAL_API QUORAL_MUST_USE quoral_client_t *
 quoral_client_new(const quoral_client_options_t *options, char **error_p);
 
-/* Like quoral_client_new, but reads the CURVE keys from `directory`, a client's directory created by `quoralutl
- * certificates`. The options must not contain keys in that case. If `directory` is NULL, this is the same as
- * quoral_client_new. If it is "", no directory is read, even if QUORAL_CREDENTIALS is set. */
+/* Like quoral_client_new, but uses the credentials at `path`: a file from `quoralctl credentials create`, or a client's
+ * directory from `quoralutl certificates`. The options must not contain keys in that case. If `path` is NULL, this is
+ * the same as quoral_client_new. If it is "", no credentials are read, even if QUORAL_CREDENTIALS is set. */
 QUORAL_API QUORAL_MUST_USE quoral_client_t *
-quoral_client_new_with_credentials(const quoral_client_options_t *options, const char *directory,
+quoral_client_new_with_credentials(const quoral_client_options_t *options, const char *path,
                                    char **error_p);
 
 /* Closes the client, frees it and sets *self_p to NULL. Outstanding asynchronous requests complete with

@@ -99,7 +99,8 @@ static bool is_command(flag_t flag)
 /* A variable of client programs, which are often started from the same shell as the server. */
 static bool is_for_clients(const char *name)
 {
-    return strcmp(name, "QUORAL_CREDENTIALS") == 0 || strcmp(name, "QUORAL_LEARN_ENDPOINTS") == 0;
+    return strcmp(name, "QUORAL_CREDENTIALS") == 0 || strcmp(name, "QUORAL_LEARN_ENDPOINTS") == 0 ||
+           strcmp(name, "QUORAL_ENDPOINTS") == 0 || strcmp(name, "QUORAL_NATIVE_ENDPOINTS") == 0;
 }
 
 /* What no flag explains, and what the command line hides. */

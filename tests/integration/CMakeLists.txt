@@ -1,7 +1,7 @@
 # The programs that the integration tests start. The tests themselves run under pytest: docs/internals/testing.md.
 
 # For test_gaps.py: watch caches that are compared with the store, a load generator, and a relay that drops events.
-foreach(program gap_caches gap_load)
+foreach(program default_client gap_caches gap_load)
     add_executable(${program} programs/${program}.c)
     target_link_libraries(${program} PRIVATE quoral Threads::Threads)
     target_compile_options(${program} PRIVATE -Wall -Wextra)

@@ -16,6 +16,7 @@ NO_USER_NOTE = "Authentication is enabled: call login(), or pass credentials= to
 LOGIN_TEXTS = (NO_USER_TEXT, "etcdserver: invalid auth token", "etcdserver: revision of auth store is old")
 DENIED_TEXT = "etcdserver: permission denied"  # the lock and election services send it with the code UNKNOWN
 AUTH_DISABLED_TEXT = "etcdserver: authentication is not enabled"
+CREDENTIAL_TEXT = "quoral: the credential "  # starts the errors for a revoked or expired one, which are final
 LEARNER_TEXT = "etcdserver: rpc not supported for learner"  # the request had no effect
 
 

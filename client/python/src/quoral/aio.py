@@ -152,8 +152,8 @@ class Lock:
 
     async def __aenter__(self) -> Lock:
         try:
-            if not await self.wait(timeout=math.inf):
-                raise self._lock._why_closed()
+            await self._signal.wait_for(self._lock._is_decided, math.inf)
+            self._lock._check_acquired()
         except BaseException:
             self.close()
             raise
@@ -398,7 +398,7 @@ class Pool:
 class Client:
     """The asyncio version of quoral.Client, for use in one event loop. It takes the same arguments."""
 
-    def __init__(self, endpoints: Union[str, Iterable[str]], timeout: float = 5.0, **options: Any):
+    def __init__(self, endpoints: Union[str, Iterable[str], None] = None, timeout: float = 5.0, **options: Any):
         self._client = client.Client(endpoints, timeout, **options)
         self._engine = self._client._engine
         self._signal = Signal(self._engine)

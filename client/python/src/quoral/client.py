@@ -12,10 +12,10 @@ from typing import Any, Callable, Iterable, List, Mapping, Optional, Sequence, T
 
 import zmq
 import zmq.asyncio
-import zmq.auth
 
-from . import _checks, _hooks, _pb, _wire, locks, operations, pools, services
+from . import _checks, _credentials, _hooks, _pb, _wire, locks, operations, pools, services
 from ._binding import ANY, Binding, Key, with_zone
+from ._credentials import check_keys
 from ._engine import Engine
 from ._filter import Filter
 from ._fleet import Event
@@ -26,7 +26,6 @@ from ._prefix import Prefix
 from ._registration import ServiceState
 from ._serve import Server
 from ._serve_loops import InlineLoop, ThreadLoop
-from ._sockets import Keys
 from ._stats import Stats
 from ._worker import Stop, Worker, check_worker
 from .errors import Code, Error
@@ -49,19 +48,23 @@ class Client:
     Failed requests raise `quoral.Error`. Callbacks run on the client's thread, so they must not call blocking methods
     of the client. After a fork, only the parent may use the client. Messages go to the logger "quoral".
 
-    For CURVE, pass either all three keys or `credentials`, a client's directory from `quoralutl certificates`. With
-    neither, the environment variable QUORAL_CREDENTIALS names the directory; `credentials=""` ignores the variable.
+    `credentials` is the path of a file from `quoralctl credentials create`, or of a directory from `quoralutl
+    certificates`. Its default is QUORAL_CREDENTIALS, unless you pass all three CURVE keys; "" ignores the variable.
+    Without `endpoints`, the client uses QUORAL_NATIVE_ENDPOINTS, or else the endpoints in the credentials file.
 
     A client of a cluster that uses `quorald --join` learns the endpoints of all voters and read replicas, and fails
     over to them when none of `endpoints` works. `learn_endpoints=False` turns that off. By default, it is on unless the
     environment variable QUORAL_LEARN_ENDPOINTS is "false".
     """
 
-    def __init__(self, endpoints: Union[str, Iterable[str]], timeout: float = 5.0, *, dial_timeout: float = 1.0,
-                 heartbeat: float = 0.0, server_key: Key = "", public_key: Key = "", secret_key: Key = "",
-                 credentials: Union[str, os.PathLike[str], None] = None, learn_endpoints: Optional[bool] = None):
+    def __init__(self, endpoints: Union[str, Iterable[str], None] = None, timeout: float = 5.0, *,
+                 dial_timeout: float = 1.0, heartbeat: float = 0.0, server_key: Key = "", public_key: Key = "",
+                 secret_key: Key = "", credentials: Union[str, os.PathLike[str], None] = None,
+                 learn_endpoints: Optional[bool] = None):
         check_threads()
-        self._engine = Engine(parse_endpoints(endpoints), find_keys(credentials, server_key, public_key, secret_key),
+        found = _credentials.find(credentials, server_key, public_key, secret_key)
+        endpoints = _credentials.default_endpoints(found) if endpoints is None else endpoints
+        self._engine = Engine(parse_endpoints(endpoints), found.keys,
                               _checks.seconds("timeout", timeout), _checks.seconds("dial_timeout", dial_timeout, 0.001),
                               _checks.seconds("heartbeat", heartbeat, 0, HEARTBEAT_MAX), should_learn(learn_endpoints))
         self._end = weakref.finalize(self, self._engine.abandon)
@@ -359,49 +362,3 @@ def should_learn(choice: Optional[bool]) -> bool:
     if value not in ("true", "false"):
         raise _checks.refuse("QUORAL_LEARN_ENDPOINTS must be true or false")
     return value == "true"
-
-
-def find_keys(credentials: Union[str, os.PathLike[str], None], *keys: Key) -> Optional[Keys]:
-    """Returns the CURVE keys to use, or None. Keys that the program passes take precedence over the environment."""
-    if credentials is None:
-        credentials = "" if any(keys) else os.environ.get("QUORAL_CREDENTIALS", "")
-    directory = _checks.text("credentials", os.fspath(credentials) if isinstance(credentials, os.PathLike)
-                             else credentials)
-    if not directory:
-        return check_keys(*keys)
-    if any(keys):
-        raise Error(Code.INVALID_ARGUMENT, "quoral: pass either CURVE keys or a credentials directory, not both")
-    return check_keys(*read_keys(directory, "native-server", False), *read_keys(directory, "native_secret", True))
-
-
-def read_keys(directory: str, name: str, is_secret: bool) -> List[str]:
-    """Returns the public key in a certificate file, followed by the secret key if `is_secret`."""
-    path = os.path.join(directory, name)
-    try:
-        keys = [key.decode("ascii") for key in zmq.auth.load_certificate(path) if key]
-        if len(keys) == 1 + is_secret and all(len(key) == 40 for key in keys):
-            return keys
-        why = "it must hold a key pair" if is_secret else "it must hold only a public key"
-    except (OSError, ValueError, IndexError) as error:
-        why = str(error) if os.path.exists(path) else "no such file, or no permission for its directory"
-    raise Error(Code.INVALID_ARGUMENT, "quoral: %s: %s (expected a client's directory from `quoralutl certificates` "
-                                       "0.7.0 or later)" % (path, why))
-
-
-def check_keys(server: Key, public: Key, secret: Key) -> Optional[Keys]:
-    """Validates CURVE keys. A mismatched key pair would otherwise fail every handshake without an explanation."""
-    if not (server or public or secret):
-        return None
-    given = [key.encode() if isinstance(key, str) and key.isascii() else key
-             for key in (server, public, secret)]
-    valid = [key for key in given if isinstance(key, bytes) and len(key) == 40 and key.isascii()]
-    if len(valid) < len(given):
-        raise _checks.refuse("CURVE needs server_key, public_key and secret_key of 40 characters, as strings or bytes")
-    keys = Keys(*valid)
-    try:
-        is_pair = zmq.curve_public(keys.secret) == keys.public
-    except (zmq.ZMQError, ValueError) as error:
-        raise Error(Code.INVALID_ARGUMENT, "quoral: the CURVE keys cannot be used: %s" % error) from None
-    if not is_pair:
-        raise Error(Code.INVALID_ARGUMENT, "quoral: the CURVE public key does not belong to the secret key")
-    return keys

@@ -7,9 +7,11 @@ import math
 from typing import Callable, Optional
 
 from . import _checks
+from ._call import CREDENTIAL_TEXT
 from ._engine import Engine, clock
 from ._lease import TTL_MAX, LeaseState
 from ._lock import LockKeeper, LockState
+from .errors import Code, Error
 from .model import Text, to_bytes
 from .operations import Condition, key
 from .services import Closing
@@ -77,11 +79,20 @@ class Lock(Closing):
     def _has_reached(self, state: LockState) -> bool:
         return self.state >= state and not (state == LockState.HELD and self._has_ended)
 
+    def _is_decided(self) -> bool:
+        """Whether a `with` block can stop waiting."""
+        return self.state >= LockState.HELD or self._refusal.startswith(CREDENTIAL_TEXT)
+
+    def _check_acquired(self) -> None:
+        if not self._has_reached(LockState.HELD):
+            is_refused = self._refusal.startswith(CREDENTIAL_TEXT)
+            raise Error(Code.UNAUTHENTICATED, self._refusal) if is_refused else self._why_closed()
+
     def __enter__(self) -> Lock:
         try:
             self._engine.check_wait()
-            if not self.wait(timeout=math.inf):
-                raise self._why_closed()
+            self._engine.wait(self._is_decided, math.inf)
+            self._check_acquired()
         except BaseException:
             self.close()
             raise

@@ -1,12 +1,15 @@
-#include "cli/utl/pki_files.h"
+#include "cli/pki_files.h"
 
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <zmq.h>
 
+#include "base/utf8.h"
 #include "base/xalloc.h"
 #include "cli/atomic_file.h"
+#include "messages/limits.h"
+#include "net/tls/tls_issue.h"
 
 char *pki_read(const char *path, size_t bytes_max, buf_t *content)
 {
@@ -58,4 +61,29 @@ char *pki_curve_keypair(char **public_p, char **secret_p)
     return zmq_has("curve") && zmq_curve_keypair(*public_p, *secret_p) == 0
                ? NULL
                : xstrdup("cannot generate a key pair: libzmq was built without CURVE support");
+}
+
+char *pki_write_curve(const char *dir, const char *name, mode_t mode,
+                      const curve_certificate_t *pair)
+{
+    buf_t text = {0};
+    buf_reserve(&text, LIMIT_CURVE_FILE_BYTES); /* reallocation would leave copies of the key */
+    curve_certificate_print(pair, mode != PKI_MODE_PUBLIC, &text);
+    char *error = pki_write(dir, name, mode, buf_slice(&text));
+    pki_wipe(&text);
+    return error;
+}
+
+char *pki_check_client_name(const char *name)
+{
+    slice_t text = slice_str(name);
+    bool is_valid = text.len > 0 && *name != '.' && !strchr(name, '/') && utf8_is_valid(text) &&
+                    strlen(name) <= TLS_COMMON_NAME_MAX;
+    for (size_t i = 0; i < text.len; i++) {
+        is_valid = is_valid && (uint8_t)name[i] >= ' ' && name[i] != 0x7f;
+    }
+    return is_valid ? NULL
+                    : xasprintf("\"%s\" is not a valid client name: it must have at most %d bytes, "
+                                "contain no \"/\", and not start with a dot",
+                                name, TLS_COMMON_NAME_MAX);
 }

@@ -1,10 +1,10 @@
-/* pki_files: the file operations of `quoralutl certificates`. Functions return NULL, or an error that the caller
- * frees. */
+/* pki_files: the files and keys of `quoralutl certificates`, `quoralutl init` and `quoralctl credentials`. Functions
+ * return NULL, or an error that the caller frees. */
 #pragma once
 
 #include <sys/types.h>
 
-#include "base/buf.h"
+#include "net/zmtp/curve_certificate.h"
 
 enum {
     PKI_MODE_OWNER = 0600,
@@ -15,6 +15,11 @@ enum {
 char *pki_read(const char *path, size_t bytes_max, buf_t *content);
 /* Replaces the file atomically. `mode` applies only if the file is new. */
 char *pki_write(const char *dir, const char *name, mode_t mode, slice_t content);
+/* Like pki_write. The file includes the secret key unless `mode` is PKI_MODE_PUBLIC. */
+char *pki_write_curve(const char *dir, const char *name, mode_t mode,
+                      const curve_certificate_t *pair);
+/* Validates a client's name, which is also used as the name of a file or directory. */
+char *pki_check_client_name(const char *name);
 char *pki_make_dir(const char *path);
 /* Overwrites the buffer before freeing it. */
 void pki_wipe(buf_t *secret);
