@@ -1,7 +1,7 @@
 # The programs that the integration tests start. The tests themselves run under pytest: docs/internals/testing.md.
 
 # For test_gaps.py: watch caches that are compared with the store, a load generator, and a relay that drops events.
-foreach(program default_client gap_caches gap_load)
+foreach(program gap_caches gap_load)
     add_executable(${program} programs/${program}.c)
     target_link_libraries(${program} PRIVATE quoral Threads::Threads)
     target_compile_options(${program} PRIVATE -Wall -Wextra)
@@ -42,7 +42,8 @@ if(QUORAL_PLANTED_BUGS)
     add_subdirectory(bugs)
 endif()
 # Service instances and their clients.
-foreach(name learning_client service_holder service_worker service_client service_follower shard_worker slow_client)
+foreach(name default_client learning_client service_holder service_worker service_client service_follower shard_worker
+        slow_client)
     add_executable(${name} programs/${name}.c)
     target_link_libraries(${name} PRIVATE quoral Threads::Threads)
     target_compile_definitions(${name} PRIVATE _GNU_SOURCE)

@@ -1,6 +1,6 @@
 """The main client scenarios under each condition and each pair of conditions. CI runs the cheaper ones.
 
-secured       TLS, CURVE and authentication, as in docs/guides/production.md
+secured       TLS, CURVE and authentication, as in docs/guides/tls.md
 slow_link     20 Mbit/s between clients and members, with 100 KB values
 tight_memory  256 MiB per member, which holds 300 MB in 100 KB values
 restarts      a rolling restart; every client must complete a step while each member is down

@@ -1,12 +1,12 @@
-"""Follows docs/guides/production.md on three clean Debian 12 machines. Its commands run in one shell on the first
-machine; only the line that sets the addresses is replaced.
+"""Follows docs/guides/production.md on three clean Debian 12 machines. Each machine has one shell, and only the
+addresses in the commands are replaced.
 
 Needs a Docker engine that lets systemd run in a container.
 """
 
 import os
 import re
-import shutil
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -14,11 +14,8 @@ from deployment import debian_machine, docker_engine
 from deployment.docker_engine import docker
 from harness import support
 
-pytestmark = [pytest.mark.hunt, pytest.mark.long, pytest.mark.xdist_group("docker")]
-
 PAGE = os.path.join(support.ROOT, "docs", "guides", "production.md")
-ADDRESSES = "m1=10.0.0.1 m2=10.0.0.2 m3=10.0.0.3\n"
-REPLACEMENT = "scp certificates/m3/"  # identifies the block that replaces a machine
+EVERY, OTHERS = "# on every machine\n", "# on the other machines\n"
 # A mail server that receives the alerts that the page's configuration sends to this machine.
 MAIL = """
 import asyncore, smtpd
@@ -32,15 +29,16 @@ asyncore.loop()
 ALERT_S = 900  # five minutes, plus the delays of Prometheus and Alertmanager
 
 
-def blocks_of_page():
+def blocks_of_page(before="\0"):
     with open(PAGE, encoding="utf-8") as f:
-        return re.findall(r"^```sh\n(.*?)^```", f.read(), re.M | re.S)
+        return re.findall(r"^```sh\n(.*?)^```", f.read().split(before)[0], re.M | re.S)
 
 
 # One shell runs all code blocks, as in a terminal. Each block is passed as a file, because ssh would otherwise consume
 # the following commands from standard input.
 TERMINAL = """
-cd /root/packages
+cd /root
+trap 'echo "$BASH_COMMAND" >> /root/failed' ERR
 for block_number in $(seq 100); do
     until [ -e /root/blocks/$block_number ]; do sleep 0.1; done
     . /root/blocks/$block_number </dev/null >/root/blocks/$block_number.log 2>&1
@@ -60,13 +58,14 @@ class Terminal:
         docker("exec", "-d", machine.name, "bash", "/root/terminal")
 
     def type(self, commands):
-        """Returns the commands' output. The shell continues after errors, so the caller checks each block's effects."""
+        """Returns the commands' output. All of them must succeed."""
         self.blocks += 1
         path = "/root/blocks/%d" % self.blocks
         self.machine.write(path, commands)
         printed = self.machine.sh("until [ -e %s.done ]; do sleep 0.2; done; cat %s.log" % (path, path),
                                   timeout=docker_engine.BUILD_S)
         print("$ %s\n%s" % (commands.strip(), printed[-1500:]), flush=True)
+        self.machine.equal("touch /root/failed; cat /root/failed", "")
         return printed
 
 
@@ -82,18 +81,25 @@ class Followed:
             support.skip("systemd does not run in a container here")
         self.first = self.machines[0]
         debian_machine.authorize_ssh(self.machines)
-        docker("cp", packages, self.first.name + ":/root/packages")
+        key = self.first.sh("cat /root/.ssh/id_ed25519") + "\n"
+        for machine in self.machines:  # the key stands in for the reader's forwarded agent
+            machine.write("/root/.ssh/id_ed25519", key)
+            machine.sh("cd /root/.ssh; chmod 600 id_ed25519; echo 'StrictHostKeyChecking accept-new' > config")
+            for package in packages:
+                docker("cp", package, machine.name + ":/root/")
         self.first.write("/root/mail.py", MAIL)
         docker("exec", "-d", self.first.name, "python3", "/root/mail.py")
-        self.terminal = Terminal(self.first)
+        self.terminals = [Terminal(m) for m in self.machines]
         self.addresses = [m.address() for m in self.machines]
 
-    def type(self, block):
-        addresses = "m1=%s m2=%s m3=%s\n" % tuple(self.addresses)
-        return self.terminal.type(block.replace(ADDRESSES, addresses))
+    def type(self, block, terminals=None):
+        block = re.sub(r"10\.0\.0\.([123])", lambda found: self.addresses[int(found[1]) - 1], block)
+        named = self.terminals if EVERY in block else self.terminals[1:] if OTHERS in block else self.terminals[:1]
+        with ThreadPoolExecutor() as threads:
+            list(threads.map(lambda terminal: terminal.type(block), terminals or named))
 
     def ctl(self, command):
-        return self.first.sh(". /root/quoral.env; quoralctl --command-timeout=60s " + command)
+        return self.first.sh("quoralctl --credentials /root/root.creds --command-timeout=60s " + command)
 
 
 def check_cluster(page):
@@ -101,30 +107,16 @@ def check_cluster(page):
         support.fail("not all members are healthy")
 
 
-def check_users(page):
-    if page.ctl("auth status | head -1") != "Authentication Status: true":
-        support.fail("authentication is not enabled")
-    page.first.sh(". /root/quoral.env; ca=$QUORAL_CREDENTIALS/ca.crt; unset QUORAL_CREDENTIALS; "
-                  "! quoralctl --cacert $ca get /app/greeting 2>/dev/null")
+def check_application(page):
+    page.first.wait_until("the subscriber prints the worker's reply", "grep -q 'resized cat.png' /root/blocks/*.log")
+    page.first.equal("stat -c '%U %a' /etc/quoral/cluster.secret /root/app.creds", "quoral 600\nroot 600")
+    assert "credential is missing" in page.first.sh("! quoralctl --insecure-skip-tls-verify get /app/image 2>&1")
+    page.machines[1].sh("scp root@%s:app.creds /root/" % page.addresses[0])
+    page.machines[1].equal("quoralctl --credentials /root/app.creds get /app/image --print-value-only", "cat.png")
 
 
-def check_started(page):
-    page.first.wait_until("the subscriber gets a progress notification",
-                          "grep -q K/app/ /root/packages/subscriber.log")
-    page.first.wait_until("the worker is registered",
-                          ". /root/quoral.env; quoralctl service list resize | grep -q 'w1.*ready'")
-
-
-def check_subscriber(page):
-    page.first.wait_until("the subscriber gets the change", "grep -q '/app/color.*blue' /root/packages/subscriber.log")
-
-
-def check_added(page):
-    """The key is accepted, although it has no user yet."""
-    page.first.wait_until("the members accept the new key",
-                          ". /root/quoral.env; quoralctl service list resize --credentials "
-                          "/root/packages/certificates/billing "
-                          "--native-endpoints $m1:2381 2>&1 | grep -q 'permission denied'")
+def change_after_backup(page):
+    page.ctl("put /app/greeting later")
 
 
 def check_alerts(page):
@@ -141,43 +133,42 @@ def check_lost(page):
 
 def check_restored(page):
     check_cluster(page)
-    hashes = page.ctl("endpoint hashkv | cut -d, -f2 | sort -u | wc -l")
+    revision = page.ctl("put /app/image dog.png -w fields | sed -n 's/.*Revision.* //p'")
+    page.first.wait_until("the application continues", "grep -q 'resized dog.png' /root/blocks/*.log")
+    check_cluster(page)  # its linearizable reads make all members apply that revision
+    hashes = page.ctl("endpoint hashkv --rev " + revision + " | cut -d, -f2 | sort -u | wc -l")
     if hashes != "1":
         support.fail("the restored members differ")
     if page.ctl("get /app/greeting --print-value-only") != "again":
         support.fail("the restored cluster has other content than the backup")
 
 
-# Checks that the first member presents the certificate that was copied to it.
-RENEWED = """python3 -c '
-import ssl, sys
-shown = ssl.get_server_certificate((sys.argv[1], 2379))
-sys.exit(shown.split() != open("/etc/quoral/member.crt").read().split())' """
-
-
-def check_renewed(page):
-    page.first.sh("cmp /etc/quoral/member.crt /root/packages/certificates/m1/member.crt")
-    page.first.wait_until("the new certificate counts", RENEWED + page.addresses[0])
-    check_cluster(page)
-
-
-CHECKS = [("> ~/quoral.env", check_cluster), ("quoralctl auth enable", check_users),
-          ("worker.py &", check_started), ("tail subscriber.log", check_subscriber),
+CHECKS = [("systemctl restart quorald", check_cluster), ("secure=True", check_application),
           ("systemctl restart prometheus", check_alerts), ("systemctl stop quorald\nquoralctl", check_lost),
-          ("amtool", check_cluster), ("snapshot restore", check_restored), ("endpoint health ||", check_cluster),
-          ("do scp certificates", check_renewed), ("--clients billing", check_added),
-          (REPLACEMENT, check_cluster)]
+          ("amtool", check_cluster), ("snapshot save", change_after_backup),
+          (EVERY + "systemctl start quorald", check_restored), ("endpoint health ||", check_cluster)]
 
 
-def test_production_guide_works_as_printed(packages, directory):
-    for package in packages:
-        shutil.copy(package, directory)
-    page = Followed(docker_engine.new_project(), directory)
+def test_setup_takes_at_most_ten_simple_commands():
+    script = re.sub(r"<<END.*?^END$", "", "".join(blocks_of_page(before="## Set up alerts")), flags=re.M | re.S)
+    commands = [line for line in script.splitlines() if not line.startswith("#")]
+    assert len(commands) <= 10 and not re.search(r"[;|`]|&&|\$\(", script), commands
+
+
+@pytest.mark.hunt
+@pytest.mark.long
+@pytest.mark.xdist_group("docker")
+def test_production_guide_works_as_printed(packages):
+    page = Followed(docker_engine.new_project(), packages)
     left = list(CHECKS)
     for block in blocks_of_page():
-        if REPLACEMENT in block:  # the replaced machine has lost all its data
-            page.machines[2].sh("systemctl stop quorald; rm -r /var/lib/quoral/m3 /etc/quoral/member.*")
         page.type(block)
         if left and left[0][0] in block:
             left.pop(0)[1](page)
     assert not left, "the page has no block with %r" % left[0][0]
+
+    page.machines[2].sh("apt-get purge -y quoral-server; rm -rf /etc/quoral")  # as if the machine were new
+    for block in blocks_of_page(before="## Run a worker"):
+        if EVERY in block:
+            page.type(block, page.terminals[2:])
+    check_cluster(page)

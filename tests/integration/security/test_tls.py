@@ -327,7 +327,7 @@ def guides_in_reading_order():
     tls, authentication = (pathlib.Path(support.ROOT, "docs", "guides", name).read_text(encoding="utf-8")
                            for name in ("tls.md", "authentication.md"))
     setup, rest = tls.split("## Control who can connect")
-    return setup + authentication + rest
+    return setup + authentication.split("## Enable authentication")[1] + rest
 
 
 def test_commands_in_the_manual(build, directory):

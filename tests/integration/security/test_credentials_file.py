@@ -1,0 +1,283 @@
+"""`quoralctl credentials`, and the resulting file in quoralctl, libquoral, the Python package and other clients."""
+
+import asyncio
+import contextlib
+import importlib
+import json
+import os
+import random
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+import zmq
+import zmq.auth
+
+from harness import support
+from harness.secret_cluster import SecretCluster, read_credentials
+from harness.support import PATIENCE_S, wait_until
+
+PATIENT = "--command-timeout=%ds" % PATIENCE_S
+
+
+@pytest.fixture(scope="module")
+def cluster(build):
+    secured = SecretCluster(build.server, support.scratch("cluster", in_memory=True), size=1)
+    secured.start().leader()
+    secured.create("reader", "--read=/app/")
+    return secured
+
+
+def run(*command, cwd=None, **variables):
+    done = subprocess.run(command, env=dict(os.environ, **variables), cwd=cwd, stdin=subprocess.DEVNULL,
+                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False, timeout=PATIENCE_S)
+    return done.returncode, done.stdout
+
+
+@pytest.fixture
+def errors(build, quoral, monkeypatch):
+    """errors(path) reads a key with each client, configured only by variables, and returns their errors or ""."""
+    def read(path, seconds=PATIENCE_S, **variables):
+        async def read_async():
+            async with quoral.aio.Client(timeout=seconds) as client:
+                await client.get("/app/a")
+
+        def read_sync():
+            with quoral.Client(timeout=seconds) as client:
+                client.get("/app/a")
+
+        with monkeypatch.context() as patch:
+            for name, value in dict(variables, QUORAL_CREDENTIALS=str(path)).items():
+                patch.setenv(name, value)
+            found = ["failed: " + output if code else "" for code, output in (
+                run(build.ctl, "get", "/app/a", PATIENT),
+                run(build.test_program("default_client"), "/app/a", str(int(seconds * 1000))))]
+            for attempt in (read_sync, lambda: asyncio.run(read_async())):
+                try:
+                    attempt()
+                    found.append("")
+                except quoral.Error as error:
+                    found.append(str(error))
+        return found
+
+    return read
+
+
+def assert_all(found, pattern):
+    assert all(re.search(pattern, error) for error in found), found
+
+
+def edited(path, directory, **fields):
+    copy = Path(directory, "edited.creds")
+    copy.write_text(json.dumps(dict(read_credentials(path), **fields)), encoding="utf-8")
+    return str(copy)
+
+
+def create(cluster, directory, *words, user="root"):
+    output = os.path.join(directory, "%d.creds" % len(os.listdir(directory)))
+    return cluster.ctl("credentials", "create", "--output=" + output, *words, user=user)
+
+
+def permissions(result):
+    assert result[0] == 0, result[1]
+    return [" ".join(line.split()) for line in result[1].split("Permissions:\n")[1].splitlines()]
+
+
+def listed(cluster, user):
+    return [json.loads(line) for line in cluster.ctl("credentials", "list", user, "-w", "json")[1].splitlines()]
+
+
+# ---- reading the file ----
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_clients_need_only_the_file_even_if_windows_saved_it(cluster, errors, directory, encoding):
+    path = Path(directory, "saved.creds")
+    text = Path(cluster.credentials("reader")).read_text(encoding="utf-8")
+    path.write_bytes(text.strip().replace("\n", "\r\n").encode(encoding))
+    assert_all(errors(path), "^$")
+
+
+def test_flags_override_variables_which_override_the_file(build, cluster, errors, quoral, directory, monkeypatch):
+    member = cluster.members[0]
+    path = edited(cluster.credentials("root"), directory, endpoints=["x://file"], native_endpoints=["x://file"])
+    assert_all(errors(path), "endpoint .x://file")
+    assert_all(errors(path, QUORAL_ENDPOINTS=member.target, QUORAL_NATIVE_ENDPOINTS=member.native), "^$")
+    ctl = (build.ctl, "--credentials=" + path, PATIENT)
+    assert "must be tcp" in run(*ctl, "service", "list")[1]
+    assert run(*ctl, "service", "list", QUORAL_ENDPOINTS=member.target) == (0, "")
+    for name in ("QUORAL_ENDPOINTS", "QUORAL_NATIVE_ENDPOINTS", "QUORAL_CREDENTIALS"):
+        monkeypatch.setenv(name, "x://variable")
+    assert run(*ctl, "service", "list", "--endpoints=" + member.target) == (0, "")
+    with quoral.Client(member.native, PATIENCE_S, credentials=path) as client:
+        client.get("a")
+    assert "QUORAL_ENDPOINTS is ignored" in run(*ctl, "get", "a", ETCDCTL_ENDPOINTS=member.target)[1]
+    assert "conflicting" in run(*ctl, "get", "a", "--endpoints=" + member.target, ETCDCTL_ENDPOINTS=member.target)[1]
+
+
+def test_snapshot_chooses_among_default_endpoints(build, cluster, directory):
+    endpoints = "unixs://%s/down,%s" % (directory, cluster.members[0].url)
+    code, output = run(build.ctl, "snapshot", "save", directory + "/a.db", PATIENT, QUORAL_ENDPOINTS=endpoints,
+                       **cluster.environment())
+    assert code == 0, output
+
+
+def test_unusable_files_are_explained_without_their_content(cluster, errors, directory):
+    path = Path(directory, "bad.creds")
+    text = Path(cluster.credentials("reader")).read_text(encoding="utf-8")
+    assert_all(errors(path), "bad.creds: No such file")
+    for content, error in ((text[:-20], "cut off"), ("", "empty"), ("{}", "not a Quoral credentials file")):
+        path.write_text(content, encoding="utf-8")
+        assert_all(errors(path), "bad.creds: the file is " + error)
+    assert_all(errors(text), "^[^{]*got its content[^{]*$")
+    os.mkfifo(directory + "/fifo")
+    assert_all(errors(directory + "/fifo"), "not a regular file")
+
+
+def test_python_parser_raises_only_value_errors(cluster, quoral):
+    parse = importlib.import_module(quoral.__name__ + "._credentials").parse
+    content = Path(cluster.credentials("reader")).read_bytes().strip()
+    for length in range(1, len(content)):
+        with pytest.raises(ValueError, match="cut off"):
+            parse(content[:length])
+    fields, rng = json.loads(content), random.Random(1)
+    inputs = [json.dumps({**fields, name: value}).encode() for name in fields
+              for value in (None, 1.5, [], [1], {}, "", "\0" * 40, "é" * 40, "~" * 40)]
+    inputs += [content[:at] + rng.randbytes(rng.randrange(3)) + content[at + 1:] for at in range(len(content))]
+    for damaged in inputs + [b'{"a":' * 10000]:
+        with contextlib.suppress(ValueError):
+            assert all(len(zmq.curve_public(key)) == 40 for key in parse(damaged).keys)  # libzmq accepts the keys
+
+
+def test_revoked_credential_fails_and_its_successor_works(build, cluster, errors, quoral, directory):
+    old = cluster.create("rotated", "--read=/app/")
+    assert permissions(create(cluster, directory, "rotated")) == ["read /app/*"]
+    first, second = listed(cluster, "rotated")
+    assert cluster.ctl("credentials", "revoke", "rotated", "")[0] == 128
+    cluster.administer("credentials", "revoke", "rotated", first["id"])
+    assert listed(cluster, "rotated") == [second]
+    assert_all(errors(directory + "/0.creds"), "^$")
+    assert_all(errors(old), "revoked")
+    for words in ("watch /app/a", "lock /app/a", "service list", "service list --endpoints " + cluster.members[0].url):
+        code, output = run(build.ctl, "--credentials=" + old, PATIENT, *words.split())
+        assert code != 0 and "revoked" in output, words
+
+    async def lock():
+        async with quoral.aio.Client(credentials=old) as client, client.lock("/app/a"):
+            pass
+
+    with pytest.raises(quoral.Error, match="revoked"):
+        asyncio.run(lock())
+    with pytest.raises(quoral.Error, match="revoked"), quoral.Client(credentials=old) as client, client.lock("/app/a"):
+        pass
+
+
+def test_expired_credential_is_named(cluster, errors):
+    path = cluster.create("brief", "--read=/app/", "--expires=1s")
+    wait_until("it has expired", lambda: listed(cluster, "brief")[0]["expired"], interval=0.5)
+    assert_all(errors(path), "the credential has expired")
+
+
+def test_credentials_of_another_cluster_are_named(build, cluster, errors, directory):
+    assert run(os.path.join(build.programs, "quoralutl"), "init", cwd=directory)[0] == 0
+    path = edited(directory + "/root.creds", directory, endpoints=[cluster.members[0].url],
+                  native_endpoints=[cluster.native])
+    # A failed CURVE handshake looks like a member that restarts, so the libraries report it when the call times out.
+    wait_until("all clients name the cause", lambda: all("credentials belong to" in text for text in errors(path, 1)))
+
+
+# ---- credentials create ----
+
+def test_flags_add_permissions_and_never_remove_any(cluster, directory):
+    assert permissions(create(cluster, directory, "w", "--serve=a", "--call=b", "--read=/x,y/", "--read=/z/")) == [
+        "readwrite /services/a/*", "read /services/b/*", "readwrite /shards/a/*", "read /subscribers/a/*",
+        "readwrite /subscribers/b/*", "read /x,y/*", "read /z/*"]
+    assert os.stat(directory + "/0.creds").st_mode & 0o777 == 0o600
+    assert {"readwrite /services/a/*", "readwrite /subscribers/a/*", "read /z/*"} < set(
+        permissions(create(cluster, directory, "w", "--call=a")))
+
+
+def test_interrupted_command_can_be_repeated(cluster, directory):
+    steps = ["user add NAME --no-password", "role add NAME", "user grant-role NAME NAME",
+             "role grant-permission NAME read /a/ --prefix"]
+    for done in range(1, len(steps) + 1):
+        name = "half%d" % done
+        for step in steps[:done]:
+            cluster.administer(*step.replace("NAME", name).split())
+        assert permissions(create(cluster, directory, name, "--read=/a/", "--read=/b/")) == ["read /a/*", "read /b/*"]
+
+
+def test_refused_command_changes_nothing(cluster, directory):
+    for step in ("role add admins", "role grant-permission admins readwrite / --prefix", "role add team",
+                 "user grant-role reader team"):
+        cluster.administer(*step.split())
+    before = cluster.ctl("auth", "status"), cluster.ctl("credentials", "list")
+    for words, error in (("admins --read=/a/", "already exists"), ("team --read=/a/", "other users"),
+                         ("root --read=/a/", "may do everything"), ("n --read=/a/ --read=", "empty"),
+                         ("n --call=", "empty"), ("n --serve=a/b", "slash"), ("n --expires=0d", "--expires"),
+                         ("../n", "not a valid"), ("n --advertise-endpoints=host", "HOST:PORT"),
+                         ("n --advertise-native-endpoints=host", "HOST:PORT"),
+                         ("n --output=" + cluster.secret, "already exists"),
+                         ("n --output=%s/no/n.creds" % directory, "No such file")):
+        code, output = create(cluster, directory, *words.split())
+        assert code != 0 and error in output, words
+    assert "permission denied" in create(cluster, directory, "n", user="reader")[1]
+    assert (cluster.ctl("auth", "status"), cluster.ctl("credentials", "list")) == before and not os.listdir(directory)
+    assert permissions(create(cluster, directory, "admins")) == ["none"]
+
+
+def test_standard_output_has_only_the_file(build, cluster):
+    command = [build.ctl, "--credentials=" + cluster.secret, "--endpoints=" + cluster.members[0].target, PATIENT,
+               "credentials", "create", "piped", "--output=-", "--advertise-endpoints=a:1, b:2",
+               "--advertise-native-endpoints=a:3"]
+    fields = json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)
+    assert (fields["endpoints"], fields["native_endpoints"]) == (["a:1", "b:2"], ["tcp://a:3"])
+    assert "cluster" not in fields
+    with open("/dev/full", "wb") as full:
+        assert subprocess.run(command, stdout=full, check=False).returncode != 0
+    assert len(listed(cluster, "piped")) == 1
+
+
+# ---- other clients ----
+
+ETCD3 = """import etcd3, sys
+client = etcd3.client("127.0.0.1", sys.argv[1], ca_cert="ca.crt", cert_cert="client.crt", cert_key="client.key")
+print(client.get("/app/exported")[0].decode())"""
+
+
+def test_exported_files_work_in_other_clients(build, cluster, etcdctl, errors, directory):
+    support.need_programs("curl")
+    member = cluster.members[0]
+    assert "cannot be revoked" in run(build.ctl, "credentials", "export", cluster.secret, directory)[1]
+    assert run(build.ctl, "credentials", "export", cluster.credentials("reader"), directory)[0] == 0
+    assert {os.stat(Path(directory, name)).st_mode & 0o777
+            for name in ("client.key", "client.p12", "native_secret")} == {0o600}
+    with zmq.Context() as context, context.socket(zmq.SUB) as changes:
+        changes.linger, changes.rcvtimeo = 0, int(PATIENCE_S * 1000)
+        changes.curve_publickey, changes.curve_secretkey = zmq.auth.load_certificate(directory + "/native_secret")
+        changes.curve_serverkey, _ = zmq.auth.load_certificate(directory + "/native-server")
+        changes.connect(member.publish)
+        changes.subscribe("K/app/*")
+        changes.recv_multipart()  # a progress notification: the subscription is in effect
+        cluster.administer("put", "/app/exported", "yes")
+        wait_until("the change arrives", lambda: b"yes" in changes.recv_multipart())
+    assert run(etcdctl, "--cacert=ca.crt", "--cert=client.crt", "--key=client.key", "--endpoints=" + member.url,
+               "--dial-timeout=60s", PATIENT, "get", "/app/exported", cwd=directory) == (0, "/app/exported\nyes\n")
+    assert '"eWVz"' in run("curl", "--cacert", "ca.crt", "--cert-type", "P12", "--cert", "client.p12:quoral", "-d",
+                           '{"key":"L2FwcC9leHBvcnRlZA=="}', member.url + "/v3/kv/range", cwd=directory)[1]
+    assert run(sys.executable, "-c", ETCD3, str(member.client_port), cwd=directory) == (0, "yes\n")
+    assert_all(errors(directory, QUORAL_ENDPOINTS=member.url, QUORAL_NATIVE_ENDPOINTS=member.native), "^$")
+
+
+def test_commands_in_the_authentication_guide(build, cluster, directory):
+    support.need_programs("curl")
+    page = Path(support.ROOT, "docs", "guides", "authentication.md").read_text(encoding="utf-8")
+    script = "".join(re.findall("^```sh\n(.*?)^```", page.split("## Enable authentication")[0], flags=re.M | re.S))
+    script = script.replace("https://10.0.0.1:2379", cluster.members[0].url)
+    script = script.replace(" ID\n", " $(quoralctl credentials list app | awk 'NR == 1 { print $2 }')\n")
+    os.rename(edited(cluster.credentials("root"), directory, endpoints=[cluster.members[0].url]),
+              directory + "/root.creds")
+    code, output = run("bash", "-ec", script, cwd=directory, PATH=build.programs + ":" + os.environ["PATH"],
+                       QUORALCTL_COMMAND_TIMEOUT="%ds" % PATIENCE_S)
+    assert code == 0 and '"etcdserver"' in output and "Revoked app" in output, output
