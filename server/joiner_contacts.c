@@ -14,11 +14,20 @@ static bool has_url(const urls_t *urls, const char *text)
     return false;
 }
 
+/* The scheme does not identify a member: with --secret, one that is listed with http:// advertises https://. */
+static const char *without_http_scheme(const char *url)
+{
+    return strncmp(url, "http", strlen("http")) == 0 ? url + strcspn(url, ":") : url;
+}
+
 bool joiner_has_any_url(const Quoral__ConfigurationMember *member, const urls_t *urls)
 {
     for (size_t i = 0; i < member->n_peer_urls; i++) {
-        if (has_url(urls, member->peer_urls[i])) {
-            return true;
+        for (size_t k = 0; k < urls->count; k++) {
+            if (strcmp(without_http_scheme(member->peer_urls[i]),
+                       without_http_scheme(urls->items[k].text)) == 0) {
+                return true;
+            }
         }
     }
     return false;
