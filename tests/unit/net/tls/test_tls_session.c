@@ -461,7 +461,8 @@ TEST(a_self_signed_certificate_names_its_hosts)
 /* Connects a server and a client that have certificates from this CA. */
 static void meet_by(fixture_t *f, slice_t certificate, slice_t key)
 {
-    static const tls_subject_t subjects[] = {{"m1", "10.0.0.1,localhost", 1}, {"alice", "", 1}};
+    static const tls_subject_t subjects[] = {{"m1", "10.0.0.1,localhost", 1, 0},
+                                             {"alice", "", 1, 0}};
     buf_t pems[4] = {0};
     tls_ca_t *authority = NULL;
     assert_null(tls_ca_new(certificate, key, &authority));
