@@ -39,12 +39,15 @@ def test_every_machine_runs_the_same_command(network, build, directory):
     def start_machine(name):
         node = network.add_node()
         os.mkdir(os.path.join(directory, name))
+        reader.run("cp cluster.secret " + os.path.join(directory, name))
         return reader.start("nsenter --net=/proc/%d/fd/%d unshare --uts --wd=%s/%s sh -c 'hostname %s; exec %s'"
                             % (os.getpid(), node.namespace, directory, name, name, start.strip()))
 
     support.need_programs("nsenter", "hostname")
     reader = manual.Newcomer(build.programs)
-    start, put, output = blocks("Start three members")
+    init, start, put, output = blocks("Start three members")
+    os.chdir(directory)
+    reader.run(init)
     for member in [start_machine(name) for name in "abcde"]:
         member.expect(manual.SERVING)
     assert reader.run(put) == output
