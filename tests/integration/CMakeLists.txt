@@ -19,8 +19,8 @@ if(NOT QUORAL_SANITIZE)
         target_compile_options(${name} PRIVATE -Wall -Wextra ${WERROR})
     endforeach()
 endif()
-# test_space.py and test_leader_placement.py preload these into the server.
-foreach(name past_clock slow_sync)
+# test_space.py, test_secret.py and test_leader_placement.py preload these into the server.
+foreach(name past_clock shifted_time slow_sync)
     add_library(${name} MODULE programs/${name}.c)
     target_compile_definitions(${name} PRIVATE _GNU_SOURCE)
     target_compile_options(${name} PRIVATE -Wall -Wextra ${WERROR})

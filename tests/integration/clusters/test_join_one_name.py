@@ -138,3 +138,14 @@ def test_credentials_must_be_for_the_address(tasks, publish, new_cluster, build,
     ctl("auth", "enable")
     cluster.wipe(tasks[1])
     tasks[1].start()
+
+
+@pytest.mark.hunt
+def test_a_secret_covers_every_address_of_the_name(tasks, publish, new_cluster):
+    cluster = new_cluster(size=0, secret=True, start=False)
+    cluster.members = tasks
+    publish(task.host for task in tasks)
+    start(tasks, EXPECT, "--secret=" + cluster.secret, "--listen-client-urls=https://0.0.0.0:2379")
+    for task in tasks:
+        task.wait_ready(support.PATIENCE_S)
+    assert len({cluster.status(task).header.cluster_id for task in tasks}) == 1
