@@ -36,6 +36,7 @@ struct client_pool_link {
     void *monitor;
     bool is_established;
     bool is_unread;      /* the socket may have messages */
+    bool is_deferred;    /* it may have messages too, but the pool expects none */
     bool has_events;     /* the monitor or the lookup may have news */
     const char *problem; /* the connection has ended, and the pool must be told why */
 };
@@ -71,6 +72,16 @@ void client_pool_links_mark(client_pool_links_t *self, const client_pool_events_
         client_pool_link_t *link = self->slots[number % LIMIT_POOL_CONNECTIONS];
         if (link && link->number == number) {
             *(is_socket ? &link->is_unread : &link->has_events) = true;
+            self->is_unread = true;
+        }
+    }
+}
+
+void client_pool_links_mark_deferred(client_pool_links_t *self)
+{
+    for (size_t i = 0; i < self->slots_n; i++) {
+        if (self->slots[i] && self->slots[i]->is_deferred) {
+            self->slots[i]->is_unread = true;
             self->is_unread = true;
         }
     }
@@ -453,9 +464,9 @@ static void read_link(client_pool_links_t *self, client_pool_link_t *link, clien
     for (int i = 0; i < READ_BURST && link->is_unread; i++) {
         bool was_busy = link->worker->outstanding > 0;
         link->is_unread = read_reply(self, link, pool, now_us);
-        if (was_busy && link->worker->outstanding == 0) {
-            break; /* its next request makes it unread anyway, and one read then serves both */
-        }
+        /* Finding the socket empty costs system calls. An idle worker's next request makes it unread anyway. */
+        link->is_deferred = was_busy && link->worker->outstanding == 0 && link->worker->window > 0;
+        link->is_unread = link->is_unread && !link->is_deferred;
     }
     self->is_unread = self->is_unread || link->is_unread;
 }

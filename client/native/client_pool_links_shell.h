@@ -47,5 +47,7 @@ void client_pool_links_wait(const client_pool_links_t *self, int timeout_ms,
                             client_pool_events_t *events);
 /* Marks the links that have events as unread. Events of links that have been closed since are ignored. */
 void client_pool_links_mark(client_pool_links_t *self, const client_pool_events_t *events);
+/* Marks the links of idle workers, which signal nothing until they are read again. Call it some time after a read. */
+void client_pool_links_mark_deferred(client_pool_links_t *self);
 /* Passes the replies and connection events of the unread links to the pool. */
 void client_pool_links_read(client_pool_links_t *self, client_pool_t *pool, uint64_t now_us);

@@ -251,6 +251,7 @@ static void *run(void *arg)
             poll_links(self);
             read_and_step(self, now_us);
         }
+        client_pool_links_mark_deferred(&self->links);
         uint64_t until_us = deadline(self, now_us);
         if (!is_idle) {
             until_us = earlier(until_us, earlier(take_over_us, now_us + TAKE_OVER_US));

@@ -24,6 +24,7 @@ enum {
     QUIET_US = CLIENT_WORKER_QUIET_MS * 1000,
     CONCURRENCY_MAX = 1024, /* each handler has a thread */
     READ_BURST = 1024, /* messages between two jobs, so that a flood cannot starve the handlers */
+    READ_GAP_US = 1000,
     LOGGED_TEXT_BYTES = 200,
 };
 
@@ -113,11 +114,11 @@ static void check_end(serving_t *self, uint64_t now_us)
     }
 }
 
-/* An only handler that has been waiting starts its job at once, because finding the socket empty costs system calls. */
+/* Finding the socket empty costs system calls, so an only handler starts its job at once if it was empty recently. */
 static void read_input(serving_t *self, uint64_t now_us)
 {
     bool wants_one = self->core.cfg.concurrency == 1 && self->core.running == 0 &&
-                     !self->core.first && !self->socket.is_unread;
+                     self->watchers_n == 0 && now_us < self->empty_us + READ_GAP_US;
     quoral_service_state_t state = self->state;
     if (state >= QUORAL_SERVICE_DRAINING) {
         client_serve_drain(&self->core, state > QUORAL_SERVICE_DRAINING);

@@ -29,6 +29,7 @@ from .pools import IN_FLIGHT_MAX
 from .services import check_name
 
 TICK = 0.05  # how often an idle worker checks whether it should stop
+EXCHANGE_GAP = 0.001  # quick jobs share an `exchange` for this long, since finding the socket empty costs system calls
 BURST = 1024  # messages to receive between two jobs, so that a flood cannot keep the handler from running
 # A ROUTER drops messages beyond this limit. Each request can cause a reply and an invitation, and libzmq counts up to
 # half of the limit as queued after it has been sent.
@@ -65,6 +66,8 @@ def reply_frames(result: object) -> List[bytes]:
 
 def outcome_of(job: Job, result: object) -> Outcome:
     """A pool closes the connection on an oversized frame, which would fail its other requests and repeat this one."""
+    if type(result) is bytes and len(result) <= BYTES_MAX:
+        return 0, [result]
     frames = reply_frames(result)
     if job.id is not None and max(map(len, frames)) > BYTES_MAX:
         return Code.RESOURCE_EXHAUSTED, [b"quoral: a frame of the handler's reply is larger than 64 MiB"]
@@ -112,6 +115,7 @@ class Server:
                               Stats() if stats is None else _checks.one("stats", stats, Stats))
         self.is_stopping = False  # no further job starts
         self._empty_at = self._active_at = clock()  # when the socket was last seen empty; and last registered or used
+        self._exchange_at = 0.0
         self._context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
         self.socket: zmq.Socket[bytes] = self._context.socket(zmq.ROUTER)
         self.fd = int(self.socket.getsockopt(zmq.FD))
@@ -119,6 +123,7 @@ class Server:
         # and would abort if it found one in its buffer after the caller had disconnected.
         self.socket.setsockopt(zmq.RCVHWM, 0)
         self.socket.setsockopt(zmq.SNDHWM, SEND_QUEUE)
+        self.socket.setsockopt(zmq.RCVTIMEO, round(TICK * 1000))
         if allowed is not None:
             self.socket.setsockopt(zmq.ZAP_DOMAIN, b"quoral")
             zap = self._context.socket(zmq.REP)
@@ -177,16 +182,36 @@ class Server:
             self.core.drain(True)
         return state < GONE
 
-    def receive_first(self) -> None:
-        """After a wait, receives one message, so that its job starts sooner than after a whole `exchange`."""
+    def next_job(self, wait: Callable[[float], None]) -> Optional[Job]:
+        """Does the I/O for an only handler until it has a job, or returns None at the end.
+
+        `wait` must return at the given time, or when `fd` is readable.
+        """
+        core = self.core
+        while True:
+            self._send_output()
+            now = until = clock()
+            if now >= self._exchange_at or core.blocked:
+                until, self._exchange_at = self.exchange(has_waited=False), now + EXCHANGE_GAP
+                if self.is_stopping:
+                    return None
+            if not core.queue:
+                if core.blocked:  # invitations are the only timer of an idle worker
+                    wait(until)
+                self._receive_first(DONTWAIT if core.blocked else 0)
+            if job := self.start():
+                return job
+
+    def _receive_first(self, flags: int) -> None:
+        """Receives one message, so that its job starts sooner than after a whole `exchange`."""
         try:
-            frames, key = receive_with_key(self.socket, DONTWAIT) if self._guard else (
-                receive(self.socket, DONTWAIT), "")
+            frames, key = receive_with_key(self.socket, flags) if self._guard else (receive(self.socket, flags), "")
         except zmq.Again:
             self._begin_turn(True, clock())
             return
         self._active_at = now = clock()
-        self._begin_turn(True, now)
+        if now >= self._exchange_at:
+            self._begin_turn(True, now)
         self.core.receive(frames, self._empty_at, now, key)
 
     def exchange(self, has_waited: bool) -> float:

@@ -18,6 +18,9 @@ from ._serve import Outcome, Server
 from ._serve_core import STALL_MIN, Job
 from .errors import Error
 
+# Each look of the standby thread competes for the GIL, so it looks less often while this many jobs start in between.
+STREAM_JOBS, STREAM_GAP = 8, 0.005
+
 
 class Poller:
     """Waits for a server's input, or for `wakeup`."""
@@ -69,7 +72,7 @@ class InlineLoop:
 
     def _serve(self, poller: Poller, standby: Poller) -> None:
         server = self._server
-        while job := self._next_job(poller):
+        while job := server.next_job(poller.wait):
             with self._lock:
                 self._job = job
                 self._started += 1
@@ -80,23 +83,12 @@ class InlineLoop:
                 self._job = None
             server.core.finish(job, code, reply, clock())
 
-    def _next_job(self, poller: Poller) -> Optional[Job]:
-        server = self._server
-        while True:
-            until = server.exchange(has_waited=False)
-            if server.is_over:
-                return None
-            if not server.core.queue:
-                poller.wait(until)
-                server.receive_first()
-            if job := server.start():
-                return job
-
     def _stand_by(self, poller: Poller) -> None:
         """Looks for a long job at intervals, and sleeps until the next job if an interval had none."""
+        seen = 0
         while not self._is_over:
-            seen = self._started
-            time.sleep(STALL_MIN)
+            is_stream, seen = self._started - seen >= STREAM_JOBS, self._started
+            time.sleep(STREAM_GAP if is_stream else STALL_MIN)
             if seen != self._started:
                 continue
             with contextlib.suppress(Error):  # the client has failed, which the calling thread raises too
