@@ -78,7 +78,7 @@ MAY_INCLUDE = {
     "client/grpc": FLOOR | {"net/tls"},
 
     "cli/print": FLOOR,
-    "cli": CLI - {"cli"},
+    "cli": CLI - {"cli"} | {"net/zmtp"},
     "cli/service/render": FLOOR | {"client"},
     "cli/service": CLI | {"cli/service/render", "net/http"},
     "cli/commands": CLI | {ETCD, "cli/service", "net/zmtp"},
