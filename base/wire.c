@@ -121,7 +121,7 @@ int wire_next(slice_t *rest, wire_field_t *field)
     uint64_t value = in[1] & 0x7f;
     size_t used = 2;
     for (; in[used - 1] >= 0x80; used++) {
-        if (used == left || used == VARINT_BYTES_MAX) {
+        if (used == left || (used == VARINT_BYTES_MAX && in[used] > 1)) {
             return take_any_field(rest, field);
         }
         value |= (uint64_t)(in[used] & 0x7f) << (7 * (used - 1));

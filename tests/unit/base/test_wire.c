@@ -144,6 +144,11 @@ TEST(varints_fit_64_bits)
     assert_true(value == UINT64_MAX);
     rest = SLICE("\xff\xff\xff\xff\xff\xff\xff\xff\xff\x02");
     assert_int_equal(wire_varint(&rest, &value), WIRE_MALFORMED);
+    wire_field_t field;
+    rest = SLICE("\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01");
+    assert_true(wire_next(&rest, &field) == 0 && field.value == UINT64_MAX && rest.len == 0);
+    rest = SLICE("\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\x02");
+    assert_int_equal(wire_next(&rest, &field), WIRE_MALFORMED);
     rest = SLICE("\x80\x80\x80");
     assert_int_equal(wire_varint(&rest, &value), WIRE_MALFORMED);
 }
