@@ -188,43 +188,38 @@ static void account(directory_t *self, directory_service_t *service,
 
 /* ---- keys and services ---- */
 
+/* `out` is zeroed, and has room for the longest name. */
+static bool read_name(slice_t name, char *out)
+{
+    if (name.len > LAYOUT_NAME_BYTES_MAX) {
+        return false;
+    }
+    memcpy(out, name.data, name.len);
+    return strlen(out) == name.len && instance_is_name(out);
+}
+
+/* Returns whether the key starts with /services/NAME/, whatever follows. If so, sets the folder and the service. */
+static bool read_service(slice_t key, layout_names_t *names)
+{
+    const slice_t prefix = slice_str(DIRECTORY_PREFIX);
+    if (!slice_starts_with(key, prefix)) {
+        return false;
+    }
+    slice_t rest = slice_skip(key, prefix.len);
+    const uint8_t *end = memchr(rest.data, '/', rest.len);
+    size_t len = end ? (size_t)(end - rest.data) : 0;
+    *names = (layout_names_t){.folder = slice(key.data, prefix.len + len + 1)};
+    return len > 0 && read_name(slice(rest.data, len), names->service);
+}
+
 /* Keys under /services/ must have exactly the form /services/NAME/INSTANCE, with valid names. */
 bool directory_read_key(const layout_mapping_t *mapping, slice_t key, layout_names_t *names)
 {
     if (mapping) {
         return layout_names_read(mapping->prefix, key, names);
     }
-    const slice_t prefix = slice_str(DIRECTORY_PREFIX);
-    if (!slice_starts_with(key, prefix)) {
-        return false;
-    }
-    slice_t rest = slice_skip(key, prefix.len);
-    const uint8_t *end = memchr(rest.data, '/', rest.len);
-    size_t len = end ? (size_t)(end - rest.data) : 0;
-    if (len == 0 || len > LAYOUT_NAME_BYTES_MAX || rest.len - len - 1 > LAYOUT_NAME_BYTES_MAX) {
-        return false;
-    }
-    *names = (layout_names_t){.folder = slice(key.data, prefix.len + len + 1)};
-    memcpy(names->service, rest.data, len);
-    memcpy(names->instance, end + 1, rest.len - len - 1);
-    return !memchr(rest.data, '\0', rest.len) && instance_is_name(names->service) &&
-           instance_is_name(names->instance);
-}
-
-/* Returns whether the key starts with /services/NAME/, whatever follows. */
-static bool is_in_service(slice_t key)
-{
-    const slice_t prefix = slice_str(DIRECTORY_PREFIX);
-    if (!slice_starts_with(key, prefix)) {
-        return false;
-    }
-    slice_t rest = slice_skip(key, prefix.len);
-    const uint8_t *end = memchr(rest.data, '/', rest.len);
-    size_t len = end ? (size_t)(end - rest.data) : 0;
-    char *name = xstrndup(rest.data, len);
-    bool is_valid = strlen(name) == len && instance_is_name(name);
-    free(name);
-    return is_valid;
+    return read_service(key, names) &&
+           read_name(slice_skip(key, names->folder.len), names->instance);
 }
 
 static void touch(directory_t *self, directory_service_t *service)
@@ -279,7 +274,7 @@ void directory_put(directory_t *self, const layout_mapping_t *mapping, const nat
 {
     layout_names_t names;
     if (!directory_read_key(mapping, kv->key, &names)) {
-        if (is_in_service(kv->key)) {
+        if (read_service(kv->key, &names)) {
             skipped_keys_set(
                 &self->skipped, kv->key,
                 "the name must be 1 to 255 printable ASCII characters without a space or slash");
