@@ -74,21 +74,30 @@ void mvcc_key_log(buf_t *out, mvcc_position_t at)
     prefixed(out, COLUMN_LOG, slice(bytes, sizeof bytes));
 }
 
+/* Moves the bytes of *rest up to and including its first zero, or all of them. Returns their number. */
+static size_t copy_through_zero(uint8_t *out, slice_t *rest)
+{
+    size_t len = 1;
+    *out = rest->data[0];
+    if (*out != ESCAPE) {
+        const uint8_t *zero = memchr(rest->data, ESCAPE, rest->len);
+        len = zero ? (size_t)(zero - rest->data) + 1 : rest->len;
+        memcpy(out, rest->data, len);
+    }
+    *rest = slice_skip(*rest, len);
+    return len;
+}
+
 static void history_prefix(buf_t *out, slice_t key, uint8_t last)
 {
     buf_clear(out);
     uint8_t *start = buf_reserve(out, 1 + 2 * key.len + 2 + POSITION_BYTES);
     uint8_t *end = start;
     *end++ = COLUMN_HISTORY;
-    if (key.len && !memchr(key.data, ESCAPE, key.len)) {
-        memcpy(end, key.data, key.len);
-        end += key.len;
-    } else {
-        for (size_t i = 0; i < key.len; i++) {
-            *end++ = key.data[i];
-            if (key.data[i] == ESCAPE) {
-                *end++ = ESCAPED_ZERO;
-            }
+    while (key.len) {
+        end += copy_through_zero(end, &key);
+        if (end[-1] == ESCAPE) {
+            *end++ = ESCAPED_ZERO;
         }
     }
     *end++ = ESCAPE;
@@ -137,13 +146,13 @@ int mvcc_history_parse(slice_t stored, buf_t *key, mvcc_position_t *at)
     buf_clear(key);
     uint8_t *out = buf_reserve(key, len);
     size_t out_len = 0;
-    for (size_t i = 0; i < len; i++) {
-        out[out_len++] = data[i];
-        if (data[i] == ESCAPE) {
-            i++;
-            if (i == len || data[i] != ESCAPED_ZERO) {
+    for (slice_t rest = slice(data, len); rest.len;) {
+        out_len += copy_through_zero(out + out_len, &rest);
+        if (out[out_len - 1] == ESCAPE) {
+            if (rest.len == 0 || rest.data[0] != ESCAPED_ZERO) {
                 return KV_ECORRUPT;
             }
+            rest = slice_skip(rest, 1);
         }
     }
     buf_advance(key, out_len);

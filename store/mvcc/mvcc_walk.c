@@ -415,7 +415,7 @@ static int next_historical(mvcc_walk_t *self, size_t *rows_left, slice_t *key,
         if (rc) {
             return rc;
         }
-        *rows_left -= 1;
+        mvcc_spend(rows_left, mvcc_log_row_cost(buf_slice(&self->current)));
         self->advance = true;
         rc = version_of_current(self, in_latest, in_history, rows_left, record);
         if (rc == KV_ABSENT) {
