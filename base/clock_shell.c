@@ -26,6 +26,11 @@ uint64_t clock_coarse_us(void)
     return read_us(CLOCK_MONOTONIC_COARSE);
 }
 
+uint64_t clock_thread_cpu_us(void)
+{
+    return read_us(CLOCK_THREAD_CPUTIME_ID);
+}
+
 uint64_t clock_unix_us(void)
 {
     return read_us(CLOCK_REALTIME);

@@ -8,7 +8,8 @@ uint64_t clock_monotonic_us(void); /* never jumps; microseconds from an arbitrar
 uint64_t clock_boot_us(void);
 /* A much cheaper clock_monotonic_us that lags by one kernel tick, or by several on a busy virtual machine. */
 uint64_t clock_coarse_us(void);
-uint64_t clock_unix_us(void); /* wall-clock time since 1970; may jump */
+uint64_t clock_thread_cpu_us(void); /* the CPU time of the calling thread; costs a system call */
+uint64_t clock_unix_us(void);       /* wall-clock time since 1970; may jump */
 /* Converts a deadline to a poll() timeout in milliseconds. The result is rounded up, is 0 if the deadline has passed,
  * and is at most one minute. */
 int clock_poll_ms(uint64_t deadline_us);

@@ -144,6 +144,7 @@ static void store_close(kv_t *kv)
     store_t *self = (store_t *)kv;
     atomic_store(&self->is_closing, true);
     store_tables_close(self);
+    store_gaps_end(self);
     store_defragment_end(self);
     store_reclaim_end(self);
     record_log_view_destroy(&self->latest.records);
@@ -159,6 +160,9 @@ static void store_close(kv_t *kv)
     leveldb_filterpolicy_destroy(self->filter);
     int in_use = pthread_mutex_destroy(&self->views_lock) |
                  pthread_mutex_destroy(&self->defragment_lock) |
+                 pthread_mutex_destroy(&self->gaps.lock) |
+                 pthread_mutex_destroy(&self->merge_turn_lock) |
+                 pthread_mutex_destroy(&self->merge_lock) |
                  pthread_mutex_destroy(&self->turn_lock) | pthread_mutex_destroy(&self->write_lock);
     assert(in_use == 0);
     free(self->torn_manifest);
@@ -239,6 +243,9 @@ static store_t *store_new(const kv_leveldb_cfg_t *cfg)
     kv_init(&self->kv, &store_ops);
     int no_lock = pthread_mutex_init(&self->views_lock, NULL) |
                   pthread_mutex_init(&self->defragment_lock, NULL) |
+                  pthread_mutex_init(&self->gaps.lock, NULL) |
+                  pthread_mutex_init(&self->merge_turn_lock, NULL) |
+                  pthread_mutex_init(&self->merge_lock, NULL) |
                   pthread_mutex_init(&self->turn_lock, NULL) |
                   pthread_mutex_init(&self->write_lock, NULL);
     assert(no_lock == 0);

@@ -5,6 +5,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "base/clock_shell.h"
 #include "base/xalloc.h"
 #include "store/kv/kv_leveldb_private.h"
 
@@ -17,6 +18,7 @@ typedef struct {
     bool is_appended;  /* positioned on a row of the record log */
     bool tolerates_damage;
     bool scans;
+    bool times_steps;
     int error;
 
     bool is_exact;              /* if false, `appended` may be one frame too new */
@@ -44,10 +46,34 @@ static void iter_moved(store_iter_t *self)
     self->valid = self->error == 0 && leveldb_iter_valid(self->it);
 }
 
+/* Reading the clock costs as much as a step, so steps are timed only after one seek in this many. It is a prime, so
+ * that the clock's resolution does not bias the choice. */
+enum { SEEKS_PER_SAMPLE = 31 };
+
+static void report_if_slow(const store_iter_t *self, uint64_t began_us, uint64_t weight)
+{
+    uint64_t move_us = clock_monotonic_us() - began_us;
+    if (move_us >= STORE_SLOW_MOVE_US) {
+        store_gaps_note(self->store, self->it, weight * move_us);
+    }
+}
+
 static void seek_row(store_iter_t *self, slice_t key)
 {
+    uint64_t began_us = clock_monotonic_us();
+    self->times_steps = began_us % SEEKS_PER_SAMPLE == 0;
     leveldb_iter_seek(self->it, (const char *)key.data, key.len);
+    report_if_slow(self, began_us, 1);
     iter_moved(self);
+}
+
+static void next_row(const store_iter_t *self)
+{
+    uint64_t began_us = self->times_steps ? clock_monotonic_us() : 0;
+    leveldb_iter_next(self->it);
+    if (self->times_steps) {
+        report_if_slow(self, began_us, SEEKS_PER_SAMPLE);
+    }
 }
 
 /* The hidden row sorts first, so backward iteration ends there. */
@@ -183,7 +209,7 @@ static void iter_next(kv_iter_t *base)
         cursor_moved(self);
         return;
     }
-    leveldb_iter_next(self->it);
+    next_row(self);
     iter_moved(self);
     continue_with_appended(self);
 }
@@ -198,7 +224,7 @@ static void iter_step(kv_iter_t *base)
         iter_next(base);
         return;
     }
-    leveldb_iter_next(self->it);
+    next_row(self);
     self->is_unchecked = true;
     if (!leveldb_iter_valid(self->it)) {
         iter_moved(self);

@@ -28,7 +28,7 @@ enum {
 
 static const char past_all_keys[] = "\xff\xff\xff\xff\xff\xff\xff\xff";
 
-static slice_t end_of_all(void)
+slice_t store_end_of_all(void)
 {
     return slice(past_all_keys, sizeof past_all_keys - 1);
 }
@@ -49,7 +49,7 @@ bool store_wants_merge(const store_t *self)
         return true;
     }
     return self->deleted_bytes >= GARBAGE_BYTES_MIN &&
-           self->deleted_bytes >= bytes_between(self, slice("", 0), end_of_all()) / 2;
+           self->deleted_bytes >= bytes_between(self, slice("", 0), store_end_of_all()) / 2;
 }
 
 /* ---- parts ---- */
@@ -103,14 +103,15 @@ static bool find_end(const store_t *self, slice_t from, slice_t last, buf_t *end
 static void find_last(const store_t *self, buf_t *last)
 {
     buf_clear(last);
-    while (last->len < BOUNDARY_BYTES && bytes_between(self, buf_slice(last), end_of_all()) > 0) {
+    while (last->len < BOUNDARY_BYTES &&
+           bytes_between(self, buf_slice(last), store_end_of_all()) > 0) {
         buf_append(last, "", 1);
         unsigned low = 0;
         unsigned high = UINT8_MAX;
         while (low < high) { /* find the greatest byte with data at or after it */
             unsigned middle = (low + high + 1) / 2;
             last->data[last->len - 1] = (uint8_t)middle;
-            if (bytes_between(self, buf_slice(last), end_of_all()) > 0) {
+            if (bytes_between(self, buf_slice(last), store_end_of_all()) > 0) {
                 low = middle;
             } else {
                 high = middle - 1;
@@ -209,9 +210,40 @@ static int merge_one(store_t *self, merge_part_t *part)
     return background < 0 ? background : rc;
 }
 
+/* Long bounds are shortened, because LevelDB writes them to its LOG file. */
+int store_merge_between(store_t *self, slice_t first, slice_t last)
+{
+    buf_t from = {0};
+    buf_t to = {0};
+    buf_t end = {0};
+    buf_append(&from, first.data, first.len < BOUNDARY_BYTES ? first.len : BOUNDARY_BYTES);
+    buf_append(&end, last.data, last.len < BOUNDARY_BYTES ? last.len : BOUNDARY_BYTES);
+    if (last.len >= BOUNDARY_BYTES) {
+        buf_append(&end, past_all_keys, sizeof past_all_keys - 1);
+    }
+    int rc = 0;
+    bool has_more = true;
+    while (rc == 0 && has_more && !atomic_load(&self->is_closing)) {
+        has_more = find_end(self, buf_slice(&from), buf_slice(&end), &to);
+        merge_part_t part = {
+            .store = self, .from = buf_slice(&from), .to = buf_slice(has_more ? &to : &end)};
+        pthread_mutex_lock(&self->merge_turn_lock);
+        pthread_mutex_lock(&self->merge_lock);
+        pthread_mutex_unlock(&self->merge_turn_lock);
+        rc = merge_one(self, &part);
+        pthread_mutex_unlock(&self->merge_lock);
+        buf_clear(&from);
+        buf_append(&from, to.data, to.len);
+    }
+    buf_deinit(&from);
+    buf_deinit(&to);
+    buf_deinit(&end);
+    return rc;
+}
+
 int store_merge(store_t *self)
 {
-    uint64_t bytes = bytes_between(self, slice("", 0), end_of_all());
+    uint64_t bytes = bytes_between(self, slice("", 0), store_end_of_all());
     if (!has_space(self, bytes < SMALL_PART_BYTES ? bytes : SMALL_PART_BYTES)) {
         return KV_NO_SPACE; /* the merge stays due */
     }
@@ -220,23 +252,13 @@ int store_merge(store_t *self)
     size_t deleted_cost = atomic_load(&self->kv.long_keys.deleted);
     store_unlock_writes(self);
     buf_t last = {0};
-    buf_t from = {0};
-    buf_t to = {0};
     int rc = store_flush(&self->kv);
     rc = rc > 0 ? KV_NO_SPACE : rc;
     find_last(self, &last);
-    bool has_more = last.len > 0;
-    while (rc == 0 && has_more && !atomic_load(&self->is_closing)) {
-        has_more = find_end(self, buf_slice(&from), buf_slice(&last), &to);
-        merge_part_t part = {
-            .store = self, .from = buf_slice(&from), .to = buf_slice(has_more ? &to : &last)};
-        rc = merge_one(self, &part);
-        buf_clear(&from);
-        buf_append(&from, to.data, to.len);
+    if (rc == 0 && last.len > 0) {
+        rc = store_merge_between(self, slice("", 0), buf_slice(&last));
     }
     atomic_fetch_sub(&self->kv.long_keys.deleted, rc == 0 ? deleted_cost : 0);
     buf_deinit(&last);
-    buf_deinit(&from);
-    buf_deinit(&to);
     return rc;
 }

@@ -10,6 +10,7 @@
  *     kv_leveldb_appended.c   appended rows, which are stored in the record log
  *     kv_leveldb_reclaim.c    reclaiming disk space in the background
  *     kv_leveldb_merge.c      manual compaction of LevelDB's tables
+ *     kv_leveldb_gaps.c       merging the deleted rows that slow iterators down
  *     kv_leveldb_tables.c     sizing tables, and opening them after startup
  *     kv_leveldb_long_keys.c  finding and counting long keys after startup
  *     kv_leveldb_files.c      direct access to the store's directory
@@ -44,6 +45,16 @@ typedef struct {
     record_log_view_t *records; /* created lazily, and destroyed by the next write */
 } store_latest_t;
 typedef struct store_view store_view_t;
+
+typedef struct {
+    pthread_mutex_t lock; /* among the iterators that report */
+    pthread_t thread;
+    bool has_thread;
+    atomic_bool is_busy; /* the thread owns the remaining fields */
+    uint64_t wasted_us;  /* in slow moves since the thread last ran */
+    uint64_t delay_us;   /* how much more than the minimum they may waste */
+    buf_t end;           /* the key that the last one reached; empty if there was none */
+} store_gaps_t;
 
 typedef struct store {
     kv_t kv;
@@ -86,6 +97,9 @@ typedef struct store {
     pthread_t defragment_thread;
     bool has_defragment_thread;
     atomic_int defragmented; /* the last result: 0, KV_NO_SPACE or < 0 */
+    store_gaps_t gaps;
+    /* Two merges take turns by parts, as writers do in store_lock_writes. */
+    pthread_mutex_t merge_turn_lock, merge_lock;
     bool is_merging;         /* a manual compaction is running */
     uint64_t deleted_bytes;  /* estimated garbage in tables since the last full merge */
     uint64_t expected_bytes; /* as in kv_leveldb_cfg_t */
@@ -189,6 +203,15 @@ int store_defragmented(kv_t *kv);
 bool store_wants_merge(const store_t *self);
 /* Compacts all tables, one key range at a time. Returns 0, KV_NO_SPACE or < 0. Stops early if the store is closing. */
 int store_merge(store_t *self);
+/* The same for the keys from `first` to `last`. */
+int store_merge_between(store_t *self, slice_t first, slice_t last);
+slice_t store_end_of_all(void); /* a key after all rows */
+
+/* ---- kv_leveldb_gaps.c ---- */
+enum { STORE_SLOW_MOVE_US = 250 }; /* enough to step over a few thousand rows */
+/* Reports a slow forward move that `it` has just made. Any thread; it does not wait for the merge. */
+void store_gaps_note(store_t *self, const leveldb_iterator_t *it, uint64_t move_us);
+void store_gaps_end(store_t *self); /* joins the thread */
 
 /* ---- kv_leveldb_tables.c ---- */
 /* Chooses the size of new tables, and notes the existing ones. Call it before LevelDB opens the store. */

@@ -18,6 +18,7 @@ enum {
     ARENA_CHUNK_BYTES = 256 << 10, /* a typical span; larger ones get chunks of their own */
     ARENA_KEEP_BYTES = 8 << 20,    /* two full spans; what is beyond is given back when emptied */
     ALIGNMENT = 8,
+    KEPT_USES = 16, /* a kept iterator still steps over deleted rows that have been merged away */
     FINGERS = 16, /* selected by a key's first byte, so that each column of the store has its own */
 };
 
@@ -100,7 +101,7 @@ typedef struct item {
 
 /* What iterators change although a reader is const. */
 typedef struct {
-    uint64_t drains;
+    uint64_t drains, uses;
     kv_iter_t *kept; /* an iterator over the base that nobody uses (rule 3), or NULL */
 } shelf_t;
 
@@ -238,8 +239,7 @@ static item_t *list_item(overlay_t *self, slice_t key)
 
 static void item_set(overlay_t *self, item_t *item, slice_t value)
 {
-    self->bytes += value.len;
-    self->bytes -= item->value_len;
+    self->bytes = self->bytes - item->value_len + value.len;
     if (value.len > item->value_capacity) {
         item->value = arena_alloc(&self->arena, value.len);
         item->value_capacity = value.len;
@@ -419,7 +419,7 @@ static void merge_destroy(kv_iter_t *iter)
 {
     merge_t *self = (merge_t *)iter;
     shelf_t *shelf = self->overlay->shelf;
-    bool current = self->keepable && self->drains == shelf->drains;
+    bool current = self->keepable && self->drains == shelf->drains && ++shelf->uses % KEPT_USES;
     if (current && !shelf->kept && self->base->ops->error(self->base) == 0) {
         shelf->kept = self->base;
     } else {
