@@ -21,6 +21,8 @@
 
 /* Divisors of the memory budget. A span's rows are copied to the overlay, the batch and the record log's frame. */
 enum { SPAN_DIVISOR = 256, ENTRY_DIVISOR = 128 };
+/* Results wait for the end of their span, and gateways need them to slow down the clients with expensive writes. */
+enum { SPAN_US = 20000 };
 
 /* What it keeps in memory of the store. */
 static int read_marks(applier_t *self, char **error_p)
@@ -160,7 +162,7 @@ static void add_burst(applier_t *self, burst_t burst)
     self->bursts[self->burst_count++] = burst;
 }
 
-static void on_committed(applier_t *self, msg_committed_t *committed)
+static void on_committed(applier_t *self, msg_committed_t *committed, uint64_t now_us)
 {
     if (committed->commit > self->commit) {
         self->commit = committed->commit;
@@ -168,7 +170,7 @@ static void on_committed(applier_t *self, msg_committed_t *committed)
     if (committed->entries.count == 0) {
         return;
     }
-    add_burst(self, (burst_t){.entries = committed->entries});
+    add_burst(self, (burst_t){.entries = committed->entries, .arrived_us = now_us});
     committed->entries = (entries_t){0};
 }
 
@@ -432,9 +434,9 @@ static bool span_is_full(const applier_t *self, size_t entries)
             restore_is_replayed(self));
 }
 
-static bool can_go_on(const applier_t *self, size_t entries)
+static bool can_go_on(const applier_t *self, size_t entries, uint64_t began_us)
 {
-    return !self->is_in_repair && !span_is_full(self, entries);
+    return !self->is_in_repair && !span_is_full(self, entries) && self->clock_us < began_us + SPAN_US;
 }
 
 static mvcc_collect_t changes_wanted(const applier_t *self)
@@ -455,7 +457,7 @@ static void apply_span(applier_t *self, uint64_t now_us, outbox_t *out)
     mvcc_collect_changes(self->mvcc, changes_wanted(self));
     mvcc_limit_entry_bytes(self->mvcc, self->cfg.entry_bytes_max);
     mvcc_count_parts(self->mvcc, &self->metrics->parts_written);
-    for (size_t count = 0; can_go_on(self, count) && (entry = next_entry(self)); count++) {
+    for (size_t count = 0; can_go_on(self, count, began_us) && (entry = next_entry(self)); count++) {
         assert(entry->index == mvcc_current(self->mvcc)->applied_index + 1);
         if (!apply_entry(self, entry, out)) {
             return;
@@ -489,6 +491,13 @@ static void apply_install(applier_t *self, outbox_t *out)
     }
 }
 
+static void publish_backlog(const applier_t *self)
+{
+    const burst_t *burst = next_burst(self);
+    atomic_store_explicit(&self->metrics->backlog_since_us, burst ? burst->arrived_us : 0,
+                          memory_order_relaxed);
+}
+
 /* One span per step: its answers leave before the next is applied. */
 static void pump(applier_t *self, uint64_t now_us, outbox_t *out)
 {
@@ -503,12 +512,14 @@ static void pump(applier_t *self, uint64_t now_us, outbox_t *out)
     }
     bool has_install = ready && next_install(self);
     bool has_span = ready && next_entry(self) && has_room(self, out);
+    publish_backlog(self);
     if (has_install) {
         apply_install(self, out);
     } else if (has_span) {
         apply_span(self, now_us, out);
     }
     if (has_install || has_span) {
+        publish_backlog(self);
         ready = !self->failed && restore_step(self, out);
     }
     if (!self->failed) {
@@ -537,7 +548,7 @@ static void applier_step(void *context, const step_in_t *in, outbox_t *out)
         return;
     }
     switch (in->msg->kind) {
-    case MSG_COMMITTED: on_committed(self, &in->msg->u.committed); break;
+    case MSG_COMMITTED: on_committed(self, &in->msg->u.committed, in->now_us); break;
     case MSG_SNAP_INSTALL: on_snap_install(self, &in->msg->u.snap); break;
     case MSG_SUBSCRIBE_APPLIED: applier_on_subscribe(self, in->msg, out); break;
     case MSG_SETTLE: verdicts_on_message(self, &in->msg->u.settle); break;

@@ -57,6 +57,7 @@ typedef struct {
 typedef struct {
     entries_t entries;
     msg_snap_t *install; /* NULL: entries */
+    uint64_t arrived_us; /* of entries */
 } burst_t;
 
 /* Who may do what, the open span included: users.c. */

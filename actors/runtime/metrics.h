@@ -267,6 +267,7 @@ typedef struct {
     /* The applier's block only: the load_request_tag of the entry that it is working on; 0 = none. */
     _Atomic uint64_t applying;
     _Atomic uint64_t parts_written; /* the applier's block only: progress within one entry */
+    _Atomic uint64_t backlog_since_us; /* likewise: when its oldest waiting entry arrived, or 0 */
     /* For durations within one step, which begins and ends at the same time for the core: it goes
      * into histograms and load reports only, so that what a core does still depends on its input alone.
      * NULL, as in tests and simulations = such durations are 0. */

@@ -274,6 +274,14 @@ static bool has_writes(const api_t *self)
     return self->core->writes.batch.count || self->core->clients.write_count;
 }
 
+static uint64_t applier_lag_us(const api_t *self)
+{
+    const metrics_t *applier = self->cfg.applier;
+    uint64_t since_us =
+        applier ? atomic_load_explicit(&applier->backlog_since_us, memory_order_relaxed) : 0;
+    return since_us ? metrics_elapsed_us(since_us, self->now_us) : 0;
+}
+
 void api_flush_proposals(api_t *self)
 {
     write_turns_t *writes = &self->core->writes;
@@ -282,6 +290,7 @@ void api_flush_proposals(api_t *self)
         write_window_clear(&writes->window);
     }
     write_window_limit(&writes->window, memory_cluster_limit(self->cfg.memory));
+    writes->window.lag_us = applier_lag_us(self);
     write_window_update(&writes->window, self->now_us);
     writes->retry_us = self->now_us < writes->retry_us ? writes->retry_us : 0;
     /* As in etcd, requests wait for a leader until they time out. */

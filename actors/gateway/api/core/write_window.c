@@ -215,8 +215,9 @@ void write_window_note_applied(write_window_t *self, uint64_t index, uint64_t by
 
 static uint64_t expiry_of_oldest(const write_window_t *self)
 {
-    return self->oldest < self->next ? flight_at(self, self->oldest)->sent_us + WINDOW_EXPIRY_US
-                                     : DEADLINE_NONE;
+    return self->oldest < self->next
+               ? flight_at(self, self->oldest)->sent_us + WINDOW_EXPIRY_US + self->lag_us
+               : DEADLINE_NONE;
 }
 
 uint64_t write_window_deadline(const write_window_t *self)

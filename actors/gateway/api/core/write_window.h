@@ -23,7 +23,8 @@ enum {
     WINDOW_BYTES_PER_US = 100,
     /* Extra room for small proposals of clients that have nothing in flight. */
     WINDOW_EXPRESS_BYTES = 64 << 10,
-    /* A forwarded proposal can be lost without notice, so it stops counting after this time. */
+    /* A forwarded proposal can be lost without notice, so it stops counting after this time. The applier's lag is
+     * added, or else a busy applier would get another window of proposals each time. */
     WINDOW_EXPIRY_US = 2000000
 };
 
@@ -38,6 +39,7 @@ typedef struct {
 typedef struct {
     window_control_t *control; /* own_control, or the member's */
     size_t size_max;
+    uint64_t lag_us; /* how long the applier's oldest entry has waited; set by the owner */
     size_t used, express_used;
     window_flight_t *flights; /* a ring, indexed by flight number */
     size_t capacity;          /* a power of two */

@@ -52,6 +52,29 @@ TEST(entries_are_measured_by_operation_and_outcome)
     rig_destroy(&rig);
 }
 
+static uint64_t slow_clock_us(void)
+{
+    static uint64_t now_us;
+    return now_us += 100000;
+}
+
+TEST(a_slow_entry_ends_its_span_and_the_rest_show_as_a_backlog)
+{
+    applier_rig_t *rig = rig_new(1000);
+    rig->metrics.clock_us = slow_clock_us;
+    uint64_t arrived_us = ++rig->test.now_us;
+    rig_add_put(rig, "a", "1");
+    rig_add_put(rig, "b", "1");
+    rig_send(rig);
+    assert_true(rig_exists(rig, "a") && !rig_exists(rig, "b"));
+    assert_int_equal(rig->metrics.backlog_since_us, arrived_us);
+    core_test_flush(&rig->test);
+    assert_true(rig_exists(rig, "b"));
+    assert_int_equal(rig->metrics.backlog_since_us, 0);
+    rig_drain(rig);
+    rig_destroy(&rig);
+}
+
 TEST(put_bytes_are_those_of_puts_that_are_done)
 {
     applier_rig_t *rig = rig_new(1000);

@@ -116,6 +116,24 @@ static void use_memory(api_rig_t *rig, int64_t mib)
 
 /* ---- writes ---- */
 
+TEST(a_busy_applier_gets_no_further_window_of_writes)
+{
+    api_rig_t *rig = *state;
+    rig->api->cfg.applier = &rig->applier_metrics;
+    for (size_t i = 0; i < 4; i++) {
+        put(rig, CARELESS, MIB);
+    }
+    turn(rig);
+    size_t first_window = sent.count;
+    rig->applier_metrics.backlog_since_us = rig->core.now_us + 1;
+    rig->core.now_us += WINDOW_EXPIRY_US + SECOND;
+    turn(rig);
+    assert_int_equal(sent.count, first_window);
+    rig->applier_metrics.backlog_since_us = rig->core.now_us; /* so those writes were lost */
+    turn(rig);
+    assert_true(sent.count > first_window);
+}
+
 TEST(a_small_write_passes_a_flood_whose_order_is_kept)
 {
     api_rig_t *rig = *state;
