@@ -1,4 +1,4 @@
-"""Careless clients (careless.py) cannot kill a member with 256 MiB, or cost a modest client its lease.
+"""Careless clients (careless.py) cannot kill a member with 256 MiB, stall it, or cost a modest client its lease.
 
 QUORAL_CARELESS_SECONDS overrides the duration. With pytest's -s, the test prints each client and the members' memory.
 """
@@ -23,12 +23,14 @@ from conditions import careless
 from conditions.deployment import RESTARTS, SECURED, TIGHT_MEMORY, Deployment
 from harness import support
 from harness.client import Client, rpc
+from harness.cluster import CALM
 from harness.secured_cluster import RootCalls
 
 CLIENTS = 6  # at a time
 CLIENT_BYTES = 1536 << 20  # a client that has buffered more of its responses is ended
 STORE_BYTES = 800 << 20  # a larger store is emptied, or its quota would soon refuse all writes
 LEASE_TTL_S = 20
+BACKLOG_CPU_S = 10  # more than deleting a full store takes
 
 
 def allocated_bytes(process):
@@ -65,6 +67,43 @@ def clean_up(admin):
     if status.dbSizeInUse > STORE_BYTES:
         deleted = admin.call("KV/DeleteRange", rpc.DeleteRangeRequest(**careless.ALL), timeout=10)
         admin.call("KV/Compact", rpc.CompactionRequest(revision=deleted.header.revision), timeout=10)
+
+
+def applier_cpu_s(process):
+    """Returns the most for any thread with that name, which the store's short-lived threads inherit."""
+    ticks = []
+    for path in pathlib.Path("/proc/%d/task" % process.pid).iterdir():
+        with contextlib.suppress(OSError):
+            fields = (path / "stat").read_text().split()
+            ticks += [int(fields[13]) + int(fields[14])] if fields[1] == "(applier)" else []
+    return max(ticks, default=0) / os.sysconf("SC_CLK_TCK")
+
+
+class Backlogs:
+    """Measures the work that a committed entry waits for in the applier's CPU time, which other load cannot inflate."""
+
+    def __init__(self):
+        self.awaited = {}  # process -> an index, and the CPU time when it was first awaited
+        self.longest_s = 0
+
+    def measure(self, member_and_admin):
+        member, admin = member_and_admin
+        process = member.process
+        if process not in self.awaited and not has_rejoined(member, admin):
+            return
+        with contextlib.suppress(OSError):  # the member is being restarted
+            before_s = applier_cpu_s(process)
+            status = admin.call("Maintenance/Status", rpc.StatusRequest(), timeout=2)
+            index, since_s = self.awaited.get(process, (0, 0))
+            if status.raftAppliedIndex < index:
+                self.longest_s = max(self.longest_s, before_s - since_s)
+            else:  # raftIndex comes from the applier, so it also stands still during a stall
+                self.awaited[process] = max(status.raftIndex, status.raftAppliedIndex + 1), applier_cpu_s(process)
+
+    def assert_short(self):
+        print("the longest backlog took %.1f s of CPU time" % self.longest_s)
+        assert any(since_s for _, since_s in self.awaited.values()), "no applier was measured"
+        assert self.longest_s < BACKLOG_CPU_S, "an applier has stalled"
 
 
 class Crowd:
@@ -132,16 +171,26 @@ def has_rejoined(member, admin):
         return False
 
 
-def await_reads(admins, key):
-    """Returns the value at each member. A read times out while its member is still applying earlier writes."""
-    def read():
+def when_available(call, *arguments):
+    """A request times out while its member is still working on the floods' requests, or on their expired leases."""
+    def attempt():
         try:
-            return [admin.get(key) for admin in admins]
+            return [call(*arguments)]
         except grpc.RpcError as error:
             assert error.code() == grpc.StatusCode.UNAVAILABLE, error
             return None
 
-    return support.wait_until("all members have applied the floods' writes", read, 10 * support.PATIENCE_S)
+    return support.wait_until("the member responds", attempt, 10 * support.PATIENCE_S)[0]
+
+
+def assert_hashes_agree(admins):
+    revision = when_available(admins[0].put, "/app/last")  # later than any compaction
+    hashes = set()
+    for admin in admins:
+        assert when_available(admin.get, "/app/last")  # linearizable, so the member has reached the revision
+        response = admin.call("Maintenance/HashKV", rpc.HashKVRequest(revision=revision), 10 * support.PATIENCE_S)
+        hashes.add((response.compact_revision, response.hash))
+    assert len(hashes) == 1
 
 
 @pytest.mark.timeout(3600)
@@ -170,7 +219,8 @@ def test_no_member_is_killed(build, new_cluster, seed, scale, security):
 
     crowd = Crowd(deployment, seed, lifetimes_s=scale((3, 4, 6), hunt=(3, 6, 12, 40)))
     restarts = max(2, int(seconds // 180))
-    with repeating(keep_alive, modest, 0.5) as keepalives:
+    backlogs = Backlogs()
+    with repeating(keep_alive, modest, 0.5) as keepalives, repeating(backlogs.measure, zip(members, admins), 0.2):
         with repeating(put, modest, 0.2) as puts, repeating(clean_up, admins, 3):
             crowd.run(seconds / (restarts + 1), until=lambda: crowd.reports["answered"] >= 2)
             for number in range(restarts):
@@ -181,7 +231,7 @@ def test_no_member_is_killed(build, new_cluster, seed, scale, security):
                 crowd.run(seconds * (number + 2) / (restarts + 1),
                           until=lambda: has_rejoined(member, admins[members.index(member)]))
             crowd.stop()
-        assert all(await_reads(admins, "/app/leased")), "the lease has expired"
+        assert all(when_available(admin.get, "/app/leased") for admin in admins), "the lease has expired"
 
     assert puts["ok"] and not puts["refused"] and not keepalives["refused"]
     # All stores must open again in the same memory. The restart also drops the requests that are still queued.
@@ -192,8 +242,27 @@ def test_no_member_is_killed(build, new_cluster, seed, scale, security):
         member.start(wait=False)
     for member in members:
         member.wait_ready(10 * support.PATIENCE_S)
-    await_reads(admins, "/app/modest")
-    deployment.assert_members_agree()
+    assert_hashes_agree(admins)
+    backlogs.assert_short()
     crowd.assert_members_live()
     for member in members:
         assert member.wait_for_log("set the memory budget")["memory-budget-bytes"] == 256 << 20
+
+
+@pytest.mark.hunt
+def test_empty_deletes_among_deleted_keys_do_not_stall_the_applier(build, new_cluster):
+    if build.sanitizers:
+        pytest.skip("a sanitizer inflates CPU time")
+    member = new_cluster("--max-txn-ops=10000", size=1, timing=CALM).leader()
+    admin, backlogs = Client(member), Backlogs()
+    for first in range(0, 200000, 10000):
+        puts = [{"request_put": {"key": b"k%07d" % (number * 7919 % 200000)}} for number in range(first, first + 10000)]
+        when_available(admin.call, "KV/Txn", rpc.TxnRequest(success=puts))
+    when_available(admin.delete, "k", True)
+    deletes = [{"request_put": {"key": b"a"}}] + [{"request_delete_range": {"key": b"j", "range_end": b"k"}}] * 3000
+    backlogs.measure((member, admin))
+    with repeating(backlogs.measure, [(member, admin)], 0.2):
+        with contextlib.suppress(grpc.RpcError):  # it is applied even if it times out
+            admin.call("KV/Txn", rpc.TxnRequest(success=deletes))
+        assert when_available(admin.get, "a") is not None
+    backlogs.assert_short()
