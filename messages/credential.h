@@ -23,6 +23,24 @@ void credential_encode(const credential_t *self, uint32_t field, buf_t *out);
 /* Returns false if `wire` is not a StoredCredential with both keys. */
 bool credential_decode(slice_t wire, credential_t *out) __attribute__((warn_unused_result));
 void credential_id(const credential_t *self, char id[CREDENTIAL_ID_TEXT + 1]);
+/* Appends a quoral.Credential (messages/native.proto) as the given field. */
+void credential_describe(const credential_t *self, slice_t user, uint32_t field, buf_t *out);
+
+/* The texts by which a credential is looked up. Names of different kinds are never equal. A transport passes the name
+ * of the client's key where it would otherwise pass a user's name, and a log entry has the ID. */
+typedef enum {
+    CREDENTIAL_BY_TLS,
+    CREDENTIAL_BY_CURVE,
+    CREDENTIAL_BY_ID,
+    CREDENTIAL_NAMES
+} credential_name_t;
+enum { CREDENTIAL_NAME_SIZE = 2 * CREDENTIAL_KEY_BYTES + sizeof "curve:" };
+void credential_name(credential_name_t kind, const uint8_t key[CREDENTIAL_KEY_BYTES],
+                     char name[CREDENTIAL_NAME_SIZE]);
+static inline const uint8_t *credential_key(const credential_t *self, credential_name_t kind)
+{
+    return kind == CREDENTIAL_BY_CURVE ? self->curve_key : self->tls_key;
+}
 
 /* Owned by main, which fills it before the actors start. Any thread may call the functions. */
 typedef struct {

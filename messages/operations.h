@@ -52,7 +52,8 @@ enum {
     OP_HEADER_USER = PB_REQUEST_HEADER_USERNAME,
     /* of the users and roles that the request was admitted by */
     OP_HEADER_AUTH_REVISION = PB_REQUEST_HEADER_AUTH_REVISION,
-    OP_HEADER_ADDRESS = 19000 /* of our own: the client's, for people to read */
+    OP_HEADER_ADDRESS = 19000, /* of our own: the client's, for people to read */
+    OP_HEADER_CREDENTIAL = 19001 /* our own, with --secret: the ID of the client's credential */
 };
 
 /* Fields of OP_LEASE_CHECKPOINT. */

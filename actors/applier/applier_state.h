@@ -7,6 +7,7 @@
 #include "actors/applier/envelope.h"
 #include "base/buf.h"
 #include "messages/restore_request.h"
+#include "store/mvcc/auth_rows.h"
 #include "store/mvcc/mvcc_alarm.h"
 #include "store/mvcc/mvcc_auth.h"
 #include "store/mvcc/mvcc_response.h"
@@ -252,6 +253,31 @@ void users_send_token_changes(applier_t *self, outbox_t *out);
 /* Notifies the replicator of whether authentication is enabled, if this member runs with --join. */
 void users_report_auth(applier_t *self, outbox_t *out);
 int apply_auth(applier_t *self, const envelope_t *envelope, answer_t *answer);
+/* Sets *rights to the current ones, which are valid until the next change. Returns 0 or < 0. */
+int users_rights(applier_t *self, const rights_t **rights) __attribute__((warn_unused_result));
+/* Returns 0, API_CREDENTIAL_REFUSED if the entry's credential was revoked after its admission, or < 0. */
+int users_check_credential(applier_t *self, const envelope_t *envelope)
+    __attribute__((warn_unused_result));
+int users_bump_revision(applier_t *self) __attribute__((warn_unused_result));
+/* Calls `edit` for every user, and saves those for which it returns true. Returns 0 or < 0. */
+typedef bool (*user_edit_fn)(void *context, auth_user_t *user);
+int users_edit_all(applier_t *self, user_edit_fn edit, void *context)
+    __attribute__((warn_unused_result));
+
+/* An auth request has at most four length-delimited fields. The arrays are indexed by field number. */
+enum { AUTH_CHANGE_FIELDS = 5 };
+typedef struct {
+    slice_t field[AUTH_CHANGE_FIELDS];
+    bool has[AUTH_CHANGE_FIELDS];
+} auth_change_t;
+/* Returns 0 or APPLY_MALFORMED. */
+int auth_change_decode(slice_t wire, auth_change_t *out) __attribute__((warn_unused_result));
+
+/* ---- apply_credentials.c ---- */
+int apply_secure(applier_t *self, slice_t request, outbox_t *out);
+/* These two return 0, an api_error_t, or < 0. */
+int apply_credential_add(applier_t *self, const auth_change_t *request, answer_t *answer);
+int apply_credential_revoke(applier_t *self, const auth_change_t *request, answer_t *answer);
 
 /* Before the first entry of a new store: the members it starts with. */
 int apply_first_members(applier_t *self);

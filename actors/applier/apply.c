@@ -41,6 +41,11 @@ void results_send(results_t *self, unsigned gateway, outbox_t *out)
 static int apply_operation(applier_t *self, const envelope_t *envelope, answer_t *answer,
                            outbox_t *out)
 {
+    int rc = envelope->credential.len ? users_check_credential(self, envelope) : 0;
+    if (rc) {
+        answer->error = API_CREDENTIAL_REFUSED;
+        return rc < 0 ? rc : 0;
+    }
     switch (envelope->op) {
     case OP_PUT: return apply_put(self, envelope->request, answer);
     case OP_DELETE_RANGE: return apply_delete_range(self, envelope->request, answer);
@@ -56,6 +61,9 @@ static int apply_operation(applier_t *self, const envelope_t *envelope, answer_t
     case OP_REPAIR: return apply_repair(self, envelope->request);
     case OP_RESTORE:
     case OP_RESTORE_KEYS: return apply_restoration(self, envelope->request, answer);
+    case OP_SECURE: return apply_secure(self, envelope->request, out);
+    case OP_CREDENTIAL_ADD:
+    case OP_CREDENTIAL_REVOKE:
     case OP_AUTH_ENABLE:
     case OP_AUTH_DISABLE:
     case OP_AUTHENTICATE:

@@ -9,13 +9,6 @@
 #include "messages/limits.h"
 #include "store/mvcc/auth_rows.h"
 
-/* An auth request has at most four length-delimited fields. The arrays are indexed by field number. */
-enum { FIELDS = 5 };
-typedef struct {
-    slice_t field[FIELDS];
-    bool has[FIELDS];
-} auth_change_t;
-
 /* A stored row and the user or role decoded from it, which points into the row. */
 typedef struct {
     kv_value_t row;
@@ -23,13 +16,13 @@ typedef struct {
     auth_role_t role;
 } auth_row_t;
 
-static int request_decode(slice_t wire, auth_change_t *out)
+int auth_change_decode(slice_t wire, auth_change_t *out)
 {
     *out = (auth_change_t){0};
     wire_field_t field;
     int rc = 0;
     while ((rc = wire_next(&wire, &field)) == 0) {
-        if (field.number < FIELDS && field.type == WIRE_LEN) {
+        if (field.number < AUTH_CHANGE_FIELDS && field.type == WIRE_LEN) {
             out->field[field.number] = field.data;
             out->has[field.number] = true;
         }
@@ -74,7 +67,7 @@ static int save(applier_t *self, auth_kind_t kind, slice_t name, const auth_row_
 }
 
 /* Increments the auth revision. As in etcd, a store without users and roles is at revision 1, which is stored as 0. */
-static int bump_auth_revision(applier_t *self)
+int users_bump_revision(applier_t *self)
 {
     auth_state_t *state = &self->users.state;
     state->revision = (state->revision ? state->revision : 1) + 1;
@@ -87,7 +80,7 @@ static int save_and_unload(applier_t *self, int rc, auth_kind_t kind, slice_t na
 {
     rc = rc ? rc : save(self, kind, name, loaded);
     unload(loaded);
-    return rc ? rc : bump_auth_revision(self);
+    return rc ? rc : users_bump_revision(self);
 }
 
 static bool equals_text(slice_t name, const char *text)
@@ -129,7 +122,7 @@ static int disable(applier_t *self, const auth_change_t *request, answer_t *answ
     }
     self->users.state.is_enabled = false;
     users_note_tokens(self, TOKENS_OF_ALL, slice(NULL, 0), slice(NULL, 0));
-    return bump_auth_revision(self);
+    return users_bump_revision(self);
 }
 
 /* Issues a simple token. The gateway withholds it from the client if the password has changed in the meantime. */
@@ -216,7 +209,7 @@ static int delete_user(applier_t *self, const auth_change_t *request, answer_t *
     }
     mvcc_auth_delete(self->mvcc, AUTH_USER, name);
     users_note_tokens(self, TOKENS_OF_USER, name, slice(NULL, 0));
-    return bump_auth_revision(self);
+    return users_bump_revision(self);
 }
 
 static int change_password(applier_t *self, const auth_change_t *request, answer_t *answer)
@@ -238,11 +231,6 @@ static int change_password(applier_t *self, const auth_change_t *request, answer
     return rc;
 }
 
-static int by_name(const void *a, const void *b)
-{
-    return slice_compare(*(const slice_t *)a, *(const slice_t *)b);
-}
-
 /* The root role is built in, so it can be granted even if it has no row. */
 static int grant_role(applier_t *self, const auth_change_t *request, answer_t *answer)
 {
@@ -260,8 +248,7 @@ static int grant_role(applier_t *self, const auth_change_t *request, answer_t *a
         unload(&loaded);
         return rc;
     }
-    auth_user_add_role(&loaded.user, role);
-    qsort(loaded.user.roles, loaded.user.role_count, sizeof *loaded.user.roles, by_name);
+    auth_user_grant_role(&loaded.user, role);
     return save_and_unload(self, 0, AUTH_USER, name, &loaded);
 }
 
@@ -315,41 +302,47 @@ static int add_role(applier_t *self, const auth_change_t *request, answer_t *ans
     return save_and_unload(self, 0, AUTH_ROLE, name, &loaded);
 }
 
-/* Collects the users that lose a role, because rows cannot be written during an iteration. `rows` holds each user's
+/* Collects the users that are changed, because rows cannot be written during an iteration. `rows` holds each user's
  * name and new row as a pair of key and value fields. */
 typedef struct {
-    slice_t role;
+    user_edit_fn edit;
+    void *context;
     buf_t rows;
-} role_removal_t;
+} user_edits_t;
 
 static int collect_changed_user(void *context, slice_t name, slice_t row)
 {
-    role_removal_t *removal = context;
+    user_edits_t *edits = context;
     auth_user_t user;
     int rc = auth_user_decode(row, &user);
-    if (rc == 0 && drop_role(&user, removal->role)) {
+    if (rc == 0 && edits->edit(edits->context, &user)) {
         buf_t changed = {0};
         auth_user_encode(&user, &changed);
-        buf_field_bytes(&removal->rows, PB_KEY_VALUE_KEY, name);
-        buf_field_bytes(&removal->rows, PB_KEY_VALUE_VALUE, buf_slice(&changed));
+        buf_field_bytes(&edits->rows, PB_KEY_VALUE_KEY, name);
+        buf_field_bytes(&edits->rows, PB_KEY_VALUE_VALUE, buf_slice(&changed));
         buf_deinit(&changed);
     }
     auth_user_deinit(&user);
     return rc;
 }
 
-static int revoke_from_all_users(applier_t *self, slice_t role)
+int users_edit_all(applier_t *self, user_edit_fn edit, void *context)
 {
-    role_removal_t removal = {.role = role};
-    int rc = mvcc_auth_each(mvcc_reader(self->mvcc), AUTH_USER, collect_changed_user, &removal);
-    slice_t rest = buf_slice(&removal.rows);
+    user_edits_t edits = {.edit = edit, .context = context};
+    int rc = mvcc_auth_each(mvcc_reader(self->mvcc), AUTH_USER, collect_changed_user, &edits);
+    slice_t rest = buf_slice(&edits.rows);
     wire_field_t name;
     wire_field_t row;
     while (rc == 0 && wire_next(&rest, &name) == 0 && wire_next(&rest, &row) == 0) {
         rc = mvcc_auth_put(self->mvcc, AUTH_USER, name.data, row.data);
     }
-    buf_deinit(&removal.rows);
+    buf_deinit(&edits.rows);
     return rc;
+}
+
+static bool drop_deleted_role(void *role, auth_user_t *user)
+{
+    return drop_role(user, *(const slice_t *)role);
 }
 
 static int delete_role(applier_t *self, const auth_change_t *request, answer_t *answer)
@@ -362,12 +355,12 @@ static int delete_role(applier_t *self, const auth_change_t *request, answer_t *
     auth_row_t loaded;
     int rc = load(self, AUTH_ROLE, role, &loaded);
     unload(&loaded);
-    rc = rc ? rc : revoke_from_all_users(self, role);
+    rc = rc ? rc : users_edit_all(self, drop_deleted_role, &role);
     if (rc) {
         return rc;
     }
     mvcc_auth_delete(self->mvcc, AUTH_ROLE, role);
-    return bump_auth_revision(self);
+    return users_bump_revision(self);
 }
 
 static bool is_valid(const auth_permission_t *permission)
@@ -471,9 +464,11 @@ int apply_auth(applier_t *self, const envelope_t *envelope, answer_t *answer)
         {OP_ROLE_DELETE, delete_role},
         {OP_ROLE_GRANT_PERMISSION, grant_permission},
         {OP_ROLE_REVOKE_PERMISSION, revoke_permission},
+        {OP_CREDENTIAL_ADD, apply_credential_add},
+        {OP_CREDENTIAL_REVOKE, apply_credential_revoke},
     };
     auth_change_t request;
-    if (request_decode(envelope->request, &request)) {
+    if (auth_change_decode(envelope->request, &request)) {
         return APPLY_MALFORMED;
     }
     int rc = envelope->op == OP_AUTHENTICATE ? 0 : users_check_root(self);

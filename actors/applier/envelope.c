@@ -18,6 +18,7 @@ static int header_decode(slice_t header, envelope_t *out)
         case OP_HEADER_USER << 3 | WIRE_LEN: out->user = field.data; break;
         case OP_HEADER_AUTH_REVISION << 3 | WIRE_VARINT: out->auth_revision = field.value; break;
         case OP_HEADER_ADDRESS << 3 | WIRE_LEN: out->address = field.data; break;
+        case OP_HEADER_CREDENTIAL << 3 | WIRE_LEN: out->credential = field.data; break;
         default: break; /* from a later version */
         }
     }

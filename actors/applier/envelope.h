@@ -12,6 +12,7 @@ typedef struct {
     slice_t user;        /* for whom; empty: nobody in particular */
     uint64_t auth_revision;
     slice_t address; /* of the client, if it is known */
+    slice_t credential; /* the ID of the client's credential; empty without --secret */
 } envelope_t;
 
 enum { ENVELOPE_MALFORMED = 1 };

@@ -51,7 +51,7 @@ void users_begin_entry(applier_t *self, const envelope_t *envelope)
     }
 }
 
-static int current_rights(applier_t *self, const rights_t **rights)
+int users_rights(applier_t *self, const rights_t **rights)
 {
     users_t *users = &self->users;
     int rc = users->rights ? 0 : rights_read(mvcc_reader(self->mvcc), &users->rights);
@@ -59,10 +59,20 @@ static int current_rights(applier_t *self, const rights_t **rights)
     return rc;
 }
 
+int users_check_credential(applier_t *self, const envelope_t *envelope)
+{
+    if (envelope->auth_revision == self->users.state.revision) {
+        return 0;
+    }
+    const rights_t *rights = NULL;
+    int rc = users_rights(self, &rights);
+    return rc || rights_find_credential(rights, envelope->credential) ? rc : API_CREDENTIAL_REFUSED;
+}
+
 int users_check_put(applier_t *self, const op_put_t *put)
 {
     const rights_t *rights = NULL;
-    int rc = current_rights(self, &rights);
+    int rc = users_rights(self, &rights);
     return rc ? rc
               : rights_check_put(rights, &self->users.who, mvcc_reader(self->mvcc), put->key,
                                  put->lease, put->prev_kv);
@@ -71,21 +81,21 @@ int users_check_put(applier_t *self, const op_put_t *put)
 int users_check_delete(applier_t *self, const mvcc_interval_t *keys, bool prev_kv)
 {
     const rights_t *rights = NULL;
-    int rc = current_rights(self, &rights);
+    int rc = users_rights(self, &rights);
     return rc ? rc : (int)rights_check_delete(rights, &self->users.who, keys, prev_kv);
 }
 
 int users_check_txn(applier_t *self, const Etcdserverpb__TxnRequest *txn)
 {
     const rights_t *rights = NULL;
-    int rc = current_rights(self, &rights);
+    int rc = users_rights(self, &rights);
     return rc ? rc : rights_check_txn(rights, &self->users.who, mvcc_reader(self->mvcc), txn);
 }
 
 int users_check_restoration(applier_t *self, const restore_request_t *restore)
 {
     const rights_t *rights = NULL;
-    int rc = current_rights(self, &rights);
+    int rc = users_rights(self, &rights);
     return rc ? rc
               : rights_check_restoration(rights, &self->users.who, mvcc_reader(self->mvcc),
                                          restore);
@@ -98,7 +108,7 @@ int users_check_lease(applier_t *self, int64_t lease)
     if (self->users.is_own) {
         return 0;
     }
-    int rc = current_rights(self, &rights);
+    int rc = users_rights(self, &rights);
     return rc ? rc
               : rights_check_lease(rights, &self->users.who, ACCESS_WRITE, mvcc_reader(self->mvcc),
                                    lease);

@@ -41,7 +41,7 @@ struct curve_domain {
     uint64_t seen_changes, seen_revocations; /* by the user */
 
     /* The thread's alone. */
-    keys_dir_t *dir;
+    keys_dir_t *dir; /* NULL with a cluster secret */
     bool cannot_look; /* it has said so */
 };
 
@@ -209,14 +209,16 @@ static void send_part(void *socket, slice_t part, int flags)
     (void)zmq_send(socket, part.data, part.len, ZMQ_DONTWAIT | flags);
 }
 
-/* Each message of the connection says who sends it: the key as "User-Id", its file as "Name". */
+/* Each message of the connection says who sends it: the key as "User-Id", its file or credential_name as "Name". */
 static void reply(void *socket, slice_t asker, const zap_answer_t *answer)
 {
     char user[CURVE_KEY_TEXT + 1] = "";
     buf_t properties = {0};
-    if (answer->holder) {
+    if (answer->is_admitted) {
+        char name[CREDENTIAL_NAME_SIZE];
+        credential_name(CREDENTIAL_BY_CURVE, answer->key, name);
         curve_key_encode(answer->key, user);
-        zap_add_property(&properties, "Name", answer->holder->file);
+        zap_add_property(&properties, "Name", answer->holder ? answer->holder->file : name);
     }
     send_part(socket, asker, ZMQ_SNDMORE);
     send_part(socket, slice_str(""), ZMQ_SNDMORE);
@@ -255,7 +257,8 @@ static void answer(curve_t *self, question_t *question)
     for (int id = 0; id < CURVE_DOMAINS; id++) {
         if (self->domains[id]) {
             domains[id] = (zap_domain_t){.name = self->domains[id]->name,
-                                         .keys = shared_object(self->domains[id]->keys)};
+                                         .keys = shared_object(self->domains[id]->keys),
+                                         .admits_any_key = !self->domains[id]->dir};
         }
     }
     size_t count = 0;
@@ -265,11 +268,11 @@ static void answer(curve_t *self, question_t *question)
     zap_answer_t answer = zap_decide(frames, count, domains, CURVE_DOMAINS);
     if (answer.domain >= 0) {
         metrics_add(self->cfg.metrics,
-                    answer.holder ? domain_infos[answer.domain].allowed
+                    answer.is_admitted ? domain_infos[answer.domain].allowed
                                   : domain_infos[answer.domain].refused,
                     1);
     }
-    if (!answer.holder) {
+    if (!answer.is_admitted) {
         say_refused(self, &answer);
     }
     reply(zsock_resolve(self->zap), part_of(question, 0), &answer);
@@ -289,7 +292,7 @@ static void answer_all(curve_t *self)
 static void look_at_all(const curve_t *self)
 {
     for (int id = 0; id < CURVE_DOMAINS; id++) {
-        if (self->domains[id]) {
+        if (self->domains[id] && self->domains[id]->dir) {
             look(self, (curve_domain_id_t)id);
         }
     }
@@ -415,6 +418,11 @@ static char *load_first(const curve_t *self, curve_domain_id_t id)
     return NULL;
 }
 
+static bool uses_secret(const curve_cfg_t *cfg, curve_domain_id_t id)
+{
+    return cfg->secret && id == CURVE_NATIVE;
+}
+
 static char *add_domain(curve_t *self, curve_domain_id_t id)
 {
     curve_domain_t *domain = xcalloc(1, sizeof *domain);
@@ -422,12 +430,16 @@ static char *add_domain(curve_t *self, curve_domain_id_t id)
     self->domains[id] = domain;
     domain->name = domain_infos[id].name;
     domain->keys = share(&nobody);
-    domain->dir = keys_dir_new(self->cfg.allowed_keys[id]);
     pthread_mutex_init(&domain->lock, NULL);
     domain->change_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     if (domain->change_fd < 0) {
         return xasprintf("CURVE: %s", strerror(errno));
     }
+    if (uses_secret(&self->cfg, id)) {
+        memcpy(domain->secret_key, self->cfg.secret->curve_secret_key, CURVE_KEY_BYTES);
+        return NULL;
+    }
+    domain->dir = keys_dir_new(self->cfg.allowed_keys[id]);
     char *error = load_own(self, id);
     if (!error) {
         error = load_first(self, id);
@@ -449,7 +461,7 @@ static char *start_thread(curve_t *self)
 
 char *curve_start(const curve_cfg_t *cfg, curve_t **curve_p)
 {
-    bool is_wanted = false;
+    bool is_wanted = cfg->secret != NULL;
     char *error = NULL;
     *curve_p = NULL;
     for (int id = 0; id < CURVE_DOMAINS; id++) {
@@ -464,8 +476,8 @@ char *curve_start(const curve_cfg_t *cfg, curve_t **curve_p)
     }
     curve_t *self = xcalloc(1, sizeof *self);
     self->cfg = *cfg;
-    for (int id = 0; id < CURVE_DOMAINS && !error; id++) {
-        error = cfg->secret_key[id] ? add_domain(self, (curve_domain_id_t)id) : NULL;
+    for (curve_domain_id_t id = 0; id < CURVE_DOMAINS && !error; id++) {
+        error = cfg->secret_key[id] || uses_secret(cfg, id) ? add_domain(self, id) : NULL;
     }
     if (!error) {
         error = start_thread(self);

@@ -6,6 +6,7 @@
 #include "actors/gateway/gateway_private_shell.h"
 #include "base/clock_shell.h"
 #include "base/xalloc.h"
+#include "net/tls/tls_key_hash.h"
 
 void gateway_client_address(const void *conn, char text[CLIENT_ADDRESS_BYTES])
 {
@@ -91,6 +92,17 @@ static bytes_t *common_name_of(const client_t *client)
     return found;
 }
 
+static bytes_t *key_name_of(const client_t *client)
+{
+    uint8_t hash[TLS_KEY_HASH_BYTES];
+    char name[CREDENTIAL_NAME_SIZE];
+    if (!client->stream.tls || !tls_key_hash_of_session(client->stream.tls, hash)) {
+        return NULL;
+    }
+    credential_name(CREDENTIAL_BY_TLS, hash, name);
+    return bytes_new(name, strlen(name));
+}
+
 /* Detects the protocol from the first bytes, and creates the connection object as soon as it is known. Returns false if
  * the client must be closed. */
 static bool begin_connection(gateway_t *self, client_t *client, slice_t bytes)
@@ -125,7 +137,9 @@ static bool begin_connection(gateway_t *self, client_t *client, slice_t bytes)
     client->conn->owner = client;
     client->conn->is_secure = client->stream.tls != NULL;
     api_load_on_connection(self->cfg.env.api, client->conn->id, client->conn->is_secure);
-    if (self->cfg.names_users) {
+    if (api_has_secret(self->cfg.env.api)) {
+        client->conn->common_name = client->common_name = key_name_of(client);
+    } else if (self->cfg.names_users) {
         client->conn->common_name = client->common_name = common_name_of(client);
     }
     calls_mark_dirty(self->cfg.env.calls, client->conn);

@@ -120,8 +120,9 @@ static void drain(gateway_t *self)
 static void serve_dns(gateway_t *self)
 {
     bool is_refused = api_enforces_users(self->cfg.env.api) && !self->cfg.dns_without_login;
-    dns_sockets_serve(self->dns, directory_feed_get(self->services, self->now_us), is_refused,
-                      self->now_us);
+    const directory_t *directory = directory_feed_get(self->services, self->now_us);
+    dns_sockets_serve(self->dns, api_awaits_secret(self->cfg.env.api) ? NULL : directory,
+                      is_refused, self->now_us);
 }
 
 /* Connections pass `now_us` to the core, so it must not lag behind the time of the core's last step. */

@@ -111,6 +111,8 @@ bool loss_text_entry(buf_t *out, const entry_t *entry)
         add_write(out, "restore keys under ", restoration.prefix, slice(NULL, 0));
     } else if (op >= OP_AUTH_ENABLE && op <= OP_ROLE_REVOKE_PERMISSION && op != OP_AUTHENTICATE) {
         buf_text(out, "change users, roles or authentication");
+    } else if (op == OP_CREDENTIAL_ADD || op == OP_CREDENTIAL_REVOKE) {
+        buf_text(out, op == OP_CREDENTIAL_ADD ? "create a credential" : "revoke credentials");
     }
     return out->len > before;
 }

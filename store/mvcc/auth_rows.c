@@ -50,6 +50,14 @@ int auth_user_decode(slice_t row, auth_user_t *out)
                 return KV_ECORRUPT;
             }
             break;
+        case PB_STORED_USER_CREDENTIALS << 3 | WIRE_LEN: {
+            credential_t credential;
+            if (!credential_decode(field.data, &credential)) {
+                return KV_ECORRUPT;
+            }
+            auth_user_add_credential(out, &credential);
+            break;
+        }
         default: break; /* a field from a later version of etcd */
         }
     }
@@ -67,6 +75,9 @@ void auth_user_encode(const auth_user_t *self, buf_t *out)
         buf_field_header(out, PB_STORED_USER_OPTIONS, self->no_password ? 2 : 0);
         buf_field_u64(out, PB_AUTH_USER_ADD_OPTIONS_NO_PASSWORD, self->no_password);
     }
+    for (size_t i = 0; i < self->credential_count; i++) {
+        credential_encode(&self->credentials[i], PB_STORED_USER_CREDENTIALS, out);
+    }
 }
 
 void auth_user_add_role(auth_user_t *self, slice_t role)
@@ -74,6 +85,26 @@ void auth_user_add_role(auth_user_t *self, slice_t role)
     self->roles =
         xgrow(self->roles, &self->role_capacity, self->role_count + 1, sizeof *self->roles);
     self->roles[self->role_count++] = role;
+}
+
+static int by_name(const void *a, const void *b)
+{
+    return slice_compare(*(const slice_t *)a, *(const slice_t *)b);
+}
+
+void auth_user_grant_role(auth_user_t *self, slice_t role)
+{
+    if (!auth_user_has_role(self, role)) {
+        auth_user_add_role(self, role);
+        qsort(self->roles, self->role_count, sizeof *self->roles, by_name);
+    }
+}
+
+void auth_user_add_credential(auth_user_t *self, const credential_t *credential)
+{
+    self->credentials = xgrow(self->credentials, &self->credential_capacity,
+                              self->credential_count + 1, sizeof *self->credentials);
+    self->credentials[self->credential_count++] = *credential;
 }
 
 bool auth_user_has_role(const auth_user_t *self, slice_t role)
@@ -89,6 +120,7 @@ bool auth_user_has_role(const auth_user_t *self, slice_t role)
 void auth_user_deinit(auth_user_t *self)
 {
     free(self->roles);
+    free(self->credentials);
     *self = (auth_user_t){0};
 }
 

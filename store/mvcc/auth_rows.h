@@ -1,8 +1,10 @@
 /* auth_rows: encodes and decodes the stored users and roles. They are authpb.User and authpb.Role messages, byte for
- * byte as etcd writes them. Names may contain any byte. Pure; decoded values borrow from the row. */
+ * byte as etcd writes them, followed by a user's credentials. Names may contain any byte. Pure; decoded values borrow
+ * from the row. */
 #pragma once
 
 #include "base/buf.h"
+#include "messages/credential.h"
 
 /* The user that must exist before authentication is enabled, and the role that may do everything. */
 #define USER_ROOT "root"
@@ -14,6 +16,8 @@ typedef struct {
     slice_t *roles;   /* names, sorted */
     size_t role_count, role_capacity;
     bool has_options, no_password;
+    credential_t *credentials; /* oldest first */
+    size_t credential_count, credential_capacity;
 } auth_user_t;
 /* Returns 0 or KV_ECORRUPT. Call auth_user_deinit in either case. */
 int auth_user_decode(slice_t row, auth_user_t *out) __attribute__((warn_unused_result));
@@ -21,6 +25,9 @@ int auth_user_decode(slice_t row, auth_user_t *out) __attribute__((warn_unused_r
 int auth_options_decode(slice_t wire, auth_user_t *out) __attribute__((warn_unused_result));
 void auth_user_encode(const auth_user_t *self, buf_t *out);
 void auth_user_add_role(auth_user_t *self, slice_t role); /* appends; does not sort */
+/* Adds the role in sorted order, unless the user has it. */
+void auth_user_grant_role(auth_user_t *self, slice_t role);
+void auth_user_add_credential(auth_user_t *self, const credential_t *credential);
 bool auth_user_has_role(const auth_user_t *self, slice_t role);
 void auth_user_deinit(auth_user_t *self);
 

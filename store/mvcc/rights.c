@@ -17,6 +17,43 @@ uint64_t rights_revision(const rights_t *self)
     return self->state.revision;
 }
 
+/* ---- credentials ---- */
+
+const user_credential_t *rights_find_credential(const rights_t *self, slice_t name)
+{
+    uint64_t hash = hash_slice(name);
+    size_t cursor = 0;
+    const user_credential_t *item = NULL;
+    while ((item = table_next(&self->credential_names, hash, &cursor))) {
+        for (credential_name_t kind = 0; kind < CREDENTIAL_NAMES; kind++) {
+            if (slice_equal(slice_str(item->names[kind]), name)) {
+                return item;
+            }
+        }
+    }
+    return NULL;
+}
+
+const user_credential_t *rights_built_in_credential(const rights_t *self)
+{
+    return self->built_in;
+}
+
+const user_credential_t *rights_credential_at(const rights_t *self, size_t index)
+{
+    return index < self->credential_count ? &self->credentials[index] : NULL;
+}
+
+uint64_t rights_next_expiry(const rights_t *self, uint64_t now_s)
+{
+    uint64_t next_s = UINT64_MAX;
+    for (size_t i = 0; i < self->credential_count; i++) {
+        uint64_t expires_s = self->credentials[i].credential.expires_s;
+        next_s = expires_s > now_s && expires_s < next_s ? expires_s : next_s;
+    }
+    return next_s;
+}
+
 /* ---- intervals ---- */
 
 static bool is_unbounded(slice_t range_end)

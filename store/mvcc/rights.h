@@ -8,6 +8,7 @@
 #include <etcd/rpc.pb-c.h>
 
 #include "base/shared.h"
+#include "messages/credential.h"
 #include "messages/errors.h"
 #include "messages/restore_request.h"
 #include "store/mvcc/mvcc.h"
@@ -22,6 +23,18 @@ int rights_read(const kv_reader_t *reader, shared_t **out) __attribute__((warn_u
 bool rights_auth_is_enabled(const rights_t *self);
 /* Returns the auth revision, which counts the changes to users and roles. */
 uint64_t rights_revision(const rights_t *self);
+
+typedef struct {
+    credential_t credential;
+    slice_t user;
+    char names[CREDENTIAL_NAMES][CREDENTIAL_NAME_SIZE];
+} user_credential_t;
+/* These three return NULL if there is no such credential. They also return expired ones. */
+const user_credential_t *rights_find_credential(const rights_t *self, slice_t name);
+const user_credential_t *rights_built_in_credential(const rights_t *self);
+const user_credential_t *rights_credential_at(const rights_t *self, size_t index); /* by user */
+/* Returns the earliest expiry time after `now_s`, or UINT64_MAX. */
+uint64_t rights_next_expiry(const rights_t *self, uint64_t now_s);
 
 /* The identity behind a request. All zero means that the client is not authenticated. */
 typedef struct {

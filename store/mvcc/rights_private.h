@@ -41,4 +41,8 @@ struct rights {
     table_t users;  /* user_rights_t by name */
     table_t grants; /* role_set_grants_t by roles */
     table_t roles;  /* role_rights_t by name; they own the keys of all ranges */
+    user_credential_t *credentials;
+    size_t credential_count, credential_capacity;
+    table_t credential_names; /* user_credential_t by each of its names */
+    const user_credential_t *built_in;
 };

@@ -200,9 +200,27 @@ static int add_user(void *context, slice_t name, slice_t row)
         compiled->name = copy_bytes(&at, name);
         compiled->grants = grants_of(self, &user);
         table_add(&self->users, hash_slice(name), compiled);
+        for (size_t i = 0; i < user.credential_count; i++) {
+            self->credentials = xgrow(self->credentials, &self->credential_capacity,
+                                      self->credential_count + 1, sizeof *self->credentials);
+            self->credentials[self->credential_count++] =
+                (user_credential_t){.credential = user.credentials[i], .user = compiled->name};
+        }
     }
     auth_user_deinit(&user);
     return rc;
+}
+
+static void index_credentials(rights_t *self)
+{
+    for (size_t i = 0; i < self->credential_count; i++) {
+        user_credential_t *item = &self->credentials[i];
+        for (credential_name_t kind = 0; kind < CREDENTIAL_NAMES; kind++) {
+            credential_name(kind, credential_key(&item->credential, kind), item->names[kind]);
+            table_add(&self->credential_names, hash_slice(slice_str(item->names[kind])), item);
+        }
+        self->built_in = item->credential.is_built_in ? item : self->built_in;
+    }
 }
 
 /* ---- lifetime ---- */
@@ -231,6 +249,8 @@ static void rights_destroy(void *object)
     table_deinit(&self->users);
     table_deinit(&self->grants);
     table_deinit(&self->roles);
+    table_deinit(&self->credential_names);
+    free(self->credentials);
     free(self);
 }
 
@@ -247,6 +267,7 @@ int rights_read(const kv_reader_t *reader, shared_t **out)
         *out = NULL;
         return rc;
     }
+    index_credentials(self);
     *out = shared_new(self, rights_destroy);
     return 0;
 }

@@ -117,7 +117,8 @@ typedef struct {
     slice_t client_version; /* metadata client-api-version, UTF-8; no data = none. Borrowed */
     /* What says who the client is: metadata token, else authorization without "Bearer "; no data = none. */
     slice_t token;
-    const bytes_t *common_name; /* of its certificate, with --client-cert-auth; else NULL */
+    /* Of its certificate, with --client-cert-auth. With --secret, the credential_name of its key. Else NULL. */
+    const bytes_t *common_name;
     local_call_t *local;        /* gets the answers; NULL = a client does, through the sink */
     /* Identifies the client's connection or session in this gateway, and is never reused. 0 = a local call. */
     uint64_t connection;
@@ -170,6 +171,14 @@ typedef struct {
     conflict_t conflict;
 } api_status_t;
 api_status_t api_status(const api_t *self);
+
+bool api_has_secret(const api_t *self);
+/* Returns true if the member runs with --secret, and serves no clients because its store is not secured yet. */
+bool api_awaits_secret(const api_t *self);
+/* Returns API_NONE, or why a member with --secret refuses a client with this key. */
+api_error_t api_check_key(const api_t *self, const bytes_t *common_name);
+/* With --secret: the Unix time at which the next credential expires, as of the last turn, or UINT64_MAX. */
+uint64_t api_next_expiry(const api_t *self);
 
 /* Does it count who makes a call? */
 bool api_enforces_users(const api_t *self);

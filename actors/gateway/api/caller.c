@@ -10,6 +10,7 @@ caller_t *caller_new(slice_t token, const bytes_t *common_name)
     self->refs = 1;
     self->token = token.data ? bytes_new(token.data, token.len) : NULL;
     self->user = token.data ? NULL : bytes_ref(common_name);
+    self->name = bytes_ref(common_name);
     return self;
 }
 
@@ -34,6 +35,7 @@ void caller_unref(caller_t **self_p)
     free(self->held);
     bytes_unref(&self->token);
     bytes_unref(&self->user);
+    bytes_unref(&self->name);
     bytes_unref(&self->header_fields);
     bytes_unref(&self->address);
     free(self);

@@ -3,6 +3,7 @@
 #pragma once
 
 #include "base/bytes.h"
+#include "messages/credential.h"
 
 typedef struct {
     unsigned refs;
@@ -14,6 +15,11 @@ typedef struct {
     bytes_t **held;         /* requests that wait in api_holds */
     size_t held_count, held_capacity;
     bool is_member_current; /* a read index has been applied since the token was presented */
+    bytes_t *name;          /* the common_name of api_call_t, or NULL */
+    bool is_user_fixed;     /* `user` is not replaced by the user of the key */
+    /* With --secret: the auth revision at which the key was last found, and its credential. */
+    uint64_t key_revision, key_expires_s;
+    char credential_id[CREDENTIAL_ID_TEXT + 1];
 } caller_t;
 
 /* Both arguments are optional: a token without data means no token, and `common_name` may be NULL. */

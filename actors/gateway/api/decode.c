@@ -504,6 +504,27 @@ int decode_auth_texts(slice_t in, request_t *out)
     return rc || utf8_is_valid(out->auth.fields[PB_AUTH_REQUEST_SECOND]) ? rc : DECODE_MALFORMED;
 }
 
+bool decode_is_service(slice_t name)
+{
+    return name.len > 0 && name.len <= LIMIT_SERVICE_NAME && !memchr(name.data, '/', name.len);
+}
+
+int decode_credential(slice_t in, request_t *out)
+{
+    static const field_t fields[] = {
+        [PB_NATIVE_CREDENTIAL_CREATE_REQUEST_USER] = FIELD(BYTES, credential_request_t, user),
+        [PB_NATIVE_CREDENTIAL_CREATE_REQUEST_SIGNING_REQUEST] =
+            FIELD(BYTES, credential_request_t, signing_request),
+        [PB_NATIVE_CREDENTIAL_CREATE_REQUEST_CURVE_KEY] =
+            FIELD(BYTES, credential_request_t, curve_key),
+        [PB_NATIVE_CREDENTIAL_CREATE_REQUEST_LIFETIME_S] =
+            FIELD(INT64, credential_request_t, lifetime_s),
+    };
+    out->credential = (credential_request_t){0};
+    int rc = DECODE(in, fields, &out->credential);
+    return rc || utf8_is_valid(out->credential.user) ? rc : DECODE_MALFORMED;
+}
+
 int decode_auth_grant(slice_t in, request_t *out)
 {
     auth_permission_t permission;

@@ -130,6 +130,11 @@ typedef struct {
     slice_t fields[5];
 } auth_request_t;
 
+typedef struct {
+    slice_t user, signing_request, curve_key;
+    uint64_t lifetime_s;
+} credential_request_t; /* Native/CredentialCreate */
+
 /* A Txn and the arena it lives in. If it came in unusual form (canon.h) it has been rewritten. */
 typedef struct txn txn_t;
 
@@ -159,6 +164,7 @@ typedef struct {
         leader_request_t leader;
         restore_request_t restore;
         auth_request_t auth;
+        credential_request_t credential;
     };
 } request_t;
 
@@ -168,6 +174,9 @@ typedef struct {
 #define X(id, service, name, type, needs, decoder, ...) int decoder(slice_t in, request_t *out);
 API_METHODS(X)
 #undef X
+
+/* Returns true if a request may name this service. */
+bool decode_is_service(slice_t name);
 
 /* The same request, once from a Txn and once for the store. Slices are borrowed. */
 void range_from_pb(range_request_t *out, const Etcdserverpb__RangeRequest *pb);

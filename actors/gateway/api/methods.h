@@ -152,11 +152,14 @@ typedef enum {
     X(AUTH_ROLE_REVOKE_PERMISSION, "etcdserverpb.Auth", "RoleRevokePermission", RPC_UNARY, NEEDS_ROOT, decode_auth, \
       AUTH, api_on_auth_change) \
     X(HEALTH_CHECK, "grpc.health.v1.Health", "Check", RPC_UNARY, NEEDS_NOTHING, decode_health, \
-      STATUS, api_on_health_check, .while_joining = true, .in_repair = true, .in_conflict = true) \
+      STATUS, api_on_health_check, .while_joining = true, .in_repair = true, .in_conflict = true, \
+      .is_public = true) \
     X(HEALTH_LIST, "grpc.health.v1.Health", "List", RPC_UNARY, NEEDS_NOTHING, decode_empty, \
-      STATUS, api_on_health_list, .while_joining = true, .in_repair = true, .in_conflict = true) \
+      STATUS, api_on_health_list, .while_joining = true, .in_repair = true, .in_conflict = true, \
+      .is_public = true) \
     X(HEALTH_WATCH, "grpc.health.v1.Health", "Watch", RPC_SERVER_STREAM, NEEDS_NOTHING, decode_health, \
-      STATUS, api_on_health_watch, .is_endless = true, .while_joining = true, .in_repair = true, .in_conflict = true) \
+      STATUS, api_on_health_watch, .is_endless = true, .while_joining = true, .in_repair = true, .in_conflict = true, \
+      .is_public = true) \
     X(NATIVE_SNAPSHOT, "quoral.Native", "Snapshot", RPC_SERVER_STREAM, NEEDS_RIGHTS, decode_snapshot, \
       KV, api_on_native_snapshot, .check_read = api_check_read_range, .read = api_native_snapshot_read, \
       .slice = api_range_stream_slice, .destroy = api_range_stream_destroy) \
@@ -180,6 +183,14 @@ typedef enum {
     X(NATIVE_VOTERS, "quoral.Native", "Voters", RPC_UNARY, NEEDS_ROOT, decode_number, \
       CLUSTER, api_on_native_voters, .read = api_voters_read, .applied = api_change_applied, \
       .in_doubt = api_change_in_doubt) \
+    X(NATIVE_CREDENTIAL_CREATE, "quoral.Native", "CredentialCreate", RPC_UNARY, NEEDS_ROOT, decode_credential, \
+      AUTH, api_on_credential_create) \
+    X(NATIVE_CREDENTIAL_LIST, "quoral.Native", "CredentialList", RPC_UNARY, NEEDS_ROOT, decode_empty, \
+      AUTH, api_on_credential_list, .read = api_credential_list_read) \
+    X(NATIVE_CREDENTIAL_REVOKE, "quoral.Native", "CredentialRevoke", RPC_UNARY, NEEDS_ROOT, decode_auth_texts, \
+      AUTH, api_on_credential_revoke) \
+    X(NATIVE_CALLERS, "quoral.Native", "Callers", RPC_UNARY, NEEDS_RIGHTS, decode_auth, \
+      AUTH, api_on_callers, .check_read = api_callers_check_read, .read = api_callers_read) \
     X(NATIVE_MEMBER, "quoral.Native", "Member", RPC_UNARY, NEEDS_USER, decode_empty, \
       STATUS, api_on_native_member, .for_learners = true, .while_joining = true, .in_repair = true, .in_conflict = true)
 /* clang-format on */

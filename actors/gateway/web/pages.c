@@ -5,6 +5,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "actors/gateway/web/json_methods.h"
 #include "base/json_writer.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
@@ -177,6 +178,37 @@ static bool redirect(exchange_t *x)
     return has_changed;
 }
 
+static bool is_health_check(slice_t path)
+{
+    return slice_equal(path, slice_str("/health")) || slice_equal(path, slice_str("/livez")) ||
+           slice_equal(path, slice_str("/readyz")) ||
+           slice_starts_with(path, slice_str("/livez/")) ||
+           slice_starts_with(path, slice_str("/readyz/"));
+}
+
+/* With --secret, every page but the health checks needs a credential. The request core checks those of JSON calls,
+ * because it can wait for a new one. Returns true if it has answered. */
+static bool refuse_key(exchange_t *x, const bytes_t *key)
+{
+    const api_t *api = pages_of(x)->env->api;
+    slice_t path = buf_slice(&x->path);
+    slice_t v3 = slice_str("/v3/");
+    if (!api_has_secret(api) || is_health_check(path)) {
+        return false;
+    }
+    bool is_api = slice_starts_with(path, v3);
+    if (is_api && x->is_cross_origin) {
+        exchange_respond_text(x, 403, "a cluster with --secret accepts no cross-origin requests");
+        return true;
+    }
+    bool is_call = is_api && json_method_find(slice_skip(path, v3.len));
+    api_error_t error = is_call ? API_NONE : api_check_key(api, key);
+    if (error) {
+        exchange_respond_text(x, error == API_NOT_SECURED ? 503 : 401, api_error_text(error));
+    }
+    return error != API_NONE;
+}
+
 /* Applies the access rules of http_access.h, adds CORS headers, and handles preflight requests and redirects. */
 static void filter(exchange_t *x)
 {
@@ -192,11 +224,12 @@ static void filter(exchange_t *x)
         return;
     }
     x->is_cross_origin = verdict == ACCESS_CROSS_ORIGIN;
-    x->client_name = x->is_cross_origin ? NULL : x->client_name;
+    const bytes_t *name = x->client_name;
+    x->client_name = x->is_cross_origin ? NULL : name;
     add_cors_headers(x, http_access_origin(access, &request));
     if (slice_equal(x->method, slice_str("OPTIONS"))) {
         exchange_respond(x, 200, NULL, slice("", 0));
-    } else if (!redirect(x)) {
+    } else if (!redirect(x) && !refuse_key(x, name)) {
         console_filter(x, http_access_is_browser(&request));
     }
 }

@@ -177,8 +177,9 @@ void page_console_session(exchange_t *x)
     }
     buf_t user = {0};
     bool is_login = slice_equal(x->method, slice_str("POST"));
-    api_error_t error =
-        is_login ? api_find_user(pages_of(x)->env->api, token, NULL, x->now_us, &user) : API_NONE;
+    api_error_t error = is_login && token.data ? api_find_user(pages_of(x)->env->api, token,
+                                                               x->client_name, x->now_us, &user)
+                                               : API_NONE;
     if (x->is_cross_origin) {
         exchange_respond_text(x, 403,
                               "cross-origin requests cannot log in to or out of the console");

@@ -234,10 +234,9 @@ static int status_of(const char *reason)
     static const struct {
         api_error_t error;
         int status;
-    } table[] = {{API_PERMISSION_DENIED, 403},
-                 {API_USER_EMPTY, 401},
-                 {API_INVALID_AUTH_TOKEN, 401},
-                 {API_AUTH_OLD_REVISION, 401}};
+    } table[] = {{API_PERMISSION_DENIED, 403},  {API_USER_EMPTY, 401},
+                 {API_CREDENTIAL_REFUSED, 401}, {API_CREDENTIAL_EXPIRED, 401},
+                 {API_INVALID_AUTH_TOKEN, 401}, {API_AUTH_OLD_REVISION, 401}};
     for (size_t i = 0; i < sizeof table / sizeof *table; i++) {
         if (strcmp(reason, api_error_text(table[i].error)) == 0) {
             return table[i].status;

@@ -101,6 +101,10 @@ static void begin_read(exchange_t *x, health_check_id_t id)
 {
     health_request_t *self = x->state;
     health_check_t *check = &self->checks[id];
+    if (id == CHECK_LINEARIZABLE_READ && api_awaits_secret(self->env->api)) {
+        check->error = xstrdup(api_error_text(API_NOT_SECURED));
+        return;
+    }
     bytes_t *request =
         local_range_request(&(local_range_t){.key = slice("", 1),
                                              .limit = 1,

@@ -22,6 +22,7 @@ typedef struct {
 struct grants {
     publisher_t *publisher;
     metrics_t *metrics;
+    const cluster_secret_t *secret; /* NULL without --secret */
     topics_t sets[SETS];
     grants_connection_t **connections; /* indexed by their numbers; NULL = has not subscribed */
     size_t connection_count, connection_capacity;
@@ -49,9 +50,22 @@ static bool is_for_marks(slice_t text)
     return text.len && text.data[0] == NATIVE_MARKS;
 }
 
-/* `text` is a valid subscription or mark-subscription. The user needs read permission for its whole key range. */
-static bool may_read(const shared_t *rights, slice_t user, slice_t text)
+/* With --secret, replaces the name of a key with its user. */
+static api_error_t resolve(const grants_t *self, const shared_t *rights, slice_t *user)
 {
+    const user_credential_t *found = NULL;
+    api_error_t error =
+        self->secret ? key_user_find(self->secret, rights, *user, &found) : API_NONE;
+    *user = found ? found->user : *user;
+    return error;
+}
+
+/* `text` is a valid subscription or mark-subscription. The user needs read permission for its whole key range. */
+static bool may_read(const grants_t *self, const shared_t *rights, slice_t user, slice_t text)
+{
+    if (resolve(self, rights, &user)) {
+        return false;
+    }
     buf_t native = {0}, key = {0}, range_end = {0};
     if (is_plain(text)) {
         plain_read_prefix(text, &key);
@@ -78,7 +92,7 @@ bool grants_match(const grants_t *self, const shared_t *rights)
             slice_t user =
                 slice(entry.data + USER_LENGTH_BYTES, read_be(entry.data, USER_LENGTH_BYTES));
             slice_t text = slice_skip(entry, USER_LENGTH_BYTES + user.len);
-            if (may_read(rights, user, text) != (set == ALLOWED)) {
+            if (may_read(self, rights, user, text) != (set == ALLOWED)) {
                 return false;
             }
         }
@@ -172,10 +186,19 @@ static void refuse(grants_t *self, slice_t text, const char *reason)
 
 static void deny(grants_t *self, const grants_request_t *request)
 {
-    bool is_unknown = !key_user_exists(request->rights, request->user);
+    slice_t user = request->user;
+    api_error_t error = resolve(self, request->rights, &user);
+    if (error == API_NOT_SECURED) {
+        return; /* all subscribers reconnect when the store is secured */
+    }
+    if (error) {
+        refuse(self, request->text, api_error_text(error));
+        return;
+    }
+    bool is_unknown = !key_user_exists(request->rights, user);
     char *reason =
         xasprintf("permission denied: this CURVE key belongs to the user \"%.*s\", %s",
-                  (int)request->user.len, (const char *)request->user.data,
+                  (int)user.len, (const char *)user.data,
                   is_unknown ? "which does not exist"
                              : "which has no read permission for the whole subscription");
     refuse(self, request->text, reason);
@@ -200,7 +223,7 @@ static void subscribe(grants_t *self, const grants_request_t *request)
         refuse(self, request->text, error);
         return;
     }
-    bool may = may_read(request->rights, request->user, request->text);
+    bool may = may_read(self, request->rights, request->user, request->text);
     if (may && receives_closed(self, request)) {
         return;
     }
@@ -242,7 +265,7 @@ static void decide_marks(grants_t *self, const grants_request_t *request, bool i
         forget(self, request, request->text);
         withdraw(self, request, topic);
     } else if (is_optional) {
-        bool may = may_read(request->rights, request->user, request->text);
+        bool may = may_read(self, request->rights, request->user, request->text);
         fits =
             remember(self, request, may ? ALLOWED : DENIED) && (may || grant(self, request, topic));
     } else {
@@ -336,11 +359,13 @@ void grants_clear(grants_t *self, uint64_t now_us)
 
 /* ---- lifecycle ---- */
 
-grants_t *grants_new(publisher_t *publisher, const memory_budget_t *memory, metrics_t *metrics)
+grants_t *grants_new(publisher_t *publisher, const cluster_secret_t *secret,
+                     const memory_budget_t *memory, metrics_t *metrics)
 {
     grants_t *self = xcalloc(1, sizeof *self);
     self->publisher = publisher;
     self->metrics = metrics;
+    self->secret = secret;
     for (grants_set_t set = ALLOWED; set < SETS; set++) {
         topics_init(&self->sets[set], LIMIT_NATIVE_TOPICS, memory);
     }

@@ -9,13 +9,14 @@
 #include "actors/gateway/zmq/publisher.h"
 #include "base/memory_budget.h"
 #include "base/shared.h"
+#include "messages/credential.h"
 
 typedef struct grants grants_t;
 
 typedef struct {
     /* A small number that is unique among open connections, such as the descriptor. */
     size_t connection;
-    slice_t user; /* the user of the connection's CURVE key */
+    slice_t user; /* the user of the connection's CURVE key; with --secret, the key's name */
 } grants_sender_t;
 
 /* What the socket must do for the sender's connection. Empty = nothing. Borrowed until the next call. */
@@ -25,7 +26,8 @@ typedef struct {
 } grants_decision_t;
 
 /* `publisher` is borrowed. Granted subscriptions are registered with it. */
-grants_t *grants_new(publisher_t *publisher, const memory_budget_t *memory, metrics_t *metrics);
+grants_t *grants_new(publisher_t *publisher, const cluster_secret_t *secret,
+                     const memory_budget_t *memory, metrics_t *metrics);
 void grants_destroy(grants_t **self_p);
 
 /* Decides on a message from the XPUB: %x01 (subscribe) or %x00 (unsubscribe), then the subscription.

@@ -26,6 +26,8 @@ struct zmq_gateway {
     bool is_subscribed, has_position, is_ready, is_stopping;
     publish_mode_t mode, logged_mode;
     shared_t *rights; /* that `mode` and the grants follow; NULL = authentication is disabled */
+    uint64_t next_expiry_s; /* they also follow api_next_expiry and api_awaits_secret */
+    bool awaits_secret;
     bool has_changed_grants; /* to be logged */
     int store_error;         /* to be reported; < 0 */
     local_call_t watch;      /* the publisher's */
@@ -126,7 +128,7 @@ zmq_gateway_t *zmq_gateway_new(const zmq_gateway_cfg_t *cfg, const publisher_sin
     self->publisher = publisher_new(&publisher, sink, metrics);
     self->sink = *sink;
     fifo_init(&self->responses, sizeof(bytes_t *));
-    self->grants = grants_new(self->publisher, cfg->api.memory, metrics);
+    self->grants = grants_new(self->publisher, cfg->api.secret, cfg->api.memory, metrics);
     self->watch = (local_call_t){
         .context = self, .take = on_watch_response, .finish = on_watch_end, .is_own = true};
     return self;
@@ -184,7 +186,7 @@ const rpc_metrics_t *zmq_gateway_rpc_metrics(const zmq_gateway_t *self)
 
 static void update_ready(zmq_gateway_t *self)
 {
-    bool is_ready = self->has_position && !api_status(self->api).is_joining;
+    bool is_ready = self->has_position && !api_status(self->api).is_joining && !api_awaits_secret(self->api);
     if (self->is_ready != is_ready) {
         self->is_ready = is_ready;
         sessions_set_ready(self->sessions, is_ready, self->now_us);
@@ -240,12 +242,17 @@ void zmq_gateway_disconnect_subscribers(zmq_gateway_t *self, uint64_t now_us)
 static void follow_rights(zmq_gateway_t *self)
 {
     shared_t *rights = api_rights(self->api);
-    if (rights == self->rights) {
+    bool awaits_secret = api_awaits_secret(self->api);
+    if (rights == self->rights && awaits_secret == self->awaits_secret &&
+        api_next_expiry(self->api) == self->next_expiry_s) {
         return;
     }
+    bool owes_notices = self->awaits_secret && !awaits_secret && !grants_are_empty(self->grants);
+    self->awaits_secret = awaits_secret;
+    self->next_expiry_s = api_next_expiry(self->api);
     shared_unref(&self->rights);
     self->rights = rights ? shared_ref(rights) : NULL;
-    publish_mode_t mode = !rights                ? PUBLISH_OPEN
+    publish_mode_t mode = !api_enforces_users(self->api)                ? PUBLISH_OPEN
                           : self->sink.has_curve ? PUBLISH_PER_USER
                                                  : PUBLISH_CLOSED;
     if (mode != self->mode) {
@@ -256,7 +263,7 @@ static void follow_rights(zmq_gateway_t *self)
         if (mode == PUBLISH_CLOSED) {
             end_watch(self);
         }
-    } else if (mode == PUBLISH_PER_USER && !grants_match(self->grants, rights)) {
+    } else if (mode == PUBLISH_PER_USER && (owes_notices || !grants_match(self->grants, rights))) {
         zmq_gateway_disconnect_subscribers(self, self->now_us);
         self->has_changed_grants = true;
     }

@@ -24,6 +24,7 @@ static uint32_t operation_of(method_t method)
     case METHOD_AUTH_ROLE_DELETE: return OP_ROLE_DELETE;
     case METHOD_AUTH_ROLE_GRANT_PERMISSION: return OP_ROLE_GRANT_PERMISSION;
     case METHOD_AUTH_ROLE_REVOKE_PERMISSION: return OP_ROLE_REVOKE_PERMISSION;
+    case METHOD_NATIVE_CREDENTIAL_REVOKE: return OP_CREDENTIAL_REVOKE;
     default: assert(!"no change that is made as it comes"); return 0;
     }
 }
@@ -101,6 +102,10 @@ static void encode_grant(const auth_request_t *asked, buf_t *out)
 
 void api_on_auth_change(api_t *self, call_t *call, request_t *request)
 {
+    if (call->method == METHOD_AUTH_DISABLE && self->cfg.secret) {
+        api_fail(self, call, API_AUTH_REQUIRED);
+        return;
+    }
     if (!api_require_level(self, call, request, LEVEL_USERS)) {
         return;
     }

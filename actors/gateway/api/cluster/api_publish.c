@@ -19,6 +19,7 @@ typedef struct {
     bool done;       /* nothing is left to propose */
     uint64_t due_us; /* when the proposal times out */
     uint64_t attributes_next_us, version_next_us, level_next_us; /* earliest retries */
+    uint64_t secure_next_us;
     uint64_t retry_us;
     bool is_level_logged; /* a restored cluster's level is in the log, or has been proposed */
     uint32_t native_port; /* to publish */
@@ -37,6 +38,7 @@ static void retry(api_t *self, publish_t *publish, bool refused)
         publish->attributes_next_us = self->now_us + REFUSED_RETRY_US;
         publish->version_next_us = self->now_us + REFUSED_RETRY_US;
         publish->level_next_us = self->now_us + REFUSED_RETRY_US;
+        publish->secure_next_us = self->now_us + REFUSED_RETRY_US;
         publish->is_level_logged = false;
     }
     check_soon(self, publish);
@@ -84,11 +86,13 @@ static void propose_level(api_t *self, publish_t *publish, uint64_t level)
     buf_deinit(&request);
 }
 
-/* The highest level that all members support. In a managed cluster, even unreachable members support LEVEL_JOIN. */
+/* The highest level that all members support. In a managed cluster, even unreachable members support LEVEL_JOIN.
+ * With --secret they support LEVEL_CREDENTIALS, so a majority is enough to secure a cluster. */
 static uint64_t wanted_level(const api_t *self)
 {
     bool is_managed = self->members && self->members->voters > 0;
-    return is_managed && self->peers_level < LEVEL_JOIN ? LEVEL_JOIN : self->peers_level;
+    uint64_t lowest = self->cfg.secret ? LEVEL_CREDENTIALS : is_managed ? LEVEL_JOIN : 0;
+    return self->peers_level < lowest ? lowest : self->peers_level;
 }
 
 /* Members are replaced by earlier and later versions at any time: each time peer says so, this is looked at again. */
@@ -194,6 +198,21 @@ static void publish_version(api_t *self, publish_t *publish)
     }
 }
 
+/* The leader makes the store match the cluster secret, which all members that can connect to it share. */
+static void secure(api_t *self, publish_t *publish)
+{
+    if (may_raise_level(self)) {
+        raise_level(self, publish);
+    } else if (self->role.role == ROLE_LEADER &&
+               may_propose(self, publish, &publish->secure_next_us)) {
+        buf_t request = {0};
+        credential_encode(&self->cfg.secret->built_in, PB_SECURE_REQUEST_BUILT_IN, &request);
+        credential_encode(&self->cfg.secret->first_root, PB_SECURE_REQUEST_FIRST_ROOT, &request);
+        propose(self, publish, OP_SECURE, &request);
+        buf_deinit(&request);
+    }
+}
+
 static void look(api_t *self, publish_t *publish)
 {
     bool version_set = false;
@@ -215,6 +234,8 @@ static void look(api_t *self, publish_t *publish)
         }
     } else if (!version_set && self->role.role == ROLE_LEADER) {
         publish_version(self, publish);
+    } else if (api_awaits_secret(self)) {
+        secure(self, publish);
     } else {
         announce(self, publish);
         raise_level(self, publish);
@@ -295,7 +316,8 @@ static void on_event(api_t *self, void *state, api_event_t event)
         check_soon(self, publish);
         break;
     case API_EVENT_APPLIED:
-        if (!publish->done) {
+        if (!publish->done || (self->cfg.publishes && api_awaits_secret(self))) {
+            publish->done = false;
             check_soon(self, publish);
         }
         break;

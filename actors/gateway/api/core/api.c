@@ -83,7 +83,7 @@ api_status_t api_status(const api_t *self)
     return (api_status_t){
         .cluster_id = self->cfg.cluster_id,
         .serving =
-            self->store && !api_is_fenced(self) && self->role.leader != 0 && self->is_published,
+            self->store && !api_is_fenced(self) && self->role.leader != 0 && self->is_published && !api_awaits_secret(self),
         .is_joining = self->store && !self->has_joined && !self->conflict,
         .joining_since_us = self->core->join.since_us,
         .leader = self->role.leader,
@@ -318,6 +318,7 @@ static void end_of_turn(api_t *self)
         api_siblings_begin_flush(self);
     }
     api_expire_calls(self);
+    api_review_keys(self);
     end_leaderless(self);
     self->core->again_us = self->now_us < self->core->again_us ? self->core->again_us : 0;
     api_refresh_members(self);
@@ -364,6 +365,7 @@ static uint64_t deadline(const void *state)
     due_us = earlier(due_us, earlier(api_leader_retry_deadline(self), api_level_deadline(self)));
     due_us = earlier(due_us, api_responses_deadline(self));
     due_us = earlier(due_us, api_load_deadline(self));
+    due_us = self->cfg.secret ? earlier(due_us, self->core->users.review_due_us) : due_us;
     due_us = self->cfg.siblings ? earlier(due_us, api_siblings_deadline(self)) : due_us;
     for (size_t id = 0; id < API_SERVICE_COUNT; id++) {
         const api_service_t *service = self->core->services[id];

@@ -17,7 +17,6 @@
 #include "actors/gateway/api/core/core_private.h"
 #include "actors/gateway/api/local_calls.h"
 #include "base/xalloc.h"
-#include "store/mvcc/mvcc_age.h"
 #include "store/mvcc/mvcc_auth.h"
 
 static const rights_t *rights_of(const shared_t *rights)
@@ -42,6 +41,10 @@ api_error_t api_identify(api_t *self, const call_t *call, const rights_t *rights
 {
     caller_t *caller = call->caller;
     *who = (principal_t){0};
+    api_error_t error = api_resolve_key(self, call);
+    if (error) {
+        return error;
+    }
     if (!caller || !(caller->token || caller->user)) { /* a held anonymous call has neither */
         return API_NONE;
     }
@@ -99,6 +102,9 @@ slice_t api_caller_fields(api_t *self, const call_t *call)
         if (caller->address) {
             buf_field_bytes(&fields, OP_HEADER_ADDRESS, bytes_slice(caller->address));
         }
+        if (caller->key_revision) {
+            buf_field_bytes(&fields, OP_HEADER_CREDENTIAL, slice_str(caller->credential_id));
+        }
         caller->header_fields = buf_bytes(&fields);
         buf_deinit(&fields);
     }
@@ -107,7 +113,7 @@ slice_t api_caller_fields(api_t *self, const call_t *call)
 
 bool api_enforces_users(const api_t *self)
 {
-    return self->rights != NULL;
+    return self->rights || self->cfg.secret;
 }
 
 shared_t *api_rights(const api_t *self)
@@ -149,91 +155,13 @@ void api_keep_token(api_t *self, slice_t token, uint64_t now_us)
     (void)tokens_find(self->core->users.tokens, token, now_us);
 }
 
-/* Checks the credentials of an HTTP request that is not a call. Appends the user's name to `name` or, if that is NULL,
- * requires the root role. */
-static api_error_t check_http_client(api_t *self, slice_t token, const bytes_t *common_name,
-                                     uint64_t now_us, buf_t *name)
-{
-    call_t call = {.caller = token.data || common_name ? caller_new(token, common_name) : NULL};
-    api_error_t error = API_NONE;
-    self->now_us = now_us;
-    if (self->rights) {
-        const rights_t *rights = rights_of(self->rights);
-        principal_t who;
-        error = api_identify(self, &call, rights, &who);
-        if (!error && name) {
-            buf_append(name, who.user.data, who.user.len);
-        } else if (!error) {
-            error = rights_check_root(rights, &who);
-        }
-    }
-    caller_unref(&call.caller);
-    /* These requests cannot wait for a read index. Their clients log in again after this error. */
-    return error == API_AUTH_OLD_REVISION ? API_INVALID_AUTH_TOKEN : error;
-}
-
-api_error_t api_check_root(api_t *self, slice_t token, const bytes_t *common_name, uint64_t now_us)
-{
-    return check_http_client(self, token, common_name, now_us, NULL);
-}
-
-api_error_t api_find_user(api_t *self, slice_t token, const bytes_t *common_name, uint64_t now_us,
-                          buf_t *name)
-{
-    return check_http_client(self, token, common_name, now_us, name);
-}
-
-api_error_t api_check_read(api_t *self, caller_t *caller, slice_t key, bool is_prefix,
-                           uint64_t now_us)
-{
-    if (!self->rights) {
-        return API_NONE;
-    }
-    buf_t end = {0};
-    if (is_prefix) {
-        buf_append(&end, key.data, key.len);
-        while (end.len > 0 && end.data[end.len - 1] == UINT8_MAX) {
-            end.len--;
-        }
-        if (end.len > 0) {
-            end.data[end.len - 1]++;
-        } else {
-            buf_byte(&end, '\0'); /* the range has no end */
-        }
-    }
-    const rights_t *rights = rights_of(self->rights);
-    const mvcc_interval_t keys = {.key = key, .range_end = buf_slice(&end)};
-    principal_t who;
-    self->now_us = now_us;
-    api_error_t error = api_identify(self, &(call_t){.caller = caller}, rights, &who);
-    error = error ? error : rights_check(rights, &who, ACCESS_READ, &keys);
-    buf_deinit(&end);
-    return error == API_AUTH_OLD_REVISION ? API_INVALID_AUTH_TOKEN : error;
-}
-
-/* This runs outside a step, where api_broken has no outbox. A failed read leaves the times unknown, and stops the
- * member when a call repeats it. */
-void api_revision_times(api_t *self, const int64_t *revisions, size_t n, uint64_t *times_ms)
-{
-    memset(times_ms, 0, n * sizeof *times_ms);
-    if (!self->store || n == 0) {
-        return;
-    }
-    int rc = api_refresh_view(self);
-    for (size_t i = 0; rc == 0 && i < n; i++) {
-        rc = mvcc_time_of(self->view->reader, revisions[i], &times_ms[i]);
-    }
-    if (self->core->calls.count == 0) {
-        view_unref(&self->view); /* an idle gateway would keep the snapshot's files forever */
-    }
-}
-
 /* ---- admission ---- */
 
 /* Logs a denied request. An expired token is not logged, because its client just logs in again. */
 static void log_refusal(api_t *self, const call_t *call, api_error_t error)
 {
-    if (error != API_PERMISSION_DENIED && error != API_USER_EMPTY && error != API_USER_NOT_FOUND) {
+    if (error != API_PERMISSION_DENIED && error != API_USER_EMPTY && error != API_USER_NOT_FOUND &&
+        error != API_CREDENTIAL_REFUSED && error != API_CREDENTIAL_EXPIRED) {
         return;
     }
     bytes_t *address = api_address(self, call);
@@ -246,7 +174,7 @@ static void log_refusal(api_t *self, const call_t *call, api_error_t error)
     bytes_unref(&address);
 }
 
-static void refuse(api_t *self, call_t *call, api_error_t error)
+void api_deny(api_t *self, call_t *call, api_error_t error)
 {
     log_refusal(self, call, error);
     api_fail(self, call, error);
@@ -262,7 +190,7 @@ static bool admits(api_t *self, call_t *call, need_t needs)
                                     : rights_check_authenticated(rights, &who);
     }
     if (error) {
-        refuse(self, call, error);
+        api_deny(self, call, error);
         return false;
     }
     call->is_permitted = true;
@@ -287,7 +215,7 @@ static bool accept_result(api_t *self, call_t *call, int rc)
     if (rc < 0) {
         api_broken(self, rc);
     } else if (rc) {
-        refuse(self, call, (api_error_t)rc);
+        api_deny(self, call, (api_error_t)rc);
     }
     return rc == 0;
 }
@@ -384,8 +312,8 @@ static int check_read(const api_t *self, const call_t *call, const rights_t *rig
 
 bool api_may_read(api_t *self, call_t *call)
 {
-    if (call->is_own || call->ops->needs == NEEDS_NOTHING) {
-        return true;
+    if (call->is_own || call->ops->needs == NEEDS_NOTHING || !self->view->rights) {
+        return accept_result(self, call, (int)api_resolve_key(self, call));
     }
     const rights_t *rights = rights_of(self->view->rights);
     principal_t who;
@@ -418,8 +346,13 @@ static bool is_ahead(const api_t *self, const call_t *call)
 static bool needs_read_index(const api_t *self, const call_t *call)
 {
     const caller_t *caller = call->caller;
-    return self->rights && caller && caller->token && !caller->is_member_current && !call->state &&
-           call->ops->needs != NEEDS_NOTHING &&
+    if (!self->rights || !caller || caller->is_member_current || call->state) {
+        return false;
+    }
+    if (caller->name && api_resolve_key(self, call) == API_CREDENTIAL_REFUSED) {
+        return !call->has_taken_request; /* another member may just have created the credential */
+    }
+    return caller->token && call->ops->needs != NEEDS_NOTHING &&
            tokens_revision(self->core->users.tokens, bytes_slice(caller->token)) >
                rights_revision(rights_of(self->rights));
 }
@@ -440,6 +373,10 @@ static bool must_wait(api_t *self, call_t *call)
             api_read_soon(self, call, false);
         }
         return true;
+    }
+    if (api_resolve_key(self, call) == API_NOT_SECURED) {
+        return !self->store ||
+               !call->ops->while_joining; /* status requests get the reason at once */
     }
     return api_awaits_level(self, call) ||
            (call->ops->needs != NEEDS_NOTHING && (needs_store(self, call) || is_ahead(self, call)));
@@ -572,6 +509,7 @@ void api_on_users(api_t *self, uint64_t index)
         api_broken(self, rc);
         return;
     }
+    api_review_keys(self);
     api_notify(self, API_EVENT_RIGHTS);
     if (self->core->users.held_count) {
         api_resume_held(self);

@@ -359,6 +359,11 @@ static void assign_user(api_t *self, call_t *call)
 
 void api_take_request(api_t *self, call_t *call, bytes_t **message_p)
 {
+    api_error_t error = api_resolve_key(self, call);
+    if (error) {
+        api_deny(self, call, error);
+        return;
+    }
     if (self->rights) {
         assign_user(self, call);
     }
@@ -389,7 +394,7 @@ void api_take_request(api_t *self, call_t *call, bytes_t **message_p)
 
 void api_dispatch(api_t *self, call_t *call, bytes_t **message_p)
 {
-    if ((self->store && !self->rights) || !api_holds(self, call, message_p)) {
+    if ((self->store && !self->rights && !self->cfg.secret) || !api_holds(self, call, message_p)) {
         api_take_request(self, call, message_p);
     }
 }

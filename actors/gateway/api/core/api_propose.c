@@ -59,6 +59,9 @@ static void measure(const api_t *self, call_t *call, uint32_t field)
     case OP_FEATURE_LEVEL_SET:
     case OP_RESTORE:
     case OP_RESTORE_KEYS: /* etcd has none for these three */
+    case OP_SECURE:
+    case OP_CREDENTIAL_ADD:
+    case OP_CREDENTIAL_REVOKE:
     case OP_AUTH_ENABLE:
     case OP_AUTH_DISABLE:
     case OP_AUTHENTICATE:

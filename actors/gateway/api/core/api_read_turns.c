@@ -68,7 +68,7 @@ static size_t start_read(api_t *self, call_list_t *list, bool *has_held_calls)
         call->caller->is_member_current = *has_held_calls = true;
     } else if (call->held_op) {
         api_write_resume(self, call); /* its permission is checked when it is applied */
-    } else if (!self->view->rights || api_may_read(self, call)) {
+    } else if ((!self->view->rights && !self->cfg.secret) || api_may_read(self, call)) {
         call->ops->read(self, call);
     }
     api_load_stop(self);

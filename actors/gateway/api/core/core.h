@@ -86,14 +86,14 @@ bool api_may_delete(api_t *self, call_t *call, const delete_range_request_t *ran
 bool api_may_txn(api_t *self, call_t *call, const Etcdserverpb__TxnRequest *txn);
 bool api_may_restore(api_t *self, call_t *call, const restore_request_t *restore);
 bool api_may_keep_alive(api_t *self, call_t *call, int64_t lease);
-/* Checks the client's permission to read from self->view, which must have rights. The core does so before `read`. */
+/* Checks the client's permission to read from self->view. The core does so before `read`. */
 bool api_may_read(api_t *self, call_t *call);
 /* The `check_read` hook for methods that read the keys in call->range. */
 api_read_check_t api_check_read_range;
 /* Returns API_NONE, or the reason why the client may not watch the keys. Does not end the call. */
 api_error_t api_may_watch(api_t *self, const call_t *call, const mvcc_interval_t *keys);
 /* Resolves the call's token or certificate to a user, whose name is valid as long as the call. Returns API_NONE,
- * API_INVALID_AUTH_TOKEN or API_AUTH_OLD_REVISION. */
+ * API_INVALID_AUTH_TOKEN, API_AUTH_OLD_REVISION or an error of key_user_find. */
 api_error_t api_identify(api_t *self, const call_t *call, const rights_t *rights, principal_t *who);
 /* Returns a new reference to the client's address, or NULL if it is unknown. */
 bytes_t *api_address(const api_t *self, const call_t *call);

@@ -49,6 +49,9 @@ typedef struct {
     uint64_t *held; /* ids of the calls whose requests wait in their caller_t */
     size_t held_count, held_capacity;
     refusals_t refusals;
+    /* With --secret: the auth revision and Unix time at which the keys of all calls were last checked. */
+    uint64_t reviewed_revision, reviewed_s;
+    uint64_t next_expiry_s, review_due_us;
 } access_state_t;
 
 typedef struct {
@@ -195,6 +198,8 @@ uint64_t api_responses_deadline(const api_t *self);
 void api_note_caller(call_t *call, const api_call_t *info);
 /* Returns the fields of OP_HEADER that identify the call's user. They are empty for an anonymous call. */
 slice_t api_caller_fields(api_t *self, const call_t *call);
+/* Fails the call because of who its client is, and logs that. */
+void api_deny(api_t *self, call_t *call, api_error_t error);
 /* Checks the method's `needs` while authentication is enabled. Returns false if the call has failed. */
 bool api_admits(api_t *self, call_t *call);
 /* Returns true, and takes the message or fails the call, if the request has to wait for the store, its token or a
@@ -209,6 +214,12 @@ int api_read_rights(api_t *self) __attribute__((warn_unused_result));
 /* Reloads users and roles immediately, because they or the store have changed. */
 void api_on_users(api_t *self, uint64_t index);
 void api_access_deinit(api_t *self);
+
+/* ---- api_keys.c; without --secret, these do nothing ---- */
+/* Looks up the call's key, and sets its user unless it has a token. Returns API_NONE or the reason for refusing it. */
+api_error_t api_resolve_key(const api_t *self, const call_t *call);
+/* Ends the running calls whose credentials have been revoked or have expired. */
+void api_review_keys(api_t *self);
 
 /* ---- api_level.c ---- */
 /* Returns true if the call needs a level that the cluster does not have yet but is expected to reach. */

@@ -46,6 +46,7 @@ struct api_method {
     api_call_hook_t *destroy;
 
     api_error_t timeout_error; /* replaces API_TIMEOUT for a call without a proposal */
+    bool is_public;            /* it needs no credential, even with --secret */
     bool for_learners;         /* learners serve it */
     bool while_joining;        /* it is served before the member has caught up */
     bool in_repair;            /* it is served while the store has diverged */

@@ -89,7 +89,10 @@ static api_error_t find_caller(api_t *api, call_t *call, caller_t **out)
     if (error) {
         api_fail(api, call, error);
     } else if (who.revision) {
-        *out = caller_new(slice(NULL, 0), call->caller->user);
+        *out = caller_new(slice(NULL, 0), call->caller->name);
+        bytes_unref(&(*out)->user);
+        (*out)->user = bytes_ref(call->caller->user);
+        (*out)->is_user_fixed = true;
         (*out)->address = api_address(api, call);
     } else {
         *out = caller_ref(call->caller);

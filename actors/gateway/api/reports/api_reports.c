@@ -154,11 +154,6 @@ static bool read_changed(applied_job_t *job, slice_t rest)
     return true;
 }
 
-static bool is_service(slice_t name)
-{
-    return name.len > 0 && name.len <= LIMIT_SERVICE_NAME && !memchr(name.data, '/', name.len);
-}
-
 /* Copies the request into call->request, followed by the key range of the service's instances. */
 static void keep_request(call_t *call, slice_t message, slice_t service)
 {
@@ -182,7 +177,7 @@ void api_on_applied_ask(api_t *self, call_t *call, request_t *request)
 {
     const applied_request_t *ask = &request->applied;
     slice_t message = bytes_slice(request->message);
-    if (!is_service(ask->service)) {
+    if (!decode_is_service(ask->service)) {
         api_fail(self, call, API_NO_SERVICE);
         return;
     }

@@ -154,7 +154,8 @@ static bytes_t *encode_health(uint64_t status)
 /* As in etcd, a member that has become ready stays SERVING when it loses its leader. */
 static uint64_t health_of(const api_t *self)
 {
-    bool is_serving = self->has_joined && self->has_seen_leader && !api_is_fenced(self);
+    bool is_serving = self->has_joined && self->has_seen_leader && !api_is_fenced(self) &&
+                      !api_awaits_secret(self);
     return is_serving ? HEALTH_SERVING : HEALTH_NOT_SERVING;
 }
 

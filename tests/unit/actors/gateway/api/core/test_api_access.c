@@ -311,6 +311,10 @@ static const struct {
     {METHOD_NATIVE_TOP,         {NU, PD, PD, OK, TK, NF}},
     {METHOD_NATIVE_ENDPOINTS,   {NU, OK, OK, OK, TK, OK}},
     {METHOD_NATIVE_VOTERS,      {NU, PD, PD, OK, TK, NF}},
+    {METHOD_NATIVE_CREDENTIAL_CREATE, {NU, PD, PD, OK, TK, NF}},
+    {METHOD_NATIVE_CREDENTIAL_LIST,   {NU, PD, PD, OK, TK, NF}},
+    {METHOD_NATIVE_CREDENTIAL_REVOKE, {NU, PD, PD, OK, TK, NF}},
+    {METHOD_NATIVE_CALLERS,     {OK, OK, OK, OK, OK, OK}}, /* fails for all without a secret */
     {METHOD_NATIVE_MEMBER,      {NU, OK, OK, OK, TK, OK}},
 };
 /* clang-format on */
@@ -443,7 +447,7 @@ static socket_rig_t socket_rig(api_rig_t *api)
 {
     socket_rig_t rig = {.api = api, .publisher = publisher_rig_new(0, 0)};
     publisher_set_mode(rig.publisher->publisher, PUBLISH_PER_USER);
-    rig.grants = grants_new(rig.publisher->publisher, NULL, &rig.publisher->metrics);
+    rig.grants = grants_new(rig.publisher->publisher, NULL, NULL, &rig.publisher->metrics);
     return rig;
 }
 
