@@ -382,6 +382,7 @@ static api_cfg_t api_cfg(const cores_cfg_t *cfg)
         .uses_join = uses_join(options),
         .is_open_join = options->join.is_open,
         .max_level = options->max_level,
+        .secret = cfg->secret,
         .strict_reconfig = options->strict_reconfig,
         .unix_offset_us = cfg->unix_offset_us,
         .tokens = {.key = cfg->token_key,

@@ -107,6 +107,7 @@ static char *start_curve(node_t *self)
                                         [CURVE_NATIVE] = options->native_curve_allowed_keys},
                        .peer_urls =
                            options->advertise_peer_is_given ? &options->advertise_peer : NULL,
+                       .secret = self->secret.shared,
                        .metrics = &self->metrics[ACTOR_NONE],
                        .log = log_for_curve,
                        .log_context = self->log};
