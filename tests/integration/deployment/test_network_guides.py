@@ -74,8 +74,8 @@ def test_members_start_on_separate_machines(reader):
     for member in members:
         member.expect(manual.SERVING)
     support.wait_until("the member list is the printed one", lambda: reader.run(member_list) == output)
-    reader.run("ETCDCTL_ENDPOINTS=10.0.0.1:2379 quoralctl put greeting hello")
-    assert reader.run("ETCDCTL_ENDPOINTS=10.0.0.3:2379 quoralctl get greeting") == "greeting\nhello\n"
+    reader.run("quoralctl --endpoints 10.0.0.1:2379 put greeting hello")
+    assert reader.run("quoralctl --endpoints 10.0.0.3:2379 get greeting") == "greeting\nhello\n"
 
 
 @manual.sandboxed

@@ -112,7 +112,7 @@ class Reader(manual.Newcomer):
     def find_leader(self):
         """Returns the leader's address, once all running members agree on a leader that is running."""
         def agreed():
-            status = self.run("ETCDCTL_ENDPOINTS=%s quoralctl endpoint status -w fields" % ",".join(self.members))
+            status = self.run("QUORAL_ENDPOINTS=%s quoralctl endpoint status -w fields" % ",".join(self.members))
             rows = re.findall(r'"MemberID" : (\d+).*?"Leader" : (\d+).*?"Endpoint" : "(.*?)"', status, re.S)
             leaders = {leader for _, leader, _ in rows}
             return next((address for member, _, address in rows if {member} == leaders), None)
