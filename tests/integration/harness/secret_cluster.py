@@ -1,4 +1,4 @@
-"""A cluster that is secured with --secret."""
+"""A cluster that is secured with --secret, from the output of `quoralutl init`."""
 
 import json
 import os

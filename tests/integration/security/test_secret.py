@@ -11,6 +11,7 @@ import time
 
 import grpc
 import pytest
+from zmq.utils import z85
 
 from clusters.test_join import has_log, peer_urls, waits_for
 from harness import membership, support
@@ -111,6 +112,9 @@ def test_the_secret_is_the_only_setting_that_a_member_needs(network, build, dire
     new_member(kind=Configured)
     assert "https://127.0.0.9:2379" in run(build.ctl, "member", "list").stdout
     assert run(build.ctl, "service", "list").returncode == 0
+    os.remove("root.creds")
+    assert run(build.ctl, "--credentials=cluster.secret", "credentials", "create", "root").returncode == 0
+    assert run(build.ctl, "user", "list").stdout == "root\n"
     support.wait_until("the health check passes", lambda: run(build.server, "--health").returncode == 0)
 
 
@@ -141,6 +145,18 @@ def test_a_clients_certificate_never_admits_a_peer(single):
         with connect(single.members[0].peer_port, credentials, "member.quoral") as connection:
             with pytest.raises(ssl.SSLError, match="bad certificate"):
                 connection.recv(1)
+
+
+def test_no_private_key_reaches_the_data_the_log_or_a_backup(single, directory):
+    member, fields = single.members[0], read_credentials(single.secret)
+    membership.put(single, member, b"a-stored-key")
+    single.administer("snapshot", "save", directory + "/backup.db")
+    paths = [pathlib.Path(directory, "backup.db"), pathlib.Path(member.log_path),
+             *pathlib.Path(member.data_dir).rglob("*.wal")]
+    stored = b"".join(path.read_bytes().rstrip(b"\0") for path in paths)
+    assert stored.count(b"a-stored-key") >= 2 and b"PRIVATE KEY" not in stored
+    for key in fields["curve_secret_key"], fields["cluster"]["curve_secret_key"]:
+        assert key.encode() not in stored and z85.decode(key) not in stored
 
 
 def test_certificates_are_renewed_when_the_clock_moves_either_way(build, directory, new_cluster):
@@ -201,6 +217,9 @@ def test_a_restart_with_a_new_secret_keeps_the_data(new_cluster, before, join):
     for member in cluster.members:
         assert cluster.status(member).header.cluster_id == cluster_id
         assert has_key(cluster, member, b"kept")
+    if before == "certificates":
+        cluster.create("app")
+        assert "Roles: app" in cluster.ctl("user", "get", "app", user="app")[1]
     target = cluster.members[0].target
     former = CredentialCalls(target, old.credentials("root")) if before == "secret" else support.Calls(target)
     with pytest.raises(grpc.RpcError):
