@@ -236,6 +236,7 @@ api_rig_t *api_rig_new(const rig_options_t *options)
         .applier = options->counts_load || options->siblings ? &self->applier_metrics : NULL,
         .siblings = options->siblings,
         .sibling_index = options->sibling_index,
+        .secret = options->secret,
         .quota = {.quota_bytes = options->quota_bytes,
                   .disk = options->has_full_disk ? full_disk : NULL},
     };

@@ -64,6 +64,7 @@ typedef struct {
     bool counts_load;    /* for Native/Top; each connection then has the address "host:NUMBER" */
     siblings_t *siblings; /* shared with other rigs; borrowed */
     unsigned sibling_index;
+    const cluster_secret_t *secret;
 } rig_options_t;
 
 /* Nothing known yet: no leader, no store. */

@@ -107,6 +107,9 @@ uint64_t rig_add_request_of(applier_rig_t *rig, uint64_t origin, uint32_t op, sl
         buf_field_bytes(&header, OP_HEADER_USER, slice_str(rig->user));
         buf_field_u64(&header, OP_HEADER_AUTH_REVISION, rig->auth_revision);
     }
+    if (rig->credential) {
+        buf_field_bytes(&header, OP_HEADER_CREDENTIAL, slice_str(rig->credential));
+    }
     if (rig->address) {
         buf_field_bytes(&header, OP_HEADER_ADDRESS, slice_str(rig->address));
     }

@@ -42,6 +42,7 @@ typedef struct {
     msg_t *batch;               /* COMMITTED under construction */
     const char *user, *address; /* of the next requests; NULL = nobody */
     uint64_t auth_revision;
+    const char *credential; /* its ID, or NULL */
 } applier_rig_t;
 
 /* A rig without an applier: rig_start makes one. */

@@ -95,7 +95,7 @@ def test_data_from_before_quotas_has_a_quota_only_with_the_flag(new_member, hast
 
     def has_level_risen():
         with open(server.log_path, "rb") as log:  # logged only at the first start of the new version
-            return re.search(rb'feature level has risen","from":[01],"to":[2-9]', log.read())
+            return re.search(rb'feature level has risen","from":[01],"to":([2-9]|\d\d)', log.read())
 
     for flags, quota, error in [([], -1, None), ([], -1, None), (["--quota-backend-bytes=1000000"], 1000000, NO_SPACE)]:
         server.terminate()

@@ -29,7 +29,7 @@ TOO_NEW = re.compile("is not one that this version can apply|the store's own rec
                      "cannot be applied by this version|the store's metadata is malformed|"
                      "a record has unknown flags|raises the cluster's feature level above")
 REFUSED = re.compile(rb'"refused a message from a peer".*'
-                     rb'the sender only supports feature level [0-9], but the cluster is at level [1-9]')
+                     rb'the sender only supports feature level \d+, but the cluster is at level \d+')
 
 # A span of time, the member that was restarted in it (or None), and whether the leader changed.
 Phase = collections.namedtuple("Phase", "begin end member new_leader")

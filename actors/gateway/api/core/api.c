@@ -82,8 +82,8 @@ api_status_t api_status(const api_t *self)
     uint64_t applied_index = api_newest_index(self);
     return (api_status_t){
         .cluster_id = self->cfg.cluster_id,
-        .serving =
-            self->store && !api_is_fenced(self) && self->role.leader != 0 && self->is_published && !api_awaits_secret(self),
+        .serving = self->store && !api_is_fenced(self) && self->role.leader != 0 &&
+                   self->is_published && !api_awaits_secret(self),
         .is_joining = self->store && !self->has_joined && !self->conflict,
         .joining_since_us = self->core->join.since_us,
         .leader = self->role.leader,

@@ -1,6 +1,7 @@
 /* Users and roles in the log: etcd's results and errors, their effect on later entries, and token notifications. */
 #include <stdio.h>
 
+#include "base/prng.h"
 #include "messages/operations.h"
 #include "messages/version.h"
 #include "store/mvcc/auth_rows.h"
@@ -443,4 +444,141 @@ TEST(each_revision_records_its_author)
     buf_deinit(&found);
     buf_deinit(&expected);
     rig_destroy(&rig);
+}
+
+/* ---- credentials ---- */
+
+static api_error_t apply_buf(applier_rig_t *rig, uint32_t op, buf_t *request)
+{
+    rig_add_request_of(rig, RIG_ORIGIN, op, buf_slice(request));
+    buf_deinit(request);
+    result_t result = rig_result(rig);
+    bytes_unref(&result.body);
+    return result.error;
+}
+
+/* The secret's keys start with the bytes `key` and `key` + 1. */
+static void secure(applier_rig_t *rig, uint8_t key)
+{
+    buf_t request = {0};
+    uint8_t next = (uint8_t)(key + 1);
+    credential_encode(&(credential_t){.tls_key = {key}, .curve_key = {key}},
+                      PB_SECURE_REQUEST_BUILT_IN, &request);
+    credential_encode(&(credential_t){.tls_key = {next}, .curve_key = {next}},
+                      PB_SECURE_REQUEST_FIRST_ROOT, &request);
+    rig->user = NULL;
+    assert_int_equal(apply_buf(rig, OP_SECURE, &request), 0);
+    rig->user = "root";
+}
+
+static api_error_t add_credential(applier_rig_t *rig, const char *user, uint8_t tls, uint8_t curve)
+{
+    buf_t request = {0};
+    buf_field_bytes(&request, PB_CREDENTIAL_ADD_REQUEST_USER, slice_str(user));
+    credential_encode(&(credential_t){.tls_key = {tls}, .curve_key = {curve}},
+                      PB_CREDENTIAL_ADD_REQUEST_CREDENTIAL, &request);
+    return apply_buf(rig, OP_CREDENTIAL_ADD, &request);
+}
+
+static int list_credentials(void *context, slice_t name, slice_t row)
+{
+    auth_user_t user;
+    assert_int_equal(auth_user_decode(row, &user), 0);
+    for (size_t i = 0; i < user.credential_count; i++) {
+        buf_append(context, name.data, name.len);
+        buf_printf(context, "%d ", user.credentials[i].tls_key[0]);
+    }
+    auth_user_deinit(&user);
+    return 0;
+}
+
+static void expect_credentials(applier_rig_t *rig, const char *expected)
+{
+    buf_t found = {0};
+    assert_int_equal(mvcc_auth_each(kv_latest(rig_kv(rig)), AUTH_USER, list_credentials, &found),
+                     0);
+    buf_byte(&found, 0);
+    assert_string_equal((const char *)found.data, expected);
+    buf_deinit(&found);
+}
+
+TEST(only_another_secret_replaces_the_credentials)
+{
+    applier_rig_t *rig = rig_new(1000);
+    assert_int_equal(ASK(rig, OP_USER_ADD, {USER, "root"}, {HASHED, "c2VjcmV0"}), 0);
+    assert_int_equal(ASK(rig, OP_USER_ADD, {USER, "ada"}), 0);
+    secure(rig, 1);
+    expect_user(rig, "root", "secret", "root ");
+    assert_int_equal(add_credential(rig, "ada", 3, 3), 0);
+    assert_int_equal(ASK(rig, OP_CREDENTIAL_REVOKE, {2, "root"}), 0);
+    uint64_t before = revision(rig);
+    secure(rig, 1);
+    assert_int_equal(revision(rig), before);
+    assert_int_equal(ASK(rig, OP_AUTH_DISABLE, {0, NULL}), 0); /* by a member without the secret */
+    secure(rig, 1);
+    assert_int_equal(add_credential(rig, "ada", 4, 4), 0);
+    expect_credentials(rig, "ada3 ada4 root1 ");
+    secure(rig, 7);
+    expect_credentials(rig, "root7 root8 ");
+    rig_destroy(&rig);
+}
+
+TEST(credentials_are_unique_and_last_as_long_as_their_user)
+{
+    applier_rig_t *rig = rig_new(1000);
+    secure(rig, 1);
+    assert_int_equal(add_credential(rig, "ada", 3, 3), API_USER_NOT_FOUND);
+    assert_int_equal(ASK(rig, OP_USER_ADD, {USER, "ada"}), 0);
+    assert_int_equal(add_credential(rig, "ada", 2, 3), API_CREDENTIAL_EXISTS);
+    assert_int_equal(add_credential(rig, "ada", 3, 2), API_CREDENTIAL_EXISTS);
+    assert_int_equal(add_credential(rig, "ada", 3, 3), 0);
+    assert_int_equal(ASK(rig, OP_USER_CHANGE_PASSWORD, {USER, "ada"}, {3, "b3RoZXI="}), 0);
+    assert_int_equal(ASK(rig, OP_ROLE_ADD, {1, "r"}), 0);
+    assert_int_equal(ASK(rig, OP_USER_GRANT_ROLE, {USER, "ada"}, {ROLE, "r"}), 0);
+    assert_int_equal(ASK(rig, OP_ROLE_DELETE, {1, "r"}), 0);
+    assert_int_equal(ASK(rig, OP_CREDENTIAL_REVOKE, {1, ""}), API_CREDENTIAL_NOT_FOUND);
+    assert_int_equal(ASK(rig, OP_CREDENTIAL_REVOKE, {1, "0300000000000000"}, {2, "root"}),
+                     API_CREDENTIAL_NOT_FOUND);
+    assert_int_equal(ASK(rig, OP_CREDENTIAL_REVOKE, {1, "0100000000000000"}),
+                     API_CREDENTIAL_BUILT_IN);
+    expect_credentials(rig, "ada3 root1 root2 ");
+    assert_int_equal(ASK(rig, OP_USER_DELETE, {USER, "ada"}), 0);
+    assert_int_equal(ASK(rig, OP_USER_ADD, {USER, "ada"}), 0);
+    expect_credentials(rig, "root1 root2 ");
+    rig_destroy(&rig);
+}
+
+TEST(an_entry_has_no_effect_after_its_credential_is_revoked)
+{
+    applier_rig_t *rig = rig_new(1000);
+    secure(rig, 1);
+    rig->credential = "0200000000000000";
+    rig->auth_revision = revision(rig);
+    assert_int_equal(add_credential(rig, "root", 3, 3), 0);
+    assert_int_equal(ASK(rig, OP_CREDENTIAL_REVOKE, {1, rig->credential}), 0);
+    assert_int_equal(add_credential(rig, "root", 4, 4), API_CREDENTIAL_REFUSED);
+    assert_int_equal(put(rig, "a"), API_CREDENTIAL_REFUSED);
+    expect_credentials(rig, "root1 root3 ");
+    rig_destroy(&rig);
+}
+
+TEST(random_credentials_survive_encoding_and_cut_ones_are_rejected)
+{
+    prng_t prng = {1};
+    for (int round = 0; round < 200; round++) {
+        credential_t credential = {.expires_s = prng_next(&prng), .is_built_in = round % 2};
+        for (size_t i = 0; i < CREDENTIAL_KEY_BYTES; i++) {
+            credential.tls_key[i] = (uint8_t)prng_next(&prng);
+            credential.curve_key[i] = (uint8_t)prng_next(&prng);
+        }
+        buf_t wire = {0};
+        credential_encode(&credential, 1, &wire);
+        slice_t content = slice_skip(buf_slice(&wire), 2);
+        credential_t found;
+        assert_true(credential_decode(content, &found));
+        assert_memory_equal(&found, &credential, offsetof(credential_t, is_built_in) + 1);
+        content.len = (size_t)prng_below(&prng, 2 * (2 + CREDENTIAL_KEY_BYTES));
+        assert_false(credential_decode(content, &found));
+        buf_deinit(&wire);
+    }
 }
