@@ -72,7 +72,10 @@ static void explain_founder(const joiner_t *self, const joiner_contact_t *contac
                    "; %s has confirmed another restore: if you have given that up, " RESET_REMEDY,
                    contact->url);
     } else {
-        buf_printf(text, "; %s has not confirmed: check its log and its version", contact->url);
+        buf_printf(text,
+                   "; %s has not confirmed: check its version and its log, and if it has old "
+                   "data, " RESET_REMEDY,
+                   contact->url);
     }
     free(difference);
 }

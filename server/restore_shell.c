@@ -14,11 +14,14 @@
 #include "base/clock_shell.h"
 #include "base/xalloc.h"
 #include "messages/version.h"
+#include "server/node_secret_shell.h"
 #include "server/own_address_shell.h"
+#include "server/restore_report.h"
 #include "store/data_dir/data_dir_reset.h"
 #include "store/etcd/file_status.h"
 #include "store/etcd/import.h"
 #include "store/etcd/snapshot_file.h"
+#include "store/io/dir.h"
 
 /* The new revision must exceed all that clients have seen, including those after an earlier restore of the same backup.
  * Only the clock can tell, because every disk may be new. It counts 100,000 revisions a second since 2025, which for
@@ -32,12 +35,17 @@ typedef struct {
     bolt_t bolt;
     import_cfg_t import;
     imported_t imported;
+    node_secret_t secret;
+    buf_t credentials; /* the report on them */
 } restore_command_t;
 
 /* ---- checks that come before any change ---- */
 
 static char *check_member(const options_t *options)
 {
+    if (options->force_new_cluster) {
+        return xstrdup("a restore already creates a new cluster: remove --force-new-cluster");
+    }
     if (options->refuses_new) {
         return options_explain_refusal(options);
     }
@@ -66,8 +74,9 @@ static char *read_backup(restore_command_t *self)
     char *error = NULL;
     if (snapshot_file_check_hash(&self->file, &error) != 0 ||
         snapshot_file_database(&self->file, &self->bolt, &error) != 0) {
-        char *text = xasprintf("%s is not an intact snapshot, so nothing was changed: %s",
-                               self->options->restore_file, error);
+        char *text = xasprintf(
+            "%s is not an intact snapshot, so nothing was changed: %s", self->options->restore_file,
+            self->file.hash.len ? error : "it lacks the checksum that `snapshot save` appends");
         free(error);
         return text;
     }
@@ -95,7 +104,10 @@ static char *become_owner(const char *data_dir)
     }
     char *error = NULL;
     if (geteuid() == 0 && info.st_uid != 0) {
-        const struct passwd *user = getpwuid(info.st_uid);
+        struct passwd entry;
+        struct passwd *user = NULL; /* a user in a container may have no entry */
+        char strings[4096];
+        (void)getpwuid_r(info.st_uid, &entry, strings, sizeof strings, &user);
         if ((user ? initgroups(user->pw_name, info.st_gid) : setgroups(0, NULL)) != 0 ||
             setgid(info.st_gid) != 0 || setuid(info.st_uid) != 0) {
             error = xasprintf("cannot become the owner of %s: %s; run this command as user %u",
@@ -140,7 +152,12 @@ static char *replace_data(const options_t *options, data_dir_reset_cfg_t cfg)
 static char *fill(void *context, kv_t *kv)
 {
     restore_command_t *self = context;
-    return import_database(&self->bolt, &self->import, kv, &self->imported);
+    char *error = import_database(&self->bolt, &self->import, kv, &self->imported);
+    if (!error && restore_report_credentials(kv_latest(kv), self->secret.shared,
+                                             (uint64_t)time(NULL), &self->credentials) != 0) {
+        error = xstrdup("the users in the backup cannot be read; use another backup");
+    }
+    return error;
 }
 
 /* With --join, the member replaces this configuration at its first start, when it knows its addresses. */
@@ -173,6 +190,9 @@ static void print_summary(const restore_command_t *self)
     if (self->imported.has_auth) {
         puts("Users, passwords and roles are those of the backup: repeat any later changes.");
     }
+    if (self->credentials.len) {
+        fwrite(self->credentials.data, 1, self->credentials.len, stdout);
+    }
     puts(options->join.founders.count > 0
              ? "Run `quorald reset` on every other member that has data, then start all members."
              : "Start the member as usual.");
@@ -187,17 +207,25 @@ static char *run_restore(const options_t *options)
         return error;
     }
     error = become_owner(options->data_dir);
+    error = error ? error : node_secret_init(&self.secret, options);
     error = error ? error : read_backup(&self);
     error = error ? error : create_member(&self);
     if (!error) {
         print_summary(&self);
     }
+    buf_deinit(&self.credentials);
+    node_secret_deinit(&self.secret);
     snapshot_file_close(&self.file);
     return error;
 }
 
 static char *run_reset(const options_t *options)
 {
+    if (dir_is_missing(io_posix(), options->data_dir) &&
+        (!options->wal_dir || dir_is_missing(io_posix(), options->wal_dir))) {
+        printf("%s does not exist, so nothing was changed.\n", options->data_dir);
+        return NULL;
+    }
     char *error = become_owner(options->data_dir);
     error = error ? error : replace_data(options, (data_dir_reset_cfg_t){0});
     if (!error) {

@@ -3,6 +3,7 @@
 import json
 import os
 import pathlib
+import re
 import subprocess
 
 import pytest
@@ -10,6 +11,7 @@ import pytest
 from harness import membership, support
 from harness.client import Ctl
 from harness.cluster import BRISK
+from harness.secret_cluster import SecretCluster, read_credentials
 
 
 def run(member, *words, code=0):
@@ -39,11 +41,12 @@ def test_a_restore_waits_until_the_old_cluster_and_a_second_restore_are_gone(new
     first, second, third = cluster.members
     ctl = Ctl(build.ctl, first)
     backup = save(ctl, directory)
+    membership.synchronize(cluster)
     assert "stop the member first" in run(first, "restore", backup, code=1)
     membership.kill(cluster, first)
     run(first, "restore", backup)
     first.start(wait=False).wait_for_log("run `quorald reset` on each")
-    assert Ctl(build.ctl, second)("get", "later") == "later\n2\n"
+    assert Ctl(build.ctl, second)("get", "saved", "--consistency=s") == "saved\n1\n"  # it is not in conflict
 
     membership.kill(cluster, second, third)
     run(second, "restore", backup)
@@ -134,3 +137,41 @@ def test_reset_founders_wait_for_a_backup_and_join_it_although_it_has_authentica
     support.wait_until("all vote", lambda: Ctl(build.ctl, third, flags=["--user=root:pw"])("member", "list").count(
         ", false") == 3, interval=0.5)
     assert read(Ctl(build.ctl, first, flags=["--user=root:pw"]))[1] == 1
+
+
+@pytest.mark.parametrize("size", [1, pytest.param(3, marks=pytest.mark.hunt)])
+def test_a_restore_lists_the_credentials_that_it_makes_valid(build, directory, size):
+    cluster = SecretCluster(build.server, directory, size, BRISK, join=True).start()
+    backup = directory + "/backup.db"
+    root = Ctl(build.ctl, cluster.members[0], flags=["--credentials=" + cluster.credentials("root")])
+
+    def may_read(user):
+        ctl = Ctl(build.ctl, cluster.members[0], flags=["--credentials=" + cluster.credentials(user)])
+        return ctl.run("get", "/app/key", "--consistency=s").stdout == "/app/key\nvalue\n"
+
+    def restore():
+        cluster.stop()
+        for member in cluster.members:
+            run(member, "reset")
+        printed = run(cluster.members[0], "restore", backup)
+        cluster.start()
+        listed = dict(re.findall(r'^  "(.*)" (.*)$', printed, re.M))
+        valid = root("credentials", "list")
+        assert all(credential in valid for credential in listed.values())
+        return sorted(listed)
+
+    cluster.create("app", "--read=/app/")
+    cluster.administer("put", "/app/key", "value")
+    Ctl(build.ctl, cluster.leader(), flags=["--credentials=" + cluster.secret])("snapshot", "save", backup)
+    keys = read_credentials(cluster.secret)["cluster"]
+    for key in keys["curve_secret_key"], keys["ca_key"].splitlines()[1]:
+        assert key.encode() not in pathlib.Path(backup).read_bytes()
+    cluster.administer("credentials", "revoke", "app")
+    cluster.create("later", "--read=/app/")
+    assert restore() == ["app", "root"]
+    assert may_read("app") and not may_read("later")
+
+    os.rename(cluster.keys, cluster.keys + ".old")
+    cluster.init()
+    assert restore() == ["root"]
+    assert may_read("root") and "app" not in root("credentials", "list")

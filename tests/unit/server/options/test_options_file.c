@@ -101,6 +101,25 @@ TEST(test_file)
     options_deinit(&r.options);
 }
 
+TEST(a_command_reads_the_packaged_file_only_if_it_has_no_settings)
+{
+    char *argv[] = {(char[]){"quorald"}, (char[]){"reset"}, NULL};
+    char *variables[] = {NULL, (char[]){"QUORAL_DATA_DIR=/own"}, (char[]){"ETCD_LOG_LEVEL=warn"}};
+    const char *directories[] = {"/packaged", "/own", NULL};
+    file = slice_str("data-dir: /packaged");
+    for (size_t i = 0; i < 3; i++) {
+        options_t options = {0};
+        char *message = NULL;
+        int code =
+            options_parse(2, argv, (char *[]){variables[i], NULL}, read_file, &options, &message);
+        assert_int_equal(code, directories[i] ? 0 : 1);
+        if (directories[i]) {
+            assert_string_equal(options.data_dir, directories[i]);
+        }
+        options_deinit(&options);
+    }
+}
+
 TEST(durations_and_sizes_take_units)
 {
     result_of_t r = load(slice_str("grpc-keepalive-interval: 6h\n"
