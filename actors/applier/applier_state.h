@@ -71,6 +71,9 @@ typedef struct {
     bool is_own;          /* a member has proposed it by itself */
     msg_tokens_t *tokens; /* what the open span has done to them */
     size_t token_count, token_capacity;
+    /* With --secret, changes are flushed soon. The WAL learns of a commit only with the next entry, so a member that
+     * restarts without a quorum would otherwise admit a revoked key again. */
+    bool needs_flush;
 } users_t;
 
 /* ---- expiries.c: instances of services whose leases expire ---- */

@@ -478,6 +478,8 @@ int apply_auth(applier_t *self, const envelope_t *envelope, answer_t *answer)
             break;
         }
     }
+    self->users.needs_flush |=
+        rc == 0 && envelope->credential.len && envelope->op != OP_AUTHENTICATE;
     answer->error = rc > 0 ? (api_error_t)rc : API_NONE;
     return rc < 0 ? rc : 0;
 }

@@ -109,6 +109,7 @@ int apply_secure(applier_t *self, slice_t request, outbox_t *out)
                    LOG_FIELDS(log_u64("credentials", dropped)));
     }
     self->users.state.is_enabled = true;
+    self->users.needs_flush = true;
     users_note_tokens(self, TOKENS_OF_ALL, slice(NULL, 0), slice(NULL, 0));
     return rc ? rc : users_bump_revision(self);
 }

@@ -20,6 +20,9 @@ static bool is_compacted(const applier_t *self)
 
 static uint64_t due_us(const applier_t *self)
 {
+    if (self->users.needs_flush) {
+        return self->next_flush_us;
+    }
     uint64_t entries = mvcc_current(self->mvcc)->applied_index - self->flush_asked;
     bool is_large = self->unflushed_bytes >= LIMIT_FLUSH_BYTES || self->has_unflushed_parts;
     if (entries < self->cfg.flush_entries && !is_large && !is_compacted(self)) {
@@ -44,6 +47,7 @@ void flush_step(applier_t *self, uint64_t now_us, outbox_t *out)
     self->unflushed_bytes = 0;
     self->compacted_rows = 0;
     self->has_unflushed_parts = false;
+    self->users.needs_flush = false;
     self->next_flush_us = now_us + INTERVAL_US;
     self->flush_due_us = DEADLINE_NONE;
     msg_t *msg = msg_new(MSG_FLUSH);

@@ -146,6 +146,24 @@ api_status_t api_status(const api_t *self)
     return self->status;
 }
 
+bool api_has_secret(const api_t *self)
+{
+    (void)self;
+    return false;
+}
+
+bool api_awaits_secret(const api_t *self)
+{
+    return api_has_secret(self);
+}
+
+api_error_t api_check_key(const api_t *self, const bytes_t *common_name)
+{
+    (void)self;
+    (void)common_name;
+    return API_NONE;
+}
+
 bool api_enforces_users(const api_t *self)
 {
     return self->has_users;

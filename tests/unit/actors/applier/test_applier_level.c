@@ -98,10 +98,11 @@ TEST(a_level_of_a_later_version_stops_the_applier)
     applier_rig_t *rig = rig_new(1000);
     add_raise(rig, FEATURE_LEVEL + 1);
     rig_send(rig);
-    assert_string_equal(outbox_fatal_text(rig->test.outbox),
-                        "entry 1 of term 3 raises the cluster's feature level above 10, the highest "
-                        "that this version supports: "
-                        "run a newer version; no further entries are applied");
+    assert_string_equal(
+        outbox_fatal_text(rig->test.outbox),
+        "entry 1 of term 3 raises the cluster's feature level above 10, the highest "
+        "that this version supports: "
+        "run a newer version; no further entries are applied");
     assert_int_equal(level_of(rig), 0);
     rig_destroy(&rig);
 }
@@ -121,7 +122,7 @@ TEST(a_store_of_a_later_version_is_refused)
     assert_true(mvcc_new(&mvcc, kv, &error) < 0);
     assert_string_equal(error,
                         "the store is at feature level 11, but this version only supports up "
-                        "to 9: run a newer version");
+                        "to 10: run a newer version");
     free(error);
     kv_close(&kv);
 }

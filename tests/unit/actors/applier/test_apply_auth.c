@@ -582,3 +582,27 @@ TEST(random_credentials_survive_encoding_and_cut_ones_are_rejected)
         buf_deinit(&wire);
     }
 }
+
+/* Lets two seconds pass, and returns true if the applier asks for a flush. */
+static bool flushes_soon(applier_rig_t *rig)
+{
+    bool flushes = false;
+    actor_id_t to = ACTOR_NONE;
+    rig->test.now_us += 2000000;
+    core_test_flush(&rig->test);
+    for (msg_t *msg = NULL; (msg = core_test_take(&rig->test, &to)); msg_free(&msg)) {
+        flushes |= msg->kind == MSG_FLUSH;
+    }
+    return flushes;
+}
+
+TEST(a_revocation_is_flushed_so_that_a_restart_cannot_undo_it)
+{
+    applier_rig_t *rig = rig_new(1000);
+    secure(rig, 1);
+    rig->credential = "0100000000000000";
+    assert_int_equal(ASK(rig, OP_CREDENTIAL_REVOKE, {2, "root"}), 0);
+    assert_true(flushes_soon(rig));
+    assert_false(flushes_soon(rig));
+    rig_destroy(&rig);
+}
