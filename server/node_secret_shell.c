@@ -13,6 +13,7 @@
 #include "net/pem/pem.h"
 #include "net/tls/tls_key_hash.h"
 #include "net/zmtp/curve_certificate.h"
+#include "store/data_dir/data_dir_join.h"
 
 /* A Kubernetes node can have an address for each service in its cluster. */
 enum { INTERFACE_ADDRESSES_MAX = 32 };
@@ -99,6 +100,40 @@ void node_secret_deinit(node_secret_t *self)
     free(self->shared);
     self->shared = NULL;
     tls_ca_destroy(&self->ca);
+}
+
+/* ---- the data directory ---- */
+
+static bool authenticates_peers(const options_t *options)
+{
+    bool has_tls = *options->peer_tls.ca && !options->peer_tls.is_auto;
+    for (size_t i = 0; i < options->listen_peer.count; i++) {
+        has_tls = has_tls && url_is_encrypted(&options->listen_peer.items[i]);
+    }
+    return has_tls || options->peer_curve_secret_key;
+}
+
+/* The store cannot decide this: it may be damaged, or come from an open cluster's backup. */
+char *node_secret_guard_data(const options_t *options, const data_dir_t *dir)
+{
+    bytes_t *note = NULL;
+    char *error = NULL;
+    if (data_dir_read_note(dir, NOTE_SECURED, &note, &error) != 0) {
+        return error;
+    }
+    bool is_marked = note != NULL;
+    bytes_unref(&note);
+    if (options->secret_path && !is_marked) {
+        return data_dir_save_note(dir, NOTE_SECURED, slice_str(""), &error) != 0 ? error : NULL;
+    }
+    if (options->secret_path || !is_marked || authenticates_peers(options)) {
+        return NULL;
+    }
+    return xasprintf("this member was secured with --secret, which is now missing, so anyone "
+                     "could read and change its data through the peer port. Set --secret again, "
+                     "or use peer TLS (--peer-trusted-ca-file and only https listen URLs) or peer "
+                     "CURVE. To run it unprotected, delete %s/member/SECURED",
+                     options->data_dir);
 }
 
 /* ---- names ---- */

@@ -444,7 +444,8 @@ static char *assemble(node_t *self)
     error = error ? error : node_secret_init(&self->secret, self->options);
     error = error ? error : start_curve(self);
     if (!error && data_dir_lock(&self->dir, io_posix(), &dir, &error) == 0) {
-        error = node_tls_open(self->options, self->log, &self->tls);
+        error = node_secret_guard_data(self->options, self->dir);
+        error = error ? error : node_tls_open(self->options, self->log, &self->tls);
         error = error ? error
                       : node_tls_open_relay(self->options, self->secret.ca, self->log,
                                             &self->metrics[ACTOR_NONE], &self->peer_relay);

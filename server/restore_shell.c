@@ -134,6 +134,7 @@ static char *replace_data(const options_t *options, data_dir_reset_cfg_t cfg)
     (void)strftime(name, sizeof name, "before-%Y%m%dT%H%M%SZ", gmtime_r(&now, &utc));
     cfg.name = name;
     char *aside = NULL;
+    error = error || !cfg.restore ? error : node_secret_guard_data(options, dir);
     error = error ? error : data_dir_reset(dir, &cfg, &aside);
     if (!error && aside) {
         printf("Moved the previous data to %s", aside);

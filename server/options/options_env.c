@@ -123,6 +123,8 @@ static int check_variable(const flag_set_t *flags, const char *variable, options
         if (!is_for_clients(full)) {
             options_note(self, LEVEL_WARN, "unrecognized environment variable", fields);
         }
+    } else if (flag == FLAG_SECRET && !*value && !flags->values[flag].is_set) {
+        code = fail(self, "QUORAL_SECRET is empty: give the path of the cluster secret", full);
     } else if (*value && flags->values[flag].is_set) {
         code = fail(self,
                     "conflicting environment variable is shadowed by corresponding command-line "

@@ -137,9 +137,9 @@ static void put_duration(config_reader_t *self, flag_t flag, const char *key, co
 static void on_scalar(config_reader_t *self, flag_t flag, const char *key)
 {
     const char *text = self->event.text;
-    /* `name: ""` sets an empty name instead of keeping the default. */
+    /* `name: ""` sets an empty name instead of keeping the default. An empty `secret` is an error. */
     bool is_empty_name = flag == FLAG_NAME && !self->event.is_plain && *text == '\0';
-    if (is_null(&self->event) && !is_empty_name) {
+    if (is_null(&self->event) && !is_empty_name && flag != FLAG_SECRET) {
         return;
     }
     if (flag == FLAG_V2_DEPRECATION) { /* etcd checks this value only on the command line */

@@ -12,7 +12,8 @@ static const char *const files[NOTE_COUNT] = {[NOTE_PROMISE] = "PROMISE",
                                               [NOTE_SMALLEST_BUDGET] = "SMALLEST_BUDGET",
                                               [NOTE_RESTORED] = "RESTORED",
                                               [NOTE_UNCONFIRMED] = "UNCONFIRMED",
-                                              [NOTE_RESETTING] = "RESETTING"};
+                                              [NOTE_RESETTING] = "RESETTING",
+                                              [NOTE_SECURED] = "SECURED"};
 
 /* No valid note is this long. A longer file is read in part, and its user rejects it. */
 enum { NOTE_BYTES_MAX = 1 << 20 };

@@ -87,8 +87,8 @@ static char *choose_name(const data_dir_t *self, const char *wanted, slice_t beg
 /* Markers such as CONFLICT and SHORT_LOG describe the old data, so they move with it. */
 static bool belongs_to_data(const char *name)
 {
-    static const char *const staying[] = {"LOCK", "wal", STAGING_DIR, "RESETTING",
-                                          "EARLIER_CLUSTER"};
+    static const char *const staying[] = {
+        "LOCK", "wal", STAGING_DIR, "RESETTING", "EARLIER_CLUSTER", "SECURED"};
     for (size_t i = 0; i < sizeof staying / sizeof *staying; i++) {
         if (strcmp(name, staying[i]) == 0) {
             return false;

@@ -84,6 +84,9 @@ def test_mistakes_stop_the_member_before_it_has_data(network, build, directory):
     assert "a client's credentials" in refusal("--secret=root.creds")
     assert "No such file" in refusal(QUORAL_SECRET="missing")
     assert "--secret is empty" in refusal("--secret=")
+    assert "is empty" in refusal(QUORAL_SECRET="")
+    assert "is empty" in refusal("--config-file", saved("secret:\n"))
+    assert "with --secret" in refusal(secret, "--max-feature-level=9")
     assert "not its content" in refusal(QUORAL_SECRET=text)
     assert "cut off" in refusal("--secret", saved(text[:-9]))
     assert "set `secret` in file" in refusal(secret, "--config-file", saved("name: a\n"))
@@ -174,6 +177,44 @@ def test_certificates_are_renewed_when_the_clock_moves_either_way(build, directo
         end = run("openssl", "x509", "-noout", "-enddate", input=certificate).stdout.strip().removeprefix("notAfter=")
         assert round((ssl.cert_time_to_seconds(end) - time.time()) / YEAR_S) == years + 1
         cluster.add("r%d" % years, "--replica")  # needs valid peer certificates in both directions
+
+
+def test_neither_an_open_backup_nor_a_forgotten_secret_opens_a_member(build, directory, new_member):
+    def is_refused(*words):
+        done = run(*without_secret, *words, env=member.environment())
+        return done.returncode == 1 and "--secret, which is now missing" in done.stderr
+
+    def ctl(*words):
+        done = run(build.ctl, "--endpoints=" + member.url, "--command-timeout=%ds" % support.PATIENCE_S, *words)
+        return done.stdout + done.stderr
+
+    os.chdir(directory)
+    run(build.utl, "init")
+    member = new_member()
+    ctl("put", "key", "kept")
+    ctl("snapshot", "save", "open.db")
+    member.stop()
+    without_secret, flags = member.command(), member.extra
+    member.url_scheme = "https"
+    member.extra = flags + ["--secret=cluster.secret", "--advertise-client-urls=" + member.url]
+    assert run(*member.command(), "restore", "open.db", env=member.environment()).returncode == 0
+    assert is_refused() and is_refused("restore", "open.db")
+    os.remove(member.data_dir + "/member/SECURED")  # a start must create it too
+
+    member.start()
+    ctl("--credentials=root.creds", "credentials", "create", "app", "--read=/app/")
+    assert "permission denied" in ctl("--credentials=app.creds", "get", "key")
+    member.stop()
+    run(build.utl, "certificates", "m=127.0.0.1", "--clients=root")
+    own = [side + flag.replace("=", "-file=certificates/m/") for side in ("--", "--peer-")
+           for flag in ("cert=member.crt", "key=member.key", "trusted-ca=ca.crt")] + ["--client-cert-auth"]
+    listen = "--listen-peer-urls=" + member.listen_peer_url
+    assert is_refused() and is_refused(listen, "--peer-auto-tls")
+    assert is_refused(listen + "," + member.listen_peer_url.replace("https:", "http:"), *own)
+
+    member.extra = flags + own
+    member.start()
+    assert "kept" in ctl("--credentials=certificates/root", "get", "key")
 
 
 # ---- clusters ----
