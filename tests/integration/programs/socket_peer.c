@@ -211,6 +211,7 @@ int main(int argc, char **argv)
                                        .zone = text("zone"),
                                        .secret_key = text("secret_key"),
                                        .concurrency = (size_t)number("concurrency"),
+                                       .secure = number("secure"),
                                        .no_signals = number("no_signals")};
     zsock_t *sock = strcmp(argv[2], "serve") == 0 ? NULL : new_socket(argv[3]);
     bool ok = !sock ? quoral_serve(client, &service, &options, echo)

@@ -33,13 +33,13 @@ OK, FAILED, BUSY, REJECTED, READY = range(1, 6)
 NO_DEADLINE = 2**32 - 1
 
 
-def scenario(callers=ALL, workers=ALL, also_in_ci=()):
+def scenario(callers=ALL, workers=ALL, also_in_ci=(), only_c_in_ci=False):
     """Runs a test for each pair. Python is slow to start, so CI runs it only against C, and the hunt runs the rest."""
     def marks(pair):
         if set(pair) <= {"c", *SOCKET}:
             return [pytest.mark.asan, pytest.mark.tsan(tcp=True)]
         is_rare = all("python" in kind for kind in pair) or any(kind.endswith(("asyncio", "@0.12.0")) for kind in pair)
-        return [pytest.mark.hunt] if is_rare and pair not in also_in_ci else []
+        return [pytest.mark.hunt] if (is_rare or only_c_in_ci) and pair not in also_in_ci else []
 
     return pytest.mark.parametrize("service", [pytest.param(pair, id="%s-to-%s" % pair, marks=marks(pair))
                                                for pair in itertools.product(callers, workers)], indirect=True)

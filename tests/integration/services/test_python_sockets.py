@@ -334,6 +334,15 @@ def test_follower_logs_why_no_instance_is_usable(client, monkeypatch, caplog):
         wait_until(why, lambda: "the socket that follows %s: %s" % (name, why) in caplog.text)
 
 
+def test_only_serve_and_pools_support_secured_workers(client, caplog):
+    client.put("/services/prices/a", '{"address":"tcp://127.0.0.1:1","curve_key":"%s"}' % ("0" * 40))
+    client.put("/services/prices/b", '{"address":"tcp://127.0.0.1:2"}')
+    update_until(client.connect(new_socket(zmq.SUB), "prices"), "tcp://127.0.0.1:2")
+    assert "it is a secured worker; use a pool" in caplog.text
+    with pytest.raises(TypeError, match=r"an option of serve\(\) only"):
+        client.bind(new_socket(zmq.PUB), "prices", bind=LOCAL, secure=True)
+
+
 def test_receiver_loses_nothing_that_a_departed_instance_had_sent(client, monkeypatch, caplog):
     monkeypatch.setattr("quoral._follower.CHECK_INTERVAL", 0.001)
     monkeypatch.setattr("quoral._follower.NEGLECT", 0)

@@ -168,6 +168,9 @@ def test_push_follows_filter_and_zone_through_a_kill_and_a_cluster_restart(build
     far.expect("^got ")
     service.put(service.prefix + "bad", json.dumps({"address": "udp://\n", "metadata": {"version": "2", "zone": "b"}}))
     pusher.expect(r'^log cannot connect to an instance of \S+ at "udp://\?": it does not start with tcp:// or ipc://$')
+    service.put(service.prefix + "bad", json.dumps({"address": other_version.address, "curve_key": "0" * 40,
+                                                    "metadata": {"version": "2", "zone": "b"}}))
+    pusher.expect("it is a secured worker; use a pool$")
     expect_new(far, "^got ")
     assert not received(other_version)
 
@@ -304,6 +307,7 @@ def test_no_signals_leaves_the_default_action(service):
     (("serve", zmq.REP, LOOPBACK, "ttl_s=-1"), "ttl_s is -1"),
     (("serve", zmq.REP, LOOPBACK, "concurrency=1025"), "concurrency must be at most 1024"),
     (("work", zmq.REP, LOOPBACK, "concurrency=2"), "options of quoral_serve only"),
+    (("work", zmq.REP, LOOPBACK, "secure=1"), "options of quoral_serve only"),
 ])
 def test_invalid_arguments_are_explained(service, arguments, message):
     program = service.peer(*arguments)

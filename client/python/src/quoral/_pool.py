@@ -14,7 +14,8 @@ from typing import Callable, List, Optional, Tuple
 
 from ._filter import Filter
 from ._fleet import Event
-from ._pool_wire import BUSY, FAILED, FALLBACK, INVITED, LAST, PLAIN, READY, REJECTED, RETRY, parse_reply, request_header
+from ._pool_wire import (BUSY, FAILED, FALLBACK, INVITED, LAST, PLAIN, READY, REJECTED, RETRY, parse_reply,
+                         request_header)
 from ._pool_workers import CONNECTED, CONNECTING, IDLE, Worker, Workers
 from ._stats import Stats
 from .errors import Code, Error

@@ -41,7 +41,7 @@ def handle(job, *rest):
     elif job == b"remaining":
         return "%d" % min(quoral.remaining_time() * 1000, 2**32 - 1)
     elif job == b"caller":
-        return str(quoral.caller())
+        job = str(quoral.caller())
     elif job == b"stats":
         return "%d %d %d %d %d" % (STATS.requests, STATS.errors, STATS.retries, STATS.refusals,
                                    STATS.queue_seconds * 1e6)

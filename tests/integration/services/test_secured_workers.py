@@ -1,0 +1,298 @@
+"""One table of scenarios for secured workers and their callers, in all languages (docs/internals/security.md)."""
+
+import json
+import pathlib
+import signal
+
+import pytest
+import zmq
+from zmq.utils.monitor import recv_monitor_message
+
+from harness import released, support
+from harness.secret_cluster import read_credentials
+from harness.support import wait_until
+from services.curve_dealer import request_with_user_id
+from services.pool_programs import Launcher, Service, new_socket
+from services.test_pool_scenarios import NO_DEADLINE, REJECTED, REPLY, REQUEST, SOCKET, scenario
+from services.world import World
+
+DENIED = "failed 7 0 quoral: not sent: "
+WARNING = "accepts any caller"
+
+
+class SecuredService(Service):
+    """Its programs run as users of their own, with only the right to serve or to call."""
+
+    def __init__(self, *arguments):
+        super().__init__(*arguments)
+        self.members = self.world.members
+        self.server, self.client = self.user("--serve"), self.user("--call")
+
+    def user(self, flag, value=None):
+        name = self._unique("user")
+        self.members.create(name, flag, value or self.name)
+        return name
+
+    def revoke(self, user):
+        self.members.administer("credentials", "revoke", user)
+
+    def caller(self, user=None, **options):
+        return super().caller(credentials=self.members.credentials(user or self.client), **options)
+
+    def open_worker(self, user=None, **options):
+        return self.worker(credentials=self.members.credentials(user or self.server), **options)
+
+    def secured_worker(self, user=None, **options):
+        return self.open_worker(user, secure=1, **options)
+
+    def keys(self, user):
+        fields = read_credentials(self.members.credentials(user))
+        return fields["curve_public_key"].encode(), fields["curve_secret_key"].encode()
+
+    def dial(self, instance, user):
+        """Returns a plain DEALER, and the ZAP status of its handshake."""
+        socket = new_socket(zmq.DEALER)
+        socket.curve_serverkey = instance["curve_key"].encode()
+        socket.curve_publickey, socket.curve_secretkey = self.keys(user) if user else zmq.curve_keypair()
+        event = connect(socket, instance, zmq.EVENT_HANDSHAKE_FAILED_AUTH)
+        return socket, 200 if event["event"] == zmq.EVENT_HANDSHAKE_SUCCEEDED else event["value"]
+
+
+@pytest.fixture(scope="module")
+def launcher(build, new_cluster):
+    return Launcher(World(build, new_cluster(size=1, secret=True)))
+
+
+@pytest.fixture
+def service(launcher, request):
+    return SecuredService(launcher, *request.param)
+
+
+def connect(socket, instance, failure):
+    """Returns the event that ends the handshake."""
+    with socket.get_monitor_socket(zmq.EVENT_HANDSHAKE_SUCCEEDED | failure) as monitor:
+        monitor.rcvtimeo = socket.rcvtimeo
+        socket.connect(instance["address"])
+        try:
+            return recv_monitor_message(monitor)
+        finally:
+            socket.disable_monitor()
+
+
+def registered(worker):
+    return wait_until("the worker is registered", worker.registration)
+
+
+def status_of(socket, name):
+    """Sends a request as a pool does. Returns the reply's status and code."""
+    socket.send_multipart([REQUEST.pack(b"QRP1", 0, 0, 9, 1, NO_DEADLINE, len(name)) + name.encode(), b"", b"hello"])
+    return REPLY.unpack(socket.recv_multipart()[0])[1:3]
+
+
+def wait_for_result(caller, text, **options):
+    wait_until("a result has %r" % text, lambda: text in caller.request("hello", **options), interval=0.1)
+
+
+@scenario(also_in_ci=[("c", "asyncio")])
+def test_callers_are_served_as_their_users_until_they_are_revoked(service):
+    worker, caller = service.secured_worker(), service.caller()
+    assert caller.request("caller two three") == "ok %s|two|three" % service.client
+    newcomer = service.user("--call")
+    other = service.caller(newcomer, secure=1)
+    assert other.request("caller") == "ok " + newcomer  # without waiting for the periodic refresh
+
+    service.revoke(service.client)
+    wait_for_result(caller, DENIED)
+    caller.send(*["denied"] * 20)
+    assert all(result.startswith(DENIED) for result in caller.receive(20))
+    assert other.request("caller") == "ok " + newcomer
+    assert "denied" not in worker.started() and WARNING not in worker.program.read()
+
+
+@scenario(only_c_in_ci=True)
+def test_access_follows_the_role(service):
+    reader = service.user("--read", "/")
+    worker, caller = service.secured_worker(concurrency=2), service.caller(reader)
+    assert caller.request("denied").startswith(DENIED)
+    service.members.administer("user", "grant-role", reader, service.client)
+    wait_for_result(caller, "ok hello")
+    assert caller.request("caller") == "ok " + reader and worker.started() == ["caller"]
+
+
+@pytest.mark.hunt
+@scenario()
+def test_open_connection_regains_access(service):
+    caller = service.caller()
+    caller.reach(service.secured_worker())
+    for command, result in (("revoke-role", DENIED), ("grant-role", "ok hello")):
+        service.members.administer("user", command, service.client, service.client)
+        wait_for_result(caller, result)
+
+
+@scenario(callers=SOCKET)
+def test_only_the_key_identifies_a_caller(service):
+    worker = service.secured_worker()
+    instance, root_key = registered(worker), service.keys("root")[0]
+    assert connect(new_socket(zmq.DEALER), instance, zmq.EVENT_DISCONNECTED)["event"] == zmq.EVENT_DISCONNECTED
+    for user in (None, service.server, service.user("--call", service.name + "x")):
+        assert service.dial(instance, user)[1] == 400
+    for user in (service.client, "root"):
+        assert request_with_user_id(instance, service.keys(user), root_key, b"caller") == user.encode()
+
+
+@scenario(callers=SOCKET)
+def test_queued_requests_of_a_revoked_caller_do_not_start(service):
+    worker = service.secured_worker()
+    socket, _ = service.dial(registered(worker), service.client)
+    for job in (b"hold", b"queued"):
+        socket.send_multipart([b"", job])
+    worker.wait_for_start("hold")
+    assert status_of(socket, service.name)[0] != REJECTED  # so the worker has read both
+    service.revoke(service.client)
+    assert service.dial(registered(worker), None)[1] == 400  # which takes a refresh
+    socket.send_multipart([b"", b"late"])
+    assert status_of(socket, service.name) == (REJECTED, 7)
+    worker.release()
+    assert socket.recv_multipart() == [b"", b"hold"]
+    assert status_of(socket, service.name) == (REJECTED, 7)
+    other, _ = service.dial(registered(worker), "root")
+    other.send_multipart([b"", b"last"])
+    assert other.recv_multipart() == [b"", b"last"] and worker.started() == ["hold", "last"]
+
+
+@scenario(callers=SOCKET, only_c_in_ci=True)
+def test_worker_needs_the_right_to_serve(service):
+    impostor, worker = service.secured_worker(service.client), service.secured_worker()
+    assert service.dial(registered(worker), service.client)[1] == 200
+    service.revoke(service.server)
+    for program in (impostor.program, worker.program):
+        assert program.wait() != 0 and "needs a valid credential with --serve" in program.read()
+    assert "permission denied" in service.members.ctl("put", impostor.key, '{"address":"a:1"}', user=service.client)[1]
+    assert not impostor.registration()
+
+
+@pytest.mark.hunt
+@scenario(callers=SOCKET)
+def test_worker_has_no_aliases(service):
+    address, alias = "tcp://127.0.0.1:%d" % support.free_ports(1)[0], service.name + "-alias"
+    worker = service.secured_worker("root", bind=address, alias=alias, alias_address=address)
+    assert status_of(service.dial(registered(worker), service.client)[0], alias) == (REJECTED, 0)
+
+
+@scenario(only_c_in_ci=True)
+def test_worker_restarts_on_its_port(service):
+    """The crashed instances stay registered, with their keys."""
+    address, caller, keys = "tcp://127.0.0.1:%d" % support.free_ports(1)[0], service.caller(), set()
+    for start, user in ((service.open_worker, None), *[(service.secured_worker, service.client)] * 2):
+        worker = start(bind=address)
+        assert caller.request("caller", idempotent=True) == "ok %s" % user
+        keys.add(worker.registration().get("curve_key"))
+        worker.program.signal(signal.SIGKILL)
+        worker.program.wait()
+    assert len(keys) == 3
+
+
+@scenario(only_c_in_ci=True, also_in_ci=[("python", "python")])
+def test_caller_can_insist_on_secured_workers(service):
+    worker, caller = service.open_worker(), service.caller(secure=1)
+    wait_for_result(caller, "is secured", timeout_ms=50)
+    for number, key in enumerate(("", 7, "short", " " * 40, "#" * 40, "é" * 20)):
+        service.world.put("%s-%d" % (worker.key, number), json.dumps({"address": worker.address(), "curve_key": key}))
+    wait_for_result(caller, "its curve_key is not 40 characters of Z85", timeout_ms=50)
+    secured = caller.reach(service.secured_worker())
+    service.wait_for_announcement()
+    secured.terminate()
+    assert secured.program.wait() == 0
+    worker.program.expect(WARNING + ".* secure")
+    assert "started" not in worker.program.read() and worker.program.read().count(WARNING) == 1
+
+
+@scenario(callers=SOCKET, only_c_in_ci=True)
+def test_key_is_listed_and_survives_a_drain(service):
+    signaled, drained = workers = service.secured_worker(), service.secured_worker()
+    keys = [registered(worker)["curve_key"] for worker in workers]
+    ctl, root = service.world.ctl, "--credentials=" + service.members.credentials("root")
+    native = "--native-endpoints=" + service.members.native
+    signaled.terminate()
+    ctl(root, "service", "drain", service.name, drained.key.rpartition("/")[2], native)
+    wait_until("both drain", lambda: all(worker.registration()["state"] == "draining" for worker in workers))
+    listed = service.world.service_json("list", service.name, root)
+    assert [instance["curve_key"] for instance in listed] == keys
+    assert ctl(root, "service", "list", service.name, native).count(" curve_key=") == 2
+
+
+@scenario(only_c_in_ci=True)
+def test_known_callers_are_served_during_an_outage(service):
+    caller, member = service.caller(), service.members.members[0]
+    instance = registered(caller.reach(service.secured_worker()))
+    service.members.disconnect()
+    member.stop()
+    try:
+        late = service.secured_worker()
+        assert service.dial(instance, None)[1] == 500  # so a refresh has failed
+        assert service.dial(instance, service.client)[1] == 200
+        assert caller.request("caller") == "ok " + service.client
+    finally:
+        member.start()
+    caller.reach(late)
+    service.revoke(service.client)
+    assert service.dial(instance, None)[1] == service.dial(instance, service.client)[1] == 400
+
+
+@pytest.mark.hunt
+@scenario(callers=["%s@%s" % (language, released.NEWEST) for language in ("c", "python")], workers=["c"])
+def test_released_pool_keeps_using_the_open_workers(service):
+    directory = service.members.credentials(service.client) + ".d"
+    service.members.administer("credentials", "export", service.members.credentials(service.client), directory)
+    secured, caller = service.secured_worker(), Service.caller(service, credentials=directory)
+    registered(secured)
+    service.open_worker()
+    assert {caller.request("caller") for _ in range(5)} == {"ok None"}
+
+
+@pytest.mark.hunt
+@scenario(callers=["c"], workers=["c", "python"])
+def test_largest_request_fits(service):
+    service.secured_worker()
+    assert service.caller().request("large #%d" % ((64 << 20) - 5)) == "ok large|#%d" % ((64 << 20) - 5)
+
+
+@pytest.mark.hunt
+@scenario(callers=SOCKET)
+def test_worker_outlasts_callers_that_leave_during_their_handshakes(service):
+    """More handshakes wait than the worker holds. The member is paused, so each waits until a refresh times out."""
+    instance, process = registered(service.secured_worker()), service.members.members[0].process
+    assert service.dial(instance, service.client)[1] == 200
+    process.send_signal(signal.SIGSTOP)
+    try:
+        strangers = new_socket(zmq.ROUTER)  # unlike a DEALER, it can connect to one address many times
+        strangers.curve_serverkey = instance["curve_key"].encode()
+        strangers.curve_publickey, strangers.curve_secretkey = zmq.curve_keypair()
+        for _ in range(600):
+            strangers.connect(instance["address"])
+        assert service.dial(instance, None)[1] == 500
+        assert service.dial(instance, service.client)[1] == 200
+        strangers.close(0)
+    finally:
+        process.send_signal(signal.SIGCONT)
+    wait_until("the worker checks new keys again", lambda: service.dial(instance, None)[1] == 400)
+
+
+@pytest.mark.parametrize("kind", ["c", pytest.param("python", marks=pytest.mark.hunt)])
+def test_secure_needs_a_cluster_secret(build, new_cluster, kind):
+    keys = support.scratch("keys")
+    public, secret = zmq.curve_keypair()
+    flags = ["--native-curve-secret-key=%s/native_secret" % keys, "--native-curve-allowed-keys=" + keys]
+    for name, lines in (("native-server", ""), ("native_secret", '    secret-key = "%s"\n' % secret.decode())):
+        path = pathlib.Path(keys, name)
+        path.touch(0o600)
+        path.write_text('curve\n    public-key = "%s"\n%s' % (public.decode(), lines), encoding="ascii")
+    service = Service(Launcher(World(build, new_cluster(*flags, size=1, zeromq=True))), kind, kind)
+    for options, error in (({}, "credentials for a cluster that runs with --secret"),
+                           ({"credentials": keys}, "needs a cluster that runs with --secret"),
+                           ({"secret_key": secret.decode()}, "secure cannot be combined with secret_key")):
+        worker = service.worker(secure=1, **options)
+        assert worker.program.wait() != 0 and error in worker.program.read()
+    caller = service.caller(secure=1)
+    caller.send("job")
+    caller.program.expect("credentials for a cluster that runs with --secret")
