@@ -59,7 +59,7 @@ QUORAL_API void quoral_answer_fail(quoral_answer_t *self, quoral_code_t code, co
 QUORAL_API uint32_t quoral_answer_remaining_ms(const quoral_answer_t *self);
 
 /* Returns the name of the user who sent the request, which is valid until the handler returns. Returns NULL unless the
- * worker has the option `secure`. */
+ * worker has the option `secure`. Returns NULL if `self` is NULL. */
 QUORAL_API const char *quoral_answer_caller(const quoral_answer_t *self);
 
 /* The registration of a socket that the application runs. The library touches the socket only inside the functions
