@@ -15,14 +15,19 @@ static inline void begin(api_rig_t *rig)
     mvcc_entry_begin(rig->mvcc, ++rig->index, RIG_TERM, 0);
 }
 
-/* Enables authentication at this auth revision. */
-static inline void commit(api_rig_t *rig, uint64_t revision)
+/* Enables authentication at this auth revision, without telling the gateway. */
+static inline void commit_silently(api_rig_t *rig, uint64_t revision)
 {
     auth_state_t state = {.is_enabled = true, .revision = revision};
     assert_int_equal(mvcc_auth_set_state(rig->mvcc, &state), 0);
     mvcc_entry_end(rig->mvcc);
     assert_int_equal(mvcc_commit(rig->mvcc), 0);
     rig->users_index = rig->index;
+}
+
+static inline void commit(api_rig_t *rig, uint64_t revision)
+{
+    commit_silently(rig, revision);
     api_rig_applied(rig);
 }
 
@@ -49,6 +54,18 @@ static inline void answer_lease(api_rig_t *rig, const msg_lease_ask_t *ask)
         msg->u.lease_answer.id_count = 1;
     }
     core_test_send(&rig->core, ACTOR_LEASE, &msg);
+}
+
+static inline void send_watch_item(api_rig_t *rig, uint64_t call, watch_item_type_t type)
+{
+    msg_t *msg = msg_new(MSG_WATCH_OUT);
+    msg->u.watch_out.items = xcalloc(1, sizeof(watch_item_t));
+    msg->u.watch_out.count = 1;
+    msg->u.watch_out.items[0] = (watch_item_t){.type = type, .stream = call, .revision = 5};
+    if (type == WATCH_ITEM_EVENTS) {
+        msg->u.watch_out.items[0].events = bytes_new("\x5a\0", 2);
+    }
+    core_test_send(&rig->core, ACTOR_WATCH, &msg);
 }
 
 static inline size_t answer(api_rig_t *rig, const msg_t *asked)

@@ -236,7 +236,9 @@ static void filter(exchange_t *x)
 
 static void filter_metrics(exchange_t *x)
 {
-    (void)redirect(x);
+    if (!redirect(x) && x->is_secure) {
+        (void)refuse_key(x, x->client_name);
+    }
 }
 
 static void add(pages_t *self, const char *path, uint32_t methods, void (*step)(exchange_t *x),

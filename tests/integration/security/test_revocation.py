@@ -32,10 +32,10 @@ class Holder:
         self.session = Client(member.native, curve=(self.keys[:2], self.keys[2]))
         self.session.hello()
 
-    def connect(self):
+    def connect(self, target=None):
         context = ssl.create_default_context(cadata=self.fields["ca"])
         context.load_cert_chain(self.pem)
-        return http.client.HTTPSConnection(self.member.target, context=context, timeout=support.PATIENCE_S)
+        return http.client.HTTPSConnection(target or self.member.target, context=context, timeout=support.PATIENCE_S)
 
     def subscribe(self):
         socket = new_socket(zmq.SUB)
@@ -108,6 +108,20 @@ def test_revocation_ends_open_connections_on_another_member(new_cluster):
     leader.kill()
     root = Holder(follower, cluster.credentials("root"))  # without a quorum
     assert b"private" in root.session.call("etcdserverpb.KV/Range", rpc.RangeRequest(key=b"/app/k", serializable=True))
+
+
+def test_revocation_reaches_every_gateway_and_a_metrics_url_with_tls(new_cluster):
+    plain, secure = ("127.0.0.1:%d" % port for port in support.free_ports(2))
+    cluster = new_cluster("--gateways=3", "--listen-metrics-urls=http://%s,https://%s" % (plain, secure), size=1,
+                          secret=True)
+    app = Holder(cluster.members[0], cluster.create("app", "--read=/app/"))
+    connections = [app.connect() for _ in range(6)] + [app.connect(secure)]
+    assert {status(connection, "/metrics") for connection in connections} == {200}
+    cluster.administer("credentials", "revoke", "app")
+    for connection in connections:
+        assert status(connection, "/readyz") == 200  # a linearizable read, so its gateway has caught up
+        assert status(connection, "/metrics") == 401
+    assert status(http.client.HTTPConnection(plain), "/metrics") == 200
 
 
 @pytest.mark.hunt

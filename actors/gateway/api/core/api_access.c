@@ -496,6 +496,30 @@ int api_read_rights(api_t *self)
     return rc;
 }
 
+static void review_calls(api_t *self)
+{
+    self->core->users.notified_revision =
+        self->rights ? rights_revision(rights_of(self->rights)) : 0;
+    api_review_keys(self);
+    api_notify(self, API_EVENT_RIGHTS);
+}
+
+void api_review_calls_at(api_t *self, int64_t revision)
+{
+    if (!self->rights) {
+        return;
+    }
+    bool may_have_changed =
+        revision > api_newest_revision(self) || api_has_missed_announcement(self);
+    int rc = may_have_changed ? api_catch_up(self, revision) : 0;
+    if (rc < 0) {
+        api_broken(self, rc);
+    } else if (self->rights &&
+               rights_revision(rights_of(self->rights)) != self->core->users.notified_revision) {
+        review_calls(self);
+    }
+}
+
 void api_on_users(api_t *self, uint64_t index)
 {
     if (!self->store) {
@@ -509,8 +533,7 @@ void api_on_users(api_t *self, uint64_t index)
         api_broken(self, rc);
         return;
     }
-    api_review_keys(self);
-    api_notify(self, API_EVENT_RIGHTS);
+    review_calls(self);
     if (self->core->users.held_count) {
         api_resume_held(self);
     }

@@ -92,6 +92,8 @@ bool api_may_read(api_t *self, call_t *call);
 api_read_check_t api_check_read_range;
 /* Returns API_NONE, or the reason why the client may not watch the keys. Does not end the call. */
 api_error_t api_may_watch(api_t *self, const call_t *call, const mvcc_interval_t *keys);
+/* While authentication is enabled, ends the calls and watchers that had lost access by this revision of the store. */
+void api_review_calls_at(api_t *self, int64_t revision);
 /* Resolves the call's token or certificate to a user, whose name is valid as long as the call. Returns API_NONE,
  * API_INVALID_AUTH_TOKEN, API_AUTH_OLD_REVISION or an error of key_user_find. */
 api_error_t api_identify(api_t *self, const call_t *call, const rights_t *rights, principal_t *who);

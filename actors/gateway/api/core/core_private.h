@@ -49,6 +49,7 @@ typedef struct {
     uint64_t *held; /* ids of the calls whose requests wait in their caller_t */
     size_t held_count, held_capacity;
     refusals_t refusals;
+    uint64_t notified_revision; /* the auth revision at the last API_EVENT_RIGHTS */
     /* With --secret: the auth revision and Unix time at which the keys of all calls were last checked. */
     uint64_t reviewed_revision, reviewed_s;
     uint64_t next_expiry_s, review_due_us;

@@ -575,6 +575,8 @@ static bool on_message(api_t *self, void *state, msg_t *msg)
     }
     const msg_watch_out_t *out = &msg->u.watch_out;
     for (size_t i = 0; i < out->count; i++) {
+        /* Events can overtake the APPLIED that announces a revocation before them. */
+        api_review_calls_at(self, out->items[i].revision);
         call_t *call = api_find_call(self, out->items[i].stream);
         if (call && call->method == METHOD_WATCH && call->state) {
             on_item(self, call, &out->items[i]);

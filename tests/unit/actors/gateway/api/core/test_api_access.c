@@ -539,18 +539,6 @@ static uint64_t watch(api_rig_t *rig, const char *token)
     return call;
 }
 
-static void send_watch_item(api_rig_t *rig, uint64_t call, watch_item_type_t type)
-{
-    msg_t *msg = msg_new(MSG_WATCH_OUT);
-    msg->u.watch_out.items = xcalloc(1, sizeof(watch_item_t));
-    msg->u.watch_out.count = 1;
-    msg->u.watch_out.items[0] = (watch_item_t){.type = type, .stream = call, .revision = 5};
-    if (type == WATCH_ITEM_EVENTS) {
-        msg->u.watch_out.items[0].events = bytes_new("\x5a\0", 2);
-    }
-    core_test_send(&rig->core, ACTOR_WATCH, &msg);
-}
-
 static Etcdserverpb__WatchResponse *next_response(api_rig_t *rig, uint64_t call)
 {
     return api_rig_next(rig, call, &etcdserverpb__watch_response__descriptor);
@@ -577,6 +565,23 @@ TEST(a_watch_is_cancelled_when_its_permission_is_revoked)
     msg_free(&msg);
     send_watch_item(rig, call, WATCH_ITEM_CANCELED);
     api_rig_expect_open(rig, call); /* neither was passed on to the client */
+}
+
+TEST(events_cannot_overtake_the_loss_of_a_permission)
+{
+    api_rig_t *rig = *state;
+    uint64_t call = watch(rig, "readerreaderread.1");
+    send_watch_item(rig, call, WATCH_ITEM_CREATED);
+    api_rig_free_message(next_response(rig, call));
+    begin(rig);
+    put_user(rig, "reader", "writes");
+    commit_silently(rig, 10);
+    send_watch_item(rig, call, WATCH_ITEM_EVENTS);
+    Etcdserverpb__WatchResponse *response = next_response(rig, call);
+    assert_true(response->canceled);
+    api_rig_free_message(response);
+    serve(rig);
+    api_rig_expect_open(rig, call);
 }
 
 TEST(watchers_that_lose_their_permission_are_cancelled_in_the_order_of_their_ids)

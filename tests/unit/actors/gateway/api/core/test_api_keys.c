@@ -26,7 +26,7 @@ static api_rig_t *new_with_secret(void)
 }
 
 /* Gives root the keys that start with the bytes `first`, which is built in, to `last`. */
-static void set_keys(api_rig_t *rig, uint8_t first, uint8_t last)
+static void store_keys(api_rig_t *rig, uint8_t first, uint8_t last)
 {
     auth_user_t root = {.name = slice_str("root")};
     auth_user_add_role(&root, root.name);
@@ -40,9 +40,15 @@ static void set_keys(api_rig_t *rig, uint8_t first, uint8_t last)
     auth_user_encode(&root, &row);
     begin(rig);
     assert_int_equal(mvcc_auth_put(rig->mvcc, AUTH_USER, root.name, buf_slice(&row)), 0);
-    commit(rig, rig->index + 1);
+    commit_silently(rig, rig->index + 1);
     buf_deinit(&row);
     auth_user_deinit(&root);
+}
+
+static void set_keys(api_rig_t *rig, uint8_t first, uint8_t last)
+{
+    store_keys(rig, first, last);
+    api_rig_applied(rig);
 }
 
 #define KEY_2 "tls:0200000000000000000000000000000000000000000000000000000000000000"
@@ -139,6 +145,21 @@ TEST(revocation_and_expiry_end_running_calls)
         assert_int_equal(call->code, GRPC_UNAUTHENTICATED);
         api_rig_free(&rig);
     }
+}
+
+TEST(events_cannot_overtake_a_revocation)
+{
+    api_rig_t *rig = new_with_secret();
+    set_keys(rig, 1, 2);
+    uint64_t call = start(rig, METHOD_WATCH, NULL, KEY_2);
+    serve(rig);
+    send_watch_item(rig, call, WATCH_ITEM_CREATED);
+    store_keys(rig, 1, 1);
+    send_watch_item(rig, call, WATCH_ITEM_EVENTS);
+    serve(rig);
+    assert_int_equal(api_rig_call(rig, call)->count, 1);
+    assert_int_equal(api_rig_call(rig, call)->code, GRPC_UNAUTHENTICATED);
+    api_rig_free(&rig);
 }
 
 TEST(a_write_names_its_credential_and_is_not_proposed_again_without_it)
