@@ -23,6 +23,7 @@ static const struct {
     {"unknown certificate authority", "the server does not trust the CA that signed ", "cert", ""},
     {"certificate is valid for ", "use an endpoint whose host is in the certificate", "", ""},
     {"no application protocol", "this may be a peer port or another kind of server", "", ""},
+    {"only with TLS", "a cluster with a secret needs QUORAL_CREDENTIALS", "", ""},
     {"any IP SANs", "use an endpoint whose host is in the certificate", "", ""},
 };
 

@@ -3,6 +3,13 @@
 #
 #   systemctl restart quorald
 
+# This is a single member. For a secured cluster, replace all settings with the following ones, and see
+# /usr/share/doc/quoral-client/manual/docs/guides/production.md. The new data-dir leaves the single member's data behind.
+#
+#   join: 10.0.0.1,10.0.0.2,10.0.0.3
+#   secret: /etc/quoral/cluster.secret
+#   data-dir: /var/lib/quoral/cluster
+
 name: default
 data-dir: /var/lib/quoral
 

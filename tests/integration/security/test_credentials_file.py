@@ -123,9 +123,10 @@ def test_snapshot_chooses_among_default_endpoints(build, cluster, directory):
     assert code == 0, output
 
 
-def test_unusable_files_are_explained_without_their_content(cluster, errors, directory):
+def test_unusable_files_are_explained_without_their_content(build, cluster, errors, directory):
     path = Path(directory, "bad.creds")
     text = Path(cluster.credentials("reader")).read_text(encoding="utf-8")
+    assert "QUORAL_CREDENTIALS" in run(build.ctl, "get", "a", "--endpoints=" + cluster.members[0].target, PATIENT)[1]
     assert_all(errors(path), "bad.creds: No such file")
     for content, error in ((text[:-20], "cut off"), ("", "empty"), ("{}", "not a Quoral credentials file")):
         path.write_text(content, encoding="utf-8")
