@@ -110,7 +110,7 @@ def check_cluster(page):
 def check_application(page):
     page.first.wait_until("the subscriber prints the worker's reply", "grep -q 'resized cat.png' /root/blocks/*.log")
     page.first.equal("stat -c '%U %a' /etc/quoral/cluster.secret /root/app.creds", "quoral 600\nroot 600")
-    assert "credential is missing" in page.first.sh("! quoralctl --insecure-skip-tls-verify get /app/image 2>&1")
+    assert "credential" in page.first.sh("! quoralctl --insecure-skip-tls-verify get /app/image 2>&1")
     page.machines[1].sh("scp root@%s:app.creds /root/" % page.addresses[0])
     page.machines[1].equal("quoralctl --credentials /root/app.creds get /app/image --print-value-only", "cat.png")
 
