@@ -138,3 +138,32 @@ int wire_next(slice_t *rest, wire_field_t *field)
     *rest = slice(in + used, left - used);
     return 0;
 }
+
+static wire_field_t last_field(slice_t message, uint32_t number, uint8_t type)
+{
+    wire_field_t found = {0};
+    wire_field_t field;
+    while (wire_next(&message, &field) == 0) {
+        found = field.number == number && field.type == type ? field : found;
+    }
+    return found;
+}
+
+uint64_t wire_get_u64(slice_t message, uint32_t number)
+{
+    return last_field(message, number, WIRE_VARINT).value;
+}
+
+slice_t wire_get_bytes(slice_t message, uint32_t number)
+{
+    return last_field(message, number, WIRE_LEN).data;
+}
+
+bool wire_is_valid(slice_t message)
+{
+    wire_field_t field;
+    int rc = 0;
+    while ((rc = wire_next(&message, &field)) == 0) {
+    }
+    return rc == WIRE_END;
+}

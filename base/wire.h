@@ -29,3 +29,9 @@ enum { WIRE_END = 1, WIRE_MALFORMED = 2 };
 int wire_next(slice_t *rest, wire_field_t *field) __attribute__((warn_unused_result));
 /* Takes a varint off *rest. 0 or WIRE_MALFORMED. */
 int wire_varint(slice_t *rest, uint64_t *value) __attribute__((warn_unused_result));
+
+/* For a few fields of a small message, since each call scans all of it. As in protobuf, the last occurrence counts, and
+ * a missing field is 0 or empty. The scan stops at a malformed field, which wire_is_valid reports. */
+uint64_t wire_get_u64(slice_t message, uint32_t number);
+slice_t wire_get_bytes(slice_t message, uint32_t number);
+bool wire_is_valid(slice_t message);

@@ -152,3 +152,15 @@ TEST(varints_fit_64_bits)
     rest = SLICE("\x80\x80\x80");
     assert_int_equal(wire_varint(&rest, &value), WIRE_MALFORMED);
 }
+
+TEST(a_lookup_returns_the_last_field_of_its_number_and_type)
+{
+    slice_t message = SLICE("\x08\x01\x0a\x01x\x08\x02\x10\x03");
+    assert_true(wire_is_valid(message));
+    assert_int_equal(wire_get_u64(message, 1), 2);
+    assert_true(slice_equal(wire_get_bytes(message, 1), SLICE("x")));
+    assert_int_equal(wire_get_bytes(message, 2).len, 0);
+    message.len--;
+    assert_false(wire_is_valid(message));
+    assert_int_equal(wire_get_u64(message, 2), 0);
+}
