@@ -1,6 +1,6 @@
-# A service discovery demo. It runs the three members of compose.yaml, four workers, a dispatcher that spreads 100 tasks
-# per second over the live workers, and three reporters that divide recurring tasks among themselves. Run it from the
-# root of the repository, with `docker compose` or `docker-compose`:
+# A service discovery demo. It runs the secured cluster of compose.secure.yaml, four workers, a dispatcher that spreads
+# 100 tasks per second over the live workers, and three reporters that divide recurring tasks among themselves. Each
+# program has only its own credentials. Run it from the root of the repository:
 #
 #   export COMPOSE_FILE=docker/compose.discovery.yaml
 #   docker compose up -d --build
@@ -19,6 +19,7 @@
 #   docker compose exec quoral1 quoralctl service shards reports   shows which reporter owns each recurring task
 #   docker compose exec quoral1 quoralctl put /config/reports/period_ms 100 --applied-by reports
 #                                                                  returns when all reporters have applied the change
+#   docker compose down --volumes                                  deletes the demo's data and credentials
 #
 # A killed worker is removed within its TTL of 5 s. If at least three workers expire together, and they are more than
 # half of all workers, they stay listed as suspects for up to two minutes (docs/concepts/services.md).
@@ -26,73 +27,105 @@
 # The programs are in client/examples: task_dispatcher.c sends through a pool (docs/concepts/pools.md), task_worker.c
 # uses quoral_serve and rejects the one task in 50 that is invalid, and task_reports.c uses shards.
 
-x-tasks: &tasks
-  image: ${QUORAL_TASKS_IMAGE:-quoral-tasks}
-  networks:
-    - cluster
-  # Override the image's data volume and health check, which only members need.
-  tmpfs:
-    - /var/lib/quoral
-  healthcheck:
-    disable: true
+x-client: &client
+  networks: [cluster]
+  healthcheck: {disable: true} # the image's check is for members
   read_only: true
-  cap_drop:
-    - ALL
-  security_opt:
-    - no-new-privileges:true
-  # Time for a worker to drain, and for the dispatcher to receive the last responses.
-  stop_grace_period: 20s
+  cap_drop: [ALL]
+  security_opt: ["no-new-privileges:true"]
+
+# Creates a program's credentials once, in a volume that only that program shares, and exits.
+x-credentials: &credentials
+  <<: *client
+  image: ${QUORAL_IMAGE:-quoral}
+  depends_on:
+    quoral1: {condition: service_healthy}
+    quoral2: {condition: service_healthy}
+    quoral3: {condition: service_healthy}
+  environment:
+    QUORAL_CREDENTIALS: /var/lib/quoral-secret/cluster.secret
+    QUORAL_ENDPOINTS: quoral1:2379,quoral2:2379,quoral3:2379
+  entrypoint: [sh, -c, '[ -e app.creds ] || quoralctl credentials create -o app.creds --command-timeout 1m "$$@"', sh]
+
+x-tasks: &tasks
+  <<: *client
+  image: ${QUORAL_TASKS_IMAGE:-quoral-tasks}
+  environment:
+    QUORAL_CREDENTIALS: /var/lib/quoral/app.creds
+  restart: on-failure # a drained worker exits with code 0
+  stop_grace_period: 20s # for a worker to drain, and for the dispatcher to receive the last responses
 
 services:
+  # The demo has its own volumes, so that it neither secures nor deletes the data of compose.yaml.
   quoral1:
-    extends:
-      file: compose.yaml
-      service: quoral1
+    extends: {file: compose.secure.yaml, service: quoral1}
+    volumes:
+      - demo1:/var/lib/quoral
+      - demo-backups:/var/lib/quoral-backups
+      - demo-secret:/var/lib/quoral-secret
 
   quoral2:
-    extends:
-      file: compose.yaml
-      service: quoral2
+    extends: {file: compose.secure.yaml, service: quoral2}
+    volumes:
+      - demo2:/var/lib/quoral
+      - demo-backups:/var/lib/quoral-backups
+      - demo-secret:/var/lib/quoral-secret
 
   quoral3:
-    extends:
-      file: compose.yaml
-      service: quoral3
+    extends: {file: compose.secure.yaml, service: quoral3}
+    volumes:
+      - demo3:/var/lib/quoral
+      - demo-backups:/var/lib/quoral-backups
+      - demo-secret:/var/lib/quoral-secret
+
+  worker-credentials:
+    <<: *credentials
+    command: worker --serve tasks
+    volumes: ["demo-worker:/var/lib/quoral", "demo-secret:/var/lib/quoral-secret:ro"]
 
   worker:
     <<: *tasks
-    build:
-      context: ..
-      dockerfile: docker/Dockerfile
-      target: tasks
-    depends_on: [quoral1] # so that this build reuses the programs that quoral1's has compiled
+    depends_on:
+      worker-credentials: {condition: service_completed_successfully}
+    volumes: ["demo-worker:/var/lib/quoral:ro"]
+    build: {context: .., dockerfile: docker/Dockerfile, target: tasks}
     scale: 4
-    # A drained worker exits with code 0 and is not restarted.
-    restart: on-failure
-    command:
-      - sh
-      - -c
-      - exec example_task_worker quoral1:2381,quoral2:2381,quoral3:2381 tasks $$(uname -n) tcp://0.0.0.0:5555
+    command: sh -c 'exec example_task_worker quoral1:2381,quoral2:2381,quoral3:2381 tasks $$HOSTNAME tcp://0.0.0.0:5555'
+
+  dispatcher-credentials:
+    <<: *credentials
+    command: dispatcher --call tasks
+    volumes: ["demo-dispatcher:/var/lib/quoral", "demo-secret:/var/lib/quoral-secret:ro"]
 
   dispatcher:
     <<: *tasks
-    restart: on-failure
+    depends_on:
+      dispatcher-credentials: {condition: service_completed_successfully}
+    volumes: ["demo-dispatcher:/var/lib/quoral:ro"]
     command: example_task_dispatcher quoral1:2381,quoral2:2381,quoral3:2381 tasks ${RATE:-100} ${TIMEOUT_MS:-15000}
+
+  reporter-credentials:
+    <<: *credentials
+    command: reporter --serve reports --read /config/reports/ --readwrite /reports/
+    volumes: ["demo-reporter:/var/lib/quoral", "demo-secret:/var/lib/quoral-secret:ro"]
 
   reporter:
     <<: *tasks
+    depends_on:
+      reporter-credentials: {condition: service_completed_successfully}
+    volumes: ["demo-reporter:/var/lib/quoral:ro"]
     scale: 3
-    restart: on-failure
-    command:
-      - sh
-      - -c
-      - exec example_task_reports quoral1:2381,quoral2:2381,quoral3:2381 reports $$(uname -n)
+    command: sh -c 'exec example_task_reports quoral1:2381,quoral2:2381,quoral3:2381 reports $$HOSTNAME'
 
 networks:
   cluster:
 
 volumes:
-  quoral1:
-  quoral2:
-  quoral3:
-  backups:
+  demo1:
+  demo2:
+  demo3:
+  demo-backups:
+  demo-secret:
+  demo-worker:
+  demo-dispatcher:
+  demo-reporter:

@@ -1,4 +1,5 @@
-# Enables TLS for the client and peer connections of the members in compose.yaml:
+# Enables TLS with certificate files for the members in compose.yaml. Without a CA of your own, prefer
+# compose.secure.yaml.
 #
 #   docker compose -f docker/compose.yaml -f docker/compose.tls.yaml up
 #

@@ -86,7 +86,10 @@ int main(int argc, char **argv)
     signal(SIGINT, on_signal);
     quoral_client_t *client =
         quoral_client_new(&(quoral_client_options_t){.endpoints = argv[1]}, NULL);
-    quoral_pool_t *pool = quoral_pool_new(client, argv[2], NULL);
+    /* With credentials, send tasks only to secured workers. */
+    const char *credentials = getenv("QUORAL_CREDENTIALS");
+    quoral_pool_options_t options = {.size = sizeof options, .secure = credentials && *credentials};
+    quoral_pool_t *pool = quoral_pool_new(client, argv[2], &options);
     if (!pool) {
         fprintf(stderr, "%s\n", quoral_error());
         return 2;

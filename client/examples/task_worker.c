@@ -48,6 +48,9 @@ int main(int argc, char **argv)
         quoral_client_new(&(quoral_client_options_t){.endpoints = argv[1]}, NULL);
     quoral_service_options_t service = {.name = argv[2], .instance = argv[3], .ttl_s = 5};
     quoral_worker_options_t options = {.size = sizeof options, .bind = argv[4]};
+    /* With credentials, answer only the users that may call the service. */
+    const char *credentials = getenv("QUORAL_CREDENTIALS");
+    options.secure = credentials && *credentials;
     bool has_drained = quoral_serve(client, &service, &options, handle);
     if (!has_drained) {
         fprintf(stderr, "%s\n", quoral_error());

@@ -246,6 +246,6 @@ def usable_compose(what):
     return composes()[0]
 
 
-def project_of(name):
+def project_of(name, compose=None):
     """A project of this file below docker/, and what it needs."""
-    return Project(usable_compose("docker/" + name), os.path.join(DOCKER_DIR, name))
+    return Project(compose or usable_compose("docker/" + name), os.path.join(DOCKER_DIR, name))

@@ -7,11 +7,13 @@ import pytest
 from deployment import docker_engine
 from deployment.docker_engine import docker, run
 from deployment.test_compose_folder import BUNDLE, CALL_S, PAGE, Folder
+from harness import released
 from harness.support import wait_until
 
 pytestmark = [pytest.mark.hunt, pytest.mark.long, pytest.mark.xdist_group("docker")]
 
 BEFORE_JOIN = "0.9.0"
+BEFORE_SECRET = "0.14.0"
 
 
 def ctl(folder, member, *words):
@@ -68,12 +70,25 @@ def replace_with_authentication(folder):
     assert ctl(folder, "quoral3", "--user=root:secret", "get", "greeting") == "greeting\nhello\n"
 
 
-def test_released_image_forms_one_cluster_with_the_current_files(build, directory):
+@pytest.mark.parametrize("release", [BEFORE_JOIN, BEFORE_SECRET])
+def test_released_image_forms_one_cluster_with_the_current_files(build, directory, release):
     """After `git pull`, Compose keeps using an image that was built earlier, and may not know QUORAL_JOIN."""
-    folder = Folder(docker_engine.usable_compose("an earlier image"), directory, build.programs, BEFORE_JOIN)
+    released.version(release)  # skips the test if it cannot be built
+    folder = Folder(docker_engine.usable_compose("an earlier image"), directory, build.programs, release)
     folder.make_old_image()
     run(BUNDLE, folder.old, folder.path)
-    folder.write_environment()
+    replicas = int(release != BEFORE_JOIN)
+    folder.write_environment(QUORAL_REPLICAS=replicas)
+    code, output = run(*folder.compose, "-f", "compose.secure.yaml", "up", "-d", cwd=folder.path, check=False)
+    assert code != 0 and "quoral-secure-entrypoint" in output, "the image would ignore the secret"
+    folder.say("down")
     folder.say("up", "-d")
-    folder.wait_until_healthy()
-    assert ctl(folder, "quoral1", "member", "list").count(", started, ") == 3
+    folder.wait_until_healthy(replicas)
+    assert ctl(folder, "quoral1", "member", "list").count(", started, ") == 3 + replicas
+
+    ctl(folder, "quoral1", "put", "greeting", "hello")
+    folder.manage("backup", "now.db")
+    ctl(folder, "quoral1", "del", "greeting")
+    folder.manage("restore", "now.db")
+    folder.wait_until_healthy(replicas)
+    assert ctl(folder, "quoral3", "get", "greeting") == "greeting\nhello\n"

@@ -3,6 +3,8 @@
 The images are made of the programs under test. Where no engine answers, the test is skipped and says so.
 """
 
+import json
+
 import pytest
 
 from deployment import docker_engine
@@ -86,9 +88,17 @@ class Containers:
         return code
 
 
-def test_no_task_is_lost_while_containers_come_and_go(build):
-    project = docker_engine.project_of("compose.discovery.yaml")
+def test_no_task_is_lost_while_containers_come_and_go(build, compose):
+    project = docker_engine.project_of("compose.discovery.yaml", compose)
     docker_engine.image_of_programs(project.name, build.programs)
     docker_engine.image_of_programs(project.name + docker_engine.TASKS, build.programs, "tasks")
     project.say("up", "-d", "--no-build")
-    Course(Containers(project)).run()
+    containers = Containers(project)
+    Course(containers).run()
+
+    workers = containers.ctl("get", "--prefix", "/services/tasks/", "--print-value-only").splitlines()
+    assert workers and all("curve_key" in json.loads(worker) for worker in workers)
+    for service in ("worker", "dispatcher", "reporter"):
+        mounts = docker("inspect", "-f", "{{range .Mounts}}{{.Name}} {{end}}", project.containers(service)[0])
+        assert mounts == "%s_demo-%s" % (project.name, service)
+        assert containers.ctl("credentials", "list").count(service) == 1, "a later `up` created more credentials"

@@ -8,7 +8,6 @@ engine responds.
 import contextlib
 import os
 import pathlib
-import re
 import shutil
 import threading
 import time
@@ -76,8 +75,9 @@ class Folder:
         self.write_environment(QUORAL_IMAGE=self.old)
         current = {name: self.read(name) for name in os.listdir(self.path) if name.endswith(".yaml")}
         with contextlib.suppress(pytest.skip.Exception):
-            for name in current:
-                shutil.copy(os.path.join(released.version(self.release).source, "docker", name), self.path)
+            for file in pathlib.Path(released.version(self.release).source, "docker").glob("*.yaml"):
+                if file.name in current:
+                    shutil.copy(file, self.path)
         self.say("up", "-d", "--no-build")
         for name, content in current.items():
             pathlib.Path(self.path, name).write_bytes(content)
@@ -267,16 +267,17 @@ def subscribe(folder, prefix):
 
 @pytest.mark.usefixtures("running")
 def test_subscribers_see_a_worker_come_and_go(build, folder):
-    """Runs the manual's commands, which enable authentication and start a worker and a subscriber."""
-    with open(PAGE, encoding="utf-8") as f:
-        *setup, watch, register = (line.split() for line in re.findall(r"^\./quoral-compose (ctl .*)$", f.read(), re.M))
-    # Each call of the script starts Compose and a container, so most of the setup goes to the published ports.
+    setup = ["user add root:secret", "user add alice --no-password", "role add workers",
+             "role grant-permission workers readwrite /services/resize/ --prefix",
+             "role grant-permission workers readwrite /subscribers/resize/ --prefix",
+             "user grant-role alice workers", "auth enable"]
+    watch = "ctl alice service watch resize".split()
+    register = "ctl alice service register --name resize --instance w1 --addr 10.0.0.1:8080".split()
+    # Each call of the script starts Compose and a container, so the setup goes to the published ports.
     root = [build.ctl, "--credentials=" + os.path.join(folder.path, "certificates", "root"),
             "--endpoints=https://127.0.0.1:%d" % folder.ports[0], "--command-timeout=%ds" % CALL_S]
-    folder.manage(*setup[0])
-    for words in setup[1:]:
-        assert words[:2] == ["ctl", "root"]
-        run(*root, *words[2:])
+    for command in setup:
+        run(*root, *command.split())
     resources.defer(run, *root, "auth", "disable")  # for the other tests
     script = os.path.join(folder.path, "quoral-compose")
     plain = subscribe(folder, "/services/resize/")

@@ -51,6 +51,9 @@ CASES = [
      "quorald --initial-cluster=a=http://a:2380", ALL),
     # With --join, quorald chooses the addresses.
     ("--join a,b,c", {}, "quorald --join a,b,c", {DATA}),
+    # A secret requires TLS.
+    ("--secret s", {}, "quorald --secret s", {each.replace("http:", "https:") for each in ALL}),
+    ("", {"ETCD_SECRET": "s"}, "quorald", ALL),
     # With a configuration file, everything else is ignored: nothing is added.
     ("--config-file /c", {}, "quorald --config-file /c", set()),
     ("", {"ETCD_CONFIG_FILE": "/c"}, "quorald", set()),
@@ -63,7 +66,7 @@ CASES = [
 COMPOSE = os.path.join(support.ROOT, "docker", "quoral-compose")
 ENGINE = """#!/bin/sh
 case "$*" in
-    'compose config') echo "    image: $QUORAL_IMAGE" ;;
+    'compose config') printf '  %s:\\n    image: %s\\n' app other quoral1 "$QUORAL_IMAGE" ;;
     'compose ps -a -q replica') ;;
     'compose up '*) : >upgraded ;;
     *State.Status*) echo running healthy ;;

@@ -195,9 +195,10 @@ def test_tutorial(reader):
 
 @pytest.mark.long
 @pytest.mark.xdist_group("docker")
-def test_readme_compose_cluster(build, directory):
+@pytest.mark.parametrize("compose", ["installed", pytest.param("current", marks=pytest.mark.hunt)], indirect=True)
+def test_readme_compose_cluster(build, directory, compose):
     """Variables give the project its own name, ports and image. test_compose_dockerfile.py tests the image's build."""
-    project = docker_engine.project_of("compose.yaml")
+    project = docker_engine.project_of("compose.yaml", compose)
     docker_engine.image_of_programs(project.name, build.programs)
     up, *rest = [step for step in steps(README) if step[0] == COMPOSE]
     reader = Reader()

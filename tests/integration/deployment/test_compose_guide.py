@@ -1,0 +1,123 @@
+"""Runs the Compose commands of docs/guides/containers.md with each generation of Compose, and makes the mistakes that
+could cost a secured cluster its secret or its data."""
+
+import os
+import pathlib
+import re
+
+import pytest
+
+from deployment import docker_engine
+from deployment.docker_engine import docker, run
+from deployment.test_compose_folder import BUNDLE, CALL_S, MEMBERS, PAGE, Folder
+from deployment.test_readme import steps
+from harness import manual
+from harness.support import wait_until
+
+pytestmark = [pytest.mark.hunt, pytest.mark.long, pytest.mark.xdist_group("docker")]
+
+SECRET = "Restore or replace the secret"
+GET = "quoralctl --credentials app.creds get /app/greeting --print-value-only"
+
+
+def commands(heading):
+    found = [command for title, _, _, code in steps(PAGE) if title == heading for command in manual.commands(code)]
+    assert found, heading
+    return found
+
+
+class Reader:
+    """Types commands in a bundle that has its own project name and ports."""
+
+    def __init__(self, build, compose, directory):
+        self.folder = Folder(compose, directory, build.programs)
+        run(BUNDLE, self.folder.new, self.folder.path)
+        self.folder.write_environment()
+        self.shell = manual.Newcomer(build.programs)
+        self.replicas = 0
+
+    def type(self, command):
+        command = re.sub(r"compose (exec|run --rm) (?!-T)", r"compose \1 -T ", command)  # there is no terminal
+        command = re.sub(r"(quoral\d quoralctl)", r"\1 --command-timeout=%ds" % CALL_S, command)
+        command = re.sub(r":([123])23(79|81)\b",
+                         lambda m: ":%d" % self.folder.ports[int(m[1]) - 1 + MEMBERS * (m[2] == "81")], command)
+        command = command.replace("docker compose", " ".join(self.folder.compose))
+        return self.shell.run("cd %s && umask 077 && %s" % (self.folder.path, command))
+
+    def follow(self, lines):
+        for command in lines:
+            if command != "cd docker":
+                self.type(command.replace("quoral-VERSION", "newer"))
+            if re.search(r" (up|restore) ", command):
+                self.folder.wait_until_healthy(self.replicas)
+
+    def expect_refusal(self, text, *members):
+        for member in members:
+            container = self.folder.say("ps", "-a", "-q", member).split()[-1]
+            wait_until(member + " refuses to start", lambda c=container: text in docker("logs", c), interval=0.5)
+
+
+@pytest.fixture
+def reader(build, compose, directory):
+    return Reader(build, compose, directory)
+
+
+def test_guide_secures_restores_and_upgrades_a_cluster(reader):
+    folder = reader.folder
+    reader.follow(commands("Run three members with Compose"))
+    reader.type("quoralctl put open kept && quoralctl service list")
+    reader.follow(commands("Secure the cluster"))
+    assert "kept" in reader.type("docker compose exec quoral2 quoralctl get open")
+    assert "permission denied" in reader.type("! quoralctl --credentials app.creds get open")
+    reader.type("quoralctl --credentials app.creds service list resize")
+    reader.type("! ETCDCTL_COMMAND_TIMEOUT=2s quoralctl get open")
+    reader.replicas = 2
+    reader.follow(commands("Add read replicas"))
+
+    *backup, restore = commands("Back up and restore")
+    reader.follow(backup)
+    for _ in range(2):  # `quorald restore` alone refuses the same file the second time
+        reader.type("quoralctl --credentials app.creds put /app/greeting lost")
+        reader.follow([restore])
+        assert reader.type(GET) == "hello\n"
+
+    newer = folder.name + ":newer"
+    docker_engine.extend_image(newer, folder.new, "LABEL quoral.test=newer\n")
+    docker("save", "-o", os.path.join(folder.path, "newer.tar.gz"), newer)
+    reader.follow(commands("Upgrade"))
+    assert docker("inspect", "-f", "{{.Config.Image}}", *folder.containers()).split() == [newer] * (MEMBERS + 2)
+    assert reader.type(GET) == "hello\n"
+
+
+def test_mistakes_neither_replace_the_secret_nor_open_the_cluster(reader):
+    folder = reader.folder
+    save, put_back, *replace = commands(SECRET)
+    reader.follow(line for line in commands("Run three members with Compose") if line.startswith("export"))
+    reader.follow([*commands("Secure the cluster"), save])
+    folder.wipe("quoral1")
+    reader.follow(["docker compose up -d"])
+
+    # As in the README, COMPOSE_FILE is relative to another directory.
+    reader.type("cd .. && COMPOSE_FILE={0}/compose.secure.yaml {0}/quoral-compose backup {0}/now.db".format(folder.name))
+    pathlib.Path(folder.path, "cut.db").write_bytes(folder.read("now.db")[:5000])
+    for file in ("cut.db", "missing.db"):
+        assert "not an intact" in reader.type("! ./quoral-compose restore " + file)
+    assert "has a secret" in reader.type("! ./quoral-compose keys")
+    for command in ("restore now.db", "upgrade " + folder.new):
+        assert "secured cluster" in reader.type("! COMPOSE_FILE=compose.yaml ./quoral-compose " + command)
+    assert reader.type(GET) == "hello\n"
+    reader.type("docker compose -f compose.yaml up -d")
+    reader.expect_refusal("secured cluster", "quoral1", "quoral2", "quoral3")
+
+    reader.type("docker compose down && docker volume rm %s_secret && docker compose up -d" % folder.name)
+    reader.expect_refusal(SECRET, "quoral1", "quoral2", "quoral3")
+    reader.follow([put_back, "docker compose up -d"])
+    assert reader.type(GET) == "hello\n"
+
+    # An empty member cannot know that there was a secret, and generates one.
+    reader.type("docker compose down && docker volume rm %s_{secret,quoral1}" % folder.name)
+    reader.type("docker compose run --rm quoral1 --version && docker compose up -d")
+    reader.expect_refusal(SECRET, "quoral2", "quoral3")
+    reader.follow(replace)
+    assert "hello" in reader.type("docker compose exec quoral1 quoralctl get /app/greeting")
+    reader.type("! ETCDCTL_COMMAND_TIMEOUT=2s " + GET)
