@@ -17,6 +17,10 @@
 /* An entry packs tag, revision and sub; 0 means free. Positions that do not fit are not stored. The tag's low bits
  * select the bucket as the table grows, and the others distinguish the keys within a bucket. */
 enum { TAG_BITS = 17, REVISION_BITS = 43, SUB_BITS = 4 };
+/* A restore makes the revision jump beyond REVISION_BITS (server/restore_shell.c). An entry therefore has only the low
+ * bits of its revision, and the number of a base that has the others. */
+enum { OFFSET_BITS = 40, BASES = 1 << (REVISION_BITS - OFFSET_BITS) };
+#define OFFSET_MASK ((UINT64_C(1) << OFFSET_BITS) - 1)
 enum { BUCKET_ENTRIES = 8, BUCKETS_FIRST_BITS = 10, PARTS = 9 };
 #define BUCKET_BYTES (BUCKET_ENTRIES * sizeof(uint64_t))
 _Static_assert((BUCKET_BYTES << (BUCKETS_FIRST_BITS + PARTS - 1)) == LIMIT_KEY_INDEX_BYTES,
@@ -27,9 +31,10 @@ typedef _Atomic uint64_t key_index_entry_t;
 struct key_index {
     key_index_entry_t *parts[PARTS]; /* the initial buckets, and those added by each doubling */
     _Atomic uint64_t mask;           /* the number of buckets, a power of two, minus one */
-    pthread_mutex_t lock;            /* serializes modifications */
-    uint64_t newest; /* the last revision written; reads from older snapshots may be stale */
-    uint64_t filled; /* the approximate number of entries */
+    uint64_t bases[BASES]; /* the first is 0; each other is set once, before its first entry */
+    pthread_mutex_t lock;  /* serializes modifications */
+    uint64_t newest;       /* the last revision written; reads from older snapshots may be stale */
+    uint64_t filled;       /* the approximate number of entries */
     size_t bytes_max;
 };
 
@@ -111,17 +116,27 @@ static uint64_t tag_of(uint64_t entry)
 
 static uint64_t load(const key_index_entry_t *entry)
 {
-    return atomic_load_explicit(entry, memory_order_relaxed);
+    return atomic_load_explicit(entry, memory_order_acquire);
 }
 
 static void store(key_index_entry_t *entry, uint64_t value)
 {
-    atomic_store_explicit(entry, value, memory_order_relaxed);
+    atomic_store_explicit(entry, value, memory_order_release);
 }
 
-static bool fits(uint64_t revision, uint64_t sub)
+/* Returns an entry without its tag, or 0 if the position does not fit. The caller holds the lock. */
+static uint64_t pack(key_index_t *self, uint64_t revision, uint64_t sub)
 {
-    return revision > 0 && revision >> REVISION_BITS == 0 && sub >> SUB_BITS == 0;
+    uint64_t base = revision & ~OFFSET_MASK;
+    for (uint64_t i = 0; i < BASES && revision > 0 && sub >> SUB_BITS == 0; i++) {
+        if (i > 0 && self->bases[i] == 0) {
+            self->bases[i] = base;
+        }
+        if (self->bases[i] == base) {
+            return (i << OFFSET_BITS | (revision - base)) << SUB_BITS | sub;
+        }
+    }
+    return 0;
 }
 
 /* Returns the entry with the same tag, or else a free one, or else the one with the oldest record. */
@@ -168,13 +183,13 @@ static void grow(key_index_t *self)
     }
 }
 
-static void put(key_index_t *self, slice_t key, uint64_t revision, uint64_t sub)
+static void put(key_index_t *self, slice_t key, uint64_t position)
 {
     grow(self);
     key_index_slot_t at = slot_of(self, key);
     key_index_entry_t *entry = choose(at);
     self->filled += load(entry) == 0;
-    store(entry, at.tag << (REVISION_BITS + SUB_BITS) | revision << SUB_BITS | sub);
+    store(entry, at.tag << (REVISION_BITS + SUB_BITS) | position);
 }
 
 static void clear(const key_index_t *self, slice_t key)
@@ -206,8 +221,9 @@ void key_index_set(key_index_t *self, slice_t key, uint64_t revision, uint64_t s
 {
     lock(self);
     self->newest = revision;
-    if (fits(revision, sub)) {
-        put(self, key, revision, sub);
+    uint64_t position = pack(self, revision, sub);
+    if (position) {
+        put(self, key, position);
     } else {
         clear(self, key);
     }
@@ -224,11 +240,12 @@ void key_index_remove(key_index_t *self, slice_t key, uint64_t revision)
 
 void key_index_learn(key_index_t *self, slice_t key, uint64_t revision, uint64_t sub, uint64_t seen)
 {
-    if (!fits(revision, sub) || pthread_mutex_trylock(&self->lock) != 0) {
+    if (sub >> SUB_BITS != 0 || pthread_mutex_trylock(&self->lock) != 0) {
         return;
     }
-    if (self->newest <= seen) {
-        put(self, key, revision, sub);
+    uint64_t position = self->newest <= seen ? pack(self, revision, sub) : 0;
+    if (position) {
+        put(self, key, position);
     }
     unlock(self);
 }
@@ -239,7 +256,8 @@ bool key_index_find(const key_index_t *self, slice_t key, uint64_t *revision, ui
     for (size_t i = 0; i < BUCKET_ENTRIES; i++) {
         uint64_t entry = load(&at.bucket[i]);
         if (entry && tag_of(entry) == at.tag) {
-            *revision = entry << TAG_BITS >> (TAG_BITS + SUB_BITS);
+            uint64_t packed = entry << TAG_BITS >> (TAG_BITS + SUB_BITS);
+            *revision = self->bases[packed >> OFFSET_BITS] | (packed & OFFSET_MASK);
             *sub = entry & ((1u << SUB_BITS) - 1);
             return true;
         }

@@ -48,8 +48,24 @@ TEST(a_position_that_does_not_fit_replaces_the_older_one_by_none)
     key_index_set(index, key, 6, 100000);
     assert_int_equal(found(index, key), 0);
     key_index_set(index, key, 7, 0);
-    key_index_set(index, key, UINT64_MAX / 2, 0);
+    for (uint64_t i = 1; i < 100; i++) {
+        key_index_set(index, key, i << 50, 0);
+    }
     assert_int_equal(found(index, key), 0);
+    key_index_destroy(&index);
+}
+
+TEST(keys_from_before_and_after_several_restores_are_found)
+{
+    static const uint64_t revisions[] = {5, 6300000000000, UINT64_C(1) << 43, 99000000000000};
+    key_index_t *index = key_index_new();
+    char storage[32];
+    for (unsigned i = 0; i < 4; i++) {
+        key_index_set(index, numbered(storage, i), revisions[i], i);
+    }
+    for (unsigned i = 0; i < 4; i++) {
+        assert_int_equal(found(index, numbered(storage, i)), revisions[i] * 100 + i);
+    }
     key_index_destroy(&index);
 }
 
