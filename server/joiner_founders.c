@@ -20,7 +20,7 @@ bool joiner_founders_answer(const joiner_t *self)
     return answering[0] == hosts || answering[1] == hosts;
 }
 
-bool joiner_is_in_round(const joiner_t *self, uint64_t member_id)
+static bool is_in_round(const joiner_t *self, uint64_t member_id)
 {
     for (size_t i = 0; i < self->round_size; i++) {
         if (self->round[i]->reply->member_id == member_id) {
@@ -56,8 +56,7 @@ bool joiner_founders_gather(joiner_t *self)
         if (reply->round < self->round_first_poll) {
             return false;
         }
-        if (!self->cfg.expected ||
-            (!joiner_is_in_round(self, reply->member_id) && !is_bystander(reply))) {
+        if (!self->cfg.expected || (!is_in_round(self, reply->member_id) && !is_bystander(reply))) {
             self->round[self->round_size++] = contact;
         }
     }

@@ -131,7 +131,6 @@ bool joiner_evidence_save(joiner_t *self);
 bool joiner_founders_answer(const joiner_t *self);
 /* Returns whether those replies all belong to the current round, and if so fills in `round`. */
 bool joiner_founders_gather(joiner_t *self);
-bool joiner_is_in_round(const joiner_t *self, uint64_t member_id);
 /* Returns the least number of founders, which is also the number of voters in a new cluster. */
 size_t joiner_founders_needed(const joiner_t *self);
 

@@ -90,6 +90,23 @@ static bool has_valid_urls(const Quoral__JoinReply *reply)
     return is_valid;
 }
 
+/* A founder draws a new member ID when it restarts, so only its URL shows that two of its addresses are one host. */
+static bool is_counted(const joiner_t *self, const Quoral__JoinReply *reply, buf_t *others)
+{
+    for (size_t i = 0; i < self->round_size; i++) {
+        const Quoral__JoinReply *counted = self->round[i]->reply;
+        if (counted->member_id == reply->member_id) {
+            return true;
+        }
+        if (strcmp(counted->peer_urls[0], reply->peer_urls[0]) == 0) {
+            buf_printf(others, "; two founders advertise %s: check --initial-advertise-peer-urls",
+                       reply->peer_urls[0]);
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Puts the founders that have confirmed into `round`, and describes the others. Returns the number of all founders: a
  * DNS name may have more hosts than --bootstrap-expect, and each may have an address in both families. */
 static size_t gather_confirmations(joiner_t *self, buf_t *others)
@@ -105,7 +122,7 @@ static size_t gather_confirmations(joiner_t *self, buf_t *others)
         listed[strchr(contact->url, '[') != NULL]++;
         if (!reply || reply->restored_id != self->restored_id || !has_valid_urls(reply)) {
             explain_founder(self, contact, others);
-        } else if (!joiner_is_in_round(self, reply->member_id)) {
+        } else if (!is_counted(self, reply, others)) {
             self->round[self->round_size++] = contact;
         }
     }

@@ -220,3 +220,16 @@ TEST(no_order_of_starts_crashes_and_partitions_gives_two_clusters_or_an_empty_on
     }
     assert_true(finished > SEEDS / 2);
 }
+
+TEST(a_founder_with_two_addresses_counts_once_although_it_restarts_between_their_replies)
+{
+    restore(0);
+    start_first(2);
+    expect_waiting("3 of the 5 founders");
+    t.founders[2].cfg = t.founders[1].cfg;
+    t.founders[2].promise = bytes_ref(t.founders[1].promise);
+    joiner_destroy(&t.founders[1].joiner);
+    start(2);
+    poll(MANY_POLLS);
+    expect_waiting("3 of the 5 founders");
+}
