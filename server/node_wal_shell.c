@@ -14,6 +14,7 @@
 #include "messages/remedies.h"
 #include "net/resolver_shell.h"
 #include "server/join.h"
+#include "server/restore_shell.h"
 #include "server/srv_discovery.h"
 #include "server/srv_discovery_shell.h"
 #include "store/data_dir/data_dir_join.h"
@@ -452,7 +453,8 @@ char *node_wal_resume(const node_wal_cfg_t *cfg, wal_recovered_t *recovered)
     if (!note) {
         return uses_join ? node_join_resume(cfg->join, recovered) : NULL;
     }
-    error = uses_join ? confirm_restore(cfg, recovered, bytes_len(note) > 0) : NULL;
+    error = uses_join ? confirm_restore(cfg, recovered, bytes_len(note) > 0)
+                      : restore_shell_check_alone(cfg->options);
     bytes_unref(&note);
     return error || data_dir_delete_note(dir, NOTE_UNCONFIRMED, &error) != 0 ? error : NULL;
 }

@@ -41,6 +41,18 @@ typedef struct {
 
 /* ---- checks that come before any change ---- */
 
+char *restore_shell_check_alone(const options_t *options)
+{
+    bootstrap_t bootstrap = {0};
+    free(options_bootstrap(options, NULL, &bootstrap)); /* only the number of members matters */
+    bool is_alone = bootstrap.count == 1 && !options->join_existing && !*options->discovery_srv;
+    bootstrap_deinit(&bootstrap);
+    return is_alone ? NULL
+                    : xstrdup("restoring a cluster on one member requires --join: use it instead "
+                              "of --initial-cluster, or run `quoralutl snapshot restore` on every "
+                              "member");
+}
+
 static char *check_member(const options_t *options)
 {
     if (options->force_new_cluster) {
@@ -59,14 +71,7 @@ static char *check_member(const options_t *options)
                    : xstrdup("this member is not one of the founders in --join: restore on a "
                              "founder, or set --initial-advertise-peer-urls if this is one");
     }
-    bootstrap_t bootstrap = {0};
-    free(options_bootstrap(options, NULL, &bootstrap)); /* only the number of members matters */
-    bool is_alone = bootstrap.count == 1 && !options->join_existing && !*options->discovery_srv;
-    bootstrap_deinit(&bootstrap);
-    return is_alone ? NULL
-                    : xstrdup("restoring a cluster on one member requires --join: use it instead "
-                              "of --initial-cluster, or run `quoralutl snapshot restore` on every "
-                              "member");
+    return restore_shell_check_alone(options);
 }
 
 static char *read_backup(restore_command_t *self)
@@ -108,8 +113,9 @@ static char *become_owner(const char *data_dir)
         struct passwd *user = NULL; /* a user in a container may have no entry */
         char strings[4096];
         (void)getpwuid_r(info.st_uid, &entry, strings, sizeof strings, &user);
-        if ((user ? initgroups(user->pw_name, info.st_gid) : setgroups(0, NULL)) != 0 ||
-            setgid(info.st_gid) != 0 || setuid(info.st_uid) != 0) {
+        gid_t group = user ? user->pw_gid : info.st_gid;
+        if ((user ? initgroups(user->pw_name, group) : setgroups(0, NULL)) != 0 ||
+            setgid(group) != 0 || setuid(info.st_uid) != 0) {
             error = xasprintf("cannot become the owner of %s: %s; run this command as user %u",
                               path, strerror(errno), (unsigned)info.st_uid);
         }

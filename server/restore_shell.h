@@ -6,3 +6,6 @@
 
 /* Prints the outcome, and returns the exit code. */
 int restore_shell_run(const options_t *options);
+/* For a member without --join: returns an error, which the caller frees, if it is configured to have peers. They would
+ * form an empty cluster beside it. Its first start checks this again, because the command may have had fewer flags. */
+char *restore_shell_check_alone(const options_t *options) __attribute__((warn_unused_result));

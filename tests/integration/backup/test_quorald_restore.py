@@ -3,6 +3,7 @@
 import json
 import os
 import pathlib
+import pwd
 import re
 import subprocess
 
@@ -81,6 +82,7 @@ def test_a_single_member_keeps_its_old_data_and_never_reuses_a_revision(build, d
     assert os.listdir(member.data_dir) == ["member"]
 
     run(member, "restore", backup)
+    assert "requires --join" in run(member, "--initial-cluster-state=existing", code=1)
     aside = min(os.listdir(member.data_dir))
     old = support.Server(build.server, member.data_dir + "/" + aside, ["--wal-dir=%s/wal/%s" % (directory, aside)])
     assert read(Ctl(build.ctl, old.start())) == (3, 2)
@@ -116,6 +118,11 @@ def test_root_restores_as_the_owner_of_the_data_directory(build, directory):
     (home.parent / "quorald.yaml").write_text("data-dir: new/data\nlog-outputs: [quorald.log]\n")
     subprocess.run([build.server, "restore", backup, "--config-file=../quorald.yaml"], cwd=home, check=True)
     assert {(path.stat().st_uid, path.stat().st_gid) for path in home.rglob("*")} == {(2379, 2379)}
+
+    user = pwd.getpwnam("nobody")
+    os.chown(home, user.pw_uid, 0)  # `chown USER DIR` leaves root's group
+    subprocess.run([build.server, "restore", backup, "--data-dir=other"], cwd=home, check=True)
+    assert (home / "other").stat().st_gid == user.pw_gid
 
 
 @pytest.mark.hunt
