@@ -23,7 +23,11 @@ uint64_t joiner_draw_id(joiner_t *self)
 
 void joiner_act(joiner_t *self, joiner_action_t action, bytes_t *bytes)
 {
-    assert(!self->has_action);
+    assert(!self->has_action && !self->is_done);
+    /* A running member never changes its disk or its identity, and no other member registers. */
+    assert(action.kind == JOINER_FAIL ||
+           (action.kind == JOINER_REGISTERED) == (self->cfg.mode == JOINER_REGISTERING));
+    assert(bytes || (action.kind != JOINER_FOUND && action.kind != JOINER_JOIN));
     bytes_unref(&self->action_bytes);
     self->action_bytes = bytes;
     self->action = action;
@@ -103,6 +107,21 @@ void joiner_destroy(joiner_t **self_p)
     }
 }
 
+static void assert_invariants(const joiner_t *self)
+{
+    /* A founder supports one cluster at most: either a new one or a restored one. */
+    assert(!self->promised || !self->restored_id);
+    assert((self->promised != NULL) == (self->promised_cluster_id != 0));
+    assert(self->promised || !self->is_withdrawn);
+    /* A member that has a usable log stays in its own cluster, and replaces nobody. */
+    if (self->cfg.mode == JOINER_REGISTERING || self->cfg.mode == JOINER_RESTORED) {
+        assert(!self->promised && !self->target_cluster_id && !self->replaces);
+    }
+    assert(self->cfg.mode != JOINER_RESTORED || self->restored_id == self->cfg.cluster_id);
+    /* Damaged data may be the last copy, so its member confirms no restore. */
+    assert(self->cfg.mode != JOINER_DAMAGED || !self->restored_id);
+}
+
 static void decide(joiner_t *self, uint64_t now_us)
 {
     if (joiner_evidence_save(self)) {
@@ -113,6 +132,7 @@ static void decide(joiner_t *self, uint64_t now_us)
         joiner_found_decide(self, now_us);
     }
     self->requested_id = 0;
+    assert_invariants(self);
 }
 
 /* Logs a status only after it has lasted for several polls, so that a normal start stays quiet. */

@@ -1,5 +1,6 @@
 /* Chooses the cluster to apply to, builds the application, and recognizes its outcome
  * (docs/internals/joining.md#joining-and-replacing). The leader decides; this side only has to wait for the commit. */
+#include <assert.h>
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -136,6 +137,8 @@ static bool is_former_self_gone(const joiner_t *self, const joiner_contact_t *vi
 
 static void join_as(joiner_t *self, const joiner_contact_t *view, uint64_t member_id)
 {
+    assert(self->cfg.mode == JOINER_EMPTY || self->cfg.mode == JOINER_DAMAGED);
+    assert(find_member(view, member_id) && is_former_self_gone(self, view));
     const Quoral__JoinReply *reply = view->reply;
     bytes_t *base =
         join_configuration(slice(reply->configuration.data, reply->configuration.len), member_id);

@@ -1,4 +1,5 @@
 /* Keeps the list of URLs that the joiner polls, and validates and stores what comes back. */
+#include <assert.h>
 #include <stdlib.h>
 
 #include "base/xalloc.h"
@@ -116,6 +117,7 @@ void joiner_on_hosts(joiner_t *self, const urls_t *hosts, uint64_t now_us)
         const char *url = hosts->items[i].text;
         if (!find_contact(self, url)) {
             evict_contact(self, true);
+            assert(self->contact_count < JOINER_CONTACTS_MAX); /* at most half are founders */
             self->contacts[self->contact_count++] = (joiner_contact_t){
                 .url = xstrdup(url), .is_founder = true, .is_local = is_local(self, url)};
             has_changed = true;

@@ -155,6 +155,8 @@ static Quoral__JoinReply__State promise_state(const joiner_t *self)
 
 bytes_t *joiner_answer(joiner_t *self, slice_t request)
 {
+    /* The shell stores a promise before any other process hears of it. */
+    assert(!self->has_action || self->action.kind != JOINER_SAVE_PROMISE);
     Quoral__JoinRequest *decoded = join_request_decode(request);
     if (!decoded) {
         return NULL;
@@ -328,6 +330,7 @@ static bool has_listened(const joiner_t *self, uint64_t now_us)
 
 static void take_step(joiner_t *self, const bytes_t *proposal, uint64_t now_us)
 {
+    assert(self->round_size > 0 && !self->restored_id && !self->cfg.never_votes);
     uint64_t cluster_id = cluster_id_of(bytes_slice(proposal));
     size_t willing = count_founders(self, QUORAL__JOIN_REPLY__STATE__EMPTY, 0) +
                      count_founders(self, QUORAL__JOIN_REPLY__STATE__PROMISED, cluster_id);

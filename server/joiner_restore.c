@@ -1,5 +1,6 @@
 /* Lets a restored member start once a majority of the founders has confirmed its restore
  * (docs/internals/joining.md#restoring). A founder confirms only one, so two restores cannot both get a majority. */
+#include <assert.h>
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -166,6 +167,8 @@ static bytes_t *build_configuration(joiner_t *self)
 
 static void complete(joiner_t *self)
 {
+    assert(self->cfg.mode == JOINER_RESTORED);
+    assert(2 * self->round_size > joiner_founders_needed(self));
     bytes_t *configuration = build_configuration(self);
     const joiner_action_t found = {
         .kind = JOINER_FOUND, .cluster_id = self->cfg.cluster_id, .member_id = self->cfg.member_id};

@@ -199,9 +199,28 @@ policy_decision_t policy_maintain(const policy_view_t *view)
                : decision_about(view, POLICY_EXPIRE, choose_expiry(view));
 }
 
+static void assert_is_safe(const policy_view_t *view, const policy_decision_t *decision)
+{
+    policy_action_t action = decision->action;
+    const policy_member_t *before = NULL;
+    for (size_t i = 0; i < view->configuration->n_members; i++) {
+        const policy_member_t *member = view->configuration->members[i];
+        before = member->id == decision->member.id ? member : before;
+    }
+    assert(!before == (action == POLICY_ADMIT || action == POLICY_REPLACE));
+    assert((decision->replaced != 0) == (action == POLICY_REPLACE));
+    /* No application changes a member's right to vote, and no timer affects a member that is not managed. */
+    bool changes_vote = before && !before->learner != !decision->member.learner;
+    assert(changes_vote == (action == POLICY_PROMOTE || action == POLICY_DEMOTE));
+    assert(decision->member.is_managed && decision->voters > 0);
+    assert(action != POLICY_DEMOTE || decision->member.id != view->leader);
+    assert(action == POLICY_UPDATE || policy_has_healthy_majority(view, 0));
+}
+
 bytes_t *policy_apply(const policy_view_t *view, const policy_decision_t *decision)
 {
     assert(decision->action != POLICY_NOTHING && decision->action != POLICY_HAND_OVER);
+    assert_is_safe(view, decision);
     membership_edit_t edit = {.voters = decision->voters};
     if (decision->action == POLICY_EXPIRE) {
         edit.dropped = decision->member.id; /* It may rejoin with its ID and its data. */
