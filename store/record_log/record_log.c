@@ -210,6 +210,7 @@ static int write_header(const record_log_t *self, io_file_t *file, const char *p
 /* Creates a new growing file. A failure leaves no file behind. */
 static int begin_file(record_log_t *self, uint64_t frame_bytes, char **error)
 {
+    assert(!self->growing.file && !self->growing.content); /* only one file grows */
     uint64_t capacity = sizeof(record_file_header_t) + frame_bytes;
     capacity = capacity > self->file_bytes ? capacity : self->file_bytes;
     char *path = record_log_file_path(self, self->end.frame + 1, 0);
@@ -306,6 +307,7 @@ static void drop_file(record_log_t *self)
     record_growing_t *growing = &self->growing;
     record_log_lock(&self->update_lock);
     record_set_t *set = record_set_copy(self->set);
+    assert(set->items[set->count - 1].file == growing->content && growing->content->rows == 0);
     record_set_exchange(set, set->count - 1, 1, NULL, (record_dead_t *[]){NULL});
     record_log_publish(self, set);
     record_log_unlock(&self->update_lock);
@@ -436,6 +438,8 @@ int record_log_write(record_log_t *self, record_log_end_t *end, char **error)
         return rc;
     }
     record_growing_t *growing = &self->growing;
+    /* The frame directly follows the previous one, and ends within what readers have mapped. */
+    assert(!growing->has_partial_write && bytes <= growing->content->mapped - growing->end);
     slice_t frame = seal_frame(self, bytes);
     growing->has_partial_write = true;
     rc = io_write(self->io, growing->file, frame, growing->end);
@@ -472,6 +476,8 @@ int record_log_sync(record_log_t *self, char **error)
         self->is_dir_changed = false;
     }
     if (rc == 0) {
+        /* Reclaiming relies on a mark, so all that it covers must be durable. */
+        assert(!self->failed && self->unsynced_count == 0 && !self->is_dir_changed);
         record_log_mark(self);
     }
     return rc;

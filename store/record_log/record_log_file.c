@@ -378,6 +378,7 @@ static record_group_t *new_group(record_file_t *self, uint64_t i, record_positio
 void record_file_add(record_file_t *self, const uint8_t *rows, uint32_t count, uint64_t offset,
                      uint64_t end)
 {
+    assert(!self->trailer); /* a finished file never changes */
     record_extent_t extent = record_file_extent(self);
     record_group_t *group =
         extent.groups
@@ -410,6 +411,7 @@ void record_file_add(record_file_t *self, const uint8_t *rows, uint32_t count, u
 /* The index is aligned to the size of a group, so that no group straddles two cache lines. */
 int record_file_finish(record_file_t *self, io_file_t *file, uint64_t last_frame, char **error)
 {
+    assert(!self->trailer);
     uint64_t groups = record_file_extent(self).groups;
     uint64_t end = atomic_load_explicit(&self->end, memory_order_relaxed);
     uint64_t at =

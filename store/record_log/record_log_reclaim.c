@@ -190,6 +190,9 @@ static void publish_exchanges(reclaiming_t *self)
         for (size_t j = 0; j < exchange->count; j++) {
             record_file_t *file = set->items[exchange->first + j].file;
             assert(file == self->set->items[exchange->first + j].file);
+            /* Only files that the flush and the committed list both cover may go. */
+            assert(file->trailer && file->last_frame <= self->flushed->finished);
+            assert(file->last_frame <= atomic_load(&log->listed));
             dropped[j] = record_list_dead(self->flushed, file);
             atomic_fetch_sub(&log->bytes, file->file_bytes);
             atomic_fetch_add(&log->pinned_files, 1);
@@ -334,6 +337,11 @@ static bool is_out_of_resources(int rc)
 
 static int take_files(reclaiming_t *self, file_exchange_t exchange, uint64_t live)
 {
+    assert(exchange.count > 0 && exchange.first + exchange.count <= self->count);
+    if (self->exchange_count > 0) { /* publish_exchanges needs them disjoint and in order */
+        const file_exchange_t *last = &self->exchanges[self->exchange_count - 1];
+        assert(last->first + last->count <= exchange.first);
+    }
     if (live > 0) {
         if (self->is_full) {
             return 0;
@@ -449,6 +457,7 @@ static int exchange_one_file(reclaiming_t *self)
 /* Runs one round, which ends after the last file or after LIMIT_RECORD_RECLAIM_BYTES have been written. */
 static int run(reclaiming_t *self)
 {
+    assert(self->exchange_count == 0); /* each round commits or discards its own */
     self->written = 0;
     self->count = 0;
     while (self->count < self->set->count && self->set->items[self->count].file->trailer &&
@@ -503,6 +512,7 @@ int record_log_reclaim(record_log_t *self, uint64_t flushed_frame, const atomic_
 {
     *error = NULL;
     record_list_t flushed = take_flushed(self, flushed_frame);
+    assert(flushed.frame <= flushed_frame); /* a crash would undo any later deletion */
     reclaiming_t work = {.log = self, .flushed = &flushed, .stop = stop, .error = error};
     int rc = 0;
     do {

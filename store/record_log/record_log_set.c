@@ -51,13 +51,21 @@ void record_set_unref(record_set_t **self_p)
     free(self);
 }
 
+/* Readers use a set without a lock, so only its sole owner may change it. */
+static bool is_unshared(const record_set_t *self)
+{
+    return atomic_load_explicit(&self->references, memory_order_relaxed) == 1;
+}
+
 void record_set_append(record_set_t *self, record_file_t *file, record_position_t first)
 {
+    assert(is_unshared(self));
     self->items[self->count++] = (record_item_t){.first = first, .file = file};
 }
 
 void record_set_begin_deleting(record_set_t *self, uint64_t frame)
 {
+    assert(is_unshared(self));
     self->changed = frame;
     for (size_t i = 0; i < self->count; i++) {
         record_item_t *item = &self->items[i];
@@ -83,6 +91,7 @@ const record_item_t *record_set_find(const record_set_t *self, record_position_t
 
 int record_set_delete(record_set_t *self, record_position_t at, const record_file_t **damaged)
 {
+    assert(is_unshared(self));
     record_item_t *item = (record_item_t *)(uintptr_t)record_set_find(self, at);
     if (!item) {
         return KV_ABSENT;
@@ -150,6 +159,7 @@ static void move_deletions(const record_item_t *item, const record_dead_t *dropp
 void record_set_exchange(record_set_t *self, size_t first, size_t count, record_file_t *file,
                          record_dead_t *const *dropped)
 {
+    assert(is_unshared(self) && count > 0 && first + count <= self->count);
     record_item_t *items = &self->items[first];
     record_item_t item = {.first = items[0].first, .file = file};
     for (size_t i = 0; i < count; i++) {
