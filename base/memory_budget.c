@@ -1,6 +1,8 @@
 #include "base/memory_budget.h"
 
 enum { CACHE_EIGHTHS = 3, HEAVY_EIGHTHS = 5, LIGHT_EIGHTHS = 6 };
+_Static_assert(CACHE_EIGHTHS < HEAVY_EIGHTHS && HEAVY_EIGHTHS < LIGHT_EIGHTHS && LIGHT_EIGHTHS < 8,
+               "caches shrink first, then heavy clients wait, and consensus always has room");
 
 size_t memory_used(const memory_budget_t *self)
 {

@@ -7,6 +7,7 @@
  *
  * Manual compactions count like automatic ones. Nothing is compacted while the CORRUPT alarm is raised, because the
  * history may show where the members diverged. */
+#include <assert.h>
 #include <stdio.h>
 
 #include "actors/maintenance/maintenance_private.h"
@@ -116,6 +117,9 @@ static void choose_by_count(const maintenance_t *self, const maintenance_view_t 
 
 static void propose(maintenance_t *self, int64_t revision, uint64_t now_us, outbox_t *out)
 {
+    /* Only a leader with a retention compacts, and it has one proposal at a time. */
+    assert(self->term && (self->cfg.history_ms || self->cfg.history_revisions));
+    assert(self->compaction.state != COMPACTION_PROPOSED);
     buf_t request = {0};
     buf_field_u64(&request, PB_COMPACTION_REQUEST_REVISION, (uint64_t)revision);
     uint64_t request_id = maintenance_propose(self, OP_COMPACTION, buf_slice(&request), out);
@@ -228,6 +232,7 @@ static void run_due_work(maintenance_t *self, uint64_t now_us, outbox_t *out)
     if (now_us < self->compaction.due_us) {
         return;
     }
+    assert(self->compaction.state != COMPACTION_AWAITING_TIME); /* only an answer ends that */
     if (self->compaction.state == COMPACTION_PROPOSED) {
         poll_proposal(self, now_us, out);
     } else if (self->compaction.state == COMPACTION_AWAITING_STORE) {

@@ -1,5 +1,7 @@
 #include "store/kv/kv_budget.h"
 
+#include <assert.h>
+
 #include "store/kv/key_index.h"
 #include "store/kv/kv_impl.h"
 
@@ -65,5 +67,6 @@ kv_reservation_t kv_long_keys_reserve(kv_t *kv, const memory_budget_t *memory, s
 
 void kv_long_keys_release(kv_t *kv, size_t cost)
 {
-    atomic_fetch_sub(&kv->long_keys.reserved, cost);
+    size_t reserved = atomic_fetch_sub(&kv->long_keys.reserved, cost);
+    assert(cost <= reserved); /* each reservation is released once, to the store that made it */
 }

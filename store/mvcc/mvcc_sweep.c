@@ -1,5 +1,6 @@
 #include "store/mvcc/mvcc_sweep.h"
 
+#include <assert.h>
 #include <stdlib.h>
 
 #include "base/table.h"
@@ -260,6 +261,9 @@ static void purge_damage(mvcc_t *mvcc)
     for (size_t i = 0; i < self->count; i++) {
         const damaged_row_t *row = &self->rows[i];
         const damaged_key_t *owner = row->owner;
+        assert(row->at.main <= self->target); /* later rows are still part of the history */
+        assert(owner ? mvcc_position_compare(row->at, owner->newest) <= 0
+                     : !row->is_delete && !row->is_referenced);
         bool is_newest = owner && mvcc_position_compare(row->at, owner->newest) == 0;
         if (row->is_delete ? row->at.main == self->target : is_newest && row->is_referenced) {
             continue;
@@ -318,6 +322,7 @@ int mvcc_sweep_step(mvcc_t *mvcc, size_t max_rows, size_t *removed)
 {
     mvcc_sweep_t *self = mvcc->sweep;
     int rc = 0;
+    assert(mvcc_sweep_is_running(self) && !mvcc->in_entry);
     if (self->phase == PURGE_DAMAGE) {
         purge_damage(mvcc);
     } else {
@@ -328,6 +333,9 @@ int mvcc_sweep_step(mvcc_t *mvcc, size_t max_rows, size_t *removed)
     if (rc < 0) {
         return rc;
     }
+    /* Nothing is deleted until all searches are complete, and each phase starts at its first row. */
+    assert(self->phase >= PURGE_LOG || self->removed == 0);
+    assert((rc == 0) == (self->resume.len == 0));
     if (rc == 0 && ++self->phase == SEARCH_LOG) {
         self->last_search = mvcc->head.revision + mvcc->head.is_partial;
     }

@@ -238,6 +238,8 @@ bool clients_admit(const api_clients_t *self, const api_client_t *client, api_sh
 void clients_hold(api_clients_t *self, call_t *call, api_share_t share, size_t amount)
 {
     api_client_t *client = call->client;
+    /* The client's total includes the call, and the gateway's includes the client. */
+    assert(call->shares[share] <= client->used[share] && client->used[share] <= self->used[share]);
     size_t change = amount - call->shares[share]; /* wraps when the amount falls */
     call->shares[share] = amount;
     client->used[share] += change;

@@ -72,6 +72,7 @@ static size_t held_by_user(const call_t *call, api_share_t share)
 
 static void list_client(read_memory_t *self, api_client_t *client)
 {
+    assert(!client->is_waiting && client->waiting.count > 0);
     client->is_waiting = true;
     client->prev_waiting = self->last_waiting;
     client->next_waiting = NULL;
@@ -81,6 +82,7 @@ static void list_client(read_memory_t *self, api_client_t *client)
 
 static void unlist_client(read_memory_t *self, api_client_t *client)
 {
+    assert(client->is_waiting);
     api_client_t *prev = client->prev_waiting;
     api_client_t *next = client->next_waiting;
     client->is_waiting = false;
@@ -92,6 +94,7 @@ static void unlist_client(read_memory_t *self, api_client_t *client)
 
 static void count_buffers(read_memory_t *self, call_t *call, size_t used, size_t reserved)
 {
+    assert(call->share->unallocated_bytes <= self->unallocated_bytes);
     size_t unallocated = left_of(reserved, used);
     self->may_wake |= used + unallocated < call->shares[API_SHARE_BUFFERS] && self->first_waiting;
     clients_hold(self->clients, call, API_SHARE_BUFFERS, used + unallocated);
