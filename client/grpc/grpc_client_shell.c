@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/queue.h>
 
 #include "base/xalloc.h"
 #include "client/grpc/grpc_connection_shell.h"
@@ -20,8 +21,7 @@ struct grpc_stream {
     grpc_call_t call; /* first: the session's callbacks get it and want the stream */
     grpc_client_t *client;
     grpc_connection_t *connection; /* while call.stream_id > 0 */
-    grpc_stream_t *previous;
-    grpc_stream_t *next;
+    TAILQ_ENTRY(grpc_stream) link;
     grpc_stream_cfg_t cfg;
     int64_t deadline_ms; /* -1 none */
     bool refused;        /* ends at the next turn with call.status */
@@ -38,8 +38,7 @@ struct grpc_client {
     size_t next_connection; /* whose turn it is to get a call */
     size_t last_connection; /* the one that has had the last call */
     struct pollfd *fds;     /* for grpc_client_run */
-    grpc_stream_t *streams; /* in the order of their start */
-    grpc_stream_t *last;
+    TAILQ_HEAD(, grpc_stream) streams; /* in the order of their start */
     size_t streams_n;
     size_t waiting_n;
     int64_t next_deadline_ms; /* not later than the earliest deadline; INT64_MAX none */
@@ -58,16 +57,7 @@ struct grpc_client {
 static void free_stream(grpc_stream_t *stream)
 {
     grpc_client_t *self = stream->client;
-    if (stream->previous != NULL) {
-        stream->previous->next = stream->next;
-    } else {
-        self->streams = stream->next;
-    }
-    if (stream->next != NULL) {
-        stream->next->previous = stream->previous;
-    } else {
-        self->last = stream->previous;
-    }
+    TAILQ_REMOVE(&self->streams, stream, link);
     self->streams_n--;
     free(stream->call.path);
     for (size_t i = 0; i < stream->call.headers_n; i++) {
@@ -144,13 +134,7 @@ grpc_stream_t *grpc_client_start(grpc_client_t *self, const grpc_stream_cfg_t *c
     if (self->token != NULL) {
         add_header(&stream->call, "token", self->token);
     }
-    stream->previous = self->last;
-    if (self->last != NULL) {
-        self->last->next = stream;
-    } else {
-        self->streams = stream;
-    }
-    self->last = stream;
+    TAILQ_INSERT_TAIL(&self->streams, stream, link);
     self->streams_n++;
     self->waiting_n++;
     if (stream->deadline_ms >= 0 && stream->deadline_ms < self->next_deadline_ms) {
@@ -267,7 +251,8 @@ static void look_at_trouble(grpc_client_t *self, int64_t now)
     if (limit <= 0 || ms < limit) {
         return;
     }
-    for (grpc_stream_t *stream = self->streams; stream != NULL; stream = stream->next) {
+    grpc_stream_t *stream = NULL;
+    TAILQ_FOREACH (stream, &self->streams, link) {
         if (stream->call.stream_id == 0 && stream->cfg.timeout_ms != GRPC_NO_TIMEOUT) {
             stream->deadline_ms = now;
             self->next_deadline_ms = now;
@@ -285,8 +270,8 @@ static void expire(grpc_client_t *self, int64_t now)
     self->next_deadline_ms = INT64_MAX;
     self->refused = false;
     grpc_stream_t *next = NULL;
-    for (grpc_stream_t *stream = self->streams; stream != NULL; stream = next) {
-        next = stream->next;
+    for (grpc_stream_t *stream = TAILQ_FIRST(&self->streams); stream != NULL; stream = next) {
+        next = TAILQ_NEXT(stream, link);
         bool late = is_late(stream, now);
         if (late && !stream->refused) {
             set_late(stream);
@@ -298,7 +283,7 @@ static void expire(grpc_client_t *self, int64_t now)
             detach(stream);
             finish_stream(stream);
             /* on_done may have cancelled `next`: look again from the start. */
-            next = self->streams;
+            next = TAILQ_FIRST(&self->streams);
             self->next_deadline_ms = INT64_MAX;
             continue;
         }
@@ -314,16 +299,16 @@ static void expire(grpc_client_t *self, int64_t now)
 static void on_lost(void *arg, grpc_connection_t *connection, const char *reason)
 {
     grpc_client_t *self = arg;
-    grpc_stream_t *stream = self->streams;
+    grpc_stream_t *stream = TAILQ_FIRST(&self->streams);
     while (stream != NULL) {
         if (stream->call.stream_id == 0 || stream->connection != connection) {
-            stream = stream->next;
+            stream = TAILQ_NEXT(stream, link);
             continue;
         }
         stream->call.stream_id = 0;
         grpc_status_set(&stream->call.status, GRPC_UNAVAILABLE, reason);
         finish_stream(stream);
-        stream = self->streams; /* on_done may have changed the list */
+        stream = TAILQ_FIRST(&self->streams); /* on_done may have changed the list */
     }
 }
 
@@ -375,7 +360,8 @@ static void submit_waiting(grpc_client_t *self)
         return;
     }
     int64_t now = grpc_now_ms();
-    for (grpc_stream_t *stream = self->streams; stream != NULL; stream = stream->next) {
+    grpc_stream_t *stream = NULL;
+    TAILQ_FOREACH (stream, &self->streams, link) {
         if (stream->call.stream_id > 0 || stream->refused) {
             continue;
         }
@@ -518,6 +504,7 @@ grpc_client_t *grpc_client_new(const grpc_client_cfg_t *cfg, char **error_p)
     if (self->cfg.keepalive_time_ms > 0 && self->cfg.keepalive_time_ms < KEEPALIVE_MIN_MS) {
         self->cfg.keepalive_time_ms = KEEPALIVE_MIN_MS;
     }
+    TAILQ_INIT(&self->streams);
     self->tls = cfg->tls != NULL ? cfg->tls : &self->own_tls;
     self->send_bytes_max = cfg->send_bytes_max;
     self->recv_bytes_max = cfg->recv_bytes_max;
@@ -548,8 +535,8 @@ void grpc_client_destroy(grpc_client_t **self_p)
     for (size_t i = 0; i < self->connections_n; i++) {
         grpc_connection_deinit(&self->connections[i]);
     }
-    while (self->streams != NULL) {
-        free_stream(self->streams); /* NOLINT: it moves self->streams on */
+    while (!TAILQ_EMPTY(&self->streams)) {
+        free_stream(TAILQ_FIRST(&self->streams)); /* NOLINT: it moves self->streams on */
     }
     grpc_tls_deinit(&self->own_tls);
     free(self->connections);

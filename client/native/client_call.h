@@ -1,6 +1,8 @@
 /* client_call: one call on its way through a client's session. Pure. */
 #pragma once
 
+#include <sys/queue.h>
+
 #include "base/buf.h"
 #include "messages/errors.h"
 
@@ -43,6 +45,7 @@ struct client_call {
     bool is_bare;   /* its request was given away with the message, so it cannot be said again */
     uint64_t not_before_us;
     buf_t parts; /* the PARTs of its next response that have arrived */
-    client_call_t *previous;
-    client_call_t *next;
+    bool is_waiting;
+    TAILQ_ENTRY(client_call) link; /* while it is waiting */
+    client_call_t *next;           /* outside client_calls, as in the lock-free inbox */
 };

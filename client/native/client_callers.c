@@ -22,18 +22,9 @@ void client_callers_request(const client_callers_t *self, const char *service, b
 /* A name is never shortened, by its length or by a NUL, because the result could be another user's name. */
 static bool read_caller(slice_t message, client_caller_t *caller)
 {
-    slice_t key = {0};
-    slice_t user = {0};
-    wire_field_t field;
-    int rc = 0;
-    while ((rc = wire_next(&message, &field)) == 0) {
-        if (field.type == WIRE_LEN && field.number == PB_NATIVE_CALLER_CURVE_KEY) {
-            key = field.data;
-        } else if (field.type == WIRE_LEN && field.number == PB_NATIVE_CALLER_USER) {
-            user = field.data;
-        }
-    }
-    if (rc != WIRE_END || key.len != CURVE_KEY_BYTES || user.len == 0 ||
+    slice_t key = wire_get_bytes(message, PB_NATIVE_CALLER_CURVE_KEY);
+    slice_t user = wire_get_bytes(message, PB_NATIVE_CALLER_USER);
+    if (!wire_is_valid(message) || key.len != CURVE_KEY_BYTES || user.len == 0 ||
         user.len >= sizeof caller->user || memchr(user.data, 0, user.len)) {
         return false;
     }
@@ -51,31 +42,25 @@ static int compare_keys(const void *a, const void *b)
 
 bool client_callers_apply(client_callers_t *self, slice_t response)
 {
-    client_callers_t list = {.is_loaded = true};
-    size_t capacity = 0;
-    bool is_unchanged = false;
-    wire_field_t field;
-    int rc = 0;
-    while ((rc = wire_next(&response, &field)) == 0) {
-        if (field.type == WIRE_VARINT && field.number == PB_NATIVE_CALLERS_RESPONSE_IS_UNCHANGED) {
-            is_unchanged = field.value != 0;
-        } else if (field.type == WIRE_LEN && field.number == PB_NATIVE_CALLERS_RESPONSE_DIGEST) {
-            buf_clear(&list.digest);
-            buf_append(&list.digest, field.data.data, field.data.len);
-        } else if (field.type == WIRE_LEN && field.number == PB_NATIVE_CALLERS_RESPONSE_CALLERS) {
-            list.items = xgrow(list.items, &capacity, list.n + 1, sizeof *list.items);
-            list.n += read_caller(field.data, &list.items[list.n]);
-        }
-    }
-    if (rc != WIRE_END || is_unchanged) {
-        client_callers_deinit(&list);
-        return rc == WIRE_END;
-    }
-    if (list.n > 0) {
-        qsort(list.items, list.n, sizeof *list.items, compare_keys);
+    bool is_valid = wire_is_valid(response);
+    if (!is_valid || wire_get_u64(response, PB_NATIVE_CALLERS_RESPONSE_IS_UNCHANGED)) {
+        return is_valid;
     }
     client_callers_deinit(self);
-    *self = list;
+    self->is_loaded = true;
+    slice_t digest = wire_get_bytes(response, PB_NATIVE_CALLERS_RESPONSE_DIGEST);
+    buf_append(&self->digest, digest.data, digest.len);
+    size_t capacity = 0;
+    wire_field_t field;
+    while (wire_next(&response, &field) == 0) {
+        if (field.type == WIRE_LEN && field.number == PB_NATIVE_CALLERS_RESPONSE_CALLERS) {
+            self->items = xgrow(self->items, &capacity, self->n + 1, sizeof *self->items);
+            self->n += read_caller(field.data, &self->items[self->n]);
+        }
+    }
+    if (self->n > 0) {
+        qsort(self->items, self->n, sizeof *self->items, compare_keys);
+    }
     return true;
 }
 

@@ -11,33 +11,31 @@ enum { ID_SLOT_BITS = 16 };
 void client_calls_init(client_calls_t *self)
 {
     *self = (client_calls_t){.first_us = UINT64_MAX};
+    TAILQ_INIT(&self->waiting);
     for (size_t i = 0; i < CLIENT_CALLS_FLIGHT_MAX; i++) {
         self->free_slots[i] = (uint16_t)(CLIENT_CALLS_FLIGHT_MAX - 1 - i);
     }
 }
 
-/* Behind which one it waits; NULL: it is the first. */
-static client_call_t *place(const client_calls_t *self, const client_call_t *call, bool in_front)
+/* Returns the first waiting call that yields, or NULL if the last one does not. */
+static client_call_t *first_yielding(client_calls_t *self)
 {
-    if (in_front) {
-        return NULL;
+    const client_call_t *last = TAILQ_LAST(&self->waiting, client_call_list);
+    client_call_t *call = last && last->yields ? TAILQ_FIRST(&self->waiting) : NULL;
+    while (call && !call->yields) {
+        call = TAILQ_NEXT(call, link);
     }
-    if (call->yields || !self->last || !self->last->yields) {
-        return self->last;
-    }
-    client_call_t *before = NULL;
-    for (client_call_t *other = self->first; !other->yields; other = other->next) {
-        before = other;
-    }
-    return before;
+    return call;
 }
 
-static void insert(client_calls_t *self, client_call_t *call, client_call_t *previous)
+static void insert(client_calls_t *self, client_call_t *call, client_call_t *next)
 {
-    call->previous = previous;
-    call->next = call->previous ? call->previous->next : self->first;
-    *(call->previous ? &call->previous->next : &self->first) = call;
-    *(call->next ? &call->next->previous : &self->last) = call;
+    if (next) {
+        TAILQ_INSERT_BEFORE(next, call, link);
+    } else {
+        TAILQ_INSERT_TAIL(&self->waiting, call, link);
+    }
+    call->is_waiting = true;
     self->waiting_n++;
     self->pauses += call->not_before_us > 0;
     self->first_us = earlier(self->first_us, call->deadline_us);
@@ -45,26 +43,25 @@ static void insert(client_calls_t *self, client_call_t *call, client_call_t *pre
 
 void client_calls_wait(client_calls_t *self, client_call_t *call, bool in_front)
 {
-    insert(self, call, place(self, call, in_front));
+    insert(self, call,
+           in_front       ? TAILQ_FIRST(&self->waiting)
+           : call->yields ? NULL
+                          : first_yielding(self));
 }
 
 void client_calls_wait_again(client_calls_t *self, client_call_t *call)
 {
-    client_call_t *before = NULL;
-    client_call_t *other = self->first;
+    client_call_t *other = TAILQ_FIRST(&self->waiting);
     while (other && (other->yields == call->yields ? other->number < call->number : call->yields)) {
-        before = other;
-        other = other->next;
+        other = TAILQ_NEXT(other, link);
     }
-    insert(self, call, before);
+    insert(self, call, other);
 }
 
 static void stop_waiting(client_calls_t *self, client_call_t *call)
 {
-    *(call->previous ? &call->previous->next : &self->first) = call->next;
-    *(call->next ? &call->next->previous : &self->last) = call->previous;
-    call->previous = NULL;
-    call->next = NULL;
+    TAILQ_REMOVE(&self->waiting, call, link);
+    call->is_waiting = false;
     self->waiting_n--;
     self->pauses -= call->not_before_us > 0;
 }
@@ -102,9 +99,9 @@ void client_calls_remove(client_calls_t *self, client_call_t *call)
     call->id = 0;
 }
 
-bool client_calls_has(const client_calls_t *self, const client_call_t *call)
+bool client_call_is_open(const client_call_t *call)
 {
-    return call->id || call->previous || call->next || self->first == call;
+    return call->id || call->is_waiting;
 }
 
 client_call_t *client_calls_find(const client_calls_t *self, uint64_t id)
@@ -152,7 +149,7 @@ client_call_t *client_calls_expired(client_calls_t *self, uint64_t now_us)
         return NULL;
     }
     uint64_t first_us = UINT64_MAX;
-    for (client_call_t *call = self->first; call; call = call->next) {
+    for (client_call_t *call = TAILQ_FIRST(&self->waiting); call; call = TAILQ_NEXT(call, link)) {
         if (now_us >= call->deadline_us) {
             return call;
         }
@@ -172,7 +169,8 @@ client_call_t *client_calls_expired(client_calls_t *self, uint64_t now_us)
 uint64_t client_calls_deadline(const client_calls_t *self, uint64_t since_us)
 {
     uint64_t deadline_us = self->first_us;
-    for (const client_call_t *call = self->first; call && self->pauses > 0; call = call->next) {
+    for (const client_call_t *call = TAILQ_FIRST(&self->waiting); call && self->pauses > 0;
+         call = TAILQ_NEXT(call, link)) {
         if (call->not_before_us > since_us) {
             deadline_us = earlier(deadline_us, call->not_before_us);
         }
@@ -208,8 +206,7 @@ enum {
 
 uint64_t client_call_backoff_us(const client_call_t *self)
 {
-    uint64_t pause_us = (uint64_t)REPEAT_FIRST_US << (self->refusals < 6 ? self->refusals : 5);
-    return pause_us < REPEAT_MAX_US ? pause_us : REPEAT_MAX_US;
+    return backoff_delay(self->refusals, REPEAT_FIRST_US, REPEAT_MAX_US);
 }
 
 uint32_t client_call_timeout_ms(const client_call_t *self, uint64_t now_us)

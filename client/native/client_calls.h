@@ -11,8 +11,7 @@ typedef struct {
     size_t flight_n;
     size_t flight_writes; /* those that are not repeatable */
     uint64_t sequence;
-    client_call_t *first; /* waiting, in the order in which they are to be sent */
-    client_call_t *last;
+    TAILQ_HEAD(client_call_list, client_call) waiting; /* in the order of sending */
     size_t waiting_n;
     size_t pauses;     /* of those waiting: how many have a `not_before_us` */
     uint64_t first_us; /* no deadline is earlier */
@@ -29,8 +28,8 @@ void client_calls_wait_again(client_calls_t *self, client_call_t *call);
 void client_calls_launch(client_calls_t *self, client_call_t *call);
 /* From wherever it is. Its id is 0 then. */
 void client_calls_remove(client_calls_t *self, client_call_t *call);
-/* Whether it is here at all. */
-bool client_calls_has(const client_calls_t *self, const client_call_t *call);
+/* Whether it is waiting or in flight. */
+bool client_call_is_open(const client_call_t *call);
 
 /* In flight; NULL: none has that id. */
 client_call_t *client_calls_find(const client_calls_t *self, uint64_t id);

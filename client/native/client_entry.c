@@ -164,13 +164,6 @@ void client_entry_put_refused(client_entry_t *self, uint64_t now_us)
     client_entry_step(self, now_us);
 }
 
-void client_entry_doubt(client_entry_t *self, uint64_t now_us)
-{
-    if (self->state == CLIENT_ENTRY_THERE || self->state == CLIENT_ENTRY_TAKEN) {
-        self->look_us = now_us;
-    }
-}
-
 void client_entry_step(client_entry_t *self, uint64_t now_us)
 {
     client_lease_step(&self->lease, now_us);

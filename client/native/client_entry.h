@@ -69,8 +69,6 @@ void client_entry_looked(client_entry_t *self, uint64_t now_us, bool exists, int
 void client_entry_failed(client_entry_t *self, uint64_t now_us, bool lease_is_gone);
 /* It was to replace the last one, which is not there any more: what is, has to be looked at first. */
 void client_entry_put_refused(client_entry_t *self, uint64_t now_us);
-/* Somebody has seen the key change: look at it at once. */
-void client_entry_doubt(client_entry_t *self, uint64_t now_us);
 /* Time has passed, or something happened to the lease. */
 void client_entry_step(client_entry_t *self, uint64_t now_us);
 uint64_t client_entry_deadline(const client_entry_t *self, uint64_t now_us);

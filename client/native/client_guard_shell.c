@@ -12,7 +12,6 @@
 #include "client/native/client_thread_shell.h"
 
 enum {
-    US_PER_MS = 1000,
     REFRESH_US = 2000000, /* between two refreshes, and the timeout of each */
     /* The same while a handshake waits, which bounds the load that strangers can put on the cluster. */
     EARLY_REFRESH_US = 250000,
@@ -209,7 +208,7 @@ static long turn(client_guard_t *self)
     if (self->refresh == REFRESH_IDLE && now_us >= due_us) {
         ask(self);
     }
-    return self->refresh == REFRESH_IDLE ? (long)((due_us - now_us) / US_PER_MS + 1) : -1;
+    return self->refresh == REFRESH_IDLE ? client_poll_ms(due_us, now_us) : -1;
 }
 
 static void *run(void *arg)

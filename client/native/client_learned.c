@@ -38,23 +38,11 @@ static bool fits(slice_t text, size_t max)
 /* Returns false if the MemberEndpoint is malformed. One that is merely unusable is skipped. */
 static bool add_member(client_learned_t *self, slice_t fields)
 {
-    client_learned_member_t member = {0};
-    slice_t name = slice(NULL, 0);
-    slice_t url = slice(NULL, 0);
-    wire_field_t field;
-    int rc = 0;
-    while ((rc = wire_next(&fields, &field)) == 0) {
-        if (field.type == WIRE_VARINT && field.number == PB_NATIVE_MEMBER_ENDPOINT_ID) {
-            member.id = field.value;
-        } else if (field.type == WIRE_VARINT &&
-                   field.number == PB_NATIVE_MEMBER_ENDPOINT_IS_ACTIVE) {
-            member.is_active = field.value != 0;
-        } else if (field.type == WIRE_LEN && field.number == PB_NATIVE_MEMBER_ENDPOINT_NAME) {
-            name = field.data;
-        } else if (field.type == WIRE_LEN && field.number == PB_NATIVE_MEMBER_ENDPOINT_URL) {
-            url = field.data;
-        }
-    }
+    client_learned_member_t member = {
+        .id = wire_get_u64(fields, PB_NATIVE_MEMBER_ENDPOINT_ID),
+        .is_active = wire_get_u64(fields, PB_NATIVE_MEMBER_ENDPOINT_IS_ACTIVE) != 0};
+    slice_t name = wire_get_bytes(fields, PB_NATIVE_MEMBER_ENDPOINT_NAME);
+    slice_t url = wire_get_bytes(fields, PB_NATIVE_MEMBER_ENDPOINT_URL);
     if (self->n < LIMIT_MEMBERS && fits(name, LIMIT_NAME_BYTES) &&
         fits(url, CLIENT_LEARNED_URL_BYTES - 1)) {
         member.url = xstrndup(url.data, url.len);
@@ -65,7 +53,7 @@ static bool add_member(client_learned_t *self, slice_t fields)
             free(member.url);
         }
     }
-    return rc == WIRE_END;
+    return wire_is_valid(fields);
 }
 
 static bool read_response(client_learned_t *self, slice_t response)

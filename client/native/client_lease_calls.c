@@ -25,18 +25,9 @@ _Static_assert(PB_LEASE_GRANT_RESPONSE_ID == PB_LEASE_KEEP_ALIVE_RESPONSE_ID &&
 /* Reads a LeaseGrantResponse or a LeaseKeepAliveResponse. */
 static bool read_answer(client_lease_calls_t *self, slice_t rest)
 {
-    self->id = 0;
-    self->ttl_s = 0;
-    wire_field_t field;
-    int rc = 0;
-    while ((rc = wire_next(&rest, &field)) == 0) {
-        if (field.type == 0 && field.number == PB_LEASE_GRANT_RESPONSE_ID) {
-            self->id = (int64_t)field.value;
-        } else if (field.type == 0 && field.number == PB_LEASE_GRANT_RESPONSE_TTL) {
-            self->ttl_s = (int64_t)field.value;
-        }
-    }
-    return rc == WIRE_END && self->id != 0;
+    self->id = (int64_t)wire_get_u64(rest, PB_LEASE_GRANT_RESPONSE_ID);
+    self->ttl_s = (int64_t)wire_get_u64(rest, PB_LEASE_GRANT_RESPONSE_TTL);
+    return wire_is_valid(rest) && self->id != 0;
 }
 
 /* A renewal is a stream of one question: its answer comes before the end. */

@@ -18,23 +18,12 @@ void client_lock_calls_init(client_lock_calls_t *self, client_lock_t *lock, slic
 /* ---- responses ---- */
 
 /* Reads the lock's key and token from a CampaignResponse. */
-static bool read_claim(slice_t rest, slice_t *key, int64_t *token)
+static bool read_claim(slice_t response, slice_t *key, int64_t *token)
 {
-    wire_field_t field;
-    int rc = 0;
-    while ((rc = wire_next(&rest, &field)) == 0) {
-        slice_t leader = field.data;
-        wire_field_t part;
-        while (field.type == WIRE_LEN && field.number == PB_CAMPAIGN_RESPONSE_LEADER &&
-               wire_next(&leader, &part) == 0) {
-            if (part.type == WIRE_LEN && part.number == PB_LEADER_KEY_KEY) {
-                *key = part.data;
-            } else if (part.type == WIRE_VARINT && part.number == PB_LEADER_KEY_REV) {
-                *token = (int64_t)part.value;
-            }
-        }
-    }
-    return rc == WIRE_END && key->len > 0 && *token > 0;
+    slice_t leader = wire_get_bytes(response, PB_CAMPAIGN_RESPONSE_LEADER);
+    *key = wire_get_bytes(leader, PB_LEADER_KEY_KEY);
+    *token = (int64_t)wire_get_u64(leader, PB_LEADER_KEY_REV);
+    return wire_is_valid(response) && key->len > 0 && *token > 0;
 }
 
 /* Reads the key's create revision from a RangeResponse. */

@@ -3,7 +3,6 @@
 #include <errno.h>
 #include <poll.h>
 #include <pthread.h>
-#include <signal.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <sys/eventfd.h>
@@ -11,6 +10,7 @@
 
 #include "base/xalloc.h"
 #include "client/native/client_shell.h"
+#include "client/native/client_thread_shell.h"
 
 /* Limits the lookup threads of the whole process, so that retries cannot pile them up while DNS is slow. */
 enum { THREADS_MAX = 64 };
@@ -64,20 +64,11 @@ static void *run(void *arg)
     return NULL;
 }
 
-/* Starts the thread with all signals blocked, so that it receives none of the application's. */
 static int start_thread(client_lookup_t *self)
 {
-    sigset_t all;
-    sigset_t before;
     pthread_t thread;
-    if (atomic_fetch_add(&threads, 1) >= THREADS_MAX) {
-        atomic_fetch_sub(&threads, 1);
-        return EAGAIN;
-    }
-    sigfillset(&all);
-    pthread_sigmask(SIG_BLOCK, &all, &before);
-    int rc = pthread_create(&thread, NULL, run, self);
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    int rc = atomic_fetch_add(&threads, 1) < THREADS_MAX ? client_thread_start(&thread, run, self)
+                                                         : EAGAIN;
     if (rc) {
         atomic_fetch_sub(&threads, 1);
         return rc;

@@ -28,7 +28,8 @@ foreach(library quoral_own quoral_used)
     target_include_directories(${library} BEFORE PRIVATE ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR}/generated)
     target_compile_definitions(${library} PRIVATE _GNU_SOURCE)
     # Asserts stay on. Warnings are for who works on Quoral. libquoral.a is made of objects that have machine code.
-    target_compile_options(${library} PRIVATE -UNDEBUG -w -fno-lto -fvisibility=default -fno-semantic-interposition)
+    target_compile_options(${library} PRIVATE -UNDEBUG -w -fno-lto -fvisibility=default -fno-semantic-interposition
+        -fno-strict-aliasing)
     target_link_libraries(${library} PRIVATE PkgConfig::QUORAL_NEEDS)
     set_target_properties(${library} PROPERTIES
         C_STANDARD 11 C_STANDARD_REQUIRED ON C_EXTENSIONS ON

@@ -15,14 +15,6 @@ enum {
 
 /* ---- in the session, under the client's lock ---- */
 
-static void unlink_open(client_pendings_t *all, client_pending_t *self)
-{
-    *(self->previous ? &self->previous->next : &all->open) = self->next;
-    if (self->next) {
-        self->next->previous = self->previous;
-    }
-}
-
 static void on_done(client_call_t *call, uint64_t now_us)
 {
     (void)now_us;
@@ -36,22 +28,14 @@ static void on_done(client_call_t *call, uint64_t now_us)
         self->result =
             client_result_failed((quoral_code_t)call->code, call->text, call->may_have_happened);
     }
-    unlink_open(all, self);
-    self->next = NULL;
-    *(all->ended_end ? all->ended_end : &all->ended) = self;
-    all->ended_end = &self->next;
+    TAILQ_REMOVE(&all->open, self, link);
+    TAILQ_INSERT_TAIL(&all->ended, self, link);
 }
 
 static void give_to_session(quoral_client_t *client, client_call_t *call, uint64_t now_us)
 {
     client_pending_t *self = (client_pending_t *)call;
-    client_pendings_t *all = &client->pendings;
-    self->previous = NULL;
-    self->next = all->open;
-    if (all->open) {
-        all->open->previous = self;
-    }
-    all->open = self;
+    TAILQ_INSERT_HEAD(&client->pendings.open, self, link);
     call->on_done = on_done;
     client_session_call(client->session, call, now_us);
 }
@@ -212,8 +196,8 @@ void client_pendings_cancel(quoral_client_t *client, const void *arg, uint64_t n
     while (client_pendings_take(client, now_us)) {
     }
     client_pending_t *next = NULL;
-    for (client_pending_t *call = client->pendings.open; call; call = next) {
-        next = call->next;
+    for (client_pending_t *call = TAILQ_FIRST(&client->pendings.open); call; call = next) {
+        next = TAILQ_NEXT(call, link);
         if (!call->waiter && call->reply.arg == arg) {
             client_session_cancel(client->session, &call->call, now_us);
         }
@@ -223,10 +207,7 @@ void client_pendings_cancel(quoral_client_t *client, const void *arg, uint64_t n
 void client_pendings_close(quoral_client_t *client, uint64_t now_us)
 {
     add_taken(&client->pendings, client_inbox_close(&client->pendings.inbox));
-    while (client->pendings.taken) {
-        client_call_t *call = client->pendings.taken;
-        client->pendings.taken = call->next;
-        give_to_session(client, call, now_us);
+    while (client_pendings_take(client, now_us)) {
     }
 }
 
@@ -243,20 +224,20 @@ static void release(client_pending_t *self)
 static client_pending_t *put_in_queue(client_pending_t *first)
 {
     quoral_queue_t *queue = first->reply.queue;
-    client_pending_t *last = first;
-    release(first);
-    while (last->next && !last->next->waiter && last->next->reply.queue == queue) {
-        last = last->next;
-        release(last);
+    client_pending_list_t batch = TAILQ_HEAD_INITIALIZER(batch);
+    while (first && !first->waiter && first->reply.queue == queue) {
+        client_pending_t *call = first;
+        first = TAILQ_NEXT(call, link);
+        release(call);
+        TAILQ_INSERT_TAIL(&batch, call, link);
     }
-    client_pending_t *rest = last->next;
-    client_queue_put(queue, first, last);
-    return rest;
+    client_queue_put(queue, &batch);
+    return first;
 }
 
 static client_pending_t *deliver(client_pending_t *first)
 {
-    client_pending_t *rest = first->next;
+    client_pending_t *rest = TAILQ_NEXT(first, link);
     if (first->waiter) {
         atomic_fetch_sub(&first->client->pendings.awaited_n, 1);
         sem_post(first->waiter); /* `first` is on the waiter's stack, and is invalid after this */
@@ -276,12 +257,11 @@ static client_pending_t *deliver(client_pending_t *first)
 bool client_pendings_deliver(quoral_client_t *client)
 {
     client_pendings_t *all = &client->pendings;
-    client_pending_t *rest = all->ended;
+    client_pending_t *rest = TAILQ_FIRST(&all->ended);
     if (!rest) {
         return false;
     }
-    all->ended = NULL;
-    all->ended_end = NULL;
+    TAILQ_INIT(&all->ended);
     pthread_mutex_unlock(&client->lock);
     while (rest) {
         rest = deliver(rest);

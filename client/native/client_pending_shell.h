@@ -15,6 +15,7 @@
 enum { CLIENT_ASYNC_MAX = 10000, CLIENT_ASYNC_BYTES_MAX = 64 << 20 };
 
 typedef struct client_pending client_pending_t;
+typedef TAILQ_HEAD(, client_pending) client_pending_list_t;
 
 struct client_pending {
     client_call_t call; /* must be first; the session and the inbox see only this part */
@@ -25,9 +26,8 @@ struct client_pending {
      * the heap and uses `reply`. */
     sem_t *waiter;
     quoral_reply_t reply;
-    size_t bytes;               /* request size, as counted against the limit */
-    client_pending_t *previous; /* links in the list `open` */
-    client_pending_t *next;
+    size_t bytes;                     /* request size, as counted against the limit */
+    TAILQ_ENTRY(client_pending) link; /* in `open`, then in `ended`, then in its queue */
 };
 
 typedef struct {
@@ -38,10 +38,9 @@ typedef struct {
     atomic_size_t alone;       /* consecutive calls that started while no other was outstanding */
     /* The client's lock protects the remaining fields. */
     client_call_t *taken; /* taken from the inbox, but not passed to the session yet */
-    client_pending_t *open;
-    client_pending_t *ended;
-    client_pending_t **ended_end; /* tail link of `ended`; NULL if that list is empty */
-} client_pendings_t;              /* zero-initialised is empty and ready */
+    client_pending_list_t open;
+    client_pending_list_t ended;
+} client_pendings_t; /* its owner zeroes it, and initializes the two lists */
 
 /* Describes a call to start. */
 typedef struct {

@@ -16,7 +16,7 @@ enum {
 
 /* A request that a worker has been sent and has not answered. */
 struct client_pool_attempt {
-    client_pool_attempt_t *next;
+    TAILQ_ENTRY(client_pool_attempt) link;
     client_pool_worker_t *worker;
     client_pool_request_t *request; /* NULL once the request has a result */
     uint32_t id;
@@ -24,38 +24,26 @@ struct client_pool_attempt {
     uint64_t forget_us;
 };
 
-/* ---- lists ---- */
-
-/* Inserts `request` after `previous`, or first if that is NULL. */
-static void list_insert(client_pool_list_t *list, client_pool_request_t *previous,
-                        client_pool_request_t *request)
-{
-    request->previous = previous;
-    request->next = previous ? previous->next : list->first;
-    *(previous ? &previous->next : &list->first) = request;
-    *(request->next ? &request->next->previous : &list->last) = request;
-}
-
-static void list_remove(client_pool_list_t *list, const client_pool_request_t *request)
-{
-    *(request->previous ? &request->previous->next : &list->first) = request->next;
-    *(request->next ? &request->next->previous : &list->last) = request->previous;
-}
+/* ---- queues ---- */
 
 /* Inserts a request by its number. It searches from the nearer end, since requests are sent from both. */
 static void enqueue(client_pool_t *self, client_pool_request_t *request, uint64_t now_us)
 {
     client_pool_list_t *list = request->attempts_n > 0 ? &self->retries : &self->queue;
-    client_pool_request_t *previous = list->last;
-    if (previous && request->number < (list->first->number + previous->number) / 2) {
-        for (previous = list->first; previous->number < request->number;) {
-            previous = previous->next;
+    client_pool_request_t *previous = TAILQ_LAST(list, client_pool_list);
+    if (previous && request->number < (TAILQ_FIRST(list)->number + previous->number) / 2) {
+        for (previous = TAILQ_FIRST(list); previous->number < request->number;) {
+            previous = TAILQ_NEXT(previous, link);
         }
     }
     while (previous && previous->number > request->number) {
-        previous = previous->previous;
+        previous = TAILQ_PREV(previous, client_pool_list, link);
     }
-    list_insert(list, previous, request);
+    if (previous) {
+        TAILQ_INSERT_AFTER(list, previous, request, link);
+    } else {
+        TAILQ_INSERT_HEAD(list, request, link);
+    }
     request->moved_us = now_us;
 }
 
@@ -68,7 +56,7 @@ static uint64_t since_moved(const client_pool_request_t *request, uint64_t now_u
 static void dequeue(client_pool_t *self, client_pool_list_t *list,
                     const client_pool_request_t *request, uint64_t now_us)
 {
-    list_remove(list, request);
+    TAILQ_REMOVE(list, request, link);
     client_stats_add(self->workers.cfg.stats, QUORAL_STAT_QUEUE_US, since_moved(request, now_us));
 }
 
@@ -89,8 +77,7 @@ static void add_attempt(const client_pool_t *self, client_pool_worker_t *worker,
                                        .id = (uint32_t)request->number,
                                        .position = worker->outstanding + 1,
                                        .forget_us = request->deadline_us + FORGET_US};
-    *(worker->last ? &worker->last->next : &worker->first) = attempt;
-    worker->last = attempt;
+    TAILQ_INSERT_TAIL(&worker->attempts, attempt, link);
     worker->outstanding++;
     worker->awaited++;
     request->moved_us = now_us;
@@ -112,22 +99,20 @@ static client_pool_request_t *detach(client_pool_t *self, client_pool_attempt_t 
     return request;
 }
 
-/* Frees the detached attempt after `previous`, or the first if that is NULL. */
-static void remove_attempt(client_pool_worker_t *worker, client_pool_attempt_t *previous)
+static void remove_attempt(client_pool_worker_t *worker, client_pool_attempt_t *attempt)
 {
-    client_pool_attempt_t **attempt_p = previous ? &previous->next : &worker->first;
-    client_pool_attempt_t *attempt = *attempt_p;
     assert(!attempt->request);
-    *attempt_p = attempt->next;
-    worker->last = attempt->next ? worker->last : previous;
+    TAILQ_REMOVE(&worker->attempts, attempt, link);
     worker->outstanding--;
     free(attempt);
 }
 
 static void forget_all(client_pool_worker_t *worker)
 {
-    while (worker->first) {
-        remove_attempt(worker, NULL);
+    client_pool_attempt_t *next = NULL;
+    for (client_pool_attempt_t *attempt = TAILQ_FIRST(&worker->attempts); attempt; attempt = next) {
+        next = TAILQ_NEXT(attempt, link);
+        remove_attempt(worker, attempt);
     }
 }
 
@@ -144,7 +129,7 @@ static void finish(client_pool_t *self, client_pool_request_t *request, quoral_r
     request->result = result;
     self->finished++;
     if (!request->is_blocking) {
-        list_insert(&self->results, self->results.last, request);
+        TAILQ_INSERT_TAIL(&self->results, request, link);
     }
 }
 
@@ -172,12 +157,12 @@ quoral_result_t *client_pool_collect(client_pool_t *self, client_pool_request_t 
 
 quoral_result_t *client_pool_next(client_pool_t *self, void **tag_p)
 {
-    client_pool_request_t *request = self->results.first;
+    client_pool_request_t *request = TAILQ_FIRST(&self->results);
     if (!request) {
         return NULL;
     }
-    assert(!request->previous);
-    list_remove(&self->results, request);
+    assert(request->link.tqe_prev == &self->results.tqh_first); /* for the static analyzer */
+    TAILQ_REMOVE(&self->results, request, link);
     if (tag_p) {
         *tag_p = request->tag;
     }
@@ -189,32 +174,32 @@ quoral_result_t *client_pool_next(client_pool_t *self, void **tag_p)
 void client_pool_init(client_pool_t *self, const client_pool_cfg_t *cfg)
 {
     *self = (client_pool_t){.steps = 1, .expiry_us = DEADLINE_NONE};
+    TAILQ_INIT(&self->queue);
+    TAILQ_INIT(&self->retries);
+    TAILQ_INIT(&self->results);
     client_pool_workers_init(&self->workers, cfg);
-}
-
-static void cancel_all(client_pool_t *self, client_pool_list_t *list)
-{
-    while (list->first) {
-        client_pool_request_t *request = list->first;
-        list_remove(list, request);
-        fail(self, request, QUORAL_CANCELLED, xstrdup("the pool was closed"));
-    }
 }
 
 void client_pool_deinit(client_pool_t *self)
 {
     for (size_t i = 0; i < self->workers.linked_n; i++) {
         client_pool_worker_t *worker = self->workers.linked[i];
-        for (client_pool_attempt_t *attempt = worker->first; attempt; attempt = attempt->next) {
-            if (attempt->request) {
-                list_insert(&self->retries, NULL, detach(self, attempt));
+        client_pool_attempt_t *attempt = NULL;
+        TAILQ_FOREACH (attempt, &worker->attempts, link) {
+            client_pool_request_t *request = detach(self, attempt);
+            if (request) {
+                TAILQ_INSERT_TAIL(&self->queue, request, link);
             }
         }
         forget_all(worker);
     }
-    cancel_all(self, &self->retries);
-    cancel_all(self, &self->queue);
-    while (self->results.first) {
+    TAILQ_CONCAT(&self->queue, &self->retries, link);
+    while (!TAILQ_EMPTY(&self->queue)) {
+        client_pool_request_t *request = TAILQ_FIRST(&self->queue);
+        TAILQ_REMOVE(&self->queue, request, link);
+        fail(self, request, QUORAL_CANCELLED, xstrdup("the pool was closed"));
+    }
+    while (!TAILQ_EMPTY(&self->results)) {
         quoral_result_t *result = client_pool_next(self, NULL);
         quoral_result_destroy(&result);
     }
@@ -350,10 +335,9 @@ static client_pool_request_t *match(client_pool_t *self, client_pool_worker_t *w
         worker->invited_step = self->steps;
         return NULL;
     }
-    client_pool_attempt_t *previous = NULL;
-    client_pool_attempt_t *attempt = worker->first;
-    for (; attempt && attempt->id != header->id; attempt = attempt->next) {
-        previous = attempt;
+    client_pool_attempt_t *attempt = TAILQ_FIRST(&worker->attempts);
+    while (attempt && attempt->id != header->id) {
+        attempt = TAILQ_NEXT(attempt, link);
     }
     if (!attempt) {
         return NULL;
@@ -362,7 +346,7 @@ static client_pool_request_t *match(client_pool_t *self, client_pool_worker_t *w
         record_answer(self, attempt, now_us);
     }
     client_pool_request_t *request = detach(self, attempt);
-    remove_attempt(worker, previous);
+    remove_attempt(worker, attempt);
     return request;
 }
 
@@ -402,7 +386,8 @@ void client_pool_reply(client_pool_t *self, client_pool_worker_t *worker, const 
 void client_pool_lost(client_pool_t *self, client_pool_worker_t *worker, const char *problem,
                       uint64_t now_us)
 {
-    for (client_pool_attempt_t *attempt = worker->first; attempt; attempt = attempt->next) {
+    client_pool_attempt_t *attempt = NULL;
+    TAILQ_FOREACH (attempt, &worker->attempts, link) {
         client_pool_request_t *request = detach(self, attempt);
         if (request && request->is_idempotent && request->attempts_n < self->workers.cfg.attempts) {
             client_stats_add(self->workers.cfg.stats, QUORAL_STAT_RETRIES, 1);
@@ -426,8 +411,8 @@ static void expire_queue(client_pool_t *self, client_pool_list_t *list, uint64_t
 {
     char *why = NULL;
     client_pool_request_t *next = NULL;
-    for (client_pool_request_t *request = list->first; request; request = next) {
-        next = request->next;
+    for (client_pool_request_t *request = TAILQ_FIRST(list); request; request = next) {
+        next = TAILQ_NEXT(request, link);
         if (now_us < request->deadline_us) {
             self->expiry_us = earlier(self->expiry_us, request->deadline_us);
             continue;
@@ -464,20 +449,18 @@ static void time_out(client_pool_t *self, client_pool_attempt_t *attempt, uint64
 
 static void expire_attempts(client_pool_t *self, client_pool_worker_t *worker, uint64_t now_us)
 {
-    client_pool_attempt_t *previous = NULL;
     client_pool_attempt_t *next = NULL;
-    for (client_pool_attempt_t *attempt = worker->first; attempt; attempt = next) {
-        next = attempt->next;
+    for (client_pool_attempt_t *attempt = TAILQ_FIRST(&worker->attempts); attempt; attempt = next) {
+        next = TAILQ_NEXT(attempt, link);
         if (attempt->request && now_us >= attempt->request->deadline_us) {
             time_out(self, attempt, now_us);
         }
         if (!attempt->request && now_us >= attempt->forget_us) {
-            remove_attempt(worker, previous);
+            remove_attempt(worker, attempt);
             continue;
         }
         uint64_t due_us = attempt->request ? attempt->request->deadline_us : attempt->forget_us;
         self->expiry_us = earlier(self->expiry_us, due_us);
-        previous = attempt;
     }
 }
 
@@ -534,31 +517,33 @@ static bool try_send(client_pool_t *self, client_pool_list_t *list, client_pool_
  * too, so the newest goes first (adaptive LIFO). */
 static client_pool_request_t *next_to_send(const client_pool_t *self, uint64_t now_us)
 {
-    client_pool_request_t *oldest = self->queue.first;
+    client_pool_request_t *oldest = TAILQ_FIRST(&self->queue);
     uint64_t needed_us = earlier(3 * self->reply_us, (uint64_t)oldest->timeout_ms * US_PER_MS / 2);
-    return oldest->deadline_us - now_us < needed_us ? self->queue.last : oldest;
+    return oldest->deadline_us - now_us < needed_us ? TAILQ_LAST(&self->queue, client_pool_list)
+                                                    : oldest;
 }
 
 static void dispatch(client_pool_t *self, uint64_t now_us)
 {
-    while (self->retries.first) {
-        if (!try_send(self, &self->retries, self->retries.first, now_us)) {
+    while (!TAILQ_EMPTY(&self->retries)) {
+        if (!try_send(self, &self->retries, TAILQ_FIRST(&self->retries), now_us)) {
             return; /* a last attempt needs an idle worker, so no request may overtake it */
         }
     }
-    while (self->queue.first && try_send(self, &self->queue, next_to_send(self, now_us), now_us)) {
+    while (!TAILQ_EMPTY(&self->queue) &&
+           try_send(self, &self->queue, next_to_send(self, now_us), now_us)) {
     }
 }
 
 static uint64_t first_number(const client_pool_list_t *list)
 {
-    return list->first ? list->first->number : UINT64_MAX;
+    return TAILQ_FIRST(list) ? TAILQ_FIRST(list)->number : UINT64_MAX;
 }
 
 static void deny_all(client_pool_t *self, client_pool_list_t *list, uint64_t now_us)
 {
-    while (list->first) {
-        client_pool_request_t *request = list->first;
+    while (!TAILQ_EMPTY(list)) {
+        client_pool_request_t *request = TAILQ_FIRST(list);
         dequeue(self, list, request, now_us);
         fail(self, request, QUORAL_PERMISSION_DENIED,
              xasprintf("permission denied: the caller needs a valid credential with --call %s",

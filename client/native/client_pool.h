@@ -9,8 +9,7 @@
 /* A request, from client_pool_submit until its result is collected. Other modules read only `body`, `sizes`,
  * `frames_n` and `result`. */
 struct client_pool_request {
-    client_pool_request_t *next; /* in a queue, or among the results */
-    client_pool_request_t *previous;
+    TAILQ_ENTRY(client_pool_request) link; /* in a queue, or among the results */
     void *tag;
     quoral_result_t *result; /* NULL until the request has finished */
     bool is_idempotent;
@@ -26,10 +25,7 @@ struct client_pool_request {
     size_t sizes[];
 };
 
-typedef struct {
-    client_pool_request_t *first;
-    client_pool_request_t *last;
-} client_pool_list_t;
+typedef TAILQ_HEAD(client_pool_list, client_pool_request) client_pool_list_t;
 
 typedef struct {
     client_pool_workers_t workers;

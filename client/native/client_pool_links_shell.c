@@ -43,13 +43,6 @@ struct client_pool_link {
 
 /* ---- descriptors ---- */
 
-static int fd_of(void *socket)
-{
-    int fd = -1;
-    size_t size = sizeof fd;
-    return zmq_getsockopt(socket, ZMQ_FD, &fd, &size) == 0 ? fd : -1;
-}
-
 static bool watch(const client_pool_links_t *self, const client_pool_link_t *link, int fd,
                   bool is_socket)
 {
@@ -129,7 +122,7 @@ static void set_options(const client_pool_links_t *self, const client_pool_link_
 static void close_socket(const client_pool_links_t *self, void **socket_p)
 {
     if (*socket_p) {
-        epoll_ctl(self->epoll_fd, EPOLL_CTL_DEL, fd_of(*socket_p), NULL);
+        epoll_ctl(self->epoll_fd, EPOLL_CTL_DEL, client_borrowed_get(*socket_p, ZMQ_FD), NULL);
         zmq_close(*socket_p);
         *socket_p = NULL;
     }
@@ -163,8 +156,8 @@ static const char *dial(client_pool_links_t *self, client_pool_link_t *link, con
     set_int(link->monitor, ZMQ_LINGER, 0);
     if (zmq_socket_monitor(link->socket, name, events) != 0 ||
         !client_borrowed_call(zmq_connect, link->monitor, name) ||
-        !watch(self, link, fd_of(link->socket), true) ||
-        !watch(self, link, fd_of(link->monitor), false)) {
+        !watch(self, link, client_borrowed_get(link->socket, ZMQ_FD), true) ||
+        !watch(self, link, client_borrowed_get(link->monitor, ZMQ_FD), false)) {
         return no_descriptors;
     }
     link->is_unread = true;

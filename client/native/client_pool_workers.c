@@ -81,6 +81,7 @@ static client_pool_worker_t *find_or_add(client_pool_workers_t *self, table_t *b
     worker->address = xstrdup(address);
     worker->curve_key = xstrdup(curve_key);
     worker->order = order;
+    TAILQ_INIT(&worker->attempts);
     table_add(by_order, order, worker);
     self->all = xgrow(self->all, &self->all_capacity, self->all_n + 1, sizeof(void *));
     self->all[self->all_n++] = worker;

@@ -2,6 +2,8 @@
  * which drains may be announced. Pure; embedded in client_pool_t. */
 #pragma once
 
+#include <sys/queue.h>
+
 #include "client/native/client_filter.h"
 #include "client/native/client_stats.h"
 #include "messages/limits.h"
@@ -43,10 +45,9 @@ typedef struct {
     uint32_t limit;    /* the pool's own estimate, in case the window is missing or too large */
 
     /* Maintained by client_pool. */
-    client_pool_attempt_t *first; /* unanswered requests, oldest first */
-    client_pool_attempt_t *last;
-    uint32_t outstanding;      /* their number */
-    uint32_t awaited;          /* those that have no result yet */
+    TAILQ_HEAD(, client_pool_attempt) attempts; /* unanswered requests, oldest first */
+    uint32_t outstanding;                       /* their number */
+    uint32_t awaited;                           /* those that have no result yet */
     bool has_last_attempt;     /* the newest request that it was sent is a last attempt */
     bool takes_fallback;       /* its replies suggest that it would run a FALLBACK request */
     uint64_t invited_step;     /* the step that answers its last invitation */

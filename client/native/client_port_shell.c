@@ -1,7 +1,9 @@
 #include "client/native/client_port_shell.h"
 
-#include <time.h>
 #include <zmq.h>
+
+#include "client/native/client_shell.h"
+#include "client/native/client_thread_shell.h"
 
 enum { ID_BYTES_MAX = 255, CONNECT_TIMEOUT_MS = 5000 };
 
@@ -57,26 +59,19 @@ client_port_kind_t client_port_receive(client_port_probe_t *self)
     return kind;
 }
 
-static int64_t now_ms(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
-}
-
 client_port_kind_t client_port_identify(const char *url, int timeout_ms)
 {
     void *context = zmq_ctx_new();
     client_port_probe_t probe;
     client_port_kind_t kind = CLIENT_PORT_UNKNOWN;
-    int64_t end_ms = now_ms() + timeout_ms;
-    int64_t left_ms = timeout_ms;
+    uint64_t end_us = client_now_us() + (uint64_t)timeout_ms * 1000;
+    int left_ms = timeout_ms;
     bool is_open = client_port_open(&probe, context, url) == 0;
     while (is_open && kind == CLIENT_PORT_UNKNOWN && left_ms > 0) {
         zmq_pollitem_t item = {.socket = probe.socket, .events = ZMQ_POLLIN};
-        zmq_poll(&item, 1, (long)left_ms);
+        zmq_poll(&item, 1, left_ms);
         kind = client_port_receive(&probe);
-        left_ms = end_ms - now_ms();
+        left_ms = client_poll_ms(end_us, client_now_us());
     }
     client_port_close(&probe);
     zmq_ctx_term(context);

@@ -7,5 +7,5 @@
 bool client_queue_reserve(quoral_queue_t *self) __attribute__((warn_unused_result));
 /* Releases the slot of a call that did not start. */
 void client_queue_unreserve(quoral_queue_t *self);
-/* Appends the completed calls from `first` to `last`, linked by `next`. The queue takes ownership of them. */
-void client_queue_put(quoral_queue_t *self, client_pending_t *first, client_pending_t *last);
+/* Moves completed calls to the queue, which takes ownership of them. */
+void client_queue_put(quoral_queue_t *self, client_pending_list_t *calls);

@@ -8,6 +8,7 @@
 #include "messages/instance.h"
 #include "client/native/client_follow.h"
 #include "client/native/client_lease_calls.h"
+#include "client/native/client_request.h"
 #include "messages/native_event.h"
 
 _Static_assert(PB_TXN_RESPONSE_HEADER == PB_PUT_RESPONSE_HEADER &&
@@ -116,41 +117,13 @@ void client_registration_drain(client_registration_t *self, slice_t value, uint6
     client_entry_set(&self->entry, value);
 }
 
-void client_registration_doubt(client_registration_t *self, uint64_t now_us)
-{
-    client_entry_doubt(&self->entry, now_us);
-}
-
 /* ---- the key ---- */
-
-/* TxnResponse: succeeded = 2. */
-static bool has_succeeded(slice_t rest)
-{
-    wire_field_t field;
-    while (wire_next(&rest, &field) == 0) {
-        if (field.type == WIRE_VARINT && field.number == PB_TXN_RESPONSE_SUCCEEDED) {
-            return field.value;
-        }
-    }
-    return false;
-}
 
 /* PutResponse, RangeResponse, TxnResponse: header = 1, of which revision = 3. */
 static int64_t header_revision(slice_t rest)
 {
-    wire_field_t field;
-    while (wire_next(&rest, &field) == 0) {
-        if (field.type == WIRE_LEN && field.number == PB_TXN_RESPONSE_HEADER) {
-            slice_t header = field.data;
-            while (wire_next(&header, &field) == 0) {
-                if (field.type == WIRE_VARINT && field.number == PB_RESPONSE_HEADER_REVISION) {
-                    return (int64_t)field.value;
-                }
-            }
-            return 0;
-        }
-    }
-    return 0;
+    slice_t header = wire_get_bytes(rest, PB_TXN_RESPONSE_HEADER);
+    return (int64_t)wire_get_u64(header, PB_RESPONSE_HEADER_REVISION);
 }
 
 /* RangeResponse: kvs = 2. WIRE_END when there is no further one. */
@@ -187,7 +160,8 @@ static void on_key_done(client_call_t *call, uint64_t now_us)
     self->key_asked = CLIENT_ENTRY_WANTS_NOTHING;
     if (call->code != GRPC_OK) {
         client_entry_failed(&self->entry, now_us, call->code == GRPC_NOT_FOUND);
-    } else if (asked == CLIENT_ENTRY_WANTS_PUT && self->replaces && !has_succeeded(call->answer)) {
+    } else if (asked == CLIENT_ENTRY_WANTS_PUT && self->replaces &&
+               !wire_get_u64(call->answer, PB_TXN_RESPONSE_SUCCEEDED)) {
         client_entry_put_refused(&self->entry, now_us);
     } else if (asked == CLIENT_ENTRY_WANTS_PUT) {
         client_entry_put_done(&self->entry, now_us, header_revision(call->answer));
@@ -311,11 +285,8 @@ static void ask_subscribers(client_registration_t *self, client_session_t *sessi
     client_call_t *call = &self->subscribers_call;
     self->subscribers_asked = true;
     buf_clear(&call->body);
-    buf_field_bytes(&call->body, PB_RANGE_REQUEST_KEY, prefix);
-    buf_field_header(&call->body, PB_RANGE_REQUEST_RANGE_END, prefix.len);
-    buf_append(&call->body, prefix.data, prefix.len);
-    call->body.data[call->body.len - 1]++; /* it ends with a slash */
-    buf_field_u64(&call->body, PB_RANGE_REQUEST_LIMIT, SUBSCRIBERS_MAX);
+    client_request_get(&call->body, (quoral_bytes_t){prefix.data, prefix.len},
+                       &(quoral_get_options_t){.prefix = true, .limit = SUBSCRIBERS_MAX});
     call->method = "etcdserverpb.KV/Range";
     call->is_repeatable = true;
     call->deadline_us = now_us + CLIENT_QUESTION_US;
@@ -386,16 +357,6 @@ const char *client_registration_refusal(const client_registration_t *self)
 const char *client_registration_subscribers_refusal(const client_registration_t *self)
 {
     return self->subscribers_refusal;
-}
-
-int64_t client_registration_lease(const client_registration_t *self)
-{
-    return self->entry.lease.id;
-}
-
-int64_t client_registration_revision(const client_registration_t *self)
-{
-    return self->entry.put_revision;
 }
 
 uint64_t client_registration_again(const client_registration_t *self)

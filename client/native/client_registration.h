@@ -48,8 +48,6 @@ void client_registration_drain(client_registration_t *self, slice_t value, uint6
                                uint64_t now_us);
 /* At once. */
 void client_registration_leave(client_registration_t *self, uint64_t now_us);
-/* Somebody has seen the key change. */
-void client_registration_doubt(client_registration_t *self, uint64_t now_us);
 
 void client_registration_step(client_registration_t *self, client_session_t *session,
                               uint64_t now_us);
@@ -60,8 +58,5 @@ client_registration_state_t client_registration_state(const client_registration_
 const char *client_registration_refusal(const client_registration_t *self);
 /* Why the server refused the last read of the subscribers during a drain, or "". */
 const char *client_registration_subscribers_refusal(const client_registration_t *self);
-int64_t client_registration_lease(const client_registration_t *self); /* 0: none */
-int64_t
-client_registration_revision(const client_registration_t *self); /* of the last put; 0: none */
 uint64_t client_registration_again(
     const client_registration_t *self); /* how often it was lost and made again */

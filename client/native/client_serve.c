@@ -25,9 +25,8 @@ struct client_serve_caller {
     uint64_t hash;
     int held; /* its jobs that have not been answered */
     bool is_blocked;
-    client_serve_caller_t *next; /* among the blocked ones */
-    client_serve_caller_t *previous;
-    slice_t route; /* its bytes follow this struct */
+    TAILQ_ENTRY(client_serve_caller) link; /* among the blocked ones */
+    slice_t route;                         /* its bytes follow this struct */
 };
 
 /* ---- callers ---- */
@@ -61,10 +60,7 @@ static void block(client_serve_t *self, client_serve_caller_t *caller)
 {
     if (!caller->is_blocked && self->blocked < BLOCKED_MAX) {
         caller->is_blocked = true;
-        caller->next = NULL;
-        caller->previous = self->last_blocked;
-        *(caller->previous ? &caller->previous->next : &self->first_blocked) = caller;
-        self->last_blocked = caller;
+        TAILQ_INSERT_TAIL(&self->wait_list, caller, link);
         self->blocked++;
     }
 }
@@ -73,8 +69,7 @@ static void unblock(client_serve_t *self, client_serve_caller_t *caller)
 {
     if (caller->is_blocked) {
         caller->is_blocked = false;
-        *(caller->previous ? &caller->previous->next : &self->first_blocked) = caller->next;
-        *(caller->next ? &caller->next->previous : &self->last_blocked) = caller->previous;
+        TAILQ_REMOVE(&self->wait_list, caller, link);
         self->blocked--;
     }
 }
@@ -131,11 +126,11 @@ static uint16_t invite(client_serve_t *self, const client_serve_caller_t *replyi
     int places = free_places(self, false, now_us);
     int count = places < self->blocked ? places : self->blocked;
     uint16_t found = 0;
-    client_serve_caller_t *next = self->first_blocked;
+    client_serve_caller_t *next = TAILQ_FIRST(&self->wait_list);
     for (int i = 0; i < count; i++) {
         client_serve_caller_t *caller = next;
         assert(caller);
-        next = caller->next;
+        next = TAILQ_NEXT(caller, link);
         unblock(self, caller);
         self->invite_us = now_us + INVITE_GAP_US;
         uint16_t window = window_of(caller, places / count);
@@ -152,13 +147,6 @@ static uint16_t invite(client_serve_t *self, const client_serve_caller_t *replyi
 }
 
 /* ---- the queue ---- */
-
-static void enqueue(client_serve_t *self, client_serve_job_t *job)
-{
-    job->next = NULL;
-    *(self->first ? &self->last->next : &self->first) = job;
-    self->last = job;
-}
 
 static void release_place(client_serve_t *self, const client_serve_job_t *job)
 {
@@ -215,17 +203,17 @@ static void hand_back_queue(client_serve_t *self)
     if (self->waiting == 0) {
         return;
     }
-    client_serve_job_t *next = self->first;
-    self->first = NULL;
+    client_serve_job_t *next = STAILQ_FIRST(&self->queue);
+    STAILQ_INIT(&self->queue);
     self->waiting = 0;
     while (next) {
         client_serve_job_t *job = next;
-        next = job->next;
+        next = STAILQ_NEXT(job, link);
         if (job->caller) {
             release_place(self, job);
             hand_back(self, job);
         } else {
-            enqueue(self, job);
+            STAILQ_INSERT_TAIL(&self->queue, job, link);
         }
     }
 }
@@ -256,7 +244,7 @@ static void admit(client_serve_t *self, client_serve_job_t *job, const client_po
     } else if (rejects(self, job) || free_places(self, is_invited, now_us) <= 0) {
         hand_back(self, job);
     } else {
-        enqueue(self, job);
+        STAILQ_INSERT_TAIL(&self->queue, job, link);
         self->waiting++;
         self->retries += job->is_retry;
         if (++job->caller->held >= header->window) {
@@ -292,15 +280,15 @@ void client_serve_receive(client_serve_t *self, client_serve_job_t **job_p, uint
     } else if (is_denied(self, job)) {
         deny(self, job);
     } else {
-        enqueue(self, job);
+        STAILQ_INSERT_TAIL(&self->queue, job, link);
     }
 }
 
 client_serve_job_t *client_serve_start(client_serve_t *self, uint64_t now_us)
 {
-    while (self->first && self->running < self->cfg.concurrency) {
-        client_serve_job_t *job = self->first;
-        self->first = job->next;
+    while (!STAILQ_EMPTY(&self->queue) && self->running < self->cfg.concurrency) {
+        client_serve_job_t *job = STAILQ_FIRST(&self->queue);
+        STAILQ_REMOVE_HEAD(&self->queue, link);
         self->waiting -= job->caller != NULL;
         /* The job may have arrived later than assumed, so its pool decides whether it has timed out. */
         if (job->caller && now_us >= job->deadline_us) {
@@ -395,14 +383,16 @@ uint64_t client_serve_step(client_serve_t *self, uint64_t now_us)
 void client_serve_init(client_serve_t *self, const client_serve_cfg_t *cfg)
 {
     *self = (client_serve_t){.cfg = *cfg, .stall_us = DEADLINE_NONE};
+    STAILQ_INIT(&self->queue);
+    TAILQ_INIT(&self->wait_list);
 }
 
 void client_serve_deinit(client_serve_t *self)
 {
     assert(self->running == 0);
-    while (self->first) {
-        client_serve_job_t *job = self->first;
-        self->first = job->next;
+    while (!STAILQ_EMPTY(&self->queue)) {
+        client_serve_job_t *job = STAILQ_FIRST(&self->queue);
+        STAILQ_REMOVE_HEAD(&self->queue, link);
         self->cfg.free_job(job);
     }
     size_t cursor = 0;

@@ -4,6 +4,8 @@
  * A request is either started or handed back, never both. That is what allows a pool to send it elsewhere. */
 #pragma once
 
+#include <sys/queue.h>
+
 #include "base/table.h"
 #include "client/native/client_stats.h"
 
@@ -19,7 +21,7 @@ typedef struct client_serve_job {
     size_t body_at; /* the index of the body's first frame */
     uint64_t deadline_us;
     client_serve_caller_t *caller; /* NULL if the caller is plain */
-    struct client_serve_job *next;
+    STAILQ_ENTRY(client_serve_job) link;
     uint32_t id;
     bool is_retry;
     bool is_fallback;
@@ -42,14 +44,12 @@ typedef struct {
 
 typedef struct {
     client_serve_cfg_t cfg;
-    client_serve_job_t *first; /* the queue */
-    client_serve_job_t *last;
+    STAILQ_HEAD(, client_serve_job) queue;
     int waiting; /* queued jobs of pools; counting those of plain callers would lock pools out */
     int running;
     int retries;     /* queued and running jobs that may have killed another worker */
     table_t callers; /* pools that have a job here, or are blocked */
-    client_serve_caller_t *first_blocked; /* pools that wait for a window, oldest first */
-    client_serve_caller_t *last_blocked;
+    TAILQ_HEAD(, client_serve_caller) wait_list; /* pools that wait for a window, oldest first */
     int blocked;
     double typical_us; /* the usual duration of a job, or 0 before the first */
     int backlog;       /* how many jobs may wait */

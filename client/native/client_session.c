@@ -104,7 +104,6 @@ static void abandon_flight(client_session_t *self, uint64_t now_us)
     while (lost) {
         client_call_t *call = lost;
         lost = call->next;
-        call->next = NULL;
         self->counts.unknown++;
         finish(call, GRPC_UNAVAILABLE,
                slice_str("quoral: the connection was lost before the response arrived"), true,
@@ -115,7 +114,7 @@ static void abandon_flight(client_session_t *self, uint64_t now_us)
 /* Forgets a call of the session's own that is meant only for the current member. */
 static void drop_call(client_session_t *self, client_call_t *call)
 {
-    if (client_calls_has(&self->calls, call)) {
+    if (client_call_is_open(call)) {
         client_calls_remove(&self->calls, call);
     }
 }
@@ -411,8 +410,7 @@ void client_session_call(client_session_t *self, client_call_t *call, uint64_t n
     call->is_bare = false;
     call->not_before_us = 0;
     call->parts = (buf_t){0};
-    call->previous = NULL;
-    call->next = NULL;
+    call->is_waiting = false;
     self->counts.calls++;
     if (self->phase == CLOSED) {
         finish(call, GRPC_CANCELLED, slice_str("quoral: the client is closed"), false, now_us);
@@ -435,7 +433,7 @@ static void take_back(client_session_t *self, client_call_t *call)
 void client_session_cancel(client_session_t *self, client_call_t *call, uint64_t now_us)
 {
     bool is_sent = call->id != 0;
-    if (client_calls_has(&self->calls, call)) {
+    if (client_call_is_open(call)) {
         take_back(self, call);
         finish(call, GRPC_CANCELLED, slice_str("quoral: canceled by the application"),
                is_sent && !call->is_repeatable, now_us);
@@ -478,8 +476,8 @@ void client_session_close(client_session_t *self, uint64_t now_us)
     self->phase = CLOSED;
     self->generation += was_up;
     self->controls_n = 0;
-    while (self->calls.first) {
-        client_session_cancel(self, self->calls.first, now_us);
+    while (self->calls.waiting_n > 0) {
+        client_session_cancel(self, TAILQ_FIRST(&self->calls.waiting), now_us);
     }
     for (client_call_t *call = NULL; (call = client_calls_any_flight(&self->calls));) {
         client_session_cancel(self, call, now_us);

@@ -21,7 +21,7 @@ static void on_done(client_call_t *call, uint64_t now_us)
 uint64_t client_session_endpoints_deadline(const client_session_t *self)
 {
     bool may_ask = self->phase == UP && self->member.lists_endpoints && self->cfg.learns &&
-                   !client_calls_has(&self->calls, &self->endpoints_call);
+                   !client_call_is_open(&self->endpoints_call);
     return may_ask ? self->ask_endpoints_us : DEADLINE_NONE;
 }
 

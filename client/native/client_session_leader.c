@@ -10,15 +10,7 @@
 /* Returns whether the StatusResponse is well-formed and names no leader. */
 static bool is_leaderless(slice_t response)
 {
-    uint64_t leader = 0;
-    wire_field_t field;
-    int rc = 0;
-    while ((rc = wire_next(&response, &field)) == 0) {
-        if (field.type == WIRE_VARINT && field.number == PB_STATUS_RESPONSE_LEADER) {
-            leader = field.value;
-        }
-    }
-    return rc == WIRE_END && leader == 0;
+    return wire_is_valid(response) && wire_get_u64(response, PB_STATUS_RESPONSE_LEADER) == 0;
 }
 
 static void on_done(client_call_t *call, uint64_t now_us)
@@ -38,7 +30,7 @@ void client_session_check_leader(client_session_t *self, const client_call_t *ti
                                  uint64_t now_us)
 {
     if (self->phase == UP && timed_out != &self->status_call &&
-        !client_calls_has(&self->calls, &self->status_call) &&
+        !client_call_is_open(&self->status_call) &&
         client_failover_has_alternative(&self->failover)) {
         self->status_call = (client_call_t){.method = "etcdserverpb.Maintenance/Status",
                                             .is_repeatable = true,

@@ -27,10 +27,10 @@ static client_call_t *next_waiting(client_session_t *self, uint64_t now_us)
         return client_login_is_due(&self->login, now_us) ? &self->login.call : NULL;
     }
     bool is_crowded = self->calls.flight_n >= self->calls_max - self->calls_max / OWN_SHARE;
-    client_call_t *call = self->calls.first;
+    client_call_t *call = TAILQ_FIRST(&self->calls.waiting);
     while (call &&
            (now_us < call->not_before_us || (self->is_failing_over && !call->is_repeatable))) {
-        call = call->next;
+        call = TAILQ_NEXT(call, link);
     }
     return call && is_crowded && call->yields ? NULL : call;
 }

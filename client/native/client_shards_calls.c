@@ -150,24 +150,12 @@ void client_shards_request(buf_t *out, const client_shards_view_t *view, const c
 /* ---- calls ---- */
 
 /* Reads the revision and `succeeded` from a TxnResponse. */
-static bool read_answer(slice_t rest, bool *succeeded, int64_t *revision)
+static bool read_answer(slice_t response, bool *succeeded, int64_t *revision)
 {
-    wire_field_t field;
-    int rc = 0;
-    while ((rc = wire_next(&rest, &field)) == 0) {
-        if (field.type == WIRE_LEN && field.number == PB_TXN_RESPONSE_HEADER) {
-            slice_t header = field.data;
-            wire_field_t part;
-            while (wire_next(&header, &part) == 0) {
-                *revision = part.type == WIRE_VARINT && part.number == PB_RESPONSE_HEADER_REVISION
-                                ? (int64_t)part.value
-                                : *revision;
-            }
-        } else if (field.type == WIRE_VARINT && field.number == PB_TXN_RESPONSE_SUCCEEDED) {
-            *succeeded = field.value != 0;
-        }
-    }
-    return rc == WIRE_END && *revision > 0;
+    slice_t header = wire_get_bytes(response, PB_TXN_RESPONSE_HEADER);
+    *revision = (int64_t)wire_get_u64(header, PB_RESPONSE_HEADER_REVISION);
+    *succeeded = wire_get_u64(response, PB_TXN_RESPONSE_SUCCEEDED) != 0;
+    return wire_is_valid(response) && *revision > 0;
 }
 
 static void on_done(client_call_t *call, uint64_t now_us)

@@ -9,6 +9,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "client/native/client_calls.h"
 #include "client/native/client_feeds.h"
 #include "client/native/client_filter.h"
 #include "client/native/client_pending_shell.h"
@@ -83,7 +84,7 @@ bool client_is_any_thread(void);
 /* Makes an event descriptor readable, and not any more. */
 void client_signal(int fd);
 void client_unsignal(int fd);
-/* Under the lock, until `changed` or the time is over; false: it is over. */
+/* Under the lock, until `changed` or the time is over; false: it is over, or this is the client's own thread. */
 bool client_wait(quoral_client_t *self, uint64_t until_us);
 /* Sets quoral_error after a wait for `what` has timed out. It reports the cause if one is known: a missing connection,
  * or the server's `refusal` of the object's requests ("" if there is none). Call it under the lock. */
@@ -93,6 +94,8 @@ void client_wake(quoral_client_t *self);
 /* Under the lock. */
 void client_list_add(client_list_t *list, void *item);
 
+/* Hands a new object to the thread. It takes the lock. */
+void client_object_add(client_object_t *object, client_list_t *list);
 /* Takes an object out of the program's hands: afterwards no callback runs. Under the lock, which may be given
  * up meanwhile; the caller may go on using the object until it gives it up itself. */
 void client_object_retire(client_object_t *object);
@@ -101,6 +104,10 @@ bool client_object_is_gone(const client_object_t *object, bool is_farewell_over)
 /* Around a callback; the lock is not held in between. */
 void client_object_enter(client_object_t *object);
 void client_object_leave(client_object_t *object);
+/* Passes a line to on_log as a callback of the object, unless that is dead, and frees the line. */
+void client_object_log(client_object_t *object, char *line);
+/* Returns whether the server's `refusal` is a new reason, which should be logged. `last` remembers it. */
+bool client_refusal_is_new(char last[CLIENT_REFUSAL_BYTES], const char *refusal);
 
 /* quoral_cache_new under the lock, for who has to know the cache when it calls back for the first time. */
 quoral_cache_t *client_caches_add(quoral_client_t *client, quoral_bytes_t key,
@@ -169,13 +176,8 @@ void client_services_forget(quoral_client_t *self, const quoral_cache_t *cache);
 /* Its next revision is one of another history, as after a restore. */
 void client_services_reset(quoral_client_t *self, const quoral_cache_t *cache);
 
-/* One turn of the thread for the objects of each kind, under the lock: what they have to ask, what the program has to
- * be told, and the end of the dead ones. Lower *deadline_us to when the next turn is needed. */
-void client_caches_turn(quoral_client_t *self, uint64_t now_us, uint64_t *deadline_us);
-void client_leases_turn(quoral_client_t *self, uint64_t now_us, uint64_t *deadline_us);
-void client_services_turn(quoral_client_t *self, uint64_t now_us, uint64_t *deadline_us);
-void client_discoveries_turn(quoral_client_t *self, uint64_t now_us, uint64_t *deadline_us);
-void client_shards_turn(quoral_client_t *self, uint64_t now_us, uint64_t *deadline_us);
-void client_locks_turn(quoral_client_t *self, uint64_t now_us, uint64_t *deadline_us);
-/* Whether a dead object has still something to say to the server. */
-bool client_has_farewells(const quoral_client_t *self);
+/* One turn of the thread for an object, under the lock: what it has to ask, and what the program has to be told. It
+ * lowers *deadline_us to when the next turn is needed. Returns false if the object was dead and has been freed. */
+typedef bool client_turn_t(void *object, uint64_t now_us, uint64_t *deadline_us);
+client_turn_t client_caches_turn, client_discoveries_turn, client_leases_turn, client_services_turn,
+    client_shards_turn, client_locks_turn;

@@ -19,7 +19,7 @@ static struct sigaction earlier[SIGNALS_N];
 static bool has_semaphore;
 
 static pthread_mutex_t listeners_lock = PTHREAD_MUTEX_INITIALIZER;
-static client_signal_listener_t *listeners;
+static LIST_HEAD(, client_signal_listener) listeners;
 static bool has_notified;
 
 /* Shared with the handler. The semaphore is never destroyed, because a handler may still run on another thread. */
@@ -49,10 +49,11 @@ static void *notify_listeners(void *arg)
             continue;
         }
         pthread_mutex_lock(&listeners_lock);
-        for (client_signal_listener_t *one = listeners; one; one = one->next) {
+        client_signal_listener_t *one = NULL;
+        LIST_FOREACH (one, &listeners, link) {
             one->on_signal(one->arg);
         }
-        has_listeners = listeners != NULL;
+        has_listeners = !LIST_EMPTY(&listeners);
         has_notified = has_listeners;
         pthread_mutex_unlock(&listeners_lock);
     }
@@ -106,12 +107,11 @@ bool client_signals_add(client_signal_listener_t *listener)
     pthread_mutex_lock(&setup_lock);
     pthread_mutex_lock(&listeners_lock);
     if (owner_pid != getpid()) {
-        listeners = NULL; /* those of a forked child belong to its parent */
+        LIST_INIT(&listeners); /* those of a forked child belong to its parent */
     }
-    bool is_installed = listeners || install();
+    bool is_installed = !LIST_EMPTY(&listeners) || install();
     if (is_installed) {
-        listener->next = listeners;
-        listeners = listener;
+        LIST_INSERT_HEAD(&listeners, listener, link);
     }
     if (has_notified) {
         listener->on_signal(listener->arg);
@@ -125,12 +125,8 @@ void client_signals_remove(client_signal_listener_t *listener)
 {
     pthread_mutex_lock(&setup_lock);
     pthread_mutex_lock(&listeners_lock);
-    client_signal_listener_t **link = &listeners;
-    while (*link != listener) {
-        link = &(*link)->next;
-    }
-    *link = listener->next;
-    bool was_last = !listeners;
+    LIST_REMOVE(listener, link);
+    bool was_last = LIST_EMPTY(&listeners);
     pthread_mutex_unlock(&listeners_lock);
     int owed = was_last ? uninstall() : 0;
     pthread_mutex_unlock(&setup_lock);

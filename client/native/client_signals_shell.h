@@ -7,11 +7,12 @@
 #pragma once
 
 #include <stdbool.h>
+#include <sys/queue.h>
 
 typedef struct client_signal_listener {
     void (*on_signal)(void *arg); /* must not add or remove listeners */
     void *arg;
-    struct client_signal_listener *next;
+    LIST_ENTRY(client_signal_listener) link;
 } client_signal_listener_t;
 
 /* Adds a listener, which must stay valid until it is removed. If a signal has already arrived, the listener is called

@@ -192,24 +192,18 @@ static void turn(quoral_cache_t *self, uint64_t now_us)
     }
 }
 
-void client_caches_turn(quoral_client_t *self, uint64_t now_us, uint64_t *deadline_us)
+bool client_caches_turn(void *object, uint64_t now_us, uint64_t *deadline_us)
 {
+    quoral_cache_t *self = object;
     (void)deadline_us; /* client_feeds_deadline has them */
-    client_list_t *list = &self->caches;
-    for (size_t i = 0; i < list->n;) {
-        quoral_cache_t *cache = list->items[i];
-        if (!cache->object.is_dead) {
-            turn(cache, now_us);
-        }
-        if (cache->object.is_retired && !cache->feed) {
-            list->items[i] = list->items[--list->n];
-            client_services_forget(self, cache);
-            bytes_unref(&cache->key);
-            free(cache);
-        } else {
-            i++;
-        }
+    turn(self, now_us);
+    if (self->object.is_retired && !self->feed) {
+        client_services_forget(self->object.client, self);
+        bytes_unref(&self->key);
+        free(self);
+        return false;
     }
+    return true;
 }
 
 /* ---- what programs ask ---- */
@@ -237,11 +231,10 @@ bool quoral_cache_wait(quoral_cache_t *self, int64_t revision, uint32_t timeout_
     const client_cache_t *cache = client_feed_cache(self->feed);
     pthread_mutex_lock(&client->lock);
     uint64_t until_us = client_now_us() + (uint64_t)timeout_ms * US_PER_MS;
-    bool may_wait = !client_is_own_thread(client);
     bool is_there = false;
     do {
         is_there = client_cache_loaded(cache) && client_cache_revision(cache) >= revision;
-    } while (!is_there && may_wait && client_wait(client, until_us));
+    } while (!is_there && client_wait(client, until_us));
     if (!is_there) {
         explain_timeout(self, revision);
     }

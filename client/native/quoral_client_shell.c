@@ -1,6 +1,5 @@
 #include <assert.h>
 #include <errno.h>
-#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/eventfd.h>
@@ -13,6 +12,7 @@
 #include "client/native/client_credentials_shell.h"
 #include "client/native/client_endpoints.h"
 #include "client/native/client_shell.h"
+#include "client/native/client_thread_shell.h"
 
 enum {
     TIMEOUT_MS = 5000,
@@ -76,16 +76,10 @@ void client_wake(quoral_client_t *self)
 bool client_wait(quoral_client_t *self, uint64_t until_us)
 {
     uint64_t now_us = client_now_us();
-    if (now_us >= until_us) {
+    if (now_us >= until_us || client_is_own_thread(self)) {
         return false;
     }
-    uint64_t left_us = until_us - now_us < TURN_MAX_US ? until_us - now_us : TURN_MAX_US;
-    struct timespec until;
-    clock_gettime(CLOCK_MONOTONIC, &until);
-    uint64_t nanoseconds = (uint64_t)until.tv_nsec + left_us * 1000;
-    until.tv_sec += (time_t)(nanoseconds / 1000000000);
-    until.tv_nsec = (long)(nanoseconds % 1000000000);
-    pthread_cond_timedwait(&self->changed, &self->lock, &until);
+    client_cond_wait(&self->changed, &self->lock, until_us - now_us);
     return true;
 }
 
@@ -102,41 +96,6 @@ void client_wait_failed(const quoral_client_t *self, slice_t refusal, const char
         client_refuse("timed out waiting for %s (connected to %s)", what,
                       client_session_endpoint(self->session));
     }
-}
-
-void client_list_add(client_list_t *list, void *item)
-{
-    list->items = xgrow(list->items, &list->capacity, list->n + 1, sizeof *list->items);
-    list->items[list->n++] = item;
-}
-
-void client_object_enter(client_object_t *object)
-{
-    object->is_called_back = true;
-    pthread_mutex_unlock(&object->client->lock);
-}
-
-void client_object_leave(client_object_t *object)
-{
-    pthread_mutex_lock(&object->client->lock);
-    object->is_called_back = false;
-    pthread_cond_broadcast(&object->client->changed);
-}
-
-void client_object_retire(client_object_t *object)
-{
-    object->is_dead = true;
-    while (object->is_called_back && !client_is_own_thread(object->client)) {
-        client_wait(object->client, UINT64_MAX);
-    }
-    object->is_retired = true;
-    client_wake(object->client);
-}
-
-bool client_object_is_gone(const client_object_t *object, bool is_farewell_over)
-{
-    bool is_too_late = object->client->is_stopping && object->client->stop_us == 0;
-    return object->is_retired && (is_farewell_over || is_too_late);
 }
 
 /* ---- the thread ---- */
@@ -225,25 +184,44 @@ static void log_queued_lines(quoral_client_t *self)
     pthread_mutex_lock(&self->lock);
 }
 
-/* The cores and the objects, until what they want now has been asked. Returns when they want something by themselves.
- * */
-static uint64_t turn(quoral_client_t *self, uint64_t now_us)
+/* Callbacks release the lock, so the list can grow meanwhile. */
+static void turn_each(client_list_t *list, client_turn_t *turn_one, uint64_t now_us,
+                      uint64_t *deadline_us)
+{
+    for (size_t i = 0; i < list->n;) {
+        if (turn_one(list->items[i], now_us, deadline_us)) {
+            i++;
+        } else {
+            list->items[i] = list->items[--list->n];
+        }
+    }
+}
+
+static uint64_t turn_objects(quoral_client_t *self, uint64_t now_us)
 {
     uint64_t deadline_us = now_us + TURN_MAX_US;
-    client_session_step(self->session, now_us);
-    tell_connection(self, now_us);
-    log_queued_lines(self);
-    client_feeds_step(&self->feeds, self->session, client_session_endpoint(self->session), now_us);
-    client_caches_turn(self, now_us, &deadline_us);
-    client_discoveries_turn(self, now_us, &deadline_us);
+    turn_each(&self->caches, client_caches_turn, now_us, &deadline_us);
+    turn_each(&self->discoveries, client_discoveries_turn, now_us, &deadline_us);
     if (self->on_turn) {
         uint64_t next_us = self->on_turn(self->turn_arg, now_us);
         deadline_us = next_us < deadline_us ? next_us : deadline_us;
     }
-    client_leases_turn(self, now_us, &deadline_us);
-    client_services_turn(self, now_us, &deadline_us);
-    client_shards_turn(self, now_us, &deadline_us);
-    client_locks_turn(self, now_us, &deadline_us);
+    turn_each(&self->leases, client_leases_turn, now_us, &deadline_us);
+    turn_each(&self->services, client_services_turn, now_us, &deadline_us);
+    turn_each(&self->shards, client_shards_turn, now_us, &deadline_us);
+    turn_each(&self->locks, client_locks_turn, now_us, &deadline_us);
+    return deadline_us;
+}
+
+/* The cores and the objects, until what they want now has been asked. Returns when they want something by themselves.
+ * */
+static uint64_t turn(quoral_client_t *self, uint64_t now_us)
+{
+    client_session_step(self->session, now_us);
+    tell_connection(self, now_us);
+    log_queued_lines(self);
+    client_feeds_step(&self->feeds, self->session, client_session_endpoint(self->session), now_us);
+    uint64_t deadline_us = turn_objects(self, now_us);
     /* What the objects did may have left questions to ask, or a member to leave. */
     client_feeds_step(&self->feeds, self->session, client_session_endpoint(self->session), now_us);
     client_session_step(self->session, now_us);
@@ -262,7 +240,9 @@ static uint64_t turn(quoral_client_t *self, uint64_t now_us)
 
 static bool is_over(const quoral_client_t *self, uint64_t now_us)
 {
-    return self->is_stopping && (!client_has_farewells(self) || now_us >= self->stop_us);
+    size_t farewells =
+        self->leases.n + self->services.n + self->discoveries.n + self->shards.n + self->locks.n;
+    return self->is_stopping && (farewells == 0 || now_us >= self->stop_us);
 }
 
 /* Until something came, or it is time for the next turn. Lets others have the lock in any case. */
@@ -278,8 +258,7 @@ static void sleep_until(quoral_client_t *self, uint64_t deadline_us)
     self->wakes_us = deadline_us;
     pthread_mutex_unlock(&self->lock);
     if (sleeps) {
-        uint64_t left_ms = (deadline_us - now_us + US_PER_MS - 1) / US_PER_MS;
-        poll(items, WAKE + 1, left_ms < INT_MAX ? (int)left_ms : INT_MAX);
+        poll(items, WAKE + 1, client_poll_ms(deadline_us, now_us));
     }
     if (items[WAKE].revents) {
         client_unsignal(self->wake_fd);
@@ -390,16 +369,6 @@ static void destroy_cores(quoral_client_t *self)
     client_sockets_deinit(&self->sockets);
 }
 
-static void init_lock(quoral_client_t *self)
-{
-    pthread_condattr_t attributes;
-    pthread_condattr_init(&attributes);
-    pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
-    pthread_cond_init(&self->changed, &attributes);
-    pthread_condattr_destroy(&attributes);
-    pthread_mutex_init(&self->lock, NULL);
-}
-
 static quoral_client_t *refuse(char **error_p, char *error)
 {
     client_refuse("%s", error);
@@ -432,7 +401,10 @@ quoral_client_t *client_new_for_cluster(const quoral_client_options_t *options, 
         return refuse(error_p, error);
     }
     quoral_client_t *self = xcalloc(1, sizeof *self);
-    init_lock(self);
+    pthread_mutex_init(&self->lock, NULL);
+    client_cond_init(&self->changed);
+    TAILQ_INIT(&self->pendings.open);
+    TAILQ_INIT(&self->pendings.ended);
     self->wake_fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
     self->timeout_ms = or_default(options->timeout_ms, TIMEOUT_MS);
     self->on_log = options->on_log;
@@ -564,14 +536,8 @@ void quoral_client_destroy(quoral_client_t **self_p)
     /* What is dead and has not been taken off the lists. */
     pthread_mutex_lock(&self->lock);
     self->is_stopping = true;
-    uint64_t deadline_us = 0;
     self->stop_us = 0;
-    client_caches_turn(self, client_now_us(), &deadline_us);
-    client_discoveries_turn(self, client_now_us(), &deadline_us);
-    client_leases_turn(self, client_now_us(), &deadline_us);
-    client_services_turn(self, client_now_us(), &deadline_us);
-    client_shards_turn(self, client_now_us(), &deadline_us);
-    client_locks_turn(self, client_now_us(), &deadline_us);
+    turn_objects(self, client_now_us());
     pthread_mutex_unlock(&self->lock);
     client_list_t *lists[] = {&self->caches,      &self->leases, &self->services,
                               &self->discoveries, &self->shards, &self->locks};

@@ -414,20 +414,11 @@ static void mind_fleet(quoral_discovery_t *self, uint64_t now_us, uint64_t *dead
 /* Logs why the server refuses the announcement, once for each reason. */
 static void log_refusal(quoral_discovery_t *self)
 {
-    quoral_client_t *client = self->object.client;
-    const char *refusal = client_registration_refusal(self->announcement);
-    if (self->object.is_dead || !client->on_log || strcmp(refusal, self->refusal) == 0) {
-        return;
-    }
-    snprintf(self->refusal, sizeof self->refusal, "%s", refusal);
-    if (refusal[0]) {
+    if (client_refusal_is_new(self->refusal, client_registration_refusal(self->announcement))) {
         char *line = xasprintf("cannot announce this subscriber under /subscribers/%s/, so "
                                "draining instances will not wait for it: %s",
-                               self->name, refusal);
-        client_object_enter(&self->object);
-        client->on_log(client->log_arg, line);
-        client_object_leave(&self->object);
-        free(line);
+                               self->name, self->refusal);
+        client_object_log(&self->object, line);
     }
 }
 
@@ -438,11 +429,7 @@ static void log_skipped(quoral_discovery_t *self, uint64_t now_us)
     skipped_keys_t *skipped = client_instances_skipped(self->fleet);
     while (skipped->unreported > 0 && client->on_log && !self->object.is_dead &&
            log_burst_admit(&self->skipped_lines, now_us, &(uint64_t){0})) {
-        char *line = skipped_keys_report(skipped);
-        client_object_enter(&self->object);
-        client->on_log(client->log_arg, line);
-        client_object_leave(&self->object);
-        free(line);
+        client_object_log(&self->object, skipped_keys_report(skipped));
     }
 }
 
@@ -452,36 +439,26 @@ char *client_discovery_report_skipped(quoral_discovery_t *self)
                                        : skipped_keys_report(client_instances_skipped(self->fleet));
 }
 
-void client_discoveries_turn(quoral_client_t *self, uint64_t now_us, uint64_t *deadline_us)
+bool client_discoveries_turn(void *object, uint64_t now_us, uint64_t *deadline_us)
 {
-    client_list_t *list = &self->discoveries;
-    for (size_t i = 0; i < list->n;) {
-        quoral_discovery_t *discovery = list->items[i];
-        log_skipped(discovery, now_us);
-        mind_fleet(discovery, now_us, deadline_us);
-        if (discovery->announcement) {
-            client_registration_step(discovery->announcement, self->session, now_us);
-            log_refusal(discovery);
-            uint64_t next_us = client_registration_deadline(discovery->announcement, now_us);
-            *deadline_us = next_us < *deadline_us ? next_us : *deadline_us;
-        }
-        if (is_gone(discovery)) {
-            list->items[i] = list->items[--list->n];
-            client_registration_destroy(&discovery->announcement, self->session, now_us);
-            client_instances_destroy(&discovery->fleet, self->session, now_us);
-            free(discovery->name);
-            free(discovery);
-        } else {
-            i++;
-        }
+    quoral_discovery_t *self = object;
+    client_session_t *session = self->object.client->session;
+    log_skipped(self, now_us);
+    mind_fleet(self, now_us, deadline_us);
+    if (self->announcement) {
+        client_registration_step(self->announcement, session, now_us);
+        log_refusal(self);
+        uint64_t next_us = client_registration_deadline(self->announcement, now_us);
+        *deadline_us = next_us < *deadline_us ? next_us : *deadline_us;
     }
-}
-
-bool client_has_farewells(const quoral_client_t *self)
-{
-    return self->leases.n + self->services.n + self->discoveries.n + self->shards.n +
-               self->locks.n >
-           0;
+    if (is_gone(self)) {
+        client_registration_destroy(&self->announcement, session, now_us);
+        client_instances_destroy(&self->fleet, session, now_us);
+        free(self->name);
+        free(self);
+        return false;
+    }
+    return true;
 }
 
 bool quoral_discovery_wait(quoral_discovery_t *self, int64_t revision, uint32_t timeout_ms)
@@ -492,8 +469,7 @@ bool quoral_discovery_wait(quoral_discovery_t *self, int64_t revision, uint32_t 
     }
     quoral_client_t *client = self->object.client;
     pthread_mutex_lock(&client->lock);
-    while (!client_instances_is_complete(self->fleet) && !client_is_own_thread(client) &&
-           client_wait(client, until_us)) {
+    while (!client_instances_is_complete(self->fleet) && client_wait(client, until_us)) {
     }
     pthread_mutex_unlock(&client->lock);
     return true;

@@ -323,8 +323,7 @@ bool quoral_follower_wait(quoral_follower_t *self, uint32_t timeout_ms)
         }
         zmq_pollitem_t items[] = {{.socket = self->socket, .events = wanted},
                                   {.fd = self->timer_fd, .events = ZMQ_POLLIN}};
-        uint64_t left_ms = now_us < until_us ? (until_us - now_us + US_PER_MS - 1) / US_PER_MS : 0;
-        if (zmq_poll(items, 2, (long)(left_ms < INT32_MAX ? left_ms : INT32_MAX)) < 0) {
+        if (zmq_poll(items, 2, client_poll_ms(until_us, now_us)) < 0) {
             return wait_failed(self, errno);
         }
         if (items[0].revents) {

@@ -1,6 +1,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/deadline.h"
 #include "base/xalloc.h"
 #include "client/native/client_lease_calls.h"
 #include "client/native/client_shell.h"
@@ -31,11 +32,7 @@ quoral_lease_t *quoral_lease_new(quoral_client_t *client, int64_t ttl_s,
     self->options = options ? *options : (quoral_lease_options_t){0};
     client_lease_init(&self->lease, ttl_s);
     client_lease_calls_init(&self->calls, &self->lease);
-    pthread_mutex_lock(&client->lock);
-    client_list_add(&client->leases, self);
-    client_wake(client);
-    pthread_mutex_unlock(&client->lock);
-    client_clear_error();
+    client_object_add(&self->object, &client->leases);
     return self;
 }
 
@@ -80,27 +77,17 @@ static void turn(quoral_lease_t *self, uint64_t now_us)
     }
 }
 
-static bool is_gone(const quoral_lease_t *self)
+bool client_leases_turn(void *object, uint64_t now_us, uint64_t *deadline_us)
 {
-    return client_object_is_gone(&self->object, self->lease.state == CLIENT_LEASE_RELEASED);
-}
-
-void client_leases_turn(quoral_client_t *self, uint64_t now_us, uint64_t *deadline_us)
-{
-    client_list_t *list = &self->leases;
-    for (size_t i = 0; i < list->n;) {
-        quoral_lease_t *lease = list->items[i];
-        turn(lease, now_us);
-        if (is_gone(lease)) {
-            client_lease_calls_deinit(&lease->calls, self->session, now_us);
-            list->items[i] = list->items[--list->n];
-            free(lease);
-        } else {
-            uint64_t lease_us = client_lease_deadline(&lease->lease, now_us);
-            *deadline_us = lease_us < *deadline_us ? lease_us : *deadline_us;
-            i++;
-        }
+    quoral_lease_t *self = object;
+    turn(self, now_us);
+    if (client_object_is_gone(&self->object, self->lease.state == CLIENT_LEASE_RELEASED)) {
+        client_lease_calls_deinit(&self->calls, self->object.client->session, now_us);
+        free(self);
+        return false;
     }
+    *deadline_us = earlier(*deadline_us, client_lease_deadline(&self->lease, now_us));
+    return true;
 }
 
 int64_t quoral_lease_wait(quoral_lease_t *self, uint32_t timeout_ms)
@@ -111,8 +98,7 @@ int64_t quoral_lease_wait(quoral_lease_t *self, uint32_t timeout_ms)
     quoral_client_t *client = self->object.client;
     pthread_mutex_lock(&client->lock);
     uint64_t until_us = client_now_us() + (uint64_t)timeout_ms * US_PER_MS;
-    bool may_wait = !client_is_own_thread(client);
-    while (self->lease.id == 0 && may_wait && client_wait(client, until_us)) {
+    while (self->lease.id == 0 && client_wait(client, until_us)) {
     }
     int64_t id = self->lease.id;
     if (id == 0) {

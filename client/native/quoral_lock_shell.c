@@ -1,7 +1,7 @@
 #include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 
+#include "base/deadline.h"
 #include "base/xalloc.h"
 #include "client/native/client_lock_calls.h"
 #include "client/native/client_shell.h"
@@ -52,11 +52,7 @@ quoral_lock_t *quoral_lock_new(quoral_client_t *client, const char *name,
     client_lock_init(&self->lock, given.ttl_s ? given.ttl_s : TTL_S);
     client_lock_calls_init(&self->calls, &self->lock, slice_str(name), slice_of(given.value));
     self->options.value = (quoral_bytes_t){0}; /* the caller's bytes were only borrowed */
-    pthread_mutex_lock(&client->lock);
-    client_list_add(&client->locks, self);
-    client_wake(client);
-    pthread_mutex_unlock(&client->lock);
-    client_clear_error();
+    client_object_add(&self->object, &client->locks);
     return self;
 }
 
@@ -107,51 +103,26 @@ static const char *refusal_of(const quoral_lock_t *self)
     return self->calls.refusal[0] ? self->calls.refusal : self->calls.lease.refusal;
 }
 
-/* Logs why the server rejects the lock's requests, once for each reason. */
-static void log_refusal(quoral_lock_t *self)
+bool client_locks_turn(void *object, uint64_t now_us, uint64_t *deadline_us)
 {
-    quoral_client_t *client = self->object.client;
-    const char *refusal = refusal_of(self);
-    if (self->object.is_dead || !client->on_log || strcmp(refusal, self->refusal) == 0) {
-        return;
-    }
-    snprintf(self->refusal, sizeof self->refusal, "%s", refusal);
-    if (refusal[0]) {
-        char line[NAME_MAX_BYTES + CLIENT_REFUSAL_BYTES + 32];
+    quoral_lock_t *self = object;
+    client_session_t *session = self->object.client->session;
+    client_lock_step(&self->lock, now_us);
+    client_lock_calls_send(&self->calls, session, now_us);
+    notify_state(self, now_us);
+    if (client_refusal_is_new(self->refusal, refusal_of(self))) {
         slice_t name = bytes_slice(self->calls.name);
-        snprintf(line, sizeof line, "lock %.*s is refused: %s", (int)name.len,
-                 (const char *)name.data, self->refusal);
-        client_object_enter(&self->object);
-        client->on_log(client->log_arg, line);
-        client_object_leave(&self->object);
+        client_object_log(&self->object, xasprintf("lock %.*s is refused: %s", (int)name.len,
+                                                   (const char *)name.data, self->refusal));
     }
-}
-
-static bool is_gone(const quoral_lock_t *self)
-{
-    return client_object_is_gone(&self->object, self->lock.lease.state == CLIENT_LEASE_RELEASED);
-}
-
-void client_locks_turn(quoral_client_t *self, uint64_t now_us, uint64_t *deadline_us)
-{
-    client_list_t *list = &self->locks;
-    for (size_t i = 0; i < list->n;) {
-        quoral_lock_t *lock = list->items[i];
-        client_lock_step(&lock->lock, now_us);
-        client_lock_calls_send(&lock->calls, self->session, now_us);
-        notify_state(lock, now_us);
-        log_refusal(lock);
-        if (is_gone(lock)) {
-            client_lock_calls_deinit(&lock->calls, self->session, now_us);
-            client_lock_deinit(&lock->lock);
-            list->items[i] = list->items[--list->n];
-            free(lock);
-        } else {
-            uint64_t next_us = client_lock_deadline(&lock->lock, now_us);
-            *deadline_us = next_us < *deadline_us ? next_us : *deadline_us;
-            i++;
-        }
+    if (client_object_is_gone(&self->object, self->lock.lease.state == CLIENT_LEASE_RELEASED)) {
+        client_lock_calls_deinit(&self->calls, session, now_us);
+        client_lock_deinit(&self->lock);
+        free(self);
+        return false;
     }
+    *deadline_us = earlier(*deadline_us, client_lock_deadline(&self->lock, now_us));
+    return true;
 }
 
 /* ---- queries ---- */
@@ -164,8 +135,7 @@ bool quoral_lock_wait(quoral_lock_t *self, quoral_lock_state_t state, uint32_t t
     quoral_client_t *client = self->object.client;
     pthread_mutex_lock(&client->lock);
     uint64_t until_us = client_now_us() + (uint64_t)timeout_ms * US_PER_MS;
-    bool may_wait = !client_is_own_thread(client);
-    while (state_of(self, client_now_us()) < state && may_wait && client_wait(client, until_us)) {
+    while (state_of(self, client_now_us()) < state && client_wait(client, until_us)) {
     }
     bool is_reached = state_of(self, client_now_us()) >= state;
     if (!is_reached) {

@@ -7,7 +7,6 @@
  *
  * The pool's lock is taken before the client's. */
 #include <errno.h>
-#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/eventfd.h>
@@ -22,7 +21,6 @@
 
 enum {
     US_PER_MS = 1000,
-    US_PER_S = 1000000,
     IN_FLIGHT = 16,
     ATTEMPTS_MAX = 100,
     HEARTBEAT_TIMEOUT_MS = 3000,
@@ -199,7 +197,7 @@ static void read_and_step(quoral_pool_t *self, uint64_t now_us)
  * now if another thread or the application is polling the descriptors. */
 static void unlock(quoral_pool_t *self)
 {
-    bool is_watched = self->has_leader || (self->is_public && !self->core.results.first);
+    bool is_watched = self->has_leader || (self->is_public && TAILQ_EMPTY(&self->core.results));
     if (self->links.is_unread && is_watched) {
         read_and_step(self, client_now_us());
         wake_idle_thread(self); /* the deadline may have moved */
@@ -207,17 +205,12 @@ static void unlock(quoral_pool_t *self)
     if (self->links.is_unread) {
         wake_leader(self);
     }
-    bool is_set = self->is_public && (self->core.results.first || self->links.is_unread);
+    bool is_set = self->is_public && (!TAILQ_EMPTY(&self->core.results) || self->links.is_unread);
     if (is_set != self->is_results_fd_set) {
         self->is_results_fd_set = is_set;
         (is_set ? client_signal : client_unsignal)(self->results_fd);
     }
     pthread_mutex_unlock(&self->lock);
-}
-
-static int milliseconds_until(uint64_t until_us, uint64_t now_us)
-{
-    return until_us <= now_us ? 0 : (int)earlier((until_us - now_us - 1) / US_PER_MS + 1, INT_MAX);
 }
 
 /* ---- the pool's thread ---- */
@@ -262,7 +255,7 @@ static void *run(void *arg)
                                  {.fd = self->links.epoll_fd, .events = POLLIN}};
         self->is_thread_idle = is_idle;
         unlock(self);
-        poll(items, watches ? 2 : 1, milliseconds_until(until_us, now_us));
+        poll(items, watches ? 2 : 1, client_poll_ms(until_us, now_us));
         if (items[0].revents) {
             client_unsignal(self->thread_fd);
         }
@@ -274,18 +267,6 @@ static void *run(void *arg)
 }
 
 /* ---- waiting, under the lock ---- */
-
-static void follow(quoral_pool_t *self, uint64_t left_us)
-{
-    struct timespec until;
-    clock_gettime(CLOCK_MONOTONIC, &until);
-    uint64_t us = (uint64_t)until.tv_nsec / 1000 + earlier(left_us, US_PER_S);
-    until.tv_sec += (time_t)(us / US_PER_S);
-    until.tv_nsec = (long)(us % US_PER_S * 1000);
-    self->followers_n++;
-    pthread_cond_timedwait(&self->changed, &self->lock, &until);
-    self->followers_n--;
-}
 
 static void lead(quoral_pool_t *self, int timeout_ms)
 {
@@ -305,7 +286,7 @@ static void lead(quoral_pool_t *self, int timeout_ms)
 /* Returns whether `request` has finished, or any request of quoral_pool_send if that is NULL. */
 static bool has_result(const quoral_pool_t *self, const client_pool_request_t *request)
 {
-    return request ? request->result != NULL : self->core.results.first != NULL;
+    return request ? request->result != NULL : !TAILQ_EMPTY(&self->core.results);
 }
 
 /* Does the pool's I/O until has_result is true or the time is over. It polls at least once. */
@@ -316,9 +297,11 @@ static void wait_for(quoral_pool_t *self, const client_pool_request_t *request, 
     while (!has_result(self, request) && !is_over) {
         is_over = now_us >= until_us;
         if (!is_over && !self->links.is_unread && self->has_leader) {
-            follow(self, until_us - now_us);
+            self->followers_n++;
+            client_cond_wait(&self->changed, &self->lock, until_us - now_us);
+            self->followers_n--;
         } else if (!is_over && !self->links.is_unread) {
-            lead(self, milliseconds_until(until_us, now_us));
+            lead(self, client_poll_ms(until_us, now_us));
         } else if (is_over || now_us >= self->polled_us + POLL_AGAIN_US) {
             poll_links(self);
         } else {
@@ -540,11 +523,7 @@ static quoral_pool_t *new_pool(quoral_client_t *client, const char *name,
     self->timeout_ms = client->timeout_ms;
     self->announces = !options.unannounced;
     pthread_mutex_init(&self->lock, NULL);
-    pthread_condattr_t attributes;
-    pthread_condattr_init(&attributes);
-    pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
-    pthread_cond_init(&self->changed, &attributes);
-    pthread_condattr_destroy(&attributes);
+    client_cond_init(&self->changed);
     if (!start(self, client, &options)) {
         quoral_pool_destroy(&self);
     }

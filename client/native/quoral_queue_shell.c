@@ -1,5 +1,4 @@
 #include <errno.h>
-#include <limits.h>
 #include <poll.h>
 #include <pthread.h>
 #include <stdlib.h>
@@ -10,12 +9,12 @@
 #include "base/xalloc.h"
 #include "client/native/client_queue_shell.h"
 #include "client/native/client_shell.h"
+#include "client/native/client_thread_shell.h"
 
 struct quoral_queue {
     int fd; /* readable while there are results */
     pthread_mutex_t lock;
-    client_pending_t *first;
-    client_pending_t **end; /* tail link of the list */
+    client_pending_list_t calls;
     /* Started calls whose results have not been taken; they keep the queue allocated. */
     size_t reserved;
     bool is_dead;
@@ -29,7 +28,7 @@ quoral_queue_t *quoral_queue_new(void)
     }
     quoral_queue_t *self = xcalloc(1, sizeof *self);
     self->fd = fd;
-    self->end = &self->first;
+    TAILQ_INIT(&self->calls);
     pthread_mutex_init(&self->lock, NULL);
     client_clear_error();
     return self;
@@ -49,14 +48,14 @@ static void unlock_or_free(quoral_queue_t *self)
 
 static void drop_all(quoral_queue_t *self)
 {
-    while (self->first) {
-        client_pending_t *call = self->first;
-        self->first = call->next;
+    client_pending_t *next = NULL;
+    for (client_pending_t *call = TAILQ_FIRST(&self->calls); call; call = next) {
+        next = TAILQ_NEXT(call, link);
         self->reserved--;
         quoral_result_destroy(&call->result);
         free(call);
     }
-    self->end = &self->first;
+    TAILQ_INIT(&self->calls);
 }
 
 void quoral_queue_destroy(quoral_queue_t **self_p)
@@ -95,13 +94,11 @@ void client_queue_unreserve(quoral_queue_t *self)
     unlock_or_free(self);
 }
 
-void client_queue_put(quoral_queue_t *self, client_pending_t *first, client_pending_t *last)
+void client_queue_put(quoral_queue_t *self, client_pending_list_t *calls)
 {
     pthread_mutex_lock(&self->lock);
-    bool was_empty = !self->first;
-    last->next = NULL;
-    *self->end = first;
-    self->end = &last->next;
+    bool was_empty = TAILQ_EMPTY(&self->calls);
+    TAILQ_CONCAT(&self->calls, calls, link);
     if (self->is_dead) {
         drop_all(self);
     } else if (was_empty) {
@@ -115,12 +112,11 @@ void client_queue_put(quoral_queue_t *self, client_pending_t *first, client_pend
 static client_pending_t *take(quoral_queue_t *self)
 {
     pthread_mutex_lock(&self->lock);
-    client_pending_t *call = self->first;
+    client_pending_t *call = TAILQ_FIRST(&self->calls);
     if (call) {
-        self->first = call->next;
+        TAILQ_REMOVE(&self->calls, call, link);
         self->reserved--;
-        if (!self->first) {
-            self->end = &self->first;
+        if (TAILQ_EMPTY(&self->calls)) {
             client_unsignal(self->fd);
         }
     }
@@ -135,9 +131,8 @@ static bool wait_for(const quoral_queue_t *self, uint64_t until_us)
     if (now_us >= until_us || client_is_any_thread()) {
         return false;
     }
-    uint64_t left_ms = (until_us - now_us + 999) / 1000;
     struct pollfd item = {.fd = self->fd, .events = POLLIN};
-    poll(&item, 1, left_ms < INT_MAX ? (int)left_ms : INT_MAX);
+    poll(&item, 1, client_poll_ms(until_us, now_us));
     return true;
 }
 

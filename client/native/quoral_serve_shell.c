@@ -106,9 +106,10 @@ static void stop(serving_t *self)
 /* After the deregistration, plain callers are served until they fall silent, for one more drain window. */
 static void check_end(serving_t *self, uint64_t now_us)
 {
-    bool is_idle = !self->core.first && self->core.running == 0;
+    bool is_idle = STAILQ_EMPTY(&self->core.queue) && self->core.running == 0;
     self->quiet_us = is_idle ? earlier(self->quiet_us, now_us + QUIET_US) : DEADLINE_NONE;
-    if (now_us >= self->quiet_us || (self->core.first && client_worker_gives_up(self->worker))) {
+    if (now_us >= self->quiet_us ||
+        (!STAILQ_EMPTY(&self->core.queue) && client_worker_gives_up(self->worker))) {
         self->quiet_us = DEADLINE_NONE;
         stop(self);
     }
@@ -130,7 +131,7 @@ static void read_input(serving_t *self, uint64_t now_us)
     if (self->watchers_n > 0) { /* an older message would have woken that thread */
         self->empty_us = now_us;
     }
-    for (int i = 0; i < READ_BURST && !(wants_one && self->core.first); i++) {
+    for (int i = 0; i < READ_BURST && (!wants_one || STAILQ_EMPTY(&self->core.queue)); i++) {
         client_serve_job_t *job = client_serve_socket_receive(&self->socket);
         if (!job) {
             self->empty_us = now_us;
@@ -172,7 +173,7 @@ static void wake_standby_by(serving_t *self, uint64_t at_us, uint64_t now_us)
 /* Wakes one idle handler thread if there is work for it. That thread wakes the next. */
 static void wake_handler(serving_t *self)
 {
-    bool has_work = self->core.first || self->socket.is_unread;
+    bool has_work = !STAILQ_EMPTY(&self->core.queue) || self->socket.is_unread;
     if (self->followers_n > 0 && (has_work || !self->has_leader)) {
         pthread_cond_signal(&self->changed);
     } else if (self->has_leader && has_work) {

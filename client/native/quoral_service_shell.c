@@ -1,6 +1,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/deadline.h"
 #include "base/xalloc.h"
 #include "messages/instance.h"
 #include "messages/limits.h"
@@ -227,11 +228,7 @@ quoral_service_t *client_service_new(quoral_client_t *client,
     if (!self->is_ready) {
         set_state(self, INSTANCE_READY);
     }
-    pthread_mutex_lock(&client->lock);
-    client_list_add(&client->services, self);
-    client_wake(client);
-    pthread_mutex_unlock(&client->lock);
-    client_clear_error();
+    client_object_add(&self->object, &client->services);
     return self;
 }
 
@@ -321,8 +318,7 @@ static bool wait_for(quoral_service_t *self, quoral_service_state_t state, uint3
 {
     quoral_client_t *client = self->object.client;
     uint64_t until_us = client_now_us() + (uint64_t)timeout_ms * US_PER_MS;
-    bool may_wait = !client_is_own_thread(client);
-    while (!has_reached(self, state) && may_wait && client_wait(client, until_us)) {
+    while (!has_reached(self, state) && client_wait(client, until_us)) {
     }
     return has_reached(self, state);
 }
@@ -463,37 +459,23 @@ static void tell_state(quoral_service_t *self)
 /* Once, until there is another reason or the key is taken. */
 static void tell_refusal(quoral_service_t *self)
 {
-    quoral_client_t *client = self->object.client;
-    const char *refusal = client_registration_refusal(self->registration);
-    if (self->object.is_dead || !client->on_log || strcmp(refusal, self->refusal) == 0) {
-        return;
-    }
-    snprintf(self->refusal, sizeof self->refusal, "%s", refusal);
-    if (refusal[0]) {
-        char line[1024]; /* names have up to 255 octets */
-        snprintf(line, sizeof line, "instance %s of %s is refused: %s", self->instance, self->name,
-                 self->refusal);
-        client_object_enter(&self->object);
-        client->on_log(client->log_arg, line);
-        client_object_leave(&self->object);
+    if (client_refusal_is_new(self->refusal, client_registration_refusal(self->registration))) {
+        client_object_log(&self->object, xasprintf("instance %s of %s is refused: %s",
+                                                   self->instance, self->name, self->refusal));
     }
 }
 
 static void log_slow_drain(quoral_service_t *self)
 {
-    quoral_client_t *client = self->object.client;
     const char *refusal = client_registration_subscribers_refusal(self->registration);
-    if (self->object.is_dead || !client->on_log || !refusal[0] || self->has_logged_slow_drain) {
+    if (!refusal[0] || self->has_logged_slow_drain) {
         return;
     }
     self->has_logged_slow_drain = true;
     char *line = xasprintf(
         "instance %s cannot read /subscribers/%s/, so its drain takes the whole window: %s",
         self->instance, self->name, refusal);
-    client_object_enter(&self->object);
-    client->on_log(client->log_arg, line);
-    client_object_leave(&self->object);
-    free(line);
+    client_object_log(&self->object, line);
 }
 
 static void free_service(quoral_service_t *self, uint64_t now_us)
@@ -506,32 +488,21 @@ static void free_service(quoral_service_t *self, uint64_t now_us)
     free(self);
 }
 
-static bool is_gone(const quoral_service_t *self)
+bool client_services_turn(void *object, uint64_t now_us, uint64_t *deadline_us)
 {
-    return client_object_is_gone(&self->object, state_of(self) == QUORAL_SERVICE_GONE);
-}
-
-void client_services_turn(quoral_client_t *self, uint64_t now_us, uint64_t *deadline_us)
-{
-    client_list_t *list = &self->services;
-    for (size_t i = 0; i < list->n;) {
-        quoral_service_t *service = list->items[i];
-        ask_health(service, now_us);
-        client_told_t told = service_follows_progress(&service->follows);
-        client_registration_applied(service->registration, told.revision, told.changed);
-        client_registration_step(service->registration, self->session, now_us);
-        tell_state(service);
-        tell_refusal(service);
-        log_slow_drain(service);
-        if (is_gone(service)) {
-            list->items[i] = list->items[--list->n];
-            free_service(service, now_us);
-            continue;
-        }
-        uint64_t registration_us = client_registration_deadline(service->registration, now_us);
-        uint64_t next_us =
-            service->next_health_us < registration_us ? service->next_health_us : registration_us;
-        *deadline_us = next_us < *deadline_us ? next_us : *deadline_us;
-        i++;
+    quoral_service_t *self = object;
+    ask_health(self, now_us);
+    client_told_t told = service_follows_progress(&self->follows);
+    client_registration_applied(self->registration, told.revision, told.changed);
+    client_registration_step(self->registration, self->object.client->session, now_us);
+    tell_state(self);
+    tell_refusal(self);
+    log_slow_drain(self);
+    if (client_object_is_gone(&self->object, state_of(self) == QUORAL_SERVICE_GONE)) {
+        free_service(self, now_us);
+        return false;
     }
+    uint64_t registration_us = client_registration_deadline(self->registration, now_us);
+    *deadline_us = earlier(*deadline_us, earlier(self->next_health_us, registration_us));
+    return true;
 }

@@ -2,6 +2,7 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "base/deadline.h"
 #include "base/xalloc.h"
 #include "client/native/client_shards_calls.h"
 #include "client/native/client_shell.h"
@@ -236,25 +237,20 @@ static void free_shards(quoral_shards_t *self, uint64_t now_us)
     free(self);
 }
 
-void client_shards_turn(quoral_client_t *self, uint64_t now_us, uint64_t *deadline_us)
+bool client_shards_turn(void *object, uint64_t now_us, uint64_t *deadline_us)
 {
-    client_list_t *list = &self->shards;
-    for (size_t i = 0; i < list->n;) {
-        quoral_shards_t *shards = list->items[i];
-        if (!shards->object.is_dead) {
-            follow_service(shards);
-        }
-        client_shards_step(shards->shards, now_us);
-        notify_shards(shards);
-        notify_error(shards);
-        client_shards_calls_send(&shards->calls, self->session, now_us, wall_ms());
-        if (is_gone(shards)) {
-            list->items[i] = list->items[--list->n];
-            free_shards(shards, now_us);
-        } else {
-            uint64_t next_us = client_shards_deadline(shards->shards, now_us);
-            *deadline_us = next_us < *deadline_us ? next_us : *deadline_us;
-            i++;
-        }
+    quoral_shards_t *self = object;
+    if (!self->object.is_dead) {
+        follow_service(self);
     }
+    client_shards_step(self->shards, now_us);
+    notify_shards(self);
+    notify_error(self);
+    client_shards_calls_send(&self->calls, self->object.client->session, now_us, wall_ms());
+    if (is_gone(self)) {
+        free_shards(self, now_us);
+        return false;
+    }
+    *deadline_us = earlier(*deadline_us, client_shards_deadline(self->shards, now_us));
+    return true;
 }

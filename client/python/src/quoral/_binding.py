@@ -39,7 +39,7 @@ def split(url: str) -> Tuple[str, str]:
     return host.strip("[]"), port
 
 
-def join(host: str, port: str) -> str:
+def join(host: str, port: Union[str, int]) -> str:
     return "tcp://%s:%s" % ("[%s]" % host if ":" in host else host, port)
 
 

@@ -17,6 +17,7 @@ import math
 from collections import deque
 from typing import Deque, Dict, List, NamedTuple, Optional
 
+from ._call import backoff
 from ._native import SUB_MAX, Change, Position, Progress
 from .model import KeyValue
 
@@ -229,7 +230,7 @@ class Cache:
         if kind == EVENTS and is_compacted:
             self.needs_snapshot = True
             return
-        self.retry_at = now + min(RETRY_FIRST * 2 ** min(self.failures, 6), RETRY_MAX)
+        self.retry_at = now + backoff(self.failures, RETRY_FIRST, RETRY_MAX)
         self.failures += 1
 
     def answered(self, now: float, cluster_id: int, complete: int) -> None:

@@ -20,6 +20,11 @@ CREDENTIAL_TEXT = "quoral: the credential "  # starts the errors for a revoked o
 LEARNER_TEXT = "etcdserver: rpc not supported for learner"  # the request had no effect
 
 
+def backoff(failures: int, first: float, most: float) -> float:
+    """Returns `first`, doubled for each earlier failure and capped at `most`."""
+    return min(first * (1 << min(failures, 20)), most)
+
+
 class Call:
     """One request and its responses.
 
@@ -62,7 +67,7 @@ class Call:
         return explained(self.error.text) if self.error and is_refused else ""
 
     def pause(self) -> float:
-        return min(REPEAT_FIRST * (1 << min(self.refusals, 5)), REPEAT_MAX)
+        return backoff(self.refusals, REPEAT_FIRST, REPEAT_MAX)
 
     def timeout_ms(self, now: float) -> int:
         """Returns the remaining time to send to the server, or 0 for none."""

@@ -15,7 +15,6 @@ import math
 import os
 import queue
 import random
-import socket
 import threading
 import time
 import weakref
@@ -28,6 +27,7 @@ import zmq
 from . import _checks
 from ._call import Call
 from ._feed import Feeds
+from ._frames import Wakeup
 from ._session import Session
 from ._sockets import Keys, Sockets
 from .errors import Code, Error
@@ -154,11 +154,9 @@ class Engine:
         self.feeds = Feeds()
         self.parts: List[Part] = []
         self.sockets = Sockets(keys, self.wake)
-        self.wake_reader, self.wake_writer = socket.socketpair()
-        self.wake_reader.setblocking(False)
-        self.wake_writer.setblocking(False)
-        self.sockets.poller.register(self.wake_reader, zmq.POLLIN)
-        self.is_woken = self.is_abandoned = self.is_stopping = self.is_over = False
+        self.wakeup = Wakeup()
+        self.sockets.poller.register(self.wakeup.fd, zmq.POLLIN)
+        self.is_abandoned = self.is_stopping = self.is_over = False
         self.failure = ""  # the exception that ended the thread
         self.stop_at = 0.0
         self.jobs: Deque[Callable[[float], None]] = deque()
@@ -217,10 +215,8 @@ class Engine:
 
     def wake(self) -> None:
         """Wakes the thread. Takes no lock, so it is safe in signal handlers and finalizers."""
-        if not self.is_woken and os.getpid() == self.pid:
-            self.is_woken = True
-            with contextlib.suppress(OSError):  # the thread has exited
-                self.wake_writer.send(b"\0")
+        if not self.wakeup.is_set and os.getpid() == self.pid:
+            self.wakeup.set()
 
     def post(self, job: Callable[[float], None]) -> None:
         """Queues a job for the start of the thread's next turn. Drops it if the thread has exited."""
@@ -445,9 +441,7 @@ class Engine:
         self._deliver_results()
         with self._unlocked():
             self.sockets.poller.poll(max(0, math.ceil((deadline - clock()) * 1000)))
-        with contextlib.suppress(BlockingIOError):
-            self.wake_reader.recv(4096)
-        self.is_woken = False  # must come last: a thread that sees the flag set relies on another turn following
+        self.wakeup.clear()
 
     def _end(self, now: float) -> None:
         """Shuts down. After a failure any step may fail too, but every waiting thread must still be released."""
@@ -455,7 +449,7 @@ class Engine:
         steps: List[Callable[[], None]] = [functools.partial(part._notify_state, now) for part in self.parts]
         steps += [functools.partial(part._forget, now) for part in self.parts]
         steps += [lambda: self.session.close(now), lambda: self.sockets.follow(self.session, self.feeds, now),
-                  self.sockets.close, self.wake_writer.close, self.wake_reader.close]
+                  self.sockets.close, self.wakeup.close]
         for step in steps:
             try:
                 step()

@@ -11,10 +11,10 @@ import math
 from collections import deque
 from typing import Deque
 
-from ._lease import LeaseKeeper, LeaseState
+from ._call import backoff
+from ._lease import RETRY_FIRST, RETRY_MAX, LeaseKeeper, LeaseState
 
 CHECKS_PER_TTL = 3  # so that a lost key is restored within one TTL
-RETRY_FIRST, RETRY_MAX = 0.1, 1.0
 LEASES = 8  # past lease IDs to remember, because a restored backup may hold the key under one of them
 NOTHING, PUT, CHECK = range(3)
 
@@ -117,7 +117,7 @@ class Entry:
         """Handles a failed request. `lease_is_gone` means that a put failed because its lease does not exist."""
         is_of_this_lease = self.pending == PUT and self.pending_lease == self.lease.id
         self.pending = NOTHING
-        self.retry_at = now + min(RETRY_FIRST * (1 << min(self.failures, 4)), RETRY_MAX)
+        self.retry_at = now + backoff(self.failures, RETRY_FIRST, RETRY_MAX)
         self.failures += 1
         if lease_is_gone and is_of_this_lease and not self.is_removing:
             self.lease.state = LeaseState.LOST

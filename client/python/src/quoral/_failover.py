@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from typing import Dict, List, Optional, Sequence, Tuple
 
 from . import _pb, _wire
+from ._call import backoff
 
 PAUSE_FIRST, PAUSE_MAX = 0.1, 2.0  # after all configured endpoints have failed in turn; doubles
 STABLE = 30.0  # a session that lasts this long shows that its endpoint works
@@ -60,10 +61,6 @@ def read_endpoints(response: bytes) -> List[Learned]:
             members.append(Learned(entry.number(_pb.NATIVE_MEMBER_ENDPOINT_ID), name, url.decode(),
                                    bool(entry.number(_pb.NATIVE_MEMBER_ENDPOINT_IS_ACTIVE))))
     return members[:LEARNED_MAX]
-
-
-def backoff(count: int, first: float, most: float) -> float:
-    return min(first * (1 << min(count, 20)), most)
 
 
 class Failover:

@@ -75,5 +75,5 @@ class Wakeup:
         self.is_set = False  # must come last: a thread that sees the flag set relies on another turn following
 
     def close(self) -> None:
+        self._writer.close()  # first, so that a concurrent `set` cannot raise SIGPIPE
         self._reader.close()
-        self._writer.close()

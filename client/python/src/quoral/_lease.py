@@ -12,7 +12,7 @@ import math
 from typing import List, Optional
 
 from . import _pb, _wire
-from ._call import Call
+from ._call import Call, backoff
 from ._session import Session
 from .errors import Code
 
@@ -132,7 +132,7 @@ class LeaseKeeper:
             self._answered(now, self.id, 0)
             return
         self.pending = NOTHING
-        self.retry_at = now + min(RETRY_FIRST * (1 << min(self.failures, 4)), RETRY_MAX)
+        self.retry_at = now + backoff(self.failures, RETRY_FIRST, RETRY_MAX)
         self.failures += 1
         if self.is_releasing and self.state == LeaseState.PENDING:
             self.state = LeaseState.RELEASED  # a lease that was granted anyway will expire

@@ -12,7 +12,7 @@ import math
 from typing import Optional, Tuple
 
 from . import _pb, _wire
-from ._call import Call
+from ._call import Call, backoff
 from ._lease import RETRY_FIRST, RETRY_MAX, LeaseKeeper, LeaseState
 from ._native import interval, read_kv
 from ._session import Session
@@ -114,7 +114,7 @@ class LockKeeper:
                 self.key, self.token = read_claim(call.answer)
             self._failures, self._next_at = 0, now + self.ttl / CHECKS_PER_TTL
         except (Error, ValueError):  # an error, or a malformed response
-            self._next_at = now + min(RETRY_FIRST * (1 << min(self._failures, 4)), RETRY_MAX)
+            self._next_at = now + backoff(self._failures, RETRY_FIRST, RETRY_MAX)
             self._failures += 1
             self.lease.renew_at = 0.0  # renew now, to find out whether the lease has expired
 

@@ -18,7 +18,7 @@ from typing import Deque, Dict, List, Optional, Tuple
 import zmq
 from zmq.utils import z85
 
-from ._binding import is_name
+from ._binding import is_name, join
 from ._frames import Wakeup, has_input, receive, send
 from ._pool import BYTES_MAX, CLOSE, OPEN, PoolCore
 from ._pool_workers import CONNECTED, CONNECTING, CONNECTIONS_MAX, Worker
@@ -56,10 +56,6 @@ def is_key(text: str) -> bool:
         return len(z85.decode(text)) == 32  # type: ignore[no-untyped-call]
     except (ValueError, KeyError, struct.error):
         return False
-
-
-def tcp_endpoint(host: str, port: int) -> str:
-    return ("tcp://[%s]:%d" if ":" in host else "tcp://%s:%d") % (host, port)
 
 
 class PoolSockets:
@@ -145,7 +141,7 @@ class PoolSockets:
         elif found is None:  # other transports do not report their handshake
             self.core.broken(worker, "the address must be tcp://HOST:PORT, HOST:PORT or ipc://PATH", now)
         elif not is_name(found[0]):
-            self._open_endpoint(worker, tcp_endpoint(*found), now)
+            self._open_endpoint(worker, join(*found), now)
         elif found[0] in self.lookups:
             self.lookups[found[0]][worker] = found[1]
         elif len(self.lookups) >= CONNECTIONS_MAX:
@@ -174,7 +170,7 @@ class PoolSockets:
                     continue
                 if addresses:  # each attempt tries the next address
                     address = addresses[worker.connect_failures % len(addresses)]
-                    self._open_endpoint(worker, tcp_endpoint(address, port), now)
+                    self._open_endpoint(worker, join(address, port), now)
                 else:
                     self.core.broken(worker, "cannot resolve the host name: " + error, now)
 

@@ -6,6 +6,7 @@ import math
 import random
 from typing import TYPE_CHECKING, Callable, Dict, List, Optional, Tuple
 
+from ._call import backoff
 from ._filter import Filter
 from ._fleet import Event, Instance
 
@@ -21,10 +22,6 @@ RECONNECT_FIRST, RECONNECT_MAX = 0.1, 2.0
 AVOID_FIRST, AVOID_MAX = 1.0, 30.0
 FIRST_CONNECT_WAIT = 0.5  # how long requests wait for a new connection before they go to a worse group
 IDLE, CONNECTING, CONNECTED = range(3)
-
-
-def backoff(first: float, most: float, failures: int) -> float:
-    return min(first * (1 << min(failures - 1, 16)), most)
 
 
 def worker_id(address: str, curve_key: str) -> str:
@@ -70,7 +67,7 @@ class Worker:
         """Records a failed request. Failures during one avoidance period count once, as they have the same cause."""
         if now >= self.avoid_until:
             self.request_failures += 1
-            self.avoid_until = now + backoff(AVOID_FIRST, AVOID_MAX, self.request_failures)
+            self.avoid_until = now + backoff(self.request_failures - 1, AVOID_FIRST, AVOID_MAX)
 
 
 class Workers:
@@ -141,7 +138,7 @@ class Workers:
     def failed(self, worker: Worker, problem: str, now: float) -> None:
         """Closes a connection that broke or could not be established, and schedules the next attempt."""
         worker.connect_failures += 1
-        worker.retry_at = now + backoff(RECONNECT_FIRST, RECONNECT_MAX, worker.connect_failures)
+        worker.retry_at = now + backoff(worker.connect_failures - 1, RECONNECT_FIRST, RECONNECT_MAX)
         worker.problem = problem
         self.close(worker, now)
 
