@@ -401,6 +401,14 @@ class Failures(unittest.TestCase):
         world.ask()
         self.assertEqual(len({frames[0] for frames in world.inbox["a"]}), 3)
 
+    def test_request_that_a_caller_sends_itself_is_no_last_attempt(self):
+        world = world_of("a")
+        world.links["a"].has_last_attempt = True  # from a request that has finished
+        world.core.adopt(Request([b"slow"], False, 1000.0, world.now, None), world.links["a"])
+        request = world.submit()
+        world.core.step(world.now)
+        self.assertIs(request.worker, world.links["a"])
+
 
 class Draining(unittest.TestCase):
     def test_drain_waits_for_replies_but_not_for_timed_out_requests(self):

@@ -209,6 +209,15 @@ def test_an_only_worker_runs_the_backlog_before_it_leaves(service):
     assert caller.request("late", 20).startswith("failed 4 0 quoral: not sent")
 
 
+@scenario(callers=["c"], workers=["python"])
+def test_an_idle_worker_drains_despite_frequent_signals(service):
+    worker = service.worker()
+    assert service.caller().request("alarms") == "ok alarms"
+    service.wait_for_announcement()
+    worker.terminate()
+    assert worker.program.wait() == 0
+
+
 @scenario(workers=PYTHON, also_in_ci=[("python", "python")])
 def test_a_job_that_holds_the_gil_beyond_the_lease_stays_on_its_worker(service):
     stuck, caller = service.worker(ttl=2), service.caller()

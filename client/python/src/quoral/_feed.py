@@ -7,7 +7,7 @@ from typing import Callable, List, Optional, Tuple
 
 from . import _cache, _native, _pb, _wire
 from ._cache import Cache, Request
-from ._call import FLIGHT_MAX, LEARNER_TEXT, Call, explained, backoff
+from ._call import FLIGHT_MAX, LEARNER_TEXT, Call, backoff, explained
 from ._native import SUB_MAX, Change, Member, Position, Progress
 from ._session import Session
 from .errors import Code, Error

@@ -98,6 +98,7 @@ class PoolCore:
         self.submit(request)
         worker.requests[request.id] = self.queue.pop()
         request.worker, request.attempts, request.position = worker, 1, 1
+        worker.has_last_attempt = False
 
     def cancel(self, request: Request, now: float) -> None:
         if request.number and not request.is_done:

@@ -26,11 +26,11 @@ get_handler = importlib.import_module("_signal").getsignal  # signal.getsignal i
 SIGNALS = range(1, signal.NSIG)
 
 
-def may_run_handlers() -> bool:
+def may_run_handlers(harmless: object = None) -> bool:
     """Whether the program's own signal handler can interrupt this thread. It might wait for the pool, and deadlock."""
     if threading.get_ident() == threading.main_thread().ident:
         for handler in filter(callable, map(get_handler, SIGNALS)):
-            if handler is not signal.default_int_handler:
+            if handler != harmless and handler is not signal.default_int_handler:
                 return True
     return False
 

@@ -20,6 +20,7 @@ from ._engine import Engine, clock, logger
 from ._frames import DONTWAIT, has_input, receive, receive_with_key, send, to_frame
 from ._guard import Guard, require_credentials
 from ._pool import BYTES_MAX
+from ._pool_direct import may_run_handlers
 from ._registration import ServiceState
 from ._serve_core import Job, ServeCore
 from ._stats import Stats
@@ -191,14 +192,17 @@ class Server:
         while True:
             self._send_output()
             now = until = clock()
-            if now >= self._exchange_at or core.blocked:
+            # pyzmq restarts a receive timeout after each signal, so a timer signal could make it endless.
+            polls = may_run_handlers(signals._on_signal)
+            if now >= self._exchange_at or core.blocked or polls:
                 until, self._exchange_at = self.exchange(has_waited=False), now + EXCHANGE_GAP
                 if self.is_stopping:
                     return None
             if not core.queue:
-                if core.blocked:  # invitations are the only timer of an idle worker
+                polls = polls or bool(core.blocked)  # invitations are the only timer of an idle worker
+                if polls:
                     wait(until)
-                self._receive_first(DONTWAIT if core.blocked else 0)
+                self._receive_first(DONTWAIT if polls else 0)
             if job := self.start():
                 return job
 

@@ -1,11 +1,13 @@
-"""pool_server.c with the Python client. With the option asyncio=1, it uses quoral.aio. It has three more jobs:
+"""pool_server.c with the Python client. With the option asyncio=1, it uses quoral.aio. It has four more jobs:
 
     gil     like `hold`, but without releasing the GIL
     raise   raises an unexpected exception
     cancel  raises asyncio.CancelledError
+    alarms  starts a timer signal every 5 ms, as a sampling profiler does
 """
 
 import asyncio
+import atexit
 import ctypes
 import os
 import signal
@@ -28,6 +30,10 @@ def handle(job, *rest):
         wait_for_input(ctypes.CDLL(None))
     elif job == b"gil":
         wait_for_input(ctypes.PyDLL(None))
+    elif job == b"alarms":
+        signal.signal(signal.SIGALRM, lambda *_: None)
+        signal.setitimer(signal.ITIMER_REAL, 0.005, 0.005)
+        atexit.register(signal.setitimer, signal.ITIMER_REAL, 0)
     elif job == b"crash":
         os._exit(1)
     elif job == b"huge":
