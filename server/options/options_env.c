@@ -6,6 +6,7 @@
 
 #include "base/go_quote.h"
 #include "base/xalloc.h"
+#include "server/options/options_keys.h"
 #include "server/options/options_steps.h"
 
 static const char *const prefixes[] = {"QUORAL", "ETCD"};
@@ -190,6 +191,24 @@ static int put(flag_set_t *flags, flag_t flag, const char *value, char *const *e
     return code;
 }
 
+/* Ignoring a variable such as QUORAL_SECRET_FILE would start an open member. */
+static int check_misnamed_secret(char *const *environment, options_t *self)
+{
+    static const char prefix[] = "QUORAL_";
+    int code = 0;
+    for (; *environment && code == 0; environment++) {
+        char *name = xstrndup(*environment, strcspn(*environment, "="));
+        key_guess_t guess;
+        if (strncmp(name, prefix, strlen(prefix)) == 0 &&
+            options_key_guess(NULL, name + strlen(prefix), &guess) &&
+            guess.flags[0] == FLAG_SECRET) {
+            code = fail(self, "the path of the cluster secret belongs in QUORAL_SECRET", name);
+        }
+        free(name);
+    }
+    return code;
+}
+
 int options_parse_env(flag_set_t *flags, char *const *environment, options_t *self)
 {
     for (char *const *variable = environment; *variable; variable++) {
@@ -212,5 +231,5 @@ int options_parse_env(flag_set_t *flags, char *const *environment, options_t *se
             return code;
         }
     }
-    return 0;
+    return flags->values[FLAG_SECRET].is_set ? 0 : check_misnamed_secret(environment, self);
 }

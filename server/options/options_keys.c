@@ -187,6 +187,11 @@ bool options_key_guess(const char *section, const char *key, key_guess_t *guess)
         try_nested(guess, NULL, key);
     }
     try_flags(guess, "", key);
+    static const char *const secret_names[] = {"secret-file", "secret-path", "cluster-secret",
+                                               "cluster-secret-file"};
+    for (size_t i = 0; i < sizeof secret_names / sizeof *secret_names; i++) {
+        try_name(guess, key, secret_names[i], FLAG_SECRET);
+    }
     if (options_section_is_security(section)) { /* crl-file, curve-secret-key */
         try_flags(guess, section == peer_security ? "peer-" : "client-", key);
         try_flags(guess, section == peer_security ? "peer-" : "native-", key);

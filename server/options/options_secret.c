@@ -185,6 +185,21 @@ static char *prepare_urls(flag_set_t *flags, const options_t *self)
     return error ? error : check_client_urls(flags, FLAG_ADVERTISE_CLIENT);
 }
 
+/* Each host would found its own cluster, and root.creds would write to any of them without an error. */
+static void refuse_to_found_alone(const flag_set_t *flags, options_t *self)
+{
+    const char *endpoints = self->secret.endpoints;
+    if (endpoints && strchr(endpoints, ',') && !options_is_on(flags, FLAG_JOIN) &&
+        !options_is_on(flags, FLAG_DISCOVERY_SRV) &&
+        !(flags->values[FLAG_INITIAL_CLUSTER].is_set &&
+          *flags->values[FLAG_INITIAL_CLUSTER].text)) {
+        options_refuse_new(
+            self, xstrdup("the secret was created for several hosts, but this member would "
+                          "form a cluster of its own: list the founders in --join, "
+                          "even if it is the only one"));
+    }
+}
+
 char *options_prepare_secret(flag_set_t *flags, options_read_t read_file, options_t *self)
 {
     const flag_value_t *path = &flags->values[FLAG_SECRET];
@@ -210,6 +225,7 @@ char *options_prepare_secret(flag_set_t *flags, options_read_t read_file, option
     char *error = check_conflicts(flags);
     error = error ? error : read_secret(path->text, read_file, &self->secret);
     error = error ? error : read_extra_names(flags->values[FLAG_EXTRA_NAMES].text, self);
+    refuse_to_found_alone(flags, self);
     return error ? error : prepare_urls(flags, self);
 }
 

@@ -91,6 +91,12 @@ def test_mistakes_stop_the_member_before_it_has_data(network, build, directory):
     assert "cut off" in refusal("--secret", saved(text[:-9]))
     assert "set `secret` in file" in refusal(secret, "--config-file", saved("name: a\n"))
     assert "secrets" in refusal("--config-file", saved("secrets: cluster.secret\n"))
+    for key in "secret-file", "clusterSecret":
+        assert "write it as secret" in refusal("--config-file", saved(key + ": cluster.secret\n"))
+    assert "belongs in QUORAL_SECRET" in refusal(QUORAL_SECRET_FILE="cluster.secret")
+    run(build.utl, "init", "127.0.0.1,127.0.0.2", "--dir=two", cwd=directory)
+    for _ in range(2):
+        assert "a cluster of its own" in refusal("--secret=two/cluster.secret", "--data-dir=alone")
     assert "remove --cert-file, --peer-auto-tls" in refusal(secret, "--cert-file=a", "--peer-auto-tls")
     for flag in "--listen-client-urls", "--listen-client-http-urls", "--advertise-client-urls":
         assert flag + " has http://" in refusal(secret, flag, "http://127.0.0.1:2379")
