@@ -29,6 +29,9 @@ static int call(cli_t *cli, const char *path, const ProtobufCMessage *request, r
     if (rc != 0 && strstr(error, "Unimplemented")) {
         (void)fputs("Warning: credentials need a server that runs Quoral 0.15.0 or later\n",
                     cli->err);
+    } else if (rc != 0 && strstr(error, "NotFound")) {
+        (void)fputs("Warning: nothing was revoked; `credentials list` shows the users and IDs\n",
+                    cli->err);
     }
     return credentials_report(cli, EXIT_ERROR, error);
 }

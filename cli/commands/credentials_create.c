@@ -54,6 +54,20 @@ static const struct {
     {"call", "/subscribers/", true},
 };
 
+/* Permissions are printed with a final *, and --serve takes a list, so people type both here. */
+static int check_prefix(cli_t *cli, const char *flag, const char *prefix)
+{
+    const char *star = strrchr(prefix, '*');
+    if ((star && !star[1]) || strstr(prefix, ",/")) {
+        return cli_fail(
+            cli, EXIT_BAD_ARGS,
+            "--%s takes one prefix without a *, such as /app/; repeat the flag for more. "
+            "To grant this exact text, use `role grant-permission`",
+            flag);
+    }
+    return EXIT_DONE;
+}
+
 static int read_grants(cli_t *cli, credentials_grants_t *grants)
 {
     int code = EXIT_DONE;
@@ -67,7 +81,8 @@ static int read_grants(cli_t *cli, credentials_grants_t *grants)
             strings_add(rights[r].writes ? &grants->readwrite : &grants->read, prefix);
             free(prefix);
             has_empty |= !value[0];
-            code = rights[r].parent ? service_check_name(cli, "service name", value) : EXIT_DONE;
+            code = rights[r].parent ? service_check_name(cli, "service name", value)
+                                    : check_prefix(cli, rights[r].flag, value);
         }
         if (has_empty && !code) { /* an unset shell variable must not grant all keys */
             code = cli_fail(cli, EXIT_BAD_ARGS, "--%s must not be empty", rights[r].flag);

@@ -1,6 +1,7 @@
 /* The endpoints of a new credentials file. Those that quoralctl itself uses are unsuitable: they are often localhost, a
  * tunnel or a single member. */
 #include <arpa/inet.h>
+#include <poll.h>
 #include <stdlib.h>
 
 #include "base/xalloc.h"
@@ -74,11 +75,11 @@ static bool is_local(const char *url)
     return is_it;
 }
 
-/* Returns the voter's best client URL. Replicas get NULL: they come and go, and the libraries learn them anyway. */
+/* Returns the member's best client URL, or NULL if it has not announced one yet. */
 static const char *choose_url(const Etcdserverpb__Member *member)
 {
     const char *best = NULL;
-    for (size_t i = 0; i < member->n_clienturls && !member->islearner; i++) {
+    for (size_t i = 0; i < member->n_clienturls; i++) {
         if (!best || (is_local(best) && !is_local(member->clienturls[i]))) {
             best = member->clienturls[i];
         }
@@ -143,16 +144,60 @@ static char *find_native(cli_t *cli, const Quoral__EndpointsResponse *stored, ui
     return native_learn_endpoint(cli, url);
 }
 
-static void use_members(cli_t *cli, const Etcdserverpb__MemberListResponse *members,
+/* Returns the number of voters that the cluster maintains, or 0 without --join. */
+static size_t fetch_target(cli_t *cli)
+{
+    Quoral__VotersRequest request = QUORAL__VOTERS_REQUEST__INIT;
+    ProtobufCMessage *response = NULL;
+    char *error = NULL;
+    size_t target = 0;
+    if (cli_call(cli, cli->client, "/quoral.Native/Voters", &request.base,
+                 &quoral__voters_response__descriptor, cli_command_timeout_ms(cli),
+                 RETRY_REPEATABLE, &response, &error) == 0) {
+        target = ((Quoral__VotersResponse *)response)->target;
+        protobuf_c_message_free_unpacked(response, NULL);
+    }
+    free(error);
+    return target;
+}
+
+static size_t count_urls(const Etcdserverpb__MemberListResponse *members, bool with_replicas)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < members->n_members; i++) {
+        count += members->members[i]->n_clienturls > 0 &&
+                 (with_replicas || !members->members[i]->islearner);
+    }
+    return count;
+}
+
+/* The file outlives the moment after a first start, a restore or a replacement, when members are still joining. */
+static char *await_members(cli_t *cli, size_t target, Etcdserverpb__MemberListResponse **members_p)
+{
+    enum { POLL_MS = 200 };
+    char *error = NULL;
+    for (int i = 0;
+         cluster_fetch_members(cli, false, members_p, &error) == 0 &&
+         i < cli_command_timeout_ms(cli) / POLL_MS && count_urls(*members_p, true) < target;
+         i++) {
+        etcdserverpb__member_list_response__free_unpacked(*members_p, NULL);
+        (void)poll(NULL, 0, POLL_MS);
+    }
+    return error;
+}
+
+/* Replicas come and go, so they are stored only in place of missing voters. */
+static void use_members(cli_t *cli, const Etcdserverpb__MemberListResponse *members, size_t target,
                         credentials_file_t *file)
 {
     Quoral__EndpointsResponse *stored = fetch_stored(cli);
     strings_t urls = {0};
     strings_t natives = {0};
     bool has_local = false;
+    size_t seats = count_urls(members, false);
     for (size_t i = 0; i < members->n_members; i++) {
         const char *url = choose_url(members->members[i]);
-        if (!url) {
+        if (!url || (members->members[i]->islearner && seats++ >= target)) {
             continue;
         }
         strings_add(&urls, url);
@@ -168,6 +213,12 @@ static void use_members(cli_t *cli, const Etcdserverpb__MemberListResponse *memb
                           url);
         }
         free(native);
+    }
+    if (urls.n < target) {
+        (void)fprintf(cli->err,
+                      "Warning: only %zu of %zu members have joined, so the file omits the others; "
+                      "create it again later\n",
+                      urls.n, target);
     }
     if (has_local) {
         (void)fputs("Warning: members advertise loopback addresses, which do not work from other "
@@ -190,8 +241,10 @@ int credentials_find_endpoints(cli_t *cli, credentials_file_t *file)
     if (error || (file->endpoints && file->native_endpoints)) {
         return credentials_report(cli, EXIT_BAD_ARGS, error);
     }
-    if (cluster_fetch_members(cli, false, &members, &error) == 0) {
-        use_members(cli, members, file);
+    size_t target = fetch_target(cli);
+    error = await_members(cli, target, &members);
+    if (!error) {
+        use_members(cli, members, target, file);
         etcdserverpb__member_list_response__free_unpacked(members, NULL);
     }
     return credentials_report(cli, EXIT_ERROR, error);

@@ -182,3 +182,8 @@ def test_a_restore_lists_the_credentials_that_it_makes_valid(build, directory, s
     cluster.init()
     assert restore() == ["root"]
     assert may_read("root") and "app" not in root("credentials", "list")
+
+    # The other founders may still be replicas here.
+    output = directory + "/new.creds"
+    root("credentials", "create", "app", "--output=" + output)
+    assert [len(read_credentials(output)[field]) for field in ("endpoints", "native_endpoints")] == [size, size]

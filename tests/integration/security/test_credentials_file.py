@@ -217,12 +217,14 @@ def test_refused_command_changes_nothing(cluster, directory):
     for words, error in (("admins --read=/a/", "already exists"), ("team --read=/a/", "other users"),
                          ("root --read=/a/", "may do everything"), ("n --read=/a/ --read=", "empty"),
                          ("n --call=", "empty"), ("n --serve=a/b", "slash"), ("n --expires=0d", "--expires"),
+                         ("n --read=/a/*", "one prefix"), ("n --readwrite=/a/,/b/", "one prefix"),
                          ("../n", "not a valid"), ("n --advertise-endpoints=host", "HOST:PORT"),
                          ("n --advertise-native-endpoints=host", "HOST:PORT"),
                          ("n --output=" + cluster.secret, "already exists"),
                          ("n --output=%s/no/n.creds" % directory, "No such file")):
         code, output = create(cluster, directory, *words.split())
         assert code != 0 and error in output, words
+    assert "nothing was revoked" in cluster.ctl("credentials", "revoke", "reader.creds")[1]
     assert "permission denied" in create(cluster, directory, "n", user="reader")[1]
     assert (cluster.ctl("auth", "status"), cluster.ctl("credentials", "list")) == before and not os.listdir(directory)
     assert permissions(create(cluster, directory, "admins")) == ["none"]
