@@ -1,4 +1,4 @@
-/* text: converts text files to UTF-8 from the encodings that editors use. Pure. */
+/* text: converts text files to UTF-8 from the encodings that editors use, and splits text. Pure. */
 #pragma once
 
 #include "base/buf.h"
@@ -7,3 +7,12 @@
  * sized up front, so that reallocation leaves no copies of secrets in freed memory. Returns NULL, or a static error
  * message. */
 const char *text_decode(slice_t content, buf_t *out) __attribute__((warn_unused_result));
+
+/* Returns the part of *rest before the first separator, or all of it, and advances *rest past the separator. */
+static inline slice_t text_cut(slice_t *rest, char separator)
+{
+    const uint8_t *end = rest->len ? memchr(rest->data, separator, rest->len) : NULL;
+    slice_t part = slice(rest->data, end ? (size_t)(end - rest->data) : rest->len);
+    *rest = slice_skip(*rest, part.len + (end != NULL));
+    return part;
+}

@@ -45,7 +45,7 @@ static int by_revision(const void *a, const void *b)
     return order ? order : (x->number > y->number) - (x->number < y->number);
 }
 
-static const heap_order_t step_order = {sizeof(replay_step_t), by_revision};
+static const heap_order_t step_order = {sizeof(replay_step_t), by_revision, NULL};
 
 instance_replay_t *instance_replay_new(instance_set_t *set, const removed_instance_t *items,
                                        size_t n, int64_t revision)

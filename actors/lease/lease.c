@@ -87,18 +87,18 @@ static void on_revoked(lease_t *self, int64_t id, outbox_t *out)
 static void begin_list(lease_t *self)
 {
     self->listing = true;
-    for (size_t i = 0; i < self->table.count; i++) {
-        self->table.heap[i]->unlisted = true;
+    for (size_t i = 0; i < self->table.heap.count; i++) {
+        lease_table_at(&self->table, i)->unlisted = true;
     }
 }
 
 static void end_list(lease_t *self, outbox_t *out)
 {
-    int64_t *gone = xcalloc(self->table.count, sizeof *gone);
+    int64_t *gone = xcalloc(self->table.heap.count, sizeof *gone);
     size_t count = 0;
-    for (size_t i = 0; self->listing && i < self->table.count; i++) {
-        if (self->table.heap[i]->unlisted) {
-            gone[count++] = self->table.heap[i]->id;
+    for (size_t i = 0; self->listing && i < self->table.heap.count; i++) {
+        if (lease_table_at(&self->table, i)->unlisted) {
+            gone[count++] = lease_table_at(&self->table, i)->id;
         }
     }
     for (size_t i = 0; i < count; i++) {
@@ -149,7 +149,7 @@ static void on_lease_applied(lease_t *self, const msg_lease_applied_t *applied, 
 static void refresh(lease_t *self, bool also_expiring, uint64_t now_us)
 {
     lease_entry_t **sorted = lease_table_sorted(&self->table);
-    for (size_t i = 0; i < self->table.count; i++) {
+    for (size_t i = 0; i < self->table.heap.count; i++) {
         uint64_t deadline_us = lease_resumed_deadline(self, sorted[i], now_us);
         if (also_expiring || (!sorted[i]->expiring && deadline_us >= sorted[i]->deadline_us)) {
             sorted[i]->expiring = false;
@@ -193,7 +193,7 @@ static uint64_t look_interval_us(const lease_t *self)
 
 static bool minds_pauses(const lease_t *self)
 {
-    return self->term && (self->table.count || self->asked.count || self->confirming.count ||
+    return self->term && (self->table.heap.count || self->asked.count || self->confirming.count ||
                           self->applying.count || self->suspended);
 }
 
@@ -347,7 +347,7 @@ static void time_to_live(lease_t *self, const question_t *question, uint64_t now
 /* Keepalives wait while this sorts, so list requests that arrive together share one sort. */
 static void list(lease_t *self, const question_t *question, outbox_t *out)
 {
-    size_t count = self->table.count;
+    size_t count = self->table.heap.count;
     if (!self->listed) {
         self->listed = xcalloc(count + 1, sizeof *self->listed);
         lease_entry_t **sorted = lease_table_sorted(&self->table);
@@ -454,7 +454,7 @@ static void lease_step(void *context, const step_in_t *in, outbox_t *out)
         lease_run_reports(self, in->now_us, out);
         lease_await(self, out);
     }
-    metrics_set(self->metrics, METRIC_LEASES, self->table.count);
+    metrics_set(self->metrics, METRIC_LEASES, self->table.heap.count);
     self->last_step_us = in->now_us;
 }
 

@@ -80,7 +80,7 @@ void lease_catch_up(lease_t *self, uint64_t now_us)
     }
     /* Leases that get the same deadline expire in the order in which they are moved. */
     lease_entry_t **sorted = lease_table_sorted(&self->table);
-    for (size_t i = 0; i < self->table.count; i++) {
+    for (size_t i = 0; i < self->table.heap.count; i++) {
         lease_entry_t *entry = sorted[i];
         if (entry->expiring) {
             continue;
@@ -108,7 +108,7 @@ static uint64_t round_due_us(const lease_t *self)
     const checkpoints_t *state = &self->checkpoints;
     bool is_wanted = self->cfg.checkpoints || (self->has_checkpoints && !state->has_caught_up);
     bool is_busy = state->is_confirming || state->slots_left;
-    return is_wanted && !is_busy && self->table.count ? state->next_round_us : DEADLINE_NONE;
+    return is_wanted && !is_busy && self->table.heap.count ? state->next_round_us : DEADLINE_NONE;
 }
 
 /* This internal request takes the same path as a client's. When it completes, this member has caught up and knows the
@@ -138,7 +138,7 @@ void lease_begin_round(lease_t *self, uint64_t now_us)
         uint64_t tenure_s = (now_us - state->caught_up_us) / SECOND_US;
         state->min_gain_s = (int64_t)clamp(tenure_s / 4, 1, MIN_GAIN_MAX_S);
         state->slot = (size_t)(hash_u64(self->term) >> 32);
-        state->slots_left = self->table.slot_count;
+        state->slots_left = self->table.by_id.slot_count;
     }
 }
 
@@ -176,7 +176,8 @@ static void add_checkpoints(lease_t *self, buf_t *request, uint64_t proposal, ui
     checkpoints_t *state = &self->checkpoints;
     uint64_t count = 0;
     for (; state->slots_left && count < LIMIT_CHECKPOINTS_PER_ENTRY; state->slots_left--) {
-        lease_entry_t *entry = self->table.slots[state->slot++ % self->table.slot_count];
+        lease_entry_t *entry =
+            self->table.by_id.slots[state->slot++ % self->table.by_id.slot_count].item;
         if (!entry || entry->expiring) {
             continue;
         }

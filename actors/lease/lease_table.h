@@ -7,6 +7,9 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/heap.h"
+#include "base/table.h"
+
 typedef struct {
     int64_t id;
     int64_t ttl_s;
@@ -25,10 +28,8 @@ typedef struct {
 } lease_entry_t;
 
 typedef struct {
-    lease_entry_t **heap; /* earliest deadline first */
-    size_t count, heap_capacity;
-    lease_entry_t **slots; /* open addressing, a power of two, at most half full */
-    size_t slot_count;
+    heap_t heap; /* of lease_entry_t *, earliest deadline first */
+    table_t by_id;
     uint64_t last_order;
 } lease_table_t; /* zero-initialised is empty */
 
@@ -43,6 +44,8 @@ lease_entry_t *lease_table_add(lease_table_t *self, int64_t id, int64_t ttl_s,
 void lease_table_move(lease_table_t *self, lease_entry_t *entry, uint64_t deadline_us);
 void lease_table_remove(lease_table_t *self, lease_entry_t *entry);
 lease_entry_t *lease_table_first(const lease_table_t *self); /* NULL when empty */
+/* For visiting all entries: `index` is below heap.count. */
+lease_entry_t *lease_table_at(const lease_table_t *self, size_t index);
 /* Returns all entries in the order in which they expire. The caller frees the array. Use this wherever the order has an
- * effect: the order of `slots` depends on the process's hash key. */
+ * effect: the order of `by_id` depends on the process's hash key. */
 lease_entry_t **lease_table_sorted(const lease_table_t *self);

@@ -49,7 +49,7 @@ static int by_revision(const void *a, const void *b)
     return order ? order : (int)x->event - (int)y->event;
 }
 
-static const heap_order_t change_order = {sizeof(service_change_t *), by_revision};
+static const heap_order_t change_order = {sizeof(service_change_t *), by_revision, NULL};
 
 /* Drops the `n` oldest changes. At least one must remain. */
 static void drop_oldest(service_history_t *self, service_record_t *record, size_t n)

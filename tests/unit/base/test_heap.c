@@ -11,7 +11,7 @@ static int by_value(const void *a, const void *b)
 TEST(the_smallest_item_comes_first)
 {
     enum { VALUES = 50 };
-    static const heap_order_t order = {sizeof(int), by_value};
+    static const heap_order_t order = {sizeof(int), by_value, NULL};
     prng_t prng = {.state = 1};
     heap_t heap = {0};
     int counts[VALUES] = {0};
