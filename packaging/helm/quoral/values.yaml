@@ -1,9 +1,27 @@
 # docs/guides/kubernetes.md shows how to install this chart.
 
-# The Quoral image in your registry, version 0.10.0 or later.
-image: quoral
+# Required: the Quoral image in your registry, as a string or as {repository, tag, pullPolicy}. The tag defaults to the
+# chart's version. global.imageRegistry applies if the image names no registry.
+# image: registry.example/quoral:0.15.0
 
-# The number of pods. Pods beyond the founders are read replicas.
+# The Kubernetes secret that has cluster.secret from `quoralutl init`. It needs Quoral 0.15.0 or later.
+clusterSecret: ""
+
+# Further names for the members' certificates, such as that of a load balancer. This needs clusterSecret.
+extraNames: []
+
+# Instead of clusterSecret: the secret with the members' directory from `quoralutl certificates`. The default is
+# NAME-certificates.
+secret: ""
+
+# Members advertise POD.NAME.NAMESPACE.svc.DOMAIN to clients. With clusterSecret, the default domain is cluster.local.
+# Otherwise, members advertise POD.NAME until you set this, because their certificate may lack the long names.
+clusterDomain: ""
+
+# How long a DNS record may be cached. A new pod is not ready until its former address has expired.
+dnsCacheSeconds: 30
+
+# The number of pods, also accepted as replicaCount. Pods beyond the founders are read replicas.
 replicas: 3
 
 # How many pods, starting with pod 0, form the cluster and vote. This cannot be changed after the installation.
@@ -11,9 +29,6 @@ founders: 3
 
 # Never schedule two pods on one node.
 onePerNode: true
-
-# The secret with the members' directory from `quoralutl certificates`. The default is RELEASE-certificates.
-secret: ""
 
 # Each pod's data volume. Kubernetes does not allow changes after the installation.
 storage:
@@ -27,11 +42,32 @@ backup:
   interval: 24h
   keep: 7
 
-# Further server flags, as environment variables with string values (docs/reference/configuration.md).
+# Run the pods without their servers, so that you can restore a backup on their volumes.
+stopped: false
+
+# Further server flags, as environment variables (docs/reference/configuration.md).
 settings:
   QUORAL_AUTO_COMPACTION_RETENTION: 1h
 
+# limits.memory is a member's memory budget. It defaults to 2Gi, or to the request if that is larger.
 resources:
   requests:
     cpu: 500m
     memory: 512Mi
+
+# NAME is the release's name, or RELEASE-quoral in a subchart. It cannot be changed after the installation.
+nameOverride: ""
+fullnameOverride: ""
+
+# These work as in a chart from `helm create`, and are merged with the chart's own settings.
+imagePullSecrets: []
+serviceAccount: {} # create, name, annotations, automount
+podAnnotations: {}
+podLabels: {}
+podSecurityContext: {}
+securityContext: {}
+volumes: []
+volumeMounts: []
+nodeSelector: {}
+tolerations: []
+affinity: {}

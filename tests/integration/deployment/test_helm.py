@@ -1,24 +1,36 @@
 """Lints and renders the Helm chart, installs it in a real kube-apiserver, and runs its pods' commands.
 
-No controller and no kubelet runs here: test_kubernetes.py plays their part. The tests need Go and root.
+Here, test_kubernetes.py replaces the controllers and the kubelet. The tests need Go and root.
 """
 
 import json
 import os
 import pathlib
 import re
+import shutil
 import subprocess
 
 import pytest
 
 from deployment.test_kube_apiserver import built, on_members
-from deployment.test_kubernetes import (CHART, MANIFEST, POLL_S, StatefulSet, objects_in, plain_manifest,
+from deployment.test_kubernetes import (CHART, MANIFEST, POLL_S, SECURED, StatefulSet, objects_in, plain_manifest,
                                         repair_and_scale, started)
 from harness import released
 from harness.support import wait_until
 
 pytestmark = [pytest.mark.hunt, pytest.mark.long]
 
+IMAGE = "--set=image=quoral"
+CONVENTIONAL_VALUES = {
+    "image": {"repository": "team/quoral", "tag": 20261228, "pullPolicy": "Always"}, "replicaCount": 4,
+    "global": {"imageRegistry": "registry.example", "imagePullSecrets": ["all"]}, "imagePullSecrets": [{"name": "own"}],
+    "fullnameOverride": "db", "serviceAccount": {"create": True}, "podLabels": {"a": "b"}, "podAnnotations": {"c": "d"},
+    "podSecurityContext": {"fsGroup": 0, "runAsUser": 1000680000}, "securityContext": {"readOnlyRootFilesystem": False},
+    "nodeSelector": {"disk": "ssd"}, "tolerations": [{"operator": "Exists"}],
+    "affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": "zone"}]}},
+    "volumes": [{"name": "tmp", "emptyDir": {}}], "volumeMounts": [{"name": "tmp", "mountPath": "/tmp"}],
+    "settings": {"QUORAL_QUOTA_BACKEND_BYTES": 8589934592, "QUORAL_STRICT_RECONFIG_CHECK": False}}
+CONVENTIONAL = ["--set-json=%s=%s" % (key, json.dumps(value)) for key, value in CONVENTIONAL_VALUES.items()]
 EVERY_VALUE = ["--set=image=registry.example/quoral:1,replicas=6,founders=5,onePerNode=false,secret=keys",
                "--set=storage.size=20Gi,storage.className=fast,backup.claim=shared,backup.interval=6h,backup.keep=0",
                "--set=resources.limits.memory=2Gi", "--set-string=settings.QUORAL_QUOTA_BACKEND_BYTES=8589934592"]
@@ -57,29 +69,76 @@ def manifest_of(version):
     return os.path.join(version.source, "packaging", "kubernetes", "quoral.yaml")
 
 
-@pytest.mark.parametrize("values", [[], EVERY_VALUE], ids=["defaults", "every_value"])
+@pytest.mark.parametrize("values", [[IMAGE], EVERY_VALUE, CONVENTIONAL], ids=["defaults", "own", "conventional"])
 def test_chart_passes_lint(helm, values):
     helm("lint", "--strict", CHART, *values)
 
 
-def test_manifest_is_the_default_rendering(helm):
-    assert plain_manifest().endswith(helm("template", "quoral", CHART)), "run packaging/helm/write-manifest"
+@pytest.mark.parametrize("path, secret", [(MANIFEST, ""), (SECURED, "quoral-secret")], ids=["files", "secret"])
+def test_manifest_is_the_default_rendering(helm, path, secret):
+    rendering = helm("template", "quoral", CHART, IMAGE, "--set=clusterSecret=" + secret)
+    assert pathlib.Path(path).read_text("utf-8").endswith(rendering), "run packaging/helm/write-manifest"
+
+
+def test_values_from_helm_create_take_effect(helm):
+    objects = objects_in(helm("template", "quoral", CHART, *CONVENTIONAL))
+    assert len(objects) == 5 and {each["metadata"]["name"] for each in objects.values()} == {"db"}
+    assert set(objects["ConfigMap"]["data"].values()) == {"1h", "8589934592", "false"}
+    assert objects["StatefulSet"]["spec"]["replicas"] == 4
+    metadata, pod = objects["StatefulSet"]["spec"]["template"].values()
+    container = pod["containers"][0]
+    assert (metadata["labels"]["a"], metadata["annotations"]["c"], pod["serviceAccountName"]) == ("b", "d", "db")
+    assert (container["image"], container["imagePullPolicy"]) == ("registry.example/team/quoral:20261228", "Always")
+    assert pod["imagePullSecrets"] == [{"name": "own"}, {"name": "all"}]
+    assert pod["securityContext"].items() > CONVENTIONAL_VALUES["podSecurityContext"].items()
+    assert container["securityContext"].items() > CONVENTIONAL_VALUES["securityContext"].items()
+    assert all(pod[key] == CONVENTIONAL_VALUES[key] for key in ("nodeSelector", "tolerations"))
+    assert pod["volumes"][-1]["name"] == container["volumeMounts"][-1]["name"] == "tmp"
+    rules, = pod["affinity"]["podAntiAffinity"].values()
+    assert [rule["topologyKey"] for rule in rules] == ["zone", "kubernetes.io/hostname"]
+
+
+@pytest.mark.parametrize("value, expected", [
+    ("resources=null", "memory: 2Gi"),
+    ("resources.limits.cpu=2", 'limits: cpu: 2 memory: 2Gi'),
+    ("resources.requests.memory=2.5G", "limits: memory: 2.5G"),
+    ("resources.limits.memory=1Gi", "limits: memory: 1Gi"),
+    ("dnsCacheSeconds=0", "initialDelaySeconds: 10"),
+    ("dnsCacheSeconds=null", "initialDelaySeconds: 40"),
+    ("clusterDomain=example", "client-urls=https://$(POD_NAME).quoral.$(POD_NAMESPACE).svc.example:2379"),
+    ("clusterSecret=s,extraNames={db.example}", "--extra-names=db.example,quoral,"),
+    ("image=localhost:5000/quoral,global.imageRegistry=other", 'image: "localhost:5000/quoral"'),
+])
+def test_value_is_rendered(helm, value, expected):
+    assert expected in " ".join(helm("template", "quoral", CHART, IMAGE, "--set=" + value).split())
+
+
+def test_subchart_is_not_renamed_when_helm_cannot_see_the_release(helm, tmp_path):
+    helm("create", tmp_path / "shop")
+    shutil.copytree(CHART, tmp_path / "shop/charts/quoral")
+    template = ["template", "old", tmp_path / "shop", "--set=quoral.image=quoral"]
+    assert "quoral.fullnameOverride, which must be old" in helm.run(*template).stderr
+    assert "--join=old-0.old," in helm(*template, "--set=quoral.fullnameOverride=old")
 
 
 @pytest.mark.parametrize("arguments, error", [
     ("quoral --set=replicas=2", r"replicas \(2\) must be at least founders \(3\)"),
     ("quoral --set=founders=0", "founders.*minimum"),
     ("quoral --set=replicas=many", "replicas.*want integer"),
-    ("quoral --set=replicaCount=5", "'replicaCount' not allowed"),
+    ("quoral --set=replicaCount=5,replicas=4", "set only one"),
+    ("quoral --set=autoscaling.enabled=true", "'autoscaling' not allowed"),
+    ("quoral --set=image=", "set image or image.repository"),
+    ("quoral --set=enabled=false", "condition: quoral.enabled"),
+    ("quoral --set=secret=a,clusterSecret=b", "mutually exclusive"),
+    ("quoral --set=extraNames={a}", "no effect without clusterSecret"),
     ("quoral --set=storage.size=8GB", "storage/size"),
     ("quoral --set=backup.interval=1d,backup.claim=shared", "backup/interval"),
     ("quoral --set=backup.keep=3", "no effect without backup.claim"),
-    ("quoral --set=settings.QUORAL_SNAPSHOT_COUNT=5", "QUORAL_SNAPSHOT_COUNT.*want string"),
     ("quoral --set=settings.log-level=debug", "'log-level' not allowed"),
-    ("my.store", "the release name is used as a host name"),
+    ("my.store", "is used as a host name"),
 ])
 def test_invalid_values_are_refused(helm, arguments, error):
-    done = helm.run("template", *arguments.split(), CHART)
+    done = helm.run("template", IMAGE, *arguments.split(), CHART)
     assert done.returncode != 0 and re.search(error, done.stderr), done.stderr
 
 
@@ -87,7 +146,7 @@ def test_rendered_pods_repair_scale_and_back_up(helm, network, build):
     """Uses another release name, so that a fixed name in the template would show."""
     pods = StatefulSet(build, network, "root", "store,*.store")
     repair_and_scale(pods, lambda replicas: helm(
-        "template", "store", CHART, "--set=replicas=%d,backup.claim=shared,backup.interval=5s" % replicas))
+        "template", "store", CHART, IMAGE, "--set=replicas=%d,backup.claim=shared,backup.interval=5s" % replicas))
     wait_until("a pod has written a backup", lambda: list(pathlib.Path(pods.directory, "backups").glob("*.db")))
 
 
@@ -155,7 +214,7 @@ def test_apiserver_accepts_the_chart_and_the_manifest(helm, apiserver_programs, 
         return objects_in(kube("get", "statefulset", "quoral", "-o", "yaml"))["StatefulSet"]["spec"]
 
     server = ["--kube-apiserver=https://127.0.0.1:6443", "--kube-insecure-skip-tls-verify", "--kube-token=word"]
-    helm("install", "quoral", CHART, *server)
+    helm("install", "quoral", CHART, IMAGE, *server)
     installed = stored()
     upgrade = ["upgrade", "quoral", CHART, "--reuse-values", *server]
     helm(*upgrade, "--set=replicas=5")
@@ -165,3 +224,4 @@ def test_apiserver_accepts_the_chart_and_the_manifest(helm, apiserver_programs, 
     assert stored()["template"] != installed["template"], "a new setting must restart the pods"
     helm(*upgrade, "--set=backup.claim=shared")
     helm("install", "other", CHART, *EVERY_VALUE, *server)
+    helm("install", "third", CHART, *CONVENTIONAL, *server)

@@ -96,24 +96,29 @@ class Apiserver:
 
 # ---- three members ----
 
-def on_members(kubernetes: str, directory: str) -> Apiserver:
-    """Starts an apiserver with the manual's flags for Quoral, plus those that a standalone apiserver needs."""
+def standalone(kubernetes: str, directory: str, *storage_flags: str) -> Apiserver:
+    """Returns an apiserver that needs no other part of Kubernetes."""
     for words in (["genrsa", "-out", "sa.key", "2048"], ["rsa", "-in", "sa.key", "-pubout", "-out", "sa.pub"]):
         subprocess.run(["openssl", *words], cwd=directory, check=True, stderr=subprocess.DEVNULL)
     with open(directory + "/tokens", "w", encoding="utf-8") as file:
         file.write("word,admin,1,system:masters\n")
-    client = "certificates/kube-apiserver/"
     command = [
-        kubernetes + "/kube-apiserver",
-        "--etcd-servers=" + ",".join("https://quoral-%d.quoral:2379" % i for i in range(3)),
-        "--etcd-cafile=%sca.crt" % client, "--etcd-certfile=%sclient.crt" % client,
-        "--etcd-keyfile=%sclient.key" % client, "--etcd-compaction-interval=%ds" % COMPACTION_S,
+        kubernetes + "/kube-apiserver", *storage_flags,
         "--service-cluster-ip-range=10.96.0.0/16", "--service-account-issuer=https://kubernetes.default.svc",
         "--service-account-key-file=sa.pub", "--service-account-signing-key-file=sa.key", "--cert-dir=apiserver",
         "--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", "--token-auth-file=tokens",
         "--authorization-mode=RBAC", "--endpoint-reconciler-type=none"]
     return Apiserver(directory, command, [kubernetes + "/kubectl", "--server=https://127.0.0.1:6443",
                                           "--insecure-skip-tls-verify", "--token=word"])
+
+
+def on_members(kubernetes: str, directory: str) -> Apiserver:
+    """Returns an apiserver with the manual's flags for Quoral."""
+    client = "certificates/kube-apiserver/"
+    return standalone(
+        kubernetes, directory, "--etcd-servers=" + ",".join("https://quoral-%d.quoral:2379" % i for i in range(3)),
+        "--etcd-cafile=%sca.crt" % client, "--etcd-certfile=%sclient.crt" % client,
+        "--etcd-keyfile=%sclient.key" % client, "--etcd-compaction-interval=%ds" % COMPACTION_S)
 
 
 def compacted(members: StatefulSet) -> int:

@@ -4,6 +4,7 @@ Commands, environment variables and probes come from the manifests; only the dir
 address (netns.py) and the DNS names that a headless service would give it. Needs root.
 """
 
+import hashlib
 import json
 import os
 import pathlib
@@ -20,7 +21,8 @@ from harness.certificates import Authority
 from harness.support import wait_until
 
 MANIFEST = os.path.join(support.ROOT, "docker", "kubernetes", "quoral.yaml")
-CLIENTS = os.path.join(support.ROOT, "docker", "kubernetes", "clients.yaml")
+SECURED = os.path.join(support.ROOT, "packaging", "kubernetes", "secured", "quoral.yaml")
+CLIENTS = os.path.join(os.path.dirname(SECURED), "clients.yaml")
 CHART = os.path.join(support.ROOT, "packaging", "helm", "quoral")
 PAGE = os.path.join(support.ROOT, "docs", "guides", "kubernetes.md")
 POLL_S = 0.3  # each poll starts a process
@@ -97,7 +99,8 @@ class Client:
     def __call__(self, *words: str) -> str:
         """Returns the command's output. Raises RuntimeError if it fails."""
         return str(self.pod.node.run("env", *("%s=%s" % item for item in self.pod.variables.items()
-                                              if item[0].startswith("ETCDCTL_")), *self.command, *words))
+                                              if item[0].startswith(("ETCDCTL_", "QUORAL_CREDENTIALS"))),
+                                     *self.command, *words))
 
     def changes(self, *words: str) -> str:
         """Retries a membership change, which is refused until all members have been connected for a few seconds."""
@@ -222,15 +225,17 @@ class StatefulSet:
         return "%s-%d" % (self.objects["StatefulSet"]["metadata"]["name"], number)
 
     def host(self, name: str) -> str:
-        return "%s.%s" % (name, self.objects["Service"]["metadata"]["name"])
+        """Returns the pod's short and long name."""
+        return "{0}.{1} {0}.{1}.default.svc.cluster.local".format(name, self.objects["Service"]["metadata"]["name"])
 
     def start(self, number: int) -> None:
         """Starts a pod, which gets a new address each time."""
         name, node, container = self.name(number), self.network.add_node(), self.template["spec"]["containers"][0]
         variables = dict(self.objects["ConfigMap"]["data"])
+        fields = {"metadata.name": name, "metadata.namespace": "default"}
         for item in container["env"]:
-            variables[item["name"]] = item["value"] if "value" in item else name
-        volumes = {"data": name, "certificates": "certificates/quoral", "backups": "backups"}
+            variables[item["name"]] = item.get("value") or fields[item["valueFrom"]["fieldRef"]["fieldPath"]]
+        volumes = {"data": name, "certificates": "certificates/quoral", "secret": "", "backups": "backups"}
         mounts = {m["mountPath"]: os.path.join(self.directory, volumes[m["name"]]) for m in container["volumeMounts"]}
         for path in mounts.values():
             os.makedirs(path, exist_ok=True)
@@ -284,11 +289,11 @@ def started(build: Any, network: netns.Network, clients: str) -> StatefulSet:
 
 
 def start_client(pods: StatefulSet, deployment: Any) -> Pod:
-    """Starts a pod from clients.yaml, with the credentials directory of the user app as its secret."""
+    """Starts a pod from clients.yaml, with app.creds as its secret."""
     name, container = deployment["metadata"]["name"], deployment["spec"]["template"]["spec"]["containers"][0]
     node = pods.network.add_node()
     fields = {"metadata.name": name + "-1", "status.podIP": node.address}
-    mount, secret = container["volumeMounts"][0]["mountPath"], pods.directory + "/certificates/app"
+    mount, secret = container["volumeMounts"][0]["mountPath"], pods.directory
     variables = {item["name"]: item["value"].replace(mount, secret) if "value" in item
                  else fields[item["valueFrom"]["fieldRef"]["fieldPath"]] for item in container["env"]}
     arguments = [re.sub(r"\$\((\w+)\)", lambda m: variables[m[1]], a) for a in container["args"]]
@@ -299,13 +304,11 @@ def start_client(pods: StatefulSet, deployment: Any) -> Pod:
 
 
 def test_worker_and_subscriber_pods_find_each_other(network, build):
-    """The commands of docs/guides/kubernetes.md enable authentication first."""
-    pods = started(build, network, "root,app")
-    client = pods.client(0)
-    with open(PAGE, encoding="utf-8") as file:
-        for line in re.findall(r"^\$ctl (.*)$", file.read(), re.M):
-            client(*line.split())
-    assert "Status: true" in client("auth", "status")
+    pods = StatefulSet(build, network, "root")
+    subprocess.run([build.utl, "init"], cwd=pods.directory, check=True, stdout=subprocess.DEVNULL)
+    pods.apply(pathlib.Path(SECURED).read_text("utf-8"))
+    create = re.findall(r"quoralctl (credentials create .* --output) -", pathlib.Path(PAGE).read_text("utf-8"))[0]
+    pods.client(0)(*create.split(), pods.directory + "/app.creds")
     with open(CLIENTS, encoding="utf-8") as file:
         worker, subscriber = [start_client(pods, deployment) for deployment in yaml.safe_load_all(file)]
     wait_until("the subscriber sees the worker", lambda: "added worker-1 " + worker.node.address in subscriber.tail())
@@ -343,11 +346,8 @@ def test_statefulset_repairs_and_scales_without_quoralctl(network, build):
 
 @pytest.mark.smoke
 def test_manifest_follows_the_chart():
-    """Compares the fixed text of the chart's template with the manifest. test_helm.py compares the real rendering."""
-    template = pathlib.Path(CHART, "templates", "quoral.yaml").read_text("utf-8")
-    template = re.sub(r"(?s)\s*\{\{- if \.Values\.(backup|storage).*?\{\{- end }}", "", template)  # off by default
-    pattern = "".join(r"(?:\n .*)*?" if part.endswith("}}") and "nindent" in part
-                      else "" if "{{-" in part else r".+" if part.startswith("{{") else re.escape(part)
-                      for part in re.split(r"(\s*\{\{-.*?}}|\{\{.*?}})", template))
-    rendered = re.sub(r"(?m)^# Source: .*\n", "", plain_manifest())
-    assert re.search(pattern + r"\Z", rendered), "run packaging/helm/write-manifest"
+    """Needs no Helm. test_helm.py compares the real rendering."""
+    files = [*sorted(pathlib.Path(CHART, "templates").iterdir()), pathlib.Path(CHART, "values.yaml")]
+    checksum = hashlib.sha256(b"".join(file.read_bytes() for file in files)).hexdigest()[:16]
+    for manifest in (MANIFEST, SECURED):
+        assert checksum in pathlib.Path(manifest).read_text("utf-8"), "run packaging/helm/write-manifest"

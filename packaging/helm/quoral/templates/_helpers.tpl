@@ -1,28 +1,165 @@
+{{/*
+Two things limit these templates. `helm upgrade --reuse-values` ignores this chart's values.yaml, so a value that an
+earlier chart lacked may be missing. And `lookup` finds nothing under Argo CD or `helm template`, so neither the name nor
+the authentication of a release may change silently without it.
+*/}}
+
+{{/* The StatefulSet of an installed release as JSON, or {}. Before 0.15.0, it had no component label. */}}
+{{- define "quoral.installed" -}}
+{{- $found := dict }}
+{{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items }}
+  {{- $isOwned := eq (dig "annotations" "meta.helm.sh/release-name" "" .metadata) $.Release.Name }}
+  {{- $component := dig "labels" "app.kubernetes.io/component" $.Chart.Name .metadata }}
+  {{- if and $isOwned (eq $component $.Chart.Name) (eq (first .spec.template.spec.containers).name "quoral") }}
+    {{- $found = . }}
+  {{- end }}
+{{- end }}
+{{- toJson $found }}
+{{- end }}
+
+{{/* The name of all objects, which is also their selector. Before 0.15.0, subcharts used the release's name too. */}}
+{{- define "quoral.name" -}}
+{{- if .Values.fullnameOverride }}
+  {{- .Values.fullnameOverride }}
+{{- else if .Values.nameOverride }}
+  {{- .Release.Name }}-{{ .Values.nameOverride }}
+{{- else if not (contains "/charts/" .Template.BasePath) }}
+  {{- .Release.Name }}
+{{- else if .Values.clusterSecret }}
+  {{- .Release.Name }}-{{ kebabcase .Chart.Name }}
+{{- else }}
+  {{- $error := printf "set %s.clusterSecret. To use certificate files instead, set %[1]s.fullnameOverride, which must be %s if the release was installed with a chart before 0.15.0" .Chart.Name .Release.Name }}
+  {{- include "quoral.installed" . | fromJson | dig "metadata" "name" "" | required $error }}
+{{- end }}
+{{- end }}
+
+{{- define "quoral.secret" -}}
+{{- coalesce .Values.clusterSecret .Values.secret (print (include "quoral.name" .) "-certificates") }}
+{{- end }}
+
+{{/* A scalar as text. Helm reads numbers as floats, and would print large ones with an exponent. */}}
+{{- define "quoral.text" -}}
+{{- ternary . (toJson .) (kindIs "string" .) }}
+{{- end }}
+
 {{/* The --join flag, which lists the founders' host names. */}}
 {{- define "quoral.join" -}}
+{{- $name := include "quoral.name" . }}
 {{- $hosts := list }}
 {{- range until (int .Values.founders) }}
-{{- $hosts = append $hosts (printf "%s-%d.%s" $.Release.Name . $.Release.Name) }}
+  {{- $hosts = append $hosts (printf "%s-%d.%s" $name . $name) }}
 {{- end -}}
 --join={{ join "," $hosts }}
 {{- end }}
 
-{{/* The rules that values.schema.json cannot express. */}}
-{{- define "quoral.check" -}}
-{{- if not (regexMatch "^[a-z][a-z0-9-]{0,51}$" .Release.Name) }}
-{{- fail "the release name is used as a host name: it must start with a letter, contain no dot, and have at most 52 characters" }}
+{{/* The server's flags, as a YAML list. */}}
+{{- define "quoral.flags" -}}
+{{- $name := include "quoral.name" . }}
+{{- $pod := print "$(POD_NAME)." $name }}
+{{- $domain := print ".$(POD_NAMESPACE).svc." (.Values.clusterDomain | default "cluster.local") }}
+- --name=$(POD_NAME)
+- {{ include "quoral.join" . }}
+- --data-dir=/var/lib/quoral/data
+- --initial-advertise-peer-urls=https://{{ $pod }}:2380
+- --advertise-client-urls=https://{{ $pod }}{{ if or .Values.clusterSecret .Values.clusterDomain }}{{ $domain }}{{ end }}:2379
+{{- if .Values.clusterSecret }}
+  {{- $names := .Values.extraNames | default list }}
+  {{- range list "" ".$(POD_NAMESPACE)" ".$(POD_NAMESPACE).svc" $domain }}
+    {{- $names = concat $names (list (print $name .) (print $pod .)) }}
+  {{- end }}
+- --secret=/secret/cluster.secret
+- {{ print "--extra-names=" (join "," $names) | quote }}
+- --listen-metrics-urls=http://0.0.0.0:2383
+{{- else }}
+- --listen-client-urls=https://0.0.0.0:2379
+- --cert-file=/certificates/member.crt
+- --key-file=/certificates/member.key
+- --trusted-ca-file=/certificates/ca.crt
+- --client-cert-auth # the client certificate identifies the user
+- --listen-peer-urls=https://0.0.0.0:2380
+- --peer-cert-file=/certificates/member.crt
+- --peer-key-file=/certificates/member.key
+- --peer-trusted-ca-file=/certificates/ca.crt
+- --peer-cert-allowed-hostname=member.quoral
+- --peer-skip-client-san-verification # a pod's address changes
+- --listen-metrics-urls=http://0.0.0.0:2381
+- --listen-publish-urls=tcp://0.0.0.0:2382
+- --listen-native-urls=tcp://0.0.0.0:2383
+- --native-curve-secret-key=/certificates/native_secret
+- --native-curve-allowed-keys=/certificates/native-clients.keys
 {{- end }}
-{{- if lt (int .Values.replicas) (int .Values.founders) }}
-{{- fail (printf "replicas (%d) must be at least founders (%d): only read replicas can be scaled down, and a smaller cluster needs fewer founders at installation" (int .Values.replicas) (int .Values.founders)) }}
-{{- end }}
-{{- if and (not .Values.backup.claim) (or (ne .Values.backup.interval "24h") (ne (int .Values.backup.keep) 7)) }}
-{{- fail "backup.interval and backup.keep have no effect without backup.claim" }}
-{{- end }}
-{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
-{{- range (first .spec.template.spec.containers).args }}
-{{- if and (hasPrefix "--join=" .) (ne . (include "quoral.join" $)) }}
-{{- fail (printf "founders cannot be changed: this cluster was installed with founders=%d" (len (splitList "," .))) }}
+{{- if .Values.backup.claim }}
+- --backup-dir=/backups
+- --backup-interval={{ .Values.backup.interval }}
+- --backup-keep={{ int .Values.backup.keep }}
 {{- end }}
 {{- end }}
+
+{{/* No public registry has the image. Only a release that runs the former default, `quoral`, may omit it. */}}
+{{- define "quoral.image" -}}
+{{- $registry := (.Values.global).imageRegistry }}
+{{- $image := .Values.image | default dict }}
+{{- $policy := "IfNotPresent" }}
+{{- if and (not $image) (contains `"image":"quoral"` (include "quoral.installed" .)) }}
+  {{- $image = "quoral" }}
+{{- else if kindIs "map" $image }}
+  {{- $policy = $image.pullPolicy | default $policy }}
+  {{- $repository := $image.repository | default (and $registry "quoral") | required "set image or image.repository to the Quoral image in your registry" }}
+  {{- $image = print $repository ":" (include "quoral.text" ($image.tag | default .Chart.AppVersion)) }}
 {{- end }}
+{{- if and $registry (not (regexMatch "^(localhost|[^/]*[.:][^/]*)/" $image)) }}
+  {{- $image = print (trimSuffix "/" $registry) "/" $image }}
+{{- end -}}
+image: {{ quote $image }}
+imagePullPolicy: {{ $policy }}
+{{- end }}
+
+{{/* Without a memory limit, a member sizes itself from the whole node. A release that has none stays that way. */}}
+{{- define "quoral.resources" -}}
+{{- $resources := .Values.resources | default dict | deepCopy }}
+{{- $installed := include "quoral.installed" . | fromJson | dig "spec" "template" "spec" "containers" list | first }}
+{{- if or (not $installed) (dig "resources" "limits" "memory" "" ($installed | default dict)) }}
+  {{- $request := include "quoral.text" (($resources.requests).memory | default 0) }}
+  {{- $unit := regexFind "[A-Za-z]*$" $request }}
+  {{- $units := dict "" 1 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 0x1p10 "Mi" 0x1p20 "Gi" 0x1p30 "Ti" 0x1p40 }}
+  {{- $isLarger := gt (mulf (trimSuffix $unit $request) (get $units $unit)) 0x1p31 }}
+  {{- $resources = merge $resources (dict "limits" (dict "memory" (ternary $request "2Gi" $isLarger))) }}
+{{- end }}
+{{- toYaml $resources }}
+{{- end }}
+
+{{- define "quoral.affinity" -}}
+{{- $affinity := .Values.affinity | default dict | deepCopy }}
+{{- if .Values.onePerNode }}
+  {{- $selector := dict "matchLabels" (dict "app.kubernetes.io/name" (include "quoral.name" .)) }}
+  {{- $rule := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $selector }}
+  {{- $key := "requiredDuringSchedulingIgnoredDuringExecution" }}
+  {{- $rules := append (dig "podAntiAffinity" $key list $affinity) $rule }}
+  {{- $affinity = mergeOverwrite $affinity (dict "podAntiAffinity" (dict $key $rules)) }}
+{{- end }}
+{{- toYaml $affinity }}
+{{- end }}
+
+{{/* Takes the name of a template with defaults, and the fields that replace them, even with false or 0. */}}
+{{- define "quoral.override" -}}
+{{- $fields := include (first .) dict | fromYaml }}
+{{- range $key, $value := last . }}
+  {{- $fields = set $fields $key $value }}
+{{- end }}
+{{- toYaml $fields }}
+{{- end }}
+
+{{- define "quoral.podSecurityContext" -}}
+runAsNonRoot: true
+runAsUser: 2379
+runAsGroup: 2379
+fsGroup: 2379
+fsGroupChangePolicy: OnRootMismatch
+seccompProfile: {type: RuntimeDefault}
+{{- end }}
+
+{{- define "quoral.securityContext" -}}
+allowPrivilegeEscalation: false
+readOnlyRootFilesystem: true
+capabilities: {drop: [ALL]}
 {{- end }}

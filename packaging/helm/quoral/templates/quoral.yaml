@@ -1,5 +1,19 @@
 {{- include "quoral.check" . }}
-{{- $name := .Release.Name | quote }}
+{{- $name := include "quoral.name" . | quote }}
+{{- $flags := include "quoral.flags" . | fromYamlArray }}
+{{- $account := .Values.serviceAccount | default dict }}
+{{- /* With certificate files, the metrics listener has the default port of ZeroMQ requests. */}}
+{{- $ports := ternary (list "metrics" "zmq-publish" "zmq-requests") (list "zmq-requests" "zmq-publish" "metrics") (not .Values.clusterSecret) }}
+{{- $ports = concat (list "client" "peer") $ports }}
+{{- if $account.create }}
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ $account.name | default (include "quoral.name" .) | quote }}
+  labels: {app.kubernetes.io/name: {{ $name }}}
+  annotations: {{ $account.annotations | default dict | toJson }}
+---
+{{- end }}
 # Draining a node evicts a member only while all the other members are ready. A pod that waits to join is not ready.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -18,9 +32,11 @@ metadata:
   name: {{ $name }}
   labels: {app.kubernetes.io/name: {{ $name }}}
 data:
-  {{- toYaml .Values.settings | nindent 2 }}
+  {{- range $key, $value := .Values.settings }}
+  {{ $key }}: {{ include "quoral.text" $value | quote }}
+  {{- end }}
 ---
-# Gives each member its DNS name: {{ .Release.Name }}-0.{{ .Release.Name }} and so on.
+# Gives each member its DNS name.
 apiVersion: v1
 kind: Service
 metadata:
@@ -31,94 +47,85 @@ spec:
   publishNotReadyAddresses: true # members have to find each other before any is ready
   selector: {app.kubernetes.io/name: {{ $name }}}
   ports:
-    - {name: client, port: 2379}
-    - {name: peer, port: 2380}
-    - {name: metrics, port: 2381}
-    - {name: zmq-publish, port: 2382}
-    - {name: zmq-requests, port: 2383}
+    {{- range $index, $port := $ports }}
+    - {name: {{ $port }}, port: {{ add 2379 $index }}}
+    {{- end }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
-  labels: {app.kubernetes.io/name: {{ $name }}}
+  labels: {app.kubernetes.io/name: {{ $name }}, app.kubernetes.io/component: {{ .Chart.Name | quote }}}
 spec:
   serviceName: {{ $name }}
-  replicas: {{ .Values.replicas }} # never fewer than the founders in --join; further pods are read replicas
+  replicas: {{ .Values.replicaCount | default .Values.replicas }} # never fewer than the founders in --join; further pods are read replicas
   podManagementPolicy: Parallel # the founders can only form the cluster together
-  minReadySeconds: 10
   selector:
     matchLabels: {app.kubernetes.io/name: {{ $name }}}
   template:
     metadata:
-      labels: {app.kubernetes.io/name: {{ $name }}}
+      labels:
+        {{- merge (dict "app.kubernetes.io/name" (include "quoral.name" .)) (.Values.podLabels | default dict) | toYaml | nindent 8 }}
       annotations: # Helm restarts the pods when the settings change
-        checksum/settings: {{ toYaml .Values.settings | sha256sum | trunc 16 | quote }}
+        {{- merge (dict "checksum/settings" (toYaml .Values.settings | sha256sum | trunc 16)) (.Values.podAnnotations | default dict) | toYaml | nindent 8 }}
     spec:
-      {{- if .Values.onePerNode }}
       affinity:
-        podAntiAffinity: # one member per node
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels: {app.kubernetes.io/name: {{ $name }}}
+        {{- include "quoral.affinity" . | nindent 8 }}
+      {{- with .Values.nodeSelector }}
+      nodeSelector: {{ toJson . }}
       {{- end }}
-      automountServiceAccountToken: false
+      {{- with .Values.tolerations }}
+      tolerations: {{ toJson . }}
+      {{- end }}
+      {{- with concat (.Values.imagePullSecrets | default list) ((.Values.global).imagePullSecrets | default list) }}
+      imagePullSecrets:
+        {{- range . }}
+        - {{ ternary (dict "name" .) . (kindIs "string" .) | toJson }}
+        {{- end }}
+      {{- end }}
+      {{- if or $account.create $account.name }}
+      serviceAccountName: {{ $account.name | default (include "quoral.name" .) | quote }}
+      {{- end }}
+      automountServiceAccountToken: {{ $account.automount | default false }}
       enableServiceLinks: false # their variables also start with QUORAL_, and would be read as settings
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 2379
-        runAsGroup: 2379
-        fsGroup: 2379
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
+        {{- include "quoral.override" (list "quoral.podSecurityContext" .Values.podSecurityContext) | nindent 8 }}
       containers:
         - name: quoral
-          image: {{ .Values.image | quote }}
-          imagePullPolicy: IfNotPresent
+          {{- include "quoral.image" . | nindent 10 }}
+          {{- if .Values.stopped }}
+          command: [sh, -c, "trap 'exit 0' TERM; sleep 999999999 & wait", stopped]
+          {{- end }}
           args:
-            - --name=$(POD_NAME)
-            - {{ include "quoral.join" . }}
-            - --data-dir=/var/lib/quoral/data
-            - --listen-client-urls=https://0.0.0.0:2379
-            - --advertise-client-urls=https://$(POD_NAME).{{ .Release.Name }}:2379
-            - --cert-file=/certificates/member.crt
-            - --key-file=/certificates/member.key
-            - --trusted-ca-file=/certificates/ca.crt
-            - --client-cert-auth # the client certificate identifies the user
-            - --listen-peer-urls=https://0.0.0.0:2380
-            - --initial-advertise-peer-urls=https://$(POD_NAME).{{ .Release.Name }}:2380
-            - --peer-cert-file=/certificates/member.crt
-            - --peer-key-file=/certificates/member.key
-            - --peer-trusted-ca-file=/certificates/ca.crt
-            - --peer-cert-allowed-hostname=member.quoral
-            - --peer-skip-client-san-verification # a pod's address changes
-            - --listen-metrics-urls=http://0.0.0.0:2381
-            - --listen-publish-urls=tcp://0.0.0.0:2382
-            - --listen-native-urls=tcp://0.0.0.0:2383 # the metrics listener uses the default port
-            - --native-curve-secret-key=/certificates/native_secret
-            - --native-curve-allowed-keys=/certificates/native-clients.keys
-            {{- if .Values.backup.claim }}
-            - --backup-dir=/backups
-            - --backup-interval={{ .Values.backup.interval }}
-            - --backup-keep={{ int .Values.backup.keep }}
-            {{- end }}
+            {{- toYaml $flags | nindent 12 }}
           envFrom:
             - configMapRef: {name: {{ $name }}}
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            # For quoralctl and etcdctl in the container.
+            - name: POD_NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            {{- if .Values.stopped }}
+            # The flags again, for `quorald restore` and `quorald reset`.
+            {{- range $flags }}
+            {{- $flag := trimPrefix "--" . | splitn "=" 2 }}
+            - {name: QUORAL_{{ upper $flag._0 | replace "-" "_" }}, value: {{ $flag._1 | default "true" | quote }}}
+            {{- end }}
+            {{- end }}
+            # For quoralctl in the container.
+            {{- if .Values.clusterSecret }}
+            - {name: QUORAL_CREDENTIALS, value: /secret/cluster.secret}
+            {{- else }}
             - {name: ETCDCTL_ENDPOINTS, value: "https://localhost:2379"}
             - {name: ETCDCTL_CACERT, value: /certificates/ca.crt}
             - {name: ETCDCTL_CERT, value: /certificates/member.crt}
             - {name: ETCDCTL_KEY, value: /certificates/member.key}
+            {{- end }}
           ports:
-            - {name: client, containerPort: 2379}
-            - {name: peer, containerPort: 2380}
-            - {name: metrics, containerPort: 2381}
-            - {name: zmq-publish, containerPort: 2382}
-            - {name: zmq-requests, containerPort: 2383}
+            {{- range $index, $port := $ports }}
+            - {name: {{ $port }}, containerPort: {{ add 2379 $index }}}
+            {{- end }}
+          {{- if not .Values.stopped }}
           startupProbe: # the port is closed while the pod waits to join or replays its log; a restart then is safe
             httpGet: {path: /livez, port: metrics}
             periodSeconds: 2
@@ -130,26 +137,38 @@ spec:
             failureThreshold: 8
           readinessProbe:
             httpGet: {path: /readyz, port: metrics}
+            # Updates and drains stop the next pod once this one is ready. Its former address must have left the DNS
+            # caches of all members and clients by then. The delay includes ten seconds to publish the new record.
+            initialDelaySeconds: {{ add 10 (ternary .Values.dnsCacheSeconds 30 (hasKey .Values "dnsCacheSeconds")) }}
             periodSeconds: 5
             timeoutSeconds: 5
+          {{- end }}
           securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+            {{- include "quoral.override" (list "quoral.securityContext" .Values.securityContext) | nindent 12 }}
           resources:
-            {{- toYaml .Values.resources | nindent 12 }}
+            {{- include "quoral.resources" . | nindent 12 }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/quoral}
+            {{- if .Values.clusterSecret }}
+            - {name: secret, mountPath: /secret, readOnly: true}
+            {{- else }}
             - {name: certificates, mountPath: /certificates, readOnly: true}
+            {{- end }}
             {{- if .Values.backup.claim }}
             - {name: backups, mountPath: /backups}
             {{- end }}
+            {{- range .Values.volumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
       volumes:
-        - name: certificates
-          secret: {secretName: {{ .Values.secret | default (print .Release.Name "-certificates") | quote }}, defaultMode: 0440}
+        - name: {{ ternary "certificates" "secret" (not .Values.clusterSecret) }}
+          secret: {secretName: {{ include "quoral.secret" . | quote }}, defaultMode: 0440}
         {{- if .Values.backup.claim }}
         - name: backups
           persistentVolumeClaim: {claimName: {{ .Values.backup.claim | quote }}}
+        {{- end }}
+        {{- range .Values.volumes }}
+        - {{ toJson . }}
         {{- end }}
   volumeClaimTemplates:
     - metadata:

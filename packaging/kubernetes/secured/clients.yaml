@@ -1,9 +1,8 @@
-# An example worker and subscriber for the members of quoral.yaml. Both run as the user `app`, whose directory from
-# `quoralutl certificates` is in the secret quoral-app. Your own programs need the same volume and QUORAL_CREDENTIALS.
+# An example worker and subscriber, for any namespace. Both read their keys and endpoints from app.creds in the secret
+# quoral-app (docs/guides/kubernetes.md). Your own programs need the same volume and QUORAL_CREDENTIALS.
 # Set your image's name in this file, then run:
 #
-#   kubectl create secret generic quoral-app --from-file=certificates/app
-#   kubectl apply -f packaging/kubernetes/clients.yaml
+#   kubectl apply -f packaging/kubernetes/secured/clients.yaml
 #   kubectl logs -f deployment/subscriber       # logs "added worker-… ready" when the worker has registered
 
 # Registers each pod as an instance of the service `resize`. To wrap a real program, use `service run ... -- PROGRAM`.
@@ -32,8 +31,7 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
-            - {name: QUORAL_CREDENTIALS, value: /credentials}
-            - {name: QUORALCTL_NATIVE_ENDPOINTS, value: "quoral-0.quoral:2383,quoral-1.quoral:2383,quoral-2.quoral:2383"}
+            - {name: QUORAL_CREDENTIALS, value: /credentials/app.creds}
           volumeMounts:
             - {name: credentials, mountPath: /credentials, readOnly: true}
       volumes:
@@ -62,8 +60,7 @@ spec:
           command: [quoralctl]
           args: [service, watch, resize]
           env:
-            - {name: QUORAL_CREDENTIALS, value: /credentials}
-            - {name: QUORALCTL_NATIVE_ENDPOINTS, value: "quoral-0.quoral:2383,quoral-1.quoral:2383,quoral-2.quoral:2383"}
+            - {name: QUORAL_CREDENTIALS, value: /credentials/app.creds}
           volumeMounts:
             - {name: credentials, mountPath: /credentials, readOnly: true}
       volumes:
