@@ -143,15 +143,20 @@ static void fail(client_pool_t *self, client_pool_request_t *request, quoral_cod
     free(why);
 }
 
+static void free_request(client_pool_t *self, client_pool_request_t *request)
+{
+    self->held--;
+    self->held_bytes -= request->bytes;
+    free(request);
+}
+
 quoral_result_t *client_pool_collect(client_pool_t *self, client_pool_request_t **request_p)
 {
     client_pool_request_t *request = *request_p;
     *request_p = NULL;
     quoral_result_t *result = request->result;
     assert(result);
-    self->held--;
-    self->held_bytes -= request->bytes;
-    free(request);
+    free_request(self, request);
     return result;
 }
 
@@ -161,7 +166,6 @@ quoral_result_t *client_pool_next(client_pool_t *self, void **tag_p)
     if (!request) {
         return NULL;
     }
-    assert(request->link.tqe_prev == &self->results.tqh_first); /* for the static analyzer */
     TAILQ_REMOVE(&self->results, request, link);
     if (tag_p) {
         *tag_p = request->tag;
@@ -194,14 +198,15 @@ void client_pool_deinit(client_pool_t *self)
         forget_all(worker);
     }
     TAILQ_CONCAT(&self->queue, &self->retries, link);
-    while (!TAILQ_EMPTY(&self->queue)) {
-        client_pool_request_t *request = TAILQ_FIRST(&self->queue);
-        TAILQ_REMOVE(&self->queue, request, link);
-        fail(self, request, QUORAL_CANCELLED, xstrdup("the pool was closed"));
-    }
-    while (!TAILQ_EMPTY(&self->results)) {
-        quoral_result_t *result = client_pool_next(self, NULL);
-        quoral_result_destroy(&result);
+    TAILQ_CONCAT(&self->queue, &self->results, link);
+    client_pool_request_t *next = NULL;
+    for (client_pool_request_t *request = TAILQ_FIRST(&self->queue); request; request = next) {
+        next = TAILQ_NEXT(request, link);
+        assert(!request->is_blocking);
+        client_stats_add(self->workers.cfg.stats, QUORAL_STAT_ERRORS, !request->result);
+        bytes_unref(&request->body);
+        quoral_result_destroy(&request->result);
+        free_request(self, request);
     }
     assert(self->held == 0 && self->held_bytes == 0);
     client_pool_workers_deinit(&self->workers);
