@@ -28,7 +28,8 @@ const char *grpc_sniff_reason(grpc_protocol_t protocol)
 {
     switch (protocol) {
     case GRPC_PROTOCOL_TLS: return "answers, but only with TLS: use an https:// URL";
-    case GRPC_PROTOCOL_PLAIN: return "answers, but without TLS: use an http:// URL";
+    case GRPC_PROTOCOL_PLAIN:
+        return "answers, but without TLS: use an http:// URL, or give the member --secret";
     case GRPC_PROTOCOL_ZMTP: return "answers, but with ZeroMQ: it is a peer port or a ZeroMQ port";
     case GRPC_PROTOCOL_HTTP1:
         return "answers, but only with HTTP/1: it is not an etcd or Quoral client port";

@@ -488,8 +488,11 @@ char *client_pool_workers_explain(const client_pool_workers_t *self)
                          example->problem ? example->problem : "still connecting");
     }
     if (self->revision == 0) {
-        return xasprintf("the instances of %s are not known yet%s%s", service,
-                         self->unknown[0] ? ": " : "", self->unknown);
+        return xasprintf("the instances of %s are not known yet%s%s%s", service,
+                         self->unknown[0] ? ": " : "", self->unknown,
+                         strstr(self->unknown, "permission denied")
+                             ? " (a credential needs --call for this service)"
+                             : "");
     }
     if (self->instances_n == 0) {
         return xasprintf("%s has no instances", service);

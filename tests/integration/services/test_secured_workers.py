@@ -111,6 +111,7 @@ def test_callers_are_served_as_their_users_until_they_are_revoked(service):
 
 @scenario(only_c_in_ci=True)
 def test_access_follows_the_role(service):
+    wait_for_result(service.caller(service.user("--read", "/app/")), "needs --call", timeout_ms=50)
     reader = service.user("--read", "/")
     worker, caller = service.secured_worker(concurrency=2), service.caller(reader)
     assert caller.request("denied").startswith(DENIED)

@@ -269,7 +269,8 @@ class PoolCore:
 
     def _why_queued(self) -> str:
         if self.discovery_problem and not self.workers.by_name:
-            return "no instances are known: " + self.discovery_problem
+            hint = " (a credential needs --call for this service)" * ("permission denied" in self.discovery_problem)
+            return "no instances are known: " + self.discovery_problem + hint
         return self.workers.why_none()
 
     def _send(self, now: float) -> float:

@@ -415,11 +415,13 @@ TEST(the_wrong_scheme_is_named)
     grpc_tls_t tls = read_files(&world.files, false, true);
     server_start(&server, NULL);
     grpc_client_t *client = new_client(&server, "unixs://", &tls);
-    expect_trouble(&server, client, "answers, but without TLS: use an http:// URL");
+    expect_trouble(&server, client,
+                   "answers, but without TLS: use an http:// URL, or give the member --secret");
     grpc_client_destroy(&client);
     server.is_patient = true;
     client = new_hasty_client(&server, "unixs://", &tls, 200);
-    expect_trouble(&server, client, "answers, but without TLS: use an http:// URL");
+    expect_trouble(&server, client,
+                   "answers, but without TLS: use an http:// URL, or give the member --secret");
     grpc_client_destroy(&client);
     server_stop(&server);
     server_start(&server, new_context(&world.server, NULL));
