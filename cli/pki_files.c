@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <unistd.h>
 #include <zmq.h>
 
 #include "base/utf8.h"
@@ -37,6 +38,14 @@ char *pki_write(const char *dir, const char *name, mode_t mode, slice_t content)
     atomic_file_deinit(&target);
     free(path);
     return error;
+}
+
+bool pki_exists(const char *dir, const char *name)
+{
+    char *path = xasprintf("%s/%s", dir, name);
+    bool is_there = access(path, F_OK) == 0 || (errno != ENOENT && errno != ENOTDIR);
+    free(path);
+    return is_there;
 }
 
 char *pki_make_dir(const char *path)

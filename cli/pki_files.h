@@ -20,6 +20,8 @@ char *pki_write_curve(const char *dir, const char *name, mode_t mode,
                       const curve_certificate_t *pair);
 /* Validates a client's name, which is also used as the name of a file or directory. */
 char *pki_check_client_name(const char *name);
+/* Returns false only if the file is certainly absent. */
+bool pki_exists(const char *dir, const char *name);
 char *pki_make_dir(const char *path);
 /* Overwrites the buffer before freeing it. */
 void pki_wipe(buf_t *secret);

@@ -210,10 +210,11 @@ static int deliver(cli_t *cli, const credentials_job_t *self, slice_t permission
     FILE *out = self->path ? cli->out : cli->err;
     credentials_print(cli, out, "Created ", self->response->credential);
     if (cli->printer.ops != &printer_json) {
-        (void)fprintf(out, "File: %s\nEndpoints: %s\nPermissions:\n%.*s",
+        (void)fprintf(out, "File: %s\nEndpoints: %s\nZeroMQ endpoints: %s\nPermissions:\n%.*s",
                       self->path ? self->path : "standard output",
-                      file->endpoints ? file->endpoints : "none", (int)permissions.len,
-                      (const char *)permissions.data);
+                      file->endpoints ? file->endpoints : "none",
+                      file->native_endpoints ? file->native_endpoints : "none",
+                      (int)permissions.len, (const char *)permissions.data);
     }
     return printer_flush(&cli->printer);
 }

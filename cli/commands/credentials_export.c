@@ -1,5 +1,5 @@
 /* credentials export: converts a credentials file to a client's directory, as `quoralutl certificates` writes it. */
-#include <openssl/pem.h>
+#include <errno.h>
 #include <openssl/pkcs12.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -9,6 +9,7 @@
 #include "cli/pki_files.h"
 #include "client/native/client_credentials_shell.h"
 #include "net/credentials_file_shell.h"
+#include "net/pem/pem.h"
 
 /* The file's mode protects the key, as it does client.key. Some key stores reject an empty password, and AES. */
 #define P12_PASSWORD "quoral"
@@ -17,11 +18,11 @@ enum { P12_CIPHER = NID_pbe_WithSHA1And3_Key_TripleDES_CBC };
 /* Returns false if the certificate or the key is damaged, or if they do not match. */
 static bool make_p12(const credentials_file_t *file, buf_t *out)
 {
-    char no_passphrase[] = ""; /* OpenSSL would otherwise prompt for one */
-    BIO *certificate_pem = BIO_new_mem_buf(file->certificate, -1);
-    BIO *key_pem = BIO_new_mem_buf(file->key, -1);
-    X509 *certificate = PEM_read_bio_X509(certificate_pem, NULL, NULL, no_passphrase);
-    EVP_PKEY *key = PEM_read_bio_PrivateKey(key_pem, NULL, NULL, no_passphrase);
+    STACK_OF(X509) *chain = NULL;
+    EVP_PKEY *key = NULL;
+    free(pem_read_chain(slice_str(file->certificate), &chain, NULL));
+    free(pem_read_private_key(slice_str(file->key), &key));
+    X509 *certificate = sk_X509_value(chain, 0);
     PKCS12 *p12 = certificate && key ? PKCS12_create(P12_PASSWORD, file->user, key, certificate,
                                                      NULL, P12_CIPHER, P12_CIPHER, 0, -1, 0)
                                      : NULL;
@@ -35,9 +36,7 @@ static bool make_p12(const credentials_file_t *file, buf_t *out)
     }
     PKCS12_free(p12);
     EVP_PKEY_free(key);
-    X509_free(certificate);
-    BIO_free(key_pem);
-    BIO_free(certificate_pem);
+    pem_certificates_destroy(&chain);
     return len > 0;
 }
 
@@ -52,26 +51,40 @@ static char *write_curve(const char *dir, const char *name, const char *public, 
     return error;
 }
 
-/* Replacing ca.crt in the directory of a CA or a member would break that cluster. */
-static char *refuse_if_present(const char *dir, const char *name)
+/* Only an earlier export may be replaced. Any other key may be the only copy, and a cluster may depend on ca.crt. */
+static char *check_directory(const char *dir)
 {
-    char *path = xasprintf("%s/%s", dir, name);
-    bool exists = access(path, F_OK) == 0;
-    free(path);
-    return exists ? xasprintf("%s contains %s: choose a directory for this client alone", dir, name)
-                  : NULL;
+    static const char *const names[] = {"ca.key",
+                                        "member.key",
+                                        "ca.crt",
+                                        "client.crt",
+                                        "client.key",
+                                        CREDENTIALS_SERVER_FILE,
+                                        CREDENTIALS_SECRET_FILE};
+    enum { NEVER_EXPORTED = 2 };
+    size_t count = pki_exists(dir, "client.p12") ? NEVER_EXPORTED : sizeof names / sizeof *names;
+    for (size_t i = 0; i < count; i++) {
+        if (pki_exists(dir, names[i])) {
+            return xasprintf("%s contains %s: choose a directory for this client alone", dir,
+                             names[i]);
+        }
+    }
+    return NULL;
 }
 
 static char *write_all(const char *dir, const credentials_file_t *file, slice_t p12)
 {
-    char *error = refuse_if_present(dir, "ca.key");
-    error = error ? error : refuse_if_present(dir, "member.key");
-    error = error ? error : pki_make_dir(dir);
+    char *error = pki_make_dir(dir);
+    if (!error && access(dir, X_OK) != 0) {
+        return xasprintf("%s: %s", dir, strerror(errno));
+    }
+    error = error ? error : check_directory(dir);
+    /* This file comes first, so that an interrupted export can be repeated. */
+    error = error ? error : pki_write(dir, "client.p12", PKI_MODE_OWNER, p12);
     error = error ? error : pki_write(dir, "ca.crt", PKI_MODE_PUBLIC, slice_str(file->ca));
     error = error ? error : pki_write(dir, "client.key", PKI_MODE_OWNER, slice_str(file->key));
     error =
         error ? error : pki_write(dir, "client.crt", PKI_MODE_PUBLIC, slice_str(file->certificate));
-    error = error ? error : pki_write(dir, "client.p12", PKI_MODE_OWNER, p12);
     error = error ? error : write_curve(dir, CREDENTIALS_SERVER_FILE, file->curve_server_key, NULL);
     return error ? error
                  : write_curve(dir, CREDENTIALS_SECRET_FILE, file->curve_public_key,

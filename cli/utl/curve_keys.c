@@ -20,14 +20,6 @@ typedef struct {
     buf_t list; /* the text of the list of allowed keys */
 } curve_keys_job_t;
 
-static bool exists(const char *dir, const char *name)
-{
-    char *path = xasprintf("%s/%s", dir, name);
-    bool is_there = access(path, F_OK) == 0 || (errno != ENOENT && errno != ENOTDIR);
-    free(path);
-    return is_there;
-}
-
 /* ---- key pairs ---- */
 
 static char *generate(curve_certificate_t *pair)
@@ -64,9 +56,9 @@ static char *ensure_pair(const char *dir, const char *name, curve_certificate_t 
 {
     char *secret_name = xasprintf("%s_secret", name);
     char *error = NULL;
-    if (exists(dir, secret_name)) {
+    if (pki_exists(dir, secret_name)) {
         error = load(dir, secret_name, pair);
-    } else if (exists(dir, name)) {
+    } else if (pki_exists(dir, name)) {
         error = xasprintf("%s/%s exists, but %s does not: put the secret key back, or remove the "
                           "public key to get a new pair",
                           dir, name, secret_name);
@@ -103,7 +95,7 @@ static char *update_list(curve_keys_job_t *self, const curve_listed_key_t *clien
 
 static char *read_list(curve_keys_job_t *self)
 {
-    if (!exists(self->dir, MEMBERS_YAML_KEY_LIST)) {
+    if (!pki_exists(self->dir, MEMBERS_YAML_KEY_LIST)) {
         buf_text(&self->list, "# The CURVE public keys that may connect, and their users. Delete a "
                               "line to revoke a key.\n");
         return NULL;
@@ -139,7 +131,7 @@ static char *update_client(curve_keys_job_t *self, const char *name)
 /* Refuses to replace a secret key in a member's directory: it may be the only copy, and clients may depend on it. */
 static char *check_member(const curve_keys_job_t *self, const char *dir)
 {
-    if (!exists(dir, CREDENTIALS_SECRET_FILE)) {
+    if (!pki_exists(dir, CREDENTIALS_SECRET_FILE)) {
         return NULL;
     }
     curve_certificate_t own = {0};
@@ -191,7 +183,7 @@ char *curve_keys_update(const char *dir, const strings_t *clients, FILE *out)
 {
     curve_keys_job_t self = {.dir = dir, .out = out};
     char *error =
-        exists(dir, SERVER_SECRET_FILE) ? load(dir, SERVER_SECRET_FILE, &self.server) : NULL;
+        pki_exists(dir, SERVER_SECRET_FILE) ? load(dir, SERVER_SECRET_FILE, &self.server) : NULL;
     error = error ? error : for_each_member(&self, check_member);
     curve_certificate_deinit(&self.server);
     error = error ? error : ensure_pair(dir, CREDENTIALS_SERVER_FILE, &self.server);

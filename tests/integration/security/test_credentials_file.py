@@ -123,6 +123,13 @@ def test_snapshot_chooses_among_default_endpoints(build, cluster, directory):
     assert code == 0, output
 
 
+@pytest.mark.hunt
+def test_datascale_reads_metrics_under_a_name_that_is_not_in_the_certificate(build, cluster):
+    code, output = run(build.ctl, "check", "datascale", "--endpoints=127.1:%d" % cluster.members[0].client_port,
+                       PATIENT, **cluster.environment())
+    assert code == 0, output
+
+
 def test_unusable_files_are_explained_without_their_content(build, cluster, errors, directory):
     path = Path(directory, "bad.creds")
     text = Path(cluster.credentials("reader")).read_text(encoding="utf-8")
@@ -230,6 +237,11 @@ def test_refused_command_changes_nothing(cluster, directory):
     assert permissions(create(cluster, directory, "admins")) == ["none"]
 
 
+def test_report_shows_the_endpoints_that_libraries_will_use(cluster, directory):
+    output = create(cluster, directory, "remote", "--advertise-endpoints=a:1")[1]
+    assert "Endpoints: a:1\nZeroMQ endpoints: tcp://127.0.0.1:" in output
+
+
 def test_standard_output_has_only_the_file(build, cluster):
     command = [build.ctl, "--credentials=" + cluster.secret, "--endpoints=" + cluster.members[0].target, PATIENT,
                "credentials", "create", "piped", "--output=-", "--advertise-endpoints=a:1, b:2",
@@ -271,6 +283,15 @@ def test_exported_files_work_in_other_clients(build, cluster, etcdctl, errors, d
                            '{"key":"L2FwcC9leHBvcnRlZA=="}', member.url + "/v3/kv/range", cwd=directory)[1]
     assert run(sys.executable, "-c", ETCD3, str(member.client_port), cwd=directory) == (0, "yes\n")
     assert_all(errors(directory, QUORAL_ENDPOINTS=member.url, QUORAL_NATIVE_ENDPOINTS=member.native), "^$")
+
+
+def test_export_replaces_only_an_earlier_export(build, cluster, directory):
+    export = (build.ctl, "credentials", "export", cluster.credentials("reader"), directory)
+    for name in ("ca.key", "ca.crt", "client.key", "native_secret"):
+        Path(directory, name).write_bytes(b"the only copy")
+        assert "contains " + name in run(*export)[1] and os.listdir(directory) == [name]
+        Path(directory, name).unlink()
+    assert (run(*export)[0], run(*export)[0]) == (0, 0)
 
 
 def test_commands_in_the_authentication_guide(build, cluster, directory):
