@@ -145,9 +145,7 @@ int applied_query(const applied_t *self, int64_t timeout_ms, Quoral__AppliedResp
                   self->cli->err);
         }
         if (!reply.answer && (is_over || !reply.is_late)) {
-            int code = cli_fail(self->cli, EXIT_ERROR, "%s", reply.error);
-            free(reply.error);
-            return code;
+            return cli_report(self->cli, EXIT_ERROR, reply.error);
         }
         free(reply.error);
         quoral__applied_response__free_unpacked(reply.answer, NULL);

@@ -153,9 +153,7 @@ int cli_configure(cli_t *self)
     char *error = environment_apply(&self->flags, tables, self->env,
                                     strcmp(self->command, "watch") == 0, self->err);
     if (error != NULL) {
-        int code = cli_fail(self, EXIT_ERROR, "%s", error);
-        free(error);
-        return code;
+        return cli_report(self, EXIT_ERROR, error);
     }
     int code = refuse_empty_paths(self);
     code = code != 0 ? code : tls_flags_apply_credentials(self);
@@ -231,8 +229,7 @@ grpc_client_t *cli_new_client_with(cli_t *self, grpc_tls_t *tls, char *const *en
     char *error = NULL;
     grpc_client_t *client = grpc_client_new(&cfg, &error);
     if (client == NULL) {
-        *code_p = cli_fail(self, EXIT_BAD_CONNECTION, "%s", error);
-        free(error);
+        *code_p = cli_report(self, EXIT_BAD_CONNECTION, error);
     }
     return client;
 }
@@ -366,6 +363,16 @@ int cli_call(cli_t *self, grpc_client_t *client, const char *path, const Protobu
     unary_t unary = {path, request, answer_type, answer_p};
     cli_call_t call = {run_unary, &unary, timeout_ms, retry};
     return cli_repeat(self, client, &call, error_p);
+}
+
+int cli_ask(cli_t *self, const char *path, const ProtobufCMessage *request,
+            const ProtobufCMessageDescriptor *answer_type, retry_t retry,
+            ProtobufCMessage **answer_p)
+{
+    char *error = NULL;
+    int rc = cli_call(self, self->client, path, request, answer_type, cli_command_timeout_ms(self),
+                      retry, answer_p, &error);
+    return rc == 0 ? EXIT_DONE : cli_report(self, EXIT_ERROR, error);
 }
 
 /* ---- arguments that several commands share ---- */

@@ -84,6 +84,10 @@ int cli_repeat(cli_t *self, grpc_client_t *client, const cli_call_t *call, char 
 int cli_call(cli_t *self, grpc_client_t *client, const char *path, const ProtobufCMessage *request,
              const ProtobufCMessageDescriptor *answer_type, int64_t timeout_ms, retry_t retry,
              ProtobufCMessage **answer_p, char **error_p) __attribute__((warn_unused_result));
+/* The usual cli_call: on self->client, within --command-timeout. Returns 0, or EXIT_ERROR after printing the error. */
+int cli_ask(cli_t *self, const char *path, const ProtobufCMessage *request,
+            const ProtobufCMessageDescriptor *answer_type, retry_t retry,
+            ProtobufCMessage **answer_p) __attribute__((warn_unused_result));
 /* What etcdctl says about a failed call: an etcd error as it is, "context deadline exceeded", or
  * "rpc error: code = X desc = Y". A fresh string. */
 char *cli_status_text(const grpc_status_t *status);

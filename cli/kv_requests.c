@@ -66,6 +66,11 @@ ProtobufCBinaryData kv_bytes(const void *data, size_t size)
     return bytes;
 }
 
+ProtobufCBinaryData kv_prefix_start(const char *prefix)
+{
+    return kv_bytes(prefix, prefix[0] ? strlen(prefix) : 1);
+}
+
 ProtobufCBinaryData kv_prefix_end(const char *prefix)
 {
     size_t size = strlen(prefix);

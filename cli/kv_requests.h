@@ -2,6 +2,7 @@
  * themselves and for the lines of a transaction. */
 #pragma once
 
+#include "base/slice.h"
 #include "cli/cli.h"
 
 /* The flags of the three commands. */
@@ -22,5 +23,18 @@ int kv_del_request(cli_t *cli, const flags_t *flags, const strings_t *args,
 ProtobufCBinaryData kv_bytes(const void *data, size_t size);
 /* All of the stream; empty when there is nothing, or no stream. */
 ProtobufCBinaryData kv_read_all(FILE *in);
+/* The first key that begins with `prefix`. Keys are never empty. */
+ProtobufCBinaryData kv_prefix_start(const char *prefix);
 /* The end of the range of all keys that begin with `prefix`; "\0" when there is none. */
 ProtobufCBinaryData kv_prefix_end(const char *prefix);
+
+/* These two borrow the bytes. */
+static inline slice_t kv_slice(ProtobufCBinaryData bytes)
+{
+    return slice(bytes.data, bytes.len);
+}
+
+static inline ProtobufCBinaryData kv_borrow(slice_t bytes)
+{
+    return (ProtobufCBinaryData){.len = bytes.len, .data = (uint8_t *)(uintptr_t)bytes.data};
+}

@@ -6,16 +6,6 @@
 #define ROUND_PAUSE_MS 25
 #define STREAM_MS      1000 /* longer than a connection attempt, and than most elections */
 
-static bool reports(const Etcdserverpb__StatusResponse *answer, const char *error)
-{
-    for (size_t i = 0; i < answer->n_errors; i++) {
-        if (strcmp(answer->errors[i], error) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
 int leader_query(grpc_client_t *client, int64_t timeout_ms, leader_state_t *state_p,
                  grpc_status_t *status)
 {
@@ -29,9 +19,10 @@ int leader_query(grpc_client_t *client, int64_t timeout_ms, leader_state_t *stat
     const Etcdserverpb__StatusResponse *member = (const Etcdserverpb__StatusResponse *)answer;
     *state_p = (leader_state_t){.has_leader = member->leader != 0,
                                 .cluster_id = member->header ? member->header->cluster_id : 0,
-                                .is_joining = reports(member, api_error_text(API_JOINING))};
+                                .is_joining = strings_contain(member->errors, member->n_errors,
+                                                              api_error_text(API_JOINING))};
     for (conflict_t conflict = CONFLICT_NONE + 1; conflict < CONFLICT_COUNT; conflict++) {
-        if (reports(member, conflict_explain(conflict))) {
+        if (strings_contain(member->errors, member->n_errors, conflict_explain(conflict))) {
             state_p->conflict = conflict;
         }
     }

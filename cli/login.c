@@ -175,8 +175,7 @@ int login_if_needed(cli_t *cli, grpc_client_t *client, const char *prefix)
     char *error = NULL;
     if (code == EXIT_DONE && who->user[0] && who->password[0] &&
         authenticate(cli, client, who, &error)) {
-        code = cli_fail(cli, EXIT_BAD_CONNECTION, "%s", error);
-        free(error);
+        code = cli_report(cli, EXIT_BAD_CONNECTION, error);
     }
     who->client = client;
     return code;

@@ -175,17 +175,6 @@ char *native_learn_endpoint(cli_t *cli, const char *endpoint)
     return learn_endpoint(cli, endpoint, &(obstacles_t){0}, &code);
 }
 
-/* Published ports of containers lead to several members of one host, which all say the same. */
-static void add_new(strings_t *list, const char *endpoint)
-{
-    for (size_t i = 0; i < list->n; i++) {
-        if (strcmp(list->items[i], endpoint) == 0) {
-            return;
-        }
-    }
-    strings_add(list, endpoint);
-}
-
 /* Those of all that say it, with commas between them. */
 static char *learn_endpoints(cli_t *cli, const strings_t *endpoints, const char **refusal_p,
                              int *code_p)
@@ -194,8 +183,9 @@ static char *learn_endpoints(cli_t *cli, const strings_t *endpoints, const char 
     obstacles_t obstacles = {0};
     for (size_t i = 0; i < endpoints->n && *code_p == EXIT_DONE; i++) {
         char *native = learn_endpoint(cli, endpoints->items[i], &obstacles, code_p);
-        if (native) {
-            add_new(&learnt, native);
+        /* Published ports of containers lead to several members of one host, which all say the same. */
+        if (native && !strings_contain(learnt.items, learnt.n, native)) {
+            strings_add(&learnt, native);
         }
         free(native);
     }
@@ -208,12 +198,7 @@ static char *learn_endpoints(cli_t *cli, const strings_t *endpoints, const char 
     }
     *refusal_p = obstacles.refusal;
     cli->native_tls_failed = learnt.n == 0 && obstacles.tls_failed;
-    char *list = xstrdup("");
-    for (size_t i = 0; i < learnt.n; i++) {
-        char *longer = xasprintf("%s%s%s", list, i > 0 ? "," : "", learnt.items[i]);
-        free(list);
-        list = longer;
-    }
+    char *list = strings_join(learnt.items, learnt.n, ",");
     strings_deinit(&learnt);
     return list;
 }
@@ -345,8 +330,7 @@ quoral_client_t *native_connect(cli_t *cli, native_talk_t talk, int *code_p)
     quoral_client_t *client = client_new_for_cluster(&options, cli->native_cluster_id, &error);
     explicit_bzero(&keys, sizeof keys);
     if (!client) {
-        *code_p = cli_fail(cli, EXIT_BAD_ARGS, "%s", error);
-        free(error);
+        *code_p = cli_report(cli, EXIT_BAD_ARGS, error);
         return NULL;
     }
     *code_p = log_in(cli, client, talk);

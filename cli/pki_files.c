@@ -72,6 +72,19 @@ char *pki_curve_keypair(char **public_p, char **secret_p)
                : xstrdup("cannot generate a key pair: libzmq was built without CURVE support");
 }
 
+char *pki_generate_curve(curve_certificate_t *pair)
+{
+    char *public = NULL;
+    char *secret = NULL;
+    char *error = pki_curve_keypair(&public, &secret);
+    pair->has_secret = !error && curve_key_decode(slice_str(public), pair->public_key) &&
+                       curve_key_decode(slice_str(secret), pair->secret_key);
+    explicit_bzero(secret, strlen(secret));
+    free(secret);
+    free(public);
+    return error;
+}
+
 char *pki_write_curve(const char *dir, const char *name, mode_t mode,
                       const curve_certificate_t *pair)
 {

@@ -27,3 +27,5 @@ char *pki_make_dir(const char *path);
 void pki_wipe(buf_t *secret);
 /* Generates a CURVE key pair in Z85. The caller frees both texts, even after an error. */
 char *pki_curve_keypair(char **public_p, char **secret_p);
+/* Like pki_curve_keypair, but sets the keys of `pair`. */
+char *pki_generate_curve(curve_certificate_t *pair);

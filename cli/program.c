@@ -20,6 +20,13 @@ int cli_fail(cli_t *self, int code, const char *format, ...)
     return code;
 }
 
+int cli_report(cli_t *self, int code, char *error)
+{
+    code = error ? cli_fail(self, code, "%s", error) : EXIT_DONE;
+    free(error);
+    return code;
+}
+
 int cli_choose_printer(cli_t *self, bool hex)
 {
     if (printer_init(&self->printer, flags_string(&self->flags, "write-out"), hex, self->out,
@@ -131,8 +138,7 @@ static int run_help(cli_t *cli, const strings_t *args)
         0) {
         command_print_help(&path, cli->out);
     } else {
-        code = cli_fail(cli, EXIT_ERROR, "%s", error);
-        free(error);
+        code = cli_report(cli, EXIT_ERROR, error);
     }
     strings_deinit(&rest);
     return code;

@@ -34,6 +34,8 @@ int program_run(struct cli *cli);
 /* Prints "Error: " and the message to stderr, and returns `code`. */
 int cli_fail(struct cli *self, int code, const char *format, ...)
     __attribute__((format(printf, 3, 4), warn_unused_result));
+/* Like cli_fail, and frees `error`. Returns 0 if `error` is NULL. */
+int cli_report(struct cli *self, int code, char *error) __attribute__((warn_unused_result));
 /* Initialises the printer from --write-out. Returns 0 or an exit code. */
 int cli_choose_printer(struct cli *self, bool hex) __attribute__((warn_unused_result));
 

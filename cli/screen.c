@@ -5,6 +5,8 @@
 #include <sys/signalfd.h>
 #include <unistd.h>
 
+#include "cli/environment.h"
+
 /* The alternate screen, no cursor, and no line wrapping; and the reverse. */
 #define ENTER      "\033[?1049h\033[?25l\033[?7l"
 #define LEAVE      "\033[?7h\033[?25h\033[?1049l"
@@ -16,11 +18,8 @@ enum { DEFAULT_COLUMNS = 80, DEFAULT_LINES = 24 }; /* a serial line reports no s
 
 bool screen_is_supported(FILE *out, char *const *env)
 {
-    const char *term = "";
-    for (; env && *env; env++) {
-        term = strncmp(*env, "TERM=", strlen("TERM=")) == 0 ? *env + strlen("TERM=") : term;
-    }
-    return isatty(fileno(out)) && term[0] && strcmp(term, "dumb") != 0;
+    const char *term = env ? environment_get(env, "TERM") : NULL;
+    return isatty(fileno(out)) && term && strcmp(term, "dumb") != 0;
 }
 
 static void apply_modes(const screen_t *self)

@@ -22,15 +22,9 @@ int auth_ask(cli_t *cli, const char *method, const ProtobufCMessage *request,
              const ProtobufCMessageDescriptor *answer_type, ProtobufCMessage **answer_p)
 {
     char path[64];
-    char *error = NULL;
     (void)snprintf(path, sizeof path, "/etcdserverpb.Auth/%s", method);
-    if (cli_call(cli, cli->client, path, request, answer_type, cli_command_timeout_ms(cli),
-                 is_read(method) ? RETRY_REPEATABLE : RETRY_NEVER, answer_p, &error) == 0) {
-        return EXIT_DONE;
-    }
-    int code = cli_fail(cli, EXIT_ERROR, "%s", error);
-    free(error);
-    return code;
+    return cli_ask(cli, path, request, answer_type,
+                   is_read(method) ? RETRY_REPEATABLE : RETRY_NEVER, answer_p);
 }
 
 int auth_change(cli_t *cli, const char *method, const ProtobufCMessage *request, char *text)

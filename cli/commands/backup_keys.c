@@ -5,11 +5,7 @@
 
 #include "base/xalloc.h"
 #include "cli/hints.h"
-
-static ProtobufCBinaryData data_of(slice_t bytes)
-{
-    return (ProtobufCBinaryData){.len = bytes.len, .data = (uint8_t *)(uintptr_t)bytes.data};
-}
+#include "cli/kv_requests.h"
 
 static void fill_page(backup_keys_t *self)
 {
@@ -20,8 +16,8 @@ static void fill_page(backup_keys_t *self)
     for (size_t i = 0; i < count; i++) {
         const native_kv_t *kv = &self->latest.items[i];
         mvccpb__key_value__init(&self->kvs[i]);
-        self->kvs[i].key = data_of(kv->key);
-        self->kvs[i].value = data_of(kv->value);
+        self->kvs[i].key = kv_borrow(kv->key);
+        self->kvs[i].value = kv_borrow(kv->value);
         self->kvs[i].lease = kv->lease;
         self->page.kvs[i] = &self->kvs[i];
     }

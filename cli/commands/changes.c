@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/xalloc.h"
+#include "cli/streams.h"
 #include "messages/native_event.h"
 
 typedef struct {
@@ -11,11 +12,9 @@ typedef struct {
     Quoral__EventsRequest request;
     Quoral__Position after; /* last position delivered; a retry resumes after it */
     int64_t complete;
-    grpc_status_t *status;
-    bool is_done, has_failed;
 } changes_reader_t;
 
-static void on_message(void *arg, const uint8_t *message, size_t size)
+static bool on_message(void *arg, const uint8_t *message, size_t size)
 {
     changes_reader_t *self = arg;
     Quoral__EventsResponse *page = quoral__events_response__unpack(NULL, size, message);
@@ -31,39 +30,15 @@ static void on_message(void *arg, const uint8_t *message, size_t size)
     if (page && page->complete) {
         self->complete = page->complete->revision;
     }
-    if (page) {
-        quoral__events_response__free_unpacked(page, NULL);
-    }
-}
-
-static void on_done(void *arg, const grpc_status_t *status)
-{
-    changes_reader_t *self = arg;
-    self->is_done = true;
-    self->has_failed = status->code != GRPC_OK;
-    if (self->has_failed) {
-        grpc_status_set(self->status, status->code, status->message);
-        self->status->unprocessed = status->unprocessed;
-    }
+    quoral__events_response__free_unpacked(page, NULL);
+    return true;
 }
 
 static int run(void *arg, grpc_client_t *client, int64_t timeout_ms, grpc_status_t *status)
 {
     changes_reader_t *self = arg;
-    self->is_done = false;
-    self->status = status;
-    grpc_stream_t *stream =
-        grpc_client_start(client, &(grpc_stream_cfg_t){.path = "/quoral.Native/Events",
-                                                       .timeout_ms = timeout_ms,
-                                                       .on_message = on_message,
-                                                       .on_done = on_done,
-                                                       .arg = self});
-    grpc_stream_send_message(stream, &self->request.base);
-    grpc_stream_close_send(stream);
-    while (!self->is_done) {
-        grpc_client_run(client, -1);
-    }
-    return self->has_failed;
+    return streams_read(client, "/quoral.Native/Events", &self->request.base, timeout_ms,
+                        on_message, self, status);
 }
 
 int changes_read(cli_t *cli, const changes_query_t *wanted, int64_t *complete_p)

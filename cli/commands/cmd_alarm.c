@@ -9,16 +9,10 @@ static int ask(cli_t *cli, const Etcdserverpb__AlarmRequest *request,
                Etcdserverpb__AlarmResponse **answer_p)
 {
     ProtobufCMessage *answer = NULL;
-    char *error = NULL;
-    if (cli_call(cli, cli->client, "/etcdserverpb.Maintenance/Alarm", &request->base,
-                 &etcdserverpb__alarm_response__descriptor, cli_command_timeout_ms(cli),
-                 RETRY_REPEATABLE, &answer, &error) != 0) {
-        int code = cli_fail(cli, EXIT_ERROR, "%s", error);
-        free(error);
-        return code;
-    }
+    int code = cli_ask(cli, "/etcdserverpb.Maintenance/Alarm", &request->base,
+                       &etcdserverpb__alarm_response__descriptor, RETRY_REPEATABLE, &answer);
     *answer_p = (void *)answer;
-    return EXIT_DONE;
+    return code;
 }
 
 static int list(cli_t *cli, Etcdserverpb__AlarmResponse **answer_p)

@@ -48,9 +48,7 @@ static int enable(cli_t *cli, char **error_p)
 static int finish(cli_t *cli, int rc, char *error, const char *text)
 {
     if (rc != 0) {
-        int code = cli_fail(cli, EXIT_ERROR, "%s", error);
-        free(error);
-        return code;
+        return cli_report(cli, EXIT_ERROR, error);
     }
     fputs(text, cli->out);
     return printer_flush(&cli->printer);

@@ -44,27 +44,18 @@ static const model_t *find_model(const char *name)
 
 /* ---- setup and cleanup ---- */
 
-static ProtobufCBinaryData first_key(const char *prefix)
-{
-    return prefix[0] ? kv_bytes(prefix, strlen(prefix)) : kv_bytes("", 1);
-}
-
 /* Requires the prefix to be empty, because the cleanup deletes everything under it. */
 static int check_prefix(cli_t *cli, const char *prefix)
 {
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    request.key = first_key(prefix);
+    request.key = kv_prefix_start(prefix);
     request.range_end = kv_prefix_end(prefix);
     request.limit = 1;
     ProtobufCMessage *answer = NULL;
-    char *error = NULL;
-    int code = EXIT_DONE;
-    if (cli_call(cli, cli->client, "/etcdserverpb.KV/Range", &request.base,
-                 &etcdserverpb__range_response__descriptor, cli_command_timeout_ms(cli),
-                 RETRY_REPEATABLE, &answer, &error) != 0) {
-        code = cli_fail(cli, EXIT_ERROR, "%s", error);
-        free(error);
-    } else if (((const Etcdserverpb__RangeResponse *)(const void *)answer)->n_kvs > 0) {
+    int code = cli_ask(cli, "/etcdserverpb.KV/Range", &request.base,
+                       &etcdserverpb__range_response__descriptor, RETRY_REPEATABLE, &answer);
+    if (code == EXIT_DONE &&
+        ((const Etcdserverpb__RangeResponse *)(const void *)answer)->n_kvs > 0) {
         char *quoted = go_quoted(prefix, strlen(prefix));
         code = cli_fail(cli, EXIT_INVALID_INPUT,
                         "prefix %s has keys. Delete with 'quoralctl del --prefix %s' first", quoted,
@@ -88,9 +79,7 @@ static int compact(cli_t *cli, int64_t revision)
     if (cli_call(cli, cli->client, "/etcdserverpb.KV/Compact", &request.base,
                  &etcdserverpb__compaction_response__descriptor, CLEAN_MS, RETRY_NEVER, &answer,
                  &error) != 0) {
-        int code = cli_fail(cli, EXIT_ERROR, "%s", error);
-        free(error);
-        return code;
+        return cli_report(cli, EXIT_ERROR, error);
     }
     protobuf_c_message_free_unpacked(answer, NULL);
     fprintf(cli->out, "Compacted with revision %" PRId64 "\n", revision);
@@ -112,8 +101,7 @@ static int defragment(cli_t *cli, char *endpoint)
         protobuf_c_message_free_unpacked(answer, NULL);
         fprintf(cli->out, "Defragmented %s\n", quoted);
     } else if (client != NULL) {
-        code = cli_fail(cli, EXIT_ERROR, "%s", error);
-        free(error);
+        code = cli_report(cli, EXIT_ERROR, error);
     }
     grpc_client_destroy(&client);
     free(quoted);
@@ -124,7 +112,7 @@ static int defragment(cli_t *cli, char *endpoint)
 static int clean_up(cli_t *cli, const char *prefix)
 {
     Etcdserverpb__DeleteRangeRequest request = ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
-    request.key = first_key(prefix);
+    request.key = kv_prefix_start(prefix);
     request.range_end = kv_prefix_end(prefix);
     ProtobufCMessage *answer = NULL;
     char *error = NULL;
@@ -241,9 +229,8 @@ static int run_perf(cli_t *cli, const strings_t *args)
     code = code == EXIT_DONE ? check_prefix(cli, load.prefix) : code;
     code = code == EXIT_DONE ? run_load(&session, &load, &result) : code;
     code = code == EXIT_DONE ? report_perf(cli, model, &result) : code;
-    int end_code = cli_session_end(&session);
     load_result_deinit(&result);
-    return code != EXIT_DONE ? code : end_code;
+    return cli_session_end(&session, code);
 }
 
 /* ---- check datascale ---- */
@@ -313,8 +300,7 @@ static int run_datascale(cli_t *cli, const strings_t *args)
     code = cli_session_begin(&session, cli, 0);
     code = code == EXIT_DONE ? check_prefix(cli, load.prefix) : code;
     code = code == EXIT_DONE ? measure_memory(&session, &load) : code;
-    int end_code = cli_session_end(&session);
-    return code != EXIT_DONE ? code : end_code;
+    return cli_session_end(&session, code);
 }
 
 /* ---- command definitions ---- */

@@ -8,13 +8,6 @@
 #include "cli/print/screen_text.h"
 #include "cli/service/service.h"
 
-int credentials_report(cli_t *cli, int code, char *error)
-{
-    code = error ? cli_fail(cli, code, "%s", error) : EXIT_DONE;
-    free(error);
-    return code;
-}
-
 /* ---- calls ---- */
 
 static int call(cli_t *cli, const char *path, const ProtobufCMessage *request, retry_t retry,
@@ -33,7 +26,7 @@ static int call(cli_t *cli, const char *path, const ProtobufCMessage *request, r
         (void)fputs("Warning: nothing was revoked; `credentials list` shows the users and IDs\n",
                     cli->err);
     }
-    return credentials_report(cli, EXIT_ERROR, error);
+    return cli_report(cli, EXIT_ERROR, error);
 }
 
 int credentials_fetch(cli_t *cli, Quoral__CredentialListResponse **all_p)

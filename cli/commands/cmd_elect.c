@@ -3,9 +3,11 @@
 #include <string.h>
 
 #include "cli/commands/commands.h"
+#include "cli/kv_requests.h"
 #include "cli/leader.h"
 #include "cli/login.h"
 #include "cli/commands/session.h"
+#include "cli/streams.h"
 #include "etcd/election.pb-c.h"
 
 static const flag_def_t elect_flags[] = {
@@ -15,46 +17,15 @@ static const flag_def_t elect_flags[] = {
 
 enum { TTL_S = 60, RETRY_MS = 500 };
 
-static ProtobufCBinaryData text(char *words)
-{
-    return (ProtobufCBinaryData){strlen(words), (uint8_t *)words};
-}
-
 /* ---- campaigning ---- */
-
-static int lead(cli_session_t *session, const V3electionpb__LeaderKey *leader)
-{
-    int code = cli_session_print_key(session, leader->key, "elect: session expired");
-    while (code == EXIT_DONE && !session->is_interrupted && !cli_session_is_lost(session)) {
-        cli_session_turn(session, -1);
-    }
-    return code == EXIT_DONE && !session->is_interrupted
-               ? cli_fail(session->cli, EXIT_ERROR, "elect: session expired")
-               : code;
-}
 
 static int campaign(cli_session_t *session, const strings_t *args)
 {
-    V3electionpb__CampaignRequest request = V3ELECTIONPB__CAMPAIGN_REQUEST__INIT;
-    request.name = text(args->items[0]);
-    request.value = text(args->items[1]);
-    request.lease = session->renewer.id;
-    cli_session_call_t call = {.path = "/v3electionpb.Election/Campaign",
-                               .request = &request.base,
-                               .answer_type = &v3electionpb__campaign_response__descriptor};
-    int code = EXIT_DONE;
-    switch (cli_session_call(session, &call)) {
-    case SESSION_ANSWERED:
-        code = lead(session, ((const V3electionpb__CampaignResponse *)(void *)call.answer)->leader);
-        protobuf_c_message_free_unpacked(call.answer, NULL);
-        break;
-    case SESSION_INTERRUPTED: code = cli_fail(session->cli, EXIT_ERROR, "context canceled"); break;
-    case SESSION_LOST: code = cli_fail(session->cli, EXIT_ERROR, "elect: session expired"); break;
-    case SESSION_FAILED:
-        code = cli_fail(session->cli, EXIT_ERROR, "%s", call.error);
-        free(call.error);
-        break;
-    }
+    static const char lost[] = "elect: session expired";
+    ProtobufCBinaryData key = {0};
+    int code = cli_session_campaign(session, args->items[0], args->items[1], lost, &key);
+    code = code ? code : cli_session_hold(session, key, lost, lost);
+    free(key.data);
     return code;
 }
 
@@ -96,22 +67,20 @@ static void on_done(void *arg, const grpc_status_t *status)
 static int observe(cli_session_t *session, char *name)
 {
     V3electionpb__LeaderRequest request = V3ELECTIONPB__LEADER_REQUEST__INIT;
-    request.name = text(name);
+    request.name = kv_borrow(slice_str(name));
     elect_observer_t self = {.session = session};
     grpc_stream_t *stream = NULL;
     while (!session->is_interrupted && !self.has_failed && self.code == EXIT_DONE) {
         if (!self.is_open) {
             self.is_open = true;
             leader_seek_for_stream(session->cli->client);
-            stream = grpc_client_start(
-                session->cli->client, &(grpc_stream_cfg_t){.path = "/v3electionpb.Election/Observe",
-                                                           .timeout_ms = GRPC_NO_TIMEOUT,
-                                                           .require_leader = true,
-                                                           .on_message = on_leader,
-                                                           .on_done = on_done,
-                                                           .arg = &self});
-            grpc_stream_send_message(stream, &request.base);
-            grpc_stream_close_send(stream);
+            stream = streams_start(session->cli->client, &request.base,
+                                   (grpc_stream_cfg_t){.path = "/v3electionpb.Election/Observe",
+                                                       .timeout_ms = GRPC_NO_TIMEOUT,
+                                                       .require_leader = true,
+                                                       .on_message = on_leader,
+                                                       .on_done = on_done,
+                                                       .arg = &self});
         }
         cli_session_turn(session, -1);
         if (self.needs_login) {
@@ -148,8 +117,7 @@ static int run_elect(cli_t *cli, const strings_t *args)
     if (code == EXIT_DONE) {
         code = listens ? observe(&session, args->items[0]) : campaign(&session, args);
     }
-    int end_code = cli_session_end(&session);
-    return code != EXIT_DONE ? code : end_code;
+    return cli_session_end(&session, code);
 }
 
 const command_t command_elect = {

@@ -9,6 +9,7 @@
 #include "cli/commands/cluster.h"
 #include "cli/diagnosis.h"
 #include "cli/hints.h"
+#include "cli/streams.h"
 
 static int64_t now_ns(void)
 {
@@ -94,13 +95,6 @@ static void on_alarms_done(void *arg, const grpc_status_t *status)
     finish_probe(probe);
 }
 
-static void on_key(void *arg, const uint8_t *message, size_t size)
-{
-    (void)arg;
-    (void)message;
-    (void)size;
-}
-
 static int64_t time_left_ms(const health_probe_t *probe)
 {
     int64_t left =
@@ -112,14 +106,12 @@ static void start_unary(health_probe_t *probe, const char *path, const ProtobufC
                         void (*on_message)(void *, const uint8_t *, size_t),
                         void (*on_done)(void *, const grpc_status_t *))
 {
-    grpc_stream_t *stream =
-        grpc_client_start(probe->client, &(grpc_stream_cfg_t){.path = path,
-                                                              .timeout_ms = time_left_ms(probe),
-                                                              .on_message = on_message,
-                                                              .on_done = on_done,
-                                                              .arg = probe});
-    grpc_stream_send_message(stream, request);
-    grpc_stream_close_send(stream);
+    streams_start(probe->client, request,
+                  (grpc_stream_cfg_t){.path = path,
+                                      .timeout_ms = time_left_ms(probe),
+                                      .on_message = on_message,
+                                      .on_done = on_done,
+                                      .arg = probe});
 }
 
 static void on_key_done(void *arg, const grpc_status_t *status);
@@ -129,7 +121,7 @@ static void ask_key(health_probe_t *probe)
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
     request.key.data = (uint8_t *)(uintptr_t) "health"; /* only read */
     request.key.len = strlen("health");
-    start_unary(probe, "/etcdserverpb.KV/Range", &request.base, on_key, on_key_done);
+    start_unary(probe, "/etcdserverpb.KV/Range", &request.base, NULL, on_key_done);
 }
 
 static void on_key_done(void *arg, const grpc_status_t *status)
@@ -156,27 +148,21 @@ static void on_key_done(void *arg, const grpc_status_t *status)
 
 static void run_probes(health_run_t *run)
 {
-    struct pollfd *fds = xcalloc(run->n, sizeof *fds);
+    grpc_client_t **busy = xcalloc(run->n, sizeof(grpc_client_t *));
     for (size_t i = 0; i < run->n; i++) {
         run->probes[i].started_ns = now_ns();
         ask_key(&run->probes[i]);
     }
     while (run->results_n < run->n) {
-        int wait = -1;
-        for (size_t i = 0; i < run->n; i++) {
-            grpc_client_t *client = run->probes[i].client;
-            grpc_client_pollfds(client, &fds[i]); /* each has one endpoint */
-            int due = run->probes[i].finished ? -1 : grpc_client_wait_ms(client);
-            wait = due >= 0 && (wait < 0 || due < wait) ? due : wait;
-        }
-        int ready = poll(fds, run->n, wait);
+        size_t busy_n = 0;
         for (size_t i = 0; i < run->n; i++) {
             if (!run->probes[i].finished) {
-                grpc_client_process(run->probes[i].client, ready > 0 ? &fds[i] : NULL);
+                busy[busy_n++] = run->probes[i].client;
             }
         }
+        streams_poll(busy, busy_n, NULL, 0, -1);
     }
-    free(fds);
+    free(busy);
 }
 
 static int run_health(cli_t *cli, const strings_t *args)

@@ -6,12 +6,12 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
-#include <zmq.h>
 
 #include "base/xalloc.h"
 #include "cli/commands/commands.h"
 #include "cli/endpoints.h"
 #include "cli/hints.h"
+#include "cli/pki_files.h"
 #include "net/zmtp/curve_certificate.h"
 #include "net/urls.h"
 
@@ -72,21 +72,6 @@ static char *write_pair(const curve_certificate_t *pair, const char *path)
     return error;
 }
 
-/* ---- keys ---- */
-
-static char *make_pair(curve_certificate_t *pair)
-{
-    char open_text[CURVE_KEY_TEXT + 1] = "";
-    char secret_text[CURVE_KEY_TEXT + 1] = "";
-    bool done = zmq_has("curve") && zmq_curve_keypair(open_text, secret_text) == 0 &&
-                curve_key_decode(slice_str(open_text), pair->public_key) &&
-                curve_key_decode(slice_str(secret_text), pair->secret_key);
-    explicit_bzero(secret_text, sizeof secret_text);
-    pair->has_secret = done;
-    return done ? NULL
-                : xstrdup("cannot generate a key pair: libzmq was built without CURVE support");
-}
-
 /* ---- arguments ---- */
 
 enum { TEXT_MAX = 1024 }; /* of a name or URLs: they stand in one line */
@@ -95,14 +80,9 @@ enum { TEXT_MAX = 1024 }; /* of a name or URLs: they stand in one line */
 static char *tidy_urls(const char *text)
 {
     strings_t list = {0};
-    char *urls = xstrdup("");
     strings_add(&list, text);
     endpoints_normalize(&list);
-    for (size_t i = 0; i < list.n; i++) {
-        char *longer = xasprintf("%s%s%s", urls, i > 0 ? "," : "", list.items[i]);
-        free(urls);
-        urls = longer;
-    }
+    char *urls = strings_join(list.items, list.n, ",");
     strings_deinit(&list);
     return urls;
 }
@@ -151,7 +131,7 @@ static int run_keygen(cli_t *cli, const strings_t *args)
                                 .peer_urls = tidy_urls(urls)};
     char *error = check(cli, pair.name, pair.peer_urls);
     if (!error) {
-        error = make_pair(&pair);
+        error = pki_generate_curve(&pair);
     }
     if (!error) {
         error = write_pair(&pair, path);

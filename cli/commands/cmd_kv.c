@@ -8,6 +8,7 @@
 #include "cli/applied.h"
 #include "cli/commands/commands.h"
 #include "cli/kv_requests.h"
+#include "cli/streams.h"
 
 /* ---- get ---- */
 
@@ -16,8 +17,6 @@ typedef struct range_stream {
     const Etcdserverpb__RangeRequest *request;
     Etcdserverpb__RangeResponse *sum;
     bool malformed;
-    bool done;
-    grpc_status_t status;
 } range_stream_t;
 
 /* Adds a chunk the way protobuf merges messages: lists grow, other fields are taken when set. */
@@ -40,26 +39,20 @@ static void merge_chunk(Etcdserverpb__RangeResponse *sum, Etcdserverpb__RangeRes
     sum->count = chunk->count != 0 ? chunk->count : sum->count;
 }
 
-static void on_chunk(void *arg, const uint8_t *message, size_t size)
+static bool on_chunk(void *arg, const uint8_t *message, size_t size)
 {
     range_stream_t *stream = arg;
     Etcdserverpb__RangeStreamResponse *chunk =
         etcdserverpb__range_stream_response__unpack(NULL, size, message);
     if (chunk == NULL) {
         stream->malformed = true;
-        return;
+        return true;
     }
     if (chunk->range_response != NULL) {
         merge_chunk(stream->sum, chunk->range_response);
     }
     etcdserverpb__range_stream_response__free_unpacked(chunk, NULL);
-}
-
-static void on_stream_done(void *arg, const grpc_status_t *status)
-{
-    range_stream_t *stream = arg;
-    stream->done = true;
-    grpc_status_set(&stream->status, status->code, status->message);
+    return true;
 }
 
 static int run_range_stream(void *arg, grpc_client_t *client, int64_t timeout_ms,
@@ -68,28 +61,16 @@ static int run_range_stream(void *arg, grpc_client_t *client, int64_t timeout_ms
     range_stream_t *stream = arg;
     *stream = (range_stream_t){.request = stream->request, .sum = xmalloc(sizeof *stream->sum)};
     etcdserverpb__range_response__init(stream->sum);
-    grpc_stream_t *call =
-        grpc_client_start(client, &(grpc_stream_cfg_t){.path = "/etcdserverpb.KV/RangeStream",
-                                                       .timeout_ms = timeout_ms,
-                                                       .on_message = on_chunk,
-                                                       .on_done = on_stream_done,
-                                                       .arg = stream});
-    grpc_stream_send_message(call, &stream->request->base);
-    grpc_stream_close_send(call);
-    while (!stream->done) {
-        grpc_client_run(client, -1);
-    }
-    if (stream->malformed && stream->status.code == GRPC_OK) {
-        grpc_status_set(&stream->status, GRPC_INTERNAL,
-                        "grpc: failed to unmarshal the received message");
-    }
-    if (stream->status.code == GRPC_OK) {
-        grpc_status_deinit(&stream->status);
+    int rc = streams_read(client, "/etcdserverpb.KV/RangeStream", &stream->request->base,
+                          timeout_ms, on_chunk, stream, status);
+    if (rc == 0 && !stream->malformed) {
         return 0;
+    }
+    if (rc == 0) {
+        grpc_status_set(status, GRPC_INTERNAL, "grpc: failed to unmarshal the received message");
     }
     etcdserverpb__range_response__free_unpacked(stream->sum, NULL);
     stream->sum = NULL;
-    *status = stream->status;
     return 1;
 }
 
@@ -139,8 +120,7 @@ static int run_get(cli_t *cli, const strings_t *args)
     }
     code = cli_connect(cli);
     if (code == 0 && call_range(cli, request, &answer, &error) != 0) {
-        code = cli_fail(cli, EXIT_ERROR, "%s", error);
-        free(error);
+        code = cli_report(cli, EXIT_ERROR, error);
     } else if (code == 0) {
         code = print_range(cli, answer);
         etcdserverpb__range_response__free_unpacked(answer, NULL);
@@ -187,7 +167,6 @@ static int run_put(cli_t *cli, const strings_t *args)
 {
     Etcdserverpb__PutRequest *request = NULL;
     ProtobufCMessage *answer = NULL;
-    char *error = NULL;
     bool is_waited_for = false;
     int code = kv_put_request(cli, &cli->flags, args, &request);
     if (code != 0) {
@@ -196,12 +175,10 @@ static int run_put(cli_t *cli, const strings_t *args)
     code = applied_read_value(cli, args, &request->value);
     code = code ? code : applied_prepare(cli, &is_waited_for);
     code = code || is_waited_for ? code : cli_connect(cli);
-    if (code == 0 && cli_call(cli, cli->client, "/etcdserverpb.KV/Put", &request->base,
-                              &etcdserverpb__put_response__descriptor, cli_command_timeout_ms(cli),
-                              RETRY_NEVER, &answer, &error) != 0) {
-        code = cli_fail(cli, EXIT_ERROR, "%s", error);
-        free(error);
-    } else if (code == 0) {
+    code = code ? code
+                : cli_ask(cli, "/etcdserverpb.KV/Put", &request->base,
+                          &etcdserverpb__put_response__descriptor, RETRY_NEVER, &answer);
+    if (code == 0) {
         code = tell_put(cli, request, (const Etcdserverpb__PutResponse *)answer, is_waited_for);
         protobuf_c_message_free_unpacked(answer, NULL);
     }
@@ -243,7 +220,6 @@ static int run_del(cli_t *cli, const strings_t *args)
 {
     Etcdserverpb__DeleteRangeRequest *request = NULL;
     ProtobufCMessage *answer = NULL;
-    char *error = NULL;
     bool is_waited_for = false;
     int code = kv_del_request(cli, &cli->flags, args, &request);
     if (code != 0) {
@@ -251,12 +227,10 @@ static int run_del(cli_t *cli, const strings_t *args)
     }
     code = applied_prepare(cli, &is_waited_for);
     code = code || is_waited_for ? code : cli_connect(cli);
-    if (code == 0 && cli_call(cli, cli->client, "/etcdserverpb.KV/DeleteRange", &request->base,
-                              &etcdserverpb__delete_range_response__descriptor,
-                              cli_command_timeout_ms(cli), RETRY_NEVER, &answer, &error) != 0) {
-        code = cli_fail(cli, EXIT_ERROR, "%s", error);
-        free(error);
-    } else if (code == 0) {
+    code = code ? code
+                : cli_ask(cli, "/etcdserverpb.KV/DeleteRange", &request->base,
+                          &etcdserverpb__delete_range_response__descriptor, RETRY_NEVER, &answer);
+    if (code == 0) {
         code = tell_del(cli, request, (const Etcdserverpb__DeleteRangeResponse *)answer,
                         is_waited_for);
         protobuf_c_message_free_unpacked(answer, NULL);
@@ -303,17 +277,12 @@ static int run_compaction(cli_t *cli, const strings_t *args)
         return code;
     }
     request.physical = flags_bool(&cli->flags, "physical");
-    int code = cli_connect(cli);
-    if (code != 0) {
-        return code;
-    }
     ProtobufCMessage *answer = NULL;
-    char *error = NULL;
-    if (cli_call(cli, cli->client, "/etcdserverpb.KV/Compact", &request.base,
-                 &etcdserverpb__compaction_response__descriptor, cli_command_timeout_ms(cli),
-                 RETRY_NEVER, &answer, &error) != 0) {
-        code = cli_fail(cli, EXIT_ERROR, "%s", error);
-        free(error);
+    int code = cli_connect(cli);
+    code = code ? code
+                : cli_ask(cli, "/etcdserverpb.KV/Compact", &request.base,
+                          &etcdserverpb__compaction_response__descriptor, RETRY_NEVER, &answer);
+    if (code != 0) {
         return code;
     }
     protobuf_c_message_free_unpacked(answer, NULL);

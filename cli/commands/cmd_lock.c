@@ -5,7 +5,7 @@
 #include "base/xalloc.h"
 #include "cli/commands/commands.h"
 #include "cli/commands/session.h"
-#include "etcd/election.pb-c.h"
+#include "cli/kv_requests.h"
 #include "etcd/lock.pb-c.h"
 
 static const flag_def_t lock_flags[] = {
@@ -19,16 +19,7 @@ static const flag_def_t lock_flags[] = {
 /* clientv3's default for a session without a TTL. */
 enum { DEFAULT_TTL_S = 60 };
 
-/* Prints why a call got no response, and returns the exit code. */
-static int fail(cli_session_t *session, cli_session_outcome_t outcome, cli_session_call_t *call)
-{
-    int code =
-        outcome == SESSION_INTERRUPTED ? cli_fail(session->cli, EXIT_ERROR, "context canceled")
-        : outcome == SESSION_LOST ? cli_fail(session->cli, EXIT_ERROR, "mutex: session is expired")
-                                  : cli_fail(session->cli, EXIT_ERROR, "%s", call->error);
-    free(call->error);
-    return code;
-}
+static const char lost[] = "mutex: session is expired";
 
 /* ---- holding the lock ---- */
 
@@ -65,21 +56,13 @@ static int run_command(cli_session_t *session, const strings_t *args, ProtobufCB
 static int run_locked(cli_session_t *session, const strings_t *args, ProtobufCBinaryData key,
                       int64_t revision)
 {
-    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    request.key = key;
-    cli_session_call_t call = {.path = "/etcdserverpb.KV/Range",
-                               .request = &request.base,
-                               .answer_type = &etcdserverpb__range_response__descriptor};
-    cli_session_outcome_t outcome = cli_session_call(session, &call);
-    if (outcome != SESSION_ANSWERED) {
-        return fail(session, outcome, &call);
+    Etcdserverpb__RangeResponse *range = NULL;
+    int code = cli_session_get(session, key, lost, &range);
+    if (code == EXIT_DONE) {
+        code = run_command(session, args, key, revision ? revision : range->header->revision,
+                           range->kvs[0]->create_revision);
     }
-    const Etcdserverpb__RangeResponse *range = (const void *)call.answer;
-    int code = range->n_kvs == 0
-                   ? fail(session, SESSION_LOST, &call)
-                   : run_command(session, args, key, revision ? revision : range->header->revision,
-                                 range->kvs[0]->create_revision);
-    protobuf_c_message_free_unpacked(call.answer, NULL);
+    etcdserverpb__range_response__free_unpacked(range, NULL);
     return code;
 }
 
@@ -89,57 +72,32 @@ static int hold(cli_session_t *session, const strings_t *args, ProtobufCBinaryDa
     if (args->n > 1) {
         return run_locked(session, args, key, revision);
     }
-    int code = cli_session_print_key(session, key, "lock lost on init");
-    while (code == EXIT_DONE && !session->is_interrupted && !cli_session_is_lost(session)) {
-        cli_session_turn(session, -1);
-    }
-    return code == EXIT_DONE && !session->is_interrupted
-               ? cli_fail(session->cli, EXIT_ERROR, "session expired")
-               : code;
+    return cli_session_hold(session, key, "lock lost on init", "session expired");
 }
 
 /* ---- acquiring the lock ---- */
 
-static ProtobufCBinaryData binary(const char *text)
-{
-    return (ProtobufCBinaryData){strlen(text), (uint8_t *)(uintptr_t)text};
-}
-
 static int lock_and_hold(cli_session_t *session, const strings_t *args)
 {
     V3lockpb__LockRequest request = V3LOCKPB__LOCK_REQUEST__INIT;
-    request.name = binary(args->items[0]);
+    request.name = kv_borrow(slice_str(args->items[0]));
     request.lease = session->renewer.id;
-    cli_session_call_t call = {.path = "/v3lockpb.Lock/Lock",
-                               .request = &request.base,
-                               .answer_type = &v3lockpb__lock_response__descriptor};
-    cli_session_outcome_t outcome = cli_session_call(session, &call);
-    if (outcome != SESSION_ANSWERED) {
-        return fail(session, outcome, &call);
-    }
-    const V3lockpb__LockResponse *lock = (const void *)call.answer;
-    int code = hold(session, args, lock->key, lock->header->revision);
-    protobuf_c_message_free_unpacked(call.answer, NULL);
+    ProtobufCMessage *answer = NULL;
+    int code = cli_session_call(session, "/v3lockpb.Lock/Lock", &request.base,
+                                &v3lockpb__lock_response__descriptor, lost, &answer);
+    const V3lockpb__LockResponse *lock = (const void *)answer;
+    code = code ? code : hold(session, args, lock->key, lock->header->revision);
+    protobuf_c_message_free_unpacked(answer, NULL);
     return code;
 }
 
 /* The Lock service cannot set a value, so this uses Campaign, which shares the lock's wait queue. */
 static int lock_with_value(cli_session_t *session, const strings_t *args, const char *value)
 {
-    V3electionpb__CampaignRequest request = V3ELECTIONPB__CAMPAIGN_REQUEST__INIT;
-    request.name = binary(args->items[0]);
-    request.value = binary(value);
-    request.lease = session->renewer.id;
-    cli_session_call_t call = {.path = "/v3electionpb.Election/Campaign",
-                               .request = &request.base,
-                               .answer_type = &v3electionpb__campaign_response__descriptor};
-    cli_session_outcome_t outcome = cli_session_call(session, &call);
-    if (outcome != SESSION_ANSWERED) {
-        return fail(session, outcome, &call);
-    }
-    int code = hold(session, args,
-                    ((const V3electionpb__CampaignResponse *)(void *)call.answer)->leader->key, 0);
-    protobuf_c_message_free_unpacked(call.answer, NULL);
+    ProtobufCBinaryData key = {0};
+    int code = cli_session_campaign(session, args->items[0], value, lost, &key);
+    code = code ? code : hold(session, args, key, 0);
+    free(key.data);
     return code;
 }
 
@@ -159,8 +117,7 @@ static int run_lock(cli_t *cli, const strings_t *args)
     if (code == EXIT_DONE) {
         code = value[0] ? lock_with_value(&session, args, value) : lock_and_hold(&session, args);
     }
-    int end_code = cli_session_end(&session);
-    return code != EXIT_DONE ? code : end_code;
+    return cli_session_end(&session, code);
 }
 
 const command_t command_lock = {

@@ -7,6 +7,7 @@
 #include "cli/kv_requests.h"
 #include "cli/login.h"
 #include "cli/commands/mirror.h"
+#include "cli/streams.h"
 #include "cli/tls_flags.h"
 #include "cli/commands/watch_feed.h"
 
@@ -91,7 +92,7 @@ static int follow(make_mirror_t *self)
     cli_t *cli = self->mirror.cli;
     const char *prefix = self->mirror.prefix;
     watch_feed_t *feed = watch_feed_new(cli);
-    watcher_cfg_t cfg = {.key = prefix[0] ? kv_bytes(prefix, strlen(prefix)) : kv_bytes("", 1),
+    watcher_cfg_t cfg = {.key = kv_prefix_start(prefix),
                          .range_end = kv_prefix_end(prefix),
                          .revision = self->revision + 1,
                          .on_view = on_view,
@@ -99,9 +100,8 @@ static int follow(make_mirror_t *self)
     const watcher_t *watcher = watch_feed_add(feed, &cfg);
     while (self->code == EXIT_DONE && !watcher_ended(watcher)) {
         int64_t wait_ms = self->count_at_ms - cli_now_ms();
-        int64_t reopen_ms = watch_feed_wait_ms(feed);
         wait_ms = wait_ms < 0 ? 0 : wait_ms;
-        grpc_client_run(cli->client, reopen_ms >= 0 && reopen_ms < wait_ms ? reopen_ms : wait_ms);
+        grpc_client_run(cli->client, streams_sooner(wait_ms, watch_feed_wait_ms(feed)));
         watch_feed_tick(feed);
         print_count(self);
     }

@@ -77,9 +77,7 @@ static int check_urls(cli_t *cli, const strings_t *urls)
         char *error = url_check(urls->items[i]);
         if (error != NULL) {
             hint_scheme(cli->err, urls->items[i]);
-            int code = cli_fail(cli, EXIT_ERROR, "%s", error);
-            free(error);
-            return code;
+            return cli_report(cli, EXIT_ERROR, error);
         }
     }
     return 0;
@@ -99,9 +97,7 @@ static int call(cli_t *cli, const char *path, const ProtobufCMessage *request,
     if (strcmp(error, api_error_text(API_UNHEALTHY)) == 0) {
         hint_unhealthy(cli->err);
     }
-    int code = cli_fail(cli, EXIT_ERROR, "%s", error);
-    free(error);
-    return code;
+    return cli_report(cli, EXIT_ERROR, error);
 }
 
 /* Asks for a change of a member and prints the answer. */
@@ -136,9 +132,7 @@ static int bad_names(cli_t *cli, const strings_t *args)
         }
     }
     fclose(out);
-    int code = cli_fail(cli, EXIT_BAD_ARGS, "%s", text);
-    free(text);
-    return code;
+    return cli_report(cli, EXIT_BAD_ARGS, text);
 }
 
 static void print_variable(FILE *out, const char *name, const char *value)
@@ -298,9 +292,7 @@ static int run_list(cli_t *cli, const strings_t *args)
         return code;
     }
     if (cluster_fetch_members(cli, serializable, &answer, &error) != 0) {
-        code = cli_fail(cli, EXIT_ERROR, "%s", error);
-        free(error);
-        return code;
+        return cli_report(cli, EXIT_ERROR, error);
     }
     code = PRINT(&cli->printer, members, answer);
     etcdserverpb__member_list_response__free_unpacked(answer, NULL);

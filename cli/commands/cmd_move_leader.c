@@ -17,9 +17,7 @@ static int call(cli_t *cli, grpc_client_t *client, const char *path,
                  answer_p, &error) == 0) {
         return 0;
     }
-    int code = cli_fail(cli, EXIT_ERROR, "%s", error);
-    free(error);
-    return code;
+    return cli_report(cli, EXIT_ERROR, error);
 }
 
 /* Whether the server behind `client` is the leader; then *id_p is its id. 0 or an exit code. */
@@ -42,13 +40,7 @@ static int is_leader(cli_t *cli, grpc_client_t *client, int64_t deadline_ms, boo
 
 static int no_leader(cli_t *cli, const strings_t *endpoints)
 {
-    char *text = NULL;
-    size_t size = 0;
-    FILE *out = open_memstream(&text, &size);
-    for (size_t i = 0; i < endpoints->n; i++) {
-        fprintf(out, "%s%s", i > 0 ? " " : "", endpoints->items[i]);
-    }
-    fclose(out);
+    char *text = strings_join(endpoints->items, endpoints->n, " ");
     int code = cli_fail(cli, EXIT_BAD_ARGS, "no leader endpoint given at [%s]", text);
     free(text);
     return code;

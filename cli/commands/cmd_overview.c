@@ -252,19 +252,14 @@ static int run(cli_t *cli, const strings_t *args)
     if (args->n) {
         return cli_fail(cli, EXIT_BAD_ARGS, "endpoint overview command accepts no arguments");
     }
-    int code = cli_connect(cli);
-    code = code == EXIT_DONE ? service_check_format(cli) : code;
-    if (code != EXIT_DONE) {
-        return code;
-    }
     Quoral__OverviewRequest request = QUORAL__OVERVIEW_REQUEST__INIT;
     ProtobufCMessage *answer = NULL;
-    char *error = NULL;
-    if (cli_call(cli, cli->client, "/quoral.Native/Overview", &request.base,
-                 &quoral__overview_response__descriptor, cli_command_timeout_ms(cli),
-                 RETRY_LEADERLESS, &answer, &error) != 0) {
-        code = cli_fail(cli, EXIT_ERROR, "%s", error);
-        free(error);
+    int code = cli_connect(cli);
+    code = code ? code : service_check_format(cli);
+    code = code ? code
+                : cli_ask(cli, "/quoral.Native/Overview", &request.base,
+                          &quoral__overview_response__descriptor, RETRY_LEADERLESS, &answer);
+    if (code != EXIT_DONE) {
         return code;
     }
     if (cli->printer.ops == &printer_json) {

@@ -45,12 +45,9 @@ static int list_leases(key_restore_t *self)
     cli_t *cli = self->cli;
     Etcdserverpb__LeaseLeasesRequest request = ETCDSERVERPB__LEASE_LEASES_REQUEST__INIT;
     ProtobufCMessage *answer = NULL;
-    char *error = NULL;
-    if (cli_call(cli, cli->client, "/etcdserverpb.Lease/LeaseLeases", &request.base,
-                 &etcdserverpb__lease_leases_response__descriptor, cli_command_timeout_ms(cli),
-                 RETRY_REPEATABLE, &answer, &error) != 0) {
-        int code = cli_fail(cli, EXIT_ERROR, "%s", error);
-        free(error);
+    int code = cli_ask(cli, "/etcdserverpb.Lease/LeaseLeases", &request.base,
+                       &etcdserverpb__lease_leases_response__descriptor, RETRY_REPEATABLE, &answer);
+    if (code != EXIT_DONE) {
         return code;
     }
     const Etcdserverpb__LeaseLeasesResponse *leases = (void *)answer;
@@ -72,11 +69,6 @@ static bool is_alive(const key_restore_t *self, int64_t lease)
 
 /* ---- computing the changes ---- */
 
-static ProtobufCBinaryData copy(ProtobufCBinaryData bytes)
-{
-    return (ProtobufCBinaryData){.len = bytes.len, .data = xmemdup(bytes.data, bytes.len)};
-}
-
 /* Prints a change and adds it to the request. Changes beyond the size limit are only printed and counted. */
 static void change(key_restore_t *self, const Mvccpb__KeyValue *key, bool is_deleted)
 {
@@ -86,31 +78,14 @@ static void change(key_restore_t *self, const Mvccpb__KeyValue *key, bool is_del
     self->deleted += is_deleted;
     self->put += !is_deleted;
     self->bytes += CHANGE_BYTES + key->key.len + (is_deleted ? 0 : key->value.len);
-    if (self->bytes > LIMIT_RESTORE_BYTES) {
-        return;
+    if (self->bytes <= LIMIT_RESTORE_BYTES) {
+        restore_call_add(&self->request, &self->capacity, key->key, is_deleted ? NULL : key);
     }
-    Quoral__RestoredKey *item = xmalloc(sizeof *item);
-    quoral__restored_key__init(item);
-    item->key = copy(key->key);
-    item->is_deleted = is_deleted;
-    if (!is_deleted) {
-        item->value = copy(key->value);
-        item->lease = key->lease;
-    }
-    Quoral__RestoreRequest *request = &self->request;
-    request->changes = xgrow(request->changes, &self->capacity, request->n_changes + 1,
-                             sizeof(Quoral__RestoredKey *));
-    request->changes[request->n_changes++] = item;
-}
-
-static slice_t slice_of(ProtobufCBinaryData bytes)
-{
-    return slice(bytes.data, bytes.len);
 }
 
 static bool is_same(const Mvccpb__KeyValue *a, const Mvccpb__KeyValue *b)
 {
-    return a->lease == b->lease && slice_equal(slice_of(a->value), slice_of(b->value));
+    return a->lease == b->lease && slice_equal(kv_slice(a->value), kv_slice(b->value));
 }
 
 /* Restores a key, unless its lease no longer exists. In that case the key is left in its current state. */
@@ -137,7 +112,7 @@ static int compare(key_restore_t *self, key_pages_t *now, key_pages_t *then)
         }
         int order = present == NULL  ? 1
                     : wanted == NULL ? -1
-                                     : slice_compare(slice_of(present->key), slice_of(wanted->key));
+                                     : slice_compare(kv_slice(present->key), kv_slice(wanted->key));
         if (order < 0) {
             change(self, present, true);
         } else if (order == 0 && is_same(present, wanted)) {
@@ -198,29 +173,6 @@ static int plan_from_backup(key_restore_t *self, const char *prefix, const char 
 
 /* ---- the command ---- */
 
-static int restore(key_restore_t *self)
-{
-    int64_t revision = 0;
-    char *error = NULL;
-    if (restore_call(self->cli, &self->request, &revision, &error)) {
-        int code = cli_fail(self->cli, EXIT_ERROR, "%s", error);
-        free(error);
-        return code;
-    }
-    fprintf(self->cli->out, "restored in revision %" PRId64 "\n", revision);
-    return EXIT_DONE;
-}
-
-static void deinit(key_restore_t *self)
-{
-    for (size_t i = 0; i < self->request.n_changes; i++) {
-        quoral__restored_key__free_unpacked(self->request.changes[i], NULL);
-    }
-    free(self->request.changes);
-    free(self->request.prefix.data);
-    free(self->leases);
-}
-
 static int run_restore(cli_t *cli, const strings_t *args)
 {
     const char *prefix = flags_string(&cli->flags, "prefix");
@@ -245,9 +197,10 @@ static int run_restore(cli_t *cli, const strings_t *args)
                         "narrower prefixes one at a time",
                         run.bytes >> 20, LIMIT_RESTORE_BYTES >> 20);
     } else if (code == EXIT_DONE && run.request.n_changes && !flags_bool(&cli->flags, "dry-run")) {
-        code = restore(&run);
+        code = restore_call(cli, &run.request, "restored");
     }
-    deinit(&run);
+    restore_call_deinit(&run.request);
+    free(run.leases);
     return code;
 }
 

@@ -13,6 +13,7 @@
 #include "base/xalloc.h"
 #include "cli/commands/cluster.h"
 #include "cli/commands/commands.h"
+#include "cli/streams.h"
 #include "messages/field_numbers.h"
 
 enum { HASH_BYTES = 32, BLOCK_BYTES = 512, FILE_MODE = 0600 };
@@ -27,8 +28,7 @@ typedef struct {
     int fd;
     bool is_own_file;      /* not the standard output, whose offset is unknown */
     uint64_t written_back; /* writeback has been started up to this offset */
-    bool is_done;
-    char *error; /* the first error, or NULL */
+    char *error;           /* the first error, or NULL */
     char *version;
     uint64_t bytes;     /* hashed and written */
     buf_t pending;      /* received after those */
@@ -133,38 +133,18 @@ static void add_blob(save_t *self, slice_t blob)
 }
 
 /* Reads the fields in place, because unpacking would copy the blob. */
-static void on_message(void *arg, const uint8_t *message, size_t size)
+static bool on_message(void *arg, const uint8_t *message, size_t size)
 {
     save_t *self = arg;
-    slice_t rest = slice(message, size);
-    slice_t blob = slice_str("");
-    slice_t version = slice_str("");
-    wire_field_t field;
-    int rc;
-    while ((rc = wire_next(&rest, &field)) == 0) {
-        if (field.type == WIRE_LEN && field.number == PB_SNAPSHOT_RESPONSE_BLOB) {
-            blob = field.data;
-        } else if (field.type == WIRE_LEN && field.number == PB_SNAPSHOT_RESPONSE_VERSION) {
-            version = field.data;
-        }
+    slice_t response = slice(message, size);
+    if (!wire_is_valid(response)) {
+        self->error = xstrdup("the server's response is malformed");
+        return false;
     }
-    if (rc != WIRE_END || self->error) {
-        self->error = self->error ? self->error : xstrdup("the server's response is malformed");
-        return;
-    }
+    slice_t version = wire_get_bytes(response, PB_SNAPSHOT_RESPONSE_VERSION);
     self->version = self->version ? self->version : xstrndup(version.data, version.len);
-    add_blob(self, blob);
-}
-
-static void on_done(void *arg, const grpc_status_t *status)
-{
-    save_t *self = arg;
-    char name[GRPC_CODE_NAME_BYTES];
-    self->is_done = true;
-    if (status->code != GRPC_OK && !self->error) {
-        self->error = xasprintf("rpc error: code = %s desc = %s",
-                                grpc_code_name(status->code, name), status->message);
-    }
+    add_blob(self, wire_get_bytes(response, PB_SNAPSHOT_RESPONSE_BLOB));
+    return !self->error;
 }
 
 /* Verifies the trailing hash. etcdctl does not, but a file that was corrupted in transit is useless as a backup. */
@@ -188,24 +168,17 @@ static void receive(save_t *self, cli_t *cli)
 {
     Etcdserverpb__SnapshotRequest request = ETCDSERVERPB__SNAPSHOT_REQUEST__INIT;
     bool is_limited = flags_changed(&cli->flags, "command-timeout");
-    grpc_stream_t *stream = grpc_client_start(
-        cli->client, &(grpc_stream_cfg_t){.path = "/etcdserverpb.Maintenance/Snapshot",
-                                          .timeout_ms = is_limited ? cli_command_timeout_ms(cli)
-                                                                   : GRPC_UNTIL_REFUSED,
-                                          .on_message = on_message,
-                                          .on_done = on_done,
-                                          .arg = self});
-    grpc_stream_send_message(stream, &request.base);
-    grpc_stream_close_send(stream);
+    grpc_status_t status = {0};
     self->digest = EVP_MD_CTX_new();
     if (!self->digest || !EVP_DigestInit_ex(self->digest, EVP_sha256(), NULL)) {
         self->error = xstrdup("SHA-256 is not available");
-    }
-    while (!self->is_done && !self->error) {
-        grpc_client_run(cli->client, -1);
-    }
-    if (!self->is_done) {
-        grpc_stream_cancel(stream);
+    } else if (streams_read(cli->client, "/etcdserverpb.Maintenance/Snapshot", &request.base,
+                            is_limited ? cli_command_timeout_ms(cli) : GRPC_UNTIL_REFUSED,
+                            on_message, self, &status) != 0) {
+        char name[GRPC_CODE_NAME_BYTES];
+        self->error = xasprintf("rpc error: code = %s desc = %s", grpc_code_name(status.code, name),
+                                status.message);
+        grpc_status_deinit(&status);
     }
     write_pending(self);
     buf_deinit(&self->pending);
@@ -262,18 +235,6 @@ static void save_file(save_t *self, cli_t *cli, const char *path)
 
 /* ---- the command ---- */
 
-static char *join(const strings_t *items)
-{
-    char *text = NULL;
-    size_t size = 0;
-    FILE *out = open_memstream(&text, &size);
-    for (size_t i = 0; i < items->n; i++) {
-        fprintf(out, "%s%s", i ? " " : "", items->items[i]);
-    }
-    fclose(out);
-    return text;
-}
-
 /* Directs the next call to a member that has just served a linearizable read, so that the backup is current. */
 static int choose_member(cli_t *cli)
 {
@@ -307,7 +268,7 @@ static int run_save(cli_t *cli, const strings_t *args)
     }
     const strings_t *endpoints = flags_strings(&cli->flags, "endpoints");
     if (endpoints->n != 1 && !cli->has_default_endpoints) {
-        char *all = join(endpoints);
+        char *all = strings_join(endpoints->items, endpoints->n, " ");
         code = cli_fail(cli, EXIT_INTERRUPTED,
                         "snapshot must be requested to one selected node, not multiple [%s]", all);
         free(all);

@@ -90,8 +90,7 @@ static int read_compares(cli_t *cli, Etcdserverpb__TxnRequest *txn)
         free(line);
         if (error != NULL) {
             hint_comparison(cli->err);
-            code = cli_fail(cli, EXIT_INVALID_INPUT, "%s", error);
-            free(error);
+            code = cli_report(cli, EXIT_INVALID_INPUT, error);
             etcdserverpb__compare__free_unpacked(compare, NULL);
             return code;
         }
@@ -235,9 +234,7 @@ static int commit(cli_t *cli, const Etcdserverpb__TxnRequest *txn, bool is_waite
     if (cli_call(cli, cli->client, "/etcdserverpb.KV/Txn", &txn->base,
                  &etcdserverpb__txn_response__descriptor,
                  typed ? GRPC_NO_TIMEOUT : GRPC_UNTIL_REFUSED, RETRY_NEVER, &answer, &error) != 0) {
-        int code = cli_fail(cli, EXIT_ERROR, "%s", error);
-        free(error);
-        return code;
+        return cli_report(cli, EXIT_ERROR, error);
     }
     int code = PRINT(&cli->printer, txn, (const Etcdserverpb__TxnResponse *)answer);
     if (code == EXIT_DONE && is_waited_for) {

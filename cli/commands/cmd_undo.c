@@ -31,25 +31,15 @@ typedef struct {
     int64_t changed_in; /* revision of that change */
 } undo_t;
 
-static slice_t slice_of(ProtobufCBinaryData bytes)
-{
-    return slice(bytes.data, bytes.len);
-}
-
 static Quoral__RestoredKey *find(const undo_t *self, slice_t key)
 {
     uint64_t hash = hash_slice(key);
     size_t cursor = 0;
     Quoral__RestoredKey *item = NULL;
     while ((item = table_next(&self->keys, hash, &cursor)) &&
-           !slice_equal(slice_of(item->key), key)) {
+           !slice_equal(kv_slice(item->key), key)) {
     }
     return item;
-}
-
-static ProtobufCBinaryData copy(ProtobufCBinaryData bytes)
-{
-    return (ProtobufCBinaryData){.len = bytes.len, .data = xmemdup(bytes.data, bytes.len)};
 }
 
 /* Records how to revert a change. Every change of a key within a revision carries its state before that revision. */
@@ -58,32 +48,21 @@ static void on_undone(void *context, const Quoral__PositionedEvent *change)
     undo_t *self = context;
     const Mvccpb__KeyValue *key = change->event->kv;
     const Mvccpb__KeyValue *before = change->event->prev_kv;
-    if (change->position->revision != self->revision || find(self, slice_of(key->key))) {
+    if (change->position->revision != self->revision || find(self, kv_slice(key->key))) {
         return;
     }
     self->has_unknown = self->has_unknown ||
                         (!before && (change->event->type == MVCCPB__EVENT__EVENT_TYPE__DELETE ||
                                      key->create_revision != self->revision));
-    Quoral__RestoredKey *item = xmalloc(sizeof *item);
-    quoral__restored_key__init(item);
-    item->key = copy(key->key);
-    item->is_deleted = !before;
-    if (before) {
-        item->value = copy(before->value);
-        item->lease = before->lease;
-    }
-    Quoral__RestoreRequest *request = &self->request;
-    request->changes = xgrow(request->changes, &self->capacity, request->n_changes + 1,
-                             sizeof(Quoral__RestoredKey *));
-    request->changes[request->n_changes++] = item;
-    table_add(&self->keys, hash_slice(slice_of(item->key)), item);
+    Quoral__RestoredKey *item = restore_call_add(&self->request, &self->capacity, key->key, before);
+    table_add(&self->keys, hash_slice(kv_slice(item->key)), item);
 }
 
 static void on_later(void *context, const Quoral__PositionedEvent *change)
 {
     undo_t *self = context;
     const Mvccpb__KeyValue *key = change->event->kv;
-    if (!self->changed && find(self, slice_of(key->key))) {
+    if (!self->changed && find(self, kv_slice(key->key))) {
         self->changed = go_quoted(key->key.data, key->key.len);
         self->changed_in = change->position->revision;
     }
@@ -93,14 +72,14 @@ static int by_key(const void *a, const void *b)
 {
     const Quoral__RestoredKey *const *left = a;
     const Quoral__RestoredKey *const *right = b;
-    return slice_compare(slice_of((*left)->key), slice_of((*right)->key));
+    return slice_compare(kv_slice((*left)->key), kv_slice((*right)->key));
 }
 
 /* Returns the common prefix of the sorted keys, cut at the first zero byte. The caller frees it. */
 static char *common_prefix(const Quoral__RestoreRequest *request)
 {
-    slice_t first = slice_of(request->changes[0]->key);
-    slice_t last = slice_of(request->changes[request->n_changes - 1]->key);
+    slice_t first = kv_slice(request->changes[0]->key);
+    slice_t last = kv_slice(request->changes[request->n_changes - 1]->key);
     size_t len = 0;
     while (len < first.len && len < last.len && first.data[len] == last.data[len] &&
            first.data[len] != 0) {
@@ -194,15 +173,7 @@ static int revert(undo_t *self, const char *prefix)
     if (code != EXIT_DONE || flags_bool(&self->cli->flags, "dry-run")) {
         return code;
     }
-    char *error = NULL;
-    int64_t revision = 0;
-    if (restore_call(self->cli, &self->request, &revision, &error)) {
-        code = cli_fail(self->cli, EXIT_ERROR, "%s", error);
-        free(error);
-        return code;
-    }
-    fprintf(self->cli->out, "undone in revision %" PRId64 "\n", revision);
-    return EXIT_DONE;
+    return restore_call(self->cli, &self->request, "undone");
 }
 
 static int undo(undo_t *self)
@@ -234,11 +205,7 @@ static int run_undo(cli_t *cli, const strings_t *args)
     }
     undo_t self = {.cli = cli, .revision = revision, .request = QUORAL__RESTORE_REQUEST__INIT};
     code = undo(&self);
-    for (size_t i = 0; i < self.request.n_changes; i++) {
-        quoral__restored_key__free_unpacked(self.request.changes[i], NULL);
-    }
-    free(self.request.changes);
-    free(self.request.prefix.data);
+    restore_call_deinit(&self.request);
     free(self.changed);
     table_deinit(&self.keys);
     return code;

@@ -2,18 +2,13 @@
 #include <inttypes.h>
 #include <native.pb-c.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/go_value.h"
 #include "cli/commands/cluster.h"
 #include "cli/print/json.h"
 #include "cli/service/service.h"
 #include "messages/limits.h"
-
-typedef struct {
-    Quoral__VotersRequest request;
-    Quoral__VotersResponse *response;
-    grpc_code_t code; /* of the last attempt */
-} voters_call_t;
 
 /* ---- output ---- */
 
@@ -64,36 +59,20 @@ static void print_json(FILE *out, const Quoral__VotersResponse *counts)
 
 /* ---- the call ---- */
 
-static int attempt_call(void *arg, grpc_client_t *client, int64_t timeout_ms, grpc_status_t *status)
+/* A `target` of 0 changes nothing. Returns 0, or an exit code after printing the error. */
+static int fetch(cli_t *cli, uint32_t target, ProtobufCMessage **response_p)
 {
-    voters_call_t *self = arg;
-    ProtobufCMessage *response = NULL;
-    if (grpc_client_call(client, "/quoral.Native/Voters", &self->request.base,
-                         &quoral__voters_response__descriptor, timeout_ms, &response,
-                         status) != 0) {
-        self->code = status->code;
-        return 1;
-    }
-    self->response = (Quoral__VotersResponse *)response;
-    return 0;
-}
-
-/* Sets self->response. Returns 0, or an exit code after printing the error. */
-static int fetch(cli_t *cli, voters_call_t *self)
-{
-    cli_call_t call = {attempt_call, self, cli_command_timeout_ms(cli),
-                       self->request.target ? RETRY_NEVER : RETRY_REPEATABLE};
+    Quoral__VotersRequest request = QUORAL__VOTERS_REQUEST__INIT;
     char *error = NULL;
-    if (cli_repeat(cli, cli->client, &call, &error) == 0) {
-        return EXIT_DONE;
-    }
-    if (self->code == GRPC_UNIMPLEMENTED) {
+    request.target = target;
+    int rc = cli_call(cli, cli->client, "/quoral.Native/Voters", &request.base,
+                      &quoral__voters_response__descriptor, cli_command_timeout_ms(cli),
+                      target ? RETRY_NEVER : RETRY_REPEATABLE, response_p, &error);
+    if (rc != 0 && strstr(error, "code = Unimplemented")) {
         (void)fputs("Warning: member voters needs a server that runs Quoral 0.10.0 or later\n",
                     cli->err);
     }
-    int code = cli_fail(cli, EXIT_ERROR, "%s", error);
-    free(error);
-    return code;
+    return cli_report(cli, EXIT_ERROR, error);
 }
 
 /* ---- the command ---- */
@@ -115,15 +94,15 @@ static int parse_target(cli_t *cli, const strings_t *args, uint32_t *target)
 
 static int run(cli_t *cli, const strings_t *args)
 {
-    voters_call_t call = {.request = QUORAL__VOTERS_REQUEST__INIT};
-    int code = parse_target(cli, args, &call.request.target);
+    uint32_t target = 0;
+    ProtobufCMessage *response = NULL;
+    int code = parse_target(cli, args, &target);
     code = code == EXIT_DONE ? cli_connect(cli) : code;
     code = code == EXIT_DONE ? service_check_format(cli) : code;
-    code = code == EXIT_DONE ? fetch(cli, &call) : code;
+    code = code == EXIT_DONE ? fetch(cli, target, &response) : code;
     if (code != EXIT_DONE) {
         return code;
     }
-    uint32_t target = call.request.target;
     if (target && target % 2 == 0) {
         (void)fprintf(cli->err,
                       "Warning: %" PRIu32 " voters tolerate no more failures than %" PRIu32
@@ -131,11 +110,11 @@ static int run(cli_t *cli, const strings_t *args)
                       target, target - 1);
     }
     if (cli->printer.ops == &printer_json) {
-        print_json(cli->out, call.response);
+        print_json(cli->out, (const Quoral__VotersResponse *)response);
     } else {
-        print_text(cli->out, call.response);
+        print_text(cli->out, (const Quoral__VotersResponse *)response);
     }
-    quoral__voters_response__free_unpacked(call.response, NULL);
+    protobuf_c_message_free_unpacked(response, NULL);
     return printer_flush(&cli->printer);
 }
 

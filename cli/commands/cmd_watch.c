@@ -3,6 +3,7 @@
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/queue.h>
 #include <unistd.h>
 
 #include "base/xalloc.h"
@@ -14,6 +15,7 @@
 #include "cli/diagnosis.h"
 #include "cli/commands/watch_feed.h"
 #include "cli/commands/words.h"
+#include "cli/streams.h"
 
 static const char bad_number[] = "bad number of arguments";
 static const char bad_conflict[] = "bad number of arguments (found conflicting environment key)";
@@ -73,12 +75,13 @@ static const char *split_words(const strings_t *args, bool separator, size_t exe
 typedef struct watch_run {
     cli_t *cli;
     watch_feed_t *stream;
+    SLIST_HEAD(, watch_output) outputs;
     int code; /* not 0: stop */
 } watch_run_t;
 
 /* The arg of a watcher. */
 typedef struct watch_output {
-    struct watch_output *next;
+    SLIST_ENTRY(watch_output) link;
     watch_run_t *run;
     strings_t exec;
 } watch_output_t;
@@ -115,7 +118,7 @@ static void on_view(void *arg, const watch_view_t *view, const char *error)
 
 /* NULL, or why there can be no such watch. */
 static const char *start_watch(watch_run_t *run, const flags_t *flags, watch_words_t *words,
-                               watch_output_t **outputs, watcher_t **watcher_p)
+                               watcher_t **watcher_p)
 {
     bool prefix = flags_bool(flags, "prefix");
     if (words->keys.n < 1) {
@@ -141,8 +144,7 @@ static const char *start_watch(watch_run_t *run, const flags_t *flags, watch_wor
     output->run = run;
     output->exec = words->exec;
     words->exec = (strings_t){0};
-    output->next = *outputs;
-    *outputs = output;
+    SLIST_INSERT_HEAD(&run->outputs, output, link);
     cfg.arg = output;
     *watcher_p = watch_feed_add(run->stream, &cfg);
     return NULL;
@@ -175,7 +177,7 @@ static bool find_separator(const cli_t *cli, size_t *words_n_p, size_t *exec_n_p
     return false;
 }
 
-static int watch_once(watch_run_t *run, const strings_t *args, watch_output_t **outputs)
+static int watch_once(watch_run_t *run, const strings_t *args)
 {
     cli_t *cli = run->cli;
     watch_words_t words = {0};
@@ -190,7 +192,7 @@ static int watch_once(watch_run_t *run, const strings_t *args, watch_output_t **
     int code = error != NULL ? cli_fail(cli, EXIT_BAD_ARGS, "%s", error) : cli_connect(cli);
     if (code == 0) {
         run->stream = watch_feed_new(cli);
-        error = start_watch(run, &cli->flags, &words, outputs, &watcher);
+        error = start_watch(run, &cli->flags, &words, &watcher);
         if (error != NULL) {
             code = cli_fail(cli, EXIT_BAD_ARGS, "%s", error);
         }
@@ -237,8 +239,7 @@ static char *parse_line(cli_t *cli, strings_t *line_words, flags_t *flags, watch
     return error;
 }
 
-static void on_watch_line(watch_run_t *run, const char *line, strings_t *line_words,
-                          watch_output_t **outputs)
+static void on_watch_line(watch_run_t *run, const char *line, strings_t *line_words)
 {
     cli_t *cli = run->cli;
     flags_t flags = {0};
@@ -246,10 +247,9 @@ static void on_watch_line(watch_run_t *run, const char *line, strings_t *line_wo
     watcher_t *watcher = NULL;
     char *error = parse_line(cli, line_words, &flags, &words);
     if (error != NULL) {
-        run->code = cli_fail(cli, EXIT_BAD_ARGS, "%s", error);
-        free(error);
+        run->code = cli_report(cli, EXIT_BAD_ARGS, error);
     } else {
-        const char *reason = start_watch(run, &flags, &words, outputs, &watcher);
+        const char *reason = start_watch(run, &flags, &words, &watcher);
         if (reason != NULL) {
             fprintf(cli->err, "Invalid command %s (%s)\n", line, reason);
         }
@@ -262,7 +262,7 @@ static void on_watch_line(watch_run_t *run, const char *line, strings_t *line_wo
     watch_words_deinit(&words);
 }
 
-static void on_line(watch_run_t *run, const char *line, watch_output_t **outputs)
+static void on_line(watch_run_t *run, const char *line)
 {
     cli_t *cli = run->cli;
     strings_t words = {0};
@@ -278,7 +278,7 @@ static void on_line(watch_run_t *run, const char *line, watch_output_t **outputs
     } else if (words.n < 2 && !has_key) {
         fprintf(cli->err, "Invalid command %s (command type or key is not provided)\n", line);
     } else {
-        on_watch_line(run, line, &words, outputs);
+        on_watch_line(run, line, &words);
     }
     strings_deinit(&words);
 }
@@ -319,20 +319,15 @@ static char *next_line(line_reader_t *self)
 static void wait_for_input(watch_run_t *run, line_reader_t *reader)
 {
     cli_t *cli = run->cli;
-    struct pollfd fds[1 + GRPC_CLIENT_ENDPOINTS_MAX] = {{.fd = fileno(cli->in), .events = POLLIN}};
-    grpc_client_pollfds(cli->client, &fds[1]);
-    int64_t wait = grpc_client_wait_ms(cli->client);
-    int64_t reopen = watch_feed_wait_ms(run->stream);
-    wait = wait < 0 || (reopen >= 0 && reopen < wait) ? reopen : wait;
-    int ready = poll(fds, 1 + grpc_client_endpoints(cli->client), (int)wait);
-    grpc_client_process(cli->client, ready > 0 ? &fds[1] : NULL);
+    struct pollfd input = {.fd = fileno(cli->in), .events = POLLIN};
+    streams_poll(&cli->client, 1, &input, 1, watch_feed_wait_ms(run->stream));
     watch_feed_tick(run->stream);
-    if (ready > 0 && fds[0].revents != 0) {
-        read_more(reader, fds[0].fd);
+    if (input.revents != 0) {
+        read_more(reader, input.fd);
     }
 }
 
-static int watch_interactive(watch_run_t *run, watch_output_t **outputs)
+static int watch_interactive(watch_run_t *run)
 {
     cli_t *cli = run->cli;
     line_reader_t reader = {0};
@@ -344,7 +339,7 @@ static int watch_interactive(watch_run_t *run, watch_output_t **outputs)
     while (run->code == 0) {
         char *line = next_line(&reader);
         if (line != NULL) {
-            on_line(run, line, outputs);
+            on_line(run, line);
             free(line);
         } else if (reader.ended) {
             run->code = cli_fail(cli, EXIT_INVALID_INPUT, "error reading watch request line: EOF");
@@ -359,19 +354,18 @@ static int watch_interactive(watch_run_t *run, watch_output_t **outputs)
 static int run_watch(cli_t *cli, const strings_t *args)
 {
     watch_run_t run = {.cli = cli};
-    watch_output_t *outputs = NULL;
     const char *range_end = environment_value(cli->env, "WATCH_RANGE_END");
     if (environment_value(cli->env, "WATCH_KEY")[0] == 0 && range_end[0] != 0) {
         return cli_fail(cli, EXIT_BAD_ARGS,
                         "ETCDCTL_WATCH_KEY is empty but got ETCDCTL_WATCH_RANGE_END=\"%s\"",
                         range_end);
     }
-    int code = flags_bool(&cli->flags, "interactive") ? watch_interactive(&run, &outputs)
-                                                      : watch_once(&run, args, &outputs);
+    int code =
+        flags_bool(&cli->flags, "interactive") ? watch_interactive(&run) : watch_once(&run, args);
     watch_feed_destroy(&run.stream);
-    while (outputs != NULL) {
-        watch_output_t *output = outputs;
-        outputs = output->next;
+    while (!SLIST_EMPTY(&run.outputs)) {
+        watch_output_t *output = SLIST_FIRST(&run.outputs);
+        SLIST_REMOVE_HEAD(&run.outputs, link);
         strings_deinit(&output->exec);
         free(output);
     }

@@ -9,9 +9,6 @@
 extern const command_t credentials_create;
 extern const command_t credentials_export;
 
-/* Prints and frees `error`, and returns `code`. Returns 0 if `error` is NULL. */
-int credentials_report(cli_t *cli, int code, char *error);
-
 /* ---- cmd_credentials.c; the caller frees the responses ---- */
 
 int credentials_fetch(cli_t *cli, Quoral__CredentialListResponse **all_p);

@@ -205,7 +205,7 @@ static int deliver(cli_t *cli, const credentials_job_t *self, slice_t permission
         Quoral__CredentialListResponse *revoked = NULL;
         (void)credentials_revoke(cli, file->user, self->response->credential->id, &revoked);
         quoral__credential_list_response__free_unpacked(revoked, NULL);
-        return credentials_report(cli, EXIT_ERROR, error);
+        return cli_report(cli, EXIT_ERROR, error);
     }
     FILE *out = self->path ? cli->out : cli->err;
     credentials_print(cli, out, "Created ", self->response->credential);
@@ -223,7 +223,7 @@ static int run(cli_t *cli, const strings_t *args)
 {
     credentials_job_t self = {0};
     buf_t permissions = {0};
-    int code = credentials_report(cli, EXIT_BAD_ARGS, read_arguments(cli, args, &self));
+    int code = cli_report(cli, EXIT_BAD_ARGS, read_arguments(cli, args, &self));
     code = code ? code : read_grants(cli, &self.grants);
     code = code ? code : cli_connect(cli);
     code = code ? code : service_check_format(cli);
@@ -231,7 +231,7 @@ static int run(cli_t *cli, const strings_t *args)
     code = code ? code : credentials_find_endpoints(cli, &self.file);
     code = code ? code : credentials_ensure_user(cli, self.file.user, &self.grants);
     code = code ? code : credentials_describe_user(cli, self.file.user, &permissions);
-    code = code ? code : credentials_report(cli, EXIT_ERROR, issue(cli, &self));
+    code = code ? code : cli_report(cli, EXIT_ERROR, issue(cli, &self));
     if (!code && self.response) {
         code = deliver(cli, &self, buf_slice(&permissions));
     }

@@ -9,17 +9,14 @@
 #include "cli/commands/credentials.h"
 #include "cli/endpoints.h"
 #include "cli/native.h"
+#include "cli/streams.h"
 #include "client/grpc/grpc_endpoint.h"
 #include "client/native/client_endpoints.h"
 #include "net/urls.h"
 
 static char *join(char *const *items, size_t count)
 {
-    buf_t text = {0};
-    for (size_t i = 0; i < count; i++) {
-        buf_printf(&text, "%s%s", i ? "," : "", items[i]);
-    }
-    return count ? buf_take_text(&text) : NULL;
+    return count ? strings_join(items, count, ",") : NULL;
 }
 
 /* ---- from the flags ---- */
@@ -87,46 +84,24 @@ static const char *choose_url(const Etcdserverpb__Member *member)
     return best;
 }
 
-typedef struct {
-    Quoral__EndpointsResponse *response;
-    bool is_done;
-} endpoints_query_t;
-
-static void on_message(void *arg, const uint8_t *message, size_t size)
+static bool take_first(void *response_p, const uint8_t *message, size_t size)
 {
-    endpoints_query_t *self = arg;
-    if (!self->response) {
-        self->response = quoral__endpoints_response__unpack(NULL, size, message);
-    }
-}
-
-static void on_done(void *arg, const grpc_status_t *status)
-{
-    (void)status;
-    ((endpoints_query_t *)arg)->is_done = true;
+    *(Quoral__EndpointsResponse **)response_p =
+        quoral__endpoints_response__unpack(NULL, size, message);
+    return false;
 }
 
 /* Returns the ZeroMQ endpoints that a --join cluster stores, including those of members that are down, or NULL. */
 static Quoral__EndpointsResponse *fetch_stored(const cli_t *cli)
 {
-    endpoints_query_t query = {0};
-    const grpc_stream_cfg_t cfg = {.path = "/quoral.Native/Endpoints",
-                                   .timeout_ms = cli_command_timeout_ms(cli),
-                                   .on_message = on_message,
-                                   .on_done = on_done,
-                                   .arg = &query};
     Quoral__EndpointsRequest request = QUORAL__ENDPOINTS_REQUEST__INIT;
+    Quoral__EndpointsResponse *response = NULL;
+    grpc_status_t status = {0};
     grpc_client_stay(cli->client);
-    grpc_stream_t *stream = grpc_client_start(cli->client, &cfg);
-    grpc_stream_send_message(stream, &request.base);
-    grpc_stream_close_send(stream);
-    while (!query.is_done && !query.response) {
-        grpc_client_run(cli->client, -1);
-    }
-    if (!query.is_done) {
-        grpc_stream_cancel(stream);
-    }
-    return query.response;
+    (void)streams_read(cli->client, "/quoral.Native/Endpoints", &request.base,
+                       cli_command_timeout_ms(cli), take_first, &response, &status);
+    grpc_status_deinit(&status);
+    return response;
 }
 
 /* Returns the member's ZeroMQ port on the host of `url`, or NULL. The caller frees it. */
@@ -239,7 +214,7 @@ int credentials_find_endpoints(cli_t *cli, credentials_file_t *file)
     Etcdserverpb__MemberListResponse *members = NULL;
     char *error = read_flags(cli, file);
     if (error || (file->endpoints && file->native_endpoints)) {
-        return credentials_report(cli, EXIT_BAD_ARGS, error);
+        return cli_report(cli, EXIT_BAD_ARGS, error);
     }
     size_t target = fetch_target(cli);
     error = await_members(cli, target, &members);
@@ -247,5 +222,5 @@ int credentials_find_endpoints(cli_t *cli, credentials_file_t *file)
         use_members(cli, members, target, file);
         etcdserverpb__member_list_response__free_unpacked(members, NULL);
     }
-    return credentials_report(cli, EXIT_ERROR, error);
+    return cli_report(cli, EXIT_ERROR, error);
 }

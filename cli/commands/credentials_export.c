@@ -124,7 +124,7 @@ static int run(cli_t *cli, const strings_t *args)
     }
     pki_wipe(&p12);
     credentials_file_deinit(&file);
-    return credentials_report(cli, EXIT_ERROR, error);
+    return cli_report(cli, EXIT_ERROR, error);
 }
 
 const command_t credentials_export = {

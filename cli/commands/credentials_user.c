@@ -8,23 +8,13 @@
 #include "cli/commands/role_text.h"
 #include "cli/kv_requests.h"
 
-static bool contains(char *const *names, size_t count, const char *name)
-{
-    for (size_t i = 0; i < count; i++) {
-        if (strcmp(names[i], name) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* Sets *is_listed_p to whether the method's response contains `name`. */
 static int find(cli_t *cli, const char *method, const char *argument, const char *name,
                 bool *is_listed_p)
 {
     Etcdserverpb__AuthResponse *list = NULL;
     int code = auth_names(cli, method, argument, &list);
-    *is_listed_p = list && contains(list->names, list->n_names, name);
+    *is_listed_p = list && strings_contain(list->names, list->n_names, name);
     etcdserverpb__auth_response__free_unpacked(list, NULL);
     return code;
 }
@@ -122,7 +112,7 @@ static int ensure_grants(cli_t *cli, const char *name, const credentials_grants_
                          const Etcdserverpb__AuthResponse *users)
 {
     Etcdserverpb__AuthRoleGetResponse *role = NULL;
-    const bool user_exists = contains(users->names, users->n_names, name);
+    const bool user_exists = strings_contain(users->names, users->n_names, name);
     bool role_exists = false;
     bool has_role = false;
     int code = find(cli, "RoleList", NULL, name, &role_exists);
@@ -151,7 +141,7 @@ int credentials_ensure_user(cli_t *cli, const char *name, const credentials_gran
     if (code) {
         return code;
     }
-    const bool exists = contains(users->names, users->n_names, name);
+    const bool exists = strings_contain(users->names, users->n_names, name);
     if (grants->read.n + grants->readwrite.n == 0) {
         code = exists ? EXIT_DONE : add_user(cli, name);
     } else if (!(code = ensure_grants(cli, name, grants, users)) && exists) {

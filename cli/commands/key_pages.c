@@ -13,7 +13,7 @@ enum { PAGE_KEYS = 128, PAGE_KEYS_MAX = 16384, PAGE_BYTES = 2 << 20 };
 void key_pages_begin(key_pages_t *self, cli_t *cli, const char *prefix, int64_t revision)
 {
     *self = (key_pages_t){.cli = cli, .range = ETCDSERVERPB__RANGE_REQUEST__INIT};
-    self->range.key = kv_bytes(prefix, prefix[0] ? strlen(prefix) : 1);
+    self->range.key = kv_prefix_start(prefix);
     self->range.range_end = kv_prefix_end(prefix);
     self->range.revision = revision;
     self->range.limit = PAGE_KEYS;
@@ -72,12 +72,9 @@ bool key_pages_next(key_pages_t *self)
     }
     cli_t *cli = self->cli;
     ProtobufCMessage *answer = NULL;
-    char *error = NULL;
-    if (cli_call(cli, cli->client, "/etcdserverpb.KV/Range", &self->range.base,
-                 &etcdserverpb__range_response__descriptor, cli_command_timeout_ms(cli),
-                 RETRY_REPEATABLE, &answer, &error) != 0) {
-        self->code = cli_fail(cli, EXIT_ERROR, "%s", error);
-        free(error);
+    self->code = cli_ask(cli, "/etcdserverpb.KV/Range", &self->range.base,
+                         &etcdserverpb__range_response__descriptor, RETRY_REPEATABLE, &answer);
+    if (self->code != EXIT_DONE) {
         return false;
     }
     take(self, (void *)answer);

@@ -11,6 +11,7 @@
 #include "base/clock_shell.h"
 #include "base/prng.h"
 #include "base/xalloc.h"
+#include "cli/streams.h"
 
 enum {
     US_PER_S = 1000000,
@@ -25,7 +26,6 @@ typedef struct load load_t;
 
 typedef struct {
     load_t *load;
-    grpc_client_t *client;
     uint64_t since_us; /* start of its current write; 0 if idle */
 } load_writer_t;
 
@@ -33,8 +33,7 @@ struct load {
     const load_cfg_t *cfg;
     load_result_t *result;
     load_writer_t *writers;
-    size_t endpoints; /* endpoints per writer */
-    struct pollfd *fds;
+    grpc_client_t **clients; /* one for each writer */
     size_t busy;
     int64_t waiting; /* writes that are due but have no free writer */
     int64_t begun;
@@ -75,14 +74,6 @@ void load_result_deinit(load_result_t *self)
     *self = (load_result_t){0};
 }
 
-/* The response is ignored. */
-static void on_answer(void *arg, const uint8_t *message, size_t size)
-{
-    (void)arg;
-    (void)message;
-    (void)size;
-}
-
 static void on_written(void *arg, const grpc_status_t *status)
 {
     load_writer_t *writer = arg;
@@ -114,7 +105,7 @@ static void sum_up(load_t *self)
 
 /* ---- writes ---- */
 
-static void write_one(load_t *self, load_writer_t *writer)
+static void write_one(load_t *self, load_writer_t *writer, grpc_client_t *client)
 {
     const load_cfg_t *cfg = self->cfg;
     uint8_t *number = (uint8_t *)self->key + self->prefix_size;
@@ -128,14 +119,11 @@ static void write_one(load_t *self, load_writer_t *writer)
     put.key = (ProtobufCBinaryData){self->prefix_size + cfg->key_size, (uint8_t *)self->key};
     put.value = (ProtobufCBinaryData){cfg->value_size, self->value};
     writer->since_us = clock_monotonic_us();
-    grpc_stream_t *stream =
-        grpc_client_start(writer->client, &(grpc_stream_cfg_t){.path = "/etcdserverpb.KV/Put",
-                                                               .timeout_ms = WRITE_TIMEOUT_MS,
-                                                               .on_message = on_answer,
-                                                               .on_done = on_written,
-                                                               .arg = writer});
-    grpc_stream_send_message(stream, &put.base);
-    grpc_stream_close_send(stream);
+    streams_start(client, &put.base,
+                  (grpc_stream_cfg_t){.path = "/etcdserverpb.KV/Put",
+                                      .timeout_ms = WRITE_TIMEOUT_MS,
+                                      .on_done = on_written,
+                                      .arg = writer});
     self->busy++;
     self->begun++;
     self->waiting--;
@@ -165,7 +153,7 @@ static void write_due(load_t *self)
     const load_cfg_t *cfg = self->cfg;
     for (size_t i = 0; i < cfg->clients && self->waiting > 0; i++) {
         if (self->writers[i].since_us == 0 && (cfg->count == 0 || self->begun < cfg->count)) {
-            write_one(self, &self->writers[i]);
+            write_one(self, &self->writers[i], self->clients[i]);
         }
     }
 }
@@ -184,20 +172,9 @@ static int64_t wait_ms(const load_t *self, uint64_t now_us)
 
 static void turn(load_t *self, uint64_t now_us)
 {
-    size_t clients = self->cfg->clients;
-    int64_t wait = wait_ms(self, now_us);
-    for (size_t i = 0; i < clients; i++) {
-        grpc_client_pollfds(self->writers[i].client, &self->fds[1 + i * self->endpoints]);
-        int64_t client_ms = grpc_client_wait_ms(self->writers[i].client);
-        wait = client_ms >= 0 && client_ms < wait ? client_ms : wait;
-    }
-    self->fds[0] = (struct pollfd){.fd = self->cfg->signals, .events = POLLIN};
-    int ready = poll(self->fds, 1 + clients * self->endpoints, (int)wait);
-    for (size_t i = 0; i < clients; i++) {
-        grpc_client_process(self->writers[i].client,
-                            ready > 0 ? &self->fds[1 + i * self->endpoints] : NULL);
-    }
-    self->is_ending = self->is_ending || (ready > 0 && self->fds[0].revents != 0);
+    struct pollfd signals = {.fd = self->cfg->signals, .events = POLLIN};
+    streams_poll(self->clients, self->cfg->clients, &signals, 1, wait_ms(self, now_us));
+    self->is_ending = self->is_ending || signals.revents != 0;
 }
 
 static void show_progress(load_t *self, uint64_t now_us)
@@ -269,9 +246,8 @@ static int make_writers(load_t *self, const strings_t *endpoints)
 {
     int code = raise_file_limit(self->cfg, endpoints->n);
     for (size_t i = 0; i < self->cfg->clients && code == EXIT_DONE; i++) {
-        self->writers[i] = (load_writer_t){
-            .load = self,
-            .client = cli_new_client(self->cfg->cli, endpoints->items, endpoints->n, &code)};
+        self->writers[i].load = self;
+        self->clients[i] = cli_new_client(self->cfg->cli, endpoints->items, endpoints->n, &code);
     }
     return code;
 }
@@ -282,8 +258,7 @@ int load_run(const load_cfg_t *cfg, load_result_t *result)
     load_t self = {.cfg = cfg,
                    .result = result,
                    .writers = xcalloc(cfg->clients, sizeof(load_writer_t)),
-                   .endpoints = endpoints->n,
-                   .fds = xcalloc(1 + cfg->clients * endpoints->n, sizeof(struct pollfd)),
+                   .clients = xcalloc(cfg->clients, sizeof(grpc_client_t *)),
                    .prng = {clock_random_seed()},
                    .prefix_size = strlen(cfg->prefix),
                    .value = xcalloc(cfg->value_size, 1)};
@@ -296,10 +271,10 @@ int load_run(const load_cfg_t *cfg, load_result_t *result)
         sum_up(&self);
     }
     for (size_t i = 0; i < cfg->clients; i++) {
-        grpc_client_destroy(&self.writers[i].client);
+        grpc_client_destroy(&self.clients[i]);
     }
     free(self.writers);
-    free(self.fds);
+    free(self.clients);
     free(self.key);
     free(self.value);
     return code;

@@ -39,8 +39,7 @@ static int commit(mirror_t *self, Etcdserverpb__TxnRequest *txn)
     if (cli_call(self->cli, self->destination, "/etcdserverpb.KV/Txn", &txn->base,
                  &etcdserverpb__txn_response__descriptor, cli_command_timeout_ms(self->cli),
                  RETRY_REPEATABLE, &answer, &error) != 0) {
-        code = cli_fail(self->cli, EXIT_ERROR, "%s", error);
-        free(error);
+        code = cli_report(self->cli, EXIT_ERROR, error);
     } else {
         protobuf_c_message_free_unpacked(answer, NULL);
         self->written += (int64_t)self->n;

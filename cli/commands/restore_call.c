@@ -1,9 +1,11 @@
 #include "cli/commands/restore_call.h"
 
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/xalloc.h"
+#include "cli/kv_requests.h"
 
 int restore_call_connect(cli_t *cli)
 {
@@ -17,24 +19,49 @@ int restore_call_connect(cli_t *cli)
     return code;
 }
 
-int restore_call(cli_t *cli, const Quoral__RestoreRequest *request, int64_t *revision_p,
-                 char **error_p)
+Quoral__RestoredKey *restore_call_add(Quoral__RestoreRequest *request, size_t *capacity_p,
+                                      ProtobufCBinaryData key, const Mvccpb__KeyValue *state)
+{
+    Quoral__RestoredKey *item = xmalloc(sizeof *item);
+    quoral__restored_key__init(item);
+    item->key = kv_bytes(key.data, key.len);
+    item->is_deleted = !state;
+    if (state) {
+        item->value = kv_bytes(state->value.data, state->value.len);
+        item->lease = state->lease;
+    }
+    request->changes =
+        xgrow(request->changes, capacity_p, request->n_changes + 1, sizeof(Quoral__RestoredKey *));
+    request->changes[request->n_changes++] = item;
+    return item;
+}
+
+void restore_call_deinit(Quoral__RestoreRequest *request)
+{
+    for (size_t i = 0; i < request->n_changes; i++) {
+        quoral__restored_key__free_unpacked(request->changes[i], NULL);
+    }
+    free(request->changes);
+    free(request->prefix.data);
+}
+
+int restore_call(cli_t *cli, const Quoral__RestoreRequest *request, const char *done)
 {
     ProtobufCMessage *answer = NULL;
+    char *error = NULL;
     int64_t timeout_ms = flags_changed(&cli->flags, "command-timeout") ? cli_command_timeout_ms(cli)
                                                                        : GRPC_NO_TIMEOUT;
     if (cli_call(cli, cli->client, "/quoral.Native/Restore", &request->base,
                  &quoral__restore_response__descriptor, timeout_ms, RETRY_NEVER, &answer,
-                 error_p) != 0) {
-        if (strstr(*error_p, "Unimplemented")) {
-            char *error = *error_p;
-            *error_p = xasprintf("%s (all members must run Quoral %s or later)", error,
-                                 request->only_changes ? "0.5.0" : "0.4.0");
-            free(error);
-        }
-        return 1;
+                 &error) == 0) {
+        fprintf(cli->out, "%s in revision %" PRId64 "\n", done,
+                ((const Quoral__RestoreResponse *)answer)->header->revision);
+        protobuf_c_message_free_unpacked(answer, NULL);
+    } else if (strstr(error, "Unimplemented")) {
+        char *cause = error;
+        error = xasprintf("%s (all members must run Quoral %s or later)", cause,
+                          request->only_changes ? "0.5.0" : "0.4.0");
+        free(cause);
     }
-    *revision_p = ((const Quoral__RestoreResponse *)answer)->header->revision;
-    protobuf_c_message_free_unpacked(answer, NULL);
-    return 0;
+    return cli_report(cli, EXIT_ERROR, error);
 }

@@ -8,8 +8,11 @@
 #include <unistd.h>
 
 #include "base/xalloc.h"
+#include "cli/kv_requests.h"
 #include "cli/leader.h"
 #include "cli/login.h"
+#include "cli/streams.h"
+#include "etcd/election.pb-c.h"
 
 enum { RETRY_MS = 100 };
 
@@ -44,9 +47,7 @@ static int grant(cli_session_t *self, int64_t ttl_s)
     if (cli_call(cli, cli->client, "/etcdserverpb.Lease/LeaseGrant", &request.base,
                  &etcdserverpb__lease_grant_response__descriptor, GRPC_UNTIL_REFUSED,
                  RETRY_REPEATABLE, &answer, &error) != 0) {
-        int code = cli_fail(cli, EXIT_ERROR, "%s", error);
-        free(error);
-        return code;
+        return cli_report(cli, EXIT_ERROR, error);
     }
     const Etcdserverpb__LeaseGrantResponse *lease = (const void *)answer;
     self->renewer = (renewer_t){.client = cli->client,
@@ -108,12 +109,12 @@ static int revoke_lease(cli_session_t *self)
     return code;
 }
 
-int cli_session_end(cli_session_t *self)
+int cli_session_end(cli_session_t *self, int code)
 {
-    int code = EXIT_DONE;
     if (self->renewer.id != 0) {
         renewer_stop(&self->renewer);
-        code = revoke_lease(self);
+        int revoke_code = revoke_lease(self);
+        code = code != EXIT_DONE ? code : revoke_code;
     }
     grpc_status_deinit(&self->refusal);
     if (self->signals >= 0) {
@@ -139,11 +140,6 @@ static void read_signals(cli_session_t *self)
     }
 }
 
-static int64_t sooner(int64_t a, int64_t b)
-{
-    return a < 0 || (b >= 0 && b < a) ? b : a;
-}
-
 /* Returns the time until the renewer needs a tick, or -1 if it needs none. A command may keep running after the lease's
  * deadline. Renewal is then still retried, until the server reports that the lease is gone. */
 static int64_t renewal_wait_ms(const cli_session_t *self)
@@ -163,12 +159,8 @@ void cli_session_turn(cli_session_t *self, int64_t wait_ms)
     if (self->renewer.id != 0) {
         renewer_tick(&self->renewer);
     }
-    wait_ms = sooner(wait_ms, renewal_wait_ms(self));
-    struct pollfd fds[1 + GRPC_CLIENT_ENDPOINTS_MAX] = {{.fd = self->signals, .events = POLLIN}};
-    grpc_client_pollfds(client, &fds[1]);
-    wait_ms = sooner(wait_ms, grpc_client_wait_ms(client));
-    int ready = poll(fds, 1 + grpc_client_endpoints(client), (int)wait_ms);
-    grpc_client_process(client, ready > 0 ? &fds[1] : NULL);
+    struct pollfd signals = {.fd = self->signals, .events = POLLIN};
+    streams_poll(&client, 1, &signals, 1, streams_sooner(wait_ms, renewal_wait_ms(self)));
     if (self->refusal.code != GRPC_OK) {
         grpc_status_t refusal = self->refusal; /* move it, because the login runs callbacks */
         self->refusal = (grpc_status_t){0};
@@ -181,7 +173,8 @@ void cli_session_turn(cli_session_t *self, int64_t wait_ms)
 /* ---- calls ---- */
 
 typedef struct {
-    cli_session_call_t *call;
+    const ProtobufCMessageDescriptor *answer_type;
+    ProtobufCMessage *answer;
     grpc_status_t status;
     bool is_done;
 } attempt_t;
@@ -189,7 +182,7 @@ typedef struct {
 static void on_message(void *arg, const uint8_t *message, size_t size)
 {
     attempt_t *self = arg;
-    self->call->answer = protobuf_c_message_unpack(self->call->answer_type, NULL, size, message);
+    self->answer = protobuf_c_message_unpack(self->answer_type, NULL, size, message);
 }
 
 static void on_done(void *arg, const grpc_status_t *status)
@@ -207,70 +200,92 @@ static char *error_text(const grpc_status_t *status)
 
 /* Makes one attempt. It requires a leader, because a partitioned member would never see the lock released, while other
  * members keep the lease alive. */
-static cli_session_outcome_t try_once(cli_session_t *self, attempt_t *attempt)
+static void try_once(cli_session_t *self, const char *path, const ProtobufCMessage *request,
+                     attempt_t *attempt)
 {
-    cli_session_call_t *call = attempt->call;
     leader_seek_for_stream(self->cli->client);
-    grpc_stream_t *stream =
-        grpc_client_start(self->cli->client, &(grpc_stream_cfg_t){.path = call->path,
-                                                                  .timeout_ms = GRPC_NO_TIMEOUT,
-                                                                  .require_leader = true,
-                                                                  .on_message = on_message,
-                                                                  .on_done = on_done,
-                                                                  .arg = attempt});
-    grpc_stream_send_message(stream, call->request);
-    grpc_stream_close_send(stream);
+    grpc_stream_t *stream = streams_start(self->cli->client, request,
+                                          (grpc_stream_cfg_t){.path = path,
+                                                              .timeout_ms = GRPC_NO_TIMEOUT,
+                                                              .require_leader = true,
+                                                              .on_message = on_message,
+                                                              .on_done = on_done,
+                                                              .arg = attempt});
     while (!attempt->is_done && !self->is_interrupted && !cli_session_is_lost(self)) {
         cli_session_turn(self, -1);
     }
     if (!attempt->is_done) {
         grpc_stream_cancel(stream);
-        return self->is_interrupted ? SESSION_INTERRUPTED : SESSION_LOST;
     }
-    return call->answer != NULL && attempt->status.code == GRPC_OK ? SESSION_ANSWERED
-                                                                   : SESSION_FAILED;
 }
 
-cli_session_outcome_t cli_session_call(cli_session_t *self, cli_session_call_t *call)
+int cli_session_call(cli_session_t *self, const char *path, const ProtobufCMessage *request,
+                     const ProtobufCMessageDescriptor *answer_type, const char *lost,
+                     ProtobufCMessage **answer_p)
 {
     while (!self->is_interrupted && !cli_session_is_lost(self)) {
-        attempt_t attempt = {.call = call};
-        cli_session_outcome_t outcome = try_once(self, &attempt);
-        bool is_transient = attempt.status.code == GRPC_UNAVAILABLE ||
-                            (outcome == SESSION_FAILED &&
-                             login_again(self->cli, self->cli->client, &attempt.status));
-        if (outcome == SESSION_FAILED && !is_transient) {
-            call->error = error_text(&attempt.status);
+        attempt_t attempt = {.answer_type = answer_type};
+        try_once(self, path, request, &attempt);
+        if (attempt.is_done && attempt.answer != NULL && attempt.status.code == GRPC_OK) {
+            grpc_status_deinit(&attempt.status);
+            *answer_p = attempt.answer;
+            return EXIT_DONE;
         }
+        protobuf_c_message_free_unpacked(attempt.answer, NULL);
+        if (!attempt.is_done) {
+            break;
+        }
+        bool is_transient = attempt.status.code == GRPC_UNAVAILABLE ||
+                            login_again(self->cli, self->cli->client, &attempt.status);
+        char *error = is_transient ? NULL : error_text(&attempt.status);
         grpc_status_deinit(&attempt.status);
-        if (outcome != SESSION_FAILED || !is_transient) {
-            return outcome;
+        if (error) {
+            return cli_report(self->cli, EXIT_ERROR, error);
         }
         cli_session_turn(self, RETRY_MS);
     }
-    return self->is_interrupted ? SESSION_INTERRUPTED : SESSION_LOST;
+    return cli_fail(self->cli, EXIT_ERROR, "%s", self->is_interrupted ? "context canceled" : lost);
 }
 
-int cli_session_print_key(cli_session_t *self, ProtobufCBinaryData key, const char *gone)
+int cli_session_get(cli_session_t *self, ProtobufCBinaryData key, const char *lost,
+                    Etcdserverpb__RangeResponse **range_p)
 {
-    cli_t *cli = self->cli;
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    ProtobufCMessage *answer = NULL;
     request.key = key;
-    cli_session_call_t call = {.path = "/etcdserverpb.KV/Range",
-                               .request = &request.base,
-                               .answer_type = &etcdserverpb__range_response__descriptor};
-    cli_session_outcome_t outcome = cli_session_call(self, &call);
-    if (outcome == SESSION_INTERRUPTED) {
-        return cli_fail(cli, EXIT_ERROR, "context canceled");
+    int code = cli_session_call(self, "/etcdserverpb.KV/Range", &request.base,
+                                &etcdserverpb__range_response__descriptor, lost, &answer);
+    *range_p = (Etcdserverpb__RangeResponse *)answer;
+    return answer && (*range_p)->n_kvs == 0 ? cli_fail(self->cli, EXIT_ERROR, "%s", lost) : code;
+}
+
+int cli_session_campaign(cli_session_t *self, const char *name, const char *value, const char *lost,
+                         ProtobufCBinaryData *key_p)
+{
+    V3electionpb__CampaignRequest request = V3ELECTIONPB__CAMPAIGN_REQUEST__INIT;
+    ProtobufCMessage *answer = NULL;
+    request.name = kv_borrow(slice_str(name));
+    request.value = kv_borrow(slice_str(value));
+    request.lease = self->renewer.id;
+    int code = cli_session_call(self, "/v3electionpb.Election/Campaign", &request.base,
+                                &v3electionpb__campaign_response__descriptor, lost, &answer);
+    if (answer) {
+        ProtobufCBinaryData key = ((V3electionpb__CampaignResponse *)answer)->leader->key;
+        *key_p = kv_bytes(key.data, key.len);
+        protobuf_c_message_free_unpacked(answer, NULL);
     }
-    if (outcome != SESSION_ANSWERED) {
-        int code = cli_fail(cli, EXIT_ERROR, "%s", call.error ? call.error : gone);
-        free(call.error);
-        return code;
-    }
-    const Etcdserverpb__RangeResponse *range = (const void *)call.answer;
-    int code =
-        range->n_kvs ? PRINT(&cli->printer, range, range) : cli_fail(cli, EXIT_ERROR, "%s", gone);
-    protobuf_c_message_free_unpacked(call.answer, NULL);
     return code;
+}
+
+int cli_session_hold(cli_session_t *self, ProtobufCBinaryData key, const char *lost_at_once,
+                     const char *lost)
+{
+    Etcdserverpb__RangeResponse *range = NULL;
+    int code = cli_session_get(self, key, lost_at_once, &range);
+    code = code ? code : PRINT(&self->cli->printer, range, range);
+    etcdserverpb__range_response__free_unpacked(range, NULL);
+    while (code == EXIT_DONE && !self->is_interrupted && !cli_session_is_lost(self)) {
+        cli_session_turn(self, -1);
+    }
+    return code || self->is_interrupted ? code : cli_fail(self->cli, EXIT_ERROR, "%s", lost);
 }

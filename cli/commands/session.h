@@ -23,8 +23,8 @@ typedef struct cli_session {
  * cli_session_end in either case. */
 int cli_session_begin(cli_session_t *self, cli_t *cli, int64_t ttl_s)
     __attribute__((warn_unused_result));
-/* Revokes the lease, which deletes its keys. Returns 0, or prints the error and returns an exit code. */
-int cli_session_end(cli_session_t *self) __attribute__((warn_unused_result));
+/* Revokes the lease, which deletes its keys. Returns `code`, or the exit code of its own failure if that is 0. */
+int cli_session_end(cli_session_t *self, int code) __attribute__((warn_unused_result));
 
 /* Waits for a response, a signal or a child's exit, for up to `wait_ms`. A negative `wait_ms` means no limit. */
 void cli_session_turn(cli_session_t *self, int64_t wait_ms);
@@ -33,27 +33,23 @@ void cli_session_note_status(cli_session_t *self, const grpc_status_t *status);
 /* Returns whether the lease has expired or the lock's key has been deleted. */
 bool cli_session_is_lost(const cli_session_t *self);
 
-typedef enum cli_session_outcome {
-    SESSION_ANSWERED,
-    SESSION_INTERRUPTED,
-    SESSION_LOST,
-    SESSION_FAILED, /* error is set */
-} cli_session_outcome_t;
+/* The next four functions return 0, or print the error and return an exit code. `lost` is the message for a lost
+ * session. The caller frees the results, even after an error. */
 
 /* A unary call without a deadline, which is retried when its server becomes unavailable. */
-typedef struct cli_session_call {
-    const char *path;
-    const ProtobufCMessage *request;
-    const ProtobufCMessageDescriptor *answer_type;
-    ProtobufCMessage *answer; /* the caller frees it */
-    char *error;              /* the caller frees it */
-} cli_session_call_t;
-cli_session_outcome_t cli_session_call(cli_session_t *self, cli_session_call_t *call)
-    __attribute__((warn_unused_result));
+int cli_session_call(cli_session_t *self, const char *path, const ProtobufCMessage *request,
+                     const ProtobufCMessageDescriptor *answer_type, const char *lost,
+                     ProtobufCMessage **answer_p) __attribute__((warn_unused_result));
+/* Reads a key of the session. A missing key counts as a lost session. */
+int cli_session_get(cli_session_t *self, ProtobufCBinaryData key, const char *lost,
+                    Etcdserverpb__RangeResponse **range_p) __attribute__((warn_unused_result));
+/* Waits to be elected, and sets *key_p to the leader's key. */
+int cli_session_campaign(cli_session_t *self, const char *name, const char *value, const char *lost,
+                         ProtobufCBinaryData *key_p) __attribute__((warn_unused_result));
+/* Prints the key as `get` does, and waits for an interrupt. */
+int cli_session_hold(cli_session_t *self, ProtobufCBinaryData key, const char *lost_at_once,
+                     const char *lost) __attribute__((warn_unused_result));
 
-/* Prints the key as `get` does, or fails with the message `gone` if it no longer exists. Returns 0 or an exit code. */
-int cli_session_print_key(cli_session_t *self, ProtobufCBinaryData key, const char *gone)
-    __attribute__((warn_unused_result));
 /* Runs a program with `variables` added to its environment, and waits for it to exit even after an interrupt. Returns
  * 0, or prints the error and returns the program's exit code. */
 int cli_session_run(cli_session_t *self, char *const *argv, char *const *variables, size_t n)

@@ -7,6 +7,7 @@
 #include "cli/exec.h"
 #include "cli/commands/watchdog.h"
 #include "cli/commands/session.h"
+#include "cli/streams.h"
 
 enum {
     MARGIN = 5,    /* the program gets 1/MARGIN of the TTL to exit */
@@ -23,9 +24,7 @@ static int end_code(cli_session_t *self, char *error, int status)
                : WIFEXITED(status) ? WEXITSTATUS(status)
                                    : 255; /* killed by a signal: Go's exit code is -1 */
     error = error != NULL ? error : exec_status_text(status);
-    code = cli_fail(self->cli, code, "%s", error);
-    free(error);
-    return code;
+    return cli_report(self->cli, code, error);
 }
 
 int cli_session_run(cli_session_t *self, char *const *argv, char *const *variables, size_t n)
@@ -80,14 +79,12 @@ static void check_key(bound_program_t *self)
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
     request.key = self->key;
     request.keys_only = true;
-    self->key_read = grpc_client_start(session->cli->client,
-                                       &(grpc_stream_cfg_t){.path = "/etcdserverpb.KV/Range",
-                                                            .timeout_ms = session->ttl_ms,
-                                                            .on_message = on_key,
-                                                            .on_done = on_key_read,
-                                                            .arg = self});
-    grpc_stream_send_message(self->key_read, &request.base);
-    grpc_stream_close_send(self->key_read);
+    self->key_read = streams_start(session->cli->client, &request.base,
+                                   (grpc_stream_cfg_t){.path = "/etcdserverpb.KV/Range",
+                                                       .timeout_ms = session->ttl_ms,
+                                                       .on_message = on_key,
+                                                       .on_done = on_key_read,
+                                                       .arg = self});
 }
 
 /* Passes lease renewals, interrupts and the loss of the lock on to the watchdog and the group. The watchdog enforces

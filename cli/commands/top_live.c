@@ -1,12 +1,12 @@
 #include "cli/commands/top_live.h"
 
 #include <errno.h>
-#include <limits.h>
 #include <stdlib.h>
 
 #include "cli/diagnosis.h"
 #include "cli/login.h"
 #include "cli/screen.h"
+#include "cli/streams.h"
 #include "etcd/auth.pb-c.h"
 
 enum { SLOW_CALL_MS = 1000 };
@@ -121,15 +121,13 @@ static void start_call(top_live_t *self)
         grpc_client_set_token(cli->client, NULL);
     }
     self->due_ms = cli_now_ms() + SLOW_CALL_MS;
-    self->call = grpc_client_start(
-        cli->client,
-        &(grpc_stream_cfg_t){.path = self->is_login ? "/etcdserverpb.Auth/Authenticate" : TOP_PATH,
-                             .timeout_ms = cli_command_timeout_ms(cli),
-                             .on_message = on_message,
-                             .on_done = on_done,
-                             .arg = self});
-    grpc_stream_send_message(self->call, self->is_login ? &login.base : &request.base);
-    grpc_stream_close_send(self->call);
+    self->call = streams_start(
+        cli->client, self->is_login ? &login.base : &request.base,
+        (grpc_stream_cfg_t){.path = self->is_login ? "/etcdserverpb.Auth/Authenticate" : TOP_PATH,
+                            .timeout_ms = cli_command_timeout_ms(cli),
+                            .on_message = on_message,
+                            .on_done = on_done,
+                            .arg = self});
 }
 
 /* ---- the screen ---- */
@@ -184,8 +182,7 @@ static void on_due(top_live_t *self)
 
 static void run_turn(top_live_t *self)
 {
-    grpc_client_t *client = self->cli->client;
-    struct pollfd fds[SCREEN_POLLFDS + GRPC_CLIENT_ENDPOINTS_MAX];
+    struct pollfd fds[SCREEN_POLLFDS];
     size_t trouble_len = self->trouble_len;
     if (self->due_ms <= cli_now_ms()) {
         on_due(self);
@@ -195,16 +192,9 @@ static void run_turn(top_live_t *self)
         draw(self);
     }
     int64_t pause_ms = self->due_ms - cli_now_ms();
-    int wait_ms = grpc_client_wait_ms(client);
-    if (wait_ms < 0 || pause_ms < wait_ms) {
-        wait_ms = pause_ms < 0 ? 0 : pause_ms < INT_MAX ? (int)pause_ms : INT_MAX;
-    }
     screen_pollfds(&self->screen, fds);
-    grpc_client_pollfds(client, fds + SCREEN_POLLFDS);
-    if (poll(fds, SCREEN_POLLFDS + grpc_client_endpoints(client), wait_ms) >= 0) {
-        grpc_client_process(client, fds + SCREEN_POLLFDS);
-        on_input(self, screen_process(&self->screen, fds));
-    }
+    streams_poll(&self->cli->client, 1, fds, SCREEN_POLLFDS, pause_ms < 0 ? 0 : pause_ms);
+    on_input(self, screen_process(&self->screen, fds));
     self->has_quit |= ferror(self->cli->out) != 0;
 }
 

@@ -4,6 +4,7 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/queue.h>
 
 #include "base/xalloc.h"
 #include "cli/cli.h"
@@ -13,7 +14,7 @@
 #define REOPEN_MS 100
 
 struct watcher {
-    watcher_t *next;
+    STAILQ_ENTRY(watcher) link;
     watcher_cfg_t cfg;
     int64_t id;   /* while created */
     bool created; /* on the present stream */
@@ -25,8 +26,7 @@ struct watch_feed {
     cli_t *cli;
     grpc_client_t *client;
     grpc_stream_t *stream; /* NULL: lost, or not opened yet */
-    watcher_t *watchers;   /* in the order of watch_feed_add */
-    watcher_t **last_p;
+    STAILQ_HEAD(, watcher) watchers; /* in the order of watch_feed_add */
     watcher_t *head;
     int64_t reopen_at_ms; /* -1: not waiting */
     size_t learners;      /* that have refused the stream in a row */
@@ -59,7 +59,7 @@ static void create_next(watch_feed_t *self)
     if (self->stream == NULL || self->head != NULL) {
         return;
     }
-    for (watcher_t *w = self->watchers; w != NULL; w = w->next) {
+    for (watcher_t *w = STAILQ_FIRST(&self->watchers); w != NULL; w = STAILQ_NEXT(w, link)) {
         if (!w->created && !w->ended) {
             self->head = w;
             send_create(self, w);
@@ -72,8 +72,7 @@ watcher_t *watch_feed_add(watch_feed_t *self, const watcher_cfg_t *cfg)
 {
     watcher_t *watcher = xcalloc(1, sizeof *watcher);
     watcher->cfg = *cfg;
-    *self->last_p = watcher;
-    self->last_p = &watcher->next;
+    STAILQ_INSERT_TAIL(&self->watchers, watcher, link);
     open_stream(self);
     create_next(self);
     return watcher;
@@ -180,7 +179,7 @@ static void dispatch(watch_feed_t *self, const Etcdserverpb__WatchResponse *answ
         on_created(self, answer);
         return;
     }
-    for (watcher_t *w = self->watchers; w != NULL; w = w->next) {
+    for (watcher_t *w = STAILQ_FIRST(&self->watchers); w != NULL; w = STAILQ_NEXT(w, link)) {
         /* Progress that was asked for concerns all watchers of the stream. */
         bool all = answer->watch_id == -1 && answer->n_events == 0 && !answer->canceled;
         if (!w->created || (w->id != answer->watch_id && !all)) {
@@ -228,7 +227,7 @@ static void on_stream_done(void *arg, const grpc_status_t *status)
     self->has_new_token = false;
     bool passing = is_passing(self, status);
     char *error = cli_status_text(status);
-    for (watcher_t *w = self->watchers; w != NULL; w = w->next) {
+    for (watcher_t *w = STAILQ_FIRST(&self->watchers); w != NULL; w = STAILQ_NEXT(w, link)) {
         w->created = false;
         if (!passing && !w->ended) {
             end_watcher(self, w, error);
@@ -273,7 +272,7 @@ static void renew_token(watch_feed_t *self)
         self->stream = NULL;
     }
     self->head = NULL;
-    for (watcher_t *w = self->watchers; w != NULL; w = w->next) {
+    for (watcher_t *w = STAILQ_FIRST(&self->watchers); w != NULL; w = STAILQ_NEXT(w, link)) {
         w->created = false;
     }
     (void)login_renew(self->cli, self->client);
@@ -308,7 +307,7 @@ watch_feed_t *watch_feed_new(cli_t *cli)
     watch_feed_t *self = xcalloc(1, sizeof *self);
     self->cli = cli;
     self->client = cli->client;
-    self->last_p = &self->watchers;
+    STAILQ_INIT(&self->watchers);
     self->reopen_at_ms = -1;
     return self;
 }
@@ -323,9 +322,9 @@ void watch_feed_destroy(watch_feed_t **self_p)
     if (self->stream != NULL) {
         grpc_stream_cancel(self->stream);
     }
-    while (self->watchers != NULL) {
-        watcher_t *watcher = self->watchers;
-        self->watchers = watcher->next;
+    while (!STAILQ_EMPTY(&self->watchers)) {
+        watcher_t *watcher = STAILQ_FIRST(&self->watchers);
+        STAILQ_REMOVE_HEAD(&self->watchers, link);
         free(watcher->cfg.key.data);
         free(watcher->cfg.range_end.data);
         free(watcher);

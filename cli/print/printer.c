@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/xalloc.h"
+#include "cli/flags.h"
 
 static const struct {
     const char *format;
@@ -77,18 +78,6 @@ void cells_deinit(cells_t *self)
     *self = (cells_t){0};
 }
 
-static char *joined(char *const *items, size_t n, const char *separator)
-{
-    char *text = NULL;
-    size_t size = 0;
-    FILE *out = open_memstream(&text, &size);
-    for (size_t i = 0; i < n; i++) {
-        fprintf(out, "%s%s", i > 0 ? separator : "", items[i]);
-    }
-    fclose(out);
-    return text;
-}
-
 static char *yes_no(bool value)
 {
     return xstrdup(value ? "true" : "false");
@@ -105,8 +94,8 @@ cells_t printer_member_cells(const Etcdserverpb__MemberListResponse *answer)
         *cell++ = xasprintf("%" PRIx64, member->id);
         *cell++ = xstrdup(member->name[0] == 0 ? "unstarted" : "started");
         *cell++ = xstrdup(member->name);
-        *cell++ = joined(member->peerurls, member->n_peerurls, ",");
-        *cell++ = joined(member->clienturls, member->n_clienturls, ",");
+        *cell++ = strings_join(member->peerurls, member->n_peerurls, ",");
+        *cell++ = strings_join(member->clienturls, member->n_clienturls, ",");
         *cell++ = yes_no(member->islearner);
     }
     return cells;
@@ -205,7 +194,7 @@ cells_t printer_status_cells(const endpoint_status_t *items, size_t n, bool with
         *cell++ = xasprintf("%" PRIu64, status->raftterm);
         *cell++ = xasprintf("%" PRIu64, status->raftindex);
         *cell++ = xasprintf("%" PRIu64, status->raftappliedindex);
-        *cell++ = joined(status->errors, status->n_errors, ", ");
+        *cell++ = strings_join(status->errors, status->n_errors, ", ");
         *cell++ = xstrdup(downgrade != NULL ? downgrade->targetversion : "");
         *cell++ = yes_no(downgrade != NULL && downgrade->enabled);
         if (some_quoral) {

@@ -32,6 +32,21 @@ int service_fail_with(cli_t *cli, quoral_result_t *result)
     return code;
 }
 
+int service_read_revision(cli_t *cli, quoral_client_t *client, const char *name,
+                          int64_t *revision_p)
+{
+    char *prefix = xasprintf("/services/%s/", name);
+    quoral_result_t *first = native_get(
+        cli, client, prefix, &(quoral_get_options_t){.prefix = true, .count_only = true});
+    free(prefix);
+    if (!quoral_result_is_ok(first)) {
+        return service_fail_with(cli, first);
+    }
+    *revision_p = quoral_result_revision(first);
+    quoral_result_destroy(&first);
+    return EXIT_DONE;
+}
+
 /* ---- list ---- */
 
 static const flag_def_t list_flags[] = {
@@ -61,20 +76,14 @@ static int check_ready(cli_t *cli, const char *name, const service_rows_t *rows)
 
 static int list_instances(cli_t *cli, quoral_client_t *client, const char *name)
 {
-    /* A call says why there is no answer, which a discovery does not. A user may have a right to this service alone. */
-    char *prefix = xasprintf("/services/%s/", name);
-    quoral_result_t *first = native_get(
-        cli, client, prefix, &(quoral_get_options_t){.prefix = true, .count_only = true});
-    free(prefix);
-    if (!quoral_result_is_ok(first)) {
-        return service_fail_with(cli, first);
+    int64_t revision = 0;
+    int code = service_read_revision(cli, client, name, &revision);
+    if (code != EXIT_DONE) {
+        return code;
     }
-    int64_t revision = quoral_result_revision(first);
-    quoral_result_destroy(&first);
     service_view_t *view =
         service_view_new(client, &name, 1, &(service_view_options_t){.warnings = cli->err});
     int64_t timeout_ms = cli_command_timeout_ms(cli);
-    int code = EXIT_DONE;
     if (!service_view_wait(view, revision, timeout_ms > 0 ? (uint32_t)timeout_ms : 0)) {
         code = cli_fail(cli, EXIT_BAD_CONNECTION, "%s", quoral_error());
     } else {

@@ -1,7 +1,4 @@
 /* service applied: shows the revision that each instance has applied, or waits until all have reached one. */
-#include <stdlib.h>
-
-#include "base/xalloc.h"
 #include "cli/applied.h"
 #include "cli/kv_requests.h"
 #include "cli/native.h"
@@ -38,26 +35,12 @@ static int check(cli_t *cli, const strings_t *args)
     return service_check_name(cli, "service", args->items[0]);
 }
 
-/* Makes a cheap read first, because native_get explains why an endpoint is unreachable or of the wrong kind. */
-static int check_reachable(cli_t *cli, quoral_client_t *client, const char *service)
-{
-    char *prefix = xasprintf("/services/%s/", service);
-    quoral_result_t *result = native_get(
-        cli, client, prefix, &(quoral_get_options_t){.prefix = true, .count_only = true});
-    free(prefix);
-    int code = quoral_result_is_ok(result)
-                   ? EXIT_DONE
-                   : cli_fail(cli, EXIT_ERROR, "%s", native_result_text(cli, result));
-    quoral_result_destroy(&result);
-    return code;
-}
-
 int service_applied(cli_t *cli, const strings_t *args)
 {
     int code = check(cli, args);
     quoral_client_t *client = code == EXIT_DONE ? native_connect(cli, NATIVE_QUIET, &code) : NULL;
     code = client ? service_check_format(cli) : code;
-    code = client && code == EXIT_DONE ? check_reachable(cli, client, args->items[0]) : code;
+    code = code ? code : service_read_revision(cli, client, args->items[0], &(int64_t){0});
     if (client && code == EXIT_DONE) {
         applied_t applied = {.cli = cli,
                              .native = client,

@@ -13,6 +13,10 @@ int service_check_name(cli_t *cli, const char *what, const char *name)
     __attribute__((warn_unused_result));
 /* Prints the error of a failed request, destroys the result and returns an exit code. */
 int service_fail_with(cli_t *cli, quoral_result_t *result) __attribute__((warn_unused_result));
+/* The first read of a command, which explains a failure as a discovery cannot. It needs a right to this service alone.
+ * Returns 0 or an exit code. */
+int service_read_revision(cli_t *cli, quoral_client_t *client, const char *name,
+                          int64_t *revision_p) __attribute__((warn_unused_result));
 /* What is printed, by -w. 0 or an exit code: formats other than simple and json are refused. */
 int service_check_format(cli_t *cli) __attribute__((warn_unused_result));
 /* For commands that print nothing. Before cli_configure: a variable is meant for other commands. */

@@ -242,30 +242,12 @@ static int serve(renderer_t *self)
     return EXIT_DONE;
 }
 
-/* Reads a service's keys to learn the current revision, and returns 0 or an exit code. A failed request reports the
- * reason, which a discovery does not. */
-static int read_revision(renderer_t *self, const char *name, int64_t *revision_p)
-{
-    char *prefix = xasprintf("/services/%s/", name);
-    quoral_result_t *first =
-        native_get(self->cli, self->client, prefix,
-                   &(quoral_get_options_t){.prefix = true, .count_only = true});
-    free(prefix);
-    int code = EXIT_DONE;
-    if (!quoral_result_is_ok(first)) {
-        code = cli_fail(self->cli, EXIT_ERROR, "%s", native_result_text(self->cli, first));
-    }
-    *revision_p = quoral_result_revision(first);
-    quoral_result_destroy(&first);
-    return code;
-}
-
 static int serve_once(renderer_t *self)
 {
     int code = EXIT_DONE;
     int64_t revision = 0;
     for (size_t i = 0; i < self->services_n && code == EXIT_DONE; i++) {
-        code = read_revision(self, self->services[i], &revision);
+        code = service_read_revision(self->cli, self->client, self->services[i], &revision);
     }
     if (code == EXIT_DONE) {
         discover(self);
@@ -346,9 +328,7 @@ static int read_arguments(renderer_t *self, const strings_t *args)
     int code = read_template(self, args->items[0]);
     char *error =
         code == EXIT_DONE && !self->prints ? atomic_file_init(&self->target, args->items[1]) : NULL;
-    code = error ? cli_fail(self->cli, EXIT_BAD_ARGS, "%s", error) : code;
-    free(error);
-    return code;
+    return code ? code : cli_report(self->cli, EXIT_BAD_ARGS, error);
 }
 
 static int run_render(cli_t *cli, const strings_t *args)

@@ -218,12 +218,7 @@ static int run_certificates(cli_t *cli, const strings_t *args)
     int code = error ? EXIT_BAD_ARGS : EXIT_ERROR;
     error = error ? error : sign_all(cli, &members);
     members_yaml_deinit(&members);
-    if (!error) {
-        return EXIT_DONE;
-    }
-    code = cli_fail(cli, code, "%s", error);
-    free(error);
-    return code;
+    return cli_report(cli, code, error);
 }
 
 const command_t command_certificates = {

@@ -79,7 +79,7 @@ static int run_clear_conflict(cli_t *cli, const strings_t *args)
     error = error ? error : lock(cli, args->items[0], &dir);
     error = error ? error : clear_notes(dir, cli->out);
     data_dir_close(&dir);
-    return error ? utl_fail(cli, error) : EXIT_DONE;
+    return cli_report(cli, EXIT_ERROR, error);
 }
 
 const command_t command_clear_conflict = {

@@ -29,7 +29,7 @@ static int run_hashkv(cli_t *cli, const strings_t *args)
         error = file_hash(&bolt, revision, &hash);
     }
     snapshot_file_close(&file);
-    return error ? utl_fail(cli, error)
+    return error ? cli_report(cli, EXIT_ERROR, error)
                  : PRINT(&cli->printer, file_hashkv,
                          &(file_hashkv_t){.hash = hash.hash,
                                           .revision = hash.revision,

@@ -179,9 +179,7 @@ static int run_init(cli_t *cli, const strings_t *args)
     error = error ? error : write_files(cli, &secret, &root);
     credentials_file_deinit(&secret);
     credentials_file_deinit(&root);
-    code = error ? cli_fail(cli, code, "%s", error) : EXIT_DONE;
-    free(error);
-    return code;
+    return cli_report(cli, code, error);
 }
 
 const command_t command_init = {

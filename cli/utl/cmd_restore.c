@@ -239,7 +239,7 @@ static int run_restore(cli_t *cli, const strings_t *args)
     free(self.database);
     bootstrap_deinit(&self.bootstrap);
     urls_deinit(&self.peer_urls);
-    return error ? utl_fail(cli, error) : code;
+    return error ? cli_report(cli, EXIT_ERROR, error) : code;
 }
 
 const command_t command_restore_dir = {

@@ -280,7 +280,7 @@ static int run_salvage(cli_t *cli, const strings_t *args)
     kv_close(&self.copy);
     stopped_member_close(&self.member);
     salvage_output_end(&output);
-    return error ? utl_fail(cli, error) : self.has_losses ? EXIT_DAMAGED : EXIT_DONE;
+    return error ? cli_report(cli, EXIT_ERROR, error) : self.has_losses ? EXIT_DAMAGED : EXIT_DONE;
 }
 
 const command_t command_salvage = {

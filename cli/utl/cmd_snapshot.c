@@ -20,7 +20,7 @@ static int run_status(cli_t *cli, const strings_t *args)
         error = file_status(&bolt, &status);
     }
     snapshot_file_close(&file);
-    return error ? utl_fail(cli, error)
+    return error ? cli_report(cli, EXIT_ERROR, error)
                  : PRINT(&cli->printer, file_summary,
                          &(file_summary_t){.hash = status.hash,
                                            .revision = status.revision,

@@ -120,7 +120,7 @@ static int run_verify(cli_t *cli, const strings_t *args)
         }
     }
     stopped_member_close(&member);
-    return error ? utl_fail(cli, error) : findings ? EXIT_DAMAGED : EXIT_DONE;
+    return error ? cli_report(cli, EXIT_ERROR, error) : findings ? EXIT_DAMAGED : EXIT_DONE;
 }
 
 const command_t command_verify = {

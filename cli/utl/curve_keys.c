@@ -22,20 +22,6 @@ typedef struct {
 
 /* ---- key pairs ---- */
 
-static char *generate(curve_certificate_t *pair)
-{
-    char *public = NULL;
-    char *secret = NULL;
-    char *error = pki_curve_keypair(&public, &secret);
-    *pair = (curve_certificate_t){.name = xstrdup(""), .peer_urls = xstrdup("")};
-    pair->has_secret = !error && curve_key_decode(slice_str(public), pair->public_key) &&
-                       curve_key_decode(slice_str(secret), pair->secret_key);
-    explicit_bzero(secret, strlen(secret));
-    free(secret);
-    free(public);
-    return error;
-}
-
 static char *load(const char *dir, const char *name, curve_certificate_t *pair)
 {
     unsigned mode = 0;
@@ -63,7 +49,8 @@ static char *ensure_pair(const char *dir, const char *name, curve_certificate_t 
                           "public key to get a new pair",
                           dir, name, secret_name);
     } else {
-        error = generate(pair);
+        *pair = (curve_certificate_t){.name = xstrdup(""), .peer_urls = xstrdup("")};
+        error = pki_generate_curve(pair);
         error = error ? error : pki_write_curve(dir, secret_name, PKI_MODE_OWNER, pair);
     }
     error = error ? error : pki_write_curve(dir, name, PKI_MODE_PUBLIC, pair);

@@ -6,6 +6,7 @@
 #include "actors/applier/envelope.h"
 #include "base/go_quote.h"
 #include "base/scan.h"
+#include "cli/kv_requests.h"
 #include "messages/limits.h"
 #include "messages/restore_request.h"
 
@@ -42,11 +43,6 @@ static void add_write(buf_t *out, const char *verb, slice_t key, slice_t range_e
     loss_text_keys(out, &(mvcc_interval_t){.key = key, .range_end = range_end});
 }
 
-static slice_t pb_slice(ProtobufCBinaryData data)
-{
-    return slice(data.data, data.len);
-}
-
 /* The recursion is bounded by the depth that scan_message has accepted. */
 static void add_txn_writes(buf_t *out, const Etcdserverpb__TxnRequest *txn)
 {
@@ -55,11 +51,11 @@ static void add_txn_writes(buf_t *out, const Etcdserverpb__TxnRequest *txn)
             i < txn->n_success ? txn->success[i] : txn->failure[i - txn->n_success];
         switch (op->request_case) {
         case ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT:
-            add_write(out, ", put ", pb_slice(op->request_put->key), slice(NULL, 0));
+            add_write(out, ", put ", kv_slice(op->request_put->key), slice(NULL, 0));
             break;
         case ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE:
-            add_write(out, ", delete ", pb_slice(op->request_delete_range->key),
-                      pb_slice(op->request_delete_range->range_end));
+            add_write(out, ", delete ", kv_slice(op->request_delete_range->key),
+                      kv_slice(op->request_delete_range->range_end));
             break;
         case ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN:
             add_txn_writes(out, op->request_txn);

@@ -47,13 +47,6 @@ static const command_t root = {
     .children = commands,
 };
 
-int utl_fail(cli_t *cli, char *error)
-{
-    int code = cli_fail(cli, EXIT_ERROR, "%s", error);
-    free(error);
-    return code;
-}
-
 bool utl_wait(const cli_t *cli, uint64_t begin_us)
 {
     const struct timespec pause = {.tv_nsec = POLL_NS};
@@ -108,7 +101,7 @@ int utl_open(cli_t *cli, const char *path, snapshot_file_t *file)
         hint_partial_hash(cli->err, path);
     }
     free(inside);
-    return rc ? utl_fail(cli, error) : EXIT_DONE;
+    return rc ? cli_report(cli, EXIT_ERROR, error) : EXIT_DONE;
 }
 
 const program_t program_quoralutl = {

@@ -17,8 +17,6 @@ int utl_open(cli_t *cli, const char *path, snapshot_file_t *file)
 /* For commands that need a data directory. If `path` is a regular file, returns an error that includes any defect it
  * has as a backup, and that the caller frees. Otherwise returns NULL. */
 char *utl_refuse_backup(const char *path);
-/* Prints and frees the error, and returns the exit code. */
-int utl_fail(cli_t *cli, char *error) __attribute__((warn_unused_result));
 
 extern const command_t command_defrag_dir;
 extern const command_t command_snapshot_file;
