@@ -12,7 +12,7 @@ struct background_jobs {
     pthread_mutex_t lock;
     unsigned refs;     /* one for the owner and one for each running job */
     bool is_abandoned; /* the owner has called destroy */
-    background_job_t *finished;
+    SLIST_HEAD(, background_job) finished;
     int fd;
 };
 
@@ -45,8 +45,7 @@ static void finish(background_job_t *job)
     pthread_mutex_lock(&self->lock);
     bool has_owner = !self->is_abandoned;
     if (has_owner) {
-        job->next = self->finished;
-        self->finished = job;
+        SLIST_INSERT_HEAD(&self->finished, job, link);
         eventfd_write(self->fd, 1);
     }
     unref_and_unlock(self);
@@ -92,9 +91,11 @@ background_job_t *background_jobs_take_finished(background_jobs_t *self)
 {
     eventfd_t count = 0;
     pthread_mutex_lock(&self->lock);
-    background_job_t *job = self->finished;
-    self->finished = job ? job->next : NULL;
-    if (!self->finished) {
+    background_job_t *job = SLIST_FIRST(&self->finished);
+    if (job) {
+        SLIST_REMOVE_HEAD(&self->finished, link);
+    }
+    if (SLIST_EMPTY(&self->finished)) {
         (void)eventfd_read(self->fd, &count);
     }
     pthread_mutex_unlock(&self->lock);
@@ -109,11 +110,11 @@ void background_jobs_destroy(background_jobs_t **self_p)
         return;
     }
     pthread_mutex_lock(&self->lock);
-    background_job_t *job = self->finished;
+    background_job_t *job = SLIST_FIRST(&self->finished);
     self->is_abandoned = true;
     unref_and_unlock(self);
     while (job) {
-        background_job_t *next = job->next;
+        background_job_t *next = SLIST_NEXT(job, link);
         job->destroy(job);
         job = next;
     }

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <stdbool.h>
+#include <sys/queue.h>
 
 typedef struct background_jobs background_jobs_t;
 
@@ -11,7 +12,7 @@ typedef struct background_job {
     void (*run)(struct background_job *self);     /* called on the job's thread */
     void (*destroy)(struct background_job *self); /* called on the job's or the owner's thread */
     background_jobs_t *owner;
-    struct background_job *next;
+    SLIST_ENTRY(background_job) link;
 } background_job_t;
 
 background_jobs_t *background_jobs_new(void);

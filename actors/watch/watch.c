@@ -38,6 +38,7 @@ watch_t *watch_new(const watch_cfg_t *cfg, metrics_t *metrics)
     size_t allowed = cfg->response_bytes_max ? cfg->response_bytes_max : LIMIT_RESPONSE_BYTES_MAX;
     self->cfg.response_bytes_max = allowed < possible ? allowed : possible;
     self->metrics = metrics;
+    watcher_set_init(&self->set);
     self->future_min = INT64_MAX;
     for (unsigned i = 0; i < GATEWAYS_MAX; i++) {
         self->out[i].has_credit = true;
@@ -287,10 +288,12 @@ static void on_events(watch_t *self, const msg_events_t *events)
     self->position = events->revision;
     self->compacted = events->compacted;
     size_t bytes_max = memory_fraction(self->cfg.memory, 32, LIMIT_WATCH_SPAN_BYTES);
-    watch_group_t *touched = watch_events_match(&self->set.index, events, bytes_max);
+    watch_groups_t groups = TAILQ_HEAD_INITIALIZER(groups);
+    watch_events_match(&self->set.index, events, bytes_max, &groups);
+    watch_group_t *touched = TAILQ_FIRST(&groups);
     while (touched) {
         watch_group_t *group = touched;
-        touched = group->touched;
+        touched = TAILQ_NEXT(group, touched);
         deliver_group(self, group);
     }
     if (events->omitted_first) {
@@ -367,10 +370,11 @@ static bool may_report_progress(const watch_t *self, const watcher_t *watcher)
 static void on_progress(watch_t *self, actor_id_t gateway, const msg_watch_stream_t *progress)
 {
     const watcher_stream_t *stream = watcher_set_stream(&self->set, gateway, progress->stream);
-    if (!stream || !stream->watchers) {
+    if (!stream || LIST_EMPTY(&stream->watchers)) {
         return;
     }
-    for (const watcher_t *watcher = stream->watchers; watcher; watcher = watcher->stream_next) {
+    for (const watcher_t *watcher = LIST_FIRST(&stream->watchers); watcher;
+         watcher = LIST_NEXT(watcher, in_stream)) {
         if (!may_report_progress(self, watcher)) {
             return;
         }
@@ -463,9 +467,10 @@ static void answer_early(watch_t *self)
 static void notify(watch_t *self)
 {
     watcher_stream_t *stream = NULL;
-    while ((stream = self->set.notify_first) && stream->notify_us <= self->now_us) {
+    while ((stream = TAILQ_FIRST(&self->set.timers)) && stream->notify_us <= self->now_us) {
         bool is_wanted = false;
-        for (watcher_t *watcher = stream->watchers; watcher; watcher = watcher->stream_next) {
+        for (watcher_t *watcher = LIST_FIRST(&stream->watchers); watcher;
+             watcher = LIST_NEXT(watcher, in_stream)) {
             if (!(watcher->flags & WATCH_NOTIFY)) {
                 continue;
             }
@@ -542,7 +547,7 @@ static uint64_t watch_deadline(const void *context)
     for (unsigned i = 0; i < self->gateway_count; i++) {
         has_work = has_work || watch_history_has_work(self, i);
     }
-    const watcher_stream_t *stream = self->set.notify_first;
+    const watcher_stream_t *stream = TAILQ_FIRST(&self->set.timers);
     uint64_t retry_us = self->set.waiting.count ? self->retry_us : DEADLINE_NONE;
     return has_work ? 0 : earlier(retry_us, stream ? stream->notify_us : DEADLINE_NONE);
 }

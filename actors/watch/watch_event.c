@@ -62,24 +62,17 @@ bool watch_event_is_filtered(unsigned flags, bool is_delete)
 typedef struct {
     const event_t *event;
     bool lacks_previous;
-    size_t bytes, bytes_max;     /* encoded for all groups */
-    watch_group_t *first, *last; /* groups with something to deliver */
+    size_t bytes, bytes_max; /* encoded for all groups */
+    watch_groups_t *touched; /* groups with something to deliver */
 } span_t;
 
 /* Keeps the groups ordered by their last events, so that header revisions do not decrease on a stream. */
 static void move_to_end(span_t *span, watch_group_t *group)
 {
-    if (span->last == group) {
-        return;
-    }
     if (group->pending_count > 0) {
-        *(group->touched_prev ? &group->touched_prev->touched : &span->first) = group->touched;
-        group->touched->touched_prev = group->touched_prev;
+        TAILQ_REMOVE(span->touched, group, touched);
     }
-    group->touched = NULL;
-    group->touched_prev = span->last;
-    *(span->last ? &span->last->touched : &span->first) = group;
-    span->last = group;
+    TAILQ_INSERT_TAIL(span->touched, group, touched);
 }
 
 static void on_match(void *context, watch_group_t *group)
@@ -111,13 +104,13 @@ static void on_match(void *context, watch_group_t *group)
     span->bytes += group->pending.len - before;
 }
 
-watch_group_t *watch_events_match(watch_index_t *index, const msg_events_t *events,
-                                  size_t bytes_max)
+void watch_events_match(watch_index_t *index, const msg_events_t *events, size_t bytes_max,
+                        watch_groups_t *touched)
 {
-    span_t span = {.lacks_previous = events->lacks_previous, .bytes_max = bytes_max};
+    span_t span = {
+        .lacks_previous = events->lacks_previous, .bytes_max = bytes_max, .touched = touched};
     for (size_t i = 0; i < events->count; i++) {
         span.event = &events->items[i];
         watch_index_match(index, span.event->key, on_match, &span);
     }
-    return span.first;
 }

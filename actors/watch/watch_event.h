@@ -19,7 +19,7 @@ void watch_event_encode(buf_t *out, const watch_event_t *event, unsigned flags);
 void watch_event_encode_history(buf_t *out, const mvcc_event_t *event, unsigned flags);
 /* Do these flags (WATCH_...) leave it out? */
 bool watch_event_is_filtered(unsigned flags, bool is_delete);
-/* Encodes a span's events into the `pending` of each group that gets some. Returns those groups, linked by
+/* Encodes a span's events into the `pending` of each group that gets some. Appends those groups to
  * `touched` in the order of their last events. Once `bytes_max` are encoded, further groups become incomplete. */
-watch_group_t *watch_events_match(watch_index_t *index, const msg_events_t *events,
-                                  size_t bytes_max);
+void watch_events_match(watch_index_t *index, const msg_events_t *events, size_t bytes_max,
+                        watch_groups_t *touched);

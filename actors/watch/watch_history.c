@@ -203,10 +203,10 @@ static int on_slice_event(void *context, const mvcc_event_t *event)
 static int64_t choose(watch_t *self, unsigned gateway, slice_work_t *work, int64_t compacted)
 {
     int64_t from = INT64_MAX;
-    watcher_t *next = self->set.ready[gateway].first;
+    watcher_t *next = TAILQ_FIRST(&self->set.ready[gateway].watchers);
     while (next && work->count < LIMIT_CATCHUP_WATCHERS) {
         watcher_t *watcher = next;
-        next = watcher->ready_next;
+        next = TAILQ_NEXT(watcher, in_ready);
         if (can_serve(self, watcher, compacted)) {
             watch_group_t *group =
                 watch_index_group(&work->index, watcher->key, watcher->range_end, watcher->flags);
@@ -363,7 +363,7 @@ void watch_history_retry(watch_t *self)
     }
     self->retry_us = self->now_us + MEMORY_RETRY_US;
     for (size_t i = smaller(self->set.waiting.count, LIMIT_CATCHUP_WATCHERS); i > 0; i--) {
-        watcher_t *watcher = self->set.waiting.first;
+        watcher_t *watcher = TAILQ_FIRST(&self->set.waiting.watchers);
         bool resumes = watcher->next < self->compacted || has_memory(self, watcher) ||
                        self->now_us >= watcher->gives_up_us;
         watcher_set_move(&self->set, watcher, resumes ? WATCHER_LARGE : WATCHER_WAITING);
@@ -373,7 +373,7 @@ void watch_history_retry(watch_t *self)
 bool watch_history_has_work(const watch_t *self, unsigned gateway)
 {
     return self->store && watch_gateway_has_capacity(self, gateway) &&
-           (self->set.ready[gateway].count || self->set.large[gateway].first);
+           (self->set.ready[gateway].count || self->set.large[gateway].count);
 }
 
 void watch_history_step(watch_t *self, unsigned gateway, outbox_t *out)
@@ -383,7 +383,7 @@ void watch_history_step(watch_t *self, unsigned gateway, outbox_t *out)
     const kv_reader_t *reader = kv_snapshot_reader(snapshot);
     mvcc_head_t head;
     int rc = mvcc_head(reader, &head);
-    watcher_t *large = self->set.large[gateway].first;
+    watcher_t *large = TAILQ_FIRST(&self->set.large[gateway].watchers);
     if (rc == 0 && large && can_serve(self, large, head.compacted)) {
         rc = serve_large(self, large, reader, &head);
     }

@@ -4,25 +4,27 @@
  * knows the largest end below each node. */
 #pragma once
 
+#include <sys/queue.h>
+
 #include "base/buf.h"
 #include "base/prng.h"
 #include "base/table.h"
 
 typedef struct watcher watcher_t;
 typedef struct watch_group watch_group_t;
+typedef TAILQ_HEAD(, watch_group) watch_groups_t;
 
 struct watch_group {
     bytes_t *key, *range_end; /* as the API spells intervals; range_end NULL = exact key */
     unsigned flags;           /* WATCH_..., but for WATCH_NOTIFY and WATCH_IN_FRAGMENTS */
     watcher_t **watchers;     /* synced ones */
     size_t count, capacity;
-    buf_t pending;          /* events of the span at hand, encoded */
-    size_t pending_count;   /* how many */
-    int64_t pending_first;  /* revision of the first of them */
-    int64_t pending_last;   /* revision of the last of them */
-    bool is_incomplete;     /* `pending` lacks some: the watchers must read the span from history */
-    watch_group_t *touched; /* next group with pending events */
-    watch_group_t *touched_prev;
+    buf_t pending;         /* events of the span at hand, encoded */
+    size_t pending_count;  /* how many */
+    int64_t pending_first; /* revision of the first of them */
+    int64_t pending_last;  /* revision of the last of them */
+    bool is_incomplete;    /* `pending` lacks some: the watchers must read the span from history */
+    TAILQ_ENTRY(watch_group) touched; /* while it has pending events */
     watch_group_t *left, *right;
     slice_t max_end; /* largest end in this subtree; no data = unbounded */
     uint64_t priority;

@@ -20,6 +20,17 @@ static const sm_state_t phases[] = {
     [WATCHER_WAITING] = {"waiting", SM_TO(WATCHER_WAITING) | SM_TO(WATCHER_LARGE)},
 };
 
+void watcher_set_init(watcher_set_t *self)
+{
+    *self = (watcher_set_t){0};
+    for (unsigned i = 0; i < GATEWAYS_MAX; i++) {
+        TAILQ_INIT(&self->ready[i].watchers);
+        TAILQ_INIT(&self->large[i].watchers);
+    }
+    TAILQ_INIT(&self->waiting.watchers);
+    TAILQ_INIT(&self->timers);
+}
+
 static uint64_t hash_stream(actor_id_t gateway, uint64_t id)
 {
     uint64_t number = gateway_number(gateway);
@@ -83,11 +94,7 @@ watcher_t *watcher_set_add(watcher_set_t *self, actor_id_t gateway, msg_watch_cr
     watcher->flags = create->flags & ~(unsigned)WATCH_OWN_STREAM;
     watcher->start = create->start_revision;
     sm_init(&watcher->phase, phases, WATCHER_NEW);
-    watcher->stream_next = stream->watchers;
-    if (stream->watchers) {
-        stream->watchers->stream_prev = watcher;
-    }
-    stream->watchers = watcher;
+    LIST_INSERT_HEAD(&stream->watchers, watcher, in_stream);
     self->previous_count += (watcher->flags & WATCH_PREV_KV) != 0;
     self->bytes += WATCH_COST_BYTES + bytes_len(watcher->key) + bytes_len(watcher->range_end);
     table_add(&self->watchers, hash_watcher(gateway, stream->id, watcher->id), watcher);
@@ -121,29 +128,13 @@ static void leave_group(watcher_set_t *self, watcher_t *watcher)
 
 static void join_ready(ready_list_t *list, watcher_t *watcher)
 {
-    watcher->ready_prev = list->last;
-    watcher->ready_next = NULL;
-    if (list->last) {
-        list->last->ready_next = watcher;
-    } else {
-        list->first = watcher;
-    }
-    list->last = watcher;
+    TAILQ_INSERT_TAIL(&list->watchers, watcher, in_ready);
     list->count++;
 }
 
 static void leave_ready(ready_list_t *list, watcher_t *watcher)
 {
-    if (watcher->ready_prev) {
-        watcher->ready_prev->ready_next = watcher->ready_next;
-    } else {
-        list->first = watcher->ready_next;
-    }
-    if (watcher->ready_next) {
-        watcher->ready_next->ready_prev = watcher->ready_prev;
-    } else {
-        list->last = watcher->ready_prev;
-    }
+    TAILQ_REMOVE(&list->watchers, watcher, in_ready);
     list->count--;
 }
 
@@ -180,7 +171,8 @@ void watcher_set_move(watcher_set_t *self, watcher_t *watcher, unsigned phase)
 
 void watcher_set_unblock(watcher_set_t *self, watcher_stream_t *stream)
 {
-    for (watcher_t *watcher = stream->watchers; watcher; watcher = watcher->stream_next) {
+    for (watcher_t *watcher = LIST_FIRST(&stream->watchers); watcher;
+         watcher = LIST_NEXT(watcher, in_stream)) {
         if (watcher->phase.state == WATCHER_BLOCKED && !stream->fragmenting) {
             watcher_set_move(self, watcher, WATCHER_READY);
         } else if (watcher->phase.state == WATCHER_BLOCKED && stream->fragmenting == watcher) {
@@ -214,17 +206,11 @@ void watcher_set_taken(watcher_set_t *self, watcher_stream_t *stream, uint64_t b
 void watcher_set_schedule(watcher_set_t *self, watcher_stream_t *stream, uint64_t due_us)
 {
     if (stream->notify_us) {
-        watcher_stream_t *prev = stream->notify_prev;
-        watcher_stream_t *next = stream->notify_next;
-        *(prev ? &prev->notify_next : &self->notify_first) = next;
-        *(next ? &next->notify_prev : &self->notify_last) = prev;
+        TAILQ_REMOVE(&self->timers, stream, in_timers);
     }
     stream->notify_us = due_us;
     if (due_us) {
-        stream->notify_prev = self->notify_last;
-        stream->notify_next = NULL;
-        *(self->notify_last ? &self->notify_last->notify_next : &self->notify_first) = stream;
-        self->notify_last = stream;
+        TAILQ_INSERT_TAIL(&self->timers, stream, in_timers);
     }
 }
 
@@ -241,14 +227,7 @@ void watcher_set_remove(watcher_set_t *self, watcher_t *watcher)
 {
     leave_phase(self, watcher);
     watcher_stream_t *stream = watcher->stream;
-    if (watcher->stream_prev) {
-        watcher->stream_prev->stream_next = watcher->stream_next;
-    } else {
-        stream->watchers = watcher->stream_next;
-    }
-    if (watcher->stream_next) {
-        watcher->stream_next->stream_prev = watcher->stream_prev;
-    }
+    LIST_REMOVE(watcher, in_stream);
     self->previous_count -= (watcher->flags & WATCH_PREV_KV) != 0;
     self->bytes -= WATCH_COST_BYTES + bytes_len(watcher->key) + bytes_len(watcher->range_end);
     if (stream->fragmenting == watcher) {
@@ -265,8 +244,9 @@ void watcher_set_close_stream(watcher_set_t *self, actor_id_t gateway, uint64_t 
     if (!stream) {
         return;
     }
-    while (stream->watchers) {
-        watcher_set_remove(self, stream->watchers); /* NOLINT: it moves stream->watchers on */
+    while (!LIST_EMPTY(&stream->watchers)) {
+        watcher_set_remove(self,
+                           LIST_FIRST(&stream->watchers)); /* NOLINT: it unlinks the watcher */
     }
     watcher_set_schedule(self, stream, 0);
     self->pending -= stream->pending;

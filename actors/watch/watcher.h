@@ -43,8 +43,8 @@ struct watcher {
     size_t group_slot;
     bool sent_since_tick; /* for progress notify */
     size_t slice_slot;    /* during a catch-up slice */
-    watcher_t *stream_next, *stream_prev;
-    watcher_t *ready_next, *ready_prev;
+    LIST_ENTRY(watcher) in_stream;
+    TAILQ_ENTRY(watcher) in_ready;
 };
 
 struct watcher_stream {
@@ -53,16 +53,16 @@ struct watcher_stream {
     bool is_own;          /* WATCH_OWN_STREAM */
     uint64_t outstanding; /* bytes handed to the gateway and not yet written to the client */
     uint64_t pending;     /* events in them; clients take bytes, so about that many */
-    watcher_t *watchers;
+    LIST_HEAD(, watcher) watchers;
     watcher_t
         *fragmenting;   /* has received some fragments of a revision, but not the last; or NULL */
     uint64_t notify_us; /* when its next progress notifications are due; 0 = it has no timer */
-    watcher_stream_t *notify_next, *notify_prev;
+    TAILQ_ENTRY(watcher_stream) in_timers;
 };
 
 /* A doubly linked list of watchers that want a catch-up slice, first come first served. */
 typedef struct {
-    watcher_t *first, *last;
+    TAILQ_HEAD(, watcher) watchers;
     size_t count;
 } ready_list_t;
 
@@ -73,12 +73,13 @@ typedef struct {
     ready_list_t ready[GATEWAYS_MAX];
     ready_list_t large[GATEWAYS_MAX];
     ready_list_t waiting;
-    size_t bytes;                                 /* what the watchers themselves cost */
-    watcher_stream_t *notify_first, *notify_last; /* streams with a timer, by due time */
-    uint64_t outstanding, pending;                /* of all streams */
-    size_t previous_count;                        /* watchers with WATCH_PREV_KV */
-} watcher_set_t;                                  /* zero-initialised is empty */
+    size_t bytes;                        /* what the watchers themselves cost */
+    TAILQ_HEAD(, watcher_stream) timers; /* streams with a timer, by due time */
+    uint64_t outstanding, pending;       /* of all streams */
+    size_t previous_count;               /* watchers with WATCH_PREV_KV */
+} watcher_set_t;
 
+void watcher_set_init(watcher_set_t *self);
 void watcher_set_deinit(watcher_set_t *self);
 /* Streams of different gateways may have the same id. */
 watcher_stream_t *watcher_set_stream(const watcher_set_t *self, actor_id_t gateway,

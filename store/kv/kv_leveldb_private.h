@@ -21,6 +21,7 @@
 #include <leveldb/c.h>
 #include <pthread.h>
 #include <stdatomic.h>
+#include <sys/queue.h>
 
 #include "base/buf.h"
 #include "store/kv/kv.h"
@@ -73,7 +74,7 @@ typedef struct store {
     void (*on_write)(void *context, uint64_t micros);
     void *on_write_context;
     pthread_mutex_t views_lock;
-    store_view_t *unpinned_views; /* views that no write has pinned yet */
+    LIST_HEAD(, store_view) unpinned_views; /* views that no write has pinned yet */
     bool is_writing;
     record_log_t *records;
     appended_t appended; /* threads other than the writer need views_lock */

@@ -33,7 +33,7 @@ struct store_view {
     kv_snapshot_t base;
     kv_reader_t reader;
     store_t *store;
-    store_view_t *next, **link; /* in the list of unpinned views; guarded by views_lock */
+    LIST_ENTRY(store_view) link; /* in the list of unpinned views; guarded by views_lock */
     atomic_bool is_pinned;
     kv_iter_t *pin; /* set before is_pinned */
     appended_t appended;
@@ -66,25 +66,6 @@ static void unlock(store_t *store)
     assert(error == 0);
 }
 
-static void link_view(store_view_t *self, store_view_t **head)
-{
-    self->next = *head;
-    self->link = head;
-    if (self->next) {
-        self->next->link = &self->next;
-    }
-    *head = self;
-}
-
-static void unlink_view(store_view_t *self)
-{
-    *self->link = self->next;
-    if (self->next) {
-        self->next->link = self->link;
-    }
-    self->link = NULL;
-}
-
 static void pin(store_view_t *self)
 {
     self->pin = store_iter_new(self->store, &self->appended, self->is_exact);
@@ -99,9 +80,9 @@ static bool is_pinned(const store_view_t *self)
 void store_views_before_write(store_t *store, const appended_t *next)
 {
     lock(store);
-    while (store->unpinned_views) {
-        store_view_t *view = store->unpinned_views;
-        unlink_view(view);
+    while (!LIST_EMPTY(&store->unpinned_views)) {
+        store_view_t *view = LIST_FIRST(&store->unpinned_views);
+        LIST_REMOVE(view, link);
         pin(view);
     }
     store->is_writing = true;
@@ -339,8 +320,8 @@ static void view_destroy(kv_snapshot_t *base)
 {
     store_view_t *self = (store_view_t *)base;
     lock(self->store);
-    if (self->link) {
-        unlink_view(self);
+    if (!is_pinned(self)) {
+        LIST_REMOVE(self, link);
     }
     unlock(self->store);
     kv_iter_destroy(&self->pin);
@@ -372,7 +353,7 @@ kv_snapshot_t *store_snapshot(kv_t *kv)
     } else {
         self->appended = store->appended;
         self->is_exact = true;
-        link_view(self, &store->unpinned_views);
+        LIST_INSERT_HEAD(&store->unpinned_views, self, link);
     }
     unlock(store);
     return &self->base;
