@@ -31,11 +31,7 @@ int configuration_decode(configuration_t *self, slice_t encoded)
     if (encoded.len == 0) {
         return 0;
     }
-    const scan_limits_t limits = {.depth = 2, .fields = LIMIT_MESSAGE_FIELDS};
-    if (scan_message(encoded, &quoral__configuration__descriptor, &limits)) {
-        return 1;
-    }
-    Quoral__Configuration *message = quoral__configuration__unpack(NULL, encoded.len, encoded.data);
+    Quoral__Configuration *message = configuration_unpack(encoded);
     if (!message) {
         return 1;
     }
@@ -82,4 +78,43 @@ size_t configuration_voters(const configuration_t *self)
 size_t configuration_quorum(const configuration_t *self)
 {
     return configuration_voters(self) / 2 + 1;
+}
+
+bool configuration_is_valid(slice_t encoded)
+{
+    configuration_t configuration = {0};
+    bool is_valid = encoded.len <= LIMIT_WAL_CONFIGURATION_BYTES &&
+                    configuration_decode(&configuration, encoded) == 0 && configuration.count > 0 &&
+                    configuration.count <= LIMIT_MEMBERS;
+    configuration_deinit(&configuration);
+    return is_valid;
+}
+
+Quoral__Configuration *configuration_unpack(slice_t encoded)
+{
+    const scan_limits_t limits = {.depth = 2, .fields = LIMIT_MESSAGE_FIELDS};
+    if (scan_message(encoded, &quoral__configuration__descriptor, &limits)) {
+        return NULL;
+    }
+    return quoral__configuration__unpack(NULL, encoded.len, encoded.data);
+}
+
+Quoral__ConfigurationMember *configuration_member(const Quoral__Configuration *message, uint64_t id)
+{
+    for (size_t i = 0; message && i < message->n_members; i++) {
+        if (message->members[i]->id == id) {
+            return message->members[i];
+        }
+    }
+    return NULL;
+}
+
+bool ids_contain(const uint64_t *ids, size_t count, uint64_t id)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (ids[i] == id) {
+            return true;
+        }
+    }
+    return false;
 }

@@ -51,16 +51,6 @@ static bool is_application(const Quoral__JoinApplication *application)
            are_urls(member->peer_urls, member->n_peer_urls, LIMIT_URLS);
 }
 
-static bool is_configuration(slice_t encoded)
-{
-    configuration_t configuration = {0};
-    bool is_valid = encoded.len <= LIMIT_WAL_CONFIGURATION_BYTES &&
-                    configuration_decode(&configuration, encoded) == 0 && configuration.count > 0 &&
-                    configuration.count <= LIMIT_MEMBERS;
-    configuration_deinit(&configuration);
-    return is_valid;
-}
-
 static bool is_reply(const Quoral__JoinReply *reply)
 {
     if ((unsigned)reply->state > QUORAL__JOIN_REPLY__STATE__MEMBER ||
@@ -68,7 +58,7 @@ static bool is_reply(const Quoral__JoinReply *reply)
         return false;
     }
     if (reply->state == QUORAL__JOIN_REPLY__STATE__MEMBER &&
-        !is_configuration(slice(reply->configuration.data, reply->configuration.len))) {
+        !configuration_is_valid(slice(reply->configuration.data, reply->configuration.len))) {
         return false;
     }
     return reply->member_id != 0 && reply->index <= LIMIT_PEER_NUMBER &&
@@ -112,7 +102,7 @@ Quoral__JoinReply *join_reply_decode(slice_t encoded)
 
 Quoral__Configuration *join_configuration_decode(slice_t encoded)
 {
-    return is_configuration(encoded)
+    return configuration_is_valid(encoded)
                ? quoral__configuration__unpack(NULL, encoded.len, encoded.data)
                : NULL;
 }

@@ -1,27 +1,7 @@
 #include "server/force_policy.h"
 
+#include "messages/configuration.h"
 #include "messages/join_messages.h"
-
-static const Quoral__ConfigurationMember *find_member(const Quoral__Configuration *configuration,
-                                                      uint64_t id)
-{
-    for (size_t i = 0; i < configuration->n_members; i++) {
-        if (configuration->members[i]->id == id) {
-            return configuration->members[i];
-        }
-    }
-    return NULL;
-}
-
-static bool contains(const uint64_t *ids, size_t count, uint64_t id)
-{
-    for (size_t i = 0; i < count; i++) {
-        if (ids[i] == id) {
-            return true;
-        }
-    }
-    return false;
-}
 
 /* Members that this log has never heard of count as voters: they have probably replaced the ones that it lists. */
 static bool has_quorum(const force_facts_t *facts, const Quoral__Configuration *configuration)
@@ -33,19 +13,19 @@ static bool has_quorum(const force_facts_t *facts, const Quoral__Configuration *
     size_t others = 0;
     for (size_t i = 0; i < facts->answering_count; i++) {
         uint64_t id = facts->answering[i];
-        const Quoral__ConfigurationMember *member = find_member(configuration, id);
-        bool votes = member
-                         ? !member->learner
-                         : !contains(configuration->removed_ids, configuration->n_removed_ids, id);
-        others += id != 0 && votes && !contains(facts->answering, i, id);
+        const Quoral__ConfigurationMember *member = configuration_member(configuration, id);
+        bool votes =
+            member ? !member->learner
+                   : !ids_contain(configuration->removed_ids, configuration->n_removed_ids, id);
+        others += id != 0 && votes && !ids_contain(facts->answering, i, id);
     }
-    const Quoral__ConfigurationMember *own = find_member(configuration, facts->member_id);
+    const Quoral__ConfigurationMember *own = configuration_member(configuration, facts->member_id);
     return others > 0 && others + (own && !own->learner) > voters / 2;
 }
 
 static bool has_moved(const force_facts_t *facts, const Quoral__Configuration *configuration)
 {
-    const Quoral__ConfigurationMember *own = find_member(configuration, facts->member_id);
+    const Quoral__ConfigurationMember *own = configuration_member(configuration, facts->member_id);
     if (!own || !facts->urls) {
         return false;
     }
@@ -63,7 +43,7 @@ force_decision_t force_decide(const force_facts_t *facts)
 {
     Quoral__Configuration *configuration = join_configuration_decode(facts->configuration);
     force_decision_t decision = FORCE_APPLY;
-    if (contains(facts->answering, facts->answering_count, facts->member_id)) {
+    if (ids_contain(facts->answering, facts->answering_count, facts->member_id)) {
         decision = FORCE_REFUSE;
     } else if (configuration && (facts->is_left_over || has_quorum(facts, configuration))) {
         /* A flag that is merely left over must not keep a member from moving. */

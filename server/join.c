@@ -6,13 +6,8 @@
 
 #include "base/xalloc.h"
 #include "membership.pb-c.h"
+#include "messages/configuration.h"
 #include "messages/limits.h"
-
-/* Checked by configuration_decode before it came here; NULL only if that was forgotten. */
-static Quoral__Configuration *unpack(slice_t encoded)
-{
-    return quoral__configuration__unpack(NULL, encoded.len, encoded.data);
-}
 
 static bytes_t *pack(const Quoral__Configuration *configuration)
 {
@@ -132,7 +127,7 @@ static char *advise(const bootstrap_t *named, bool is_added)
 char *join_match(const bootstrap_t *named, const host_lookup_t *names, slice_t configuration,
                  uint64_t *member_id)
 {
-    Quoral__Configuration *existing = unpack(configuration);
+    Quoral__Configuration *existing = configuration_unpack(configuration);
     const char *why = existing ? why_not(named, names, existing) : "the response cannot be decoded";
     uint64_t id = join_find(named, names, configuration);
     char *error = NULL;
@@ -155,7 +150,7 @@ char *join_match(const bootstrap_t *named, const host_lookup_t *names, slice_t c
 
 uint64_t join_find(const bootstrap_t *named, const host_lookup_t *names, slice_t configuration)
 {
-    Quoral__Configuration *existing = unpack(configuration);
+    Quoral__Configuration *existing = configuration_unpack(configuration);
     const Quoral__ConfigurationMember *own =
         existing ? find_urls(named, names, existing, &named->own->urls) : NULL;
     uint64_t id = own ? own->id : 0;
@@ -165,7 +160,7 @@ uint64_t join_find(const bootstrap_t *named, const host_lookup_t *names, slice_t
 
 char *join_members(slice_t configuration)
 {
-    Quoral__Configuration *existing = unpack(configuration);
+    Quoral__Configuration *existing = configuration_unpack(configuration);
     char *text = existing ? list_members(existing) : xstrdup("");
     quoral__configuration__free_unpacked(existing, NULL);
     return text;
@@ -186,7 +181,7 @@ static bool has_url(const Quoral__Configuration *configuration, const char *url)
 
 bool join_names_others(const bootstrap_t *named, slice_t configuration)
 {
-    Quoral__Configuration *existing = unpack(configuration);
+    Quoral__Configuration *existing = configuration_unpack(configuration);
     bool others = false;
     for (size_t i = 0; existing && i < named->count; i++) {
         const urls_t *urls = &named->members[i].urls;
@@ -200,7 +195,7 @@ bool join_names_others(const bootstrap_t *named, slice_t configuration)
 
 bytes_t *join_configuration(slice_t configuration, uint64_t member_id)
 {
-    Quoral__Configuration *existing = unpack(configuration);
+    Quoral__Configuration *existing = configuration_unpack(configuration);
     for (size_t i = 0; existing && i < existing->n_members; i++) {
         existing->members[i]->learner |= existing->members[i]->id == member_id;
     }
@@ -213,12 +208,9 @@ bytes_t *join_configuration(slice_t configuration, uint64_t member_id)
 
 static void add_removed(uint64_t *ids, size_t *count, uint64_t id)
 {
-    for (size_t i = 0; i < *count; i++) {
-        if (ids[i] == id) {
-            return;
-        }
+    if (!ids_contain(ids, *count, id)) {
+        ids[(*count)++] = id;
     }
-    ids[(*count)++] = id;
 }
 
 static bytes_t *pack_alone(const Quoral__Configuration *existing, uint64_t member_id,
@@ -262,7 +254,7 @@ static bytes_t *pack_alone(const Quoral__Configuration *existing, uint64_t membe
 
 bytes_t *alone_configuration(slice_t configuration, uint64_t member_id, const urls_t *urls)
 {
-    Quoral__Configuration *existing = unpack(configuration);
+    Quoral__Configuration *existing = configuration_unpack(configuration);
     bytes_t *encoded = NULL;
     /* If this data is an old copy, the log of an expired replica may continue differently, so its ID is forgotten. */
     if (existing && (existing->n_members != 1 || existing->members[0]->id != member_id ||

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/xalloc.h"
+#include "messages/configuration.h"
 #include "messages/remedies.h"
 #include "messages/version.h"
 #include "server/join.h"
@@ -58,22 +59,7 @@ static bool is_in(const joiner_contact_t *contact, uint64_t cluster_id)
 
 static const Quoral__ConfigurationMember *find_member(const joiner_contact_t *contact, uint64_t id)
 {
-    for (size_t i = 0; i < contact->configuration->n_members; i++) {
-        if (contact->configuration->members[i]->id == id) {
-            return contact->configuration->members[i];
-        }
-    }
-    return NULL;
-}
-
-static bool has_id(const uint64_t *ids, size_t count, uint64_t id)
-{
-    for (size_t i = 0; i < count; i++) {
-        if (ids[i] == id) {
-            return true;
-        }
-    }
-    return false;
+    return configuration_member(contact->configuration, id);
 }
 
 /* Returns a member of the cluster to apply to, or NULL. Sets `*rival_p` if another cluster has an equal claim. The
@@ -181,8 +167,8 @@ static bool has_ever_run(const joiner_t *self, uint64_t cluster_id, uint64_t id)
         const Quoral__ConfigurationMember *member = find_member(contact, id);
         const Quoral__Configuration *configuration = contact->configuration;
         if ((member && (member->is_managed || member->name[0])) ||
-            has_id(contact->reply->published, contact->reply->n_published, id) ||
-            has_id(configuration->removed_ids, configuration->n_removed_ids, id)) {
+            ids_contain(contact->reply->published, contact->reply->n_published, id) ||
+            ids_contain(configuration->removed_ids, configuration->n_removed_ids, id)) {
             return true;
         }
     }

@@ -9,6 +9,7 @@
 #include "base/big_endian.h"
 #include "base/buf.h"
 #include "base/xalloc.h"
+#include "messages/configuration.h"
 #include "server/joiner_private.h"
 
 /* A surviving member sends at least four PINGs a second, and retries a connection twice per election timeout. */
@@ -56,12 +57,10 @@ static bool restore_promise(joiner_t *self, slice_t stored)
     slice_t encoded = slice(stored.data + PROMISE_HEADER_BYTES, stored.len - PROMISE_HEADER_BYTES);
     Quoral__Configuration *configuration =
         cluster_id == cluster_id_of(encoded) ? join_configuration_decode(encoded) : NULL;
-    for (size_t i = 0; configuration && i < configuration->n_members; i++) {
-        if (configuration->members[i]->id == member_id) {
-            self->founder_id = member_id;
-            self->promised_cluster_id = cluster_id;
-            self->promised = bytes_new(encoded.data, encoded.len);
-        }
+    if (configuration_member(configuration, member_id)) {
+        self->founder_id = member_id;
+        self->promised_cluster_id = cluster_id;
+        self->promised = bytes_new(encoded.data, encoded.len);
     }
     quoral__configuration__free_unpacked(configuration, NULL);
     return self->promised != NULL;

@@ -10,19 +10,12 @@
 
 #include "actors/applier/applier_state.h"
 #include "base/scan.h"
+#include "messages/configuration.h"
 #include "messages/limits.h"
 #include "messages/version.h"
 #include "store/mvcc/capacity.h"
 
 static const scan_limits_t limits = {.depth = LIMIT_MESSAGE_DEPTH, .fields = LIMIT_MESSAGE_FIELDS};
-
-static Quoral__Configuration *decode(slice_t encoded)
-{
-    if (scan_message(encoded, &quoral__configuration__descriptor, &limits)) {
-        return NULL;
-    }
-    return quoral__configuration__unpack(NULL, encoded.len, encoded.data);
-}
 
 static int store(applier_t *self, const Quoral__Configuration *members)
 {
@@ -46,26 +39,16 @@ static int load(applier_t *self, Quoral__Configuration **members_p)
     if (rc) {
         return rc;
     }
-    *members_p = decode(kv_value_slice(&value));
+    *members_p = configuration_unpack(kv_value_slice(&value));
     kv_value_deinit(&value);
     return *members_p ? 0 : KV_ECORRUPT;
-}
-
-static Quoral__ConfigurationMember *find(const Quoral__Configuration *members, uint64_t id)
-{
-    for (size_t i = 0; i < members->n_members; i++) {
-        if (members->members[i]->id == id) {
-            return members->members[i];
-        }
-    }
-    return NULL;
 }
 
 int members_may_have(applier_t *self, uint64_t id, bool *yes)
 {
     Quoral__Configuration *members = NULL;
     int rc = load(self, &members);
-    *yes = rc == KV_ABSENT || (rc == 0 && find(members, id));
+    *yes = rc == KV_ABSENT || (rc == 0 && configuration_member(members, id));
     quoral__configuration__free_unpacked(members, NULL);
     return rc < 0 ? rc : 0;
 }
@@ -75,7 +58,7 @@ static void keep_attributes(Quoral__Configuration *members, Quoral__Configuratio
 {
     for (size_t i = 0; i < members->n_members; i++) {
         Quoral__ConfigurationMember *member = members->members[i];
-        Quoral__ConfigurationMember *known = find(old, member->id);
+        Quoral__ConfigurationMember *known = configuration_member(old, member->id);
         if (!known || known->name[0] == '\0') {
             continue;
         }
@@ -102,7 +85,7 @@ static void forget_who_asked(Quoral__Configuration *members)
 
 int apply_configuration(applier_t *self, slice_t encoded, envelope_t *asked)
 {
-    Quoral__Configuration *members = decode(encoded);
+    Quoral__Configuration *members = configuration_unpack(encoded);
     if (!members) {
         return APPLY_MALFORMED;
     }
@@ -134,7 +117,7 @@ int apply_first_members(applier_t *self)
     if (rc == 0) {
         kv_value_deinit(&value);
     } else if (rc == KV_ABSENT) {
-        Quoral__Configuration *members = decode(bytes_slice(self->configuration));
+        Quoral__Configuration *members = configuration_unpack(bytes_slice(self->configuration));
         if (members) {
             forget_who_asked(members);
         }
@@ -174,7 +157,8 @@ int apply_member_attributes(applier_t *self, slice_t request)
     }
     Quoral__Configuration *members = NULL;
     int rc = load(self, &members);
-    Quoral__ConfigurationMember *member = rc == 0 ? find(members, set->member_id) : NULL;
+    Quoral__ConfigurationMember *member =
+        rc == 0 ? configuration_member(members, set->member_id) : NULL;
     if (member) { /* else it has been removed meanwhile */
         rc = store_attributes(self, members, member, set->member_attributes);
     }

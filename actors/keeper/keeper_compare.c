@@ -482,11 +482,8 @@ static int read_members(const keeper_t *self, size_t *count, bool *has_served)
     Quoral__Configuration *members =
         rc ? NULL : quoral__configuration__unpack(NULL, value.len, value.data);
     *count = members ? members->n_members : 0;
-    *has_served = false;
-    for (size_t i = 0; i < *count; i++) {
-        const Quoral__ConfigurationMember *member = members->members[i];
-        *has_served |= member->id == self->cfg.member_id && member->n_client_urls > 0;
-    }
+    const Quoral__ConfigurationMember *own = configuration_member(members, self->cfg.member_id);
+    *has_served = own && own->n_client_urls > 0;
     quoral__configuration__free_unpacked(members, NULL);
     kv_value_deinit(&value);
     view_close(&view);

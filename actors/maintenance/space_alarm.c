@@ -13,6 +13,7 @@
 #include "actors/maintenance/maintenance_private.h"
 #include "base/deadline.h"
 #include "membership.pb-c.h"
+#include "messages/configuration.h"
 #include "messages/operations.h"
 #include "messages/version.h"
 #include "store/mvcc/mvcc_alarm.h"
@@ -238,11 +239,8 @@ static int read_role(const maintenance_t *self, const kv_reader_t *reader, bool 
     int rc = mvcc_meta_get(reader, MVCC_META_MEMBERS, &value);
     Quoral__Configuration *members =
         rc ? NULL : quoral__configuration__unpack(NULL, value.len, value.data);
-    *is_replica = false;
-    for (size_t i = 0; members && i < members->n_members; i++) {
-        const Quoral__ConfigurationMember *member = members->members[i];
-        *is_replica |= member->id == self->cfg.member_id && member->learner && member->is_managed;
-    }
+    const Quoral__ConfigurationMember *own = configuration_member(members, self->cfg.member_id);
+    *is_replica = own && own->learner && own->is_managed;
     quoral__configuration__free_unpacked(members, NULL);
     kv_value_deinit(&value);
     return rc == KV_ABSENT ? 0 : rc;

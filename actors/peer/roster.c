@@ -3,9 +3,9 @@
 #include <stdlib.h>
 
 #include "base/buf.h"
-#include "base/scan.h"
 #include "base/xalloc.h"
 #include "membership.pb-c.h"
+#include "messages/configuration.h"
 #include "messages/limits.h"
 
 bytes_t *roster_join_urls(char *const *urls, size_t count)
@@ -31,11 +31,7 @@ static int by_value(const void *a, const void *b)
 
 int roster_decode(roster_t *self, slice_t encoded)
 {
-    const scan_limits_t limits = {.depth = 2, .fields = LIMIT_MESSAGE_FIELDS};
-    if (scan_message(encoded, &quoral__configuration__descriptor, &limits)) {
-        return 1;
-    }
-    Quoral__Configuration *from = quoral__configuration__unpack(NULL, encoded.len, encoded.data);
+    Quoral__Configuration *from = configuration_unpack(encoded);
     if (!from) {
         return 1;
     }

@@ -17,15 +17,6 @@ enum { READY_PERCENT = 90 }; /* of the leader's log, for a learner to become a v
 
 static const scan_limits_t limits = {.depth = LIMIT_MESSAGE_DEPTH, .fields = LIMIT_MESSAGE_FIELDS};
 
-/* NULL: not a configuration. Empty bytes are the empty one. */
-static configuration_message_t *decode(slice_t encoded)
-{
-    if (scan_message(encoded, &quoral__configuration__descriptor, &limits)) {
-        return NULL;
-    }
-    return quoral__configuration__unpack(NULL, encoded.len, encoded.data);
-}
-
 static change_t *decode_change(slice_t encoded)
 {
     if (scan_message(encoded, &quoral__membership_change__descriptor, &limits)) {
@@ -40,37 +31,14 @@ static change_t *decode_change(slice_t encoded)
     return change;
 }
 
-bool membership_is_valid(slice_t encoded)
-{
-    if (encoded.len == 0 || encoded.len > LIMIT_WAL_CONFIGURATION_BYTES ||
-        scan_message(encoded, &quoral__configuration__descriptor, &limits)) {
-        return false;
-    }
-    configuration_t configuration = {0};
-    int rc = configuration_decode(&configuration, encoded);
-    size_t count = configuration.count;
-    configuration_deinit(&configuration);
-    return rc == 0 && count > 0 && count <= LIMIT_MEMBERS;
-}
-
-static bool has_id(const uint64_t *ids, size_t count, uint64_t id)
-{
-    for (size_t i = 0; i < count; i++) {
-        if (ids[i] == id) {
-            return true;
-        }
-    }
-    return false;
-}
-
 bool membership_has_removed(const configuration_message_t *configuration, uint64_t member)
 {
-    return has_id(configuration->removed_ids, configuration->n_removed_ids, member);
+    return ids_contain(configuration->removed_ids, configuration->n_removed_ids, member);
 }
 
 bool membership_has_expired(const configuration_message_t *configuration, uint64_t member)
 {
-    return has_id(configuration->expired_ids, configuration->n_expired_ids, member);
+    return ids_contain(configuration->expired_ids, configuration->n_expired_ids, member);
 }
 
 bool membership_bars_name(const configuration_message_t *configuration, const char *name)
@@ -85,7 +53,7 @@ bool membership_bars_name(const configuration_message_t *configuration, const ch
 
 bool membership_is_removed(slice_t encoded, uint64_t member)
 {
-    configuration_message_t *configuration = decode(encoded);
+    configuration_message_t *configuration = configuration_unpack(encoded);
     bool is_removed = configuration && membership_has_removed(configuration, member);
     quoral__configuration__free_unpacked(configuration, NULL);
     return is_removed;
@@ -112,16 +80,6 @@ bool membership_change_of(slice_t encoded, membership_kind_t *kind, uint64_t *me
 }
 
 /* ---- what a change may not do ---- */
-
-static member_message_t *find(const configuration_message_t *configuration, uint64_t id)
-{
-    for (size_t i = 0; i < configuration->n_members; i++) {
-        if (configuration->members[i]->id == id) {
-            return configuration->members[i];
-        }
-    }
-    return NULL;
-}
 
 size_t membership_count_voters(const configuration_message_t *configuration)
 {
@@ -174,7 +132,7 @@ static api_error_t check_add(const configuration_message_t *configuration,
     if (membership_has_removed(configuration, member->id)) {
         return API_MEMBER_NOT_FOUND; /* as etcd tells who adds the same URLs twice in a second */
     }
-    if (find(configuration, member->id)) {
+    if (configuration_member(configuration, member->id)) {
         return API_MEMBER_EXISTS;
     }
     api_error_t error = check_urls(configuration, member);
@@ -214,7 +172,7 @@ static api_error_t check(const configuration_message_t *configuration, const cha
     if (change->kind == QUORAL__MEMBERSHIP_CHANGE__KIND__SET_VOTERS) {
         return check_voters(configuration, change->voters);
     }
-    const member_message_t *present = find(configuration, change->member->id);
+    const member_message_t *present = configuration_member(configuration, change->member->id);
     if (change->kind == QUORAL__MEMBERSHIP_CHANGE__KIND__ADD) {
         return check_add(configuration, change->member, rules);
     }
@@ -252,7 +210,8 @@ static void edit_removed_names(const configuration_message_t *old, const members
         }
     }
     if (edit->bars_name) {
-        made->removed_names[made->n_removed_names++] = find(old, edit->dropped)->name;
+        made->removed_names[made->n_removed_names++] =
+            configuration_member(old, edit->dropped)->name;
     }
 }
 
@@ -306,7 +265,7 @@ bytes_t *membership_edit(const configuration_message_t *old, const membership_ed
     free(made.removed_ids);
     free(made.removed_names);
     free(made.expired_ids);
-    if (!membership_is_valid(bytes_slice(encoded))) {
+    if (!configuration_is_valid(bytes_slice(encoded))) {
         bytes_unref(&encoded);
     }
     return encoded;
@@ -321,7 +280,7 @@ static bytes_t *make(const configuration_message_t *old, const change_t *change)
         edit.voters = change->voters;
         return membership_edit(old, &edit);
     }
-    const member_message_t *present = find(old, change->member->id);
+    const member_message_t *present = configuration_member(old, change->member->id);
     if (change->kind == QUORAL__MEMBERSHIP_CHANGE__KIND__REMOVE) {
         edit.dropped = present->id;
         edit.retires_id = true;
@@ -358,7 +317,7 @@ api_error_t membership_apply(slice_t encoded, slice_t encoded_change,
     if (!change) {
         return API_MEMBER_BAD_URLS; /* of all that a client can give, what names a member */
     }
-    configuration_message_t *configuration = decode(encoded);
+    configuration_message_t *configuration = configuration_unpack(encoded);
     assert(configuration); /* it is in the log: checked before it got there */
     api_error_t error = check(configuration, change, rules);
     if (!error) {

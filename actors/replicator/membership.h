@@ -7,8 +7,6 @@
 #include "base/bytes.h"
 #include "messages/errors.h"
 
-/* May these bytes be a configuration in the log? Bytes of other members are asked this first. */
-bool membership_is_valid(slice_t configuration);
 /* Was the member part of the cluster once, and is not any more? */
 bool membership_is_removed(slice_t configuration, uint64_t member);
 

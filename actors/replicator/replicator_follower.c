@@ -118,7 +118,7 @@ static bool is_sound(const peer_append_t *append, uint64_t term)
         }
         bool is_configuration = entry->type == ENTRY_CONFIGURATION;
         if ((!is_configuration && entry->type != ENTRY_NORMAL) ||
-            (is_configuration && !membership_is_valid(bytes_slice(entry->payload)))) {
+            (is_configuration && !configuration_is_valid(bytes_slice(entry->payload)))) {
             return false;
         }
         last_term = entry->term;

@@ -63,17 +63,6 @@ bool replicator_is_surplus(const replicator_t *self, uint64_t member)
     return self->join->configuration && policy_is_surplus(self->join->configuration, member);
 }
 
-static const policy_member_t *find_member(const replicator_t *self, uint64_t id)
-{
-    const Quoral__Configuration *configuration = self->join->configuration;
-    for (size_t i = 0; configuration && i < configuration->n_members; i++) {
-        if (configuration->members[i]->id == id) {
-            return configuration->members[i];
-        }
-    }
-    return NULL;
-}
-
 static bool has_free_seat(const replicator_t *self)
 {
     const Quoral__Configuration *configuration = self->join->configuration;
@@ -82,20 +71,20 @@ static bool has_free_seat(const replicator_t *self)
 
 bool replicator_never_votes(const replicator_t *self, uint64_t member)
 {
-    const policy_member_t *found = find_member(self, member);
+    const policy_member_t *found = configuration_member(self->join->configuration, member);
     return found && found->never_votes;
 }
 
 bool replicator_stays_replica(const replicator_t *self, uint64_t member)
 {
-    const policy_member_t *found = find_member(self, member);
+    const policy_member_t *found = configuration_member(self->join->configuration, member);
     return found && found->is_managed && found->learner &&
            (found->never_votes || !has_free_seat(self));
 }
 
 bool replicator_leaves_seat_free(const replicator_t *self, uint64_t member)
 {
-    const policy_member_t *found = find_member(self, member);
+    const policy_member_t *found = configuration_member(self->join->configuration, member);
     return has_free_seat(self) && !(found && policy_may_vote(found));
 }
 

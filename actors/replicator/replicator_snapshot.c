@@ -162,7 +162,7 @@ void replicator_forget_snapshot(replicator_t *self)
 static bool is_sound(const peer_snap_meta_t *meta, uint64_t term)
 {
     return meta->id > 0 && meta->index > 0 && meta->index <= UINT64_MAX / 2 && meta->log_term > 0 &&
-           meta->log_term <= term && membership_is_valid(bytes_slice(meta->configuration));
+           meta->log_term <= term && configuration_is_valid(bytes_slice(meta->configuration));
 }
 
 static void say_take(const msg_snap_t *snap, outbox_t *out)

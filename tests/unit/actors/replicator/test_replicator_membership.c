@@ -1,6 +1,7 @@
 /* membership: which changes are allowed, and what they make. */
 #include "actors/replicator/membership.h"
 #include "membership.pb-c.h"
+#include "messages/configuration.h"
 #include "messages/limits.h"
 #include "tests/support/test.h"
 
@@ -72,7 +73,7 @@ static api_error_t try(bytes_t *before, bytes_t *change, Quoral__Configuration *
     assert_int_equal(error == API_NONE, made != NULL);
     *after = NULL;
     if (made) {
-        assert_true(membership_is_valid(bytes_slice(made)));
+        assert_true(configuration_is_valid(bytes_slice(made)));
         slice_t bytes = bytes_slice(made);
         *after = quoral__configuration__unpack(NULL, bytes.len, bytes.data);
         bytes_unref(&made);
@@ -223,11 +224,11 @@ TEST(bytes_that_are_no_change_are_refused)
 TEST(bytes_that_are_no_configuration_are_told_apart)
 {
     bytes_t *good = configuration(3, true);
-    assert_true(membership_is_valid(bytes_slice(good)));
+    assert_true(configuration_is_valid(bytes_slice(good)));
     bytes_unref(&good);
-    assert_false(membership_is_valid(slice("", 0)));
-    assert_false(membership_is_valid(slice_str("nonsense")));
+    assert_false(configuration_is_valid(slice("", 0)));
+    assert_false(configuration_is_valid(slice_str("nonsense")));
     bytes_t *voterless = configuration(0, true);
-    assert_false(membership_is_valid(bytes_slice(voterless)));
+    assert_false(configuration_is_valid(bytes_slice(voterless)));
     bytes_unref(&voterless);
 }
