@@ -146,13 +146,6 @@ uint64_t applier_latest_ms(const applier_t *self)
     return self->latest_ms;
 }
 
-void applier_fail(applier_t *self, outbox_t *out, int rc)
-{
-    self->failed = true;
-    outbox_fatal_with(out, kv_damage(self->kv), "the store failed (%d): %s", rc,
-                      kv_error_or(self->kv, DAMAGE_MALFORMED));
-}
-
 /* ---- what waits ---- */
 
 static void add_burst(applier_t *self, burst_t burst)
@@ -327,31 +320,6 @@ static void send_lease_changes(applier_t *self, outbox_t *out)
     outbox_put(out, ACTOR_LEASE, &msg);
 }
 
-msg_applied_t applier_position(const applier_t *self)
-{
-    const mvcc_head_t *head = mvcc_current(self->mvcc);
-    return (msg_applied_t){
-        .index = head->applied_index,
-        .term = head->term,
-        .revision = head->revision,
-        .commit = self->commit,
-        .bytes = self->applied_bytes,
-        .members_index = self->members_index,
-        .users_index = self->users.changed,
-        .level = head->level,
-        .is_in_repair = self->is_in_repair,
-        .has_auth = self->users.state.is_enabled,
-        .alarms = self->alarms,
-    };
-}
-
-void applier_send_position(const applier_t *self, actor_id_t to, outbox_t *out)
-{
-    msg_t *msg = msg_new(MSG_APPLIED);
-    msg->u.applied = applier_position(self);
-    outbox_put(out, to, &msg);
-}
-
 /* Lease waits for a position only when it has a question to answer. */
 static void send_lease_position(applier_t *self, outbox_t *out)
 {
@@ -436,7 +404,8 @@ static bool span_is_full(const applier_t *self, size_t entries)
 
 static bool can_go_on(const applier_t *self, size_t entries, uint64_t began_us)
 {
-    return !self->is_in_repair && !span_is_full(self, entries) && self->clock_us < began_us + SPAN_US;
+    return !self->is_in_repair && !span_is_full(self, entries) &&
+           self->clock_us < began_us + SPAN_US;
 }
 
 static mvcc_collect_t changes_wanted(const applier_t *self)
@@ -457,7 +426,8 @@ static void apply_span(applier_t *self, uint64_t now_us, outbox_t *out)
     mvcc_collect_changes(self->mvcc, changes_wanted(self));
     mvcc_limit_entry_bytes(self->mvcc, self->cfg.entry_bytes_max);
     mvcc_count_parts(self->mvcc, &self->metrics->parts_written);
-    for (size_t count = 0; can_go_on(self, count, began_us) && (entry = next_entry(self)); count++) {
+    for (size_t count = 0; can_go_on(self, count, began_us) && (entry = next_entry(self));
+         count++) {
         assert(entry->index == mvcc_current(self->mvcc)->applied_index + 1);
         if (!apply_entry(self, entry, out)) {
             return;

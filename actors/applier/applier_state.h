@@ -195,9 +195,6 @@ void apply_note_lease(applier_t *self, lease_change_t change);
 int apply_alarm(applier_t *self, slice_t request, answer_t *answer, outbox_t *out);
 /* Is it a member, as far as is known? 0 or < 0. */
 int members_may_have(applier_t *self, uint64_t id, bool *yes);
-/* These members are all there are from now on, these were. */
-int apply_alarms_of_members(applier_t *self, const Quoral__Configuration *members,
-                            const Quoral__Configuration *old);
 int apply_cluster_version(applier_t *self, slice_t request);
 int apply_feature_level(applier_t *self, slice_t request);
 /* Updates the two feature level metrics. */
@@ -291,14 +288,12 @@ void members_tell(applier_t *self, outbox_t *out);
 /* One entry, with its begin and end; its answer, if anybody waits, joins the span's results.
  * False: fatal, said to the outbox. */
 bool apply_entry(applier_t *self, const entry_t *entry, outbox_t *out);
+/* Call this after a span is written. Divides the time that this took among its entries, in proportion to their own. */
+void results_add_commit_time(applier_t *self, uint64_t span_began_us);
 
 /* Goes on with the start as far as edges have room. True: SERVING, or still replaying. */
 bool restore_step(applier_t *self, outbox_t *out);
-/* Is all applied that has to be before anybody sees the store? */
-bool restore_is_replayed(const applier_t *self);
 void restore_deinit(restore_t *self);
-/* RESTORED, to one of those who read the store. */
-void restore_tell(const applier_t *self, actor_id_t to, outbox_t *out);
 
 /* ---- apply_repair.c ---- */
 /* The store is not for others' eyes: it differs, or nobody knows yet whether it does. Tells those who have to know. */
@@ -308,8 +303,6 @@ void repair_ended(applier_t *self);
 
 /* Puts a received store in force, and begins to tell everybody. Takes what the message holds. */
 void install_snapshot(applier_t *self, msg_snap_t *snap, outbox_t *out);
-/* Everybody has the new store. */
-void install_finish(applier_t *self, outbox_t *out);
 
 /* Asks the keeper for a flush when one is due. */
 void flush_step(applier_t *self, uint64_t now_us, outbox_t *out);
@@ -339,6 +332,12 @@ void applier_tell_gateways(applier_t *self, outbox_t *out);
 /* Sends RESTORED to the gRPC gateways beyond the first. */
 void applier_tell_store_to_extra_gateways(applier_t *self, outbox_t *out);
 void applier_on_subscribe(applier_t *self, const msg_t *msg, outbox_t *out);
+
+/* ---- applier_state.c ---- */
+/* Is all applied that has to be before anybody sees the store? */
+bool restore_is_replayed(const applier_t *self);
+/* RESTORED, to one of those who read the store. */
+void restore_tell(const applier_t *self, actor_id_t to, outbox_t *out);
 msg_applied_t applier_position(const applier_t *self);
 /* APPLIED. */
 void applier_send_position(const applier_t *self, actor_id_t to, outbox_t *out);
@@ -348,5 +347,3 @@ void applier_fail(applier_t *self, outbox_t *out, int rc);
 void results_add(results_t *self, const result_t *result);
 /* Sends them as one message, if there are any. */
 void results_send(results_t *self, unsigned gateway, outbox_t *out);
-/* Call this after a span is written. Divides the time that this took among its entries, in proportion to their own. */
-void results_add_commit_time(applier_t *self, uint64_t span_began_us);

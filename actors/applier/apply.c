@@ -2,17 +2,10 @@
 #include <inttypes.h>
 
 #include "actors/applier/applier_state.h"
-#include "base/xalloc.h"
 #include "messages/damage.h"
 #include "messages/limits.h"
 #include "messages/load_report.h"
 #include "messages/version.h"
-
-void results_add(results_t *self, const result_t *result)
-{
-    self->items = xgrow(self->items, &self->capacity, self->count + 1, sizeof *self->items);
-    self->items[self->count++] = *result;
-}
 
 void results_add_commit_time(applier_t *self, uint64_t span_began_us)
 {
@@ -26,16 +19,6 @@ void results_add_commit_time(applier_t *self, uint64_t span_began_us)
         }
     }
     atomic_store_explicit(&self->metrics->applying, 0, memory_order_relaxed);
-}
-
-void results_send(results_t *self, unsigned gateway, outbox_t *out)
-{
-    if (self->count) {
-        msg_t *msg = msg_new(MSG_RESULT);
-        msg->u.result = (msg_result_t){.items = self->items, .count = self->count};
-        *self = (results_t){0};
-        outbox_put(out, gateway_at(gateway), &msg);
-    }
 }
 
 static int apply_operation(applier_t *self, const envelope_t *envelope, answer_t *answer,

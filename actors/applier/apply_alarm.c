@@ -85,25 +85,3 @@ int apply_alarm(applier_t *self, slice_t request, answer_t *answer, outbox_t *ou
     default: return APPLY_MALFORMED;
     }
 }
-
-static bool has_member(const Quoral__Configuration *members, uint64_t id)
-{
-    for (size_t i = 0; i < members->n_members; i++) {
-        if (members->members[i]->id == id) {
-            return true;
-        }
-    }
-    return false;
-}
-
-int apply_alarms_of_members(applier_t *self, const Quoral__Configuration *members,
-                            const Quoral__Configuration *old)
-{
-    int rc = 0;
-    for (size_t i = 0; rc == 0 && self->alarms && i < old->n_members; i++) {
-        if (!has_member(members, old->members[i]->id)) {
-            rc = mvcc_alarms_clear_member(self->mvcc, old->members[i]->id, &self->alarms);
-        }
-    }
-    return rc;
-}

@@ -83,6 +83,19 @@ static void forget_who_asked(Quoral__Configuration *members)
     members->request_id = 0;
 }
 
+/* Clears the alarms of removed members. */
+static int apply_alarms_of_members(applier_t *self, const Quoral__Configuration *members,
+                                   const Quoral__Configuration *old)
+{
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && self->alarms && i < old->n_members; i++) {
+        if (!configuration_member(members, old->members[i]->id)) {
+            rc = mvcc_alarms_clear_member(self->mvcc, old->members[i]->id, &self->alarms);
+        }
+    }
+    return rc;
+}
+
 int apply_configuration(applier_t *self, slice_t encoded, envelope_t *asked)
 {
     Quoral__Configuration *members = configuration_unpack(encoded);

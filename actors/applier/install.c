@@ -82,17 +82,3 @@ void install_snapshot(applier_t *self, msg_snap_t *snap, outbox_t *out)
     mvcc_destroy(&mvcc);
     free(error);
 }
-
-void install_finish(applier_t *self, outbox_t *out)
-{
-    if (self->installed.index == 0) {
-        return;
-    }
-    msg_t *msg = msg_new(MSG_SNAP_INSTALLED);
-    msg->u.snap = self->installed;
-    self->reported = self->installed.index;
-    self->unreported_bytes = 0;
-    self->installed = (msg_snap_t){0};
-    metrics_set(self->metrics, METRIC_SNAPSHOT_APPLYING, 0);
-    outbox_put(out, ACTOR_REPLICATOR, &msg);
-}

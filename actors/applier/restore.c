@@ -60,21 +60,6 @@ static bool send_leases(applier_t *self, outbox_t *out)
     return true;
 }
 
-void restore_tell(const applier_t *self, actor_id_t to, outbox_t *out)
-{
-    const mvcc_head_t *head = mvcc_current(self->mvcc);
-    msg_t *msg = msg_new(MSG_RESTORED);
-    msg->u.restored = (msg_restored_t){
-        .store = shared_ref(self->cfg.store),
-        .index = head->applied_index,
-        .revision = head->revision,
-        .level = head->level,
-        .is_in_repair = self->is_in_repair,
-        .alarms = self->alarms,
-    };
-    outbox_put(out, to, &msg);
-}
-
 static bool announce(applier_t *self, outbox_t *out)
 {
     for (; self->restore.announced < RECEIVERS; self->restore.announced++) {
@@ -88,12 +73,19 @@ static bool announce(applier_t *self, outbox_t *out)
     return true;
 }
 
-/* Terms never fall along a log: behind an entry of a later term there is none of an earlier one. */
-bool restore_is_replayed(const applier_t *self)
+/* Everybody has the new store. */
+static void install_finish(applier_t *self, outbox_t *out)
 {
-    const mvcc_head_t *head = mvcc_current(self->mvcc);
-    return !head->is_partial && head->applied_index >= self->cfg.start_commit &&
-           (head->applied_index >= self->cfg.repair_index || head->term > self->cfg.repair_term);
+    if (self->installed.index == 0) {
+        return;
+    }
+    msg_t *msg = msg_new(MSG_SNAP_INSTALLED);
+    msg->u.snap = self->installed;
+    self->reported = self->installed.index;
+    self->unreported_bytes = 0;
+    self->installed = (msg_snap_t){0};
+    metrics_set(self->metrics, METRIC_SNAPSHOT_APPLYING, 0);
+    outbox_put(out, ACTOR_REPLICATOR, &msg);
 }
 
 bool restore_step(applier_t *self, outbox_t *out)

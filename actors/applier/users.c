@@ -4,7 +4,9 @@
 #include <stdlib.h>
 
 #include "actors/applier/applier_state.h"
+#include "base/wire.h"
 #include "base/xalloc.h"
+#include "messages/field_numbers.h"
 #include "messages/limits.h"
 #include "store/mvcc/auth_rows.h"
 
@@ -210,4 +212,66 @@ void users_report_auth(applier_t *self, outbox_t *out)
         self->auth_reported = has_auth;
         applier_send_position(self, ACTOR_REPLICATOR, out);
     }
+}
+
+/* ---- changes ---- */
+
+int auth_change_decode(slice_t wire, auth_change_t *out)
+{
+    *out = (auth_change_t){0};
+    wire_field_t field;
+    int rc = 0;
+    while ((rc = wire_next(&wire, &field)) == 0) {
+        if (field.number < AUTH_CHANGE_FIELDS && field.type == WIRE_LEN) {
+            out->field[field.number] = field.data;
+            out->has[field.number] = true;
+        }
+    }
+    return rc == WIRE_END ? 0 : APPLY_MALFORMED;
+}
+
+/* Increments the auth revision. As in etcd, a store without users and roles is at revision 1, which is stored as 0. */
+int users_bump_revision(applier_t *self)
+{
+    auth_state_t *state = &self->users.state;
+    state->revision = (state->revision ? state->revision : 1) + 1;
+    return users_changed(self);
+}
+
+/* Collects the users that are changed, because rows cannot be written during an iteration. `rows` holds each user's
+ * name and new row as a pair of key and value fields. */
+typedef struct {
+    user_edit_fn edit;
+    void *context;
+    buf_t rows;
+} user_edits_t;
+
+static int collect_changed_user(void *context, slice_t name, slice_t row)
+{
+    user_edits_t *edits = context;
+    auth_user_t user;
+    int rc = auth_user_decode(row, &user);
+    if (rc == 0 && edits->edit(edits->context, &user)) {
+        buf_t changed = {0};
+        auth_user_encode(&user, &changed);
+        buf_field_bytes(&edits->rows, PB_KEY_VALUE_KEY, name);
+        buf_field_bytes(&edits->rows, PB_KEY_VALUE_VALUE, buf_slice(&changed));
+        buf_deinit(&changed);
+    }
+    auth_user_deinit(&user);
+    return rc;
+}
+
+int users_edit_all(applier_t *self, user_edit_fn edit, void *context)
+{
+    user_edits_t edits = {.edit = edit, .context = context};
+    int rc = mvcc_auth_each(mvcc_reader(self->mvcc), AUTH_USER, collect_changed_user, &edits);
+    slice_t rest = buf_slice(&edits.rows);
+    wire_field_t name;
+    wire_field_t row;
+    while (rc == 0 && wire_next(&rest, &name) == 0 && wire_next(&rest, &row) == 0) {
+        rc = mvcc_auth_put(self->mvcc, AUTH_USER, name.data, row.data);
+    }
+    buf_deinit(&edits.rows);
+    return rc;
 }
