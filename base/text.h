@@ -16,3 +16,10 @@ static inline slice_t text_cut(slice_t *rest, char separator)
     *rest = slice_skip(*rest, part.len + (end != NULL));
     return part;
 }
+
+static inline bool text_ends_with(const char *text, const char *end)
+{
+    size_t len = strlen(text);
+    size_t end_len = strlen(end);
+    return len >= end_len && strcmp(text + len - end_len, end) == 0;
+}

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "base/text.h"
 #include "base/xalloc.h"
 #include "messages/damage.h"
 #include "store/data_dir/data_dir_private.h"
@@ -26,14 +27,14 @@ static bool is_etcd_segment(const char *name)
            strcmp(name + DIGITS + 1 + DIGITS, ".wal") == 0;
 }
 
-static bool has_etcd_segment(io_t *io, const char *path)
+static bool has_entry(io_t *io, const char *path, bool (*matches)(const char *name))
 {
     char **names = NULL;
     size_t count = 0;
     bool found = false;
     if (io_list(io, path, &names, &count) == 0) {
         for (size_t i = 0; i < count; i++) {
-            found = found || is_etcd_segment(names[i]);
+            found = found || matches(names[i]);
         }
     }
     io_names_free(&names, count);
@@ -50,7 +51,7 @@ static int check_foreign(const data_dir_t *self, const char *path, char **error)
     const char *sign = NULL;
     if (dir_has_file(self->io, database)) {
         sign = database;
-    } else if (has_etcd_segment(self->io, self->wal)) {
+    } else if (has_entry(self->io, self->wal, is_etcd_segment)) {
         sign = self->wal;
     }
     int outcome = 0;
@@ -360,19 +361,9 @@ int data_dir_remove(data_dir_t *self, uint64_t generation, char **error)
 
 /* ---- life ---- */
 
-static bool has_log(const data_dir_t *self)
+static bool is_segment(const char *name)
 {
-    char **names = NULL;
-    size_t count = 0;
-    bool found = false;
-    if (io_list(self->io, self->wal, &names, &count) == 0) {
-        for (size_t i = 0; i < count; i++) {
-            const char *suffix = strrchr(names[i], '.');
-            found = found || (suffix && strcmp(suffix, ".wal") == 0);
-        }
-    }
-    io_names_free(&names, count);
-    return found;
+    return text_ends_with(name, ".wal");
 }
 
 /* A log without a store means that the store was lost. Whether an empty one can replace it is not known until the log
@@ -390,7 +381,7 @@ int data_dir_load(data_dir_t *self, char **error)
     self->store = generation_path(self, self->generation);
     self->is_store_missing = true;
     rc = check_no_data(self, error);
-    return rc || has_log(self) ? rc : make_first(self, error);
+    return rc || has_entry(self->io, self->wal, is_segment) ? rc : make_first(self, error);
 }
 
 static int lock_all(data_dir_t *self, const data_dir_cfg_t *cfg, char **error)

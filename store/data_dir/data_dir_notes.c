@@ -22,12 +22,9 @@ int data_dir_read_note(const data_dir_t *self, data_dir_note_t note, bytes_t **c
                        char **error)
 {
     char *path = xasprintf("%s/%s", self->member, files[note]);
-    io_file_t *file = NULL;
-    int rc = io_open(self->io, path, 0, &file);
-    uint8_t *data = file ? xmalloc(NOTE_BYTES_MAX) : NULL;
+    uint8_t *data = xmalloc(NOTE_BYTES_MAX);
     size_t len = 0;
-    rc = rc ? rc : io_read(self->io, file, data, NOTE_BYTES_MAX, 0, &len);
-    (void)io_close(self->io, &file); /* nothing was written */
+    int rc = io_read_file(self->io, path, data, NOTE_BYTES_MAX, 0, &len);
     *content_p = rc == 0 ? bytes_new(data, len) : NULL;
     rc = rc == 0 || rc == -ENOENT ? 0 : io_error(error, rc, "cannot read %s", path);
     free(data);

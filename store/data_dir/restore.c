@@ -167,13 +167,8 @@ static char *claim_wal_dir(member_restore_t *self)
     if (!self->cfg->wal_dir) {
         return NULL;
     }
-    io_file_t *file = NULL;
     char *path = staging_path(self, "wal-dir");
-    int rc = io_open(self->io, path, IO_WRITE | IO_CREATE | IO_EMPTY, &file);
-    rc = rc ? rc : io_write(self->io, file, slice_str(self->cfg->wal_dir), 0);
-    rc = rc ? rc : io_sync(self->io, file);
-    int closed = io_close(self->io, &file);
-    rc = rc ? rc : closed;
+    int rc = io_write_file(self->io, path, slice_str(self->cfg->wal_dir));
     rc = rc ? rc : io_sync_dir(self->io, self->staging);
     char *error = rc ? io_failure("write", path, rc) : NULL;
     self->has_wal_dir = !error;

@@ -102,12 +102,7 @@ int dir_replace_file(io_t *io, const char *dir, const char *name, slice_t conten
 {
     char *path = xasprintf("%s/%s", dir, name);
     char *temporary = xasprintf("%s.tmp", path);
-    io_file_t *file = NULL;
-    int rc = io_open(io, temporary, IO_WRITE | IO_CREATE | IO_EMPTY, &file);
-    rc = rc ? rc : io_write(io, file, content, 0);
-    rc = rc ? rc : io_sync(io, file);
-    int closed = io_close(io, &file);
-    rc = rc ? rc : closed;
+    int rc = io_write_file(io, temporary, content);
     rc = rc ? rc : io_rename(io, temporary, path);
     rc = rc ? rc : io_sync_dir(io, dir);
     rc = rc ? io_error(error, rc, "cannot write %s", path) : 0;

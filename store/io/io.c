@@ -194,6 +194,26 @@ void io_names_free(char ***names_p, size_t count)
     *names_p = NULL;
 }
 
+int io_read_file(io_t *self, const char *path, void *data, size_t len, uint64_t offset,
+                 size_t *read_p)
+{
+    io_file_t *file = NULL;
+    int rc = io_open(self, path, 0, &file);
+    rc = rc ? rc : io_read(self, file, data, len, offset, read_p);
+    (void)io_close(self, &file); /* nothing was written */
+    return rc;
+}
+
+int io_write_file(io_t *self, const char *path, slice_t content)
+{
+    io_file_t *file = NULL;
+    int rc = io_open(self, path, IO_WRITE | IO_CREATE | IO_EMPTY, &file);
+    rc = rc ? rc : io_write(self, file, content, 0);
+    rc = rc ? rc : io_sync(self, file);
+    int closed = io_close(self, &file);
+    return rc ? rc : closed;
+}
+
 int io_error(char **error, int rc, const char *format, ...)
 {
     assert(rc < 0);

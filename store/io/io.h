@@ -99,5 +99,11 @@ int io_sync_dir(io_t *self, const char *path);
 int io_list(io_t *self, const char *path, char ***names_p, size_t *count);
 void io_names_free(char ***names_p, size_t count);
 
+/* These two open the file and close it again. */
+int io_read_file(io_t *self, const char *path, void *data, size_t len, uint64_t offset,
+                 size_t *read_p);
+/* Creates or overwrites the file, and syncs it, but not its directory. */
+int io_write_file(io_t *self, const char *path, slice_t content);
+
 /* Sets *error (yours) to "<text>: <what rc means>" and returns rc. */
 int io_error(char **error, int rc, const char *format, ...) __attribute__((format(printf, 3, 4)));

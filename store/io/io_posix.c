@@ -57,7 +57,9 @@ static ssize_t posix_write(io_t *self, io_file_t *file, const void *data, size_t
 
 static int posix_sync(io_t *self, io_file_t *file)
 {
-    (void)self;
+    if (self == io_posix_unsynced()) {
+        return 0;
+    }
     return fdatasync(file->fd) < 0 ? -errno : 0;
 }
 
@@ -156,7 +158,9 @@ static int posix_make_dir(io_t *self, const char *path)
 
 static int posix_sync_dir(io_t *self, const char *path)
 {
-    (void)self;
+    if (self == io_posix_unsynced()) {
+        return 0;
+    }
     int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0) {
         return -errno;
@@ -192,68 +196,35 @@ static int posix_list(io_t *self, const char *path, char ***names_p, size_t *cou
     return rc;
 }
 
+static const io_ops_t ops = {
+    .open = posix_open,
+    .close = posix_close,
+    .read = posix_read,
+    .write = posix_write,
+    .sync = posix_sync,
+    .write_behind = posix_write_behind,
+    .allocate = posix_allocate,
+    .size = posix_size,
+    .cut = posix_cut,
+    .map = posix_map,
+    .unmap = posix_unmap,
+    .read_ahead = posix_read_ahead,
+    .lock = posix_lock,
+    .rename = posix_rename,
+    .remove = posix_remove,
+    .make_dir = posix_make_dir,
+    .sync_dir = posix_sync_dir,
+    .list = posix_list,
+};
+
 io_t *io_posix(void)
 {
-    static const io_ops_t ops = {
-        .open = posix_open,
-        .close = posix_close,
-        .read = posix_read,
-        .write = posix_write,
-        .sync = posix_sync,
-        .write_behind = posix_write_behind,
-        .allocate = posix_allocate,
-        .size = posix_size,
-        .cut = posix_cut,
-        .map = posix_map,
-        .unmap = posix_unmap,
-        .read_ahead = posix_read_ahead,
-        .lock = posix_lock,
-        .rename = posix_rename,
-        .remove = posix_remove,
-        .make_dir = posix_make_dir,
-        .sync_dir = posix_sync_dir,
-        .list = posix_list,
-    };
     static io_t posix = {.ops = &ops};
     return &posix;
 }
 
-static int unsynced_sync(io_t *self, io_file_t *file)
-{
-    (void)self;
-    (void)file;
-    return 0;
-}
-
-static int unsynced_sync_dir(io_t *self, const char *path)
-{
-    (void)self;
-    (void)path;
-    return 0;
-}
-
 io_t *io_posix_unsynced(void)
 {
-    static const io_ops_t ops = {
-        .open = posix_open,
-        .close = posix_close,
-        .read = posix_read,
-        .write = posix_write,
-        .sync = unsynced_sync,
-        .write_behind = posix_write_behind,
-        .allocate = posix_allocate,
-        .size = posix_size,
-        .cut = posix_cut,
-        .map = posix_map,
-        .unmap = posix_unmap,
-        .read_ahead = posix_read_ahead,
-        .lock = posix_lock,
-        .rename = posix_rename,
-        .remove = posix_remove,
-        .make_dir = posix_make_dir,
-        .sync_dir = unsynced_sync_dir,
-        .list = posix_list,
-    };
-    static io_t io = {.ops = &ops};
-    return &io;
+    static io_t unsynced = {.ops = &ops};
+    return &unsynced;
 }

@@ -13,6 +13,7 @@
 #include "base/hash.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
+#include "store/io/mutex.h"
 
 /* An entry packs tag, revision and sub; 0 means free. Positions that do not fit are not stored. The tag's low bits
  * select the bucket as the table grows, and the others distinguish the keys within a bucket. */
@@ -205,21 +206,9 @@ static void clear(const key_index_t *self, slice_t key)
 
 /* ---- changes ---- */
 
-static void lock(key_index_t *self)
-{
-    int error = pthread_mutex_lock(&self->lock);
-    assert(error == 0);
-}
-
-static void unlock(key_index_t *self)
-{
-    int error = pthread_mutex_unlock(&self->lock);
-    assert(error == 0);
-}
-
 void key_index_set(key_index_t *self, slice_t key, uint64_t revision, uint64_t sub)
 {
-    lock(self);
+    mutex_lock(&self->lock);
     self->newest = revision;
     uint64_t position = pack(self, revision, sub);
     if (position) {
@@ -227,15 +216,15 @@ void key_index_set(key_index_t *self, slice_t key, uint64_t revision, uint64_t s
     } else {
         clear(self, key);
     }
-    unlock(self);
+    mutex_unlock(&self->lock);
 }
 
 void key_index_remove(key_index_t *self, slice_t key, uint64_t revision)
 {
-    lock(self);
+    mutex_lock(&self->lock);
     self->newest = revision;
     clear(self, key);
-    unlock(self);
+    mutex_unlock(&self->lock);
 }
 
 void key_index_learn(key_index_t *self, slice_t key, uint64_t revision, uint64_t sub, uint64_t seen)
@@ -247,7 +236,7 @@ void key_index_learn(key_index_t *self, slice_t key, uint64_t revision, uint64_t
     if (position) {
         put(self, key, position);
     }
-    unlock(self);
+    mutex_unlock(&self->lock);
 }
 
 bool key_index_find(const key_index_t *self, slice_t key, uint64_t *revision, uint64_t *sub)

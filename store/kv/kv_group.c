@@ -9,6 +9,7 @@
 
 #include "base/shared.h"
 #include "base/xalloc.h"
+#include "store/io/mutex.h"
 #include "store/kv/kv_impl.h"
 
 typedef struct {
@@ -28,18 +29,6 @@ typedef struct {
     kv_iter_t *inner;
 } proxy_iter_t;
 
-static void lock(pthread_mutex_t *mutex)
-{
-    int error = pthread_mutex_lock(mutex);
-    assert(error == 0);
-}
-
-static void unlock(pthread_mutex_t *mutex)
-{
-    int error = pthread_mutex_unlock(mutex);
-    assert(error == 0);
-}
-
 /* ---- iterators: moving needs the lock, but the current row belongs to the iterator alone ---- */
 
 static kv_iter_t *inner_of(const kv_iter_t *base)
@@ -50,17 +39,17 @@ static kv_iter_t *inner_of(const kv_iter_t *base)
 static void move(kv_iter_t *base, void (*operation)(kv_iter_t *inner))
 {
     proxy_iter_t *self = (proxy_iter_t *)base;
-    lock(&self->group->lock);
+    mutex_lock(&self->group->lock);
     operation(self->inner);
-    unlock(&self->group->lock);
+    mutex_unlock(&self->group->lock);
 }
 
 static void iter_seek(kv_iter_t *base, slice_t key)
 {
     proxy_iter_t *self = (proxy_iter_t *)base;
-    lock(&self->group->lock);
+    mutex_lock(&self->group->lock);
     self->inner->ops->seek(self->inner, key);
-    unlock(&self->group->lock);
+    mutex_unlock(&self->group->lock);
 }
 
 static void iter_seek_last(kv_iter_t *base)
@@ -122,7 +111,7 @@ static const kv_iter_ops_t iter_ops = {
 static kv_group_t *enter(const kv_reader_t *reader)
 {
     kv_group_t *group = shared_object(((const group_proxy_t *)reader)->group);
-    lock(&group->lock);
+    mutex_lock(&group->lock);
     return group;
 }
 
@@ -130,7 +119,7 @@ static int proxy_get(const kv_reader_t *reader, slice_t key, kv_value_t *value)
 {
     kv_group_t *group = enter(reader);
     int rc = kv_get(group->snapshot->reader, key, value);
-    unlock(&group->lock);
+    mutex_unlock(&group->lock);
     return rc;
 }
 
@@ -138,7 +127,7 @@ static int proxy_appended(const kv_reader_t *reader, slice_t key, slice_t *value
 {
     kv_group_t *group = enter(reader);
     int rc = kv_appended(group->snapshot->reader, key, value);
-    unlock(&group->lock);
+    mutex_unlock(&group->lock);
     return rc;
 }
 
@@ -148,7 +137,7 @@ static kv_iter_t *proxy_iter(const kv_reader_t *reader)
     kv_group_t *group = enter(reader);
     *iter = (proxy_iter_t){
         .base.ops = &iter_ops, .group = group, .inner = kv_iter_new(group->snapshot->reader)};
-    unlock(&group->lock);
+    mutex_unlock(&group->lock);
     return &iter->base;
 }
 
@@ -176,9 +165,9 @@ static kv_snapshot_t *proxy_new(const kv_t *kv)
 /* The lock keeps a group from beginning between the check and the snapshot. */
 kv_snapshot_t *kv_snapshot_new(kv_t *kv)
 {
-    lock(&kv->group_lock);
+    mutex_lock(&kv->group_lock);
     kv_snapshot_t *snapshot = kv->group ? proxy_new(kv) : kv->ops->snapshot(kv);
-    unlock(&kv->group_lock);
+    mutex_unlock(&kv->group_lock);
     return snapshot;
 }
 
@@ -202,18 +191,18 @@ void kv_group_begin(kv_t *kv)
     int error = pthread_mutex_init(&group->lock, NULL);
     assert(error == 0);
     group->snapshot = kv->ops->snapshot(kv);
-    lock(&kv->group_lock);
+    mutex_lock(&kv->group_lock);
     kv->group = shared_new(group, group_destroy);
-    unlock(&kv->group_lock);
+    mutex_unlock(&kv->group_lock);
 }
 
 void kv_group_end(kv_t *kv)
 {
     shared_t *group = kv->group;
     if (group) {
-        lock(&kv->group_lock);
+        mutex_lock(&kv->group_lock);
         kv->group = NULL;
-        unlock(&kv->group_lock);
+        mutex_unlock(&kv->group_lock);
         shared_unref(&group);
     }
 }

@@ -12,11 +12,8 @@ bool kv_was_never_reopened(io_t *io, const char *path)
     static const char first[] = "MANIFEST-000002\n";
     char text[sizeof first] = "";
     size_t len = 0;
-    io_file_t *file = NULL;
     char *current = xasprintf("%s/CURRENT", path);
-    int rc = io_open(io, current, 0, &file);
-    rc = rc ? rc : io_read(io, file, text, sizeof text - 1, 0, &len);
-    (void)io_close(io, &file); /* nothing was written */
+    int rc = io_read_file(io, current, text, sizeof text - 1, 0, &len);
     free(current);
     return rc == 0 && strcmp(text, first) == 0;
 }

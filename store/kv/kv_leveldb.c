@@ -9,6 +9,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "base/text.h"
 #include "base/xalloc.h"
 #include "messages/damage.h"
 #include "messages/limits.h"
@@ -71,18 +72,11 @@ enum { MEMTABLE_DIVISOR = 64, MERGING_DIVISOR = 32, KEY_INDEX_DIVISOR = 64, CACH
 
 /* ---- errors ---- */
 
-static bool ends_with(const char *text, const char *end)
-{
-    size_t len = strlen(text);
-    size_t end_len = strlen(end);
-    return len >= end_len && strcmp(text + len - end_len, end) == 0;
-}
-
 /* To LevelDB a table that has gone, or is shorter than it was, is no corruption but an error of the file. */
 static bool is_lost_table(const char *text)
 {
-    return ends_with(text, ".ldb: No such file or directory") ||
-           ends_with(text, ".ldb: Invalid argument");
+    return text_ends_with(text, ".ldb: No such file or directory") ||
+           text_ends_with(text, ".ldb: Invalid argument");
 }
 
 /* LevelDB knows the files of a read-only store by their links, but an operator needs the real path. */
@@ -158,12 +152,11 @@ static void store_close(kv_t *kv)
     leveldb_options_destroy(self->options);
     leveldb_cache_destroy(self->cache);
     leveldb_filterpolicy_destroy(self->filter);
-    int in_use = pthread_mutex_destroy(&self->views_lock) |
-                 pthread_mutex_destroy(&self->defragment_lock) |
-                 pthread_mutex_destroy(&self->gaps.lock) |
-                 pthread_mutex_destroy(&self->merge_turn_lock) |
-                 pthread_mutex_destroy(&self->merge_lock) |
-                 pthread_mutex_destroy(&self->turn_lock) | pthread_mutex_destroy(&self->write_lock);
+    int in_use =
+        pthread_mutex_destroy(&self->views_lock) | pthread_mutex_destroy(&self->defragment_lock) |
+        pthread_mutex_destroy(&self->gaps.lock) | pthread_mutex_destroy(&self->merge_turn_lock) |
+        pthread_mutex_destroy(&self->merge_lock) | pthread_mutex_destroy(&self->turn_lock) |
+        pthread_mutex_destroy(&self->write_lock);
     assert(in_use == 0);
     free(self->torn_manifest);
     free(self->path);

@@ -6,21 +6,15 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/text.h"
 #include "base/xalloc.h"
 #include "messages/damage.h"
 #include "store/kv/kv_leveldb_private.h"
 
-static bool ends_with(const char *name, const char *suffix)
-{
-    size_t name_len = strlen(name);
-    size_t suffix_len = strlen(suffix);
-    return name_len > suffix_len && strcmp(name + name_len - suffix_len, suffix) == 0;
-}
-
 /* LevelDB's logs have numeric names. Other *.log files must stay, because store/migrate uses one as a marker. */
 static bool is_log(const char *name)
 {
-    return name[0] >= '0' && name[0] <= '9' && ends_with(name, ".log");
+    return name[0] >= '0' && name[0] <= '9' && text_ends_with(name, ".log");
 }
 
 /* Without CURRENT LevelDB would take the directory for a new store and delete every table in it. */
@@ -30,7 +24,8 @@ static int check_current(const char *path, char **names, size_t count, bool *is_
     bool has_table = false;
     for (size_t i = 0; i < count; i++) {
         has_current = has_current || strcmp(names[i], "CURRENT") == 0;
-        has_table = has_table || ends_with(names[i], ".ldb") || ends_with(names[i], ".sst");
+        has_table =
+            has_table || text_ends_with(names[i], ".ldb") || text_ends_with(names[i], ".sst");
     }
     if (has_table && !has_current) {
         *error_p = xasprintf(
@@ -105,14 +100,9 @@ int store_file_truncate(const char *path, uint64_t bytes, char **error_p)
 void store_manifest_replace(const char *path, const char *name, slice_t content)
 {
     io_t *io = io_posix();
-    io_file_t *file = NULL;
     char *temporary = xasprintf("%s/000000.dbtmp", path);
     char *manifest = xasprintf("%s/%s", path, name);
-    int rc = io_open(io, temporary, IO_WRITE | IO_CREATE | IO_EMPTY, &file);
-    rc = rc ? rc : io_write(io, file, content, 0);
-    rc = rc ? rc : io_sync(io, file);
-    int closed = io_close(io, &file);
-    if (rc || closed || io_rename(io, temporary, manifest)) {
+    if (io_write_file(io, temporary, content) || io_rename(io, temporary, manifest)) {
         (void)io_remove(io, temporary);
     }
     free(manifest);
@@ -174,7 +164,7 @@ int store_dir_list(const char *path, store_files_t *files, char **error_p)
             files->oldest_log = oldest == 0 || number < oldest ? number : oldest;
             files->newest_log = number > files->newest_log ? number : files->newest_log;
         }
-        files->tables += ends_with(entry->d_name, ".ldb");
+        files->tables += text_ends_with(entry->d_name, ".ldb");
         errno = 0;
     }
     int reason = errno;

@@ -19,14 +19,10 @@ static uint64_t mean_block_bytes(const store_t *self, const leveldb_table_t *tab
         return 0;
     }
     char *path = xasprintf("%s/%06" PRIu64 ".ldb", self->path, table->number);
-    io_file_t *file = NULL;
     uint32_t blocks = 0;
     size_t len = 0;
-    int rc = io_open(io_posix(), path, 0, &file);
-    rc =
-        rc ? rc
-           : io_read(io_posix(), file, &blocks, sizeof blocks, table->bytes - FROM_END_BYTES, &len);
-    (void)io_close(io_posix(), &file); /* nothing was written */
+    int rc =
+        io_read_file(io_posix(), path, &blocks, sizeof blocks, table->bytes - FROM_END_BYTES, &len);
     free(path);
     return rc == 0 && len == sizeof blocks && blocks > 0 ? table->bytes / le32toh(blocks) : 0;
 }

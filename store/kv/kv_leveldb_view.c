@@ -25,6 +25,7 @@
 
 #include "base/buf.h"
 #include "base/xalloc.h"
+#include "store/io/mutex.h"
 #include "store/kv/kv_leveldb_private.h"
 
 typedef struct shared_iter shared_iter_t;
@@ -54,18 +55,6 @@ struct shared_iter {
 
 /* ---- the list of unpinned views ---- */
 
-static void lock(store_t *store)
-{
-    int error = pthread_mutex_lock(&store->views_lock);
-    assert(error == 0);
-}
-
-static void unlock(store_t *store)
-{
-    int error = pthread_mutex_unlock(&store->views_lock);
-    assert(error == 0);
-}
-
 static void pin(store_view_t *self)
 {
     self->pin = store_iter_new(self->store, &self->appended, self->is_exact);
@@ -79,7 +68,7 @@ static bool is_pinned(const store_view_t *self)
 
 void store_views_before_write(store_t *store, const appended_t *next)
 {
-    lock(store);
+    mutex_lock(&store->views_lock);
     while (!LIST_EMPTY(&store->unpinned_views)) {
         store_view_t *view = LIST_FIRST(&store->unpinned_views);
         LIST_REMOVE(view, link);
@@ -87,15 +76,15 @@ void store_views_before_write(store_t *store, const appended_t *next)
     }
     store->is_writing = true;
     store->next = *next;
-    unlock(store);
+    mutex_unlock(&store->views_lock);
 }
 
 void store_views_after_write(store_t *store)
 {
-    lock(store);
+    mutex_lock(&store->views_lock);
     store->is_writing = false;
     store->appended = store->next;
-    unlock(store);
+    mutex_unlock(&store->views_lock);
 }
 
 /* ---- shared iterators ---- */
@@ -319,11 +308,11 @@ static kv_iter_t *view_iter(const kv_reader_t *reader)
 static void view_destroy(kv_snapshot_t *base)
 {
     store_view_t *self = (store_view_t *)base;
-    lock(self->store);
+    mutex_lock(&self->store->views_lock);
     if (!is_pinned(self)) {
         LIST_REMOVE(self, link);
     }
-    unlock(self->store);
+    mutex_unlock(&self->store->views_lock);
     kv_iter_destroy(&self->pin);
     record_log_view_destroy(&self->records);
     free(self);
@@ -344,7 +333,7 @@ kv_snapshot_t *store_snapshot(kv_t *kv)
     };
     self->base = (kv_snapshot_t){.reader = &self->reader, .destroy = view_destroy};
     self->store = store;
-    lock(store);
+    mutex_lock(&store->views_lock);
     self->certain = store->appended.end.last;
     if (store->is_writing) { /* an iterator decides whether the write in progress is visible */
         self->appended = store->next;
@@ -355,6 +344,6 @@ kv_snapshot_t *store_snapshot(kv_t *kv)
         self->is_exact = true;
         LIST_INSERT_HEAD(&store->unpinned_views, self, link);
     }
-    unlock(store);
+    mutex_unlock(&store->views_lock);
     return &self->base;
 }

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "base/xalloc.h"
+#include "store/io/mutex.h"
 #include "store/kv/kv.h"
 #include "store/kv/key_index.h"
 #include "store/kv/kv_group.h"
@@ -58,34 +59,22 @@ typedef struct {
     size_t capacity;
 } memory_batch_t;
 
-static void memory_lock(memory_t *self)
-{
-    int error = pthread_mutex_lock(&self->lock);
-    assert(error == 0);
-}
-
-static void memory_unlock(memory_t *self)
-{
-    int error = pthread_mutex_unlock(&self->lock);
-    assert(error == 0);
-}
-
 static kv_node_t *reader_enter(memory_t *self, kv_node_t *const *root)
 {
-    memory_lock(self);
+    mutex_lock(&self->lock);
     kv_node_t *held = kv_node_ref(*root);
     self->readers++;
-    memory_unlock(self);
+    mutex_unlock(&self->lock);
     return held;
 }
 
 static void reader_leave(memory_t *self, kv_node_t *root)
 {
-    memory_lock(self);
+    mutex_lock(&self->lock);
     kv_node_unref(root);
     assert(self->readers > 0);
     self->readers--;
-    memory_unlock(self);
+    mutex_unlock(&self->lock);
 }
 
 /* ---- iterators ---- */
@@ -356,7 +345,7 @@ static int memory_write(kv_t *kv, kv_batch_t *base)
 {
     memory_t *self = (memory_t *)kv;
     memory_batch_t *batch = (memory_batch_t *)base;
-    memory_lock(self);
+    mutex_lock(&self->lock);
     for (size_t i = 0; i < batch->count; i++) {
         change_t *change = &batch->changes[i];
         if (change->is_delete) {
@@ -374,21 +363,21 @@ static int memory_write(kv_t *kv, kv_batch_t *base)
         boundaries_drop(self, BOUNDARIES_MAX / 2);
     }
     self->boundaries[self->boundary_count++] = kv_node_ref(self->root);
-    memory_unlock(self);
+    mutex_unlock(&self->lock);
     return 0;
 }
 
 static int memory_flush(kv_t *kv)
 {
     memory_t *self = (memory_t *)kv;
-    memory_lock(self);
+    mutex_lock(&self->lock);
     bool is_put_off = self->put_off > 0;
     if (is_put_off) {
         self->put_off--;
     } else {
         boundaries_drop(self, self->boundary_count - 1);
     }
-    memory_unlock(self);
+    mutex_unlock(&self->lock);
     return is_put_off ? KV_LATER : 0;
 }
 
@@ -410,10 +399,10 @@ static void add_usage(const kv_node_t *node, uint8_t appended_first, kv_usage_t 
 static void memory_usage(kv_t *kv, kv_usage_t *usage)
 {
     memory_t *self = (memory_t *)kv;
-    memory_lock(self);
+    mutex_lock(&self->lock);
     *usage = (kv_usage_t){.bytes = sizeof *self};
     add_usage(self->root, self->appended_first, usage);
-    memory_unlock(self);
+    mutex_unlock(&self->lock);
 }
 
 static uint64_t memory_size_bytes(kv_t *kv)
@@ -462,9 +451,9 @@ void kv_memory_put_off(kv_t *kv, uint32_t count)
 {
     assert(kv->ops == &memory_ops);
     memory_t *self = (memory_t *)kv;
-    memory_lock(self);
+    mutex_lock(&self->lock);
     self->put_off = count;
-    memory_unlock(self);
+    mutex_unlock(&self->lock);
 }
 
 void kv_memory_crash(kv_t *kv, uint64_t pick)

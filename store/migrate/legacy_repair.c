@@ -57,7 +57,7 @@ static int repair_log(legacy_repair_t *self)
     kv_iter_t *iter = legacy_iter(self, &self->from, COLUMN_LOG);
     int rc = 0;
     mvcc_position_t at;
-    while (rc == 0 && legacy_in_column(iter, COLUMN_LOG)) {
+    while (rc == 0 && mvcc_iter_in_column(iter, COLUMN_LOG)) {
         rc = mvcc_log_key_parse(iter->ops->key(iter), &at);
         if (rc || !legacy_is_compacted(self, at)) {
             break;
@@ -118,7 +118,7 @@ static void add_leased_key(legacy_repair_t *self, slice_t key, const mvcc_record
  * call. If `key` is NULL, reads all remaining counts. */
 static int find_block(legacy_repair_t *self, kv_iter_t *counts, const slice_t *key)
 {
-    while (legacy_in_column(counts, COLUMN_COUNT) &&
+    while (mvcc_iter_in_column(counts, COLUMN_COUNT) &&
            (!key || slice_compare(mvcc_after_prefix(counts->ops->key(counts)), *key) <= 0)) {
         slice_t rest = counts->ops->value(counts);
         uint64_t stored_count = 0;
@@ -205,7 +205,7 @@ static int take_version(legacy_repair_t *self, slice_t stored, slice_t value)
 static int take_history(legacy_repair_t *self, kv_iter_t *history)
 {
     mvcc_key_history_first(&self->scratch, buf_slice(&self->key));
-    while (legacy_in_column(history, COLUMN_HISTORY) &&
+    while (mvcc_iter_in_column(history, COLUMN_HISTORY) &&
            slice_starts_with(history->ops->key(history), buf_slice(&self->scratch))) {
         if (self->rows_left == 0) {
             return MVCC_MORE_WORK;
@@ -224,8 +224,8 @@ static int take_history(legacy_repair_t *self, kv_iter_t *history)
  * Returns KV_ABSENT if both columns are exhausted. */
 static int next_key(legacy_repair_t *self, key_scan_t *iters)
 {
-    bool in_latest = legacy_in_column(iters->latest, COLUMN_LATEST);
-    bool in_history = legacy_in_column(iters->history, COLUMN_HISTORY);
+    bool in_latest = mvcc_iter_in_column(iters->latest, COLUMN_LATEST);
+    bool in_history = mvcc_iter_in_column(iters->history, COLUMN_HISTORY);
     mvcc_position_t newest = {0};
     if (!in_latest && !in_history) {
         return KV_ABSENT;

@@ -31,7 +31,7 @@ static int each_row(legacy_repair_t *self, uint8_t column, legacy_row_fn fn)
 {
     kv_iter_t *iter = legacy_iter(self, &self->from, column);
     int rc = 0;
-    while (rc == 0 && legacy_in_column(iter, column)) {
+    while (rc == 0 && mvcc_iter_in_column(iter, column)) {
         if (self->rows_left == 0) {
             rc = MVCC_MORE_WORK;
             break;

@@ -43,7 +43,7 @@ static int walk_block(legacy_repair_t *self, slice_t first, const count_block_t 
     mvcc_key_latest(&self->scratch, first);
     iter->ops->seek(iter, buf_slice(&self->scratch));
     int rc = 0;
-    for (uint32_t i = 0; rc == 0 && i < block->found && legacy_in_column(iter, COLUMN_LATEST);
+    for (uint32_t i = 0; rc == 0 && i < block->found && mvcc_iter_in_column(iter, COLUMN_LATEST);
          i++) {
         mvcc_record_t record;
         slice_t key = mvcc_after_prefix(iter->ops->key(iter));
@@ -108,7 +108,7 @@ int legacy_repair_counts(legacy_repair_t *self)
     kv_iter_t *iter = legacy_iter(self, &self->from, COLUMN_COUNT);
     int rc = 0;
     while (rc == 0 && self->next_block < self->block_count &&
-           legacy_in_column(iter, COLUMN_COUNT)) {
+           mvcc_iter_in_column(iter, COLUMN_COUNT)) {
         if (self->rows_left == 0) {
             rc = MVCC_MORE_WORK;
             break;

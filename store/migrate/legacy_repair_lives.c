@@ -60,7 +60,7 @@ static int write_replaced(key_life_t *self, kv_iter_t *history)
     legacy_repair_t *repair = self->repair;
     mvcc_key_history_first(&self->stored, buf_slice(&repair->key));
     for (history->ops->prev(history);
-         legacy_in_column(history, COLUMN_HISTORY) &&
+         mvcc_iter_in_column(history, COLUMN_HISTORY) &&
          slice_starts_with(history->ops->key(history), buf_slice(&self->stored));
          history->ops->prev(history)) {
         slice_t value = history->ops->value(history);

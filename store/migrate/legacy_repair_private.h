@@ -103,10 +103,6 @@ kv_iter_t *legacy_iter(const legacy_repair_t *self, const buf_t *from, uint8_t c
 /* Saves the iterator's position in *from for the next step, and destroys the iterator. Returns 0, or < 0 if a read
  * failed, in which case the results of this step must be discarded. */
 int legacy_iter_end(kv_iter_t **iter_p, buf_t *from) __attribute__((warn_unused_result));
-static inline bool legacy_in_column(const kv_iter_t *iter, int column)
-{
-    return iter->ops->valid(iter) && mvcc_in_column(iter->ops->key(iter), column);
-}
 void legacy_report(legacy_repair_t *self, legacy_finding_t finding, slice_t key);
 
 /* Returns true if `newer` has the right create_revision for a successor of `older`, which is NULL for a tombstone. */

@@ -110,7 +110,7 @@ int unverified_verdicts(const kv_reader_t *reader, slice_t list, buf_t *verdicts
 
 static bool in_column(const kv_iter_t *iter)
 {
-    return iter->ops->valid(iter) && mvcc_in_column(iter->ops->key(iter), COLUMN_UNVERIFIED);
+    return mvcc_iter_in_column(iter, COLUMN_UNVERIFIED);
 }
 
 int unverified_count(const kv_reader_t *reader, uint64_t *keys, bool *has_leases)

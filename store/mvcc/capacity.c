@@ -2,16 +2,6 @@
 
 #define META_DEFAULT_QUOTA "default_quota"
 
-/* Only the presence of the row matters. Its value is empty. */
-static int has_default_quota_row(const kv_reader_t *reader, bool *yes)
-{
-    kv_value_t value = {0};
-    int rc = mvcc_meta_get(reader, META_DEFAULT_QUOTA, &value);
-    *yes = rc == 0;
-    kv_value_deinit(&value);
-    return rc == KV_ABSENT ? 0 : rc;
-}
-
 int capacity_enable_default_quota(mvcc_t *mvcc)
 {
     return mvcc_meta_put(mvcc, META_DEFAULT_QUOTA, slice(NULL, 0));
@@ -48,7 +38,7 @@ int capacity_measure(const capacity_cfg_t *cfg, kv_t *kv, const kv_reader_t *rea
 {
     bool is_limited = false;
     kv_usage_t usage;
-    int rc = has_default_quota_row(reader, &is_limited);
+    int rc = mvcc_meta_has(reader, META_DEFAULT_QUOTA, &is_limited);
     kv_usage(kv, &usage);
     out->quota_bytes = quota_of(cfg, is_limited || cfg->has_default);
     out->total_bytes = usage.bytes;

@@ -93,8 +93,7 @@ static int check_column(mvcc_audit_t *self, uint8_t column,
     buf_t scratch = {0};
     int rc = 0;
     kv_iter_t *iter = mvcc_column_iter(self->reader, column);
-    for (; rc == 0 && iter->ops->valid(iter) && mvcc_in_column(iter->ops->key(iter), column);
-         iter->ops->next(iter)) {
+    for (; rc == 0 && mvcc_iter_in_column(iter, column); iter->ops->next(iter)) {
         rc = check(self, iter->ops->key(iter), iter->ops->value(iter), &scratch);
     }
     rc = rc ? rc : mvcc_iter_error(iter);

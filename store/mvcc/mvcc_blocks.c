@@ -67,14 +67,10 @@ static void forget(mvcc_blocks_t *self, overlay_t *overlay, size_t at)
 int mvcc_blocks_load(mvcc_blocks_t *self, const kv_reader_t *reader)
 {
     *self = (mvcc_blocks_t){0};
-    uint8_t prefix = COLUMN_COUNT;
-    kv_iter_t *iter = kv_iter_new(reader);
+    kv_iter_t *iter = mvcc_column_iter(reader, COLUMN_COUNT);
     int rc = 0;
-    for (iter->ops->seek(iter, slice(&prefix, 1)); iter->ops->valid(iter); iter->ops->next(iter)) {
+    for (; mvcc_iter_in_column(iter, COLUMN_COUNT); iter->ops->next(iter)) {
         slice_t stored = iter->ops->key(iter);
-        if (!mvcc_in_column(stored, COLUMN_COUNT)) {
-            break;
-        }
         slice_t rest = iter->ops->value(iter);
         uint64_t live = 0;
         if (wire_varint(&rest, &live) || rest.len) {
@@ -138,8 +134,7 @@ static int split(mvcc_blocks_t *self, overlay_t *overlay, size_t at)
         iter->ops->next(iter);
     }
     int rc = mvcc_iter_error(iter);
-    if (rc == 0 &&
-        (!iter->ops->valid(iter) || !mvcc_in_column(iter->ops->key(iter), COLUMN_LATEST))) {
+    if (rc == 0 && !mvcc_iter_in_column(iter, COLUMN_LATEST)) {
         rc = KV_ECORRUPT; /* fewer keys than were counted */
     }
     if (rc == 0) {

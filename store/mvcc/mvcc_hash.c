@@ -72,11 +72,6 @@ static void take_version(mvcc_hasher_t *self, slice_t key, mvcc_position_t at, s
     self->sum += hash ^ hash >> 32;
 }
 
-static bool stands_in(const kv_iter_t *iter, int column)
-{
-    return iter->ops->valid(iter) && mvcc_in_column(iter->ops->key(iter), column);
-}
-
 static int take_latest(mvcc_hasher_t *self, slice_t key)
 {
     mvcc_record_t record;
@@ -143,7 +138,7 @@ static int take_from_history(mvcc_hasher_t *self, slice_t key, mvcc_position_t a
 static int history_at(mvcc_hasher_t *self, mvcc_position_t *at)
 {
     const kv_iter_t *iter = self->history;
-    while (stands_in(iter, COLUMN_HISTORY) &&
+    while (mvcc_iter_in_column(iter, COLUMN_HISTORY) &&
            slice_starts_with(iter->ops->key(iter), buf_slice(&self->scratch))) {
         if (!mvcc_is_signpost(iter->ops->value(iter))) {
             int rc = mvcc_history_position(iter->ops->key(iter), at);
@@ -179,8 +174,8 @@ static int take_versions(mvcc_hasher_t *self, slice_t key)
 /* The smaller key under the two iterators becomes the group. KV_ABSENT at the end. */
 static int next_group(mvcc_hasher_t *self, bool *in_latest)
 {
-    bool has_latest = stands_in(self->latest, COLUMN_LATEST);
-    bool has_history = stands_in(self->history, COLUMN_HISTORY);
+    bool has_latest = mvcc_iter_in_column(self->latest, COLUMN_LATEST);
+    bool has_history = mvcc_iter_in_column(self->history, COLUMN_HISTORY);
     if (!has_latest && !has_history) {
         int rc = mvcc_iter_error(self->latest);
         rc = rc ? rc : mvcc_iter_error(self->history);

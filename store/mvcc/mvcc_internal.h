@@ -77,6 +77,10 @@ static inline bool mvcc_in_column(slice_t stored, int column)
 {
     return stored.len > 0 && stored.data[0] == column;
 }
+static inline bool mvcc_iter_in_column(const kv_iter_t *iter, int column)
+{
+    return iter->ops->valid(iter) && mvcc_in_column(iter->ops->key(iter), column);
+}
 /* At the column's first row, if it has any. */
 static inline kv_iter_t *mvcc_column_iter(const kv_reader_t *reader, uint8_t column)
 {
@@ -225,9 +229,7 @@ typedef struct {
     buf_t scratch;
 } mvcc_walk_t;
 
-/* Starts at `start`; `end` NULL = no end. `revision` as of `head`: what is newer is not seen. */
-void mvcc_walk_init(mvcc_walk_t *self, const kv_reader_t *reader, const mvcc_head_t *head,
-                    int64_t revision, slice_t start, const slice_t *end);
+/* Starts at `start`; `end` NULL = no end. `at` as of `head`: what is newer is not seen. */
 void mvcc_walk_init_at(mvcc_walk_t *self, const kv_reader_t *reader, const mvcc_head_t *head,
                        mvcc_position_t at, slice_t start, const slice_t *end);
 void mvcc_walk_deinit(mvcc_walk_t *self); /* may be called twice */

@@ -13,11 +13,7 @@ enum { BATCH_BYTES = 4 << 20, COMPACT_ROWS = 10000 };
 
 int mvcc_has_unattached(const kv_reader_t *reader, bool *yes)
 {
-    kv_value_t value = {0};
-    int rc = mvcc_meta_get(reader, META_UNATTACHED, &value);
-    *yes = rc == 0;
-    kv_value_deinit(&value);
-    return rc == KV_ABSENT ? 0 : rc;
+    return mvcc_meta_has(reader, META_UNATTACHED, yes);
 }
 
 void mvcc_load_begin(mvcc_t *self)

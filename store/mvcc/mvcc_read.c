@@ -42,6 +42,28 @@ int mvcc_meta_get(const kv_reader_t *reader, const char *name, kv_value_t *value
     return rc;
 }
 
+int mvcc_meta_has(const kv_reader_t *reader, const char *name, bool *yes)
+{
+    kv_value_t value = {0};
+    int rc = mvcc_meta_get(reader, name, &value);
+    *yes = rc == 0;
+    kv_value_deinit(&value);
+    return rc == KV_ABSENT ? 0 : rc;
+}
+
+int mvcc_meta_number(const kv_reader_t *reader, const char *name, uint64_t *number)
+{
+    kv_value_t value = {0};
+    *number = 0;
+    int rc = mvcc_meta_get(reader, name, &value);
+    slice_t rest = kv_value_slice(&value);
+    if (rc == 0 && (wire_varint(&rest, number) || rest.len)) {
+        rc = KV_ECORRUPT;
+    }
+    kv_value_deinit(&value);
+    return rc == KV_ABSENT ? 0 : rc;
+}
+
 int mvcc_head(const kv_reader_t *reader, mvcc_head_t *head)
 {
     *head = (mvcc_head_t){.revision = 1, .compacted = -1};
@@ -79,15 +101,7 @@ int mvcc_head_progress(const kv_reader_t *reader, buf_t *progress)
 
 int mvcc_level_revision(const kv_reader_t *reader, uint64_t *revision)
 {
-    kv_value_t value = {0};
-    *revision = 0;
-    int rc = mvcc_meta_get(reader, META_LEVEL_REVISION, &value);
-    slice_t rest = kv_value_slice(&value);
-    if (rc == 0 && (wire_varint(&rest, revision) || rest.len)) {
-        rc = KV_ECORRUPT;
-    }
-    kv_value_deinit(&value);
-    return rc == KV_ABSENT ? 0 : rc;
+    return mvcc_meta_number(reader, META_LEVEL_REVISION, revision);
 }
 
 void mvcc_compaction_write(const mvcc_compaction_t *progress, buf_t *out)

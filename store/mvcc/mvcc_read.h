@@ -147,6 +147,11 @@ int mvcc_lease_keys(const kv_reader_t *reader, int64_t id, slice_t from, mvcc_ke
 #define MVCC_META_CLUSTER_VERSION "cluster_version"
 int mvcc_meta_get(const kv_reader_t *reader, const char *name, kv_value_t *value)
     __attribute__((warn_unused_result));
+/* These two return 0 or < 0. A number is stored as a varint, and is 0 if its row is missing. */
+int mvcc_meta_has(const kv_reader_t *reader, const char *name, bool *yes)
+    __attribute__((warn_unused_result));
+int mvcc_meta_number(const kv_reader_t *reader, const char *name, uint64_t *number)
+    __attribute__((warn_unused_result));
 
 /* ---- HashKV: a sum over what logically survives at a revision; from feature level 3 on etcd's.
  * Reads the whole store, in slices; keeper only ---- */

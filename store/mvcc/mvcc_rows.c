@@ -110,8 +110,7 @@ static int visit_history(mvcc_rows_t *self)
 static int scan_column(mvcc_rows_t *self, kv_iter_t *iter, int column, size_t *rows_left,
                        int (*visit)(mvcc_rows_t *self))
 {
-    for (; iter->ops->valid(iter) && mvcc_in_column(iter->ops->key(iter), column);
-         iter->ops->next(iter)) {
+    for (; mvcc_iter_in_column(iter, column); iter->ops->next(iter)) {
         if (*rows_left == 0) {
             return MVCC_MORE_WORK;
         }

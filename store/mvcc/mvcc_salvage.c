@@ -55,8 +55,7 @@ static int each_row(salvage_pass_t *self, uint8_t column,
     kv_snapshot_t *snapshot = kv_snapshot_new(self->kv);
     kv_iter_t *iter = mvcc_column_iter(kv_snapshot_reader(snapshot), column);
     int rc = 0;
-    for (; rc == 0 && iter->ops->valid(iter) && mvcc_in_column(iter->ops->key(iter), column);
-         iter->ops->next(iter)) {
+    for (; rc == 0 && mvcc_iter_in_column(iter, column); iter->ops->next(iter)) {
         rc = visit(self, iter->ops->key(iter), iter->ops->value(iter));
         rc = rc || self->batch_bytes < LIMIT_SPAN_BYTES ? rc : write_batch(self);
     }

@@ -299,8 +299,7 @@ static int scan(mvcc_t *mvcc, kv_iter_t *iter, size_t rows_left)
     uint8_t column = scans[self->phase].column;
     iter->ops->seek(iter, self->resume.len ? buf_slice(&self->resume) : slice(&column, 1));
     buf_clear(&self->resume);
-    for (; iter->ops->valid(iter) && mvcc_in_column(iter->ops->key(iter), column);
-         iter->ops->next(iter)) {
+    for (; mvcc_iter_in_column(iter, column); iter->ops->next(iter)) {
         slice_t stored = iter->ops->key(iter);
         slice_t value = iter->ops->value(iter);
         if (rows_left == 0) {

@@ -59,12 +59,6 @@ static slice_t user_end(const mvcc_walk_t *self)
     return mvcc_after_prefix(buf_slice(&self->end));
 }
 
-void mvcc_walk_init(mvcc_walk_t *self, const kv_reader_t *reader, const mvcc_head_t *head,
-                    int64_t revision, slice_t start, const slice_t *end)
-{
-    mvcc_walk_init_at(self, reader, head, mvcc_end_of(revision), start, end);
-}
-
 void mvcc_walk_init_at(mvcc_walk_t *self, const kv_reader_t *reader, const mvcc_head_t *head,
                        mvcc_position_t at, slice_t start, const slice_t *end)
 {

@@ -72,8 +72,7 @@ static bool has_row(prefix_sizes_t *self, mvcc_position_t position)
     mvcc_position_t at;
     mvcc_key_log(&self->key, position);
     self->iter->ops->seek(self->iter, buf_slice(&self->key));
-    return self->iter->ops->valid(self->iter) &&
-           mvcc_in_column(self->iter->ops->key(self->iter), COLUMN_LOG) &&
+    return mvcc_iter_in_column(self->iter, COLUMN_LOG) &&
            mvcc_log_key_parse(self->iter->ops->key(self->iter), &at) == 0 &&
            at.main == position.main;
 }
@@ -121,7 +120,7 @@ static int64_t end_of_rows(prefix_sizes_t *self, int64_t end)
         return end;
     }
     ops->prev(self->iter);
-    bool is_row = ops->valid(self->iter) && mvcc_in_column(ops->key(self->iter), COLUMN_LOG) &&
+    bool is_row = mvcc_iter_in_column(self->iter, COLUMN_LOG) &&
                   mvcc_log_key_parse(ops->key(self->iter), &at) == 0;
     return is_row ? at.main + 1 : end;
 }
@@ -137,7 +136,7 @@ static int sample_interval(prefix_sizes_t *self, int64_t first, int64_t end)
     size_t revision_start = before; /* its first sample */
     mvcc_key_log(&self->key, (mvcc_position_t){.main = first});
     ops->seek(self->iter, buf_slice(&self->key));
-    while (ops->valid(self->iter) && mvcc_in_column(ops->key(self->iter), COLUMN_LOG)) {
+    while (mvcc_iter_in_column(self->iter, COLUMN_LOG)) {
         mvcc_position_t at;
         mvcc_log_row_t row;
         if (mvcc_log_key_parse(ops->key(self->iter), &at) ||

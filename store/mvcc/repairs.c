@@ -93,9 +93,5 @@ int repairs_mark_diverged(mvcc_t *mvcc)
 
 int repairs_is_diverged(const kv_reader_t *reader, bool *yes)
 {
-    kv_value_t value = {0};
-    int rc = mvcc_meta_get(reader, META_DIFFERS, &value);
-    *yes = rc == 0;
-    kv_value_deinit(&value);
-    return rc == KV_ABSENT ? 0 : rc;
+    return mvcc_meta_has(reader, META_DIFFERS, yes);
 }

@@ -203,8 +203,7 @@ static int check_all_attached(const rights_t *self, const principal_t *principal
     uint64_t lease = 0;
     size_t steps = 0;
     int rc = 0;
-    while (rc == 0 && iter->ops->valid(iter) &&
-           mvcc_in_column(iter->ops->key(iter), COLUMN_ATTACHED)) {
+    while (rc == 0 && mvcc_iter_in_column(iter, COLUMN_ATTACHED)) {
         slice_t row = mvcc_after_prefix(iter->ops->key(iter));
         if (row.len < ID_BYTES) {
             rc = KV_ECORRUPT;

@@ -1,7 +1,6 @@
 #include "store/mvcc/time_bound.h"
 
 #include "base/buf.h"
-#include "base/wire.h"
 #include "messages/limits.h"
 
 #define META_TIME_BOUND "time_bound"
@@ -10,15 +9,8 @@ enum { STEP_MS = 1000 };
 
 int time_bound_read(const kv_reader_t *reader, uint64_t *latest_ms)
 {
-    *latest_ms = 0;
-    kv_value_t value = {0};
-    int rc = mvcc_meta_get(reader, META_TIME_BOUND, &value);
-    slice_t rest = kv_value_slice(&value);
-    if (rc == 0 && (wire_varint(&rest, latest_ms) || rest.len || *latest_ms > LIMIT_TIME_MS)) {
-        rc = KV_ECORRUPT;
-    }
-    kv_value_deinit(&value);
-    return rc == KV_ABSENT ? 0 : rc;
+    int rc = mvcc_meta_number(reader, META_TIME_BOUND, latest_ms);
+    return rc == 0 && *latest_ms > LIMIT_TIME_MS ? KV_ECORRUPT : rc;
 }
 
 /* Rounds up to the end of the second. The result depends only on the log, so all members store the same bound. */

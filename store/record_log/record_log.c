@@ -12,20 +12,6 @@
 
 enum { WRITE_BEHIND_BYTES = 1 << 20, PAGE_BYTES = 4096, UNSYNCED_MAX = 16 /* descriptors */ };
 
-void record_log_lock(pthread_mutex_t *mutex)
-{
-    int error = pthread_mutex_lock(mutex);
-    assert(error == 0);
-    (void)error;
-}
-
-void record_log_unlock(pthread_mutex_t *mutex)
-{
-    int error = pthread_mutex_unlock(mutex);
-    assert(error == 0);
-    (void)error;
-}
-
 char *record_log_file_path(const record_log_t *self, uint64_t first_frame, uint64_t generation)
 {
     char *path = xasprintf("%s/records-%016" PRIx64, self->path, first_frame);
@@ -64,7 +50,7 @@ void record_log_usage(record_log_t *self, kv_usage_t *usage)
 {
     uint64_t rows = 0;
     uint64_t bytes = 0;
-    record_log_lock(&self->lock);
+    mutex_lock(&self->lock);
     for (size_t i = 0; i < self->set->count; i++) {
         const record_item_t *item = &self->set->items[i];
         bool grows = !item->file->trailer;
@@ -76,24 +62,24 @@ void record_log_usage(record_log_t *self, kv_usage_t *usage)
             usage->deleted_bytes += item->now->bytes;
         }
     }
-    record_log_unlock(&self->lock);
+    mutex_unlock(&self->lock);
     usage->appended_rows = rows;
     usage->appended_bytes = bytes > usage->deleted_bytes ? bytes - usage->deleted_bytes : 0;
 }
 
 void record_log_publish(record_log_t *self, record_set_t *set)
 {
-    record_log_lock(&self->lock);
+    mutex_lock(&self->lock);
     record_set_t *old = self->set;
     self->set = set;
-    record_log_unlock(&self->lock);
+    mutex_unlock(&self->lock);
     record_set_unref(&old);
 }
 
 void record_log_mark(record_log_t *self)
 {
     record_list_t *last = &self->marks[RECORD_MARKS - 1];
-    record_log_lock(&self->lock);
+    mutex_lock(&self->lock);
     self->synced = self->end.frame;
     if (last->items && last->frame != self->end.frame) {
         record_list_deinit(&self->marks[0]);
@@ -102,7 +88,7 @@ void record_log_mark(record_log_t *self)
     }
     record_list_deinit(last);
     record_list_from_set(last, self->set, self->end.frame);
-    record_log_unlock(&self->lock);
+    mutex_unlock(&self->lock);
 }
 
 /* ---- the pending frame ---- */
@@ -233,11 +219,11 @@ static int begin_file(record_log_t *self, uint64_t frame_bytes, char **error)
         (record_growing_t){.file = file, .content = content, .end = sizeof(record_file_header_t)};
     self->is_dir_changed = true;
     atomic_fetch_add(&self->bytes, sizeof(record_file_header_t));
-    record_log_lock(&self->update_lock);
+    mutex_lock(&self->update_lock);
     record_set_t *set = record_set_copy(self->set);
     record_set_append(set, record_file_ref(content), record_position_next(self->end.last));
     record_log_publish(self, set);
-    record_log_unlock(&self->update_lock);
+    mutex_unlock(&self->update_lock);
     return 0;
 }
 
@@ -272,14 +258,14 @@ static int finish_file(record_log_t *self, char **error)
         return rc;
     }
     assert(finished);
-    record_log_lock(&self->update_lock);
+    mutex_lock(&self->update_lock);
     record_set_t *set = record_set_copy(self->set);
     record_item_t *item = &set->items[set->count - 1];
     assert(item->file == growing->content);
     record_file_unref(&item->file);
     item->file = finished;
     record_log_publish(self, set);
-    record_log_unlock(&self->update_lock);
+    mutex_unlock(&self->update_lock);
     atomic_fetch_add(&self->bytes, finished->file_bytes - growing->end);
     self->unsynced = xgrow(self->unsynced, &self->unsynced_capacity, self->unsynced_count + 1,
                            sizeof(io_file_t *));
@@ -305,12 +291,12 @@ void record_log_end_file(record_log_t *self)
 static void drop_file(record_log_t *self)
 {
     record_growing_t *growing = &self->growing;
-    record_log_lock(&self->update_lock);
+    mutex_lock(&self->update_lock);
     record_set_t *set = record_set_copy(self->set);
     assert(set->items[set->count - 1].file == growing->content && growing->content->rows == 0);
     record_set_exchange(set, set->count - 1, 1, NULL, (record_dead_t *[]){NULL});
     record_log_publish(self, set);
-    record_log_unlock(&self->update_lock);
+    mutex_unlock(&self->update_lock);
     atomic_fetch_sub(&self->bytes, growing->end);
     io_close(self->io, &growing->file);
     record_file_unref(&growing->content);
@@ -388,19 +374,19 @@ static void publish_frame(record_log_t *self, slice_t frame)
         growing->content->deletions = offset;
         growing->content->list_bytes +=
             record_deletions_bytes(self->deleted.len / RECORD_DELETION_BYTES);
-        record_log_lock(&self->update_lock);
+        mutex_lock(&self->update_lock);
         old = delete_rows(self, end.frame);
     }
-    record_log_lock(&self->lock);
+    mutex_lock(&self->lock);
     self->end = end;
     if (old) {
         record_set_t *set = old;
         old = self->set;
         self->set = set;
     }
-    record_log_unlock(&self->lock);
+    mutex_unlock(&self->lock);
     if (old) {
-        record_log_unlock(&self->update_lock);
+        mutex_unlock(&self->update_lock);
         record_set_unref(&old);
     }
 }
@@ -498,10 +484,10 @@ static int sync_by_name(const record_log_t *self, const char *path, char **error
 
 int record_log_sync_ahead(record_log_t *self, char **error)
 {
-    record_log_lock(&self->lock);
+    mutex_lock(&self->lock);
     record_set_t *set = record_set_ref(self->set);
     uint64_t synced = self->synced;
-    record_log_unlock(&self->lock);
+    mutex_unlock(&self->lock);
     int rc = 0;
     for (size_t i = set->count; i-- > 0 && rc == 0;) {
         const record_file_t *file = set->items[i].file;

@@ -16,6 +16,7 @@
 #include <pthread.h>
 
 #include "base/buf.h"
+#include "store/io/mutex.h"
 #include "store/record_log/record_log_list.h"
 
 /* A mark is a snapshot of the deletions at a sync. The last two are kept, oldest first, because the store syncs before
@@ -83,8 +84,6 @@ static inline record_position_t record_position_next(record_position_t at)
 }
 
 /* ---- record_log.c ---- */
-void record_log_lock(pthread_mutex_t *mutex);
-void record_log_unlock(pthread_mutex_t *mutex);
 /* Makes `set` visible to readers and takes its reference. The caller holds `update_lock`. */
 void record_log_publish(record_log_t *self, record_set_t *set);
 /* Records a mark with the deletions up to the current end. */

@@ -71,9 +71,9 @@ static bool is_worth_it(const record_log_t *self, const record_file_t *file,
 
 static record_set_t *current_set(record_log_t *self)
 {
-    record_log_lock(&self->lock);
+    mutex_lock(&self->lock);
     record_set_t *set = record_set_ref(self->set);
-    record_log_unlock(&self->lock);
+    mutex_unlock(&self->lock);
     return set;
 }
 
@@ -164,7 +164,7 @@ static record_list_t make_list(const reclaiming_t *self)
  * next sync. */
 static void renew_marks(record_log_t *log)
 {
-    record_log_lock(&log->lock);
+    mutex_lock(&log->lock);
     for (size_t i = 0; i < RECORD_MARKS; i++) {
         record_list_t *mark = &log->marks[i];
         bool is_present = mark->items && mark->frame == log->end.frame;
@@ -173,7 +173,7 @@ static void renew_marks(record_log_t *log)
             record_list_from_set(mark, log->set, log->end.frame);
         }
     }
-    record_log_unlock(&log->lock);
+    mutex_unlock(&log->lock);
 }
 
 /* Applies the exchanges to the current set. The indexes are still valid, because the writer only changes later files
@@ -181,7 +181,7 @@ static void renew_marks(record_log_t *log)
 static void publish_exchanges(reclaiming_t *self)
 {
     record_log_t *log = self->log;
-    record_log_lock(&log->update_lock);
+    mutex_lock(&log->update_lock);
     record_set_t *set = record_set_copy(log->set);
     for (size_t i = self->exchange_count;
          i-- > 0;) { /* backwards, so that earlier indexes stay valid */
@@ -205,7 +205,7 @@ static void publish_exchanges(reclaiming_t *self)
     }
     record_log_publish(log, set);
     renew_marks(log);
-    record_log_unlock(&log->update_lock);
+    mutex_unlock(&log->update_lock);
 }
 
 static int remove_old(const reclaiming_t *self)
@@ -482,7 +482,7 @@ static int run(reclaiming_t *self)
 static record_list_t take_flushed(record_log_t *self, uint64_t flushed_frame)
 {
     record_list_t flushed = {0};
-    record_log_lock(&self->lock);
+    mutex_lock(&self->lock);
     for (size_t i = 0; i < RECORD_MARKS; i++) {
         record_list_t *mark = &self->marks[i];
         if (mark->items && mark->frame <= flushed_frame) {
@@ -491,7 +491,7 @@ static record_list_t take_flushed(record_log_t *self, uint64_t flushed_frame)
             *mark = (record_list_t){0};
         }
     }
-    record_log_unlock(&self->lock);
+    mutex_unlock(&self->lock);
     return flushed;
 }
 
@@ -499,12 +499,12 @@ static record_list_t take_flushed(record_log_t *self, uint64_t flushed_frame)
  * mark. */
 static void return_flushed(record_log_t *self, record_list_t *flushed)
 {
-    record_log_lock(&self->lock);
+    mutex_lock(&self->lock);
     if (!self->marks[0].items) {
         self->marks[0] = *flushed;
         *flushed = (record_list_t){0};
     }
-    record_log_unlock(&self->lock);
+    mutex_unlock(&self->lock);
 }
 
 int record_log_reclaim(record_log_t *self, uint64_t flushed_frame, const atomic_bool *stop,

@@ -41,10 +41,7 @@ static void refill(record_scan_t *self, uint64_t offset, uint64_t span)
     self->offset = offset;
     read_ahead(self, end);
     buf_clear(&self->bytes);
-    io_file_t *opened = NULL;
-    int rc = io_open(file->io, file->path, 0, &opened);
-    rc = rc ? rc : io_read(file->io, opened, buf_reserve(&self->bytes, len), len, offset, &len);
-    (void)io_close(file->io, &opened); /* nothing was written */
+    int rc = io_read_file(file->io, file->path, buf_reserve(&self->bytes, len), len, offset, &len);
     buf_advance(&self->bytes, rc ? 0 : len);
     self->is_unreadable = self->bytes.len < span;
 }

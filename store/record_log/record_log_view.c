@@ -16,9 +16,9 @@ struct record_log_view {
 record_log_view_t *record_log_view_new(record_log_t *log)
 {
     record_log_view_t *self = xmalloc(sizeof *self);
-    record_log_lock(&log->lock);
+    mutex_lock(&log->lock);
     *self = (record_log_view_t){.log = log, .set = record_set_ref(log->set), .end = log->end};
-    record_log_unlock(&log->lock);
+    mutex_unlock(&log->lock);
     return self;
 }
 
