@@ -1,15 +1,8 @@
 #include "base/wire.h"
 
-enum { VARINT_BYTES_MAX = 10 };
+#include "base/little_endian.h"
 
-static uint64_t fixed(const uint8_t *data, size_t len)
-{
-    uint64_t value = 0;
-    for (size_t i = 0; i < len; i++) {
-        value |= (uint64_t)data[i] << (8 * i);
-    }
-    return value;
-}
+enum { VARINT_BYTES_MAX = 10 };
 
 int wire_varint(slice_t *rest, uint64_t *value)
 {
@@ -34,7 +27,7 @@ static int take_fixed(slice_t *rest, wire_field_t *field, size_t len)
     if (rest->len < len) {
         return WIRE_MALFORMED;
     }
-    field->value = fixed(rest->data, len);
+    field->value = read_le(rest->data, len);
     *rest = slice_skip(*rest, len);
     return 0;
 }

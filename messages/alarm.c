@@ -48,26 +48,14 @@ void alarm_request_append(buf_t *out, int32_t action, const alarm_t *alarm)
 
 int alarm_request_parse(slice_t request, int32_t *action, alarm_t *alarm)
 {
-    wire_field_t field;
-    int rc = 0;
-    *action = ALARM_GET;
-    *alarm = (alarm_t){0};
-    while ((rc = wire_next(&request, &field)) == 0) {
-        if (field.type == WIRE_LEN && field.number == NOTE) {
-            alarm->note = field.data;
-        }
-        if (field.type != WIRE_VARINT) {
-            continue;
-        }
-        switch (field.number) {
-        case PB_ALARM_REQUEST_ACTION: *action = (int32_t)field.value; break;
-        case PB_ALARM_REQUEST_MEMBER_ID: alarm->member_id = field.value; break;
-        case PB_ALARM_REQUEST_ALARM: alarm->type = (int32_t)field.value; break;
-        case BY_SERVER: alarm->by_server = field.value != 0; break;
-        default: break;
-        }
-    }
-    return rc == WIRE_END ? 0 : ALARM_MALFORMED;
+    *action = (int32_t)wire_get_u64(request, PB_ALARM_REQUEST_ACTION);
+    *alarm = (alarm_t){
+        .member_id = wire_get_u64(request, PB_ALARM_REQUEST_MEMBER_ID),
+        .type = (int32_t)wire_get_u64(request, PB_ALARM_REQUEST_ALARM),
+        .by_server = wire_get_u64(request, BY_SERVER) != 0,
+        .note = wire_get_bytes(request, NOTE),
+    };
+    return wire_is_valid(request) ? 0 : ALARM_MALFORMED;
 }
 
 void alarm_append(buf_t *out, const alarm_t *alarm)
@@ -79,22 +67,11 @@ void alarm_append(buf_t *out, const alarm_t *alarm)
 
 int alarm_parse(slice_t stored, alarm_t *alarm)
 {
-    wire_field_t field;
-    int rc = 0;
-    *alarm = (alarm_t){0};
-    while ((rc = wire_next(&stored, &field)) == 0) {
-        if (field.type == WIRE_LEN && field.number == NOTE) {
-            alarm->note = field.data;
-        }
-        if (field.type != WIRE_VARINT) {
-            continue;
-        }
-        switch (field.number) {
-        case PB_ALARM_MEMBER_MEMBER_ID: alarm->member_id = field.value; break;
-        case PB_ALARM_MEMBER_ALARM: alarm->type = (int32_t)field.value; break;
-        case BY_SERVER: alarm->by_server = field.value != 0; break;
-        default: break;
-        }
-    }
-    return rc == WIRE_END ? 0 : ALARM_MALFORMED;
+    *alarm = (alarm_t){
+        .member_id = wire_get_u64(stored, PB_ALARM_MEMBER_MEMBER_ID),
+        .type = (int32_t)wire_get_u64(stored, PB_ALARM_MEMBER_ALARM),
+        .by_server = wire_get_u64(stored, BY_SERVER) != 0,
+        .note = wire_get_bytes(stored, NOTE),
+    };
+    return wire_is_valid(stored) ? 0 : ALARM_MALFORMED;
 }

@@ -18,23 +18,13 @@ void credential_encode(const credential_t *self, uint32_t field, buf_t *out)
 
 bool credential_decode(slice_t wire, credential_t *out)
 {
-    *out = (credential_t){0};
-    slice_t tls_key = {0};
-    slice_t curve_key = {0};
-    wire_field_t field;
-    int rc = 0;
-    while ((rc = wire_next(&wire, &field)) == 0) {
-        switch (field.number << 3 | field.type) {
-        case PB_STORED_CREDENTIAL_TLS_KEY << 3 | WIRE_LEN: tls_key = field.data; break;
-        case PB_STORED_CREDENTIAL_CURVE_KEY << 3 | WIRE_LEN: curve_key = field.data; break;
-        case PB_STORED_CREDENTIAL_EXPIRES_S << 3 | WIRE_VARINT: out->expires_s = field.value; break;
-        case PB_STORED_CREDENTIAL_IS_BUILT_IN << 3 | WIRE_VARINT:
-            out->is_built_in = field.value != 0;
-            break;
-        default: break;
-        }
-    }
-    if (rc != WIRE_END || tls_key.len != CREDENTIAL_KEY_BYTES ||
+    *out = (credential_t){
+        .expires_s = wire_get_u64(wire, PB_STORED_CREDENTIAL_EXPIRES_S),
+        .is_built_in = wire_get_u64(wire, PB_STORED_CREDENTIAL_IS_BUILT_IN) != 0,
+    };
+    slice_t tls_key = wire_get_bytes(wire, PB_STORED_CREDENTIAL_TLS_KEY);
+    slice_t curve_key = wire_get_bytes(wire, PB_STORED_CREDENTIAL_CURVE_KEY);
+    if (!wire_is_valid(wire) || tls_key.len != CREDENTIAL_KEY_BYTES ||
         curve_key.len != CREDENTIAL_KEY_BYTES) {
         return false;
     }

@@ -10,11 +10,6 @@ static slice_t text_of(const json_t *item)
     return slice((const uint8_t *)json_string_value(item), json_string_length(item));
 }
 
-static bool begins_with(slice_t key, slice_t prefix)
-{
-    return key.len >= prefix.len && memcmp(key.data, prefix.data, prefix.len) == 0;
-}
-
 static bool is_unbounded(slice_t range_end)
 {
     return range_end.len == 1 && range_end.data[0] == 0;
@@ -24,7 +19,7 @@ static bool is_unbounded(slice_t range_end)
  * incremented. */
 static bool ends_within(slice_t range_end, slice_t prefix)
 {
-    if (prefix.len == 0 || range_end.len == 0 || begins_with(range_end, prefix)) {
+    if (prefix.len == 0 || range_end.len == 0 || slice_starts_with(range_end, prefix)) {
         return true;
     }
     return range_end.len == prefix.len &&
@@ -35,7 +30,7 @@ static bool ends_within(slice_t range_end, slice_t prefix)
 static bool prefix_covers(slice_t prefix, const key_range_t *range)
 {
     bool is_open = is_unbounded(range->range_end);
-    return begins_with(range->key, prefix) &&
+    return slice_starts_with(range->key, prefix) &&
            (is_open ? prefix.len == 0 : ends_within(range->range_end, prefix));
 }
 
@@ -43,7 +38,7 @@ static bool prefix_covers(slice_t prefix, const key_range_t *range)
 static bool key_covers(slice_t key, const key_range_t *range)
 {
     bool is_one = range->range_end.len == 0 || (range->range_end.len == range->key.len + 1 &&
-                                                begins_with(range->range_end, range->key) &&
+                                                slice_starts_with(range->range_end, range->key) &&
                                                 range->range_end.data[key.len] == 0);
     return slice_equal(key, range->key) && is_one;
 }

@@ -1,5 +1,6 @@
 #include "messages/join_messages.h"
 
+#include "base/little_endian.h"
 #include "base/scan.h"
 #include "base/utf8.h"
 #include "base/xalloc.h"
@@ -124,8 +125,8 @@ uint64_t *join_ids_decode(slice_t ids, size_t *count)
 {
     *count = ids.len / sizeof(uint64_t);
     uint64_t *decoded = xcalloc(*count + 1, sizeof *decoded);
-    for (size_t i = 0; i < *count * sizeof(uint64_t); i++) {
-        decoded[i / 8] |= (uint64_t)ids.data[i] << (8 * (i % 8));
+    for (size_t i = 0; i < *count; i++) {
+        decoded[i] = read_le(ids.data + 8 * i, 8);
     }
     return decoded;
 }

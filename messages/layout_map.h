@@ -20,7 +20,6 @@
 #include "messages/layout.h"
 
 #define LAYOUT_MAP_PREFIX "/service-layouts/"
-#define LAYOUT_MAP_END    "/service-layouts0" /* the first key after that prefix */
 
 enum { LAYOUT_NAME_BYTES_MAX = 255 }; /* of a prefix, a service's name or an instance's name */
 

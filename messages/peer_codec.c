@@ -7,6 +7,7 @@
 
 #include "base/buf.h"
 #include "base/crc32c.h"
+#include "base/little_endian.h"
 #include "base/wire.h"
 #include "base/xalloc.h"
 #include "messages/configuration.h"
@@ -57,8 +58,8 @@ static void put_fixed(pen_t *pen, uint32_t number, uint64_t value, size_t size)
         return;
     }
     put_tag(pen, number, size == 8 ? WIRE_FIXED64 : WIRE_FIXED32);
-    for (size_t i = 0; pen->out && i < size; i++) {
-        pen->out[pen->len + i] = (uint8_t)(value >> (8 * i));
+    if (pen->out) {
+        write_le(pen->out + pen->len, value, size);
     }
     pen->len += size;
 }
@@ -194,9 +195,7 @@ bytes_t *peer_frame_encode(const peer_header_t *header, const peer_msg_t *msg)
     put_number(&pen, PB_PEER_FRAME_LEVEL, header->level);
     assert(pen.len == size);
     uint32_t crc = crc32c(0, data + CRC_BYTES, size - CRC_BYTES);
-    for (size_t i = 0; i < CRC_BYTES; i++) {
-        data[i] = (uint8_t)(crc >> (8 * i));
-    }
+    write_le(data, crc, CRC_BYTES);
     return frame;
 }
 
@@ -249,10 +248,8 @@ int peer_frame_open(slice_t bytes, uint64_t level, peer_frame_t *frame)
         return PEER_FRAME_MALFORMED;
     }
     uint32_t crc = crc32c(0, bytes.data + CRC_BYTES, bytes.len - CRC_BYTES);
-    for (size_t i = 0; i < CRC_BYTES; i++) {
-        if (bytes.data[i] != (uint8_t)(crc >> (8 * i))) {
-            return PEER_FRAME_DAMAGED;
-        }
+    if (read_le(bytes.data, CRC_BYTES) != crc) {
+        return PEER_FRAME_DAMAGED;
     }
     uint64_t version = bytes.data[CRC_BYTES];
     if (version < FRAME_VERSION || version - FRAME_VERSION > level) {

@@ -1,6 +1,7 @@
 #include "messages/peer_who.h"
 
 #include "base/crc32c.h"
+#include "base/little_endian.h"
 #include "base/wire.h"
 #include "messages/field_numbers.h"
 #include "messages/peer_msg.h"
@@ -22,9 +23,7 @@ void peer_who_write(buf_t *out)
         PB_PEER_FRAME_KIND << 3, PEER_WHO};
     /* clang-format on */
     uint32_t crc = crc_of(slice(frame, sizeof frame));
-    for (size_t i = 0; i < CRC_BYTES; i++) {
-        frame[i] = (uint8_t)(crc >> (8 * i));
-    }
+    write_le(frame, crc, CRC_BYTES);
     buf_append(out, frame, sizeof frame);
 }
 
@@ -34,10 +33,8 @@ bool peer_who_is_answer(slice_t frame)
         return false;
     }
     uint32_t crc = crc_of(frame);
-    for (size_t i = 0; i < CRC_BYTES; i++) {
-        if (frame.data[i] != (uint8_t)(crc >> (8 * i))) {
-            return false;
-        }
+    if (read_le(frame.data, CRC_BYTES) != crc) {
+        return false;
     }
     slice_t rest = slice_skip(frame, PREFIX_BYTES);
     wire_field_t field;

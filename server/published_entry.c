@@ -4,24 +4,11 @@
 #include "messages/field_numbers.h"
 #include "messages/operations.h"
 
-static bool find_field(slice_t message, uint32_t number, wire_field_t *field)
-{
-    while (wire_next(&message, field) == 0) {
-        if (field->number == number) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static bool publishes(const entry_t *entry, uint64_t member_id)
 {
-    wire_field_t request;
-    wire_field_t member;
-    return entry->type == ENTRY_NORMAL &&
-           find_field(bytes_slice(entry->payload), OP_MEMBER_ATTR_SET, &request) &&
-           find_field(request.data, PB_CLUSTER_MEMBER_ATTR_SET_REQUEST_MEMBER_ID, &member) &&
-           member.value == member_id;
+    slice_t request = wire_get_bytes(bytes_slice(entry->payload), OP_MEMBER_ATTR_SET);
+    return entry->type == ENTRY_NORMAL && request.len > 0 &&
+           wire_get_u64(request, PB_CLUSTER_MEMBER_ATTR_SET_REQUEST_MEMBER_ID) == member_id;
 }
 
 bool published_entry_is_in_wal(const wal_recovered_t *log)

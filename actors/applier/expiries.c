@@ -47,12 +47,7 @@ static int count_keys(applier_t *self, const char *name, uint64_t *count)
     mvcc_range_t range = {.interval = {.key = buf_slice(&key), .range_end = buf_slice(&end)},
                           .count_only = true};
     int rc = mvcc_range(mvcc_reader(self->mvcc), &head, &range, &out);
-    slice_t rest = buf_slice(&out);
-    wire_field_t field;
-    *count = 0;
-    while (rc == 0 && wire_next(&rest, &field) == 0) {
-        *count = field.number == PB_RANGE_RESPONSE_COUNT ? field.value : *count;
-    }
+    *count = rc ? 0 : wire_get_u64(buf_slice(&out), PB_RANGE_RESPONSE_COUNT);
     buf_deinit(&key);
     buf_deinit(&end);
     buf_deinit(&out);

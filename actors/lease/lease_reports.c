@@ -10,6 +10,7 @@
 #include "actors/lease/lease_private.h"
 #include "base/buf.h"
 #include "base/deadline.h"
+#include "base/little_endian.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 
@@ -37,22 +38,6 @@ void lease_on_report(lease_t *self, const msg_report_t *report)
     }
 }
 
-static void put_number(uint8_t *at, uint64_t number)
-{
-    for (size_t i = 0; i < 8; i++) {
-        at[i] = (uint8_t)(number >> (8 * i));
-    }
-}
-
-static int64_t number_at(const uint8_t *at)
-{
-    uint64_t number = 0;
-    for (size_t i = 0; i < 8; i++) {
-        number |= (uint64_t)at[i] << (8 * i);
-    }
-    return (int64_t)number;
-}
-
 /* Encodes the next batch of reports to broadcast, newest first. Skips leases that have ended in the meantime. */
 static bytes_t *take_unsent(lease_t *self)
 {
@@ -64,8 +49,8 @@ static bytes_t *take_unsent(lease_t *self)
         if (entry && entry->is_unsent) {
             uint8_t pair[PEER_REPORT_BYTES];
             entry->is_unsent = false;
-            put_number(pair, (uint64_t)entry->id);
-            put_number(pair + 8, (uint64_t)entry->reported);
+            write_le(pair, (uint64_t)entry->id, 8);
+            write_le(pair + 8, (uint64_t)entry->reported, 8);
             buf_append(&pairs, pair, sizeof pair);
         }
     }
@@ -92,7 +77,8 @@ void lease_on_peer_reports(lease_t *self, const peer_msg_t *content)
 {
     slice_t pairs = bytes_slice(content->u.reports.pairs);
     for (size_t at = 0; at + PEER_REPORT_BYTES <= pairs.len; at += PEER_REPORT_BYTES) {
-        record_report(self, number_at(pairs.data + at), number_at(pairs.data + at + 8));
+        record_report(self, (int64_t)read_le(pairs.data + at, 8),
+                      (int64_t)read_le(pairs.data + at + 8, 8));
     }
 }
 

@@ -10,6 +10,7 @@
 
 #include "actors/maintenance/maintenance_private.h"
 #include "base/deadline.h"
+#include "base/text.h"
 #include "base/xalloc.h"
 #include "messages/damage.h"
 
@@ -152,7 +153,7 @@ static void on_conflict(maintenance_t *self, msg_conflict_t *conflict, uint64_t 
     self->conflict = (msg_conflict_t){conflict->own, bytes_take(&conflict->others)};
     uint64_t count = 0;
     for (slice_t rest = bytes_slice(self->conflict.others); rest.len > 0; count++) {
-        (void)maintenance_take_line(&rest);
+        (void)text_cut(&rest, '\n');
     }
     metrics_set(self->metrics, METRIC_IN_CONFLICT, conflict->own != CONFLICT_NONE);
     metrics_set(self->metrics, METRIC_CONFLICTING_PEERS, count);

@@ -144,7 +144,5 @@ void top_step(maintenance_t *self, uint64_t now_us, outbox_t *out);
 void top_respond(top_t *self, msg_overview_t *response);
 
 /* ---- overview_own.c ---- */
-/* Removes the first line from a nonempty text, and returns it without its newline. */
-slice_t maintenance_take_line(slice_t *text);
 /* Returns this member's encoded part of quoral.MemberOverview. The caller owns the reference. */
 bytes_t *maintenance_own_overview(const maintenance_t *self, uint64_t now_us);

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "actors/maintenance/maintenance_private.h"
+#include "base/text.h"
 #include "messages/field_numbers.h"
 #include "messages/open_join.h"
 #include "messages/version.h"
@@ -66,14 +67,6 @@ static int put_alarms(const maintenance_t *self, const kv_reader_t *reader, buf_
     return rc;
 }
 
-slice_t maintenance_take_line(slice_t *text)
-{
-    const uint8_t *end = memchr(text->data, '\n', text->len);
-    slice_t line = slice(text->data, end ? (size_t)(end - text->data) : text->len);
-    *text = slice_skip(*text, line.len + (end != NULL));
-    return line;
-}
-
 /* These texts include their remedies. */
 static void put_conflicts(const msg_conflict_t *conflict, buf_t *out)
 {
@@ -83,7 +76,7 @@ static void put_conflicts(const msg_conflict_t *conflict, buf_t *out)
         put_problem(out, slice_str(conflict_explain(conflict->own)), "");
     }
     for (slice_t rest = bytes_slice(conflict->others); rest.len > 0;) {
-        put_problem(out, maintenance_take_line(&rest), "");
+        put_problem(out, text_cut(&rest, '\n'), "");
     }
 }
 

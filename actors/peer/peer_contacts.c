@@ -2,20 +2,14 @@
  * because a copy of a member has the ID of its original. */
 #include "actors/peer/peer_private.h"
 #include "base/hash.h"
-
-static slice_t take_url(slice_t *urls)
-{
-    slice_t url = slice(urls->data, strnlen((const char *)urls->data, urls->len));
-    *urls = slice_skip(*urls, url.len < urls->len ? url.len + 1 : url.len);
-    return url;
-}
+#include "base/text.h"
 
 static bool share_url(slice_t a, slice_t b)
 {
     while (a.len > 0) {
-        slice_t url = take_url(&a);
+        slice_t url = text_cut(&a, '\0');
         for (slice_t rest = b; rest.len > 0;) {
-            if (slice_equal(url, take_url(&rest))) {
+            if (slice_equal(url, text_cut(&rest, '\0'))) {
                 return true;
             }
         }
@@ -67,7 +61,7 @@ void contacts_ask_named(peer_t *self, uint64_t now_us, outbox_t *out)
         return;
     }
     for (slice_t rest = bytes_slice(self->named_urls); rest.len > 0;) {
-        slice_t url = take_url(&rest);
+        slice_t url = text_cut(&rest, '\0');
         if (!is_member_at(self, url)) {
             contacts_ask(self, url, now_us, out);
         }

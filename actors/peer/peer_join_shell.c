@@ -9,6 +9,7 @@
 #include "base/buf.h"
 #include "base/clock_shell.h"
 #include "base/deadline.h"
+#include "base/little_endian.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "messages/peer_codec.h"
@@ -54,11 +55,7 @@ bool join_answer_has_published(const join_answer_t *self, uint64_t member)
 {
     slice_t ids = bytes_slice(self->published);
     for (size_t at = 0; at + 8 <= ids.len; at += 8) {
-        uint64_t id = 0;
-        for (unsigned i = 0; i < 8; i++) {
-            id |= (uint64_t)ids.data[at + i] << (8 * i);
-        }
-        if (id == member) {
+        if (read_le(ids.data + at, 8) == member) {
             return true;
         }
     }

@@ -1,6 +1,7 @@
 #include "actors/peer/peer_log.h"
 
 #include "base/json_writer.h"
+#include "base/text.h"
 
 void peer_log_established(const peer_cfg_t *cfg, uint64_t member, outbox_t *out)
 {
@@ -37,9 +38,7 @@ static void log_member(const peer_cfg_t *cfg, const member_line_t *line,
     json_writer_t json = {.out = &list};
     json_write_open(&json, NULL, '[');
     for (slice_t urls = bytes_slice(member->urls); urls.len > 0;) {
-        size_t len = strnlen((const char *)urls.data, urls.len);
-        json_write_slice(&json, NULL, slice(urls.data, len));
-        urls = slice_skip(urls, len < urls.len ? len + 1 : len);
+        json_write_slice(&json, NULL, text_cut(&urls, '\0'));
     }
     json_write_close(&json, ']');
     outbox_log(out, LEVEL_INFO, line->text,

@@ -11,6 +11,7 @@
 #include "actors/peer/reach_shell.h"
 #include "actors/peer/roster.h"
 #include "base/clock_shell.h"
+#include "base/text.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "messages/remedies.h"
@@ -252,11 +253,9 @@ void peer_probe_add_member(peer_probe_t *self, uint64_t id, const bytes_t *urls)
 {
     slice_t left = bytes_slice(urls);
     while (left.len > 0 && self->count < LIMIT_JOIN_URLS) {
-        size_t len = strnlen((const char *)left.data, left.len);
+        slice_t url = text_cut(&left, '\0');
         self->targets[self->count++] =
-            (probe_target_t){.member = id, .url = xstrndup(left.data, len)};
-        len += len < left.len;
-        left = slice(left.data + len, left.len - len);
+            (probe_target_t){.member = id, .url = xstrndup(url.data, url.len)};
     }
 }
 

@@ -21,13 +21,7 @@ static void require(uint64_t *unlisted_index, uint64_t index)
 /* The last ID wins, as in the applier. A malformed entry stops the applier, so its result here does not matter. */
 static int64_t revoked_id(slice_t request)
 {
-    int64_t id = 0;
-    for (wire_field_t field; wire_next(&request, &field) == 0;) {
-        if (field.number == PB_LEASE_REVOKE_REQUEST_ID && field.type == WIRE_VARINT) {
-            id = (int64_t)field.value;
-        }
-    }
-    return id;
+    return (int64_t)wire_get_u64(request, PB_LEASE_REVOKE_REQUEST_ID);
 }
 
 static void examine(lease_entries_t *self, const entry_t *entry)

@@ -245,8 +245,7 @@ void watcher_set_close_stream(watcher_set_t *self, actor_id_t gateway, uint64_t 
         return;
     }
     while (!LIST_EMPTY(&stream->watchers)) {
-        watcher_set_remove(self,
-                           LIST_FIRST(&stream->watchers)); /* NOLINT: it unlinks the watcher */
+        watcher_set_remove(self, LIST_FIRST(&stream->watchers)); /* NOLINT: it is unlinked */
     }
     watcher_set_schedule(self, stream, 0);
     self->pending -= stream->pending;

@@ -5,6 +5,7 @@
 #include <yaml.h>
 
 #include "base/confusable.h"
+#include "base/text.h"
 #include "base/xalloc.h"
 
 static bool is_blank(uint8_t byte)
@@ -108,21 +109,11 @@ static char *explain(slice_t line, size_t number)
     return NULL;
 }
 
-/* Removes the first line from *text, and returns it without its newline. */
-static slice_t take_line(slice_t *text)
-{
-    const uint8_t *end = memchr(text->data, '\n', text->len);
-    size_t len = end ? (size_t)(end - text->data) : text->len;
-    slice_t line = slice(text->data, len);
-    *text = slice_skip(*text, end ? len + 1 : len);
-    return line;
-}
-
 char *yaml_diagnose_lines(slice_t text, size_t first, size_t last)
 {
     char *cause = NULL;
     for (size_t number = 0; text.len > 0 && number <= last && !cause; number++) {
-        slice_t line = take_line(&text);
+        slice_t line = text_cut(&text, '\n');
         if (number >= first) {
             cause = explain(line, number + 1);
         }
@@ -163,7 +154,7 @@ static bool fails_without(slice_t text, size_t first, size_t last)
     buf_append(&trial, text.data, text.len);
     slice_t rest = text;
     for (size_t number = 0; rest.len > 0 && number <= last; number++) {
-        slice_t line = take_line(&rest);
+        slice_t line = text_cut(&rest, '\n');
         char *cause = number >= first ? explain(line, number + 1) : NULL;
         if (cause) {
             memset(trial.data + (line.data - text.data), ' ', line.len);

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "base/crc32c.h"
+#include "base/little_endian.h"
 #include "base/wire.h"
 #include "base/xalloc.h"
 
@@ -157,9 +158,7 @@ static const char *apply_record(leveldb_manifest_t *self, slice_t rest)
 
 static uint32_t stored_crc(const uint8_t *header)
 {
-    uint32_t masked = (uint32_t)header[0] | (uint32_t)header[1] << 8 | (uint32_t)header[2] << 16 |
-                      (uint32_t)header[3] << 24;
-    uint32_t rotated = masked - CRC_MASK;
+    uint32_t rotated = (uint32_t)read_le(header, 4) - CRC_MASK;
     return rotated >> 17 | rotated << 15;
 }
 
@@ -217,7 +216,7 @@ static const char *read_fragments(manifest_parser_t *self, slice_t file, uint64_
             *offset += in_block;
             continue;
         }
-        size_t len = rest.data[LENGTH_AT] | (size_t)rest.data[LENGTH_AT + 1] << 8;
+        size_t len = read_le(rest.data + LENGTH_AT, 2);
         uint8_t type = rest.data[TYPE_AT];
         if (type == TYPE_ZERO && len == 0) {
             /* A power failure can leave zeros at the end. LevelDB would resume at the next block. */
@@ -347,9 +346,8 @@ static void append_fragment(buf_t *file, uint8_t type, slice_t payload)
     uint32_t masked = (crc >> 15 | crc << 17) + CRC_MASK;
     uint64_t header =
         masked | (uint64_t)payload.len << 8 * LENGTH_AT | (uint64_t)type << 8 * TYPE_AT;
-    for (size_t i = 0; i < HEADER_BYTES; i++) {
-        buf_byte(file, (uint8_t)(header >> 8 * i));
-    }
+    write_le(buf_reserve(file, HEADER_BYTES), header, HEADER_BYTES);
+    buf_advance(file, HEADER_BYTES);
     buf_append(file, payload.data, payload.len);
 }
 

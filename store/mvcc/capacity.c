@@ -1,6 +1,6 @@
 #include "store/mvcc/capacity.h"
 
-#define META_DEFAULT_QUOTA "default_quota"
+#define META_DEFAULT_QUOTA "default_quota" /* only the presence of the row matters */
 
 int capacity_enable_default_quota(mvcc_t *mvcc)
 {

@@ -9,16 +9,9 @@
 
 static int parse(slice_t row, auth_state_t *state)
 {
-    wire_field_t field;
-    int rc = 0;
-    while ((rc = wire_next(&row, &field)) == 0) {
-        if (field.number == PB_STORED_AUTH_STATE_ENABLED) {
-            state->is_enabled = field.value != 0;
-        } else if (field.number == PB_STORED_AUTH_STATE_REVISION) {
-            state->revision = field.value;
-        }
-    }
-    return rc == WIRE_END ? 0 : KV_ECORRUPT;
+    state->is_enabled = wire_get_u64(row, PB_STORED_AUTH_STATE_ENABLED) != 0;
+    state->revision = wire_get_u64(row, PB_STORED_AUTH_STATE_REVISION);
+    return wire_is_valid(row) ? 0 : KV_ECORRUPT;
 }
 
 int mvcc_auth_state(const kv_reader_t *reader, auth_state_t *state)

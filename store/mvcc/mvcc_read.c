@@ -1,4 +1,5 @@
 /* head, one key, meta, leases as data. */
+#include "base/little_endian.h"
 #include "store/kv/key_index.h"
 #include "store/mvcc/mvcc_internal.h"
 
@@ -7,18 +8,8 @@ enum { HEAD_BYTES = 32, HEAD_LEVEL_BYTES = 40, COMPACTION_BYTES = 24 };
 
 static void write_u64(buf_t *out, uint64_t value)
 {
-    for (int i = 0; i < 8; i++) {
-        buf_byte(out, (uint8_t)(value >> (8 * i)));
-    }
-}
-
-static uint64_t read_u64(const uint8_t *data)
-{
-    uint64_t value = 0;
-    for (int i = 0; i < 8; i++) {
-        value |= (uint64_t)data[i] << (8 * i);
-    }
-    return value;
+    write_le(buf_reserve(out, 8), value, 8);
+    buf_advance(out, 8);
 }
 
 void mvcc_head_write(const mvcc_head_t *head, buf_t *out)
@@ -77,11 +68,11 @@ int mvcc_head(const kv_reader_t *reader, mvcc_head_t *head)
         return KV_ECORRUPT;
     }
     *head = (mvcc_head_t){
-        .applied_index = read_u64(value.data),
-        .term = read_u64(value.data + 8),
-        .revision = (int64_t)read_u64(value.data + 16),
-        .compacted = (int64_t)read_u64(value.data + 24),
-        .level = value.len >= HEAD_LEVEL_BYTES ? read_u64(value.data + 32) : 0,
+        .applied_index = read_le(value.data, 8),
+        .term = read_le(value.data + 8, 8),
+        .revision = (int64_t)read_le(value.data + 16, 8),
+        .compacted = (int64_t)read_le(value.data + 24, 8),
+        .level = value.len >= HEAD_LEVEL_BYTES ? read_le(value.data + 32, 8) : 0,
         .is_partial = value.len > HEAD_LEVEL_BYTES,
     };
     kv_value_deinit(&value);
@@ -124,9 +115,9 @@ int mvcc_compaction_read(const kv_reader_t *reader, mvcc_compaction_t *progress)
         kv_value_deinit(&value);
         return KV_ECORRUPT;
     }
-    progress->target = (int64_t)read_u64(value.data);
-    progress->next.main = (int64_t)read_u64(value.data + 8);
-    progress->next.sub = (int64_t)read_u64(value.data + 16);
+    progress->target = (int64_t)read_le(value.data, 8);
+    progress->next.main = (int64_t)read_le(value.data + 8, 8);
+    progress->next.sub = (int64_t)read_le(value.data + 16, 8);
     kv_value_deinit(&value);
     return 0;
 }

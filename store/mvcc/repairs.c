@@ -19,13 +19,9 @@ static int next_item(slice_t *rest, repair_item_t *item)
     if (rc) {
         return rc == WIRE_END ? KV_ABSENT : KV_ECORRUPT;
     }
-    *item = (repair_item_t){0};
-    slice_t fields = field.data;
-    while ((rc = wire_next(&fields, &field)) == 0) {
-        item->member = field.number == PB_STORED_REPAIR_MEMBER ? field.value : item->member;
-        item->index = field.number == PB_STORED_REPAIR_INDEX ? field.value : item->index;
-    }
-    return rc == WIRE_END && item->member && item->index ? 0 : KV_ECORRUPT;
+    item->member = wire_get_u64(field.data, PB_STORED_REPAIR_MEMBER);
+    item->index = wire_get_u64(field.data, PB_STORED_REPAIR_INDEX);
+    return wire_is_valid(field.data) && item->member && item->index ? 0 : KV_ECORRUPT;
 }
 
 int repairs_read(const kv_reader_t *reader, uint64_t member, repairs_t *repairs)

@@ -5,6 +5,7 @@
 
 #include "base/crc32c.h"
 #include "base/buf.h"
+#include "base/little_endian.h"
 #include "base/wire.h"
 #include "messages/field_numbers.h"
 #include "messages/limits.h"
@@ -56,39 +57,6 @@ enum { R_LEN = 0, R_TYPE = 4, R_FLAG = 5, R_DETAILS_LEN = 6, R_TERM = 8, R_INDEX
 
 enum { GENERATION_BYTES = 8 }; /* in front of a snapshot's configuration */
 
-static void put_u16(uint8_t *out, uint16_t value)
-{
-    out[0] = (uint8_t)value;
-    out[1] = (uint8_t)(value >> 8);
-}
-
-static void put_u32(uint8_t *out, uint32_t value)
-{
-    put_u16(out, (uint16_t)value);
-    put_u16(out + 2, (uint16_t)(value >> 16));
-}
-
-static void put_u64(uint8_t *out, uint64_t value)
-{
-    put_u32(out, (uint32_t)value);
-    put_u32(out + 4, (uint32_t)(value >> 32));
-}
-
-static uint16_t get_u16(const uint8_t *in)
-{
-    return (uint16_t)(in[0] | in[1] << 8);
-}
-
-static uint32_t get_u32(const uint8_t *in)
-{
-    return get_u16(in) | (uint32_t)get_u16(in + 2) << 16;
-}
-
-static uint64_t get_u64(const uint8_t *in)
-{
-    return get_u32(in) | (uint64_t)get_u32(in + 4) << 32;
-}
-
 static size_t align8(size_t n)
 {
     return (n + 7) & ~(size_t)7;
@@ -110,29 +78,29 @@ uint32_t wal_header_encode(const wal_header_t *self, uint8_t *out)
     assert(self->configuration.len <= LIMIT_WAL_CONFIGURATION_BYTES);
     size_t size = wal_header_size(self->configuration.len);
     memset(out, 0, size);
-    put_u64(out + AT_MAGIC, SEGMENT_MAGIC);
-    put_u32(out + AT_VERSION, WAL_FORMAT_VERSION);
-    put_u32(out + AT_HEADER_BYTES, (uint32_t)size);
-    put_u64(out + AT_SEQUENCE, self->sequence);
-    put_u64(out + AT_CLUSTER, self->identity.cluster_id);
-    put_u64(out + AT_MEMBER, self->identity.member_id);
-    put_u64(out + AT_TERM, self->term);
-    put_u64(out + AT_VOTE, self->vote);
-    put_u64(out + AT_COMMIT, self->commit);
-    put_u64(out + AT_BASE_INDEX, self->base_index);
-    put_u64(out + AT_BASE_TERM, self->base_term);
-    put_u64(out + AT_LSN, self->lsn);
-    put_u64(out + AT_SEGMENT_BYTES, self->segment_bytes);
-    put_u64(out + AT_PREVIOUS_END, self->previous_end);
-    put_u64(out + AT_CONFIGURATION_INDEX, self->configuration_index);
-    put_u32(out + AT_PREVIOUS_CRC, self->previous_crc);
-    put_u32(out + AT_CONFIGURATION_LEN, (uint32_t)self->configuration.len);
+    write_le(out + AT_MAGIC, SEGMENT_MAGIC, 8);
+    write_le(out + AT_VERSION, WAL_FORMAT_VERSION, 4);
+    write_le(out + AT_HEADER_BYTES, size, 4);
+    write_le(out + AT_SEQUENCE, self->sequence, 8);
+    write_le(out + AT_CLUSTER, self->identity.cluster_id, 8);
+    write_le(out + AT_MEMBER, self->identity.member_id, 8);
+    write_le(out + AT_TERM, self->term, 8);
+    write_le(out + AT_VOTE, self->vote, 8);
+    write_le(out + AT_COMMIT, self->commit, 8);
+    write_le(out + AT_BASE_INDEX, self->base_index, 8);
+    write_le(out + AT_BASE_TERM, self->base_term, 8);
+    write_le(out + AT_LSN, self->lsn, 8);
+    write_le(out + AT_SEGMENT_BYTES, self->segment_bytes, 8);
+    write_le(out + AT_PREVIOUS_END, self->previous_end, 8);
+    write_le(out + AT_CONFIGURATION_INDEX, self->configuration_index, 8);
+    write_le(out + AT_PREVIOUS_CRC, self->previous_crc, 4);
+    write_le(out + AT_CONFIGURATION_LEN, self->configuration.len, 4);
     if (self->configuration.len) {
         memcpy(out + WAL_HEADER_FIXED_BYTES, self->configuration.data, self->configuration.len);
     }
     uint32_t seed = crc32c(0, out, size - TAIL_BYTES);
-    put_u32(out + size - TAIL_BYTES, seed);
-    put_u32(out + size - END_BYTES, END_MARK);
+    write_le(out + size - TAIL_BYTES, seed, 4);
+    write_le(out + size - END_BYTES, END_MARK, 4);
     return seed;
 }
 
@@ -169,35 +137,36 @@ int wal_header_decode(slice_t file, wal_header_t *self, uint32_t *seed, size_t *
     if (file.len < WAL_HEADER_FIXED_BYTES + TAIL_BYTES) {
         return corrupt(reason, "the file is too short for a segment header");
     }
-    if (get_u64(in + AT_MAGIC) != SEGMENT_MAGIC) {
+    if (read_le(in + AT_MAGIC, 8) != SEGMENT_MAGIC) {
         return corrupt(reason, "this is not a segment header");
     }
-    if (get_u32(in + AT_VERSION) != WAL_FORMAT_VERSION) {
+    if (read_le(in + AT_VERSION, 4) != WAL_FORMAT_VERSION) {
         return corrupt(reason, newer[NEWER_FORMAT]);
     }
-    size_t size = get_u32(in + AT_HEADER_BYTES);
-    size_t configuration_len = get_u32(in + AT_CONFIGURATION_LEN);
+    size_t size = read_le(in + AT_HEADER_BYTES, 4);
+    size_t configuration_len = read_le(in + AT_CONFIGURATION_LEN, 4);
     if (configuration_len > LIMIT_WAL_CONFIGURATION_BYTES || size > file.len ||
         size != wal_header_size(configuration_len)) {
         return corrupt(reason, "the segment header's length is wrong");
     }
-    *seed = get_u32(in + size - TAIL_BYTES);
-    if (crc32c(0, in, size - TAIL_BYTES) != *seed || get_u32(in + size - END_BYTES) != END_MARK) {
+    *seed = (uint32_t)read_le(in + size - TAIL_BYTES, 4);
+    if (crc32c(0, in, size - TAIL_BYTES) != *seed ||
+        read_le(in + size - END_BYTES, 4) != END_MARK) {
         return corrupt(reason, "the segment header's checksum is wrong");
     }
     *self = (wal_header_t){
-        .sequence = get_u64(in + AT_SEQUENCE),
-        .identity = {get_u64(in + AT_CLUSTER), get_u64(in + AT_MEMBER)},
-        .term = get_u64(in + AT_TERM),
-        .vote = get_u64(in + AT_VOTE),
-        .commit = get_u64(in + AT_COMMIT),
-        .base_index = get_u64(in + AT_BASE_INDEX),
-        .base_term = get_u64(in + AT_BASE_TERM),
-        .lsn = get_u64(in + AT_LSN),
-        .segment_bytes = get_u64(in + AT_SEGMENT_BYTES),
-        .previous_end = get_u64(in + AT_PREVIOUS_END),
-        .previous_crc = get_u32(in + AT_PREVIOUS_CRC),
-        .configuration_index = get_u64(in + AT_CONFIGURATION_INDEX),
+        .sequence = read_le(in + AT_SEQUENCE, 8),
+        .identity = {read_le(in + AT_CLUSTER, 8), read_le(in + AT_MEMBER, 8)},
+        .term = read_le(in + AT_TERM, 8),
+        .vote = read_le(in + AT_VOTE, 8),
+        .commit = read_le(in + AT_COMMIT, 8),
+        .base_index = read_le(in + AT_BASE_INDEX, 8),
+        .base_term = read_le(in + AT_BASE_TERM, 8),
+        .lsn = read_le(in + AT_LSN, 8),
+        .segment_bytes = read_le(in + AT_SEGMENT_BYTES, 8),
+        .previous_end = read_le(in + AT_PREVIOUS_END, 8),
+        .previous_crc = (uint32_t)read_le(in + AT_PREVIOUS_CRC, 4),
+        .configuration_index = read_le(in + AT_CONFIGURATION_INDEX, 8),
         .configuration = slice(in + WAL_HEADER_FIXED_BYTES, configuration_len),
     };
     *size_p = size;
@@ -218,21 +187,21 @@ static uint32_t batch_crc(uint32_t chain, const uint8_t *batch, size_t records_l
 uint32_t wal_batch_seal(uint8_t *out, const wal_batch_t *batch, uint32_t seed, uint32_t chain)
 {
     assert(batch->offset % 8 == 0);
-    put_u64(out + B_OFFSET, batch->offset);
-    put_u64(out + B_LSN, batch->lsn);
-    put_u64(out + B_COMMIT, batch->commit);
-    put_u32(out + B_RECORDS_LEN, batch->records_len);
-    put_u32(out + B_RECORDS, batch->records);
+    write_le(out + B_OFFSET, batch->offset, 8);
+    write_le(out + B_LSN, batch->lsn, 8);
+    write_le(out + B_COMMIT, batch->commit, 8);
+    write_le(out + B_RECORDS_LEN, batch->records_len, 4);
+    write_le(out + B_RECORDS, batch->records, 4);
     uint32_t crc = batch_crc(chain, out, batch->records_len);
-    put_u32(out + B_CRC, crc);
-    put_u32(out + B_ZERO, 0);
-    put_u32(out + B_HEADER_CRC, crc32c(seed, out, B_HEADER_CRC));
-    put_u32(out + B_MARK, BATCH_MARK);
+    write_le(out + B_CRC, crc, 4);
+    write_le(out + B_ZERO, 0, 4);
+    write_le(out + B_HEADER_CRC, crc32c(seed, out, B_HEADER_CRC), 4);
+    write_le(out + B_MARK, BATCH_MARK, 4);
 
     size_t end = WAL_BATCH_HEADER_BYTES + batch->records_len;
     size_t size = wal_batch_size(batch->records_len);
     memset(out + end, 0, size - end);
-    put_u32(out + size - END_BYTES, END_MARK);
+    write_le(out + size - END_BYTES, END_MARK, 4);
     return crc;
 }
 
@@ -240,8 +209,8 @@ uint32_t wal_batch_seal(uint8_t *out, const wal_batch_t *batch, uint32_t seed, u
 static bool is_batch_header(slice_t file, uint64_t offset, uint32_t seed)
 {
     const uint8_t *in = file.data + offset;
-    return get_u32(in + B_MARK) == BATCH_MARK && get_u64(in + B_OFFSET) == offset &&
-           get_u32(in + B_HEADER_CRC) == crc32c(seed, in, B_HEADER_CRC);
+    return read_le(in + B_MARK, 4) == BATCH_MARK && read_le(in + B_OFFSET, 8) == offset &&
+           read_le(in + B_HEADER_CRC, 4) == crc32c(seed, in, B_HEADER_CRC);
 }
 
 static bool batch_follows(slice_t file, uint64_t offset, uint32_t seed)
@@ -294,8 +263,9 @@ static bool batch_body_is_valid(const uint8_t *in, size_t records_len, uint32_t 
 {
     size_t end = WAL_BATCH_HEADER_BYTES + records_len;
     size_t size = wal_batch_size(records_len);
-    return batch_crc(chain, in, records_len) == get_u32(in + B_CRC) &&
-           is_zero(in + end, size - end - END_BYTES) && get_u32(in + size - END_BYTES) == END_MARK;
+    return batch_crc(chain, in, records_len) == read_le(in + B_CRC, 4) &&
+           is_zero(in + end, size - end - END_BYTES) &&
+           read_le(in + size - END_BYTES, 4) == END_MARK;
 }
 
 int wal_batch_decode(slice_t file, uint64_t offset, uint32_t seed, uint32_t *chain,
@@ -308,10 +278,10 @@ int wal_batch_decode(slice_t file, uint64_t offset, uint32_t seed, uint32_t *cha
     const uint8_t *in = file.data + offset;
     *batch = (wal_batch_t){
         .offset = offset,
-        .lsn = get_u64(in + B_LSN),
-        .commit = get_u64(in + B_COMMIT),
-        .records_len = get_u32(in + B_RECORDS_LEN),
-        .records = get_u32(in + B_RECORDS),
+        .lsn = read_le(in + B_LSN, 8),
+        .commit = read_le(in + B_COMMIT, 8),
+        .records_len = (uint32_t)read_le(in + B_RECORDS_LEN, 4),
+        .records = (uint32_t)read_le(in + B_RECORDS, 4),
     };
     size_t size = wal_batch_size(batch->records_len);
     if (size > file.len - offset) {
@@ -329,25 +299,25 @@ int wal_batch_decode(slice_t file, uint64_t offset, uint32_t seed, uint32_t *cha
                        "the batch is damaged in a way that an interrupted write cannot explain");
     }
     *records = slice(in + WAL_BATCH_HEADER_BYTES, batch->records_len);
-    *chain = get_u32(in + B_CRC);
+    *chain = (uint32_t)read_le(in + B_CRC, 4);
     return 0;
 }
 
 slice_t wal_batches_next(slice_t *batches, uint32_t *chain)
 {
     const uint8_t *in = batches->data;
-    size_t records_len = get_u32(in + B_RECORDS_LEN);
+    size_t records_len = read_le(in + B_RECORDS_LEN, 4);
     size_t size = wal_batch_size(records_len);
     assert(size <= batches->len);
     *batches = slice(in + size, batches->len - size);
-    *chain = get_u32(in + B_CRC);
+    *chain = (uint32_t)read_le(in + B_CRC, 4);
     return slice(in + WAL_BATCH_HEADER_BYTES, records_len);
 }
 
 bool wal_batches_are_intact(slice_t batches, uint32_t chain)
 {
     while (batches.len >= WAL_BATCH_HEADER_BYTES) {
-        size_t records_len = get_u32(batches.data + B_RECORDS_LEN);
+        size_t records_len = read_le(batches.data + B_RECORDS_LEN, 4);
         if (wal_batch_size(records_len) > batches.len ||
             !batch_body_is_valid(batches.data, records_len, chain)) {
             return false;
@@ -380,12 +350,12 @@ size_t wal_record_snapshot_size(size_t configuration_len)
 static uint8_t *record_header(uint8_t *out, wal_record_type_t type, uint64_t term, uint64_t index,
                               size_t len)
 {
-    put_u32(out + R_LEN, (uint32_t)len);
+    write_le(out + R_LEN, len, 4);
     out[R_TYPE] = (uint8_t)type;
     out[R_FLAG] = 0;
-    put_u16(out + R_DETAILS_LEN, 0);
-    put_u64(out + R_TERM, term);
-    put_u64(out + R_INDEX, index);
+    write_le(out + R_DETAILS_LEN, 0, 2);
+    write_le(out + R_TERM, term, 8);
+    write_le(out + R_INDEX, index, 8);
     return out + WAL_RECORD_HEADER_BYTES;
 }
 
@@ -402,7 +372,7 @@ uint8_t *wal_record_entry(uint8_t *out, const entry_t *entry)
     uint8_t *body = record_header(out, details ? WAL_RECORD_ENTRY_DETAILS : WAL_RECORD_ENTRY,
                                   entry->term, entry->index, details + payload.len);
     out[R_FLAG] = (uint8_t)entry->type;
-    put_u16(out + R_DETAILS_LEN, (uint16_t)details);
+    write_le(out + R_DETAILS_LEN, details, 2);
     if (details) {
         body[0] = PB_WAL_ENTRY_DETAILS_TIME_MS << 3;
         varint_write(body + 1, entry->time_ms);
@@ -422,7 +392,7 @@ uint8_t *wal_record_snapshot(uint8_t *out, const msg_snap_mark_t *mark, bool kee
     uint8_t *body = record_header(out, WAL_RECORD_SNAPSHOT, mark->log_term, mark->index,
                                   GENERATION_BYTES + configuration.len);
     out[R_FLAG] = keeps_suffix;
-    put_u64(body, mark->generation);
+    write_le(body, mark->generation, 8);
     memcpy(body + GENERATION_BYTES, configuration.data, configuration.len);
     return body + GENERATION_BYTES + configuration.len;
 }
@@ -433,8 +403,8 @@ static int take_snapshot(const uint8_t *in, size_t len, wal_record_t *record, co
         return corrupt(reason, "a snapshot record's configuration has an invalid length");
     }
     const uint8_t *body = in + WAL_RECORD_HEADER_BYTES;
-    record->index = get_u64(in + R_INDEX);
-    record->generation = get_u64(body);
+    record->index = read_le(in + R_INDEX, 8);
+    record->generation = read_le(body, 8);
     record->payload = slice(body + GENERATION_BYTES, len - GENERATION_BYTES);
     record->keeps_suffix = in[R_FLAG] == 1;
     if (in[R_FLAG] > 1 || record->generation == 0) {
@@ -460,7 +430,7 @@ static int take_details(slice_t details, wal_record_t *record, const char **reas
 
 static int take_entry(const uint8_t *in, size_t len, wal_record_t *record, const char **reason)
 {
-    size_t details = get_u16(in + R_DETAILS_LEN);
+    size_t details = read_le(in + R_DETAILS_LEN, 2);
     if (in[R_FLAG] > ENTRY_CONFIGURATION) {
         return corrupt(reason, newer[NEWER_ENTRY]);
     }
@@ -469,7 +439,7 @@ static int take_entry(const uint8_t *in, size_t len, wal_record_t *record, const
     }
     const uint8_t *body = in + WAL_RECORD_HEADER_BYTES;
     record->type = WAL_RECORD_ENTRY;
-    record->index = get_u64(in + R_INDEX);
+    record->index = read_le(in + R_INDEX, 8);
     record->entry_type = (entry_type_t)in[R_FLAG];
     record->payload = slice(body + details, len - details);
     return take_details(slice(body, details), record, reason);
@@ -484,22 +454,23 @@ int wal_record_next(slice_t *rest, wal_record_t *record, const char **reason)
     if (rest->len < WAL_RECORD_HEADER_BYTES) {
         return corrupt(reason, "a record's header crosses the end of its batch");
     }
-    size_t len = get_u32(in + R_LEN);
-    size_t details = get_u16(in + R_DETAILS_LEN);
+    size_t len = read_le(in + R_LEN, 4);
+    size_t details = read_le(in + R_DETAILS_LEN, 2);
     if (len > LIMIT_WAL_RECORD_BYTES + details || len > rest->len - WAL_RECORD_HEADER_BYTES) {
         return corrupt(reason, "a record is longer than its batch");
     }
     if (details != 0 && in[R_TYPE] != WAL_RECORD_ENTRY_DETAILS) {
         return corrupt(reason, newer[NEWER_FLAGS]);
     }
-    *record = (wal_record_t){.type = (wal_record_type_t)in[R_TYPE], .term = get_u64(in + R_TERM)};
+    *record =
+        (wal_record_t){.type = (wal_record_type_t)in[R_TYPE], .term = read_le(in + R_TERM, 8)};
     int rc = 0;
     switch (record->type) {
     case WAL_RECORD_HARDSTATE:
         if (len != 0 || in[R_FLAG] != 0) {
             return corrupt(reason, "a hard state record has a payload");
         }
-        record->vote = get_u64(in + R_INDEX);
+        record->vote = read_le(in + R_INDEX, 8);
         break;
     case WAL_RECORD_ENTRY:
     case WAL_RECORD_ENTRY_DETAILS: rc = take_entry(in, len, record, reason); break;
