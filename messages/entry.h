@@ -22,7 +22,6 @@ typedef struct {
 } entries_t;
 void entries_deinit(entries_t *self);
 void entries_append(entries_t *self, const entry_t *entry); /* takes a reference of its own */
-void entries_reserve(entries_t *self, size_t count);
 
 typedef struct {
     uint64_t req_id; /* of the gateway that asks; 0 = nobody waits for an answer */

@@ -67,16 +67,6 @@ void entries_deinit(entries_t *self)
     *self = (entries_t){0};
 }
 
-/* Room is always a power of two, as entries_append expects. */
-void entries_reserve(entries_t *self, size_t count)
-{
-    size_t capacity = 1;
-    while (capacity < self->count + count) {
-        capacity *= 2;
-    }
-    self->items = xrealloc(self->items, capacity * sizeof *self->items);
-}
-
 /* Capacity is the next power of two of the count, so that appending needs no third field. */
 void entries_append(entries_t *self, const entry_t *entry)
 {

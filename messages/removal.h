@@ -25,14 +25,3 @@ static inline removal_t removal_of(uint64_t cause, uint64_t ttl_s)
     removal_t removal = {(removal_cause_t)cause, (int64_t)ttl_s};
     return cause > REMOVAL_EXPIRED || ttl_s > LIMIT_LEASE_TTL_S ? unknown : removal;
 }
-
-/* Packs cause and TTL into one number for messages between actors. 0 means unknown. */
-static inline uint64_t removal_number(removal_t removal)
-{
-    return (uint64_t)removal.ttl_s << 2 | removal.cause;
-}
-
-static inline removal_t removal_of_number(uint64_t number)
-{
-    return removal_of(number & 3, number >> 2);
-}
