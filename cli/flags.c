@@ -4,7 +4,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/buf.h"
 #include "base/go_quote.h"
 #include "base/go_value.h"
 #include "base/units.h"
@@ -34,15 +33,6 @@ bool strings_contain(char *const *items, size_t n, const char *text)
         }
     }
     return false;
-}
-
-char *strings_join(char *const *items, size_t n, const char *separator)
-{
-    buf_t text = {0};
-    for (size_t i = 0; i < n; i++) {
-        buf_printf(&text, "%s%s", i > 0 ? separator : "", items[i]);
-    }
-    return buf_take_text(&text);
 }
 
 void flags_add(flags_t *self, const flag_def_t *defs)

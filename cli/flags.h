@@ -33,9 +33,8 @@ typedef struct strings {
 
 void strings_add(strings_t *self, const char *text);
 void strings_deinit(strings_t *self);
-/* These take arrays, so that they also work on the fields of responses. The caller frees the joined text. */
+/* Takes an array, so that it also works on the fields of responses. */
 bool strings_contain(char *const *items, size_t n, const char *text);
-char *strings_join(char *const *items, size_t n, const char *separator);
 
 typedef struct flag {
     const flag_def_t *def;

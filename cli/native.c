@@ -198,7 +198,7 @@ static char *learn_endpoints(cli_t *cli, const strings_t *endpoints, const char 
     }
     *refusal_p = obstacles.refusal;
     cli->native_tls_failed = learnt.n == 0 && obstacles.tls_failed;
-    char *list = strings_join(learnt.items, learnt.n, ",");
+    char *list = printer_join(learnt.items, learnt.n, ",");
     strings_deinit(&learnt);
     return list;
 }

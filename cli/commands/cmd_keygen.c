@@ -82,7 +82,7 @@ static char *tidy_urls(const char *text)
     strings_t list = {0};
     strings_add(&list, text);
     endpoints_normalize(&list);
-    char *urls = strings_join(list.items, list.n, ",");
+    char *urls = printer_join(list.items, list.n, ",");
     strings_deinit(&list);
     return urls;
 }

@@ -40,7 +40,7 @@ static int is_leader(cli_t *cli, grpc_client_t *client, int64_t deadline_ms, boo
 
 static int no_leader(cli_t *cli, const strings_t *endpoints)
 {
-    char *text = strings_join(endpoints->items, endpoints->n, " ");
+    char *text = printer_join(endpoints->items, endpoints->n, " ");
     int code = cli_fail(cli, EXIT_BAD_ARGS, "no leader endpoint given at [%s]", text);
     free(text);
     return code;

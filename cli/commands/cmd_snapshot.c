@@ -268,7 +268,7 @@ static int run_save(cli_t *cli, const strings_t *args)
     }
     const strings_t *endpoints = flags_strings(&cli->flags, "endpoints");
     if (endpoints->n != 1 && !cli->has_default_endpoints) {
-        char *all = strings_join(endpoints->items, endpoints->n, " ");
+        char *all = printer_join(endpoints->items, endpoints->n, " ");
         code = cli_fail(cli, EXIT_INTERRUPTED,
                         "snapshot must be requested to one selected node, not multiple [%s]", all);
         free(all);

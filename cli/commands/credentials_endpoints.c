@@ -16,7 +16,7 @@
 
 static char *join(char *const *items, size_t count)
 {
-    return count ? strings_join(items, count, ",") : NULL;
+    return count ? printer_join(items, count, ",") : NULL;
 }
 
 /* ---- from the flags ---- */

@@ -133,7 +133,7 @@ const command_t credentials_export = {
     .summary = "Converts a credentials file for etcd clients, curl, browsers and ZeroMQ sockets",
     .text =
         "Writes the certificates and keys of a credentials file to a directory, in the formats\n"
-        "that other programs read. It replaces an earlier export, and needs no cluster.\n\n"
+        "that other programs read. It replaces only an earlier export, and needs no cluster.\n\n"
         "  credentials export app.creds app",
     .run = run,
 };

@@ -5,8 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/buf.h"
 #include "base/xalloc.h"
-#include "cli/flags.h"
 
 static const struct {
     const char *format;
@@ -78,6 +78,15 @@ void cells_deinit(cells_t *self)
     *self = (cells_t){0};
 }
 
+char *printer_join(char *const *items, size_t n, const char *separator)
+{
+    buf_t text = {0};
+    for (size_t i = 0; i < n; i++) {
+        buf_printf(&text, "%s%s", i > 0 ? separator : "", items[i]);
+    }
+    return buf_take_text(&text);
+}
+
 static char *yes_no(bool value)
 {
     return xstrdup(value ? "true" : "false");
@@ -94,8 +103,8 @@ cells_t printer_member_cells(const Etcdserverpb__MemberListResponse *answer)
         *cell++ = xasprintf("%" PRIx64, member->id);
         *cell++ = xstrdup(member->name[0] == 0 ? "unstarted" : "started");
         *cell++ = xstrdup(member->name);
-        *cell++ = strings_join(member->peerurls, member->n_peerurls, ",");
-        *cell++ = strings_join(member->clienturls, member->n_clienturls, ",");
+        *cell++ = printer_join(member->peerurls, member->n_peerurls, ",");
+        *cell++ = printer_join(member->clienturls, member->n_clienturls, ",");
         *cell++ = yes_no(member->islearner);
     }
     return cells;
@@ -194,7 +203,7 @@ cells_t printer_status_cells(const endpoint_status_t *items, size_t n, bool with
         *cell++ = xasprintf("%" PRIu64, status->raftterm);
         *cell++ = xasprintf("%" PRIu64, status->raftindex);
         *cell++ = xasprintf("%" PRIu64, status->raftappliedindex);
-        *cell++ = strings_join(status->errors, status->n_errors, ", ");
+        *cell++ = printer_join(status->errors, status->n_errors, ", ");
         *cell++ = xstrdup(downgrade != NULL ? downgrade->targetversion : "");
         *cell++ = yes_no(downgrade != NULL && downgrade->enabled);
         if (some_quoral) {

@@ -148,4 +148,6 @@ cells_t printer_file_summary_cells(const file_summary_t *file);
 cells_t printer_file_hashkv_cells(const file_hashkv_t *hash);
 /* "20 kB", as github.com/dustin/go-humanize writes sizes; yours. */
 char *printer_size(uint64_t bytes);
+/* The caller frees the result. */
+char *printer_join(char *const *items, size_t n, const char *separator);
 void cells_deinit(cells_t *self);
