@@ -18,37 +18,33 @@ void gateway_bulk_note(client_t *client, bulk_kind_t kind, size_t bytes)
 
 bool gateway_bulk_defer(gateway_t *self, client_t *client, bulk_kind_t kind)
 {
-    bulk_queue_t *queue = &self->bulk[kind];
     bulk_link_t *link = &client->bulk[kind];
     if (link->is_bulk && !link->is_queued) {
-        *link = (bulk_link_t){.is_bulk = true, .is_queued = true, .prev = queue->last};
-        *(queue->last ? &queue->last->bulk[kind].next : &queue->first) = client;
-        queue->last = client;
+        link->is_queued = true;
+        TAILQ_INSERT_TAIL(&self->bulk[kind], client, bulk[kind].entry);
     }
     return link->is_queued;
 }
 
 static void leave_queue(gateway_t *self, client_t *client, bulk_kind_t kind)
 {
-    bulk_queue_t *queue = &self->bulk[kind];
     bulk_link_t *link = &client->bulk[kind];
     if (link->is_queued) {
         link->is_queued = false;
-        *(link->prev ? &link->prev->bulk[kind].next : &queue->first) = link->next;
-        *(link->next ? &link->next->bulk[kind].prev : &queue->last) = link->prev;
+        TAILQ_REMOVE(&self->bulk[kind], client, bulk[kind].entry);
     }
 }
 
 void gateway_bulk_serve(gateway_t *self, bulk_kind_t kind,
                         void (*serve)(gateway_t *self, client_t *client))
 {
-    const bulk_queue_t *queue = &self->bulk[kind];
-    uint64_t end_us = queue->first != queue->last ? clock_monotonic_us() + BULK_TURN_US : 0;
-    while (queue->first) {
-        client_t *client = queue->first;
+    client_t *client = TAILQ_FIRST(&self->bulk[kind]);
+    uint64_t end_us =
+        client && TAILQ_NEXT(client, bulk[kind].entry) ? clock_monotonic_us() + BULK_TURN_US : 0;
+    while ((client = TAILQ_FIRST(&self->bulk[kind]))) {
         leave_queue(self, client, kind);
         serve(self, client);
-        if (queue->first && clock_monotonic_us() >= end_us) {
+        if (TAILQ_FIRST(&self->bulk[kind]) && clock_monotonic_us() >= end_us) {
             return;
         }
     }

@@ -367,7 +367,8 @@ bool gateway_flush_dirty(gateway_t *self)
         }
     }
     gateway_bulk_serve(self, BULK_WRITE, flush_client);
-    return calls_dirty(calls) > 0 || self->bulk[BULK_WRITE].first || calls_take_touched(calls);
+    return calls_dirty(calls) > 0 || !TAILQ_EMPTY(&self->bulk[BULK_WRITE]) ||
+           calls_take_touched(calls);
 }
 
 void gateway_serve_client(gateway_t *self, client_t *client, uint32_t events)

@@ -12,6 +12,7 @@
 #pragma once
 
 #include <sys/epoll.h>
+#include <sys/queue.h>
 
 #include "actors/gateway/gateway_shell.h"
 #include "base/deadline.h"
@@ -45,12 +46,9 @@ typedef struct client client_t;
 /* Connections that wait for their turn to transfer a lot, in order of arrival. */
 typedef enum { BULK_READ, BULK_WRITE, BULK_COUNT } bulk_kind_t;
 typedef struct {
-    client_t *first, *last;
-} bulk_queue_t;
-typedef struct {
     bool is_bulk; /* its last transfer in this direction was large */
     bool is_queued;
-    client_t *prev, *next;
+    TAILQ_ENTRY(client) entry;
 } bulk_link_t;
 
 struct client {
@@ -103,7 +101,7 @@ struct gateway {
     size_t client_count, client_capacity;
     shared_t **arrivals; /* the connections that HANDOVER messages have brought in this turn */
     size_t arrival_count, arrival_capacity;
-    bulk_queue_t bulk[BULK_COUNT];
+    TAILQ_HEAD(, client) bulk[BULK_COUNT];
     uint64_t now_us;
     uint64_t next_scan_us; /* when to check the connections' deadlines next */
     size_t provisional_count, large_socket_count; /* of clients */

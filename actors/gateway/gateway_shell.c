@@ -47,6 +47,8 @@ gateway_t *gateway_new(const gateway_cfg_t *cfg)
                                                    .is_local = true});
     self->cfg.env.local_services = self->local_services;
     self->next_scan_us = DEADLINE_NONE;
+    TAILQ_INIT(&self->bulk[BULK_READ]);
+    TAILQ_INIT(&self->bulk[BULK_WRITE]);
     self->epoll = epoll_create1(EPOLL_CLOEXEC);
     if (self->epoll < 0) {
         abort(); /* no descriptors at start: as good as no memory */

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
+#include <sys/queue.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -47,13 +48,11 @@ typedef struct handshake {
     uint32_t events; /* the events registered there */
     bool is_refused; /* rejected, and kept open so that the peer can read the alert */
     uint64_t due_us;
-    struct handshake *next, *previous;
+    TAILQ_ENTRY(handshake) entry;
 } handshake_t;
 
 /* All handshakes in a list have the same timeout, so the first one expires first. */
-typedef struct {
-    handshake_t *first, *last;
-} handshake_list_t;
+typedef TAILQ_HEAD(, handshake) handshake_list_t;
 
 struct tls_handshaker {
     bool is_urgent;
@@ -81,19 +80,13 @@ static handshake_list_t *list_of(tls_handshaker_t *self, const handshake_t *hand
 
 static void add_to_list(tls_handshaker_t *self, handshake_t *handshake, uint64_t timeout_us)
 {
-    handshake_list_t *list = list_of(self, handshake);
     handshake->due_us = self->now_us + timeout_us;
-    handshake->next = NULL;
-    handshake->previous = list->last;
-    *(list->last ? &list->last->next : &list->first) = handshake;
-    list->last = handshake;
+    TAILQ_INSERT_TAIL(list_of(self, handshake), handshake, entry);
 }
 
 static void remove_from_list(tls_handshaker_t *self, handshake_t *handshake)
 {
-    handshake_list_t *list = list_of(self, handshake);
-    *(handshake->previous ? &handshake->previous->next : &list->first) = handshake->next;
-    *(handshake->next ? &handshake->next->previous : &list->last) = handshake->previous;
+    TAILQ_REMOVE(list_of(self, handshake), handshake, entry);
 }
 
 static void watch(int operation, handshake_t *handshake, uint32_t events)
@@ -305,8 +298,9 @@ static void serve(tls_handshaker_t *self, handshake_t *handshake, uint32_t event
 /* Only shuts the socket down, because events of the current batch may still point to the handshake. */
 static void cancel(const tls_handshaker_t *self, const void *tag)
 {
-    for (const handshake_t *handshake = self->running.first; handshake;
-         handshake = handshake->next) {
+    const handshake_t *handshake = NULL;
+    TAILQ_FOREACH(handshake, &self->running, entry)
+    {
         if (handshake->tag == tag) {
             shutdown(handshake->stream.fd, SHUT_RDWR);
         }
@@ -362,12 +356,12 @@ static void evict(tls_handshaker_t *self)
 {
     enum { CHECKED_MAX = 64 };
     size_t evictions = atomic_exchange(&self->evictions, 0);
-    handshake_t *handshake = self->running.first;
-    for (; evictions > 0 && self->refused.first; evictions--) {
-        close_handshake(self, self->refused.first);
+    handshake_t *handshake = TAILQ_FIRST(&self->running);
+    for (; evictions > 0 && TAILQ_FIRST(&self->refused); evictions--) {
+        close_handshake(self, TAILQ_FIRST(&self->refused));
     }
     for (int checked = 0; evictions > 0 && handshake && checked < CHECKED_MAX; checked++) {
-        handshake_t *next = handshake->next;
+        handshake_t *next = TAILQ_NEXT(handshake, entry);
         if (waits_for_peer(handshake)) {
             abandon(self, handshake,
                     "tls: handshake aborted because too many handshakes are in progress");
@@ -390,23 +384,26 @@ static void poll_priority_events(tls_handshaker_t *self)
     }
 }
 
+static uint64_t first_due_us(const handshake_list_t *list)
+{
+    return TAILQ_EMPTY(list) ? DEADLINE_NONE : TAILQ_FIRST(list)->due_us;
+}
+
 static void expire(tls_handshaker_t *self)
 {
-    while (self->refused.first && self->refused.first->due_us <= self->now_us) {
-        close_handshake(self, self->refused.first);
+    while (first_due_us(&self->refused) <= self->now_us) {
+        close_handshake(self, TAILQ_FIRST(&self->refused));
     }
-    while (self->running.first && self->running.first->due_us <= self->now_us &&
-           waits_for_peer(self->running.first)) {
-        handshake_t *handshake = self->running.first;
+    while (first_due_us(&self->running) <= self->now_us &&
+           waits_for_peer(TAILQ_FIRST(&self->running))) {
+        handshake_t *handshake = TAILQ_FIRST(&self->running);
         abandon(self, handshake, handshake->stream.tls ? "tls: handshake timed out" : NULL);
     }
 }
 
 static int sleep_ms(const tls_handshaker_t *self)
 {
-    uint64_t running_us = self->running.first ? self->running.first->due_us : UINT64_MAX;
-    uint64_t refused_us = self->refused.first ? self->refused.first->due_us : UINT64_MAX;
-    return clock_poll_ms(earlier(running_us, refused_us));
+    return clock_poll_ms(earlier(first_due_us(&self->running), first_due_us(&self->refused)));
 }
 
 static void *run(void *argument)
@@ -438,6 +435,8 @@ static tls_handshaker_t *new_handshaker(bool is_urgent)
 {
     tls_handshaker_t *self = xcalloc(1, sizeof *self);
     self->is_urgent = is_urgent;
+    TAILQ_INIT(&self->running);
+    TAILQ_INIT(&self->refused);
     struct epoll_event readable = {.events = EPOLLIN};
     self->arrivals = wake_queue();
     self->results = wake_queue();
@@ -545,11 +544,11 @@ void tls_handshaker_destroy(tls_handshaker_t **self_p)
         link = link->next;
         free_handshake(handshake);
     }
-    while (self->running.first) {
-        close_handshake(self, self->running.first);
+    while (TAILQ_FIRST(&self->running)) {
+        close_handshake(self, TAILQ_FIRST(&self->running));
     }
-    while (self->refused.first) {
-        close_handshake(self, self->refused.first);
+    while (TAILQ_FIRST(&self->refused)) {
+        close_handshake(self, TAILQ_FIRST(&self->refused));
     }
     while (tls_handshaker_take(self, &result)) {
         tls_handshake_result_deinit(&result);

@@ -2,48 +2,16 @@
 
 #include "base/xalloc.h"
 
-/* ---- lists ---- */
-
-static void link_init(zmtp_link_t *link)
-{
-    *link = (zmtp_link_t){.prev = link, .next = link};
-}
-
-static bool link_is_unlinked(const zmtp_link_t *link)
-{
-    return link->next == link;
-}
-
-static void link_remove(zmtp_link_t *link)
-{
-    link->prev->next = link->next;
-    link->next->prev = link->prev;
-    link_init(link);
-}
-
-static void link_append(zmtp_link_t *head, zmtp_link_t *link)
-{
-    *link = (zmtp_link_t){.prev = head->prev, .next = head};
-    head->prev->next = link;
-    head->prev = link;
-}
-
-static zmtp_client_t *of_dirty(zmtp_link_t *link)
-{
-    return (zmtp_client_t *)((char *)link - offsetof(zmtp_client_t, dirty));
-}
-
-static zmtp_client_t *of_clock(zmtp_link_t *link)
-{
-    return (zmtp_client_t *)((char *)link - offsetof(zmtp_client_t, clock));
-}
-
 /* ---- memory for incomplete frames ---- */
 
 static void forget_frame(zmtp_server_t *self, zmtp_client_t *client)
 {
-    self->admitted_bytes -= link_is_unlinked(&client->waiter) ? client->expected : 0;
-    link_remove(&client->waiter);
+    if (client->is_waiting) {
+        TAILQ_REMOVE(&self->waiters, client, waiter);
+        client->is_waiting = false;
+    } else {
+        self->admitted_bytes -= client->expected;
+    }
     client->expected = 0;
 }
 
@@ -66,27 +34,28 @@ static bool try_admit(zmtp_server_t *self, zmtp_client_t *client, bool is_first)
 /* `size` is that of the incomplete frame, which begins at `offset` of the client's input. */
 static void expect_frame(zmtp_server_t *self, zmtp_client_t *client, size_t offset, size_t size)
 {
-    bool is_first = link_is_unlinked(&self->waiters);
+    bool is_first = TAILQ_EMPTY(&self->waiters);
     client->expected = offset + size;
     if (!try_admit(self, client, is_first)) {
         self->advanced_us = is_first ? client->received_us : self->advanced_us;
-        bool is_light = client->expected <= FRAME_LIGHT_BYTES;
-        link_append(is_light ? self->waiters.next : &self->waiters, &client->waiter);
+        client->is_waiting = true;
+        if (client->expected <= FRAME_LIGHT_BYTES) {
+            TAILQ_INSERT_HEAD(&self->waiters, client, waiter);
+        } else {
+            TAILQ_INSERT_TAIL(&self->waiters, client, waiter);
+        }
     }
 }
 
 zmtp_client_t *zmtp_server_admit(zmtp_server_t *self, uint64_t now_us)
 {
     self->retry_us = now_us + MEMORY_RETRY_US;
-    if (link_is_unlinked(&self->waiters)) {
+    zmtp_client_t *client = TAILQ_FIRST(&self->waiters);
+    if (!client || !try_admit(self, client, true)) {
         return NULL;
     }
-    zmtp_client_t *client =
-        (zmtp_client_t *)((char *)self->waiters.next - offsetof(zmtp_client_t, waiter));
-    if (!try_admit(self, client, true)) {
-        return NULL;
-    }
-    link_remove(&client->waiter);
+    TAILQ_REMOVE(&self->waiters, client, waiter);
+    client->is_waiting = false;
     client->received_us = now_us;
     self->advanced_us = now_us;
     return client;
@@ -95,10 +64,10 @@ zmtp_client_t *zmtp_server_admit(zmtp_server_t *self, uint64_t now_us)
 /* Reading past a large frame would double its buffer. While frames wait, short reads keep further waiters small. */
 size_t zmtp_server_read_limit(const zmtp_server_t *self, const zmtp_client_t *client)
 {
-    if (link_is_unlinked(&self->waiters) && client->expected <= (size_t)2 * MEMORY_LIGHT_BYTES) {
+    if (TAILQ_EMPTY(&self->waiters) && client->expected <= (size_t)2 * MEMORY_LIGHT_BYTES) {
         return SIZE_MAX;
     }
-    if (!link_is_unlinked(&client->waiter)) {
+    if (client->is_waiting) {
         return 0;
     }
     return client->expected ? client->expected - client->input.len : FRAME_SMALL_BYTES;
@@ -110,24 +79,24 @@ void zmtp_server_init(zmtp_server_t *self, const zmtp_server_cfg_t *cfg, const z
                       void *context)
 {
     *self = (zmtp_server_t){.cfg = *cfg, .ops = ops, .context = context};
-    link_init(&self->dirty);
-    link_init(&self->clock);
-    link_init(&self->waiters);
+    TAILQ_INIT(&self->dirty);
+    TAILQ_INIT(&self->clock);
+    TAILQ_INIT(&self->waiters);
 }
 
 void zmtp_server_wake(zmtp_server_t *self, zmtp_client_t *client)
 {
-    if (!client->is_blocked && link_is_unlinked(&client->dirty)) {
-        link_append(&self->dirty, &client->dirty);
+    if (!client->is_blocked && !client->is_dirty) {
+        client->is_dirty = true;
+        TAILQ_INSERT_TAIL(&self->dirty, client, dirty);
     }
 }
 
 /* The interval is constant, so appending keeps the list sorted by deadline. */
 static void schedule_check(zmtp_server_t *self, zmtp_client_t *client, uint64_t now_us)
 {
-    link_remove(&client->clock);
     client->due_us = now_us + self->cfg.handshake_us;
-    link_append(&self->clock, &client->clock);
+    TAILQ_INSERT_TAIL(&self->clock, client, clock);
 }
 
 zmtp_client_t *zmtp_server_add(zmtp_server_t *self, void *connection, uint64_t now_us)
@@ -135,9 +104,6 @@ zmtp_client_t *zmtp_server_add(zmtp_server_t *self, void *connection, uint64_t n
     zmtp_client_t *client = self->ops->create(self->context);
     client->connection = connection;
     client->received_us = now_us;
-    link_init(&client->dirty);
-    link_init(&client->clock);
-    link_init(&client->waiter);
     schedule_check(self, client, now_us);
     buf_append(&client->own, zmtp_greeting().data, ZMTP_VERSION_BYTES);
     zmtp_server_wake(self, client);
@@ -149,8 +115,10 @@ void zmtp_server_remove(zmtp_server_t *self, zmtp_client_t **client_p)
 {
     zmtp_client_t *client = *client_p;
     *client_p = NULL;
-    link_remove(&client->dirty);
-    link_remove(&client->clock);
+    if (client->is_dirty) {
+        TAILQ_REMOVE(&self->dirty, client, dirty);
+    }
+    TAILQ_REMOVE(&self->clock, client, clock);
     forget_frame(self, client);
     buf_deinit(&client->input);
     buf_deinit(&client->own);
@@ -349,17 +317,17 @@ void zmtp_server_command(zmtp_server_t *self, zmtp_client_t *client, slice_t bod
 
 zmtp_client_t *zmtp_server_next(zmtp_server_t *self)
 {
-    if (link_is_unlinked(&self->dirty)) {
-        return NULL;
+    zmtp_client_t *client = TAILQ_FIRST(&self->dirty);
+    if (client) {
+        TAILQ_REMOVE(&self->dirty, client, dirty);
+        client->is_dirty = false;
     }
-    zmtp_client_t *client = of_dirty(self->dirty.next);
-    link_remove(&client->dirty);
     return client;
 }
 
 bool zmtp_server_pending(const zmtp_server_t *self)
 {
-    return !link_is_unlinked(&self->dirty);
+    return !TAILQ_EMPTY(&self->dirty);
 }
 
 size_t zmtp_server_output(const zmtp_server_t *self, const zmtp_client_t *client,
@@ -398,10 +366,10 @@ void zmtp_server_writable(zmtp_server_t *self, zmtp_client_t *client)
  * frames wait for memory, it also times out if it stalls within an admitted frame. */
 static bool has_timed_out(const zmtp_server_t *self, const zmtp_client_t *client, uint64_t now_us)
 {
-    if (!link_is_unlinked(&client->waiter)) {
+    if (client->is_waiting) {
         return now_us >= self->advanced_us + ZMTP_MEMORY_WAIT_US;
     }
-    if (client->expected && !client->is_paused && !link_is_unlinked(&self->waiters) &&
+    if (client->expected && !client->is_paused && !TAILQ_EMPTY(&self->waiters) &&
         now_us - client->received_us >= self->cfg.handshake_us) {
         return true;
     }
@@ -422,9 +390,10 @@ static void discount_stall(zmtp_client_t *client, uint64_t now_us)
 
 zmtp_client_t *zmtp_server_expire(zmtp_server_t *self, uint64_t now_us)
 {
-    while (!link_is_unlinked(&self->clock) && of_clock(self->clock.next)->due_us <= now_us) {
-        zmtp_client_t *client = of_clock(self->clock.next);
+    while (!TAILQ_EMPTY(&self->clock) && TAILQ_FIRST(&self->clock)->due_us <= now_us) {
+        zmtp_client_t *client = TAILQ_FIRST(&self->clock);
         discount_stall(client, now_us);
+        TAILQ_REMOVE(&self->clock, client, clock);
         schedule_check(self, client, now_us);
         if (has_timed_out(self, client, now_us)) {
             return client;
@@ -435,8 +404,8 @@ zmtp_client_t *zmtp_server_expire(zmtp_server_t *self, uint64_t now_us)
 
 uint64_t zmtp_server_deadline(const zmtp_server_t *self)
 {
-    if (!link_is_unlinked(&self->waiters)) {
+    if (!TAILQ_EMPTY(&self->waiters)) {
         return self->retry_us;
     }
-    return link_is_unlinked(&self->clock) ? UINT64_MAX : of_clock(self->clock.next)->due_us;
+    return TAILQ_EMPTY(&self->clock) ? UINT64_MAX : TAILQ_FIRST(&self->clock)->due_us;
 }

@@ -15,27 +15,24 @@
  *     zmtp_server_deadline        zmtp_server_expire and zmtp_server_admit until they return NULL */
 #pragma once
 
+#include <sys/queue.h>
+
 #include "messages/frame_memory.h"
 #include "net/zmtp/zmtp.h"
-
-/* A node of a circular doubly linked list. An unlinked node points to itself. */
-typedef struct zmtp_link zmtp_link_t;
-struct zmtp_link {
-    zmtp_link_t *prev, *next;
-};
 
 typedef enum { ZMTP_VERSION, ZMTP_GREETING, ZMTP_NAME, ZMTP_HANDSHAKE, ZMTP_ACTIVE } zmtp_phase_t;
 
 /* The owner zeroes this struct. After that only the server changes it, except that the owner appends to `own`. */
-typedef struct {
+typedef struct zmtp_client {
     void *connection; /* the shell's handle */
     zmtp_phase_t phase;
-    uint8_t minor;      /* minor version of ZMTP 3; 0 for ZMTP 2.0 */
-    bool is_blocked;    /* waiting for the socket to become writable */
-    bool is_paused;     /* the shell is not reading from it, so its silence is no timeout */
-    zmtp_link_t dirty;  /* in the list of clients with output */
-    zmtp_link_t clock;  /* in the list ordered by `due_us` */
-    zmtp_link_t waiter; /* in the list of clients whose frame waits for memory */
+    uint8_t minor;             /* minor version of ZMTP 3; 0 for ZMTP 2.0 */
+    bool is_blocked;           /* waiting for the socket to become writable */
+    bool is_paused;            /* the shell is not reading from it, so its silence is no timeout */
+    bool is_dirty, is_waiting; /* whether `dirty` and `waiter` are in their lists */
+    TAILQ_ENTRY(zmtp_client) dirty;  /* in the list of clients with output */
+    TAILQ_ENTRY(zmtp_client) clock;  /* in the list ordered by `due_us` */
+    TAILQ_ENTRY(zmtp_client) waiter; /* in the list of clients whose frame waits for memory */
     size_t
         expected; /* what `input` holds once that frame, or an admitted one, is complete; 0 = none */
     uint64_t due_us; /* when to check for a timeout next */
@@ -90,7 +87,7 @@ typedef struct {
     zmtp_server_cfg_t cfg;
     const zmtp_ops_t *ops;
     void *context;
-    zmtp_link_t dirty, clock, waiters; /* list heads */
+    TAILQ_HEAD(, zmtp_client) dirty, clock, waiters;
     size_t count;
     size_t admitted_bytes;          /* `expected` of the clients that do not wait */
     uint64_t advanced_us, retry_us; /* when `waiters` last advanced, and when to try again */

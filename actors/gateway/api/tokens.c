@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <stdatomic.h>
 #include <stdlib.h>
+#include <sys/queue.h>
 
 #include "actors/gateway/api/id_map.h"
 #include "base/secret.h"
@@ -18,7 +19,7 @@ struct simple {
     bytes_t *letters, *user;
     uint64_t due_us;
     shared_t *expiry; /* see msg_tokens_t */
-    simple_token_t *prev, *next;
+    TAILQ_ENTRY(simple) link;
 };
 
 /* A cache entry for a verified JWT. The first bytes of the digest select the slot. */
@@ -31,7 +32,7 @@ typedef struct {
 struct tokens {
     tokens_cfg_t cfg;
     id_map_t by_index;
-    simple_token_t *first, *last;
+    TAILQ_HEAD(, simple) by_use;
     verified_jwt_t *verified; /* LIMIT_TOKENS_CHECKED slots if there is a key */
     buf_t user;
 };
@@ -40,18 +41,13 @@ tokens_t *tokens_new(const tokens_cfg_t *cfg)
 {
     tokens_t *self = xcalloc(1, sizeof *self);
     self->cfg = *cfg;
+    TAILQ_INIT(&self->by_use);
     self->cfg.key = jwt_key_ref(cfg->key);
     self->verified = cfg->key ? xcalloc(LIMIT_TOKENS_CHECKED, sizeof *self->verified) : NULL;
     return self;
 }
 
 /* ---- simple tokens ---- */
-
-static void unlink_simple(tokens_t *self, simple_token_t *token)
-{
-    *(token->prev ? &token->prev->next : &self->first) = token->next;
-    *(token->next ? &token->next->prev : &self->last) = token->prev;
-}
 
 /* Returns when the token expires, according to its last use at any gateway. */
 static uint64_t expiry_of(const simple_token_t *token)
@@ -73,15 +69,12 @@ static void share_expiry(const simple_token_t *token)
 static void append(tokens_t *self, simple_token_t *token, uint64_t due_us)
 {
     token->due_us = due_us;
-    token->next = NULL;
-    token->prev = self->last;
-    *(self->last ? &self->last->next : &self->first) = token;
-    self->last = token;
+    TAILQ_INSERT_TAIL(&self->by_use, token, link);
 }
 
 static void remove_simple(tokens_t *self, simple_token_t *token)
 {
-    unlink_simple(self, token);
+    TAILQ_REMOVE(&self->by_use, token, link);
     id_map_remove(&self->by_index, token->index);
     bytes_unref(&token->letters);
     bytes_unref(&token->user);
@@ -95,11 +88,12 @@ static void remove_expired(tokens_t *self, uint64_t now_us)
     enum { BUDGET_PER_TOKEN_BYTES = 16 * 512 };
     size_t count_max =
         memory_fraction(self->cfg.memory, BUDGET_PER_TOKEN_BYTES, LIMIT_SIMPLE_TOKENS);
-    while (self->first && (self->first->due_us <= now_us || self->by_index.count > count_max)) {
-        simple_token_t *token = self->first;
+    simple_token_t *token = NULL;
+    while ((token = TAILQ_FIRST(&self->by_use)) &&
+           (token->due_us <= now_us || self->by_index.count > count_max)) {
         uint64_t due_us = expiry_of(token);
         if (due_us > token->due_us && due_us > now_us) {
-            unlink_simple(self, token);
+            TAILQ_REMOVE(&self->by_use, token, link);
             append(self, token, due_us);
         } else {
             remove_simple(self, token);
@@ -125,8 +119,8 @@ static void add(tokens_t *self, const msg_tokens_t *issued, uint64_t now_us)
 static void revoke_all(tokens_t *self, const bytes_t *user)
 {
     simple_token_t *next = NULL;
-    for (simple_token_t *token = self->first; token; token = next) {
-        next = token->next;
+    for (simple_token_t *token = TAILQ_FIRST(&self->by_use); token; token = next) {
+        next = TAILQ_NEXT(token, link);
         if (!user || slice_equal(bytes_slice(token->user), bytes_slice(user))) {
             remove_simple(self, token);
         }
@@ -172,7 +166,7 @@ static token_owner_t find_simple(tokens_t *self, slice_t text, uint64_t now_us)
         expiry_of(token) <= now_us) {
         return (token_owner_t){0};
     }
-    unlink_simple(self, token);
+    TAILQ_REMOVE(&self->by_use, token, link);
     append(self, token, now_us + self->cfg.ttl_us);
     share_expiry(token);
     return (token_owner_t){.user = token->user, .revision = TOKEN_ANY_REVISION};

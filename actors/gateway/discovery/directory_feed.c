@@ -26,7 +26,7 @@ struct directory_feed {
     uint64_t idle_us;   /* when the last use no longer counts */
     uint64_t polled_us; /* the same for a poll that waits for the load */
     uint64_t due_us;    /* when the sources need their next turn */
-    directory_waiter_t *waiters;
+    LIST_HEAD(, directory_waiter) waiters;
     tally_t bytes; /* see cfg.siblings */
 };
 
@@ -56,8 +56,8 @@ void directory_feed_destroy(directory_feed_t **self_p)
     if (!self) {
         return;
     }
-    while (self->waiters) {
-        directory_feed_cancel_wait(self->waiters);
+    while (!LIST_EMPTY(&self->waiters)) {
+        directory_feed_cancel_wait(LIST_FIRST(&self->waiters));
     }
     free_sources(self);
     free(self);
@@ -93,23 +93,16 @@ uint64_t directory_feed_time_ms(const directory_feed_t *self, uint64_t now_us)
 
 void directory_feed_wait(directory_feed_t *self, directory_waiter_t *waiter)
 {
-    assert(!waiter->self_p);
-    waiter->next = self->waiters;
-    waiter->self_p = &self->waiters;
-    if (waiter->next) {
-        waiter->next->self_p = &waiter->next;
-    }
-    self->waiters = waiter;
+    assert(!waiter->is_waiting);
+    waiter->is_waiting = true;
+    LIST_INSERT_HEAD(&self->waiters, waiter, link);
 }
 
 void directory_feed_cancel_wait(directory_waiter_t *waiter)
 {
-    if (waiter->self_p) {
-        *waiter->self_p = waiter->next;
-        if (waiter->next) {
-            waiter->next->self_p = waiter->self_p;
-        }
-        waiter->self_p = NULL;
+    if (waiter->is_waiting) {
+        waiter->is_waiting = false;
+        LIST_REMOVE(waiter, link);
     }
 }
 
@@ -182,8 +175,8 @@ static void apply_map(directory_feed_t *self)
 static void complete(directory_feed_t *self)
 {
     self->is_complete = true;
-    while (self->waiters) {
-        directory_waiter_t *waiter = self->waiters;
+    while (!LIST_EMPTY(&self->waiters)) {
+        directory_waiter_t *waiter = LIST_FIRST(&self->waiters);
         directory_feed_cancel_wait(waiter);
         waiter->wake(waiter->context);
     }

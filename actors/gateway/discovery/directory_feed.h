@@ -5,6 +5,8 @@
  * The initial read needs a leader. After that the feed keeps working without one, and may then be stale. */
 #pragma once
 
+#include <sys/queue.h>
+
 #include "actors/gateway/api/local_calls.h"
 #include "actors/gateway/discovery/directory.h"
 
@@ -38,7 +40,8 @@ uint64_t directory_feed_time_ms(const directory_feed_t *self, uint64_t now_us);
 typedef struct directory_waiter {
     void (*wake)(void *context);
     void *context;
-    struct directory_waiter *next, **self_p; /* self_p is NULL while not waiting */
+    LIST_ENTRY(directory_waiter) link;
+    bool is_waiting;
 } directory_waiter_t;
 void directory_feed_wait(directory_feed_t *self, directory_waiter_t *waiter);
 /* Cancels the wait. Does nothing if the waiter is not waiting. */

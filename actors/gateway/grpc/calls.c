@@ -24,7 +24,7 @@ struct calls {
     uint32_t free_first;
     size_t open;
     uint64_t last_connection_id, connection_id_step;
-    conn_t *dirty_first, *dirty_last;
+    TAILQ_HEAD(, conn) dirty;
     size_t dirty_count;
     intake_t *intake;
     bool touched;
@@ -37,6 +37,7 @@ calls_t *calls_new(void)
     calls_t *self = xcalloc(1, sizeof *self);
     self->free_first = SLOT_NONE;
     self->connection_id_step = 1;
+    TAILQ_INIT(&self->dirty);
     self->pool = pool_new();
     self->intake = intake_new(self);
     return self;
@@ -233,10 +234,7 @@ void calls_mark_dirty(calls_t *self, conn_t *conn)
         return;
     }
     conn->dirty = true;
-    conn->dirty_next = NULL;
-    conn->dirty_prev = self->dirty_last;
-    *(self->dirty_last ? &self->dirty_last->dirty_next : &self->dirty_first) = conn;
-    self->dirty_last = conn;
+    TAILQ_INSERT_TAIL(&self->dirty, conn, dirty_link);
     self->dirty_count++;
 }
 
@@ -246,14 +244,13 @@ void calls_clear_dirty(calls_t *self, conn_t *conn)
         return;
     }
     conn->dirty = false;
-    *(conn->dirty_prev ? &conn->dirty_prev->dirty_next : &self->dirty_first) = conn->dirty_next;
-    *(conn->dirty_next ? &conn->dirty_next->dirty_prev : &self->dirty_last) = conn->dirty_prev;
+    TAILQ_REMOVE(&self->dirty, conn, dirty_link);
     self->dirty_count--;
 }
 
 conn_t *calls_take_dirty(calls_t *self)
 {
-    conn_t *conn = self->dirty_first;
+    conn_t *conn = TAILQ_FIRST(&self->dirty);
     if (conn) {
         calls_clear_dirty(self, conn);
     }

@@ -51,8 +51,8 @@ typedef struct {
 /* Every connection type begins with this, zeroed apart from ops. */
 struct conn {
     const conn_ops_t *ops;
-    uint64_t id;                     /* for api_call_t.connection; 0 if it has an outer one */
-    conn_t *dirty_next, *dirty_prev; /* calls: waits for its output() */
+    uint64_t id;                  /* for api_call_t.connection; 0 if it has an outer one */
+    TAILQ_ENTRY(conn) dirty_link; /* calls: waits for its output() */
     bool dirty;
     bool is_secure; /* it speaks TLS */
     conn_t

@@ -162,7 +162,7 @@ static slice_t h2_output(conn_t *self, uint64_t now_us)
     if (conn->upload.waiting.first) {
         h2_upload_admit(conn);
     }
-    if (conn->exchanges) {
+    if (conn->exchange_count) {
         h2_exchanges_run(conn);
     }
     if (!conn->flushed) {
@@ -314,7 +314,7 @@ static uint64_t h2_deadline(const conn_t *self)
     at = earlier(at, list_deadline(&conn->requests));
     at = earlier(at, list_deadline(&conn->sending_unary));
     at = earlier(at, list_deadline(&conn->sending_stream));
-    if (conn->exchanges) {
+    if (conn->exchange_count) {
         at = earlier(at, h2_exchanges_deadline(conn));
     }
     return conn->draining && !conn->drained ? earlier(at, conn->drain_us) : at;

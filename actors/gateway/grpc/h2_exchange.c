@@ -14,7 +14,7 @@ struct h2_exchange {
     exchange_t exchange; /* must be first, because on_wake casts it */
     h2_conn_t *conn;
     h2_stream_t *stream;
-    h2_exchange_t *prev, *next;
+    LIST_ENTRY(h2_exchange) link;
     bool awaits_continue;  /* the client waits for 100 Continue */
     size_t charged_bytes;  /* headers and body, charged with intake_charge */
     size_t progress_bytes; /* body bytes since the timeout was last extended */
@@ -282,11 +282,7 @@ static h2_exchange_t *add_exchange(h2_conn_t *conn, h2_stream_t *stream)
     self->exchange.fields = conn->fields;
     conn->fields = (http_fields_t){0};
     join_cookies(&self->exchange.fields);
-    self->next = conn->exchanges;
-    if (self->next) {
-        self->next->prev = self;
-    }
-    conn->exchanges = self;
+    LIST_INSERT_HEAD(&conn->exchanges, self, link);
     conn->exchange_count++;
     return self;
 }
@@ -382,11 +378,8 @@ void h2_exchange_free(h2_conn_t *conn, h2_stream_t *stream)
 {
     h2_exchange_t *self = stream->exchange;
     stream->exchange = NULL;
-    conn->next_exchange = conn->next_exchange == self ? self->next : conn->next_exchange;
-    *(self->prev ? &self->prev->next : &conn->exchanges) = self->next;
-    if (self->next) {
-        self->next->prev = self->prev;
-    }
+    conn->next_exchange = conn->next_exchange == self ? LIST_NEXT(self, link) : conn->next_exchange;
+    LIST_REMOVE(self, link);
     conn->exchange_count--;
     exchange_deinit(&self->exchange);
     intake_charge(calls_intake(conn->env->calls), &conn->conn, &self->charged_bytes, 0);
@@ -401,9 +394,10 @@ void h2_exchanges_run(h2_conn_t *conn)
             calls_mark_dirty(conn->env->calls, &conn->conn);
             return;
         }
-        h2_exchange_t *self = conn->next_exchange ? conn->next_exchange : conn->exchanges;
+        h2_exchange_t *self =
+            conn->next_exchange ? conn->next_exchange : LIST_FIRST(&conn->exchanges);
         const exchange_t *x = &self->exchange;
-        conn->next_exchange = self->next;
+        conn->next_exchange = LIST_NEXT(self, link);
         if (x->woken || x->due_us <= conn->now_us) {
             size_t unsent_bytes = exchange_unsent(x);
             run_exchange(conn, self->stream);
@@ -417,7 +411,9 @@ void h2_exchanges_run(h2_conn_t *conn)
 uint64_t h2_exchanges_deadline(const h2_conn_t *conn)
 {
     uint64_t at = DEADLINE_NONE;
-    for (const h2_exchange_t *self = conn->exchanges; self; self = self->next) {
+    const h2_exchange_t *self = NULL;
+    LIST_FOREACH(self, &conn->exchanges, link)
+    {
         at = earlier(at, self->stream->answered ? DEADLINE_NONE : self->exchange.due_us);
     }
     return at;
@@ -426,7 +422,9 @@ uint64_t h2_exchanges_deadline(const h2_conn_t *conn)
 size_t h2_exchanges_trim(h2_conn_t *conn)
 {
     size_t bytes = 0;
-    for (h2_exchange_t *self = conn->exchanges; self; self = self->next) {
+    h2_exchange_t *self = NULL;
+    LIST_FOREACH(self, &conn->exchanges, link)
+    {
         bytes += self->stream->answered ? 0 : conn_trim_queue(&self->exchange.out);
     }
     return bytes;
@@ -434,7 +432,9 @@ size_t h2_exchanges_trim(h2_conn_t *conn)
 
 void h2_exchanges_drain(h2_conn_t *conn)
 {
-    for (h2_exchange_t *self = conn->exchanges; self; self = self->next) {
+    h2_exchange_t *self = NULL;
+    LIST_FOREACH(self, &conn->exchanges, link)
+    {
         exchange_drain(&self->exchange);
     }
 }

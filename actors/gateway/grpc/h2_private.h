@@ -165,7 +165,7 @@ typedef struct {
     bool is_backlogged; /* as last reported to the request core */
     h2_turns_t turns;
 
-    h2_exchange_t *exchanges;
+    LIST_HEAD(, h2_exchange) exchanges;
     h2_exchange_t *next_exchange; /* where h2_exchanges_run() continues; NULL = at the start */
     size_t exchange_count;
     size_t page_bytes;    /* theirs in `out`, which are not counted as gRPC's */

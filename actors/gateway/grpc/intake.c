@@ -49,16 +49,17 @@ struct intake {
     size_t charged_bytes, granted_bytes;
     tally_t reserved;
     priority_grant_t priority[PRIORITY_GRANTS];
-    conn_t *first, *last; /* the queue */
-    uint64_t moved_us;    /* when it formed, or its first connection last got a grant */
-    uint64_t retry_us;    /* when that connection asks again */
-    id_map_t resumable;   /* connections that wait for the request core, by their id */
+    TAILQ_HEAD(, conn) queue;
+    uint64_t moved_us;  /* when it formed, or its first connection last got a grant */
+    uint64_t retry_us;  /* when that connection asks again */
+    id_map_t resumable; /* connections that wait for the request core, by their id */
 };
 
 intake_t *intake_new(calls_t *calls)
 {
     intake_t *self = xcalloc(1, sizeof *self);
     self->calls = calls;
+    TAILQ_INIT(&self->queue);
     return self;
 }
 
@@ -83,21 +84,18 @@ void intake_destroy(intake_t **self_p)
 
 static void wake_first(const intake_t *self)
 {
-    if (self->first) {
-        calls_mark_dirty(self->calls, self->first);
+    if (TAILQ_FIRST(&self->queue)) {
+        calls_mark_dirty(self->calls, TAILQ_FIRST(&self->queue));
     }
 }
 
 static void join_queue(intake_t *self, conn_t *conn, uint64_t now_us)
 {
-    if (!self->first) {
+    if (TAILQ_EMPTY(&self->queue)) {
         self->moved_us = now_us;
     }
     conn->intake.is_queued = true;
-    conn->intake.prev = self->last;
-    conn->intake.next = NULL;
-    *(self->last ? &self->last->intake.next : &self->first) = conn;
-    self->last = conn;
+    TAILQ_INSERT_TAIL(&self->queue, conn, intake.link);
 }
 
 static void leave_queue(intake_t *self, conn_t *conn)
@@ -107,9 +105,9 @@ static void leave_queue(intake_t *self, conn_t *conn)
         return;
     }
     share->is_queued = false;
-    *(share->prev ? &share->prev->intake.next : &self->first) = share->next;
-    *(share->next ? &share->next->intake.prev : &self->last) = share->prev;
-    if (!share->prev) {
+    bool was_first = TAILQ_FIRST(&self->queue) == conn;
+    TAILQ_REMOVE(&self->queue, conn, intake.link);
+    if (was_first) {
         wake_first(self);
     }
 }
@@ -119,7 +117,7 @@ static void leave_queue(intake_t *self, conn_t *conn)
 static void add_grant(intake_t *self, conn_t *conn, size_t bytes, uint64_t now_us)
 {
     intake_share_t *share = &conn->intake;
-    if (self->first == conn) {
+    if (TAILQ_FIRST(&self->queue) == conn) {
         self->moved_us = now_us;
     }
     intake_withdraw(self, conn);
@@ -136,10 +134,10 @@ static bool has_space(const intake_t *self, const conn_t *conn, size_t bytes, ui
         return false;
     }
     if (bytes > OVERTAKING_BYTES_MAX) {
-        if (self->first && self->first != conn) {
+        if (TAILQ_FIRST(&self->queue) && TAILQ_FIRST(&self->queue) != conn) {
             return false;
         }
-        bool is_stalled = self->first && self->moved_us + QUEUE_STALL_US <= now_us;
+        bool is_stalled = TAILQ_FIRST(&self->queue) && self->moved_us + QUEUE_STALL_US <= now_us;
         wanted += is_stalled ? 0 : memory_fraction(self->memory, HEADROOM_DIVISOR, INT32_MAX);
     }
     return memory_admits(self->memory, 2 * held, wanted);
@@ -220,7 +218,7 @@ api_error_t intake_refuse(intake_t *self, size_t wanted)
 
 api_error_t intake_check_wait(intake_t *self, const conn_t *conn, size_t bytes, uint64_t now_us)
 {
-    bool is_late = self->first == conn && self->moved_us + QUEUE_TIMEOUT_US <= now_us;
+    bool is_late = TAILQ_FIRST(&self->queue) == conn && self->moved_us + QUEUE_TIMEOUT_US <= now_us;
     return is_late || !can_ever_fit(self, 2 * bytes) ? intake_refuse(self, 2 * bytes) : API_NONE;
 }
 
@@ -252,7 +250,7 @@ void intake_release(intake_t *self, conn_t *conn, size_t bytes)
 
 uint64_t intake_deadline(const intake_t *self)
 {
-    return self->first ? self->retry_us : DEADLINE_NONE;
+    return TAILQ_FIRST(&self->queue) ? self->retry_us : DEADLINE_NONE;
 }
 
 void intake_turn(intake_t *self, uint64_t now_us)
@@ -339,7 +337,8 @@ bool intake_must_pause(const intake_t *self, const conn_t *conn)
 /* What is read with the start of a large request stays in memory while that request waits. */
 size_t intake_read_bytes(const intake_t *self, const conn_t *conn)
 {
-    bool may_wait = self->first || self->resumable.count > 0 || conn_memory_is_tight(self->memory);
+    bool may_wait = TAILQ_FIRST(&self->queue) || self->resumable.count > 0 ||
+                    conn_memory_is_tight(self->memory);
     bool has_grant = conn && conn->intake.granted_bytes > 0;
     return may_wait && !has_grant ? INTAKE_SMALL_BYTES : LIMIT_READ_BYTES;
 }

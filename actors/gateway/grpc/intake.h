@@ -5,6 +5,8 @@
  * and HTTP/1.1 does not read the socket. The connection is marked dirty when it should ask again. */
 #pragma once
 
+#include <sys/queue.h>
+
 #include "actors/gateway/api/api.h"
 #include "net/http/exchange.h"
 
@@ -17,7 +19,7 @@ enum { INTAKE_SMALL_BYTES = 16384 }; /* one HTTP/2 frame */
 /* A connection's state, embedded in its conn_t. */
 typedef struct {
     size_t charged_bytes, granted_bytes;
-    struct conn *prev, *next; /* in the queue for a grant */
+    TAILQ_ENTRY(conn) link; /* in the queue for a grant */
     bool is_queued;
     bool awaits_resume; /* from the request core */
     bool has_leases;    /* it has granted or renewed one */

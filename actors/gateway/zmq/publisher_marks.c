@@ -79,13 +79,13 @@ void publisher_turn(publisher_t *self, uint64_t now_us)
     if (is_inside_revision(self)) { /* `wanted` points to registrations */
         return;
     }
-    while (all->lingering.first && all->lingering.first->removed_us <= now_us) {
-        registrations_remove(all, all->lingering.first);
+    while (TAILQ_FIRST(&all->lingering) && TAILQ_FIRST(&all->lingering)->removed_us <= now_us) {
+        registrations_remove(all, TAILQ_FIRST(&all->lingering));
         count_registrations(self);
     }
     bool speaks = self->watcher == WATCHER_LIVE || is_closed;
     for (size_t i = 0; i < LIMIT_NATIVE_MARKS && speaks; i++) {
-        registration_t *item = all->marks.first;
+        registration_t *item = TAILQ_FIRST(&all->marks);
         if (!item || item->mark_due_us > now_us) {
             return;
         }
@@ -107,10 +107,11 @@ void publisher_turn(publisher_t *self, uint64_t now_us)
 uint64_t publisher_deadline(const publisher_t *self)
 {
     const registrations_t *all = &self->registrations;
-    uint64_t due_us = all->lingering.first ? all->lingering.first->removed_us : DEADLINE_NONE;
+    uint64_t due_us =
+        TAILQ_FIRST(&all->lingering) ? TAILQ_FIRST(&all->lingering)->removed_us : DEADLINE_NONE;
     uint64_t next_us = DEADLINE_NONE;
     if (all->count && (self->watcher == WATCHER_LIVE || self->mode == PUBLISH_CLOSED)) {
-        next_us = all->marks.first->mark_due_us;
+        next_us = TAILQ_FIRST(&all->marks)->mark_due_us;
     } else if (all->count && self->watcher == WATCHER_NONE) {
         next_us = self->retry_us;
     }

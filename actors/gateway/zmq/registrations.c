@@ -8,6 +8,8 @@
 void registrations_init(registrations_t *self, size_t count_max, size_t bytes_max)
 {
     *self = (registrations_t){.count_max = count_max, .bytes_max = bytes_max};
+    TAILQ_INIT(&self->marks);
+    TAILQ_INIT(&self->lingering);
 }
 
 static slice_t text_of(const registration_t *item)
@@ -30,43 +32,20 @@ void registrations_deinit(registrations_t *self)
     *self = (registrations_t){0};
 }
 
-/* ---- the two queues: the same code for both pairs of links would need macros; it is short ---- */
-
-static void leave_marks(registrations_t *self, registration_t *item)
-{
-    registration_queue_t *queue = &self->marks;
-    *(item->mark_prev ? &item->mark_prev->mark_next : &queue->first) = item->mark_next;
-    *(item->mark_next ? &item->mark_next->mark_prev : &queue->last) = item->mark_prev;
-    item->mark_next = NULL;
-    item->mark_prev = NULL;
-}
-
-static void append_to_marks(registrations_t *self, registration_t *item)
-{
-    item->mark_prev = self->marks.last;
-    *(self->marks.last ? &self->marks.last->mark_next : &self->marks.first) = item;
-    self->marks.last = item;
-}
-
-static void prepend_to_marks(registrations_t *self, registration_t *item)
-{
-    item->mark_next = self->marks.first;
-    *(self->marks.first ? &self->marks.first->mark_prev : &self->marks.last) = item;
-    self->marks.first = item;
-}
+/* ---- the two queues ---- */
 
 void registrations_mark_later(registrations_t *self, registration_t *item, uint64_t due_us)
 {
-    leave_marks(self, item);
+    TAILQ_REMOVE(&self->marks, item, mark_link);
     item->mark_due_us = due_us;
-    append_to_marks(self, item);
+    TAILQ_INSERT_TAIL(&self->marks, item, mark_link);
 }
 
 void registrations_mark_next(registrations_t *self, registration_t *item, uint64_t now_us)
 {
-    leave_marks(self, item);
+    TAILQ_REMOVE(&self->marks, item, mark_link);
     item->mark_due_us = now_us;
-    prepend_to_marks(self, item);
+    TAILQ_INSERT_HEAD(&self->marks, item, mark_link);
 }
 
 void registrations_linger(registrations_t *self, registration_t *item, uint64_t until_us)
@@ -74,9 +53,7 @@ void registrations_linger(registrations_t *self, registration_t *item, uint64_t 
     registrations_stay(self, item);
     item->is_lingering = true;
     item->removed_us = until_us;
-    item->linger_prev = self->lingering.last;
-    *(self->lingering.last ? &self->lingering.last->linger_next : &self->lingering.first) = item;
-    self->lingering.last = item;
+    TAILQ_INSERT_TAIL(&self->lingering, item, linger_link);
 }
 
 void registrations_stay(registrations_t *self, registration_t *item)
@@ -84,11 +61,7 @@ void registrations_stay(registrations_t *self, registration_t *item)
     if (!item->is_lingering) {
         return;
     }
-    registration_queue_t *queue = &self->lingering;
-    *(item->linger_prev ? &item->linger_prev->linger_next : &queue->first) = item->linger_next;
-    *(item->linger_next ? &item->linger_next->linger_prev : &queue->last) = item->linger_prev;
-    item->linger_next = NULL;
-    item->linger_prev = NULL;
+    TAILQ_REMOVE(&self->lingering, item, linger_link);
     item->is_lingering = false;
 }
 
@@ -173,11 +146,11 @@ bool registrations_has_room(const registrations_t *self, slice_t subscription)
 {
     size_t count = self->count;
     size_t bytes = self->bytes;
-    const registration_t *item = self->lingering.first;
+    const registration_t *item = TAILQ_FIRST(&self->lingering);
     while (item && !fits(self, count, bytes, subscription.len)) {
         count--;
         bytes -= bytes_len(item->subscription);
-        item = item->linger_next;
+        item = TAILQ_NEXT(item, linger_link);
     }
     return fits(self, count, bytes, subscription.len) && is_shallow(self, subscription);
 }
@@ -197,7 +170,7 @@ registration_t *registrations_add(registrations_t *self, slice_t subscription, u
         return NULL;
     }
     while (!fits(self, self->count, self->bytes, subscription.len)) {
-        registrations_remove(self, self->lingering.first); /* NOLINT: it moves `first` on */
+        registrations_remove(self, TAILQ_FIRST(&self->lingering)); /* NOLINT: it unlinks the item */
     }
     registration_t *item = xcalloc(1, sizeof *item);
     item->subscription = bytes_new(subscription.data, subscription.len);
@@ -219,7 +192,7 @@ registration_t *registrations_add(registrations_t *self, slice_t subscription, u
     self->bytes += subscription.len;
     count_space(self, item, 1);
     item->mark_due_us = now_us;
-    prepend_to_marks(self, item);
+    TAILQ_INSERT_HEAD(&self->marks, item, mark_link);
     return item;
 }
 
@@ -236,7 +209,7 @@ void registrations_remove(registrations_t *self, registration_t *item)
         }
     }
     registrations_stay(self, item);
-    leave_marks(self, item);
+    TAILQ_REMOVE(&self->marks, item, mark_link);
     self->bytes -= bytes_len(item->subscription);
     count_space(self, item, (size_t)-1);
     self->count--;

@@ -9,6 +9,8 @@
  * 3. depth is 1 + the parent's, at most LIMIT_NATIVE_LINKS; 4. an item is in at most one of the lists. */
 #pragma once
 
+#include <sys/queue.h>
+
 #include "messages/native_event.h"
 
 typedef struct registration registration_t;
@@ -24,16 +26,14 @@ struct registration {
     size_t change_first, change_last, change_count, change_bytes; /* plain's: its changes there */
 
     uint64_t mark_due_us;
-    registration_t *mark_next, *mark_prev; /* in the order of their marks */
-    bool is_lingering;                     /* has no subscriber any more */
-    uint64_t removed_us;                   /* then: at that time */
-    registration_t *linger_next, *linger_prev;
+    TAILQ_ENTRY(registration) mark_link; /* in the order of their marks */
+    bool is_lingering;                   /* has no subscriber any more */
+    uint64_t removed_us;                 /* then: at that time */
+    TAILQ_ENTRY(registration) linger_link;
 };
 
 /* In the order of their times, which are all the same distance ahead when they are set. */
-typedef struct {
-    registration_t *first, *last;
-} registration_queue_t;
+typedef TAILQ_HEAD(, registration) registration_queue_t;
 
 typedef struct {
     registration_t **items;

@@ -37,6 +37,7 @@ sessions_t *sessions_new(const sessions_cfg_t *cfg, metrics_t *metrics)
     self->metrics = metrics;
     self->next_tick_us = DEADLINE_NONE;
     self->slot_free = SLOT_NONE;
+    TAILQ_INIT(&self->dirty);
     fifo_init(&self->strays, sizeof(stray_t));
     fifo_init(&self->joins, sizeof(uint64_t));
     fifo_init(&self->uploads, sizeof(uint64_t));
@@ -123,10 +124,7 @@ void session_clear_dirty(sessions_t *self, session_t *session)
         return;
     }
     session->dirty = false;
-    *(session->dirty_prev ? &session->dirty_prev->dirty_next : &self->dirty_first) =
-        session->dirty_next;
-    *(session->dirty_next ? &session->dirty_next->dirty_prev : &self->dirty_last) =
-        session->dirty_prev;
+    TAILQ_REMOVE(&self->dirty, session, dirty_link);
 }
 
 void session_end(sessions_t *self, session_t *session)
@@ -196,10 +194,7 @@ void session_mark_dirty(sessions_t *self, session_t *session)
         return;
     }
     session->dirty = true;
-    session->dirty_next = NULL;
-    session->dirty_prev = self->dirty_last;
-    *(self->dirty_last ? &self->dirty_last->dirty_next : &self->dirty_first) = session;
-    self->dirty_last = session;
+    TAILQ_INSERT_TAIL(&self->dirty, session, dirty_link);
 }
 
 void session_control(sessions_t *self, session_t *session, const native_header_t *header,
@@ -309,7 +304,7 @@ bool sessions_output(sessions_t *self, native_output_t *out)
 {
     session_t *session = NULL;
     bool found = false;
-    while (!found && (session = self->dirty_first)) {
+    while (!found && (session = TAILQ_FIRST(&self->dirty))) {
         if (session->state == SESSION_ABANDONED) {
             session_advance_abandoned(self, session);
             continue;

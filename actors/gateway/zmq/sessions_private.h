@@ -15,6 +15,8 @@
  * 4. The request core is not called from within its sink. */
 #pragma once
 
+#include <sys/queue.h>
+
 #include "actors/gateway/api/id_map.h"
 #include "actors/gateway/zmq/fifo.h"
 #include "actors/gateway/zmq/sessions.h"
@@ -127,7 +129,7 @@ struct session {
         read_octets; /* what one of them answers, most likely: the last ones, the largest at once */
 
     bool dirty; /* may have something to send */
-    session_t *dirty_next, *dirty_prev;
+    TAILQ_ENTRY(session) dirty_link;
 };
 
 /* A call: its id at the request core is its slot's number and, above it, how often the slot has been used. */
@@ -182,7 +184,7 @@ struct sessions {
     size_t count, capacity;
     uint64_t last_number; /* of a session */
     uint64_t next_tick_us;
-    session_t *dirty_first, *dirty_last;
+    TAILQ_HEAD(, session) dirty;
     fifo_t strays;        /* stray_t */
     bytes_t *stray_route; /* of the one taken last */
     session_t *sending;   /* whose message was taken last; NULL = a stray's */

@@ -4,14 +4,9 @@
 #include <stdlib.h>
 
 #include "actors/gateway/zmq/backlog.h"
+#include "actors/gateway/zmq/fifo.h"
 #include "actors/gateway/zmq/topics.h"
 #include "base/xalloc.h"
-
-/* Numbers of publications. A subscriber that keeps up has none of it. */
-typedef struct {
-    uint64_t *items;
-    size_t first, count, capacity; /* a power of two */
-} queue_t;
 
 typedef struct {
     zmtp_client_t client; /* first: a client is a subscriber */
@@ -20,7 +15,7 @@ typedef struct {
     uint64_t matched;       /* number of the last publication that was for it */
     publication_t *partial; /* the rest of it goes out before anything else */
     size_t partial_sent;
-    queue_t queue;
+    fifo_t queue; /* uint64_t: numbers of publications */
 } subscriber_t;
 
 struct subscribers {
@@ -39,38 +34,9 @@ static subscriber_t *of_member(topic_member_t *member)
     return (subscriber_t *)((char *)member - offsetof(subscriber_t, member));
 }
 
-/* ---- queues ---- */
-
-static void queue_push(queue_t *self, uint64_t number)
+static uint64_t queue_at(const fifo_t *self, size_t i)
 {
-    enum { CAPACITY_MIN = 4 };
-    if (self->count == self->capacity) {
-        size_t capacity = self->capacity ? self->capacity * 2 : CAPACITY_MIN;
-        uint64_t *items = xmalloc(capacity * sizeof *items);
-        for (size_t i = 0; i < self->count; i++) {
-            items[i] = self->items[(self->first + i) & (self->capacity - 1)];
-        }
-        free(self->items);
-        *self = (queue_t){.items = items, .count = self->count, .capacity = capacity};
-    }
-    self->items[(self->first + self->count++) & (self->capacity - 1)] = number;
-}
-
-static uint64_t queue_at(const queue_t *self, size_t i)
-{
-    return self->items[(self->first + i) & (self->capacity - 1)];
-}
-
-/* What has served a burst is given back. */
-static void queue_pop(queue_t *self)
-{
-    enum { CAPACITY_KEPT = 16 };
-    self->first++;
-    self->count--;
-    if (self->count == 0 && self->capacity > CAPACITY_KEPT) {
-        free(self->items);
-        *self = (queue_t){0};
-    }
+    return *(const uint64_t *)fifo_at(self, i);
 }
 
 /* ---- life ---- */
@@ -98,6 +64,7 @@ static zmtp_client_t *create(void *context)
     const subscribers_t *self = context;
     subscriber_t *subscriber = xcalloc(1, sizeof *subscriber);
     subscriber->matched = UINT64_MAX;
+    fifo_init(&subscriber->queue, sizeof(uint64_t));
     metrics_set(self->metrics, METRIC_NATIVE_SUBSCRIBERS, self->server.count + 1);
     return &subscriber->client;
 }
@@ -130,7 +97,11 @@ static void tell_last(void *context, slice_t text)
 static void unwait_first(subscribers_t *self, subscriber_t *subscriber)
 {
     backlog_unwait(&self->backlog, queue_at(&subscriber->queue, 0));
-    queue_pop(&subscriber->queue);
+    fifo_pop(&subscriber->queue);
+    enum { CAPACITY_KEPT = 16 }; /* less than a fifo keeps, because subscribers are many */
+    if (subscriber->queue.count == 0 && subscriber->queue.capacity > CAPACITY_KEPT) {
+        fifo_deinit(&subscriber->queue);
+    }
     self->queued--;
     metrics_set(self->metrics, METRIC_MEMORY_WATCHES, self->backlog.bytes);
 }
@@ -143,7 +114,7 @@ static void destroy(void *context, zmtp_client_t *client)
     while (subscriber->queue.count > 0) {
         unwait_first(self, subscriber);
     }
-    free(subscriber->queue.items);
+    fifo_deinit(&subscriber->queue);
     publication_drop(&subscriber->partial);
     free(subscriber);
     metrics_set(self->metrics, METRIC_NATIVE_SUBSCRIBERS, self->server.count);
@@ -236,7 +207,7 @@ static void enqueue(subscribers_t *self, subscriber_t *subscriber, uint64_t numb
         metrics_add(self->metrics, METRIC_NATIVE_DROPPED, 1);
         return;
     }
-    queue_push(&subscriber->queue, number);
+    *(uint64_t *)fifo_push(&subscriber->queue) = number;
     self->queued++;
     backlog_wait(&self->backlog, number);
     if (self->sink.queued) {
@@ -325,7 +296,7 @@ static void send_own(subscriber_t *subscriber, size_t *bytes)
 /* What has begun is held, since the backlog may forget it. What is gone takes nothing along. */
 static void send_queue(subscribers_t *self, subscriber_t *subscriber, size_t *bytes)
 {
-    const queue_t *queue = &subscriber->queue;
+    const fifo_t *queue = &subscriber->queue;
     while (queue->count > 0) {
         publication_t *next = backlog_get(&self->backlog, queue_at(queue, 0));
         if (next && *bytes == 0) {

@@ -60,7 +60,7 @@ typedef enum { STAGE_NEW, STAGE_PREPARING, STAGE_PREPARED, STAGE_WHOLE, STAGE_PA
 
 struct api_response {
     call_t *call;
-    api_response_t *prev, *next;
+    LIST_ENTRY(api_response) link;
     mvcc_response_t *fields;
     shared_t *deferred; /* owns `fields` if they come from the applier */
     view_t *view;       /* NULL while they have the applier's snapshot */
@@ -99,14 +99,11 @@ static api_response_t *start(api_t *self, call_t *call, mvcc_response_t *fields,
 {
     responses_t *all = &self->core->responses;
     api_response_t *response = call->response = xmalloc(sizeof *response);
-    *response = (api_response_t){
-        .call = call, .next = all->first, .fields = fields, .moved_us = self->now_us};
-    if (all->first) {
-        all->first->prev = response;
-    } else {
+    *response = (api_response_t){.call = call, .fields = fields, .moved_us = self->now_us};
+    if (LIST_EMPTY(&all->list)) {
         all->check_us = self->now_us + CHECK_US;
     }
-    all->first = response;
+    LIST_INSERT_HEAD(&all->list, response, link);
     header_append(&self->header, &response->out, revision, self->role.term);
     api_read_activate(self, call);
     return response;
@@ -145,10 +142,7 @@ void api_drop_response(api_t *self, call_t *call)
     if (!response) {
         return;
     }
-    *(response->prev ? &response->prev->next : &all->first) = response->next;
-    if (response->next) {
-        response->next->prev = response->prev;
-    }
+    LIST_REMOVE(response, link);
     if (response->deferred) {
         shared_unref(&response->deferred);
     } else {
@@ -489,8 +483,8 @@ static void check_slow_responses(api_t *self)
     all->check_us = self->now_us + CHECK_US;
     bool is_low = memory_is_low(self->cfg.memory);
     api_response_t *next = NULL;
-    for (api_response_t *response = all->first; response; response = next) {
-        next = response->next;
+    for (api_response_t *response = LIST_FIRST(&all->list); response; response = next) {
+        next = LIST_NEXT(response, link);
         /* A move makes a count start over, so a response that is running keeps its view longer. */
         bool waits = response->call->list != &response->call->client->long_reads;
         if (self->now_us < response->moved_us + (waits && is_low ? CHECK_US : MOVE_US)) {
@@ -509,7 +503,7 @@ static void check_slow_responses(api_t *self)
 void api_run_responses(api_t *self)
 {
     responses_t *all = &self->core->responses;
-    if (all->first && self->now_us >= all->check_us) {
+    if (LIST_FIRST(&all->list) && self->now_us >= all->check_us) {
         check_slow_responses(self);
     }
     while (all->ended_streams.first) {
@@ -534,5 +528,5 @@ uint64_t api_responses_deadline(const api_t *self)
         return self->now_us;
     }
     return earlier(read_memory_deadline(&all->memory, self->now_us),
-                   all->first ? all->check_us : DEADLINE_NONE);
+                   LIST_FIRST(&all->list) ? all->check_us : DEADLINE_NONE);
 }

@@ -5,6 +5,8 @@
  * Clients and users exist only while they have calls. */
 #pragma once
 
+#include <sys/queue.h>
+
 #include "actors/gateway/api/core/call.h"
 #include "actors/gateway/api/core/fair_queue.h"
 #include "actors/gateway/api/id_map.h"
@@ -45,8 +47,8 @@ struct api_client {
     call_list_t long_reads; /* started, and served round-robin */
     bool slices_next;       /* the two kinds of reads alternate */
 
-    call_list_t waiting;                       /* for read memory */
-    api_client_t *prev_waiting, *next_waiting; /* among the clients with such calls */
+    call_list_t waiting;                  /* for read memory */
+    TAILQ_ENTRY(api_client) waiting_link; /* among the clients with such calls */
     bool is_waiting;
 };
 

@@ -62,9 +62,9 @@ typedef struct {
 
 typedef struct {
     read_memory_t memory;
-    api_response_t *first; /* all that are being produced */
-    uint64_t check_us;     /* when to look for slow ones */
-    const call_t *blocker; /* other calls wait for its memory */
+    LIST_HEAD(, api_response) list; /* all that are being produced */
+    uint64_t check_us;              /* when to look for slow ones */
+    const call_t *blocker;          /* other calls wait for its memory */
     uint64_t blocker_since_us;
     call_list_t paused_streams; /* wait for their clients */
     call_list_t ending_streams; /* the same, after their last message */

@@ -23,9 +23,9 @@ struct memory_share {
     bool is_admitted;
     size_t reserved_bytes; /* by its admission, once it has it */
     size_t held_bytes, unallocated_bytes;
-    size_t wanted_bytes;           /* of bulk memory */
-    memory_share_t *older, *newer; /* among the holders of bulk memory */
-    uint64_t ticket;               /* orders those of all gateways */
+    size_t wanted_bytes;            /* of bulk memory */
+    TAILQ_ENTRY(memory_share) link; /* among the holders of bulk memory */
+    uint64_t ticket;                /* orders those of all gateways */
 };
 
 static size_t left_of(size_t limit, size_t used)
@@ -41,12 +41,15 @@ void read_memory_init(read_memory_t *self, const api_cfg_t *cfg, api_clients_t *
                             .bulk_waiter_tally.total =
                                 cfg->siblings ? &cfg->siblings->bulk_waiters : NULL,
                             .sibling_index = cfg->sibling_index};
+    TAILQ_INIT(&self->waiting);
+    TAILQ_INIT(&self->holders);
     assert(self->part_bytes >= (size_t)2 * MINIMAL_DIVISOR);
 }
 
 void read_memory_deinit(read_memory_t *self)
 {
-    assert(self->unallocated_bytes == 0 && !self->first_waiting && !self->oldest);
+    assert(self->unallocated_bytes == 0 && TAILQ_EMPTY(&self->waiting) &&
+           TAILQ_EMPTY(&self->holders));
     id_map_deinit(&self->backlogged);
 }
 
@@ -74,20 +77,14 @@ static void list_client(read_memory_t *self, api_client_t *client)
 {
     assert(!client->is_waiting && client->waiting.count > 0);
     client->is_waiting = true;
-    client->prev_waiting = self->last_waiting;
-    client->next_waiting = NULL;
-    *(self->last_waiting ? &self->last_waiting->next_waiting : &self->first_waiting) = client;
-    self->last_waiting = client;
+    TAILQ_INSERT_TAIL(&self->waiting, client, waiting_link);
 }
 
 static void unlist_client(read_memory_t *self, api_client_t *client)
 {
     assert(client->is_waiting);
-    api_client_t *prev = client->prev_waiting;
-    api_client_t *next = client->next_waiting;
     client->is_waiting = false;
-    *(prev ? &prev->next_waiting : &self->first_waiting) = next;
-    *(next ? &next->prev_waiting : &self->last_waiting) = prev;
+    TAILQ_REMOVE(&self->waiting, client, waiting_link);
 }
 
 /* ---- buffers ---- */
@@ -96,7 +93,8 @@ static void count_buffers(read_memory_t *self, call_t *call, size_t used, size_t
 {
     assert(call->share->unallocated_bytes <= self->unallocated_bytes);
     size_t unallocated = left_of(reserved, used);
-    self->may_wake |= used + unallocated < call->shares[API_SHARE_BUFFERS] && self->first_waiting;
+    self->may_wake |=
+        used + unallocated < call->shares[API_SHARE_BUFFERS] && TAILQ_FIRST(&self->waiting);
     clients_hold(self->clients, call, API_SHARE_BUFFERS, used + unallocated);
     self->unallocated_bytes += unallocated - call->share->unallocated_bytes;
     call->share->unallocated_bytes = unallocated;
@@ -218,9 +216,9 @@ bool read_memory_is_plentiful(const read_memory_t *self, const call_t *call)
 /* A client that has had a call admitted goes to the end of the list, so connections take turns. */
 static void wake_clients(read_memory_t *self, call_list_t *woken)
 {
-    api_client_t *client = self->first_waiting;
+    api_client_t *client = TAILQ_FIRST(&self->waiting);
     while (client && woken->count < WAKE_CALLS) {
-        api_client_t *next = client->next_waiting;
+        api_client_t *next = TAILQ_NEXT(client, waiting_link);
         if (try_to_grant(self, client->waiting.first)) {
             call_list_add(woken, call_list_take(&client->waiting));
             unlist_client(self, client);
@@ -242,11 +240,11 @@ static call_t *find_oldest(const read_memory_t *self)
     const siblings_t *siblings = self->clients->siblings;
     for (size_t i = 0; siblings && i < LIMIT_GATEWAYS; i++) {
         uint64_t ticket = siblings->oldest_bulk_tickets[i];
-        if (ticket && ticket < self->oldest->ticket) {
+        if (ticket && ticket < TAILQ_FIRST(&self->holders)->ticket) {
             return NULL;
         }
     }
-    return self->oldest->call;
+    return TAILQ_FIRST(&self->holders)->call;
 }
 
 static void count_bulk(read_memory_t *self, call_t *call, size_t bytes)
@@ -255,20 +253,16 @@ static void count_bulk(read_memory_t *self, call_t *call, size_t bytes)
     memory_share_t *share = call->share;
     size_t before = call->shares[API_SHARE_BULK];
     if (bytes && !before) {
-        share->older = self->newest;
-        share->newer = NULL;
-        *(share->older ? &share->older->newer : &self->oldest) = share;
-        self->newest = share;
+        TAILQ_INSERT_TAIL(&self->holders, share, link);
         share->ticket = siblings ? ++siblings->last_bulk_ticket : 0;
     } else if (!bytes && before) {
-        *(share->older ? &share->older->newer : &self->oldest) = share->newer;
-        *(share->newer ? &share->newer->older : &self->newest) = share->older;
+        TAILQ_REMOVE(&self->holders, share, link);
     }
     self->may_wake |= bytes < before && (self->bulk_waiters.count || self->waiting_count);
     clients_hold(self->clients, call, API_SHARE_BULK, bytes);
     if (siblings && bytes != before) {
         siblings->oldest_bulk_tickets[self->sibling_index] =
-            self->oldest ? self->oldest->ticket : 0;
+            TAILQ_FIRST(&self->holders) ? TAILQ_FIRST(&self->holders)->ticket : 0;
     }
 }
 
@@ -303,9 +297,11 @@ call_t *read_memory_blocker(const read_memory_t *self, bool *blocks_others)
 {
     *blocks_others = tally_others(&self->bulk_waiter_tally) > 0;
     for (const call_t *call = self->bulk_waiters.first; call; call = call->next) {
-        *blocks_others |= call->client != self->oldest->call->client;
+        *blocks_others |= call->client != TAILQ_FIRST(&self->holders)->call->client;
     }
-    return self->oldest && (self->bulk_waiters.count || *blocks_others) ? find_oldest(self) : NULL;
+    return TAILQ_FIRST(&self->holders) && (self->bulk_waiters.count || *blocks_others)
+               ? find_oldest(self)
+               : NULL;
 }
 
 /* ---- both ---- */

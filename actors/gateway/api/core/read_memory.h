@@ -18,10 +18,10 @@ typedef struct {
     id_map_t backlogged;      /* a set of connections */
     size_t unallocated_bytes; /* of what admissions have reserved */
     tally_t reserved_tally;
-    size_t waiting_count;                       /* of calls that await admission */
-    api_client_t *first_waiting, *last_waiting; /* their clients */
+    size_t waiting_count;             /* of calls that await admission */
+    TAILQ_HEAD(, api_client) waiting; /* their clients */
 
-    memory_share_t *oldest, *newest; /* holders of bulk memory */
+    TAILQ_HEAD(, memory_share) holders; /* of bulk memory, oldest first */
     call_list_t bulk_waiters;
     tally_t bulk_waiter_tally;
     unsigned sibling_index;
