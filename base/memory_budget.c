@@ -27,6 +27,13 @@ size_t memory_room(const memory_budget_t *self)
     return room_below(self, HEAVY_EIGHTHS);
 }
 
+size_t memory_last_room(const memory_budget_t *self)
+{
+    size_t ceiling = memory_fraction(self, 16, SIZE_MAX / 16) * (HEAVY_EIGHTHS + LIGHT_EIGHTHS);
+    size_t used = memory_used(self);
+    return ceiling > used ? ceiling - used : 0;
+}
+
 /* A client stops growing when it holds half of what is free, which always leaves room for the next client (Choudhury
  * and Hahne, "Dynamic queue length thresholds for shared-memory packet switches"). */
 bool memory_admits(const memory_budget_t *self, size_t held, size_t wanted)
@@ -41,6 +48,11 @@ bool memory_admits(const memory_budget_t *self, size_t held, size_t wanted)
 bool memory_is_low(const memory_budget_t *self)
 {
     return room_below(self, CACHE_EIGHTHS) == 0;
+}
+
+bool memory_is_tight(const memory_budget_t *self)
+{
+    return memory_room(self) < memory_fraction(self, 8, INT32_MAX);
 }
 
 bool memory_is_exhausted(const memory_budget_t *self)

@@ -34,10 +34,16 @@ typedef struct {
 size_t memory_used(const memory_budget_t *self);
 /* Returns what all heavy clients together may still take. */
 size_t memory_room(const memory_budget_t *self);
+/* Like memory_room, plus the first half of the light clients' zone. It is for work that must continue
+ * although others have taken all the room. */
+size_t memory_last_room(const memory_budget_t *self);
 /* Returns true if a client that holds `held` bytes may take `wanted` more. */
 bool memory_admits(const memory_budget_t *self, size_t held, size_t wanted);
 /* Returns true while caches must shrink. */
 bool memory_is_low(const memory_budget_t *self);
+/* Returns true while little memory is left for heavy clients. Connections then use small buffers and keep no spare
+ * ones, because they fill them without asking. */
+bool memory_is_tight(const memory_budget_t *self);
 /* Returns true while even light clients are not admitted. */
 bool memory_is_exhausted(const memory_budget_t *self);
 /* Returns the limit divided by `divisor`, but at most `most`. It sizes the buffers of work that never asks. */

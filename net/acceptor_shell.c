@@ -3,26 +3,18 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
-#include <sys/epoll.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #include "base/xalloc.h"
 #include "messages/limits.h"
+#include "net/epoll_shell.h"
 
 enum { PAUSE_US = 100000 };
 
 acceptor_t acceptor(int epoll)
 {
     return (acceptor_t){.epoll = epoll, .resume_us = UINT64_MAX};
-}
-
-static void watch(const acceptor_t *self, int operation, listener_t *listener, uint32_t events)
-{
-    struct epoll_event event = {.events = events, .data.ptr = listener};
-    if (epoll_ctl(self->epoll, operation, listener->fd, &event) < 0) {
-        abort(); /* the kernel is out of memory, or this is a bug */
-    }
 }
 
 void acceptor_add(acceptor_t *self, int source, int fd, const void *context)
@@ -32,7 +24,7 @@ void acceptor_add(acceptor_t *self, int source, int fd, const void *context)
         (listener_t){.source = source, .fd = fd, .context = context, .next = self->listeners};
     self->listeners = listener;
     fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) | O_NONBLOCK);
-    watch(self, EPOLL_CTL_ADD, listener, EPOLLIN);
+    epoll_watch(self->epoll, EPOLL_CTL_ADD, listener->fd, EPOLLIN, listener);
 }
 
 void acceptor_remove(acceptor_t *self, const void *context)
@@ -41,7 +33,7 @@ void acceptor_remove(acceptor_t *self, const void *context)
         listener_t *listener = *link;
         if (listener->context == context) {
             *link = listener->next;
-            watch(self, EPOLL_CTL_DEL, listener, 0);
+            epoll_watch(self->epoll, EPOLL_CTL_DEL, listener->fd, 0, listener);
             close(listener->fd);
             free(listener);
         } else {
@@ -54,7 +46,7 @@ static void set_paused(acceptor_t *self, bool is_paused, uint64_t now_us)
 {
     self->resume_us = is_paused ? now_us + PAUSE_US : UINT64_MAX;
     for (listener_t *listener = self->listeners; listener; listener = listener->next) {
-        watch(self, EPOLL_CTL_MOD, listener, is_paused ? 0 : EPOLLIN);
+        epoll_watch(self->epoll, EPOLL_CTL_MOD, listener->fd, is_paused ? 0 : EPOLLIN, listener);
     }
 }
 

@@ -61,7 +61,7 @@ size_t gateway_budget_output(const client_t *client, const memory_budget_t *memo
     if (client->blocked_us) {
         return 1; /* one frame, so that the connection notices a socket that never takes it */
     }
-    if (conn_memory_is_tight(memory)) {
+    if (memory_is_tight(memory)) {
         return BUDGET_BYTES_MIN / 2;
     }
     return client->budget_bytes < LIMIT_OUTPUT_BYTES ? client->budget_bytes : LIMIT_OUTPUT_BYTES;

@@ -76,7 +76,7 @@ client_t *gateway_adopt(gateway_t *self, stream_t stream, const listener_config_
     self->clients =
         xgrow(self->clients, &self->client_capacity, self->client_count + 1, sizeof *self->clients);
     self->clients[self->client_count++] = client;
-    gateway_watch_fd(self, EPOLL_CTL_ADD, stream.fd, client->events, client);
+    epoll_watch(self->epoll, EPOLL_CTL_ADD, stream.fd, client->events, client);
     gateway_scan_by(self, client->sniff_due_us);
     return client;
 }
@@ -199,7 +199,7 @@ static void set_events(const gateway_t *self, client_t *client, uint32_t events)
 {
     if (events != client->events) {
         client->events = events;
-        gateway_watch_fd(self, EPOLL_CTL_MOD, client->stream.fd, events, client);
+        epoll_watch(self->epoll, EPOLL_CTL_MOD, client->stream.fd, events, client);
     }
 }
 
@@ -350,7 +350,7 @@ static void flush_client(gateway_t *self, client_t *client)
     }
     self->needs_sweep = true;
     gateway_size_socket(self, client);
-    if (conn_memory_is_tight(self->cfg.env.memory)) {
+    if (memory_is_tight(self->cfg.env.memory)) {
         (void)client->conn->ops->trim(client->conn);
     }
     register_interest(self, client, result == STREAM_BLOCKED);

@@ -93,7 +93,7 @@ bool gateway_handover_back(gateway_t *self, client_t *client, slice_t text)
 
 void gateway_handover_finish(gateway_t *self, client_t *client)
 {
-    gateway_watch_fd(self, EPOLL_CTL_DEL, client->stream.fd, 0, NULL);
+    epoll_watch(self->epoll, EPOLL_CTL_DEL, client->stream.fd, 0, NULL);
     moving_client_t *handover = xmalloc(sizeof *handover);
     *handover = (moving_client_t){.stream = client->stream,
                                   .text = client->early_text,

@@ -39,8 +39,8 @@ void gateway_add_listener(gateway_t *self, listener_kind_t kind, listener_tls_mo
     assert(tls_mode == LISTENER_TLS_OFF || self->cfg.tls.files);
     if (tls_mode != LISTENER_TLS_OFF && !self->handshaker) {
         self->handshaker = tls_handshaker_new();
-        gateway_watch_fd(self, EPOLL_CTL_ADD, tls_handshaker_fd(self->handshaker), EPOLLIN,
-                         &self->handshaker_source);
+        epoll_watch(self->epoll, EPOLL_CTL_ADD, tls_handshaker_fd(self->handshaker), EPOLLIN,
+                    &self->handshaker_source);
     }
     acceptor_add(&self->acceptor, SOURCE_LISTENER, fd, &self->listener_configs[kind][tls_mode]);
 }

@@ -33,7 +33,7 @@ bool gateway_is_full(const gateway_t *self)
 {
     const memory_budget_t *memory = self->cfg.env.memory;
     size_t divisor = memory_is_exhausted(memory) ? 16 : 4;
-    return conn_memory_is_tight(memory) &&
+    return memory_is_tight(memory) &&
            self->client_count > one_per(self, divisor * MEMORY_LIGHT_BYTES);
 }
 

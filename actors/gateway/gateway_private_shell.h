@@ -11,7 +11,6 @@
  *     gateway_log_shell.c        logs why a connection was closed */
 #pragma once
 
-#include <sys/epoll.h>
 #include <sys/queue.h>
 
 #include "actors/gateway/gateway_shell.h"
@@ -19,6 +18,7 @@
 #include "messages/limits.h"
 #include "messages/log_limiter.h"
 #include "net/acceptor_shell.h"
+#include "net/epoll_shell.h"
 #include "net/tls/tls_stream_shell.h"
 
 enum { PREFACE_BYTES = 24 };
@@ -113,8 +113,6 @@ struct gateway {
     uint8_t *text; /* LIMIT_READ_BYTES for decrypted input; NULL without TLS */
 };
 
-/* Calls epoll_ctl(). `source` must begin with a gateway_source_t. */
-void gateway_watch_fd(const gateway_t *self, int operation, int fd, uint32_t events, void *source);
 /* Ensures that the connections' deadlines are checked no later than `deadline_us`. */
 void gateway_scan_by(gateway_t *self, uint64_t deadline_us);
 

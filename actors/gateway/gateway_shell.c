@@ -8,14 +8,6 @@
 #include "base/clock_shell.h"
 #include "base/xalloc.h"
 
-void gateway_watch_fd(const gateway_t *self, int operation, int fd, uint32_t events, void *source)
-{
-    struct epoll_event event = {.events = events, .data.ptr = source};
-    if (epoll_ctl(self->epoll, operation, fd, &event) < 0) {
-        abort(); /* only without kernel memory, or by our own mistake */
-    }
-}
-
 void gateway_scan_by(gateway_t *self, uint64_t deadline_us)
 {
     if (deadline_us < self->next_scan_us) {
@@ -49,10 +41,7 @@ gateway_t *gateway_new(const gateway_cfg_t *cfg)
     self->next_scan_us = DEADLINE_NONE;
     TAILQ_INIT(&self->bulk[BULK_READ]);
     TAILQ_INIT(&self->bulk[BULK_WRITE]);
-    self->epoll = epoll_create1(EPOLL_CLOEXEC);
-    if (self->epoll < 0) {
-        abort(); /* no descriptors at start: as good as no memory */
-    }
+    self->epoll = epoll_open();
     self->acceptor = acceptor(self->epoll);
     gateway_init_listeners(self);
     return self;
@@ -62,7 +51,7 @@ void gateway_add_dns(gateway_t *self, dns_sockets_t **dns_p)
 {
     self->dns = *dns_p;
     *dns_p = NULL;
-    gateway_watch_fd(self, EPOLL_CTL_ADD, dns_sockets_fd(self->dns), EPOLLIN, &self->dns_source);
+    epoll_watch(self->epoll, EPOLL_CTL_ADD, dns_sockets_fd(self->dns), EPOLLIN, &self->dns_source);
 }
 
 /* ---- time ---- */
@@ -201,7 +190,7 @@ void gateway_loop(runtime_t *runtime, void *gateway)
     int fds[RUNTIME_FDS];
     runtime_fds(runtime, fds);
     for (int i = 0; i < RUNTIME_FDS; i++) {
-        gateway_watch_fd(self, EPOLL_CTL_ADD, fds[i], EPOLLIN, &self->runtime_source);
+        epoll_watch(self->epoll, EPOLL_CTL_ADD, fds[i], EPOLLIN, &self->runtime_source);
     }
     bool more = true; /* do not sleep */
     while (!runtime_ended(runtime)) {

@@ -409,11 +409,6 @@ bool runtime_stopping(const runtime_t *self)
     return self->stopping;
 }
 
-void *runtime_core(const runtime_t *self)
-{
-    return self->cfg.core;
-}
-
 /* Sleeps until something is there or the deadline has come, and notes where something is. */
 static void sleep_until_wanted(runtime_t *self)
 {
@@ -529,11 +524,6 @@ runtime_stats_t runtime_stats(const runtime_t *self)
 const trace_t *runtime_trace(const runtime_t *self)
 {
     return &self->trace;
-}
-
-actor_id_t runtime_id(const runtime_t *self)
-{
-    return self->cfg.id;
 }
 
 outbox_load_t runtime_load(const runtime_t *self, actor_id_t to)

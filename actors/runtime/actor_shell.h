@@ -83,7 +83,6 @@ bool runtime_pending(const runtime_t *self);
 /* Looks at the control pipe if there may be something. True = leave the loop. */
 bool runtime_ended(runtime_t *self);
 bool runtime_stopping(const runtime_t *self); /* MSG_STOP has been delivered */
-void *runtime_core(const runtime_t *self);
 
 /* ---- diagnostics: read from any thread ---- */
 typedef struct {
@@ -91,6 +90,5 @@ typedef struct {
 } runtime_stats_t;
 runtime_stats_t runtime_stats(const runtime_t *self);
 const trace_t *runtime_trace(const runtime_t *self); /* without CREDIT */
-actor_id_t runtime_id(const runtime_t *self);
 /* What is in flight from this actor to another, as of its last turn. */
 outbox_load_t runtime_load(const runtime_t *self, actor_id_t to);

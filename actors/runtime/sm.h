@@ -28,8 +28,3 @@ static inline void sm_move(sm_t *self, unsigned to)
     assert(self->table[self->state].next & SM_TO(to));
     self->state = to;
 }
-
-static inline const char *sm_name(const sm_t *self)
-{
-    return self->table[self->state].name;
-}

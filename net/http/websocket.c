@@ -3,6 +3,7 @@
 #include <sha1.h>
 
 #include "base/base64.h"
+#include "base/big_endian.h"
 #include "base/utf8.h"
 
 enum {
@@ -35,15 +36,6 @@ typedef struct {
     uint64_t payload_bytes;
 } frame_header_t;
 
-static uint64_t number(slice_t bytes)
-{
-    uint64_t value = 0;
-    for (size_t i = 0; i < bytes.len; i++) {
-        value = value << 8 | bytes.data[i];
-    }
-    return value;
-}
-
 /* Returns false if the frame header is incomplete. */
 static bool read_header(slice_t in, frame_header_t *header)
 {
@@ -57,7 +49,7 @@ static bool read_header(slice_t in, frame_header_t *header)
     if (in.len < header->len) {
         return false;
     }
-    header->payload_bytes = more ? number(slice(in.data + 2, more)) : length;
+    header->payload_bytes = more ? read_be(in.data + 2, more) : length;
     return true;
 }
 
@@ -188,7 +180,7 @@ uint16_t websocket_close_reply(slice_t payload)
     if (payload.len < 2) {
         return payload.len == 0 ? WEBSOCKET_NORMAL : WEBSOCKET_PROTOCOL_ERROR;
     }
-    uint16_t status = (uint16_t)number(slice(payload.data, 2));
+    uint16_t status = (uint16_t)read_be(payload.data, 2);
     /* Codes 1004 to 1006 must not be sent. Codes from 3000 on belong to libraries and applications. */
     bool is_valid = (status >= 1000 && status <= 1003) || (status >= 1007 && status <= 1013) ||
                     (status >= 3000 && status <= 4999);

@@ -6,7 +6,6 @@
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdlib.h>
-#include <sys/epoll.h>
 #include <sys/eventfd.h>
 #include <sys/queue.h>
 #include <sys/resource.h>
@@ -18,6 +17,7 @@
 #include "base/thread_shell.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
+#include "net/epoll_shell.h"
 #include "net/tls/wake_queue_shell.h"
 
 /* On a contended CPU the worker gets about a third of the time. With much less, clients time out. */
@@ -91,11 +91,8 @@ static void remove_from_list(tls_handshaker_t *self, handshake_t *handshake)
 
 static void watch(int operation, handshake_t *handshake, uint32_t events)
 {
-    struct epoll_event event = {.events = events, .data.ptr = handshake};
     handshake->events = events;
-    if (epoll_ctl(handshake->epoll, operation, handshake->stream.fd, &event) < 0) {
-        abort(); /* the kernel is out of memory, or this is a bug */
-    }
+    epoll_watch(handshake->epoll, operation, handshake->stream.fd, events, handshake);
 }
 
 /* ---- results ---- */
@@ -437,16 +434,13 @@ static tls_handshaker_t *new_handshaker(bool is_urgent)
     self->is_urgent = is_urgent;
     TAILQ_INIT(&self->running);
     TAILQ_INIT(&self->refused);
-    struct epoll_event readable = {.events = EPOLLIN};
     self->arrivals = wake_queue();
     self->results = wake_queue();
-    self->epoll = epoll_create1(EPOLL_CLOEXEC);
-    self->priority_epoll = epoll_create1(EPOLL_CLOEXEC);
+    self->epoll = epoll_open();
+    self->priority_epoll = epoll_open();
     self->now_us = clock_monotonic_us();
-    if (epoll_ctl(self->epoll, EPOLL_CTL_ADD, self->priority_epoll, &readable) < 0 ||
-        epoll_ctl(self->priority_epoll, EPOLL_CTL_ADD, self->arrivals.fd, &readable) < 0) {
-        abort(); /* as fatal as out of memory */
-    }
+    epoll_watch(self->epoll, EPOLL_CTL_ADD, self->priority_epoll, EPOLLIN, NULL);
+    epoll_watch(self->priority_epoll, EPOLL_CTL_ADD, self->arrivals.fd, EPOLLIN, NULL);
     self->thread = thread_start("handshakes", run, self);
     return self;
 }

@@ -1,6 +1,5 @@
 /* The relay's thread: it dials targets, admits incoming connections, and copies bytes between them and libzmq. */
 #include <stdlib.h>
-#include <sys/epoll.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
 
@@ -9,24 +8,17 @@
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "net/dial_shell.h"
+#include "net/epoll_shell.h"
 #include "net/tls/tls_relay_jobs_shell.h"
 #include "net/tls/tls_relay_private.h"
 
 /* ---- epoll ---- */
 
-static void watch(const tls_relay_t *self, int operation, int fd, uint32_t events, void *source)
-{
-    struct epoll_event event = {.events = events, .data.ptr = source};
-    if (epoll_ctl(self->epoll, operation, fd, &event) < 0) {
-        abort(); /* the kernel is out of memory, or this is a bug */
-    }
-}
-
 static void set_events(const tls_relay_t *self, int fd, relay_side_t *side, uint32_t events)
 {
     if (fd >= 0 && side->events != events) {
         side->events = events;
-        watch(self, EPOLL_CTL_MOD, fd, events, side);
+        epoll_watch(self->epoll, EPOLL_CTL_MOD, fd, events, side);
     }
 }
 
@@ -130,7 +122,7 @@ static bool connect_to_libzmq(tls_relay_t *self, relay_link_t *link, const priva
         return false;
     }
     link->inner.events = EPOLLIN;
-    watch(self, EPOLL_CTL_ADD, link->pair.inner, EPOLLIN, &link->inner);
+    epoll_watch(self->epoll, EPOLL_CTL_ADD, link->pair.inner, EPOLLIN, &link->inner);
     return tls_pair_inner(&link->pair, EPOLLOUT, &self->scratch);
 }
 
@@ -164,7 +156,7 @@ static relay_link_t *add_link(tls_relay_t *self, stream_t *stream, buf_t *text,
     *stream = (stream_t){.fd = -1};
     *text = (buf_t){0};
     self->links = link;
-    watch(self, EPOLL_CTL_ADD, link->pair.outer.fd, EPOLLIN, &link->outer);
+    epoll_watch(self->epoll, EPOLL_CTL_ADD, link->pair.outer.fd, EPOLLIN, &link->outer);
     return link;
 }
 
@@ -491,7 +483,7 @@ static uint64_t run_timers(tls_relay_t *self)
 static void begin_watch(const tls_relay_t *self, int fd, int *source, relay_source_t kind)
 {
     *source = kind;
-    watch(self, EPOLL_CTL_ADD, fd, EPOLLIN, source);
+    epoll_watch(self->epoll, EPOLL_CTL_ADD, fd, EPOLLIN, source);
 }
 
 void *tls_relay_loop(void *context)

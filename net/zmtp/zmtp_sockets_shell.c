@@ -6,7 +6,6 @@
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdlib.h>
-#include <sys/epoll.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -14,6 +13,7 @@
 #include "base/deadline.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
+#include "net/epoll_shell.h"
 #include "net/tls/tls_stream_shell.h"
 
 /* The first member of every object that is registered with epoll. It identifies the object's type. */
@@ -60,20 +60,9 @@ struct zmtp_sockets {
 zmtp_sockets_t *zmtp_sockets_new(void)
 {
     zmtp_sockets_t *self = xcalloc(1, sizeof *self);
-    self->epoll = epoll_create1(EPOLL_CLOEXEC);
-    if (self->epoll < 0) {
-        abort(); /* running out of descriptors at startup is treated like running out of memory */
-    }
+    self->epoll = epoll_open();
     self->acceptor = acceptor(self->epoll);
     return self;
-}
-
-static void watch(const zmtp_sockets_t *self, int operation, int fd, uint32_t events, void *source)
-{
-    struct epoll_event event = {.events = events, .data.ptr = source};
-    if (epoll_ctl(self->epoll, operation, fd, &event) < 0) {
-        abort(); /* only a lack of kernel memory or a bug can cause this */
-    }
 }
 
 void zmtp_sockets_set_timeout(int fd, int timeout_s)
@@ -112,7 +101,7 @@ void zmtp_sockets_watch(zmtp_sockets_t *self, int fd, bool *is_ready)
     *other = (watched_fd_t){
         .source = SOURCE_OTHER, .fd = fd, .is_ready = is_ready, .next = self->others};
     self->others = other;
-    watch(self, EPOLL_CTL_ADD, fd, EPOLLIN, other);
+    epoll_watch(self->epoll, EPOLL_CTL_ADD, fd, EPOLLIN, other);
 }
 
 void zmtp_sockets_forget(zmtp_sockets_t *self, int fd)
@@ -124,7 +113,7 @@ void zmtp_sockets_forget(zmtp_sockets_t *self, int fd)
     if (*place) {
         watched_fd_t *other = *place;
         *place = other->next;
-        watch(self, EPOLL_CTL_DEL, fd, 0, NULL);
+        epoll_watch(self->epoll, EPOLL_CTL_DEL, fd, 0, NULL);
         free(other);
     }
 }
@@ -208,7 +197,7 @@ static void update_events(const zmtp_sockets_t *self, zmtp_connection_t *connect
 {
     uint32_t events = connection->client->is_paused || read_limit(connection) == 0 ? 0 : EPOLLIN;
     events |= connection->awaits_writable ? EPOLLOUT : 0;
-    watch(self, EPOLL_CTL_MOD, connection->stream.fd, events, connection);
+    epoll_watch(self->epoll, EPOLL_CTL_MOD, connection->stream.fd, events, connection);
 }
 
 void zmtp_sockets_pause(const zmtp_sockets_t *self, zmtp_client_t *client, bool is_paused)

@@ -61,12 +61,7 @@ bytes_t *local_watch_progress_request(void)
 
 static int64_t header_revision(slice_t header)
 {
-    wire_field_t field;
-    int64_t revision = 0;
-    while (wire_next(&header, &field) == 0) {
-        revision = field.number == PB_RESPONSE_HEADER_REVISION ? (int64_t)field.value : revision;
-    }
-    return revision;
+    return (int64_t)wire_get_u64(header, PB_RESPONSE_HEADER_REVISION);
 }
 
 int64_t local_revision_read(slice_t response)

@@ -49,3 +49,13 @@ void method_release_request(method_t method, bytes_t **message_p)
     }
     bytes_unref(message_p);
 }
+
+bool method_is_service(slice_t service)
+{
+    for (int m = 0; m < METHOD_COUNT; m++) {
+        if (slice_equal(service, slice_str(method_info((method_t)m)->service))) {
+            return true;
+        }
+    }
+    return false;
+}

@@ -213,6 +213,8 @@ typedef struct {
 /* METHOD_UNKNOWN when the path (len bytes, not terminated) is none of ours. */
 method_t method_find(const char *path, unsigned long len);
 const method_info_t *method_info(method_t method);
+/* Returns true if any method belongs to this service, such as "etcdserverpb.KV". */
+bool method_is_service(slice_t service);
 bool method_takes_one_message(method_t method);
 /* Releases a request message of this method, like bytes_unref. If the method carries a password, it first wipes the
  * whole message, also for other holders of a reference: a password may be anywhere in a malformed request. */

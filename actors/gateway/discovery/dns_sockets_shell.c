@@ -3,7 +3,6 @@
 #include <errno.h>
 #include <netinet/in.h>
 #include <stdlib.h>
-#include <sys/epoll.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -14,6 +13,7 @@
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "net/acceptor_shell.h"
+#include "net/epoll_shell.h"
 
 enum { LENGTH_BYTES = 2, EVENTS = 64, ROUNDS = 16 /* per connection and turn */ };
 
@@ -57,24 +57,13 @@ static bool has_time(const dns_sockets_t *self)
     return clock_monotonic_us() < self->turn_end_us;
 }
 
-static void watch(const dns_sockets_t *self, int operation, int fd, uint32_t events, void *source)
-{
-    struct epoll_event event = {.events = events, .data.ptr = source};
-    if (epoll_ctl(self->epoll, operation, fd, &event) < 0) {
-        abort(); /* only a lack of kernel memory or a bug can cause this */
-    }
-}
-
 dns_sockets_t *dns_sockets_new(dns_t **dns_p, uint64_t seed)
 {
     dns_sockets_t *self = xcalloc(1, sizeof *self);
     self->dns = *dns_p;
     *dns_p = NULL;
     self->budget.seed = seed;
-    self->epoll = epoll_create1(EPOLL_CLOEXEC);
-    if (self->epoll < 0) {
-        abort(); /* running out of descriptors at startup is treated like running out of memory */
-    }
+    self->epoll = epoll_open();
     self->acceptor = acceptor(self->epoll);
     return self;
 }
@@ -160,7 +149,7 @@ char *dns_sockets_listen(dns_sockets_t *self, int fd)
     dns_udp_socket_t *udp = xcalloc(1, sizeof *udp);
     *udp = (dns_udp_socket_t){.source = SOURCE_UDP, .fd = udp_fd, .next = self->udps};
     self->udps = udp;
-    watch(self, EPOLL_CTL_ADD, udp_fd, EPOLLIN, udp);
+    epoll_watch(self->epoll, EPOLL_CTL_ADD, udp_fd, EPOLLIN, udp);
     return NULL;
 }
 
@@ -267,7 +256,7 @@ static void accept_connections(dns_sockets_t *self, const listener_t *listener)
         connection->index = self->count;
         connection->due_us = self->now_us + LIMIT_DNS_IDLE_US;
         self->connections[self->count++] = connection;
-        watch(self, EPOLL_CTL_ADD, fd, EPOLLIN, connection);
+        epoll_watch(self->epoll, EPOLL_CTL_ADD, fd, EPOLLIN, connection);
     }
 }
 
@@ -326,7 +315,7 @@ static bool serve_connection(dns_sockets_t *self, dns_connection_t *connection)
     for (int i = 0; i < ROUNDS; i++) {
         int rc = flush(connection);
         if (rc != 0) {
-            watch(self, EPOLL_CTL_MOD, connection->fd, EPOLLOUT, connection);
+            epoll_watch(self->epoll, EPOLL_CTL_MOD, connection->fd, EPOLLOUT, connection);
             return rc > 0;
         }
         if (answer_next(self, connection)) {
@@ -341,13 +330,13 @@ static bool serve_connection(dns_sockets_t *self, dns_connection_t *connection)
         ssize_t len = read(connection->fd, connection->in + connection->in_len,
                            sizeof connection->in - connection->in_len);
         if (len <= 0) {
-            watch(self, EPOLL_CTL_MOD, connection->fd, EPOLLIN, connection);
+            epoll_watch(self->epoll, EPOLL_CTL_MOD, connection->fd, EPOLLIN, connection);
             return len < 0 && errno == EAGAIN;
         }
         connection->in_len += (size_t)len;
     }
     /* Queries may remain in our buffer, which EPOLLIN would not signal. EPOLLOUT resumes the work in the next turn. */
-    watch(self, EPOLL_CTL_MOD, connection->fd, EPOLLOUT, connection);
+    epoll_watch(self->epoll, EPOLL_CTL_MOD, connection->fd, EPOLLOUT, connection);
     return true;
 }
 

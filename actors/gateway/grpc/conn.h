@@ -126,13 +126,6 @@ pool_t *calls_pool(calls_t *self);
 
 intake_t *calls_intake(const calls_t *self);
 
-/* Returns true while little memory is left for heavy clients. Connections then use small buffers and keep no spare
- * ones, because they fill them without asking. */
-static inline bool conn_memory_is_tight(const memory_budget_t *memory)
-{
-    return memory_room(memory) < memory_fraction(memory, 8, INT32_MAX);
-}
-
 /* Frees the queue's buffer if it is empty. Returns the memory that it still holds. */
 static inline size_t conn_trim_queue(byte_queue_t *queue)
 {

@@ -199,7 +199,7 @@ static bool h2_want_input(const conn_t *self)
     return !conn->failed && !conn->is_paused &&
            !intake_must_pause(calls_intake(conn->env->calls), self) &&
            (byte_queue_len(&conn->out) == 0 || conn->input_bytes < LIMIT_OUTPUT_BYTES ||
-            !(conn->is_backlogged || conn_memory_is_tight(conn->env->memory)));
+            !(conn->is_backlogged || memory_is_tight(conn->env->memory)));
 }
 
 static size_t h2_trim(conn_t *self)

@@ -249,7 +249,7 @@ static void run_exchange(h2_conn_t *conn, h2_stream_t *stream)
     if (stream->answered) {
         return;
     }
-    x->is_memory_tight = conn_memory_is_tight(conn->env->memory);
+    x->is_memory_tight = memory_is_tight(conn->env->memory);
     if (exchange_run(x, conn->now_us)) {
         calls_touch(conn->env->calls);
     }

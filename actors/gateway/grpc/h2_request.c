@@ -173,16 +173,6 @@ static bool refuse_bad_headers(h2_conn_t *conn, h2_stream_t *stream)
     return false;
 }
 
-static bool service_known(slice_t service)
-{
-    for (int m = 0; m < METHOD_COUNT; m++) {
-        if (slice_equal(service, slice_str(method_info((method_t)m)->service))) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static void fail_unknown_method(h2_conn_t *conn, h2_stream_t *stream, slice_t path)
 {
     const uint8_t *cut = path.len > 1 ? memrchr(path.data + 1, '/', path.len - 1) : NULL;
@@ -195,7 +185,7 @@ static void fail_unknown_method(h2_conn_t *conn, h2_stream_t *stream, slice_t pa
     slice_t service = slice(path.data + 1, (size_t)(cut - path.data) - 1);
     slice_t method = slice(cut + 1, path.len - service.len - 2);
     buf_t *text = NULL;
-    if (service_known(service)) {
+    if (method_is_service(service)) {
         text = text_begin(conn, "unknown method ");
         buf_append(text, method.data, method.len);
         text_add(text, " for service ");

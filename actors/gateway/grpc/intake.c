@@ -337,8 +337,8 @@ bool intake_must_pause(const intake_t *self, const conn_t *conn)
 /* What is read with the start of a large request stays in memory while that request waits. */
 size_t intake_read_bytes(const intake_t *self, const conn_t *conn)
 {
-    bool may_wait = TAILQ_FIRST(&self->queue) || self->resumable.count > 0 ||
-                    conn_memory_is_tight(self->memory);
+    bool may_wait =
+        TAILQ_FIRST(&self->queue) || self->resumable.count > 0 || memory_is_tight(self->memory);
     bool has_grant = conn && conn->intake.granted_bytes > 0;
     return may_wait && !has_grant ? INTAKE_SMALL_BYTES : LIMIT_READ_BYTES;
 }

@@ -133,7 +133,7 @@ static void end_exchange(http1_conn_t *self)
 
 static void go_on(http1_conn_t *self)
 {
-    self->exchange.is_memory_tight = conn_memory_is_tight(self->env->memory);
+    self->exchange.is_memory_tight = memory_is_tight(self->env->memory);
     self->has_called = exchange_run(&self->exchange, self->now_us) || self->has_called;
 }
 

@@ -283,7 +283,7 @@ static bool is_piece_full(const event_stream_t *self)
 {
     size_t bytes = self->text.changes.len;
     return bytes > PIECE_BYTES ||
-           (bytes > MEMORY_LIGHT_BYTES / TEXT_FACTOR && conn_memory_is_tight(self->env->memory));
+           (bytes > MEMORY_LIGHT_BYTES / TEXT_FACTOR && memory_is_tight(self->env->memory));
 }
 
 static void on_position(event_stream_t *self)

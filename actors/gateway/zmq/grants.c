@@ -87,8 +87,8 @@ static bool may_read(const grants_t *self, const shared_t *rights, slice_t user,
 bool grants_match(const grants_t *self, const shared_t *rights)
 {
     for (grants_set_t set = ALLOWED; set <= DENIED; set++) {
-        for (size_t i = 0; i < self->sets[set].count; i++) {
-            slice_t entry = bytes_slice(self->sets[set].items[i]->text);
+        for (size_t i = 0; i < self->sets[set].set.count; i++) {
+            slice_t entry = bytes_slice(self->sets[set].set.items[i]->text);
             slice_t user =
                 slice(entry.data + USER_LENGTH_BYTES, read_be(entry.data, USER_LENGTH_BYTES));
             slice_t text = slice_skip(entry, USER_LENGTH_BYTES + user.len);
@@ -102,7 +102,7 @@ bool grants_match(const grants_t *self, const shared_t *rights)
 
 bool grants_are_empty(const grants_t *self)
 {
-    return self->sets[ALLOWED].count == 0 && self->sets[DENIED].count == 0;
+    return self->sets[ALLOWED].set.count == 0 && self->sets[DENIED].set.count == 0;
 }
 
 /* ---- what a connection holds ---- */

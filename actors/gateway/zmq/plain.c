@@ -82,7 +82,7 @@ void plain_write_key(buf_t *out, slice_t key)
 
 static slice_t topic_of(plain_t *self, const registration_t *item)
 {
-    slice_t text = bytes_slice(item->subscription);
+    slice_t text = bytes_slice(item->node.text);
     buf_clear(&self->topic);
     buf_append(&self->topic, text.data, text.len);
     buf_byte(&self->topic, STAR);
@@ -135,7 +135,7 @@ void plain_closed(plain_t *self, const registration_t *item, const publisher_sin
 
 void plain_add(plain_t *self, registration_t *longest, plain_change_t change)
 {
-    for (registration_t *item = longest; item; item = item->parent) {
+    for (registration_t *item = longest; item; item = item->node.parent) {
         size_t at = self->count++;
         self->nodes = xgrow(self->nodes, &self->capacity, self->count, sizeof *self->nodes);
         self->nodes[at] = (plain_node_t){.item = item, .change = change};
@@ -198,7 +198,7 @@ static bool reaches_others(const registrations_t *all, slice_t subscription)
     const uint8_t *star =
         subscription.len ? memchr(subscription.data, STAR, subscription.len) : NULL;
     return star &&
-           registrations_find(all, slice(subscription.data, (size_t)(star - subscription.data)));
+           prefix_set_find(&all->set, slice(subscription.data, (size_t)(star - subscription.data)));
 }
 
 void plain_publish_notices(plain_t *self, const registrations_t *others,

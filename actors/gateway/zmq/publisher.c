@@ -51,7 +51,7 @@ bool publisher_has_complaints(const publisher_t *self)
 
 bool publisher_is_wanted(const publisher_t *self)
 {
-    return self->registrations.count != 0;
+    return self->registrations.set.count != 0;
 }
 
 void publisher_leader(publisher_t *self, bool is_known)
@@ -87,7 +87,7 @@ static slice_t registered(slice_t subscription)
 
 bool publisher_register(publisher_t *self, slice_t subscription, uint64_t now_us)
 {
-    registration_t *item = registrations_find(&self->registrations, registered(subscription));
+    registration_t *item = prefix_set_find(&self->registrations.set, registered(subscription));
     if (item) {
         registrations_stay(&self->registrations, item);
         return true;
@@ -111,7 +111,7 @@ bool publisher_register(publisher_t *self, slice_t subscription, uint64_t now_us
 
 void publisher_unregister(publisher_t *self, slice_t subscription, uint64_t now_us)
 {
-    registration_t *item = registrations_find(&self->registrations, registered(subscription));
+    registration_t *item = prefix_set_find(&self->registrations.set, registered(subscription));
     if (item) {
         registrations_linger(&self->registrations, item, now_us + self->cfg.linger_us);
     }
@@ -130,7 +130,7 @@ static void request_identity(publisher_t *self, slice_t topic)
     bool is_optional = false;
     slice_t subscription = native_mark_subscription_read(topic, &is_optional);
     registration_t *item =
-        subscription.len ? registrations_find(&self->registrations, subscription) : NULL;
+        subscription.len ? prefix_set_find(&self->registrations.set, subscription) : NULL;
     if (item && is_optional) {
         item->is_identity_due = true;
     }
@@ -167,8 +167,8 @@ void publisher_set_mode(publisher_t *self, publish_mode_t mode)
     if (mode == PUBLISH_PER_USER || self->mode == PUBLISH_PER_USER) {
         plain_drop_notices(&self->plain);
         self->wanted_count = 0;
-        while (all->count) {
-            registrations_remove(all, all->items[all->count - 1]);
+        while (all->set.count) {
+            registrations_remove(all, (registration_t *)all->set.items[all->set.count - 1]);
         }
         count_registrations(self);
     }
@@ -178,16 +178,17 @@ void publisher_set_mode(publisher_t *self, publish_mode_t mode)
 void publisher_reset(publisher_t *self, uint64_t now_us)
 {
     registrations_t *all = &self->registrations;
-    for (size_t i = 0; i < all->count; i++) {
-        if (!all->items[i]->is_lingering) {
-            registrations_linger(all, all->items[i], now_us + self->cfg.linger_us);
+    for (size_t i = 0; i < all->set.count; i++) {
+        registration_t *item = (registration_t *)all->set.items[i];
+        if (!item->is_lingering) {
+            registrations_linger(all, item, now_us + self->cfg.linger_us);
         }
     }
 }
 
 bool publisher_refuses(const publisher_t *self, slice_t subscription)
 {
-    return !registrations_find(&self->registrations, subscription) &&
+    return !prefix_set_find(&self->registrations.set, subscription) &&
            !registrations_has_room(&self->registrations, subscription);
 }
 
@@ -195,7 +196,7 @@ bool publisher_refuses(const publisher_t *self, slice_t subscription)
 
 bool publisher_wants_call(const publisher_t *self, uint64_t now_us)
 {
-    return self->mode != PUBLISH_CLOSED && !self->call_is_open && self->registrations.count &&
+    return self->mode != PUBLISH_CLOSED && !self->call_is_open && self->registrations.set.count &&
            now_us >= self->retry_us;
 }
 
@@ -230,7 +231,7 @@ bytes_t *publisher_next_request(publisher_t *self, uint64_t now_us)
     if (!self->call_is_open) {
         return NULL;
     }
-    bool is_needed = self->registrations.count > 0;
+    bool is_needed = self->registrations.set.count > 0;
     if (self->watcher == WATCHER_NONE) {
         return is_needed && now_us >= self->retry_us ? create_watcher(self) : NULL;
     }
@@ -267,16 +268,16 @@ static void publish(publisher_t *self, const wanted_t *wanted, registration_t *l
                             .time_ms = self->time_ms,
                             .removal = wanted->removal,
                             .is_omitted = body.len > LIMIT_NATIVE_INLINE_BYTES};
-    for (registration_t *item = longest; item; item = item->parent) {
+    for (registration_t *item = longest; item; item = item->node.parent) {
         event.links[event.link_count++] =
-            (native_link_t){.subscription_len = (uint16_t)bytes_len(item->subscription),
+            (native_link_t){.subscription_len = (uint16_t)bytes_len(item->node.text),
                             .is_last = item->last_sub == wanted->sub,
                             .previous = item->last};
         item->last = event.position;
         if (self->mode == PUBLISH_PER_USER) {
             buf_clear(&self->topic);
-            native_own_topic(&self->topic, bytes_slice(item->subscription));
-        } else if (item->parent) {
+            native_own_topic(&self->topic, bytes_slice(item->node.text));
+        } else if (item->node.parent) {
             continue;
         }
         buf_clear(&self->header);
@@ -304,7 +305,7 @@ static void publish_wanted(publisher_t *self, const wanted_t *wanted)
 /* More than a subscriber's queue would take: it is told at once that it has missed something. */
 static void skip(publisher_t *self, uint32_t sub, registration_t *longest, uint64_t now_us)
 {
-    for (registration_t *item = longest; item; item = item->parent) {
+    for (registration_t *item = longest; item; item = item->node.parent) {
         if (item->last.revision != self->revision) {
             registrations_mark_next(&self->registrations, item, now_us);
         }
@@ -351,8 +352,8 @@ static void end_revision(publisher_t *self, size_t *work, uint64_t now_us)
 static registration_t *match(publisher_t *self, uint8_t space, uint32_t sub)
 {
     self->topic.data[0] = space;
-    registration_t *longest = registrations_match(&self->registrations, buf_slice(&self->topic));
-    for (registration_t *item = longest; item; item = item->parent) {
+    registration_t *longest = prefix_set_match(&self->registrations.set, buf_slice(&self->topic));
+    for (registration_t *item = longest; item; item = item->node.parent) {
         item->last_sub = sub;
     }
     return longest;
@@ -381,7 +382,7 @@ static bool take_event(publisher_t *self, slice_t event, size_t *work, uint64_t 
     buf_clear(&self->topic);
     native_topic(&self->topic, NATIVE_EVENTS, kv.key);
     const registrations_t *all = &self->registrations;
-    if (all->count > all->previous_count + all->plain_count) {
+    if (all->set.count > all->previous_count + all->plain_count) {
         wanted.events = match(self, NATIVE_EVENTS, wanted.sub);
     }
     if (all->previous_count) {
@@ -390,7 +391,7 @@ static bool take_event(publisher_t *self, slice_t event, size_t *work, uint64_t 
     if (all->plain_count) {
         buf_clear(&self->topic);
         plain_write_key(&self->topic, kv.key);
-        wanted.plain = registrations_match(all, buf_slice(&self->topic));
+        wanted.plain = prefix_set_match(&all->set, buf_slice(&self->topic));
     }
     if (wanted.events || wanted.previous || wanted.plain) {
         self->wanted = xgrow(self->wanted, &self->wanted_capacity, self->wanted_count + 1,
@@ -431,8 +432,8 @@ static void on_created(publisher_t *self, const local_watch_response_t *said, ui
     self->has_position = true;
     self->position = said->revision;
     self->revision = said->revision;
-    for (size_t i = 0; i < self->registrations.count; i++) {
-        registration_t *item = self->registrations.items[i];
+    for (size_t i = 0; i < self->registrations.set.count; i++) {
+        registration_t *item = (registration_t *)self->registrations.set.items[i];
         place(self, item);
         item->is_void = self->is_void;
         if (self->is_void) {

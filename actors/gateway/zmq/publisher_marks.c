@@ -19,7 +19,7 @@ static void publish_mark(publisher_t *self, registration_t *item)
 {
     assert(item->is_placed);
     metrics_add(self->metrics, METRIC_NATIVE_MARKS, 1);
-    if (is_plain(bytes_slice(item->subscription))) {
+    if (is_plain(bytes_slice(item->node.text))) {
         plain_publish_progress(&self->plain, item, self->position, &self->sink);
         return;
     }
@@ -32,15 +32,15 @@ static void publish_mark(publisher_t *self, registration_t *item)
     if (item->is_identity_due) {
         item->is_identity_due = false;
         buf_clear(&self->topic);
-        native_optional_mark_topic(&self->topic, bytes_slice(item->subscription));
+        native_optional_mark_topic(&self->topic, bytes_slice(item->node.text));
         buf_byte(&self->topic, IDENTITY_TERMINATOR);
         send_mark(self, &mark);
     }
     buf_clear(&self->topic);
     if (self->mode == PUBLISH_PER_USER) {
-        native_own_topic(&self->topic, bytes_slice(item->subscription));
+        native_own_topic(&self->topic, bytes_slice(item->node.text));
     } else {
-        native_mark_topic(&self->topic, bytes_slice(item->subscription));
+        native_mark_topic(&self->topic, bytes_slice(item->node.text));
         mark.publisher_id = 0; /* client/examples/native.py and its copies reject a longer mark */
     }
     send_mark(self, &mark);
@@ -48,7 +48,7 @@ static void publish_mark(publisher_t *self, registration_t *item)
 
 static void publish_closed(publisher_t *self, const registration_t *item)
 {
-    slice_t subscription = bytes_slice(item->subscription);
+    slice_t subscription = bytes_slice(item->node.text);
     if (is_plain(subscription)) {
         plain_closed(&self->plain, item, &self->sink);
         return;
@@ -68,7 +68,7 @@ static void publish_closed(publisher_t *self, const registration_t *item)
 /* Plain marks cannot say that the member knows no leader. So there are none then, and their readers see that. */
 static bool is_silent(const publisher_t *self, const registration_t *item)
 {
-    return self->is_leaderless && is_plain(bytes_slice(item->subscription));
+    return self->is_leaderless && is_plain(bytes_slice(item->node.text));
 }
 
 void publisher_turn(publisher_t *self, uint64_t now_us)
@@ -90,7 +90,7 @@ void publisher_turn(publisher_t *self, uint64_t now_us)
             return;
         }
         bool is_told = false;
-        if (is_closed || is_for_marks(bytes_slice(item->subscription))) {
+        if (is_closed || is_for_marks(bytes_slice(item->node.text))) {
             publish_closed(self, item);
         } else if (!is_silent(self, item)) {
             publish_mark(self, item);
@@ -110,9 +110,9 @@ uint64_t publisher_deadline(const publisher_t *self)
     uint64_t due_us =
         TAILQ_FIRST(&all->lingering) ? TAILQ_FIRST(&all->lingering)->removed_us : DEADLINE_NONE;
     uint64_t next_us = DEADLINE_NONE;
-    if (all->count && (self->watcher == WATCHER_LIVE || self->mode == PUBLISH_CLOSED)) {
+    if (all->set.count && (self->watcher == WATCHER_LIVE || self->mode == PUBLISH_CLOSED)) {
         next_us = TAILQ_FIRST(&all->marks)->mark_due_us;
-    } else if (all->count && self->watcher == WATCHER_NONE) {
+    } else if (all->set.count && self->watcher == WATCHER_NONE) {
         next_us = self->retry_us;
     }
     return earlier(next_us, due_us);

@@ -55,7 +55,7 @@ static inline bool is_inside_revision(const publisher_t *self)
 
 static inline void count_registrations(publisher_t *self)
 {
-    metrics_set(self->metrics, METRIC_NATIVE_REGISTRATIONS, self->registrations.count);
+    metrics_set(self->metrics, METRIC_NATIVE_REGISTRATIONS, self->registrations.set.count);
 }
 
 static inline bool is_plain(slice_t subscription)

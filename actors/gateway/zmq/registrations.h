@@ -1,23 +1,17 @@
 /* registrations: the subscriptions that get positions, and which of them an event is for. Pure; embedded
  * in the publisher.
  *
- * Sorted by their bytes. The longest registered prefix of each one is its parent. For a topic, take the
- * greatest registration that is not greater than it. The prefixes of the topic are among that one and its
- * ancestors: those not longer than what it has in common with the topic. So one pointer leads to all.
- *
- * Invariants: 1. items are sorted, no two equal; 2. parent is the longest other item that is a prefix;
- * 3. depth is 1 + the parent's, at most LIMIT_NATIVE_LINKS; 4. an item is in at most one of the lists. */
+ * Invariants: 1. no depth exceeds LIMIT_NATIVE_LINKS; 2. an item is in at most one of the lists. */
 #pragma once
 
 #include <sys/queue.h>
 
+#include "actors/gateway/zmq/prefix_set.h"
 #include "messages/native_event.h"
 
 typedef struct registration registration_t;
 struct registration {
-    bytes_t *subscription;
-    registration_t *parent; /* NULL = no registered prefix */
-    size_t depth;
+    prefix_node_t node;   /* its text is the subscription */
     bool is_identity_due; /* a new subscriber needs the publisher's ID */
     bool is_placed;       /* `last` is known */
     bool is_void;         /* its next mark says that what was published before does not count */
@@ -36,8 +30,7 @@ struct registration {
 typedef TAILQ_HEAD(, registration) registration_queue_t;
 
 typedef struct {
-    registration_t **items;
-    size_t count, capacity;
+    prefix_set_t set;
     size_t bytes;          /* of all subscriptions */
     size_t previous_count; /* of those that get previous values */
     size_t plain_count;    /* of those in plain's space */
@@ -48,15 +41,12 @@ typedef struct {
 
 void registrations_init(registrations_t *self, size_t count_max, size_t bytes_max);
 void registrations_deinit(registrations_t *self);
-registration_t *registrations_find(const registrations_t *self, slice_t subscription);
 /* Would it be taken? Those that linger give way. The subscription is valid and not registered. */
 bool registrations_has_room(const registrations_t *self, slice_t subscription);
 /* Takes it, if need be in place of those that have lingered longest. NULL = refused. The new one is the
  * next to be marked. */
 registration_t *registrations_add(registrations_t *self, slice_t subscription, uint64_t now_us);
 void registrations_remove(registrations_t *self, registration_t *item);
-/* The longest registered prefix of the topic, or NULL; the others are its ancestors. */
-registration_t *registrations_match(const registrations_t *self, slice_t topic);
 
 /* Its next mark: behind all others, or before them. */
 void registrations_mark_later(registrations_t *self, registration_t *item, uint64_t due_us);

@@ -424,16 +424,6 @@ static method_t find_method(slice_t name)
     return method_find(path, name.len + 1);
 }
 
-static bool is_service(slice_t service)
-{
-    for (int m = 0; m < METHOD_COUNT; m++) {
-        if (slice_equal(service, slice_str(method_info((method_t)m)->service))) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* In grpc-go's words. */
 static void fail_unknown(sessions_t *self, session_t *session, uint64_t id, slice_t name)
 {
@@ -443,7 +433,7 @@ static void fail_unknown(sessions_t *self, session_t *session, uint64_t id, slic
     if (!cut) {
         buf_text(&text, "malformed method name: ");
         buf_go_quoted(&text, name);
-    } else if (is_service(service)) {
+    } else if (method_is_service(service)) {
         buf_printf(&text, "unknown method %.*s for service %.*s", (int)(name.len - service.len - 1),
                    (const char *)cut + 1, (int)service.len, (const char *)service.data);
     } else {

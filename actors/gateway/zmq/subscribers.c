@@ -225,7 +225,7 @@ void subscribers_publish(subscribers_t *self, const slice_t *frames, size_t coun
 void subscribers_publish_narrowly(subscribers_t *self, size_t shortest, const slice_t *frames,
                                   size_t count)
 {
-    const topic_t *topic = topics_match(&self->topics, frames[0]);
+    const topic_t *topic = prefix_set_match(&self->topics.set, frames[0]);
     if (!topic) {
         return;
     }
@@ -234,7 +234,7 @@ void subscribers_publish_narrowly(subscribers_t *self, size_t shortest, const sl
         zmtp_write_frame(&self->scratch, i + 1 < count ? ZMTP_MORE : 0, frames[i]);
     }
     uint64_t number = backlog_add(&self->backlog, buf_slice(&self->scratch));
-    for (; topic && bytes_len(topic->text) >= shortest; topic = topic->parent) {
+    for (; topic && bytes_len(topic->node.text) >= shortest; topic = topic->node.parent) {
         for (size_t i = 0; i < topic->count; i++) {
             enqueue(self, of_member(topic->places[i].member), number, frames, count);
         }

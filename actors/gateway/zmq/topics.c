@@ -13,89 +13,29 @@ void topics_init(topics_t *self, size_t count_max, const memory_budget_t *memory
 
 void topics_deinit(topics_t *self)
 {
-    assert(self->count == 0);
-    free(self->items);
+    assert(self->set.count == 0);
+    free(self->set.items);
 }
 
 static slice_t text_of(const topic_t *topic)
 {
-    return bytes_slice(topic->text);
-}
-
-/* ---- the sorted array ---- */
-
-/* Number of items that are not greater than `text`. */
-static size_t upper_bound(const topics_t *self, slice_t text)
-{
-    size_t low = 0;
-    size_t high = self->count;
-    while (low < high) {
-        size_t middle = low + (high - low) / 2;
-        if (slice_compare(text_of(self->items[middle]), text) <= 0) {
-            low = middle + 1;
-        } else {
-            high = middle;
-        }
-    }
-    return low;
-}
-
-topic_t *topics_match(const topics_t *self, slice_t message)
-{
-    size_t bound = upper_bound(self, message);
-    topic_t *topic = bound ? self->items[bound - 1] : NULL;
-    while (topic && !slice_starts_with(message, text_of(topic))) {
-        topic = topic->parent;
-    }
-    return topic;
-}
-
-static topic_t *find(const topics_t *self, slice_t text)
-{
-    size_t bound = upper_bound(self, text);
-    topic_t *topic = bound ? self->items[bound - 1] : NULL;
-    return topic && slice_equal(text_of(topic), text) ? topic : NULL;
-}
-
-/* The topics that begin with `text` stand together from `from` on: what hung on `old` there hangs on `new`. */
-static void hang_over(topics_t *self, size_t from, slice_t text, const topic_t *old, topic_t *new)
-{
-    for (size_t i = from; i < self->count; i++) {
-        topic_t *below = self->items[i];
-        if (!slice_starts_with(text_of(below), text)) {
-            return;
-        }
-        if (below->parent == old) {
-            below->parent = new;
-        }
-    }
+    return bytes_slice(topic->node.text);
 }
 
 static topic_t *add(topics_t *self, slice_t text)
 {
-    if (self->count >= self->count_max) {
+    if (self->set.count >= self->count_max) {
         return NULL;
     }
     topic_t *topic = xcalloc(1, sizeof *topic);
-    size_t at = upper_bound(self, text);
-    topic->text = bytes_new(text.data, text.len);
-    topic->parent = topics_match(self, text);
-    hang_over(self, at, text, topic->parent, topic);
-    self->items = xgrow(self->items, &self->capacity, self->count + 1, sizeof(topic_t *));
-    memmove(self->items + at + 1, self->items + at, (self->count - at) * sizeof(topic_t *));
-    self->items[at] = topic;
-    self->count++;
+    prefix_set_add(&self->set, &topic->node, text);
     return topic;
 }
 
 static void drop(topics_t *self, topic_t *topic)
 {
-    size_t at = upper_bound(self, text_of(topic)) - 1;
-    assert(self->items[at] == topic && topic->count == 0);
-    hang_over(self, at + 1, text_of(topic), topic, topic->parent);
-    self->count--;
-    memmove(self->items + at, self->items + at + 1, (self->count - at) * sizeof(topic_t *));
-    bytes_unref(&topic->text);
+    assert(topic->count == 0);
+    prefix_set_remove(&self->set, &topic->node);
     free(topic->places);
     free(topic);
 }
@@ -122,13 +62,13 @@ static size_t seat_of(const topic_member_t *member, const topic_t *topic)
 
 bool topics_has_joined(const topics_t *self, const topic_member_t *member, slice_t text)
 {
-    const topic_t *topic = find(self, text);
+    const topic_t *topic = prefix_set_find(&self->set, text);
     return topic && seat_of(member, topic) < member->count;
 }
 
 bool topics_join(topics_t *self, topic_member_t *member, slice_t text)
 {
-    topic_t *topic = find(self, text);
+    topic_t *topic = prefix_set_find(&self->set, text);
     if (topic && seat_of(member, topic) < member->count) {
         return true;
     }
@@ -163,12 +103,12 @@ static void stand_up(topic_member_t *member, size_t seat)
     if (seat < member->count) {
         member->seats[seat].topic->places[member->seats[seat].place].seat = seat;
     }
-    member->bytes -= WATCH_COST_BYTES + bytes_len(topic->text);
+    member->bytes -= WATCH_COST_BYTES + bytes_len(topic->node.text);
 }
 
 bool topics_leave(topics_t *self, topic_member_t *member, slice_t text)
 {
-    topic_t *topic = find(self, text);
+    topic_t *topic = prefix_set_find(&self->set, text);
     size_t seat = topic ? seat_of(member, topic) : member->count;
     if (seat == member->count) {
         return false;

@@ -1,15 +1,12 @@
 /* topics: the subscriptions of each subscriber, for a publish socket without libzmq. Pure; embedded in `subscribers`.
  *
- * Sorted by their texts; the longest other one that is a prefix of it is a topic's parent. Those that a message is for
- * are found with one search: see registrations.h, which does the same for positions. A member keeps a seat per topic, a
- * topic a place per member, and each says where the other is; so joining and leaving cost the same with any number of
- * members.
+ * A member keeps a seat per topic, a topic a place per member, and each says where the other is; so joining and leaving
+ * cost the same with any number of members.
  *
- * Invariants: 1. items are sorted, no two equal, none without members; 2. parent is the longest other item that is a
- * prefix; 3. seat and place point at each other. */
+ * Invariants: 1. no topic is without members; 2. seat and place point at each other. */
 #pragma once
 
-#include "base/bytes.h"
+#include "actors/gateway/zmq/prefix_set.h"
 #include "base/memory_budget.h"
 
 typedef struct topic topic_t;
@@ -21,8 +18,7 @@ typedef struct {
 } topic_place_t;
 
 struct topic {
-    bytes_t *text;
-    topic_t *parent;
+    prefix_node_t node;
     topic_place_t *places;
     size_t count, capacity;
 };
@@ -39,8 +35,7 @@ struct topic_member {
 }; /* zero-initialised is new; topics_leave_all frees it */
 
 typedef struct {
-    topic_t **items;
-    size_t count, capacity;
+    prefix_set_t set;
     size_t count_max; /* bounds the time of an insertion */
     const memory_budget_t *memory;
 } topics_t;
@@ -58,5 +53,3 @@ bool topics_leave(topics_t *self, topic_member_t *member, slice_t text);
 /* Tells which topics lose their last member. */
 void topics_leave_all(topics_t *self, topic_member_t *member,
                       void (*on_last)(void *context, slice_t text), void *context);
-/* The longest that is a prefix of the message's, or NULL; the others are its ancestors. */
-topic_t *topics_match(const topics_t *self, slice_t message);

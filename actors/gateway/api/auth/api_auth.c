@@ -151,6 +151,16 @@ static void begin_answer(const api_t *self, buf_t *out)
     header_append(&self->header, out, self->view->head.revision, self->role.term);
 }
 
+static void end_answer(api_t *self, call_t *call, buf_t *out, int rc)
+{
+    if (rc < 0) {
+        api_broken(self, rc);
+        buf_deinit(out);
+    } else {
+        api_answer_buf(self, call, out);
+    }
+}
+
 void api_auth_status_read(api_t *self, call_t *call)
 {
     auth_state_t state;
@@ -182,12 +192,7 @@ void api_auth_list_read(api_t *self, call_t *call)
     begin_answer(self, &out);
     auth_kind_t kind = call->method == METHOD_AUTH_USER_LIST ? AUTH_USER : AUTH_ROLE;
     int rc = mvcc_auth_each(self->view->reader, kind, add_name, &out);
-    if (rc < 0) {
-        api_broken(self, rc);
-    } else {
-        api_answer_buf(self, call, &out);
-    }
-    buf_deinit(&out);
+    end_answer(self, call, &out, rc);
 }
 
 /* Returns false if the row is missing, which fails the call, or if reading the store failed. */
@@ -215,12 +220,7 @@ void api_auth_user_read(api_t *self, call_t *call)
     for (size_t i = 0; i < user.role_count; i++) {
         buf_field_bytes(&out, PB_AUTH_USER_GET_RESPONSE_ROLES, user.roles[i]);
     }
-    if (rc < 0) {
-        api_broken(self, rc);
-    } else {
-        api_answer_buf(self, call, &out);
-    }
-    buf_deinit(&out);
+    end_answer(self, call, &out, rc);
     auth_user_deinit(&user);
     kv_value_deinit(&row);
 }
@@ -258,12 +258,7 @@ void api_auth_role_read(api_t *self, call_t *call)
     buf_t out = {0};
     begin_answer(self, &out);
     append_permissions(&out, &role, call->range.key);
-    if (rc < 0) {
-        api_broken(self, rc);
-    } else {
-        api_answer_buf(self, call, &out);
-    }
-    buf_deinit(&out);
+    end_answer(self, call, &out, rc);
     auth_role_deinit(&role);
     kv_value_deinit(&row);
 }

@@ -194,7 +194,7 @@ static void account(api_t *self, call_t *call)
     /* A sort, or a cursor on long keys, has already taken its memory. It may wait with it only if other calls can take
      * as large a step without reaching the memory of light clients. */
     if (!may_continue && !whole &&
-        clients_last_room(self->cfg.memory) < SPARE_STEPS * (held - before)) {
+        memory_last_room(self->cfg.memory) < SPARE_STEPS * (held - before)) {
         end_for_memory(self, call);
     }
 }
@@ -449,7 +449,7 @@ static void move_to_newest_view(api_t *self, api_response_t *response)
         response->view = view_ref(self->view);
         response->moved_us = self->now_us;
     } else if (self->now_us - response->moved_us >=
-               (clients_last_room(self->cfg.memory) ? PINNED_US : PINNED_SCARCE_US)) {
+               (memory_last_room(self->cfg.memory) ? PINNED_US : PINNED_SCARCE_US)) {
         metrics_add(self->metrics, METRIC_MEMORY_REFUSALS, 1);
         end(self, response->call, GRPC_ABORTED, pinned_too_long);
     }

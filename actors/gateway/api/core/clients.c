@@ -196,13 +196,6 @@ void clients_deinit(api_clients_t *self)
 
 /* ---- memory ---- */
 
-size_t clients_last_room(const memory_budget_t *memory)
-{
-    size_t ceiling = memory_fraction(memory, 16, SIZE_MAX / 16) * 11;
-    size_t used = memory_used(memory);
-    return ceiling > used ? ceiling - used : 0;
-}
-
 static size_t held_in(const size_t used[API_SHARE_COUNT], api_share_t share)
 {
     return used[share] + (share == API_SHARE_REQUESTS ? used[API_SHARE_HELD] : 0);
@@ -219,7 +212,7 @@ bool clients_admit(const api_clients_t *self, const api_client_t *client, api_sh
     size_t held = client->user ? held_in(client->user->used, share) : own;
     if (share == API_SHARE_STREAMS) {
         return own + bytes <= FEW_STREAMS_BYTES
-                   ? clients_last_room(memory) > 0
+                   ? memory_last_room(memory) > 0
                    : memory_admits(memory, held + MEMORY_LIGHT_BYTES, bytes);
     }
     if (own + bytes <= FEW_CALLS_BYTES ||
@@ -232,7 +225,7 @@ bool clients_admit(const api_clients_t *self, const api_client_t *client, api_sh
         return memory_admits(memory, own, bytes);
     }
     return own < CLIENT_BYTES_MAX &&
-           (own <= MEMORY_LIGHT_BYTES ? own : held) + bytes <= clients_last_room(memory);
+           (own <= MEMORY_LIGHT_BYTES ? own : held) + bytes <= memory_last_room(memory);
 }
 
 void clients_hold(api_clients_t *self, call_t *call, api_share_t share, size_t amount)

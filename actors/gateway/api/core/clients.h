@@ -81,9 +81,6 @@ void clients_unref(api_clients_t *self, api_client_t **client_p);
 /* Moves a call that has no user yet, and everything that it holds, to the user's client on the same connection. */
 void clients_set_user(api_clients_t *self, call_t *call, const bytes_t *name);
 
-/* Like memory_room, plus the first half of the light clients' zone. It is for work that must continue
- * although others have taken all the room. */
-size_t clients_last_room(const memory_budget_t *memory);
 /* Returns true if the client may keep `bytes` more in a share that holds calls, although they cannot wait. */
 bool clients_admit(const api_clients_t *self, const api_client_t *client, api_share_t share,
                    size_t bytes);

@@ -145,7 +145,7 @@ static bool try_to_grant(read_memory_t *self, call_t *call)
                        share->reserved_bytes)) {
         if (call->response
                 ? own >= minimal_bytes || memory_is_exhausted(memory)
-                : held >= minimal_bytes || share->reserved_bytes > clients_last_room(memory)) {
+                : held >= minimal_bytes || share->reserved_bytes > memory_last_room(memory)) {
             self->lacks_memory = true;
             return false;
         }
@@ -272,7 +272,7 @@ static bool may_grow(const read_memory_t *self, const call_t *call)
 {
     const call_t *oldest = find_oldest(self);
     if (call == oldest) {
-        return call->share->wanted_bytes < clients_last_room(self->clients->memory);
+        return call->share->wanted_bytes < memory_last_room(self->clients->memory);
     }
     size_t held = self->clients->used[API_SHARE_BULK] + call->client->used[API_SHARE_BULK];
     held -= oldest ? oldest->shares[API_SHARE_BULK] * (oldest->client == call->client ? 2 : 1) : 0;

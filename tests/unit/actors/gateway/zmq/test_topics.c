@@ -40,9 +40,10 @@ static void check_match(const world_t *world, size_t message)
     slice_t text = text_at(message, room);
     size_t found[MEMBERS] = {0};
     size_t longest = SIZE_MAX;
-    for (const topic_t *topic = topics_match(&world->topics, text); topic; topic = topic->parent) {
-        assert_true(bytes_len(topic->text) < longest);
-        longest = bytes_len(topic->text);
+    for (const topic_t *topic = prefix_set_match(&world->topics.set, text); topic;
+         topic = topic->node.parent) {
+        assert_true(bytes_len(topic->node.text) < longest);
+        longest = bytes_len(topic->node.text);
         for (size_t i = 0; i < topic->count; i++) {
             found[topic->places[i].member - world->members]++;
         }
