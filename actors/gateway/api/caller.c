@@ -29,10 +29,6 @@ void caller_unref(caller_t **self_p)
     if (!self || --self->refs > 0) {
         return;
     }
-    for (size_t i = 0; i < self->held_count; i++) {
-        bytes_unref(&self->held[i]);
-    }
-    free(self->held);
     bytes_unref(&self->token);
     bytes_unref(&self->user);
     bytes_unref(&self->name);

@@ -12,8 +12,6 @@ typedef struct {
     uint64_t revision;      /* the auth revision at which the user was identified */
     bytes_t *header_fields; /* cached fields of OP_HEADER; NULL = not built yet */
     bytes_t *address;       /* of the client; NULL = unknown */
-    bytes_t **held;         /* requests that wait in api_holds */
-    size_t held_count, held_capacity;
     bool is_member_current; /* a read index has been applied since the token was presented */
     bytes_t *name;          /* the common_name of api_call_t, or NULL */
     bool is_user_fixed;     /* `user` is not replaced by the user of the key */

@@ -31,5 +31,3 @@ void local_call_unary(local_call_t *self, api_t *api, method_t method, bytes_t *
 void local_call_cancel(local_call_t *self, api_t *api);
 
 /* ---- for the request core ---- */
-void local_call_message(const local_call_t *self, api_t *api, bytes_t **message_p);
-void local_call_finish(local_call_t *self, grpc_code_t code, const char *text);

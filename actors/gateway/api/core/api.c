@@ -102,15 +102,6 @@ api_status_t api_status(const api_t *self)
 
 /* ---- other actors ---- */
 
-void api_notify(api_t *self, api_event_t event)
-{
-    for (size_t id = 0; id < API_SERVICE_COUNT; id++) {
-        if (self->core->services[id]->event) {
-            self->core->services[id]->event(self, self->core->service_states[id], event);
-        }
-    }
-}
-
 static void pass_to_service(api_t *self, msg_t *msg)
 {
     for (size_t id = 0; id < API_SERVICE_COUNT; id++) {
@@ -157,6 +148,26 @@ static void on_role(api_t *self, const msg_role_t *role)
     api_notify(self, API_EVENT_ROLE);
 }
 
+/* Reloads users and roles immediately, because they or the store have changed. */
+static void on_users(api_t *self, uint64_t index)
+{
+    if (!self->store) {
+        return; /* this is called again after RESTORED */
+    }
+    self->core->users.index = index;
+    self->core->users.may_be_enabled = true;
+    self->core->view_stale = true;
+    int rc = api_refresh_view(self);
+    if (rc < 0) {
+        api_broken(self, rc);
+        return;
+    }
+    api_review_calls(self);
+    if (self->core->users.held_count) {
+        api_resume_held(self);
+    }
+}
+
 static void on_restored(api_t *self, msg_restored_t *restored)
 {
     shared_unref(&self->store);
@@ -168,7 +179,7 @@ static void on_restored(api_t *self, msg_restored_t *restored)
     self->core->members.is_stale = true;
     api_notify(self, API_EVENT_STORE);
     api_note_alarms(self, restored->level, restored->alarms);
-    api_on_users(self, 0); /* before anything that has waited goes on */
+    on_users(self, 0); /* before anything that has waited goes on */
     api_on_applied(self, restored->index);
     api_refresh_members(self);
 }
@@ -181,7 +192,8 @@ static void fence(api_t *self)
     size_t at = 0;
     call_t *call = NULL;
     while ((call = id_map_next(&self->core->calls, &at))) {
-        bool needs_cluster = call->held || api_waits_for_read_index(self, call) ||
+        bool needs_cluster = call->list == &self->core->join.calls ||
+                             api_waits_for_read_index(self, call) ||
                              call->list == &self->core->reads_applying;
         if (needs_cluster || api_is_refused_as_fenced(self, call->ops)) {
             api_give_up(self, call,
@@ -215,7 +227,7 @@ static void on_applied(api_t *self, const msg_applied_t *applied)
     write_window_note_applied(&self->core->writes.window, applied->index, applied->bytes);
     api_on_applied(self, applied->index);
     if (applied->users_index != self->core->users.index) {
-        api_on_users(self, applied->users_index);
+        on_users(self, applied->users_index);
     }
     api_members_changed(self, applied->members_index);
     api_notify(self, API_EVENT_APPLIED);
@@ -314,8 +326,9 @@ static void report_queues(api_t *self)
 
 static void end_of_turn(api_t *self)
 {
-    if (self->cfg.siblings) {
-        api_siblings_begin_flush(self);
+    uint64_t index = self->cfg.siblings ? api_siblings_begin_flush(self) : 0;
+    if (index) {
+        api_on_applied(self, index);
     }
     api_expire_calls(self);
     api_review_keys(self);

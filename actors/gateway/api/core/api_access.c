@@ -3,21 +3,10 @@
  * - Methods that need a known user or root are checked when the request arrives.
  * - Reads are checked against the view that they read from, so they never reveal more than was permitted at its
  *   revision.
- * - Writes are checked here, and again when they are applied.
- *
- * A request is held if its user cannot be identified yet: its token comes from a login that this member has not
- * applied, or the store is not open and no later check would catch the request.
- *
- * A JWT with an auth revision that this member has not reached may come from a member that is further ahead, or from
- * another history, such as the cluster before a restore. A read index tells the two apart: the request is held until
- * the member reaches the token's revision or has applied that index, and in the second case it is refused. */
-#include <assert.h>
+ * - Writes are checked here, and again when they are applied. */
 #include <stdlib.h>
 
 #include "actors/gateway/api/core/core_private.h"
-#include "actors/gateway/api/local_calls.h"
-#include "base/xalloc.h"
-#include "store/mvcc/mvcc_auth.h"
 
 static const rights_t *rights_of(const shared_t *rights)
 {
@@ -25,17 +14,6 @@ static const rights_t *rights_of(const shared_t *rights)
 }
 
 /* ---- authentication ---- */
-
-/* Credentials are kept even while authentication is disabled, because it may be enabled during a stream. */
-void api_note_caller(call_t *call, const api_call_t *info)
-{
-    if (info->local) {
-        call->is_own = info->local->is_own;
-        call->caller = caller_ref(info->local->caller);
-    } else if (info->token.data || info->common_name) {
-        call->caller = caller_new(info->token, info->common_name);
-    }
-}
 
 api_error_t api_identify(api_t *self, const call_t *call, const rights_t *rights, principal_t *who)
 {
@@ -119,22 +97,6 @@ bool api_enforces_users(const api_t *self)
 shared_t *api_rights(const api_t *self)
 {
     return self->rights;
-}
-
-int api_catch_up(api_t *self, int64_t revision)
-{
-    if (!self->store) {
-        return API_IS_BEHIND;
-    }
-    if (self->revision >= revision) {
-        return 0;
-    }
-    self->core->view_stale = true;
-    int rc = api_refresh_view(self);
-    if (self->core->calls.count == 0) {
-        view_unref(&self->view); /* an idle gateway would keep the snapshot's files forever */
-    }
-    return rc < 0 ? rc : self->revision < revision ? API_IS_BEHIND : 0;
 }
 
 /* A member publishes its client URLs through the log once it has a leader. If they are in its store, so are all earlier
@@ -332,171 +294,9 @@ api_error_t api_may_watch(api_t *self, const call_t *call, const mvcc_interval_t
     return (api_error_t)rc;
 }
 
-/* ---- held requests ---- */
-
-static bool is_ahead(const api_t *self, const call_t *call)
-{
-    const bytes_t *token = call->caller ? call->caller->token : NULL;
-    return self->rights && token &&
-           tokens_index(self->core->users.tokens, bytes_slice(token)) > self->applied_index;
-}
-
-/* A stream that has already started cannot wait for a read index, because it uses the call lists itself. Its token was
- * confirmed with its first request, unless authentication was still disabled then. */
-static bool needs_read_index(const api_t *self, const call_t *call)
-{
-    const caller_t *caller = call->caller;
-    if (!self->rights || !caller || caller->is_member_current || call->state) {
-        return false;
-    }
-    if (caller->name && api_resolve_key(self, call) == API_CREDENTIAL_REFUSED) {
-        return !call->has_taken_request; /* another member may just have created the credential */
-    }
-    return caller->token && call->ops->needs != NEEDS_NOTHING &&
-           tokens_revision(self->core->users.tokens, bytes_slice(caller->token)) >
-               rights_revision(rights_of(self->rights));
-}
-
-/* Anonymous reads and writes need not be held. They wait for the store anyway, and are checked then. */
-static bool needs_store(const api_t *self, const call_t *call)
-{
-    need_t needs = call->ops->needs;
-    return !self->store && !call->is_own &&
-           (call->caller || needs == NEEDS_USER || needs == NEEDS_ROOT);
-}
-
-/* Whether the call's requests must be held. Asks for a read index if the wait depends on one. */
-static bool must_wait(api_t *self, call_t *call)
-{
-    if (needs_read_index(self, call)) {
-        if (!call->list) {
-            api_read_soon(self, call, false);
-        }
-        return true;
-    }
-    if (api_resolve_key(self, call) == API_NOT_SECURED) {
-        return !self->store ||
-               !call->ops->while_joining; /* status requests get the reason at once */
-    }
-    return api_awaits_level(self, call) ||
-           (call->ops->needs != NEEDS_NOTHING && (needs_store(self, call) || is_ahead(self, call)));
-}
-
-bool api_holds(api_t *self, call_t *call, bytes_t **message_p)
-{
-    bool has_held = call->caller && call->caller->held_count;
-    if (!has_held && !must_wait(self, call)) {
-        return false;
-    }
-    if (!call->caller) {
-        call->caller = caller_new(slice(NULL, 0), NULL);
-    }
-    caller_t *caller = call->caller;
-    size_t bytes = bytes_len(*message_p);
-    /* Any client can forge a token that waits. */
-    if (!api_may_keep(self, call, bytes)) {
-        return true;
-    }
-    if (caller->held_count == LIMIT_REQUESTS_HELD) {
-        api_fail(self, call, API_TOO_MANY_REQUESTS);
-        return true;
-    }
-    api_hold(self, call, API_SHARE_HELD, call->shares[API_SHARE_HELD] + bytes);
-    caller->held =
-        xgrow(caller->held, &caller->held_capacity, caller->held_count + 1, sizeof(bytes_t *));
-    caller->held[caller->held_count++] = bytes_take(message_p);
-    if (!has_held) {
-        access_state_t *users = &self->core->users;
-        users->held =
-            xgrow(users->held, &users->held_capacity, users->held_count + 1, sizeof(uint64_t));
-        users->held[users->held_count++] = call->id;
-        api_set_timeout(self, call, self->now_us);
-    }
-    return true;
-}
-
-void api_drop_caller(call_t *call)
-{
-    caller_t *caller = call->caller;
-    while (caller && caller->held_count) {
-        bytes_t *message = caller->held[--caller->held_count];
-        method_release_request(call->method, &message);
-    }
-    caller_unref(&call->caller);
-}
-
-/* Dispatches the call's held requests. Any of them may end the call. */
-static void take_held(api_t *self, uint64_t id)
-{
-    call_t *call = id_map_get(&self->core->calls, id);
-    bytes_t **messages = call->caller->held;
-    size_t count = call->caller->held_count;
-    method_t method = call->method;
-    bool is_stream = method_info(method)->type == RPC_BIDI_STREAM;
-    call->caller->held = NULL;
-    call->caller->held_count = call->caller->held_capacity = 0;
-    if (is_stream) {
-        api_clear_timeout(self, call);
-    }
-    if (call->list == &self->core->level_waiters || !call->state) {
-        /* It may still be waiting for a read index that it no longer needs. */
-        call_list_leave(call);
-        call->read_index = 0;
-    }
-    api_hold(self, call, API_SHARE_HELD, 0);
-    for (size_t i = 0; i < count; i++) {
-        if ((call = id_map_get(&self->core->calls, id))) {
-            api_take_request(self, call, &messages[i]);
-        }
-        method_release_request(method, &messages[i]);
-    }
-    free(messages);
-    call = id_map_get(&self->core->calls, id);
-    if (call && call->half_closed && call->ops->half_closed) {
-        call->ops->half_closed(self, call);
-    }
-}
-
-void api_resume_held(api_t *self)
-{
-    access_state_t *users = &self->core->users;
-    size_t count = users->held_count;
-    uint64_t *ids = xmemdup(users->held, count * sizeof *ids);
-    users->held_count = 0;
-    for (size_t i = 0; i < count; i++) {
-        call_t *call = id_map_get(&self->core->calls, ids[i]);
-        if (call && must_wait(self, call)) {
-            users->held[users->held_count++] = ids[i];
-        } else if (call) {
-            take_held(self, ids[i]);
-        }
-    }
-    free(ids);
-}
-
 /* ---- changes of users and roles ---- */
 
-/* Reuses the previous view's rights unless the auth revision has changed. */
-int api_read_rights(api_t *self)
-{
-    access_state_t *users = &self->core->users;
-    auth_state_t state;
-    int rc = mvcc_auth_state(self->view->reader, &state);
-    if (rc < 0) {
-        return rc;
-    }
-    users->may_be_enabled = state.revision > 1 || state.is_enabled;
-    if (!state.is_enabled) {
-        shared_unref(&self->rights);
-    } else if (!self->rights || rights_revision(rights_of(self->rights)) != state.revision) {
-        shared_unref(&self->rights);
-        rc = rights_read(self->view->reader, &self->rights);
-    }
-    self->view->rights = self->rights ? shared_ref(self->rights) : NULL;
-    return rc;
-}
-
-static void review_calls(api_t *self)
+void api_review_calls(api_t *self)
 {
     self->core->users.notified_revision =
         self->rights ? rights_revision(rights_of(self->rights)) : 0;
@@ -516,26 +316,7 @@ void api_review_calls_at(api_t *self, int64_t revision)
         api_broken(self, rc);
     } else if (self->rights &&
                rights_revision(rights_of(self->rights)) != self->core->users.notified_revision) {
-        review_calls(self);
-    }
-}
-
-void api_on_users(api_t *self, uint64_t index)
-{
-    if (!self->store) {
-        return; /* this is called again after RESTORED */
-    }
-    self->core->users.index = index;
-    self->core->users.may_be_enabled = true;
-    self->core->view_stale = true;
-    int rc = api_refresh_view(self);
-    if (rc < 0) {
-        api_broken(self, rc);
-        return;
-    }
-    review_calls(self);
-    if (self->core->users.held_count) {
-        api_resume_held(self);
+        api_review_calls(self);
     }
 }
 

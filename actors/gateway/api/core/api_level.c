@@ -29,35 +29,6 @@ bool api_awaits_level(const api_t *self, const call_t *call)
     return self->now_us < wait_ends_us(self, call);
 }
 
-bool api_require_level(api_t *self, call_t *call, request_t *request, uint64_t level)
-{
-    call->needed_level = level;
-    if (self->level >= level) {
-        return true;
-    }
-    if (api_awaits_level(self, call)) {
-        call_list_add(&self->core->level_waiters, call);
-        (void)api_holds(self, call, &request->message);
-    } else {
-        api_fail(self, call, API_NOT_CAPABLE);
-    }
-    return false;
-}
-
-void api_resume_level_waiters(api_t *self)
-{
-    size_t before = self->core->level_waiters.count;
-    for (call_t *call = self->core->level_waiters.first, *next = NULL; call; call = next) {
-        next = call->next;
-        if (!api_awaits_level(self, call)) {
-            call_list_leave(call); /* its request may still be held for another reason */
-        }
-    }
-    if (self->core->level_waiters.count < before) {
-        api_resume_held(self);
-    }
-}
-
 uint64_t api_level_deadline(const api_t *self)
 {
     uint64_t due_us = DEADLINE_NONE;

@@ -306,7 +306,8 @@ static bool observe_applier(api_t *self)
     }
     if (request_id == load->applying.request_id) {
         uint64_t elapsed_us = self->now_us - load->applying.seen_us;
-        add_applier_time(self, api_find_request(self, request_id), request_id, elapsed_us);
+        add_applier_time(self, id_map_get(&self->core->requests, request_id), request_id,
+                         elapsed_us);
         load->applying.counted_us += elapsed_us;
     } else {
         load->applying.request_id = request_id;

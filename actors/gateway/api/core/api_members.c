@@ -70,14 +70,6 @@ member_roles_t members_count_roles(const Quoral__Configuration *members)
     return roles;
 }
 
-void api_members_changed(api_t *self, uint64_t index)
-{
-    if (index != self->core->members.index) {
-        self->core->members.index = index;
-        self->core->members.is_stale = true;
-    }
-}
-
 /* A former member does not count. */
 static void forget_others(const api_t *self, member_tracking_t *members)
 {
@@ -88,53 +80,6 @@ static void forget_others(const api_t *self, member_tracking_t *members)
         }
     }
     members->other_count = kept;
-}
-
-/* The gauges of all actors are added up, so only one gateway sets these. */
-static void measure_roles(api_t *self)
-{
-    if (self->cfg.publishes) {
-        metrics_set(self->metrics, METRIC_IS_REPLICA, self->is_replica);
-        metrics_set(self->metrics, METRIC_VOTERS, members_count_roles(self->members).voters);
-        metrics_set(self->metrics, METRIC_VOTERS_TARGET, self->members->voters);
-    }
-}
-
-/* A member that joins while a voter is missing is about to be promoted. If it were ready before that, an orchestrator
- * might stop one of the remaining voters. Later changes of role do not affect its readiness. */
-static void settle_role(api_t *self, const Quoral__ConfigurationMember *me)
-{
-    bool awaits_seat = self->is_replica && !me->never_votes &&
-                       members_count_roles(self->members).voters < self->members->voters;
-    /* After a crash, the store may be back at a state from before this member's admission. */
-    bool is_role_known = me || !self->cfg.uses_join;
-    self->core->members.has_settled_role |= self->has_joined && is_role_known && !awaits_seat;
-}
-
-void api_refresh_members(api_t *self)
-{
-    member_tracking_t *members = &self->core->members;
-    if (!members->is_stale || !self->store) {
-        return;
-    }
-    Quoral__Configuration *applied = NULL;
-    int rc = api_refresh_view(self);
-    if (rc == 0) {
-        rc = members_read(&applied, self->view->reader);
-    }
-    if (rc < 0) {
-        api_broken(self, rc);
-        return;
-    }
-    members_free(&self->members);
-    self->members = applied;
-    members->is_stale = false;
-    const Quoral__ConfigurationMember *me = members_find(applied, self->cfg.member_id);
-    self->is_replica = me && member_is_replica(me);
-    self->is_learner = me && me->learner && !self->is_replica;
-    measure_roles(self);
-    api_check_joined(self, me);
-    settle_role(self, me);
 }
 
 /* ---- who can be reached ---- */

@@ -133,45 +133,6 @@ void api_propose_change(api_t *self, call_t *call, bytes_t **change_p)
     api_queue_write(self, call);
 }
 
-void api_drop_proposal(api_t *self, call_t *call)
-{
-    if (call->proposal) {
-        api_withdraw_write(self, call);
-        metrics_add(self->metrics, METRIC_PROPOSALS_FAILED, 1);
-        bytes_unref(&call->proposal);
-    }
-}
-
-uint64_t api_add_request(api_t *self, call_t *call)
-{
-    id_map_put(&self->core->requests, ++self->core->last_request_id, call);
-    return self->core->last_request_id;
-}
-
-void api_remove_request(api_t *self, uint64_t request_id)
-{
-    id_map_remove(&self->core->requests, request_id);
-}
-
-call_t *api_find_request(const api_t *self, uint64_t request_id)
-{
-    return id_map_get(&self->core->requests, request_id);
-}
-
-uint64_t api_request_id(api_t *self, call_t *call)
-{
-    assert(call->request_id == 0);
-    call->request_id = api_add_request(self, call);
-    return call->request_id;
-}
-
-void api_end_request(api_t *self, call_t *call)
-{
-    id_map_remove(&self->core->requests, call->request_id);
-    call->request_id = 0;
-    api_drop_proposal(self, call);
-}
-
 static void fail_request(api_t *self, call_t *call, api_error_t error)
 {
     api_measured(self, call, false); /* unless its result has come */

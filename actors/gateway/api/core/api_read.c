@@ -12,14 +12,6 @@
 
 enum { HEALTH_POLL_US = 20000 };
 
-void api_read_soon(api_t *self, call_t *call, bool serializable)
-{
-    bool waits_for_leader = (call->flags & CALL_REQUIRE_LEADER) && !self->has_seen_leader;
-    call_list_add(serializable && !waits_for_leader ? &self->core->reads_ready
-                                                    : &self->core->reads_next,
-                  call);
-}
-
 /* ---- minimum revisions ---- */
 
 bool api_awaits_revision(api_t *self, call_t *call)
@@ -234,27 +226,6 @@ void api_on_applied(api_t *self, uint64_t index)
 }
 
 /* ---- execution ---- */
-
-int api_refresh_view(api_t *self)
-{
-    if (self->view && !self->core->view_stale) {
-        return 0;
-    }
-    view_unref(&self->view);
-    int rc = view_new(&self->view, self->store, self->metrics);
-    if (rc < 0) {
-        return rc;
-    }
-    self->core->view_stale = false;
-    /* Behind what was told there may be the first user, and what is only for some. */
-    bool is_ahead = self->view->head.applied_index > self->applied_index;
-    if ((self->core->users.may_be_enabled || is_ahead) && (rc = api_read_rights(self)) < 0) {
-        return rc;
-    }
-    self->revision = self->view->head.revision;
-    self->core->compacted = self->view->head.compacted;
-    return 0;
-}
 
 void api_run_reads(api_t *self)
 {

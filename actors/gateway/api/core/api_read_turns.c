@@ -9,18 +9,9 @@
 
 enum {
     KEYS_PER_US = LIMIT_TURN_KEYS / 1000, /* a turn's reads take about a millisecond */
-    START_KEYS = 4,                       /* the least that a read or a slice costs */
     /* Fetching a record from memory takes as long as several other reads, so it begins that many reads early. */
     READS_AHEAD = 4
 };
-
-void api_read_activate(api_t *self, call_t *call)
-{
-    call_list_leave(call);
-    api_clear_timeout(self, call); /* it is being served now */
-    call_list_add(&call->client->long_reads, call);
-    fair_enter(&call->client->read_turn, START_KEYS);
-}
 
 bool api_has_reads(const api_t *self)
 {
@@ -41,7 +32,7 @@ static size_t measure(api_t *self, uint64_t since_us, size_t keys)
         self->clock_us = metrics_clock_us(self->metrics, self->now_us);
     }
     size_t by_time = (size_t)metrics_elapsed_us(since_us, self->clock_us) * KEYS_PER_US;
-    keys = keys > START_KEYS ? keys : START_KEYS;
+    keys = keys > READ_START_KEYS ? keys : READ_START_KEYS;
     return by_time > keys ? by_time : keys;
 }
 
@@ -64,7 +55,7 @@ static size_t start_read(api_t *self, call_list_t *list, bool *has_held_calls)
     call_t *call = call_list_take(list);
     assert(self->view->head.applied_index >= call->read_index);
     api_load_resume(self, call);
-    if (call->caller && call->caller->held_count) { /* it only waited to have its token checked */
+    if (call->held.count) { /* it only waited to have its token checked */
         call->caller->is_member_current = *has_held_calls = true;
     } else if (call->held_op) {
         api_write_resume(self, call); /* its permission is checked when it is applied */
@@ -98,7 +89,7 @@ static size_t start_new_reads(api_t *self, bool *has_held_calls)
             keys += start_read(self, ready, has_held_calls);
         } else {
             call_list_add(&client->reads, call_list_take(ready));
-            fair_enter(&client->read_turn, START_KEYS);
+            fair_enter(&client->read_turn, READ_START_KEYS);
         }
     }
     return keys;

@@ -61,7 +61,7 @@ static void note_progress_of_others(api_t *self)
     }
 }
 
-void api_siblings_begin_flush(api_t *self)
+uint64_t api_siblings_begin_flush(api_t *self)
 {
     note_progress_of_others(self);
     /* Another gateway may have read a span that the applier has written but not published yet. */
@@ -72,8 +72,9 @@ void api_siblings_begin_flush(api_t *self)
     int64_t revision = api_newest_revision(self);
     if (self->store && index > self->applied_index && !api_has_missed_announcement(self)) {
         self->revision = revision;
-        api_on_applied(self, index);
+        return index;
     }
+    return 0;
 }
 
 /* The write window needs every APPLIED too, to tell a slow disk from the other gateways' writes. */

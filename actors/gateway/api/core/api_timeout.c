@@ -1,47 +1,5 @@
-/* Deadlines of calls: the client's own, and the server's patience. */
+/* Ends the calls whose deadline has passed, with the error that etcd would give. */
 #include "actors/gateway/api/core/core_private.h"
-
-void api_set_timeout(api_t *self, call_t *call, uint64_t since_us)
-{
-    uint64_t due_us = since_us + self->cfg.request_timeout_us;
-    call_heap_set(&self->core->heap, call, earlier(call->client_due_us, due_us));
-}
-
-void api_clear_timeout(api_t *self, call_t *call)
-{
-    call_heap_set(&self->core->heap, call, call->client_due_us);
-}
-
-/* Watches answer without a leader. One that requires it must not stay for ever where none is found: its client opens it
- * again, on another member if it knows one. */
-static bool awaits_first_leader(const api_t *self, const call_t *call)
-{
-    return call->ops->works_leaderless && (call->flags & CALL_REQUIRE_LEADER) &&
-           !self->has_seen_leader;
-}
-
-void api_start_timeout(api_t *self, call_t *call)
-{
-    bool is_uploading = (call->flags & CALL_TIMES_UPLOAD) && !call->has_request;
-    if ((method_takes_one_message(call->method) && !is_uploading) ||
-        awaits_first_leader(self, call)) {
-        api_set_timeout(self, call, self->now_us);
-    } else {
-        api_clear_timeout(self, call); /* lives as long as its client wants */
-    }
-}
-
-void api_on_first_leader(api_t *self)
-{
-    size_t at = 0;
-    call_t *call = NULL;
-    while ((call = id_map_next(&self->core->calls, &at))) {
-        if (awaits_first_leader(self, call)) {
-            api_clear_timeout(self, call);
-        }
-    }
-    self->has_seen_leader = true;
-}
 
 /* Have the members that are needed to get it into the log been reached ever since the request came? */
 static bool is_connected(const api_t *self, const call_t *call)
@@ -71,7 +29,7 @@ static api_error_t timeout_error(const api_t *self, const call_t *call)
         return API_NOT_SECURED;
     }
     /* A held call that is in a list has a JWT and waits for a read index, so its token may be valid. */
-    if (call->caller && call->caller->held_count && self->store && !call->list) {
+    if (call->held.count && self->store && !call->list) {
         return API_INVALID_AUTH_TOKEN; /* its login is not in this cluster's log */
     }
     if (!call->proposal) {

@@ -37,9 +37,13 @@ typedef enum {
 typedef struct api_client api_client_t; /* clients.h */
 typedef struct api_core api_core_t;
 typedef struct api_method api_method_t;
-typedef struct held_requests held_requests_t;
 typedef struct api_response api_response_t; /* api_respond.c */
 typedef struct memory_share memory_share_t; /* read_memory.c */
+
+typedef struct {
+    bytes_t **items; /* in order of arrival */
+    size_t count, capacity;
+} held_requests_t;
 
 struct call {
     uint64_t id;         /* the framing's */
@@ -58,7 +62,7 @@ struct call {
     bool has_request;
     bool has_taken_request; /* a handler has got one */
     bool half_closed;
-    held_requests_t *held; /* until the member has joined; NULL = none */
+    held_requests_t held; /* not passed to the handler yet (api_admit.c) */
     uint64_t started_us;
     uint64_t measured_us;   /* when what api_measure measures began */
     unsigned measured;      /* its histogram_t + 1; 0 = nothing is measured */

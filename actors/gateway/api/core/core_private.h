@@ -2,7 +2,16 @@
  *
  * In each turn, the framing calls api_call_* and other actors' messages arrive as steps. A step without a message ends
  * the turn and does the work that requests share: one PROPOSE, one READ, one view for all reads that can run, and a
- * bounded number of slices of long reads. */
+ * bounded number of slices of long reads.
+ *
+ * Each api_*.c file calls only those that follow it here:
+ *
+ *     the turn    api.c, pages, timeout, join, read, read_turns
+ *     a request   admit, level, members, write, propose, access, keys
+ *     the call    calls, write_turns, respond
+ *     state       siblings, load, state
+ *
+ * The exception is the third row: a queued write or a response can end its call, and a call that ends frees both. */
 #pragma once
 
 #include "actors/gateway/api/core/core.h"
@@ -46,7 +55,7 @@ typedef struct {
         may_be_enabled; /* users exist, so each new view must be checked for enabled authentication */
     uint64_t index;     /* the last APPLIED.users_index */
     tokens_t *tokens;
-    uint64_t *held; /* ids of the calls whose requests wait in their caller_t */
+    uint64_t *held; /* ids of the calls whose requests wait for the store, a token or a level */
     size_t held_count, held_capacity;
     refusals_t refusals;
     uint64_t notified_revision; /* the auth revision at the last API_EVENT_RIGHTS */
@@ -152,31 +161,47 @@ struct api_core {
     sibling_state_t siblings;
 };
 
-/* ---- api.c ---- */
+/* ---- api_state.c ---- */
 /* Runs the `event` hook of all services. */
 void api_notify(api_t *self, api_event_t event);
 
 /* ---- api_siblings.c ---- */
 void api_siblings_init(api_t *self);
-/* These are only for a gateway that has siblings. The first two run before and after the work that ends a turn. */
-void api_siblings_begin_flush(api_t *self);
+/* These are only for a gateway that has siblings. The first two run before and after the work that ends a turn.
+ * The first returns a newer applied index for api_on_applied, or 0. */
+uint64_t api_siblings_begin_flush(api_t *self);
 void api_siblings_end_turn(api_t *self);
 uint64_t api_siblings_deadline(const api_t *self);
 /* Returns how far the write queue's clock may advance before this gateway must yield. Writes must be queued. */
 uint64_t api_siblings_write_credit(api_t *self);
 
+/* ---- api_admit.c ---- */
+/* Dispatches the requests that were held until the member joined. */
+void api_resume_joined(api_t *self);
+/* Dispatches the held requests that no longer have to wait. */
+void api_resume_held(api_t *self);
+/* Resumes the calls whose wait is over. */
+void api_resume_level_waiters(api_t *self);
+/* Clears the timeouts of the streams that waited for the first leader. */
+void api_on_first_leader(api_t *self);
+
 /* ---- api_calls.c ---- */
+/* Local calls are not counted in the RPC metrics. */
+static inline void api_count_rpc(_Atomic uint64_t *cell, const local_call_t *local)
+{
+    if (!local) {
+        rpc_metrics_add(cell);
+    }
+}
+void api_count_refusal(const api_t *self);
+void api_send_status(const api_t *self, uint64_t id, local_call_t *local, grpc_code_t code,
+                     const char *text);
+/* Frees the call's proposal, if it has one, and counts it as failed. */
+void api_drop_proposal(api_t *self, call_t *call);
 /* Fails a call whose client holds too much memory. */
 void api_refuse(api_t *self, call_t *call);
 /* Frees a call without notifying its client. */
 void api_release_call(api_t *self, call_t *call);
-/* Passes a request to its handler, unless api_holds holds it. The call may end. If the message was not taken, the
- * caller releases it with method_release_request. */
-void api_dispatch(api_t *self, call_t *call, bytes_t **message_p);
-/* Like api_dispatch, for a request that no longer has to wait. */
-void api_take_request(api_t *self, call_t *call, bytes_t **message_p);
-/* Runs the `half_closed` hook, unless requests are still held. */
-void api_dispatch_half_close(api_t *self, call_t *call);
 
 /* Returns false if the client cannot take the response in parts. */
 bool api_begin_parts(api_t *self, call_t *call, size_t len);
@@ -195,25 +220,14 @@ void api_run_responses(api_t *self);
 uint64_t api_responses_deadline(const api_t *self);
 
 /* ---- api_access.c ---- */
-/* Stores the credentials of a call that begins. */
-void api_note_caller(call_t *call, const api_call_t *info);
+/* Ends the calls and watchers that have lost access. */
+void api_review_calls(api_t *self);
 /* Returns the fields of OP_HEADER that identify the call's user. They are empty for an anonymous call. */
 slice_t api_caller_fields(api_t *self, const call_t *call);
 /* Fails the call because of who its client is, and logs that. */
 void api_deny(api_t *self, call_t *call, api_error_t error);
 /* Checks the method's `needs` while authentication is enabled. Returns false if the call has failed. */
 bool api_admits(api_t *self, call_t *call);
-/* Returns true, and takes the message or fails the call, if the request has to wait for the store, its token or a
- * feature level. */
-bool api_holds(api_t *self, call_t *call, bytes_t **message_p);
-/* Dispatches the held requests that no longer have to wait. */
-void api_resume_held(api_t *self);
-/* Frees the credentials and held requests of a call that ends. */
-void api_drop_caller(call_t *call);
-/* Loads the rights for a new view. Returns 0 or < 0. */
-int api_read_rights(api_t *self) __attribute__((warn_unused_result));
-/* Reloads users and roles immediately, because they or the store have changed. */
-void api_on_users(api_t *self, uint64_t index);
 void api_access_deinit(api_t *self);
 
 /* ---- api_keys.c; without --secret, these do nothing ---- */
@@ -225,30 +239,21 @@ void api_review_keys(api_t *self);
 /* ---- api_level.c ---- */
 /* Returns true if the call needs a level that the cluster does not have yet but is expected to reach. */
 bool api_awaits_level(const api_t *self, const call_t *call);
-/* Resumes the calls whose wait is over. */
-void api_resume_level_waiters(api_t *self);
 uint64_t api_level_deadline(const api_t *self);
 
 /* ---- api_join.c ---- */
-/* Returns true, and takes the message or fails the call, if the request has to wait until the member has joined. */
-bool api_hold_until_joined(api_t *self, call_t *call, bytes_t **message_p);
+/* Notes the index of the last applied membership change. */
+void api_members_changed(api_t *self, uint64_t index);
+/* Reloads self->members if they have changed. */
+void api_refresh_members(api_t *self);
 /* Returns true if a held call keeps waiting after the request timeout. */
 bool api_keeps_holding(const api_t *self, const call_t *call);
-/* Frees the held requests of a call that ends. */
-void api_drop_held(api_t *self, call_t *call);
-/* Resumes the held calls if the member has now joined. `me` is its applied entry, or NULL. */
-void api_check_joined(api_t *self, const Quoral__ConfigurationMember *me);
-bool api_is_refused_as_learner(const api_t *self, const api_method_t *method);
 static inline bool api_is_refused_as_fenced(const api_t *self, const api_method_t *method)
 {
     return (self->is_in_repair && !method->in_repair) || (self->conflict && !method->in_conflict);
 }
 
 /* ---- api_members.c ---- */
-/* Notes the index of the last applied membership change. */
-void api_members_changed(api_t *self, uint64_t index);
-/* Reloads self->members if they have changed. */
-void api_refresh_members(api_t *self);
 void api_on_peer_status(api_t *self, const msg_peer_status_t *status);
 /* Returns since when all other members, learners included, have been reachable, or DEADLINE_NONE. */
 uint64_t api_all_reached_since(const api_t *self);
@@ -265,8 +270,6 @@ void api_note_alarms(api_t *self, uint64_t level, alarm_types_t alarms);
 void api_on_result(api_t *self, msg_result_t *result);
 /* Handles REJECTED and OUTCOME_UNKNOWN. */
 void api_on_refusal(api_t *self, msg_kind_t kind, const msg_refusal_t *refusal);
-/* Frees the call's proposal, if it has one, and counts it as failed. */
-void api_drop_proposal(api_t *self, call_t *call);
 /* Returns true if the call is a membership change that may be in the log. */
 bool api_is_change_outcome_unknown(const api_t *self, const call_t *call);
 /* Like api_fail, for a call that may still take effect. */
@@ -299,6 +302,7 @@ uint64_t api_write_deadline(const api_t *self);
 uint64_t api_write_progress(const api_t *self, const call_t *call);
 
 /* ---- api_read_turns.c ---- */
+enum { READ_START_KEYS = 4 }; /* the least that a read or a slice costs */
 bool api_has_reads(const api_t *self);
 /* Runs one turn's worth of reads. Returns true if held requests may now be resumed. */
 bool api_serve_reads(api_t *self);
@@ -321,7 +325,3 @@ void api_run_reads(api_t *self);
 /* ---- api_timeout.c ---- */
 /* Ends the calls whose deadline has passed. */
 void api_expire_calls(api_t *self);
-/* Sets the timeout of a call that starts now. */
-void api_start_timeout(api_t *self, call_t *call);
-/* Clears the timeouts of the streams that waited for the first leader. */
-void api_on_first_leader(api_t *self);

@@ -36,23 +36,3 @@ void local_call_cancel(local_call_t *self, api_t *api)
         self->id = 0;
     }
 }
-
-void local_call_message(const local_call_t *self, api_t *api, bytes_t **message_p)
-{
-    size_t len = bytes_len(*message_p);
-    if (self->take) {
-        self->take(self->context, message_p);
-        return;
-    }
-    if (self->message) {
-        self->message(self->context, bytes_slice(*message_p));
-    }
-    bytes_unref(message_p);
-    api_call_sent(api, self->id, len); /* it has been consumed */
-}
-
-void local_call_finish(local_call_t *self, grpc_code_t code, const char *text)
-{
-    self->id = 0;
-    self->finish(self->context, code, text);
-}
