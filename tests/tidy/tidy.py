@@ -193,6 +193,20 @@ def check_api_source(name, text):
         complain(f"{name}: only the request core may include core_private.h")
 
 
+def check_api_core_order(build):
+    """The request core's files call each other in the order that core_private.h explains."""
+    order = ("api pages timeout join read read_turns admit level members write propose access keys "
+             "calls,write_turns,respond siblings load state")
+    ranks = {name: rank for rank, names in enumerate(order.split()) for name in names.split(",")}
+    library = build / f"{API_LIBRARIES[API_CORE]}.a"
+    text = subprocess.check_output(["nm", "-gA", str(library)], text=True) if library.exists() else ""
+    symbols = re.findall(r":(?:api_)?(\w+)\.c\.o:\s*\w* ([TU]) (\w+)$", text, re.M)
+    owners = {symbol: name for name, kind, symbol in symbols if kind == "T" and name in ranks}
+    for name, _, symbol in symbols:
+        if symbol in owners and ranks.get(name, 0) > ranks[owners[symbol]]:
+            complain(f"{API_CORE}/api_{name}.c: may not use {symbol} of a higher file (core_private.h)")
+
+
 def check_api_symbols(build):
     """Each library of the api may only use symbols of the layers that it may include."""
     owners, uses = {}, []
@@ -383,6 +397,7 @@ def main():
     check_state_machine(build)
     check_libc_symbols(root, build)
     check_api_symbols(build)
+    check_api_core_order(build)
     check_messages(root)
     check_type_names(root)
     check_executable(root)

@@ -29,5 +29,3 @@ void local_call_unary(local_call_t *self, api_t *api, method_t method, bytes_t *
                       uint64_t now_us);
 /* Cancels the call if it is still open. No callback runs afterwards. */
 void local_call_cancel(local_call_t *self, api_t *api);
-
-/* ---- for the request core ---- */

@@ -7,7 +7,6 @@
 #include "messages/skipped_keys.h"
 
 #define DIRECTORY_PREFIX "/services/"
-#define DIRECTORY_END    "/services0" /* the first key after that prefix */
 
 /* The memory of an instance without its texts, including a service, folder and history of its own. */
 enum { DIRECTORY_INSTANCE_BYTES = 1200 };

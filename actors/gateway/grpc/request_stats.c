@@ -14,24 +14,11 @@ enum { DEPTH_MAX = 16 };
 
 /* ---- numbers ---- */
 
-/* Returns the value of a varint field. The last occurrence wins, as in protobuf decoders. */
-static uint64_t number_in(slice_t message, uint32_t number)
-{
-    wire_field_t field;
-    uint64_t value = 0;
-    while (wire_next(&message, &field) == 0) {
-        if (field.number == number && field.type == WIRE_VARINT) {
-            value = field.value;
-        }
-    }
-    return value;
-}
-
 /* Counts only the operations of the branch that was executed. */
 static void measure_txn(request_stats_t *self, slice_t request, slice_t response)
 {
-    uint32_t branch = number_in(response, PB_TXN_RESPONSE_SUCCEEDED) ? PB_TXN_REQUEST_SUCCESS
-                                                                     : PB_TXN_REQUEST_FAILURE;
+    uint32_t branch = wire_get_u64(response, PB_TXN_RESPONSE_SUCCEEDED) ? PB_TXN_REQUEST_SUCCESS
+                                                                        : PB_TXN_REQUEST_FAILURE;
     wire_field_t field;
     self->request_size = 0;
     while (response.data && wire_next(&request, &field) == 0) {
@@ -148,7 +135,7 @@ request_stats_t request_stats(method_t method, slice_t request, slice_t response
     switch (method) {
     case METHOD_RANGE:
         type = &etcdserverpb__range_request__descriptor;
-        self.response_count = (int64_t)number_in(response, PB_RANGE_RESPONSE_COUNT);
+        self.response_count = (int64_t)wire_get_u64(response, PB_RANGE_RESPONSE_COUNT);
         break;
     case METHOD_PUT:
         type = &etcdserverpb__put_request__descriptor;
@@ -156,7 +143,7 @@ request_stats_t request_stats(method_t method, slice_t request, slice_t response
         break;
     case METHOD_DELETE_RANGE:
         type = &etcdserverpb__delete_range_request__descriptor;
-        self.response_count = (int64_t)number_in(response, PB_DELETE_RANGE_RESPONSE_DELETED);
+        self.response_count = (int64_t)wire_get_u64(response, PB_DELETE_RANGE_RESPONSE_DELETED);
         break;
     case METHOD_TXN:
         type = &etcdserverpb__txn_request__descriptor;
@@ -179,8 +166,8 @@ static int64_t final_count(const response_ends_t *response)
     while (tag > 0 && response->tail[tag] >= 0x80) {
         tag--;
     }
-    return (int64_t)number_in(slice(response->tail + tag, sizeof response->tail - tag),
-                              PB_RANGE_RESPONSE_COUNT);
+    return (int64_t)wire_get_u64(slice(response->tail + tag, sizeof response->tail - tag),
+                                 PB_RANGE_RESPONSE_COUNT);
 }
 
 request_stats_t request_stats_of_parts(method_t method, slice_t request,

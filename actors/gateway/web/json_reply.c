@@ -58,33 +58,11 @@ void json_reply_refuse(exchange_t *x, grpc_code_t code, slice_t text)
 
 /* ---- the queue and the encoder ---- */
 
-static bool has_waiting(const json_reply_t *self)
-{
-    return self->waiting_first < self->waiting_count;
-}
-
-static void add_waiting(json_reply_t *self, bytes_t **bytes_p)
-{
-    self->waiting = xgrow(self->waiting, &self->waiting_capacity, self->waiting_count + 1,
-                          sizeof *self->waiting);
-    self->waiting[self->waiting_count++] = bytes_take(bytes_p);
-}
-
-static slice_t first_waiting(const json_reply_t *self)
-{
-    return bytes_slice(self->waiting[self->waiting_first]);
-}
-
 static void drop_first_waiting(json_reply_t *self)
 {
-    self->encoded_bytes += first_waiting(self).len;
-    bytes_unref(&self->waiting[self->waiting_first++]);
-    size_t left = self->waiting_count - self->waiting_first;
-    if (self->waiting_first >= left) {
-        memmove(self->waiting, self->waiting + self->waiting_first, left * sizeof *self->waiting);
-        self->waiting_first = 0;
-        self->waiting_count = left;
-    }
+    bytes_t *message = message_queue_take(&self->waiting);
+    self->encoded_bytes += bytes_len(message);
+    bytes_unref(&message);
 }
 
 static void drop_encoder(json_reply_t *self)
@@ -134,17 +112,17 @@ static void begin_whole(json_reply_t *self)
 static void continue_unary(json_reply_t *self)
 {
     exchange_t *x = self->exchange;
-    if (!x->status && has_waiting(self)) {
+    if (!x->status && self->waiting.count) {
         exchange_begin(x, 200, json_type);
         self->encoder = xmalloc(sizeof *self->encoder);
         json_encoder_begin_parts(self->encoder, exchange_out(x), self->type, self->parts_len);
     }
     while (self->encoder && can_write(x)) {
         if (json_encoder_needs_part(self->encoder)) {
-            if (!has_waiting(self)) {
+            if (!self->waiting.count) {
                 return;
             }
-            json_encoder_add_part(self->encoder, first_waiting(self));
+            json_encoder_add_part(self->encoder, message_queue_front(&self->waiting));
             drop_first_waiting(self);
         }
         continue_response(x, self->encoder);
@@ -255,8 +233,8 @@ static bool write_large_line(json_reply_t *self, slice_t message)
 static void continue_stream(json_reply_t *self)
 {
     exchange_t *x = self->exchange;
-    while (has_waiting(self) && can_write(x)) {
-        slice_t message = first_waiting(self);
+    while (self->waiting.count && can_write(x)) {
+        slice_t message = message_queue_front(&self->waiting);
         if (message.len <= LIMIT_HTTP_UNSENT_BYTES) {
             write_line(self, message);
         } else if (!write_large_line(self, message)) {
@@ -264,7 +242,7 @@ static void continue_stream(json_reply_t *self)
         }
         drop_first_waiting(self);
     }
-    if (self->end_text && !has_waiting(self) && !x->ended) {
+    if (self->end_text && !self->waiting.count && !x->ended) {
         end_stream(self, self->end_code, slice_str(self->end_text));
     }
 }
@@ -283,7 +261,7 @@ void json_reply_message(json_reply_t *self, bytes_t **message_p)
         exchange_chunk_lines(x);
         exchange_begin(x, 200, json_type);
     }
-    add_waiting(self, message_p);
+    message_queue_push(&self->waiting, message_p);
 }
 
 /* A stream needs whole messages, to measure their lines. */
@@ -295,14 +273,14 @@ bool json_reply_begin_parts(json_reply_t *self, size_t len)
 
 void json_reply_part(json_reply_t *self, bytes_t **part_p)
 {
-    add_waiting(self, part_p);
+    message_queue_push(&self->waiting, part_p);
 }
 
 void json_reply_finish(json_reply_t *self, grpc_code_t code, slice_t text)
 {
     if (!self->is_stream) {
         finish_unary(self, code, text);
-    } else if (!has_waiting(self)) {
+    } else if (!self->waiting.count) {
         end_stream(self, code, text);
     } else if (!self->end_text) {
         self->end_code = code;
@@ -331,10 +309,7 @@ size_t json_reply_take_sent(json_reply_t *self)
 void json_reply_deinit(json_reply_t *self)
 {
     drop_encoder(self);
-    while (has_waiting(self)) {
-        drop_first_waiting(self);
-    }
-    free(self->waiting);
+    message_queue_clear(&self->waiting);
     free(self->end_text);
     bytes_unref(&self->whole);
 }

@@ -2,6 +2,7 @@
  * and error bodies follow grpc-gateway, which etcd uses. Pure; embedded in its call (pages_json.c). */
 #pragma once
 
+#include "actors/gateway/api/message_queue.h"
 #include "messages/errors.h"
 #include "messages/json/json_message.h"
 #include "net/http/exchange.h"
@@ -15,8 +16,7 @@ typedef struct {
     bytes_t *whole;   /* a unary response that came in one piece */
     size_t parts_len; /* of a unary response that comes in parts; otherwise 0 */
     /* A stream's messages, or parts. They wait until the exchange has capacity, because their JSON is larger. */
-    bytes_t **waiting;
-    size_t waiting_first, waiting_count, waiting_capacity;
+    message_queue_t waiting;
     json_encoder_t *encoder; /* set while a large message is written in pieces */
     size_t line_bytes;       /* of the large message, as far as it has been measured */
     bool is_measured;

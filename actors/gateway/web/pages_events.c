@@ -14,6 +14,7 @@
 
 #include "actors/gateway/api/local_calls.h"
 #include "actors/gateway/api/local_requests.h"
+#include "actors/gateway/api/message_queue.h"
 #include "actors/gateway/web/event_text.h"
 #include "actors/gateway/web/events_query.h"
 #include "actors/gateway/web/pages.h"
@@ -43,11 +44,10 @@ typedef struct {
     event_stream_phase_t phase;
     local_call_t call;
     caller_t *caller;
-    bytes_t **queue; /* the call's messages; owned from queue_first on */
-    size_t queue_first, queue_count, queue_capacity;
-    slice_t rest;   /* unprocessed part of the first message; NULL data = all of it */
-    char *end;      /* the call's error; "" = it succeeded; NULL = it is running */
-    bool has_begun; /* the first page of the snapshot has been started */
+    message_queue_t queue; /* the call's messages */
+    slice_t rest;          /* unprocessed part of the first message; NULL data = all of it */
+    char *end;             /* the call's error; "" = it succeeded; NULL = it is running */
+    bool has_begun;        /* the first page of the snapshot has been started */
     event_text_t text;
     uint64_t number; /* the id of the last call, used as a source of jitter */
     /* The last id sent to the client, and the revision up to which nothing has changed since. */
@@ -61,9 +61,7 @@ typedef struct {
 static void on_message(void *context, bytes_t **message_p)
 {
     event_stream_t *self = context;
-    self->queue =
-        xgrow(self->queue, &self->queue_capacity, self->queue_count + 1, sizeof *self->queue);
-    self->queue[self->queue_count++] = bytes_take(message_p);
+    message_queue_push(&self->queue, message_p);
     exchange_wake(self->exchange);
 }
 
@@ -74,26 +72,12 @@ static void on_finish(void *context, grpc_code_t code, const char *text)
     exchange_wake(self->exchange);
 }
 
-static bool has_message(const event_stream_t *self)
-{
-    return self->queue_first < self->queue_count;
-}
-
-static slice_t message_of(const event_stream_t *self)
-{
-    return bytes_slice(self->queue[self->queue_first]);
-}
-
 /* Releases the first message, and reports it as sent so that the call can produce more. */
 static void drop_message(event_stream_t *self)
 {
-    size_t len = message_of(self).len;
-    bytes_unref(&self->queue[self->queue_first++]);
-    if (!has_message(self)) {
-        free(self->queue);
-        self->queue = NULL;
-        self->queue_first = self->queue_count = self->queue_capacity = 0;
-    }
+    bytes_t *message = message_queue_take(&self->queue);
+    size_t len = bytes_len(message);
+    bytes_unref(&message);
     self->rest = slice(NULL, 0);
     if (self->call.id) {
         api_call_sent(self->env->api, self->call.id, len);
@@ -103,7 +87,7 @@ static void drop_message(event_stream_t *self)
 static void end_call(event_stream_t *self)
 {
     local_call_cancel(&self->call, self->env->api);
-    while (has_message(self)) {
+    while (self->queue.count) {
         drop_message(self);
     }
     free(self->end);
@@ -288,7 +272,7 @@ static bool is_piece_full(const event_stream_t *self)
 
 static void on_position(event_stream_t *self)
 {
-    if (local_revision_read(message_of(self)) < self->next - 1) {
+    if (local_revision_read(message_queue_front(&self->queue)) < self->next - 1) {
         start_snapshot(self, "replaced");
     } else {
         start_watch(self);
@@ -297,7 +281,7 @@ static void on_position(event_stream_t *self)
 
 static void forward_page(event_stream_t *self)
 {
-    slice_t page = message_of(self);
+    slice_t page = message_queue_front(&self->queue);
     wire_field_t field;
     if (!self->has_begun) {
         self->has_begun = true;
@@ -349,7 +333,7 @@ static void on_watch(event_stream_t *self)
 {
     local_watch_response_t watch = {.events = self->rest};
     if (!watch.events.data) {
-        watch = local_watch_read(message_of(self));
+        watch = local_watch_read(message_queue_front(&self->queue));
         self->rest = watch.events;
     }
     if (watch.events.data) {
@@ -387,8 +371,8 @@ static void on_end(event_stream_t *self)
 static void forward_messages(event_stream_t *self)
 {
     const exchange_t *x = self->exchange;
-    while (exchange_capacity(x) > 0 && !x->ended && (has_message(self) || self->end)) {
-        if (!has_message(self)) {
+    while (exchange_capacity(x) > 0 && !x->ended && (self->queue.count || self->end)) {
+        if (!self->queue.count) {
             on_end(self);
         } else if (self->phase == SEEK) {
             on_position(self);
@@ -489,7 +473,6 @@ void page_events_cleanup(exchange_t *x)
         return;
     }
     end_call(self);
-    free(self->queue);
     caller_unref(&self->caller);
     event_text_deinit(&self->text);
     events_query_deinit(&self->query);

@@ -305,13 +305,11 @@ static bool must_wait(api_t *self, call_t *call)
 
 static void hold(api_t *self, call_t *call, bytes_t **message_p, size_t bytes)
 {
-    held_requests_t *held = &call->held;
-    if (held->count == 0) {
+    if (call->held.count == 0) {
         api_set_timeout(self, call, self->now_us);
     }
     api_hold(self, call, API_SHARE_HELD, call->shares[API_SHARE_HELD] + bytes);
-    held->items = xgrow(held->items, &held->capacity, held->count + 1, sizeof(bytes_t *));
-    held->items[held->count++] = bytes_take(message_p);
+    message_queue_push(&call->held, message_p);
 }
 
 /* These two return true, and take the message or fail the call, if the request has to wait. */
@@ -372,17 +370,17 @@ static void release_held(api_t *self, call_t *call, void (*pass)(api_t *, call_t
 {
     uint64_t id = call->id;
     method_t method = call->method;
-    held_requests_t held = call->held;
-    call->held = (held_requests_t){0};
+    message_queue_t held = call->held;
+    call->held = (message_queue_t){0};
     api_hold(self, call, API_SHARE_HELD, 0);
-    for (size_t i = 0; i < held.count; i++) {
+    while (held.count) {
+        bytes_t *message = message_queue_take(&held);
         if (call) {
-            pass(self, call, &held.items[i]);
+            pass(self, call, &message);
             call = api_find_call(self, id);
         }
-        method_release_request(method, &held.items[i]);
+        method_release_request(method, &message);
     }
-    free(held.items);
     if (call && call->half_closed) {
         dispatch_half_close(self, call);
     }

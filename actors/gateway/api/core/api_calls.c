@@ -25,10 +25,10 @@ void api_release_call(api_t *self, call_t *call)
     if (call->ops->destroy) {
         call->ops->destroy(self, call);
     }
-    for (size_t i = 0; i < call->held.count; i++) {
-        method_release_request(call->method, &call->held.items[i]);
+    while (call->held.count) {
+        bytes_t *message = message_queue_take(&call->held);
+        method_release_request(call->method, &message);
     }
-    free(call->held.items);
     caller_unref(&call->caller);
     bytes_unref(&call->request);
     api_drop_proposal(self, call);

@@ -6,6 +6,7 @@
 #include "actors/gateway/api/api.h"
 #include "actors/gateway/api/caller.h"
 #include "actors/gateway/api/decode.h"
+#include "actors/gateway/api/message_queue.h"
 
 typedef struct call call_t;
 typedef struct call_list call_list_t;
@@ -40,11 +41,6 @@ typedef struct api_method api_method_t;
 typedef struct api_response api_response_t; /* api_respond.c */
 typedef struct memory_share memory_share_t; /* read_memory.c */
 
-typedef struct {
-    bytes_t **items; /* in order of arrival */
-    size_t count, capacity;
-} held_requests_t;
-
 struct call {
     uint64_t id;         /* the framing's */
     uint64_t connection; /* as in api_call_t */
@@ -62,7 +58,7 @@ struct call {
     bool has_request;
     bool has_taken_request; /* a handler has got one */
     bool half_closed;
-    held_requests_t held; /* not passed to the handler yet (api_admit.c) */
+    message_queue_t held; /* not passed to the handler yet (api_admit.c) */
     uint64_t started_us;
     uint64_t measured_us;   /* when what api_measure measures began */
     unsigned measured;      /* its histogram_t + 1; 0 = nothing is measured */

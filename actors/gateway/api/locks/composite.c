@@ -50,21 +50,11 @@ void composite_wake(composite_t *self)
 
 /* ---- lifetime ---- */
 
-static void clear_messages(composite_t *self)
-{
-    while (self->messages_taken < self->message_count) {
-        bytes_unref(&self->messages[self->messages_taken++]);
-    }
-    self->message_count = 0;
-    self->messages_taken = 0;
-}
-
 static void on_message(void *context, slice_t message)
 {
     composite_t *self = context;
-    self->messages =
-        xgrow(self->messages, &self->message_capacity, self->message_count + 1, sizeof(bytes_t *));
-    self->messages[self->message_count++] = bytes_new(message.data, message.len);
+    bytes_t *copy = bytes_new(message.data, message.len);
+    message_queue_push(&self->messages, &copy);
     composite_wake(self);
 }
 
@@ -138,8 +128,7 @@ static void destroy(composite_t *self)
     if (self->deinit) {
         self->deinit(self);
     }
-    clear_messages(self);
-    free(self->messages);
+    message_queue_clear(&self->messages);
     caller_unref(&self->step.caller);
     free(self);
 }
@@ -168,13 +157,13 @@ static bytes_t *pack(const ProtobufCMessage *message)
 void composite_call(composite_t *self, method_t method, const ProtobufCMessage *request)
 {
     bytes_t *bytes = pack(request);
-    clear_messages(self);
+    message_queue_clear(&self->messages);
     local_call_unary(&self->step, self->api, method, &bytes, self->api->now_us);
 }
 
 void composite_open(composite_t *self, method_t method)
 {
-    clear_messages(self);
+    message_queue_clear(&self->messages);
     local_call_begin(&self->step, self->api, method, self->api->now_us);
 }
 
@@ -223,10 +212,10 @@ bool composite_is_retryable(const composite_t *self)
 
 void *composite_next(composite_t *self, const ProtobufCMessageDescriptor *type)
 {
-    if (self->messages_taken == self->message_count) {
+    if (self->messages.count == 0) {
         return NULL;
     }
-    bytes_t *message = self->messages[self->messages_taken++];
+    bytes_t *message = message_queue_take(&self->messages);
     slice_t in = bytes_slice(message);
     void *unpacked = protobuf_c_message_unpack(type, NULL, in.len, in.data);
     assert(unpacked); /* the api encoded it */

@@ -37,8 +37,7 @@ struct composite {
     local_call_t step; /* its id is 0 once the step has ended */
     grpc_code_t code;  /* the step's status */
     const char *text;
-    bytes_t **messages; /* the step's responses */
-    size_t message_count, message_capacity, messages_taken;
+    message_queue_t messages; /* the step's responses */
 
     api_t *api;
     locks_service_t *service;

@@ -50,8 +50,7 @@ typedef struct {
     size_t answer_count, answer_capacity;
     bool is_fragmenting;    /* the last response was a fragment, */
     int64_t fragmenting_id; /* for this watcher */
-    bytes_t **deferred;
-    size_t deferred_count, deferred_capacity;
+    message_queue_t deferred;
     uint64_t unreported; /* bytes of events that the actor counts as on their way */
     uint64_t consumed;   /* of them, to be reported at the end of the turn */
     size_t backlog;      /* for watch_queue_admits */
@@ -135,10 +134,7 @@ void api_watch_destroy(api_t *self, call_t *call)
         bytes_unref(&stream->answers[i].ready);
     }
     free(stream->answers);
-    for (size_t i = 0; i < stream->deferred_count; i++) {
-        bytes_unref(&stream->deferred[i]);
-    }
-    free(stream->deferred);
+    message_queue_clear(&stream->deferred);
     free(stream);
 }
 
@@ -172,9 +168,7 @@ static void send_or_defer(api_t *self, call_t *call, bytes_t **message_p)
         api_send(self, call, message_p);
         return;
     }
-    stream->deferred = xgrow(stream->deferred, &stream->deferred_capacity,
-                             stream->deferred_count + 1, sizeof *stream->deferred);
-    stream->deferred[stream->deferred_count++] = bytes_take(message_p);
+    message_queue_push(&stream->deferred, message_p);
 }
 
 static void say(api_t *self, call_t *call, const watch_response_t *response)
@@ -188,11 +182,9 @@ static void say(api_t *self, call_t *call, const watch_response_t *response)
     api_send(self, call, &message);
     stream->is_fragmenting = response->fragment;
     stream->fragmenting_id = response->watch_id;
-    if (!stream->is_fragmenting) {
-        for (size_t i = 0; i < stream->deferred_count; i++) {
-            api_send(self, call, &stream->deferred[i]);
-        }
-        stream->deferred_count = 0;
+    while (!stream->is_fragmenting && stream->deferred.count) {
+        bytes_t *deferred = message_queue_take(&stream->deferred);
+        api_send(self, call, &deferred);
     }
 }
 
@@ -328,7 +320,7 @@ void api_on_watch(api_t *self, call_t *call, request_t *request)
     watch_stream_t *stream = stream_of(call);
     if (!watch_queue_admits(&service->queue, &stream->backlog,
                             call->client->used[API_SHARE_CALLS]) ||
-        stream->answer_count + stream->deferred_count >= LIMIT_WATCH_WAITING) {
+        stream->answer_count + stream->deferred.count >= LIMIT_WATCH_WAITING) {
         api_fail(self, call, API_TOO_MANY_REQUESTS);
         return;
     }
