@@ -424,7 +424,7 @@ static void destroy(void **self_p)
     clients_deinit(&self->core->clients);
     id_map_deinit(&self->core->calls);
     id_map_deinit(&self->core->requests);
-    call_heap_deinit(&self->core->heap);
+    heap_deinit(&self->core->heap);
     view_unref(&self->view);
     shared_unref(&self->store);
     for (size_t i = 0; i < self->cfg.client_url_count; i++) {

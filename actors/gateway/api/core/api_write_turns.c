@@ -236,7 +236,7 @@ static void send_all_that_fit(api_t *self)
     }
     const fair_node_t *queue = &self->core->clients.write_turns;
     uint64_t credit =
-        self->cfg.siblings && queue->count ? api_siblings_write_credit(self) : UINT64_MAX;
+        self->cfg.siblings && queue->waiting.count ? api_siblings_write_credit(self) : UINT64_MAX;
     fair_node_t *turn = NULL;
     while ((turn = fair_next(queue))) {
         writes->window.must_yield = credit == 0 || !has_memory_for_result(self);

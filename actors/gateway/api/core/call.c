@@ -1,9 +1,6 @@
 #include "actors/gateway/api/core/call.h"
 
 #include <assert.h>
-#include <stdlib.h>
-
-#include "base/xalloc.h"
 
 void call_list_insert(call_list_t *list, call_t *call, call_t *next)
 {
@@ -58,85 +55,37 @@ void call_list_move(call_list_t *list, call_list_t *from)
     }
 }
 
-void call_heap_deinit(call_heap_t *self)
+static int by_due(const void *a, const void *b)
 {
-    free(self->items);
-    *self = (call_heap_t){0};
+    uint64_t left = (*(call_t *const *)a)->due_us;
+    uint64_t right = (*(call_t *const *)b)->due_us;
+    return left < right ? -1 : left > right;
 }
 
-static void place(call_heap_t *self, size_t slot, call_t *call)
+static void note_slot(void *item, size_t index)
 {
-    self->items[slot] = call;
-    call->heap_slot = slot;
+    (*(call_t **)item)->heap_slot = index;
 }
 
-static void sift_up(call_heap_t *self, size_t slot, call_t *call)
-{
-    while (slot > 0 && self->items[(slot - 1) / 2]->due_us > call->due_us) {
-        place(self, slot, self->items[(slot - 1) / 2]);
-        slot = (slot - 1) / 2;
-    }
-    place(self, slot, call);
-}
+static const heap_order_t due_order = {sizeof(call_t *), by_due, note_slot};
 
-static void sift_down(call_heap_t *self, size_t slot, call_t *call)
-{
-    for (;;) {
-        size_t child = 2 * slot + 1;
-        if (child + 1 < self->count &&
-            self->items[child + 1]->due_us < self->items[child]->due_us) {
-            child++;
-        }
-        if (child >= self->count || self->items[child]->due_us >= call->due_us) {
-            break;
-        }
-        place(self, slot, self->items[child]);
-        slot = child;
-    }
-    place(self, slot, call);
-}
-
-static void settle(call_heap_t *self, size_t slot, call_t *call)
-{
-    if (slot > 0 && self->items[(slot - 1) / 2]->due_us > call->due_us) {
-        sift_up(self, slot, call);
-    } else {
-        sift_down(self, slot, call);
-    }
-}
-
-static void heap_remove(call_heap_t *self, call_t *call)
-{
-    assert(self->items[call->heap_slot] == call);
-    size_t slot = call->heap_slot;
-    call_t *last = self->items[--self->count];
-    call->due_us = DEADLINE_NONE;
-    if (last != call) {
-        settle(self, slot, last);
-    }
-}
-
-void call_heap_set(call_heap_t *self, call_t *call, uint64_t due_us)
+void call_heap_set(heap_t *self, call_t *call, uint64_t due_us)
 {
     if (call->due_us == due_us) {
-        return;
-    }
-    if (due_us == DEADLINE_NONE) {
-        heap_remove(self, call);
         return;
     }
     bool is_new = call->due_us == DEADLINE_NONE;
     call->due_us = due_us;
     if (is_new) {
-        self->items = xgrow(self->items, &self->capacity, self->count + 1, sizeof(call_t *));
-        self->count++;
-        sift_up(self, self->count - 1, call);
+        heap_push(self, &due_order, &call);
+    } else if (due_us == DEADLINE_NONE) {
+        heap_remove(self, &due_order, call->heap_slot);
     } else {
-        settle(self, call->heap_slot, call);
+        heap_fix(self, &due_order, call->heap_slot);
     }
 }
 
-call_t *call_heap_first(const call_heap_t *self)
+call_t *call_heap_first(const heap_t *self)
 {
-    return self->count ? self->items[0] : NULL;
+    return self->count ? *(call_t **)heap_at(self, &due_order, 0) : NULL;
 }

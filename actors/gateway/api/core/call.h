@@ -7,6 +7,7 @@
 #include "actors/gateway/api/caller.h"
 #include "actors/gateway/api/decode.h"
 #include "actors/gateway/api/message_queue.h"
+#include "base/heap.h"
 
 typedef struct call call_t;
 typedef struct call_list call_list_t;
@@ -102,13 +103,7 @@ call_t *call_list_take(call_list_t *list);
 /* Appends all of `from`, which is empty afterwards. */
 void call_list_move(call_list_t *list, call_list_t *from);
 
-typedef struct {
-    call_t **items;
-    size_t count, capacity;
-} call_heap_t; /* zero-initialised is empty and ready */
-
-void call_heap_deinit(call_heap_t *self);
 /* Enters, moves or (DEADLINE_NONE) removes. */
-void call_heap_set(call_heap_t *self, call_t *call, uint64_t due_us);
+void call_heap_set(heap_t *self, call_t *call, uint64_t due_us);
 /* The call that is due first; NULL if none. */
-call_t *call_heap_first(const call_heap_t *self);
+call_t *call_heap_first(const heap_t *self);

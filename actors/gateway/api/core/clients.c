@@ -252,8 +252,8 @@ void clients_hold(api_clients_t *self, call_t *call, api_share_t share, size_t a
 size_t clients_weigh_writers(api_clients_t *self)
 {
     size_t sum = 0;
-    for (size_t i = 0; i < self->write_turns.count; i++) {
-        const fair_node_t *turn = self->write_turns.heap[i];
+    for (size_t i = 0; i < self->write_turns.waiting.count; i++) {
+        const fair_node_t *turn = fair_child(&self->write_turns, i);
         if (turn->owner) { /* a client without a user */
             sum += CLIENT_WEIGHT;
             continue;
@@ -322,7 +322,7 @@ bool clients_is_user_light(const api_clients_t *self, slice_t name, size_t bytes
 {
     const api_user_t *user = find_user(self, name, hash_slice(name));
     size_t queued_bytes = user ? queued_by_user(user) : 0;
-    return queued_bytes + bytes <= GATEWAY_QUEUE_BYTES / 2 / (self->write_turns.count + 1);
+    return queued_bytes + bytes <= GATEWAY_QUEUE_BYTES / 2 / (self->write_turns.waiting.count + 1);
 }
 
 void clients_resume(api_clients_t *self, const api_sink_t *sink)

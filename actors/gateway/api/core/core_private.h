@@ -117,7 +117,7 @@ struct api_core {
     call_t *spare_calls; /* a free list, linked by `next` */
     size_t spare_count;
     size_t protocol_request_bytes, protocol_response_bytes;
-    call_heap_t heap;
+    heap_t heap;
     api_clients_t clients;
 
     /* The leader and the other members. */

@@ -9,6 +9,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/heap.h"
+
 typedef struct fair_node fair_node_t;
 
 /* A node starts zeroed, except for `parent` and `owner`. */
@@ -21,8 +23,7 @@ struct fair_node {
     uint64_t order; /* breaks ties in order of arrival */
     size_t slot;    /* in the parent's heap, plus one; 0 = not waiting */
 
-    fair_node_t **heap; /* the waiting children */
-    size_t count, capacity;
+    heap_t waiting; /* children */
     uint64_t
         clock; /* virtual time: the service that a child would have received by waiting all along */
     uint64_t arrivals;
@@ -34,6 +35,8 @@ void fair_enter(fair_node_t *leaf, uint64_t cost);
 void fair_leave(fair_node_t *leaf);
 /* Returns the leaf to serve next, or NULL if none is waiting. */
 fair_node_t *fair_next(const fair_node_t *root);
+/* Returns a waiting child. Index 0 is the one to serve next, and the others are in no order. */
+fair_node_t *fair_child(const fair_node_t *node, size_t index);
 /* Records the actual cost of serving a waiting leaf, which keeps waiting. */
 void fair_charge(fair_node_t *leaf, uint64_t cost);
 /* No child of the node may be waiting. */
