@@ -195,8 +195,8 @@ def check_api_source(name, text):
 
 def check_api_core_order(build):
     """The request core's files call each other in the order that core_private.h explains."""
-    order = ("api pages timeout join read read_turns admit level members write propose access keys "
-             "calls,write_turns,respond siblings load state")
+    order = ("api pages timeout join read read_turns admit level write propose access keys "
+             "calls,write_turns,respond members siblings load state")
     ranks = {name: rank for rank, names in enumerate(order.split()) for name in names.split(",")}
     library = build / f"{API_LIBRARIES[API_CORE]}.a"
     text = subprocess.check_output(["nm", "-gA", str(library)], text=True) if library.exists() else ""

@@ -29,3 +29,25 @@ void local_call_unary(local_call_t *self, api_t *api, method_t method, bytes_t *
                       uint64_t now_us);
 /* Cancels the call if it is still open. No callback runs afterwards. */
 void local_call_cancel(local_call_t *self, api_t *api);
+
+/* ---- for the request core ---- */
+
+static inline void local_call_message(const local_call_t *self, api_t *api, bytes_t **message_p)
+{
+    size_t len = bytes_len(*message_p);
+    if (self->take) {
+        self->take(self->context, message_p);
+        return;
+    }
+    if (self->message) {
+        self->message(self->context, bytes_slice(*message_p));
+    }
+    bytes_unref(message_p);
+    api_call_sent(api, self->id, len); /* it has been consumed */
+}
+
+static inline void local_call_finish(local_call_t *self, grpc_code_t code, const char *text)
+{
+    self->id = 0;
+    self->finish(self->context, code, text);
+}

@@ -79,8 +79,7 @@ void api_send_status(const api_t *self, uint64_t id, local_call_t *local, grpc_c
                      const char *text)
 {
     if (local) {
-        local->id = 0;
-        local->finish(local->context, code, text);
+        local_call_finish(local, code, text);
     } else {
         self->sink.finish(self->sink.context, id, code, text);
     }
@@ -136,20 +135,6 @@ static void note_output(api_t *self, call_t *call, size_t len)
     if (call->share) {
         read_memory_update(&self->core->responses.memory, call);
     }
-}
-
-static void local_call_message(const local_call_t *self, api_t *api, bytes_t **message_p)
-{
-    size_t len = bytes_len(*message_p);
-    if (self->take) {
-        self->take(self->context, message_p);
-        return;
-    }
-    if (self->message) {
-        self->message(self->context, bytes_slice(*message_p));
-    }
-    bytes_unref(message_p);
-    api_call_sent(api, self->id, len); /* it has been consumed */
 }
 
 void api_send(api_t *self, call_t *call, bytes_t **message_p)

@@ -7,9 +7,9 @@
  * Each api_*.c file calls only those that follow it here:
  *
  *     the turn    api.c, pages, timeout, join, read, read_turns
- *     a request   admit, level, members, write, propose, access, keys
+ *     a request   admit, level, write, propose, access, keys
  *     the call    calls, write_turns, respond
- *     state       siblings, load, state
+ *     state       members, siblings, load, state
  *
  * The exception is the third row: a queued write or a response can end its call, and a call that ends frees both. */
 #pragma once
