@@ -296,8 +296,7 @@ static void serve(tls_handshaker_t *self, handshake_t *handshake, uint32_t event
 static void cancel(const tls_handshaker_t *self, const void *tag)
 {
     const handshake_t *handshake = NULL;
-    TAILQ_FOREACH(handshake, &self->running, entry)
-    {
+    TAILQ_FOREACH (handshake, &self->running, entry) {
         if (handshake->tag == tag) {
             shutdown(handshake->stream.fd, SHUT_RDWR);
         }

@@ -412,8 +412,7 @@ uint64_t h2_exchanges_deadline(const h2_conn_t *conn)
 {
     uint64_t at = DEADLINE_NONE;
     const h2_exchange_t *self = NULL;
-    LIST_FOREACH(self, &conn->exchanges, link)
-    {
+    LIST_FOREACH (self, &conn->exchanges, link) {
         at = earlier(at, self->stream->answered ? DEADLINE_NONE : self->exchange.due_us);
     }
     return at;
@@ -423,8 +422,7 @@ size_t h2_exchanges_trim(h2_conn_t *conn)
 {
     size_t bytes = 0;
     h2_exchange_t *self = NULL;
-    LIST_FOREACH(self, &conn->exchanges, link)
-    {
+    LIST_FOREACH (self, &conn->exchanges, link) {
         bytes += self->stream->answered ? 0 : conn_trim_queue(&self->exchange.out);
     }
     return bytes;
@@ -433,8 +431,7 @@ size_t h2_exchanges_trim(h2_conn_t *conn)
 void h2_exchanges_drain(h2_conn_t *conn)
 {
     h2_exchange_t *self = NULL;
-    LIST_FOREACH(self, &conn->exchanges, link)
-    {
+    LIST_FOREACH (self, &conn->exchanges, link) {
         exchange_drain(&self->exchange);
     }
 }

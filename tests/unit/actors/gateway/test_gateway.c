@@ -868,6 +868,7 @@ static void write_slowly(gateway_t *gateway, client_t *client)
 TEST(large_transfers_take_turns_and_small_ones_do_not_wait)
 {
     gateway_t *gateway = xcalloc(1, sizeof *gateway);
+    TAILQ_INIT(&gateway->bulk[BULK_WRITE]);
     client_t clients[4] = {0};
     for (size_t i = 0; i < 4; i++) {
         gateway_bulk_note(&clients[i], BULK_WRITE, i < 3 ? LIMIT_OUTPUT_BYTES : 100);
