@@ -1,6 +1,6 @@
 # docs/guides/kubernetes.md shows how to install this chart.
 
-# Required: the Quoral image in your registry, as a string or as {repository, tag, pullPolicy}. The tag defaults to the
+# The Quoral image in your registry, as a string or as {repository, tag, pullPolicy}. The tag defaults to the
 # chart's version. global.imageRegistry applies if the image names no registry.
 # image: registry.example/quoral:0.15.0
 
@@ -49,19 +49,25 @@ stopped: false
 settings:
   QUORAL_AUTO_COMPACTION_RETENTION: 1h
 
-# limits.memory is a member's memory budget. It defaults to 2Gi, or to the request if that is larger.
+# limits.memory is a member's memory budget. It defaults to 2Gi, or to the request if that is larger. Under Argo CD
+# or `helm template`, this default needs clusterSecret.
 resources:
   requests:
     cpu: 500m
     memory: 512Mi
 
-# NAME is the release's name, or RELEASE-quoral in a subchart. It cannot be changed after the installation.
+# NAME is the release's name. A subchart appends its own name if it has an alias, or if the release's name contains the
+# parent chart's. NAME cannot be changed after the installation.
 nameOverride: ""
 fullnameOverride: ""
 
 # These work as in a chart from `helm create`, and are merged with the chart's own settings.
 imagePullSecrets: []
 serviceAccount: {} # create, name, annotations, automount
+service: {} # annotations; its type and ports are fixed
+startupProbe: {}
+livenessProbe: {}
+readinessProbe: {}
 podAnnotations: {}
 podLabels: {}
 podSecurityContext: {}

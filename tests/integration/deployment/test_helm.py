@@ -26,6 +26,8 @@ CONVENTIONAL_VALUES = {
     "global": {"imageRegistry": "registry.example", "imagePullSecrets": ["all"]}, "imagePullSecrets": [{"name": "own"}],
     "fullnameOverride": "db", "serviceAccount": {"create": True}, "podLabels": {"a": "b"}, "podAnnotations": {"c": "d"},
     "podSecurityContext": {"fsGroup": 0, "runAsUser": 1000680000}, "securityContext": {"readOnlyRootFilesystem": False},
+    "service": {"type": "ClusterIP", "port": 2379, "annotations": {"e": "f"}}, "livenessProbe": {"failureThreshold": 20},
+    "ingress": {"enabled": False}, "autoscaling": {"enabled": False},
     "nodeSelector": {"disk": "ssd"}, "tolerations": [{"operator": "Exists"}],
     "affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": "zone"}]}},
     "volumes": [{"name": "tmp", "emptyDir": {}}], "volumeMounts": [{"name": "tmp", "mountPath": "/tmp"}],
@@ -94,15 +96,17 @@ def test_values_from_helm_create_take_effect(helm):
     assert container["securityContext"].items() > CONVENTIONAL_VALUES["securityContext"].items()
     assert all(pod[key] == CONVENTIONAL_VALUES[key] for key in ("nodeSelector", "tolerations"))
     assert pod["volumes"][-1]["name"] == container["volumeMounts"][-1]["name"] == "tmp"
+    assert objects["Service"]["metadata"]["annotations"] == {"e": "f"}
+    assert container["livenessProbe"].items() > CONVENTIONAL_VALUES["livenessProbe"].items()
     rules, = pod["affinity"]["podAntiAffinity"].values()
     assert [rule["topologyKey"] for rule in rules] == ["zone", "kubernetes.io/hostname"]
 
 
 @pytest.mark.parametrize("value, expected", [
-    ("resources=null", "memory: 2Gi"),
-    ("resources.limits.cpu=2", 'limits: cpu: 2 memory: 2Gi'),
-    ("resources.requests.memory=2.5G", "limits: memory: 2.5G"),
-    ("resources.limits.memory=1Gi", "limits: memory: 1Gi"),
+    ("clusterSecret=s,resources=null", "memory: 2Gi"),
+    ("clusterSecret=s,resources.limits.cpu=2", 'limits: cpu: 2 memory: 2Gi'),
+    ("clusterSecret=s,resources.requests.memory=2.5G", "limits: memory: 2.5G"),
+    ("clusterSecret=s,resources.limits.memory=1Gi", "limits: memory: 1Gi"),
     ("dnsCacheSeconds=0", "initialDelaySeconds: 10"),
     ("dnsCacheSeconds=null", "initialDelaySeconds: 40"),
     ("clusterDomain=example", "client-urls=https://$(POD_NAME).quoral.$(POD_NAMESPACE).svc.example:2379"),
@@ -113,12 +117,21 @@ def test_value_is_rendered(helm, value, expected):
     assert expected in " ".join(helm("template", "quoral", CHART, IMAGE, "--set=" + value).split())
 
 
+def test_earlier_values_keep_their_image_and_get_no_memory_limit(helm):
+    rendering = helm("template", "quoral", CHART)
+    assert 'image: "quoral"' in rendering and "limits:" not in rendering
+
+
 def test_subchart_is_not_renamed_when_helm_cannot_see_the_release(helm, tmp_path):
-    helm("create", tmp_path / "shop")
-    shutil.copytree(CHART, tmp_path / "shop/charts/quoral")
-    template = ["template", "old", tmp_path / "shop", "--set=quoral.image=quoral"]
-    assert "quoral.fullnameOverride, which must be old" in helm.run(*template).stderr
-    assert "--join=old-0.old," in helm(*template, "--set=quoral.fullnameOverride=old")
+    shop = tmp_path / "shop"
+    helm("create", shop)
+    shutil.copytree(CHART, shop / "charts/quoral")
+    secured = "--set=quoral.image=quoral,quoral.clusterSecret=s"
+    assert "--join=old-0.old," in helm("template", "old", shop)
+    assert "--join=old-0.old," in helm("template", "old", shop, secured)
+    assert "quoral.fullnameOverride, which must be my-shop" in helm.run("template", "my-shop", shop).stderr
+    assert "--join=my-shop-0." in helm("template", "my-shop", shop, "--set=quoral.fullnameOverride=my-shop")
+    assert "--join=my-shop-quoral-0." in helm("template", "my-shop", shop, secured)
 
 
 @pytest.mark.parametrize("arguments, error", [
@@ -126,13 +139,15 @@ def test_subchart_is_not_renamed_when_helm_cannot_see_the_release(helm, tmp_path
     ("quoral --set=founders=0", "founders.*minimum"),
     ("quoral --set=replicas=many", "replicas.*want integer"),
     ("quoral --set=replicaCount=5,replicas=4", "set only one"),
-    ("quoral --set=autoscaling.enabled=true", "'autoscaling' not allowed"),
-    ("quoral --set=image=", "set image or image.repository"),
+    ("quoral --set=autoscaling.enabled=true", "autoscaling is not supported"),
+    ("quoral --set=service.type=LoadBalancer", "only a headless service"),
+    ("quoral --set=readinessProbe.initialDelaySeconds=0", "set dnsCacheSeconds"),
+    ("quoral --set=image=,clusterSecret=s", "set image or image.repository"),
     ("quoral --set=enabled=false", "condition: quoral.enabled"),
     ("quoral --set=secret=a,clusterSecret=b", "mutually exclusive"),
     ("quoral --set=extraNames={a}", "no effect without clusterSecret"),
     ("quoral --set=storage.size=8GB", "storage/size"),
-    ("quoral --set=backup.interval=1d,backup.claim=shared", "backup/interval"),
+    ("quoral --set=backup.interval=1w,backup.claim=shared", "backup/interval"),
     ("quoral --set=backup.keep=3", "no effect without backup.claim"),
     ("quoral --set=settings.log-level=debug", "'log-level' not allowed"),
     ("my.store", "is used as a host name"),
@@ -216,6 +231,7 @@ def test_apiserver_accepts_the_chart_and_the_manifest(helm, apiserver_programs, 
     server = ["--kube-apiserver=https://127.0.0.1:6443", "--kube-insecure-skip-tls-verify", "--kube-token=word"]
     helm("install", "quoral", CHART, IMAGE, *server)
     installed = stored()
+    assert installed["template"]["spec"]["containers"][0]["resources"]["limits"] == {"memory": "2Gi"}
     upgrade = ["upgrade", "quoral", CHART, "--reuse-values", *server]
     helm(*upgrade, "--set=replicas=5")
     assert stored() == dict(installed, replicas=5), "scaling must not restart the pods"

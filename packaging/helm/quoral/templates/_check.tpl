@@ -23,6 +23,15 @@
 {{- if eq (toString .Values.enabled) "false" }}
   {{- fail (printf "enabled=false needs `condition: %s.enabled` in the parent chart's dependency" .Chart.Name) }}
 {{- end }}
+{{- if or (.Values.ingress).enabled (.Values.httpRoute).enabled (ne ((.Values.service).type | default "ClusterIP") "ClusterIP") }}
+  {{- fail "the chart has only a headless service, because clients authenticate to each member. For external clients, add your own TCP service and set extraNames" }}
+{{- end }}
+{{- if (.Values.autoscaling).enabled }}
+  {{- fail "autoscaling is not supported: set replicas" }}
+{{- end }}
+{{- if hasKey (.Values.readinessProbe | default dict) "initialDelaySeconds" }}
+  {{- fail "set dnsCacheSeconds instead of readinessProbe.initialDelaySeconds" }}
+{{- end }}
 {{- if hasKey (.Values.podLabels | default dict) "app.kubernetes.io/name" }}
   {{- fail "podLabels cannot set app.kubernetes.io/name, which selects the pods" }}
 {{- end }}

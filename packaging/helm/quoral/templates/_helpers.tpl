@@ -17,13 +17,20 @@ the authentication of a release may change silently without it.
 {{- toJson $found }}
 {{- end }}
 
-{{/* The name of all objects, which is also their selector. Before 0.15.0, subcharts used the release's name too. */}}
+{{/*
+The name of all objects, which is also their selector. It is the release's name, unless that may be taken: by another
+alias of this chart, or by a parent from `helm create` whose name it contains. A parent named quoral is only a wrapper.
+*/}}
 {{- define "quoral.name" -}}
+{{- $isTaken := false }}
+{{- range splitList "/charts/" .Template.BasePath | initial }}
+  {{- $isTaken = or $isTaken (ne $.Chart.Name "quoral") (and (ne . "quoral") (contains . $.Release.Name)) }}
+{{- end }}
 {{- if .Values.fullnameOverride }}
   {{- .Values.fullnameOverride }}
 {{- else if .Values.nameOverride }}
   {{- .Release.Name }}-{{ .Values.nameOverride }}
-{{- else if not (contains "/charts/" .Template.BasePath) }}
+{{- else if not $isTaken }}
   {{- .Release.Name }}
 {{- else if .Values.clusterSecret }}
   {{- .Release.Name }}-{{ kebabcase .Chart.Name }}
@@ -95,12 +102,12 @@ the authentication of a release may change silently without it.
 {{- end }}
 {{- end }}
 
-{{/* No public registry has the image. Only a release that runs the former default, `quoral`, may omit it. */}}
+{{/* No public registry has the image. Values without clusterSecret may rely on the former default, `quoral`. */}}
 {{- define "quoral.image" -}}
 {{- $registry := (.Values.global).imageRegistry }}
 {{- $image := .Values.image | default dict }}
 {{- $policy := "IfNotPresent" }}
-{{- if and (not $image) (contains `"image":"quoral"` (include "quoral.installed" .)) }}
+{{- if not (or $image $registry .Values.clusterSecret) }}
   {{- $image = "quoral" }}
 {{- else if kindIs "map" $image }}
   {{- $policy = $image.pullPolicy | default $policy }}
@@ -114,11 +121,15 @@ image: {{ quote $image }}
 imagePullPolicy: {{ $policy }}
 {{- end }}
 
-{{/* Without a memory limit, a member sizes itself from the whole node. A release that has none stays that way. */}}
+{{/*
+Without a memory limit, a member sizes itself from the whole node. A release that has none stays that way. If `lookup`
+cannot reach the cluster, only clusterSecret shows that the values are not those of an earlier release.
+*/}}
 {{- define "quoral.resources" -}}
 {{- $resources := .Values.resources | default dict | deepCopy }}
 {{- $installed := include "quoral.installed" . | fromJson | dig "spec" "template" "spec" "containers" list | first }}
-{{- if or (not $installed) (dig "resources" "limits" "memory" "" ($installed | default dict)) }}
+{{- $isNew := and (not $installed) (or .Values.clusterSecret (lookup "apps/v1" "StatefulSet" .Release.Namespace "")) }}
+{{- if or $isNew (dig "resources" "limits" "memory" "" ($installed | default dict)) }}
   {{- $request := include "quoral.text" (($resources.requests).memory | default 0) }}
   {{- $unit := regexFind "[A-Za-z]*$" $request }}
   {{- $units := dict "" 1 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 0x1p10 "Mi" 0x1p20 "Gi" 0x1p30 "Ti" 0x1p40 }}
@@ -162,4 +173,23 @@ seccompProfile: {type: RuntimeDefault}
 allowPrivilegeEscalation: false
 readOnlyRootFilesystem: true
 capabilities: {drop: [ALL]}
+{{- end }}
+
+{{- define "quoral.startupProbe" -}}
+httpGet: {path: /livez, port: metrics}
+periodSeconds: 2
+timeoutSeconds: 15
+failureThreshold: 300
+{{- end }}
+
+{{- define "quoral.livenessProbe" -}}
+httpGet: {path: /livez, port: metrics}
+timeoutSeconds: 15
+failureThreshold: 8
+{{- end }}
+
+{{- define "quoral.readinessProbe" -}}
+httpGet: {path: /readyz, port: metrics}
+periodSeconds: 5
+timeoutSeconds: 5
 {{- end }}

@@ -42,6 +42,9 @@ kind: Service
 metadata:
   name: {{ $name }}
   labels: {app.kubernetes.io/name: {{ $name }}}
+  {{- with (.Values.service).annotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true # members have to find each other before any is ready
@@ -127,21 +130,14 @@ spec:
             {{- end }}
           {{- if not .Values.stopped }}
           startupProbe: # the port is closed while the pod waits to join or replays its log; a restart then is safe
-            httpGet: {path: /livez, port: metrics}
-            periodSeconds: 2
-            timeoutSeconds: 15
-            failureThreshold: 300
+            {{- include "quoral.override" (list "quoral.startupProbe" .Values.startupProbe) | nindent 12 }}
           livenessProbe:
-            httpGet: {path: /livez, port: metrics}
-            timeoutSeconds: 15
-            failureThreshold: 8
+            {{- include "quoral.override" (list "quoral.livenessProbe" .Values.livenessProbe) | nindent 12 }}
           readinessProbe:
-            httpGet: {path: /readyz, port: metrics}
+            {{- include "quoral.override" (list "quoral.readinessProbe" .Values.readinessProbe) | nindent 12 }}
             # Updates and drains stop the next pod once this one is ready. Its former address must have left the DNS
             # caches of all members and clients by then. The delay includes ten seconds to publish the new record.
             initialDelaySeconds: {{ add 10 (ternary .Values.dnsCacheSeconds 30 (hasKey .Values "dnsCacheSeconds")) }}
-            periodSeconds: 5
-            timeoutSeconds: 5
           {{- end }}
           securityContext:
             {{- include "quoral.override" (list "quoral.securityContext" .Values.securityContext) | nindent 12 }}
