@@ -102,8 +102,15 @@ static uint64_t unit_of(slice_t name)
         const char *name;
         uint64_t nanoseconds;
     } units[] = {
-        {"ns", 1},       {"us", 1000},      {"\xc2\xb5s", 1000},   {"\xce\xbcs", 1000},
-        {"ms", 1000000}, {"s", 1000000000}, {"m", 60000000000ULL}, {"h", 3600000000000ULL},
+        {"ns", 1},
+        {"us", 1000},
+        {"\xc2\xb5s", 1000},
+        {"\xce\xbcs", 1000},
+        {"ms", 1000000},
+        {"s", 1000000000},
+        {"m", 60000000000ULL},
+        {"h", 3600000000000ULL},
+        {"d", 86400000000000ULL}, /* not in Go */
     };
     for (size_t i = 0; i < sizeof units / sizeof *units; i++) {
         if (slice_equal(name, slice_str(units[i].name))) {

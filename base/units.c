@@ -56,7 +56,7 @@ bool units_parse_size(const char *text, int64_t *value)
 bool units_parse_duration(const char *text, int64_t unit_ns, int64_t *value)
 {
     int64_t nanoseconds = 0;
-    if (!strpbrk(text, "hms") || !go_parse_duration(text, &nanoseconds, NULL) || nanoseconds < 0 ||
+    if (!strpbrk(text, "dhms") || !go_parse_duration(text, &nanoseconds, NULL) || nanoseconds < 0 ||
         nanoseconds % unit_ns != 0) {
         return false;
     }

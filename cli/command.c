@@ -133,6 +133,9 @@ static char *unknown_command(const command_path_t *path, const char *name)
             some = true;
         }
     }
+    if (path->n == 1 && strcmp(name, "init") == 0) {
+        fputs("; to create a cluster secret, run `quoralutl init`", out);
+    }
     fclose(out);
     return text;
 }

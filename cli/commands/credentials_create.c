@@ -11,7 +11,7 @@
 #include "net/credentials_file_shell.h"
 #include "net/tls/tls_issue.h"
 
-enum { DAY_S = 86400, NS_PER_S = 1000000000 };
+enum { NS_PER_S = 1000000000 };
 
 static const flag_def_t create_flags[] = {
     {"read", 0, FLAG_REPEATED, "", "allow reading the keys under this prefix; repeatable"},
@@ -93,11 +93,8 @@ static int read_grants(cli_t *cli, credentials_grants_t *grants)
 
 static char *read_lifetime(const char *text, uint64_t *lifetime_s)
 {
-    size_t digits = strspn(text, "0123456789");
     int64_t ns = 0;
-    if (digits <= 6 && strcmp(text + digits, "d") == 0) {
-        *lifetime_s = strtoull(text, NULL, 10) * DAY_S;
-    } else if (go_parse_duration(text, &ns, NULL) && ns > 0) {
+    if (go_parse_duration(text, &ns, NULL) && ns > 0) {
         *lifetime_s = (uint64_t)ns / NS_PER_S;
     }
     return *lifetime_s

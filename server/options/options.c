@@ -185,8 +185,9 @@ static int load_values(flag_set_t *flags, char *const *environment, options_read
         return options_parse_env(flags, environment, self);
     }
     const char *secret = "";
-    bool wants_secret = flags->values[FLAG_SECRET].is_set ||
-                        (options_env_value(FLAG_SECRET, environment, self, &secret) == 0 && *secret);
+    bool wants_secret =
+        flags->values[FLAG_SECRET].is_set ||
+        (options_env_value(FLAG_SECRET, environment, self, &secret) == 0 && *secret);
     char *copy = xstrdup(path);
     flag_set_deinit(flags);
     flag_set_init(flags);
@@ -202,6 +203,9 @@ static int load_values(flag_set_t *flags, char *const *environment, options_read
 
 static char *explain_stray(const char *stray)
 {
+    if (strcmp(stray, "init") == 0) {
+        return xstrdup("to create a cluster secret, run `quoralutl init`");
+    }
     char *quoted = quoted_as_typed(stray);
     const confusable_t *trap = confusable_at_start(slice_str(stray));
     bool is_switch = strcmp(stray, "true") == 0 || strcmp(stray, "false") == 0;
@@ -245,6 +249,10 @@ static int parse(flag_set_t *flags, int argc, char *const *argv, char *const *en
     code = load_values(flags, environment, read_file, self);
     if (code == 0 && options_needs_packaged_file(flags, self)) {
         code = load_file(flags, "/etc/quoral/quorald.yaml", read_file, self);
+        if (code != 0) {
+            return fail(self, xstrdup("if the member does not use that file, pass the flags or "
+                                      "--config-file that it runs with"));
+        }
     }
     if (code != 0) {
         return code;

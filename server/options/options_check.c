@@ -352,9 +352,7 @@ static char *read_retention(const check_t *self, bool is_revisions)
     } else if (is_number) {
         self->options->history_ms = (uint64_t)number * (HOUR_NS / MILLISECOND_NS);
     } else if (!go_parse_duration(text, &nanoseconds, &reason)) {
-        bool is_unit = strstr(reason, "unknown unit") != NULL; /* days, most likely */
-        error = xasprintf("error parsing --auto-compaction-retention: %s%s", reason,
-                          is_unit ? ": its units are h, m and s, so a day is 24h" : "");
+        error = xasprintf("error parsing --auto-compaction-retention: %s", reason);
     } else if (nanoseconds < 0) {
         options_warn(self->options, FLAG_COMPACTION_RETENTION,
                      "is negative; automatic compaction is off");

@@ -100,6 +100,7 @@ static const struct {
     {"nosuch", 1,
      "Error: unknown command \"nosuch\" for \"quoralctl\"\nRun 'quoralctl --help' for "
      "usage.\n"},
+    {"init", 1, "Error: unknown command \"init\" for \"quoralctl\"; to create a cluster secret"},
     {"c", 1,
      "Error: unknown command \"c\" for \"quoralctl\"\n\nDid you mean this?\n\tcompaction\n"
      "\tcheck\n\tcompletion\n\tcredentials\n\nRun"},

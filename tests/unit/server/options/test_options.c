@@ -295,6 +295,7 @@ TEST(test_bad_syntax)
 static const struct {
     const char *line, *error;
 } refusals[] = {
+    {"init", "to create a cluster secret, run `quoralutl init`"},
     {"stray", "\\\"stray\\\" is not a valid flag"},
     {"--pre-vote true", "\\\"true\\\" is not a valid flag: attach a boolean value with =, as in "
                         "--client-cert-auth=true"},
@@ -371,9 +372,9 @@ static const struct {
      "undefined auto-compaction-mode (--auto-compaction-mode, expected periodic or revision)"},
     {"--auto-compaction-retention=x",
      "error parsing --auto-compaction-retention: time: invalid duration \\\"x\\\""},
-    {"--auto-compaction-retention=1d",
-     "error parsing --auto-compaction-retention: time: unknown unit \\\"d\\\" in duration "
-     "\\\"1d\\\": its units are h, m and s, so a day is 24h"},
+    {"--auto-compaction-retention=1w",
+     "error parsing --auto-compaction-retention: time: unknown unit \\\"w\\\" in duration "
+     "\\\"1w\\\""},
     {"--auto-compaction-retention=-1",
      "error parsing --auto-compaction-retention: time: missing unit in duration \\\"-1\\\""},
     {"--cors=console.example",
