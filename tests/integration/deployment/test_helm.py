@@ -26,7 +26,7 @@ CONVENTIONAL_VALUES = {
     "global": {"imageRegistry": "registry.example", "imagePullSecrets": ["all"]}, "imagePullSecrets": [{"name": "own"}],
     "fullnameOverride": "db", "serviceAccount": {"create": True}, "podLabels": {"a": "b"}, "podAnnotations": {"c": "d"},
     "podSecurityContext": {"fsGroup": 0, "runAsUser": 1000680000}, "securityContext": {"readOnlyRootFilesystem": False},
-    "service": {"type": "ClusterIP", "port": 2379, "annotations": {"e": "f"}}, "livenessProbe": {"failureThreshold": 20},
+    "service": {"type": "ClusterIP", "port": 2379, "annotations": {"e": "f"}}, "livenessProbe": {"periodSeconds": 20},
     "ingress": {"enabled": False}, "autoscaling": {"enabled": False},
     "nodeSelector": {"disk": "ssd"}, "tolerations": [{"operator": "Exists"}],
     "affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": "zone"}]}},
