@@ -107,7 +107,7 @@ static api_error_t api_may_add(const api_t *self, bool is_learner)
 static api_error_t api_may_remove(const api_t *self, uint64_t id)
 {
     const Quoral__ConfigurationMember *member =
-        self->members ? members_find(self->members, id) : NULL;
+        self->members ? configuration_member(self->members, id) : NULL;
     if (!self->cfg.strict_reconfig || (member && member->learner)) {
         return API_NONE;
     }
@@ -126,7 +126,7 @@ static api_error_t api_may_remove(const api_t *self, uint64_t id)
 static api_error_t api_may_promote(const api_t *self, uint64_t id)
 {
     const Quoral__ConfigurationMember *member =
-        self->members ? members_find(self->members, id) : NULL;
+        self->members ? configuration_member(self->members, id) : NULL;
     if (!self->cfg.strict_reconfig || !member || !member->learner) {
         return API_NONE;
     }

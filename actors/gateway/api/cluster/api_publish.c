@@ -226,7 +226,7 @@ static void look(api_t *self, publish_t *publish)
     }
     const Quoral__Configuration *members = self->members;
     const Quoral__ConfigurationMember *me =
-        members ? members_find(members, self->cfg.member_id) : NULL;
+        members ? configuration_member(members, self->cfg.member_id) : NULL;
     self->is_published = me && is_published(self, me);
     if (!self->is_published || me->native_port != publish->native_port) {
         if (may_propose(self, publish, &publish->attributes_next_us)) {
@@ -266,7 +266,8 @@ static void check_readmission(api_t *self, publish_t *publish)
     if (!publish->done || !self->cfg.publishes || !self->members || self->members->voters == 0) {
         return;
     }
-    const Quoral__ConfigurationMember *me = members_find(self->members, self->cfg.member_id);
+    const Quoral__ConfigurationMember *me =
+        configuration_member(self->members, self->cfg.member_id);
     if (me && !is_published(self, me)) {
         publish->done = false;
         check_soon(self, publish);
@@ -280,7 +281,8 @@ static void flush(api_t *self, void *state)
         return;
     }
     if (self->cfg.sibling_index && !self->is_published && self->members) {
-        const Quoral__ConfigurationMember *me = members_find(self->members, self->cfg.member_id);
+        const Quoral__ConfigurationMember *me =
+            configuration_member(self->members, self->cfg.member_id);
         self->is_published = me && is_published(self, me); /* the first gateway proposes it */
     }
     update_native_port(self, publish);

@@ -108,7 +108,7 @@ bool api_knows_users(const api_t *self)
 {
     const Quoral__Configuration *members = self->members;
     const Quoral__ConfigurationMember *me =
-        members ? members_find(members, self->cfg.member_id) : NULL;
+        members ? configuration_member(members, self->cfg.member_id) : NULL;
     return self->rights || (self->store && me && me->n_client_urls > 0);
 }
 

@@ -82,7 +82,7 @@ void api_refresh_members(api_t *self)
     members_free(&self->members);
     self->members = applied;
     members->is_stale = false;
-    const Quoral__ConfigurationMember *me = members_find(applied, self->cfg.member_id);
+    const Quoral__ConfigurationMember *me = configuration_member(applied, self->cfg.member_id);
     self->is_replica = me && member_is_replica(me);
     self->is_learner = me && me->learner && !self->is_replica;
     measure_roles(self);

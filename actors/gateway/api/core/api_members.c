@@ -43,16 +43,6 @@ void members_free(Quoral__Configuration **members_p)
     }
 }
 
-const Quoral__ConfigurationMember *members_find(const Quoral__Configuration *members, uint64_t id)
-{
-    for (size_t i = 0; i < members->n_members; i++) {
-        if (members->members[i]->id == id) {
-            return members->members[i];
-        }
-    }
-    return NULL;
-}
-
 bool member_is_replica(const Quoral__ConfigurationMember *member)
 {
     return member->learner && member->is_managed;
@@ -75,7 +65,7 @@ static void forget_others(const api_t *self, member_tracking_t *members)
 {
     size_t kept = 0;
     for (size_t i = 0; i < members->other_count; i++) {
-        if (members_find(self->members, members->others[i].id)) {
+        if (configuration_member(self->members, members->others[i].id)) {
             members->others[kept++] = members->others[i];
         }
     }

@@ -21,6 +21,7 @@
 #include "actors/gateway/api/header.h"
 #include "base/deadline.h"
 #include "messages/cluster_time.h"
+#include "messages/configuration.h"
 #include "messages/limits.h"
 #include "messages/operations.h"
 
@@ -190,8 +191,6 @@ void api_measured(api_t *self, call_t *call, bool success);
 int members_read(Quoral__Configuration **members_p, const kv_reader_t *reader)
     __attribute__((warn_unused_result));
 void members_free(Quoral__Configuration **members_p);
-/* Returns NULL if there is no such member. */
-const Quoral__ConfigurationMember *members_find(const Quoral__Configuration *members, uint64_t id);
 /* A read replica is a learner that runs with --join. */
 bool member_is_replica(const Quoral__ConfigurationMember *member);
 

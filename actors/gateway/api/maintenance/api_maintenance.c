@@ -60,7 +60,8 @@ static void answer_transfer(api_t *self, call_t *call)
 static bool may_lead(const api_t *self, uint64_t target)
 {
     const Quoral__Configuration *applied = self->members;
-    const Quoral__ConfigurationMember *member = applied ? members_find(applied, target) : NULL;
+    const Quoral__ConfigurationMember *member =
+        applied ? configuration_member(applied, target) : NULL;
     return member && !member->learner;
 }
 

@@ -108,7 +108,7 @@ void api_status_read(api_t *self, call_t *call)
         api_broken(self, rc);
         return;
     }
-    const Quoral__ConfigurationMember *me = members_find(members, self->cfg.member_id);
+    const Quoral__ConfigurationMember *me = configuration_member(members, self->cfg.member_id);
     buf_t out = {0};
     append_status(self, &out, me && me->learner, &alarms, &room);
     members_free(&members);
