@@ -2,7 +2,6 @@
 
 #include <zmq.h>
 
-#include "client/native/client_shell.h"
 #include "client/native/client_thread_shell.h"
 
 enum { ID_BYTES_MAX = 255, CONNECT_TIMEOUT_MS = 5000 };

@@ -17,6 +17,7 @@
 #include "client/native/client_registration.h"
 #include "client/native/client_request.h"
 #include "client/native/client_sockets_shell.h"
+#include "client/native/client_thread_shell.h"
 #include "client/quoral.h"
 
 /* A list of objects of one kind. */
@@ -70,7 +71,6 @@ struct quoral_client {
     uint64_t tell_events_us; /* when it may be told again that no events come */
 };
 
-uint64_t client_now_us(void);
 /* A number that others do not have. */
 uint64_t client_random(void);
 bool client_is_own_thread(const quoral_client_t *self);

@@ -1,5 +1,6 @@
 #include "client/native/client_thread_shell.h"
 
+#include <assert.h>
 #include <limits.h>
 #include <signal.h>
 #include <sys/timerfd.h>
@@ -7,6 +8,14 @@
 #include "base/deadline.h"
 
 enum { US_PER_MS = 1000, US_PER_S = 1000000, NS_PER_US = 1000 };
+
+uint64_t client_now_us(void)
+{
+    struct timespec now;
+    int rc = clock_gettime(CLOCK_BOOTTIME, &now); /* leases expire while the machine sleeps */
+    assert(rc == 0);
+    return (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_nsec / 1000;
+}
 
 int client_thread_start(pthread_t *thread, void *(*run)(void *arg), void *arg)
 {

@@ -4,6 +4,8 @@
 #include <pthread.h>
 #include <stdint.h>
 
+uint64_t client_now_us(void);
+
 /* Starts a thread with all signals blocked, so that it receives none of the application's. Returns 0 or an errno
  * value. */
 int client_thread_start(pthread_t *thread, void *(*run)(void *arg), void *arg)

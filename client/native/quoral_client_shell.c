@@ -28,14 +28,6 @@ enum {
 
 static _Thread_local bool is_client_thread;
 
-uint64_t client_now_us(void)
-{
-    struct timespec now;
-    int rc = clock_gettime(CLOCK_BOOTTIME, &now); /* leases expire while the machine sleeps */
-    assert(rc == 0);
-    return (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_nsec / 1000;
-}
-
 uint64_t client_random(void)
 {
     uint64_t number = 0;
