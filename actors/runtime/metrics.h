@@ -269,7 +269,7 @@ typedef struct {
     _Atomic uint64_t parts_written; /* the applier's block only: progress within one entry */
     _Atomic uint64_t backlog_since_us; /* likewise: when its oldest waiting entry arrived, or 0 */
     /* For durations within one step, which begins and ends at the same time for the core: it goes
-     * into histograms and load reports only, so that what a core does still depends on its input alone.
+     * into histograms and load reports, and ends the applier's spans. No stored result depends on it.
      * NULL, as in tests and simulations = such durations are 0. */
     uint64_t (*clock_us)(void);
 } metrics_t;
