@@ -10,11 +10,11 @@
 #include "cli/print/json.h"
 #include "cli/kv_requests.h"
 #include "messages/instance.h"
+#include "base/time_units.h"
 
 enum {
     ROUND_MS = 10000, /* repeat the request after this time, possibly at another member */
     NAMED_MAX = 5,    /* lagging instances to name in the text output */
-    NS_PER_MS = 1000000,
 };
 
 const flag_def_t applied_flags[] = {

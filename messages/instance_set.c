@@ -8,8 +8,8 @@
 #include "base/xalloc.h"
 #include "messages/service_instance.h"
 #include "messages/instance_set_private.h"
+#include "base/time_units.h"
 
-enum { MS_PER_S = 1000 };
 #define DEFAULT_TTL_MS 10000u /* assumed if the lease's TTL is unknown */
 
 /* ---- instances ---- */

@@ -1,8 +1,9 @@
 #include "messages/log_limiter.h"
 
 #include "base/hash.h"
+#include "base/time_units.h"
 
-enum { REPEAT_US = 60000000, SECOND_US = 1000000 };
+enum { REPEAT_US = 60000000 };
 
 /* Returns the slot that has this hash, or else the one that expires first. */
 static size_t find_slot(const log_limiter_t *self, uint64_t hash)
@@ -19,7 +20,7 @@ static size_t find_slot(const log_limiter_t *self, uint64_t hash)
 
 bool log_limiter_admit_any(log_limiter_t *self, uint64_t now_us, uint64_t *suppressed)
 {
-    if (now_us - self->second_us >= SECOND_US) {
+    if (now_us - self->second_us >= US_PER_S) {
         self->second_us = now_us;
         self->lines = 0;
     }
@@ -52,8 +53,8 @@ bool log_limiter_admit(log_limiter_t *self, unsigned kind, slice_t source, uint6
 
 bool log_burst_admit(log_burst_t *self, uint64_t now_us, uint64_t *suppressed)
 {
-    uint64_t refilled_us = (self->refilled_us > now_us ? self->refilled_us : now_us) + SECOND_US;
-    if (refilled_us - now_us > (uint64_t)LOG_BURST_LINES * SECOND_US) {
+    uint64_t refilled_us = (self->refilled_us > now_us ? self->refilled_us : now_us) + US_PER_S;
+    if (refilled_us - now_us > (uint64_t)LOG_BURST_LINES * US_PER_S) {
         self->suppressed++;
         return false;
     }
@@ -70,5 +71,5 @@ bool log_pause_is_active(const log_pause_t *self, uint64_t now_us)
 
 void log_pause_start(log_pause_t *self, uint64_t now_us)
 {
-    self->until_us = now_us + SECOND_US;
+    self->until_us = now_us + US_PER_S;
 }

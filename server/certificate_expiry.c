@@ -1,6 +1,8 @@
 #include "server/certificate_expiry.h"
 
-enum { DAY_S = 24 * 60 * 60, DUE_MAX_S = 14 * DAY_S, DUE_FRACTION = 5 };
+#include "base/time_units.h"
+
+enum { DUE_MAX_S = 14 * S_PER_DAY, DUE_FRACTION = 5 };
 
 bool certificate_expiry_is_due(const certificate_expiry_t *self, int64_t now_s)
 {
@@ -10,7 +12,7 @@ bool certificate_expiry_is_due(const certificate_expiry_t *self, int64_t now_s)
 
 bool certificate_expiry_should_warn(certificate_expiry_t *self, int64_t now_s)
 {
-    bool is_time_to_warn = self->warned_s == 0 || now_s - self->warned_s >= DAY_S;
+    bool is_time_to_warn = self->warned_s == 0 || now_s - self->warned_s >= S_PER_DAY;
     if (!is_time_to_warn || !certificate_expiry_is_due(self, now_s)) {
         return false;
     }

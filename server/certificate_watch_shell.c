@@ -8,8 +8,9 @@
 #include "base/xalloc.h"
 #include "net/tls/tls_files_shell.h"
 #include "server/certificate_expiry.h"
+#include "base/time_units.h"
 
-enum { INTERVAL_S = 60, DAY_S = 24 * 60 * 60, CLIENTS = 0, FILES = 3 };
+enum { INTERVAL_S = 60, CLIENTS = 0, FILES = 3 };
 
 struct certificate_watch {
     char *paths[FILES]; /* one for clients and two for peers; NULL = none */
@@ -33,7 +34,7 @@ static void warn_of_expiry(const certificate_watch_t *self, int file, int64_t no
              file == CLIENTS ? "" : " for peers", is_expired ? "has expired" : "expires soon");
     log_write(self->log, LEVEL_WARN, LOG_HERE, text,
               LOG_FIELDS(log_text("path", self->paths[file]), log_text("expires", end),
-                         log_i64("days-left", is_expired ? 0 : (until_s - now_s) / DAY_S)));
+                         log_i64("days-left", is_expired ? 0 : (until_s - now_s) / S_PER_DAY)));
 }
 
 /* If a file cannot be read, the previous certificate is still in use, so its validity period is kept. */

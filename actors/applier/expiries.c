@@ -12,10 +12,9 @@
 #include "base/wire.h"
 #include "messages/field_numbers.h"
 #include "messages/instance.h"
+#include "base/time_units.h"
 
 #define SERVICES_PREFIX "/services/"
-
-enum { MS_PER_S = 1000 };
 
 /* Copies the service name from an instance key. Returns false if the key is not an instance key. */
 static bool parse_service_name(slice_t key, char name[EXPIRY_NAME_BYTES])

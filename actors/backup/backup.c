@@ -13,8 +13,8 @@
 #include "messages/limits.h"
 #include "store/etcd/export.h"
 #include "store/mvcc/repairs.h"
+#include "base/time_units.h"
 
-#define SECOND_US 1000000u
 enum { PIECE_BYTES = 1 << 20, RETRY_S = 300 };
 
 typedef enum { WAITING, WRITING, CHECKING } backup_state_t;
@@ -51,7 +51,7 @@ backup_t *backup_new(const backup_cfg_t *cfg, metrics_t *metrics)
 
 static uint64_t unix_s(const backup_t *self, uint64_t at_us)
 {
-    return (at_us + self->cfg.unix_offset_us) / SECOND_US;
+    return (at_us + self->cfg.unix_offset_us) / US_PER_S;
 }
 
 /* ---- ending a backup ---- */
@@ -80,7 +80,7 @@ static void reset(backup_t *self)
 
 static uint64_t retry_delay_us(const backup_t *self)
 {
-    uint64_t retry_us = (uint64_t)RETRY_S * SECOND_US;
+    uint64_t retry_us = (uint64_t)RETRY_S * US_PER_S;
     return retry_us < self->cfg.interval_us ? retry_us : self->cfg.interval_us;
 }
 
@@ -148,12 +148,12 @@ static void schedule_first(backup_t *self, uint64_t now_us)
 {
     uint64_t newest_s = 0;
     uint64_t now_s = unix_s(self, now_us);
-    uint64_t interval_s = self->cfg.interval_us / SECOND_US;
+    uint64_t interval_s = self->cfg.interval_us / US_PER_S;
     self->due_us = now_us;
     if (scan_directory(self, 0, now_s, &newest_s) == 0 && newest_s) {
         metrics_set(self->metrics, METRIC_BACKUP_LAST, newest_s);
         uint64_t age_s = now_s - newest_s;
-        self->due_us += age_s < interval_s ? (interval_s - age_s) * SECOND_US : 0;
+        self->due_us += age_s < interval_s ? (interval_s - age_s) * US_PER_S : 0;
     }
 }
 

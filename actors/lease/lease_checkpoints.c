@@ -25,11 +25,11 @@
 #include "messages/limits.h"
 #include "messages/operations.h"
 #include "messages/version.h"
+#include "base/time_units.h"
 
 enum {
-    SECOND_US = 1000000,
-    ROUND_INTERVAL_MIN_US = SECOND_US, /* checkpoints are whole seconds */
-    ROUND_INTERVAL_MAX_US = 60 * SECOND_US,
+    ROUND_INTERVAL_MIN_US = US_PER_S, /* checkpoints are whole seconds */
+    ROUND_INTERVAL_MAX_US = 60 * US_PER_S,
     MIN_GAIN_MAX_S = 30,
     RETRY_US = 100000,
 };
@@ -65,7 +65,7 @@ uint64_t lease_resumed_deadline(const lease_t *self, const lease_entry_t *entry,
 {
     int64_t ttl_s =
         self->checkpoints.has_caught_up ? recorded_ttl_s(entry) : entry->ttl_s; /* rule 2 */
-    return now_us + (uint64_t)ttl_s * SECOND_US + self->cfg.election_timeout_us;
+    return now_us + (uint64_t)ttl_s * US_PER_S + self->cfg.election_timeout_us;
 }
 
 void lease_catch_up(lease_t *self, uint64_t now_us)
@@ -135,7 +135,7 @@ void lease_begin_round(lease_t *self, uint64_t now_us)
     state->is_confirming = false;
     schedule_round(state, now_us);
     if (self->cfg.checkpoints && self->level >= LEVEL_CHECKPOINTS) {
-        uint64_t tenure_s = (now_us - state->caught_up_us) / SECOND_US;
+        uint64_t tenure_s = (now_us - state->caught_up_us) / US_PER_S;
         state->min_gain_s = (int64_t)clamp(tenure_s / 4, 1, MIN_GAIN_MAX_S);
         state->slot = (size_t)(hash_u64(self->term) >> 32);
         state->slots_left = self->table.by_id.slot_count;
@@ -147,7 +147,7 @@ void lease_begin_round(lease_t *self, uint64_t now_us)
 static int64_t remaining_ttl_s(const lease_t *self, const lease_entry_t *entry, uint64_t now_us)
 {
     uint64_t end_us = entry->deadline_us - (entry->has_grace ? self->cfg.election_timeout_us : 0);
-    return end_us > now_us ? (int64_t)((end_us - now_us + SECOND_US - 1) / SECOND_US) : 1;
+    return end_us > now_us ? (int64_t)((end_us - now_us + US_PER_S - 1) / US_PER_S) : 1;
 }
 
 /* ---- proposals ---- */
@@ -188,7 +188,7 @@ static void add_checkpoints(lease_t *self, buf_t *request, uint64_t proposal, ui
             count++;
         }
     }
-    state->next_record_us = now_us + count * SECOND_US / LIMIT_CHECKPOINTS_PER_SECOND;
+    state->next_record_us = now_us + count * US_PER_S / LIMIT_CHECKPOINTS_PER_SECOND;
     schedule_round(state, now_us);
 }
 

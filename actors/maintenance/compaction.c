@@ -18,12 +18,11 @@
 #include "messages/operations.h"
 #include "store/mvcc/mvcc_age.h"
 #include "store/mvcc/mvcc_alarm.h"
+#include "base/time_units.h"
 
 enum {
     RETRIES_PER_INTERVAL = 10, /* as in etcd */
-    SECOND_MS = 1000,
     FIVE_MINUTES_MS = 300000,
-    HOUR_MS = 3600000,
     POLL_US = 100000,        /* how often to check what the store has applied */
     APPLY_MAX_US = 10000000, /* then it is proposed again, which is harmless */
 };
@@ -35,7 +34,7 @@ static uint64_t interval_ms(const maintenance_t *self)
     if (history_ms == 0) {
         return FIVE_MINUTES_MS;
     }
-    return history_ms < SECOND_MS ? SECOND_MS : earlier(history_ms, HOUR_MS);
+    return history_ms < MS_PER_S ? MS_PER_S : earlier(history_ms, MS_PER_HOUR);
 }
 
 static void stop(maintenance_t *self)

@@ -9,6 +9,7 @@
 #include "messages/version.h"
 #include "store/mvcc/mvcc_alarm.h"
 #include "store/mvcc/mvcc_auth.h"
+#include "base/time_units.h"
 
 /* Sums a metric over all actors. */
 static uint64_t sum(const maintenance_t *self, metric_t id)
@@ -135,7 +136,6 @@ static void put_certificates(const maintenance_t *self, uint64_t unix_us, buf_t 
         const char *audience;
     } sides[] = {{METRIC_CERTIFICATE_CLIENT_DUE, METRIC_CERTIFICATE_CLIENT, "clients"},
                  {METRIC_CERTIFICATE_PEER_DUE, METRIC_CERTIFICATE_PEER, "other members"}};
-    enum { US_PER_S = 1000000, DAY_S = 24 * 60 * 60 };
     for (size_t i = 0; i < sizeof sides / sizeof *sides; i++) {
         uint64_t end_s = sum(self, sides[i].end);
         uint64_t now_s = unix_us / US_PER_S;
@@ -145,7 +145,7 @@ static void put_certificates(const maintenance_t *self, uint64_t unix_us, buf_t 
         }
         buf_printf(&what, "its certificate for %s ", sides[i].audience);
         if (end_s > now_s) {
-            buf_printf(&what, "expires in %" PRIu64 " days", (end_s - now_s) / DAY_S);
+            buf_printf(&what, "expires in %" PRIu64 " days", (end_s - now_s) / S_PER_DAY);
         } else {
             buf_text(&what, "has expired");
         }

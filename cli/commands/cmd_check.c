@@ -10,8 +10,9 @@
 #include "cli/commands/load.h"
 #include "cli/commands/memory.h"
 #include "cli/commands/session.h"
+#include "base/time_units.h"
 
-enum { CLEAN_MS = 30000, NS_PER_MS = 1000000, BYTES_PER_MB = 1 << 20 };
+enum { CLEAN_MS = 30000, BYTES_PER_MB = 1 << 20 };
 
 /* A check fails above these latencies, or below this fraction of the target rate. */
 #define SLOWEST_S   0.5

@@ -5,14 +5,13 @@
 #include "base/go_value.h"
 #include "cli/commands/cluster.h"
 #include "cli/commands/commands.h"
+#include "base/time_units.h"
 
 static const flag_def_t defrag_flags[] = {
     {"cluster", 0, FLAG_BOOL, "false",
      "use all members of the cluster instead of only --endpoints"},
     {0},
 };
-
-enum { NS_PER_US = 1000 };
 
 /* Returns 0, or 1 with an error that the caller frees. */
 static int ask(cli_t *cli, grpc_client_t *client, char **error_p)

@@ -10,6 +10,7 @@
 #include "cli/commands/changes.h"
 #include "cli/commands/commands.h"
 #include "cli/print/json.h"
+#include "base/time_units.h"
 
 static const flag_def_t log_flags[] = {
     {"prefix", 0, FLAG_STRING, "",
@@ -18,8 +19,6 @@ static const flag_def_t log_flags[] = {
      "show only changes newer than this; 0s shows the whole history"},
     {0},
 };
-
-enum { MS_PER_SECOND = 1000, NS_PER_MS = 1000000 };
 
 typedef struct {
     cli_t *cli;
@@ -68,14 +67,14 @@ static void print_json(const log_printer_t *self, const Quoral__PositionedEvent 
 
 static void print_time(FILE *out, uint64_t time_ms)
 {
-    time_t seconds = (time_t)(time_ms / MS_PER_SECOND);
+    time_t seconds = (time_t)(time_ms / MS_PER_S);
     struct tm parts;
     char text[32];
     if (time_ms == 0 || !gmtime_r(&seconds, &parts) ||
         strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%S", &parts) == 0) {
         fputs("-", out);
     } else {
-        fprintf(out, "%s.%03uZ", text, (unsigned)(time_ms % MS_PER_SECOND));
+        fprintf(out, "%s.%03uZ", text, (unsigned)(time_ms % MS_PER_S));
     }
 }
 

@@ -7,6 +7,7 @@
 #include "cli/hints.h"
 #include "cli/print/screen_text.h"
 #include "cli/screen.h"
+#include "base/time_units.h"
 
 static const flag_def_t top_flags[] = {
     {"interval", 0, FLAG_DURATION, "1s",
@@ -18,7 +19,7 @@ static const flag_def_t top_flags[] = {
     {0},
 };
 
-enum { NS_PER_MS = 1000000, MS_PER_SECOND = 1000, INTERVAL_MS_MIN = 100, RETRY_PAUSE_MS = 25 };
+enum { INTERVAL_MS_MIN = 100, RETRY_PAUSE_MS = 25 };
 
 typedef struct {
     cli_t *cli;
@@ -152,8 +153,8 @@ static void print(top_command_t *self)
 /* A recording continues through an outage, which is when it is most useful. */
 static int print_reports(top_command_t *self)
 {
-    const struct timespec pause = {.tv_sec = self->interval_ms / MS_PER_SECOND,
-                                   .tv_nsec = self->interval_ms % MS_PER_SECOND * NS_PER_MS};
+    const struct timespec pause = {.tv_sec = self->interval_ms / MS_PER_S,
+                                   .tv_nsec = self->interval_ms % MS_PER_S * NS_PER_MS};
     print(self);
     while (self->repeats && !ferror(self->cli->out)) {
         nanosleep(&pause, NULL);

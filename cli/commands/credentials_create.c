@@ -10,8 +10,7 @@
 #include "cli/service/service.h"
 #include "net/credentials_file_shell.h"
 #include "net/tls/tls_issue.h"
-
-enum { NS_PER_S = 1000000000 };
+#include "base/time_units.h"
 
 static const flag_def_t create_flags[] = {
     {"read", 0, FLAG_REPEATED, "", "allow reading the keys under this prefix; repeatable"},

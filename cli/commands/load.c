@@ -12,12 +12,9 @@
 #include "base/prng.h"
 #include "base/xalloc.h"
 #include "cli/streams.h"
+#include "base/time_units.h"
 
 enum {
-    US_PER_S = 1000000,
-    US_PER_MS = 1000,
-    NS_PER_US = 1000,
-    NS_PER_S = 1000000000,
     WRITE_TIMEOUT_MS = 30000, /* ends the load if the servers disappear */
     PROGRESS_MS = 1000
 };

@@ -2,8 +2,9 @@
 
 #include "base/clock_shell.h"
 #include "cli/leader.h"
+#include "base/time_units.h"
 
-enum { RECONNECT_MS = 500, MS_PER_S = 1000 };
+enum { RECONNECT_MS = 500 };
 
 int64_t renewer_now_ms(void)
 {

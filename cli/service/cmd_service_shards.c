@@ -11,8 +11,7 @@
 #include "cli/service/service.h"
 #include "client/native/client_shards_view.h"
 #include "messages/instance.h"
-
-enum { MS_PER_S = 1000 };
+#include "base/time_units.h"
 
 typedef struct {
     char *instance; /* NULL if the shard is free */

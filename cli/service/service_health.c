@@ -8,8 +8,7 @@
 
 #include "base/go_value.h"
 #include "cli/service/service_process.h"
-
-enum { NS_PER_MS = 1000000 };
+#include "base/time_units.h"
 
 /* Selects the check. An empty --health-http or --health-tcp is an error, so that an unset variable in a script does not
  * turn the check off. */

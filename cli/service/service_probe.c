@@ -16,8 +16,9 @@
 #include "base/xalloc.h"
 #include "client/native/client_lookup_shell.h"
 #include "net/tls/tls_stream_shell.h"
+#include "base/time_units.h"
 
-enum { US_PER_MS = 1000, NS_PER_MS = 1000000, CHUNK_BYTES = 16384 };
+enum { CHUNK_BYTES = 16384 };
 
 struct service_probe {
     http_probe_target_t target;

@@ -15,9 +15,9 @@
 #include "cli/service/service.h"
 #include "cli/service/supervisor.h"
 #include "messages/limits.h"
+#include "base/time_units.h"
 
 enum {
-    NS_PER_MS = 1000000,
     COMMAND_MS = 60000, /* a reload that takes longer is assumed to hang */
     RETRY_MS = 1000,    /* first retry delay; it doubles after each failure */
     RETRY_MAX_MS = 60000,

@@ -21,10 +21,9 @@
 #include "cli/service/service_health.h"
 #include "cli/service/service_process.h"
 #include "cli/service/service_shards.h"
+#include "base/time_units.h"
 
 enum {
-    MS_PER_S = 1000,
-    NS_PER_MS = 1000000,
     GRACE_SHARE = 3, /* of the TTL: who outlives its runner has ended before its lease does */
     GRACE_MAX_MS = 10000,
 };

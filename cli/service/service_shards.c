@@ -12,9 +12,9 @@
 #include "base/buf.h"
 #include "base/xalloc.h"
 #include "cli/service/service.h"
+#include "base/time_units.h"
 
 enum {
-    NS_PER_MS = 1000000,
     SHARDS_MAX = 10000,
     DONE_MS = 50, /* poll interval for the .done file */
     /* Only this much of its end is read, which is enough for all shards. */

@@ -13,12 +13,12 @@
 #include "client/native/quoral_discovery_shell.h"
 #include "messages/errors.h"
 #include "messages/field_numbers.h"
+#include "base/time_units.h"
 
 /* Members log and count denied requests, so a denied prefix is read again only after users or roles have changed. The
  * view polls the auth revision for that, often at first, in case a permission was revoked by mistake. */
 #define AUTH_POLL_FIRST_US 1000000u
 #define AUTH_POLL_MAX_US   60000000u
-enum { US_PER_MS = 1000 };
 
 typedef struct {
     service_view_t *view;

@@ -8,8 +8,7 @@
 #include "base/xalloc.h"
 #include "cli/cli.h"
 #include "cli/exec.h"
-
-enum { MS_PER_S = 1000, NS_PER_MS = 1000000 };
+#include "base/time_units.h"
 
 void supervisor_init(supervisor_t *self, char *const *env)
 {

@@ -12,8 +12,9 @@
 #include "store/data_dir/data_dir.h"
 #include "store/kv/kv_read_only.h"
 #include "store/mvcc/mvcc_read.h"
+#include "base/time_units.h"
 
-enum { NS_PER_US = 1000, POLL_NS = 20000000 };
+enum { POLL_NS = 20000000 };
 
 static const flag_def_t defrag_flags[] = {
     {"data-dir", 0, FLAG_STRING, "", "data directory of a stopped member (required)"},

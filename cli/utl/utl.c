@@ -7,8 +7,9 @@
 #include "base/clock_shell.h"
 #include "base/xalloc.h"
 #include "cli/hints.h"
+#include "base/time_units.h"
 
-enum { NS_PER_US = 1000, POLL_NS = 50000000 };
+enum { POLL_NS = 50000000 };
 
 static const flag_def_t global_flags[] = {
     {"timeout", 0, FLAG_DURATION, "10s",

@@ -5,8 +5,9 @@
 
 #include "base/xalloc.h"
 #include "client/native/client_shell.h"
+#include "base/time_units.h"
 
-enum { US_PER_MS = 1000, LOG_LINES_MAX = 64 };
+enum { LOG_LINES_MAX = 64 };
 
 int client_borrowed_get(void *socket, int option)
 {

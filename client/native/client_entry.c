@@ -3,11 +3,11 @@
 #include <assert.h>
 
 #include "base/deadline.h"
+#include "base/time_units.h"
 
 enum {
     LOOKS = 3, /* per TTL: who loses the key has it back within one */
 };
-#define US_PER_S 1000000u
 
 void client_entry_init(client_entry_t *self, int64_t ttl_s)
 {

@@ -1,9 +1,9 @@
 #include "client/native/client_follow.h"
 
 #include "messages/field_numbers.h"
+#include "base/time_units.h"
 
-#define US_PER_S 1000000u
-#define GAP_US   250000u /* minimum gap between reports, and the delay before a retry */
+#define GAP_US 250000u /* minimum gap between reports, and the delay before a retry */
 enum { REPORTS = 3 /* periodic reports per TTL, as for lease renewals */ };
 #define PAUSE_MAX_US 10000000u /* bounds how long a restarted member lacks the instance's report */
 

@@ -3,11 +3,11 @@
 #include <assert.h>
 
 #include "base/deadline.h"
+#include "base/time_units.h"
 
 enum {
     RENEWALS = 3, /* per TTL: two may fail */
 };
-#define US_PER_S 1000000u
 
 void client_lease_init(client_lease_t *self, int64_t ttl_s)
 {

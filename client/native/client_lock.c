@@ -3,12 +3,12 @@
 #include <assert.h>
 
 #include "base/deadline.h"
+#include "base/time_units.h"
 
 enum {
     CHECKS = 3, /* checks of the key per TTL */
     MARGIN = 5, /* the application gets 1/MARGIN of the TTL to stop working */
 };
-#define US_PER_S 1000000u
 
 void client_lock_init(client_lock_t *self, int64_t ttl_s)
 {

@@ -6,9 +6,9 @@
 #include "base/xalloc.h"
 #include "client/native/client_queue_shell.h"
 #include "client/native/client_shell.h"
+#include "base/time_units.h"
 
 enum {
-    US_PER_MS = 1000,
     ALONE_MIN = 3,   /* consecutive lone calls before the fast path is used */
     TAKE_MAX = 4096, /* calls per batch, so that responses are not starved */
 };

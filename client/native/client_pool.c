@@ -6,9 +6,9 @@
 #include "base/deadline.h"
 #include "base/xalloc.h"
 #include "client/native/client_pool_header.h"
+#include "base/time_units.h"
 
 enum {
-    US_PER_MS = 1000,
     /* A request that timed out still occupies its worker, but only for this long, since a ROUTER may never reply. */
     FORGET_US = 10000000,
     ENVELOPE_FRAMES = 2,

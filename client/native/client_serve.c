@@ -6,9 +6,9 @@
 #include "base/deadline.h"
 #include "base/xalloc.h"
 #include "client/native/client_pool_header.h"
+#include "base/time_units.h"
 
 enum {
-    US_PER_MS = 1000,
     /* This much work may wait for each handler, so that it is not idle during a round trip. */
     BACKLOG_US = 10000,
     /* Beside a job of this length a round trip costs little, so no request waits for one. */

@@ -9,9 +9,9 @@
 #include "client/native/client_context_shell.h"
 #include "client/native/client_shell.h"
 #include "messages/limits.h"
+#include "base/time_units.h"
 
 enum {
-    US_PER_MS = 1000,
     /* A ROUTER drops messages beyond this limit. Each request can cause a reply and an invitation, and libzmq counts
      * up to half of the limit as queued after it has been sent. */
     SEND_QUEUE = 5 * LIMIT_POOL_IN_FLIGHT,

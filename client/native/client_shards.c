@@ -4,8 +4,8 @@
 
 #include "base/deadline.h"
 #include "base/xalloc.h"
+#include "base/time_units.h"
 
-#define US_PER_S 1000000u
 enum {
     /* Shards are reported as lost when only 1/MARGIN of the lease's TTL remains. */
     MARGIN = 5,

@@ -7,6 +7,7 @@
 
 #include "base/xalloc.h"
 #include "client/native/client_shell.h"
+#include "base/time_units.h"
 
 enum {
     REQUESTS_HWM = 1000,       /* for sending; the session has its own bounds */
@@ -17,7 +18,6 @@ enum {
     UNSENT_MAX = 1 << 20, /* octets, before calls wait in the session: there they are not sent */
     LINGER_MS = 100,      /* for the farewell */
     CONNECT_TIMEOUT_MS = 5000,
-    US_PER_MS = 1000,
 };
 
 void client_sockets_init(client_sockets_t *self, uint64_t dial_timeout_us, const char *server_key,

@@ -6,8 +6,7 @@
 #include <sys/timerfd.h>
 
 #include "base/deadline.h"
-
-enum { US_PER_MS = 1000, US_PER_S = 1000000, NS_PER_US = 1000 };
+#include "base/time_units.h"
 
 uint64_t client_now_us(void)
 {

@@ -2,8 +2,9 @@
 
 #include "base/wire.h"
 #include "messages/field_numbers.h"
+#include "base/time_units.h"
 
-enum { MS_MAX = 3600000, US_PER_MS = 1000 };
+enum { MS_MAX = 3600000 };
 
 slice_t client_hello_body(void)
 {

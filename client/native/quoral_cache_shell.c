@@ -6,9 +6,9 @@
 #include "base/xalloc.h"
 #include "client/native/client_shell.h"
 #include "messages/limits.h"
+#include "base/time_units.h"
 
 enum {
-    US_PER_MS = 1000,
     KEY_BYTES_MAX =
         2000, /* escaped and as a subscription it is no longer than LIMIT_NATIVE_TOPIC_BYTES */
     QUEUE_MAX = 20000, /* events held while one is missing: two seconds of many */

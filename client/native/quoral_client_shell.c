@@ -13,11 +13,11 @@
 #include "client/native/client_endpoints.h"
 #include "client/native/client_shell.h"
 #include "client/native/client_thread_shell.h"
+#include "base/time_units.h"
 
 enum {
     TIMEOUT_MS = 5000,
     DIAL_TIMEOUT_MS = 1000,
-    US_PER_MS = 1000,
     FAREWELL_MS = 500, /* for leases to be revoked when the client goes */
     KEY_CHARACTERS = 40,
     WAITING_MAX = 10000,     /* calls of the program before they are sent */

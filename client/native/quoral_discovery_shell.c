@@ -8,8 +8,9 @@
 #include "client/native/client_instances.h"
 #include "client/native/client_shell.h"
 #include "messages/log_limiter.h"
+#include "base/time_units.h"
 
-enum { ANNOUNCE_TTL_S = 10, US_PER_MS = 1000 };
+enum { ANNOUNCE_TTL_S = 10 };
 
 /* One entry of a list: what programs see, and what it lies in. */
 typedef struct {

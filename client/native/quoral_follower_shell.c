@@ -12,10 +12,9 @@
 #include "client/native/client_shell.h"
 #include "client/native/client_thread_shell.h"
 #include "messages/limits.h"
+#include "base/time_units.h"
 
 enum {
-    US_PER_MS = 1000,
-    US_PER_S = 1000000,
     /* A disconnected PUSH socket delivers its queue for this long. If the peer is dead, zmq_ctx_term waits as long. */
     FLUSH_MS = 10000,
     /* A queue this short is often empty right after a receive although the kernel holds more, so a check waits for

@@ -6,8 +6,7 @@
 #include "client/native/client_lease_calls.h"
 #include "client/native/client_shell.h"
 #include "messages/limits.h"
-
-enum { US_PER_MS = 1000 };
+#include "base/time_units.h"
 
 struct quoral_lease {
     client_object_t object;

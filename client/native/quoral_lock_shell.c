@@ -6,8 +6,9 @@
 #include "client/native/client_lock_calls.h"
 #include "client/native/client_shell.h"
 #include "messages/limits.h"
+#include "base/time_units.h"
 
-enum { US_PER_MS = 1000, TTL_S = 10, NAME_MAX_BYTES = 2000 };
+enum { TTL_S = 10, NAME_MAX_BYTES = 2000 };
 
 struct quoral_lock {
     client_object_t object;

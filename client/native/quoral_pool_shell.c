@@ -18,9 +18,9 @@
 #include "client/native/client_pool_links_shell.h"
 #include "client/native/client_shell.h"
 #include "client/native/client_thread_shell.h"
+#include "base/time_units.h"
 
 enum {
-    US_PER_MS = 1000,
     IN_FLIGHT = 16,
     ATTEMPTS_MAX = 100,
     HEARTBEAT_TIMEOUT_MS = 3000,

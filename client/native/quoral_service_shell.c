@@ -8,9 +8,9 @@
 #include "client/native/client_calls.h"
 #include "client/native/client_shell.h"
 #include "client/native/service_follows_shell.h"
+#include "base/time_units.h"
 
 enum {
-    US_PER_MS = 1000,
     TTL_S = 10,
     HEALTH_MS = 1000,
     DRAIN_MS = 10000,

@@ -6,8 +6,9 @@
 #include "base/xalloc.h"
 #include "client/native/client_shards_calls.h"
 #include "client/native/client_shell.h"
+#include "base/time_units.h"
 
-enum { US_PER_MS = 1000, MS_PER_S = 1000, NS_PER_MS = 1000000, STABLE_US = 2000000 };
+enum { STABLE_US = 2000000 };
 
 struct quoral_shards {
     client_object_t object;

@@ -15,9 +15,9 @@
 #include "client/native/client_host_shell.h"
 #include "client/native/client_shell.h"
 #include "client/native/client_signals_shell.h"
+#include "base/time_units.h"
 
 enum {
-    US_PER_MS = 1000,
     DRAIN_MS = 10000,
     LINGER_MS = 5000,
     KEEPALIVE_IDLE_S = 10,

@@ -8,8 +8,9 @@
 #include <time.h>
 
 #include "base/xalloc.h"
+#include "base/time_units.h"
 
-enum { SIZE_DEFAULT_MB = 100, MS_PER_S = 1000, S_PER_DAY = 24 * 60 * 60 };
+enum { SIZE_DEFAULT_MB = 100 };
 static const char compressed_suffix[] = ".gz";
 
 /* ---- the configuration ---- */

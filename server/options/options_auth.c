@@ -6,9 +6,9 @@
 #include "base/go_value.h"
 #include "base/xalloc.h"
 #include "server/options/options_steps.h"
+#include "base/time_units.h"
 
 enum { COST_MIN = 4, COST_MAX = 31, COST_DEFAULT = 10, TTL_DEFAULT_S = 300 };
-enum { MICROSECOND_NS = 1000 };
 
 typedef struct {
     const char *name;
@@ -51,7 +51,7 @@ static const char *read_ttl(const char *text, uint64_t *ttl_us)
     if (text && *text && !go_parse_duration(text, &ttl_ns, NULL)) {
         return "ttl must be a duration such as 600s";
     }
-    *ttl_us = (uint64_t)ttl_ns / MICROSECOND_NS;
+    *ttl_us = (uint64_t)ttl_ns / NS_PER_US;
     return ttl_ns > 0 ? NULL : "ttl must be greater than 0";
 }
 

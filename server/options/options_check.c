@@ -10,8 +10,8 @@
 #include "messages/limits.h"
 #include "server/options/gates.h"
 #include "server/options/options_steps.h"
+#include "base/time_units.h"
 
-enum { MILLISECOND_NS = 1000000 };
 #define HOUR_NS 3600000000000
 
 typedef struct {
@@ -350,7 +350,7 @@ static char *read_retention(const check_t *self, bool is_revisions)
         options_warn(self->options, FLAG_COMPACTION_RETENTION,
                      "is too long; automatic compaction is off");
     } else if (is_number) {
-        self->options->history_ms = (uint64_t)number * (HOUR_NS / MILLISECOND_NS);
+        self->options->history_ms = (uint64_t)number * (HOUR_NS / NS_PER_MS);
     } else if (!go_parse_duration(text, &nanoseconds, &reason)) {
         error = xasprintf("error parsing --auto-compaction-retention: %s", reason);
     } else if (nanoseconds < 0) {
@@ -363,7 +363,7 @@ static char *read_retention(const check_t *self, bool is_revisions)
             "is a duration, but --auto-compaction-mode is revision: as in etcd, each "
             "nanosecond counts as one revision, so history is practically never compacted");
     } else {
-        self->options->history_ms = ((uint64_t)nanoseconds + MILLISECOND_NS - 1) / MILLISECOND_NS;
+        self->options->history_ms = ((uint64_t)nanoseconds + NS_PER_MS - 1) / NS_PER_MS;
     }
     free(reason);
     return error;
@@ -420,7 +420,6 @@ static char *check_curve(const check_t *self, flag_t secret, flag_t allowed, cha
 /* When members compare their data. */
 static char *check_corruption(const check_t *self)
 {
-    enum { MICROSECOND_NS = 1000 };
     options_t *options = self->options;
     const flag_value_t *interval = value_of(self, FLAG_CORRUPT_CHECK);
     const flag_value_t *after_compaction = value_of(self, FLAG_COMPACT_HASH);
@@ -428,10 +427,10 @@ static char *check_corruption(const check_t *self)
         return xstrdup("--corrupt-check-time must not be negative");
     }
     options->initial_corrupt_check = gates_has(options->gates, "InitialCorruptCheck");
-    options->corrupt_check_us = ((uint64_t)interval->integer + MICROSECOND_NS - 1) / MICROSECOND_NS;
+    options->corrupt_check_us = ((uint64_t)interval->integer + NS_PER_US - 1) / NS_PER_US;
     if (gates_has(options->gates, "CompactHashCheck")) {
         options->compact_hash_check_us =
-            ((uint64_t)after_compaction->integer + MICROSECOND_NS - 1) / MICROSECOND_NS;
+            ((uint64_t)after_compaction->integer + NS_PER_US - 1) / NS_PER_US;
     } else if (after_compaction->is_set) {
         options_note(
             options, LEVEL_WARN,

@@ -5,8 +5,9 @@
 #include "actors/gateway/discovery/dns.h"
 #include "base/xalloc.h"
 #include "server/options/options_steps.h"
+#include "base/time_units.h"
 
-enum { SECOND_NS = 1000000000, TTL_MAX_S = 86400 };
+enum { TTL_MAX_S = 86400 };
 
 /* Prefixes each address with http://, so that the URL parser accepts it. The caller frees the result. */
 static char *with_schemes(const char *text)
@@ -64,11 +65,11 @@ char *options_check_dns(const flag_set_t *flags, options_t *self)
     if (!dns_zone_is_valid(values[FLAG_DNS_ZONE].text)) {
         return xstrdup("--dns-zone must be a domain such as quoral or quoral.example.com");
     }
-    if (ttl < 0 || ttl % SECOND_NS != 0 || ttl / SECOND_NS > TTL_MAX_S) {
+    if (ttl < 0 || ttl % NS_PER_S != 0 || ttl / NS_PER_S > TTL_MAX_S) {
         return xstrdup("--dns-ttl must be in whole seconds, at most 24h");
     }
     self->dns_zone = xstrdup(values[FLAG_DNS_ZONE].text);
-    self->dns_ttl_s = (uint32_t)(ttl / SECOND_NS);
+    self->dns_ttl_s = (uint32_t)(ttl / NS_PER_S);
     self->dns_without_login = values[FLAG_DNS_OPEN].yes;
     return *addresses ? check_addresses(addresses, &self->listen_dns) : NULL;
 }

@@ -2,8 +2,9 @@
 
 #include "base/table.h"
 #include "messages/limits.h"
+#include "base/time_units.h"
 
-enum { US_PER_S = 1000000, V4_BYTES = 4, V4_NETWORK_BYTES = 3, V6_NETWORK_BYTES = 8 };
+enum { V4_BYTES = 4, V4_NETWORK_BYTES = 3, V6_NETWORK_BYTES = 8 };
 
 static size_t bucket_of(const dns_budget_t *self, slice_t address)
 {

@@ -2,9 +2,9 @@
  * reaches its handler, and for all running calls whenever users change or a credential expires. */
 #include "actors/gateway/api/core/core_private.h"
 #include "actors/gateway/api/key_user.h"
+#include "base/time_units.h"
 
 enum {
-    SECOND_US = 1000000,
     EXPIRY_POLL_S = 60 /* the wall clock may jump while the gateway is idle */
 };
 
@@ -80,7 +80,7 @@ void api_review_keys(api_t *self)
         return;
     }
     uint64_t unix_us = self->cfg.secret->unix_us();
-    uint64_t now_s = unix_us / SECOND_US;
+    uint64_t now_s = unix_us / US_PER_S;
     const rights_t *rights = self->rights ? shared_object(self->rights) : NULL;
     uint64_t revision = rights ? rights_revision(rights) : 0;
     if (revision != users->reviewed_revision || now_s >= users->next_expiry_s ||
@@ -91,7 +91,7 @@ void api_review_keys(api_t *self)
         end_refused_calls(self);
     }
     uint64_t wait_s = earlier(users->next_expiry_s - now_s, EXPIRY_POLL_S);
-    users->review_due_us = self->now_us + wait_s * SECOND_US - unix_us % SECOND_US;
+    users->review_due_us = self->now_us + wait_s * US_PER_S - unix_us % US_PER_S;
 }
 
 uint64_t api_next_expiry(const api_t *self)
