@@ -1,1 +1,2 @@
-quoral_library(base)
+quoral_library(base
+    SUBFOLDERS containers encoding memory text threads time)

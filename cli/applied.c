@@ -5,12 +5,12 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/go_quote.h"
+#include "base/text/go_quote.h"
 #include "base/xalloc.h"
 #include "cli/print/json.h"
 #include "cli/kv_requests.h"
-#include "messages/instance.h"
-#include "base/time_units.h"
+#include "messages/services/instance.h"
+#include "base/time/time_units.h"
 
 enum {
     ROUND_MS = 10000, /* repeat the request after this time, possibly at another member */

@@ -4,9 +4,9 @@
 #include <string.h>
 #include <time.h>
 
-#include "base/clock_shell.h"
-#include "base/go_quote.h"
-#include "base/go_value.h"
+#include "base/time/clock_shell.h"
+#include "base/text/go_quote.h"
+#include "base/text/go_value.h"
 #include "base/xalloc.h"
 #include "cli/endpoints.h"
 #include "cli/environment.h"

@@ -4,7 +4,7 @@
 
 #include "base/xalloc.h"
 #include "cli/environment.h"
-#include "client/native/client_credentials_shell.h"
+#include "client/native/connection/client_credentials_shell.h"
 #include "messages/endpoint_list.h"
 
 void endpoints_normalize(strings_t *list)

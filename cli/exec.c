@@ -8,7 +8,7 @@
 #include <string.h>
 #include <sys/wait.h>
 
-#include "base/go_quote.h"
+#include "base/text/go_quote.h"
 #include "base/xalloc.h"
 
 static void add_quoted(strings_t *env, const char *name, const ProtobufCBinaryData *bytes)

@@ -4,9 +4,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/go_quote.h"
-#include "base/go_value.h"
-#include "base/units.h"
+#include "base/text/go_quote.h"
+#include "base/text/go_value.h"
+#include "base/text/units.h"
 #include "base/xalloc.h"
 #include "cli/go_csv.h"
 

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/xalloc.h"
-#include "base/go_quote.h"
+#include "base/text/go_quote.h"
 #include "messages/errors.h"
 #include "net/urls.h"
 

@@ -5,7 +5,7 @@
 #include <strings.h>
 #include <time.h>
 
-#include "base/go_quote.h"
+#include "base/text/go_quote.h"
 #include "base/xalloc.h"
 #include "cli/hints.h"
 

@@ -3,7 +3,7 @@
 #pragma once
 
 #include "cli/cli.h"
-#include "messages/conflict.h"
+#include "messages/peer/conflict.h"
 
 typedef struct {
     bool has_leader;

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/roff.h"
+#include "base/text/roff.h"
 #include "base/xalloc.h"
 
 static void print_flags(const flag_def_t *defs, buf_t *out)

@@ -11,8 +11,8 @@
 #include "cli/product.h"
 #include "cli/diagnosis.h"
 #include "client/grpc/grpc_endpoint.h"
-#include "client/native/client_credentials_shell.h"
-#include "client/native/client_shell.h"
+#include "client/native/connection/client_credentials_shell.h"
+#include "client/native/api/client_shell.h"
 
 #define FIRST_MS 1500 /* after that it is time to look what is wrong */
 #define ASK_MS   2000 /* a member says its native port from memory; the machine may be busy */

@@ -7,7 +7,7 @@
 
 #include "base/xalloc.h"
 #include "cli/environment.h"
-#include "client/native/client_credentials_shell.h"
+#include "client/native/connection/client_credentials_shell.h"
 #include "net/tls/tls_issue.h"
 
 static const cli_flag_t *find(const cli_t *cli, const char *prefix, const char *name)

@@ -5,7 +5,7 @@
 
 #include "base/xalloc.h"
 #include "client/grpc/grpc_endpoint.h"
-#include "client/native/client_port_shell.h"
+#include "client/native/connection/client_port_shell.h"
 
 #define ANSWER_MS 500
 

@@ -19,5 +19,6 @@ target_link_libraries(quoral_protos PUBLIC PkgConfig::PROTOBUF_C)
 include(field_numbers.cmake)
 generate_field_numbers(${generated})
 
-quoral_library(messages base quoral_protos PkgConfig::JANSSON)
+quoral_library(messages base quoral_protos PkgConfig::JANSSON
+    SUBFOLDERS actor peer raft_log services zmq)
 add_subdirectory(json)

@@ -1,7 +1,7 @@
 /* frame_memory: the rule by which incoming ZeroMQ frames draw on the memory budget, with or without CURVE. Pure. */
 #pragma once
 
-#include "base/memory_budget.h"
+#include "base/memory/memory_budget.h"
 
 enum {
     FRAME_SMALL_BYTES = 8 << 10, /* never waits for memory */

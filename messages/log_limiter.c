@@ -1,7 +1,7 @@
 #include "messages/log_limiter.h"
 
-#include "base/hash.h"
-#include "base/time_units.h"
+#include "base/containers/hash.h"
+#include "base/time/time_units.h"
 
 enum { REPEAT_US = 60000000 };
 

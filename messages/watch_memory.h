@@ -1,7 +1,7 @@
 /* watch_memory: the rules by which watchers and subscriptions draw on the memory budget. Pure. */
 #pragma once
 
-#include "base/memory_budget.h"
+#include "base/memory/memory_budget.h"
 
 enum {
     WATCH_COST_BYTES = 512,    /* of a watcher or subscription without its keys, in all actors */

@@ -3,9 +3,9 @@
 #include <jansson.h>
 #include <stdlib.h>
 
-#include "base/json_writer.h"
-#include "base/secret.h"
-#include "base/text.h"
+#include "base/memory/secret.h"
+#include "base/text/json_writer.h"
+#include "base/text/text.h"
 #include "base/xalloc.h"
 
 #define VERSION_FIELD "quoral_credentials"

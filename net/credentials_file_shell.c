@@ -6,7 +6,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/secret.h"
+#include "base/memory/secret.h"
 #include "base/xalloc.h"
 
 static char *read_open(int fd, credentials_file_t *out)

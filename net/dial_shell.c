@@ -11,13 +11,13 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "base/clock_shell.h"
-#include "base/deadline.h"
+#include "base/time/clock_shell.h"
+#include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "net/hosts_shell.h"
 #include "net/name_cache_shell.h"
 
-enum { /* The same values as for peer connections without TLS (actors/peer/peer_socket_shell.c). */
+enum { /* The same values as for peer connections without TLS (actors/support/peer/peer_socket_shell.c). */
        USER_TIMEOUT_MS = 5000,
        KEEPALIVE_IDLE_S = 10,
        KEEPALIVE_INTERVAL_S = 5,

@@ -5,9 +5,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/clock_shell.h"
-#include "base/deadline.h"
-#include "base/thread_shell.h"
+#include "base/threads/thread_shell.h"
+#include "base/time/clock_shell.h"
+#include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "net/hosts_shell.h"
 #include "net/url_match.h"

@@ -4,8 +4,8 @@
 #include <stdlib.h>
 #include <strings.h>
 
-#include "base/digit.h"
-#include "base/go_quote.h"
+#include "base/text/digit.h"
+#include "base/text/go_quote.h"
 #include "base/xalloc.h"
 
 static const uint8_t *find(slice_t text, char c)

@@ -11,13 +11,13 @@
 #include <stdlib.h>
 
 #include "actors/applier/applier_state.h"
-#include "base/deadline.h"
+#include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "messages/damage.h"
 #include "messages/limits.h"
-#include "store/mvcc/capacity.h"
-#include "store/mvcc/repairs.h"
-#include "store/mvcc/restore_id.h"
+#include "store/mvcc/meta/capacity.h"
+#include "store/mvcc/meta/repairs.h"
+#include "store/mvcc/meta/restore_id.h"
 
 /* Divisors of the memory budget. A span's rows are copied to the overlay, the batch and the record log's frame. */
 enum { SPAN_DIVISOR = 256, ENTRY_DIVISOR = 128 };

@@ -12,7 +12,7 @@
 
 #include "actors/runtime/metrics.h"
 #include "actors/runtime/step.h"
-#include "base/memory_budget.h"
+#include "base/memory/memory_budget.h"
 #include "store/data_dir/generations.h"
 #include "store/mvcc/mvcc_read.h"
 

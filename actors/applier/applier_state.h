@@ -6,14 +6,14 @@
 #include "actors/applier/applier.h"
 #include "actors/applier/envelope.h"
 #include "base/buf.h"
-#include "messages/restore_request.h"
-#include "store/mvcc/auth_rows.h"
-#include "store/mvcc/mvcc_alarm.h"
-#include "store/mvcc/mvcc_auth.h"
-#include "store/mvcc/mvcc_response.h"
-#include "store/mvcc/rights.h"
-#include "store/mvcc/time_bound.h"
-#include "store/mvcc/mvcc_write.h"
+#include "messages/raft_log/restore_request.h"
+#include "store/mvcc/auth/auth_rows.h"
+#include "store/mvcc/meta/mvcc_alarm.h"
+#include "store/mvcc/auth/mvcc_auth.h"
+#include "store/mvcc/read/mvcc_response.h"
+#include "store/mvcc/auth/rights.h"
+#include "store/mvcc/meta/time_bound.h"
+#include "store/mvcc/write/mvcc_write.h"
 
 /* Start: LEASES (tell lease what exists), ANNOUNCE (RESTORED to everybody), SERVING. */
 typedef enum { RESTORE_REPLAY, RESTORE_LEASES, RESTORE_ANNOUNCE, RESTORE_SERVING } restore_phase_t;
@@ -121,7 +121,7 @@ struct applier {
         level_told; /* to peer and replicator: the feature level; that in force is mvcc_current's */
     expiry_t expiries[EXPIRIES_MAX];
     uint64_t expired_instances; /* added to any of those windows */
-    uint64_t latest_ms;         /* as the store has it: store/mvcc/time_bound.h */
+    uint64_t latest_ms;         /* as the store has it: store/mvcc/meta/time_bound.h */
     alarm_types_t alarms;       /* in force, the open span included */
     users_t users;
     uint64_t term_reported; /* to the replicator, with --join: see users_report_auth */

@@ -4,7 +4,7 @@
 #include "actors/applier/applier_state.h"
 #include "messages/damage.h"
 #include "messages/limits.h"
-#include "messages/load_report.h"
+#include "messages/peer/load_report.h"
 #include "messages/version.h"
 
 void results_add_commit_time(applier_t *self, uint64_t span_began_us)

@@ -3,10 +3,10 @@
 #include <stdlib.h>
 
 #include "actors/applier/applier_state.h"
-#include "base/base64.h"
+#include "base/encoding/base64.h"
 #include "messages/field_numbers.h"
 #include "messages/limits.h"
-#include "store/mvcc/auth_rows.h"
+#include "store/mvcc/auth/auth_rows.h"
 
 /* A stored row and the user or role decoded from it, which points into the row. */
 typedef struct {

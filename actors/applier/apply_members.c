@@ -9,11 +9,11 @@
 #include <stdlib.h>
 
 #include "actors/applier/applier_state.h"
-#include "base/scan.h"
-#include "messages/configuration.h"
+#include "base/encoding/scan.h"
 #include "messages/limits.h"
+#include "messages/raft_log/configuration.h"
 #include "messages/version.h"
-#include "store/mvcc/capacity.h"
+#include "store/mvcc/meta/capacity.h"
 
 static const scan_limits_t limits = {.depth = LIMIT_MESSAGE_DEPTH, .fields = LIMIT_MESSAGE_FIELDS};
 

@@ -3,8 +3,8 @@
  * replaces its store. It also marks the store, so that this state survives a restart. */
 
 #include "actors/applier/applier_state.h"
-#include "messages/operations.h"
-#include "store/mvcc/repairs.h"
+#include "messages/raft_log/operations.h"
+#include "store/mvcc/meta/repairs.h"
 
 int apply_repair(applier_t *self, slice_t request)
 {

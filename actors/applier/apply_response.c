@@ -1,6 +1,6 @@
 /* The reads in the response to a transaction, a put or a delete. The applier makes them itself while they are cheap.
  * Once an entry has used up its budget, it only describes them, and the gateway reads them from a snapshot
- * (store/mvcc/mvcc_response.h). Both give the same bytes, and neither affects what is applied. */
+ * (store/mvcc/read/mvcc_response.h). Both give the same bytes, and neither affects what is applied. */
 #include "actors/applier/applier_state.h"
 #include "messages/field_numbers.h"
 

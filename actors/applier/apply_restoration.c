@@ -1,12 +1,12 @@
-/* Restores the keys under a prefix to an earlier state, in one revision (messages/restore_request.h). The client
- * computed the changes from a read at some revision. If any of the keys has changed since then, the request fails,
- * because it would undo that change or miss a key. */
+/* Restores the keys under a prefix to an earlier state, in one revision (messages/raft_log/restore_request.h). The
+ * client computed the changes from a read at some revision. If any of the keys has changed since then, the request
+ * fails, because it would undo that change or miss a key. */
 #include <stdlib.h>
 
 #include "actors/applier/applier_state.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
-#include "messages/restore_request.h"
+#include "messages/raft_log/restore_request.h"
 
 /* The keys that must be unchanged: all keys under the prefix or, if `keys` is not NULL, only those. `keys` is
  * sorted. */

@@ -5,7 +5,7 @@
  *   check     what may be refused on that path; nothing has been changed yet
  *   execute   the operations in order, each seeing the effects of those before
  *
- * The path is the entry's plan (store/mvcc/mvcc_write.h). A transaction that is resumed after a crash follows its
+ * The path is the entry's plan (store/mvcc/write/mvcc_write.h). A transaction that is resumed after a crash follows its
  * stored path and only executes.
  *
  * The passes recurse into nested transactions: at most LIMIT_MESSAGE_DEPTH / 2 levels. */
@@ -14,11 +14,11 @@
 #include <assert.h>
 
 #include "actors/applier/applier_state.h"
-#include "base/scan.h"
+#include "base/encoding/scan.h"
 #include "messages/field_numbers.h"
 #include "messages/limits.h"
-#include "store/mvcc/mvcc_compare.h"
 #include "store/mvcc/mvcc_read.h"
+#include "store/mvcc/read/mvcc_compare.h"
 
 enum { COMPARE_SLICE_ROWS = 20000 }; /* about a millisecond */
 

@@ -1,7 +1,7 @@
 /* Compaction's background work, between spans: a batch, a pause, a batch. */
 #include "actors/applier/applier_state.h"
 #include "base/xalloc.h"
-#include "store/mvcc/mvcc_sweep.h"
+#include "store/mvcc/write/mvcc_sweep.h"
 
 /* Physical compactions that may wait at once. Above it nothing is applied until the work is done. */
 enum { HELD_MAX = 128 };

@@ -2,16 +2,16 @@
 #pragma once
 
 #include "base/slice.h"
-#include "messages/operations.h"
+#include "messages/raft_log/operations.h"
 
 typedef struct {
     uint64_t origin;     /* which run of which member proposed it; 0 = nobody waits */
     uint64_t request_id; /* within that run */
-    uint32_t op;         /* of messages/operations.h, or what we do not know */
+    uint32_t op;         /* of messages/raft_log/operations.h, or what we do not know */
     slice_t request;     /* the operation's message */
     slice_t user;        /* for whom; empty: nobody in particular */
     uint64_t auth_revision;
-    slice_t address; /* of the client, if it is known */
+    slice_t address;    /* of the client, if it is known */
     slice_t credential; /* the ID of the client's credential; empty without --secret */
 } envelope_t;
 

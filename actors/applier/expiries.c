@@ -11,8 +11,8 @@
 #include "actors/applier/applier_state.h"
 #include "base/wire.h"
 #include "messages/field_numbers.h"
-#include "messages/instance.h"
-#include "base/time_units.h"
+#include "messages/services/instance.h"
+#include "base/time/time_units.h"
 
 #define SERVICES_PREFIX "/services/"
 

@@ -3,7 +3,7 @@
  * under load the flush waits until enough keys have changed, writes have paused, or MAX_DELAY_US has passed. */
 #include "actors/applier/applier_state.h"
 
-#include "base/deadline.h"
+#include "base/time/deadline.h"
 #include "messages/limits.h"
 
 enum {

@@ -1,6 +1,6 @@
 /* Decides when the replicator is told the applied index. A report for every span would wake it once more per write. */
 #include "actors/applier/applier_state.h"
-#include "base/deadline.h"
+#include "base/time/deadline.h"
 #include "messages/limits.h"
 
 static uint64_t unreported_entries(const applier_t *self)

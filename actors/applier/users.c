@@ -8,7 +8,7 @@
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
 #include "messages/limits.h"
-#include "store/mvcc/auth_rows.h"
+#include "store/mvcc/auth/auth_rows.h"
 
 int users_read(users_t *self, const kv_reader_t *reader, uint64_t index)
 {

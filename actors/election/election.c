@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include "actors/election/election_private.h"
-#include "base/deadline.h"
+#include "base/time/deadline.h"
 #include "base/xalloc.h"
 
 static const sm_state_t states[] = {

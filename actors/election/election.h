@@ -13,7 +13,7 @@ typedef struct {
     uint64_t member_id;
     uint64_t term, vote;          /* as recovered from the log */
     const bytes_t *configuration; /* encoded, borrowed: the newest in the log */
-    bool is_in_conflict;          /* the member neither campaigns nor votes (messages/conflict.h) */
+    bool is_in_conflict; /* the member neither campaigns nor votes (messages/peer/conflict.h) */
     bool pre_vote;
     bool tick_advance;            /* the first time-out after the start is a shorter one */
     uint64_t heartbeat_us;        /* unanswered requests for votes are repeated this often */

@@ -21,7 +21,7 @@
 #include "actors/election/election.h"
 #include "actors/runtime/sm.h"
 #include "base/prng.h"
-#include "messages/configuration.h"
+#include "messages/raft_log/configuration.h"
 
 enum { IDLE, QUERYING, POLLING, FENCING, PERSISTING, STANDING, LEADING };
 

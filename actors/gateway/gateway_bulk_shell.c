@@ -4,7 +4,7 @@
  * each direction, and a turn serves that queue only for a limited time. Time is the measure because the cost of a byte
  * varies widely with TLS, JSON and the number of requests. */
 #include "actors/gateway/gateway_private_shell.h"
-#include "base/clock_shell.h"
+#include "base/time/clock_shell.h"
 
 enum {
     BULK_BYTES = INTAKE_SMALL_BYTES, /* the smallest read that intake_read_bytes() allows */

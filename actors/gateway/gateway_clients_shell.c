@@ -4,7 +4,7 @@
 
 #include "actors/gateway/api/load_estimates.h"
 #include "actors/gateway/gateway_private_shell.h"
-#include "base/clock_shell.h"
+#include "base/time/clock_shell.h"
 #include "base/xalloc.h"
 #include "net/tls/tls_key_hash.h"
 

@@ -14,7 +14,7 @@
 #include <sys/queue.h>
 
 #include "actors/gateway/gateway_shell.h"
-#include "base/deadline.h"
+#include "base/time/deadline.h"
 #include "messages/limits.h"
 #include "messages/log_limiter.h"
 #include "net/acceptor_shell.h"

@@ -5,7 +5,7 @@
 #include <unistd.h>
 
 #include "actors/gateway/gateway_private_shell.h"
-#include "base/clock_shell.h"
+#include "base/time/clock_shell.h"
 #include "base/xalloc.h"
 
 void gateway_scan_by(gateway_t *self, uint64_t deadline_us)

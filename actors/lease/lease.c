@@ -15,7 +15,7 @@
 
 #include "actors/lease/lease_private.h"
 #include "base/buf.h"
-#include "base/deadline.h"
+#include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
 

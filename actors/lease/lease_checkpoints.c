@@ -18,14 +18,14 @@
 
 #include "actors/lease/lease_private.h"
 #include "base/buf.h"
-#include "base/hash.h"
-#include "base/deadline.h"
+#include "base/containers/hash.h"
+#include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
 #include "messages/limits.h"
-#include "messages/operations.h"
+#include "messages/raft_log/operations.h"
 #include "messages/version.h"
-#include "base/time_units.h"
+#include "base/time/time_units.h"
 
 enum {
     ROUND_INTERVAL_MIN_US = US_PER_S, /* checkpoints are whole seconds */

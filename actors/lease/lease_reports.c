@@ -9,8 +9,8 @@
 
 #include "actors/lease/lease_private.h"
 #include "base/buf.h"
-#include "base/deadline.h"
 #include "base/little_endian.h"
+#include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 

@@ -3,7 +3,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
-#include "base/hash.h"
+#include "base/containers/hash.h"
 #include "base/xalloc.h"
 
 int lease_entry_compare(const lease_entry_t *a, const lease_entry_t *b)

@@ -7,8 +7,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/heap.h"
-#include "base/table.h"
+#include "base/containers/heap.h"
+#include "base/containers/table.h"
 
 typedef struct {
     int64_t id;

@@ -5,7 +5,7 @@
 
 #include "base/wire.h"
 #include "base/xalloc.h"
-#include "messages/operations.h"
+#include "messages/raft_log/operations.h"
 
 void lease_entries_deinit(lease_entries_t *self)
 {

@@ -1,6 +1,6 @@
 #include "actors/replicator/member_health.h"
 
-#include "base/deadline.h"
+#include "base/time/deadline.h"
 
 void member_health_init(member_health_t *self, uint64_t id, uint64_t now_us)
 {

@@ -3,11 +3,11 @@
 #include <assert.h>
 #include <stdlib.h>
 
-#include "base/scan.h"
+#include "base/encoding/scan.h"
 #include "base/xalloc.h"
-#include "messages/configuration.h"
-#include "messages/join_messages.h"
 #include "messages/limits.h"
+#include "messages/peer/join_messages.h"
+#include "messages/raft_log/configuration.h"
 
 typedef Quoral__Configuration configuration_message_t;
 typedef Quoral__ConfigurationMember member_message_t;

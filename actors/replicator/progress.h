@@ -17,7 +17,7 @@
 #include "actors/replicator/standing.h"
 #include "base/slice.h"
 #include "messages/limits.h"
-#include "messages/log_mark.h"
+#include "messages/raft_log/log_mark.h"
 
 typedef enum { PROGRESS_PROBE, PROGRESS_REPLICATE, PROGRESS_SNAPSHOT } progress_state_t;
 

@@ -2,8 +2,8 @@
  * term begins. Pure; embedded in the replicator. Index 0 stands for "before the first entry". */
 #pragma once
 
-#include "messages/configuration.h"
-#include "messages/msg.h"
+#include "messages/actor/msg.h"
+#include "messages/raft_log/configuration.h"
 
 typedef struct {
     uint64_t index;

@@ -4,8 +4,8 @@
 #include <stdlib.h>
 
 #include "actors/replicator/replicator_state.h"
-#include "base/deadline.h"
-#include "base/table.h"
+#include "base/containers/table.h"
+#include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "messages/remedies.h"
 

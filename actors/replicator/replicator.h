@@ -6,7 +6,7 @@
 #include "actors/runtime/metrics.h"
 #include "actors/runtime/step.h"
 #include "actors/runtime/wall_clock.h"
-#include "base/memory_budget.h"
+#include "base/memory/memory_budget.h"
 
 /* Logged for a message from a member with another history. */
 #define REPLICATOR_OTHER_HISTORY "ignored a member whose entries conflict with committed entries"
@@ -35,7 +35,7 @@ typedef struct {
     bool uses_join;               /* --join: as leader, this member admits others */
     bool is_open_join;            /* --allow-open-join */
     leader_priority_t priority;   /* --leader-priority */
-    bool is_in_conflict;          /* the member takes no part in consensus (messages/conflict.h) */
+    bool is_in_conflict; /* the member takes no part in consensus (messages/peer/conflict.h) */
     memory_budget_t *memory;
 } replicator_cfg_t;
 

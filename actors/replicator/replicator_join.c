@@ -6,7 +6,7 @@
 #include "actors/replicator/join_policy.h"
 #include "actors/replicator/replicator_state.h"
 #include "base/xalloc.h"
-#include "messages/join_messages.h"
+#include "messages/peer/join_messages.h"
 #include "messages/version.h"
 
 /* Writes pause during a leadership transfer, so a failed one is retried only after this many election timeouts. */

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "actors/replicator/replicator_state.h"
-#include "base/deadline.h"
+#include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 

@@ -10,7 +10,7 @@
 #include <assert.h>
 
 #include "actors/replicator/replicator_state.h"
-#include "base/deadline.h"
+#include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 

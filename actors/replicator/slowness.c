@@ -2,7 +2,7 @@
 
 #include <assert.h>
 
-#include "base/deadline.h"
+#include "base/time/deadline.h"
 
 enum {
     /* A stage is slow if it takes this many times as long as on the typical voter, and also exceeds a floor below

@@ -5,7 +5,7 @@
  * compare with and the permission to be unready (standing.h). */
 #pragma once
 
-#include "messages/peer_msg.h"
+#include "messages/peer/peer_msg.h"
 
 enum {
     /* A member is marked after this many slow intervals in a row. An interval is one election timeout. */

@@ -2,7 +2,7 @@
  * members: the typical latency, and which of them may fail their readiness check. Pure; valid for one term. */
 #pragma once
 
-#include "messages/peer_msg.h"
+#include "messages/peer/peer_msg.h"
 
 /* A voter counts as reliably ready after it has been up for this many election timeouts. */
 enum { STANDING_STEADY_TIMEOUTS = 10 };

@@ -12,7 +12,7 @@
 #include "actors/runtime/trace.h"
 #include "actors/runtime/turn.h"
 #include "actors/runtime/wiring.h"
-#include "base/clock_shell.h"
+#include "base/time/clock_shell.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 

@@ -10,7 +10,7 @@
 #include "actors/runtime/metrics.h"
 #include "actors/runtime/step.h"
 #include "actors/runtime/trace.h"
-#include "base/memory_budget.h"
+#include "base/memory/memory_budget.h"
 
 typedef struct runtime runtime_t;
 

@@ -19,9 +19,9 @@ enum {
      * socket needs a private listener. */
     FROM_MEMBER_TLS = 16,
     PER_MEMBER_TLS = 12,
-    /* A spare attempt to connect to a member (actors/peer/outbound_shell.h): a socket and a connection, and those of
-     * the previous attempt until ZeroMQ has closed them. With TLS, each also has a private listener, and the relay may
-     * still be dialing for four earlier attempts. */
+    /* A spare attempt to connect to a member (actors/support/peer/outbound_shell.h): a socket and a connection, and
+     * those of the previous attempt until ZeroMQ has closed them. With TLS, each also has a private listener, and the
+     * relay may still be dialing for four earlier attempts. */
     PER_SPARE = 4,
     PER_SPARE_TLS = 12,
     FUTURE_MEMBERS = 6, /* members that can be added while the pool is full */

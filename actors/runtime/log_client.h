@@ -1,7 +1,7 @@
 /* Log fields that identify the client of a request. Pure. */
 #pragma once
 
-#include "base/log_field.h"
+#include "base/text/log_field.h"
 
 enum { LOG_USER_BYTES_MAX = 128 };
 

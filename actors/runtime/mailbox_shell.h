@@ -2,7 +2,7 @@
  * inproc sockets. High-water marks are off: the credits of the wiring table are the bound. */
 #pragma once
 
-#include "messages/msg.h"
+#include "messages/actor/msg.h"
 
 typedef struct mailbox mailbox_t;   /* a bound PULL socket; one reader */
 typedef struct mailslot mailslot_t; /* a connected PUSH socket; one writer */

@@ -7,9 +7,9 @@
  * the whole byte limit may pass when the edge is empty. */
 #pragma once
 
-#include "base/log_field.h"
+#include "base/text/log_field.h"
+#include "messages/actor/msg.h"
 #include "messages/damage.h"
-#include "messages/msg.h"
 
 typedef struct outbox outbox_t;
 

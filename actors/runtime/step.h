@@ -4,8 +4,8 @@
 #pragma once
 
 #include "actors/runtime/outbox.h"
-#include "base/deadline.h"
-#include "messages/msg.h"
+#include "base/time/deadline.h"
+#include "messages/actor/msg.h"
 
 typedef struct {
     uint64_t now_us; /* monotonic; never before the arrival of `msg` (turn.h) */

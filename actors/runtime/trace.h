@@ -5,8 +5,8 @@
 
 #include <stdatomic.h>
 
+#include "messages/actor/msg.h"
 #include "messages/limits.h"
-#include "messages/msg.h"
 
 typedef struct {
     _Atomic uint64_t entries[LIMIT_TRACE_ENTRIES];

@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "actors/runtime/outbox.h"
-#include "base/memory_budget.h"
+#include "base/memory/memory_budget.h"
 
 /* Replicator and election drain their control mailbox first, so that a FENCE never waits behind
  * proposals (docs/internals/consensus.md). Order holds only within one edge. */

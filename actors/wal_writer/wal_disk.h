@@ -6,8 +6,8 @@
 #pragma once
 
 #include "actors/runtime/metrics.h"
+#include "messages/actor/msg.h"
 #include "messages/limits.h"
-#include "messages/msg.h"
 #include "store/io/disk_space.h"
 #include "store/io/io.h"
 #include "store/wal/wal_recover.h"

@@ -19,7 +19,7 @@
 
 #include "actors/watch/watch_event.h"
 #include "actors/watch/watch_private.h"
-#include "base/deadline.h"
+#include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "messages/watch_memory.h"

@@ -6,7 +6,7 @@
 
 #include "actors/runtime/metrics.h"
 #include "actors/runtime/step.h"
-#include "base/memory_budget.h"
+#include "base/memory/memory_budget.h"
 
 typedef struct watch watch_t;
 

@@ -1,7 +1,7 @@
 #include "actors/watch/watch_event.h"
 
 #include "messages/field_numbers.h"
-#include "messages/native_event.h"
+#include "messages/zmq/native_event.h"
 
 static size_t record_size(slice_t record)
 {

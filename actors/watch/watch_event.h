@@ -2,7 +2,7 @@
 #pragma once
 
 #include "actors/watch/watch_index.h"
-#include "messages/msg.h"
+#include "messages/actor/msg.h"
 #include "store/mvcc/mvcc_read.h"
 
 /* The records are wire bytes of mvccpb.KeyValue. */

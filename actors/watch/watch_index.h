@@ -7,8 +7,8 @@
 #include <sys/queue.h>
 
 #include "base/buf.h"
+#include "base/containers/table.h"
 #include "base/prng.h"
-#include "base/table.h"
 
 typedef struct watcher watcher_t;
 typedef struct watch_group watch_group_t;

@@ -13,7 +13,7 @@
 
 #include "actors/runtime/sm.h"
 #include "actors/watch/watch_index.h"
-#include "messages/msg.h"
+#include "messages/actor/msg.h"
 
 enum {
     WATCHER_NEW,

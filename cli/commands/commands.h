@@ -1,4 +1,7 @@
-/* commands: the commands of quoralctl, with one cmd_*.c file for each family, and the program that they make up. */
+/* commands: the commands of quoralctl, with one cmd_*.c file for each family, and the program that they make up.
+ *
+ * Each subfolder has the commands of one topic and their helpers. A command is a constant command_t in the tree of
+ * cmd_root.c. Parsing, help and shell completion all use that tree, so they cannot disagree. */
 #pragma once
 
 #include "cli/cli.h"

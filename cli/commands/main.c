@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "base/hash_shell.h"
+#include "base/containers/hash_shell.h"
 #include "cli/commands/commands.h"
 
 int main(int argc, char **argv)

@@ -1,9 +1,9 @@
-/* json: prints lines of JSON as Go's encoding/json does. The text itself is built by base/json_writer.h. */
+/* json: prints lines of JSON as Go's encoding/json does. The text itself is built by base/text/json_writer.h. */
 #pragma once
 
 #include <stdio.h>
 
-#include "base/json_writer.h"
+#include "base/text/json_writer.h"
 
 /* Starts a line that goes to `out`. Finish it with json_line_end. */
 json_writer_t *json_line_begin(FILE *out) __attribute__((warn_unused_result));

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/go_quote.h"
+#include "base/text/go_quote.h"
 #include "cli/print/auth_view.h"
 
 static void print_quoted(printer_t *self, const char *prefix, const char *name, const void *data,

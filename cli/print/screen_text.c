@@ -3,8 +3,8 @@
 #include <langinfo.h>
 #include <wchar.h>
 
-#include "base/go_quote.h"
-#include "base/utf8.h"
+#include "base/text/go_quote.h"
+#include "base/text/utf8.h"
 
 locale_t screen_locale_new(void)
 {

@@ -10,7 +10,7 @@
 #include "base/xalloc.h"
 #include "cli/native.h"
 #include "cli/service/service_shards.h"
-#include "messages/instance.h"
+#include "messages/services/instance.h"
 
 enum { DRAIN_ATTEMPTS = 5 };
 

@@ -3,7 +3,7 @@
 #include "cli/kv_requests.h"
 #include "cli/native.h"
 #include "cli/service/service.h"
-#include "base/time_units.h"
+#include "base/time/time_units.h"
 
 const flag_def_t service_applied_flags[] = {
     {"rev", 0, FLAG_INT, "0", "wait until every instance has applied this revision"},

@@ -1,13 +1,13 @@
-/* service layout: edits the setting that makes other frameworks' services visible (messages/layout_map.h), and reads
- * those services' keys once, for commands that need no watch. */
+/* service layout: edits the setting that makes other frameworks' services visible (messages/services/layout_map.h), and
+ * reads those services' keys once, for commands that need no watch. */
 #include <stdlib.h>
 
-#include "base/go_quote.h"
+#include "base/text/go_quote.h"
 #include "base/xalloc.h"
 #include "cli/native.h"
 #include "cli/print/json.h"
 #include "cli/service/service.h"
-#include "messages/layout_map.h"
+#include "messages/services/layout_map.h"
 
 static quoral_result_t *get_prefix(cli_t *cli, quoral_client_t *client, const char *prefix)
 {

@@ -9,9 +9,9 @@
 #include "cli/print/json.h"
 #include "cli/native.h"
 #include "cli/service/service.h"
-#include "client/native/client_shards_view.h"
-#include "messages/instance.h"
-#include "base/time_units.h"
+#include "client/native/services/client_shards_view.h"
+#include "messages/services/instance.h"
+#include "base/time/time_units.h"
 
 typedef struct {
     char *instance; /* NULL if the shard is free */

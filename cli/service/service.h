@@ -4,7 +4,7 @@
 #include "cli/cli.h"
 #include "cli/service/service_view.h"
 #include "client/quoral.h"
-#include "messages/layout_map.h"
+#include "messages/services/layout_map.h"
 
 extern const command_t command_service;
 

@@ -7,8 +7,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/go_quote.h"
-#include "base/go_value.h"
+#include "base/text/go_quote.h"
+#include "base/text/go_value.h"
 
 /* Creates the pipe. Any process of the same user can open it through /proc. */
 static bool make_pipe(service_follow_t *self)

@@ -6,9 +6,9 @@
 #include <string.h>
 #include <sys/wait.h>
 
-#include "base/go_value.h"
+#include "base/text/go_value.h"
 #include "cli/service/service_process.h"
-#include "base/time_units.h"
+#include "base/time/time_units.h"
 
 /* Selects the check. An empty --health-http or --health-tcp is an error, so that an unset variable in a script does not
  * turn the check off. */

@@ -3,10 +3,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/go_quote.h"
+#include "base/text/go_quote.h"
 #include "cli/print/json.h"
 #include "cli/service/service.h"
-#include "messages/instance_set.h"
+#include "messages/services/instance_set.h"
 
 static bool is_json(const cli_t *cli)
 {

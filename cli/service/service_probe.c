@@ -11,12 +11,12 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
-#include "base/clock_shell.h"
-#include "base/go_value.h"
+#include "base/time/clock_shell.h"
+#include "base/text/go_value.h"
 #include "base/xalloc.h"
-#include "client/native/client_lookup_shell.h"
+#include "client/native/connection/client_lookup_shell.h"
 #include "net/tls/tls_stream_shell.h"
-#include "base/time_units.h"
+#include "base/time/time_units.h"
 
 enum { CHUNK_BYTES = 16384 };
 

@@ -15,7 +15,7 @@
 #include "cli/service/service.h"
 #include "cli/service/supervisor.h"
 #include "messages/limits.h"
-#include "base/time_units.h"
+#include "base/time/time_units.h"
 
 enum {
     COMMAND_MS = 60000, /* a reload that takes longer is assumed to hang */

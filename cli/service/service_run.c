@@ -10,18 +10,18 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "base/go_quote.h"
-#include "base/go_value.h"
+#include "base/text/go_quote.h"
+#include "base/text/go_value.h"
 #include "base/xalloc.h"
 #include "cli/native.h"
 #include "cli/service/service.h"
-#include "messages/instance.h"
+#include "messages/services/instance.h"
 #include "messages/limits.h"
 #include "cli/service/service_follow.h"
 #include "cli/service/service_health.h"
 #include "cli/service/service_process.h"
 #include "cli/service/service_shards.h"
-#include "base/time_units.h"
+#include "base/time/time_units.h"
 
 enum {
     GRACE_SHARE = 3, /* of the TTL: who outlives its runner has ended before its lease does */

@@ -12,7 +12,7 @@
 #include "base/buf.h"
 #include "base/xalloc.h"
 #include "cli/service/service.h"
-#include "base/time_units.h"
+#include "base/time/time_units.h"
 
 enum {
     SHARDS_MAX = 10000,

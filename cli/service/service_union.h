@@ -1,9 +1,9 @@
 /* service_union: merges the instances that one service has under /services/ and in other frameworks' folders. Of
- * several instances with the same name, only the first is listed (messages/layout_map.h). Pure; embedded in its
- * owner. */
+ * several instances with the same name, only the first is listed (messages/services/layout_map.h). Pure; embedded in
+ * its owner. */
 #pragma once
 
-#include "messages/instance_set.h"
+#include "messages/services/instance_set.h"
 
 typedef struct {
     char *name;

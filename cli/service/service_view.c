@@ -4,16 +4,16 @@
 
 #include <stdlib.h>
 
-#include "base/deadline.h"
+#include "base/time/deadline.h"
 #include "base/wire.h"
 #include "base/xalloc.h"
 #include "cli/service/service_union.h"
-#include "client/native/client_instances.h"
-#include "client/native/client_shell.h"
-#include "client/native/quoral_discovery_shell.h"
+#include "client/native/services/client_instances.h"
+#include "client/native/api/client_shell.h"
+#include "client/native/api/quoral_discovery_shell.h"
 #include "messages/errors.h"
 #include "messages/field_numbers.h"
-#include "base/time_units.h"
+#include "base/time/time_units.h"
 
 /* Members log and count denied requests, so a denied prefix is read again only after users or roles have changed. The
  * view polls the auth revision for that, often at first, in case a permission was revoked by mistake. */

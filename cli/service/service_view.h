@@ -8,7 +8,7 @@
 #include <stdio.h>
 
 #include "client/quoral.h"
-#include "messages/instance_set.h"
+#include "messages/services/instance_set.h"
 
 typedef struct service_view service_view_t;
 

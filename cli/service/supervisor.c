@@ -8,7 +8,7 @@
 #include "base/xalloc.h"
 #include "cli/cli.h"
 #include "cli/exec.h"
-#include "base/time_units.h"
+#include "base/time/time_units.h"
 
 void supervisor_init(supervisor_t *self, char *const *env)
 {

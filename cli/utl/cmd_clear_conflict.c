@@ -3,7 +3,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "base/clock_shell.h"
+#include "base/time/clock_shell.h"
 #include "base/xalloc.h"
 #include "cli/utl/utl.h"
 #include "store/data_dir/data_dir_join.h"

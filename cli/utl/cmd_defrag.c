@@ -3,8 +3,8 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "base/clock_shell.h"
-#include "base/go_value.h"
+#include "base/time/clock_shell.h"
+#include "base/text/go_value.h"
 #include "base/xalloc.h"
 #include "cli/utl/utl.h"
 #include "messages/damage.h"
@@ -12,7 +12,7 @@
 #include "store/data_dir/data_dir.h"
 #include "store/kv/kv_read_only.h"
 #include "store/mvcc/mvcc_read.h"
-#include "base/time_units.h"
+#include "base/time/time_units.h"
 
 enum { POLL_NS = 20000000 };
 

@@ -4,9 +4,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/clock_shell.h"
-#include "base/go_quote.h"
-#include "base/host_port.h"
+#include "base/text/go_quote.h"
+#include "base/text/host_port.h"
+#include "base/time/clock_shell.h"
 #include "base/xalloc.h"
 #include "cli/pki_files.h"
 #include "cli/utl/utl.h"

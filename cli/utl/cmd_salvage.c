@@ -7,7 +7,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "base/go_quote.h"
+#include "base/text/go_quote.h"
 #include "base/xalloc.h"
 #include "cli/utl/loss_text.h"
 #include "cli/utl/replay.h"
@@ -15,9 +15,9 @@
 #include "messages/limits.h"
 #include "store/kv/kv_copy.h"
 #include "store/migrate/legacy_repair.h"
-#include "store/mvcc/mvcc_salvage.h"
-#include "store/mvcc/mvcc_write.h"
-#include "store/mvcc/repairs.h"
+#include "store/mvcc/maintenance/mvcc_salvage.h"
+#include "store/mvcc/meta/repairs.h"
+#include "store/mvcc/write/mvcc_write.h"
 
 typedef struct {
     stopped_member_t member;

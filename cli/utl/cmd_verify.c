@@ -6,7 +6,7 @@
 #include "cli/utl/loss_text.h"
 #include "cli/utl/stopped_member.h"
 #include "store/data_dir/restore_leftovers.h"
-#include "store/mvcc/repairs.h"
+#include "store/mvcc/meta/repairs.h"
 
 static void print_loss(void *out, const mvcc_loss_t *loss)
 {

@@ -8,7 +8,7 @@
 #include "base/xalloc.h"
 #include "cli/utl/members_yaml.h"
 #include "cli/pki_files.h"
-#include "client/native/client_credentials_shell.h"
+#include "client/native/connection/client_credentials_shell.h"
 #include "net/zmtp/curve_key_list.h"
 
 #define SERVER_SECRET_FILE CREDENTIALS_SERVER_FILE "_secret"

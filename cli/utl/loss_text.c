@@ -4,11 +4,11 @@
 #include <inttypes.h>
 
 #include "actors/applier/envelope.h"
-#include "base/go_quote.h"
-#include "base/scan.h"
+#include "base/encoding/scan.h"
+#include "base/text/go_quote.h"
 #include "cli/kv_requests.h"
 #include "messages/limits.h"
-#include "messages/restore_request.h"
+#include "messages/raft_log/restore_request.h"
 
 void loss_text_loss(buf_t *out, const mvcc_loss_t *loss)
 {

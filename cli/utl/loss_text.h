@@ -2,8 +2,8 @@
  * quoted and escaped; values are never shown. Pure. */
 #pragma once
 
-#include "messages/entry.h"
-#include "store/mvcc/mvcc_audit.h"
+#include "messages/raft_log/entry.h"
+#include "store/mvcc/maintenance/mvcc_audit.h"
 
 /* Each appends to `out`. */
 void loss_text_loss(buf_t *out, const mvcc_loss_t *loss);

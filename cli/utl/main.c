@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "base/hash_shell.h"
+#include "base/containers/hash_shell.h"
 #include "cli/utl/utl.h"
 
 /* Files are memory-mapped, so a read error arrives as SIGBUS. */

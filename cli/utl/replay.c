@@ -7,7 +7,7 @@
 #include "actors/applier/envelope.h"
 #include "base/xalloc.h"
 #include "cli/utl/loss_text.h"
-#include "messages/restore_request.h"
+#include "messages/raft_log/restore_request.h"
 #include "store/wal/wal_reader.h"
 
 typedef struct {

@@ -4,12 +4,12 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "base/clock_shell.h"
+#include "base/time/clock_shell.h"
 #include "base/xalloc.h"
 #include "messages/damage.h"
 #include "messages/limits.h"
 #include "messages/version.h"
-#include "store/mvcc/mvcc_audit.h"
+#include "store/mvcc/maintenance/mvcc_audit.h"
 #include "store/wal/wal_dir.h"
 #include "store/wal/wal_reader.h"
 

@@ -4,10 +4,10 @@
 #include <sys/stat.h>
 #include <time.h>
 
-#include "base/clock_shell.h"
+#include "base/time/clock_shell.h"
 #include "base/xalloc.h"
 #include "cli/hints.h"
-#include "base/time_units.h"
+#include "base/time/time_units.h"
 
 enum { POLL_NS = 50000000 };
 

@@ -10,8 +10,8 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "base/clock_shell.h"
-#include "base/deadline.h"
+#include "base/time/clock_shell.h"
+#include "base/time/deadline.h"
 #include "base/xalloc.h"
 
 #define READ_BYTES       65536

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/digit.h"
+#include "base/text/digit.h"
 #include "base/xalloc.h"
 #include "net/grpc_prefix.h"
 

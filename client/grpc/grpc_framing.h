@@ -4,7 +4,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/byte_queue.h"
+#include "base/containers/byte_queue.h"
 
 /* Appends the prefix (net/grpc_prefix.h) and the message. The message must be shorter than 2^32 bytes. */
 void grpc_frame_append(byte_queue_t *out, const void *message, size_t size);

@@ -15,11 +15,12 @@ endif()
 include(${PROJECT_SOURCE_DIR}/messages/field_numbers.cmake)
 generate_field_numbers(${PROJECT_BINARY_DIR}/generated)
 
-file(GLOB own CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*.c)
+file(GLOB_RECURSE own CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*.c)
 # The linker takes what it needs of these. The library does not use those that need protobuf-c.
-file(GLOB used CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/base/*.c ${PROJECT_SOURCE_DIR}/messages/*.c)
-list(REMOVE_ITEM used ${PROJECT_SOURCE_DIR}/base/scan.c ${PROJECT_SOURCE_DIR}/messages/configuration.c
-    ${PROJECT_SOURCE_DIR}/messages/join_messages.c)
+file(GLOB_RECURSE used CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/base/*.c ${PROJECT_SOURCE_DIR}/messages/*.c)
+list(FILTER used EXCLUDE REGEX "/messages/json/[^/]+$")
+list(REMOVE_ITEM used ${PROJECT_SOURCE_DIR}/base/encoding/scan.c ${PROJECT_SOURCE_DIR}/messages/raft_log/configuration.c
+    ${PROJECT_SOURCE_DIR}/messages/peer/join_messages.c)
 add_library(quoral_own STATIC EXCLUDE_FROM_ALL ${own})
 add_library(quoral_used STATIC EXCLUDE_FROM_ALL ${used} ${PROJECT_SOURCE_DIR}/net/zmtp/zmtp.c
     ${PROJECT_SOURCE_DIR}/net/zmtp/curve_certificate.c ${PROJECT_SOURCE_DIR}/net/credentials_file.c

@@ -5,8 +5,8 @@
 #include <signal.h>
 #include <sys/timerfd.h>
 
-#include "base/deadline.h"
-#include "base/time_units.h"
+#include "base/time/deadline.h"
+#include "base/time/time_units.h"
 
 uint64_t client_now_us(void)
 {

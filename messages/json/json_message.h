@@ -7,7 +7,7 @@
 
 #include <protobuf-c/protobuf-c.h>
 
-#include "base/byte_queue.h"
+#include "base/containers/byte_queue.h"
 #include "messages/limits.h"
 
 /* Appends the message as a JSON object. If `wire` is malformed, returns false and leaves `out` unchanged. */

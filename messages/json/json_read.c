@@ -8,7 +8,7 @@
 #include "messages/json/json_message.h"
 #include "messages/json/json_numbers.h"
 #include "messages/json/json_scan.h"
-#include "base/base64.h"
+#include "base/encoding/base64.h"
 #include "messages/limits.h"
 
 typedef struct {

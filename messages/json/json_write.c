@@ -1,8 +1,8 @@
 #include <assert.h>
 
 #include "messages/json/json_message.h"
-#include "base/base64.h"
-#include "base/json_writer.h"
+#include "base/encoding/base64.h"
+#include "base/text/json_writer.h"
 #include "base/wire.h"
 #include "messages/limits.h"
 

@@ -5,7 +5,7 @@
 
 #include "net/http/gzip.h"
 #include "net/http/websocket.h"
-#include "base/deadline.h"
+#include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 

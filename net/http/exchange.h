@@ -7,7 +7,7 @@
 
 #include "net/http/http_fields.h"
 #include "net/http/http_target.h"
-#include "base/byte_queue.h"
+#include "base/containers/byte_queue.h"
 
 typedef struct exchange exchange_t;
 

@@ -1,6 +1,6 @@
 #include "net/http/http1_chunks.h"
 
-#include "base/digit.h"
+#include "base/text/digit.h"
 #include "messages/limits.h"
 
 typedef enum {

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "net/http/websocket.h"
-#include "base/go_quote.h"
+#include "base/text/go_quote.h"
 #include "base/xalloc.h"
 
 static bool is_same(slice_t a, slice_t b)

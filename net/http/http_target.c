@@ -1,6 +1,6 @@
 #include "net/http/http_target.h"
 
-#include "base/digit.h"
+#include "base/text/digit.h"
 
 static bool decode(slice_t text, bool plus_is_blank, buf_t *out)
 {

@@ -2,9 +2,9 @@
 
 #include <sha1.h>
 
-#include "base/base64.h"
 #include "base/big_endian.h"
-#include "base/utf8.h"
+#include "base/encoding/base64.h"
+#include "base/text/utf8.h"
 
 enum {
     FRAME_CONTINUATION = 0,

@@ -8,8 +8,8 @@
 #include <openssl/rsa.h>
 #include <stdlib.h>
 
-#include "base/base64.h"
-#include "base/json_writer.h"
+#include "base/encoding/base64.h"
+#include "base/text/json_writer.h"
 #include "base/xalloc.h"
 #include "net/jwt/jwt_private.h"
 

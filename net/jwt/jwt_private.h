@@ -4,7 +4,7 @@
 #include <openssl/evp.h>
 #include <stdatomic.h>
 
-#include "base/secret.h"
+#include "base/memory/secret.h"
 #include "net/jwt/jwt.h"
 
 typedef enum { JWT_HMAC, JWT_RSA, JWT_RSA_PSS, JWT_ECDSA, JWT_EDDSA } jwt_family_t;

@@ -4,7 +4,7 @@
 #include <openssl/pem.h>
 #include <stdlib.h>
 
-#include "base/crc32c.h"
+#include "base/encoding/crc32c.h"
 #include "base/xalloc.h"
 #include "net/pem/pem_private.h"
 

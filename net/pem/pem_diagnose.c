@@ -3,9 +3,9 @@
 #include <openssl/pkcs12.h>
 #include <stdlib.h>
 
-#include "base/base64.h"
-#include "base/file_kind.h"
-#include "base/go_quote.h"
+#include "base/encoding/base64.h"
+#include "base/encoding/file_kind.h"
+#include "base/text/go_quote.h"
 #include "base/xalloc.h"
 #include "net/pem/pem_private.h"
 

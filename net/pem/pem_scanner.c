@@ -6,7 +6,7 @@
 #include <openssl/pem.h>
 #include <stdlib.h>
 
-#include "base/base64.h"
+#include "base/encoding/base64.h"
 #include "net/pem/pem_private.h"
 
 #define DASHES          "-----"

@@ -2,7 +2,7 @@
 
 #include <stdlib.h>
 
-#include "base/go_quote.h"
+#include "base/text/go_quote.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "net/tls/tls_certificate.h"

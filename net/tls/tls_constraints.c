@@ -2,7 +2,7 @@
 
 #include <arpa/inet.h>
 
-#include "base/go_quote.h"
+#include "base/text/go_quote.h"
 #include "base/xalloc.h"
 #include "net/tls/tls_certificate.h"
 #include "net/tls/tls_names.h"

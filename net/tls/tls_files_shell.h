@@ -2,7 +2,7 @@
  * single-threaded. */
 #pragma once
 
-#include "base/log_field.h"
+#include "base/text/log_field.h"
 #include "net/tls/tls_context.h"
 #include "net/tls/tls_issue.h"
 

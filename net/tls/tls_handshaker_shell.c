@@ -12,9 +12,9 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "base/clock_shell.h"
-#include "base/deadline.h"
-#include "base/thread_shell.h"
+#include "base/threads/thread_shell.h"
+#include "base/time/clock_shell.h"
+#include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "net/epoll_shell.h"

@@ -2,7 +2,7 @@
 
 #include <stdlib.h>
 
-#include "base/clock_shell.h"
+#include "base/time/clock_shell.h"
 #include "base/xalloc.h"
 
 enum { REPEAT_US = 60000000 };

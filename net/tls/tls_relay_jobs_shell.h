@@ -2,7 +2,7 @@
  * the DNS names in a certificate match the address that presented it. Uses sockets and the resolver. */
 #pragma once
 
-#include "base/background_jobs_shell.h"
+#include "base/threads/background_jobs_shell.h"
 #include "net/tls/tls_handshaker_shell.h"
 
 typedef struct {

@@ -4,7 +4,7 @@
 
 #include <pthread.h>
 
-#include "base/background_jobs_shell.h"
+#include "base/threads/background_jobs_shell.h"
 #include "net/acceptor_shell.h"
 #include "net/private_socket_shell.h"
 #include "net/tls/tls_log_shell.h"

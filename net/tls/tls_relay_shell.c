@@ -5,8 +5,8 @@
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
 
-#include "base/clock_shell.h"
-#include "base/thread_shell.h"
+#include "base/threads/thread_shell.h"
+#include "base/time/clock_shell.h"
 #include "base/xalloc.h"
 #include "net/tls/tls_relay_private.h"
 #include "net/urls.h"

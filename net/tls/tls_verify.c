@@ -7,8 +7,8 @@
 #include <openssl/x509v3.h>
 #include <stdlib.h>
 
-#include "base/go_quote.h"
-#include "base/json_writer.h"
+#include "base/text/go_quote.h"
+#include "base/text/json_writer.h"
 #include "base/xalloc.h"
 #include "net/tls/tls_certificate.h"
 #include "net/tls/tls_chain.h"

@@ -3,8 +3,8 @@
 #include <assert.h>
 #include <stdlib.h>
 
-#include "base/text.h"
-#include "base/confusable.h"
+#include "base/text/text.h"
+#include "base/text/confusable.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 

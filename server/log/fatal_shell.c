@@ -95,7 +95,7 @@ static void add_time(fatal_line_t *self)
     add_byte(self, 'Z');
 }
 
-/* Appends the fields in the format of log_line. base/json_writer.h cannot be used, because it allocates. */
+/* Appends the fields in the format of log_line. base/text/json_writer.h cannot be used, because it allocates. */
 static void add_fields(fatal_line_t *self, bool console, const log_field_t *fields)
 {
     for (const log_field_t *field = fields; field->type != LOG_FIELD_END; field++) {

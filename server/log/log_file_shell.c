@@ -13,8 +13,8 @@
 #include <unistd.h>
 #include <zlib.h>
 
-#include "base/clock_shell.h"
-#include "base/thread_shell.h"
+#include "base/threads/thread_shell.h"
+#include "base/time/clock_shell.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 

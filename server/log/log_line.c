@@ -5,7 +5,7 @@
 #include <string.h>
 #include <time.h>
 
-#include "base/json_writer.h"
+#include "base/text/json_writer.h"
 
 const char *log_level_name(log_level_t level)
 {

@@ -8,7 +8,7 @@
 #include <time.h>
 
 #include "base/xalloc.h"
-#include "base/time_units.h"
+#include "base/time/time_units.h"
 
 enum { SIZE_DEFAULT_MB = 100 };
 static const char compressed_suffix[] = ".gz";

@@ -9,7 +9,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/clock_shell.h"
+#include "base/time/clock_shell.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "server/log/fatal_shell.h"

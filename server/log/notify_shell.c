@@ -8,7 +8,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 #include "base/xalloc.h"
 
 enum { STATUS_BYTES = 1024 }; /* systemd takes 4096 at a time */

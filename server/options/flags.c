@@ -5,10 +5,10 @@
 #include <string.h>
 #include <strings.h>
 
-#include "base/go_quote.h"
-#include "base/go_value.h"
-#include "base/confusable.h"
-#include "base/units.h"
+#include "base/text/go_quote.h"
+#include "base/text/go_value.h"
+#include "base/text/confusable.h"
+#include "base/text/units.h"
 #include "base/xalloc.h"
 #include "server/options/founders.h"
 #include "server/options/gates.h"

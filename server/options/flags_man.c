@@ -1,7 +1,7 @@
 /* Formats the flags as a manual page, from the same table, titles and notes as --help. */
 #include <string.h>
 
-#include "base/roff.h"
+#include "base/text/roff.h"
 #include "messages/version.h"
 #include "server/options/flags.h"
 

@@ -5,7 +5,7 @@
 #include <string.h>
 #include <strings.h>
 
-#include "base/go_quote.h"
+#include "base/text/go_quote.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "net/hosts.h"

@@ -4,8 +4,8 @@
 #include <string.h>
 
 #include "base/buf.h"
-#include "base/go_quote.h"
-#include "base/go_value.h"
+#include "base/text/go_quote.h"
+#include "base/text/go_value.h"
 #include "base/xalloc.h"
 
 /* As in etcd from 3.6 on, checkpoints are persisted with or without LeaseCheckpointPersist. */

@@ -3,8 +3,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/go_quote.h"
-#include "base/confusable.h"
+#include "base/text/go_quote.h"
+#include "base/text/confusable.h"
 #include "base/xalloc.h"
 #include "server/options/founders.h"
 #include "server/options/options_steps.h"

@@ -6,7 +6,7 @@
 #pragma once
 
 #include "actors/gateway/web/console/console.h"
-#include "messages/leader_priority.h"
+#include "messages/peer/leader_priority.h"
 #include "net/bootstrap.h"
 #include "net/credentials_file.h"
 #include "server/options/flags.h"

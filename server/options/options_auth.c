@@ -1,12 +1,12 @@
 /* Checks --auth-token and --bcrypt-cost, with etcd's error texts where etcd has the same check. The key files are read
- * later, at startup (server/node_auth_shell.h). */
+ * later, at startup (server/security/node_auth_shell.h). */
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/go_value.h"
+#include "base/text/go_value.h"
 #include "base/xalloc.h"
 #include "server/options/options_steps.h"
-#include "base/time_units.h"
+#include "base/time/time_units.h"
 
 enum { COST_MIN = 4, COST_MAX = 31, COST_DEFAULT = 10, TTL_DEFAULT_S = 300 };
 

@@ -3,7 +3,7 @@
 
 #include "base/xalloc.h"
 #include "server/options/options_steps.h"
-#include "base/time_units.h"
+#include "base/time/time_units.h"
 
 char *options_check_backup(const flag_set_t *flags, options_t *self)
 {

@@ -4,13 +4,13 @@
 #include <strings.h>
 
 #include "net/http/http_access.h"
-#include "base/go_quote.h"
-#include "base/go_value.h"
+#include "base/text/go_quote.h"
+#include "base/text/go_value.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "server/options/gates.h"
 #include "server/options/options_steps.h"
-#include "base/time_units.h"
+#include "base/time/time_units.h"
 
 #define HOUR_NS 3600000000000
 

@@ -5,7 +5,7 @@
 #include "actors/gateway/discovery/dns.h"
 #include "base/xalloc.h"
 #include "server/options/options_steps.h"
-#include "base/time_units.h"
+#include "base/time/time_units.h"
 
 enum { TTL_MAX_S = 86400 };
 

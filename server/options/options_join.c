@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "server/options/founders.h"

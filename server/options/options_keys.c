@@ -4,8 +4,8 @@
 #include <string.h>
 #include <strings.h>
 
-#include "base/go_quote.h"
-#include "base/confusable.h"
+#include "base/text/go_quote.h"
+#include "base/text/confusable.h"
 #include "base/xalloc.h"
 
 static const char client_security[] = "client-transport-security";

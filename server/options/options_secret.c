@@ -1,8 +1,8 @@
 /* The flags --secret and --extra-names, and the defaults that a secret changes. */
 #include <stdlib.h>
 
-#include "base/go_quote.h"
-#include "base/secret.h"
+#include "base/memory/secret.h"
+#include "base/text/go_quote.h"
 #include "base/xalloc.h"
 #include "net/hosts.h"
 #include "server/options/founders.h"

@@ -2,7 +2,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/go_quote.h"
+#include "base/text/go_quote.h"
 #include "base/xalloc.h"
 #include "server/options/options_steps.h"
 

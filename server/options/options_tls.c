@@ -1,9 +1,9 @@
 /* Checks the TLS flags for clients, with etcd's error texts where etcd has the same check. The files are read later, at
- * startup (server/node_tls_shell.h). */
+ * startup (server/security/node_tls_shell.h). */
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/go_quote.h"
+#include "base/text/go_quote.h"
 #include "base/xalloc.h"
 #include "server/options/options_steps.h"
 

@@ -4,9 +4,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/go_quote.h"
-#include "base/go_value.h"
-#include "base/text_lines.h"
+#include "base/text/go_quote.h"
+#include "base/text/go_value.h"
+#include "base/text/text_lines.h"
 #include "base/xalloc.h"
 #include "server/options/options_ignored.h"
 #include "server/options/options_keys.h"

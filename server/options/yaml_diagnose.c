@@ -4,8 +4,8 @@
 #include <string.h>
 #include <yaml.h>
 
-#include "base/confusable.h"
-#include "base/text.h"
+#include "base/text/confusable.h"
+#include "base/text/text.h"
 #include "base/xalloc.h"
 
 static bool is_blank(uint8_t byte)

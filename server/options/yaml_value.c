@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/buf.h"
-#include "base/go_value.h"
+#include "base/text/go_value.h"
 #include "base/xalloc.h"
 
 bool yaml_is_null(const char *text)

@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "base/text.h"
+#include "base/text/text.h"
 #include "base/xalloc.h"
 #include "messages/damage.h"
 #include "store/data_dir/data_dir_private.h"

@@ -64,7 +64,7 @@ io_t *data_dir_io(const data_dir_t *self);
 /* The log is made before the store: so a store without a log has lost it. 0, DATA_DIR_CORRUPT or < 0 with *error. */
 int data_dir_check_new(const data_dir_t *self, char **error) __attribute__((warn_unused_result));
 
-/* The cluster that this member begins has the default quota (store/mvcc/capacity.h). Durable after 0; < 0 with
+/* The cluster that this member begins has the default quota (store/mvcc/meta/capacity.h). Durable after 0; < 0 with
  * *error. */
 int data_dir_limit(const data_dir_t *self, char **error) __attribute__((warn_unused_result));
 bool data_dir_is_limited(const data_dir_t *self);

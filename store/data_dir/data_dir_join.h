@@ -22,7 +22,7 @@ typedef enum {
     NOTE_EARLIER_CLUSTER, /* a cluster that this empty member has heard from */
     NOTE_CONFLICT,        /* why this member has stopped serving: a conflict_name */
     NOTE_FORCED,          /* it last ran with --force-new-cluster */
-    NOTE_SMALLEST_BUDGET, /* server/smallest_budget_shell.h */
+    NOTE_SMALLEST_BUDGET, /* server/storage/smallest_budget_shell.h */
     NOTE_RESTORED,        /* the checksum of the backup that `quorald restore` has loaded */
     NOTE_UNCONFIRMED,     /* it has not run since; not empty if authentication is enabled */
     NOTE_RESETTING,       /* store/data_dir/data_dir_reset.h */

@@ -4,8 +4,8 @@
 
 #include "base/big_endian.h"
 #include "base/xalloc.h"
-#include "messages/configuration.h"
 #include "messages/limits.h"
+#include "messages/raft_log/configuration.h"
 #include "store/data_dir/data_dir_join.h"
 #include "store/data_dir/data_dir_private.h"
 #include "store/wal/wal_dir.h"
@@ -37,7 +37,7 @@ char *data_dir_check_reset(const data_dir_t *self)
 /* ---- the old data ---- */
 
 /* Founders that have all been reset must wait for the restored member instead of founding an empty cluster. The note
- * has the format of server/joiner_evidence.c. A damaged log is no error here: it is a reason to reset. */
+ * has the format of server/joining/joiner_evidence.c. A damaged log is no error here: it is a reason to reset. */
 static int remember_cluster(const data_dir_t *self, bool *has_log, char **error)
 {
     const wal_read_cfg_t cfg = {.memory_bytes_max = LIMIT_WAL_START_BYTES};

@@ -11,8 +11,8 @@
  * was refused nothing has been changed that matters. */
 #pragma once
 
-#include "base/memory_budget.h"
-#include "base/shared.h"
+#include "base/memory/memory_budget.h"
+#include "base/memory/shared.h"
 #include "store/data_dir/data_dir.h"
 #include "store/kv/kv.h"
 #include "store/migrate/migration.h"

@@ -3,11 +3,11 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include "base/go_quote.h"
+#include "base/text/go_quote.h"
 #include "base/xalloc.h"
 #include "store/data_dir/data_dir_private.h"
 #include "store/data_dir/generations.h"
-#include "store/mvcc/mvcc_load.h"
+#include "store/mvcc/write/mvcc_load.h"
 #include "store/wal/wal_dir.h"
 
 #define RESTORING "restoring"

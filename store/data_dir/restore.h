@@ -17,7 +17,7 @@ typedef struct {
     const char *wal_dir;  /* must be missing; NULL = inside the data directory */
     wal_identity_t identity;
     const bytes_t *configuration; /* the initial members */
-    /* Loads the empty store (store/mvcc/mvcc_load.h). Returns NULL on success, or an allocated message, which
+    /* Loads the empty store (store/mvcc/write/mvcc_load.h). Returns NULL on success, or an allocated message, which
      * restore_member returns. */
     char *(*fill)(void *context, kv_t *kv);
     void *context;

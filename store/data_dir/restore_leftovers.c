@@ -8,7 +8,7 @@
 #include "messages/remedies.h"
 #include "store/data_dir/data_dir_private.h"
 #include "store/kv/kv_leftovers.h"
-#include "store/mvcc/mvcc_load.h"
+#include "store/mvcc/write/mvcc_load.h"
 #include "store/wal/wal_dir.h"
 
 /* The first segment of any member that was not restored has the base index 0. */

@@ -8,7 +8,7 @@
 #include "messages/limits.h"
 #include "store/etcd/bolt_write.h"
 #include "store/etcd/export_rows.h"
-#include "store/mvcc/mvcc_rows.h"
+#include "store/mvcc/read/mvcc_rows.h"
 
 /* The parts of the file, in order. */
 typedef enum { BEFORE_KEYS, KEYS, LEASES, AFTER_LEASES, ALL_DONE } export_part_t;

@@ -5,12 +5,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/json_writer.h"
+#include "base/text/json_writer.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
 #include "messages/version.h"
-#include "store/mvcc/mvcc_alarm.h"
-#include "store/mvcc/mvcc_auth.h"
+#include "store/mvcc/auth/mvcc_auth.h"
+#include "store/mvcc/meta/mvcc_alarm.h"
 
 /* ---- alarms, users and roles, the version ---- */
 

@@ -3,8 +3,8 @@
 #include <ctype.h>
 #include <stdlib.h>
 
-#include "base/crc32c.h"
-#include "base/go_quote.h"
+#include "base/encoding/crc32c.h"
+#include "base/text/go_quote.h"
 #include "base/xalloc.h"
 #include "store/etcd/bolt_check.h"
 #include "store/etcd/history.h"

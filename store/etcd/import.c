@@ -3,20 +3,20 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "base/crc32c.h"
-#include "base/go_quote.h"
+#include "base/encoding/crc32c.h"
+#include "base/text/go_quote.h"
 #include "base/wire.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
 #include "messages/limits.h"
-#include "messages/native_event.h"
+#include "messages/zmq/native_event.h"
 #include "messages/version.h"
 #include "store/etcd/history.h"
-#include "store/mvcc/mvcc_alarm.h"
-#include "store/mvcc/mvcc_auth.h"
-#include "store/mvcc/mvcc_load.h"
-#include "store/mvcc/restore_id.h"
-#include "store/mvcc/capacity.h"
+#include "store/mvcc/meta/mvcc_alarm.h"
+#include "store/mvcc/auth/mvcc_auth.h"
+#include "store/mvcc/write/mvcc_load.h"
+#include "store/mvcc/meta/restore_id.h"
+#include "store/mvcc/meta/capacity.h"
 
 /* Leaves enough revisions for a billion writes per second for a century. */
 enum { REVISION_MAX_BITS = 62 };

@@ -17,7 +17,7 @@ typedef struct {
     int64_t revision, compacted; /* `compacted` is -1 if there was no compaction */
     uint64_t keys, leases;
     bool has_auth;          /* authentication is enabled */
-    uint32_t restore_id;    /* store/mvcc/restore_id.h */
+    uint32_t restore_id;    /* store/mvcc/meta/restore_id.h */
     size_t alarms_left_out; /* NOSPACE alarms, which are not imported */
 } imported_t;
 

@@ -2,7 +2,7 @@
  * borrowed. Pure; one owner. */
 #pragma once
 
-#include "base/table.h"
+#include "base/containers/table.h"
 
 /* Zero-initialised is empty. */
 typedef struct {

@@ -2,7 +2,7 @@
  * Pure. */
 #pragma once
 
-#include "messages/native_event.h"
+#include "messages/zmq/native_event.h"
 #include "store/etcd/bolt_read.h"
 
 typedef struct {

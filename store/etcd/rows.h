@@ -1,7 +1,7 @@
 /* rows: the buckets of etcd's database. Pure. */
 #pragma once
 
-#include "store/mvcc/etcd_key.h"
+#include "store/mvcc/format/etcd_key.h"
 
 /* The bucket names, in the order in which they must be written. ETCD_KEY comes between ETCD_CLUSTER and ETCD_LEASE. */
 #define ETCD_ALARM           "alarm"

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "base/buf.h"
-#include "base/file_kind.h"
+#include "base/encoding/file_kind.h"
 #include "base/xalloc.h"
 
 /* A database is a whole number of sectors, so the remainder of the file's size shows whether a hash follows it. */

@@ -3,8 +3,8 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "base/crc32c.h"
-#include "base/hash.h"
+#include "base/containers/hash.h"
+#include "base/encoding/crc32c.h"
 #include "base/wire.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"

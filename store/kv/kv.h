@@ -5,7 +5,7 @@
  * caller stops the node. The text of the last failure is kv_error(). Nothing is ever retried. */
 #pragma once
 
-#include "base/memory_budget.h"
+#include "base/memory/memory_budget.h"
 #include "base/slice.h"
 #include "messages/damage.h"
 #include "store/kv_results.h"

@@ -7,7 +7,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
-#include "base/shared.h"
+#include "base/memory/shared.h"
 #include "base/xalloc.h"
 #include "store/io/mutex.h"
 #include "store/kv/kv_impl.h"

@@ -1,6 +1,6 @@
 /* kv_group: makes several batches visible to snapshots at once. The writer uses a group for a revision that is too
  * large for one batch. A group is not atomic on disk: after a crash the store may hold only its first batches
- * (store/mvcc/mvcc_parts.c deals with that). Works on any implementation of store/kv/kv.h. */
+ * (store/mvcc/write/mvcc_parts.c deals with that). Works on any implementation of store/kv/kv.h. */
 #pragma once
 
 #include "store/kv/kv.h"

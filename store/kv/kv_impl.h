@@ -5,7 +5,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
-#include "base/shared.h"
+#include "base/memory/shared.h"
 #include "store/kv/kv.h"
 
 /* Each implementation embeds these as first member of its own structs. */

@@ -9,7 +9,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
-#include "base/text.h"
+#include "base/text/text.h"
 #include "base/xalloc.h"
 #include "messages/damage.h"
 #include "messages/limits.h"

@@ -6,7 +6,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/text.h"
+#include "base/text/text.h"
 #include "base/xalloc.h"
 #include "messages/damage.h"
 #include "store/kv/kv_leveldb_private.h"

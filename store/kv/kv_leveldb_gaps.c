@@ -7,9 +7,9 @@
  * gap. Time only decides when tables are merged, and never what a read returns. */
 #include <assert.h>
 
-#include "base/clock_shell.h"
-#include "base/deadline.h"
-#include "base/thread_shell.h"
+#include "base/threads/thread_shell.h"
+#include "base/time/clock_shell.h"
+#include "base/time/deadline.h"
 #include "store/kv/kv_leveldb_private.h"
 
 enum {

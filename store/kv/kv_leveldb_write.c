@@ -1,7 +1,7 @@
 /* kv_leveldb_write: builds and writes batches. */
 #include <stdlib.h>
 
-#include "base/clock_shell.h"
+#include "base/time/clock_shell.h"
 #include "base/xalloc.h"
 #include "store/kv/kv_budget.h"
 #include "store/kv/kv_leveldb_private.h"

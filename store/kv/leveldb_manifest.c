@@ -7,7 +7,7 @@
 
 #include <stdlib.h>
 
-#include "base/crc32c.h"
+#include "base/encoding/crc32c.h"
 #include "base/little_endian.h"
 #include "base/wire.h"
 #include "base/xalloc.h"

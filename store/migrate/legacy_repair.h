@@ -1,7 +1,7 @@
 /* legacy_repair: removes resurrected rows from a store written by 0.1.0. LevelDB 1.23 can drop the deletion of a row
  * while an older version of the row is still in another table. The row is then resurrected with a value that it once
  * had. Rows that were never deleted are never lost. (Resynchronizing a diverged member is a different kind of repair:
- * see store/mvcc/repairs.h.)
+ * see store/mvcc/meta/repairs.h.)
  *
  * Rows that are provably resurrected are deleted, and the columns `attached` and `count` are derived again. Live keys
  * and leases that the local store can neither confirm nor refute are kept, and recorded in the column

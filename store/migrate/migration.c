@@ -8,7 +8,7 @@
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 
-#include "base/clock_shell.h"
+#include "base/time/clock_shell.h"
 #include "base/xalloc.h"
 #include "store/kv/kv_copy.h"
 #include "store/kv/kv_read_only.h"

@@ -8,7 +8,7 @@
  * Not pure: it uses files and the clock, and blocks the main thread until it is done. */
 #pragma once
 
-#include "base/log_field.h"
+#include "base/text/log_field.h"
 #include "store/migrate/migration_dir.h"
 
 typedef struct {

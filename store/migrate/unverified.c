@@ -2,7 +2,7 @@
 
 #include <assert.h>
 
-#include "store/mvcc/mvcc_state.h"
+#include "store/mvcc/write/mvcc_state.h"
 
 static bool is_key(const unverified_row_t *row)
 {

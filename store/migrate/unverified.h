@@ -9,7 +9,7 @@
  * sub. */
 #pragma once
 
-#include "store/mvcc/mvcc_write.h"
+#include "store/mvcc/write/mvcc_write.h"
 
 typedef struct {
     slice_t stored; /* the row's key, including its column byte */

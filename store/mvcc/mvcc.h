@@ -1,5 +1,5 @@
 /* mvcc: the revisioned data. What is here is shared by readers and the writer; reading is
- * store/mvcc/mvcc_read.h, writing store/mvcc/mvcc_write.h. Pure: all storage behind kv_reader_t and kv_t.
+ * store/mvcc/mvcc_read.h, writing store/mvcc/write/mvcc_write.h. Pure: all storage behind kv_reader_t and kv_t.
  *
  * Columns (docs/internals/key_layout.md has the bytes):
  *   latest   key                          -> revisions, version and lease; the value is in the log
@@ -22,8 +22,8 @@ typedef struct {
     int64_t compacted; /* -1 on a fresh store */
     uint64_t
         level; /* the feature level in force (messages/version.h): which layouts there may be */
-    /* The store holds a part of the next entry, which the writer has to finish (store/mvcc/mvcc_parts.c). Only a store
-     * that was just opened can be in this state. */
+    /* The store holds a part of the next entry, which the writer has to finish (store/mvcc/write/mvcc_parts.c). Only a
+     * store that was just opened can be in this state. */
     bool is_partial;
 } mvcc_head_t;
 

@@ -109,7 +109,7 @@ int mvcc_record_parse_wire(slice_t wire, mvcc_record_t *record) __attribute__((w
 /* The fields alone, appended. */
 void mvcc_record_append_wire(buf_t *out, const mvcc_record_t *record);
 
-/* ---- rows of the log (store/mvcc/mvcc_log.c) ---- */
+/* ---- rows of the log (store/mvcc/format/mvcc_log.c) ---- */
 typedef struct {
     bool is_delete;
     bool has_superseded; /* there was a live record before */
@@ -255,7 +255,7 @@ void mvcc_counter_destroy(mvcc_counter_t **self_p);
 int mvcc_counter_step(mvcc_counter_t *self, size_t *rows_left) __attribute__((warn_unused_result));
 int64_t mvcc_counter_result(const mvcc_counter_t *self);
 
-/* ---- cursors, for store/mvcc/mvcc_response.c ---- */
+/* ---- cursors, for store/mvcc/read/mvcc_response.c ---- */
 /* Ignores range->revision. The rows that `at` needs must still exist. */
 mvcc_cursor_t *mvcc_cursor_new_at(const kv_reader_t *reader, const mvcc_head_t *head,
                                   const mvcc_range_t *range, mvcc_position_t at);
@@ -282,7 +282,7 @@ int mvcc_compaction_passed(const kv_reader_t *reader, mvcc_position_t *at)
 void mvcc_compaction_write(const mvcc_compaction_t *progress, buf_t *out);
 
 void mvcc_head_write(const mvcc_head_t *head, buf_t *out);
-/* Appends the bytes that follow a partial head in its row (store/mvcc/mvcc_parts.c). 0 or < 0. */
+/* Appends the bytes that follow a partial head in its row (store/mvcc/write/mvcc_parts.c). 0 or < 0. */
 int mvcc_head_progress(const kv_reader_t *reader, buf_t *progress)
     __attribute__((warn_unused_result));
 

@@ -5,7 +5,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "base/crc32c.h"
+#include "base/encoding/crc32c.h"
 #include "base/xalloc.h"
 #include "messages/damage.h"
 #include "messages/limits.h"

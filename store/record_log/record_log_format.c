@@ -1,6 +1,6 @@
 #include "store/record_log/record_log_format.h"
 
-#include "base/crc32c.h"
+#include "base/encoding/crc32c.h"
 
 /* Frames and trailers end with different markers, so no value can make an unfinished file look finished. */
 #define FILE_MAGIC   0x5344524f43455251ull /* "QRECORDS" */

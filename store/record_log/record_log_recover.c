@@ -10,7 +10,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/crc32c.h"
+#include "base/encoding/crc32c.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 

@@ -3,7 +3,7 @@
 #include <assert.h>
 #include <string.h>
 
-#include "base/crc32c.h"
+#include "base/encoding/crc32c.h"
 #include "base/buf.h"
 #include "base/little_endian.h"
 #include "base/wire.h"

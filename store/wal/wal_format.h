@@ -11,7 +11,7 @@
 #pragma once
 
 #include "base/slice.h"
-#include "messages/msg.h"
+#include "messages/actor/msg.h"
 
 enum {
     WAL_FORMAT_VERSION = 1,

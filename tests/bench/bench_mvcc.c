@@ -21,7 +21,7 @@
 #include "base/prng.h"
 #include "base/xalloc.h"
 #include "messages/version.h"
-#include "store/mvcc/mvcc_write.h"
+#include "store/mvcc/write/mvcc_write.h"
 #include "tests/support/mvcc_events.h"
 
 enum { VALUES_BYTES = 1 << 20, KEY_BYTES = 18 };

@@ -13,7 +13,7 @@
 #include <unistd.h>
 
 #include "base/xalloc.h"
-#include "messages/native_event.h"
+#include "messages/zmq/native_event.h"
 #include "net/zmtp/zmtp.h"
 #include "tests/bench/load.h"
 

@@ -13,8 +13,8 @@
 #include <zmq.h>
 
 #include "base/buf.h"
-#include "client/native/client_credentials_shell.h"
-#include "messages/native_frame.h"
+#include "client/native/connection/client_credentials_shell.h"
+#include "messages/zmq/native_frame.h"
 
 enum { VALUE_BYTES = 256, CLIENTS_MAX = 64, WAIT_MS = 30000 };
 

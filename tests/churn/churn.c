@@ -23,7 +23,7 @@
 
 #include "base/prng.h"
 #include "base/xalloc.h"
-#include "store/mvcc/mvcc_write.h"
+#include "store/mvcc/write/mvcc_write.h"
 #include "tests/support/tmpdir.h"
 
 enum {

@@ -9,11 +9,11 @@
 #include "actors/gateway/api/api.h"
 #include "actors/applier/envelope.h"
 #include "actors/runtime/wiring.h"
-#include "base/scan.h"
+#include "base/encoding/scan.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
-#include "store/mvcc/mvcc_response.h"
-#include "store/mvcc/mvcc_write.h"
+#include "store/mvcc/read/mvcc_response.h"
+#include "store/mvcc/write/mvcc_write.h"
 #include "tests/fuzz/input.h"
 
 #include <etcd/rpc.pb-c.h>

@@ -11,10 +11,10 @@
 #include "actors/runtime/wiring.h"
 #include "base/buf.h"
 #include "base/xalloc.h"
-#include "messages/operations.h"
+#include "messages/raft_log/operations.h"
 #include "messages/version.h"
-#include "store/mvcc/mvcc_response.h"
-#include "store/mvcc/mvcc_write.h"
+#include "store/mvcc/read/mvcc_response.h"
+#include "store/mvcc/write/mvcc_write.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 

@@ -3,10 +3,10 @@
 #include <assert.h>
 #include <stdint.h>
 
-#include "base/base64.h"
-#include "store/mvcc/auth_rows.h"
-#include "store/mvcc/mvcc_auth.h"
-#include "store/mvcc/rights.h"
+#include "base/encoding/base64.h"
+#include "store/mvcc/auth/auth_rows.h"
+#include "store/mvcc/auth/mvcc_auth.h"
+#include "store/mvcc/auth/rights.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 

@@ -4,12 +4,12 @@
 #include <stdint.h>
 #include <stdlib.h>
 
-#include "client/native/client_endpoints.h"
-#include "client/native/client_feeds.h"
-#include "client/native/client_learned.h"
-#include "messages/instance.h"
-#include "client/native/client_request.h"
-#include "client/native/client_welcome.h"
+#include "client/native/connection/client_endpoints.h"
+#include "client/native/cache/client_feeds.h"
+#include "client/native/connection/client_learned.h"
+#include "messages/services/instance.h"
+#include "client/native/calls/client_request.h"
+#include "client/native/connection/client_welcome.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 

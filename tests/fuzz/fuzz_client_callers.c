@@ -1,7 +1,7 @@
 /* Fuzzes the parser of a secured worker's list of callers. */
 #include <assert.h>
 
-#include "client/native/client_callers.h"
+#include "client/native/workers/client_callers.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

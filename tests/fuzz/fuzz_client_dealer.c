@@ -5,7 +5,7 @@
 #include <stdint.h>
 #include <stdlib.h>
 
-#include "client/native/client_dealer.h"
+#include "client/native/connection/client_dealer.h"
 #include "net/zmtp/zmtp.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);

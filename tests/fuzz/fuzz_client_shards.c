@@ -3,7 +3,7 @@
  * the ownership of each shard. */
 #include <assert.h>
 
-#include "client/native/client_shards.h"
+#include "client/native/services/client_shards.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 

@@ -4,7 +4,7 @@
 #include <stdint.h>
 #include <stdlib.h>
 
-#include "actors/curve/allowed_keys.h"
+#include "actors/support/curve/allowed_keys.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 

@@ -7,7 +7,7 @@
 
 #include "actors/gateway/discovery/dns.h"
 #include "actors/gateway/discovery/dns_query.h"
-#include "base/json_writer.h"
+#include "base/text/json_writer.h"
 #include "messages/limits.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "base/buf.h"
-#include "base/crc32c.h"
+#include "base/encoding/crc32c.h"
 #include "store/etcd/wal_scan.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);

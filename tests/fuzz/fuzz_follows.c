@@ -1,6 +1,6 @@
 /* Fuzzes follows_check(), which decides from an instance's untrusted value whether the instance watches a key range. */
 #include "base/buf.h"
-#include "messages/follows.h"
+#include "messages/services/follows.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -2,9 +2,9 @@
 #include <assert.h>
 
 #include "base/buf.h"
-#include "messages/configuration.h"
-#include "messages/join_messages.h"
-#include "server/joiner.h"
+#include "messages/peer/join_messages.h"
+#include "messages/raft_log/configuration.h"
+#include "server/joining/joiner.h"
 #include "tests/fuzz/input.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

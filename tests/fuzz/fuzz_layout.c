@@ -1,8 +1,8 @@
 /* Fuzzes the layout readers, the setting and the names of keys. Whatever is accepted must be valid for Quoral. */
 #include <assert.h>
 
-#include "base/utf8.h"
-#include "messages/layout_map.h"
+#include "base/text/utf8.h"
+#include "messages/services/layout_map.h"
 #include "tests/fuzz/input.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

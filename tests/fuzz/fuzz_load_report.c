@@ -1,9 +1,9 @@
 /* Fuzzes the load reports of other members: whatever they contain, the tables are a valid quoral.TopResponse. */
 #include <native.pb-c.h>
 
-#include "actors/maintenance/top_tables.h"
-#include "base/utf8.h"
-#include "messages/msg.h"
+#include "actors/support/maintenance/top_tables.h"
+#include "base/text/utf8.h"
+#include "messages/actor/msg.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -3,7 +3,7 @@
 #include <assert.h>
 #include <stdint.h>
 
-#include "messages/native_frame.h"
+#include "messages/zmq/native_frame.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 

@@ -4,7 +4,7 @@
 #include <assert.h>
 #include <stdint.h>
 
-#include "messages/native_event.h"
+#include "messages/zmq/native_event.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/xalloc.h"
-#include "client/native/client_pool_address.h"
+#include "client/native/sockets/client_pool_address.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

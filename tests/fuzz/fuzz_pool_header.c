@@ -1,7 +1,7 @@
 /* Fuzzes the parsers of the pool protocol's header. Writing what they accept must give the start of the input. */
 #include <assert.h>
 
-#include "client/native/client_pool_header.h"
+#include "client/native/workers/client_pool_header.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -3,7 +3,7 @@
 #include <assert.h>
 #include <stdint.h>
 
-#include "messages/restore_request.h"
+#include "messages/raft_log/restore_request.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "actors/gateway/zmq/router.h"
-#include "messages/native_frame.h"
+#include "messages/zmq/native_frame.h"
 #include "tests/fuzz/input.h"
 #include "tests/support/zmtp_peer.h"
 

@@ -1,7 +1,7 @@
 /* Fuzzes the parser of the query of /v3/services. */
 #include "actors/gateway/web/services_query.h"
-#include "messages/instance_set.h"
 #include "messages/limits.h"
+#include "messages/services/instance_set.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -5,7 +5,7 @@
 #include <stdint.h>
 #include <stdlib.h>
 
-#include "store/mvcc/snapshot_stream.h"
+#include "store/mvcc/maintenance/snapshot_stream.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 

@@ -6,8 +6,8 @@
 #include <string.h>
 
 #include "actors/gateway/api/tokens.h"
-#include "base/base64.h"
-#include "base/utf8.h"
+#include "base/encoding/base64.h"
+#include "base/text/utf8.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/base64.h"
+#include "base/encoding/base64.h"
 #include "base/prng.h"
 #include "base/xalloc.h"
 

@@ -32,8 +32,8 @@ target_link_libraries(judge_chains PRIVATE tls)
 add_executable(etcd_log programs/etcd_log.c)
 target_link_libraries(etcd_log PRIVATE etcd_files)
 # quorald with a small default quota and alarms that clear sooner, for test_quotas.py.
-add_executable(quorald_hasty ${PROJECT_SOURCE_DIR}/server/main.c ${PROJECT_SOURCE_DIR}/server/cores.c
-    ${PROJECT_SOURCE_DIR}/store/mvcc/capacity.c)
+add_executable(quorald_hasty ${PROJECT_SOURCE_DIR}/server/main.c ${PROJECT_SOURCE_DIR}/server/wiring/cores.c
+    ${PROJECT_SOURCE_DIR}/store/mvcc/meta/capacity.c)
 target_link_libraries(quorald_hasty PRIVATE server_shell)
 target_compile_definitions(quorald_hasty PRIVATE QUOTA_ALARM_CLEAR_US=2000000 CAPACITY_DEFAULT_QUOTA_BYTES=8388608)
 add_executable(quorald_unwatched ${PROJECT_SOURCE_DIR}/server/main.c programs/unwatched_disks.c)

@@ -1,5 +1,5 @@
-/* Drives messages/instance_set.c from standard input, so that test_instance_set.py can compare it with the Python
- * client.
+/* Drives messages/services/instance_set.c from standard input, so that test_instance_set.py can compare it with the
+ * Python client.
  *
  * Each line is a command with tab-separated words: "put NAME CREATED REVISION TIME VALUE", "delete NAME REVISION CAUSE
  * TTL TIME", "settle TIME", or any number of "past NAME CREATED CHANGED REVISION CAUSE TTL TIME VALUE" followed by
@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "base/xalloc.h"
-#include "messages/instance_set.h"
+#include "messages/services/instance_set.h"
 
 enum { WORDS = 9, REMOVED_MAX = 256 };
 

@@ -1,4 +1,4 @@
-"""Tests that the Python client computes the same instances and suspects as messages/instance_set.c."""
+"""Tests that the Python client computes the same instances and suspects as messages/services/instance_set.c."""
 
 import json
 import os

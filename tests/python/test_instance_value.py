@@ -8,7 +8,7 @@ from quoral import _instance
 
 class InstanceValueTest(unittest.TestCase):
     def test_an_address_with_a_host_and_a_port_is_repeated_for_the_grpc_resolver(self):
-        """tests/unit/messages/test_instance.c has the same cases."""
+        """tests/unit/messages/services/test_instance.c has the same cases."""
         for address, dialed in (("10.0.0.7:80", "10.0.0.7:80"), ("tcp://h-1:5555", "h-1:5555"),
                                 ("http://[::1]:80/a?b", "[::1]:80"), ("ipc:///run/a:1", None), ("http://h/a:1", None),
                                 ("tcp://*:5555", None), ("http://u:p@h:80", None), ("h:65536", None), ("h:1\n", None)):

@@ -1,6 +1,6 @@
 """Tests that a lock's state is conservative, and that a waiter that loses its place joins the queue again.
 
-tests/unit/client/native/test_client_lock.c does the same for libquoral.
+tests/unit/client/native/leases/test_client_lock.c does the same for libquoral.
 """
 
 import unittest

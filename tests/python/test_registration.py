@@ -1,6 +1,6 @@
 """Tests how an instance that follows keys becomes ready, drains and reports its revision.
 
-The last part of tests/unit/client/native/test_client_registration.c does the same for libquoral.
+The last part of tests/unit/client/native/services/test_client_registration.c does the same for libquoral.
 """
 
 import unittest

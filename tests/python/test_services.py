@@ -1,6 +1,6 @@
 """Tests which revision of its followed keys a service counts as applied.
 
-tests/unit/client/native/test_service_follows.c does the same for libquoral.
+tests/unit/client/native/api/test_service_follows.c does the same for libquoral.
 """
 
 import math

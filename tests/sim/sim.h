@@ -26,8 +26,8 @@
 #pragma once
 
 #include "actors/gateway/api/api.h"
-#include "actors/peer/peer_metrics.h"
 #include "actors/runtime/turn.h"
+#include "actors/support/peer/peer_metrics.h"
 #include "actors/wal_writer/wal_disk.h"
 #include "base/prng.h"
 #include "server/options/options.h"

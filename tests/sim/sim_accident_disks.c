@@ -1,11 +1,11 @@
-/* What an operator does to data directories. This file also stands in for server/force_shell.c; the decision is the
- * product's. */
+/* What an operator does to data directories. This file also stands in for server/storage/force_shell.c; the decision is
+ * the product's. */
 #include <assert.h>
 
-#include "server/force_policy.h"
-#include "server/join.h"
-#include "store/mvcc/mvcc_load.h"
+#include "server/joining/join.h"
+#include "server/storage/force_policy.h"
 #include "store/mvcc/mvcc_read.h"
+#include "store/mvcc/write/mvcc_load.h"
 #include "store/wal/wal_dir.h"
 #include "tests/sim/sim_accident.h"
 

@@ -6,7 +6,7 @@
 #include "base/buf.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
-#include "messages/operations.h"
+#include "messages/raft_log/operations.h"
 #include "tests/sim/sim.h"
 
 enum {

@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "base/xalloc.h"
-#include "messages/configuration.h"
+#include "messages/raft_log/configuration.h"
 #include "tests/sim/sim.h"
 
 /* A log as the terms of its entries: terms[i] of index base + 1 + i. */

@@ -12,8 +12,8 @@
 #include <assert.h>
 #include <inttypes.h>
 
-#include "base/table.h"
-#include "messages/configuration.h"
+#include "base/containers/table.h"
+#include "messages/raft_log/configuration.h"
 #include "messages/version.h"
 #include "store/mvcc/mvcc_internal.h"
 #include "tests/sim/sim.h"

@@ -19,10 +19,10 @@
 
 #include "actors/replicator/replicator.h"
 #include "base/buf.h"
-#include "base/crc32c.h"
+#include "base/encoding/crc32c.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
-#include "messages/operations.h"
+#include "messages/raft_log/operations.h"
 #include "tests/sim/sim.h"
 
 enum { ENTRIES_MAX = 4096, POLL_US = 20000, PATIENCE_US = 60000000, FREEZE_US = 30000000 };

@@ -12,9 +12,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/deadline.h"
+#include "base/time/deadline.h"
 #include "base/xalloc.h"
-#include "client/native/client_registration.h"
+#include "client/native/services/client_registration.h"
 #include "native.pb-c.h"
 #include "tests/sim/sim.h"
 

@@ -11,8 +11,8 @@
  * gets a new ID each time. */
 #pragma once
 
-#include "messages/join_messages.h"
-#include "server/joiner.h"
+#include "messages/peer/join_messages.h"
+#include "server/joining/joiner.h"
 #include "tests/sim/sim.h"
 
 enum { MACHINE_URL_BYTES = 32, SECOND_US = 1000000 };

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "base/xalloc.h"
-#include "messages/peer_codec.h"
+#include "messages/peer/peer_codec.h"
 #include "messages/version.h"
 #include "store/wal/wal_dir.h"
 #include "tests/sim/sim_join.h"

@@ -14,7 +14,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/table.h"
+#include "base/containers/table.h"
 #include "base/xalloc.h"
 #include "store/wal/wal_dir.h"
 #include "store/wal/wal_spare.h"

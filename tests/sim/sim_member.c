@@ -1,5 +1,5 @@
-/* One member: the product's cores, put together by the product (server/cores.h); each inproc edge is a queue with
- * random delays that keeps its order; threads run in any order. */
+/* One member: the product's cores, put together by the product (server/wiring/cores.h); each inproc edge is a queue
+ * with random delays that keeps its order; threads run in any order. */
 #include <assert.h>
 #include <errno.h>
 #include <inttypes.h>
@@ -11,10 +11,10 @@
 #include "actors/runtime/wiring.h"
 #include "actors/watch/watch_private.h"
 #include "base/xalloc.h"
-#include "messages/operations.h"
+#include "messages/raft_log/operations.h"
 #include "messages/remedies.h"
 #include "messages/version.h"
-#include "server/cores.h"
+#include "server/wiring/cores.h"
 #include "store/mvcc/mvcc_read.h"
 #include "store/wal/wal_dir.h"
 #include "tests/sim/sim.h"

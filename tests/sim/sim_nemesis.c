@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "base/xalloc.h"
-#include "messages/operations.h"
+#include "messages/raft_log/operations.h"
 #include "tests/sim/sim.h"
 
 /* What an EVENT_FAULT is for. */

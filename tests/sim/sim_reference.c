@@ -7,12 +7,12 @@
 #include <stdlib.h>
 
 #include "actors/applier/applier.h"
-#include "base/crc32c.h"
+#include "base/encoding/crc32c.h"
 #include "base/xalloc.h"
 #include "etcd/kv.pb-c.h"
 #include "messages/version.h"
 #include "store/mvcc/mvcc_read.h"
-#include "store/mvcc/mvcc_alarm.h"
+#include "store/mvcc/meta/mvcc_alarm.h"
 #include "tests/sim/sim.h"
 #include "tests/support/core_test.h"
 

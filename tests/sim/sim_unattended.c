@@ -10,7 +10,7 @@
 #include <inttypes.h>
 
 #include "base/wire.h"
-#include "messages/operations.h"
+#include "messages/raft_log/operations.h"
 #include "tests/sim/sim.h"
 
 enum {

@@ -7,7 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/table.h"
+#include "base/containers/table.h"
 #include "base/xalloc.h"
 #include "membership.pb-c.h"
 #include "messages/version.h"

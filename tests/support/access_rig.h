@@ -4,7 +4,7 @@
 #include <etcd/raft_internal.pb-c.h>
 
 #include "base/xalloc.h"
-#include "store/mvcc/mvcc_auth.h"
+#include "store/mvcc/auth/mvcc_auth.h"
 #include "tests/support/api_rig.h"
 #include "tests/support/test.h"
 

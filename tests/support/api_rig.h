@@ -5,7 +5,7 @@
 #include <etcd/rpc.pb-c.h>
 
 #include "actors/gateway/api/api.h"
-#include "store/mvcc/mvcc_alarm.h"
+#include "store/mvcc/meta/mvcc_alarm.h"
 #include "tests/support/core_test.h"
 
 enum { RIG_MESSAGES_MAX = 256, RIG_CALLS_MAX = 2048 };

@@ -9,7 +9,7 @@
 
 #include "base/buf.h"
 #include "base/xalloc.h"
-#include "messages/operations.h"
+#include "messages/raft_log/operations.h"
 
 void rig_start(applier_rig_t *rig, uint64_t start_commit, uint64_t flush_entries,
                const bytes_t *members)

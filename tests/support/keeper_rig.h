@@ -2,8 +2,8 @@
  * loses, repeats and exchanges messages on. */
 #pragma once
 
-#include "actors/keeper/keeper.h"
-#include "store/mvcc/mvcc_write.h"
+#include "actors/support/keeper/keeper.h"
+#include "store/mvcc/write/mvcc_write.h"
 #include "tests/support/core_test.h"
 
 typedef struct {

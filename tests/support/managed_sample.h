@@ -8,7 +8,7 @@
  * URL of member 3. Unmanaged members have no name. */
 #pragma once
 
-#include "messages/join_messages.h"
+#include "messages/peer/join_messages.h"
 
 enum { MANAGED_SAMPLE_CLUSTER_ID = 77 };
 

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "base/buf.h"
-#include "base/crc32c.h"
+#include "base/encoding/crc32c.h"
 
 enum { MANIFEST_BLOCK = 32768, MANIFEST_HEADER = 7 };
 

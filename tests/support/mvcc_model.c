@@ -3,7 +3,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
-#include "base/crc32c.h"
+#include "base/encoding/crc32c.h"
 #include "base/xalloc.h"
 #include "store/etcd/rows.h"
 

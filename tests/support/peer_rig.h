@@ -1,8 +1,8 @@
 /* peer_rig: the peer core of member ME, with the other members and this member's actors played by the test. */
 #pragma once
 
-#include "actors/peer/peer.h"
-#include "messages/peer_codec.h"
+#include "actors/support/peer/peer.h"
+#include "messages/peer/peer_codec.h"
 #include "tests/support/core_test.h"
 
 enum { CLUSTER = 77, ME = 1, PROCESS = 100, HEARTBEAT = 100000, TIMEOUT = 1000000 };

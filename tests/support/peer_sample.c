@@ -4,10 +4,10 @@
 #include <stdlib.h>
 
 #include "membership.pb-c.h"
-#include "base/crc32c.h"
+#include "base/encoding/crc32c.h"
 #include "base/buf.h"
 #include "messages/limits.h"
-#include "messages/operations.h"
+#include "messages/raft_log/operations.h"
 #include "messages/version.h"
 #include "base/xalloc.h"
 #include "peer.pb-c.h"

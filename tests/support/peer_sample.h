@@ -3,7 +3,7 @@
 #pragma once
 
 #include "base/prng.h"
-#include "messages/peer_codec.h"
+#include "messages/peer/peer_codec.h"
 
 /* An encoded configuration of members 1 to `count`, all voters but the last when `learner`. */
 bytes_t *peer_sample_members(unsigned count, bool learner);

@@ -12,7 +12,7 @@
 #include "base/xalloc.h"
 #include "membership.pb-c.h"
 #include "messages/version.h"
-#include "server/cores.h"
+#include "server/wiring/cores.h"
 #include "store/wal/wal_dir.h"
 #include "tests/support/member_options.h"
 

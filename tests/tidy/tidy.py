@@ -53,12 +53,12 @@ MAY_INCLUDE = {
     "actors/applier": CORE | {MVCC, MIGRATE, DATA_DIR},
     "actors/lease": CORE,
     "actors/watch": CORE | {MVCC},
-    "actors/auth": CORE | {"net/jwt"},
-    "actors/backup": CORE | {IO, MVCC, ETCD},
-    "actors/curve": CORE | {"net/zmtp"},
-    "actors/keeper": CORE | {MVCC, MIGRATE, DATA_DIR, ETCD},
-    "actors/peer": CORE | {"net/tls", "net/zmtp"},
-    "actors/maintenance": CORE | {MVCC},
+    "actors/support/auth": CORE | {"net/jwt"},
+    "actors/support/backup": CORE | {IO, MVCC, ETCD},
+    "actors/support/curve": CORE | {"net/zmtp"},
+    "actors/support/keeper": CORE | {MVCC, MIGRATE, DATA_DIR, ETCD},
+    "actors/support/peer": CORE | {"net/tls", "net/zmtp"},
+    "actors/support/maintenance": CORE | {MVCC},
 
     API: CORE | {MVCC, "net/jwt"},
     API_CORE: CORE | {MVCC, API},
@@ -86,17 +86,80 @@ MAY_INCLUDE = {
     "cli/utl": CLI | {IO, WAL, KV, MVCC, MIGRATE, DATA_DIR, ETCD, "net/zmtp", "actors/applier"},
     "cli/utl/man": CLI | {"cli/commands", "cli/utl"},
 }
+# The layers within a folder, lowest first: subfolder -> the subfolders that it may include. "." is the folder itself.
+MAY_INCLUDE_WITHIN = {
+    "base": {
+        ".": set(),
+        "memory": {"."},
+        "containers": {"."},
+        "encoding": {"."},
+        "text": {".", "encoding"},
+        "time": {"."},
+        "threads": {".", "containers", "time"},
+    },
+    "messages": {
+        ".": set(),
+        "json": {"."},
+        "raft_log": {"."},
+        "peer": {".", "raft_log"},
+        "actor": {".", "raft_log", "peer"},
+        "zmq": {"."},
+        "services": {".", "zmq"},
+    },
+    "store/mvcc": {
+        ".": set(),
+        "format": {"."},
+        "read": {".", "format"},
+        "write": {".", "format", "read"},
+        "auth": {".", "format", "read", "write"},
+        "meta": {".", "format", "read", "write"},
+        "maintenance": {".", "format", "read", "write"},
+    },
+    "server": {
+        "log": set(),
+        "options": {"log"},
+        "man": {"log", "options"},
+        "process": {"log", "options"},
+        "monitoring": {"log", "options"},
+        "security": {"log", "options"},
+        "listeners": {"log", "options"},
+        "joining": {"log", "options", "listeners"},
+        "wiring": {"log", "options", "monitoring", "listeners", "joining"},
+        "storage": {"log", "options", "process", "monitoring", "security", "listeners", "joining", "wiring"},
+        ".": {"log", "options", "process", "monitoring", "security", "listeners", "joining", "wiring", "storage"},
+    },
+    "client/native": {
+        ".": set(),
+        "calls": {"."},
+        "connection": {".", "calls"},
+        "cache": {".", "calls", "connection"},
+        "leases": {".", "calls", "connection"},
+        "services": {".", "calls", "connection", "cache", "leases"},
+        "api": {".", "calls", "connection", "cache", "leases", "services"},
+        "sockets": {".", "calls", "connection", "cache", "leases", "services", "api"},
+        "workers": {".", "calls", "connection", "cache", "leases", "services", "api", "sockets"},
+        "pools": {".", "calls", "connection", "cache", "leases", "services", "api", "sockets", "workers"},
+    },
+    "cli/commands": {
+        ".": set(),
+        "keys": {"."},
+        "history": {".", "keys"},
+        "leases": {"."},
+        "cluster": {"."},
+        "auth": {".", "cluster"},
+        "performance": {".", "leases"},
+    },
+}
 # Shells that open ZeroMQ sockets to other machines set up CURVE on them.
-SHELL_EXTRA = {"actors/curve"}
+SHELL_EXTRA = {"actors/support/curve"}
 
 # Libraries whose undefined symbols prove that they touch nothing outside.
 PURE = [
     "base/libbase", "messages/libmessages", "messages/json/libjson_message",
     "net/libnet", "net/http/libhttp", "net/jwt/libjwt", "net/pem/libpem", "net/tls/libtls", "net/zmtp/libzmtp",
     "store/mvcc/libmvcc", "actors/runtime/libruntime",
-    *(f"actors/{name}/lib{name}" for name in (
-        "election", "replicator", "wal_writer", "applier", "lease", "watch", "auth", "backup", "curve", "keeper",
-        "peer", "maintenance")),
+    *(f"actors/{name}/lib{name}" for name in ("election", "replicator", "wal_writer", "applier", "lease", "watch")),
+    *(f"actors/support/{name}/lib{name}" for name in ("auth", "backup", "curve", "keeper", "peer", "maintenance")),
     *API_LIBRARIES.values(),
     f"{DISCOVERY}/libdiscovery", f"{GRPC}/libgrpc_gateway", f"{WEB}/libweb", "actors/gateway/zmq/libzmq_gateway",
     "server/libserver", "client/native/libnative_client", "cli/service/render/librender",
@@ -109,7 +172,7 @@ IMPURE = re.compile(
 # Tables are constants (those with pointers end up in .data.rel.ro); writable data would be state
 # that all instances share.
 WRITABLE = re.compile(r"^\S+ .{7} (\.data|\.bss|\.data\.(?!rel\.ro)\S*|\.bss\.\S*)\s+(\S+)\s+(\S+)$", re.M)
-NOT_STATE = ("__", "process_hash_key")  # the sanitizers' own, and the key of base/hash.h, which is set once
+NOT_STATE = ("__", "process_hash_key")  # the sanitizers' own, and the key of base/containers/hash.h, which is set once
 
 # Not bounded by the buffer they write to, not for programs with threads, or without a report of overflow.
 BANNED = re.compile(r"(?<![\w.>])(strcpy|strcat|sprintf|vsprintf|gets|strtok|asctime|ctime|gmtime|localtime|setlocale|"
@@ -125,7 +188,7 @@ MAY_BUILD_JSON = {
     "actors/gateway/web/json_reply.c",  # a constant prefix around the output of the encoder below
     "messages/json/json_write.c",  # the resumable encoder from protobuf to JSON
     "server/log/fatal_shell.c",  # must not allocate
-    "server/node_pages_shell.c",  # /debug/vars has the line breaks of Go's expvar
+    "server/monitoring/node_pages_shell.c",  # /debug/vars has the line breaks of Go's expvar
 }
 BARE_FIELD_NUMBER = re.compile(
     r"\b(?:buf_field_\w+|mvcc_kv_field)\([^,;]+,\s*\d+u?\s*,"  # written
@@ -179,6 +242,18 @@ def check_includes(root, name, text):
             complain(f"{name}: may not include {included}")
         if folder.startswith("actors/") and included.endswith("_shell.h") and not is_shell:
             complain(f"{name}: is a core and may not include {included}")
+
+
+def check_subfolders(name, text):
+    for part, layers in MAY_INCLUDE_WITHIN.items():
+        if name.startswith(f"{part}/"):
+            own = str(pathlib.PurePath(name).parent.relative_to(part))
+            if own not in layers:
+                complain(f"{name}: its folder is missing from MAY_INCLUDE_WITHIN")
+                continue
+            for included in re.findall(rf'^#include "{part}/([^"]+)"', text, re.M):
+                if str(pathlib.PurePath(included).parent) not in layers[own] | {own}:
+                    complain(f"{name}: may not include {part}/{included}")
 
 
 def check_api_source(name, text):
@@ -265,7 +340,7 @@ def check_header(name, text):
 
 
 def check_encodings(name, text):
-    """JSON goes through base/json_writer.h, and field numbers come from messages/field_numbers.h."""
+    """JSON goes through base/text/json_writer.h, and field numbers come from messages/field_numbers.h."""
     if name.startswith("tests/"):  # tests spell formats out, so that they do not share the product's mistakes
         return
 
@@ -274,7 +349,7 @@ def check_encodings(name, text):
 
     for token in COMMENT_OR_LITERAL.finditer(text):
         if token[0].startswith('"') and HAND_BUILT_JSON.search(token[0]) and name not in MAY_BUILD_JSON:
-            complain_at(token, "JSON is built by hand; use base/json_writer.h")
+            complain_at(token, "JSON is built by hand; use base/text/json_writer.h")
     code = COMMENT_OR_LITERAL.sub(lambda token: re.sub(r".", " ", token[0]), text)
     for match in BARE_FIELD_NUMBER.finditer(code):
         complain_at(match, "a bare protobuf field number; use messages/field_numbers.h")
@@ -349,13 +424,13 @@ def check_state_machine(build):
 
 
 def check_messages(root):
-    kinds = set(re.findall(r"X\((\w+)\)", (root / "messages/kinds.h").read_text())) - {"kind"}
+    kinds = set(re.findall(r"X\((\w+)\)", (root / "messages/actor/kinds.h").read_text())) - {"kind"}
     wired = set(re.findall(r"MSG_(\w+)", (root / "actors/runtime/wiring.c").read_text()))
     runtime = {"CREDIT", "STOP", "DISK_WRITE", "DISK_DONE", "LINK", "FRAME", "CLOSED"}
     for kind in sorted(kinds - wired - runtime):
-        complain(f"messages/kinds.h: {kind} has no edge in actors/runtime/wiring.c")
+        complain(f"messages/actor/kinds.h: {kind} has no edge in actors/runtime/wiring.c")
     for kind in sorted(wired - kinds):
-        complain(f"actors/runtime/wiring.c: {kind} is not in messages/kinds.h")
+        complain(f"actors/runtime/wiring.c: {kind} is not in messages/actor/kinds.h")
 
 
 def check_type_names(root):
@@ -389,6 +464,7 @@ def main():
         text = path.read_text()
         lines = text.splitlines()
         check_includes(root, name, text)
+        check_subfolders(name, text)
         check_api_source(name, text)
         check_header(name, text)
         check_encodings(name, text)

@@ -42,8 +42,8 @@ foreach(source ${sources})
     set_tests_properties(unit.${module} PROPERTIES TIMEOUT ${TEST_TIMEOUT})
 endforeach()
 # These tests spend much of their time in their own reference models.
-set_source_files_properties(client/native/test_client_cache.c client/native/test_client_shards.c
-    store/mvcc/test_mvcc_load.c store/migrate/test_legacy_repair.c actors/gateway/zmq/test_native_gaps.c
+set_source_files_properties(client/native/cache/test_client_cache.c client/native/services/test_client_shards.c
+    store/mvcc/write/test_mvcc_load.c store/migrate/test_legacy_repair.c actors/gateway/zmq/test_native_gaps.c
     store/record_log/test_record_log_model.c PROPERTIES COMPILE_OPTIONS -O1)
 # __FILE__ would not do: with ccache's base_dir it is relative, or another tree's.
 set_source_files_properties(server/options/test_options.c

@@ -18,13 +18,13 @@
 #include "actors/runtime/step.h"
 #include "actors/gateway/api/siblings.h"
 #include "base/bytes.h"
-#include "base/memory_budget.h"
-#include "base/shared.h"
-#include "messages/alarm.h"
-#include "messages/conflict.h"
-#include "messages/credential.h"
+#include "base/memory/memory_budget.h"
+#include "base/memory/shared.h"
+#include "messages/raft_log/alarm.h"
+#include "messages/peer/conflict.h"
+#include "messages/raft_log/credential.h"
 #include "messages/errors.h"
-#include "store/mvcc/capacity.h"
+#include "store/mvcc/meta/capacity.h"
 
 typedef struct api api_t;
 typedef struct local_call local_call_t; /* local_calls.h */

@@ -3,7 +3,7 @@
 #pragma once
 
 #include "base/bytes.h"
-#include "messages/credential.h"
+#include "messages/raft_log/credential.h"
 
 typedef struct {
     unsigned refs;

@@ -1,9 +1,9 @@
 #include "actors/gateway/api/decode.h"
 
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 #include "base/wire.h"
 #include "messages/field_numbers.h"
-#include "store/mvcc/auth_rows.h"
+#include "store/mvcc/auth/auth_rows.h"
 
 typedef enum {
     FIELD_UNKNOWN,

@@ -1,7 +1,7 @@
 /* decode: the API's requests from untrusted bytes. Pure.
  * Flat requests (no message inside) are read straight off the wire: nothing is allocated, slices
  * point into the input, later fields win as protobuf wants it. Txn goes through protobuf-c into an
- * arena with a cap, after base/scan.h has bounded its depth and its number of fields. */
+ * arena with a cap, after base/encoding/scan.h has bounded its depth and its number of fields. */
 #pragma once
 
 #include <etcd/rpc.pb-c.h>
@@ -9,8 +9,8 @@
 #include "actors/gateway/api/methods.h"
 #include "base/slice.h"
 #include "messages/limits.h"
-#include "messages/native_event.h"
-#include "messages/restore_request.h"
+#include "messages/raft_log/restore_request.h"
+#include "messages/zmq/native_event.h"
 #include "store/mvcc/mvcc.h"
 
 enum { DECODE_MALFORMED = 1, DECODE_TOO_LARGE = 2 };

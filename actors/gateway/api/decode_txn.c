@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include "actors/gateway/api/canon.h"
-#include "base/scan.h"
+#include "base/encoding/scan.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 

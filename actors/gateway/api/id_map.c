@@ -3,7 +3,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
-#include "base/hash.h"
+#include "base/containers/hash.h"
 #include "base/xalloc.h"
 
 enum { SLOTS_MIN = 64 };

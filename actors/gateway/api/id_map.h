@@ -8,7 +8,7 @@
 
 /* A map starts with an unkeyed hash, which is faster and spreads consecutive ids without collisions. Once it has a
  * longer run of occupied slots than this, as it would with ids chosen to collide, it switches to the keyed hash of
- * base/hash.h. */
+ * base/containers/hash.h. */
 enum { ID_MAP_RUN_MAX = 128 };
 
 typedef struct {

@@ -1,9 +1,9 @@
 /* key_user: maps a client's key to its user, and checks that user's read permissions outside any call. Pure. */
 #pragma once
 
-#include "base/shared.h"
+#include "base/memory/shared.h"
 #include "base/slice.h"
-#include "store/mvcc/rights.h"
+#include "store/mvcc/auth/rights.h"
 
 /* Returns true if the store has authentication enabled and knows this secret. `rights` may be NULL. */
 bool key_user_is_secured(const cluster_secret_t *secret, const shared_t *rights);

@@ -11,7 +11,7 @@
 #pragma once
 
 #include "base/prng.h"
-#include "messages/load_report.h"
+#include "messages/peer/load_report.h"
 
 /* Per measure and interval. Over ten intervals, a 10 % share of the load has a standard error of one tenth. */
 enum { LOAD_SKETCH_SAMPLES = 128 };

@@ -4,7 +4,7 @@
 #include <stddef.h>
 #include <string.h>
 
-#include "base/secret.h"
+#include "base/memory/secret.h"
 
 static const method_info_t methods[] = {
 #define X(id, service, name, type, ...) {"/" service "/" name, service, name, type},

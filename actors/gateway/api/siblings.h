@@ -7,7 +7,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "base/tally.h"
+#include "base/memory/tally.h"
 #include "messages/limits.h"
 
 /* Users are counted by a hash of their name. Two that share a slot both look as heavy as their sum. */

@@ -6,7 +6,7 @@
 #include <sys/queue.h>
 
 #include "actors/gateway/api/id_map.h"
-#include "base/secret.h"
+#include "base/memory/secret.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 

@@ -5,8 +5,8 @@
 #pragma once
 
 #include "actors/runtime/wall_clock.h"
-#include "base/memory_budget.h"
-#include "messages/msg.h"
+#include "base/memory/memory_budget.h"
+#include "messages/actor/msg.h"
 #include "net/jwt/jwt.h"
 
 typedef struct {

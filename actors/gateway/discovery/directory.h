@@ -1,10 +1,10 @@
 /* directory: an in-memory index of all services and their instances, built from the keys under /services/ and under the
- * prefixes that have a layout (messages/layout_map.h). Pure; one owner. */
+ * prefixes that have a layout (messages/services/layout_map.h). Pure; one owner. */
 #pragma once
 
 #include "actors/gateway/discovery/directory_service.h"
 #include "actors/gateway/discovery/service_history.h"
-#include "messages/skipped_keys.h"
+#include "messages/services/skipped_keys.h"
 
 #define DIRECTORY_PREFIX "/services/"
 

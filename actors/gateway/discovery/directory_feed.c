@@ -7,7 +7,7 @@
 #include <stdlib.h>
 
 #include "actors/gateway/discovery/directory_source.h"
-#include "base/deadline.h"
+#include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 

@@ -4,10 +4,10 @@
 
 #include <stdlib.h>
 
-#include "base/budget.h"
+#include "base/time/budget.h"
 #include "base/xalloc.h"
-#include "messages/instance_replay.h"
-#include "messages/removed_instances.h"
+#include "messages/services/instance_replay.h"
+#include "messages/services/removed_instances.h"
 
 typedef struct {
     char *service, *prefix;

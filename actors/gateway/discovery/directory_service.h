@@ -1,10 +1,10 @@
 /* directory_service: one service of the directory. It is the union of one or more folders of keys
- * (messages/layout_map.h), and each folder's instance set decides the state of its instances. Pure; owned by the
- * directory. */
+ * (messages/services/layout_map.h), and each folder's instance set decides the state of its instances. Pure; owned by
+ * the directory. */
 #pragma once
 
-#include "messages/instance_set.h"
-#include "messages/layout_map.h"
+#include "messages/services/instance_set.h"
+#include "messages/services/layout_map.h"
 
 typedef struct {
     char *prefix;              /* of its keys, such as "/services/resize/" or "user.rpc/" */

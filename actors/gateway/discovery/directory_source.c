@@ -5,8 +5,8 @@
 #include <stdlib.h>
 
 #include "actors/gateway/api/local_requests.h"
-#include "base/budget.h"
-#include "base/deadline.h"
+#include "base/time/budget.h"
+#include "base/time/deadline.h"
 #include "base/wire.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"

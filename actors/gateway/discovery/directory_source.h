@@ -4,7 +4,7 @@
 
 #include "actors/gateway/api/local_calls.h"
 #include "actors/gateway/discovery/directory_restore.h"
-#include "messages/cluster_time.h"
+#include "messages/services/cluster_time.h"
 
 /* What the sources of one feed share. */
 typedef struct {

@@ -7,8 +7,8 @@
 
 #include "actors/gateway/discovery/dns_names.h"
 #include "actors/gateway/discovery/dns_reply.h"
+#include "base/containers/table.h"
 #include "base/prng.h"
-#include "base/table.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 

@@ -4,8 +4,8 @@
  *     SRV       their ports, weights and names; suspects follow with priority 1
  *     TXT       each instance's metadata, as name=value
  *
- * If no instance is ready, answers list the suspects (messages/instance_set.h). Instances with weight 0 are never
- * listed.
+ * If no instance is ready, answers list the suspects (messages/services/instance_set.h). Instances with weight 0 are
+ * never listed.
  *
  * If not all instances fit into an answer, the client's address selects a subset. A client gets the same subset from
  * every member each time, and different clients get different ones. Only the order within the answer is random. */

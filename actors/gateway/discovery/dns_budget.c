@@ -1,8 +1,8 @@
 #include "actors/gateway/discovery/dns_budget.h"
 
-#include "base/table.h"
+#include "base/containers/table.h"
 #include "messages/limits.h"
-#include "base/time_units.h"
+#include "base/time/time_units.h"
 
 enum { V4_BYTES = 4, V4_NETWORK_BYTES = 3, V6_NETWORK_BYTES = 8 };
 

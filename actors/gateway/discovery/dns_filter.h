@@ -8,8 +8,8 @@
  * that is not a letter or a digit. */
 #pragma once
 
-#include "messages/instance.h"
 #include "messages/limits.h"
+#include "messages/services/instance.h"
 
 enum { DNS_LABEL_BYTES_MAX = 63 };
 

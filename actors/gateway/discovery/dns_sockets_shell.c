@@ -8,8 +8,8 @@
 
 #include "actors/gateway/discovery/dns_budget.h"
 #include "actors/gateway/discovery/dns_query.h"
-#include "base/clock_shell.h"
-#include "base/deadline.h"
+#include "base/time/clock_shell.h"
+#include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "net/acceptor_shell.h"

@@ -2,10 +2,10 @@
 
 #include <stdlib.h>
 
-#include "base/budget.h"
+#include "base/time/budget.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
-#include "messages/service_instance.h"
+#include "messages/services/service_instance.h"
 
 enum { ADDRESS_BYTES_MAX = 255 };
 

@@ -6,9 +6,9 @@
  * in between, and only removals have a time. */
 #pragma once
 
-#include "base/heap.h"
-#include "messages/instance_set.h"
-#include "messages/layout_map.h"
+#include "base/containers/heap.h"
+#include "messages/services/instance_set.h"
+#include "messages/services/layout_map.h"
 
 typedef struct service_history service_history_t;
 

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "actors/gateway/discovery/address.h"
-#include "base/json_writer.h"
+#include "base/text/json_writer.h"
 #include "base/xalloc.h"
 
 static const char metadata_label[] = "__meta_quoral_metadata_";

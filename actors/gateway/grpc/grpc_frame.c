@@ -1,7 +1,7 @@
 #include "actors/gateway/grpc/grpc_frame.h"
 
-#include "base/go_quote.h"
-#include "base/utf8.h"
+#include "base/text/go_quote.h"
+#include "base/text/utf8.h"
 
 /* The unit's length in nanoseconds, or 0. */
 static uint64_t timeout_unit_ns(uint8_t unit)

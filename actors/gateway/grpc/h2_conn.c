@@ -5,7 +5,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
-#include "base/deadline.h"
+#include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "net/http/exchange_transport.h"
-#include "base/deadline.h"
+#include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 

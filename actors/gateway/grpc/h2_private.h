@@ -21,7 +21,7 @@
 
 #include "actors/gateway/grpc/conn.h"
 #include "actors/gateway/grpc/grpc_frame.h"
-#include "base/byte_queue.h"
+#include "base/containers/byte_queue.h"
 #include "net/grpc_prefix.h"
 
 typedef struct h2_stream h2_stream_t;

@@ -8,8 +8,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/go_quote.h"
-#include "base/utf8.h"
+#include "base/text/go_quote.h"
+#include "base/text/utf8.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 

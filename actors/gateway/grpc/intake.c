@@ -11,9 +11,9 @@
 
 #include "actors/gateway/api/id_map.h"
 #include "actors/gateway/grpc/conn.h"
-#include "base/deadline.h"
-#include "base/hash.h"
-#include "base/tally.h"
+#include "base/containers/hash.h"
+#include "base/memory/tally.h"
+#include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "net/http/exchange_transport.h"

@@ -4,7 +4,7 @@
 #include <inttypes.h>
 #include <string.h>
 
-#include "base/go_quote.h"
+#include "base/text/go_quote.h"
 #include "base/wire.h"
 #include "messages/field_numbers.h"
 #include "messages/limits.h"

@@ -2,12 +2,12 @@
 
 #include <inttypes.h>
 
-#include "base/json_writer.h"
-#include "base/utf8.h"
+#include "base/text/json_writer.h"
+#include "base/text/utf8.h"
 #include "base/wire.h"
+#include "messages/actor/msg.h"
 #include "messages/field_numbers.h"
-#include "messages/msg.h"
-#include "messages/native_event.h"
+#include "messages/zmq/native_event.h"
 
 void event_text_deinit(event_text_t *self)
 {

@@ -1,7 +1,7 @@
 #include "actors/gateway/web/events_query.h"
 
 #include "net/http/http_target.h"
-#include "messages/native_event.h"
+#include "messages/zmq/native_event.h"
 
 typedef struct {
     events_query_t *out;

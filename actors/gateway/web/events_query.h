@@ -4,7 +4,7 @@
 #include "base/buf.h"
 
 typedef struct {
-    buf_t subscription;  /* the keys, in the format of messages/native_event.h */
+    buf_t subscription;  /* the keys, in the format of messages/zmq/native_event.h */
     bool with_previous;  /* include each key's previous value */
     bool wants_snapshot; /* the client needs a snapshot first */
     int64_t next;        /* otherwise the first revision to send; 0 = from now on */

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "net/http/http_status.h"
-#include "base/deadline.h"
+#include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 

@@ -12,7 +12,7 @@
 #include "net/http/exchange_transport.h"
 #include "net/http/http1_chunks.h"
 #include "net/http/websocket.h"
-#include "base/byte_queue.h"
+#include "base/containers/byte_queue.h"
 
 typedef enum { BODY_NONE, BODY_LENGTH, BODY_CHUNKED, BODY_FRAMES } http1_body_kind_t;
 

@@ -2,7 +2,7 @@
 
 #include <stdlib.h>
 
-#include "base/json_writer.h"
+#include "base/text/json_writer.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "actors/gateway/web/json_methods.h"
-#include "base/json_writer.h"
+#include "base/text/json_writer.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "messages/version.h"

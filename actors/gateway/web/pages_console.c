@@ -7,7 +7,7 @@
 
 #include "actors/gateway/web/console/console.h"
 #include "actors/gateway/web/pages.h"
-#include "base/json_writer.h"
+#include "base/text/json_writer.h"
 #include "net/http/gzip.h"
 
 /* The Content-Security-Policy allows only the embedded files, and prevents text from being interpreted as markup. The

@@ -18,11 +18,11 @@
 #include "actors/gateway/web/event_text.h"
 #include "actors/gateway/web/events_query.h"
 #include "actors/gateway/web/pages.h"
-#include "base/deadline.h"
+#include "base/time/deadline.h"
 #include "base/wire.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
-#include "messages/native_event.h"
+#include "messages/zmq/native_event.h"
 
 enum {
     PIECE_BYTES = 256 << 10, /* limit of one event, unless a single change is larger */

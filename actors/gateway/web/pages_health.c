@@ -6,7 +6,7 @@
 #include "actors/gateway/api/local_calls.h"
 #include "actors/gateway/api/local_requests.h"
 #include "actors/gateway/web/pages.h"
-#include "base/json_writer.h"
+#include "base/text/json_writer.h"
 #include "base/xalloc.h"
 
 typedef enum {

@@ -5,7 +5,7 @@
 #include "actors/gateway/discovery/directory_feed.h"
 #include "actors/gateway/web/pages.h"
 #include "actors/gateway/web/services_report.h"
-#include "base/json_writer.h"
+#include "base/text/json_writer.h"
 #include "base/xalloc.h"
 
 enum {

@@ -13,7 +13,7 @@
 #include "actors/gateway/discovery/targets.h"
 #include "actors/gateway/web/pages.h"
 #include "actors/gateway/web/services_report.h"
-#include "base/base64.h"
+#include "base/encoding/base64.h"
 #include "base/wire.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"

@@ -1,9 +1,9 @@
 #include "actors/gateway/web/services_query.h"
 
-#include "base/digit.h"
-#include "base/hash.h"
-#include "messages/instance_set.h"
+#include "base/containers/hash.h"
+#include "base/text/digit.h"
 #include "messages/limits.h"
+#include "messages/services/instance_set.h"
 #include "net/http/http_target.h"
 
 enum { DEFAULT_LIMIT = 100, DIGITS_MAX = 9 };

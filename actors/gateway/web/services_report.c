@@ -6,7 +6,7 @@
 #include <strings.h>
 
 #include "actors/runtime/metrics_text.h"
-#include "base/json_writer.h"
+#include "base/text/json_writer.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 

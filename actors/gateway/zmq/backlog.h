@@ -5,7 +5,7 @@
  * finds nothing in its place. So what is lost is lost for those who are behind, and costs the others nothing. */
 #pragma once
 
-#include "base/memory_budget.h"
+#include "base/memory/memory_budget.h"
 #include "base/slice.h"
 
 typedef struct {

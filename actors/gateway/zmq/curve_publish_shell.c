@@ -6,7 +6,7 @@
 
 #include "actors/runtime/libc/curve_flow_shell.h"
 #include "actors/runtime/libc/poll_shell.h"
-#include "base/clock_shell.h"
+#include "base/time/clock_shell.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 

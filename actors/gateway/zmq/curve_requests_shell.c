@@ -4,7 +4,7 @@
 #include <errno.h>
 
 #include "actors/runtime/libc/curve_flow_shell.h"
-#include "base/clock_shell.h"
+#include "base/time/clock_shell.h"
 #include "messages/limits.h"
 
 enum {

@@ -6,8 +6,8 @@
  * has no high-water mark and the owner must keep draining it. */
 #pragma once
 
-#include "actors/curve/curve_shell.h"
-#include "actors/curve/handshakes_shell.h"
+#include "actors/support/curve/curve_shell.h"
+#include "actors/support/curve/handshakes_shell.h"
 #include "net/zmtp/zmtp_sockets_shell.h"
 
 typedef struct {

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "actors/runtime/libc/curve_flow_shell.h"
-#include "base/clock_shell.h"
+#include "base/time/clock_shell.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 

@@ -7,9 +7,9 @@
 #pragma once
 
 #include "actors/gateway/zmq/publisher.h"
-#include "base/memory_budget.h"
-#include "base/shared.h"
-#include "messages/credential.h"
+#include "base/memory/memory_budget.h"
+#include "base/memory/shared.h"
+#include "messages/raft_log/credential.h"
 
 typedef struct grants grants_t;
 

@@ -18,7 +18,7 @@
 
 #include "actors/runtime/metrics.h"
 #include "actors/runtime/step.h"
-#include "messages/native_event.h"
+#include "messages/zmq/native_event.h"
 
 typedef struct publisher publisher_t;
 

@@ -3,7 +3,7 @@
 
 #include <assert.h>
 
-#include "base/deadline.h"
+#include "base/time/deadline.h"
 
 enum { IDENTITY_TERMINATOR = 0x05 };
 

@@ -7,7 +7,7 @@
 #include <sys/queue.h>
 
 #include "actors/gateway/zmq/prefix_set.h"
-#include "messages/native_event.h"
+#include "messages/zmq/native_event.h"
 
 typedef struct registration registration_t;
 struct registration {

@@ -4,7 +4,7 @@
 
 #include "base/bytes.h"
 #include "base/xalloc.h"
-#include "messages/native_pace.h"
+#include "messages/zmq/native_pace.h"
 
 /* A route that has entries in the queue. */
 typedef struct {

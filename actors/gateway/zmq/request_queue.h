@@ -7,9 +7,9 @@
 #pragma once
 
 #include "actors/gateway/zmq/fifo.h"
-#include "base/memory_budget.h"
-#include "base/table.h"
-#include "messages/native_frame.h"
+#include "base/containers/table.h"
+#include "base/memory/memory_budget.h"
+#include "messages/zmq/native_frame.h"
 
 /* A message and its sender. The strings are never NULL. */
 typedef struct {

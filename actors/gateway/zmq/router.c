@@ -5,9 +5,9 @@
 
 #include "actors/gateway/zmq/fifo.h"
 #include "base/big_endian.h"
-#include "base/table.h"
+#include "base/containers/table.h"
 #include "base/xalloc.h"
-#include "messages/native_frame.h"
+#include "messages/zmq/native_frame.h"
 
 enum {
     COPIED_BYTES_MAX = 2048, /* larger bodies are cheaper to reference than to copy */

@@ -8,7 +8,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
-#include "base/tally.h"
+#include "base/memory/tally.h"
 #include "base/xalloc.h"
 
 enum {

@@ -5,7 +5,7 @@
 
 #include "actors/gateway/api/load_estimates.h"
 #include "base/buf.h"
-#include "base/deadline.h"
+#include "base/time/deadline.h"
 #include "base/wire.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"

@@ -7,7 +7,7 @@
 
 #include "actors/gateway/api/api.h"
 #include "actors/gateway/api/slow_calls.h"
-#include "messages/native_frame.h"
+#include "messages/zmq/native_frame.h"
 
 typedef struct sessions sessions_t;
 

@@ -20,8 +20,8 @@
 #include "actors/gateway/api/id_map.h"
 #include "actors/gateway/zmq/fifo.h"
 #include "actors/gateway/zmq/sessions.h"
-#include "base/table.h"
-#include "messages/native_pace.h"
+#include "base/containers/table.h"
+#include "messages/zmq/native_pace.h"
 #include "net/zmtp/zmtp_server.h"
 
 typedef struct session session_t;

@@ -7,7 +7,7 @@
 #pragma once
 
 #include "actors/gateway/zmq/prefix_set.h"
-#include "base/memory_budget.h"
+#include "base/memory/memory_budget.h"
 
 typedef struct topic topic_t;
 typedef struct topic_member topic_member_t;

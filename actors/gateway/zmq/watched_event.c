@@ -3,8 +3,8 @@
 #include <assert.h>
 
 #include "base/wire.h"
+#include "messages/actor/msg.h"
 #include "messages/field_numbers.h"
-#include "messages/msg.h"
 
 native_kv_t watched_event_read(slice_t event, bool *is_delete, size_t *plain_size)
 {

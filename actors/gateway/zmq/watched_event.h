@@ -1,7 +1,7 @@
 /* watched_event: reads an event as this member's own watch actor encodes it for the publisher. Pure. */
 #pragma once
 
-#include "messages/native_event.h"
+#include "messages/zmq/native_event.h"
 
 /* Returns the record. `plain_size` is the size of the event without its previous value, which comes last. */
 native_kv_t watched_event_read(slice_t event, bool *is_delete, size_t *plain_size);

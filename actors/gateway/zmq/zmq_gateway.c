@@ -12,7 +12,7 @@
 #include "actors/gateway/api/local_calls.h"
 #include "actors/gateway/zmq/fifo.h"
 #include "actors/gateway/zmq/plain.h"
-#include "base/deadline.h"
+#include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 

@@ -3,14 +3,14 @@
 #include <stdlib.h>
 
 #include "actors/gateway/api/load_estimates.h"
-#include "actors/curve/handshakes_shell.h"
+#include "actors/support/curve/handshakes_shell.h"
 #include "actors/gateway/zmq/curve_sockets_shell.h"
 #include "actors/gateway/zmq/router.h"
 #include "actors/gateway/zmq/subscribers.h"
 #include "actors/runtime/libc/curve_flow_shell.h"
 #include "actors/runtime/libc/exhaustion_shell.h"
-#include "base/clock_shell.h"
-#include "base/deadline.h"
+#include "base/time/clock_shell.h"
+#include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "net/zmtp/zmtp_sockets_shell.h"

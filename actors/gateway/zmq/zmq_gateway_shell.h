@@ -6,7 +6,7 @@
  * until the actor starts, then by the actor's thread, then by main again. */
 #pragma once
 
-#include "actors/curve/curve_shell.h"
+#include "actors/support/curve/curve_shell.h"
 #include "actors/runtime/actor_shell.h"
 #include "actors/gateway/zmq/zmq_gateway.h"
 

@@ -13,7 +13,7 @@
 
 #include "actors/runtime/frame_scanner.h"
 #include "actors/runtime/libc/admission_shell.h"
-#include "base/clock_shell.h"
+#include "base/time/clock_shell.h"
 #include "base/xalloc.h"
 #include "messages/frame_memory.h"
 

@@ -8,7 +8,7 @@
  * is closed. */
 #pragma once
 
-#include "base/memory_budget.h"
+#include "base/memory/memory_budget.h"
 
 /* Call before the sockets listen. `memory` must outlive libzmq's threads. libzmq refuses frames above `frame_max`. */
 void curve_flow_begin(const memory_budget_t *memory, size_t frame_max);

@@ -10,8 +10,8 @@
  * pthread_create() also resets the CPU mask of the new thread (affinity_shell.h). */
 #pragma once
 
-#include "base/log_field.h"
-#include "base/memory_budget.h"
+#include "base/memory/memory_budget.h"
+#include "base/text/log_field.h"
 
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
 #define EXHAUSTION_IS_ACTIVE 0
@@ -33,6 +33,6 @@ memory_budget_t *exhaustion_budget(void);
  * which must not allocate. */
 void exhaustion_set_limit(size_t limit, void (*on_growth)(void));
 
-/* Logs the failure and exits, without allocating. The program defines this function (server/node_libc_shell.c). It is
- * not a callback, because an allocation can fail before main() begins. */
+/* Logs the failure and exits, without allocating. The program defines this function (server/process/node_libc_shell.c).
+ * It is not a callback, because an allocation can fail before main() begins. */
 _Noreturn void exhaustion_exit(const char *text, log_field_t detail, const char *remedy);

@@ -2,12 +2,12 @@
 
 #include <stdlib.h>
 
-#include "base/go_quote.h"
-#include "base/text_lines.h"
+#include "base/text/go_quote.h"
+#include "base/text/text_lines.h"
 #include "base/xalloc.h"
 #include "cli/service/render/template_private.h"
-#include "messages/instance.h"
 #include "messages/limits.h"
+#include "messages/services/instance.h"
 
 typedef struct {
     template_t *template;

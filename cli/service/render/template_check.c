@@ -2,7 +2,7 @@
  * of other template languages. Without these checks the proxy would silently get a file with no instances. Most
  * findings are warnings: the rest of the template works, and metadata may contain any character. */
 #include "cli/service/render/template_private.h"
-#include "messages/instance_set.h"
+#include "messages/services/instance_set.h"
 
 #define COUNT(array) (sizeof(array) / sizeof *(array))
 

@@ -1,13 +1,13 @@
 #include <assert.h>
 #include <stdlib.h>
 
-#include "base/go_quote.h"
-#include "base/json_writer.h"
+#include "base/text/go_quote.h"
+#include "base/text/json_writer.h"
 #include "base/xalloc.h"
 #include "cli/service/render/template.h"
 #include "cli/service/render/template_private.h"
-#include "messages/instance_set.h"
 #include "messages/limits.h"
+#include "messages/services/instance_set.h"
 
 typedef struct {
     const template_t *template;

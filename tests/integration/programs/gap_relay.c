@@ -30,8 +30,8 @@
 #include <unistd.h>
 #include <zmq.h>
 
-#include "client/native/client_credentials_shell.h"
-#include "messages/native_event.h"
+#include "client/native/connection/client_credentials_shell.h"
+#include "messages/zmq/native_event.h"
 
 enum {
     MEMBERS_MAX = 8,

@@ -1,4 +1,4 @@
-"""libquoral's pool with real connections. tests/unit/client/native/test_client_pool.c tests its decisions."""
+"""libquoral's pool with real connections. tests/unit/client/native/pools/test_client_pool.c tests its decisions."""
 
 import collections
 import json

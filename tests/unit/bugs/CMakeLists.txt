@@ -1,6 +1,6 @@
 # Planted bugs that test_client_shards must find with its fixed seeds. shards_bug_NAME is that test with the patched
 # files linked ahead of libquoral, and its output has to match the patch's Rule.
-add_library(shards_test_objects OBJECT EXCLUDE_FROM_ALL ../client/native/test_client_shards.c)
+add_library(shards_test_objects OBJECT EXCLUDE_FROM_ALL ../client/native/services/test_client_shards.c)
 target_link_libraries(shards_test_objects PRIVATE native_client test_support)
 file(GLOB patches CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*.patch)
 foreach(patch ${patches})

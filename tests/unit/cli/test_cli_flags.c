@@ -7,7 +7,7 @@
 #include "cli/environment.h"
 #include "cli/flags.h"
 #include "cli/go_csv.h"
-#include "cli/commands/words.h"
+#include "cli/commands/keys/words.h"
 #include "tests/support/test.h"
 
 static const flag_def_t defs[] = {

@@ -2,7 +2,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/roff.h"
+#include "base/text/roff.h"
 #include "base/xalloc.h"
 #include "cli/commands/commands.h"
 #include "cli/man.h"

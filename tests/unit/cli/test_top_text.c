@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "base/prng.h"
-#include "cli/commands/top_text.h"
+#include "cli/commands/performance/top_text.h"
 #include "cli/print/screen_text.h"
 #include "cli/screen.h"
 #include "tests/support/test.h"

@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "base/xalloc.h"
-#include "server/join.h"
+#include "server/joining/join.h"
 #include "tests/support/test.h"
 
 static unsigned lookups;

@@ -7,8 +7,8 @@
 
 #include "messages/field_numbers.h"
 #include "messages/version.h"
-#include "store/mvcc/auth_rows.h"
-#include "store/mvcc/mvcc_auth.h"
+#include "store/mvcc/auth/auth_rows.h"
+#include "store/mvcc/auth/mvcc_auth.h"
 
 /* ---- changes ---- */
 

@@ -4,7 +4,7 @@
 #include "actors/gateway/api/auth/api_auth.h"
 #include "actors/gateway/api/key_user.h"
 #include "base/big_endian.h"
-#include "base/hash.h"
+#include "base/containers/hash.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
 #include "messages/version.h"

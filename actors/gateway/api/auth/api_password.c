@@ -9,15 +9,15 @@
 #include <stdlib.h>
 
 #include "actors/gateway/api/auth/api_auth.h"
-#include "base/base64.h"
-#include "base/secret.h"
+#include "base/encoding/base64.h"
+#include "base/memory/secret.h"
 #include "base/wire.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
 #include "messages/open_join.h"
 #include "messages/version.h"
-#include "store/mvcc/auth_rows.h"
-#include "store/mvcc/mvcc_auth.h"
+#include "store/mvcc/auth/auth_rows.h"
+#include "store/mvcc/auth/mvcc_auth.h"
 
 typedef struct {
     bytes_t *user;

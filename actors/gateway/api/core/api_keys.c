@@ -2,7 +2,7 @@
  * reaches its handler, and for all running calls whenever users change or a credential expires. */
 #include "actors/gateway/api/core/core_private.h"
 #include "actors/gateway/api/key_user.h"
-#include "base/time_units.h"
+#include "base/time/time_units.h"
 
 enum {
     EXPIRY_POLL_S = 60 /* the wall clock may jump while the gateway is idle */

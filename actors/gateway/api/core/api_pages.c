@@ -1,6 +1,6 @@
 /* Permission checks and reads for the HTTP pages that respond without making a call. */
 #include "actors/gateway/api/core/core_private.h"
-#include "store/mvcc/mvcc_age.h"
+#include "store/mvcc/read/mvcc_age.h"
 
 /* Checks the credentials of an HTTP request that is not a call. Appends the user's name to `name` or, if that is NULL,
  * requires the root role. */

@@ -3,7 +3,7 @@
 
 #include "actors/gateway/api/core/core_private.h"
 #include "messages/damage.h"
-#include "store/mvcc/mvcc_auth.h"
+#include "store/mvcc/auth/mvcc_auth.h"
 
 /* Reuses the previous view's rights unless the auth revision has changed. */
 static int read_rights(api_t *self)

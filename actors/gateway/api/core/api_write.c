@@ -13,7 +13,7 @@
 #include "actors/runtime/metrics_text.h"
 #include "messages/remedies.h"
 #include "messages/version.h"
-#include "store/mvcc/mvcc_alarm.h"
+#include "store/mvcc/meta/mvcc_alarm.h"
 
 enum {
     CHECK_US = 250 * 1000,     /* writes through other gateways use space, too */

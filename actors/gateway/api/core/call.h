@@ -7,7 +7,7 @@
 #include "actors/gateway/api/caller.h"
 #include "actors/gateway/api/decode.h"
 #include "actors/gateway/api/message_queue.h"
-#include "base/heap.h"
+#include "base/containers/heap.h"
 
 typedef struct call call_t;
 typedef struct call_list call_list_t;

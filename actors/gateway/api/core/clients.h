@@ -10,7 +10,7 @@
 #include "actors/gateway/api/core/call.h"
 #include "actors/gateway/api/core/fair_queue.h"
 #include "actors/gateway/api/id_map.h"
-#include "base/table.h"
+#include "base/containers/table.h"
 
 /* The weight of a user, or of a client without one, in the whole member. */
 enum { CLIENT_WEIGHT = 256 };

@@ -19,11 +19,11 @@
 #include "actors/gateway/api/core/service.h"
 #include "actors/gateway/api/core/view.h"
 #include "actors/gateway/api/header.h"
-#include "base/deadline.h"
-#include "messages/cluster_time.h"
-#include "messages/configuration.h"
+#include "base/time/deadline.h"
 #include "messages/limits.h"
-#include "messages/operations.h"
+#include "messages/raft_log/configuration.h"
+#include "messages/raft_log/operations.h"
+#include "messages/services/cluster_time.h"
 
 /* What the member knows about itself and the cluster. Services only read it, except for the last three fields. */
 struct api {
@@ -109,8 +109,8 @@ void api_hold(api_t *self, call_t *call, api_share_t share, size_t amount);
 
 /* ---- propose ----
  *
- * `op` is a field of InternalRaftRequest (messages/operations.h), and `request` is its content. The core responds with
- * the entry's result, unless the method has an `applied` hook. */
+ * `op` is a field of InternalRaftRequest (messages/raft_log/operations.h), and `request` is its content. The core
+ * responds with the entry's result, unless the method has an `applied` hook. */
 
 /* etcd's estimates of how many bytes a put and a lease add to the store. */
 enum { API_PUT_COST = 256, API_LEASE_COST = 64 };

@@ -9,7 +9,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/heap.h"
+#include "base/containers/heap.h"
 
 typedef struct fair_node fair_node_t;
 

@@ -5,7 +5,7 @@
 #pragma once
 
 #include "actors/gateway/api/core/core.h"
-#include "store/mvcc/mvcc_response.h"
+#include "store/mvcc/read/mvcc_response.h"
 
 /* ---- unary calls ---- */
 

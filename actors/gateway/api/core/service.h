@@ -7,7 +7,7 @@
 #pragma once
 
 #include "actors/gateway/api/core/call.h"
-#include "store/mvcc/rights.h"
+#include "store/mvcc/auth/rights.h"
 
 typedef void api_handler_t(api_t *self, call_t *call, request_t *request);
 typedef void api_call_hook_t(api_t *self, call_t *call);

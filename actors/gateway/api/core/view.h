@@ -4,7 +4,7 @@
 #pragma once
 
 #include "actors/runtime/metrics.h"
-#include "base/shared.h"
+#include "base/memory/shared.h"
 #include "store/mvcc/mvcc_read.h"
 
 typedef struct view view_t;

@@ -2,7 +2,7 @@
 
 #include <stdlib.h>
 
-#include "base/deadline.h"
+#include "base/time/deadline.h"
 #include "base/xalloc.h"
 
 enum {

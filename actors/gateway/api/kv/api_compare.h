@@ -7,7 +7,7 @@
 #pragma once
 
 #include "messages/limits.h"
-#include "store/mvcc/mvcc_compare.h"
+#include "store/mvcc/read/mvcc_compare.h"
 
 /* Zero-initialized is empty. */
 typedef struct {

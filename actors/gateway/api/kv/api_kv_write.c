@@ -4,7 +4,7 @@
 
 #include "actors/gateway/api/kv/api_kv.h"
 #include "base/xalloc.h"
-#include "store/mvcc/capacity.h"
+#include "store/mvcc/meta/capacity.h"
 
 /* Divisors of the memory budget. A member holds about ten copies of a value on its way from the socket to the store and
  * the watchers. A restore needs half as many, because it is applied in parts. */

@@ -7,7 +7,7 @@
 #include "actors/gateway/api/kv/api_native.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
-#include "store/mvcc/mvcc_age.h"
+#include "store/mvcc/read/mvcc_age.h"
 
 enum { PAGE_FULL = 1 };
 

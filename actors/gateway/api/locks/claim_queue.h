@@ -3,8 +3,8 @@
  * Pure; part of the locks service. */
 #pragma once
 
+#include "base/containers/table.h"
 #include "base/slice.h"
-#include "base/table.h"
 
 typedef struct claim_queue claim_queue_t;
 

@@ -4,7 +4,7 @@
 #include "actors/gateway/api/maintenance/api_maintenance.h"
 #include "messages/field_numbers.h"
 #include "messages/version.h"
-#include "store/mvcc/mvcc_alarm.h"
+#include "store/mvcc/meta/mvcc_alarm.h"
 
 /* The request is re-encoded, so that a client cannot pass off its alarm as one raised by a server. */
 static void propose_alarm(api_t *self, call_t *call, const alarm_request_t *asked)

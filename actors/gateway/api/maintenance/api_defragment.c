@@ -1,7 +1,7 @@
 /* Defragment: the store reclaims the disk space of deleted rows in a background thread, and the gateway polls for
  * completion. Other requests are not blocked. Calls that arrive during a run share the next one. */
 #include "actors/gateway/api/maintenance/maintenance_private.h"
-#include "base/go_value.h"
+#include "base/text/go_value.h"
 
 enum { POLL_US = 50000 };
 

@@ -5,7 +5,7 @@
 #include "actors/gateway/api/maintenance/maintenance_private.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
-#include "store/mvcc/rights.h"
+#include "store/mvcc/auth/rights.h"
 
 enum { TOP_DEFAULT_LIMIT = 10 };
 

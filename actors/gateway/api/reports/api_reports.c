@@ -16,8 +16,8 @@
 #include "base/wire.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
-#include "messages/follows.h"
-#include "store/mvcc/mvcc_age.h"
+#include "messages/services/follows.h"
+#include "store/mvcc/read/mvcc_age.h"
 
 enum {
     WAIT_MAX_US = 5 * 1000 * 1000, /* per request to the lease actor, which is then repeated */

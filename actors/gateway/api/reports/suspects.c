@@ -4,9 +4,9 @@
 #include <string.h>
 
 #include "base/xalloc.h"
-#include "messages/removed_instances.h"
+#include "messages/services/removed_instances.h"
 #include "messages/limits.h"
-#include "store/mvcc/mvcc_age.h"
+#include "store/mvcc/read/mvcc_age.h"
 
 enum { NEAR_MS = 600000 };
 

@@ -1,6 +1,6 @@
 /* suspects: finds the suspects of a service in one view of the store. A suspect is an instance whose lease has expired
- * but that clients still use, because most instances expired together (messages/instance_set.h). The result includes
- * instances that would become suspects if a few more expired now. Pure; one owner.
+ * but that clients still use, because most instances expired together (messages/services/instance_set.h). The result
+ * includes instances that would become suspects if a few more expired now. Pure; one owner.
  *
  * Clients compute suspects themselves, and those of version 0.6.0 keep more of them for longer. This module uses that
  * more conservative rule.
@@ -10,8 +10,8 @@
 #pragma once
 
 #include "actors/gateway/api/core/view.h"
-#include "base/memory_budget.h"
-#include "messages/native_event.h"
+#include "base/memory/memory_budget.h"
+#include "messages/zmq/native_event.h"
 
 typedef struct suspects suspects_t;
 

@@ -1,9 +1,9 @@
 /* Status, and the standard health service. */
 #include "actors/gateway/api/status/api_status.h"
-#include "base/go_value.h"
+#include "base/text/go_value.h"
 #include "messages/field_numbers.h"
 #include "messages/version.h"
-#include "store/mvcc/mvcc_alarm.h"
+#include "store/mvcc/meta/mvcc_alarm.h"
 
 void api_on_status(api_t *self, call_t *call, request_t *request)
 {

@@ -26,7 +26,7 @@ class Value(NamedTuple):
 
 
 def _host_and_port(address: str) -> Optional[str]:
-    """Returns the address as etcd's gRPC resolver dials it, by the rule of messages/instance.c, or None."""
+    """Returns the address as etcd's gRPC resolver dials it, by the rule of messages/services/instance.c, or None."""
     text = re.split("[/?#]", address.split("://", 1)[-1])[0]
     match = re.fullmatch(r"[][a-zA-Z0-9._:%-]+:([0-9]{1,5})", text)
     return text if match and len(text) <= 261 and 1 <= int(match.group(1)) <= 65535 else None
@@ -107,7 +107,7 @@ def read(data: bytes) -> Optional[Value]:
 
 
 def parse(data: bytes) -> Union[Value, str]:
-    """Returns the value, or why it is invalid. messages/instance.c has the same rules and texts."""
+    """Returns the value, or why it is invalid. messages/services/instance.c has the same rules and texts."""
     if len(data) > BYTES_MAX:
         return "the value must be at most 64 KiB"
     try:

@@ -3,7 +3,7 @@
 A network fault can expire every lease within one TTL while the programs keep working. So when at least three instances,
 and more than half of the ready ones, expire within one TTL, they stay as suspects. For an instance with an explicit
 suspect_ms, more than half is enough. A suspect is dropped after its suspect_ms, or one TTL after its expiry if a
-successor has registered since. This module mirrors messages/instance_set.c, and must reach the same results.
+successor has registered since. This module mirrors messages/services/instance_set.c, and must reach the same results.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 /* Lease checkpoints in the applier and the store. */
 #include "base/prng.h"
-#include "messages/operations.h"
+#include "messages/raft_log/operations.h"
 #include "messages/version.h"
 #include "tests/support/applier_rig.h"
 #include "tests/support/test.h"

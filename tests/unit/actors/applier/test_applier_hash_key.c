@@ -2,10 +2,10 @@
  * all its members live in one process. */
 #include <stdio.h>
 
-#include "base/hash.h"
+#include "base/containers/hash.h"
 #include "base/prng.h"
 #include "messages/field_numbers.h"
-#include "messages/operations.h"
+#include "messages/raft_log/operations.h"
 #include "messages/version.h"
 #include "tests/support/applier_rig.h"
 #include "tests/support/test.h"

@@ -5,8 +5,8 @@
 
 #include "actors/runtime/wiring.h"
 #include "base/xalloc.h"
-#include "messages/operations.h"
-#include "store/mvcc/mvcc_write.h"
+#include "messages/raft_log/operations.h"
+#include "store/mvcc/write/mvcc_write.h"
 #include "tests/support/applier_rig.h"
 #include "tests/support/test.h"
 

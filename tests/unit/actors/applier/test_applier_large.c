@@ -3,9 +3,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "messages/operations.h"
+#include "messages/raft_log/operations.h"
 #include "messages/version.h"
-#include "store/mvcc/mvcc_write.h"
+#include "store/mvcc/write/mvcc_write.h"
 #include "tests/support/applier_rig.h"
 #include "tests/support/kv_check.h"
 #include "tests/support/peer_sample.h"

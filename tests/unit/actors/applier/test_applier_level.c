@@ -2,10 +2,10 @@
  * actors. A log or store that needs a later version is refused. */
 #include <stdlib.h>
 
-#include "messages/operations.h"
+#include "messages/raft_log/operations.h"
 #include "messages/version.h"
 #include "store/mvcc/mvcc_internal.h"
-#include "store/mvcc/mvcc_write.h"
+#include "store/mvcc/write/mvcc_write.h"
 #include "tests/support/applier_rig.h"
 #include "tests/support/peer_sample.h"
 #include "tests/support/test.h"

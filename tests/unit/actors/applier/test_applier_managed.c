@@ -1,7 +1,7 @@
 /* The applier in a cluster that uses --join: what it stores of managed members, and what it tells the replicator. */
 #include <stdlib.h>
 
-#include "messages/operations.h"
+#include "messages/raft_log/operations.h"
 #include "messages/version.h"
 #include "tests/support/applier_rig.h"
 #include "tests/support/managed_sample.h"

@@ -2,7 +2,7 @@
 #include <stdio.h>
 
 #include "messages/limits.h"
-#include "messages/operations.h"
+#include "messages/raft_log/operations.h"
 #include "messages/version.h"
 #include "tests/support/applier_rig.h"
 #include "tests/support/mvcc_events.h"

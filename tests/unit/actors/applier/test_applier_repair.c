@@ -2,9 +2,9 @@
  * snapshot replaces its store. */
 #include <stdlib.h>
 
-#include "messages/operations.h"
-#include "store/mvcc/repairs.h"
-#include "store/mvcc/restore_id.h"
+#include "messages/raft_log/operations.h"
+#include "store/mvcc/meta/repairs.h"
+#include "store/mvcc/meta/restore_id.h"
 #include "tests/support/applier_rig.h"
 #include "tests/support/test.h"
 

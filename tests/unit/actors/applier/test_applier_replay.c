@@ -7,9 +7,9 @@
 #include "base/buf.h"
 #include "base/prng.h"
 #include "base/xalloc.h"
-#include "messages/operations.h"
+#include "messages/raft_log/operations.h"
 #include "messages/version.h"
-#include "store/mvcc/mvcc_auth.h"
+#include "store/mvcc/auth/mvcc_auth.h"
 #include "tests/support/applier_rig.h"
 #include "tests/support/test.h"
 

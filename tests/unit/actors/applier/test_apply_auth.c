@@ -2,10 +2,10 @@
 #include <stdio.h>
 
 #include "base/prng.h"
-#include "messages/operations.h"
+#include "messages/raft_log/operations.h"
 #include "messages/version.h"
-#include "store/mvcc/auth_rows.h"
-#include "store/mvcc/mvcc_auth.h"
+#include "store/mvcc/auth/auth_rows.h"
+#include "store/mvcc/auth/mvcc_auth.h"
 #include "tests/support/applier_rig.h"
 #include "tests/support/mvcc_events.h"
 #include "tests/support/test.h"

@@ -6,7 +6,7 @@
 #include "base/prng.h"
 #include "messages/field_numbers.h"
 #include "messages/version.h"
-#include "store/mvcc/mvcc_response.h"
+#include "store/mvcc/read/mvcc_response.h"
 #include "tests/support/applier_rig.h"
 #include "tests/support/peer_sample.h"
 #include "tests/support/scale.h"

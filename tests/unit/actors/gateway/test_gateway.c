@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "actors/gateway/gateway_private_shell.h"
-#include "base/clock_shell.h"
+#include "base/time/clock_shell.h"
 #include "base/xalloc.h"
 #include "net/listen_shell.h"
 #include "net/tls/tls_private.h"

@@ -3,7 +3,7 @@
 
 #include "actors/applier/envelope.h"
 #include "actors/lease/lease_private.h"
-#include "base/hash.h"
+#include "base/containers/hash.h"
 #include "base/wire.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"

@@ -2,7 +2,7 @@
 #include <stdlib.h>
 
 #include "actors/replicator/lease_entries.h"
-#include "messages/operations.h"
+#include "messages/raft_log/operations.h"
 #include "tests/support/test.h"
 
 enum { BASE = 10 };

@@ -1,8 +1,8 @@
 /* The configuration in force, and how it is changed. */
 #include "base/xalloc.h"
 #include "membership.pb-c.h"
-#include "messages/configuration.h"
 #include "messages/limits.h"
+#include "messages/raft_log/configuration.h"
 #include "messages/remedies.h"
 #include "tests/support/replicator_rig.h"
 #include "tests/support/test.h"

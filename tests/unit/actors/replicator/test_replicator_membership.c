@@ -1,8 +1,8 @@
 /* membership: which changes are allowed, and what they make. */
 #include "actors/replicator/membership.h"
 #include "membership.pb-c.h"
-#include "messages/configuration.h"
 #include "messages/limits.h"
+#include "messages/raft_log/configuration.h"
 #include "tests/support/test.h"
 
 #define ADD     QUORAL__MEMBERSHIP_CHANGE__KIND__ADD

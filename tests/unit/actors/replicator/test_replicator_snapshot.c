@@ -1,8 +1,8 @@
 /* Followers that are too far behind for the log, and being one: every place where an installation can be
  * overtaken by something else. */
 #include "base/xalloc.h"
-#include "messages/configuration.h"
 #include "messages/limits.h"
+#include "messages/raft_log/configuration.h"
 #include "tests/support/replicator_rig.h"
 #include "tests/support/test.h"
 

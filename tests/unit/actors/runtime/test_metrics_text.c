@@ -7,7 +7,7 @@
 #include "actors/runtime/metrics_text.h"
 #include "base/xalloc.h"
 #include "server/options/gates.h"
-#include "server/metrics_page_shell.h"
+#include "server/monitoring/metrics_page_shell.h"
 #include "tests/support/test.h"
 
 static metrics_t first, second;

@@ -2,7 +2,7 @@
  * virtual clock. */
 #include "actors/runtime/actor_shell.h"
 #include "actors/runtime/mailbox_shell.h"
-#include "base/clock_shell.h"
+#include "base/time/clock_shell.h"
 #include "tests/support/test.h"
 #include "tests/unit/virtual_clock.h"
 

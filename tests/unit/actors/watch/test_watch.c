@@ -8,9 +8,9 @@
 #include "etcd/rpc.pb-c.h"
 #include "base/wire.h"
 #include "base/xalloc.h"
-#include "messages/native_event.h"
-#include "store/mvcc/snapshot_stream.h"
-#include "store/mvcc/mvcc_write.h"
+#include "messages/zmq/native_event.h"
+#include "store/mvcc/maintenance/snapshot_stream.h"
+#include "store/mvcc/write/mvcc_write.h"
 #include "tests/support/core_test.h"
 #include "tests/support/test.h"
 

@@ -3,7 +3,7 @@
 
 #include "base/prng.h"
 #include "cli/service/service_union.h"
-#include "messages/service_instance.h"
+#include "messages/services/service_instance.h"
 #include "tests/support/test.h"
 
 enum { FOLDERS = 3, NAMES = 4 };

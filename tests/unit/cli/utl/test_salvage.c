@@ -7,15 +7,15 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/crc32c.h"
+#include "base/encoding/crc32c.h"
 #include "base/prng.h"
 #include "base/xalloc.h"
 #include "cli/utl/utl.h"
-#include "messages/operations.h"
+#include "messages/raft_log/operations.h"
 #include "messages/version.h"
 #include "store/data_dir/data_dir.h"
 #include "store/etcd/import.h"
-#include "store/mvcc/mvcc_auth.h"
+#include "store/mvcc/auth/mvcc_auth.h"
 #include "store/record_log/record_log_format.h"
 #include "store/record_log/record_log_rescue.h"
 #include "tests/support/applier_rig.h"

@@ -10,7 +10,7 @@
 #include <zmq.h>
 
 #include "client/quoral.h"
-#include "messages/native_frame.h"
+#include "messages/zmq/native_frame.h"
 #include "native.pb-c.h"
 #include "tests/support/test.h"
 

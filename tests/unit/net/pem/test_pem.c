@@ -3,7 +3,7 @@
 #include <openssl/pkcs12.h>
 #include <stdlib.h>
 
-#include "base/base64.h"
+#include "base/encoding/base64.h"
 #include "base/prng.h"
 #include "base/xalloc.h"
 #include "net/pem/pem.h"

@@ -7,7 +7,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "actors/peer/peer_socket_shell.h"
+#include "actors/support/peer/peer_socket_shell.h"
 #include "base/xalloc.h"
 #include "net/listen_shell.h"
 #include "net/private_socket_shell.h"

@@ -2,7 +2,7 @@
  * reason. */
 #include <stdlib.h>
 
-#include "base/text.h"
+#include "base/text/text.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "net/zmtp/curve_certificate.h"

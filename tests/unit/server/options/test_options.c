@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/xalloc.h"
-#include "messages/configuration.h"
+#include "messages/raft_log/configuration.h"
 #include "server/options/options.h"
 #include "tests/support/test.h"
 

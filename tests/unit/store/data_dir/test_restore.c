@@ -8,7 +8,7 @@
 #include "base/xalloc.h"
 #include "store/data_dir/data_dir_reset.h"
 #include "store/data_dir/generations.h"
-#include "store/mvcc/mvcc_load.h"
+#include "store/mvcc/write/mvcc_load.h"
 #include "store/data_dir/restore.h"
 #include "store/io/dir.h"
 #include "store/wal/wal_dir.h"

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "base/buf.h"
-#include "base/crc32c.h"
+#include "base/encoding/crc32c.h"
 #include "base/prng.h"
 #include "base/xalloc.h"
 #include "store/etcd/wal_scan.h"

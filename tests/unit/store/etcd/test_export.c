@@ -10,8 +10,8 @@
 #include "store/etcd/bolt_read.h"
 #include "store/etcd/export.h"
 #include "store/etcd/rows.h"
-#include "store/mvcc/mvcc_alarm.h"
-#include "store/mvcc/mvcc_auth.h"
+#include "store/mvcc/auth/mvcc_auth.h"
+#include "store/mvcc/meta/mvcc_alarm.h"
 #include "tests/support/test.h"
 
 enum { KEYS = 3000, LEASES = 500, COMPACTED = 40 };

@@ -8,9 +8,9 @@
 #include "store/etcd/bolt_write.h"
 #include "store/etcd/import.h"
 #include "store/etcd/rows.h"
-#include "store/mvcc/mvcc_alarm.h"
-#include "store/mvcc/mvcc_auth.h"
-#include "store/mvcc/restore_id.h"
+#include "store/mvcc/auth/mvcc_auth.h"
+#include "store/mvcc/meta/mvcc_alarm.h"
+#include "store/mvcc/meta/restore_id.h"
 #include "tests/support/test.h"
 
 enum { ROWS_MAX = 20 };

@@ -7,7 +7,7 @@
 #include "base/prng.h"
 #include "messages/version.h"
 #include "store/kv/key_index.h"
-#include "store/mvcc/mvcc_write.h"
+#include "store/mvcc/write/mvcc_write.h"
 #include "tests/support/test.h"
 #include "tests/support/tmpdir.h"
 

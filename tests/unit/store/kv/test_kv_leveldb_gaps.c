@@ -2,7 +2,7 @@
  * The size of the store shows how many of them a read still has to step over. */
 #include <stdio.h>
 
-#include "base/clock_shell.h"
+#include "base/time/clock_shell.h"
 #include "store/kv/kv.h"
 #include "tests/support/test.h"
 #include "tests/support/tmpdir.h"

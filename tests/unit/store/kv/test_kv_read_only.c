@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "base/big_endian.h"
-#include "base/crc32c.h"
+#include "base/encoding/crc32c.h"
 #include "base/xalloc.h"
 #include "store/io/io.h"
 #include "store/kv/kv_read_only.h"

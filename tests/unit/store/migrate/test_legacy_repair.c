@@ -11,7 +11,7 @@
 #include "store/mvcc/mvcc_internal.h"
 #include "store/migrate/unverified.h"
 #include "store/migrate/legacy_repair.h"
-#include "store/mvcc/mvcc_write.h"
+#include "store/mvcc/write/mvcc_write.h"
 #include "tests/support/scale.h"
 #include "tests/support/test.h"
 

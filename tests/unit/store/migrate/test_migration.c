@@ -6,7 +6,7 @@
 #include "base/xalloc.h"
 #include "messages/version.h"
 #include "store/data_dir/generations.h"
-#include "store/mvcc/mvcc_write.h"
+#include "store/mvcc/write/mvcc_write.h"
 #include "tests/support/test.h"
 #include "tests/support/tmpdir.h"
 

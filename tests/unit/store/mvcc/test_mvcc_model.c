@@ -5,14 +5,14 @@
  * rises at some time in most runs, and with it the layout of what is written. */
 #include <stdlib.h>
 
-#include "base/crc32c.h"
+#include "base/encoding/crc32c.h"
 #include "base/prng.h"
 #include "base/xalloc.h"
 #include "messages/errors.h"
 #include "messages/version.h"
-#include "store/mvcc/mvcc_rows.h"
-#include "store/mvcc/mvcc_sum.h"
-#include "store/mvcc/mvcc_write.h"
+#include "store/mvcc/maintenance/mvcc_sum.h"
+#include "store/mvcc/read/mvcc_rows.h"
+#include "store/mvcc/write/mvcc_write.h"
 #include "tests/support/mvcc_events.h"
 #include "tests/support/mvcc_model.h"
 #include "tests/support/test.h"

@@ -1,5 +1,5 @@
 /* ranges: the key ranges of permissions. A range is {from, end}. It excludes `end`, which is OPEN if the range has no
- * upper bound. The rules are those of the member (store/mvcc/rights_read.c). */
+ * upper bound. The rules are those of the member (store/mvcc/auth/rights_read.c). */
 
 import {from64, prefixEnd} from './bytes.js';
 

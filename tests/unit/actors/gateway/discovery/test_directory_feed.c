@@ -4,8 +4,8 @@
 #include <stdio.h>
 
 #include "base/wire.h"
+#include "messages/actor/msg.h"
 #include "messages/field_numbers.h"
-#include "messages/msg.h"
 #include "tests/support/fake_api.h"
 #include "tests/support/test.h"
 

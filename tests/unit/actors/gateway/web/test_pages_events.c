@@ -7,9 +7,9 @@
 #include "actors/gateway/web/events_query.h"
 #include "actors/gateway/web/pages.h"
 #include "base/wire.h"
+#include "messages/actor/msg.h"
 #include "messages/limits.h"
-#include "messages/msg.h"
-#include "messages/native_event.h"
+#include "messages/zmq/native_event.h"
 #include "tests/support/fake_api.h"
 #include "tests/support/test.h"
 

@@ -2,7 +2,7 @@
 #include <etcd/rpc.pb-c.h>
 #include <stdio.h>
 
-#include "base/deadline.h"
+#include "base/time/deadline.h"
 #include "messages/limits.h"
 #include "tests/support/fake_api.h"
 #include "tests/support/http_routes.h"

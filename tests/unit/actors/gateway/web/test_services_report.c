@@ -8,8 +8,8 @@
 #include "base/prng.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
-#include "messages/removed_instances.h"
-#include "messages/service_instance.h"
+#include "messages/services/removed_instances.h"
+#include "messages/services/service_instance.h"
 #include "tests/support/restore_removals.h"
 #include "tests/support/test.h"
 

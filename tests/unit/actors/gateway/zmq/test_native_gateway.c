@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "base/buf.h"
-#include "messages/native_event.h"
+#include "messages/zmq/native_event.h"
 #include "tests/support/test.h"
 #include "tests/support/virtual_node.h"
 

@@ -3,7 +3,7 @@
 #include "actors/gateway/zmq/fifo.h"
 #include "actors/gateway/zmq/sessions.h"
 #include "base/prng.h"
-#include "client/native/client_session.h"
+#include "client/native/connection/client_session.h"
 #include "messages/limits.h"
 #include "tests/support/fake_api.h"
 #include "tests/support/scale.h"

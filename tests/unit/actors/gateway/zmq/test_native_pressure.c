@@ -1,7 +1,7 @@
 /* Clients that accept no parts: their large responses wait for memory, and their connections are paused when they send
  * too much. The transport is a fake that knows the routes "a" to "c". */
 #include "messages/field_numbers.h"
-#include "messages/native_pace.h"
+#include "messages/zmq/native_pace.h"
 #include "tests/support/sessions_rig.h"
 
 FIXTURE(setup, teardown)

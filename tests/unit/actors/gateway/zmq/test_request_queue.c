@@ -1,6 +1,6 @@
 /* request_queue: keeps the order and content of requests, and a client that exceeds a limit harms only itself. */
 #include "actors/gateway/zmq/request_queue.h"
-#include "messages/native_pace.h"
+#include "messages/zmq/native_pace.h"
 #include "tests/support/test.h"
 
 static void push(request_queue_t *queue, const char *route, slice_t body)

@@ -5,7 +5,7 @@
 
 #include "actors/gateway/zmq/router.h"
 #include "base/xalloc.h"
-#include "messages/native_frame.h"
+#include "messages/zmq/native_frame.h"
 #include "tests/support/test.h"
 #include "tests/support/zmtp_peer.h"
 

@@ -3,8 +3,8 @@
 
 #include "base/xalloc.h"
 #include "cli/service/render/template.h"
-#include "messages/instance_set.h"
 #include "messages/limits.h"
+#include "messages/services/instance_set.h"
 #include "tests/support/test.h"
 
 static const quoral_metadata_t zone_a[] = {{"zone", "a"}, {"title", "Größe \"2\"; x"}};

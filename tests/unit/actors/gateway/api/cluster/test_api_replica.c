@@ -5,7 +5,7 @@
 #include "base/wire.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
-#include "messages/operations.h"
+#include "messages/raft_log/operations.h"
 #include "messages/version.h"
 #include "tests/support/api_rig.h"
 #include "tests/support/test.h"

@@ -2,8 +2,8 @@
 #include <etcd/health.pb-c.h>
 
 #include "base/buf.h"
-#include "messages/operations.h"
-#include "server/published_entry.h"
+#include "messages/raft_log/operations.h"
+#include "server/wiring/published_entry.h"
 #include "tests/support/api_rig.h"
 #include "tests/support/test.h"
 

@@ -2,8 +2,8 @@
 #include <stdlib.h>
 
 #include "actors/gateway/api/core/core_private.h"
-#include "store/mvcc/auth_rows.h"
-#include "store/mvcc/mvcc_auth.h"
+#include "store/mvcc/auth/auth_rows.h"
+#include "store/mvcc/auth/mvcc_auth.h"
 #include "tests/support/api_rig.h"
 #include "tests/support/test.h"
 

@@ -1,6 +1,6 @@
 /* With a cluster secret, every method but the health checks needs a valid key. */
 #include "messages/version.h"
-#include "store/mvcc/auth_rows.h"
+#include "store/mvcc/auth/auth_rows.h"
 #include "tests/support/access_rig.h"
 
 enum { EXPIRES_S = 1000 };

@@ -4,7 +4,7 @@
 
 #include "actors/gateway/api/core/core.h"
 #include "base/xalloc.h"
-#include "messages/operations.h"
+#include "messages/raft_log/operations.h"
 #include "messages/version.h"
 #include "tests/support/api_rig.h"
 #include "tests/support/test.h"

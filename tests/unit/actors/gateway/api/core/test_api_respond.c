@@ -4,9 +4,9 @@
 #include <stdlib.h>
 
 #include "messages/version.h"
-#include "store/mvcc/auth_rows.h"
-#include "store/mvcc/mvcc_auth.h"
-#include "store/mvcc/mvcc_response.h"
+#include "store/mvcc/auth/auth_rows.h"
+#include "store/mvcc/auth/mvcc_auth.h"
+#include "store/mvcc/read/mvcc_response.h"
 #include "tests/support/api_rig.h"
 #include "tests/support/test.h"
 

@@ -4,8 +4,8 @@
 #include "actors/gateway/api/core/core_private.h"
 #include "base/xalloc.h"
 #include "messages/version.h"
-#include "store/mvcc/auth_rows.h"
-#include "store/mvcc/mvcc_auth.h"
+#include "store/mvcc/auth/auth_rows.h"
+#include "store/mvcc/auth/mvcc_auth.h"
 #include "tests/support/api_rig.h"
 #include "tests/support/test.h"
 

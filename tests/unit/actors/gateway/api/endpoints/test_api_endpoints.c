@@ -7,7 +7,7 @@
 #include "base/buf.h"
 #include "base/xalloc.h"
 #include "messages/version.h"
-#include "store/mvcc/mvcc_auth.h"
+#include "store/mvcc/auth/mvcc_auth.h"
 #include "tests/support/api_rig.h"
 #include "tests/support/test.h"
 

@@ -6,8 +6,8 @@
 #include <stdlib.h>
 
 #include "base/xalloc.h"
-#include "messages/native_event.h"
 #include "messages/version.h"
+#include "messages/zmq/native_event.h"
 #include "tests/support/api_rig.h"
 #include "tests/support/test.h"
 #include "tests/support/virtual_node.h"

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "base/xalloc.h"
-#include "messages/operations.h"
+#include "messages/raft_log/operations.h"
 #include "messages/version.h"
 #include "tests/support/api_rig.h"
 #include "tests/support/test.h"

@@ -2,11 +2,11 @@
 #include <stdio.h>
 
 #include "base/xalloc.h"
-#include "messages/instance.h"
 #include "messages/limits.h"
+#include "messages/services/instance.h"
 #include "messages/version.h"
 #include "native.pb-c.h"
-#include "store/mvcc/mvcc_write.h"
+#include "store/mvcc/write/mvcc_write.h"
 #include "tests/support/api_rig.h"
 #include "tests/support/test.h"
 

@@ -1,0 +1,3 @@
+foreach(name auth backup curve keeper maintenance peer)
+    add_subdirectory(${name})
+endforeach()

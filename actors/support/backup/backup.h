@@ -1,0 +1,33 @@
+/* backup: writes scheduled backups of the store, in etcd's snapshot format. It is a separate actor because its calls to
+ * the store and to io_t block; otherwise it is pure. One instance per node, owned by one thread.
+ *
+ * It receives RESTORED from the applier, with the store to read, at startup and after a snapshot is installed; and
+ * STOP.
+ *
+ * A backup is written to a temporary file, synced, read back and checked against its hash, and only then renamed. Old
+ * backups are deleted after that. A failure is logged, shown in the metrics and retried; the member keeps serving. */
+#pragma once
+
+#include "actors/runtime/metrics.h"
+#include "actors/runtime/step.h"
+#include "store/io/io.h"
+#include "store/mvcc/meta/capacity.h"
+
+typedef struct backup backup_t;
+
+typedef struct {
+    io_t *io;
+    const char *directory; /* must exist; NULL = backups are disabled */
+    uint64_t member_id;
+    uint64_t interval_us;
+    size_t keep;             /* how many backups of this member to keep; 0 = all */
+    uint64_t unix_offset_us; /* added to a step's time, gives Unix time */
+    disk_capacity_t (*disk)(
+        void *context); /* returns the directory's free space; NULL = unlimited */
+    void *context;
+    const metrics_t *maintenance; /* of that actor, for METRIC_IN_CONFLICT; may be NULL */
+} backup_cfg_t;
+
+/* Copies the directory name. */
+backup_t *backup_new(const backup_cfg_t *cfg, metrics_t *metrics);
+extern const core_ops_t backup_ops;

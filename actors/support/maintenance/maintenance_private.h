@@ -1,0 +1,148 @@
+/* The state of the maintenance actor, shared by the files of this folder only. Pure.
+ *
+ * To add a policy, write a file with the three functions of policy_t, add its state to the actor's struct, and add it
+ * to the `policies` table. */
+#pragma once
+
+#include "actors/support/maintenance/overview.h"
+#include "actors/support/maintenance/maintenance.h"
+#include "actors/support/maintenance/top.h"
+#include "store/mvcc/mvcc_read.h"
+#include "store/mvcc/maintenance/prefix_sizes.h"
+
+/* compaction.c: automatic compaction. */
+typedef enum {
+    COMPACTION_IDLE,           /* until due_us */
+    COMPACTION_AWAITING_TIME,  /* waiting for the cluster's time */
+    COMPACTION_AWAITING_STORE, /* checks at due_us whether the store has applied read_index */
+    COMPACTION_PROPOSED        /* checks at due_us whether it was applied */
+} auto_compaction_state_t;
+
+typedef struct {
+    auto_compaction_state_t state;
+    uint64_t due_us;              /* DEADLINE_NONE: nothing to do */
+    uint64_t request_id;          /* AWAITING_TIME, PROPOSED: id of the read or proposal */
+    int64_t revision;             /* PROPOSED: the revision to compact to */
+    uint64_t began_us;            /* PROPOSED: when it was proposed */
+    uint64_t read_index, time_ms; /* AWAITING_STORE: the response to the read */
+} auto_compaction_t;
+
+/* consistency.c: the schedule of consistency checks. */
+typedef struct {
+    uint64_t due_us, compaction_due_us; /* 0: not set yet; DEADLINE_NONE: never */
+    int64_t compacted;                  /* the compacted revision at the last check */
+    msg_compared_t deferred; /* a verdict that arrived while there was no leader; member 0 = none */
+} check_schedule_t;
+/* A snapshot of the store. */
+typedef struct {
+    kv_snapshot_t *snapshot;
+    const kv_reader_t *reader;
+    mvcc_head_t head;
+} maintenance_view_t;
+
+/* space_alarm.c: this member's NOSPACE alarm. */
+typedef enum {
+    SPACE_ALARM_KEEP,
+    SPACE_ALARM_RAISE,
+    SPACE_ALARM_EXPLAIN, /* add the largest prefixes as a note */
+    SPACE_ALARM_CLEAR
+} space_alarm_change_t;
+
+typedef struct {
+    uint64_t due_us;      /* time of the next check */
+    store_capacity_t now; /* usage at the last check */
+    /* since when the alarm is raised although space is ample; 0 = it is not */
+    uint64_t ample_since_us;
+    bool was_absent;               /* the alarm has been absent at some time since startup */
+    space_alarm_change_t proposed; /* proposed, but not yet seen in the store */
+    uint64_t request_id;           /* the id of that proposal */
+    uint64_t proposed_us;
+    int64_t defragmented;        /* the compacted revision of the last early defragmentation */
+    prefix_sizes_t *prefix_scan; /* finds the largest prefixes; NULL = not running */
+    shared_t *scanned_store;     /* the store that it reads */
+    maintenance_view_t view;     /* the snapshot that it reads */
+} space_alarm_t;
+
+struct maintenance {
+    maintenance_cfg_t cfg;
+    metrics_t *metrics;
+    shared_t *store; /* kv_t; NULL until the first RESTORED */
+    uint64_t term;   /* the term that this member leads; 0 = not the leader */
+    uint64_t last_request_id;
+    msg_conflict_t conflict;
+    auto_compaction_t compaction;
+    check_schedule_t checks;
+    space_alarm_t space;
+    overview_t overview;
+    top_t top;
+};
+
+/* A policy's callbacks. They are called only while self->store is set. */
+typedef struct {
+    /* Called when this member gains or loses leadership, or the store is replaced. The policy abandons its work in
+     * progress and ignores responses to its earlier requests. */
+    void (*begin)(maintenance_t *self, uint64_t now_us);
+    /* Handles a message from the replicator (REJECTED, OUTCOME_UNKNOWN, READ_AT or READ_FAIL), which may be meant for
+     * another policy. `msg` is NULL at the end of a burst; the policy then does the work that is due. */
+    void (*step)(maintenance_t *self, const msg_t *msg, uint64_t now_us, outbox_t *out);
+    /* Returns the time of the next step, or DEADLINE_NONE. */
+    uint64_t (*deadline)(const maintenance_t *self);
+} policy_t;
+
+/* ---- services for policies ---- */
+
+/* Takes a snapshot of the store. Returns false if the store cannot be read, which stops the node. The caller closes the
+ * view in either case. */
+bool maintenance_view_open(maintenance_t *self, maintenance_view_t *view, outbox_t *out);
+void maintenance_view_close(maintenance_view_t *view);
+/* Stops the node because the store cannot be read. */
+void maintenance_fail(const maintenance_t *self, outbox_t *out);
+
+/* Leader only: asks the replicator to confirm leadership. The response, READ_AT, carries the cluster's time in
+ * msg_read_t.time_ms. Returns the request's id, or 0 if the replicator's queue is full. */
+uint64_t maintenance_read_time(maintenance_t *self, outbox_t *out);
+/* Proposes an operation (messages/raft_log/operations.h). A leader's proposal is valid only in its current term; a
+ * follower's is forwarded to any leader. Success is not reported, so the policy must check the store. Returns the
+ * request's id, or 0 if the replicator's queue is full. */
+uint64_t maintenance_propose(maintenance_t *self, uint32_t operation, slice_t request,
+                             outbox_t *out);
+/* Returns whether the message reports that this read or proposal has failed or may have failed. */
+bool maintenance_has_failed(const msg_t *msg, uint64_t request_id);
+
+/* ---- the policies ---- */
+extern const policy_t compaction_policy;
+extern const policy_t consistency_policy;
+/* Acts on the verdict that was deferred for lack of a leader, if there is one now. */
+void maintenance_resume_compared(maintenance_t *self, uint64_t now_us, outbox_t *out);
+/* Handles the result of a consistency check. After a start it can arrive before the store and the role are known. */
+void maintenance_on_compared(maintenance_t *self, const msg_compared_t *compared, uint64_t now_us,
+                             outbox_t *out);
+extern const policy_t space_alarm_policy;
+void space_alarm_deinit(maintenance_t *self);
+
+/* ---- overview.c ---- */
+void maintenance_overview_deinit(overview_t *self);
+void maintenance_on_overview_ask(maintenance_t *self, actor_id_t from, msg_overview_t *asked,
+                                 uint64_t now_us, outbox_t *out);
+/* Handles another member's overview request or response. */
+void maintenance_on_peer(maintenance_t *self, msg_peer_t *peer, uint64_t now_us, outbox_t *out);
+/* Called at the end of a burst. Answers the requests that are complete or have timed out. */
+void maintenance_overview_step(maintenance_t *self, uint64_t now_us, outbox_t *out);
+uint64_t maintenance_overview_deadline(const maintenance_t *self);
+
+/* ---- top.c ---- */
+void top_deinit(top_t *self);
+/* Takes a gateway's report of its last interval. */
+void top_on_load(top_t *self, bytes_t **report_p, uint64_t now_us);
+/* Returns this member's load report for the current window. The caller owns the reference. */
+bytes_t *top_own_report(maintenance_t *self, uint64_t now_us);
+/* Starts to sample the store for its largest prefixes, unless the last result is recent. */
+void top_refresh_prefixes(maintenance_t *self, uint64_t now_us, outbox_t *out);
+/* Called at the end of a burst. Continues that sampling. */
+void top_step(maintenance_t *self, uint64_t now_us, outbox_t *out);
+/* Turns the members' load reports in `response` into the response to Native/Top. */
+void top_respond(top_t *self, msg_overview_t *response);
+
+/* ---- overview_own.c ---- */
+/* Returns this member's encoded part of quoral.MemberOverview. The caller owns the reference. */
+bytes_t *maintenance_own_overview(const maintenance_t *self, uint64_t now_us);

@@ -1,0 +1,292 @@
+/* Raises and clears this member's NOSPACE alarm.
+ *
+ * The alarm is raised when the store reaches its quota or a disk reaches its reserve, unless the gateway has already
+ * raised it for a rejected write. It is cleared automatically once ample space has been free for a while, so that the
+ * returning writes do not raise it again at once. An alarm that an operator has raised or taken over is left alone.
+ *
+ * The disk of a read replica raises no alarm: the cluster can do without the replica, but not without writes.
+ *
+ * While the alarm is raised, the largest key prefixes are computed, a few hundred rows per step, and attached as a
+ * note. */
+#include <assert.h>
+
+#include "actors/support/maintenance/maintenance_private.h"
+#include "base/time/deadline.h"
+#include "membership.pb-c.h"
+#include "messages/raft_log/configuration.h"
+#include "messages/raft_log/operations.h"
+#include "messages/version.h"
+#include "store/mvcc/meta/mvcc_alarm.h"
+
+enum {
+    CHECK_US = 1000000,
+    FAST_CHECK_US = 100000,  /* used while space is running out quickly, */
+    FAST_CHECKS = 4,         /* which means within this many checks */
+    APPLY_MAX_US = 10000000, /* then it is proposed again, which is harmless */
+    AMPLE_DIVISOR =
+        10, /* ample = a tenth of the quota is free, and a tenth of the reserve above it */
+    TIGHT_DIVISOR = 5 /* with less than a fifth of the quota free, defragment early */
+};
+
+static void stop_prefix_scan(space_alarm_t *space)
+{
+    prefix_sizes_destroy(&space->prefix_scan);
+    if (space->scanned_store) {
+        maintenance_view_close(&space->view);
+        shared_unref(&space->scanned_store);
+    }
+}
+
+void space_alarm_deinit(maintenance_t *self)
+{
+    stop_prefix_scan(&self->space);
+}
+
+/* The time for which space has been ample does not depend on which member leads, so it is kept. */
+static void begin(maintenance_t *self, uint64_t now_us)
+{
+    stop_prefix_scan(&self->space);
+    self->space = (space_alarm_t){.due_us = now_us,
+                                  .now.quota_left = UINT64_MAX,
+                                  .ample_since_us = self->space.ample_since_us,
+                                  .was_absent = self->space.was_absent};
+}
+
+/* ---- checking the space ---- */
+
+static uint64_t free_bytes(const store_capacity_t *space)
+{
+    return earlier(space->quota_left, space->disk.left);
+}
+
+static bool has_ample_space(const store_capacity_t *space)
+{
+    bool has_quota = space->quota_bytes >= 0;
+    return (!has_quota || space->quota_left >= (uint64_t)space->quota_bytes / AMPLE_DIVISOR) &&
+           space->disk.left >= space->disk.reserve / AMPLE_DIVISOR;
+}
+
+/* Returns this member's NOSPACE alarm, or NULL. */
+static const alarm_t *own_alarm(const maintenance_t *self, const alarms_t *alarms)
+{
+    for (size_t i = 0; i < alarms->count; i++) {
+        const alarm_t *alarm = &alarms->items[i];
+        if (alarm->member_id == self->cfg.member_id && alarm->type == ALARM_NOSPACE) {
+            return alarm;
+        }
+    }
+    return NULL;
+}
+
+static space_alarm_change_t wanted_change(const maintenance_t *self, const alarm_t *alarm,
+                                          bool is_replica, uint64_t now_us)
+{
+    const space_alarm_t *space = &self->space;
+    if (!alarm) {
+        bool is_full = space->now.quota_left == 0 || (space->now.disk.left == 0 && !is_replica);
+        return is_full ? SPACE_ALARM_RAISE : SPACE_ALARM_KEEP;
+    }
+    if (!alarm->by_server) {
+        return SPACE_ALARM_KEEP;
+    }
+    if (space->ample_since_us && now_us - space->ample_since_us >= self->cfg.alarm_clear_us) {
+        return SPACE_ALARM_CLEAR;
+    }
+    /* An alarm from before a restart needs no note if space is ample now, for example because the quota was raised. */
+    bool is_explained = alarm->note.len || (!space->was_absent && has_ample_space(&space->now));
+    return is_explained ? SPACE_ALARM_KEEP : SPACE_ALARM_EXPLAIN;
+}
+
+/* ---- changing the alarm ---- */
+
+static void propose(maintenance_t *self, space_alarm_change_t change, slice_t note, uint64_t now_us,
+                    outbox_t *out)
+{
+    space_alarm_t *space = &self->space;
+    const alarm_t alarm = {
+        .member_id = self->cfg.member_id, .type = ALARM_NOSPACE, .by_server = true, .note = note};
+    buf_t request = {0};
+    alarm_request_append(&request, change == SPACE_ALARM_CLEAR ? ALARM_DEACTIVATE : ALARM_ACTIVATE,
+                         &alarm);
+    space->request_id = maintenance_propose(self, OP_ALARM, buf_slice(&request), out);
+    space->proposed = space->request_id ? change : SPACE_ALARM_KEEP;
+    space->proposed_us = now_us;
+    buf_deinit(&request);
+}
+
+static void begin_prefix_scan(maintenance_t *self, outbox_t *out)
+{
+    space_alarm_t *space = &self->space;
+    space->scanned_store = shared_ref(self->store);
+    if (maintenance_view_open(self, &space->view, out)) {
+        space->prefix_scan = prefix_sizes_new(space->view.reader, &space->view.head);
+    } else {
+        stop_prefix_scan(space);
+    }
+}
+
+static void explain(maintenance_t *self, uint64_t now_us, outbox_t *out)
+{
+    space_alarm_t *space = &self->space;
+    bool is_disk = space->now.disk.left < space->now.quota_left;
+    buf_t note = {0};
+    buf_printf(&note,
+               "%s; largest prefixes: ", is_disk ? "a disk is full" : "the quota is used up");
+    size_t len = note.len;
+    prefix_sizes_report(space->prefix_scan, space->now.used_bytes, &note);
+    buf_text(&note, note.len == len ? "none" : "");
+    propose(self, SPACE_ALARM_EXPLAIN, buf_slice(&note), now_us, out);
+    buf_deinit(&note);
+}
+
+/* The explanation is proposed as an activation, so it would bring back an alarm that was disarmed during the search. */
+static bool is_still_raised(maintenance_t *self, outbox_t *out)
+{
+    maintenance_view_t view;
+    alarms_t alarms = {0};
+    if (maintenance_view_open(self, &view, out) && mvcc_alarms(view.reader, &alarms) < 0) {
+        maintenance_fail(self, out);
+    }
+    const alarm_t *alarm = own_alarm(self, &alarms);
+    bool is_raised = alarm && alarm->by_server;
+    alarms_deinit(&alarms);
+    maintenance_view_close(&view);
+    return is_raised;
+}
+
+static void step_prefix_scan(maintenance_t *self, uint64_t now_us, outbox_t *out)
+{
+    int rc = prefix_sizes_step(self->space.prefix_scan);
+    if (rc == MVCC_MORE_WORK) {
+        return;
+    }
+    if (rc < 0) {
+        maintenance_fail(self, out);
+    } else if (is_still_raised(self, out)) {
+        explain(self, now_us, out);
+    }
+    stop_prefix_scan(&self->space);
+}
+
+static void change(maintenance_t *self, const alarm_t *alarm, bool is_replica, uint64_t now_us,
+                   outbox_t *out)
+{
+    space_alarm_t *space = &self->space;
+    space_alarm_change_t wanted = wanted_change(self, alarm, is_replica, now_us);
+    if (wanted == space->proposed && now_us - space->proposed_us < APPLY_MAX_US) {
+        return; /* the change is in flight, or none is needed */
+    }
+    space->proposed = SPACE_ALARM_KEEP;
+    if (wanted == SPACE_ALARM_EXPLAIN) {
+        begin_prefix_scan(self, out);
+    } else if (wanted != SPACE_ALARM_KEEP) {
+        propose(self, wanted, slice(NULL, 0), now_us, out);
+    }
+}
+
+/* ---- the policy ---- */
+
+/* The store reclaims disk space automatically, but only once there is much garbage. If space is tight, this triggers it
+ * as soon as a compaction has deleted all its rows. History that is not compacted is not garbage. Returns 0 or < 0. */
+static int defragment_if_tight(maintenance_t *self, const maintenance_view_t *view)
+{
+    space_alarm_t *space = &self->space;
+    const store_capacity_t *now = &space->now;
+    bool is_tight =
+        (now->quota_bytes >= 0 && now->quota_left < (uint64_t)now->quota_bytes / TIGHT_DIVISOR) ||
+        now->disk.left < now->disk.reserve;
+    bool is_compacted = false;
+    int rc = 0;
+    if (is_tight && view->head.compacted > space->defragmented) {
+        rc = mvcc_is_compacted(view->reader, &view->head, &is_compacted);
+    }
+    if (is_compacted) {
+        space->defragmented = view->head.compacted;
+        kv_defragment(shared_object(self->store));
+    }
+    return rc;
+}
+
+/* Without a quota or a disk limit, the only possible change is to clear an alarm from an earlier run. */
+static bool can_change(const maintenance_t *self, const alarm_t *alarm)
+{
+    const store_capacity_t *now = &self->space.now;
+    return now->quota_bytes >= 0 || now->disk.left != UINT64_MAX || (alarm && alarm->by_server);
+}
+
+/* Records a measurement. Ample space counts only while the alarm is raised: a write may have found the disk full
+ * between two checks that both saw free space. */
+static void record_usage(space_alarm_t *space, const store_capacity_t *now, bool is_raised,
+                         uint64_t now_us)
+{
+    uint64_t before = free_bytes(&space->now);
+    uint64_t left = free_bytes(now);
+    bool is_soon_full = before > left && (before - left) * FAST_CHECKS > left;
+    space->due_us = now_us + (is_soon_full ? FAST_CHECK_US : CHECK_US);
+    space->now = *now;
+    space->was_absent |= !is_raised;
+    if (!is_raised || !has_ample_space(now)) {
+        space->ample_since_us = 0;
+    } else if (space->ample_since_us == 0) {
+        space->ample_since_us = now_us;
+    }
+}
+
+/* Sets *is_replica from the applied members. Returns 0 or < 0. */
+static int read_role(const maintenance_t *self, const kv_reader_t *reader, bool *is_replica)
+{
+    kv_value_t value = {0};
+    int rc = mvcc_meta_get(reader, MVCC_META_MEMBERS, &value);
+    Quoral__Configuration *members =
+        rc ? NULL : quoral__configuration__unpack(NULL, value.len, value.data);
+    const Quoral__ConfigurationMember *own = configuration_member(members, self->cfg.member_id);
+    *is_replica = own && own->learner && own->is_managed;
+    quoral__configuration__free_unpacked(members, NULL);
+    kv_value_deinit(&value);
+    return rc == KV_ABSENT ? 0 : rc;
+}
+
+static void check_space(maintenance_t *self, uint64_t now_us, outbox_t *out)
+{
+    maintenance_view_t view;
+    alarms_t alarms = {0};
+    store_capacity_t now = {0};
+    bool is_replica = false; /* only read when it matters */
+    if (maintenance_view_open(self, &view, out)) {
+        int rc = capacity_measure(&self->cfg.quota, shared_object(self->store), view.reader, &now);
+        rc = rc ? rc : mvcc_alarms(view.reader, &alarms);
+        record_usage(&self->space, &now, own_alarm(self, &alarms) != NULL, now_us);
+        rc = rc ? rc : defragment_if_tight(self, &view);
+        rc = rc || now.disk.left ? rc : read_role(self, view.reader, &is_replica);
+        if (rc < 0) {
+            maintenance_fail(self, out);
+        } else if (!can_change(self, own_alarm(self, &alarms))) {
+            self->space.due_us = DEADLINE_NONE;
+        } else if (view.head.level >= LEVEL_ALARMS) { /* quotas require this feature level */
+            change(self, own_alarm(self, &alarms), is_replica, now_us, out);
+        }
+    }
+    alarms_deinit(&alarms);
+    maintenance_view_close(&view);
+}
+
+static void step(maintenance_t *self, const msg_t *msg, uint64_t now_us, outbox_t *out)
+{
+    space_alarm_t *space = &self->space;
+    if (msg) {
+        if (space->proposed && maintenance_has_failed(msg, space->request_id)) {
+            space->proposed = SPACE_ALARM_KEEP; /* the next check proposes it again */
+        }
+    } else if (space->prefix_scan) {
+        step_prefix_scan(self, now_us, out);
+    } else if (now_us >= space->due_us) {
+        check_space(self, now_us, out);
+    }
+}
+
+static uint64_t deadline(const maintenance_t *self)
+{
+    return self->space.prefix_scan ? 0 : self->space.due_us;
+}
+
+const policy_t space_alarm_policy = {.begin = begin, .step = step, .deadline = deadline};

@@ -1,0 +1,87 @@
+/* Contacts are links to an address instead of a member. They carry only PINGs. A member ID cannot identify them,
+ * because a copy of a member has the ID of its original. */
+#include "actors/support/peer/peer_private.h"
+#include "base/containers/hash.h"
+#include "base/text/text.h"
+
+static bool share_url(slice_t a, slice_t b)
+{
+    while (a.len > 0) {
+        slice_t url = text_cut(&a, '\0');
+        for (slice_t rest = b; rest.len > 0;) {
+            if (slice_equal(url, text_cut(&rest, '\0'))) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+peer_link_t *contacts_open(peer_t *self, slice_t urls, uint64_t now_us, outbox_t *out)
+{
+    uint64_t id = hash_slice_stable(urls) | 1;
+    peer_link_t *link = links_find(&self->links, id);
+    if (!link && urls.len > 0 && links_contacts(&self->links) < LIMIT_PEER_GUESTS) {
+        bytes_t *copy = bytes_new(urls.data, urls.len);
+        link = peer_add_link(self, id, copy, now_us, out);
+        link->is_contact = true;
+        bytes_unref(&copy);
+    }
+    if (!link || !link->is_contact) {
+        return NULL;
+    }
+    link->heard_us = now_us;
+    return link;
+}
+
+void contacts_ask(peer_t *self, slice_t urls, uint64_t now_us, outbox_t *out)
+{
+    peer_link_t *link = contacts_open(self, urls, now_us, out);
+    if (link) {
+        link->ask_until_us = now_us + CONFLICT_LEADERLESS * self->silent_us;
+    }
+}
+
+static bool is_member_at(const peer_t *self, slice_t url)
+{
+    for (size_t i = 0; i < self->links.count; i++) {
+        const peer_link_t *link = &self->links.items[i];
+        if (link->is_member && share_url(url, bytes_slice(link->urls))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A forced, restored or cloned member that is the only voter needs nobody, so nothing else would make it meet the
+ * cluster that it has left. */
+void contacts_ask_named(peer_t *self, uint64_t now_us, outbox_t *out)
+{
+    if (self->voter_count != 1 || self->voters[0] != self->cfg.member_id) {
+        return;
+    }
+    for (slice_t rest = bytes_slice(self->named_urls); rest.len > 0;) {
+        slice_t url = text_cut(&rest, '\0');
+        if (!is_member_at(self, url)) {
+            contacts_ask(self, url, now_us, out);
+        }
+    }
+}
+
+/* A managed member may have moved, and left its address to an unrelated process. */
+bool contacts_is_expected_at(const peer_t *self, slice_t urls)
+{
+    for (size_t i = 0; i < self->links.count; i++) {
+        const peer_link_t *link = &self->links.items[i];
+        if (link->is_member && !link->is_managed && share_url(urls, bytes_slice(link->urls))) {
+            return true;
+        }
+    }
+    return share_url(urls, bytes_slice(self->named_urls));
+}
+
+bool peer_needs_link(const peer_t *self, uint64_t member)
+{
+    const peer_link_t *link = links_find(&self->links, member);
+    return link && !link->is_contact && !self->conflicts.is_permanent;
+}

@@ -1,8 +1,0 @@
-/* thread: starts helper threads that are not actors. */
-#pragma once
-
-#include <pthread.h>
-
-/* Starts a thread with all signals blocked, because only the main thread handles them. `name` appears in top -H and has
- * at most 15 characters. Aborts on failure, as a failed allocation does. */
-pthread_t thread_start(const char *name, void *(*run)(void *context), void *context);

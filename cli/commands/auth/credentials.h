@@ -1,0 +1,39 @@
+/* credentials: the parts of `quoralctl credentials`. Functions that return an int return 0, or an exit code after
+ * printing the error.
+ *
+ * `credentials create` combines the steps of the commands user and role (auth_calls.h) with new keys. It generates the
+ * keys locally, so the cluster sees only their public halves. */
+#pragma once
+
+#include "cli/cli.h"
+#include "etcd/auth.pb-c.h"
+#include "native.pb-c.h"
+
+extern const command_t credentials_create;
+extern const command_t credentials_export;
+
+/* ---- cmd_credentials.c; the caller frees the responses ---- */
+
+int credentials_fetch(cli_t *cli, Quoral__CredentialListResponse **all_p);
+/* An empty `id` selects all credentials of the user. */
+int credentials_revoke(cli_t *cli, const char *user, const char *id,
+                       Quoral__CredentialListResponse **revoked_p);
+/* Prints one line in the format of --write-out. Text starts with `verb`. */
+void credentials_print(const cli_t *cli, FILE *out, const char *verb,
+                       const Quoral__Credential *credential);
+
+/* ---- credentials_user.c ---- */
+
+typedef struct {
+    strings_t read, readwrite; /* prefixes; one that is in both is writable */
+} credentials_grants_t;
+
+/* Ensures that the user exists and has the grants, through the role of the same name. Never removes a permission. */
+int credentials_ensure_user(cli_t *cli, const char *name, const credentials_grants_t *grants);
+/* Describes everything that the user may do. */
+int credentials_describe_user(cli_t *cli, const char *name, buf_t *out);
+
+/* ---- credentials_endpoints.c ---- */
+
+/* Sets the file's two lists of endpoints: from the --advertise flags, or else as the voters advertise them. */
+int credentials_find_endpoints(cli_t *cli, credentials_file_t *file);

@@ -1,0 +1,253 @@
+/* credentials create: generates a client's keys, registers their public halves, and writes the credentials file. */
+#include <errno.h>
+#include <stdlib.h>
+
+#include "base/text/go_value.h"
+#include "base/xalloc.h"
+#include "cli/atomic_file.h"
+#include "cli/commands/auth/credentials.h"
+#include "cli/pki_files.h"
+#include "cli/service/service.h"
+#include "net/credentials_file_shell.h"
+#include "net/tls/tls_issue.h"
+#include "base/time/time_units.h"
+
+static const flag_def_t create_flags[] = {
+    {"read", 0, FLAG_REPEATED, "", "allow reading the keys under this prefix; repeatable"},
+    {"readwrite", 0, FLAG_REPEATED, "",
+     "allow reading and writing the keys under this prefix; repeatable"},
+    {"serve", 0, FLAG_STRINGS, "", "allow registering as a worker of these services"},
+    {"call", 0, FLAG_STRINGS, "", "allow discovering and calling these services"},
+    {"expires", 0, FLAG_STRING, "3650d", "lifetime of the credential, such as 90d or 12h"},
+    {"output", 'o', FLAG_STRING, "",
+     "file to create, or - for standard output (default <user>.creds)"},
+    {"advertise-endpoints", 0, FLAG_STRING, "",
+     "client addresses to store in the file, instead of those that the members advertise"},
+    {"advertise-native-endpoints", 0, FLAG_STRING, "",
+     "ZeroMQ addresses to store in the file, instead of those that the members advertise"},
+    {0},
+};
+
+typedef struct {
+    char *path; /* NULL for standard output */
+    uint64_t lifetime_s;
+    credentials_grants_t grants;
+    credentials_file_t file;
+    Quoral__CredentialCreateResponse *response;
+} credentials_job_t;
+
+/* ---- arguments ---- */
+
+/* docs/internals/security.md explains these permissions. */
+static const struct {
+    const char *flag;
+    const char *parent; /* of the service's prefix; NULL if the flag's value is the prefix */
+    bool writes;
+} rights[] = {
+    {"read", NULL, false},
+    {"readwrite", NULL, true},
+    {"serve", "/services/", true},
+    {"serve", "/shards/", true},
+    {"serve", "/subscribers/", false},
+    {"call", "/services/", false},
+    {"call", "/subscribers/", true},
+};
+
+/* Permissions are printed with a final *, and --serve takes a list, so people type both here. */
+static int check_prefix(cli_t *cli, const char *flag, const char *prefix)
+{
+    const char *star = strrchr(prefix, '*');
+    if ((star && !star[1]) || strstr(prefix, ",/")) {
+        return cli_fail(
+            cli, EXIT_BAD_ARGS,
+            "--%s takes one prefix without a *, such as /app/; repeat the flag for more. "
+            "To grant this exact text, use `role grant-permission`",
+            flag);
+    }
+    return EXIT_DONE;
+}
+
+static int read_grants(cli_t *cli, credentials_grants_t *grants)
+{
+    int code = EXIT_DONE;
+    for (size_t r = 0; r < sizeof rights / sizeof *rights && !code; r++) {
+        const cli_flag_t *flag = flags_find(&cli->flags, rights[r].flag, strlen(rights[r].flag));
+        bool has_empty = flag->changed && flag->strings.n == 0;
+        for (size_t i = 0; i < flag->strings.n && !code; i++) {
+            const char *value = flag->strings.items[i];
+            char *prefix =
+                rights[r].parent ? xasprintf("%s%s/", rights[r].parent, value) : xstrdup(value);
+            strings_add(rights[r].writes ? &grants->readwrite : &grants->read, prefix);
+            free(prefix);
+            has_empty |= !value[0];
+            code = rights[r].parent ? service_check_name(cli, "service name", value)
+                                    : check_prefix(cli, rights[r].flag, value);
+        }
+        if (has_empty && !code) { /* an unset shell variable must not grant all keys */
+            code = cli_fail(cli, EXIT_BAD_ARGS, "--%s must not be empty", rights[r].flag);
+        }
+    }
+    return code;
+}
+
+static char *read_lifetime(const char *text, uint64_t *lifetime_s)
+{
+    int64_t ns = 0;
+    if (go_parse_duration(text, &ns, NULL) && ns > 0) {
+        *lifetime_s = (uint64_t)ns / NS_PER_S;
+    }
+    return *lifetime_s
+               ? NULL
+               : xstrdup("--expires must be a duration of at least a second, such as 90d or 12h");
+}
+
+static char *check_output(const char *path)
+{
+    struct stat info;
+    if (lstat(path, &info) == 0) {
+        return xasprintf("%s already exists: choose another file with --output", path);
+    }
+    if (errno != ENOENT) {
+        return xasprintf("%s: %s", path, strerror(errno));
+    }
+    atomic_file_t target;
+    char *error = atomic_file_init(&target, path);
+    atomic_file_deinit(&target);
+    return error;
+}
+
+static char *read_arguments(const cli_t *cli, const strings_t *args, credentials_job_t *self)
+{
+    if (args->n != 1) {
+        return xstrdup("credentials create takes one user name");
+    }
+    const char *output = flags_string(&cli->flags, "output");
+    self->file.user = xstrdup(args->items[0]);
+    if (strcmp(output, "-") != 0) {
+        self->path = flags_changed(&cli->flags, "output") ? xstrdup(output)
+                                                          : xasprintf("%s.creds", self->file.user);
+    }
+    char *error = pki_check_client_name(self->file.user);
+    error = error ? error : read_lifetime(flags_string(&cli->flags, "expires"), &self->lifetime_s);
+    return error || !self->path ? error : check_output(self->path);
+}
+
+/* ---- the credential ---- */
+
+/* Listing has the same requirements as creating, so a command that must fail does so before it changes anything. */
+static int check_cluster(cli_t *cli)
+{
+    if (!cli->credentials.user) {
+        return cli_fail(
+            cli, EXIT_BAD_ARGS,
+            "credentials create needs a cluster that runs with --secret, and its root.creds or "
+            "cluster.secret in --credentials or QUORAL_CREDENTIALS");
+    }
+    Quoral__CredentialListResponse *all = NULL;
+    int code = credentials_fetch(cli, &all);
+    quoral__credential_list_response__free_unpacked(all, NULL);
+    return code;
+}
+
+static char *issue(cli_t *cli, credentials_job_t *self)
+{
+    credentials_file_t *file = &self->file;
+    uint8_t curve_key[CURVE_KEY_BYTES];
+    char *error = pki_curve_keypair(&file->curve_public_key, &file->curve_secret_key);
+    if (error) {
+        return error;
+    }
+    (void)curve_key_decode(slice_str(file->curve_public_key), curve_key);
+    buf_t signing_request = {0};
+    buf_t key = {0};
+    tls_request_generate(&signing_request, &key);
+    file->key = xstrndup(key.data, key.len);
+    pki_wipe(&key);
+    file->ca = xstrdup(cli->credentials.ca);
+    file->curve_server_key = xstrdup(cli->credentials.curve_server_key);
+
+    Quoral__CredentialCreateRequest request = QUORAL__CREDENTIAL_CREATE_REQUEST__INIT;
+    ProtobufCMessage *response = NULL;
+    request.user = file->user;
+    request.signing_request = buf_take_text(&signing_request);
+    request.curve_key = (ProtobufCBinaryData){sizeof curve_key, curve_key};
+    request.lifetime_s = self->lifetime_s;
+    if (cli_call(cli, cli->client, "/quoral.Native/CredentialCreate", &request.base,
+                 &quoral__credential_create_response__descriptor, cli_command_timeout_ms(cli),
+                 RETRY_NEVER, &response, &error) == 0) {
+        self->response = (Quoral__CredentialCreateResponse *)response;
+        file->certificate = xstrdup(self->response->certificate);
+        error = self->response->credential ? NULL : xstrdup("the server returned no credential");
+    }
+    free(request.signing_request);
+    return error;
+}
+
+static char *write_to(FILE *out, const credentials_file_t *file)
+{
+    buf_t text = {0};
+    credentials_file_print(file, &text);
+    bool is_written = fwrite(text.data, 1, text.len, out) == text.len && fflush(out) == 0;
+    char *error = is_written ? NULL : xasprintf("standard output: %s", strerror(errno));
+    pki_wipe(&text);
+    return error;
+}
+
+static int deliver(cli_t *cli, const credentials_job_t *self, slice_t permissions)
+{
+    const credentials_file_t *file = &self->file;
+    char *error = self->path ? credentials_file_create(self->path, file) : write_to(cli->out, file);
+    if (error) {
+        Quoral__CredentialListResponse *revoked = NULL;
+        (void)credentials_revoke(cli, file->user, self->response->credential->id, &revoked);
+        quoral__credential_list_response__free_unpacked(revoked, NULL);
+        return cli_report(cli, EXIT_ERROR, error);
+    }
+    FILE *out = self->path ? cli->out : cli->err;
+    credentials_print(cli, out, "Created ", self->response->credential);
+    if (cli->printer.ops != &printer_json) {
+        (void)fprintf(out, "File: %s\nEndpoints: %s\nZeroMQ endpoints: %s\nPermissions:\n%.*s",
+                      self->path ? self->path : "standard output",
+                      file->endpoints ? file->endpoints : "none",
+                      file->native_endpoints ? file->native_endpoints : "none",
+                      (int)permissions.len, (const char *)permissions.data);
+    }
+    return printer_flush(&cli->printer);
+}
+
+static int run(cli_t *cli, const strings_t *args)
+{
+    credentials_job_t self = {0};
+    buf_t permissions = {0};
+    int code = cli_report(cli, EXIT_BAD_ARGS, read_arguments(cli, args, &self));
+    code = code ? code : read_grants(cli, &self.grants);
+    code = code ? code : cli_connect(cli);
+    code = code ? code : service_check_format(cli);
+    code = code ? code : check_cluster(cli);
+    code = code ? code : credentials_find_endpoints(cli, &self.file);
+    code = code ? code : credentials_ensure_user(cli, self.file.user, &self.grants);
+    code = code ? code : credentials_describe_user(cli, self.file.user, &permissions);
+    code = code ? code : cli_report(cli, EXIT_ERROR, issue(cli, &self));
+    if (!code && self.response) {
+        code = deliver(cli, &self, buf_slice(&permissions));
+    }
+    buf_deinit(&permissions);
+    quoral__credential_create_response__free_unpacked(self.response, NULL);
+    credentials_file_deinit(&self.file);
+    strings_deinit(&self.grants.read);
+    strings_deinit(&self.grants.readwrite);
+    free(self.path);
+    return code;
+}
+
+const command_t credentials_create = {
+    .name = "create",
+    .arguments = "<user>",
+    .summary = "Creates a credentials file, and its user and role if they do not exist",
+    .text = "Creates a credentials file, and its user if that does not exist. The flags add\n"
+            "permissions to a role with the user's name. The private keys are generated here and\n"
+            "never sent. The command overwrites no file, and is safe to repeat.\n\n"
+            "  credentials create app --readwrite /app/ --serve resize",
+    .flags = create_flags,
+    .run = run,
+};

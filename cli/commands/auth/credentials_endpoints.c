@@ -1,0 +1,226 @@
+/* The endpoints of a new credentials file. Those that quoralctl itself uses are unsuitable: they are often localhost, a
+ * tunnel or a single member. */
+#include <arpa/inet.h>
+#include <poll.h>
+#include <stdlib.h>
+
+#include "base/xalloc.h"
+#include "cli/commands/auth/credentials.h"
+#include "cli/commands/cluster/cluster.h"
+#include "cli/endpoints.h"
+#include "cli/native.h"
+#include "cli/streams.h"
+#include "client/grpc/grpc_endpoint.h"
+#include "client/native/connection/client_endpoints.h"
+#include "net/urls.h"
+
+static char *join(char *const *items, size_t count)
+{
+    return count ? printer_join(items, count, ",") : NULL;
+}
+
+/* ---- from the flags ---- */
+
+static char *read_flags(const cli_t *cli, credentials_file_t *file)
+{
+    strings_t list = {0};
+    strings_add(&list, flags_string(&cli->flags, "advertise-endpoints"));
+    endpoints_normalize(&list);
+    char *error = NULL;
+    if (flags_changed(&cli->flags, "advertise-endpoints") &&
+        (list.n == 0 || list.n > GRPC_CLIENT_ENDPOINTS_MAX)) {
+        error =
+            xasprintf("--advertise-endpoints takes 1 to %d endpoints", GRPC_CLIENT_ENDPOINTS_MAX);
+    }
+    for (size_t i = 0; i < list.n && !error; i++) {
+        grpc_endpoint_t parsed;
+        if (grpc_endpoint_parse(list.items[i], &parsed) != 0 ||
+            parsed.security == GRPC_SECURITY_NONE || strpbrk(list.items[i], " \t")) {
+            error = xasprintf("--advertise-endpoints: \"%s\" is not HOST:PORT or https://HOST:PORT",
+                              list.items[i]);
+        }
+        grpc_endpoint_deinit(&parsed);
+    }
+    file->endpoints = join(list.items, list.n);
+    strings_deinit(&list);
+    if (!error && flags_changed(&cli->flags, "advertise-native-endpoints")) {
+        char *why = client_endpoints_parse(flags_string(&cli->flags, "advertise-native-endpoints"),
+                                           &list.items, &list.n);
+        error = why ? xasprintf("--advertise-native-endpoints: %s", why) : NULL;
+        file->native_endpoints = join(list.items, list.n);
+        strings_deinit(&list);
+        free(why);
+    }
+    return error;
+}
+
+/* ---- from the cluster ---- */
+
+/* Returns whether the URL leads to this member only on its own machine. */
+static bool is_local(const char *url)
+{
+    urls_t parsed = {0};
+    struct in_addr address;
+    free(urls_parse_each(&parsed, &url, 1));
+    const char *host =
+        parsed.count && !url_is_unix(parsed.items) ? parsed.items->host : "localhost";
+    bool is_it = strcmp(host, "localhost") == 0 || strcmp(host, "::1") == 0 ||
+                 url_host_is_any(host) ||
+                 (inet_pton(AF_INET, host, &address) == 1 &&
+                  ntohl(address.s_addr) >> IN_CLASSA_NSHIFT == IN_LOOPBACKNET);
+    urls_deinit(&parsed);
+    return is_it;
+}
+
+/* Returns the member's best client URL, or NULL if it has not announced one yet. */
+static const char *choose_url(const Etcdserverpb__Member *member)
+{
+    const char *best = NULL;
+    for (size_t i = 0; i < member->n_clienturls; i++) {
+        if (!best || (is_local(best) && !is_local(member->clienturls[i]))) {
+            best = member->clienturls[i];
+        }
+    }
+    return best;
+}
+
+static bool take_first(void *response_p, const uint8_t *message, size_t size)
+{
+    *(Quoral__EndpointsResponse **)response_p =
+        quoral__endpoints_response__unpack(NULL, size, message);
+    return false;
+}
+
+/* Returns the ZeroMQ endpoints that a --join cluster stores, including those of members that are down, or NULL. */
+static Quoral__EndpointsResponse *fetch_stored(const cli_t *cli)
+{
+    Quoral__EndpointsRequest request = QUORAL__ENDPOINTS_REQUEST__INIT;
+    Quoral__EndpointsResponse *response = NULL;
+    grpc_status_t status = {0};
+    grpc_client_stay(cli->client);
+    (void)streams_read(cli->client, "/quoral.Native/Endpoints", &request.base,
+                       cli_command_timeout_ms(cli), take_first, &response, &status);
+    grpc_status_deinit(&status);
+    return response;
+}
+
+/* Returns the member's ZeroMQ port on the host of `url`, or NULL. The caller frees it. */
+static char *find_native(cli_t *cli, const Quoral__EndpointsResponse *stored, uint64_t id,
+                         const char *url)
+{
+    const char *host = strstr(url, "://");
+    const char *host_end = strrchr(url, ':');
+    for (size_t i = 0; stored && host && host_end > host && i < stored->n_endpoints; i++) {
+        const char *port = strrchr(stored->endpoints[i]->url, ':');
+        if (stored->endpoints[i]->id == id && port) {
+            return xasprintf("tcp%.*s%s", (int)(host_end - host), host, port);
+        }
+    }
+    return native_learn_endpoint(cli, url);
+}
+
+/* Returns the number of voters that the cluster maintains, or 0 without --join. */
+static size_t fetch_target(cli_t *cli)
+{
+    Quoral__VotersRequest request = QUORAL__VOTERS_REQUEST__INIT;
+    ProtobufCMessage *response = NULL;
+    char *error = NULL;
+    size_t target = 0;
+    if (cli_call(cli, cli->client, "/quoral.Native/Voters", &request.base,
+                 &quoral__voters_response__descriptor, cli_command_timeout_ms(cli),
+                 RETRY_REPEATABLE, &response, &error) == 0) {
+        target = ((Quoral__VotersResponse *)response)->target;
+        protobuf_c_message_free_unpacked(response, NULL);
+    }
+    free(error);
+    return target;
+}
+
+static size_t count_urls(const Etcdserverpb__MemberListResponse *members, bool with_replicas)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < members->n_members; i++) {
+        count += members->members[i]->n_clienturls > 0 &&
+                 (with_replicas || !members->members[i]->islearner);
+    }
+    return count;
+}
+
+/* The file outlives the moment after a first start, a restore or a replacement, when members are still joining. */
+static char *await_members(cli_t *cli, size_t target, Etcdserverpb__MemberListResponse **members_p)
+{
+    enum { POLL_MS = 200 };
+    char *error = NULL;
+    for (int i = 0;
+         cluster_fetch_members(cli, false, members_p, &error) == 0 &&
+         i < cli_command_timeout_ms(cli) / POLL_MS && count_urls(*members_p, true) < target;
+         i++) {
+        etcdserverpb__member_list_response__free_unpacked(*members_p, NULL);
+        (void)poll(NULL, 0, POLL_MS);
+    }
+    return error;
+}
+
+/* Replicas come and go, so they are stored only in place of missing voters. */
+static void use_members(cli_t *cli, const Etcdserverpb__MemberListResponse *members, size_t target,
+                        credentials_file_t *file)
+{
+    Quoral__EndpointsResponse *stored = fetch_stored(cli);
+    strings_t urls = {0};
+    strings_t natives = {0};
+    bool has_local = false;
+    size_t seats = count_urls(members, false);
+    for (size_t i = 0; i < members->n_members; i++) {
+        const char *url = choose_url(members->members[i]);
+        if (!url || (members->members[i]->islearner && seats++ >= target)) {
+            continue;
+        }
+        strings_add(&urls, url);
+        has_local |= is_local(url);
+        char *native =
+            file->native_endpoints ? NULL : find_native(cli, stored, members->members[i]->id, url);
+        if (native) {
+            strings_add(&natives, native);
+        } else if (!file->native_endpoints) {
+            (void)fprintf(cli->err,
+                          "Warning: %s reported no ZeroMQ port, so the file omits it; see "
+                          "--advertise-native-endpoints\n",
+                          url);
+        }
+        free(native);
+    }
+    if (urls.n < target) {
+        (void)fprintf(cli->err,
+                      "Warning: only %zu of %zu members have joined, so the file omits the others; "
+                      "create it again later\n",
+                      urls.n, target);
+    }
+    if (has_local) {
+        (void)fputs("Warning: members advertise loopback addresses, which do not work from other "
+                    "machines; see "
+                    "--advertise-endpoints and --advertise-native-endpoints\n",
+                    cli->err);
+    }
+    file->endpoints = file->endpoints ? file->endpoints : join(urls.items, urls.n);
+    file->native_endpoints =
+        file->native_endpoints ? file->native_endpoints : join(natives.items, natives.n);
+    strings_deinit(&urls);
+    strings_deinit(&natives);
+    quoral__endpoints_response__free_unpacked(stored, NULL);
+}
+
+int credentials_find_endpoints(cli_t *cli, credentials_file_t *file)
+{
+    Etcdserverpb__MemberListResponse *members = NULL;
+    char *error = read_flags(cli, file);
+    if (error || (file->endpoints && file->native_endpoints)) {
+        return cli_report(cli, EXIT_BAD_ARGS, error);
+    }
+    size_t target = fetch_target(cli);
+    error = await_members(cli, target, &members);
+    if (!error) {
+        use_members(cli, members, target, file);
+        etcdserverpb__member_list_response__free_unpacked(members, NULL);
+    }
+    return cli_report(cli, EXIT_ERROR, error);
+}

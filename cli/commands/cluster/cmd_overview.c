@@ -1,0 +1,283 @@
+/* endpoint overview: shows the state of all members, as the queried member sees it. */
+#include <inttypes.h>
+#include <native.pb-c.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/text/go_value.h"
+#include "base/xalloc.h"
+#include "cli/commands/cluster/cluster.h"
+#include "cli/print/json.h"
+#include "cli/service/service.h"
+
+/* ---- JSON output: every field, found by reflection ---- */
+
+static void write_message(json_writer_t *json, const char *name, const ProtobufCMessage *message);
+
+static void write_value(json_writer_t *json, const char *name, ProtobufCType type,
+                        const void *value)
+{
+    switch (type) {
+    case PROTOBUF_C_TYPE_MESSAGE:
+        write_message(json, name, *(ProtobufCMessage *const *)value);
+        break;
+    case PROTOBUF_C_TYPE_STRING: json_write_text(json, name, *(char *const *)value); break;
+    case PROTOBUF_C_TYPE_BOOL:
+        json_write_bool(json, name, *(const protobuf_c_boolean *)value);
+        break;
+    case PROTOBUF_C_TYPE_UINT32: json_write_u64(json, name, *(const uint32_t *)value); break;
+    default: json_write_u64(json, name, *(const uint64_t *)value); /* no field is negative */
+    }
+}
+
+static void write_field(json_writer_t *json, const ProtobufCFieldDescriptor *field,
+                        const ProtobufCMessage *message)
+{
+    const void *value = (const char *)message + field->offset;
+    /* Repeated fields are all arrays of pointers. */
+    if (field->label == PROTOBUF_C_LABEL_REPEATED) {
+        size_t count =
+            *(const size_t *)(const void *)((const char *)message + field->quantifier_offset);
+        void *const *items = *(void *const *const *)value;
+        json_write_open(json, field->name, '[');
+        for (size_t i = 0; i < count; i++) {
+            write_value(json, NULL, field->type, &items[i]);
+        }
+        json_write_close(json, ']');
+    } else if (field->type != PROTOBUF_C_TYPE_MESSAGE || *(void *const *)value) {
+        write_value(json, field->name, field->type, value);
+    }
+}
+
+static void write_message(json_writer_t *json, const char *name, const ProtobufCMessage *message)
+{
+    json_write_open(json, name, '{');
+    for (unsigned i = 0; i < message->descriptor->n_fields; i++) {
+        write_field(json, &message->descriptor->fields[i], message);
+    }
+    json_write_close(json, '}');
+}
+
+/* ---- text output ---- */
+
+enum { COLUMNS = 10, CELL_BYTES = 48 };
+typedef char row_t[COLUMNS][CELL_BYTES];
+
+static void put_time(char cell[CELL_BYTES], uint64_t us)
+{
+    char text[GO_DURATION_BYTES] = "-";
+    if (us) {
+        go_format_duration((int64_t)(us < 1000 ? us : us / 100 * 100) * 1000, text);
+    }
+    (void)snprintf(cell, CELL_BYTES, "%s", text);
+}
+
+static void put_rate(char cell[CELL_BYTES], uint64_t count, uint64_t duration_ms)
+{
+    (void)snprintf(cell, CELL_BYTES, "%" PRIu64, duration_ms ? count * 1000 / duration_ms : 0);
+}
+
+static void put_size(char cell[CELL_BYTES], const Quoral__MemberOverview *member)
+{
+    char *size = printer_size(member->in_use_bytes);
+    char *quota = printer_size(member->quota_bytes);
+    (void)snprintf(cell, CELL_BYTES, member->quota_bytes ? "%s of %s" : "%s", size, quota);
+    free(size);
+    free(quota);
+}
+
+static void put_backup(char cell[CELL_BYTES], const Quoral__MemberOverview *member)
+{
+    const Quoral__BackupOverview *backup = member->backup;
+    bool is_known = backup && backup->last_ms && backup->last_ms <= member->now_ms;
+    char age[GO_DURATION_BYTES] = "-";
+    if (is_known) {
+        go_format_duration((int64_t)((member->now_ms - backup->last_ms) / 1000) * 1000000000, age);
+    }
+    (void)snprintf(cell, CELL_BYTES, is_known ? "%s ago" : "%s", age);
+}
+
+static const char *role_of(const Quoral__MemberOverview *member)
+{
+    if (member->missing[0]) {
+        return "missing";
+    }
+    if (member->conflict[0]) {
+        return "conflict";
+    }
+    if (member->is_learner) {
+        return member->is_replica ? "replica" : "learner";
+    }
+    return member->leader == member->id ? "leader" : "follower";
+}
+
+static void fill(row_t row, const Quoral__MemberOverview *member, uint64_t commit_index)
+{
+    static const Quoral__Figures nothing = QUORAL__FIGURES__INIT;
+    const Quoral__Figures *recent = member->recent ? member->recent : &nothing;
+    uint64_t lag = commit_index > member->applied_index ? commit_index - member->applied_index : 0;
+    (void)snprintf(row[0], CELL_BYTES, "%s", member->name[0] ? member->name : "-");
+    (void)snprintf(row[1], CELL_BYTES, "%s", role_of(member));
+    if (member->missing[0]) {
+        return;
+    }
+    (void)snprintf(row[2], CELL_BYTES, "%s", member->version);
+    (void)snprintf(row[3], CELL_BYTES, "%" PRIu64, lag);
+    put_size(row[4], member);
+    put_rate(row[5], recent->reads, recent->duration_ms);
+    put_rate(row[6], recent->writes, recent->duration_ms);
+    put_time(row[7], recent->write_p99_us);
+    put_time(row[8], recent->sync_p99_us);
+    put_backup(row[9], member);
+}
+
+static void print_rows(FILE *out, row_t *rows, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        size_t blanks = 0;
+        for (size_t k = 0; k < COLUMNS; k++) {
+            size_t width = 0;
+            for (size_t n = 0; n < count; n++) {
+                width = strlen(rows[n][k]) > width ? strlen(rows[n][k]) : width;
+            }
+            if (rows[i][k][0]) {
+                fprintf(out, "%*s%s", (int)blanks, "", rows[i][k]);
+                blanks = 0;
+            }
+            blanks += width + 2 - strlen(rows[i][k]);
+        }
+        fprintf(out, "\n");
+    }
+}
+
+static bool is_reported_before(const Quoral__OverviewResponse *answer, size_t position,
+                               const char *what)
+{
+    for (size_t i = 0; i < position; i++) {
+        for (size_t k = 0; k < answer->members[i]->n_problems; k++) {
+            if (strcmp(answer->members[i]->problems[k]->what, what) == 0) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* Only conflicts have no separate remedy. Several members may report the same process, which is printed once. */
+static void print_problems(FILE *out, const Quoral__OverviewResponse *answer, size_t position)
+{
+    const Quoral__MemberOverview *member = answer->members[position];
+    const char *name = member->name[0] ? member->name : "a new member";
+    if (member->missing[0]) {
+        fprintf(out, "%s: %s%s\n", name, member->missing,
+                member->is_replica ? ". It is a replica, so the quorum is not affected." : "");
+    }
+    for (size_t i = 0; i < member->n_problems; i++) {
+        const Quoral__Problem *problem = member->problems[i];
+        if (problem->remedy[0]) {
+            fprintf(out, "%s: %s. %s\n", name, problem->what, problem->remedy);
+        } else if (member->conflict[0] && i == 0) {
+            fprintf(out, "%s: %s.\n", name, problem->what);
+        } else if (!is_reported_before(answer, position, problem->what)) {
+            fprintf(out, "Conflict: %s\n", problem->what);
+        }
+    }
+}
+
+static void print_missing_voters(FILE *out, const Quoral__OverviewResponse *answer)
+{
+    uint32_t voters = 0;
+    for (size_t i = 0; i < answer->n_members; i++) {
+        voters += !answer->members[i]->is_learner;
+    }
+    if (voters < answer->voters_target) {
+        (void)fprintf(
+            out,
+            "The cluster has %" PRIu32 " of %" PRIu32
+            " voters. Members without --replica are promoted once they have caught up. If "
+            "there are too few, start more, or lower the target with `quoralctl member "
+            "voters`.\n",
+            voters, answer->voters_target);
+    }
+}
+
+static void print(cli_t *cli, const Quoral__OverviewResponse *answer)
+{
+    static const row_t titles = {"NAME",    "ROLE",     "VERSION",   "LAG",      "SIZE",
+                                 "READS/S", "WRITES/S", "WRITE P99", "SYNC P99", "BACKUP"};
+    row_t *rows = xcalloc(answer->n_members + 1, sizeof *rows);
+    uint64_t commit_index = 0;
+    memcpy(rows[0], titles, sizeof titles);
+    for (size_t i = 0; i < answer->n_members; i++) {
+        uint64_t known = answer->members[i]->commit_index;
+        commit_index = known > commit_index ? known : commit_index;
+    }
+    for (size_t i = 0; i < answer->n_members; i++) {
+        fill(rows[i + 1], answer->members[i], commit_index);
+    }
+    print_rows(cli->out, rows, answer->n_members + 1);
+    for (size_t i = 0; i < answer->n_members; i++) {
+        print_problems(cli->out, answer, i);
+    }
+    print_missing_voters(cli->out, answer);
+    free(rows);
+}
+
+/* ---- for other commands ---- */
+
+cluster_joining_t cluster_joining(cli_t *cli)
+{
+    enum { TIMEOUT_MS = 2000 };
+    Quoral__OverviewRequest request = QUORAL__OVERVIEW_REQUEST__INIT;
+    ProtobufCMessage *message = NULL;
+    grpc_status_t status = {0};
+    cluster_joining_t joining = {0};
+    request.only_this_member = true;
+    if (grpc_client_call(cli->client, "/quoral.Native/Overview", &request.base,
+                         &quoral__overview_response__descriptor, TIMEOUT_MS, &message,
+                         &status) == 0) {
+        const Quoral__OverviewResponse *answer = (const Quoral__OverviewResponse *)message;
+        joining.uses_join = answer->voters_target > 0;
+        joining.is_open = answer->n_members > 0 && answer->members[0]->is_open_join;
+        protobuf_c_message_free_unpacked(message, NULL);
+    }
+    grpc_status_deinit(&status);
+    return joining;
+}
+
+/* ---- the command ---- */
+
+static int run(cli_t *cli, const strings_t *args)
+{
+    if (args->n) {
+        return cli_fail(cli, EXIT_BAD_ARGS, "endpoint overview command accepts no arguments");
+    }
+    Quoral__OverviewRequest request = QUORAL__OVERVIEW_REQUEST__INIT;
+    ProtobufCMessage *answer = NULL;
+    int code = cli_connect(cli);
+    code = code ? code : service_check_format(cli);
+    code = code ? code
+                : cli_ask(cli, "/quoral.Native/Overview", &request.base,
+                          &quoral__overview_response__descriptor, RETRY_LEADERLESS, &answer);
+    if (code != EXIT_DONE) {
+        return code;
+    }
+    if (cli->printer.ops == &printer_json) {
+        json_writer_t *json = json_line_begin(cli->out);
+        write_message(json, NULL, answer);
+        json_line_end(&json);
+    } else {
+        print(cli, (const Quoral__OverviewResponse *)answer);
+    }
+    protobuf_c_message_free_unpacked(answer, NULL);
+    return printer_flush(&cli->printer);
+}
+
+const command_t endpoint_overview = {
+    .name = "overview",
+    .summary = "Shows a summary of all members and their problems",
+    .text = "Shows a summary of all members, as seen by the member that answers: role, version, "
+            "lag in\n"
+            "log entries, size and quota, request rates and latencies over the last minute, last\n"
+            "backup, and any problems. -w json adds more details and the last ten minutes.",
+    .run = run};

@@ -1,0 +1,77 @@
+#include "cli/commands/history/changes.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/xalloc.h"
+#include "cli/streams.h"
+#include "messages/zmq/native_event.h"
+
+typedef struct {
+    const changes_query_t *wanted;
+    Quoral__EventsRequest request;
+    Quoral__Position after; /* last position delivered; a retry resumes after it */
+    int64_t complete;
+} changes_reader_t;
+
+static bool on_message(void *arg, const uint8_t *message, size_t size)
+{
+    changes_reader_t *self = arg;
+    Quoral__EventsResponse *page = quoral__events_response__unpack(NULL, size, message);
+    for (size_t i = 0; page && i < page->n_events; i++) {
+        const Quoral__PositionedEvent *change = page->events[i];
+        if (change->position && change->event && change->event->kv) {
+            self->wanted->on_change(self->wanted->context, change);
+            self->after.revision = change->position->revision;
+            self->after.sub = change->position->sub;
+            self->request.since_ms = 0;
+        }
+    }
+    if (page && page->complete) {
+        self->complete = page->complete->revision;
+    }
+    quoral__events_response__free_unpacked(page, NULL);
+    return true;
+}
+
+static int run(void *arg, grpc_client_t *client, int64_t timeout_ms, grpc_status_t *status)
+{
+    changes_reader_t *self = arg;
+    return streams_read(client, "/quoral.Native/Events", &self->request.base, timeout_ms,
+                        on_message, self, status);
+}
+
+int changes_read(cli_t *cli, const changes_query_t *wanted, int64_t *complete_p)
+{
+    changes_reader_t self = {
+        .wanted = wanted, .request = QUORAL__EVENTS_REQUEST__INIT, .after = QUORAL__POSITION__INIT};
+    Quoral__Position through = QUORAL__POSITION__INIT;
+    buf_t subscription = {0};
+    native_subscription(&subscription, wanted->with_previous ? NATIVE_PREVIOUS : NATIVE_EVENTS,
+                        slice_str(wanted->prefix), wanted->is_key);
+    self.request.subscription =
+        (ProtobufCBinaryData){.data = subscription.data, .len = subscription.len};
+    self.request.since_ms = wanted->since_ms;
+    self.request.after = &self.after;
+    self.after.revision = wanted->from - 1;
+    self.after.sub = NATIVE_SUB_MAX;
+    through.revision = wanted->through;
+    through.sub = NATIVE_SUB_MAX;
+    self.request.through = wanted->through ? &through : NULL;
+    bool is_limited = flags_changed(&cli->flags, "command-timeout");
+    cli_call_t call = {run, &self, is_limited ? cli_command_timeout_ms(cli) : GRPC_UNTIL_REFUSED,
+                       RETRY_REPEATABLE};
+    char *error = NULL;
+    int code = EXIT_DONE;
+    if (cli_repeat(cli, cli->client, &call, &error) != 0) {
+        bool is_unknown = strstr(error, "Unimplemented") != NULL;
+        code = cli_fail(cli, EXIT_ERROR, "%s%s", error,
+                        is_unknown ? " (this command needs a Quoral server)" : "");
+        free(error);
+    }
+    buf_deinit(&subscription);
+    if (complete_p) {
+        *complete_p = self.complete;
+    }
+    return code;
+}

@@ -1,0 +1,288 @@
+/* txn: compares, requests if they hold, requests if they don't; each part ends with an empty line. */
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/text/utf8.h"
+#include "base/xalloc.h"
+#include "cli/commands/commands.h"
+#include "cli/applied.h"
+#include "cli/hints.h"
+#include "cli/kv_requests.h"
+#include "cli/commands/keys/words.h"
+
+static const flag_def_t txn_flags[] = {
+    {"interactive", 'i', FLAG_BOOL, "false", "prompt for each part of the transaction"},
+    {0},
+};
+
+static void prompt(cli_t *cli, const char *text)
+{
+    if (flags_bool(&cli->flags, "interactive")) {
+        fprintf(cli->out, "%s\n", text);
+        fflush(cli->out);
+    }
+}
+
+/* Without the space around it, and without the byte-order mark that a file may begin with. */
+static void trim(char *line, size_t size)
+{
+    static const char space[] = " \t\r\n\v\f";
+    char *begin = line;
+    line[size] = 0;
+    if (strncmp(begin, "\xef\xbb\xbf", 3) == 0) {
+        begin += 3;
+    }
+    begin += strspn(begin, space);
+    size = strlen(begin);
+    while (size > 0 && strchr(space, begin[size - 1]) != NULL) {
+        size--;
+    }
+    memmove(line, begin, size);
+    line[size] = 0;
+}
+
+/* 0, or an exit code when the input ends before its end or is not text. */
+static int read_line(cli_t *cli, char **line_p)
+{
+    char *line = NULL;
+    size_t capacity = 0;
+    errno = 0;
+    ssize_t size = getline(&line, &capacity, cli->in);
+    if (size <= 0 || line[size - 1] != '\n') {
+        int error = errno;
+        free(line);
+        if (error == 0) {
+            fputs("Warning: the transaction is incomplete: each of its three parts must end with "
+                  "an empty line, and each line with a newline\n",
+                  cli->err);
+        }
+        return cli_fail(cli, EXIT_INVALID_INPUT, "%s", error != 0 ? strerror(error) : "EOF");
+    }
+    if (memchr(line, 0, (size_t)size) != NULL) {
+        free(line);
+        return cli_fail(cli, EXIT_INVALID_INPUT,
+                        "the transaction is not text; if it is UTF-16, save it as UTF-8");
+    }
+    if (!utf8_is_valid(slice((const uint8_t *)line, (size_t)size))) {
+        fputs(
+            "Warning: the transaction is not valid UTF-8; keys and values are used byte for byte\n",
+            cli->err);
+    }
+    trim(line, (size_t)size);
+    *line_p = line;
+    return 0;
+}
+
+static int read_compares(cli_t *cli, Etcdserverpb__TxnRequest *txn)
+{
+    for (;;) {
+        char *line = NULL;
+        int code = read_line(cli, &line);
+        if (line == NULL || line[0] == 0) {
+            free(line);
+            return code;
+        }
+        Etcdserverpb__Compare *compare = xmalloc(sizeof *compare);
+        etcdserverpb__compare__init(compare);
+        char *error = words_parse_compare(line, compare);
+        free(line);
+        if (error != NULL) {
+            hint_comparison(cli->err);
+            code = cli_report(cli, EXIT_INVALID_INPUT, error);
+            etcdserverpb__compare__free_unpacked(compare, NULL);
+            return code;
+        }
+        txn->compare = xrealloc(txn->compare, (txn->n_compare + 1) * sizeof(*txn->compare));
+        txn->compare[txn->n_compare++] = compare;
+    }
+}
+
+/* ---- requests ---- */
+
+static int fill_op(cli_t *cli, const command_t *command, const flags_t *flags,
+                   const strings_t *args, Etcdserverpb__RequestOp *op)
+{
+    if (command == &command_put) {
+        op->request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
+        return kv_put_request(cli, flags, args, &op->request_put);
+    }
+    if (command == &command_get) {
+        op->request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE;
+        return kv_range_request(cli, flags, args, &op->request_range);
+    }
+    op->request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE;
+    return kv_del_request(cli, flags, args, &op->request_delete_range);
+}
+
+/* The words of a line are a command line of their own. */
+static int parse_op(cli_t *cli, const char *line, const strings_t *words,
+                    Etcdserverpb__RequestOp *op)
+{
+    static const command_t *const children[] = {&command_put, &command_get, &command_del, NULL};
+    static const command_t txn_root = {.name = "", .children = children};
+    command_path_t path;
+    strings_t rest = {0};
+    strings_t args = {0};
+    flags_t flags = {0};
+    char *error = NULL;
+    int code = 0;
+    int rc = command_find(&txn_root, NULL, words->items, words->n, &path, &rest, &error);
+    if (rc == 0) {
+        command_flags(&path, NULL, &flags);
+        rc = path.n == 1 ? FLAGS_ERROR : flags_parse(&flags, rest.items, rest.n, &args, &error);
+    }
+    if (rc == 0) {
+        /* Standard input holds the transaction, not the value of a put. */
+        FILE *in = cli->in;
+        cli->in = NULL;
+        code = fill_op(cli, command_last(&path), &flags, &args, op);
+        cli->in = in;
+    } else {
+        code = cli_fail(cli, EXIT_INVALID_INPUT, "invalid txn request: %s", line);
+    }
+    free(error);
+    flags_deinit(&flags);
+    strings_deinit(&args);
+    strings_deinit(&rest);
+    return code;
+}
+
+static int read_op(cli_t *cli, const char *line, Etcdserverpb__RequestOp **op_p)
+{
+    strings_t words = {0};
+    int code = 0;
+    *op_p = NULL;
+    if (!words_split(line, &words)) {
+        code = cli_fail(cli, EXIT_INVALID_INPUT, "invalid syntax");
+    } else if (words.n < 2) {
+        code = cli_fail(cli, EXIT_INVALID_INPUT, "invalid txn compare request: %s", line);
+    } else {
+        Etcdserverpb__RequestOp *op = xmalloc(sizeof *op);
+        etcdserverpb__request_op__init(op);
+        code = parse_op(cli, line, &words, op);
+        if (code == 0) {
+            *op_p = op;
+        } else {
+            etcdserverpb__request_op__free_unpacked(op, NULL);
+        }
+    }
+    strings_deinit(&words);
+    return code;
+}
+
+static int read_ops(cli_t *cli, Etcdserverpb__RequestOp ***ops_p, size_t *n_p)
+{
+    for (;;) {
+        char *line = NULL;
+        int code = read_line(cli, &line);
+        if (line == NULL || line[0] == 0) {
+            free(line);
+            return code;
+        }
+        Etcdserverpb__RequestOp *op = NULL;
+        code = read_op(cli, line, &op);
+        free(line);
+        if (code != 0) {
+            return code;
+        }
+        *ops_p = xrealloc(*ops_p, (*n_p + 1) * sizeof(**ops_p));
+        (*ops_p)[(*n_p)++] = op;
+    }
+}
+
+static int read_txn(cli_t *cli, Etcdserverpb__TxnRequest *txn)
+{
+    prompt(cli, "compares:");
+    int code = read_compares(cli, txn);
+    if (code == 0) {
+        prompt(cli, "success requests (get, put, del):");
+        code = read_ops(cli, &txn->success, &txn->n_success);
+    }
+    if (code == 0) {
+        prompt(cli, "failure requests (get, put, del):");
+        code = read_ops(cli, &txn->failure, &txn->n_failure);
+    }
+    return code;
+}
+
+/* What has been written, by the one list of operations or the other. */
+static int wait_for_instances(cli_t *cli, const Etcdserverpb__TxnRequest *txn,
+                              const Etcdserverpb__TxnResponse *answer)
+{
+    applied_t applied = {.cli = cli};
+    size_t n = answer->succeeded ? txn->n_success : txn->n_failure;
+    for (size_t i = 0; i < n; i++) {
+        const Etcdserverpb__RequestOp *op = (answer->succeeded ? txn->success : txn->failure)[i];
+        if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT) {
+            applied_add(&applied, op->request_put->key, (ProtobufCBinaryData){0});
+        } else if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE) {
+            applied_add(&applied, op->request_delete_range->key,
+                        op->request_delete_range->range_end);
+        }
+    }
+    return applied_wait(&applied, answer->header->revision);
+}
+
+static int commit(cli_t *cli, const Etcdserverpb__TxnRequest *txn, bool is_waited_for)
+{
+    ProtobufCMessage *answer = NULL;
+    char *error = NULL;
+    /* Without a deadline, as etcdctl; and what was typed in must not be lost to a short outage. */
+    bool typed = flags_bool(&cli->flags, "interactive") || isatty(fileno(cli->in));
+    if (cli_call(cli, cli->client, "/etcdserverpb.KV/Txn", &txn->base,
+                 &etcdserverpb__txn_response__descriptor,
+                 typed ? GRPC_NO_TIMEOUT : GRPC_UNTIL_REFUSED, RETRY_NEVER, &answer, &error) != 0) {
+        return cli_report(cli, EXIT_ERROR, error);
+    }
+    int code = PRINT(&cli->printer, txn, (const Etcdserverpb__TxnResponse *)answer);
+    if (code == EXIT_DONE && is_waited_for) {
+        code = wait_for_instances(cli, txn, (const Etcdserverpb__TxnResponse *)answer);
+    }
+    protobuf_c_message_free_unpacked(answer, NULL);
+    return code;
+}
+
+static int run_txn(cli_t *cli, const strings_t *args)
+{
+    if (args->n != 0) {
+        return cli_fail(cli, EXIT_BAD_ARGS, "txn command does not accept argument");
+    }
+    bool is_waited_for = false;
+    int code = applied_prepare(cli, &is_waited_for);
+    code = code || is_waited_for ? code : cli_connect(cli);
+    if (code != 0) {
+        return code;
+    }
+    Etcdserverpb__TxnRequest *txn = xmalloc(sizeof *txn);
+    etcdserverpb__txn_request__init(txn);
+    code = read_txn(cli, txn);
+    if (code == 0) {
+        code = commit(cli, txn, is_waited_for);
+    }
+    etcdserverpb__txn_request__free_unpacked(txn, NULL);
+    return code;
+}
+
+const command_t command_txn = {
+    .name = "txn",
+    .arguments = "[options]",
+    .summary = "Runs a transaction: several requests, applied atomically if conditions hold",
+    .text =
+        "Reads a transaction from standard input and applies it atomically. It has three parts,\n"
+        "each followed by an empty line: the conditions, the requests to run if all conditions "
+        "are\n"
+        "true, and the requests to run otherwise.\n\n"
+        "  mod(\"key1\") > \"0\"\n\n"
+        "  put key1 \"key1 existed\"\n\n"
+        "  put key1 \"key1 is new\"\n"
+        "  get key2\n\n"
+        "A condition compares a property of a key using =, !=, < or >. The properties are value,\n"
+        "version (the number of writes since the key was created), create and mod (the revisions\n"
+        "that created and last modified it, or 0 if it does not exist), and lease.",
+    .group = GROUP_KV,
+    .flags = txn_flags,
+    .shared_flags = applied_flags,
+    .run = run_txn,
+};

@@ -1,0 +1,138 @@
+/* lock: holds a lock until interrupted, or while a command runs. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/xalloc.h"
+#include "cli/commands/commands.h"
+#include "cli/commands/leases/session.h"
+#include "cli/kv_requests.h"
+#include "etcd/lock.pb-c.h"
+
+static const flag_def_t lock_flags[] = {
+    {"ttl", 0, FLAG_INT, "10", "seconds until the lock is released if this client dies"},
+    {"value", 0, FLAG_STRING, "", "text that `elect -l` prints for the lock holder"},
+    {"stop-when-lost", 0, FLAG_BOOL, "false",
+     "stop the command and its child processes before another client can acquire the lock"},
+    {0},
+};
+
+/* clientv3's default for a session without a TTL. */
+enum { DEFAULT_TTL_S = 60 };
+
+static const char lost[] = "mutex: session is expired";
+
+/* ---- holding the lock ---- */
+
+static int run_command(cli_session_t *session, const strings_t *args, ProtobufCBinaryData key,
+                       int64_t revision, int64_t token)
+{
+    char *name = xstrndup(key.data, key.len);
+    char *variables[] = {xasprintf("ETCD_LOCK_KEY=%s", name),
+                         xasprintf("ETCD_LOCK_REV=%lld", (long long)revision),
+                         xasprintf("QUORAL_LOCK_TOKEN=%lld", (long long)token)};
+    size_t n = sizeof variables / sizeof *variables;
+    char **argv = xcalloc(args->n, sizeof *argv);
+    for (size_t i = 1; i < args->n; i++) {
+        argv[i - 1] = args->items[i];
+    }
+    bool is_bound = flags_bool(&session->cli->flags, "stop-when-lost");
+    int code = is_bound ? cli_session_run_bound(session, key, token, argv, variables, n)
+                        : cli_session_run(session, argv, variables, n);
+    if (cli_session_is_lost(session)) {
+        (void)fputs("Warning: the lock was lost while the command was running, so another client "
+                    "may have held it\n",
+                    session->cli->err);
+    }
+    free(argv);
+    free(name);
+    for (size_t i = 0; i < n; i++) {
+        free(variables[i]);
+    }
+    return code;
+}
+
+/* Reads the key's create revision, which is the fencing token, and runs the command. If `revision` is 0, ETCD_LOCK_REV
+ * is the revision of that read, at which the lock is also held. */
+static int run_locked(cli_session_t *session, const strings_t *args, ProtobufCBinaryData key,
+                      int64_t revision)
+{
+    Etcdserverpb__RangeResponse *range = NULL;
+    int code = cli_session_get(session, key, lost, &range);
+    if (code == EXIT_DONE) {
+        code = run_command(session, args, key, revision ? revision : range->header->revision,
+                           range->kvs[0]->create_revision);
+    }
+    etcdserverpb__range_response__free_unpacked(range, NULL);
+    return code;
+}
+
+static int hold(cli_session_t *session, const strings_t *args, ProtobufCBinaryData key,
+                int64_t revision)
+{
+    if (args->n > 1) {
+        return run_locked(session, args, key, revision);
+    }
+    return cli_session_hold(session, key, "lock lost on init", "session expired");
+}
+
+/* ---- acquiring the lock ---- */
+
+static int lock_and_hold(cli_session_t *session, const strings_t *args)
+{
+    V3lockpb__LockRequest request = V3LOCKPB__LOCK_REQUEST__INIT;
+    request.name = kv_borrow(slice_str(args->items[0]));
+    request.lease = session->renewer.id;
+    ProtobufCMessage *answer = NULL;
+    int code = cli_session_call(session, "/v3lockpb.Lock/Lock", &request.base,
+                                &v3lockpb__lock_response__descriptor, lost, &answer);
+    const V3lockpb__LockResponse *lock = (const void *)answer;
+    code = code ? code : hold(session, args, lock->key, lock->header->revision);
+    protobuf_c_message_free_unpacked(answer, NULL);
+    return code;
+}
+
+/* The Lock service cannot set a value, so this uses Campaign, which shares the lock's wait queue. */
+static int lock_with_value(cli_session_t *session, const strings_t *args, const char *value)
+{
+    ProtobufCBinaryData key = {0};
+    int code = cli_session_campaign(session, args->items[0], value, lost, &key);
+    code = code ? code : hold(session, args, key, 0);
+    free(key.data);
+    return code;
+}
+
+static int run_lock(cli_t *cli, const strings_t *args)
+{
+    if (args->n == 0) {
+        return cli_fail(cli, EXIT_BAD_ARGS,
+                        "lock takes a lock name argument and an optional command to execute");
+    }
+    if (args->n == 1 && flags_bool(&cli->flags, "stop-when-lost")) {
+        return cli_fail(cli, EXIT_BAD_ARGS, "--stop-when-lost requires a command to run");
+    }
+    int64_t ttl_s = flags_int(&cli->flags, "ttl");
+    const char *value = flags_string(&cli->flags, "value");
+    cli_session_t session;
+    int code = cli_session_begin(&session, cli, ttl_s > 0 ? ttl_s : DEFAULT_TTL_S);
+    if (code == EXIT_DONE) {
+        code = value[0] ? lock_with_value(&session, args, value) : lock_and_hold(&session, args);
+    }
+    return cli_session_end(&session, code);
+}
+
+const command_t command_lock = {
+    .name = "lock",
+    .arguments = "<lockname> [exec-command arg1 arg2 …]",
+    .summary = "Acquires a named distributed lock",
+    .text =
+        "Waits for a named lock, prints its key, and holds the lock until interrupted. Only one\n"
+        "client holds a lock at a time.\n\n"
+        "If you give a command, the lock is held while the command runs, and quoralctl exits with\n"
+        "the command's exit code. The command's environment has the lock's key in ETCD_LOCK_KEY "
+        "and\n"
+        "a fencing token in QUORAL_LOCK_TOKEN. Put \"--\" before a command that has flags:\n\n"
+        "  lock backup -- sh -c 'tar c data > backup.tar'",
+    .group = GROUP_CONCURRENCY,
+    .flags = lock_flags,
+    .run = run_lock,
+};

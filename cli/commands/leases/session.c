@@ -1,0 +1,291 @@
+#include "cli/commands/leases/session.h"
+
+#include <errno.h>
+#include <poll.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/signalfd.h>
+#include <unistd.h>
+
+#include "base/xalloc.h"
+#include "cli/kv_requests.h"
+#include "cli/leader.h"
+#include "cli/login.h"
+#include "cli/streams.h"
+#include "etcd/election.pb-c.h"
+
+enum { RETRY_MS = 100 };
+
+/* ---- the lease ---- */
+
+void cli_session_note_status(cli_session_t *self, const grpc_status_t *status)
+{
+    if (status->code != GRPC_OK) {
+        grpc_status_set(&self->refusal, status->code, status->message);
+    }
+}
+
+static void on_broken(void *arg, const grpc_status_t *status)
+{
+    cli_session_note_status(arg, status);
+}
+
+static void on_renewed(void *arg, const Etcdserverpb__LeaseKeepAliveResponse *answer)
+{
+    (void)answer;
+    cli_session_t *self = arg;
+    self->is_renewed = true;
+}
+
+static int grant(cli_session_t *self, int64_t ttl_s)
+{
+    cli_t *cli = self->cli;
+    Etcdserverpb__LeaseGrantRequest request = ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
+    request.ttl = ttl_s;
+    ProtobufCMessage *answer = NULL;
+    char *error = NULL;
+    if (cli_call(cli, cli->client, "/etcdserverpb.Lease/LeaseGrant", &request.base,
+                 &etcdserverpb__lease_grant_response__descriptor, GRPC_UNTIL_REFUSED,
+                 RETRY_REPEATABLE, &answer, &error) != 0) {
+        return cli_report(cli, EXIT_ERROR, error);
+    }
+    const Etcdserverpb__LeaseGrantResponse *lease = (const void *)answer;
+    self->renewer = (renewer_t){.client = cli->client,
+                                .id = lease->id,
+                                .require_leader = true,
+                                .on_renewed = on_renewed,
+                                .on_broken = on_broken,
+                                .arg = self,
+                                .deadline_ms = renewer_now_ms() + lease->ttl * 1000};
+    self->ttl_ms = lease->ttl * 1000;
+    protobuf_c_message_free_unpacked(answer, NULL);
+    return EXIT_DONE;
+}
+
+int cli_session_begin(cli_session_t *self, cli_t *cli, int64_t ttl_s)
+{
+    *self = (cli_session_t){.cli = cli, .signals = -1};
+    int code = cli_connect(cli);
+    if (code == EXIT_DONE && ttl_s != 0) {
+        code = grant(self, ttl_s); /* signals are not blocked yet; there is nothing to release */
+    }
+    if (code != EXIT_DONE) {
+        return code;
+    }
+    sigset_t signals;
+    sigemptyset(&signals);
+    sigaddset(&signals, SIGINT);
+    sigaddset(&signals, SIGTERM);
+    sigaddset(&signals, SIGCHLD);
+    sigprocmask(SIG_BLOCK, &signals, &self->old_mask);
+    self->signals = signalfd(-1, &signals, SFD_CLOEXEC | SFD_NONBLOCK);
+    if (self->signals < 0) {
+        return cli_fail(cli, EXIT_ERROR, "%s", strerror(errno));
+    }
+    /* The TTL began at some point during the grant, which may have waited long for a connection. Only a renewal gives a
+     * deadline that is certain to precede the server's. */
+    while (ttl_s != 0 && !self->is_renewed && !self->is_interrupted && !cli_session_is_lost(self)) {
+        cli_session_turn(self, -1);
+    }
+    return EXIT_DONE;
+}
+
+static int revoke_lease(cli_session_t *self)
+{
+    cli_t *cli = self->cli;
+    Etcdserverpb__LeaseRevokeRequest request = ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
+    request.id = self->renewer.id;
+    ProtobufCMessage *answer = NULL;
+    char *error = NULL;
+    int code = EXIT_DONE;
+    if (cli_call(cli, cli->client, "/etcdserverpb.Lease/LeaseRevoke", &request.base,
+                 &etcdserverpb__lease_revoke_response__descriptor, cli_command_timeout_ms(cli),
+                 RETRY_REPEATABLE, &answer, &error) == 0) {
+        protobuf_c_message_free_unpacked(answer, NULL);
+    } else if (strcmp(error, api_error_text(API_LEASE_NOT_FOUND)) != 0) {
+        code = cli_fail(cli, EXIT_ERROR, "%s", error);
+    }
+    free(error);
+    return code;
+}
+
+int cli_session_end(cli_session_t *self, int code)
+{
+    if (self->renewer.id != 0) {
+        renewer_stop(&self->renewer);
+        int revoke_code = revoke_lease(self);
+        code = code != EXIT_DONE ? code : revoke_code;
+    }
+    grpc_status_deinit(&self->refusal);
+    if (self->signals >= 0) {
+        close(self->signals);
+        sigprocmask(SIG_SETMASK, &self->old_mask, NULL);
+    }
+    return code;
+}
+
+bool cli_session_is_lost(const cli_session_t *self)
+{
+    return self->renewer.id != 0 && (self->is_key_gone || self->renewer.gone ||
+                                     renewer_now_ms() >= self->renewer.deadline_ms);
+}
+
+/* ---- waiting ---- */
+
+static void read_signals(cli_session_t *self)
+{
+    struct signalfd_siginfo info;
+    while (read(self->signals, &info, sizeof info) == sizeof info) {
+        self->is_interrupted = self->is_interrupted || info.ssi_signo != SIGCHLD;
+    }
+}
+
+/* Returns the time until the renewer needs a tick, or -1 if it needs none. A command may keep running after the lease's
+ * deadline. Renewal is then still retried, until the server reports that the lease is gone. */
+static int64_t renewal_wait_ms(const cli_session_t *self)
+{
+    const renewer_t *renewer = &self->renewer;
+    bool is_lost = cli_session_is_lost(self);
+    if (renewer->id == 0 || (is_lost && (renewer->gone || renewer->waiting))) {
+        return -1;
+    }
+    int64_t due = (is_lost ? renewer->next_ms : renewer_due_ms(renewer)) - renewer_now_ms();
+    return due > 0 ? due : 0;
+}
+
+void cli_session_turn(cli_session_t *self, int64_t wait_ms)
+{
+    grpc_client_t *client = self->cli->client;
+    if (self->renewer.id != 0) {
+        renewer_tick(&self->renewer);
+    }
+    struct pollfd signals = {.fd = self->signals, .events = POLLIN};
+    streams_poll(&client, 1, &signals, 1, streams_sooner(wait_ms, renewal_wait_ms(self)));
+    if (self->refusal.code != GRPC_OK) {
+        grpc_status_t refusal = self->refusal; /* move it, because the login runs callbacks */
+        self->refusal = (grpc_status_t){0};
+        (void)login_again(self->cli, client, &refusal);
+        grpc_status_deinit(&refusal);
+    }
+    read_signals(self);
+}
+
+/* ---- calls ---- */
+
+typedef struct {
+    const ProtobufCMessageDescriptor *answer_type;
+    ProtobufCMessage *answer;
+    grpc_status_t status;
+    bool is_done;
+} attempt_t;
+
+static void on_message(void *arg, const uint8_t *message, size_t size)
+{
+    attempt_t *self = arg;
+    self->answer = protobuf_c_message_unpack(self->answer_type, NULL, size, message);
+}
+
+static void on_done(void *arg, const grpc_status_t *status)
+{
+    attempt_t *self = arg;
+    grpc_status_set(&self->status, status->code, status->message);
+    self->is_done = true;
+}
+
+/* Errors of the lock and election services have the code Unknown, and are printed without gRPC's prefix. */
+static char *error_text(const grpc_status_t *status)
+{
+    return status->code == GRPC_UNKNOWN ? xstrdup(status->message) : cli_status_text(status);
+}
+
+/* Makes one attempt. It requires a leader, because a partitioned member would never see the lock released, while other
+ * members keep the lease alive. */
+static void try_once(cli_session_t *self, const char *path, const ProtobufCMessage *request,
+                     attempt_t *attempt)
+{
+    leader_seek_for_stream(self->cli->client);
+    grpc_stream_t *stream = streams_start(self->cli->client, request,
+                                          (grpc_stream_cfg_t){.path = path,
+                                                              .timeout_ms = GRPC_NO_TIMEOUT,
+                                                              .require_leader = true,
+                                                              .on_message = on_message,
+                                                              .on_done = on_done,
+                                                              .arg = attempt});
+    while (!attempt->is_done && !self->is_interrupted && !cli_session_is_lost(self)) {
+        cli_session_turn(self, -1);
+    }
+    if (!attempt->is_done) {
+        grpc_stream_cancel(stream);
+    }
+}
+
+int cli_session_call(cli_session_t *self, const char *path, const ProtobufCMessage *request,
+                     const ProtobufCMessageDescriptor *answer_type, const char *lost,
+                     ProtobufCMessage **answer_p)
+{
+    while (!self->is_interrupted && !cli_session_is_lost(self)) {
+        attempt_t attempt = {.answer_type = answer_type};
+        try_once(self, path, request, &attempt);
+        if (attempt.is_done && attempt.answer != NULL && attempt.status.code == GRPC_OK) {
+            grpc_status_deinit(&attempt.status);
+            *answer_p = attempt.answer;
+            return EXIT_DONE;
+        }
+        protobuf_c_message_free_unpacked(attempt.answer, NULL);
+        if (!attempt.is_done) {
+            break;
+        }
+        bool is_transient = attempt.status.code == GRPC_UNAVAILABLE ||
+                            login_again(self->cli, self->cli->client, &attempt.status);
+        char *error = is_transient ? NULL : error_text(&attempt.status);
+        grpc_status_deinit(&attempt.status);
+        if (error) {
+            return cli_report(self->cli, EXIT_ERROR, error);
+        }
+        cli_session_turn(self, RETRY_MS);
+    }
+    return cli_fail(self->cli, EXIT_ERROR, "%s", self->is_interrupted ? "context canceled" : lost);
+}
+
+int cli_session_get(cli_session_t *self, ProtobufCBinaryData key, const char *lost,
+                    Etcdserverpb__RangeResponse **range_p)
+{
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    ProtobufCMessage *answer = NULL;
+    request.key = key;
+    int code = cli_session_call(self, "/etcdserverpb.KV/Range", &request.base,
+                                &etcdserverpb__range_response__descriptor, lost, &answer);
+    *range_p = (Etcdserverpb__RangeResponse *)answer;
+    return answer && (*range_p)->n_kvs == 0 ? cli_fail(self->cli, EXIT_ERROR, "%s", lost) : code;
+}
+
+int cli_session_campaign(cli_session_t *self, const char *name, const char *value, const char *lost,
+                         ProtobufCBinaryData *key_p)
+{
+    V3electionpb__CampaignRequest request = V3ELECTIONPB__CAMPAIGN_REQUEST__INIT;
+    ProtobufCMessage *answer = NULL;
+    request.name = kv_borrow(slice_str(name));
+    request.value = kv_borrow(slice_str(value));
+    request.lease = self->renewer.id;
+    int code = cli_session_call(self, "/v3electionpb.Election/Campaign", &request.base,
+                                &v3electionpb__campaign_response__descriptor, lost, &answer);
+    if (answer) {
+        ProtobufCBinaryData key = ((V3electionpb__CampaignResponse *)answer)->leader->key;
+        *key_p = kv_bytes(key.data, key.len);
+        protobuf_c_message_free_unpacked(answer, NULL);
+    }
+    return code;
+}
+
+int cli_session_hold(cli_session_t *self, ProtobufCBinaryData key, const char *lost_at_once,
+                     const char *lost)
+{
+    Etcdserverpb__RangeResponse *range = NULL;
+    int code = cli_session_get(self, key, lost_at_once, &range);
+    code = code ? code : PRINT(&self->cli->printer, range, range);
+    etcdserverpb__range_response__free_unpacked(range, NULL);
+    while (code == EXIT_DONE && !self->is_interrupted && !cli_session_is_lost(self)) {
+        cli_session_turn(self, -1);
+    }
+    return code || self->is_interrupted ? code : cli_fail(self->cli, EXIT_ERROR, "%s", lost);
+}

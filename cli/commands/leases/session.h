@@ -1,0 +1,64 @@
+/* session: support for commands that run until interrupted. It keeps a lease alive, receives SIGINT and SIGTERM as
+ * events, and makes calls without a deadline. Embedded in its owner; at most one per process.
+ *
+ * Locks and elections last as long as that lease, which renewer.h renews. A program that runs under a lock must stop
+ * before another can acquire it, so watchdog.h kills the program before the lease can expire. */
+#pragma once
+
+#include <signal.h>
+#include <sys/types.h>
+
+#include "cli/commands/leases/renewer.h"
+
+typedef struct cli_session {
+    cli_t *cli;
+    renewer_t renewer; /* its id is 0 if there is no lease */
+    int signals;       /* a signalfd */
+    sigset_t old_mask;
+    bool is_interrupted;
+    bool is_renewed;
+    bool is_key_gone;      /* only cli_session_run_bound detects this */
+    grpc_status_t refusal; /* error of a call in this turn, which may be an expired token */
+    int64_t ttl_ms;        /* TTL of the lease */
+} cli_session_t;
+
+/* Connects, and grants a lease unless `ttl_s` is 0. Returns 0, or prints the error and returns an exit code. Call
+ * cli_session_end in either case. */
+int cli_session_begin(cli_session_t *self, cli_t *cli, int64_t ttl_s)
+    __attribute__((warn_unused_result));
+/* Revokes the lease, which deletes its keys. Returns `code`, or the exit code of its own failure if that is 0. */
+int cli_session_end(cli_session_t *self, int code) __attribute__((warn_unused_result));
+
+/* Waits for a response, a signal or a child's exit, for up to `wait_ms`. A negative `wait_ms` means no limit. */
+void cli_session_turn(cli_session_t *self, int64_t wait_ms);
+/* Records a call's status from a callback, so that cli_session_turn can renew an expired token. */
+void cli_session_note_status(cli_session_t *self, const grpc_status_t *status);
+/* Returns whether the lease has expired or the lock's key has been deleted. */
+bool cli_session_is_lost(const cli_session_t *self);
+
+/* The next four functions return 0, or print the error and return an exit code. `lost` is the message for a lost
+ * session. The caller frees the results, even after an error. */
+
+/* A unary call without a deadline, which is retried when its server becomes unavailable. */
+int cli_session_call(cli_session_t *self, const char *path, const ProtobufCMessage *request,
+                     const ProtobufCMessageDescriptor *answer_type, const char *lost,
+                     ProtobufCMessage **answer_p) __attribute__((warn_unused_result));
+/* Reads a key of the session. A missing key counts as a lost session. */
+int cli_session_get(cli_session_t *self, ProtobufCBinaryData key, const char *lost,
+                    Etcdserverpb__RangeResponse **range_p) __attribute__((warn_unused_result));
+/* Waits to be elected, and sets *key_p to the leader's key. */
+int cli_session_campaign(cli_session_t *self, const char *name, const char *value, const char *lost,
+                         ProtobufCBinaryData *key_p) __attribute__((warn_unused_result));
+/* Prints the key as `get` does, and waits for an interrupt. */
+int cli_session_hold(cli_session_t *self, ProtobufCBinaryData key, const char *lost_at_once,
+                     const char *lost) __attribute__((warn_unused_result));
+
+/* Runs a program with `variables` added to its environment, and waits for it to exit even after an interrupt. Returns
+ * 0, or prints the error and returns the program's exit code. */
+int cli_session_run(cli_session_t *self, char *const *argv, char *const *variables, size_t n)
+    __attribute__((warn_unused_result));
+/* Like cli_session_run, but kills the program and its descendants when the lease expires, this process exits, or the
+ * key with the create revision `created` is deleted. Interrupts are forwarded to the program. */
+int cli_session_run_bound(cli_session_t *self, ProtobufCBinaryData key, int64_t created,
+                          char *const *argv, char *const *variables, size_t n)
+    __attribute__((warn_unused_result));

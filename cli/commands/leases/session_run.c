@@ -1,0 +1,159 @@
+/* Runs a program while a session holds a lock. */
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/wait.h>
+
+#include "cli/exec.h"
+#include "cli/commands/leases/watchdog.h"
+#include "cli/commands/leases/session.h"
+#include "cli/streams.h"
+
+enum {
+    MARGIN = 5,    /* the program gets 1/MARGIN of the TTL to exit */
+    POLL_MS = 100, /* poll interval for descendants, whose exit sends no SIGCHLD */
+};
+
+/* Converts a spawn error or wait status into an exit code, and prints any failure. */
+static int end_code(cli_session_t *self, char *error, int status)
+{
+    if (error == NULL && status == 0) {
+        return EXIT_DONE;
+    }
+    int code = error != NULL       ? EXIT_ERROR
+               : WIFEXITED(status) ? WEXITSTATUS(status)
+                                   : 255; /* killed by a signal: Go's exit code is -1 */
+    error = error != NULL ? error : exec_status_text(status);
+    return cli_report(self->cli, code, error);
+}
+
+int cli_session_run(cli_session_t *self, char *const *argv, char *const *variables, size_t n)
+{
+    pid_t pid = 0;
+    fflush(self->cli->out);
+    char *error =
+        exec_start(argv, self->cli->env, variables, n, &self->old_mask, EXEC_OUR_GROUP, &pid);
+    int status = 0;
+    while (error == NULL && waitpid(pid, &status, WNOHANG) == 0) {
+        cli_session_turn(self, -1);
+    }
+    return end_code(self, error, status);
+}
+
+/* ---- programs that must not outlive the lock ---- */
+
+typedef struct {
+    cli_session_t *session;
+    watchdog_t watchdog;
+    ProtobufCBinaryData key;
+    int64_t created;         /* the key's create revision */
+    grpc_stream_t *key_read; /* the read of the key in flight, or NULL */
+    int64_t checked_for_ms;  /* lease deadline at the last read; there is one read per renewal */
+} bound_program_t;
+
+static void on_key(void *arg, const uint8_t *message, size_t size)
+{
+    bound_program_t *self = arg;
+    Etcdserverpb__RangeResponse *range = etcdserverpb__range_response__unpack(NULL, size, message);
+    if (range && (range->n_kvs == 0 || range->kvs[0]->create_revision != self->created)) {
+        self->session->is_key_gone = true;
+    }
+    etcdserverpb__range_response__free_unpacked(range, NULL);
+}
+
+static void on_key_read(void *arg, const grpc_status_t *status)
+{
+    bound_program_t *self = arg;
+    cli_session_note_status(self->session, status);
+    self->key_read = NULL;
+}
+
+/* Checks that the key still exists. If it is deleted, the next waiter gets the lock although the lease is alive. */
+static void check_key(bound_program_t *self)
+{
+    cli_session_t *session = self->session;
+    if (self->key_read || self->checked_for_ms == session->renewer.deadline_ms) {
+        return;
+    }
+    self->checked_for_ms = session->renewer.deadline_ms;
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    request.key = self->key;
+    request.keys_only = true;
+    self->key_read = streams_start(session->cli->client, &request.base,
+                                   (grpc_stream_cfg_t){.path = "/etcdserverpb.KV/Range",
+                                                       .timeout_ms = session->ttl_ms,
+                                                       .on_message = on_key,
+                                                       .on_done = on_key_read,
+                                                       .arg = self});
+}
+
+/* Passes lease renewals, interrupts and the loss of the lock on to the watchdog and the group. The watchdog enforces
+ * the lease's deadline on its own, even if this process is stopped. */
+static void turn(bound_program_t *self, int64_t wait_ms)
+{
+    cli_session_t *session = self->session;
+    watchdog_extend(&self->watchdog, session->renewer.deadline_ms);
+    if (cli_session_is_lost(session)) {
+        kill(-self->watchdog.group, SIGKILL);
+    } else {
+        if (session->is_interrupted && !watchdog_has_fired(&self->watchdog)) {
+            watchdog_terminate(&self->watchdog);
+        }
+        check_key(self);
+    }
+    session->is_interrupted = false;
+    cli_session_turn(session, wait_ms);
+}
+
+/* Waits for the program and its descendants, which also work under the lock. Returns the program's wait status. */
+static int await_group(bound_program_t *self, pid_t program)
+{
+    int status = 0;
+    while (waitpid(program, &status, WNOHANG) == 0) {
+        turn(self, -1);
+    }
+    while (watchdog_has_members(&self->watchdog)) {
+        turn(self, POLL_MS);
+    }
+    return status;
+}
+
+/* Returns why the program was terminated, or NULL if it was not. */
+static const char *why_ended(const bound_program_t *self)
+{
+    if (self->session->is_key_gone) {
+        return "the lock's key was deleted";
+    }
+    if (watchdog_has_fired(&self->watchdog) || cli_session_is_lost(self->session)) {
+        return "the lease could not be renewed";
+    }
+    return watchdog_wants_terminal(&self->watchdog)
+               ? "a command run with --stop-when-lost cannot use the terminal"
+               : NULL;
+}
+
+int cli_session_run_bound(cli_session_t *self, ProtobufCBinaryData key, int64_t created,
+                          char *const *argv, char *const *variables, size_t n)
+{
+    bound_program_t bound = {.session = self, .key = key, .created = created};
+    pid_t pid = 0;
+    fflush(self->cli->out);
+    /* Start the watchdog first, so that the program never runs unsupervised. */
+    if (!watchdog_start(&bound.watchdog, self->ttl_ms / MARGIN, self->renewer.deadline_ms)) {
+        return cli_fail(self->cli, EXIT_ERROR, "fork: %s", strerror(errno));
+    }
+    char *error =
+        exec_start(argv, self->cli->env, variables, n, &self->old_mask, bound.watchdog.group, &pid);
+    int status = error ? 0 : await_group(&bound, pid);
+    if (bound.key_read) {
+        grpc_stream_cancel(bound.key_read);
+    }
+    const char *reason = why_ended(&bound);
+    watchdog_end(&bound.watchdog);
+    if (reason) {
+        fprintf(self->cli->err, "Warning: %s, so the command was stopped\n", reason);
+    }
+    int code = end_code(self, error, status);
+    return code == EXIT_DONE && reason ? EXIT_ERROR
+                                       : code; /* the program itself may have exited with 0 */
+}

@@ -1,0 +1,66 @@
+/* What a client's objects have in common. client_shell.h declares these functions. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/xalloc.h"
+#include "client/native/api/client_shell.h"
+
+void client_list_add(client_list_t *list, void *item)
+{
+    list->items = xgrow(list->items, &list->capacity, list->n + 1, sizeof *list->items);
+    list->items[list->n++] = item;
+}
+
+void client_object_add(client_object_t *object, client_list_t *list)
+{
+    quoral_client_t *client = object->client;
+    pthread_mutex_lock(&client->lock);
+    client_list_add(list, object);
+    client_wake(client);
+    pthread_mutex_unlock(&client->lock);
+    client_clear_error();
+}
+
+void client_object_enter(client_object_t *object)
+{
+    object->is_called_back = true;
+    pthread_mutex_unlock(&object->client->lock);
+}
+
+void client_object_leave(client_object_t *object)
+{
+    pthread_mutex_lock(&object->client->lock);
+    object->is_called_back = false;
+    pthread_cond_broadcast(&object->client->changed);
+}
+
+void client_object_retire(client_object_t *object)
+{
+    object->is_dead = true;
+    while (object->is_called_back && client_wait(object->client, UINT64_MAX)) {
+    }
+    object->is_retired = true;
+    client_wake(object->client);
+}
+
+bool client_object_is_gone(const client_object_t *object, bool is_farewell_over)
+{
+    bool is_too_late = object->client->is_stopping && object->client->stop_us == 0;
+    return object->is_retired && (is_farewell_over || is_too_late);
+}
+
+void client_object_log(client_object_t *object, char *line)
+{
+    const quoral_client_t *client = object->client;
+    if (client->on_log && !object->is_dead) {
+        client_object_enter(object);
+        client->on_log(client->log_arg, line);
+        client_object_leave(object);
+    }
+    free(line);
+}
+
+bool client_refusal_is_new(char last[CLIENT_REFUSAL_BYTES], const char *refusal)
+{
+    return strcmp(refusal, last) != 0 && snprintf(last, CLIENT_REFUSAL_BYTES, "%s", refusal) > 0;
+}

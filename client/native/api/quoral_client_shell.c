@@ -1,0 +1,553 @@
+#include <assert.h>
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/eventfd.h>
+#include <sys/random.h>
+#include <time.h>
+#include <unistd.h>
+#include <zmq.h>
+
+#include "base/xalloc.h"
+#include "client/native/connection/client_credentials_shell.h"
+#include "client/native/connection/client_endpoints.h"
+#include "client/native/api/client_shell.h"
+#include "client/native/client_thread_shell.h"
+#include "base/time/time_units.h"
+
+enum {
+    TIMEOUT_MS = 5000,
+    DIAL_TIMEOUT_MS = 1000,
+    FAREWELL_MS = 500, /* for leases to be revoked when the client goes */
+    KEY_CHARACTERS = 40,
+    WAITING_MAX = 10000,     /* calls of the program before they are sent */
+    TELL_AGAIN_US = 5000000, /* between two reasons why there is no connection */
+    TELL_EVENTS_AGAIN_US = 60000000,
+    TURN_MAX_US = 1000000, /* nothing is that urgent; a bound in case a deadline is wrong */
+};
+
+static _Thread_local bool is_client_thread;
+
+uint64_t client_random(void)
+{
+    uint64_t number = 0;
+    ssize_t got = getrandom(&number, sizeof number, 0);
+    assert(got == sizeof number);
+    return number;
+}
+
+bool client_is_own_thread(const quoral_client_t *self)
+{
+    return pthread_equal(self->thread, pthread_self());
+}
+
+bool client_is_any_thread(void)
+{
+    return is_client_thread;
+}
+
+void client_signal(int fd)
+{
+    uint64_t one = 1;
+    ssize_t put = write(fd, &one, sizeof one);
+    (void)put; /* full means that it is readable already */
+}
+
+void client_unsignal(int fd)
+{
+    uint64_t count = 0;
+    ssize_t got = read(fd, &count, sizeof count);
+    (void)got; /* nothing there is as good */
+}
+
+void client_wake(quoral_client_t *self)
+{
+    client_signal(self->wake_fd);
+}
+
+bool client_wait(quoral_client_t *self, uint64_t until_us)
+{
+    uint64_t now_us = client_now_us();
+    if (now_us >= until_us || client_is_own_thread(self)) {
+        return false;
+    }
+    client_cond_wait(&self->changed, &self->lock, until_us - now_us);
+    return true;
+}
+
+void client_wait_failed(const quoral_client_t *self, slice_t refusal, const char *what)
+{
+    if (!client_session_member(self->session)) {
+        char text[CLIENT_TIMEOUT_TEXT_BYTES];
+        client_session_timeout_text(self->session, text);
+        client_refuse("%s", text + strlen("quoral: "));
+    } else if (refusal.len) {
+        client_refuse("the server rejected the request: %.*s", (int)refusal.len,
+                      (const char *)refusal.data);
+    } else {
+        client_refuse("timed out waiting for %s (connected to %s)", what,
+                      client_session_endpoint(self->session));
+    }
+}
+
+/* ---- the thread ---- */
+
+/* Whether there is a connection, and while there is none, a new reason for that; but not each time: the endpoints may
+ * have reasons of their own, and take turns. */
+static bool is_news(const quoral_client_t *self, bool is_connected, uint64_t now_us)
+{
+    const char *reason = client_session_reason(self->session);
+    bool is_new_reason = !is_connected && reason[0] && strcmp(reason, self->told) != 0;
+    return is_connected != self->was_connected || (is_new_reason && now_us >= self->tell_us);
+}
+
+static void tell_connection(quoral_client_t *self, uint64_t now_us)
+{
+    const client_member_t *member = client_session_member(self->session);
+    bool is_connected = member != NULL;
+    if (!is_news(self, is_connected, now_us)) {
+        return;
+    }
+    self->was_connected = is_connected;
+    snprintf(self->told, sizeof self->told, "%s", client_session_reason(self->session));
+    self->tell_us = is_connected ? 0 : now_us + TELL_AGAIN_US;
+    pthread_cond_broadcast(&self->changed);
+    if (self->on_log) {
+        char line[512];
+        if (is_connected) {
+            snprintf(line, sizeof line, "connected to %s, member %016llx",
+                     client_session_endpoint(self->session), (unsigned long long)member->member_id);
+        } else {
+            snprintf(line, sizeof line, "not connected: %s", client_session_reason(self->session));
+        }
+        pthread_mutex_unlock(&self->lock);
+        self->on_log(self->log_arg, line);
+        pthread_mutex_lock(&self->lock);
+    }
+}
+
+/* Why caches and discoveries stay old while the member answers. */
+static void tell_events(quoral_client_t *self, uint64_t now_us)
+{
+    bool is_missing = self->feeds.moved_us == now_us; /* found in this turn */
+    slice_t refusal = client_feeds_refusal(&self->feeds);
+    bool is_unreachable = self->feeds.is_unreachable;
+    self->feeds.is_unreachable = false;
+    if (!self->on_log || !(is_missing || refusal.len || is_unreachable) ||
+        now_us < self->tell_events_us) {
+        return;
+    }
+    char line[CLIENT_FEEDS_URL_BYTES + 256];
+    if (refusal.len) {
+        snprintf(line, sizeof line, "cannot watch keys: %.*s",
+                 (int)(refusal.len < CLIENT_FEEDS_URL_BYTES ? refusal.len : CLIENT_FEEDS_URL_BYTES),
+                 (const char *)refusal.data);
+    } else if (is_missing) {
+        snprintf(
+            line, sizeof line,
+            "cannot receive watch events: the member has no leader, lags behind or fails requests");
+    } else {
+        snprintf(line, sizeof line,
+                 "watching over the request connection: the member's events do not arrive from %s",
+                 self->feeds.link.url);
+    }
+    if (is_missing || refusal.len) {
+        self->tell_events_us = now_us + TELL_EVENTS_AGAIN_US;
+    }
+    pthread_mutex_unlock(&self->lock);
+    self->on_log(self->log_arg, line);
+    pthread_mutex_lock(&self->lock);
+}
+
+/* Passes the lines that other threads have queued to on_log. */
+static void log_queued_lines(quoral_client_t *self)
+{
+    if (self->log_lines.n == 0) {
+        return;
+    }
+    client_list_t lines = self->log_lines;
+    self->log_lines = (client_list_t){0};
+    pthread_mutex_unlock(&self->lock);
+    for (size_t i = 0; i < lines.n; i++) {
+        self->on_log(self->log_arg, lines.items[i]);
+        free(lines.items[i]);
+    }
+    free(lines.items);
+    pthread_mutex_lock(&self->lock);
+}
+
+/* Callbacks release the lock, so the list can grow meanwhile. */
+static void turn_each(client_list_t *list, client_turn_t *turn_one, uint64_t now_us,
+                      uint64_t *deadline_us)
+{
+    for (size_t i = 0; i < list->n;) {
+        if (turn_one(list->items[i], now_us, deadline_us)) {
+            i++;
+        } else {
+            list->items[i] = list->items[--list->n];
+        }
+    }
+}
+
+static uint64_t turn_objects(quoral_client_t *self, uint64_t now_us)
+{
+    uint64_t deadline_us = now_us + TURN_MAX_US;
+    turn_each(&self->caches, client_caches_turn, now_us, &deadline_us);
+    turn_each(&self->discoveries, client_discoveries_turn, now_us, &deadline_us);
+    if (self->on_turn) {
+        uint64_t next_us = self->on_turn(self->turn_arg, now_us);
+        deadline_us = next_us < deadline_us ? next_us : deadline_us;
+    }
+    turn_each(&self->leases, client_leases_turn, now_us, &deadline_us);
+    turn_each(&self->services, client_services_turn, now_us, &deadline_us);
+    turn_each(&self->shards, client_shards_turn, now_us, &deadline_us);
+    turn_each(&self->locks, client_locks_turn, now_us, &deadline_us);
+    return deadline_us;
+}
+
+/* The cores and the objects, until what they want now has been asked. Returns when they want something by themselves.
+ * */
+static uint64_t turn(quoral_client_t *self, uint64_t now_us)
+{
+    client_session_step(self->session, now_us);
+    tell_connection(self, now_us);
+    log_queued_lines(self);
+    client_feeds_step(&self->feeds, self->session, client_session_endpoint(self->session), now_us);
+    uint64_t deadline_us = turn_objects(self, now_us);
+    /* What the objects did may have left questions to ask, or a member to leave. */
+    client_feeds_step(&self->feeds, self->session, client_session_endpoint(self->session), now_us);
+    client_session_step(self->session, now_us);
+    tell_events(self, now_us);
+    client_sockets_follow(&self->sockets, self->session, &self->feeds, now_us);
+    if (self->is_stopping && self->stop_us < deadline_us) {
+        deadline_us = self->stop_us;
+    }
+    uint64_t session_us = client_session_deadline(self->session);
+    uint64_t sockets_us = client_sockets_deadline(&self->sockets);
+    uint64_t feeds_us = client_feeds_deadline(&self->feeds, now_us);
+    deadline_us = sockets_us < deadline_us ? sockets_us : deadline_us;
+    deadline_us = session_us < deadline_us ? session_us : deadline_us;
+    return feeds_us < deadline_us ? feeds_us : deadline_us;
+}
+
+static bool is_over(const quoral_client_t *self, uint64_t now_us)
+{
+    size_t farewells =
+        self->leases.n + self->services.n + self->discoveries.n + self->shards.n + self->locks.n;
+    return self->is_stopping && (farewells == 0 || now_us >= self->stop_us);
+}
+
+/* Until something came, or it is time for the next turn. Lets others have the lock in any case. */
+static void sleep_until(quoral_client_t *self, uint64_t deadline_us)
+{
+    enum { WAKE = CLIENT_SOCKETS_ITEMS };
+    struct pollfd items[CLIENT_SOCKETS_ITEMS + 1] = {
+        [WAKE] = {.fd = self->wake_fd, .events = POLLIN}};
+    uint64_t now_us = client_now_us();
+    bool sleeps = now_us < deadline_us && client_sockets_are_idle(&self->sockets) &&
+                  client_inbox_sleep(&self->pendings.inbox);
+    client_sockets_watch(&self->sockets, items);
+    self->wakes_us = deadline_us;
+    pthread_mutex_unlock(&self->lock);
+    if (sleeps) {
+        poll(items, WAKE + 1, client_poll_ms(deadline_us, now_us));
+    }
+    if (items[WAKE].revents) {
+        client_unsignal(self->wake_fd);
+    }
+    pthread_mutex_lock(&self->lock);
+    if (sleeps) {
+        client_sockets_woken(&self->sockets, items);
+    } else {
+        client_sockets_busy(&self->sockets);
+    }
+}
+
+static void *run(void *arg)
+{
+    quoral_client_t *self = arg;
+    is_client_thread = true;
+    pthread_mutex_lock(&self->lock);
+    uint64_t now_us = client_now_us();
+    for (;;) {
+        bool more = client_pendings_take(self, now_us);
+        now_us = client_sockets_receive(&self->sockets, self->session, &self->feeds, now_us);
+        uint64_t deadline_us = turn(self, now_us);
+        if (is_over(self, now_us)) {
+            break;
+        }
+        client_pendings_deliver(self);
+        sleep_until(self, more ? 0 : deadline_us);
+        now_us = client_now_us();
+    }
+    log_queued_lines(self);
+    client_session_close(self->session, now_us);
+    client_pendings_close(self, now_us);
+    client_sockets_follow(&self->sockets, self->session, &self->feeds, now_us);
+    client_pendings_deliver(self);
+    pthread_cond_broadcast(&self->changed);
+    pthread_mutex_unlock(&self->lock);
+    return NULL;
+}
+
+/* ---- its life ---- */
+
+char *client_check_keys(const char *server_key, const char *public_key, const char *secret_key)
+{
+    const char *keys[] = {server_key, public_key, secret_key};
+    size_t given = 0;
+    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+        uint8_t decoded[32];
+        given += keys[i] != NULL;
+        if (keys[i] && (strlen(keys[i]) != KEY_CHARACTERS || !zmq_z85_decode(decoded, keys[i]))) {
+            return xstrdup("a CURVE key is not 40 characters of Z85");
+        }
+    }
+    if (given != 0 && given != 3) {
+        return xstrdup("CURVE needs server_key, public_key and secret_key");
+    }
+    if (given && !zmq_has("curve")) {
+        return xstrdup("libzmq was built without CURVE support");
+    }
+    /* With another public key nobody would get through, and nobody would know why. */
+    char derived[KEY_CHARACTERS + 1] = "";
+    bool is_pair =
+        !given || (zmq_curve_public(derived, secret_key) == 0 && strcmp(derived, public_key) == 0);
+    return is_pair ? NULL : xstrdup("the CURVE public key does not belong to the secret key");
+}
+
+static void free_client(quoral_client_t *self)
+{
+    for (size_t i = 0; i < self->endpoints_n; i++) {
+        free(self->endpoints[i]);
+    }
+    free(self->endpoints);
+    if (self->wake_fd >= 0) {
+        close(self->wake_fd);
+    }
+    pthread_cond_destroy(&self->changed);
+    pthread_mutex_destroy(&self->lock);
+    free(self);
+}
+
+static uint32_t or_default(uint32_t value, uint32_t instead)
+{
+    return value ? value : instead;
+}
+
+static void make_cores(quoral_client_t *self, const quoral_client_options_t *options, bool learns,
+                       uint64_t cluster_id)
+{
+    client_session_cfg_t cfg = {
+        .endpoints = self->endpoints,
+        .endpoints_n = self->endpoints_n,
+        .first = client_random() % self->endpoints_n,
+        .dial_timeout_us =
+            (uint64_t)or_default(options->dial_timeout_ms, DIAL_TIMEOUT_MS) * US_PER_MS,
+        .heartbeat_ms = options->heartbeat_ms,
+        .waiting_max = WAITING_MAX,
+        .nonce = client_random(),
+        .learns = learns,
+        .cluster_id = cluster_id};
+    self->session = client_session_new(&cfg);
+    client_sockets_init(&self->sockets, cfg.dial_timeout_us, options->server_key,
+                        options->public_key, options->secret_key);
+}
+
+static void destroy_cores(quoral_client_t *self)
+{
+    client_feeds_deinit(&self->feeds, self->session, client_now_us());
+    client_session_destroy(&self->session);
+    client_sockets_deinit(&self->sockets);
+}
+
+static quoral_client_t *refuse(char **error_p, char *error)
+{
+    client_refuse("%s", error);
+    client_refusal_keep(CLIENT_MISSING_CLIENT);
+    if (error_p) {
+        *error_p = error;
+    } else {
+        free(error);
+    }
+    return NULL;
+}
+
+/* Returns NULL, or a message that the caller frees. */
+static char *read_learning_variable(bool *learns)
+{
+    const char *value = secure_getenv("QUORAL_LEARN_ENDPOINTS");
+    *learns = !value || !value[0] || strcmp(value, "true") == 0;
+    return *learns || strcmp(value, "false") == 0
+               ? NULL
+               : xstrdup("QUORAL_LEARN_ENDPOINTS must be true or false");
+}
+
+quoral_client_t *client_new_for_cluster(const quoral_client_options_t *options, uint64_t cluster_id,
+                                        char **error_p)
+{
+    char *error = client_check_keys(options->server_key, options->public_key, options->secret_key);
+    bool learns = true;
+    error = error ? error : read_learning_variable(&learns);
+    if (error) {
+        return refuse(error_p, error);
+    }
+    quoral_client_t *self = xcalloc(1, sizeof *self);
+    pthread_mutex_init(&self->lock, NULL);
+    client_cond_init(&self->changed);
+    TAILQ_INIT(&self->pendings.open);
+    TAILQ_INIT(&self->pendings.ended);
+    self->wake_fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
+    self->timeout_ms = or_default(options->timeout_ms, TIMEOUT_MS);
+    self->on_log = options->on_log;
+    self->log_arg = options->log_arg;
+    error = client_endpoints_parse(options->endpoints, &self->endpoints, &self->endpoints_n);
+    if (!error && self->wake_fd < 0) {
+        error = xasprintf("cannot create an eventfd: %s", strerror(errno));
+    }
+    if (error) {
+        free_client(self);
+        return refuse(error_p, error);
+    }
+    make_cores(self, options, learns, cluster_id);
+    /* The thread waits for the lock before it looks at its own number. */
+    pthread_mutex_lock(&self->lock);
+    int rc = pthread_create(&self->thread, NULL, run, self);
+    pthread_mutex_unlock(&self->lock);
+    if (rc) {
+        destroy_cores(self);
+        free_client(self);
+        return refuse(error_p, xasprintf("cannot create a thread: %s", strerror(rc)));
+    }
+    client_clear_error();
+    client_refusal_keep(CLIENT_MISSING_CLIENT);
+    return self;
+}
+
+/* Localhost is a default only with a credentials file, whose keys fit no other cluster that may be running there. */
+static const char *default_endpoints(const credentials_file_t *file)
+{
+    const char *variable = secure_getenv(NATIVE_ENDPOINTS_VARIABLE);
+    return variable && variable[0]  ? variable
+           : file->native_endpoints ? file->native_endpoints
+           : file->user             ? NATIVE_ENDPOINT_DEFAULT
+                                    : NULL;
+}
+
+quoral_client_t *quoral_client_new_with_credentials(const quoral_client_options_t *options,
+                                                    const char *path, char **error_p)
+{
+    if (!options) {
+        return refuse(error_p, xstrdup("options is NULL"));
+    }
+    bool has_keys = options->server_key || options->public_key || options->secret_key;
+    if (!path && !has_keys) {
+        path = secure_getenv(CREDENTIALS_VARIABLE);
+    }
+    quoral_client_options_t all = *options;
+    credentials_file_t file = {0};
+    client_credentials_t keys = {0};
+    char *error = NULL;
+    if (path && path[0]) {
+        error = has_keys ? xstrdup("pass either CURVE keys or credentials, not both")
+                         : client_credentials_load(path, &file);
+        error = error ? error : client_credentials_keys(path, &file, &keys);
+        all.server_key = keys.server;
+        all.public_key = keys.public;
+        all.secret_key = keys.secret;
+    }
+    all.endpoints = all.endpoints ? all.endpoints : default_endpoints(&file);
+    if (!error && !all.endpoints) {
+        error = xstrdup("no endpoints were given: pass them, or set " NATIVE_ENDPOINTS_VARIABLE
+                        ", or set " CREDENTIALS_VARIABLE " to a credentials file");
+    }
+    quoral_client_t *self =
+        error ? refuse(error_p, error) : client_new_for_cluster(&all, 0, error_p);
+    explicit_bzero(&keys, sizeof keys);
+    credentials_file_deinit(&file);
+    return self;
+}
+
+quoral_client_t *quoral_client_new(const quoral_client_options_t *options, char **error_p)
+{
+    return quoral_client_new_with_credentials(options, NULL, error_p);
+}
+
+static bool has_living(const client_list_t *list)
+{
+    for (size_t i = 0; i < list->n; i++) {
+        const client_object_t *object = list->items[i];
+        if (!atomic_load(&object->is_dead)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* What the program has made from the client and not destroyed; NULL = nothing. */
+static const char *living_object(quoral_client_t *self)
+{
+    pthread_mutex_lock(&self->lock);
+    const char *name = has_living(&self->caches)        ? "cache"
+                       : has_living(&self->leases)      ? "lease"
+                       : has_living(&self->shards)      ? "set of shards"
+                       : has_living(&self->services)    ? "service"
+                       : has_living(&self->discoveries) ? "discovery"
+                       : has_living(&self->locks)       ? "lock"
+                                                        : NULL;
+    pthread_mutex_unlock(&self->lock);
+    return name;
+}
+
+/* Their functions would use a client that is gone. */
+static bool is_still_used(quoral_client_t *self)
+{
+    const char *name = living_object(self);
+    if (name && self->on_log) {
+        char line[128];
+        snprintf(line, sizeof line,
+                 "the client was not destroyed: destroy the %s created from it first", name);
+        self->on_log(self->log_arg, line);
+    }
+    return name != NULL;
+}
+
+void quoral_client_destroy(quoral_client_t **self_p)
+{
+    if (!self_p || !*self_p || client_is_own_thread(*self_p) || is_still_used(*self_p)) {
+        return;
+    }
+    quoral_client_t *self = *self_p;
+    *self_p = NULL;
+    pthread_mutex_lock(&self->lock);
+    self->is_stopping = true;
+    self->stop_us = client_now_us() + (uint64_t)FAREWELL_MS * US_PER_MS;
+    client_wake(self);
+    pthread_mutex_unlock(&self->lock);
+    pthread_join(self->thread, NULL);
+    /* What is dead and has not been taken off the lists. */
+    pthread_mutex_lock(&self->lock);
+    self->is_stopping = true;
+    self->stop_us = 0;
+    turn_objects(self, client_now_us());
+    pthread_mutex_unlock(&self->lock);
+    client_list_t *lists[] = {&self->caches,      &self->leases, &self->services,
+                              &self->discoveries, &self->shards, &self->locks};
+    for (size_t i = 0; i < sizeof lists / sizeof *lists; i++) {
+        assert(lists[i]->n == 0); /* the last turn has removed the dead */
+        free(lists[i]->items);
+    }
+    destroy_cores(self);
+    free_client(self);
+}
+
+bool quoral_client_is_connected(quoral_client_t *self)
+{
+    if (!self) {
+        return false;
+    }
+    pthread_mutex_lock(&self->lock);
+    bool is_connected = client_session_member(self->session) != NULL;
+    pthread_mutex_unlock(&self->lock);
+    return is_connected;
+}

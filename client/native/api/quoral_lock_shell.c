@@ -1,0 +1,183 @@
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "base/time/deadline.h"
+#include "base/xalloc.h"
+#include "client/native/leases/client_lock_calls.h"
+#include "client/native/api/client_shell.h"
+#include "messages/limits.h"
+#include "base/time/time_units.h"
+
+enum { TTL_S = 10, NAME_MAX_BYTES = 2000 };
+
+struct quoral_lock {
+    client_object_t object;
+    client_lock_t lock;
+    client_lock_calls_t calls;
+    quoral_lock_options_t options;
+    quoral_lock_state_t notified_state;
+    char refusal[CLIENT_REFUSAL_BYTES]; /* the rejection last passed to on_log */
+};
+
+static bool read_options(const char *name, const quoral_lock_options_t *given,
+                         quoral_lock_options_t *options)
+{
+    size_t len = name ? strlen(name) : 0;
+    if (len < 1 || len > NAME_MAX_BYTES) {
+        return client_refuse("the lock name has %zu bytes, but must have 1 to %d", len,
+                             NAME_MAX_BYTES);
+    }
+    if (!client_read_options(given, options, sizeof *options, "quoral_lock_options_t")) {
+        return false;
+    }
+    if (options->ttl_s < 0 || options->ttl_s > LIMIT_KEPT_LEASE_TTL_S) {
+        return client_refuse("ttl_s is %" PRId64 ", which is not between 1 and %d", options->ttl_s,
+                             LIMIT_KEPT_LEASE_TTL_S);
+    }
+    return !is_missing(options->value) || client_refuse("value is NULL but has a nonzero length");
+}
+
+quoral_lock_t *quoral_lock_new(quoral_client_t *client, const char *name,
+                               const quoral_lock_options_t *options)
+{
+    quoral_lock_options_t given = {0};
+    if (!client) {
+        return client_refuse_no_client();
+    }
+    if (!read_options(name, options, &given)) {
+        return NULL;
+    }
+    quoral_lock_t *self = xcalloc(1, sizeof *self);
+    self->object.client = client;
+    self->options = given;
+    client_lock_init(&self->lock, given.ttl_s ? given.ttl_s : TTL_S);
+    client_lock_calls_init(&self->calls, &self->lock, slice_str(name), slice_of(given.value));
+    self->options.value = (quoral_bytes_t){0}; /* the caller's bytes were only borrowed */
+    client_object_add(&self->object, &client->locks);
+    return self;
+}
+
+void quoral_lock_destroy(quoral_lock_t **self_p)
+{
+    if (!self_p || !*self_p) {
+        return;
+    }
+    quoral_lock_t *self = *self_p;
+    *self_p = NULL;
+    quoral_client_t *client = self->object.client;
+    pthread_mutex_lock(&client->lock);
+    client_object_retire(&self->object);
+    client_lock_release(&self->lock, client_now_us());
+    pthread_mutex_unlock(&client->lock);
+}
+
+/* ---- the client's thread ---- */
+
+static quoral_lock_state_t state_of(const quoral_lock_t *self, uint64_t now_us)
+{
+    return (quoral_lock_state_t)client_lock_state(&self->lock, now_us);
+}
+_Static_assert((int)QUORAL_LOCK_WAITING == (int)CLIENT_LOCK_WAITING &&
+                   (int)QUORAL_LOCK_HELD == (int)CLIENT_LOCK_HELD &&
+                   (int)QUORAL_LOCK_UNSURE == (int)CLIENT_LOCK_UNSURE &&
+                   (int)QUORAL_LOCK_LOST == (int)CLIENT_LOCK_LOST,
+               "the states are the same");
+
+static void notify_state(quoral_lock_t *self, uint64_t now_us)
+{
+    quoral_lock_state_t state = state_of(self, now_us);
+    if (self->object.is_dead || state == self->notified_state) {
+        return;
+    }
+    self->notified_state = state;
+    pthread_cond_broadcast(&self->object.client->changed);
+    if (self->options.on_state) {
+        client_object_enter(&self->object);
+        self->options.on_state(self->options.arg, self, state);
+        client_object_leave(&self->object);
+    }
+}
+
+/* Returns why the server rejects the requests for the lock or its lease, or "". */
+static const char *refusal_of(const quoral_lock_t *self)
+{
+    return self->calls.refusal[0] ? self->calls.refusal : self->calls.lease.refusal;
+}
+
+bool client_locks_turn(void *object, uint64_t now_us, uint64_t *deadline_us)
+{
+    quoral_lock_t *self = object;
+    client_session_t *session = self->object.client->session;
+    client_lock_step(&self->lock, now_us);
+    client_lock_calls_send(&self->calls, session, now_us);
+    notify_state(self, now_us);
+    if (client_refusal_is_new(self->refusal, refusal_of(self))) {
+        slice_t name = bytes_slice(self->calls.name);
+        client_object_log(&self->object, xasprintf("lock %.*s is refused: %s", (int)name.len,
+                                                   (const char *)name.data, self->refusal));
+    }
+    if (client_object_is_gone(&self->object, self->lock.lease.state == CLIENT_LEASE_RELEASED)) {
+        client_lock_calls_deinit(&self->calls, session, now_us);
+        client_lock_deinit(&self->lock);
+        free(self);
+        return false;
+    }
+    *deadline_us = earlier(*deadline_us, client_lock_deadline(&self->lock, now_us));
+    return true;
+}
+
+/* ---- queries ---- */
+
+bool quoral_lock_wait(quoral_lock_t *self, quoral_lock_state_t state, uint32_t timeout_ms)
+{
+    if (!self) {
+        return false;
+    }
+    quoral_client_t *client = self->object.client;
+    pthread_mutex_lock(&client->lock);
+    uint64_t until_us = client_now_us() + (uint64_t)timeout_ms * US_PER_MS;
+    while (state_of(self, client_now_us()) < state && client_wait(client, until_us)) {
+    }
+    bool is_reached = state_of(self, client_now_us()) >= state;
+    if (!is_reached) {
+        client_wait_failed(client, slice_str(refusal_of(self)),
+                           state == QUORAL_LOCK_HELD ? "the lock" : "the lock's state to change");
+    }
+    pthread_mutex_unlock(&client->lock);
+    return is_reached;
+}
+
+quoral_lock_state_t quoral_lock_state(quoral_lock_t *self)
+{
+    if (!self) {
+        return QUORAL_LOCK_LOST;
+    }
+    pthread_mutex_lock(&self->object.client->lock);
+    quoral_lock_state_t state = state_of(self, client_now_us());
+    pthread_mutex_unlock(&self->object.client->lock);
+    return state;
+}
+
+int64_t quoral_lock_token(quoral_lock_t *self)
+{
+    if (!self) {
+        return 0;
+    }
+    pthread_mutex_lock(&self->object.client->lock);
+    int64_t token = client_lock_token(&self->lock, client_now_us());
+    pthread_mutex_unlock(&self->object.client->lock);
+    return token;
+}
+
+void quoral_lock_guard(quoral_lock_t *self, quoral_txn_t *txn)
+{
+    slice_t key = slice(NULL, 1); /* an invalid key, so that the commit fails */
+    int64_t token = -1;           /* never matches, for a lock that has not been acquired */
+    if (self) {
+        pthread_mutex_lock(&self->object.client->lock);
+        key = bytes_slice(self->lock.key ? self->lock.key : self->calls.name);
+        token = self->lock.key ? self->lock.token : token;
+        pthread_mutex_unlock(&self->object.client->lock);
+    }
+    quoral_txn_if(txn, (quoral_bytes_t){key.data, key.len}, QUORAL_IF_CREATED, QUORAL_EQUAL, token);
+}

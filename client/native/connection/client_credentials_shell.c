@@ -1,0 +1,105 @@
+#include "client/native/connection/client_credentials_shell.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/xalloc.h"
+#include "messages/limits.h"
+#include "net/credentials_file_shell.h"
+
+static char *read_open(int fd, buf_t *out, unsigned *mode)
+{
+    struct stat stat;
+    if (fd < 0 || fstat(fd, &stat) != 0) {
+        return xstrdup(strerror(errno));
+    }
+    if (!S_ISREG(stat.st_mode)) {
+        return xstrdup("not a regular file");
+    }
+    *mode = stat.st_mode & 07777;
+    size_t size = LIMIT_CURVE_FILE_BYTES + 1; /* reallocation would leave copies of secrets */
+    buf_reserve(out, size);
+    ssize_t got = 0;
+    do {
+        got = read(fd, out->data + out->len, size - out->len);
+        buf_advance(out, got > 0 ? (size_t)got : 0);
+    } while (got > 0 && out->len < size);
+    return got < 0 ? xstrdup(strerror(errno)) : NULL;
+}
+
+char *client_credentials_read_file(const char *path, bool is_secret, curve_certificate_t *out,
+                                   unsigned *mode)
+{
+    buf_t content = {0};
+    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
+    char *error = read_open(fd, &content, mode);
+    if (fd >= 0) {
+        close(fd);
+    }
+    *out = (curve_certificate_t){0};
+    error = error ? error : curve_certificate_parse(buf_slice(&content), out);
+    if (!error && out->has_secret != is_secret) {
+        error = xstrdup(is_secret
+                            ? "the file contains no secret key"
+                            : "the file contains a secret key, but only a public key is expected");
+    }
+    if (content.data) {
+        explicit_bzero(content.data, content.capacity);
+    }
+    buf_deinit(&content);
+    return error;
+}
+
+/* `secret` is NULL for a file that has only a public key. */
+static char *read_keys(const char *directory, const char *name, char *public, char *secret)
+{
+    curve_certificate_t certificate;
+    unsigned mode = 0;
+    char *path = xasprintf("%s/%s", directory, name);
+    char *why = client_credentials_read_file(path, secret != NULL, &certificate, &mode);
+    char *error = why ? xasprintf("%s: %s (expected a client's directory from `quoralutl "
+                                  "certificates` 0.7.0 or later)",
+                                  path, why)
+                      : NULL;
+    curve_key_encode(certificate.public_key, public);
+    if (secret) {
+        curve_key_encode(certificate.secret_key, secret);
+    }
+    curve_certificate_deinit(&certificate);
+    free(why);
+    free(path);
+    return error;
+}
+
+char *client_credentials_read(const char *directory, client_credentials_t *out)
+{
+    char *error = read_keys(directory, CREDENTIALS_SERVER_FILE, out->server, NULL);
+    return error ? error : read_keys(directory, CREDENTIALS_SECRET_FILE, out->public, out->secret);
+}
+
+char *client_credentials_load(const char *path, credentials_file_t *out)
+{
+    struct stat info;
+    *out = (credentials_file_t){0};
+    /* Container platforms offer secrets as variables, and an error that quoted this "path" would log the keys. */
+    if (strstr(path, "PRIVATE KEY")) {
+        return xstrdup("expected the path of a credentials file, but got its content");
+    }
+    return stat(path, &info) == 0 && S_ISDIR(info.st_mode) ? NULL
+                                                           : credentials_file_read(path, out);
+}
+
+char *client_credentials_keys(const char *path, const credentials_file_t *file,
+                              client_credentials_t *out)
+{
+    if (!file->user) {
+        return client_credentials_read(path, out);
+    }
+    memcpy(out->server, file->curve_server_key, sizeof out->server);
+    memcpy(out->public, file->curve_public_key, sizeof out->public);
+    memcpy(out->secret, file->curve_secret_key, sizeof out->secret);
+    return NULL;
+}

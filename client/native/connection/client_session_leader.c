@@ -1,0 +1,42 @@
+/* The part of client_session that leaves a member without a leader after a call has timed out.
+ *
+ * A member in a minority partition answers heartbeats, and holds each request for longer than the client waits. The
+ * client therefore sees only timeouts, as it does on a slow member. Maintenance/Status tells the two apart. */
+#include "client/native/connection/client_session_private.h"
+
+#include "base/wire.h"
+#include "messages/field_numbers.h"
+
+/* Returns whether the StatusResponse is well-formed and names no leader. */
+static bool is_leaderless(slice_t response)
+{
+    return wire_is_valid(response) && wire_get_u64(response, PB_STATUS_RESPONSE_LEADER) == 0;
+}
+
+static void on_done(client_call_t *call, uint64_t now_us)
+{
+    client_session_t *self = call->owner;
+    if (call->code != GRPC_OK || !is_leaderless(call->answer)) {
+        return;
+    }
+    client_session_move(self, now_us);
+    /* The library retries its own writes, and waiting for them could let a lease expire. */
+    if (!client_calls_has_application_write(&self->calls)) {
+        self->failover_until_us = now_us;
+    }
+}
+
+void client_session_check_leader(client_session_t *self, const client_call_t *timed_out,
+                                 uint64_t now_us)
+{
+    if (self->phase == UP && timed_out != &self->status_call &&
+        !client_call_is_open(&self->status_call) &&
+        client_failover_has_alternative(&self->failover)) {
+        self->status_call = (client_call_t){.method = "etcdserverpb.Maintenance/Status",
+                                            .is_repeatable = true,
+                                            .deadline_us = now_us + CLIENT_QUESTION_US,
+                                            .on_done = on_done,
+                                            .owner = self};
+        client_session_call(self, &self->status_call, now_us);
+    }
+}

@@ -1,0 +1,131 @@
+/* The output side of client_session: chooses and encodes the next message to send. */
+#include "client/native/connection/client_session_private.h"
+
+#include "client/native/connection/client_welcome.h"
+
+enum { OWN_SHARE = 16 }; /* 1/OWN_SHARE of the call slots is reserved for the library's own calls */
+
+client_link_t client_session_link(const client_session_t *self)
+{
+    return self->link;
+}
+
+static void write_header(client_session_t *self, native_header_t header)
+{
+    header.octets = header.command == NATIVE_HELLO ? 0 : self->received;
+    self->acknowledged = header.octets;
+    native_header_write(self->header, &header);
+}
+
+/* Returns the first waiting call that may be sent now, or NULL. */
+static client_call_t *next_waiting(client_session_t *self, uint64_t now_us)
+{
+    if (self->calls.flight_n >= self->calls_max) {
+        return NULL;
+    }
+    if (self->login.is_open) {
+        return client_login_is_due(&self->login, now_us) ? &self->login.call : NULL;
+    }
+    bool is_crowded = self->calls.flight_n >= self->calls_max - self->calls_max / OWN_SHARE;
+    client_call_t *call = TAILQ_FIRST(&self->calls.waiting);
+    while (call &&
+           (now_us < call->not_before_us || (self->is_failing_over && !call->is_repeatable))) {
+        call = TAILQ_NEXT(call, link);
+    }
+    return call && is_crowded && call->yields ? NULL : call;
+}
+
+/* The library's own small calls are sent immediately. All others are paced, and wait for the upload in progress. */
+static client_call_t *next_call(client_session_t *self, uint64_t now_us)
+{
+    client_call_t *call = next_waiting(self, now_us);
+    if (!self->accepts_parts || (call && !call->yields && call->body.len <= NATIVE_PART_BYTES)) {
+        return call;
+    }
+    if (!client_upload_has_credit(&self->upload, now_us)) {
+        return NULL;
+    }
+    client_call_t *uploading = client_calls_find(&self->calls, self->upload.call);
+    return uploading ? uploading : call;
+}
+
+/* Returns the number of frames. */
+static size_t write_control(client_session_t *self, client_session_control_t control,
+                            slice_t *frames)
+{
+    bool is_hello = control.command == NATIVE_HELLO;
+    write_header(self, (native_header_t){.command = control.command,
+                                         .call = control.call,
+                                         .argument = is_hello ? self->cfg.heartbeat_ms : 0});
+    if (control.command == NATIVE_PING) {
+        client_upload_pinged(&self->upload);
+    }
+    frames[1] = client_hello_body();
+    return is_hello ? 2 : 1;
+}
+
+/* Writes the CALL, or its next PART. Returns the number of frames. */
+static size_t write_call(client_session_t *self, client_call_t *call, uint64_t now_us,
+                         slice_t *frames)
+{
+    if (!call->id) {
+        client_calls_launch(&self->calls, call);
+    }
+    bool is_last = true;
+    slice_t body = self->accepts_parts ? client_upload_next(&self->upload, call, &is_last)
+                                       : buf_slice(&call->body);
+    if (!is_last) {
+        write_header(self, (native_header_t){.command = NATIVE_PART, .call = call->id});
+        frames[1] = body;
+        return 2;
+    }
+    write_header(self,
+                 (native_header_t){.command = NATIVE_CALL,
+                                   .flags = NATIVE_FLAG_END |
+                                            (call->needs_leader ? NATIVE_FLAG_REQUIRE_LEADER : 0),
+                                   .call = call->id,
+                                   .argument = client_call_timeout_ms(call, now_us)});
+    frames[1] = slice_str(call->method);
+    frames[2] = body;
+    self->sent = body.len == call->body.len ? call : NULL;
+    return 3;
+}
+
+bool client_session_output(client_session_t *self, uint64_t now_us,
+                           slice_t frames[NATIVE_FRAMES_MAX], size_t *count)
+{
+    frames[0] = slice(self->header, sizeof self->header);
+    self->sent = NULL;
+    if (self->controls_n > 0) {
+        client_session_control_t control = self->controls[0];
+        self->controls_n--;
+        memmove(self->controls, self->controls + 1, self->controls_n * sizeof control);
+        *count = write_control(self, control, frames);
+        return true;
+    }
+    if (self->phase != UP) {
+        return false;
+    }
+    if (client_upload_needs_ping(&self->upload)) {
+        *count = write_control(self, (client_session_control_t){.command = NATIVE_PING}, frames);
+        return true;
+    }
+    client_call_t *call = next_call(self, now_us);
+    if (call) {
+        *count = write_call(self, call, now_us, frames);
+    }
+    return call;
+}
+
+buf_t client_session_take_body(client_session_t *self)
+{
+    buf_t body = {0};
+    bool stays = self->is_voter || self->cfg.endpoints_n == 1; /* it cannot fail over */
+    if (self->sent && !self->sent->is_repeatable && stays &&
+        self->login.call.body.len == 0) { /* it is never resent */
+        body = self->sent->body;
+        self->sent->body = (buf_t){0};
+        self->sent->is_bare = true;
+    }
+    return body;
+}

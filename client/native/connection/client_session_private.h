@@ -1,0 +1,73 @@
+/* client_session_private: the state that the client_session*.c files share. Pure.
+ *
+ * A session (client_session.h) talks to one member at a time. It connects to the endpoint that client_failover.h
+ * chooses, exchanges HELLO and WELCOME, logs in if needed, and then sends calls. It does no I/O, so it works the same
+ * over a plain socket (client_stream_shell.h), over libzmq for CURVE, and in tests. */
+#pragma once
+
+#include "client/native/calls/client_calls.h"
+#include "client/native/connection/client_failover.h"
+#include "client/native/connection/client_session.h"
+#include "client/native/connection/client_upload.h"
+
+enum { REASON_BYTES = 400 };
+
+typedef enum { PAUSED, DIALLING, UP, CLOSED } client_session_phase_t;
+
+typedef struct {
+    native_command_t command;
+    uint64_t call;
+} client_session_control_t;
+
+struct client_session {
+    client_session_cfg_t cfg;
+    client_session_phase_t phase;
+    client_link_t link;
+    uint64_t links; /* number of links created so far */
+    client_failover_t failover;
+    uint64_t phase_until_us; /* PAUSED: when to dial; DIALLING: when to give up */
+    uint64_t generation;
+    uint64_t hello;
+    client_member_t member;
+
+    uint64_t heartbeat_us;
+    uint64_t heard_us;
+    uint64_t asked_us; /* time of the last PING sent because the member was silent */
+    uint64_t window;
+    uint64_t received;
+    uint64_t acknowledged;
+    size_t calls_max;
+    unsigned refusals; /* consecutive calls that the member could not serve */
+    bool is_failing_over;
+    uint64_t failover_until_us;
+    bool is_learner; /* the member has rejected a call because it is a learner */
+    bool is_voter;   /* the member has executed a write, so it is not a learner */
+
+    bool accepts_parts; /* the member accepts PART messages; 0.6.0 and earlier do not */
+    client_upload_t upload;
+    buf_t joined; /* the response that is being delivered, if it arrived in parts */
+
+    client_calls_t calls;
+    client_login_t login;
+    client_call_t status_call; /* asks whether the member has a leader */
+    client_call_t endpoints_call;
+    uint64_t ask_endpoints_us; /* earliest time to open it */
+    uint64_t stepped_us;       /* time of the last client_session_step */
+
+    client_session_control_t *controls;
+    size_t controls_n;
+    size_t controls_capacity;
+    uint8_t header[NATIVE_HEADER_BYTES];
+    client_call_t *sent; /* the call that client_session_output returned last, or NULL */
+    char reason[REASON_BYTES];
+    char seen[REASON_BYTES]; /* what is known about the link being dialled, for error messages */
+    client_session_counts_t counts;
+};
+
+/* Called when a call that was sent has timed out. Fails over if the member has no leader. */
+void client_session_check_leader(client_session_t *self, const client_call_t *timed_out,
+                                 uint64_t now_us);
+/* Opens the Native/Endpoints call if it is due. */
+void client_session_ask_endpoints(client_session_t *self, uint64_t now_us);
+/* Returns when that call is due, or DEADLINE_NONE. */
+uint64_t client_session_endpoints_deadline(const client_session_t *self);

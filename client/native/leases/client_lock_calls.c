@@ -1,0 +1,120 @@
+#include "client/native/leases/client_lock_calls.h"
+
+#include "base/wire.h"
+#include "client/native/calls/client_request.h"
+#include "messages/field_numbers.h"
+#include "messages/zmq/native_event.h"
+
+void client_lock_calls_init(client_lock_calls_t *self, client_lock_t *lock, slice_t name,
+                            slice_t value)
+{
+    *self = (client_lock_calls_t){.lock = lock,
+                                  .name = bytes_new(name.data, name.len),
+                                  .value = bytes_new(value.data, value.len)};
+    self->call.owner = self;
+    client_lease_calls_init(&self->lease, &lock->lease);
+}
+
+/* ---- responses ---- */
+
+/* Reads the lock's key and token from a CampaignResponse. */
+static bool read_claim(slice_t response, slice_t *key, int64_t *token)
+{
+    slice_t leader = wire_get_bytes(response, PB_CAMPAIGN_RESPONSE_LEADER);
+    *key = wire_get_bytes(leader, PB_LEADER_KEY_KEY);
+    *token = (int64_t)wire_get_u64(leader, PB_LEADER_KEY_REV);
+    return wire_is_valid(response) && key->len > 0 && *token > 0;
+}
+
+/* Reads the key's create revision from a RangeResponse. */
+static bool read_check(slice_t rest, int64_t *created)
+{
+    wire_field_t field;
+    int rc = 0;
+    while ((rc = wire_next(&rest, &field)) == 0) {
+        native_kv_t kv = {0};
+        if (field.type == WIRE_LEN && field.number == PB_RANGE_RESPONSE_KVS) {
+            if (native_kv_read(field.data, &kv)) {
+                return false;
+            }
+            *created = kv.create_revision;
+        }
+    }
+    return rc == WIRE_END;
+}
+
+static void on_done(client_call_t *call, uint64_t now_us)
+{
+    client_lock_calls_t *self = call->owner;
+    client_lock_t *lock = self->lock;
+    if (lock->asked == CLIENT_LOCK_WANTS_NOTHING) {
+        return; /* the call was cancelled */
+    }
+    client_call_refusal(call, self->refusal);
+    slice_t key = {0};
+    int64_t revision = 0;
+    bool is_answered = call->code == GRPC_OK;
+    bool is_claim = lock->asked == CLIENT_LOCK_WANTS_CLAIM;
+    if (is_answered && is_claim && read_claim(call->answer, &key, &revision)) {
+        client_lock_claimed(lock, now_us, key, revision);
+    } else if (is_answered && !is_claim && read_check(call->answer, &revision)) {
+        client_lock_checked(lock, now_us, revision);
+    } else {
+        client_lock_failed(lock, now_us);
+    }
+}
+
+/* ---- requests ---- */
+
+static void write_claim(const client_lock_calls_t *self, buf_t *out)
+{
+    buf_field_bytes(out, PB_CAMPAIGN_REQUEST_NAME, bytes_slice(self->name));
+    buf_field_u64(out, PB_CAMPAIGN_REQUEST_LEASE, (uint64_t)self->lock->lease.id);
+    buf_field_bytes(out, PB_CAMPAIGN_REQUEST_VALUE, bytes_slice(self->value));
+}
+
+/* A claim is idempotent, even at another member: the same lease has the same position in the wait queue. */
+static void send_lock_request(client_lock_calls_t *self, client_session_t *session, uint64_t now_us)
+{
+    client_lock_want_t want = client_lock_want(self->lock, now_us);
+    client_call_t *call = &self->call;
+    if (want == CLIENT_LOCK_WANTS_CANCEL) {
+        client_session_cancel(session, call, now_us);
+        want = client_lock_want(self->lock, now_us);
+    }
+    if (want == CLIENT_LOCK_WANTS_NOTHING) {
+        return;
+    }
+    bool is_claim = want == CLIENT_LOCK_WANTS_CLAIM;
+    buf_clear(&call->body);
+    if (is_claim) {
+        write_claim(self, &call->body);
+    } else {
+        slice_t key = bytes_slice(self->lock->key);
+        client_request_get(&call->body, (quoral_bytes_t){key.data, key.len}, NULL);
+    }
+    call->method = is_claim ? "v3electionpb.Election/Campaign" : "etcdserverpb.KV/Range";
+    call->is_repeatable = true;
+    call->needs_leader = true; /* a partitioned member would never see the lock released */
+    call->deadline_us = is_claim ? UINT64_MAX : now_us + CLIENT_QUESTION_US;
+    call->on_done = on_done;
+    client_session_call(session, call, now_us);
+}
+
+void client_lock_calls_send(client_lock_calls_t *self, client_session_t *session, uint64_t now_us)
+{
+    send_lock_request(self, session,
+                      now_us); /* first, to cancel the claim before its lease is revoked */
+    client_lease_calls_ask(&self->lease, client_lease_want(&self->lock->lease, now_us), session,
+                           now_us);
+}
+
+void client_lock_calls_deinit(client_lock_calls_t *self, client_session_t *session, uint64_t now_us)
+{
+    self->lock->asked = CLIENT_LOCK_WANTS_NOTHING;
+    client_session_cancel(session, &self->call, now_us);
+    client_lease_calls_deinit(&self->lease, session, now_us);
+    buf_deinit(&self->call.body);
+    bytes_unref(&self->name);
+    bytes_unref(&self->value);
+}

@@ -1,0 +1,25 @@
+/* client_lock_calls: sends the requests of a client_lock on a session. Pure; embedded beside the lock.
+ *
+ * It uses the Election service, because Campaign returns the fencing token. Elections and locks share their wait
+ * queues. */
+#pragma once
+
+#include "client/native/leases/client_lease_calls.h"
+#include "client/native/leases/client_lock.h"
+
+typedef struct {
+    client_lock_t *lock;
+    client_lease_calls_t lease;
+    bytes_t *name;
+    bytes_t *value;                     /* value of the lock's key, which identifies the holder */
+    char refusal[CLIENT_REFUSAL_BYTES]; /* why the server rejects the requests, or "" */
+    client_call_t call;
+} client_lock_calls_t;
+
+/* `lock` must not move while `self` exists. */
+void client_lock_calls_init(client_lock_calls_t *self, client_lock_t *lock, slice_t name,
+                            slice_t value);
+void client_lock_calls_deinit(client_lock_calls_t *self, client_session_t *session,
+                              uint64_t now_us);
+/* Sends the requests that the lock and its lease need now. */
+void client_lock_calls_send(client_lock_calls_t *self, client_session_t *session, uint64_t now_us);

@@ -1,0 +1,81 @@
+/* client_pool: a pool's requests, with their queue, timeouts and retries (docs/concepts/pools.md). Pure; owned by a
+ * quoral_pool_t. Functions only record events. client_pool_step then opens connections and sends, through
+ * client_pool_io_t.
+ *
+ * The cluster only supplies the list of workers. Requests go to them directly, so they add no load to it.
+ * client_pool_workers.h chooses a worker, client_pool_links_shell.h has the sockets, and quoral_pool_shell.c has the
+ * public functions. */
+#pragma once
+
+#include "client/native/calls/client_request.h"
+#include "client/native/pools/client_pool_workers.h"
+
+/* A request, from client_pool_submit until its result is collected. Other modules read only `body`, `sizes`,
+ * `frames_n` and `result`. */
+struct client_pool_request {
+    TAILQ_ENTRY(client_pool_request) link; /* in a queue, or among the results */
+    void *tag;
+    quoral_result_t *result; /* NULL until the request has finished */
+    bool is_idempotent;
+    bool is_blocking;
+    uint64_t number; /* in the order of submission; the low 32 bits are the request ID */
+    uint32_t timeout_ms;
+    uint64_t deadline_us;
+    size_t bytes;        /* what it counts toward LIMIT_POOL_BYTES */
+    uint64_t moved_us;   /* when it was last queued or sent */
+    unsigned attempts_n; /* how often it was sent and not handed back */
+    bytes_t *body;       /* all frames, back to back */
+    size_t frames_n;
+    size_t sizes[];
+};
+
+typedef TAILQ_HEAD(client_pool_list, client_pool_request) client_pool_list_t;
+
+typedef struct {
+    client_pool_workers_t workers;
+    client_pool_list_t queue;   /* requests that wait for a worker, by number */
+    client_pool_list_t retries; /* the same for those whose worker was lost, which go first */
+    client_pool_list_t results; /* finished requests that are not blocking */
+    size_t held;                /* requests that have not been collected */
+    size_t held_bytes;
+    uint64_t steps;
+    uint64_t reply_us;  /* a moving average of the time from sending to the reply or timeout */
+    uint64_t finished;  /* counts the requests that have got a result */
+    uint64_t expiry_us; /* no request or attempt expires before this time */
+} client_pool_t;
+
+typedef struct {
+    const quoral_bytes_t *frames;
+    size_t frames_n;
+    uint32_t timeout_ms;
+    bool is_idempotent;
+    bool is_blocking; /* its caller watches `result`, so client_pool_next does not return it */
+    void *tag;
+} client_pool_submission_t;
+
+void client_pool_init(client_pool_t *self, const client_pool_cfg_t *cfg);
+/* Closes all connections and discards all requests. No blocking request may be left. */
+void client_pool_deinit(client_pool_t *self);
+
+/* Queues a copy of a request. Returns NULL if it is invalid or the pool is full, and then sets *code and *error_p. */
+client_pool_request_t *client_pool_submit(client_pool_t *self,
+                                          const client_pool_submission_t *submission,
+                                          uint64_t now_us, quoral_code_t *code,
+                                          const char **error_p);
+/* Frees a blocking request that has finished, and returns its result. */
+quoral_result_t *client_pool_collect(client_pool_t *self, client_pool_request_t **request_p);
+/* Returns the oldest result of a request that is not blocking, or NULL. */
+quoral_result_t *client_pool_next(client_pool_t *self, void **tag_p);
+
+/* Handles any message from a worker. If `memory` has an owner, the frames lie in it and this function takes it. */
+void client_pool_reply(client_pool_t *self, client_pool_worker_t *worker, const slice_t *frames,
+                       size_t frames_n, const client_body_t *memory, uint64_t now_us);
+/* Reports that the worker's connection has ended or could not be made, and closes its link. Pass all replies first.
+ * `problem` is a static string. */
+void client_pool_lost(client_pool_t *self, client_pool_worker_t *worker, const char *problem,
+                      uint64_t now_us);
+
+/* Fails the requests that have timed out, adjusts the connections and sends. If the deadline has passed, first pass the
+ * replies that have arrived, or they become timeouts. */
+void client_pool_step(client_pool_t *self, uint64_t now_us);
+uint64_t client_pool_deadline(const client_pool_t *self);

@@ -1,0 +1,53 @@
+/* client_pool_links_shell: the connections of a pool. Uses libzmq and epoll; embedded in a quoral_pool_t, whose lock
+ * lets the sockets move between threads.
+ *
+ * A link is one DEALER socket for one connection, with its monitor. It never reconnects, so every message and event on
+ * it belongs to that connection. */
+#pragma once
+
+#include <sys/epoll.h>
+#include <zmq.h>
+
+#include "client/native/connection/client_credentials_shell.h"
+#include "client/native/pools/client_pool.h"
+
+typedef struct client_pool_link client_pool_link_t;
+
+typedef struct {
+    void *context;
+    int epoll_fd; /* the owner may add descriptors, with `data.u64` 0 */
+    /* The pool's own keys, for every worker. If `server` is empty, the client's key pair, for secured workers. */
+    client_credentials_t keys;
+    int heartbeat_timeout_ms;
+    client_pool_link_t *slots[LIMIT_POOL_CONNECTIONS];
+    size_t slots_n; /* all later slots are free */
+    uint64_t next_number;
+    /* Some link must be read before anybody waits on `epoll_fd`, because ZMQ_FD signals only changes. */
+    bool is_unread;
+    zmq_msg_t *parts; /* the message being received */
+    size_t parts_capacity;
+    slice_t *frames;
+    size_t frames_capacity;
+} client_pool_links_t;
+
+typedef struct {
+    struct epoll_event items[2 * LIMIT_POOL_CONNECTIONS + 1];
+    int n;
+} client_pool_events_t;
+
+/* Returns 0, or -1 with errno set. Call client_pool_links_deinit in either case. */
+int client_pool_links_init(client_pool_links_t *self, const quoral_pool_options_t *options)
+    __attribute__((warn_unused_result));
+/* All links must be closed. */
+void client_pool_links_deinit(client_pool_links_t *self);
+client_pool_io_t client_pool_links_io(client_pool_links_t *self);
+
+/* Waits for events. This function alone needs no lock. */
+void client_pool_links_wait(const client_pool_links_t *self, int timeout_ms,
+                            client_pool_events_t *events);
+/* Marks the links that have events as unread. Events of links that have been closed since are ignored. */
+void client_pool_links_mark(client_pool_links_t *self, const client_pool_events_t *events);
+/* Marks the links of idle workers, which signal nothing until they are read again. Call it some time after a read. */
+void client_pool_links_mark_deferred(client_pool_links_t *self);
+/* Passes the replies and connection events of the unread links to the pool. */
+void client_pool_links_read(client_pool_links_t *self, client_pool_t *pool, uint64_t now_us);

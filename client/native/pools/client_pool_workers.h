@@ -1,0 +1,141 @@
+/* client_pool_workers: the workers of a pool. It decides which of them to connect to, which gets the next request, and
+ * which drains may be announced. Pure; embedded in client_pool_t. */
+#pragma once
+
+#include <sys/queue.h>
+
+#include "client/native/services/client_filter.h"
+#include "client/native/workers/client_stats.h"
+#include "messages/limits.h"
+
+typedef struct client_pool_request client_pool_request_t;
+typedef struct client_pool_attempt client_pool_attempt_t;
+
+/* One address at which instances are registered. A secured worker that restarts there has a new key and counts as
+ * another, so it inherits no connection or backoff. */
+typedef struct {
+    char *address;
+    char *curve_key; /* "" unless it is secured */
+    uint64_t order;  /* a hash of the address; the pool uses the workers with the lowest values */
+
+    /* From the instance that changed last at this address. */
+    client_rank_t rank;
+    uint32_t weight;
+    int64_t create_revision;
+    int64_t drain_revision;           /* when it began to drain, or 0 */
+    uint64_t drain_number;            /* `next_number` then, if it was usable before; or 0 */
+    bool is_listed;                   /* an instance still has this address */
+    const service_instance_t *newest; /* set only during client_pool_workers_update */
+
+    bool is_wanted;     /* it may get requests; otherwise its link is closed when it is idle */
+    void *link;         /* from client_pool_io_t.open, or NULL */
+    bool is_connecting; /* it has a link whose handshake is not complete */
+    bool is_connected;  /* requests can be sent on its link */
+    uint64_t opened_us;
+    unsigned disconnects; /* since the last handshake */
+    uint64_t reconnect_us;
+    const char *problem; /* why the last connection ended, or NULL */
+    bool is_denied;      /* its last answer was that this client may not call */
+    unsigned failures;   /* pauses since it last replied in time */
+    uint64_t paused_until_us;
+    int64_t credit;    /* of the weighted round robin */
+    uint32_t window;   /* how many unanswered requests it takes */
+    uint64_t probe_us; /* when a window of 0 becomes 1 */
+    char *rejection;   /* why it rejects requests, or NULL */
+    uint32_t limit;    /* the pool's own estimate, in case the window is missing or too large */
+
+    /* Maintained by client_pool. */
+    TAILQ_HEAD(, client_pool_attempt) attempts; /* unanswered requests, oldest first */
+    uint32_t outstanding;                       /* their number */
+    uint32_t awaited;                           /* those that have no result yet */
+    bool has_last_attempt;     /* the newest request that it was sent is a last attempt */
+    bool takes_fallback;       /* its replies suggest that it would run a FALLBACK request */
+    uint64_t invited_step;     /* the step that answers its last invitation */
+    uint64_t answered_sent_us; /* when the newest request that it has answered was sent */
+    uint64_t alone_us;         /* how long it took for the last request that it got while idle */
+} client_pool_worker_t;
+
+/* What the shell does for the pool. None of these functions calls the pool. */
+typedef struct {
+    /* Starts to connect and returns a link. The outcome is reported later, with client_pool_workers_connected or
+     * client_pool_lost. */
+    void *(*open)(void *arg, client_pool_worker_t *worker);
+    void (*close)(void *arg, void *link);
+    /* Returns false if nothing was sent because the connection has ended. client_pool_lost follows. */
+    bool (*send)(void *arg, void *link, slice_t header, const client_pool_request_t *request);
+    void *arg;
+} client_pool_io_t;
+
+typedef struct {
+    client_pool_io_t io;
+    const char *service;           /* borrowed */
+    const client_filter_t *filter; /* borrowed */
+    uint32_t in_flight;
+    unsigned attempts;
+    quoral_stats_t *stats; /* may be NULL */
+    uint64_t connect_timeout_us;
+    uint64_t seed; /* selects the subset of a large service */
+} client_pool_cfg_t;
+
+typedef struct {
+    client_pool_cfg_t cfg;
+    client_pool_worker_t **all; /* sorted by rank and order */
+    size_t all_n;
+    size_t all_capacity;
+    client_pool_worker_t *linked[LIMIT_POOL_CONNECTIONS]; /* those that have a link */
+    size_t linked_n;
+    size_t healthy_n; /* wanted workers without a recent failure, connected or about to be */
+    uint64_t plan_us; /* when to call client_pool_workers_plan; 0 after a change */
+
+    uint64_t next_number; /* of the next request; maintained by client_pool */
+    bool may_fall_back;   /* only draining workers are reachable, so each step needs a plan */
+
+    bool was_denied; /* by any worker so far; other pools skip the search for denials */
+
+    int64_t revision; /* of the instances; 0 before they are known */
+    size_t instances_n;
+    bool is_drain_changed; /* the result of client_pool_workers_drained may have changed */
+    char unknown[512];     /* set by the owner: why the instances are not known yet */
+} client_pool_workers_t;
+
+void client_pool_workers_init(client_pool_workers_t *self, const client_pool_cfg_t *cfg);
+/* No worker may have outstanding requests. */
+void client_pool_workers_deinit(client_pool_workers_t *self);
+
+/* Replaces the instances with all that the service has at `revision`. */
+void client_pool_workers_update(client_pool_workers_t *self,
+                                const service_instance_t *const *instances, size_t instances_n,
+                                int64_t revision, uint64_t now_us);
+/* Returns the latest revision up to which all draining workers have answered, and clears `is_drain_changed`. */
+int64_t client_pool_workers_drained(client_pool_workers_t *self);
+
+/* Reports a completed handshake. */
+void client_pool_workers_connected(client_pool_workers_t *self, client_pool_worker_t *worker);
+/* Closes the link of a worker whose connection has failed, and delays the next. It must have no requests left. */
+void client_pool_workers_disconnected(client_pool_workers_t *self, client_pool_worker_t *worker,
+                                      const char *problem, uint64_t now_us);
+/* Reports the window in a worker's message. `rejection` is the reason if it rejects a request, and otherwise NULL. */
+void client_pool_workers_set_window(client_pool_workers_t *self, client_pool_worker_t *worker,
+                                    uint32_t window, const slice_t *rejection, uint64_t now_us);
+/* Reports a timeout, a rejection or a lost connection, after which the worker is avoided. */
+void client_pool_workers_failed(client_pool_workers_t *self, client_pool_worker_t *worker,
+                                uint64_t now_us);
+/* Reports that a secured worker has denied access. Call it after reporting the rejection or the lost connection. */
+void client_pool_workers_denied(client_pool_workers_t *self, client_pool_worker_t *worker);
+/* Reports a reply that came in time. */
+void client_pool_workers_succeeded(client_pool_workers_t *self, client_pool_worker_t *worker,
+                                   uint64_t now_us);
+/* Reports that the worker's `awaited` has dropped to 0. */
+void client_pool_workers_idle(client_pool_workers_t *self, const client_pool_worker_t *worker);
+
+/* Decides which workers are wanted, and opens and closes links. `forget` must drop the outstanding requests of a worker
+ * that is about to be closed; none of them is awaited. `oldest` is the lowest number of a queued request. */
+void client_pool_workers_plan(client_pool_workers_t *self, void (*forget)(client_pool_worker_t *),
+                              uint64_t oldest, uint64_t now_us);
+/* Returns the worker for a request, or NULL if the request must wait. */
+client_pool_worker_t *client_pool_workers_choose(client_pool_workers_t *self, bool is_last_attempt,
+                                                 uint64_t now_us);
+/* Returns whether a worker denies this client access, and all others do too or are unreachable. */
+bool client_pool_workers_are_denying(const client_pool_workers_t *self);
+/* Returns why requests wait. The caller frees the text. */
+char *client_pool_workers_explain(const client_pool_workers_t *self);

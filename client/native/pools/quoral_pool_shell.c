@@ -1,0 +1,572 @@
+/* The functions of quoral/pool.h.
+ *
+ * Whichever thread is in a call does the pool's I/O, under the pool's lock, so a request needs no more thread switches
+ * than on a plain socket. Of several waiting threads, one (the leader) waits for the sockets, and the others for a
+ * condition variable. The pool's own thread stays out of the way while the application polls the sockets, and takes
+ * over when it stops, so that replies, retries and drains never wait for the application.
+ *
+ * The pool's lock is taken before the client's. */
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/eventfd.h>
+#include <unistd.h>
+
+#include "base/time/deadline.h"
+#include "base/xalloc.h"
+#include "client/native/workers/client_guard_shell.h"
+#include "client/native/pools/client_pool_links_shell.h"
+#include "client/native/api/client_shell.h"
+#include "client/native/client_thread_shell.h"
+#include "base/time/time_units.h"
+
+enum {
+    IN_FLIGHT = 16,
+    ATTEMPTS_MAX = 100,
+    HEARTBEAT_TIMEOUT_MS = 3000,
+    HEARTBEAT_TIMEOUT_MIN_MS = 100,
+    HEARTBEAT_TIMEOUT_MAX_MS = 3600000,
+    /* The pool's thread takes over this long after the application's last poll. */
+    TAKE_OVER_US = 10000,
+    LEADER_IDLE_US = 100000,
+    POLL_AGAIN_US = 1000, /* a thread that only sends polls the sockets this often */
+    UNKNOWN_US = 100000,  /* how often to ask why the instances are not known yet */
+    /* Reading the instances of a large service that keeps changing takes about a tenth of the time. */
+    REFRESH_SHARE = 10,
+    REFRESH_DELAY_MAX_US = 100000,
+    /* A timeout that is handled this late means that the process was suspended. libzmq then gets some time to read
+     * the replies that the kernel holds. */
+    SUSPENDED_US = 100000,
+    CATCH_UP_US = 50000,
+};
+
+struct quoral_pool {
+    char *name;
+    client_filter_t filter;
+    uint32_t timeout_ms;
+    bool announces;
+    quoral_discovery_t *discovery;
+    atomic_bool is_changed;   /* the discovery has instances that the core has not seen */
+    _Atomic int64_t reported; /* the last revision passed to on_revision */
+    pthread_t thread;
+    bool has_thread;
+    int thread_fd;  /* wakes the pool's thread */
+    int leader_fd;  /* wakes the leader; only the leader resets it */
+    int results_fd; /* readable while `is_results_fd_set` */
+    int public_fd;  /* an epoll descriptor for `results_fd` and the links */
+
+    pthread_mutex_t lock;
+    pthread_cond_t changed; /* a request has finished, or the leader has left */
+    client_pool_t core;
+    client_pool_links_t links;
+    bool is_stopping;
+    bool is_thread_idle; /* the pool's thread sleeps until an event or its deadline */
+    bool has_leader;
+    bool is_leader_fd_set;
+    size_t followers_n;
+    bool is_public; /* the application has asked for `public_fd` */
+    bool is_results_fd_set;
+    uint64_t notified;    /* `core.finished` when waiting threads were last woken */
+    uint64_t polled_us;   /* when the application last polled the links */
+    uint64_t refresh_us;  /* the instances are not read again before this time */
+    uint64_t catch_up_us; /* timeouts wait until this time; 0 if they do not wait */
+};
+
+/* ---- discovery ---- */
+
+static void mark_changed(quoral_pool_t *self)
+{
+    if (!atomic_exchange(&self->is_changed, true)) {
+        client_signal(self->thread_fd);
+    }
+}
+
+static void on_event(void *arg, quoral_discovery_t *discovery, quoral_event_t event,
+                     const quoral_instance_t *instance)
+{
+    (void)discovery, (void)event, (void)instance;
+    mark_changed(arg);
+}
+
+static void on_revision(void *arg, quoral_discovery_t *discovery, int64_t revision)
+{
+    (void)discovery;
+    quoral_pool_t *self = arg;
+    self->reported = revision;
+    mark_changed(self);
+}
+
+static void refresh(quoral_pool_t *self)
+{
+    self->is_changed = false;
+    quoral_instances_t *list = quoral_discovery_instances(self->discovery);
+    uint64_t start_us = client_now_us();
+    size_t n = quoral_instances_size(list);
+    const service_instance_t **instances = xcalloc(n + 1, sizeof(void *));
+    for (size_t i = 0; i < n; i++) {
+        instances[i] = client_listed_instance(list, i);
+    }
+    client_pool_workers_update(&self->core.workers, instances, n, quoral_instances_revision(list),
+                               start_us);
+    free(instances);
+    quoral_instances_destroy(&list);
+    self->refresh_us =
+        start_us + earlier((client_now_us() - start_us) * REFRESH_SHARE, REFRESH_DELAY_MAX_US);
+}
+
+/* ---- one turn, under the lock ---- */
+
+static void poll_links(quoral_pool_t *self)
+{
+    client_pool_events_t events;
+    client_pool_links_wait(&self->links, 0, &events);
+    client_pool_links_mark(&self->links, &events);
+}
+
+static void wake_idle_thread(quoral_pool_t *self)
+{
+    if (self->is_thread_idle) {
+        self->is_thread_idle = false;
+        client_signal(self->thread_fd);
+    }
+}
+
+/* Records that the application is polling, so that the pool's thread does not compete for its events. */
+static void note_poll(quoral_pool_t *self, uint64_t now_us)
+{
+    self->polled_us = now_us;
+    wake_idle_thread(self);
+}
+
+static bool is_catching_up(quoral_pool_t *self, uint64_t now_us)
+{
+    uint64_t expiry_us = self->core.expiry_us;
+    if (self->catch_up_us == 0 && now_us > expiry_us && now_us - expiry_us > SUSPENDED_US) {
+        self->catch_up_us = now_us + CATCH_UP_US;
+    } else if (now_us >= self->catch_up_us) {
+        self->catch_up_us = 0;
+    }
+    return self->catch_up_us > 0;
+}
+
+static void wake_leader(quoral_pool_t *self)
+{
+    if (self->has_leader && !self->is_leader_fd_set) {
+        self->is_leader_fd_set = true;
+        client_signal(self->leader_fd);
+    }
+}
+
+/* Steps the core. `now_us` was read before this call, so a reply that arrived before a deadline is read before the
+ * core sees that deadline. */
+static void step(quoral_pool_t *self, uint64_t now_us)
+{
+    if (now_us >= self->core.expiry_us) {
+        poll_links(self);
+        client_pool_links_read(&self->links, &self->core, now_us);
+    }
+    if (self->is_changed && now_us >= self->refresh_us) {
+        refresh(self);
+    }
+    if (!is_catching_up(self, now_us)) {
+        client_pool_step(&self->core, now_us);
+    }
+    if (self->announces && self->core.workers.is_drain_changed) {
+        /* The instances can be ahead of the callbacks. The discovery would take such a revision for one of a history
+         * that has been replaced, and withdraw it. */
+        int64_t drained = client_pool_workers_drained(&self->core.workers);
+        int64_t reported = self->reported;
+        quoral_discovery_announce(self->discovery, drained < reported ? drained : reported);
+    }
+    if (self->notified != self->core.finished) {
+        self->notified = self->core.finished;
+        wake_leader(self);
+        if (self->followers_n > 0) {
+            pthread_cond_broadcast(&self->changed);
+        }
+    }
+}
+
+static void read_and_step(quoral_pool_t *self, uint64_t now_us)
+{
+    client_pool_links_read(&self->links, &self->core, now_us);
+    step(self, now_us);
+}
+
+/* Releases the lock. ZMQ_FD is edge-triggered and does not signal messages that are already queued, so they are read
+ * now if another thread or the application is polling the descriptors. */
+static void unlock(quoral_pool_t *self)
+{
+    bool is_watched = self->has_leader || (self->is_public && TAILQ_EMPTY(&self->core.results));
+    if (self->links.is_unread && is_watched) {
+        read_and_step(self, client_now_us());
+        wake_idle_thread(self); /* the deadline may have moved */
+    }
+    if (self->links.is_unread) {
+        wake_leader(self);
+    }
+    bool is_set = self->is_public && (!TAILQ_EMPTY(&self->core.results) || self->links.is_unread);
+    if (is_set != self->is_results_fd_set) {
+        self->is_results_fd_set = is_set;
+        (is_set ? client_signal : client_unsignal)(self->results_fd);
+    }
+    pthread_mutex_unlock(&self->lock);
+}
+
+/* ---- the pool's thread ---- */
+
+/* Returns when the pool next needs a turn without any event. */
+static uint64_t deadline(quoral_pool_t *self, uint64_t now_us)
+{
+    uint64_t due_us = self->catch_up_us ? self->catch_up_us : client_pool_deadline(&self->core);
+    if (self->core.workers.revision == 0) {
+        due_us = earlier(due_us, now_us + UNKNOWN_US);
+    }
+    return self->is_changed ? earlier(due_us, self->refresh_us) : due_us;
+}
+
+static void *run(void *arg)
+{
+    quoral_pool_t *self = arg;
+    pthread_mutex_lock(&self->lock);
+    while (!self->is_stopping) {
+        client_pool_workers_t *workers = &self->core.workers;
+        if (workers->revision == 0 && !quoral_discovery_wait(self->discovery, 1, 0)) {
+            snprintf(workers->unknown, sizeof workers->unknown, "%s", quoral_error());
+        }
+        uint64_t now_us = client_now_us();
+        /* A leader does the I/O itself. Once it has waited long, this thread sleeps until it polls again. */
+        uint64_t take_over_us =
+            self->polled_us + (self->has_leader ? LEADER_IDLE_US : TAKE_OVER_US);
+        bool is_idle = now_us >= take_over_us;
+        bool watches = is_idle && !self->has_leader;
+        if (watches || now_us >= deadline(self, now_us)) {
+            poll_links(self);
+            read_and_step(self, now_us);
+        }
+        client_pool_links_mark_deferred(&self->links);
+        uint64_t until_us = deadline(self, now_us);
+        if (!is_idle) {
+            until_us = earlier(until_us, earlier(take_over_us, now_us + TAKE_OVER_US));
+        } else if (watches && self->links.is_unread) {
+            until_us = now_us;
+        }
+        struct pollfd items[] = {{.fd = self->thread_fd, .events = POLLIN},
+                                 {.fd = self->links.epoll_fd, .events = POLLIN}};
+        self->is_thread_idle = is_idle;
+        unlock(self);
+        poll(items, watches ? 2 : 1, client_poll_ms(until_us, now_us));
+        if (items[0].revents) {
+            client_unsignal(self->thread_fd);
+        }
+        pthread_mutex_lock(&self->lock);
+        self->is_thread_idle = false;
+    }
+    pthread_mutex_unlock(&self->lock);
+    return NULL;
+}
+
+/* ---- waiting, under the lock ---- */
+
+static void lead(quoral_pool_t *self, int timeout_ms)
+{
+    client_pool_events_t events;
+    self->has_leader = true;
+    unlock(self);
+    client_pool_links_wait(&self->links, timeout_ms, &events);
+    pthread_mutex_lock(&self->lock);
+    self->has_leader = false;
+    if (self->is_leader_fd_set) {
+        self->is_leader_fd_set = false;
+        client_unsignal(self->leader_fd);
+    }
+    client_pool_links_mark(&self->links, &events);
+}
+
+/* Returns whether `request` has finished, or any request of quoral_pool_send if that is NULL. */
+static bool has_result(const quoral_pool_t *self, const client_pool_request_t *request)
+{
+    return request ? request->result != NULL : !TAILQ_EMPTY(&self->core.results);
+}
+
+/* Does the pool's I/O until has_result is true or the time is over. It polls at least once. */
+static void wait_for(quoral_pool_t *self, const client_pool_request_t *request, uint64_t now_us,
+                     uint64_t until_us)
+{
+    bool is_over = false;
+    while (!has_result(self, request) && !is_over) {
+        is_over = now_us >= until_us;
+        if (!is_over && !self->links.is_unread && self->has_leader) {
+            self->followers_n++;
+            client_cond_wait(&self->changed, &self->lock, until_us - now_us);
+            self->followers_n--;
+        } else if (!is_over && !self->links.is_unread) {
+            lead(self, client_poll_ms(until_us, now_us));
+        } else if (is_over || now_us >= self->polled_us + POLL_AGAIN_US) {
+            poll_links(self);
+        } else {
+            read_and_step(self, now_us);
+            now_us = client_now_us();
+            continue;
+        }
+        now_us = client_now_us();
+        note_poll(self, now_us);
+        read_and_step(self, now_us);
+    }
+    if (self->followers_n > 0 && !self->has_leader) {
+        pthread_cond_broadcast(&self->changed); /* one of them must lead now */
+    }
+}
+
+/* ---- requests ---- */
+
+/* Queues a request and sends what can be sent. Returns as client_pool_submit does. */
+static client_pool_request_t *submit(quoral_pool_t *self, client_pool_submission_t submission,
+                                     unsigned flags, uint64_t now_us, quoral_code_t *code,
+                                     const char **error_p)
+{
+    if (flags & ~(unsigned)QUORAL_IDEMPOTENT) {
+        *code = QUORAL_INVALID_ARGUMENT;
+        *error_p = "quoral: not sent: flags must be 0 or QUORAL_IDEMPOTENT";
+        return NULL;
+    }
+    submission.is_idempotent = flags & QUORAL_IDEMPOTENT;
+    submission.timeout_ms = submission.timeout_ms ? submission.timeout_ms : self->timeout_ms;
+    if (now_us >= self->polled_us + POLL_AGAIN_US) {
+        /* A connection may have ended meanwhile, and must not get this request. */
+        poll_links(self);
+        note_poll(self, now_us);
+        client_pool_links_read(&self->links, &self->core, now_us);
+    }
+    client_pool_request_t *request =
+        client_pool_submit(&self->core, &submission, now_us, code, error_p);
+    step(self, now_us);
+    return request;
+}
+
+quoral_result_t *quoral_pool_request(quoral_pool_t *self, const quoral_bytes_t *frames,
+                                     size_t frames_n, uint32_t timeout_ms, unsigned flags)
+{
+    if (!self) {
+        return client_refused_call(CLIENT_MISSING_POOL);
+    }
+    if (client_is_any_thread()) {
+        return client_result_failed(
+            QUORAL_FAILED_PRECONDITION,
+            slice_str("quoral: not sent: a callback cannot wait; use quoral_pool_send"), false);
+    }
+    client_pool_submission_t submission = {
+        .frames = frames, .frames_n = frames_n, .timeout_ms = timeout_ms, .is_blocking = true};
+    quoral_code_t code = QUORAL_OK;
+    const char *error = NULL;
+    pthread_mutex_lock(&self->lock);
+    uint64_t now_us = client_now_us();
+    client_pool_request_t *request = submit(self, submission, flags, now_us, &code, &error);
+    if (request) {
+        wait_for(self, request, now_us, DEADLINE_NONE); /* the pool's thread times it out */
+    }
+    quoral_result_t *result = request ? client_pool_collect(&self->core, &request)
+                                      : client_result_failed(code, slice_str(error), false);
+    unlock(self);
+    return result;
+}
+
+quoral_code_t quoral_pool_send(quoral_pool_t *self, const quoral_bytes_t *frames, size_t frames_n,
+                               uint32_t timeout_ms, unsigned flags, void *tag)
+{
+    if (!self) {
+        quoral_result_t *result = client_refused_call(CLIENT_MISSING_POOL);
+        client_refuse("%s", quoral_result_text(result));
+        quoral_result_destroy(&result);
+        return QUORAL_INVALID_ARGUMENT;
+    }
+    client_pool_submission_t submission = {
+        .frames = frames, .frames_n = frames_n, .timeout_ms = timeout_ms, .tag = tag};
+    quoral_code_t code = QUORAL_OK;
+    const char *error = NULL;
+    pthread_mutex_lock(&self->lock);
+    if (!submit(self, submission, flags, client_now_us(), &code, &error)) {
+        client_refuse("%s", error);
+    }
+    unlock(self);
+    return code;
+}
+
+quoral_result_t *quoral_pool_receive(quoral_pool_t *self, uint32_t timeout_ms, void **tag_p)
+{
+    if (!self) {
+        return NULL;
+    }
+    pthread_mutex_lock(&self->lock);
+    if (!has_result(self, NULL)) {
+        uint64_t now_us = client_now_us();
+        uint64_t wait_us = client_is_any_thread() ? 0 : (uint64_t)timeout_ms * US_PER_MS;
+        wait_for(self, NULL, now_us, now_us + wait_us);
+    }
+    quoral_result_t *result = client_pool_next(&self->core, tag_p);
+    unlock(self);
+    return result;
+}
+
+static int add_fd(int epoll_fd, int fd)
+{
+    return epoll_ctl(epoll_fd, EPOLL_CTL_ADD, fd, &(struct epoll_event){.events = EPOLLIN});
+}
+
+int quoral_pool_fd(quoral_pool_t *self)
+{
+    if (!self) {
+        return -1;
+    }
+    pthread_mutex_lock(&self->lock);
+    /* Nesting the descriptors has a cost for every event, so only pools that are polled pay it. */
+    self->is_public = self->is_public || add_fd(self->public_fd, self->links.epoll_fd) == 0;
+    int fd = self->is_public ? self->public_fd : -1;
+    unlock(self);
+    return fd;
+}
+
+/* ---- life cycle ---- */
+
+static bool read_options(const quoral_pool_options_t *given, quoral_pool_options_t *options)
+{
+    if (!client_read_options(given, options, sizeof *options, "quoral_pool_options_t")) {
+        return false;
+    }
+    options->in_flight = options->in_flight ? options->in_flight : IN_FLIGHT;
+    if (options->in_flight > LIMIT_POOL_IN_FLIGHT) {
+        return client_refuse("in_flight must be at most %d", LIMIT_POOL_IN_FLIGHT);
+    }
+    _Static_assert(offsetof(quoral_pool_options_t, attempts) % _Alignof(quoral_pool_options_t) == 0,
+                   "a new field must not lie in the uninitialized padding of an older program");
+    options->attempts = options->attempts ? options->attempts : LIMIT_POOL_ATTEMPTS;
+    if (options->attempts > ATTEMPTS_MAX) {
+        return client_refuse("attempts must be at most %d", ATTEMPTS_MAX);
+    }
+    uint32_t *timeout_ms = &options->heartbeat_timeout_ms;
+    *timeout_ms = *timeout_ms ? *timeout_ms : HEARTBEAT_TIMEOUT_MS;
+    if (*timeout_ms < HEARTBEAT_TIMEOUT_MIN_MS || *timeout_ms > HEARTBEAT_TIMEOUT_MAX_MS) {
+        return client_refuse("heartbeat_timeout_ms must be between %d and %d",
+                             HEARTBEAT_TIMEOUT_MIN_MS, HEARTBEAT_TIMEOUT_MAX_MS);
+    }
+    if (options->secure && options->server_key) {
+        return client_refuse("secure cannot be combined with server_key");
+    }
+    char *error = client_check_keys(options->server_key, options->public_key, options->secret_key);
+    bool is_valid = !error || client_refuse("%s", error);
+    free(error);
+    return is_valid;
+}
+
+static bool open_descriptors(quoral_pool_t *self, const quoral_pool_options_t *options)
+{
+    self->thread_fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
+    self->leader_fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
+    self->results_fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
+    self->public_fd = epoll_create1(EPOLL_CLOEXEC);
+    bool is_open = client_pool_links_init(&self->links, options) == 0 && self->thread_fd >= 0 &&
+                   add_fd(self->links.epoll_fd, self->leader_fd) == 0 &&
+                   add_fd(self->public_fd, self->results_fd) == 0;
+    return is_open || client_refuse("cannot create a file descriptor: %s", strerror(errno));
+}
+
+static bool start_thread(quoral_pool_t *self)
+{
+    int rc = client_thread_start(&self->thread, run, self);
+    self->has_thread = rc == 0;
+    return self->has_thread || client_refuse("cannot create a thread: %s", strerror(rc));
+}
+
+static bool start(quoral_pool_t *self, quoral_client_t *client,
+                  const quoral_pool_options_t *options)
+{
+    client_pool_init(&self->core,
+                     &(client_pool_cfg_t){.io = client_pool_links_io(&self->links),
+                                          .service = self->name,
+                                          .filter = &self->filter,
+                                          .in_flight = options->in_flight,
+                                          .attempts = (unsigned)options->attempts,
+                                          .stats = options->stats,
+                                          .connect_timeout_us =
+                                              (uint64_t)options->heartbeat_timeout_ms * US_PER_MS,
+                                          .seed = client_random()});
+    if (!open_descriptors(self, options) || !client_read_filter(options->filter, &self->filter)) {
+        return false;
+    }
+    self->filter.is_secure = options->secure;
+    quoral_discovery_options_t callbacks = {
+        .on_event = on_event, .on_revision = on_revision, .arg = self};
+    self->discovery = quoral_discovery_new(client, self->name, &callbacks);
+    if (self->discovery && self->announces) {
+        quoral_discovery_announce(self->discovery, 0);
+    }
+    return self->discovery && start_thread(self);
+}
+
+static quoral_pool_t *new_pool(quoral_client_t *client, const char *name,
+                               const quoral_pool_options_t *given)
+{
+    quoral_pool_options_t options;
+    if (!client) {
+        return client_refuse_no_client();
+    }
+    if (!read_options(given, &options) ||
+        (options.secure && !client_guard_has_credentials(client))) {
+        return NULL;
+    }
+    if (!options.server_key && client->sockets.secret_key[0]) {
+        options.public_key = client->sockets.public_key;
+        options.secret_key = client->sockets.secret_key;
+    }
+    quoral_pool_t *self = xcalloc(1, sizeof *self);
+    self->name = xstrdup(name ? name : "");
+    self->timeout_ms = client->timeout_ms;
+    self->announces = !options.unannounced;
+    pthread_mutex_init(&self->lock, NULL);
+    client_cond_init(&self->changed);
+    if (!start(self, client, &options)) {
+        quoral_pool_destroy(&self);
+    }
+    return self;
+}
+
+quoral_pool_t *quoral_pool_new(quoral_client_t *client, const char *name,
+                               const quoral_pool_options_t *options)
+{
+    quoral_pool_t *self = new_pool(client, name, options);
+    client_refusal_keep(CLIENT_MISSING_POOL);
+    return self;
+}
+
+void quoral_pool_destroy(quoral_pool_t **self_p)
+{
+    if (!self_p || !*self_p) {
+        return;
+    }
+    quoral_pool_t *self = *self_p;
+    *self_p = NULL;
+    if (self->has_thread) {
+        pthread_mutex_lock(&self->lock);
+        self->is_stopping = true;
+        pthread_mutex_unlock(&self->lock);
+        client_signal(self->thread_fd);
+        pthread_join(self->thread, NULL);
+    }
+    if (self->discovery) {
+        client_discovery_withdraw(self->discovery);
+    }
+    quoral_discovery_destroy(&self->discovery);
+    client_pool_deinit(&self->core);
+    client_pool_links_deinit(&self->links);
+    const int fds[] = {self->thread_fd, self->leader_fd, self->results_fd, self->public_fd};
+    for (size_t i = 0; i < sizeof fds / sizeof *fds; i++) {
+        if (fds[i] >= 0) {
+            close(fds[i]);
+        }
+    }
+    client_filter_deinit(&self->filter);
+    pthread_cond_destroy(&self->changed);
+    pthread_mutex_destroy(&self->lock);
+    free(self->name);
+    free(self);
+}

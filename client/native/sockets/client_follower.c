@@ -1,0 +1,134 @@
+#include "client/native/sockets/client_follower.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/xalloc.h"
+#include "messages/limits.h"
+
+void client_follower_init(client_follower_t *self, bool is_receiver, client_follower_io_t io)
+{
+    *self = (client_follower_t){.io = io,
+                                .is_receiver = is_receiver,
+                                .items = xcalloc(1, sizeof *self->items),
+                                .check_us = UINT64_MAX};
+}
+
+void client_follower_deinit(client_follower_t *self)
+{
+    for (size_t i = 0; i < self->items_n; i++) {
+        free(self->items[i].address);
+    }
+    free(self->items);
+    *self = (client_follower_t){0};
+}
+
+static int compare_addresses(const void *a, const void *b)
+{
+    return strcmp(*(const char *const *)a, *(const char *const *)b);
+}
+
+static client_followed_t *find(const client_follower_t *self, const char *address)
+{
+    _Static_assert(offsetof(client_followed_t, address) == 0, "items are compared as addresses");
+    return bsearch(&address, self->items, self->items_n, sizeof *self->items, compare_addresses);
+}
+
+/* Removes the leaving addresses that need no further check, and schedules the next check for the others. */
+static void sweep(client_follower_t *self, uint64_t now_us)
+{
+    size_t kept = 0;
+    bool needs_check = false;
+    for (size_t i = 0; i < self->items_n; i++) {
+        client_followed_t item = self->items[i];
+        bool may_have_input =
+            self->is_receiver && item.is_connected && item.empty_checks < CLIENT_FOLLOWER_CHECKS;
+        if (!item.is_leaving || may_have_input) {
+            item.empty_checks = item.is_leaving ? item.empty_checks : 0;
+            needs_check = needs_check || item.is_leaving;
+            self->items[kept++] = item;
+            continue;
+        }
+        if (item.is_connected) {
+            self->io.disconnect(self->io.arg, item.address);
+        }
+        free(item.address);
+    }
+    self->items_n = kept;
+    if (!needs_check) {
+        self->check_us = UINT64_MAX;
+    } else if (self->check_us == UINT64_MAX) {
+        self->check_us = now_us + CLIENT_FOLLOWER_CHECK_US;
+    }
+}
+
+/* Connects each of the addresses once, although several instances may share one. Returns how many did not fit. */
+static size_t add(client_follower_t *self, const char **addresses, size_t addresses_n)
+{
+    size_t left_out = 0;
+    qsort(addresses, addresses_n, sizeof *addresses, compare_addresses);
+    self->items = xrealloc(self->items, (self->items_n + addresses_n + 1) * sizeof *self->items);
+    for (size_t i = 0; i < addresses_n; i++) {
+        if (i > 0 && strcmp(addresses[i], addresses[i - 1]) == 0) {
+            continue;
+        }
+        if (self->items_n == LIMIT_FOLLOWED_ADDRESSES) {
+            left_out++;
+            continue;
+        }
+        self->items[self->items_n++] =
+            (client_followed_t){.address = xstrdup(addresses[i]),
+                                .is_connected = self->io.connect(self->io.arg, addresses[i])};
+    }
+    qsort(self->items, self->items_n, sizeof *self->items, compare_addresses);
+    return left_out;
+}
+
+/* An instance that takes no new work may still send the results of earlier work. A ready instance that is no longer a
+ * candidate is different: it is in another zone, and the preferred zone has recovered. */
+static bool may_still_send(const client_filter_t *filter, const service_instance_t *instance)
+{
+    return client_filter_matches(filter, &instance->value) &&
+           client_filter_rank(filter, instance) != CLIENT_RANK_READY_REMOTE;
+}
+
+size_t client_follower_set(client_follower_t *self, const client_filter_t *filter,
+                           const service_instance_t *const *instances, size_t instances_n,
+                           uint64_t now_us)
+{
+    client_rank_t best = CLIENT_RANK_NONE;
+    for (size_t i = 0; i < instances_n; i++) {
+        client_rank_t rank = client_filter_rank(filter, instances[i]);
+        best = rank < best ? rank : best;
+    }
+    for (size_t i = 0; i < self->items_n; i++) {
+        self->items[i].is_leaving = true;
+    }
+    const char **missing = xcalloc(instances_n + 1, sizeof *missing);
+    size_t missing_n = 0;
+    for (size_t i = 0; i < instances_n; i++) {
+        const service_instance_t *instance = instances[i];
+        bool is_candidate =
+            best != CLIENT_RANK_NONE && client_filter_rank(filter, instance) == best;
+        client_followed_t *item = find(self, instance->value.address);
+        if (item && (is_candidate || (self->is_receiver && may_still_send(filter, instance)))) {
+            item->is_leaving = false;
+        } else if (is_candidate) {
+            missing[missing_n++] = instance->value.address;
+        }
+    }
+    sweep(self, now_us);
+    size_t left_out = add(self, missing, missing_n);
+    free(missing);
+    return left_out;
+}
+
+void client_follower_check(client_follower_t *self, bool is_empty, uint64_t now_us)
+{
+    for (size_t i = 0; i < self->items_n; i++) {
+        client_followed_t *item = &self->items[i];
+        item->empty_checks = item->is_leaving && is_empty ? item->empty_checks + 1 : 0;
+    }
+    self->check_us = UINT64_MAX;
+    sweep(self, now_us);
+}

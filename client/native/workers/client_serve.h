@@ -1,0 +1,81 @@
+/* client_serve: decides which requests a worker keeps, and which caller may send next (docs/reference/pool_protocol.md,
+ * "Flow control"). Pure; owned by a call of quoral_serve.
+ *
+ * A request is either started or handed back, never both. That is what allows a pool to send it elsewhere.
+ *
+ * quoral_worker_shell.c registers the worker's address, quoral_serve_shell.c runs the handlers, and
+ * client_guard_shell.h checks the callers of a secured worker. */
+#pragma once
+
+#include <sys/queue.h>
+
+#include "base/containers/table.h"
+#include "client/native/workers/client_stats.h"
+
+enum { CLIENT_SERVE_STALL_MIN_US = 2000 }; /* a shorter job never counts as slow */
+
+typedef struct client_serve_caller client_serve_caller_t;
+
+/* A message of a ROUTER socket. The owner sets the first two fields, and zeroes the others. */
+typedef struct client_serve_job {
+    const slice_t *frames;
+    size_t frames_n;
+
+    size_t body_at; /* the index of the body's first frame */
+    uint64_t deadline_us;
+    client_serve_caller_t *caller; /* NULL if the caller is plain */
+    STAILQ_ENTRY(client_serve_job) link;
+    uint32_t id;
+    bool is_retry;
+    bool is_fallback;
+    uint32_t delay_us; /* how long its handler must wait once it is started */
+    uint64_t moved_us; /* when it arrived, and later when it started */
+} client_serve_job_t;
+
+typedef struct {
+    const char *service; /* borrowed */
+    int concurrency;
+    quoral_stats_t *stats; /* may be NULL */
+    /* None of these functions may call the core. */
+    void (*send)(void *arg, slice_t frame, bool has_more);
+    void (*free_job)(client_serve_job_t *job);
+    bool (*is_alias)(void *arg, slice_t service); /* whether the worker serves that one too */
+    /* Whether the job's sender may call now. It is asked on arrival and just before the start. NULL accepts all. */
+    bool (*may_call)(void *arg, const client_serve_job_t *job);
+    void *arg;
+} client_serve_cfg_t;
+
+typedef struct {
+    client_serve_cfg_t cfg;
+    STAILQ_HEAD(, client_serve_job) queue;
+    int waiting; /* queued jobs of pools; counting those of plain callers would lock pools out */
+    int running;
+    int retries;     /* queued and running jobs that may have killed another worker */
+    table_t callers; /* pools that have a job here, or are blocked */
+    TAILQ_HEAD(, client_serve_caller) wait_list; /* pools that wait for a window, oldest first */
+    int blocked;
+    double typical_us; /* the usual duration of a job, or 0 before the first */
+    int backlog;       /* how many jobs may wait */
+    uint64_t stall_us; /* when the running jobs count as slow; never while a handler is free */
+    uint64_t invite_us;
+    bool is_draining;
+    bool is_closed;
+} client_serve_t;
+
+void client_serve_init(client_serve_t *self, const client_serve_cfg_t *cfg);
+/* Discards the queue. No job may be running. */
+void client_serve_deinit(client_serve_t *self);
+
+/* Takes any message. `arrived_us` is the earliest time at which it can have arrived. */
+void client_serve_receive(client_serve_t *self, client_serve_job_t **job_p, uint64_t arrived_us,
+                          uint64_t now_us);
+/* Returns a job that the owner must run and finish, or NULL if there is none or no handler is free. */
+client_serve_job_t *client_serve_start(client_serve_t *self, uint64_t now_us);
+/* Ends a started job. Returns true if it has sent the reply's envelope. The owner must then send the body, which is the
+ * error message unless `code` is QUORAL_OK. A plain caller gets no error, because it would take it for a result. */
+bool client_serve_finish(client_serve_t *self, client_serve_job_t **job_p, quoral_code_t code,
+                         uint64_t now_us) __attribute__((warn_unused_result));
+/* Hands back the requests of pools that have not started. Until `is_closed`, they may return with FALLBACK. */
+void client_serve_drain(client_serve_t *self, bool is_closed);
+/* Does the work that is due, and returns the time of the next. Call it after the other functions. */
+uint64_t client_serve_step(client_serve_t *self, uint64_t now_us);

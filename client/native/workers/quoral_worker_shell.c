@@ -1,0 +1,361 @@
+#include "client/native/workers/quoral_worker_shell.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/eventfd.h>
+#include <sys/socket.h>
+#include <unistd.h>
+#include <zmq.h>
+
+#include "base/xalloc.h"
+#include "client/native/sockets/client_address.h"
+#include "client/native/sockets/client_borrowed_shell.h"
+#include "client/native/sockets/client_host_shell.h"
+#include "client/native/api/client_shell.h"
+#include "client/native/workers/client_signals_shell.h"
+#include "base/time/time_units.h"
+
+enum {
+    DRAIN_MS = 10000,
+    LINGER_MS = 5000,
+    KEEPALIVE_IDLE_S = 10,
+    KEEPALIVE_INTERVAL_S = 5,
+    KEEPALIVE_PROBES = 3,
+    /* A PUSH socket confirms a drain when it disconnects, and flushes its queue after that. */
+    PULL_QUIET_MS = 1000,
+    KEY_CHARACTERS = 40,
+    ENDPOINT_BYTES = 256,
+};
+
+_Static_assert(offsetof(quoral_worker_options_t, concurrency) % _Alignof(quoral_worker_options_t) ==
+                   0,
+               "a new field must not lie in the uninitialized padding of an older program");
+
+struct quoral_worker {
+    quoral_client_t *client;
+    quoral_service_t *service;
+    quoral_service_options_t callbacks; /* only is_ready, on_state and arg are set */
+    const char *curve_key;              /* borrowed until the instance is created; may be NULL */
+    uint32_t drain_ms;
+    int gone_fd;
+    atomic_ullong gone_us; /* when the instance deregistered, or 0 */
+
+    client_signal_listener_t listener; /* unused if its `arg` is NULL */
+    atomic_uint signals_n;
+    atomic_bool
+        has_service; /* the listener comes first, so that a registered instance always drains */
+
+    /* Only for the socket's owner. */
+    void *socket;
+    uint32_t quiet_ms; /* 0 if the socket only sends */
+    bool is_finished;
+};
+
+/* ---- other threads ---- */
+
+static bool is_ready(void *arg)
+{
+    const quoral_worker_t *self = arg;
+    return self->callbacks.is_ready(self->callbacks.arg);
+}
+
+static void on_state(void *arg, quoral_service_t *service, quoral_service_state_t state)
+{
+    quoral_worker_t *self = arg;
+    if (state == QUORAL_SERVICE_GONE) {
+        self->gone_us = client_now_us();
+        client_signal(self->gone_fd);
+    }
+    if (self->callbacks.on_state) { /* last, because it may destroy the worker */
+        self->callbacks.on_state(self->callbacks.arg, service, state);
+    }
+}
+
+static void obey_signals(quoral_worker_t *self)
+{
+    unsigned signals_n = self->has_service ? self->signals_n : 0;
+    if (signals_n > 1) {
+        client_service_leave(self->service);
+    } else if (signals_n == 1) {
+        quoral_service_drain(self->service, self->drain_ms);
+    }
+}
+
+static void on_signal(void *arg)
+{
+    quoral_worker_t *self = arg;
+    self->signals_n++;
+    obey_signals(self);
+}
+
+/* ---- running ---- */
+
+bool client_worker_gives_up(quoral_worker_t *self)
+{
+    bool is_overdue = client_now_us() - self->gone_us > (uint64_t)self->drain_ms * US_PER_MS;
+    if (is_overdue) {
+        client_borrowed_log(self->client,
+                            "instance %s stops with unread messages, %u ms after it deregistered; "
+                            "raise drain_ms if it needs more time",
+                            quoral_service_instance(self->service), self->drain_ms);
+    }
+    return is_overdue;
+}
+
+bool quoral_worker_is_running(quoral_worker_t *self)
+{
+    if (!self || self->is_finished) {
+        return false;
+    }
+    if (self->gone_us == 0) {
+        return true;
+    }
+    bool has_input = self->quiet_ms && client_borrowed_has_input(self->socket, self->quiet_ms) > 0;
+    self->is_finished = !has_input || client_worker_gives_up(self);
+    return !self->is_finished;
+}
+
+bool quoral_worker_wait(quoral_worker_t *self)
+{
+    if (!self) {
+        return client_refuse_missing(CLIENT_MISSING_WORKER);
+    }
+    if (client_is_own_thread(self->client)) {
+        return client_refuse("quoral_worker_wait cannot be called from a callback");
+    }
+    while (quoral_worker_is_running(self)) {
+        zmq_pollitem_t items[] = {
+            {.socket = self->socket, .events = self->quiet_ms ? ZMQ_POLLIN : ZMQ_POLLOUT},
+            {.fd = self->gone_fd, .events = ZMQ_POLLIN}};
+        int ready = zmq_poll(items, 2, -1);
+        if (ready < 0 && errno != EINTR) {
+            return client_refuse("waiting for the socket failed: %s", zmq_strerror(errno));
+        }
+        if (ready > 0 && items[0].revents) {
+            return true;
+        }
+    }
+    client_clear_error();
+    return false;
+}
+
+int quoral_worker_fd(quoral_worker_t *self)
+{
+    return self ? self->gone_fd : -1;
+}
+
+quoral_service_t *quoral_worker_service(quoral_worker_t *self)
+{
+    return self ? self->service : NULL;
+}
+
+/* ---- binding and registering ---- */
+
+static bool use_curve(void *socket, const char *secret_key)
+{
+    uint8_t decoded[32];
+    if (strlen(secret_key) != KEY_CHARACTERS || !zmq_z85_decode(decoded, secret_key)) {
+        return client_refuse("secret_key is not 40 characters of Z85");
+    }
+    int yes = 1;
+    bool is_set = zmq_setsockopt(socket, ZMQ_CURVE_SECRETKEY, decoded, sizeof decoded) == 0 &&
+                  zmq_setsockopt(socket, ZMQ_CURVE_SERVER, &yes, sizeof yes) == 0;
+    explicit_bzero(decoded, sizeof decoded);
+    return is_set || client_refuse("libzmq was built without CURVE support");
+}
+
+/* Binds the socket and writes the resolved endpoint to `bound`. Returns the address to register, which the caller
+ * frees, or NULL after setting quoral_error. */
+static char *bind_socket(quoral_worker_t *self, const char *bind, const char *given,
+                         char bound[ENDPOINT_BYTES])
+{
+    char directory[PATH_MAX] = "";
+    if (strncmp(bind, "ipc://", strlen("ipc://")) == 0) {
+        if (!getcwd(directory, sizeof directory)) {
+            return client_refuse("cannot find the working directory: %s", zmq_strerror(errno));
+        }
+    } else if (strncmp(bind, "tcp://", strlen("tcp://")) != 0) {
+        return client_refuse("bind does not start with tcp:// or ipc://");
+    }
+    bool is_any_family = strncmp(bind, "tcp://*:", strlen("tcp://*:")) == 0;
+    char *host = NULL;
+    if (!given && client_address_is_wildcard(bind)) {
+        host =
+            client_host_find(self->client->endpoints, self->client->endpoints_n,
+                             is_any_family || client_address_is_ipv6(bind) ? AF_UNSPEC : AF_INET);
+    }
+    if (client_address_is_ipv6(bind) ||
+        (is_any_family && (given ? client_host_has_only_ipv6(given) : host && strchr(host, ':')))) {
+        client_borrowed_swap(self->socket, ZMQ_IPV6, 1);
+    }
+    char *address = NULL;
+    size_t size = ENDPOINT_BYTES;
+    if (client_borrowed_call(zmq_bind, self->socket, bind) &&
+        zmq_getsockopt(self->socket, ZMQ_LAST_ENDPOINT, bound, &size) == 0) {
+        address = client_address_registered(bound, given, host, directory);
+    } else {
+        client_refuse("cannot bind %s: %s", bind,
+                      errno == ENODEV ? "the host must be *, an interface or a local IP address "
+                                        "such as 127.0.0.1, not a host name"
+                                      : zmq_strerror(errno));
+    }
+    free(host);
+    return address;
+}
+
+/* Appends the zone to a copy of the metadata in `entries`. Returns false after setting quoral_error. */
+static bool add_zone(quoral_service_options_t *service, const char *zone,
+                     quoral_metadata_t entries[INSTANCE_METADATA_MAX])
+{
+    if (service->metadata_n >= INSTANCE_METADATA_MAX) {
+        return client_refuse("metadata and zone together have more than %d entries",
+                             INSTANCE_METADATA_MAX);
+    }
+    if (!service->metadata && service->metadata_n > 0) {
+        return client_refuse("metadata is NULL, but metadata_n is %zu", service->metadata_n);
+    }
+    for (size_t i = 0; i < service->metadata_n; i++) {
+        entries[i] = service->metadata[i];
+        if (entries[i].name && strcmp(entries[i].name, "zone") == 0) {
+            return client_refuse("the zone is given both as an option and in the metadata");
+        }
+    }
+    entries[service->metadata_n++] = (quoral_metadata_t){"zone", zone};
+    service->metadata = entries;
+    return true;
+}
+
+static bool register_address(quoral_worker_t *self, const char *address,
+                             quoral_service_options_t service,
+                             const quoral_worker_options_t *options)
+{
+    const char *problem = client_address_problem(address);
+    if (problem) {
+        return client_refuse("cannot register the address %s: %s", address, problem);
+    }
+    quoral_metadata_t entries[INSTANCE_METADATA_MAX];
+    if (options->zone && options->zone[0] && !add_zone(&service, options->zone, entries)) {
+        return false;
+    }
+    service.address = address;
+    service.is_ready = service.is_ready ? is_ready : NULL;
+    service.on_state = on_state;
+    service.arg = self;
+    self->service = client_service_new(self->client, &service, options->plan, self->curve_key);
+    self->has_service = self->service != NULL;
+    obey_signals(self);
+    return self->has_service;
+}
+
+static bool handle_signals(quoral_worker_t *self)
+{
+    self->listener = (client_signal_listener_t){.on_signal = on_signal, .arg = self};
+    if (!client_signals_add(&self->listener)) {
+        self->listener.arg = NULL;
+        return client_refuse("cannot start a thread for SIGTERM and SIGINT");
+    }
+    return true;
+}
+
+static bool start(quoral_worker_t *self, const quoral_service_options_t *service,
+                  const quoral_worker_options_t *options)
+{
+    if (self->gone_fd < 0) {
+        return client_refuse("cannot create a file descriptor: %s", zmq_strerror(errno));
+    }
+    if (options->secret_key && !use_curve(self->socket, options->secret_key)) {
+        return false;
+    }
+    /* CZMQ's default of 0 would discard the last messages, and with -1, a stalled peer would block the exit. */
+    if (client_borrowed_get(self->socket, ZMQ_LINGER) <= 0) {
+        client_borrowed_swap(self->socket, ZMQ_LINGER, LINGER_MS);
+    }
+    /* ZeroMQ's heartbeats would also disconnect a caller that is only stopped, or whose receive queue is full. */
+    if (client_borrowed_get(self->socket, ZMQ_TCP_KEEPALIVE) < 0) {
+        client_borrowed_swap(self->socket, ZMQ_TCP_KEEPALIVE, 1);
+        client_borrowed_swap(self->socket, ZMQ_TCP_KEEPALIVE_IDLE, KEEPALIVE_IDLE_S);
+        client_borrowed_swap(self->socket, ZMQ_TCP_KEEPALIVE_INTVL, KEEPALIVE_INTERVAL_S);
+        client_borrowed_swap(self->socket, ZMQ_TCP_KEEPALIVE_CNT, KEEPALIVE_PROBES);
+    }
+    char bound[ENDPOINT_BYTES] = "";
+    char *address =
+        bind_socket(self, options->bind ? options->bind : "tcp://*:*", service->address, bound);
+    bool is_started = address && (options->no_signals || handle_signals(self)) &&
+                      register_address(self, address, *service, options);
+    if (is_started) {
+        client_borrowed_log(self->client, "instance %s of %s has the address %s",
+                            quoral_service_instance(self->service), service->name, address);
+    } else if (address) {
+        client_borrowed_call(zmq_unbind, self->socket, bound);
+    }
+    free(address);
+    return is_started;
+}
+
+quoral_worker_t *client_worker_new(quoral_client_t *client, void *socket,
+                                   const quoral_service_options_t *service,
+                                   const quoral_worker_options_t *given, const char *curve_key)
+{
+    if (!client) {
+        return client_refuse_no_client();
+    }
+    if (!service) {
+        return client_refuse("the service's options are NULL");
+    }
+    quoral_worker_options_t options;
+    int type = client_borrowed_type(socket);
+    if (type < 0 ||
+        !client_read_options(given, &options, sizeof options, "quoral_worker_options_t")) {
+        return NULL;
+    }
+    if (options.concurrency || options.stats || options.secure) {
+        return client_refuse("secure, concurrency and stats are options of quoral_serve only");
+    }
+    bool receives = type == ZMQ_REP || type == ZMQ_ROUTER || type == ZMQ_PULL;
+    if (!receives && type != ZMQ_PUSH && type != ZMQ_PUB && type != ZMQ_XPUB) {
+        return client_refuse("a worker's socket must be REP, ROUTER, PULL, PUSH, PUB or XPUB");
+    }
+    quoral_worker_t *self = xcalloc(1, sizeof *self);
+    self->client = client;
+    self->callbacks = (quoral_service_options_t){
+        .is_ready = service->is_ready, .on_state = service->on_state, .arg = service->arg};
+    self->drain_ms = service->drain_ms ? service->drain_ms : DRAIN_MS;
+    self->socket = socket;
+    self->curve_key = curve_key;
+    if (receives) {
+        self->quiet_ms = type == ZMQ_PULL ? PULL_QUIET_MS : CLIENT_WORKER_QUIET_MS;
+    }
+    self->gone_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    if (!start(self, service, &options)) {
+        quoral_worker_destroy(&self);
+    }
+    return self;
+}
+
+quoral_worker_t *quoral_worker_new(quoral_client_t *client, void *socket,
+                                   const quoral_service_options_t *service,
+                                   const quoral_worker_options_t *options)
+{
+    quoral_worker_t *self = client_worker_new(client, socket, service, options, NULL);
+    client_refusal_keep(CLIENT_MISSING_WORKER);
+    return self;
+}
+
+void quoral_worker_destroy(quoral_worker_t **self_p)
+{
+    if (!self_p || !*self_p) {
+        return;
+    }
+    quoral_worker_t *self = *self_p;
+    *self_p = NULL;
+    if (self->listener.arg) {
+        client_signals_remove(&self->listener);
+    }
+    quoral_service_destroy(&self->service);
+    if (self->gone_fd >= 0) {
+        close(self->gone_fd);
+    }
+    free(self);
+}

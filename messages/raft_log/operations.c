@@ -1,0 +1,94 @@
+#include "messages/raft_log/operations.h"
+
+#include "base/wire.h"
+#include "messages/field_numbers.h"
+#include "messages/version.h"
+
+static uint64_t level_in(slice_t request)
+{
+    wire_field_t field;
+    uint64_t level = 0;
+    while (wire_next(&request, &field) == 0) {
+        level = field.number == PB_FEATURE_LEVEL_SET_LEVEL ? field.value : level;
+    }
+    return level;
+}
+
+/* Returns the feature level that introduced an operation, or 0 if the first version already had it. */
+static uint64_t level_of(uint32_t operation)
+{
+    static const struct {
+        uint32_t operation;
+        uint64_t level;
+    } levels[] = {{OP_REPAIR, LEVEL_REPAIR},
+                  {OP_ALARM, LEVEL_ALARMS},
+                  {OP_RESTORE, LEVEL_RESTORE},
+                  {OP_RESTORE_KEYS, LEVEL_RESTORE_KEYS},
+                  {OP_LEASE_CHECKPOINT, LEVEL_CHECKPOINTS},
+                  {OP_SECURE, LEVEL_CREDENTIALS},
+                  {OP_CREDENTIAL_ADD, LEVEL_CREDENTIALS},
+                  {OP_CREDENTIAL_REVOKE, LEVEL_CREDENTIALS}};
+    if (operation >= OP_AUTH_ENABLE && operation <= OP_ROLE_REVOKE_PERMISSION) {
+        return LEVEL_USERS;
+    }
+    for (size_t i = 0; i < sizeof levels / sizeof *levels; i++) {
+        if (levels[i].operation == operation) {
+            return levels[i].level;
+        }
+    }
+    return 0;
+}
+
+uint64_t operation_level(slice_t payload)
+{
+    wire_field_t field;
+    while (wire_next(&payload, &field) == 0) {
+        switch (field.number) {
+        case OP_ID:
+        case OP_HEADER: break; /* part of the envelope */
+        case OP_FEATURE_LEVEL_SET: return level_in(field.data);
+        default: return level_of(field.number);
+        }
+    }
+    return 0;
+}
+
+void repair_encode(const repair_t *self, buf_t *out)
+{
+    buf_field_u64(out, PB_REPAIR_REQUEST_MEMBER, self->member);
+    buf_field_u64(out, PB_REPAIR_REQUEST_REVISION, (uint64_t)self->revision);
+    buf_field_u64(out, PB_REPAIR_REQUEST_HASH, self->hash);
+    buf_field_u64(out, PB_REPAIR_REQUEST_AFTER, self->after);
+}
+
+int repair_decode(slice_t request, repair_t *out)
+{
+    *out = (repair_t){0};
+    wire_field_t field;
+    int rc = 0;
+    while ((rc = wire_next(&request, &field)) == 0) {
+        switch (field.number) {
+        case PB_REPAIR_REQUEST_MEMBER: out->member = field.value; break;
+        case PB_REPAIR_REQUEST_REVISION: out->revision = (int64_t)field.value; break;
+        case PB_REPAIR_REQUEST_HASH: out->hash = field.value; break;
+        case PB_REPAIR_REQUEST_AFTER: out->after = field.value; break;
+        default: break; /* added by a later version */
+        }
+    }
+    return rc == WIRE_END && out->member ? 0 : -1;
+}
+
+uint64_t operation_repairs(slice_t payload)
+{
+    wire_field_t field;
+    while (wire_next(&payload, &field) == 0) {
+        repair_t repair;
+        if (field.number == OP_REPAIR) {
+            return repair_decode(field.data, &repair) == 0 ? repair.member : 0;
+        }
+        if (field.number != OP_ID && field.number != OP_HEADER) {
+            return 0;
+        }
+    }
+    return 0;
+}

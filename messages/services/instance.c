@@ -1,0 +1,268 @@
+#include "messages/services/instance.h"
+
+#include <assert.h>
+#include <jansson.h>
+#include <stdlib.h>
+
+#include "base/text/host_port.h"
+#include "base/text/json_writer.h"
+#include "base/xalloc.h"
+
+#define HOST_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_:[]%"
+
+static const char *const state_names[] = {
+    [INSTANCE_READY] = "ready", [INSTANCE_UNREADY] = "unready", [INSTANCE_DRAINING] = "draining"};
+
+bool instance_is_host_and_port(slice_t text)
+{
+    enum { HOST_BYTES_MAX = 255, PORT_DIGITS_MAX = 5 };
+    char copy[HOST_BYTES_MAX + 1 + PORT_DIGITS_MAX + 1] = "";
+    if (text.len == 0 || text.len >= sizeof copy) {
+        return false;
+    }
+    memcpy(copy, text.data, text.len);
+    host_port_t parts;
+    return strspn(copy, HOST_CHARACTERS) == text.len && host_port_split(text, &parts) &&
+           (parts.host.len > 0 || parts.has_brackets) && parts.port_number != 0;
+}
+
+/* etcd's gRPC resolver dials the member "Addr", which must have no scheme and no path. Its characters need no escaping,
+ * so the largest possible value does not grow. */
+static void write_resolver_address(json_writer_t *json, const char *address)
+{
+    const char *mark = strstr(address, "://");
+    const char *rest = mark ? mark + 3 : address;
+    slice_t host_and_port = slice(rest, strcspn(rest, "/?#"));
+    if (instance_is_host_and_port(host_and_port)) {
+        json_write_slice(json, "Addr", host_and_port);
+    }
+}
+
+void instance_write(buf_t *out, const instance_t *instance)
+{
+    json_writer_t json = {.out = out};
+    json_write_open(&json, NULL, '{');
+    json_write_text(&json, "address", instance->address);
+    json_write_open(&json, "metadata", '{');
+    for (size_t i = 0; i < instance->metadata_n; i++) {
+        json_write_text(&json, instance->metadata[i].name, instance->metadata[i].value);
+    }
+    json_write_close(&json, '}');
+    json_write_u64(&json, "weight", instance->weight);
+    json_write_text(&json, "state", state_names[instance->state]);
+    if (instance->has_suspect_ms) {
+        json_write_u64(&json, "suspect_ms", instance->suspect_ms);
+    }
+    if (instance->curve_key) {
+        json_write_text(&json, "curve_key", instance->curve_key);
+    }
+    write_resolver_address(&json, instance->address);
+    json_write_close(&json, '}');
+}
+
+/* Many JSON encoders write null for a field that was not set, so null counts as absent. */
+static const json_t *optional(const json_t *root, const char *name)
+{
+    const json_t *value = json_object_get(root, name);
+    return json_is_null(value) ? NULL : value;
+}
+
+/* Unlike strcasecmp, this does not depend on the program's locale. `word` consists of lowercase letters. */
+static bool is_word(const char *text, const char *word)
+{
+    for (; *word && (*text == *word || *text == *word - 'a' + 'A'); text++, word++) {
+    }
+    return !*text && !*word;
+}
+
+static bool read_state(const json_t *value, instance_state_t *state)
+{
+    const char *name = json_string_value(value);
+    for (size_t i = 0; name && i < sizeof state_names / sizeof *state_names; i++) {
+        if (is_word(name, state_names[i])) {
+            *state = (instance_state_t)i;
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Reads a whole number from 0 to `max`, written as 3, 3.0, "3" or "3.0". Leaves *number unchanged if it fails. */
+static bool read_number(const json_t *value, uint32_t max, uint32_t *number)
+{
+    double real = json_is_number(value) ? json_number_value(value) : -1;
+    const char *text = json_string_value(value);
+    if (text) {
+        const char *rest = text + strspn(text, "0123456789");
+        bool is_whole = !*rest || (*rest == '.' && !rest[1 + strspn(rest + 1, "0")]);
+        real = rest > text && is_whole ? (double)strtoull(text, NULL, 10) : -1;
+    }
+    if (real < 0 || real > max || real > (uint32_t)real) {
+        return false;
+    }
+    *number = (uint32_t)real;
+    return true;
+}
+
+/* The array has no spare capacity, because a member may hold 200,000 instances. */
+void instance_add_metadata(instance_t *instance, const char *name, const char *value)
+{
+    assert(instance->metadata_n < INSTANCE_METADATA_MAX);
+    instance->metadata =
+        xrealloc(instance->metadata, (instance->metadata_n + 1) * sizeof *instance->metadata);
+    instance->metadata[instance->metadata_n++] =
+        (instance_metadata_t){.name = xstrdup(name), .value = xstrdup(value)};
+}
+
+/* Texts only: what else stands there is somebody's own business, and left out. */
+static void read_metadata(json_t *value, instance_t *instance)
+{
+    const char *name = NULL;
+    json_t *item = NULL;
+    json_object_foreach(value, name, item)
+    {
+        if (json_is_string(item) && instance->metadata_n < INSTANCE_METADATA_MAX) {
+            instance_add_metadata(instance, name, json_string_value(item));
+        }
+    }
+}
+
+/* A malformed key must not read as none, which means plaintext. It does not invalidate the instance either, because
+ * members of all versions must agree on that. */
+static char *read_curve_key(const json_t *value)
+{
+    enum { KEY_BYTES = 40 };
+    const char *text = json_string_length(value) == KEY_BYTES ? json_string_value(value) : "invalid";
+    return value ? xstrdup(text) : NULL;
+}
+
+static const char *read_members(const json_t *root, instance_t *instance)
+{
+    const char *address = json_string_value(json_object_get(root, "address"));
+    const json_t *state = optional(root, "state");
+    const json_t *weight = optional(root, "weight");
+    if (!json_is_object(root)) {
+        return "the value must be a JSON object without duplicate fields";
+    }
+    if (!address || !address[0]) {
+        return "address must be a non-empty string";
+    }
+    if (state && !read_state(state, &instance->state)) {
+        return "state must be ready, unready or draining";
+    }
+    if (weight && !read_number(weight, INSTANCE_WEIGHT_MAX, &instance->weight)) {
+        return "weight must be a whole number from 0 to 1000000";
+    }
+    instance->address = xstrdup(address);
+    instance->curve_key = read_curve_key(optional(root, "curve_key"));
+    /* An invalid suspect_ms is ignored, because older versions accepted it as an unknown member. */
+    instance->has_suspect_ms =
+        read_number(optional(root, "suspect_ms"), INSTANCE_SUSPECT_MS_MAX, &instance->suspect_ms);
+    read_metadata(json_object_get(root, "metadata"), instance);
+    return NULL;
+}
+
+/* Returns NULL, or why the value is invalid. client/python/src/quoral/_instance.py has the same rules and texts. */
+static const char *parse(slice_t value, instance_t *instance)
+{
+    *instance = (instance_t){.weight = 1, .suspect_ms = INSTANCE_SUSPECT_MS};
+    if (value.len > INSTANCE_BYTES_MAX) {
+        return "the value must be at most 64 KiB";
+    }
+    json_t *root =
+        value.len ? json_loadb((const char *)value.data, value.len, JSON_REJECT_DUPLICATES, NULL)
+                  : NULL;
+    const char *problem = read_members(root, instance);
+    json_decref(root);
+    return problem;
+}
+
+int instance_read(slice_t value, instance_t *instance)
+{
+    return parse(value, instance) != NULL;
+}
+
+const char *instance_problem(slice_t value)
+{
+    instance_t instance;
+    const char *problem = parse(value, &instance);
+    instance_deinit(&instance);
+    return problem;
+}
+
+int instance_rewrite(buf_t *out, slice_t value, instance_state_t state)
+{
+    instance_t instance;
+    if (instance_read(value, &instance)) {
+        return 1;
+    }
+    instance_deinit(&instance);
+    json_t *root = json_loadb((const char *)value.data, value.len, JSON_REJECT_DUPLICATES, NULL);
+    char *text = json_object_set_new(root, "state", json_string(state_names[state])) == 0
+                     ? json_dumps(root, JSON_COMPACT)
+                     : NULL;
+    json_decref(root);
+    if (!text) {
+        return 1;
+    }
+    buf_text(out, text);
+    free(text);
+    return 0;
+}
+
+void instance_deinit(instance_t *instance)
+{
+    free(instance->address);
+    free(instance->curve_key);
+    for (size_t i = 0; i < instance->metadata_n; i++) {
+        free(instance->metadata[i].name);
+        free(instance->metadata[i].value);
+    }
+    free(instance->metadata);
+    *instance = (instance_t){0};
+}
+
+instance_t instance_copy(const instance_t *instance)
+{
+    instance_t copy = *instance;
+    copy.address = xstrdup(instance->address);
+    copy.curve_key = instance->curve_key ? xstrdup(instance->curve_key) : NULL;
+    copy.metadata = NULL;
+    copy.metadata_n = 0;
+    for (size_t i = 0; i < instance->metadata_n; i++) {
+        instance_add_metadata(&copy, instance->metadata[i].name, instance->metadata[i].value);
+    }
+    return copy;
+}
+
+static void append_key(buf_t *out, const char *root, const char *name, const char *last)
+{
+    buf_text(out, root);
+    buf_text(out, name);
+    buf_text(out, "/");
+    buf_text(out, last);
+}
+
+void instance_prefix(buf_t *out, const char *name)
+{
+    append_key(out, "/services/", name, "");
+}
+
+void instance_key(buf_t *out, const char *name, const char *instance)
+{
+    append_key(out, "/services/", name, instance);
+}
+
+void instance_subscriber_key(buf_t *out, const char *name, const char *subscriber)
+{
+    append_key(out, "/subscribers/", name, subscriber);
+}
+
+bool instance_is_name(const char *name)
+{
+    size_t len = 0;
+    while (name && name[len] > ' ' && name[len] < 0x7f && name[len] != '/' && len < 256) {
+        len++;
+    }
+    return name && len >= 1 && len <= 255 && name[len] == '\0';
+}

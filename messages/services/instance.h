@@ -1,0 +1,69 @@
+/* instance: encodes and decodes the value of a service instance's key. Pure.
+ *
+ *     /services/<name>/<instance>  
+ *     {"address":"tcp://10.0.0.7:5555","metadata":{"zone":"a"},"weight":1,"state":"ready","Addr":"10.0.0.7:5555"}
+ *
+ * Only the address is required. Unknown members are ignored, so that the format can be extended. "suspect_ms" is
+ * written whenever it was set explicitly, even to the default time, because its presence selects the rule for suspects
+ * (messages/services/instance_set.h). "Addr" is written for etcd's gRPC resolver, and never read. */
+#pragma once
+
+#include "base/buf.h"
+
+typedef enum {
+    INSTANCE_READY,
+    INSTANCE_UNREADY,  /* registered, but currently unable to take work */
+    INSTANCE_DRAINING, /* finishing its work before it exits */
+} instance_state_t;
+
+enum {
+    INSTANCE_BYTES_MAX = 65536, /* larger values are not treated as instances */
+    INSTANCE_METADATA_MAX = 64,
+    INSTANCE_WEIGHT_MAX = 1000000,
+    INSTANCE_SUSPECT_MS = 120000, /* the default */
+    INSTANCE_SUSPECT_MS_MAX = 86400000,
+    /* Without an explicit suspect_ms, fewer expiries than this are taken for crashes, not for a network fault. */
+    INSTANCE_MASS_EXPIRY_MIN = 3,
+};
+
+typedef struct {
+    char *name;
+    char *value;
+} instance_metadata_t;
+
+typedef struct {
+    char *address;
+    char *curve_key; /* of a secured worker, or NULL; it may be invalid, so check it before use */
+    instance_metadata_t *metadata; /* NULL if there is none */
+    size_t metadata_n;
+    uint32_t weight; /* 0 means that it receives no work */
+    instance_state_t state;
+    uint32_t suspect_ms; /* how long it is still offered after a mass expiry; 0 disables this */
+    bool has_suspect_ms; /* set explicitly; otherwise suspect_ms is INSTANCE_SUSPECT_MS */
+} instance_t;
+
+/* Copies one more entry into the metadata, which must have fewer than INSTANCE_METADATA_MAX. */
+void instance_add_metadata(instance_t *instance, const char *name, const char *value);
+/* Appends the instance as JSON. */
+void instance_write(buf_t *out, const instance_t *instance);
+/* Returns 0, or 1 if the value is not a valid instance. The instance owns its strings. */
+int instance_read(slice_t value, instance_t *instance) __attribute__((warn_unused_result));
+/* Returns why instance_read rejects the value, as a static text, or NULL if it is valid. */
+const char *instance_problem(slice_t value);
+void instance_deinit(instance_t *instance);
+instance_t instance_copy(const instance_t *instance);
+/* Appends a copy of `value` in which only the state is changed. Returns 0, or 1 if it is not a valid instance. */
+int instance_rewrite(buf_t *out, slice_t value, instance_state_t state)
+    __attribute__((warn_unused_result));
+
+/* Whether the text is a host name or IP address, a colon and a port, such as "10.0.0.7:80" or "[::1]:80". */
+bool instance_is_host_and_port(slice_t text);
+
+/* These append "/services/NAME/", "/services/NAME/INSTANCE" and "/subscribers/NAME/SUBSCRIBER", respectively. */
+void instance_prefix(buf_t *out, const char *name);
+void instance_key(buf_t *out, const char *name, const char *instance);
+void instance_subscriber_key(buf_t *out, const char *name, const char *subscriber);
+/* Whether `name` is valid for a service or an instance: 1 to 255 printable ASCII characters without a slash. */
+bool instance_is_name(const char *name);
+/* The error message for an invalid name. */
+#define INSTANCE_INVALID_NAME "%s is not 1 to 255 printable ASCII characters without a slash"

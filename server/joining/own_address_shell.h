@@ -1,0 +1,26 @@
+/* own_address_shell: applies own_address.h to this machine. Looks up names, reads files, and blocks the main thread. */
+#pragma once
+
+#include "actors/support/curve/curve_shell.h"
+#include "net/tls/tls_relay_shell.h"
+#include "server/log/log_shell.h"
+#include "server/options/options.h"
+
+typedef struct {
+    log_t *log;
+    curve_domain_t *curve; /* for peers; NULL without CURVE */
+    tls_relay_t *relay;
+    /* The member's ID and newest configuration; 0 and empty if it has none. A member that the configuration lists never
+     * waits. */
+    uint64_t member_id;
+    slice_t configuration;
+    uint64_t timeout_us; /* the longest wait for DNS records; 0 = no limit */
+} own_address_cfg_t;
+
+/* Sets the advertised URLs, join.is_founder and join.other_hosts. Returns NULL, or an error that the caller frees. */
+char *own_address_apply(const own_address_cfg_t *cfg, options_t *options)
+    __attribute__((warn_unused_result));
+/* Runs own_address_check_unique on the present DNS records. */
+char *own_address_check_founder(const options_t *options) __attribute__((warn_unused_result));
+/* Returns false only if this member is certainly not a founder. Does not wait for DNS records to appear. */
+bool own_address_may_be_founder(const options_t *options);

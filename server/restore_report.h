@@ -1,9 +1,0 @@
-/* restore_report: tells the operator which credentials a restored cluster accepts. Pure. */
-#pragma once
-
-#include "messages/credential.h"
-#include "store/kv/kv.h"
-
-/* Appends lines of text about a freshly imported store. `secret` is NULL without --secret. Returns 0 or < 0. */
-int restore_report_credentials(const kv_reader_t *store, const cluster_secret_t *secret,
-                               uint64_t now_s, buf_t *out) __attribute__((warn_unused_result));

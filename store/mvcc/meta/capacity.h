@@ -1,0 +1,42 @@
+/* capacity: how much a member's store may still grow, given its quota and the free disk space. Pure: the free space
+ * comes from a callback.
+ *
+ * The quota is set with --quota-backend-bytes. Without that flag etcd's default applies, but only in clusters that were
+ * created with it, because a cluster that predates quotas may already be larger. That fact is recorded in a replicated
+ * row of the store, and in the data directory of each founding member (data_dir_is_limited). */
+#pragma once
+
+#include "store/kv/kv_budget.h" /* the capacity of memory */
+#include "store/mvcc/mvcc_read.h"
+#include "store/mvcc/write/mvcc_write.h"
+
+#ifndef CAPACITY_DEFAULT_QUOTA_BYTES            /* overridden by tests that exceed the quota */
+#define CAPACITY_DEFAULT_QUOTA_BYTES 2147483648 /* 2 GiB, as in etcd */
+#endif
+
+/* Disk space in bytes. `reserve` is kept free for the WAL and for flushes, and `left` is what is free beyond it. */
+typedef struct {
+    uint64_t left, reserve;
+} disk_capacity_t;
+
+typedef struct {
+    int64_t quota_bytes; /* the flag: 0 = the default quota, if it applies; negative = no quota */
+    bool has_default;    /* the data directory records that the default quota applies */
+    disk_capacity_t (*disk)(void *context); /* called on any thread; NULL = unlimited */
+    void *context;
+} capacity_cfg_t;
+
+typedef struct {
+    int64_t quota_bytes;              /* the effective quota; -1 = none */
+    uint64_t total_bytes, used_bytes; /* store size with and without deleted data */
+    uint64_t quota_left;              /* UINT64_MAX = unlimited, as for disk.left */
+    disk_capacity_t disk;
+} store_capacity_t;
+
+/* Measures the current capacity, which takes a few microseconds. `reader` may be any reader of `kv`. Returns 0 or <
+ * 0. */
+int capacity_measure(const capacity_cfg_t *cfg, kv_t *kv, const kv_reader_t *reader,
+                     store_capacity_t *out) __attribute__((warn_unused_result));
+
+/* Records, in the open entry, that this cluster was created with the default quota. */
+int capacity_enable_default_quota(mvcc_t *mvcc) __attribute__((warn_unused_result));

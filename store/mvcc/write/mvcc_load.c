@@ -1,0 +1,107 @@
+#include "store/mvcc/write/mvcc_load.h"
+
+#include <assert.h>
+
+#include "messages/version.h"
+#include "store/mvcc/write/mvcc_state.h"
+
+/* This row exists if keys with missing leases were imported. Such a key must be attached when it is written again with
+ * a new lease of the same id, even though its lease id does not change. */
+#define META_UNATTACHED "unattached"
+
+enum { BATCH_BYTES = 4 << 20, COMPACT_ROWS = 10000 };
+
+int mvcc_has_unattached(const kv_reader_t *reader, bool *yes)
+{
+    return mvcc_meta_has(reader, META_UNATTACHED, yes);
+}
+
+void mvcc_load_begin(mvcc_t *self)
+{
+    assert(self->head.applied_index == 0);
+    mvcc_collect_changes(self, MVCC_COLLECT_NOTHING);
+    mvcc_entry_begin(self, LOAD_INDEX, LOAD_TERM, 0);
+    /* Without compression, a restored store could exceed the quota that the original stayed within. */
+    mvcc_raise_level(self, FEATURE_LEVEL);
+}
+
+/* Commits in the middle of the entry. That is safe because the store has no readers yet. */
+static int write_all(mvcc_t *self)
+{
+    self->in_entry = false;
+    int rc = mvcc_commit(self);
+    self->in_entry = true;
+    return rc;
+}
+
+int mvcc_load_write(mvcc_t *self)
+{
+    assert(self->in_entry);
+    return mvcc_span_bytes(self) >= BATCH_BYTES ? write_all(self) : 0;
+}
+
+static int attach(mvcc_t *self, int64_t lease, bool *is_attached)
+{
+    *is_attached = false;
+    if (lease == 0) {
+        return 0;
+    }
+    int64_t ttl_s = 0;
+    int rc = mvcc_lease_ttl(overlay_reader(self->overlay), lease, &ttl_s);
+    if (rc != KV_ABSENT) {
+        *is_attached = rc == 0;
+        return rc;
+    }
+    if (self->has_unattached) {
+        return 0;
+    }
+    self->has_unattached = true;
+    return mvcc_meta_put(self, META_UNATTACHED, slice(NULL, 0));
+}
+
+int mvcc_load_change(mvcc_t *self, const mvcc_load_change_t *change)
+{
+    assert(change->main >= 1 && change->sub >= 0 && change->sub <= LOAD_SUB_MAX);
+    int rc = mvcc_load_write(self);
+    if (rc) {
+        return rc;
+    }
+    self->head.revision = change->main - 1;
+    self->next_sub = change->sub;
+    kv_value_t value = {0};
+    mvcc_record_t found;
+    rc = mvcc_get_revisions(overlay_reader(self->overlay), change->key, &value, &found);
+    if (rc < 0) {
+        return rc;
+    }
+    const mvcc_record_t *old = rc == 0 ? &found : NULL;
+    if (change->is_delete) {
+        rc = mvcc_delete_key(self, change->key, old);
+    } else {
+        mvcc_record_t record = {.create_revision = change->create_revision,
+                                .version = change->version,
+                                .lease = change->lease,
+                                .value = change->value};
+        bool is_attached = false;
+        rc = attach(self, change->lease, &is_attached);
+        rc = rc ? rc : mvcc_write_record(self, change->key, record, is_attached, old);
+    }
+    kv_value_deinit(&value);
+    return rc;
+}
+
+int mvcc_load_end(mvcc_t *self, int64_t revision, int64_t compacted)
+{
+    assert(compacted <= revision);
+    self->next_sub = 0;
+    mvcc_entry_end(self);
+    self->head.revision = revision;
+    self->head.compacted = compacted;
+    int rc = mvcc_commit(self);
+    rc = rc ? rc : MVCC_MORE_WORK;
+    while (rc == MVCC_MORE_WORK) {
+        size_t removed = 0;
+        rc = mvcc_compact_step(self, COMPACT_ROWS, &removed);
+    }
+    return rc;
+}

@@ -1,0 +1,545 @@
+/* client_registration over a session: a small server at the other end keeps keys and leases, and answers what is
+ * asked. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/xalloc.h"
+#include "messages/services/instance.h"
+#include "client/native/services/client_registration.h"
+#include "etcd/rpc.pb-c.h"
+#include "native.pb-c.h"
+#include "tests/support/test.h"
+
+enum { TTL_S = 9, SUBSCRIBERS_MAX = 4 };
+#define KEY "/services/s/one"
+
+typedef struct {
+    client_session_t *session;
+    client_registration_t *registration;
+    uint64_t now_us;
+    uint64_t sent;
+    int64_t revision;
+    int64_t lease; /* the one there is; 0: none */
+    int64_t leases;
+    char value[64]; /* of the key; empty: it is not there */
+    int64_t key_lease;
+    size_t subscribers_n;
+    char subscribers[SUBSCRIBERS_MAX][16];
+    unsigned puts;
+    int64_t key_revision; /* in which the key was put last */
+    bool is_forbidden;    /* to write the key */
+    int64_t reported;
+    unsigned reports;
+} rig_t;
+
+static void say(rig_t *rig, native_command_t command, uint64_t call, uint32_t code, slice_t body)
+{
+    uint8_t header[NATIVE_HEADER_BYTES];
+    native_header_write(
+        header, &(native_header_t){
+                    .command = command, .call = call, .argument = code, .octets = rig->sent});
+    slice_t frames[2] = {slice(header, sizeof header), body};
+    rig->sent += command == NATIVE_WELCOME ? 0 : native_octets(body.len);
+    client_session_message(rig->session, client_session_link(rig->session).number, frames, 2,
+                           rig->now_us);
+}
+
+static void say_message(rig_t *rig, native_command_t command, uint64_t call,
+                        const ProtobufCMessage *message)
+{
+    uint8_t bytes[1024];
+    assert_true(protobuf_c_message_get_packed_size(message) <= sizeof bytes);
+    say(rig, command, call, 0, slice(bytes, protobuf_c_message_pack(message, bytes)));
+}
+
+static void welcome(rig_t *rig, uint64_t hello)
+{
+    Quoral__Welcome message = QUORAL__WELCOME__INIT;
+    message.heartbeat_ms = 60000;
+    message.calls_max = 10;
+    message.window_bytes = 1 << 20;
+    say_message(rig, NATIVE_WELCOME, hello, &message.base);
+}
+
+static void grant(rig_t *rig, uint64_t call)
+{
+    Etcdserverpb__LeaseGrantResponse answer = ETCDSERVERPB__LEASE_GRANT_RESPONSE__INIT;
+    rig->lease = ++rig->leases;
+    answer.id = rig->lease;
+    answer.ttl = TTL_S;
+    say_message(rig, NATIVE_DONE, call, &answer.base);
+}
+
+static void keep_alive(rig_t *rig, uint64_t call, slice_t body)
+{
+    Etcdserverpb__LeaseKeepAliveRequest *request =
+        etcdserverpb__lease_keep_alive_request__unpack(NULL, body.len, body.data);
+    Etcdserverpb__LeaseKeepAliveResponse answer = ETCDSERVERPB__LEASE_KEEP_ALIVE_RESPONSE__INIT;
+    answer.id = request->id;
+    answer.ttl = request->id == rig->lease ? TTL_S : 0;
+    say_message(rig, NATIVE_REPLY, call, &answer.base);
+    uint8_t none = 0;
+    say(rig, NATIVE_DONE, call, 0, slice(&none, 0));
+    etcdserverpb__lease_keep_alive_request__free_unpacked(request, NULL);
+}
+
+static void revoke(rig_t *rig, uint64_t call)
+{
+    Etcdserverpb__LeaseRevokeResponse answer = ETCDSERVERPB__LEASE_REVOKE_RESPONSE__INIT;
+    rig->value[0] = rig->key_lease == rig->lease ? '\0' : rig->value[0];
+    rig->lease = 0;
+    say_message(rig, NATIVE_DONE, call, &answer.base);
+}
+
+static void store(rig_t *rig, const Etcdserverpb__PutRequest *request)
+{
+    rig->key_revision = ++rig->revision;
+    snprintf(rig->value, sizeof rig->value, "%.*s", (int)request->value.len,
+             (const char *)request->value.data);
+    rig->key_lease = request->lease;
+    rig->puts++;
+}
+
+/* If the key is at a revision, it is put. */
+static void txn(rig_t *rig, uint64_t call, slice_t body)
+{
+    Etcdserverpb__TxnRequest *request =
+        etcdserverpb__txn_request__unpack(NULL, body.len, body.data);
+    assert_int_equal(request->n_compare, 1);
+    assert_int_equal(request->compare[0]->target, ETCDSERVERPB__COMPARE__COMPARE_TARGET__MOD);
+    Etcdserverpb__ResponseHeader header = ETCDSERVERPB__RESPONSE_HEADER__INIT;
+    Etcdserverpb__TxnResponse answer = ETCDSERVERPB__TXN_RESPONSE__INIT;
+    answer.succeeded = rig->value[0] && request->compare[0]->mod_revision == rig->key_revision;
+    if (answer.succeeded) {
+        store(rig, request->success[0]->request_put);
+    }
+    header.revision = rig->revision;
+    answer.header = &header;
+    say_message(rig, NATIVE_DONE, call, &answer.base);
+    etcdserverpb__txn_request__free_unpacked(request, NULL);
+}
+
+static void report(rig_t *rig, uint64_t call, slice_t body)
+{
+    Quoral__ReportRequest *request = quoral__report_request__unpack(NULL, body.len, body.data);
+    Quoral__ReportResponse answer = QUORAL__REPORT_RESPONSE__INIT;
+    if (request->lease != rig->lease) {
+        say(rig, NATIVE_DONE, call, GRPC_FAILED_PRECONDITION, slice_str("no key"));
+    } else {
+        rig->reported = request->revision;
+        rig->reports++;
+        say_message(rig, NATIVE_DONE, call, &answer.base);
+    }
+    quoral__report_request__free_unpacked(request, NULL);
+}
+
+static void put(rig_t *rig, uint64_t call, slice_t body)
+{
+    Etcdserverpb__PutRequest *request =
+        etcdserverpb__put_request__unpack(NULL, body.len, body.data);
+    assert_int_equal(request->key.len, strlen(KEY));
+    if (rig->is_forbidden) {
+        say(rig, NATIVE_DONE, call, GRPC_PERMISSION_DENIED, slice_str("permission denied"));
+    } else if (request->lease != rig->lease) {
+        say(rig, NATIVE_DONE, call, GRPC_NOT_FOUND,
+            slice_str("etcdserver: requested lease not found"));
+    } else {
+        Etcdserverpb__ResponseHeader header = ETCDSERVERPB__RESPONSE_HEADER__INIT;
+        Etcdserverpb__PutResponse answer = ETCDSERVERPB__PUT_RESPONSE__INIT;
+        store(rig, request);
+        header.revision = rig->revision;
+        answer.header = &header;
+        say_message(rig, NATIVE_DONE, call, &answer.base);
+    }
+    etcdserverpb__put_request__free_unpacked(request, NULL);
+}
+
+static void range(rig_t *rig, uint64_t call, slice_t body)
+{
+    Etcdserverpb__RangeRequest *request =
+        etcdserverpb__range_request__unpack(NULL, body.len, body.data);
+    Etcdserverpb__RangeResponse answer = ETCDSERVERPB__RANGE_RESPONSE__INIT;
+    Mvccpb__KeyValue kvs[SUBSCRIBERS_MAX];
+    Mvccpb__KeyValue *pointers[SUBSCRIBERS_MAX];
+    bool is_of_subscribers = request->range_end.len > 0;
+    size_t n = is_of_subscribers ? rig->subscribers_n : rig->value[0] != '\0';
+    for (size_t i = 0; i < n; i++) {
+        kvs[i] = (Mvccpb__KeyValue)MVCCPB__KEY_VALUE__INIT;
+        char *value = is_of_subscribers ? rig->subscribers[i] : rig->value;
+        kvs[i].value = (ProtobufCBinaryData){strlen(value), (uint8_t *)value};
+        kvs[i].lease = is_of_subscribers ? 0 : rig->key_lease;
+        kvs[i].mod_revision = is_of_subscribers ? 0 : rig->key_revision;
+        pointers[i] = &kvs[i];
+    }
+    answer.n_kvs = n;
+    answer.kvs = pointers;
+    say_message(rig, NATIVE_DONE, call, &answer.base);
+    etcdserverpb__range_request__free_unpacked(request, NULL);
+}
+
+static void serve(rig_t *rig, const native_message_t *got, slice_t body)
+{
+    slice_t method = got->method;
+    uint64_t call = got->header.call;
+    if (got->header.command == NATIVE_HELLO) {
+        welcome(rig, call);
+    } else if (slice_equal(method, slice_str("etcdserverpb.Lease/LeaseGrant"))) {
+        grant(rig, call);
+    } else if (slice_equal(method, slice_str("etcdserverpb.Lease/LeaseKeepAlive"))) {
+        keep_alive(rig, call, body);
+    } else if (slice_equal(method, slice_str("etcdserverpb.Lease/LeaseRevoke"))) {
+        revoke(rig, call);
+    } else if (slice_equal(method, slice_str("etcdserverpb.KV/Put"))) {
+        put(rig, call, body);
+    } else if (slice_equal(method, slice_str("etcdserverpb.KV/Txn"))) {
+        txn(rig, call, body);
+    } else if (slice_equal(method, slice_str("quoral.Native/Report"))) {
+        report(rig, call, body);
+    } else if (slice_equal(method, slice_str("etcdserverpb.KV/Range"))) {
+        range(rig, call, body);
+    }
+}
+
+/* Until nobody has anything to say. */
+static void settle(rig_t *rig)
+{
+    slice_t frames[NATIVE_FRAMES_MAX];
+    size_t count = 0;
+    for (bool is_quiet = false; !is_quiet;) {
+        is_quiet = true;
+        client_session_step(rig->session, rig->now_us);
+        client_registration_step(rig->registration, rig->session, rig->now_us);
+        while (client_session_output(rig->session, rig->now_us, frames, &count)) {
+            native_message_t got;
+            assert_int_equal(native_decode(NATIVE_FROM_CLIENT, frames, count, &got), NATIVE_OK);
+            buf_t body = {0}; /* the frames are gone with the next call of the session */
+            buf_append(&body, got.body.data, got.body.len);
+            serve(rig, &got, buf_slice(&body));
+            buf_deinit(&body);
+            is_quiet = false;
+        }
+    }
+}
+
+/* Time goes on, from one deadline to the next. */
+static void run(rig_t *rig, uint64_t us)
+{
+    uint64_t until_us = rig->now_us + us;
+    settle(rig);
+    while (rig->now_us < until_us) {
+        uint64_t next_us = client_registration_deadline(rig->registration, rig->now_us);
+        uint64_t session_us = client_session_deadline(rig->session);
+        next_us = session_us < next_us ? session_us : next_us;
+        assert_true(next_us > rig->now_us);
+        rig->now_us = next_us < until_us ? next_us : until_us;
+        settle(rig);
+    }
+}
+
+static rig_t new_rig(void)
+{
+    static char *endpoints[] = {"tcp://a:1"};
+    client_session_cfg_t session = {.endpoints = endpoints,
+                                    .endpoints_n = 1,
+                                    .dial_timeout_us = 1000000,
+                                    .waiting_max = 10};
+    client_registration_cfg_t registration = {.key = slice_str(KEY),
+                                              .subscribers = slice_str("/subscribers/s/"),
+                                              .ttl_s = TTL_S,
+                                              .drain_us = 7000000};
+    return (rig_t){.session = client_session_new(&session),
+                   .registration = client_registration_new(&registration),
+                   .now_us = 1000000,
+                   .revision = 10};
+}
+
+static void end(rig_t *rig)
+{
+    client_registration_destroy(&rig->registration, rig->session, rig->now_us);
+    client_session_close(rig->session, rig->now_us);
+    client_session_destroy(&rig->session);
+}
+
+static rig_t registered_rig(void)
+{
+    rig_t rig = new_rig();
+    settle(&rig);
+    assert_int_equal(rig.lease, 0); /* nothing to register yet */
+    client_registration_set(rig.registration, slice_str("ready"));
+    settle(&rig);
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_PRESENT);
+    assert_string_equal(rig.value, "ready");
+    return rig;
+}
+
+TEST(it_stays_registered)
+{
+    rig_t rig = registered_rig();
+    run(&rig, 100 * 1000000);
+    assert_int_equal(rig.puts, 1);
+    rig.value[0] = '\0'; /* deleted by hand */
+    run(&rig, TTL_S * 1000000 / 3);
+    assert_string_equal(rig.value, "ready");
+    rig.lease = 0; /* the lease is gone, and the key with it */
+    rig.value[0] = '\0';
+    run(&rig, TTL_S * 1000000 / 3);
+    assert_string_equal(rig.value, "ready");
+    assert_int_equal(rig.key_lease, rig.lease);
+    assert_int_equal(client_registration_again(rig.registration), 2);
+    client_registration_set(rig.registration, slice_str("unready"));
+    settle(&rig);
+    assert_string_equal(rig.value, "unready");
+    end(&rig);
+}
+
+TEST(who_is_refused_says_why_and_tries_on)
+{
+    rig_t rig = new_rig();
+    rig.is_forbidden = true;
+    client_registration_set(rig.registration, slice_str("ready"));
+    run(&rig, 20 * 1000000);
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_PENDING);
+    assert_string_equal(client_registration_refusal(rig.registration), "permission denied");
+    rig.is_forbidden = false;
+    run(&rig, TTL_S * 1000000);
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_PRESENT);
+    assert_string_equal(client_registration_refusal(rig.registration), "");
+    end(&rig);
+}
+
+TEST(who_finds_another_in_its_place_waits)
+{
+    rig_t rig = registered_rig();
+    snprintf(rig.value, sizeof rig.value, "another's");
+    rig.key_lease = 4711;
+    run(&rig, 50 * 1000000);
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_TAKEN);
+    assert_string_equal(rig.value, "another's");
+    rig.value[0] = '\0';
+    run(&rig, TTL_S * 1000000 / 3);
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_PRESENT);
+    end(&rig);
+}
+
+TEST(without_known_subscribers_the_window_is_waited)
+{
+    rig_t rig = registered_rig();
+    client_registration_drain(rig.registration, slice_str("draining"), 5000000, rig.now_us);
+    run(&rig, 4999999);
+    assert_string_equal(rig.value, "draining");
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_DRAINING);
+    run(&rig, 1);
+    assert_string_equal(rig.value, "");
+    assert_int_equal(rig.lease, 0);
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_LEFT);
+    client_registration_set(rig.registration, slice_str("ready"));
+    run(&rig, 50 * 1000000);
+    assert_string_equal(rig.value, ""); /* it does not come back */
+    end(&rig);
+}
+
+TEST(nobody_waits_when_all_known_subscribers_have_seen_it)
+{
+    rig_t rig = registered_rig();
+    rig.subscribers_n = 2;
+    snprintf(rig.subscribers[0], sizeof rig.subscribers[0], "%d", 1000);
+    snprintf(rig.subscribers[1], sizeof rig.subscribers[1], "%d", (int)rig.revision);
+    client_registration_drain(rig.registration, slice_str("draining"), 60000000, rig.now_us);
+    run(&rig, 5000000);
+    assert_string_equal(rig.value, "draining"); /* the second has seen the revision before */
+    snprintf(rig.subscribers[1], sizeof rig.subscribers[1], "nonsense");
+    run(&rig, 5000000);
+    assert_string_equal(rig.value, "draining");
+    snprintf(rig.subscribers[1], sizeof rig.subscribers[1], "%d", (int)rig.revision);
+    run(&rig, 500000);
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_LEFT);
+    assert_string_equal(rig.value, "");
+    end(&rig);
+}
+
+TEST(who_was_never_registered_has_nothing_to_drain)
+{
+    rig_t rig = new_rig();
+    settle(&rig);
+    client_registration_drain(rig.registration, slice_str("draining"), 60000000, rig.now_us);
+    settle(&rig);
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_LEFT);
+    assert_int_equal(rig.puts, 0);
+    end(&rig);
+}
+
+TEST(it_drains_when_an_operator_says_so)
+{
+    static const char order[] = "{\"address\":\"a\",\"state\":\"draining\"}";
+    rig_t rig = registered_rig();
+    snprintf(rig.value, sizeof rig.value, "%s", order);
+    rig.key_lease = 4711; /* of somebody else's lease: not said to this one */
+    run(&rig, TTL_S * 1000000);
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_TAKEN);
+    rig.value[0] = '\0';
+    run(&rig, TTL_S * 1000000);
+    assert_string_equal(rig.value, "ready");
+    snprintf(rig.value, sizeof rig.value, "%s", order);
+    run(&rig, TTL_S * 1000000 / 3);
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_DRAINING);
+    assert_string_equal(rig.value, order);
+    run(&rig, 7000000);
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_LEFT);
+    end(&rig);
+}
+
+TEST(a_drain_request_is_not_written_a_second_time)
+{
+    rig_t rig = registered_rig();
+    unsigned puts = rig.puts;
+    rig.subscribers_n = 1;
+    snprintf(rig.subscribers[0], sizeof rig.subscribers[0], "%d", (int)rig.revision);
+    snprintf(rig.value, sizeof rig.value, "{\"address\":\"a\",\"state\":\"draining\"}");
+    rig.key_revision = ++rig.revision;
+    run(&rig, TTL_S * 1000000 * 2 / 3);
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_DRAINING);
+    assert_int_equal(rig.puts, puts);
+    /* The subscriber has to see the operator's write. */
+    snprintf(rig.subscribers[0], sizeof rig.subscribers[0], "%d", (int)rig.key_revision);
+    run(&rig, 300000);
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_LEFT);
+    end(&rig);
+}
+
+/* ---- who follows keys: client_follow ---- */
+
+static rig_t following_rig(void)
+{
+    rig_t rig = new_rig();
+    settle(&rig);
+    client_registration_follow(rig.registration, slice_str("beginning"));
+    client_registration_set(rig.registration, slice_str("ready"));
+    client_registration_applied(rig.registration, 8, 8);
+    settle(&rig);
+    assert_string_equal(rig.value, "beginning"); /* in revision 11 */
+    return rig;
+}
+
+static void apply(rig_t *rig, int64_t revision, int64_t changed)
+{
+    client_registration_applied(rig->registration, revision, changed);
+    settle(rig);
+}
+
+TEST(who_follows_keys_is_ready_when_it_has_caught_up)
+{
+    rig_t rig = following_rig();
+    apply(&rig, 10, 8);
+    run(&rig, TTL_S * 1000000);
+    assert_string_equal(rig.value, "beginning");
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_PENDING);
+    assert_int_equal(rig.reports, 0);
+    apply(&rig, 11, 8);
+    assert_string_equal(rig.value, "ready");
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_PRESENT);
+    assert_int_equal(rig.reported, 11);
+    end(&rig);
+}
+
+TEST(who_has_lost_its_key_begins_anew)
+{
+    rig_t rig = following_rig();
+    apply(&rig, 11, 8);
+    rig.revision = 20;
+    rig.value[0] = '\0'; /* deleted by hand */
+    run(&rig, TTL_S * 1000000 / 3);
+    assert_string_equal(rig.value, "beginning"); /* in revision 21 */
+    apply(&rig, 20, 8);
+    assert_string_equal(rig.value, "beginning");
+    apply(&rig, 21, 8);
+    assert_string_equal(rig.value, "ready");
+    rig.lease = 0; /* it has expired, as after a pause, and the key with it */
+    rig.value[0] = '\0';
+    run(&rig, TTL_S * 1000000 / 3);
+    assert_string_equal(rig.value, "beginning");
+    assert_int_equal(rig.key_lease, rig.lease);
+    end(&rig);
+}
+
+/* It could be too late: the key may have been gone, and somebody has not waited for this instance. */
+TEST(a_value_replaces_only_the_one_before)
+{
+    rig_t rig = following_rig();
+    rig.value[0] = '\0';
+    rig.revision = 20;
+    apply(&rig, 11, 8);
+    assert_string_equal(rig.value, "beginning");
+    apply(&rig, 21, 8);
+    client_registration_set(rig.registration, slice_str("unready"));
+    settle(&rig);
+    assert_string_equal(rig.value, "unready");
+    end(&rig);
+}
+
+TEST(who_becomes_ready_sees_what_others_have_written_meanwhile)
+{
+    const char *order = "{\"address\":\"a\",\"state\":\"draining\"}";
+    rig_t rig = following_rig();
+    snprintf(rig.value, sizeof rig.value, "%s", order);
+    rig.key_revision = ++rig.revision;
+    apply(&rig, 12, 8);
+    assert_string_equal(rig.value, order);
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_DRAINING);
+    end(&rig);
+    rig = following_rig();
+    snprintf(rig.value, sizeof rig.value, "another's");
+    rig.key_lease = 4711;
+    rig.key_revision = ++rig.revision;
+    apply(&rig, 12, 8);
+    assert_string_equal(rig.value, "another's");
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_TAKEN);
+    end(&rig);
+}
+
+TEST(changes_are_reported_at_once_and_the_rest_with_the_lease)
+{
+    rig_t rig = following_rig();
+    apply(&rig, 11, 8);
+    assert_int_equal(rig.reports, 1);
+    apply(&rig, 15, 8); /* others' changes */
+    run(&rig, 1000000);
+    assert_int_equal(rig.reports, 1);
+    apply(&rig, 16, 17); /* one that has not been applied */
+    run(&rig, 500000);
+    assert_int_equal(rig.reports, 1);
+    apply(&rig, 17, 17);
+    assert_int_equal(rig.reported, 17);
+    apply(&rig, 18, 18);
+    apply(&rig, 19, 19);
+    assert_int_equal(rig.reports, 2);
+    run(&rig, 250000);
+    assert_int_equal(rig.reported, 19);
+    assert_int_equal(rig.reports, 3);
+    run(&rig, TTL_S * 1000000);
+    assert_int_equal(rig.reports, 6); /* the same again: some may have been lost */
+    end(&rig);
+}
+
+/* Its thread would never rest otherwise: run() notices that. */
+TEST(who_drains_reports_until_it_has_left)
+{
+    rig_t rig = following_rig();
+    apply(&rig, 11, 8);
+    client_registration_drain(rig.registration, slice_str("draining"), 60000000, rig.now_us);
+    settle(&rig);
+    rig.lease = 0;
+    rig.value[0] = '\0';
+    run(&rig, TTL_S * 1000000);
+    assert_string_equal(rig.value, "draining");
+    apply(&rig, 30, 30);
+    run(&rig, 250000);
+    assert_int_equal(rig.reported, 30);
+    run(&rig, 60000000);
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_LEFT);
+    unsigned reports = rig.reports;
+    uint64_t sent = rig.sent;
+    run(&rig, 50000000);
+    assert_int_equal(rig.reports, reports);
+    assert_int_equal(rig.sent, sent);
+    end(&rig);
+}

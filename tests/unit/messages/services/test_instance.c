@@ -1,0 +1,150 @@
+/* instance: the JSON format of instances, and valid names. */
+#include "messages/services/instance.h"
+
+#include "base/xalloc.h"
+#include "messages/services/layout.h"
+#include "tests/support/test.h"
+
+TEST(instances_are_read_as_they_were_written)
+{
+    instance_t instance = {
+        .address = xstrdup("tcp://h:1 \"\n"),
+        .weight = 7,
+        .suspect_ms = 5000,
+        .has_suspect_ms = true,
+        .state = INSTANCE_DRAINING};
+    instance_add_metadata(&instance, "zone", "\xc3\xa4");
+    instance_add_metadata(&instance, "", "");
+    buf_t text = {0};
+    instance_write(&text, &instance);
+    instance_t read;
+    assert_int_equal(instance_read(buf_slice(&text), &read), 0);
+    assert_string_equal(read.address, instance.address);
+    assert_int_equal(read.weight, 7);
+    assert_int_equal(read.state, INSTANCE_DRAINING);
+    assert_int_equal(read.metadata_n, 2);
+    assert_string_equal(read.metadata[0].value, "\xc3\xa4");
+    buf_deinit(&text);
+    assert_int_equal(read.suspect_ms, 5000);
+    instance_t copy = instance_copy(&read);
+    instance_deinit(&read);
+    assert_string_equal(copy.address, instance.address);
+    assert_string_equal(copy.metadata[0].name, "zone");
+    instance_deinit(&copy);
+    instance_deinit(&instance);
+}
+
+TEST(the_default_suspect_time_is_not_written)
+{
+    instance_t instance = {.address = xstrdup("a"), .suspect_ms = INSTANCE_SUSPECT_MS};
+    buf_t text = {0};
+    instance_write(&text, &instance);
+    buf_byte(&text, '\0');
+    assert_string_equal((char *)text.data,
+                        "{\"address\":\"a\",\"metadata\":{},\"weight\":0,\"state\":\"ready\"}");
+    buf_deinit(&text);
+    instance_deinit(&instance);
+    /* Invalid values of suspect_ms are ignored, because older versions accepted them as an unknown member. */
+    static const char *const values[] = {
+        "{\"address\":\"a\"}", "{\"address\":\"a\",\"suspect_ms\":\"x\"}",
+        "{\"address\":\"a\",\"suspect_ms\":-1}", "{\"address\":\"a\",\"suspect_ms\":86400001}"};
+    for (size_t i = 0; i < sizeof values / sizeof *values; i++) {
+        assert_int_equal(instance_read(slice_str(values[i]), &instance), 0);
+        assert_int_equal(instance.suspect_ms, INSTANCE_SUSPECT_MS);
+        assert_false(instance.has_suspect_ms);
+        instance_deinit(&instance);
+    }
+}
+
+TEST(an_explicit_suspect_time_is_written_even_if_it_is_the_default)
+{
+    instance_t instance = {
+        .address = xstrdup("a"), .suspect_ms = INSTANCE_SUSPECT_MS, .has_suspect_ms = true};
+    buf_t text = {0};
+    instance_write(&text, &instance);
+    instance_deinit(&instance);
+    assert_int_equal(instance_read(buf_slice(&text), &instance), 0);
+    assert_true(instance.has_suspect_ms);
+    instance_deinit(&instance);
+    buf_deinit(&text);
+}
+
+TEST(invalid_instances_are_rejected)
+{
+    static const struct {
+        const char *value;
+        bool is_one;
+    } cases[] = {
+        {"{\"address\":\"a\"}", true},
+        {"{\"address\":\"a\",\"later\":[1,{}],\"metadata\":{\"x\":1}}", true},
+        {"{\"address\":\"a\",\"metadata\":7}", true},
+        {"{\"address\":\"a\",\"weight\":1000000}", true},
+        {"", false},
+        {"a", false},
+        {"[]", false},
+        {"{}", false},
+        {"{\"address\":\"\"}", false},
+        {"{\"address\":7}", false},
+        {"{\"address\":\"a\"} x", false},
+        {"{\"address\":\"a\",\"address\":\"b\"}", false},
+        {"{\"address\":\"a\",\"weight\":-1}", false},
+        {"{\"address\":\"a\",\"weight\":1000001}", false},
+        {"{\"address\":\"a\",\"weight\":\"1\"}", true},
+        {"{\"address\":\"a\",\"state\":\"dead\"}", false},
+        {"{\"address\":\"a\",\"state\":null}", true},
+        {"{\"address\":\"\xff\"}", false},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        instance_t read;
+        assert_int_equal(instance_read(slice_str(cases[i].value), &read) == 0, cases[i].is_one);
+        instance_deinit(&read);
+    }
+}
+
+TEST(another_state_leaves_the_rest_as_it_is)
+{
+    buf_t out = {0};
+    const char *value = "{\"later\":[1,{\"x\":null}],\"address\":\"a\"}";
+    assert_int_equal(instance_rewrite(&out, slice_str(value), INSTANCE_DRAINING), 0);
+    buf_byte(&out, '\0');
+    assert_string_equal((char *)out.data,
+                        "{\"later\":[1,{\"x\":null}],\"address\":\"a\",\"state\":\"draining\"}");
+    assert_int_equal(instance_rewrite(&out, slice_str("{}"), INSTANCE_DRAINING), 1);
+    buf_deinit(&out);
+}
+
+TEST(names_are_printable_and_without_slashes)
+{
+    char longest[257];
+    memset(longest, 'x', 256);
+    longest[256] = '\0';
+    assert_false(instance_is_name(longest));
+    longest[255] = '\0';
+    assert_true(instance_is_name(longest));
+    assert_true(instance_is_name("a.b-C_1"));
+    static const char *const others[] = {"", "a/b", "a b", "\xc3\xa4", "a\n"};
+    for (size_t i = 0; i < sizeof others / sizeof *others; i++) {
+        assert_false(instance_is_name(others[i]));
+    }
+    assert_false(instance_is_name(NULL));
+}
+
+/* tests/python/test_instance_value.py has the same cases. */
+TEST(an_address_with_a_host_and_a_port_is_repeated_for_the_grpc_resolver)
+{
+    static const char *const cases[][2] = {
+        {"10.0.0.7:80", "10.0.0.7:80"}, {"tcp://h-1:5555", "h-1:5555"}, {"http://[::1]:80/a?b", "[::1]:80"},
+        {"ipc:///run/a:1", NULL},       {"http://h/a:1", NULL},         {"tcp://*:5555", NULL},
+        {"http://u:p@h:80", NULL},      {"h:65536", NULL},              {"h:1\n", NULL}};
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        instance_t instance = {.address = xstrdup(cases[i][0])};
+        instance_t seen;
+        buf_t text = {0};
+        instance_write(&text, &instance);
+        assert_int_equal(layout_find(slice_str("endpoints"))->read(buf_slice(&text), &seen), !cases[i][1]);
+        assert_string_equal(seen.address ? seen.address : "", cases[i][1] ? cases[i][1] : "");
+        instance_deinit(&seen);
+        instance_deinit(&instance);
+        buf_deinit(&text);
+    }
+}
