@@ -266,7 +266,7 @@ typedef struct {
     histogram_data_t histograms[HISTOGRAM_COUNT];
     /* The applier's block only: the load_request_tag of the entry that it is working on; 0 = none. */
     _Atomic uint64_t applying;
-    _Atomic uint64_t parts_written; /* the applier's block only: progress within one entry */
+    _Atomic uint64_t parts_written;    /* the applier's block only: progress within one entry */
     _Atomic uint64_t backlog_since_us; /* likewise: when its oldest waiting entry arrived, or 0 */
     /* For durations within one step, which begins and ends at the same time for the core: it goes
      * into histograms and load reports, and ends the applier's spans. No stored result depends on it.

@@ -35,9 +35,9 @@ struct grpc_client {
     size_t recv_bytes_max;
     grpc_connection_t *connections; /* one for each endpoint */
     size_t connections_n;
-    size_t next_connection; /* whose turn it is to get a call */
-    size_t last_connection; /* the one that has had the last call */
-    struct pollfd *fds;     /* for grpc_client_run */
+    size_t next_connection;            /* whose turn it is to get a call */
+    size_t last_connection;            /* the one that has had the last call */
+    struct pollfd *fds;                /* for grpc_client_run */
     TAILQ_HEAD(, grpc_stream) streams; /* in the order of their start */
     size_t streams_n;
     size_t waiting_n;

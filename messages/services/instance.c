@@ -132,7 +132,8 @@ static void read_metadata(json_t *value, instance_t *instance)
 static char *read_curve_key(const json_t *value)
 {
     enum { KEY_BYTES = 40 };
-    const char *text = json_string_length(value) == KEY_BYTES ? json_string_value(value) : "invalid";
+    const char *text =
+        json_string_length(value) == KEY_BYTES ? json_string_value(value) : "invalid";
     return value ? xstrdup(text) : NULL;
 }
 

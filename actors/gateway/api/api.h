@@ -79,10 +79,10 @@ typedef struct {
     uint64_t seed;      /* for lease ids */
     tokens_cfg_t tokens;
     const cluster_secret_t *secret; /* NULL without --secret */
-    capacity_cfg_t quota;     /* of the store */
-    const metrics_t *backups; /* of the backup actor; NULL = the member makes none */
-    const metrics_t *applier; /* of the applier; NULL = the load of clients is not counted */
-    const metrics_t *leases;  /* of the lease actor; NULL = their number is not limited */
+    capacity_cfg_t quota;           /* of the store */
+    const metrics_t *backups;       /* of the backup actor; NULL = the member makes none */
+    const metrics_t *applier;       /* of the applier; NULL = the load of clients is not counted */
+    const metrics_t *leases;        /* of the lease actor; NULL = their number is not limited */
     /* Only with several gRPC gateways: what they share, and this one's index among them. Needs `applier`. */
     siblings_t *siblings;
     unsigned sibling_index;
@@ -119,7 +119,7 @@ typedef struct {
     slice_t token;
     /* Of its certificate, with --client-cert-auth. With --secret, the credential_name of its key. Else NULL. */
     const bytes_t *common_name;
-    local_call_t *local;        /* gets the answers; NULL = a client does, through the sink */
+    local_call_t *local; /* gets the answers; NULL = a client does, through the sink */
     /* Identifies the client's connection or session in this gateway, and is never reused. 0 = a local call. */
     uint64_t connection;
 } api_call_t;

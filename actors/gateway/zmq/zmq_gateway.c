@@ -186,7 +186,8 @@ const rpc_metrics_t *zmq_gateway_rpc_metrics(const zmq_gateway_t *self)
 
 static void update_ready(zmq_gateway_t *self)
 {
-    bool is_ready = self->has_position && !api_status(self->api).is_joining && !api_awaits_secret(self->api);
+    bool is_ready =
+        self->has_position && !api_status(self->api).is_joining && !api_awaits_secret(self->api);
     if (self->is_ready != is_ready) {
         self->is_ready = is_ready;
         sessions_set_ready(self->sessions, is_ready, self->now_us);
@@ -252,9 +253,9 @@ static void follow_rights(zmq_gateway_t *self)
     self->next_expiry_s = api_next_expiry(self->api);
     shared_unref(&self->rights);
     self->rights = rights ? shared_ref(rights) : NULL;
-    publish_mode_t mode = !api_enforces_users(self->api)                ? PUBLISH_OPEN
-                          : self->sink.has_curve ? PUBLISH_PER_USER
-                                                 : PUBLISH_CLOSED;
+    publish_mode_t mode = !api_enforces_users(self->api) ? PUBLISH_OPEN
+                          : self->sink.has_curve         ? PUBLISH_PER_USER
+                                                         : PUBLISH_CLOSED;
     if (mode != self->mode) {
         self->mode = mode;
         restart_socket(self);

@@ -41,7 +41,7 @@ struct curve_domain {
     uint64_t seen_changes, seen_revocations; /* by the user */
 
     /* The thread's alone. */
-    keys_dir_t *dir; /* NULL with a cluster secret */
+    keys_dir_t *dir;  /* NULL with a cluster secret */
     bool cannot_look; /* it has said so */
 };
 
@@ -269,7 +269,7 @@ static void answer(curve_t *self, question_t *question)
     if (answer.domain >= 0) {
         metrics_add(self->cfg.metrics,
                     answer.is_admitted ? domain_infos[answer.domain].allowed
-                                  : domain_infos[answer.domain].refused,
+                                       : domain_infos[answer.domain].refused,
                     1);
     }
     if (!answer.is_admitted) {

@@ -25,7 +25,7 @@ struct watcher {
 struct watch_feed {
     cli_t *cli;
     grpc_client_t *client;
-    grpc_stream_t *stream; /* NULL: lost, or not opened yet */
+    grpc_stream_t *stream;           /* NULL: lost, or not opened yet */
     STAILQ_HEAD(, watcher) watchers; /* in the order of watch_feed_add */
     watcher_t *head;
     int64_t reopen_at_ms; /* -1: not waiting */
