@@ -224,8 +224,12 @@ def test_errors_deadlines_and_a_drain_while_all_handlers_are_busy(quoral, member
     only_instance(client.discover("resize"), "draining")
     gate.set()
     done.result(PATIENCE_S)
-    other.close()
-    assert all(future.result() for future in slow) and started.empty() and not behind.exception().may_have_happened
+    assert all(future.result() for future in slow)
+    if started.empty():  # the only worker also runs its backlog, unless the drain has ended first
+        other.close()
+        assert not behind.exception().may_have_happened
+    else:
+        assert behind.result() and started.qsize() == 1
 
 
 @pytest.mark.parametrize("concurrency", [1, 2])

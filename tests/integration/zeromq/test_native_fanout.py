@@ -18,7 +18,6 @@ import pytest
 from harness import native_cache
 from harness import support
 from harness.client import Client, rpc
-from zeromq.native_member import memory
 
 MIB = 1 << 20
 BACKLOG_BYTES = 128 * MIB  # messages/limits.h
@@ -201,7 +200,7 @@ def test_stalled_subscribers_delay_nobody_and_cost_bounded_memory(new_member, sc
     readers = Subscribers(member.publish_port, reader_count, native_cache.subscription(KEY, exact=True))
     # Log, caches and write buffers are as large now as they get.
     before = put_while(member, readers, 8000, numbers)
-    base = memory(member)
+    base = member.metric("quoral_memory_used_bytes")  # resident memory would depend on when the heap is trimmed
     stalled = Subscribers(member.publish_port, stalled_count, native_cache.subscription(b"/"), receive_bytes=4096)
     lively = {"at": 0.0}
 
@@ -214,7 +213,7 @@ def test_stalled_subscribers_delay_nobody_and_cost_bounded_memory(new_member, sc
     readers.meanwhile = stay
     beside = put_while(member, readers, 16000, numbers)
     readers.meanwhile = lambda: None
-    grown = memory(member) - base
+    grown = member.metric("quoral_memory_used_bytes") - base
     dropped = member.metric("quoral_native_publications_dropped_total")
     if member.metric("quoral_native_subscribers") != reader_count + stalled_count:
         support.fail("a stalled subscriber was given up though it answers")

@@ -39,7 +39,8 @@ print(client.get("forked").text)
 
 # This code is appended to the page's last program, which connects with CURVE keys.
 SECURE = """
-import sys
+import logging, sys
+logging.getLogger("quoral").addFilter(lambda record: not record.getMessage().startswith("cannot watch keys: "))
 client = connect(*sys.argv[1:])
 prefix = client.prefix("a/").wait()
 
@@ -157,5 +158,4 @@ def test_cache_continues_when_authentication_is_enabled_under_curve(build, pytho
                         "--native-curve-allowed-keys=" + allowed, "--bcrypt-cost=4", zeromq=True)
     output = run(python, "-c", "import quoral\n" + code_blocks()[-1].replace(PRINTED, member.native) + SECURE,
                  directory + "/member", directory + "/somebody")
-    lines = [line for line in output.splitlines() if not line.startswith("cannot watch keys: ")]
-    assert lines == ["PERMISSION_DENIED", "INVALID_ARGUMENT", "b'c'", "b'd' 1"]
+    assert output.splitlines() == ["PERMISSION_DENIED", "INVALID_ARGUMENT", "b'c'", "b'd' 1"]
