@@ -456,6 +456,9 @@ static int scan(mvcc_cursor_t *self, mvcc_budget_t *budget, buf_t *out)
         start_walk(self);
     }
     int rc = scan_keys(self, budget, out);
+    if (self->walk.current.len > self->longest_key) { /* a key that it skips is copied too */
+        self->longest_key = self->walk.current.len;
+    }
     int error = mvcc_walk_error(&self->walk);
     if (rc < 0 || error) {
         return rc < 0 ? rc : error;
@@ -533,6 +536,7 @@ void mvcc_cursor_move(mvcc_cursor_t *self, const kv_reader_t *reader, const mvcc
         buf_append(&self->visited, self->walk.current.data, self->walk.current.len);
     }
     mvcc_walk_deinit(&self->walk);
+    buf_deinit(&self->scratch); /* it may have held a long key */
     self->walking = false;
     self->reader = reader;
     self->head = *head;

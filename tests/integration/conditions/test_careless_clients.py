@@ -266,3 +266,24 @@ def test_empty_deletes_among_deleted_keys_do_not_stall_the_applier(build, new_cl
             admin.call("KV/Txn", rpc.TxnRequest(success=deletes))
         assert when_available(admin.get, "a") is not None
     backlogs.assert_short()
+
+
+@pytest.mark.hunt
+def test_ranges_that_skip_long_keys_do_not_kill_a_member(build, new_cluster):
+    """The ranges are admitted while they are small. Then all of them reach keys that are newer than their revision."""
+    if build.sanitizers:
+        pytest.skip("a sanitizer needs more memory than the limit allows")
+    member = Deployment(build, new_cluster, {TIGHT_MEMORY}).cluster.start().leader()
+    admin = Client(member)
+    for first in range(0, 30000, 100):
+        puts = [{"request_put": {"key": b"k%05d" % number}} for number in range(first, first + 100)]
+        revision = admin.call("KV/Txn", rpc.TxnRequest(success=puts)).header.revision
+    when_available(admin.put, "k15000" + "x" * 1000000)
+    request = rpc.RangeRequest(key=b"k", range_end=b"l", revision=revision, limit=1,
+                               sort_order=rpc.RangeRequest.DESCEND)
+    channels = [support.Calls(member.target) for _ in range(30)]
+    futures = [calls.unary("etcdserverpb.KV/Range").future(request.SerializeToString()) for calls in channels * 10]
+    codes = {future.code() for future in futures}
+    assert member.alive()
+    assert codes - {grpc.StatusCode.RESOURCE_EXHAUSTED} == {grpc.StatusCode.OK}
+    assert admin.call("KV/Range", request).kvs[0].key == b"k29999"

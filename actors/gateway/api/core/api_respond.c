@@ -186,6 +186,13 @@ static void account(api_t *self, call_t *call)
     size_t whole = response->stage == STAGE_WHOLE ? response->left_bytes : 0;
     held += whole;
     bool is_bulk = held > 2 * (response->keep_bytes + memory->part_bytes);
+    /* `held` is only an estimate. It misses the long keys in LevelDB's iterators, which a cursor takes again after
+     * each move, so the measured use has to limit the responses that are already running. */
+    bool can_retry = response->stage == STAGE_PREPARING && !call->has_written;
+    if ((is_bulk || can_retry) && !whole && !call->local && memory_is_exhausted(self->cfg.memory)) {
+        end_for_memory(self, call);
+        return;
+    }
     size_t expected = response->stage == STAGE_PREPARING ? response->keep_bytes : 0;
     read_memory_hold(memory, call, is_bulk ? 0 : held > expected ? held : expected);
     size_t before = call->shares[API_SHARE_BULK];
