@@ -383,10 +383,7 @@ static int scan_keys(mvcc_cursor_t *self, mvcc_budget_t *budget, buf_t *out)
 {
     const mvcc_cursor_t *measurer = self->sorter ? NULL : self->measurer;
     int rc = mvcc_rest_append(&self->rest, out, &budget->bytes);
-    if (rc) {
-        return rc;
-    }
-    while (self->rest.len == 0) {
+    while (rc == 0 && self->rest.len == 0) {
         if (measurer && self->emitted == measurer->emitted) {
             self->more = measurer->more;
             self->seen = measurer->count;
@@ -419,7 +416,7 @@ static int scan_keys(mvcc_cursor_t *self, mvcc_budget_t *budget, buf_t *out)
         }
         self->seen++;
     }
-    return MVCC_MORE_WORK;
+    return rc ? rc : MVCC_MORE_WORK;
 }
 
 /* After a move, the walk starts behind the last key that was visited. */
@@ -456,9 +453,8 @@ static int scan(mvcc_cursor_t *self, mvcc_budget_t *budget, buf_t *out)
         start_walk(self);
     }
     int rc = scan_keys(self, budget, out);
-    if (self->walk.current.len > self->longest_key) { /* a key that it skips is copied too */
-        self->longest_key = self->walk.current.len;
-    }
+    size_t key_len = self->walk.current.len; /* a key that the walk skips is copied too */
+    self->longest_key = key_len > self->longest_key ? key_len : self->longest_key;
     int error = mvcc_walk_error(&self->walk);
     if (rc < 0 || error) {
         return rc < 0 ? rc : error;
