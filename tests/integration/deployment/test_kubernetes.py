@@ -340,6 +340,7 @@ def repair_and_scale(pods: StatefulSet, manifest: Callable[[int], str]) -> None:
     assert pods.voters() == founders
 
 
+@pytest.mark.hunt
 def test_statefulset_repairs_and_scales_without_quoralctl(network, build):
     repair_and_scale(StatefulSet(build, network, "root"), plain_manifest)
 

@@ -176,7 +176,8 @@ def command_for(language, source):
 
 
 # The tests of one language run in turn, so that Go compiles the shared packages only once.
-GROUPED = [pytest.param(language, marks=pytest.mark.xdist_group("follow-" + language)) for language in LANGUAGES]
+GROUPED = [pytest.param(language, marks=[pytest.mark.xdist_group("follow-" + language)] +
+                        [pytest.mark.hunt] * (language == "go")) for language in LANGUAGES]
 
 
 @pytest.fixture(scope="module", params=GROUPED)
