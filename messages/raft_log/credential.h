@@ -34,7 +34,7 @@ typedef enum {
     CREDENTIAL_BY_ID,
     CREDENTIAL_NAMES
 } credential_name_t;
-enum { CREDENTIAL_NAME_SIZE = 2 * CREDENTIAL_KEY_BYTES + sizeof "curve:" };
+enum { CREDENTIAL_NAME_SIZE = 2 * CREDENTIAL_KEY_BYTES + (int)sizeof "curve:" };
 void credential_name(credential_name_t kind, const uint8_t key[CREDENTIAL_KEY_BYTES],
                      char name[CREDENTIAL_NAME_SIZE]);
 static inline const uint8_t *credential_key(const credential_t *self, credential_name_t kind)

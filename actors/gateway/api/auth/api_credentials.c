@@ -118,10 +118,10 @@ void api_on_callers(api_t *self, call_t *call, request_t *request)
 /* Returns all keys under the service's folder in `parent`. They point into `storage`. */
 static mvcc_interval_t folder_of(const char *parent, slice_t service, buf_t *storage)
 {
-    for (uint8_t last = '/'; last <= '/' + 1; last++) {
+    for (int last = '/'; last <= '/' + 1; last++) {
         buf_text(storage, parent);
         buf_append(storage, service.data, service.len);
-        buf_byte(storage, last);
+        buf_byte(storage, (uint8_t)last);
     }
     size_t len = storage->len / 2;
     return (mvcc_interval_t){.key = slice(storage->data, len),
