@@ -158,10 +158,10 @@ static int wait_for_switch(store_t *self, merge_part_t *part, uint64_t log)
     uint64_t newest = log;
     bool is_done = false;
     int rc = 0;
-    while (rc >= 0 && newest <= log && !is_done) {
+    while (newest <= log && !is_done) { /* also after an error: no write may precede the switch */
         nanosleep(&(struct timespec){.tv_nsec = POLL_NS}, NULL);
         is_done = atomic_load(&part->is_done);
-        rc = newest_log(self, &newest);
+        rc = rc < 0 ? rc : newest_log(self, &newest);
     }
     if (newest > log) {
         store_memtable_switched(self);
