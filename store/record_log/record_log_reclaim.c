@@ -168,9 +168,11 @@ static void renew_marks(record_log_t *log)
     for (size_t i = 0; i < RECORD_MARKS; i++) {
         record_list_t *mark = &log->marks[i];
         bool is_present = mark->items && mark->frame == log->end.frame;
+        uint64_t finished = mark->finished;
         record_list_deinit(mark);
         if (is_present) {
             record_list_from_set(mark, log->set, log->end.frame);
+            mark->finished = finished; /* a trailer written since the sync is not durable */
         }
     }
     mutex_unlock(&log->lock);

@@ -406,6 +406,46 @@ TEST(a_crash_at_any_step_loses_nothing)
     assert_true(failed_starts > 100);
 }
 
+/* Reclaiming runs beside the writer. Here a failing call stops the writer at each step of starting a new file. */
+TEST(reclaiming_does_not_rely_on_an_unsynced_trailer)
+{
+    static const uint8_t value[FILE_BYTES];
+    int rc = -1;
+    for (uint64_t k = 0; rc != 0; k++) {
+        rig_t rig;
+        char *error = NULL;
+        atomic_bool stop = false;
+        set_up(&rig);
+        assert_int_equal(io_sync_dir(fault_io(rig.disk), "/data"), 0);
+        for (uint64_t main = 1; main <= 3; main++) { /* one file each */
+            record_log_add(rig.log, (record_position_t){main, 0}, slice(value, FILE_BYTES / 2));
+            write_frame(&rig);
+        }
+        for (uint64_t main = 1; main <= 2; main++) {
+            record_log_delete(rig.log, (record_position_t){main, 0});
+            write_frame(&rig);
+            assert_int_equal(record_log_sync(rig.log, &error), 0);
+        }
+        record_log_end_t unflushed;
+        record_log_add(rig.log, (record_position_t){4, 0}, slice(value, FILE_BYTES));
+        fault_io_fail(rig.disk, k, ENOSPC);
+        rc = record_log_write(rig.log, &unflushed, &error);
+        free(error);
+        fault_io_fail(rig.disk, 0, 0);
+        assert_int_equal(record_log_reclaim(rig.log, rig.end.frame - 1, &stop, &error), 0);
+        assert_int_equal(record_log_reclaim(rig.log, rig.end.frame, &stop, &error), 0);
+        record_log_close(&rig.log);
+        fault_io_crash(rig.disk, CRASH_LOSE);
+        if (reopen(&rig, &error) != 0) {
+            fail_msg("%s", error);
+        }
+        record_log_view_t *view = record_log_view_new(rig.log);
+        check_rows(&rig, view, &rig.end, (const uint64_t[]){3}, 1);
+        record_log_view_destroy(&view);
+        tear_down(&rig);
+    }
+}
+
 /* Unsynced files keep their descriptors, but release them if the next file cannot get one. */
 TEST(descriptors_are_not_used_up)
 {
