@@ -162,8 +162,10 @@ int store_flush(kv_t *kv)
     } else if (rc == 0) {
         rc = lock_and_switch_memtable(self, &files, &frame);
     }
-    if (rc == 0) {
-        atomic_store(&self->tables, files.tables);
+    /* The count never falls, because a listing also lacks the tables that are lost. */
+    size_t most = atomic_load(&self->tables);
+    while (rc == 0 && files.tables > most &&
+           !atomic_compare_exchange_weak(&self->tables, &most, files.tables)) {
     }
     return rc;
 }

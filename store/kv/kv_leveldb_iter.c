@@ -63,8 +63,10 @@ static void seek_row(store_iter_t *self, slice_t key)
     uint64_t began_us = clock_monotonic_us();
     self->times_steps = began_us % SEEKS_PER_SAMPLE == 0;
     leveldb_iter_seek(self->it, (const char *)key.data, key.len);
-    report_if_slow(self, began_us, 1);
     iter_moved(self);
+    if (!self->error) { /* skipping unreadable tables is slow too */
+        report_if_slow(self, began_us, 1);
+    }
 }
 
 static void next_row(const store_iter_t *self)

@@ -112,7 +112,7 @@ typedef struct store {
     pthread_t tables_thread;
     bool has_tables_thread;
     atomic_bool is_closing, tables_are_open;
-    atomic_size_t tables;    /* the number of tables at startup or at the last flush */
+    atomic_size_t tables;    /* the highest number of tables, at startup or at a flush */
     size_t open_tables;      /* how many tables LevelDB can keep open */
     atomic_int tables_error; /* negative if a table cannot be opened; the next write returns it */
 } store_t;

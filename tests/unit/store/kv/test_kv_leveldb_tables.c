@@ -75,6 +75,7 @@ TEST(a_table_that_is_not_kept_open_is_missed)
     assert_int_equal(kv_leveldb_open(&kv, &cfg, &error), 0);
     write_tables(kv);
     assert_int_equal(remove_tables(path), TABLES);
+    assert_int_equal(kv_flush(kv), 0); /* it counts the tables again */
     int failed = 0;
     for (int i = 0; i < TABLES; i++) {
         char name[16];
