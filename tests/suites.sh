@@ -10,7 +10,6 @@ extended_packages=("${lint_packages[@]}" g++ clang libclang-rt-dev spin python3-
 hunt_packages=(valgrind patroni python3-etcd postgresql debootstrap rsync)
 arm64_packages=(gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user)
 bench_packages=(nghttp2-client wrk)
-compare_packages=(nats-server libnats-dev zookeeper libzookeeper-mt-dev)
 
 export LDFLAGS=${LDFLAGS:--fuse-ld=lld} # lld links the test programs about four times as fast
 unset PYTHONDONTWRITEBYTECODE # container images often set it, and each test program would compile its modules again
@@ -290,13 +289,6 @@ cmd_bench() {
     build release all ci_programs
     if [[ ${1:-} == timings ]]; then
         exec /usr/bin/python3 tests/bench/timings.py "${@:2}"
-    fi
-    if [[ ${1:-} == compare ]]; then
-        # These are not installed automatically, because installing a server can start a system service.
-        dpkg -s "${compare_packages[@]}" >/dev/null 2>&1 ||
-            { echo "Install these Debian packages first: ${compare_packages[*]}" >&2; exit 1; }
-        build release compare_load
-        exec tests/bench/compare.py "${@:2}"
     fi
     exec tests/bench/run "$@"
 }

@@ -38,7 +38,3 @@ add_executable(tls_load tls_load.c)
 target_link_libraries(tls_load PRIVATE tls_shell)
 
 ci_program(load native_load client_load flood_load pool_load tls_load)
-
-# The load generator for NATS and ZooKeeper. Only ./dev bench compare builds it, because it needs their libraries.
-add_executable(compare_load EXCLUDE_FROM_ALL compare_load.c)
-target_link_libraries(compare_load PRIVATE base nats zookeeper_mt Threads::Threads)
