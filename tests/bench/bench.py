@@ -2,7 +2,7 @@
 """quorald and the reference etcd in turn, on the same disk: a table of medians and ratios. See docs/BENCHMARKS.md.
 
 One round runs every group of rows against quorald and then against etcd, each time with a fresh process and a fresh
-directory; the next round starts with the other one. h2load loads one key, tests/bench/load the rest. A row's CPU is
+directory; the next round starts with the other one. h2load loads the rows named "one key". A row's CPU is
 what the server's process has used (user and system time of all its threads) per 100,000 requests: unlike requests per
 second it does not depend on what the load generator leaves of the cores.
 """
@@ -32,15 +32,20 @@ import bench_native  # noqa: E402  pylint: disable=wrong-import-position
 import bench_noisy  # noqa: E402  pylint: disable=wrong-import-position
 import bench_objects  # noqa: E402  pylint: disable=wrong-import-position
 import bench_registry  # noqa: E402  pylint: disable=wrong-import-position
+import bench_secured  # noqa: E402  pylint: disable=wrong-import-position
 import bench_slow_disk  # noqa: E402  pylint: disable=wrong-import-position
 import bench_threads  # noqa: E402  pylint: disable=wrong-import-position
 import bench_tls  # noqa: E402  pylint: disable=wrong-import-position
 from bench_fanout import Broken  # noqa: E402  pylint: disable=wrong-import-position
+from chart import HEADLINE, UNITS, number  # noqa: E402  pylint: disable=wrong-import-position
 from harness import support  # noqa: E402  pylint: disable=wrong-import-position
 
 TICKS = os.sysconf("SC_CLK_TCK")
 SYSTEMS = ("quorald", "etcd")
 H2LOAD = ("h2load", "--npn-list=h2")  # quorald speaks HTTP/1.1 with who offers it, too, behind TLS
+# etcd allows any number of streams a connection; 16 by 16 spreads them over its goroutines as clients do.
+CONNECTIONS = {1: 1, 64: 8, 256: 16}  # by the number of requests in flight
+IDLE_WINDOW_S, IDLE_CORES = 0.2, 0.15  # servers that use less CPU than this are idle
 
 # The goals, as ratios quorald to etcd: (row, measure) -> (comparison, ratio).
 GOALS = {
@@ -62,6 +67,7 @@ GOALS = {
     ("memory idle", "VmRSS MiB"): ("<=", 1 / 3),
     ("memory with 1M values", "RssAnon MiB"): ("<=", 1 / 5),
     **bench_cluster.GOALS,
+    **bench_secured.GOALS,
     **bench_fanout.GOALS,
     **bench_tls.GOALS,
     **bench_json.GOALS,
@@ -73,7 +79,6 @@ GOALS = {
 # Goals for quorald's own value, whatever etcd's is.
 OWN_GOALS = {**bench_native.GOALS, **bench_noisy.GOALS, **bench_heartbeats.OWN_GOALS, **bench_registry.OWN_GOALS,
              **bench_slow_disk.OWN_GOALS, **bench_large.OWN_GOALS}
-UNITS = {"rate": "/s", "cpu": "CPU s/100k", "p50": "p50 ms", "p99": "p99 ms"}
 
 
 def cpu_seconds(pid):
@@ -90,6 +95,11 @@ def memory_mib(pid):
             if name in ("VmRSS", "RssAnon"):
                 values[name + " MiB"] = int(rest.split()[0]) / 1024
     return values
+
+
+def version_of(program):
+    out = subprocess.run([program, "--version"], stdout=subprocess.PIPE, text=True, check=True).stdout
+    return re.search(r"\d+\.\d+\.\S+", out)[0]
 
 
 def varint(value):
@@ -112,13 +122,18 @@ class Bench:
 
     def __init__(self, options):
         self.options = options
-        self.results = {}  # row -> system -> measure -> [values]
+        self.results = {}  # row -> column -> measure -> [values]
         self.notes = []
         self.scratch = tempfile.mkdtemp(prefix="bench-", dir=options.dir)
         self.load = os.path.join(ROOT, "build", "release", "tests", "bench", "load")
         quorald = os.path.join(ROOT, "build", "release", "quorald")
-        self.version, etcd, _ = support.reference()
-        self.binaries = {"quorald": options.quorald or quorald, "etcd": etcd}
+        self.programs = {"quorald": options.quorald or quorald}  # by column of the table
+        if options.baseline:
+            self.programs["baseline"] = options.baseline
+        elif options.system != "quorald":
+            self.programs["etcd"] = support.reference()[1]
+        self.versions = {column: version_of(program) for column, program in self.programs.items()}
+        self.binaries = {}  # by system; the baseline is a quorald too
         self.bodies = {}
         for name, fields in (("Put", ((1, b"bench/one"), (2, os.urandom(options.value_bytes)))),
                              ("Range", ((1, b"bench/one"),))):
@@ -127,7 +142,7 @@ class Bench:
                 f.write(grpc_body(*fields))
         self.server = None
         self.pids = None  # whose CPU counts; None = the server's
-        self.system = None
+        self.system = self.column = None
 
     # ---- servers ----
 
@@ -154,18 +169,31 @@ class Bench:
     def memory_mib(pid):
         return memory_mib(pid)
 
+    def wait_until_idle(self, seconds_max=30):
+        """Lets the servers finish background work, so that it is not charged to the next row."""
+        for _ in range(round(seconds_max / IDLE_WINDOW_S)):
+            before = self.cpu_seconds()
+            time.sleep(IDLE_WINDOW_S)
+            if self.cpu_seconds() - before < IDLE_CORES * IDLE_WINDOW_S:
+                return
+
+    def preload(self, *arguments):
+        self.run_load("preload", *arguments, seconds=900)
+        self.wait_until_idle()
+
     # ---- rows ----
 
     def wanted(self, *rows):
+        rows = [row for row in rows if row in HEADLINE or not self.options.headline]
         patterns = ["*" + pattern + "*" for pattern in self.options.only.split(",")]
         return any(fnmatch.fnmatchcase(row, pattern) for row in rows for pattern in patterns)
 
     def record(self, row, **values):
-        into = self.results.setdefault(row, {}).setdefault(self.system, {})
+        into = self.results.setdefault(row, {}).setdefault(self.column, {})
         for measure, value in values.items():
             into.setdefault(measure, []).append(value)
         text = "  ".join("%s %s" % (number(value), UNITS.get(measure, measure)) for measure, value in values.items())
-        print("    %-8s %-24s %s" % (self.system, row, text), flush=True)
+        print("    %-8s %-24s %s" % (self.column, row, text), flush=True)
 
     def row(self, row, action):
         """Runs action() -> (requests, values) and adds the server's CPU time."""
@@ -182,11 +210,12 @@ class Bench:
         self.record(row, **values)
 
     def broken(self, row, error):
-        self.notes.append("%s, %s: %s" % (row, self.system, error))
-        print("    %-8s %-24s BROKEN: %s" % (self.system, row, error), flush=True)
+        self.notes.append("%s, %s: %s" % (row, self.column, error))
+        print("    %-8s %-24s BROKEN: %s" % (self.column, row, error), flush=True)
 
     def run_load(self, mode, *arguments, seconds=None):
         command = [self.load, "--mode", mode, "--endpoint", self.server.target,
+                   "--value-bytes", str(self.options.value_bytes),
                    "--seconds", "%g" % (seconds or self.options.seconds)] + [str(a) for a in arguments]
         ended = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, check=False)
         if ended.returncode != 0:
@@ -200,10 +229,12 @@ class Bench:
 
         self.row(row, action)
 
+    def requests_row(self, row, mode, inflight, *arguments):
+        self.load_row(row, mode, "--inflight", inflight, "--connections", CONNECTIONS[inflight], *arguments)
+
     def h2load(self, method, inflight, seconds):
         """(requests answered, per second, mean milliseconds)"""
-        # etcd allows any number of streams a connection; 16 by 16 spreads them over its goroutines as clients do.
-        connections = {1: 1, 64: 8, 256: 16}[inflight]
+        connections = CONNECTIONS[inflight]
         out = subprocess.run(
             [*H2LOAD, "-D", "%d" % seconds, "-c", str(connections), "-m", str(inflight // connections),
              "-d", self.bodies[method], "-H", "content-type: application/grpc", "-H", "te: trailers",
@@ -275,21 +306,25 @@ class Bench:
         if not self.wanted(*others, *random_rows):
             return
         self.start(self.system, "many")
-        self.fill(keys)
+        # Memory and restart time depend on how the keys were written: etcd retains a fixed number of log entries.
+        if self.wanted("fill 1M", "memory with 1M values", "start after kill -9"):
+            self.fill(keys)
+        else:
+            self.preload("--keys", keys)
         if self.wanted("start after kill -9"):
             self.restart()
+        self.wait_until_idle()
         self.load_row("range 1000 keys", "range", "--keys", keys, "--inflight", 16, "--connections", 4)
         self.load_row("count_only of 1M", "count", "--keys", keys, "--inflight", 16, "--connections", 4)
         self.load_row("limit=1 of 1M", "limit", "--keys", keys, "--inflight", 16, "--connections", 4)
         for inflight in (1, 64, 256):
-            where = ["--keys", keys, "--inflight", inflight, "--connections", {1: 1, 64: 8, 256: 16}[inflight]]
-            self.load_row("get 1M random @%d" % inflight, "get", *where)
-            self.load_row("put 1M random @%d" % inflight, "put", *where)
+            self.requests_row("get 1M random @%d" % inflight, "get", inflight, "--keys", keys)
+            self.requests_row("put 1M random @%d" % inflight, "put", inflight, "--keys", keys)
         self.drop()
 
     def fill(self, keys):
         before = cpu_seconds(self.pid)
-        got = self.run_load("fill", "--keys", keys, "--value-bytes", self.options.value_bytes, "--order", "random",
+        got = self.run_load("fill", "--keys", keys, "--order", "random",
                             "--inflight", 512, "--connections", 8, seconds=900)
         if self.wanted("fill 1M"):
             self.record("fill 1M", rate=got["per_second"], cpu=(cpu_seconds(self.pid) - before) / keys * 100000)
@@ -309,27 +344,35 @@ class Bench:
         self.record("start after kill -9", s=seconds, CPU_s=cpu_seconds(self.pid))
 
     def run(self):
+        columns = [column for column in self.programs if self.options.system in ("both", column)]
         for number_of_round in range(self.options.rounds):
-            order = SYSTEMS if number_of_round % 2 == 0 else SYSTEMS[::-1]
+            order = columns if number_of_round % 2 == 0 else columns[::-1]
             groups = {"one_key": self.one_key, "ways_in": bench_native.NativeRows(self).run, "fan_out": self.fan_out,
                       "many_subscribers": bench_fanout.FanOutRows(self).run, "many_keys": self.many_keys,
                       "three_members": bench_cluster.ClusterRows(self).run, "tls": bench_tls.TlsRows(self).run,
-                      "threads": bench_threads.ThreadRows(self).run,
+                      "secured": lambda: bench_secured.run(self), "threads": bench_threads.ThreadRows(self).run,
                       "objects": bench_objects.ObjectRows(self).run,
                       "json": bench_json.JsonRows(self).run, "noisy": bench_noisy.NoisyRows(self).run,
                       "heartbeats": lambda: bench_heartbeats.run(self), "registry": lambda: bench_registry.run(self),
                       "slow_disk": lambda: bench_slow_disk.run(self),
                       "large": bench_large.LargeRows(self).run, "limited": bench_large.LimitedRows(self).run}
             for name, group in groups.items():
-                for system in order:
-                    if self.options.system in ("both", system):
-                        print("  round %d, %s" % (number_of_round + 1, name), flush=True)
-                        self.system = system
-                        try:
-                            group()
-                        finally:
-                            self.drop()
+                began = time.monotonic()
+                for column in order:
+                    self.run_group(name, group, column)
+                if seconds := round(time.monotonic() - began):
+                    print("  round %d, %s took %d s" % (number_of_round + 1, name, seconds), flush=True)
                 self.save()
+
+    def run_group(self, name, group, column):
+        self.column, self.system = column, "etcd" if column == "etcd" else "quorald"
+        self.binaries[self.system] = self.programs[column]
+        try:
+            group()
+        except Broken as error:
+            self.broken(name, error)
+        finally:
+            self.drop()
 
     # ---- the table ----
 
@@ -337,22 +380,26 @@ class Bench:
         """Called after each group, so that a failure does not lose the earlier results."""
         if self.options.json:
             with open(self.options.json, "w", encoding="utf-8") as f:
-                json.dump({"reference": self.version, "options": vars(self.options), "results": self.results}, f,
+                json.dump({"versions": self.versions, "options": vars(self.options), "results": self.results}, f,
                           indent=1)
 
     def table(self):
-        lines = ["| | | quorald | etcd %s | ratio | goal |" % self.version, "|---|---|---:|---:|---:|---:|"]
+        heads = ["%s %s" % each for each in self.versions.items()] + ["ratio", "goal"]
+        lines = ["| | | %s |" % " | ".join(heads), "|---|---|" + "---:|" * len(heads)]
         for row, systems in self.results.items():
             measures = list(dict.fromkeys(m for values in systems.values() for m in values))
             for measure in measures:
                 medians = {s: statistics.median(v[measure]) for s, v in systems.items() if measure in v}
                 cells = ["" if measure != measures[0] else row, UNITS.get(measure, measure).replace("_", " ")]
-                cells += [number(medians.get(s)) for s in SYSTEMS] + self.judge(row, measure, medians)
+                cells += [number(medians.get(s)) for s in self.programs] + self.judge(row, measure, medians)
                 lines.append("| " + " | ".join(cells) + " |")
         return "\n".join(lines)
 
     def judge(self, row, measure, medians):
         """The ratio and the goal of a line."""
+        if self.options.baseline:
+            return ["%.2f" % (medians["quorald"] / medians["baseline"])
+                    if len(medians) == 2 and medians["baseline"] else "", ""]
         if (row, measure) in OWN_GOALS and "quorald" in medians:
             return ["", self.verdict(medians["quorald"], *OWN_GOALS[row, measure])]
         if len(medians) < 2 or medians["etcd"] == 0:
@@ -368,19 +415,12 @@ class Bench:
         return "%s %.2f%s" % (comparison, wanted, "" if reached else " **missed**")
 
 
-def number(value):
-    if value is None:
-        return ""
-    if value >= 1000:
-        return "{:,.0f}".format(value)
-    return "%.3g" % value
-
-
 def parse():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--quick", action="store_true", help="one round, short rows, 100,000 keys: does all of it work?")
     parser.add_argument("--only", default="", metavar="PATTERN",
                         help="rows whose name contains this shell pattern, or one of several with commas between them")
+    parser.add_argument("--headline", action="store_true", help="only the rows of the chart in docs/BENCHMARKS.md")
     parser.add_argument("--system", choices=SYSTEMS + ("both",), default="both")
     parser.add_argument("--rounds", type=int)
     parser.add_argument("--seconds", type=int, help="of each row (default 5)")
@@ -388,14 +428,17 @@ def parse():
     parser.add_argument("--value-bytes", type=int, default=256)
     parser.add_argument("--fan-out-rate", type=float, default=50, help="puts per second of the row at a fixed rate")
     parser.add_argument("--subscribers", type=int, help="of the rows that say 5000 (--quick: 1,000)")
-    parser.add_argument("--settle", type=float, default=5, help="seconds of rest before memory is read")
+    parser.add_argument("--settle", type=float, default=2, help="seconds of rest before memory is read")
     parser.add_argument("--own-cores", action="store_true",
                         help="rows of 3 members: each of them has cores of its own, and the load has the rest")
     parser.add_argument("--quorald", metavar="FILE", help="another program than build/release/quorald")
+    parser.add_argument("--baseline", metavar="FILE", help="compare with this quorald instead of etcd")
     parser.add_argument("--dir", default=os.path.join(ROOT, "build"), help="where the data goes (default: build/)")
     parser.add_argument("--json", metavar="FILE", help="write all values of all rounds there, after each group")
     bench_large.add_options(parser)
     options = parser.parse_args()
+    if options.baseline and options.system != "both":
+        parser.error("--baseline cannot be combined with --system")
     cores = len(os.sched_getaffinity(0))
     if options.own_cores and cores < bench_cluster.OWN_CORES_MIN:
         parser.error("--own-cores takes %d cores, one for each member and one for the load; here are %d" % (

@@ -15,8 +15,14 @@ import time
 from harness import cluster
 from harness import support
 
+LOCK = "3 members: lock handoff"
+WATCH = "3 members: put to a watcher on a follower"
+
 GOALS = {
-    ("3 members: put @1", "rate"): (">=", 1.6),
+    (LOCK, "rate"): (">=", 2.0),
+    (WATCH, "p50"): ("<=", 1 / 1.5),
+    (WATCH, "p99"): ("<=", 1 / 1.5),
+    ("3 members: put @1", "rate"): (">=", 1.8),
     ("3 members: put through a follower @1", "rate"): (">=", 1.6),
     ("3 members: put @256", "rate"): (">=", 4.5),
     ("3 members: put @256", "cpu"): ("<=", 1 / 4),
@@ -30,6 +36,8 @@ GOALS = {
 KILLS = 5            # of leaders, for the time without writes
 CATCH_UP_KEYS = 100000
 PROBE_TIMEOUT_S = 0.25
+WATCH_SAMPLES, QUICK_WATCH_SAMPLES = 1000, 100
+WATCH_PUTS_PER_S = 200  # low enough that the members are idle before each put
 MEMBERS = 3
 OWN_CORES_MIN = MEMBERS + 1
 
@@ -49,8 +57,7 @@ class ClusterRows:
     FORWARDED = "3 members: put through a follower @1"
     LOAD = ["3 members: put @%d" % n for n in (1, 64, 256)] + [FORWARDED] + [
         "3 members: get from %s @%d" % (who, n) for who in ("leader", "follower") for n in (1, 256)]
-    WATCH = "3 members: a lone put's event at a follower"
-    REST = ["3 members: memory idle", WATCH, "3 members: no writes after kill -9 of the leader",
+    REST = ["3 members: memory idle", WATCH, LOCK, "3 members: no writes after kill -9 of the leader",
             "3 members: put @64 while a follower catches up"]
 
     def __init__(self, bench):
@@ -88,32 +95,33 @@ class ClusterRows:
             each = [bench.memory_mib(pid) for pid in bench.pids]
             bench.record("3 members: memory idle",
                          **{k: statistics.mean(m[k] for m in each) for k in each[0]})
-        puts = ["3 members: put @%d" % inflight for inflight in (1, 64, 256)]
-        for row, inflight in zip(puts, (1, 64, 256)):
-            bench.h2load_row(row, "Put", inflight)
-        bench.check_one_key(*puts)
+        bench.run_load("put", "--requests", 100, "--inflight", 1)  # warms up, and creates the key for the gets
+        # The rows with one request in flight come first, because the others leave background work behind.
+        bench.requests_row("3 members: put @1", "put", 1)
+        bench.requests_row(self.FORWARDED, "put", 1, "--endpoint", follower.target)
+        if bench.wanted(WATCH):
+            self.watch(follower)
+        bench.load_row(LOCK, "lock", "--inflight", MEMBERS, "--connections", MEMBERS,
+                       "--endpoint", ",".join(m.target for m in members.members))
         for inflight in (1, 256):
-            bench.h2load_row("3 members: get from leader @%d" % inflight, "Range", inflight)
-        bench.server = follower
-        bench.h2load_row(self.FORWARDED, "Put", 1)
-        for inflight in (1, 256):
-            bench.h2load_row("3 members: get from follower @%d" % inflight, "Range", inflight)
-        bench.server = None
-        if bench.wanted(self.WATCH):
-            self.watch(leader, follower)
+            for role, member in (("leader", leader), ("follower", follower)):
+                bench.requests_row("3 members: get from %s @%d" % (role, inflight), "get", inflight,
+                                   "--endpoint", member.target)
+        for inflight in (64, 256):
+            bench.requests_row("3 members: put @%d" % inflight, "put", inflight)
         if bench.wanted("3 members: put @64 while a follower catches up"):
             self.catch_up(members)
         if bench.wanted("3 members: no writes after kill -9 of the leader"):
             self.kill_leaders(members)
 
-    def watch(self, leader, follower):
-        """From before a put to the leader until a watcher at a follower has its event; 50 puts per second."""
+    def watch(self, follower):
+        """From before a put to the leader until a watcher at a follower has its event."""
         bench = self.bench
-        bench.server = leader
+        samples = QUICK_WATCH_SAMPLES if bench.options.quick else WATCH_SAMPLES
         got = bench.run_load("fanout", "--watchers", 1, "--streams", 1, "--connections", 1, "--inflight", 1,
-                             "--rate", bench.options.fan_out_rate, "--watch-at", follower.target)
-        bench.record(self.WATCH, **{"p50": got["p50_us"] / 1e3, "p99": got["p99_us"] / 1e3})
-        bench.server = None
+                             "--rate", WATCH_PUTS_PER_S, "--requests", samples, "--watch-at", follower.target,
+                             seconds=300)
+        bench.record(WATCH, p50=got["p50_us"] / 1e3, p99=got["p99_us"] / 1e3)
 
     # ---- a follower that is too far behind ----
 

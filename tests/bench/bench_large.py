@@ -410,7 +410,7 @@ class LimitedRows(Group):
 
     def run(self):
         bench, options = self.bench, self.bench.options
-        has_run = bench.system in bench.results.get(self.NAME + ": disk", {})
+        has_run = bench.column in bench.results.get(self.NAME + ": disk", {})
         if not has_run and (bench.system == "quorald" or options.system == "etcd"):
             self.run_with((options.limited_gb or (0.5 if options.quick else 30)) * GB, self.rows)
 

@@ -135,7 +135,8 @@ class NoisyRows:
         members = kind(bench.binaries[bench.system], directory, size=size, timing=[], extra=FLAGS)
         try:
             leader = bench.server = members.start().leader()
-            bench.run_load("fill", "--keys", SMALL_KEYS, "--value-bytes", 16, "--inflight", 512, seconds=900)
+            bench.pids = [member.process.pid for member in members.members]
+            bench.preload("--keys", SMALL_KEYS, "--value-bytes", 16)
             for first in range(0, LARGE_KEYS, 100):
                 puts = [rpc.PutRequest(key=b"large/%06d" % i, value=os.urandom(LARGE_BYTES))
                         for i in range(first, first + 100)]
@@ -143,7 +144,7 @@ class NoisyRows:
             bench.server = next((member for member in members.members if member is not leader), leader)
             yield members.members
         finally:
-            bench.server = None
+            bench.server = bench.pids = None
             members.stop()
             shutil.rmtree(directory, ignore_errors=True)
 
@@ -155,9 +156,9 @@ class NoisyRows:
             return max(bench.memory_mib(member.process.pid)["RssAnon MiB"] for member in members)
 
         try:
-            time.sleep(bench.options.settle)
+            bench.wait_until_idle(bench.options.settle)
             alone = flood(protocol, load, bench.options.seconds) if load and name != DELETE else None
-            time.sleep(bench.options.settle if alone else 0)
+            bench.wait_until_idle(bench.options.settle)
             with ModestClient(protocol, bench.server, memory_mib) as modest:
                 if load:
                     rate, failed = flood(protocol, load, bench.options.seconds if alone else 0)

@@ -11,6 +11,7 @@ import time
 
 from harness import support
 from bench_fanout import Broken
+from bench_workloads import separate_http_flag
 from harness.certificates import Authority
 from harness.tls_server import LOCAL, TlsServer, client_flags, pair_flags
 
@@ -65,7 +66,7 @@ class TlsRows:
     def start(self, name, *extra):
         bench = self.bench
         bench.server = TlsServer(bench.binaries[bench.system], os.path.join(bench.scratch, bench.system + "-" + name),
-                                 pair_flags(self.server_pair) + list(extra))
+                                 [*pair_flags(self.server_pair), separate_http_flag(), *extra])
         bench.server.start()
 
     def one_key(self):

@@ -21,16 +21,21 @@ COMPACTION_INTERVAL_S = 3  # the Kubernetes API server's is 5 minutes, which is 
 QUOTA_BYTES = 8 << 30
 
 
+def separate_http_flag():
+    """etcd recommends this flag. Without it, gRPC over TLS goes through Go's much slower HTTP/2 server."""
+    return "--listen-client-http-urls=https://127.0.0.1:%d" % support.free_ports(1)[0]
+
+
 class TlsCalls(support.Calls):
     """gRPC calls with a client certificate."""
 
-    def __init__(self, target, authority, pair):
+    def __init__(self, target, ca, pair):
         def read(path):
             with open(path, "rb") as file:
                 return file.read()
 
         super().__init__(target)
-        self.tls = grpc.ssl_channel_credentials(read(authority.cert), read(pair.key), read(pair.cert))
+        self.tls = grpc.ssl_channel_credentials(read(ca), read(pair.key), read(pair.cert))
 
     def connect(self):
         return grpc.secure_channel(self.target, self.tls, self.OPTIONS)
@@ -83,13 +88,12 @@ class WorkloadCluster(cluster.Cluster):
     def new_server(self, name):
         server = super().new_server(name)
         server.url_scheme = "https"
-        # etcd recommends this flag. Without it, gRPC over TLS goes through Go's much slower HTTP/2 server.
-        server.extra.append("--listen-client-http-urls=https://%s:%d" % (server.host, support.free_ports(1)[0]))
+        server.extra.append(separate_http_flag())
         return server
 
     def call(self, member, method, request, timeout=cluster.STEP_S):
         if member.target not in self.channels:
-            self.channels[member.target] = TlsCalls(member.target, self.authority, self.client_pair)
+            self.channels[member.target] = TlsCalls(member.target, self.authority.cert, self.client_pair)
         return super().call(member, method, request, timeout)
 
     def revision(self):

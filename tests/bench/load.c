@@ -3,6 +3,7 @@
  * load --mode put|get|fill|range|count|limit|fanout|ready --endpoint HOST:PORT [options]
  * load --mode heartbeat ...                           see load_heartbeats.c
  * load --mode register|keepalive|discover|expire ...  see load_registry.c
+ * load --mode preload|lock ...                        see load_preload.c and load_lock.c
  *
  *   --endpoint A,B,C           several members, over which the connections are spread
  *   --cacert FILE              use TLS, and trust this CA
@@ -12,7 +13,6 @@
  *   --keys N          1        --range-keys N   1000
  *   --value-bytes N   256      --seed N         1
  *   --order seq|random         of fill
- *   --serializable             gets are served locally
  *   --ttl S           600      of leases
  *   --watchers N      1000     --streams N      20 (at most one connection each)
  *   --rate PUTS       0        puts per second of put and fan-out; 0: as fast as --inflight lets it
@@ -147,6 +147,8 @@ int main(int argc, char **argv)
     switch (options.mode) {
     case LOAD_FANOUT: load_run_fanout(&options, &result); break;
     case LOAD_READY: load_run_ready(&options, &result); break;
+    case LOAD_PRELOAD: load_run_preload(&options, &result); break;
+    case LOAD_LOCK: load_run_lock(&options, &result); break;
     case LOAD_HEARTBEAT: load_run_heartbeats(&options, &result); break;
     case LOAD_REGISTER:
     case LOAD_KEEPALIVE:

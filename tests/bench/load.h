@@ -27,6 +27,8 @@ typedef enum load_mode {
     LOAD_PODS_CREATE, /* these three: load_objects.c */
     LOAD_PODS_UPDATE,
     LOAD_PODS_LIST,
+    LOAD_PRELOAD, /* every key of --keys once, in transactions */
+    LOAD_LOCK,    /* --inflight clients compete for one lock */
 } load_mode_t;
 
 typedef struct load_options {
@@ -43,7 +45,6 @@ typedef struct load_options {
     size_t value_bytes;
     uint64_t seed;
     bool random_order; /* fill */
-    bool serializable; /* get */
     uint64_t ttl_s;
     size_t watchers;
     size_t streams;
@@ -145,4 +146,6 @@ void load_run_fanout(const load_options_t *options, load_result_t *result);
 void load_run_heartbeats(const load_options_t *options, load_result_t *result);
 void load_run_registry(const load_options_t *options, load_result_t *result);
 void load_run_objects(const load_options_t *options, load_result_t *result);
+void load_run_preload(const load_options_t *options, load_result_t *result);
+void load_run_lock(const load_options_t *options, load_result_t *result);
 void load_run_ready(const load_options_t *options, load_result_t *result);

@@ -5,10 +5,10 @@
 
 #include "tests/bench/load.h"
 
-static const char *const mode_names[] = {"put",       "get",         "fill",        "range",
-                                         "count",     "limit",       "fanout",      "ready",
-                                         "heartbeat", "register",    "keepalive",   "discover",
-                                         "expire",    "pods-create", "pods-update", "pods-list"};
+static const char *const mode_names[] = {
+    "put",    "get",         "fill",        "range",     "count",     "limit",
+    "fanout", "ready",       "heartbeat",   "register",  "keepalive", "discover",
+    "expire", "pods-create", "pods-update", "pods-list", "preload",   "lock"};
 
 enum {
     OPT_MODE,
@@ -25,7 +25,6 @@ enum {
     OPT_VALUE_BYTES,
     OPT_SEED,
     OPT_ORDER,
-    OPT_SERIALIZABLE,
     OPT_TTL,
     OPT_WATCHERS,
     OPT_STREAMS,
@@ -52,7 +51,6 @@ static const struct option long_options[] = {
     {"value-bytes", required_argument, NULL, OPT_VALUE_BYTES},
     {"seed", required_argument, NULL, OPT_SEED},
     {"order", required_argument, NULL, OPT_ORDER},
-    {"serializable", no_argument, NULL, OPT_SERIALIZABLE},
     {"ttl", required_argument, NULL, OPT_TTL},
     {"watchers", required_argument, NULL, OPT_WATCHERS},
     {"streams", required_argument, NULL, OPT_STREAMS},
@@ -121,7 +119,6 @@ static void take(load_options_t *self, int option, const char *text)
     case OPT_ORDER:
         self->random_order = one_of(text, (const char *const[]){"seq", "random"}, 2) == 1;
         break;
-    case OPT_SERIALIZABLE: self->serializable = true; break;
     case OPT_TTL: self->ttl_s = number(text, 1, 86400); break;
     case OPT_WATCHERS: self->watchers = number(text, 1, 1000000); break;
     case OPT_STREAMS: self->streams = number(text, 1, 10000); break;
@@ -164,9 +161,6 @@ void load_options_parse(load_options_t *self, int argc, char **argv)
     }
     if (self->connections > self->inflight && self->mode != LOAD_FANOUT) {
         self->connections = self->inflight;
-    }
-    if (self->serializable && self->mode != LOAD_GET) {
-        load_die("--serializable needs --mode get");
     }
     if (self->mode == LOAD_RANGE && self->range_keys > self->keys) {
         load_die("--range-keys is larger than --keys");

@@ -81,7 +81,6 @@ static size_t pack_range(run_t *run)
     case LOAD_GET:
         load_key(key, pick_key(run));
         range.key = key_data(key);
-        range.serializable = run->options->serializable;
         break;
     case LOAD_RANGE:
         first = pick_key(run);

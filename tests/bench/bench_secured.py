@@ -1,0 +1,94 @@
+"""The ./dev bench rows for a secured cluster: three members with TLS for clients and peers, and with authentication.
+
+The client's certificate identifies a user who may access only the benchmark's prefix. Requests go to the leader, and
+each picks one of a million keys at random.
+"""
+
+import contextlib
+import os
+import shutil
+import tempfile
+
+import grpc
+
+from bench_cluster import part_cores
+from bench_fanout import Broken
+from bench_workloads import QUOTA_BYTES, TlsCalls, WorkloadCluster
+from harness import resources, support
+from harness.certificates import Pair
+from harness.client import prefix_end, rpc
+from harness.secret_cluster import SecretCluster
+
+USER, PREFIX = "app", "bench/"
+# The 256 puts come last, because they leave background work behind.
+ROWS = {"secured: %s @%d" % work: work for work in (("put", 1), ("get", 256), ("put", 256))}
+GOALS = {("secured: put @256", "rate"): (">=", 5.0), ("secured: get @256", "rate"): (">=", 6.0)}
+
+
+class QuoralCluster(SecretCluster):
+    """Uses --join and --secret, as docs/guides/production.md does."""
+
+    def __init__(self, bench, directory):
+        super().__init__(bench.binaries["quorald"], directory, timing=[], join=True,
+                         extra=["--quota-backend-bytes=%d" % QUOTA_BYTES])
+
+    def init(self):
+        self.programs = os.path.join(support.ROOT, "build", "release")  # --baseline may have no tools beside it
+        super().init()
+
+    def add_user(self):
+        """Returns the path of the CA certificate, and the user's Pair."""
+        exported = os.path.join(self.directory, USER)
+        self.administer("credentials", "export", self.create(USER, "--readwrite", PREFIX), exported)
+        return exported + "/ca.crt", Pair(exported + "/client.crt", exported + "/client.key")
+
+
+class EtcdCluster(WorkloadCluster):
+    """Authenticates clients by the common name of their certificate, and has a port that serves only gRPC."""
+
+    def __init__(self, bench, directory):
+        super().__init__(bench, directory, extra=[])
+        self.client_pair = self.authority.issue("root")
+
+    def add_user(self):
+        """Enables authentication. Returns the path of the CA certificate, and the user's Pair."""
+        leader = self.leader()
+        for name in ("root", USER):
+            self.call(leader, "Auth/UserAdd", rpc.AuthUserAddRequest(name=name, options={"no_password": True}))
+            self.call(leader, "Auth/RoleAdd", rpc.AuthRoleAddRequest(name=name))
+            self.call(leader, "Auth/UserGrantRole", rpc.AuthUserGrantRoleRequest(user=name, role=name))
+        permission = {"permType": "READWRITE", "key": PREFIX.encode(), "range_end": prefix_end(PREFIX)}
+        self.call(leader, "Auth/RoleGrantPermission", rpc.AuthRoleGrantPermissionRequest(name=USER, perm=permission))
+        self.call(leader, "Auth/AuthEnable", rpc.AuthEnableRequest())
+        return self.authority.cert, self.authority.issue(USER)
+
+
+def check_permissions(member, ca, pair):
+    """Raises Broken unless the member denies the user a key outside the prefix."""
+    with contextlib.closing(TlsCalls(member.target, ca, pair)) as calls:
+        request = rpc.PutRequest(key=b"forbidden").SerializeToString()
+        code = calls.unary("etcdserverpb.KV/Put").future(request, timeout=support.PATIENCE_S).code()
+    if code != grpc.StatusCode.PERMISSION_DENIED:
+        raise Broken("a put outside the user's prefix returned " + code.name)
+
+
+def run(bench):
+    if not bench.wanted(*ROWS):
+        return
+    with resources.scope():
+        directory = tempfile.mkdtemp(prefix="secured-", dir=bench.scratch)
+        resources.defer(shutil.rmtree, directory, ignore_errors=True)
+        members = (QuoralCluster if bench.system == "quorald" else EtcdCluster)(bench, directory)
+        if bench.options.own_cores:
+            resources.defer(os.sched_setaffinity, 0, os.sched_getaffinity(0))
+            part_cores(members.members)
+        bench.server = members.start().leader()
+        bench.pids = [member.process.pid for member in members.members]
+        resources.defer(setattr, bench, "pids", None)
+        ca, pair = members.add_user()
+        check_permissions(bench.server, ca, pair)
+        flags = ["--keys", bench.options.keys, "--cacert", ca, "--cert", pair.cert, "--key", pair.key]
+        bench.preload(*flags)
+        for row, (mode, inflight) in ROWS.items():
+            bench.server = members.leader()
+            bench.requests_row(row, mode, inflight, *flags)
