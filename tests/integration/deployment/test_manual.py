@@ -13,8 +13,13 @@ from harness import support
 pytestmark = pytest.mark.smoke
 
 NOT_SOURCE = {".git", "build", "data", "corpus", "__pycache__", "node_modules"}
-# A reference is a path, optionally followed by an anchor or by a heading in quotes.
-REFERENCE = re.compile(r'(?<![\w/])(docs/[\w/.-]+\.md)(?:#([\w-]+)|, \\?"([^"\\]+)\\?")?')
+# A page is named by its path in the repository, or in the installed manual. Other projects' URLs do not match.
+PAGE = r"(?:(?<![\w/])|(?<=/manual/)|(?<=\./)|(?<=\\n))(docs/[\w/.-]+\.md|(?:CHANGELOG|CONTRIBUTING|SECURITY)\.md)"
+HEADING = r'\\?"(\w[^"\\]*)\\?"'
+# The forms are: PAGE   PAGE#anchor   PAGE, "Heading"   "Heading" in PAGE   PAGE, sections 3 and 9
+# A lowercase word in quotes before a page is a term on that page, not a heading.
+REFERENCE = re.compile(
+    rf"(?:(?=.[A-Z0-9]){HEADING} in )?{PAGE}(?:#([\w-]+)|, {HEADING}|, sections? (\d+(?:(?:,| and) \d+)*))?")
 
 
 def files(root):
@@ -55,9 +60,21 @@ def links(page):
 
 
 def references(root, source):
-    text = re.sub(r"\n\s*(\*|#|//)?\s*", " ", read(source))  # a heading may continue on a comment's next line
-    for path, fragment, heading in REFERENCE.findall(text):
-        yield os.path.join(root, path), fragment or anchor(heading)
+    """Yields (path, anchor) for each reference in a file that is not Markdown. A section number is an int."""
+    text = read(source)
+    if ".md" not in text:
+        return
+    text = re.sub(r'"[ \\]*\n\s*"(?!")', "", text)  # a message may continue in the next string literal
+    text = re.sub(r"\n\s*(\*|#|//)?\s*", " ", text)  # a heading may continue on a comment's next line
+    for before, path, fragment, after, sections in REFERENCE.findall(text):
+        for target in [int(number) for number in re.findall(r"\d+", sections)] or [fragment or anchor(after or before)]:
+            yield os.path.join(root, path), target
+
+
+def has_anchor(page, target):
+    if isinstance(target, int):
+        return any(name.startswith("%d-" % target) for name in anchors(page))
+    return target in anchors(page)
 
 
 def broken_links(root):
@@ -66,7 +83,7 @@ def broken_links(root):
         if source == __file__ or not os.path.isfile(source):
             continue
         for path, fragment in links(source) if source.endswith(".md") else references(root, source):
-            if not os.path.exists(path) or (fragment and fragment not in anchors(path)):
+            if not os.path.exists(path) or (fragment and not has_anchor(path, fragment)):
                 broken.append("%s: %s#%s" % (os.path.relpath(source, root), os.path.relpath(path, root), fragment))
     return sorted(broken)
 
@@ -83,6 +100,25 @@ def test_broken_links_are_found(tmp_path):
     (tmp_path / "a.c").write_text('/* docs/a.md, "The a\n * page"; docs/a.md, "Gone"; docs/c.md */')
     assert broken_links(str(tmp_path)) == [
         "a.c: docs/a.md#gone", "a.c: docs/c.md#", "docs/a.md: docs/a.md#gone", "docs/a.md: docs/b.png#"]
+
+
+@pytest.mark.parametrize("text, good, bad", [
+    ("runbook: docs/a.md#%s", "1-first", "gone"),
+    ("# See /usr/share/doc/quoral-client/manual/docs/%s.md.", "a", "gone"),
+    ('<a href="../docs/%s.md">', "a", "gone"),
+    (r'puts("See\ndocs/%s.md");', "a", "gone"),
+    ('puts("See docs/"\n     "a.md#1-"\n     "%s");', "first", "gone"),
+    (r'puts("See \"%s\" in docs/a.md");', "1. First", "Gone"),
+    ("// docs/a.md, sections 1\n// and %s", "2", "3"),
+    ("%s.md, but not https://example.com/docs/other.md", "SECURITY", "CHANGELOG"),
+])
+def test_each_form_of_reference_is_checked(tmp_path, text, good, bad):
+    (tmp_path / "docs").mkdir()
+    (tmp_path / "docs" / "a.md").write_text("# 1. First\n# 2. Second\n")
+    (tmp_path / "SECURITY.md").touch()
+    (tmp_path / "good").write_text(text % good)
+    (tmp_path / "bad").write_text(text % bad)
+    assert [line.partition(":")[0] for line in broken_links(str(tmp_path))] == ["bad"]
 
 
 def test_index_lists_every_page():
