@@ -4,7 +4,11 @@
 #   docker compose -f docker/compose.yaml -f docker/compose.tls.yaml up
 #
 # `docker/quoral-compose keys` creates the certificates. To use your own, set QUORAL_CERTIFICATES to a directory with
-# quoral1/member.crt, member.key and ca.crt, and so on. The ZeroMQ ports stay closed without compose.native.yaml.
+# quoral1/member.crt, member.key and ca.crt, and so on, readable by user 2379. Do either before the first `up`. Read
+# replicas need quoral-replica/, with a certificate for `replica` and `*.docker_cluster` (the Compose network).
+#
+# The ZeroMQ ports stay closed without compose.native.yaml, which `quoral-compose keys --native CLIENT...` adds to an
+# existing setup. To revoke a client's CURVE key, delete certificates/quoral*/native-clients/CLIENT.
 
 x-environment: &environment
   QUORAL_ALLOW_OPEN_JOIN: "" # joining requires a certificate for one of the allowed host names

@@ -1,4 +1,4 @@
-"""Tests the installation from source in docs/guides/packages.md, and the copy of the manual for the Debian packages."""
+"""Tests the installation from source in docs/guides/production.md, and the Debian packages' copy of the manual."""
 
 import filecmp
 import glob
@@ -8,7 +8,7 @@ import subprocess
 from deployment import test_manual
 from harness import manual, support
 
-PAGE = os.path.join(support.ROOT, "docs", "guides", "packages.md")
+PAGE = os.path.join(support.ROOT, "docs", "guides", "production.md")
 
 
 @manual.sandboxed
@@ -40,4 +40,4 @@ def check_manual(copy):
 def test_copy_of_the_manual_is_complete(directory):
     subprocess.run([os.path.join(support.ROOT, "packaging", "copy-manual"), directory], check=True)
     check_manual(directory)
-    assert filecmp.cmp(PAGE, os.path.join(directory, "docs", "guides", "packages.md"), shallow=False)
+    assert filecmp.cmp(PAGE, os.path.join(directory, "docs", "guides", "production.md"), shallow=False)

@@ -1,10 +1,10 @@
-"""Runs the commands of cluster.md, membership.md and curve.md in docs/guides as printed.
+"""Runs the commands of cluster.md, membership.md and tls.md in docs/guides as printed.
 
 The machines of the membership guide are addresses on the sandbox's loopback interface.
 """
 
 import os
-import subprocess
+import shutil
 
 import pytest
 
@@ -31,33 +31,62 @@ def start_member(reader, code):
     return reader.start(command)
 
 
-def test_every_machine_runs_the_same_command(network, build, directory):
-    """Each machine has its own network namespace, host name and working directory."""
-    def blocks(heading):
-        return [code.replace("10.0.0.", netns.PREFIX) for code in code_blocks("cluster.md", heading)]
+def cluster_blocks(heading):
+    return [code.replace("10.0.0.", netns.PREFIX) for code in code_blocks("cluster.md", heading)]
 
-    def start_machine(name):
-        node = network.add_node()
-        os.mkdir(os.path.join(directory, name))
-        reader.run("cp cluster.secret " + os.path.join(directory, name))
-        return reader.start("nsenter --net=/proc/%d/fd/%d unshare --uts --wd=%s/%s sh -c 'hostname %s; exec %s'"
-                            % (os.getpid(), node.namespace, directory, name, name, start.strip()))
 
+def on_new_machine(network, name, command):
+    """Wraps a command, to run with its own network namespace, host name, and working directory with the secret."""
     support.need_programs("nsenter", "hostname")
-    reader = manual.Newcomer(build.programs)
-    init, start, put, output = blocks("Start three members")
-    os.chdir(directory)
+    node = network.add_node()
+    os.mkdir(node.address)
+    shutil.copy("cluster.secret", node.address)
+    return ("nsenter --net=/proc/%d/fd/%d unshare --uts --wd=%s sh -c 'hostname %s; exec %s'"
+            % (os.getpid(), node.namespace, os.path.abspath(node.address), name, command.strip()))
+
+
+def voters(reader):
+    """The peer URL of each voter, by name."""
+    rows = [line.split(", ") for line in reader.run("quoralctl member list").splitlines()]
+    return {row[2]: row[3] for row in rows if row[-1] == "false"}
+
+
+def start_cluster(reader, network, names):
+    """Returns each machine's command."""
+    init, start, put, output = cluster_blocks("Start three members")
     reader.run(init)
-    for member in [start_machine(name) for name in "abcde"]:
+    commands = [on_new_machine(network, name, start) for name in names]
+    for member in [reader.start(command) for command in commands]:
         member.expect(manual.SERVING)
     assert reader.run(put) == output
-    reader.run(*blocks("Add a member"))
+    return commands
 
-    def voters():
-        rows = [line.split(", ") for line in reader.run("quoralctl member list").splitlines()]
-        return sorted(row[2] for row in rows if row[-1] == "false")
 
-    support.wait_until("all five members vote", lambda: voters() == list("abcde"), interval=0.3)
+def test_every_machine_runs_the_same_command(network, build, directory):
+    os.chdir(directory)
+    reader = manual.Newcomer(build.programs)
+    start_cluster(reader, network, "abcde")
+    reader.run(*cluster_blocks("Add a member"))
+    support.wait_until("all five members vote", lambda: set(voters(reader)) == set("abcde"), interval=0.3)
+
+
+@pytest.mark.hunt
+def test_machine_is_replaced_at_another_address(network, build, directory):
+    """The new machine starts with the edited --join list before the others have it, and root.creds is lost."""
+    os.chdir(directory)
+    reader = manual.Newcomer(build.programs)
+    old, new = netns.PREFIX + "1", netns.PREFIX + "4"
+    lost, *others = start_cluster(reader, network, "abc")
+    reader.stop(lost)
+    start = cluster_blocks("Start three members")[1]
+    reader.start(on_new_machine(network, "a", start.replace(old, new))).expect(manual.SERVING)
+    support.wait_until("the new machine votes", lambda: new in voters(reader).get("a", ""), interval=0.3)
+    for command in others:
+        reader.stop(command)
+        reader.start(command.replace(old, new)).expect(manual.SERVING)
+    assert reader.run("quoralctl --endpoints %s:2379 get greeting" % new) == "greeting\nhello\n"
+    reader.run("rm root.creds; quoralctl --credentials cluster.secret credentials create root")
+    assert new in reader.run("quoralctl endpoint health")
 
 
 @manual.sandboxed
@@ -79,11 +108,10 @@ def test_members_start_on_separate_machines(reader):
 
 
 @manual.sandboxed
-def test_curve_guide_protects_the_zeromq_ports(reader):
-    keygen, member, client = code_blocks("curve.md", "Protect the ZeroMQ ports")
+def test_tls_guide_protects_the_zeromq_ports(reader):
+    keygen, member, client = code_blocks("tls.md", "Protect the ZeroMQ ports")
     for command in manual.commands(keygen):
         reader.run(command)
     start_member(reader, member).expect(manual.SERVING)
     assert reader.run(client) == ""
-    without_keys = client.split(" --")[0] + " --command-timeout=1s"
-    assert subprocess.run(without_keys.split(), env=reader.environment, check=False).returncode != 0
+    reader.run("! ETCDCTL_COMMAND_TIMEOUT=1s " + client.split(" --")[0])

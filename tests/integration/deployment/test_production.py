@@ -12,9 +12,10 @@ import pytest
 
 from deployment import debian_machine, docker_engine
 from deployment.docker_engine import docker
-from harness import support
+from harness import manual, support
 
 PAGE = os.path.join(support.ROOT, "docs", "guides", "production.md")
+CLUSTER_PAGE = os.path.join(support.ROOT, "docs", "guides", "cluster.md")
 EVERY, OTHERS = "# on every machine\n", "# on the other machines\n"
 # A mail server that receives the alerts that the page's configuration sends to this machine.
 MAIL = """
@@ -29,7 +30,7 @@ asyncore.loop()
 ALERT_S = 900  # five minutes, plus the delays of Prometheus and Alertmanager
 
 
-def blocks_of_page(before="\0"):
+def blocks_of_page(before="## Install from source"):
     with open(PAGE, encoding="utf-8") as f:
         return re.findall(r"^```sh\n(.*?)^```", f.read().split(before)[0], re.M | re.S)
 
@@ -115,10 +116,6 @@ def check_application(page):
     page.machines[1].equal("quoralctl --credentials /root/app.creds get /app/image --print-value-only", "cat.png")
 
 
-def change_after_backup(page):
-    page.ctl("put /app/greeting later")
-
-
 def check_alerts(page):
     query = "promtool query instant http://localhost:9090 'sum(up{job=\"%s\"})' | grep '=> 3 '"
     for job in ("quoral-etcd", "quoral-services"):
@@ -131,7 +128,14 @@ def check_lost(page):
     page.first.wait_until("a mail about the lost member", "grep -q QuoralMemberDown /root/mails", ALERT_S, 5)
 
 
-def check_restored(page):
+def check_restore(page):
+    """The page sends the reader to the backup guide. Here, its procedure runs under systemd with a live application."""
+    check_cluster(page)
+    page.type("quoralctl snapshot save backup.db\n")
+    page.ctl("put /app/greeting later")
+    for block in (EVERY + "systemctl stop quorald", "quorald restore backup.db", OTHERS + "quorald reset",
+                  EVERY + "systemctl start quorald"):
+        page.type(block + "\n")
     check_cluster(page)
     revision = page.ctl("put /app/image dog.png -w fields | sed -n 's/.*Revision.* //p'")
     page.first.wait_until("the application continues", "grep -q 'resized dog.png' /root/blocks/*.log")
@@ -145,8 +149,7 @@ def check_restored(page):
 
 CHECKS = [("systemctl restart quorald", check_cluster), ("secure=True", check_application),
           ("systemctl restart prometheus", check_alerts), ("systemctl stop quorald\nquoralctl", check_lost),
-          ("amtool", check_cluster), ("snapshot save", change_after_backup),
-          (EVERY + "systemctl start quorald", check_restored), ("endpoint health ||", check_cluster)]
+          ("amtool", check_restore), ("endpoint health ||", check_cluster)]
 
 
 def test_setup_takes_at_most_ten_simple_commands():
@@ -168,7 +171,6 @@ def test_production_guide_works_as_printed(packages):
     assert not left, "the page has no block with %r" % left[0][0]
 
     page.machines[2].sh("apt-get purge -y quoral-server; rm -rf /etc/quoral")  # as if the machine were new
-    for block in blocks_of_page(before="## Run a worker"):
-        if EVERY in block:
-            page.type(block, page.terminals[2:])
+    for _, _, block in dict(manual.sections(CLUSTER_PAGE))["Replace a machine"]:
+        page.type(block, page.terminals[2:])
     check_cluster(page)

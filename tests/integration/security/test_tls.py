@@ -313,7 +313,6 @@ Authentication Enabled
 OK
 Error: etcdserver: permission denied
 Role app updated
-Role app updated
 /app/greeting
 hello
 Authentication Disabled
@@ -323,10 +322,13 @@ reported
 
 
 def guides_in_reading_order():
-    """The TLS guide sends the reader to the authentication guide after its first section."""
+    """The TLS guide sends the reader to the authentication guide after its first section.
+
+    deployment/test_network_guides.py runs the CURVE example.
+    """
     tls, authentication = (pathlib.Path(support.ROOT, "docs", "guides", name).read_text(encoding="utf-8")
                            for name in ("tls.md", "authentication.md"))
-    setup, rest = tls.split("## Control who can connect")
+    setup, rest = tls.split("## Protect the ZeroMQ ports")[0].split("## Certificate requirements")
     return setup + authentication.split("## Enable authentication")[1] + rest
 
 
