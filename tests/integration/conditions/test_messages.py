@@ -12,7 +12,6 @@ from harness import support
 from harness.certificates import Authority
 from harness.client import Client, Ctl
 from harness.contents import auth, call_auth
-from harness.program import Program
 
 pytestmark = pytest.mark.xdist_group("secured_messages")
 
@@ -165,18 +164,3 @@ def test_python_explains_a_missing_login_in_a_note(build, new_member, quoral):
         client.get("a")
     assert str(raised.value) == raised.value.text == "etcdserver: user name is empty"
     assert "call login()" in raised.value.__notes__[0]
-
-
-def test_the_manual_fills_a_gap_with_credentials(secured):
-    with open(os.path.join(support.ROOT, "docs", "guides", "subscribe.md"), encoding="utf-8") as page:
-        text = page.read()
-    subscriber, certificate = re.findall(r"```py\n(.*?)```", text, re.S)
-    local_copy = re.findall(r"```python\n(.*?)```", text, re.S)[-1]
-    source = certificate + re.sub(r"changes = zmq.*\n", subscriber.partition("changes.connect")[0], local_copy)
-    member, own = secured.members[0], secured.credentials("app")
-    for printed, actual in (("tcp://127.0.0.1:2382", member.publish), ("http://127.0.0.1:2379", member.url),
-                            ("/config", "/services"), ("certificates/alice", own),
-                            ('"server"', '"%s/native-server"' % own), ('"worker', '"%s/native' % own)):
-        source = source.replace(printed, actual)
-    secured.administer("put", "/services/earlier", "missed")
-    Program(sys.executable, "-c", source).expect("/services/earlier.*missed")

@@ -10,7 +10,6 @@ import contextlib
 import ctypes
 import json
 import os
-import re
 import signal
 import sys
 import time
@@ -178,21 +177,6 @@ def test_each_key_receives_only_what_its_user_may_read(site):
                for frames in ada.seen)
     assert {frames[1] for frames in ada.seen if frames[0] == b"ME/b/\0\2"} == {b"\1\3"}  # only `closed` notifications
     assert [frames[1][3] for frames in ada.seen if frames[0] == b"E/a/\0\3" and len(frames) == 3] == [1, 1]  # links
-
-
-def test_subscriber_in_the_manual(site):
-    site.enable()
-    with open(os.path.join(support.ROOT, "docs", "guides", "subscribe.md"), encoding="utf-8") as page:
-        source = re.search(r"```py\n(.*?)```", page.read(), re.S)[1]
-    for printed, actual in (("tcp://127.0.0.1:2382", site.member.publish), ('"server', '"%s/server' % site.keys.own),
-                            ('"worker', '"%s/ada' % site.keys.own)):
-        source = source.replace(printed, actual)
-    program = Program(sys.executable, "-c", source)
-    program.expect(r"K/config/\*!.*permission denied")
-    site.permit("ada", b"/config/")
-    program.expect(r"K/config/\*'")
-    site.put(b"/config/db", b"10.0.0.5")
-    program.expect("/config/db.*10.0.0.5")
 
 
 def test_unsubscribing_affects_one_connection(site):

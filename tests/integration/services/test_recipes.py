@@ -1,6 +1,6 @@
-"""The guides with shell, Python and C programs, as they are printed. The programs of a guide run side by side, and the
-test then causes the failures that the guide handles. Holders and workers are killed or stopped past their leases,
-configurations are broken, and the cluster's leader dies."""
+"""The programs in the guides, as they are printed, and in client/examples/recipes. The shell, Python and C versions run
+side by side, and the test then causes the failures that they handle. Holders and workers are killed or stopped past
+their leases, configurations are broken, and the cluster's leader dies."""
 
 import base64
 import contextlib
@@ -18,22 +18,22 @@ from harness.support import wait_until
 from services.world import POLL_S
 
 GUIDES = pathlib.Path(support.ROOT, "docs", "guides")
-SETUP, HEALTH, LANGUAGES = "Set up", "Add a health check", ["Shell", "Python", "C"]
+RECIPES = pathlib.Path(support.ROOT, "client", "examples", "recipes")
+SETUP, HEALTH = "Set up", "Add a health check"
+CACHE, PLAIN, SECURED = "Use a watch cache", "Use a plain SUB socket", "Subscribe with authentication"
+APPLIED = "Wait until every instance has applied a change"
 BUILD_LIBRARY = "./dev build release libquoral"
 # The sections with code that this file runs.
 SECTIONS = {
     "services.md": [SETUP, "Python", "C", "Shell", HEALTH],
-    "dynamic_configuration.md": ["Store the configuration", *LANGUAGES],
-    "locks.md": [*LANGUAGES, "Stale lock holders"],
-    "leader_election.md": LANGUAGES,
-    "work_queues.md": ["Add a task to the queue", *LANGUAGES],
+    "subscribe.md": [CACHE, PLAIN, SECURED, "Distribute configuration", APPLIED],
+    "coordination.md": [SETUP, "Locks", "Leader election", "Shards", "Work queues"],
 }
 TESTED_ELSEWHERE = {
     "services.md": ["Keep instances listed during a network outage"],  # test_services_page.py
-    "dynamic_configuration.md": ["Wait until every instance has applied a change"],  # test_services_page.py
-    "work_queues.md": ["Dispatch tasks over ZeroMQ"],  # deployment/test_compose_discovery.py has the same steps
 }
 TASKS = 8
+SHARDS = 64
 FILE_NAME = re.compile(r"(?:#!.*\n)?(?:#|/\*) (\w+\.(?:sh|py|c))\b")  # in a program's first comment
 
 
@@ -97,6 +97,16 @@ class Reader(manual.Newcomer):
                 self.run(command)
         return [command for command in commands if not command.startswith("cc ")]
 
+    def recipe(self, name):
+        """Copies and builds a recipe as its first comment says. Returns the command that runs it."""
+        text = (RECIPES / name).read_text(encoding="utf-8")
+        manual.save(name, text)
+        indented = re.findall(r"^(?:#| \*| )   (?:QUORAL_\w+=\S+ )?(\S.*)", text, re.M)
+        *builds, command = [line for line in indented if name in line or line.startswith("./")]
+        for build in builds:
+            self.run(build)
+        return command
+
     def keys(self, prefix):
         """Returns the keys under the prefix, oldest first."""
         return self.run("quoralctl get %s --prefix --keys-only --sort-by=CREATE" % prefix).split()
@@ -130,7 +140,10 @@ class Reader(manual.Newcomer):
 def reader(build):
     support.need_programs("cc", "cmake", "pkg-config", "curl")
     manual.enter_sandbox()
-    return Reader(build)
+    reader = Reader(build)
+    for command in reader.prepare("coordination.md", SETUP):
+        reader.run(command)
+    return reader
 
 
 @pytest.mark.parametrize("page", SECTIONS)
@@ -156,9 +169,103 @@ def test_library_builds_as_printed(build):
     manual.Newcomer().run(BUILD_LIBRARY)
 
 
+def code(heading):
+    return [text for _, _, text in blocks("subscribe.md", heading)]
+
+
+def new_subscriber(build, *addresses):
+    """Returns a reader of subscribe.md who has saved both programs and set the paths."""
+    manual.enter_sandbox(*addresses)
+    os.mkdir("build")
+    os.symlink(build.programs, "build/release")
+    os.symlink(os.path.join(support.ROOT, "client"), "client")
+    manual.save("watch.py", code(CACHE)[0])
+    manual.save("subscriber.py", code(PLAIN)[0])
+    reader = manual.Newcomer()
+    reader.run(manual.commands(code(CACHE)[1])[0])
+    return reader
+
+
+@manual.sandboxed
+def test_subscribers_get_changes_and_fill_gaps(build):
+    reader = new_subscriber(build)
+    reader.start("quorald --data-dir data").expect(manual.SERVING)
+    (_, commands, cache_output), (_, subscribe, plain_output) = code(CACHE), code(PLAIN)
+    _, put, watch = manual.commands(commands)
+    written = reader.run(put)
+    cache, plain = reader.start("env " + watch), reader.start(subscribe)
+    assert written + cache.expect(r"^.*\n")[0] == cache_output
+    assert plain.expect(r"^.*\n")[0] == plain_output
+    reader.run("quoralctl del /config/db")
+    cache.expect("^3 b'/config/db' deleted$")
+    plain.expect("^3 {}$")
+    for value in ("small", "x" * 20000):  # the second is too large to publish
+        reader.run("quoralctl put /config/db " + value)
+        for program in (cache, plain):
+            program.expect("/config/db.*'%s'" % value)
+
+
+@manual.sandboxed
+def test_subscribers_follow_a_secured_cluster(build):
+    hosts = ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
+    reader = new_subscriber(build, *hosts)
+    reader.run("quoralutl init " + ",".join(hosts))
+    members = [reader.start(
+        "quorald --join {1} --secret cluster.secret --name m{0} --data-dir {0} --listen-client-urls https://{0}:2379 "
+        "--listen-peer-urls https://{0}:2380 --heartbeat-interval=200 --election-timeout=3000".format(
+            host, ",".join(hosts))) for host in hosts]
+    for member in members:
+        member.expect(manual.SERVING)
+    for_cache, lines, for_plain = code(SECURED)
+    create, put, watch, export, subscribe = manual.commands(for_cache + for_plain)
+    replaced = re.search("`(scheme.*)`", blocks("subscribe.md", SECURED)[1][0])[1]
+    pathlib.Path("subscriber.py").write_text(code(PLAIN)[0].replace(replaced, lines), encoding="utf-8")
+    for command in (create, put, export):
+        reader.run(command)
+    cache, plain = reader.start("env " + watch), reader.start(subscribe)
+    for program in (cache, plain):
+        program.expect("/config/db.*10.0.0.5")
+
+    as_root = "quoralctl --credentials root.creds "
+    reader.run(as_root + "role revoke-permission reader /config/ --prefix")
+    for _ in members:
+        plain.expect("^permission denied")
+    reader.run(as_root + "put /config/db missed")
+    members[0].signal(signal.SIGTERM)  # the gap must be filled from another member
+    members[0].wait()
+    reader.run(as_root + "role grant-permission reader read /config/ --prefix")
+    for program in (cache, plain):
+        program.expect("/config/db.*missed")
+
+
+@manual.sandboxed
+def test_write_waits_until_the_shell_worker_has_applied_it(reader):
+    put, output = code(APPLIED)
+    reader.start(reader.recipe("applied.sh")).expect("registered$")
+    pathlib.Path("new.json").write_text("new", encoding="utf-8")
+    assert re.sub(r"revision \d+", "revision 48213", reader.run(put)) == output
+    # The script rewrites the file every five seconds, so it is empty for a moment.
+    assert '"Value" : "new"' in wait_until("the file has content", pathlib.Path("resize.conf").read_text)
+
+
+@manual.sandboxed
+def test_shell_worker_writes_to_all_shards(reader):
+    start, show = reader.prepare("coordination.md", "Shards")
+    # With an announced subscriber, a draining instance does not wait for its whole window.
+    reader.start("quoralctl service watch resize --announce").expect("^fresh")
+    worker = reader.start(start)
+    wait_until("the worker has written to all shards", lambda: len(reader.keys("/resized/")) == SHARDS,
+               3 * support.PATIENCE_S, POLL_S)
+    assert len(re.findall(r"^\d+ .*$", reader.run(show), re.M)) == SHARDS
+    worker.signal(signal.SIGTERM)
+    worker.wait()
+    assert not reader.keys("/services/resize/")
+
+
 @manual.sandboxed
 def test_configuration_is_followed_unless_it_is_broken(reader):
-    put, follow = reader.prepare("dynamic_configuration.md")
+    (put,) = reader.prepare("subscribe.md", "Distribute configuration")
+    follow, python, c = map(reader.recipe, ("config.sh", "config.py", "config.c"))
     manual.save("systemctl", "#!/bin/sh\necho reloaded with $(cat app.conf)\n")
 
     def expect_workers(count):
@@ -166,7 +273,7 @@ def test_configuration_is_followed_unless_it_is_broken(reader):
             program.expect(r"(applied:|reloaded with).*\b%d\b.*\b30$" % count)
 
     reader.run(put)
-    programs = [reader.start(command) for command in (follow, "python3 app.py", "./app")]
+    programs = [reader.start(command) for command in (follow, python, c)]
     expect_workers(4)
     reader.run("quoralctl put /config/app 'workers= timeout_s=30'")
     for program in programs:
@@ -185,10 +292,10 @@ def test_configuration_is_followed_unless_it_is_broken(reader):
 
 
 class Account:
-    """A resource outside the store that refuses older tokens, with the statement from docs/guides/locks.md."""
+    """A resource outside the store that refuses older tokens, with the statement from coordination.md."""
 
     def __init__(self):
-        self.update = re.search(r"```sql\n(.*?)```", (GUIDES / "locks.md").read_text(encoding="utf-8"), re.S)[1]
+        self.update = blocks("coordination.md", "Locks")[-1][2]
         self.store = sqlite3.connect(":memory:")
         resources.defer(self.store.close)
         self.store.execute("CREATE TABLE account (id, balance, token)")
@@ -201,7 +308,8 @@ class Account:
 @manual.sandboxed
 def test_stale_lock_holder_writes_nothing(reader):
     """Each holder is stopped until the next one has the lock. No invoice number is given twice."""
-    python, c, shell = ["python3 invoices.py", "./invoices", *reader.prepare("locks.md")]
+    reader.prepare("coordination.md", "Locks")
+    python, c, shell = "python3 invoices.py", reader.recipe("invoices.c"), reader.recipe("invoices.sh")
     account = Account()
     holders = [reader.start(python)]
     token = holders[0].expect(r"^token (\d+)$")[1]
@@ -238,12 +346,14 @@ def test_stale_lock_holder_writes_nothing(reader):
 
 @manual.sandboxed
 def test_next_candidate_leads_when_a_leader_fails(reader):
-    lead, observe = reader.prepare("leader_election.md")
+    lead, observe = reader.prepare("coordination.md", "Leader election")
+    c = reader.recipe("leader.c")
+    manual.save("lead.sh", '#!/bin/bash\nwhile true; do echo "$HOSTNAME leads"; sleep 1; done\n')
     observer = reader.start(observe)
     first = reader.start("python3 leader.py a")
     first.expect("^a leads$")
     observer.expect("^a$")
-    second = reader.start("./leader b")
+    second = reader.start(c.replace("NAME", "b"))
     second.expect("^a leads$")
     reader.wait_for_keys("leader/", 2)
     third = reader.start(lead)
@@ -343,16 +453,17 @@ def stop_with_task(reader, worker):
 
 @manual.sandboxed
 def test_tasks_of_failed_workers_are_done_once_by_others(reader):
-    put, run = reader.prepare("work_queues.md")
+    put, python = reader.prepare("coordination.md", "Work queues")
+    shell, c = reader.recipe("queue_worker.sh"), reader.recipe("queue_worker.c")
     for i in range(1, TASKS + 1):
         reader.run(put.replace("0001", "%04d" % i))
     workers, abandoned = [], []
-    for command in (run, "python3 worker.py", "./worker"):  # one at a time, so that each finds a task
+    for command in (shell, python, c):  # one at a time, so that each finds a task
         workers.append(reader.start(command))
         abandoned.append(stop_with_task(reader, workers[-1]))
     for worker in workers[:2]:
         signal_all(worker, signal.SIGKILL)
-    workers += [reader.start("python3 worker.py"), reader.start("./worker")]
+    workers += [reader.start(python), reader.start(c)]
     reader.wait_for_keys("/queue/tasks/", 0)
     signal_all(workers[2], signal.SIGCONT)
     # The second message appears if its member has closed the session meanwhile.

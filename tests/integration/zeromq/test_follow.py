@@ -1,6 +1,6 @@
 """The plain change messages, which let a program watch keys with only a ZeroMQ binding.
 
-These tests check the frames, the programs in docs/guides/subscribe.md, and the examples in client/examples/follow.
+These tests check the frames, the README's subscriber, and the examples in client/examples/follow.
 """
 
 import base64
@@ -25,7 +25,6 @@ from harness.native_client import new_socket
 from harness.program import Program
 from zeromq.store import Store
 
-PAGE = os.path.join(support.ROOT, "docs", "guides", "subscribe.md")
 EXAMPLES = os.path.join(support.ROOT, "client", "examples", "follow")
 STAND_IN = os.path.join(support.HERE, "programs", "node", "zeromq")
 PREFIX = b"/config/"
@@ -134,12 +133,10 @@ def python_command(directory, source):
 
 
 def c_command(directory, source):
-    """Builds the program with the command that the page gives."""
+    """Builds the program with the command in its first comment."""
     support.need_programs("cc", "pkg-config")
     (directory / "follow.c").write_text(source, encoding="utf-8")
-    name = "follow" if "jansson" in source else "changes"
-    command = re.search(r"cc %s\.c [^`\n]*" % name, pathlib.Path(PAGE).read_text(encoding="utf-8"))[0]
-    subprocess.run(command.replace(name, "follow"), shell=True, cwd=directory, check=True)
+    subprocess.run(re.search(r"cc follow\.c .*", source)[0], shell=True, cwd=directory, check=True)
     return [str(directory / "follow")]
 
 
@@ -166,7 +163,7 @@ def node_command(directory, source):
     return ["node", str(directory / "follow.mjs")]
 
 
-# The language of a code block -> the function that builds a program, and the example's file.
+# A language -> the function that builds a program, and the example's file.
 LANGUAGES = {"python": (python_command, "follow.py"), "c": (c_command, "follow.c"), "go": (go_command, "follow.go"),
              "js": (node_command, "follow.mjs")}
 
@@ -185,24 +182,6 @@ def example(request):
     """The command that runs the example in one language."""
     source = pathlib.Path(EXAMPLES, LANGUAGES[request.param][1]).read_text(encoding="utf-8")
     return command_for(request.param, source)
-
-
-@pytest.mark.parametrize("language", GROUPED)
-def test_programs_in_the_manual(member, store, language):
-    sources = re.findall(r"```%s\n(.*?)```" % language, pathlib.Path(PAGE).read_text(encoding="utf-8"), re.S)
-    assert sources
-    for source in sources:
-        source = source.replace("127.0.0.1:2382", "127.0.0.1:%d" % member.publish_port)
-        program = Program(*command_for(language, source.replace("127.0.0.1:2379", member.target)))
-        program.expect("K/config/|{}")  # the first message, or the map that it leads to
-        store.put(b"/config/db", b"10.0.0.5")
-        program.expect("/config/db.*10.0.0.5")
-        store.delete(b"/config/db")
-        program.expect("delete.*/config/db|{}")
-        store.put(b"/config/large", b"x" * 20000)
-        program.expect("gap: |/config/large")
-        store.delete(b"/config/large")
-        program.process.kill()
 
 
 def test_subscriber_in_the_readme_reports_a_large_value(member, store):

@@ -1,0 +1,18 @@
+#!/bin/bash
+# Issues invoice numbers while quoralctl holds a lock (docs/guides/coordination.md). To stop both, signal the script,
+# as Ctrl-C does. quoralctl forwards signals only with --stop-when-lost.
+#
+#   quoralctl lock invoices -- ./invoices.sh
+echo "token $QUORAL_LOCK_TOKEN"
+while last=$(quoralctl get /invoices/last --print-value-only); do
+    quoralctl txn <<END | grep -q SUCCESS || exit 1
+create("$ETCD_LOCK_KEY") = "$QUORAL_LOCK_TOKEN"
+
+put /invoices/last $((last + 1))
+
+
+END
+    echo "invoice $((last + 1))"
+    sleep 0.1
+done
+exit 1
