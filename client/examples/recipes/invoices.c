@@ -28,7 +28,7 @@ static bool issue_invoice(quoral_client_t *client, quoral_lock_t *lock)
         snprintf(number, sizeof number, "%.*s", (int)kv->value.len, (const char *)kv->value.data);
     }
     quoral_result_destroy(&last);
-    snprintf(number, sizeof number, "%lld", atoll(number) + 1);
+    snprintf(number, sizeof number, "%lld", strtoll(number, NULL, 10) + 1);
 
     quoral_txn_t *txn = quoral_txn_new();
     quoral_lock_guard(lock, txn);
