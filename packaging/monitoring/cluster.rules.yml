@@ -1,6 +1,13 @@
 # Alerts that apply to any etcd-compatible cluster. Omit this file if you load etcd's own alerts (its mixin), which are
 # equivalent. Like those, these rules select jobs whose name contains "etcd". prometheus.yml labels each cluster.
 # docs/guides/monitoring.md lists the alerts and links to the remedies.
+#
+# These alerts of etcd's mixin behave differently with Quoral:
+# - etcdDatabaseQuotaLowSpace fires early, because the size on disk includes deleted data. Prefer QuoralSpaceRunsOut.
+# - etcdExcessiveDatabaseGrowth always fires if the quota is disabled.
+# - etcdInsufficientMembers counts read replicas as voters. Prefer QuoralNoQuorum.
+# - etcdDatabaseHighFragmentationRatio needs no action, because disk space is reclaimed automatically.
+# As with etcd, etcdGRPCRequestsSlow requires --metrics=extensive.
 groups:
   - name: cluster
     rules:

@@ -95,10 +95,8 @@ def test_from_etcd_to_quoral_and_back(network, build, directory, seed):
     machines = [Machine(build, directory, number) for number in (1, 2, 3)]
     follow(machines, "systemctl start etcd")
     History(machines[0].services["etcd"], seed).write(200)
-    followed = []
-    for heading, blocks in sections(PAGE):
+    for heading in ("Migrate with a snapshot", "Migrate back to etcd"):
+        blocks = dict(sections(PAGE))[heading]
         printed = "".join(follow(machines if "each machine" in before.rsplit("\n\n", 2)[-2] else machines[:1], text)
                           for before, _, text in blocks)
         assert len(hashes(printed)) == 1, "%s:\n%s" % (heading, printed)
-        followed.append(heading)
-    assert len(followed) >= 2

@@ -100,14 +100,11 @@ def list_members(build, member, directory):
     subprocess.run(command, shell=True, cwd=directory, env=environment, check=True)
 
 
-def test_alerts_named_in_the_manual_exist():
-    def alerts_in(name):
-        with open(os.path.join(support.ROOT, "docs", "guides", name), encoding="utf-8") as manual:
-            return set(re.findall(r"`(Quoral\w+)`", manual.read()))
-
+def test_the_manual_has_a_remedy_for_every_alert():
+    with open(os.path.join(support.ROOT, "docs", "guides", "monitoring.md"), encoding="utf-8") as manual:
+        with_remedy = re.findall(r"^\| (`Quoral.*`) \| \S.* \|$", manual.read(), re.M)
     alerts = set(re.findall(r"alert: (\w+)", "".join(map(page, RULES))))
-    assert alerts and alerts_in("monitoring.md") == alerts
-    assert alerts_in("troubleshooting.md") <= alerts
+    assert alerts and set(re.findall(r"\w+", " ".join(with_remedy))) == alerts
 
 
 def panels():

@@ -1,0 +1,82 @@
+"""Follows docs/guides/backup.md on a secured cluster. The test stands in for systemctl."""
+
+import json
+import os
+import pathlib
+
+import pytest
+
+from harness import manual, netns, support
+from harness.cluster import TIMING
+
+PAGE = os.path.join(support.ROOT, "docs", "guides", "backup.md")
+FOUNDERS = ",".join(netns.PREFIX + number for number in "123")
+
+
+def blocks(heading):
+    found = dict(manual.sections(PAGE))[heading]
+    return [code.replace("10.0.0.", netns.PREFIX).replace("/root/", "") for _, _, code in found]
+
+
+class Machine:
+    """Has its own network namespace and configuration file."""
+
+    def __init__(self, reader, node, name):
+        self.reader, self.name = reader, name
+        self.enter = "nsenter --net=/proc/%d/fd/%d" % (os.getpid(), node.namespace)
+        flags = ["--name=" + name, "--data-dir=" + name, "--join=" + FOUNDERS, "--secret=cluster.secret", *TIMING]
+        settings = "".join(flag[2:].replace("=", ": ") + "\n" for flag in flags)
+        settings += blocks("Schedule backups")[0].replace("/var/backups/quoral", ".")
+        pathlib.Path(name + ".yaml").write_text(settings, encoding="utf-8")
+        self.member = reader.start(self.here("quorald"))
+
+    def here(self, command):
+        return "%s %s --config-file=%s.yaml" % (self.enter, command, self.name)
+
+    def run(self, block):
+        command = block.strip()
+        if command == "systemctl stop quorald":
+            self.reader.stop(self.here("quorald"))
+        elif command == "systemctl start --no-block quorald":
+            self.member = self.reader.start(self.here("quorald"))
+        else:
+            self.reader.run(self.here(command))
+
+
+@pytest.mark.hunt
+def test_changes_are_undone_and_a_secured_cluster_is_restored(network, build, directory):
+    def put(text):
+        return str(json.loads(reader.run("quoralctl put -w json /app/key " + text))["header"]["revision"])
+
+    def value():
+        return reader.run("quoralctl get /app/key --print-value-only").strip()
+
+    def wait_until_ready():
+        for machine in machines:
+            machine.member.expect(manual.SERVING)
+
+    support.need_programs("nsenter")
+    os.chdir(directory)
+    reader = manual.Newcomer(build.programs)
+    reader.run("quoralutl init %s && export QUORAL_CREDENTIALS=root.creds" % FOUNDERS)
+    machines = [Machine(reader, network.add_node(), name) for name in "abc"]
+    wait_until_ready()
+    saved = put("saved")
+    reader.run("quoralctl endpoint health --cluster")  # makes every member apply the write
+    reader.run(*blocks("Take a snapshot"))
+
+    log, *reverts = manual.commands("".join(blocks("Undo changes")))
+    for revert in reverts:
+        mistake = put("mistake")
+        assert mistake in [line.split()[1] for line in reader.run(log).splitlines()]
+        reader.run(revert.replace("4711", mistake).replace("4709", saved))
+        assert value() == "saved"
+
+    put("later")
+    *steps, check = blocks("Restore a cluster from a backup")
+    for step, chosen in zip(steps, (machines, machines[:1], machines[1:], machines), strict=True):
+        for machine in chosen:
+            machine.run(step)
+    wait_until_ready()
+    support.wait_until("all founders vote", lambda: reader.run(check).count(" follower ") == 2, interval=0.3)
+    assert value() == "saved"
