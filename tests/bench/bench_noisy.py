@@ -136,7 +136,7 @@ class NoisyRows:
         try:
             leader = bench.server = members.start().leader()
             bench.pids = [member.process.pid for member in members.members]
-            bench.preload("--keys", SMALL_KEYS, "--value-bytes", 16)
+            bench.run_load("fill", "--keys", SMALL_KEYS, "--value-bytes", 16, "--inflight", 512, seconds=900)
             for first in range(0, LARGE_KEYS, 100):
                 puts = [rpc.PutRequest(key=b"large/%06d" % i, value=os.urandom(LARGE_BYTES))
                         for i in range(first, first + 100)]

@@ -7,6 +7,7 @@ each picks one of a million keys at random.
 import contextlib
 import os
 import shutil
+import subprocess
 import tempfile
 
 import grpc
@@ -16,7 +17,7 @@ from bench_fanout import Broken
 from bench_workloads import QUOTA_BYTES, TlsCalls, WorkloadCluster
 from harness import resources, support
 from harness.certificates import Pair
-from harness.client import prefix_end, rpc
+from harness.client import rpc
 from harness.secret_cluster import SecretCluster
 
 USER, PREFIX = "app", "bench/"
@@ -52,14 +53,12 @@ class EtcdCluster(WorkloadCluster):
 
     def add_user(self):
         """Enables authentication. Returns the path of the CA certificate, and the user's Pair."""
-        leader = self.leader()
-        for name in ("root", USER):
-            self.call(leader, "Auth/UserAdd", rpc.AuthUserAddRequest(name=name, options={"no_password": True}))
-            self.call(leader, "Auth/RoleAdd", rpc.AuthRoleAddRequest(name=name))
-            self.call(leader, "Auth/UserGrantRole", rpc.AuthUserGrantRoleRequest(user=name, role=name))
-        permission = {"permType": "READWRITE", "key": PREFIX.encode(), "range_end": prefix_end(PREFIX)}
-        self.call(leader, "Auth/RoleGrantPermission", rpc.AuthRoleGrantPermissionRequest(name=USER, perm=permission))
-        self.call(leader, "Auth/AuthEnable", rpc.AuthEnableRequest())
+        etcdctl = [support.reference()[2], "--endpoints", self.leader().url, "--cacert", self.authority.cert,
+                   "--cert", self.client_pair.cert, "--key", self.client_pair.key]
+        commands = [command for name in ("root", USER) for command in (
+            f"user add {name} --no-password", f"role add {name}", f"user grant-role {name} {name}")]
+        for command in (*commands, f"role grant-permission {USER} readwrite {PREFIX} --prefix", "auth enable"):
+            subprocess.run(etcdctl + command.split(), check=True, stdout=subprocess.DEVNULL)
         return self.authority.cert, self.authority.issue(USER)
 
 

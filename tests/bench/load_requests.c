@@ -235,11 +235,36 @@ static uint64_t coprime_stride(uint64_t keys)
     }
 }
 
+/* Sends a local read on each connection, so that the TLS handshakes are not part of the measurement. */
+static void connect_all(load_pool_t *pool)
+{
+    char key[LOAD_KEY_BYTES + 1];
+    load_key(key, 0);
+    Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    range.key = key_data(key);
+    range.serializable = true;
+    for (size_t i = 0; i < pool->clients_n; i++) {
+        ProtobufCMessage *response = NULL;
+        grpc_status_t status = {0};
+        if (grpc_client_call(pool->clients[i], "/etcdserverpb.KV/Range", &range.base,
+                             &etcdserverpb__range_response__descriptor, LOAD_GRACE_S * 1000,
+                             &response, &status) != 0) {
+            load_die("%s", status.message);
+        }
+        protobuf_c_message_free_unpacked(response, NULL);
+    }
+}
+
 void load_run_requests(const load_options_t *given, load_result_t *result)
 {
     load_options_t options = *given;
     if (options.mode == LOAD_FILL) {
         options.requests = options.keys;
+    }
+    load_pool_t pool;
+    load_pool_init(&pool, &options, options.endpoint, options.connections);
+    if (options.cacert != NULL) {
+        connect_all(&pool);
     }
     int64_t begin = load_now_ns();
     run_t run = {.options = &options,
@@ -251,8 +276,6 @@ void load_run_requests(const load_options_t *given, load_result_t *result)
                  .active = options.inflight,
                  .packed = xmalloc(options.value_bytes + 256),
                  .value = xmalloc(options.value_bytes)};
-    load_pool_t pool;
-    load_pool_init(&pool, &options, options.endpoint, options.connections);
     slot_t *slots = xcalloc(options.inflight, sizeof *slots);
     for (size_t i = 0; i < options.inflight; i++) {
         slots[i] = (slot_t){.run = &run, .client = pool.clients[i % options.connections]};
