@@ -27,7 +27,7 @@ typedef struct {
 typedef struct {
     bool exact; /* cache only this key, instead of treating it as a prefix */
     /* Called for each change, in order. `change` is valid only during the call. The cache may already contain later
-     * changes. */
+     * changes. If missed changes were compacted, their net effect is reported as one step. */
     void (*on_change)(void *arg, quoral_cache_t *cache, const quoral_change_t *change);
     /* Called when the cache equals the store at `revision`: after the changes of a revision, and when a progress
      * notification confirms that nothing has changed. */
@@ -53,7 +53,8 @@ QUORAL_API void quoral_cache_destroy(quoral_cache_t **self_p);
 QUORAL_API bool quoral_cache_wait(quoral_cache_t *self, int64_t revision, uint32_t timeout_ms);
 
 /* Returns the cache's revision, or 0 before the first snapshot. It decreases only if the cluster's history was replaced
- * (see `reset` in quoral_change_t). */
+ * (see `reset` in quoral_change_t). A disconnected cache misses a restore if the cluster keeps its ID and passes this
+ * revision meanwhile. `quorald restore` creates a new ID; with quoralutl, pass a new cluster token. */
 QUORAL_API int64_t quoral_cache_revision(quoral_cache_t *self);
 
 /* Returns the cluster's timestamp of the changes most recently passed to `on_change`, in milliseconds since 1970.

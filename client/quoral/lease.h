@@ -11,7 +11,8 @@ extern "C" {
  * revoked. */
 typedef struct quoral_lease quoral_lease_t;
 
-/* The state of a lease. */
+/* The state of a lease. The client counts the TTL from when it sent the last successful renewal, including time in
+ * system suspend. */
 typedef enum {
     QUORAL_LEASE_PENDING, /* not granted yet */
     QUORAL_LEASE_ALIVE,   /* cannot have expired yet */

@@ -13,7 +13,7 @@ extern "C" {
  * object. */
 typedef struct quoral_lock quoral_lock_t;
 
-/* The state of a lock. */
+/* The state of a lock. If an operator deletes its key or lease, the client notices within a third of the TTL. */
 typedef enum {
     QUORAL_LOCK_WAITING, /* queued after other clients, or waiting for the cluster */
     QUORAL_LOCK_HELD,    /* held by this client */

@@ -1,6 +1,6 @@
 /* quoral/pool.h: requests to the workers of a service.
  *
- * See docs/concepts/pools.md for the choice of workers, retries, overload and draining. */
+ * See docs/concepts/services.md for the choice of workers, retries, overload and draining. */
 #pragma once
 
 #include "discovery.h"
@@ -12,13 +12,13 @@ extern "C" {
 /* Counters of pools or workers, which take it as their option `stats`. Any thread may read it at any time. */
 typedef struct quoral_stats quoral_stats_t;
 
-/* The counters. docs/concepts/pools.md defines them for pools and for workers. */
+/* The counters of a pool or a worker. */
 typedef enum {
-    QUORAL_STAT_REQUESTS,
-    QUORAL_STAT_ERRORS,
+    QUORAL_STAT_REQUESTS, /* accepted by a pool, or received by a worker, even if refused */
+    QUORAL_STAT_ERRORS,   /* a pool's accepted requests that failed, or a worker's handler errors */
     QUORAL_STAT_RETRIES,  /* requests that were repeated because their worker was lost */
     QUORAL_STAT_REFUSALS, /* requests that a worker handed back without starting them */
-    QUORAL_STAT_QUEUE_US, /* the total time that requests have waited */
+    QUORAL_STAT_QUEUE_US, /* the total time that requests have waited; an upper bound in a worker */
 } quoral_stat_t;
 
 /* Creates counters that are all 0. It never fails. */

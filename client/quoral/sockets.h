@@ -1,6 +1,20 @@
 /* quoral/sockets.h: ZeroMQ sockets that follow a service.
  *
- * See docs/guides/sockets.md for examples, and for the messages that each socket type can lose. */
+ * See client/examples/sockets for programs. A followed socket has one connection for each tcp:// or ipc:// address.
+ * PUSH ignores weights above 0, and disconnects as soon as an instance may get no work. SUB and PULL stay connected
+ * until the instance is removed or filtered out, and the socket has then been empty for a second. A drain is confirmed
+ * only when the socket is updated.
+ *
+ * PUSH never moves a message to another peer's queue. A draining worker's queue is delivered for up to 10 s, so give
+ * slow workers a low ZMQ_RCVHWM and small kernel buffers. A dead worker loses its queue, and its share of new messages
+ * until its lease expires or the queue is full; lower ZMQ_SNDHWM and the TTL to limit that. With ZMQ_IMMEDIATE, new
+ * messages avoid a worker whose connection has closed, but a draining worker's queue is lost.
+ *
+ * SUB and PULL receive what an instance sent before it drained, if it can flush that within its ZMQ_LINGER. A publisher
+ * drops messages until a subscriber has connected, and while that subscriber's queue is full. Over ipc://, a backlog
+ * beyond the receiver's ZMQ_RCVHWM is lost when the sender exits.
+ *
+ * With any socket type, a message that spends more than about a second in transit during a drain can be lost. */
 #pragma once
 
 #include "discovery.h"

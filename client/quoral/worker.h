@@ -1,6 +1,6 @@
 /* quoral/worker.h: workers that bind, register and drain.
  *
- * See docs/guides/sockets.md for examples, and for how a worker finds the address that it registers. */
+ * See docs/guides/services.md for examples, and for how a worker finds the address that it registers. */
 #pragma once
 
 #include "pool.h"
@@ -32,7 +32,8 @@ typedef struct {
 typedef struct quoral_answer quoral_answer_t;
 
 /* Handles a request of one or more frames. It may block and use the client. It runs on the thread that called
- * quoral_serve, unless `concurrency` is above 1. The frames and `answer` are valid only during the call. */
+ * quoral_serve, unless `concurrency` is above 1. The frames and `answer` are valid only during the call. The signal
+ * that starts a drain can interrupt its system calls with EINTR. */
 typedef void quoral_handler_t(void *arg, const quoral_bytes_t *frames, size_t frames_n,
                               quoral_answer_t *answer);
 
@@ -76,7 +77,11 @@ typedef struct quoral_worker quoral_worker_t;
  *
  * SIGTERM or SIGINT starts a drain with a window of `service->drain_ms`, a second signal ends the window, and a third
  * has its usual effect. Otherwise, the earlier signal handlers receive the signal only when the last worker is
- * destroyed, which restores them. */
+ * destroyed, which restores them. A handler that you install later replaces the library's, so with CZMQ, call zsys_init
+ * first. Retry libzmq calls that fail with EINTR.
+ *
+ * With `secret_key`, every client that knows the public key may connect, unless you run a ZAP handler such as zauth in
+ * the socket's context. */
 QUORAL_API QUORAL_MUST_USE quoral_worker_t *
 quoral_worker_new(quoral_client_t *client, void *socket, const quoral_service_options_t *service,
                   const quoral_worker_options_t *options);

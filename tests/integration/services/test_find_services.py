@@ -1,4 +1,4 @@
-"""Discovery without a library (docs/guides/dns.md): dig, resolvers that forward the zone, curl, Python, nginx and
+"""Discovery without a library (docs/guides/discovery.md): dig, forwarding resolvers, curl, Python, nginx and
 Prometheus."""
 
 import http.server
@@ -19,7 +19,7 @@ from harness.client import Client, Ctl
 from harness.support import wait_until
 from services.world import POLL_S
 
-PAGE = os.path.join(support.ROOT, "docs", "guides", "dns.md")
+PAGE = os.path.join(support.ROOT, "docs", "guides", "discovery.md")
 DNSMASQ, UNBOUND = "127.0.0.1", "127.0.0.2"
 HOSTS = ["127.0.1.1", "127.0.1.2"]
 PORT = 8080

@@ -1,5 +1,5 @@
 """Other frameworks' services in DNS and Prometheus targets, and ours in etcd's gRPC resolver
-(docs/guides/frameworks.md). go-zero and naming/endpoints are the real libraries (tests/reference/frameworks). Kratos's
+(docs/guides/discovery.md). go-zero and naming/endpoints are the real libraries (tests/reference/frameworks). Kratos's
 values are written from registry/registry.go in its source."""
 
 import json
@@ -17,11 +17,21 @@ from harness.program import Program
 from harness.support import wait_until
 from services.test_find_services import HOSTS, Dig, Registry, output, start_daemon, write
 
-PAGE = os.path.join(support.ROOT, "docs", "guides", "frameworks.md")
+PAGE = os.path.join(support.ROOT, "docs", "guides", "discovery.md")
+NGINX_SERVER = """
+server {
+    listen 127.0.0.1:8000 http2;
+    location / {
+        resolver 127.0.0.1:8053;
+        set $user user.rpc.service.quoral:8080;
+        grpc_pass $user;
+    }
+}
+"""
 
 
 def example(language):
-    return next(code for _, blocks in manual.sections(PAGE) for _, found, code in blocks if found == language)
+    return next(code for _, found, code in dict(manual.sections(PAGE))["Go frameworks"] if found == language)
 
 
 @pytest.fixture
@@ -72,7 +82,7 @@ def test_an_unchanged_go_zero_service_is_reached_through_dns_and_nginx(go, build
     wait_until("both instances are in DNS", lambda: sorted(newcomer.run(look_up).split()) == HOSTS)
 
     configuration = ("daemon off;\nmaster_process off;\nerror_log stderr;\npid nginx.pid;\nevents {}\n"
-                     "http {\naccess_log off;\n%s}\n" % example("nginx"))
+                     "http {\naccess_log off;\n%s}\n" % NGINX_SERVER)
     start_daemon("nginx", "-p", os.getcwd(), "-e", "stderr", "-c", write("nginx.conf", configuration))
     answers = set()
     wait_until("nginx has reached both instances", lambda: answers.add(output(go, "call", "127.0.0.1:8000").strip())

@@ -1,4 +1,4 @@
-"""`quoralctl service render`: the files that it writes, and Debian's HAProxy and nginx as in docs/guides/proxies.md."""
+"""`quoralctl service render`: the files that it writes, and Debian's HAProxy and nginx as in the manual."""
 
 import collections
 import http.client
@@ -18,7 +18,7 @@ from harness.program import python_program
 from harness.support import wait_until
 from services.world import LONG_TTL_S, World
 
-PAGE = os.path.join(support.ROOT, "docs", "guides", "proxies.md")
+PAGE = os.path.join(support.ROOT, "docs", "guides", "discovery.md")
 
 # ---- files ----
 
@@ -188,7 +188,7 @@ def prepare_machine():
 
 def follow_page(newcomer):
     """Saves the page's templates under the names that it gives them, and starts its commands."""
-    blocks = [block for _, section in manual.sections(PAGE) for block in section]
+    blocks = dict(manual.sections(PAGE))["HAProxy and nginx"]
     for before, language, text in blocks:
         if language != "sh":
             pathlib.Path(re.findall(r"`(/\S+\.tmpl)`", before)[-1]).write_text(text, encoding="utf-8")

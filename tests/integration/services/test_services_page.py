@@ -1,24 +1,17 @@
 """The parts of the manual about services that need only one member run as they are printed, and do what they promise.
 
-test_recipes.py follows the parts that need a cluster, and test_service_render.py the guide about proxies.
+test_recipes.py follows the parts that need a cluster, and test_service_render.py the section about proxies.
 """
 
 import os
-import pathlib
-import re
 import signal
 
 import pytest
 
 from harness import manual, support
-from harness.support import wait_until
-from services.world import POLL_S
 
-SUSPECTS = ("guides/services.md", "Keep instances listed during a network outage")
-SHARDS = ("guides/shards.md", "Run a sharded worker")
-APPLIED = ("guides/dynamic_configuration.md", "Wait until every instance has applied a change")
-PLAIN_KEYS = ("reference/service_keys.md", "Register without a library")
-SHARD_COUNT = 64
+SUSPECTS = ("concepts/services.md", "Suspects")
+PLAIN_KEYS = ("reference/pool_protocol.md", "Register without a library")
 
 
 def sections(page):
@@ -40,12 +33,6 @@ def newcomer(build):
     return reader
 
 
-def start_worker(newcomer, command, script):
-    """Saves the script under the name that the command uses."""
-    manual.save(command.split()[-1], script)
-    return newcomer.start(command)
-
-
 def stop_worker(newcomer, worker):
     worker.signal(signal.SIGTERM)
     worker.wait()
@@ -53,10 +40,9 @@ def stop_worker(newcomer, worker):
 
 
 def test_every_section_with_code_is_tested():
-    """test_recipes.py has the same check for the other two pages."""
-    for page, heading in (SHARDS, PLAIN_KEYS):
-        assert list(sections(page)) == [heading]
-    assert not sections("concepts/services.md")
+    """test_recipes.py runs the plain worker, and has the same check for the guide."""
+    assert list(sections(SUSPECTS[0])) == [SUSPECTS[1]]
+    assert list(sections(PLAIN_KEYS[0])) == ["A plain worker", PLAIN_KEYS[1]]
 
 
 @manual.sandboxed
@@ -72,31 +58,9 @@ def test_stopped_instance_becomes_a_suspect(newcomer):
 
 
 @manual.sandboxed
-def test_shell_worker_writes_to_all_shards(newcomer):
-    script, commands = blocks(*SHARDS)
-    start, show = manual.commands(commands)
-    worker = start_worker(newcomer, start, script)
-    wait_until("the worker has written to all shards", lambda: SHARD_COUNT == len(
-        newcomer.run("quoralctl get --prefix /resized/ --keys-only").split()), 3 * support.PATIENCE_S, POLL_S)
-    assert len(re.findall(r"^\d+ .*$", newcomer.run(show), re.M)) == SHARD_COUNT
-    stop_worker(newcomer, worker)
-
-
-@manual.sandboxed
-def test_write_waits_until_the_shell_worker_has_applied_it(newcomer):
-    script, start, put, output = blocks(*APPLIED)
-    worker = start_worker(newcomer, start.strip(), script)
-    worker.expect("registered$")
-    pathlib.Path("new.json").write_text("new", encoding="utf-8")
-    assert re.sub(r"revision \d+", "revision 48213", newcomer.run(put.strip())) == output
-    # The script rewrites the file every five seconds, so it is empty for a moment.
-    assert '"Value" : "new"' in wait_until("the file has content", pathlib.Path("resize.conf").read_text)
-    stop_worker(newcomer, worker)
-
-
-@manual.sandboxed
 def test_instance_registers_without_a_library(newcomer):
+    support.need_programs("curl")
     (script,) = blocks(*PLAIN_KEYS)
     manual.save("register.sh", "#!/bin/sh\n" + script)
-    newcomer.start("./register.sh").expect("keepalived")
+    newcomer.start("./register.sh").expect('"TTL":"10"')
     assert newcomer.run("quoralctl service list resize").startswith("w1 tcp://10.0.0.7:5555 ready ")

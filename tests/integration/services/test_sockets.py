@@ -1,4 +1,4 @@
-"""libquoral's followed sockets and workers (docs/guides/sockets.md), with real sockets on both sides."""
+"""libquoral's followed sockets and workers (docs/guides/services.md), with real sockets on both sides."""
 
 import itertools
 import json
@@ -18,7 +18,7 @@ from harness.client import rpc
 from harness.program import Program
 from harness.support import wait_until
 from services.test_pool import Caller
-from services.test_recipes import GUIDES, Reader
+from services.test_recipes import Reader
 from services.world import LONG_TTL_S, World
 
 LOOPBACK = "bind=tcp://127.0.0.1:*"
@@ -380,15 +380,18 @@ def test_host_names_work_whichever_addresses_they_have(network, build, new_clust
 
 @manual.sandboxed
 def test_subscribers_follow_publishers_that_come_and_go(build):
-    """The programs of the guide, as they are printed."""
+    """The programs of the guide as they are printed, and their C versions."""
     support.need_programs("cc", "cmake", "pkg-config")
     manual.enter_sandbox()
     reader = Reader(build)
-    headings = dict(manual.sections(GUIDES / "sockets.md"))
-    python, python_subscriber, async_subscriber, c, c_subscriber = reader.prepare("sockets.md", *headings)
-    subscribers = [reader.start(command) for command in (python_subscriber, async_subscriber, c_subscriber)]
+    reader.prepare("services.md", "Connect your own sockets")
+    for source in pathlib.Path(support.ROOT, "client", "examples", "sockets").glob("*.c"):
+        text = source.read_text(encoding="utf-8")
+        manual.save(source.name, text)
+        reader.run(re.search(r" (cc .*)", text)[1])
+    subscribers = [reader.start(command) for command in ("python3 subscriber.py", "./subscriber")]
     reader.wait_for_keys("/subscribers/prices/", len(subscribers))
-    for command, price in ((python, "^apples 3$"), (c, "^pears 4$")):
+    for command, price in (("python3 publisher.py", "^apples 3$"), ("./publisher", "^pears 4$")):
         publisher = reader.start(command)
         for subscriber in subscribers:
             subscriber.expect(price)

@@ -191,7 +191,11 @@ class Service:
         """Reports that the program has applied the followed keys as of `revision`, and no longer uses older values.
 
         The report takes effect once the program has read all changes up to that revision from its streams. One revision
-        may contain several changes.
+        may contain several changes. It also covers the unread changes of streams that have ended, so if one stream's
+        task fails, stop the others.
+
+        The instance is unready until the first report. An empty prefix has no changes, so also report the cache's
+        revision after `Prefix.wait`.
         """
         self._service.applied(revision)
         for prefix in self._follows:

@@ -99,7 +99,8 @@ class Client:
     def begin(self, operation: Operation[T], timeout: Optional[float] = None) -> Future[T]:
         """Starts an operation without blocking, and returns a future for its result.
 
-        Many operations can be in flight at once. They may complete in any order.
+        Many operations can be in flight at once. They may complete in any order. Raises RESOURCE_EXHAUSTED while 10,000
+        requests or 64 MiB of them are outstanding.
         """
         return self._engine.begin(operation, timeout)
 
@@ -224,7 +225,9 @@ class Client:
 
         `follows` lists the watch caches that the instance depends on, such as its configuration. The instance becomes
         ready, and reports a revision as applied, only after their callbacks have returned. With `applies_itself`, it
-        waits for `Service.applied` instead.
+        waits for `Service.applied` instead. If a callback raises, nothing more is reported until a callback succeeds
+        for a later change of the same key. Meanwhile a ready instance stays ready, and one that registers stays
+        unready. To ignore a bad value, catch the exception.
         """
         return self._engine.add(services.Service(
             self._engine, name, address, instance=instance, metadata=metadata, weight=weight, ttl=ttl,
@@ -238,7 +241,8 @@ class Client:
 
         With `announce`, this program registers as a subscriber, and a draining instance waits until the program has
         seen that it drains. `on_event` is called for each added, changed or removed instance, `on_revision` after all
-        events of a revision, and `on_stale` whenever `Discovery.is_stale` changes.
+        events of a revision, and `on_stale` whenever `Discovery.is_stale` changes. A drain is not confirmed if its
+        callback raises.
         """
         return self._engine.add(services.Discovery(self._engine, name, announce, on_event, on_revision, on_stale))
 
@@ -271,6 +275,8 @@ class Client:
         Only the socket's thread may use it, so the changes are made inside its receive, send and poll methods. If you
         wait in a zmq.Poller instead, register the follower too, and call `Follower.update`. `metadata` and `zone` are
         those of `Discovery.choose`. With `announce`, a draining instance waits until this socket has been updated.
+
+        Set socket options first. One socket may follow several services if they share no address.
         """
         follower = self._engine.add(Follower(self._engine, check_socket(socket), name, Filter(metadata, zone),
                                              announce))
@@ -301,6 +307,8 @@ class Client:
         `handler` is called on this thread with a request's frames as its arguments, and returns the reply: bytes, a
         string or a list of frames. It may raise HandlerError. Any other Exception is logged, and the caller gets
         UNKNOWN. With a `concurrency` above 1, it runs on that many other threads. The worker counts in `stats`.
+        `quoral.remaining_time` tells the handler how long its caller still waits. A plain REQ or DEALER caller gets no
+        reply after an error.
 
         With `secure`, requests are encrypted, only users with the right to call `name` are accepted, and
         `quoral.caller` returns the user. Error is raised if the cluster has no secret or refuses this worker.

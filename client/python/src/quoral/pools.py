@@ -255,7 +255,7 @@ class Pool(Closing):
 
         If `body` is a list of frames, so is the reply. `timeout` is in seconds, includes the wait for a worker, and
         defaults to the pool's. If the worker dies, an `idempotent` request is sent to another one. Any other request
-        never runs twice.
+        never runs twice. A reply of several frames raises FAILED_PRECONDITION unless `body` is a list.
         """
         self._check_wait()
         done: queue.SimpleQueue[Request] = queue.SimpleQueue()
@@ -284,7 +284,8 @@ class Pool(Closing):
         """Starts a request without blocking, and returns a future for its reply. See `request` for the arguments.
 
         The future's callbacks run on the pool's thread. They may submit requests, but not wait for them. Cancelling the
-        future stops waiting and retrying, but a request that was already sent may still run.
+        future stops waiting and retrying, but a request that was already sent may still run. Raises RESOURCE_EXHAUSTED
+        if the pool is full.
         """
         self._engine.check()
         future: Future[Reply] = PendingReply(self)
