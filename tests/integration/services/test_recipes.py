@@ -19,18 +19,18 @@ from services.world import POLL_S
 
 GUIDES = pathlib.Path(support.ROOT, "docs", "guides")
 RECIPES = pathlib.Path(support.ROOT, "client", "examples", "recipes")
-SETUP, HEALTH = "Set up", "Add a health check"
+SETUP, HEALTH = "Set up", "Register any program"
 CACHE, PLAIN, SECURED = "Use a watch cache", "Use a plain SUB socket", "Subscribe with authentication"
 APPLIED = "Wait until every instance has applied a change"
 BUILD_LIBRARY = "./dev build release libquoral"
 # The sections with code that this file runs.
 SECTIONS = {
-    "services.md": [SETUP, "Python", "C", "Shell", HEALTH],
+    "services.md": [SETUP, "Python", "C", HEALTH],
     "subscribe.md": [CACHE, PLAIN, SECURED, "Distribute configuration", APPLIED],
     "coordination.md": [SETUP, "Locks", "Leader election", "Shards", "Work queues"],
 }
 TESTED_ELSEWHERE = {
-    "services.md": ["Keep instances listed during a network outage"],  # test_services_page.py
+    "services.md": ["Secure the workers", "Connect your own sockets"],  # test_services_page.py, test_sockets.py
 }
 TASKS = 8
 SHARDS = 64
@@ -148,7 +148,7 @@ def reader(build):
 
 @pytest.mark.parametrize("page", SECTIONS)
 def test_every_section_with_code_is_tested(page):
-    assert list(dict(manual.sections(GUIDES / page))) == SECTIONS[page] + TESTED_ELSEWHERE.get(page, [])
+    assert set(dict(manual.sections(GUIDES / page))) == {*SECTIONS[page], *TESTED_ELSEWHERE.get(page, [])}
 
 
 @manual.sandboxed
@@ -387,11 +387,13 @@ def registration(reader, name):
 
 @manual.sandboxed
 def test_callers_get_answers_while_workers_join_drain_and_die(reader):
-    python, python_caller, c, c_caller, watch, shell, show, http = reader.prepare(
-        "services.md", "Python", "C", "Shell", HEALTH)
+    python, python_caller, c, c_caller, http, show_http = reader.prepare("services.md", "Python", "C", HEALTH)
+    (shell,) = reader.prepare("../reference/pool_protocol.md", "A plain worker")
+    watch, show = "quoralctl service watch resize", "quoralctl service list resize"
     watcher, callers = reader.start(watch), [reader.start(python_caller), reader.start(c_caller)]
     reader.start(http)
-    reader.run("""quoralctl put /services/hello/dead '{"address":"http://127.0.0.1:7002"}'""")  # call.sh must retry
+    listing = blocks("services.md", HEALTH)[-1][2]
+    wait_until("the web server is listed", lambda: reader.run(show_http + " || true") == listing, interval=POLL_S)
 
     def expect_from_callers(pattern, times=1):
         for caller in callers:
@@ -431,12 +433,10 @@ def test_callers_get_answers_while_workers_join_drain_and_die(reader):
     workers = [start_worker(command)[0] for command in (shell, python, c)]
     signal_all(workers[0], signal.SIGKILL)
     expect_from_callers(reply_of(workers[2]))
-    assert "HTML" in reader.run("./call.sh")
     workers[2].signal(signal.SIGINT)
     assert workers[2].wait() == 0
     reader.kill_leader()
     expect_from_callers(reply_of(workers[1]), 5)
-    assert "HTML" in reader.run("./call.sh")
     workers[1].signal(signal.SIGINT)
     assert workers[1].wait() == 0
 
