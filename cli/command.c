@@ -258,6 +258,7 @@ const char *command_group_title(command_group_t group)
     static const char *const titles[] = {
         [GROUP_NONE] = "",
         [GROUP_KV] = "Keys and values",
+        [GROUP_SERVICES] = "Service discovery",
         [GROUP_CLUSTER] = "Cluster",
         [GROUP_CONCURRENCY] = "Coordination",
         [GROUP_AUTH] = "Users and roles",

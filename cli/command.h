@@ -13,6 +13,7 @@ struct cli;
 typedef enum command_group {
     GROUP_NONE,
     GROUP_KV,
+    GROUP_SERVICES,
     GROUP_CLUSTER,
     GROUP_CONCURRENCY,
     GROUP_AUTH,

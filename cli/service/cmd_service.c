@@ -452,7 +452,7 @@ const command_t command_service = {
         "processes that provide it. Each instance registers its address, and is removed\n"
         "automatically when it stops renewing its registration. These commands use the members'\n"
         "ZeroMQ port.",
-    .group = GROUP_UTILITY,
+    .group = GROUP_SERVICES,
     .is_own = true,
     .shared_flags = cli_native_flags,
     .children = service_commands,

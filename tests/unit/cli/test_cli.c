@@ -312,6 +312,7 @@ TEST(help_and_version_need_no_server)
         {"ver", "quoralctl version: "},
         {"", "Usage:\n  quoralctl <command>"},
         {"--help", "Keys and values:"},
+        {"--help", "Service discovery:\n  service "},
         {"lease", "timetolive"},
         {"help get", "--print-value-only"},
         {"get -h", "Usage:\n  quoralctl get "},
