@@ -97,8 +97,10 @@ bool flag_has_value(const flag_set_t *self, flag_t flag, const char *text);
 char *flag_find_damage(flag_t flag, const char *text);
 
 /* The help texts. */
+void flags_print_synopsis(buf_t *out);
 void flags_print_usage(buf_t *out);
 void flags_print_help(buf_t *out);
+void flags_print_help_all(buf_t *out);
 /* The same as a page of `man`. */
 void flags_print_man(buf_t *out);
 /* What both are made of. The note is a line, or nothing when the flag does what it says. */

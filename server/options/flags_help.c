@@ -7,6 +7,65 @@
 const char flags_environment_text[] = "Flags can also be set with environment variables, such as "
                                       "QUORAL_DATA_DIR or\nETCD_DATA_DIR for --data-dir.\n";
 
+/* The flags of --help, which must fit on one screen. */
+static const struct {
+    flag_t flag;
+    const char *value, *summary;
+} common_flags[] = {
+    {FLAG_NAME, "NAME", "This member's name (with --join: host name)"},
+    {FLAG_DATA_DIR, "DIR", "Where this member stores its data"},
+    {FLAG_CONFIG_FILE, "FILE", "Read a YAML file and ignore other flags"},
+    {FLAG_JOIN, "HOST,...", "The founders; the same on every member"},
+    {FLAG_SECRET, "FILE", "Cluster secret, for TLS and authentication"},
+    {FLAG_OPEN_JOIN, "", "Join without a secret, on a trusted network"},
+    {FLAG_REPLICA, "", "Join as a read replica, which never votes"},
+    {FLAG_EXTRA_NAMES, "HOST,...", "More names for this member's certificate"},
+    {FLAG_LISTEN_CLIENT, "URLS", "For gRPC and HTTP clients (port 2379)"},
+    {FLAG_ADVERTISE_CLIENT, "URLS", "Where clients can reach this member"},
+    {FLAG_LISTEN_PEER, "URLS", "For the other members (port 2380)"},
+    {FLAG_LISTEN_NATIVE, "URLS", "For ZeroMQ requests (client port + 2)"},
+    {FLAG_LISTEN_PUBLISH, "URLS", "For ZeroMQ subscribers (client port + 3)"},
+    {FLAG_LISTEN_METRICS, "URLS", "For metrics and health checks only"},
+    {FLAG_LISTEN_DNS, "HOST:PORT", "Answer DNS queries for services"},
+    {FLAG_COMPACTION_RETENTION, "TIME", "History to keep, such as 1h (default: all)"},
+    {FLAG_QUOTA, "SIZE", "Storage quota (default: 2GiB)"},
+    {FLAG_MEMORY_BUDGET, "SIZE", "Memory that this member may use"},
+    {FLAG_BACKUP_DIR, "DIR", "Save daily backups in this directory"},
+    {FLAG_LOG_LEVEL, "LEVEL", "debug, info (default), warn or error"},
+    {FLAG_LOG_FORMAT, "FORMAT", "json (default) or console"},
+    {FLAG_VERSION, "", "Print the version"},
+};
+
+/* docker/quoral-compose searches --help for "quorald restore" to learn whether an image has that command. */
+void flags_print_synopsis(buf_t *out)
+{
+    buf_text(out,
+             "Usage:\n"
+             "  quorald [flags]                   Start a member of a Quoral cluster\n"
+             "  quorald restore FILE [flags]      Restore a backup on one stopped founder\n"
+             "  quorald reset [flags]             Empty a stopped member\n"
+             "  quorald --help | --help-all       Show the common flags, or all flags\n");
+}
+
+void flags_print_help(buf_t *out)
+{
+    flags_print_synopsis(out);
+    buf_text(out, "\nExamples:\n"
+                  "  # One member for development, on localhost:2379\n"
+                  "  quorald --data-dir data\n"
+                  "  # A secured cluster: run \"quoralutl init db1,db2,db3\" once, then on each host\n"
+                  "  quorald --data-dir data --secret cluster.secret --join db1,db2,db3\n"
+                  "\nCommon flags:\n");
+    for (size_t i = 0; i < sizeof common_flags / sizeof *common_flags; i++) {
+        char *flag =
+            xasprintf("--%s %s", flag_info(common_flags[i].flag)->name, common_flags[i].value);
+        buf_printf(out, "  %-32s  %s\n", flag, common_flags[i].summary);
+        free(flag);
+    }
+    buf_text(out, "\n");
+    buf_text(out, flags_environment_text);
+}
+
 void flags_print_usage(buf_t *out)
 {
     buf_text(
@@ -28,6 +87,9 @@ void flags_print_usage(buf_t *out)
         "    Show the version.\n"
         "\n"
         "  quorald -h | --help\n"
+        "    Show the common flags.\n"
+        "\n"
+        "  quorald --help-all\n"
         "    Show all flags.\n"
         "\n"
         "  quorald --config-file <path>\n"
@@ -81,8 +143,9 @@ static void print_flag(buf_t *out, const flag_info_t *info)
     }
 }
 
-void flags_print_help(buf_t *out)
+void flags_print_help_all(buf_t *out)
 {
+    flags_print_usage(out);
     for (unsigned section = 0; section < FLAG_SECTION_COUNT; section++) {
         buf_text(out, "\n");
         buf_text(out, flag_section_title((flag_section_t)section));

@@ -1,4 +1,4 @@
-/* Formats the flags as a manual page, from the same table, titles and notes as --help. */
+/* Formats the flags as a manual page, from the same table, titles and notes as --help-all. */
 #include <string.h>
 
 #include "base/text/roff.h"

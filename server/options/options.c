@@ -228,7 +228,6 @@ static int parse(flag_set_t *flags, int argc, char *const *argv, char *const *en
         return code;
     }
     if (help) {
-        self->action = OPTIONS_HELP;
         return 0;
     }
     if (stray) {

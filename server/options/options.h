@@ -17,7 +17,8 @@ enum { REQUEST_PORT_OFFSET = 2, PUBLISH_PORT_OFFSET = 3 };
 
 typedef enum {
     OPTIONS_RUN,
-    OPTIONS_HELP, /* usage to stderr, flags to stdout */
+    OPTIONS_HELP,
+    OPTIONS_HELP_ALL,
     OPTIONS_VERSION,
     OPTIONS_PRINT_WIRING,
     OPTIONS_HEALTH,

@@ -14,7 +14,7 @@ static int refuse(char *line, char **message)
     buf_t out = {0};
     buf_text(&out, line);
     buf_byte(&out, '\n');
-    flags_print_usage(&out);
+    flags_print_synopsis(&out);
     free(line);
     *message = buf_take_text(&out);
     return 2;
@@ -99,7 +99,11 @@ static int parse_flag(flag_set_t *flags, int argc, char *const *argv, int *next,
     const char *value = name[len] == '=' ? name + len + 1 : NULL;
     flag_t flag = flag_find(name, len);
     if (flag == FLAG_COUNT) {
-        *help = (len == 1 && *name == 'h') || (len == 4 && memcmp(name, "help", 4) == 0);
+        bool all = slice_equal(slice(name, len), slice_str("help-all"));
+        *help = all || (len == 1 && *name == 'h') || (len == 4 && memcmp(name, "help", 4) == 0);
+        if (*help) {
+            self->action = all ? OPTIONS_HELP_ALL : OPTIONS_HELP;
+        }
         return *help || warn_if_obsolete(slice(name, len), self)
                    ? 0
                    : refuse_unknown(slice(name, len), message);

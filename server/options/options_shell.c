@@ -39,16 +39,12 @@ char *options_read_file(const char *path, buf_t *content)
     return error;
 }
 
-static void print_help(void)
+static void print_help(void (*print)(buf_t *out))
 {
-    buf_t usage = {0};
-    buf_t flags = {0};
-    flags_print_usage(&usage);
-    flags_print_help(&flags);
-    fwrite(usage.data, 1, usage.len, stderr);
-    fwrite(flags.data, 1, flags.len, stdout);
-    buf_deinit(&usage);
-    buf_deinit(&flags);
+    buf_t text = {0};
+    print(&text);
+    fwrite(text.data, 1, text.len, stdout);
+    buf_deinit(&text);
 }
 
 static void print_version(void)
@@ -154,7 +150,8 @@ int options_load(int argc, char *const *argv, char *const *environment, options_
         return fail(options, NULL);
     }
     switch (options->action) {
-    case OPTIONS_HELP: print_help(); return 0;
+    case OPTIONS_HELP: print_help(flags_print_help); return 0;
+    case OPTIONS_HELP_ALL: print_help(flags_print_help_all); return 0;
     case OPTIONS_VERSION: print_version(); return 0;
     case OPTIONS_RESTORE: /* root must not create the member's log files */
     case OPTIONS_RESET:

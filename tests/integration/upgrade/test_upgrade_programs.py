@@ -38,7 +38,11 @@ def write(path, text):
 
 
 def test_no_flag_is_removed(build, version):
-    old, new = (set(re.findall(r"^  (--[\w-]+)", run(each.server, "--help"), re.M)) for each in (version, build))
+    def flags(server):
+        option = "--help-all" if "--help-all" in run(server, "--help") else "--help"
+        return set(re.findall(r"^  (--[\w-]+)", run(server, option), re.M))
+
+    old, new = flags(version.server), flags(build.server)
     assert old and not old - new
 
 

@@ -196,6 +196,8 @@ TEST(test_actions)
         {"-h", OPTIONS_HELP},
         {"--help --bogus", OPTIONS_HELP},
         {"-help=x stray", OPTIONS_HELP},
+        {"--help-all --bogus", OPTIONS_HELP_ALL},
+        {"restore --help", OPTIONS_HELP},
         {"--version", OPTIONS_VERSION},
         {"--version --heartbeat-interval=0", OPTIONS_VERSION},
         {"--print-wiring", OPTIONS_PRINT_WIRING},
@@ -917,10 +919,27 @@ TEST(test_bootstrap_is_bounded)
     buf_deinit(&line);
 }
 
-TEST(test_help_names_every_flag)
+TEST(test_help_fits_on_one_screen)
 {
     buf_t out = {0};
     flags_print_help(&out);
+    char *text = buf_take_text(&out);
+    size_t lines = 0;
+    for (const char *line = text, *end; (end = strchr(line, '\n')); line = end + 1) {
+        assert_in_range(end - line, 0, 80);
+        lines++;
+    }
+    assert_in_range(lines, 1, 40);
+    assert_non_null(strstr(text, "\n  --join "));
+    assert_non_null(strstr(text, "--help-all"));
+    assert_non_null(strstr(text, "quorald restore")); /* docker/quoral-compose depends on it */
+    free(text);
+}
+
+TEST(test_help_names_every_flag)
+{
+    buf_t out = {0};
+    flags_print_help_all(&out);
     buf_byte(&out, '\0');
     for (unsigned i = 0; i < FLAG_COUNT; i++) {
         char *line = xasprintf("\n  --%s", flag_info((flag_t)i)->name);
