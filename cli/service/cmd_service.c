@@ -414,7 +414,9 @@ static const command_t command_service_watch = {
         "by the reason: left, drained, expired or removed by hand.\n\n"
         "\"fresh\" means that the list is up to date. \"stale\" means that no member has "
         "confirmed\n"
-        "it recently. Use -w json in scripts.",
+        "it recently. Use -w json in scripts.\n\n"
+        "In JSON, changes have time_ms (Unix milliseconds), removals have a reason, and\n"
+        "instances may be marked as suspect.",
     .flags = watch_flags,
     .run = run_watch,
 };
@@ -451,7 +453,10 @@ const command_t command_service = {
         "Service discovery. A service is a name, such as \"web\", and its instances are the\n"
         "processes that provide it. Each instance registers its address, and is removed\n"
         "automatically when it stops renewing its registration. These commands use the members'\n"
-        "ZeroMQ port.",
+        "ZeroMQ port.\n\n"
+        "They look up that port through --endpoints. If it is mapped to another port, pass\n"
+        "--native-endpoints. Authenticate with --credentials or --user, not --auth-jwt-token.\n"
+        "Only list, watch, shards and \"layout list\" support -w json.",
     .group = GROUP_SERVICES,
     .is_own = true,
     .shared_flags = cli_native_flags,

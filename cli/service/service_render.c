@@ -367,7 +367,7 @@ const command_t command_service_render = {
         "Generates a file from a template and the current instances of services, and regenerates "
         "it\n"
         "whenever they change. Use it for proxies and other programs that cannot query Quoral.\n"
-        "docs/guides/proxies.md describes the template syntax.\n\n"
+        "docs/guides/discovery.md describes the template syntax.\n\n"
         "The file is replaced atomically. COMMAND runs at startup and after each update, "
         "typically\n"
         "to reload the program. Draining instances wait until it has finished.\n\n"

@@ -39,23 +39,23 @@ static const struct {
 /* docker/quoral-compose searches --help for "quorald restore" to learn whether an image has that command. */
 void flags_print_synopsis(buf_t *out)
 {
-    buf_text(out,
-             "Usage:\n"
-             "  quorald [flags]                   Start a member of a Quoral cluster\n"
-             "  quorald restore FILE [flags]      Restore a backup on one stopped founder\n"
-             "  quorald reset [flags]             Empty a stopped member\n"
-             "  quorald --help | --help-all       Show the common flags, or all flags\n");
+    buf_text(out, "Usage:\n"
+                  "  quorald [flags]                   Start a member of a Quoral cluster\n"
+                  "  quorald restore FILE [flags]      Restore a backup on one stopped founder\n"
+                  "  quorald reset [flags]             Empty a stopped member\n"
+                  "  quorald --help | --help-all       Show the common flags, or all flags\n");
 }
 
 void flags_print_help(buf_t *out)
 {
     flags_print_synopsis(out);
-    buf_text(out, "\nExamples:\n"
-                  "  # One member for development, on localhost:2379\n"
-                  "  quorald --data-dir data\n"
-                  "  # A secured cluster: run \"quoralutl init db1,db2,db3\" once, then on each host\n"
-                  "  quorald --data-dir data --secret cluster.secret --join db1,db2,db3\n"
-                  "\nCommon flags:\n");
+    buf_text(out,
+             "\nExamples:\n"
+             "  # One member for development, on localhost:2379\n"
+             "  quorald --data-dir data\n"
+             "  # A secured cluster: run \"quoralutl init db1,db2,db3\" once, then on each host\n"
+             "  quorald --data-dir data --secret cluster.secret --join db1,db2,db3\n"
+             "\nCommon flags:\n");
     for (size_t i = 0; i < sizeof common_flags / sizeof *common_flags; i++) {
         char *flag =
             xasprintf("--%s %s", flag_info(common_flags[i].flag)->name, common_flags[i].value);

@@ -5,8 +5,8 @@
 #include "server/options/options.h"
 
 /* Parses the command line in the syntax of Go's flag package. Returns 0, or 2 and sets *message. A request for help
- * ends the parsing, and sets *help and self->action.
- * *stray is the first argument that is not a flag (borrowed from argv), or NULL. */
+ * ends the parsing, and sets *help and self->action. *stray is the first argument that is not a flag (borrowed from
+ * argv), or NULL. */
 int options_parse_args(flag_set_t *flags, int argc, char *const *argv, bool *help,
                        const char **stray, options_t *self, char **message)
     __attribute__((warn_unused_result));

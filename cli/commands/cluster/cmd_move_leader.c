@@ -107,7 +107,8 @@ const command_t command_move_leader = {
             "leader\n"
             "is the member that orders all writes. --endpoints must include the current leader. To "
             "find\n"
-            "member IDs, run \"member list\".",
+            "member IDs, run \"member list\".\n\n"
+            "The transfer overrides --leader-priority for 10 minutes.",
     .group = GROUP_CLUSTER,
     .run = run_move_leader,
 };

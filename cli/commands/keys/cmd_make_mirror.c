@@ -177,6 +177,8 @@ const command_t command_make_mirror = {
         "Copies the keys from the cluster at --endpoints to the destination cluster, and then\n"
         "copies every change until interrupted. Every 30 seconds, it prints the number of keys\n"
         "written so far.\n\n"
+        "Each revision is written atomically, up to --max-txn-ops operations and 1 MiB. Under\n"
+        "load, revisions are combined.\n\n"
         "  make-mirror --prefix /app/ 10.0.0.9:2379",
     .group = GROUP_UTILITY,
     .flags = make_mirror_flags,

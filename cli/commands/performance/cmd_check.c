@@ -327,7 +327,15 @@ const command_t command_check = {
     .summary = "Runs load tests against the cluster",
     .text =
         "Runs load tests against the cluster. The tests write keys under --prefix and delete them\n"
-        "afterwards.",
+        "afterwards.\n\n"
+        "The history counts against the storage quota until it is compacted. \"perf\" passes if\n"
+        "the cluster reaches 90% of the target rate, no write takes more than 0.5 s, and the\n"
+        "standard deviation is at most 0.1 s.\n\n"
+        "  --load  clients  perf: writes/s  datascale: keys of 1 KiB\n"
+        "  s            50             150                    10,000\n"
+        "  m           200           1,000                   100,000\n"
+        "  l           500           8,000                 1,000,000\n"
+        "  xl        1,000          15,000                 3,000,000",
     .group = GROUP_UTILITY,
     .children = check_commands,
 };

@@ -211,6 +211,11 @@ const command_t command_top = {
         "role.\n\n"
         "On a terminal it refreshes until you press q. Press s to sort by the next measure, and t\n"
         "to show one table at a time. In a pipe, or with -w json, it prints one report.\n\n"
+        "\"~\" marks an estimate from fewer than ten samples. The prefix \"(all)\" stands for\n"
+        "ranges over all keys, and \"(none)\" for keys without a prefix.\n\n"
+        "In JSON, each load is a sum over window_ms, not a rate, and keys and prefixes are in\n"
+        "base64. \"clients\" are connections, \"resolution\" is the most that one sample stands\n"
+        "for, and a member's \"missing\" says why its load is not included.\n\n"
         "  top --sort written --limit 3 --once\n"
         "  top -w json --interval 10s >> load.jsonl",
     .group = GROUP_CLUSTER,
