@@ -7,7 +7,10 @@ find_program(TIDY_PYTHON python3)
 if(TIDY_PYTHON)
     add_test(NAME tidy.rules
         COMMAND ${TIDY_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/tidy.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+    add_test(NAME tidy.reference
+        COMMAND ${TIDY_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/reference.py --build ${PROJECT_BINARY_DIR})
 else()
+    skipped_test(tidy.reference "python3 is not installed" lint)
     skipped_test(tidy.rules "python3 is not installed" lint)
 endif()
 

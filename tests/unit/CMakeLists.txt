@@ -45,9 +45,6 @@ endforeach()
 set_source_files_properties(client/native/cache/test_client_cache.c client/native/services/test_client_shards.c
     store/mvcc/write/test_mvcc_load.c store/migrate/test_legacy_repair.c actors/gateway/zmq/test_native_gaps.c
     store/record_log/test_record_log_model.c PROPERTIES COMPILE_OPTIONS -O1)
-# __FILE__ would not do: with ccache's base_dir it is relative, or another tree's.
-set_source_files_properties(server/options/test_options.c
-    PROPERTIES COMPILE_DEFINITIONS SOURCE_DIRECTORY="${PROJECT_SOURCE_DIR}")
 set_tests_properties(unit.peer_shell unit.peer_join unit.peer_outbound unit.curve_shell unit.tls_relay
     PROPERTIES ENVIRONMENT "${TSAN_TCP}")
 

@@ -948,26 +948,3 @@ TEST(test_help_names_every_flag)
     }
     buf_deinit(&out);
 }
-
-/* docs/reference/configuration.md has a line for each. */
-TEST(test_documentation_names_every_flag)
-{
-    FILE *file = fopen(SOURCE_DIRECTORY "/docs/reference/configuration.md", "r");
-    assert_non_null(file);
-    buf_t text = {0};
-    for (size_t got = 1; got > 0;) {
-        uint8_t *room = buf_reserve(&text, 4096);
-        got = fread(room, 1, 4096, file);
-        buf_advance(&text, got);
-    }
-    fclose(file);
-    buf_byte(&text, '\0');
-    for (unsigned i = 0; i < FLAG_COUNT; i++) {
-        char *line = xasprintf("\n| `--%s` | ", flag_info((flag_t)i)->name);
-        if (!strstr((const char *)text.data, line)) {
-            fail_msg("docs/reference/configuration.md lacks --%s", flag_info((flag_t)i)->name);
-        }
-        free(line);
-    }
-    buf_deinit(&text);
-}
