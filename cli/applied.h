@@ -1,4 +1,4 @@
-/* applied: waits until every instance of a service has applied a change (docs/guides/dynamic_configuration.md). Used by
+/* applied: waits until every instance of a service has applied a change (docs/guides/subscribe.md). Used by
  * --applied-by and by
  * `service applied`. */
 #pragma once

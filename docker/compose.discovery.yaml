@@ -24,7 +24,7 @@
 # A killed worker is removed within its TTL of 5 s. If at least three workers expire together, and they are more than
 # half of all workers, they stay listed as suspects for up to two minutes (docs/concepts/services.md).
 #
-# The programs are in client/examples: task_dispatcher.c sends through a pool (docs/concepts/pools.md), task_worker.c
+# The programs are in client/examples: task_dispatcher.c sends through a pool (docs/concepts/services.md), task_worker.c
 # uses quoral_serve and rejects the one task in 50 that is invalid, and task_reports.c uses shards.
 
 x-client: &client

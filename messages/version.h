@@ -5,13 +5,13 @@
 #define QUORAL_VERSION "0.15.0"
 
 /* Which log operations, messages of other members and layouts of the store this program knows, as one number. What is
- * new belongs to a level and is used only once every member has it: docs/reference/versions.md, which lists the
- * levels. */
+ * new belongs to a level and is used only once every member has it: docs/guides/upgrading.md#feature-levels, which
+ * lists the levels. */
 #define FEATURE_LEVEL 10
 
 /* What begins with a level. */
 #define LEVEL_RECORD_LOG                                                                           \
-    2 /* the store keeps each record once, in the row of its log: docs/internals/key_layout.md */
+    2 /* the store keeps each record once, in the row of its log: docs/internals/data_directory.md */
 #define LEVEL_REVISION_TIME 2 /* leaders say the time of each entry: docs/internals/consensus.md */
 #define LEVEL_REPAIR        2 /* members compare their stores, and the log says whose is replaced */
 #define LEVEL_ALARMS        2 /* alarms, and with them quotas */
@@ -24,7 +24,7 @@
 #define LEVEL_CHECKPOINTS   7 /* the remaining TTL of leases: actors/lease/lease_checkpoints.c */
 #define LEVEL_JOIN          8 /* the leader manages the members that run with --join */
 #define LEVEL_COMPRESSION   9 /* the store compresses large values: mvcc_compression.h */
-#define LEVEL_CREDENTIALS   10 /* users have credentials: docs/internals/security.md */
+#define LEVEL_CREDENTIALS   10 /* users have credentials: docs/internals/design.md */
 
 /* What clients and tools see: they compare it with the versions of etcd. */
 #define API_VERSION         "3.7.1"

@@ -1,4 +1,4 @@
-/* credentials_file: the format of a credentials file and of the cluster secret (docs/internals/security.md). Pure, and
+/* credentials_file: the format of a credentials file and of the cluster secret (docs/internals/design.md). Pure, and
  * without OpenSSL, because libquoral uses it. Errors never quote the content. */
 #pragma once
 

@@ -1,4 +1,4 @@
-/* Applies the operations on credentials, which are stored in their users' rows (docs/internals/security.md). */
+/* Applies the operations on credentials, which are in their users' rows (docs/internals/design.md#credentials). */
 #include "actors/applier/applier_state.h"
 #include "base/wire.h"
 #include "messages/field_numbers.h"

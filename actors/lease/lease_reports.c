@@ -1,5 +1,5 @@
 /* Tracks how far service instances have applied changes. An instance reports, under its lease, the revision up to which
- * it has acted on the keys that it watches (docs/guides/dynamic_configuration.md).
+ * it has acted on the keys that it watches (docs/guides/subscribe.md#distribute-configuration).
  *
  * A report never becomes false, so neither leadership nor ordering matters. Each member broadcasts the reports that it
  * receives, and any member can answer queries. Reports are not written to the log: instances repeat them with each

@@ -1,5 +1,5 @@
-/* join_policy: the leader's rules for members that run with --join (docs/internals/joining.md). Pure functions that map
- * a committed configuration and the health of its members to the next change.
+/* join_policy: the leader's rules for members that run with --join (docs/internals/consensus.md#joining). Pure
+ * functions that map a committed configuration and the health of its members to the next change.
  *
  * Every change adds or removes at most one voter, so the quorums before and after it overlap (Raft dissertation, 4.1).
  * No timer alone removes or demotes a voter: that takes a successor, or more voters than the target. */

@@ -1,4 +1,4 @@
-/* init: creates the cluster secret and the first credentials of root (docs/internals/security.md). */
+/* init: creates the cluster secret and the first credentials of root (docs/internals/design.md#security). */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <sys/stat.h>

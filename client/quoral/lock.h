@@ -1,6 +1,6 @@
 /* quoral/lock.h: distributed locks and leader election.
  *
- * See docs/guides/locks.md for the guarantees. An election is a lock whose `value` identifies the leader. */
+ * See docs/guides/coordination.md for the guarantees. An election is a lock whose `value` identifies the leader. */
 #pragma once
 
 #include "calls.h"

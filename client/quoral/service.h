@@ -63,7 +63,7 @@ typedef struct {
      * of the service expired. With a positive value (at most 86,400,000), more than half is enough, even for a single
      * instance. A negative value disables it. */
     int64_t suspect_ms;
-    /* Up to 16 caches of the same client that hold the instance's configuration (docs/guides/dynamic_configuration.md,
+    /* Up to 16 caches of the same client that hold the instance's configuration (docs/guides/subscribe.md,
      * "Wait until every instance has applied a change"). The instance is registered as ready only after their callbacks
      * have returned for all changes made before it appeared. It then reports to the cluster which revision it has
      * applied. Destroy these caches after the service. */

@@ -1,6 +1,6 @@
 /* quoral/shards.h: dividing a service's work into shards.
  *
- * The instances of a service share a fixed number of shards by weight. See docs/guides/shards.md. */
+ * The instances of a service share a fixed number of shards by weight. See docs/guides/coordination.md#shards. */
 #pragma once
 
 #include "calls.h"

@@ -292,7 +292,7 @@ typedef struct {
     size_t id_count;
 } msg_lease_answer_t;
 
-/* REPORT: docs/guides/dynamic_configuration.md, "Wait until every instance has applied a change". */
+/* REPORT: docs/guides/subscribe.md, "Wait until every instance has applied a change". */
 typedef struct {
     int64_t lease;
     int64_t revision;

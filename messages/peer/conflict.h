@@ -1,4 +1,4 @@
-/* conflict: the reasons for which a member with intact data stops serving (docs/internals/conflicts.md). Pure. */
+/* conflict: the reasons for which a member with intact data stops serving (docs/internals/consensus.md). Pure. */
 #pragma once
 
 #include "base/bytes.h"

@@ -1,5 +1,5 @@
 /* credential: the keys by which a cluster with --secret knows a client, and what the gateways need from the secret
- * (docs/internals/security.md). Pure. */
+ * (docs/internals/design.md#credentials). Pure. */
 #pragma once
 
 #include "base/buf.h"

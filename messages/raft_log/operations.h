@@ -40,7 +40,7 @@ enum {
     OP_REPAIR = 19001,
     OP_RESTORE = 19002,      /* of our own: messages/raft_log/restore_request.h */
     OP_RESTORE_KEYS = 19003, /* the same with only_changes */
-    /* Credentials (docs/internals/security.md). The requests are in log_entry.proto and native.proto. */
+    /* Credentials (docs/internals/design.md). The requests are in log_entry.proto and native.proto. */
     OP_SECURE = 19004,
     OP_CREDENTIAL_ADD = 19005,
     OP_CREDENTIAL_REVOKE = 19006

@@ -1,4 +1,4 @@
-/* follows: checks which keys a service instance declares that it watches (docs/guides/dynamic_configuration.md). Pure.
+/* follows: checks which keys a service instance declares that it watches (docs/guides/subscribe.md). Pure.
  *
  *     {"address":…,"follows":["/config/"],"follows_keys":["/flags"]}
  *

@@ -1,4 +1,4 @@
-/* layout: reads the values that other frameworks register for their services (docs/guides/frameworks.md). Each layout
+/* layout: reads the values that other frameworks register for their services (docs/guides/discovery.md). Each layout
  * is one reader in one table. messages/services/layout_map.h says which keys have which layout. Pure. */
 #pragma once
 

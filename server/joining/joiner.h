@@ -1,5 +1,5 @@
 /* joiner: founds a cluster, joins one, or registers with one, for a member that runs with --join
- * (docs/internals/joining.md). Pure; owned by one thread.
+ * (docs/internals/consensus.md#joining). Pure; owned by one thread.
  *
  * The shell passes in what arrives from the network. After each input, and at joiner_deadline, it calls joiner_next
  * until that returns false. It completes each action, durably if the action writes to disk, before it calls any other

@@ -1,5 +1,5 @@
 /* Chooses the cluster to apply to, builds the application, and recognizes its outcome
- * (docs/internals/joining.md#joining-and-replacing). The leader decides; this side only has to wait for the commit. */
+ * (docs/internals/consensus.md#joining-and-replacing). The leader decides; this side only waits for the commit. */
 #include <assert.h>
 #include <inttypes.h>
 #include <stdlib.h>

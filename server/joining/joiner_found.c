@@ -1,4 +1,4 @@
-/* Founds a cluster if all founders agree (docs/internals/joining.md#founding).
+/* Founds a cluster if all founders agree (docs/internals/consensus.md#founding).
  *
  * A round is complete when every founder has answered a request that was sent after the previous round. Each complete
  * round allows one step: promise, found, withdraw, or release the promise. */

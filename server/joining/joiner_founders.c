@@ -1,5 +1,5 @@
 /* Decides which processes take part in a round of founding: those that --join lists, or with --bootstrap-expect, all
- * that its DNS name leads to (docs/internals/joining.md#one-name-for-all-founders). */
+ * that its DNS name leads to (docs/internals/consensus.md#founding). */
 #include <stdlib.h>
 
 #include "server/joining/joiner_private.h"

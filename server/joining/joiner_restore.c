@@ -1,5 +1,5 @@
 /* Lets a restored member start once a majority of the founders has confirmed its restore
- * (docs/internals/joining.md#restoring). A founder confirms only one, so two restores cannot both get a majority. */
+ * (docs/internals/consensus.md#restoring). A founder confirms only one, so two restores cannot both get a majority. */
 #include <assert.h>
 #include <inttypes.h>
 #include <stdlib.h>

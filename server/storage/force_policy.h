@@ -1,4 +1,4 @@
-/* force_policy: decides whether --force-new-cluster takes effect (docs/internals/conflicts.md). Pure. */
+/* force_policy: decides whether --force-new-cluster takes effect (docs/internals/consensus.md#conflicts). Pure. */
 #pragma once
 
 #include "base/bytes.h"

@@ -3,7 +3,7 @@
  * The reserve is for the writes that stop the member when they fail: WAL segments, flushes and LevelDB's own
  * compactions. Client writes are refused before they reach it, and background work stays out of it. The exception is
  * work that frees space, since it is the only way out of a full disk: it may borrow part of the reserve for one small
- * step at a time (docs/guides/disk_space.md). */
+ * step at a time (docs/guides/capacity.md#disk-space). */
 #pragma once
 
 #include <stdbool.h>

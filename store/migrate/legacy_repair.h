@@ -5,7 +5,7 @@
  *
  * Rows that are provably resurrected are deleted, and the columns `attached` and `count` are derived again. Live keys
  * and leases that the local store can neither confirm nor refute are kept, and recorded in the column
- * `unverified` (docs/internals/key_layout.md), so that the other members can be asked (store/migrate/unverified.h).
+ * `unverified` (docs/internals/data_directory.md), so that the other members can be asked (store/migrate/unverified.h).
  *
  * Pure; one owner, which must be the store's only writer. The repair can be interrupted at any point and started again.
  * It needs about 40 bytes of memory per thousand keys, and 16 bytes per lease. */

@@ -1,7 +1,7 @@
 /* mvcc: the revisioned data. What is here is shared by readers and the writer; reading is
  * store/mvcc/mvcc_read.h, writing store/mvcc/write/mvcc_write.h. Pure: all storage behind kv_reader_t and kv_t.
  *
- * Columns (docs/internals/key_layout.md has the bytes):
+ * Columns (docs/internals/data_directory.md has the bytes):
  *   latest   key                          -> revisions, version and lease; the value is in the log
  *   history  escaped key, ~main, ~sub     -> tombstone, or a signpost to the log
  *   log      main, sub                    -> type, superseded (main, sub), mvccpb.KeyValue

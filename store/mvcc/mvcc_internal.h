@@ -1,6 +1,6 @@
 /* mvcc_internal: what the files of mvcc share: the bytes of each column, the walk over live keys and
  * the counter. Only store/mvcc and store/migrate include this. Pure.
- * docs/internals/key_layout.md draws the formats. */
+ * docs/internals/data_directory.md draws the formats. */
 #pragma once
 
 #include "base/wire.h"

@@ -1,5 +1,5 @@
 /* wal_format: the bytes of the write-ahead log: segment headers, batches, records. Pure.
- * docs/internals/wal_format.md is the specification; this is its only implementation.
+ * docs/internals/data_directory.md is the specification; this is its only implementation.
  *
  *   segment  = header batch* zeros
  *   batch    = batch header, records, zero padding to 8 bytes, end mark

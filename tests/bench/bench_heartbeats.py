@@ -1,4 +1,4 @@
-"""The ./dev bench rows for Kubernetes node heartbeats (docs/BENCHMARKS.md#node-heartbeats)."""
+"""The ./dev bench rows for Kubernetes node heartbeats (docs/BENCHMARKS.md)."""
 
 from bench_fanout import Broken
 from bench_workloads import workload_cluster

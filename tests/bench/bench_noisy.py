@@ -1,4 +1,4 @@
-"""The ./dev bench rows in which a modest client runs beside a careless one (docs/BENCHMARKS.md#noisy-clients).
+"""The ./dev bench rows in which a modest client runs beside a careless one (docs/BENCHMARKS.md).
 
 Both clients use the same protocol and member, so they share one gateway. etcd is measured over gRPC only.
 """

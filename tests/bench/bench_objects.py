@@ -1,5 +1,5 @@
 """The ./dev bench rows for Kubernetes objects: pods of 20 KB that are created, updated, watched and listed in pages
-(docs/BENCHMARKS.md#objects). tests/bench/load_objects.c generates the load and checks the responses and events.
+(docs/BENCHMARKS.md). tests/bench/load_objects.c generates the load and checks the responses and events.
 """
 
 from bench_workloads import workload_cluster

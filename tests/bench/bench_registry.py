@@ -1,4 +1,4 @@
-"""The ./dev bench rows for a service registry (docs/BENCHMARKS.md#service-registry)."""
+"""The ./dev bench rows for a service registry (docs/BENCHMARKS.md)."""
 
 from bench_fanout import Broken
 from bench_workloads import workload_cluster

@@ -1,4 +1,4 @@
-"""The ./dev bench rows in which one member's disk is slow or stalled (docs/BENCHMARKS.md#a-slow-disk).
+"""The ./dev bench rows in which one member's disk is slow or stalled (docs/BENCHMARKS.md).
 
 That member's data is on a loop device, and a control group limits its writes. Both need root.
 """

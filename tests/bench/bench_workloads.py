@@ -1,4 +1,4 @@
-"""The cluster that the ./dev bench rows of real workloads share (docs/BENCHMARKS.md#workloads).
+"""The cluster that the ./dev bench rows of real workloads share (docs/BENCHMARKS.md).
 
 It has three members, which require TLS and certificates from clients and peers, as a Kubernetes control plane does.
 """

@@ -1,4 +1,4 @@
-/* A service registry. Each instance has its own lease and one key in Quoral's layout (docs/reference/service_keys.md).
+/* A service registry. Each instance has its own lease and one key in Quoral's layout (docs/reference/pool_protocol.md).
  * A service has SERVICE_INSTANCES instances. Lease IDs are derived from the instance's number, so that separate runs
  * agree on them; they are as scattered as the IDs that a server chooses. */
 #include <inttypes.h>

@@ -1,4 +1,4 @@
-/* sim --accident: an operator's mistakes that can split a --join cluster (docs/internals/conflicts.md). Private header
+/* sim --accident: an operator's mistakes that can split a --join cluster (docs/internals/consensus.md). Private header
  * of tests/sim. The simulator owns the one instance.
  *
  *   sim_accident_scenarios.c  the accidents, and the remedy

@@ -1,7 +1,7 @@
 /* sim --join: clusters that form and repair themselves. Private header of tests/sim.
  *
  *   sim_join_machine.c    a machine: its disk, its address, and the shell around the real joiner
- *   sim_join_rules.c      the safety rules of docs/internals/joining.md
+ *   sim_join_rules.c      the safety rules of docs/internals/consensus.md#joining
  *   sim_join_faults.c     random layouts, faults and operator commands, in addition to those of the nemesis
  *   sim_join_scenarios.c  directed scenarios
  *   sim_join_founding.c   more of them, about founding

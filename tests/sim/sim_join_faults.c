@@ -1,8 +1,8 @@
 /* Random runs with --join. Machines are wiped, damaged and moved, and an operator changes the cluster. The nemesis adds
  * its crashes, pauses, partitions and disk faults.
  *
- * Some faults are left out, because docs/internals/joining.md lists them as limits: wiping or removing the last founder
- * that has data, and wiping a member that `member add` has created before it has registered. */
+ * Some faults are left out as known limits (docs/internals/consensus.md#what-cannot-be-detected): wiping or removing
+ * the last founder that has data, and wiping a member that `member add` has created before it has registered. */
 #include <inttypes.h>
 
 #include "etcd/rpc.pb-c.h"

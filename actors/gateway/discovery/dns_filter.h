@@ -1,4 +1,4 @@
-/* dns_filter: selects instances by the conditions in a DNS name (docs/guides/dns.md). Pure; embedded in its owner.
+/* dns_filter: selects instances by a DNS name's conditions (docs/guides/discovery.md#dns). Pure; embedded in its owner.
  *
  *     resize.service.version-2.prefer-zone-a.filter.quoral
  *

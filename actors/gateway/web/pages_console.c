@@ -1,4 +1,4 @@
-/* The HTTP side of the console (docs/guides/console.md): its files, its login session, and its read-only mode.
+/* The HTTP side of the console (docs/guides/monitoring.md): its files, its login session, and its read-only mode.
  * Cross-origin requests have already been checked (http_access.h).
  *
  * The read-only rule applies to browsers only (http_access_is_browser), not to other programs. */

@@ -1,4 +1,4 @@
-/* The pages from which Prometheus learns about services: /v3/targets for its http_sd (docs/guides/dns.md), and
+/* The pages from which Prometheus learns about services: /v3/targets for its http_sd (docs/guides/discovery.md), and
  * /v3/services/metrics. The latter is separate from /metrics, which needs no login and must not load the directory.
  * While authentication is enabled, the client needs read permission for the services' keys. Prometheus can send a
  * token, or a user name and password.

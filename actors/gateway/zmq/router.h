@@ -2,7 +2,7 @@
  * messages, and back. Pure; owned by the gateway's thread. With CURVE, libzmq's ROUTER is used instead.
  *
  * libzmq wakes its I/O thread for each request and each response, which was a third of the cost of a request
- * (docs/BENCHMARKS.md, "Where the time goes").
+ * (docs/internals/design.md#zeromq-clients).
  *
  * A client's route is the routing id that it has chosen, or else a generated one that begins with %x00. Its messages
  * are dropped while another connection has the same routing id. */

@@ -2,7 +2,7 @@
  * for any number of connections. Pure; one owner, the gateway's thread.
  *
  * Why not libzmq's: it keeps 24 to 55 KiB for a connection and has two threads work for every message of each
- * (docs/BENCHMARKS.md, "Where the time goes"). Here a subscriber that keeps up is some hundred bytes, a publication is
+ * (docs/internals/design.md#zeromq-clients). Here a subscriber that keeps up is some hundred bytes, a publication is
  * there once, and what goes to one socket in a turn goes in one system call. With CURVE the publish socket is libzmq's.
  *
  * What a subscriber does not take waits for it, up to LIMIT_NATIVE_PUBLISH_QUEUE publications and as far as memory

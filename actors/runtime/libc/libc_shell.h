@@ -9,7 +9,7 @@
  *     getpid                         process_id_shell.h   speed-up
  *     thread placement               affinity_shell.h     speed-up
  *
- * docs/BENCHMARKS.md shows what the speed-ups gain. --disable-speedups turns all three off. */
+ * --disable-speedups turns all three speed-ups off (docs/reference/configuration.md#speed-ups). */
 #pragma once
 
 #include "actors/runtime/libc/affinity_shell.h"

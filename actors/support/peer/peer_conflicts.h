@@ -1,5 +1,5 @@
 /* peer_conflicts: the part of the peer core that finds second clusters and duplicate members, and owns this member's
- * conflict state (docs/internals/conflicts.md). Private to the peer actor. Pure. */
+ * conflict state (docs/internals/consensus.md#conflicts). Private to the peer actor. Pure. */
 #pragma once
 
 #include "actors/support/peer/links.h"

@@ -38,7 +38,7 @@ typedef struct {
 
 /* ---- arguments ---- */
 
-/* docs/internals/security.md explains these permissions. */
+/* docs/internals/design.md#workers explains these permissions. */
 static const struct {
     const char *flag;
     const char *parent; /* of the service's prefix; NULL if the flag's value is the prefix */

@@ -1,4 +1,4 @@
-/* template: parses and fills the templates of `service render` (docs/guides/proxies.md). Pure; one owner.
+/* template: parses and fills the templates of `service render` (docs/guides/discovery.md). Pure; one owner.
  *
  *     {{#service resize}}                                     repeated for each instance that accepts work
  *     server {{name}} {{ip}}:{{port}} weight {{weight 256}}{{#state suspect}} backup{{/state}}

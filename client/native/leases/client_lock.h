@@ -1,4 +1,4 @@
-/* client_lock: the state machine that acquires and holds a lock (docs/guides/locks.md). Pure; embedded in its owner.
+/* client_lock: acquires and holds a lock (docs/guides/coordination.md#locks). Pure; embedded in its owner.
  *
  * A waiter that loses its lease joins the wait queue again with a new one. Once acquired, the lock has one fencing
  * token, and losing it is final. The reported state is conservative: the lease shows whether the lock may have expired,

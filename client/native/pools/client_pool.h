@@ -1,4 +1,4 @@
-/* client_pool: a pool's requests, with their queue, timeouts and retries (docs/concepts/pools.md). Pure; owned by a
+/* client_pool: a pool's requests, with their queue, timeouts and retries (docs/concepts/services.md). Pure; owned by a
  * quoral_pool_t. Functions only record events. client_pool_step then opens connections and sends, through
  * client_pool_io_t.
  *

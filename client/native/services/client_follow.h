@@ -1,5 +1,5 @@
 /* client_follow: tracks and reports the revision that a service instance has applied
- * (docs/guides/dynamic_configuration.md, "Wait until every instance has applied a change"). Pure; embedded in a
+ * (docs/guides/subscribe.md, "Wait until every instance has applied a change"). Pure; embedded in a
  * registration.
  *
  *     ABSENT --key put at revision K--> APPEARED --applied up to K--> CAUGHT_UP

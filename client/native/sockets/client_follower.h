@@ -1,4 +1,4 @@
-/* client_follower: decides which addresses a followed socket is connected to (docs/guides/sockets.md). Pure; one
+/* client_follower: decides which addresses a followed socket is connected to (docs/guides/services.md). Pure; one
  * instance per socket.
  *
  * zmq_disconnect discards the unread messages of a peer, and libzmq does not reveal which peer a queued message came

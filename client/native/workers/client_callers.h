@@ -1,5 +1,5 @@
-/* client_callers: the keys that may call a secured worker, and their users (docs/internals/security.md). Pure; owned by
- * a client_guard_t. */
+/* client_callers: the keys that may call a secured worker, and their users (docs/internals/design.md#workers). Pure;
+ * owned by a client_guard_t. */
 #pragma once
 
 #include "messages/limits.h"

@@ -1,5 +1,5 @@
 /* client_guard_shell: decides who may connect to a secured worker, and keeps its list of callers current
- * (docs/internals/security.md). Uses libzmq; owned by a call of quoral_serve.
+ * (docs/internals/design.md#workers). Uses libzmq; owned by a call of quoral_serve.
  *
  * It has its own thread, so that busy handlers delay neither connections nor revocations. */
 #pragma once

@@ -2,7 +2,7 @@
  *
  *     compressed = varint length of the plain bytes | LZ4 block
  *
- * This folder encodes the store's rows (docs/internals/key_layout.md); mvcc_internal.h declares most of it. From
+ * This folder encodes the store's rows (docs/internals/data_directory.md); mvcc_internal.h declares most of it. From
  * feature level 2 on, a value is stored once, in a log row (mvcc_log.c), and other columns refer to it. Records keep
  * protobuf's wire format, so that responses can copy them. Older layouts must remain readable. */
 #pragma once

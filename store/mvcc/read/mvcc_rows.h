@@ -2,7 +2,7 @@
  * reader, in bounded steps.
  *
  * As in etcd, this includes rows that a running compaction has not deleted yet. In stores written below feature level
- * 2, some records are outside the log (docs/internals/key_layout.md). */
+ * 2, some records are outside the log (docs/internals/data_directory.md#key-layout). */
 #pragma once
 
 #include "store/mvcc/mvcc_read.h"

@@ -1,4 +1,4 @@
-"""Read replicas serve real clients and count toward no quorum (docs/guides/replicas.md)."""
+"""Read replicas serve real clients and count toward no quorum (docs/guides/cluster.md#read-replicas)."""
 
 import importlib.util
 import json

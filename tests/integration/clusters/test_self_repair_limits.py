@@ -73,7 +73,7 @@ def test_other_startup_failures_are_not_damage(build, cluster):
     os.rename(current + ".saved", current)
 
     segment, = paths(server, "wal/*.wal")
-    repair.overwrite(segment, 8, b"\2")  # the format version (docs/internals/wal_format.md)
+    repair.overwrite(segment, 8, b"\2")  # the format version (docs/internals/data_directory.md#write-ahead-log)
     expect_no_attempt("a format that this version does not support")
     repair.overwrite(segment, 8, b"\1")
 

@@ -1,4 +1,4 @@
-"""A real kube-apiserver 1.34 runs on Quoral, set up as in docs/guides/kube_apiserver.md.
+"""A real kube-apiserver 1.34 runs on Quoral, set up as in docs/guides/migrating.md#replace-etcd-in-kubernetes.
 
 tests/kubernetes/build compiles the programs on first use, which needs Go. The tests need root.
 """
@@ -230,7 +230,7 @@ class Machine:
         with open(path, encoding="utf-8") as file:
             spec = yaml.safe_load(file)["spec"]
         if "runAsUser" in json.dumps(spec):
-            support.fail("kubeadm sets a user, and docs/guides/kube_apiserver.md says that it does not")
+            support.fail("kubeadm sets a user, and docs/guides/migrating.md says that it does not")
         return list(spec["containers"][0]["command"])
 
     def placed(self, what: str) -> List[str]:

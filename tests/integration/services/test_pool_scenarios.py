@@ -1,4 +1,4 @@
-"""One table of scenarios for the pools and workers of all languages (docs/concepts/pools.md).
+"""One table of scenarios for the pools and workers of all languages (docs/concepts/services.md#pools).
 
 Timeouts, leases and drain windows outlast the test unless it sets them, so no result can be due to a timer. A `hold`
 job runs until the test releases it. programs/pool_server.c lists the other jobs.

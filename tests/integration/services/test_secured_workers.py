@@ -1,4 +1,4 @@
-"""One table of scenarios for secured workers and their callers, in all languages (docs/internals/security.md)."""
+"""One table of scenarios for secured workers and their callers, in all languages (docs/internals/design.md#workers)."""
 
 import json
 import pathlib

@@ -214,8 +214,8 @@ def test_unusable_store_is_refused_before_any_cleanup(build, copy, head, text):
 
 
 def test_store_of_another_term_is_refused(build, copy):
-    # The oldest segment's header has the index before its first entry (docs/internals/wal_format.md), the lowest that
-    # the store may have.
+    # The oldest segment's header has the index before its first entry (docs/internals/data_directory.md), the lowest
+    # that the store may have.
     index, = struct.unpack_from("<Q", read(min(glob.glob(copy.directory + "/member/wal/*.wal"))), 64)
     set_head(build, copy, index, 77, 50, 0, 2)
     copy.expect_refusal("the log has another term there")

@@ -1,4 +1,4 @@
-"""The console in a real browser, used as people use it (docs/guides/console.md).
+"""The console in a real browser, used as people use it (docs/guides/monitoring.md#the-web-console).
 
 The tests share one browser. They call the members through the JSON gateway and never with gRPC, whose threads would not
 follow them into the browser's network namespace.

@@ -1,4 +1,4 @@
-/* With --secret, a client is known by its key (docs/internals/security.md). The key is looked up before each request
+/* With --secret, a client is known by its key (docs/internals/design.md). The key is looked up before each request
  * reaches its handler, and for all running calls whenever users change or a credential expires. */
 #include "actors/gateway/api/core/core_private.h"
 #include "actors/gateway/api/key_user.h"

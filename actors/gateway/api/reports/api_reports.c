@@ -1,4 +1,4 @@
-/* Native/Report and Native/Applied (docs/guides/dynamic_configuration.md). Instances of a service report the revisions
+/* Native/Report and Native/Applied (docs/guides/subscribe.md). Instances of a service report the revisions
  * that they have applied, and a client waits until all of them have reported a given revision. The lease actor collects
  * the reports from all members.
  *

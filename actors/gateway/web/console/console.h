@@ -1,4 +1,4 @@
-/* console: the static files of the web console (docs/guides/console.md). The build compresses the files in site/ and
+/* console: the static files of the web console (docs/guides/monitoring.md). The build compresses the files in site/ and
  * embeds them in the program (embed.cmake); pages_console.c serves them. Pure; constants only. */
 #pragma once
 

@@ -1,6 +1,6 @@
 """Finds a client's CURVE keys and endpoints: in its arguments, then in the environment, then in its credentials file.
 
-docs/internals/security.md describes the file. Errors never quote its content.
+docs/internals/design.md#credentials describes the file. Errors never quote its content.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Reports which revision of its followed keys an instance has applied (docs/guides/dynamic_configuration.md). No I/O.
+"""Reports which revision of its followed keys an instance has applied (docs/guides/subscribe.md). No I/O.
 
 The state goes from ABSENT to APPEARED when the key is written in revision K, and to CAUGHT_UP when everything up to K
 is applied. The key is always created as unready, also after it was lost. So a client that lists the instances after a

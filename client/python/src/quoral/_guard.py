@@ -1,4 +1,4 @@
-"""Decides who may connect to a secured worker, and keeps its list of callers current (docs/internals/security.md)."""
+"""Decides who may connect to a secured worker, and tracks its callers (docs/internals/design.md#workers)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The state machine that waits for a lock and tracks whether it is still held (docs/guides/locks.md). No I/O.
+"""The state machine that waits for a lock and tracks whether it is still held (docs/guides/coordination.md). No I/O.
 
 A waiter that loses its lease loses its place in the queue, and joins the queue again. Once acquired, a lock has one
 fencing token, and is not acquired again if it is lost. The state is conservative: the lease shows whether the lock can

@@ -1,4 +1,4 @@
-"""Decides which addresses a followed socket is connected to (docs/guides/sockets.md). No I/O."""
+"""Decides which addresses a followed socket is connected to (docs/guides/services.md). No I/O."""
 
 from __future__ import annotations
 

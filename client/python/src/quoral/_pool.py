@@ -1,4 +1,4 @@
-"""The state machine of a pool: its queue, timeouts, retries and drains (docs/concepts/pools.md). No I/O.
+"""The state machine of a pool: its queue, timeouts, retries and drains (docs/concepts/services.md#pools). No I/O.
 
 A request is written only to an established connection, and a connection is never resumed after it breaks. So a request
 with no attempts has certainly not run, and one that is not idempotent is sent again only if its worker hands it back.

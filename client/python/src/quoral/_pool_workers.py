@@ -1,4 +1,4 @@
-"""A pool's workers: which ones to connect to, and which ones may get requests (docs/concepts/pools.md). No I/O."""
+"""A pool's workers: which ones to connect to, and which ones may get requests (docs/concepts/services.md). No I/O."""
 
 from __future__ import annotations
 

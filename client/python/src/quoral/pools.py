@@ -1,4 +1,4 @@
-"""Request and reply over all instances of a service (docs/concepts/pools.md).
+"""Request and reply over all instances of a service (docs/concepts/services.md#pools).
 
 A pool has its own thread, so that requests and the client's callbacks do not delay each other. Other threads only post
 jobs to it, and it takes no lock of theirs: a signal handler may have interrupted them anywhere. The one exception is

@@ -1,4 +1,4 @@
-/* service: the page of one service: its instances by address, and its recent changes (docs/guides/console.md). */
+/* service: the page of one service: its instances by address, and its recent changes (docs/guides/monitoring.md). */
 
 import {call, get, link, put, range} from './api.js';
 import {fromText, prefixEnd, toText} from './bytes.js';

@@ -1,5 +1,5 @@
 /* services: the page with one row per service, worst first, and the health of the services in the header of every page
- * (docs/guides/console.md). A service's own page is in service.js. */
+ * (docs/guides/monitoring.md#the-web-console). A service's own page is in service.js. */
 
 import {call} from './api.js';
 import {fromPath} from './bytes.js';

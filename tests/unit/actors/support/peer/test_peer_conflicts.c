@@ -1,4 +1,4 @@
-/* The rules of docs/internals/conflicts.md, from the side of one member. The simulator runs whole accidents. */
+/* The rules of docs/internals/consensus.md, from the side of one member. The simulator runs whole accidents. */
 #include "actors/support/peer/peer_private.h"
 #include "base/prng.h"
 #include "messages/limits.h"

@@ -1,5 +1,5 @@
 /* Shows that stored keys sort as what they stand for and are read back as they were written; that
- * damaged ones are noticed; that stores of a few known entries have the bytes of docs/internals/key_layout.md. */
+ * damaged ones are noticed; that stores of a few known entries have the bytes of docs/internals/data_directory.md. */
 #include <stdlib.h>
 
 #include "base/prng.h"
