@@ -1,4 +1,4 @@
-/* What docs/internals/consensus.md says must hold, after every message: S0 to S5 of its table, and the rules on commits
+/* What docs/internals/consensus.md says must hold, after every message: invariants S0 to S5, and the rules on commits
  * and membership. Nothing is asked of the cores; all is known from the messages that they put, and from what a
  * start finds on the disk. So a broken rule is seen where it breaks, long before a client could notice. */
 #include <assert.h>
