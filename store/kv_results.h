@@ -1,7 +1,8 @@
-/* kv_results: the result codes and usage statistics of the key-value store (store/kv/kv.h). They are declared here
+/* kv_results: the result codes, locations and statistics of the key-value store (store/kv/kv.h). They are declared here
  * because the record log, which lies below kv, returns them too. Pure. */
 #pragma once
 
+#include <stdbool.h>
 #include <stdint.h>
 
 enum {
@@ -11,6 +12,15 @@ enum {
     KV_EIO = -5,      /* an I/O error */
     KV_ECORRUPT = -74 /* stored data is damaged */
 };
+
+/* The location of an appended row. It is all zero if unknown. */
+typedef struct {
+    const void *file;
+    uint64_t offset;
+    bool is_cold; /* reading it will probably wait for the disk */
+} kv_place_t;
+
+enum { KV_EXPECT_MAX = 16 }; /* the number of rows that one call can locate */
 
 typedef struct {
     uint64_t bytes;         /* total size of the store */

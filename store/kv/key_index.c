@@ -239,6 +239,11 @@ void key_index_learn(key_index_t *self, slice_t key, uint64_t revision, uint64_t
     mutex_unlock(&self->lock);
 }
 
+void key_index_prefetch(const key_index_t *self, slice_t key)
+{
+    __builtin_prefetch(slot_of(self, key).bucket);
+}
+
 bool key_index_find(const key_index_t *self, slice_t key, uint64_t *revision, uint64_t *sub)
 {
     key_index_slot_t at = slot_of(self, key);

@@ -23,6 +23,8 @@ void key_index_set(key_index_t *self, slice_t key, uint64_t revision, uint64_t s
 /* Writer only: from this revision on, the key has no record to cache. */
 void key_index_remove(key_index_t *self, slice_t key, uint64_t revision);
 
+/* Prefetches the key's bucket into the CPU cache. */
+void key_index_prefetch(const key_index_t *self, slice_t key);
 /* Returns false on a miss. */
 bool key_index_find(const key_index_t *self, slice_t key, uint64_t *revision, uint64_t *sub);
 /* Caches a record that a reader found in a snapshot at revision `seen`, unless the store has changed since. */

@@ -26,9 +26,13 @@ int kv_appended(const kv_reader_t *reader, slice_t key, slice_t *value)
     return reader->appended(reader, key, value);
 }
 
-kv_place_t kv_expect(const kv_reader_t *reader, slice_t key)
+void kv_expect(const kv_reader_t *reader, const slice_t *keys, size_t count, kv_place_t *places)
 {
-    return reader->expect ? reader->expect(reader, key) : (kv_place_t){0};
+    assert(count <= KV_EXPECT_MAX);
+    memset(places, 0, count * sizeof *places);
+    if (reader->expect) {
+        reader->expect(reader, keys, count, places);
+    }
 }
 
 int kv_expected(const kv_reader_t *reader, kv_place_t place, slice_t key, slice_t *value)

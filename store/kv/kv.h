@@ -28,16 +28,11 @@ static inline slice_t kv_value_slice(const kv_value_t *value)
 
 /* ---- reading: the same for a snapshot, the store as it is, and an overlay (store/kv/overlay.h) ---- */
 typedef struct kv_reader kv_reader_t;
-/* Where an appended row lies; all zero: not known. */
-typedef struct {
-    const void *file;
-    uint64_t offset;
-    bool is_cold; /* reading it will probably wait for the disk */
-} kv_place_t;
 struct kv_reader {
     int (*get)(const kv_reader_t *self, slice_t key, kv_value_t *value);
     int (*appended)(const kv_reader_t *self, slice_t key, slice_t *value);
-    kv_place_t (*expect)(const kv_reader_t *self, slice_t key); /* this and the next: or NULL */
+    /* this and the next: or NULL */
+    void (*expect)(const kv_reader_t *self, const slice_t *keys, size_t count, kv_place_t *places);
     int (*expected)(const kv_reader_t *self, kv_place_t place, slice_t key, slice_t *value);
     slice_t (*peek)(kv_place_t place); /* or NULL */
     kv_iter_t *(*iter)(const kv_reader_t *self);
@@ -50,7 +45,7 @@ int kv_get(const kv_reader_t *reader, slice_t key, kv_value_t *value)
 int kv_appended(const kv_reader_t *reader, slice_t key, slice_t *value)
     __attribute__((warn_unused_result));
 /* In two steps: many rows are on their way from memory at a time. The place is good as long as a value is. */
-kv_place_t kv_expect(const kv_reader_t *reader, slice_t key);
+void kv_expect(const kv_reader_t *reader, const slice_t *keys, size_t count, kv_place_t *places);
 int kv_expected(const kv_reader_t *reader, kv_place_t place, slice_t key, slice_t *value)
     __attribute__((warn_unused_result));
 /* The value at a place, without verifying its checksum, which would read all of it. It may be damaged, so use it only

@@ -246,17 +246,10 @@ int store_records_sync_ahead(store_t *self)
     return rc ? fail(self, rc, text) : 0;
 }
 
-kv_place_t store_record_prefetch(const record_log_view_t *view, record_position_t at)
-{
-    record_place_t place = record_log_prefetch(view, at);
-    return (kv_place_t){.file = place.file, .offset = place.offset, .is_cold = place.is_cold};
-}
-
 int store_record_get_prefetched(store_t *self, const record_log_view_t *view, kv_place_t place,
                                 slice_t key, slice_t *value)
 {
-    record_place_t record_place = {.file = place.file, .offset = place.offset};
-    int rc = record_log_get_prefetched(view, record_place, read_position(key.data + 1), value);
+    int rc = record_log_get_prefetched(view, place, read_position(key.data + 1), value);
     if (rc < 0) {
         kv_fail_with(&self->kv, true, record_log_damage(self->records));
     }

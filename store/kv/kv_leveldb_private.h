@@ -185,7 +185,6 @@ int store_records_sync(store_t *self, char **text_p); /* sets *text_p with KV_LA
 /* Syncs without the write lock, so that a following store_records_sync blocks the writer for less time. */
 int store_records_sync_ahead(store_t *self);
 /* See kv_expect. */
-kv_place_t store_record_prefetch(const record_log_view_t *view, record_position_t at);
 int store_record_get_prefetched(store_t *self, const record_log_view_t *view, kv_place_t place,
                                 slice_t key, slice_t *value);
 int store_record_get(store_t *self, const record_log_view_t *view, record_position_t at,

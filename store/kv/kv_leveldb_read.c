@@ -71,12 +71,17 @@ static int latest_appended(const kv_reader_t *reader, slice_t key, slice_t *valu
     return store_record_get(store, store->latest.records, at, value);
 }
 
-static kv_place_t latest_expect(const kv_reader_t *reader, slice_t key)
+static void latest_expect(const kv_reader_t *reader, const slice_t *keys, size_t count, kv_place_t *places)
 {
     const store_t *store = ((const store_latest_t *)reader)->store;
-    record_position_t at;
-    bool is_appended = store->latest.records && appended_has(&store->appended, key, &at);
-    return is_appended ? store_record_prefetch(store->latest.records, at) : (kv_place_t){0};
+    record_position_t at[KV_EXPECT_MAX];
+    size_t known = 0;
+    while (known < count && appended_has(&store->appended, keys[known], &at[known])) {
+        known++;
+    }
+    if (known > 0 && store->latest.records) {
+        record_log_prefetch(store->latest.records, at, known, places);
+    }
 }
 
 static int latest_expected(const kv_reader_t *reader, kv_place_t place, slice_t key, slice_t *value)

@@ -251,23 +251,24 @@ static int view_appended(const kv_reader_t *reader, slice_t key, slice_t *value)
                                         : KV_ABSENT;
 }
 
-static kv_place_t view_expect(const kv_reader_t *reader, slice_t key)
+/* Stops at a row that is newer than the view, which is rare. The remaining rows are then read without a place. */
+static void view_expect(const kv_reader_t *reader, const slice_t *keys, size_t count, kv_place_t *places)
 {
     store_view_t *self = view_of(reader);
-    record_position_t at;
-    return has_appended(self, key, &at) ? store_record_prefetch(records_of(self), at)
-                                        : (kv_place_t){0};
+    record_position_t at[KV_EXPECT_MAX];
+    size_t known = 0;
+    while (known < count && has_appended(self, keys[known], &at[known])) {
+        known++;
+    }
+    if (known > 0) {
+        record_log_prefetch(records_of(self), at, known, places);
+    }
 }
 
 static int view_expected(const kv_reader_t *reader, kv_place_t place, slice_t key, slice_t *value)
 {
     store_view_t *self = view_of(reader);
     return store_record_get_prefetched(self->store, records_of(self), place, key, value);
-}
-
-static slice_t view_peek(kv_place_t place)
-{
-    return record_log_peek((record_place_t){.file = place.file, .offset = place.offset});
 }
 
 static int view_get(const kv_reader_t *reader, slice_t key, kv_value_t *value)
@@ -327,7 +328,7 @@ kv_snapshot_t *store_snapshot(kv_t *kv)
         .appended = view_appended,
         .expect = view_expect,
         .expected = view_expected,
-        .peek = view_peek,
+        .peek = record_log_peek,
         .iter = view_iter,
         .keys = kv->keys,
     };

@@ -488,9 +488,9 @@ static int overlay_appended(const kv_reader_t *reader, slice_t key, slice_t *val
 }
 
 /* Rows of the span itself are near; the others know their place. */
-static kv_place_t overlay_expect(const kv_reader_t *reader, slice_t key)
+static void overlay_expect(const kv_reader_t *reader, const slice_t *keys, size_t count, kv_place_t *places)
 {
-    return kv_expect(((const overlay_t *)reader)->base, key);
+    kv_expect(((const overlay_t *)reader)->base, keys, count, places);
 }
 
 static int overlay_expected(const kv_reader_t *reader, kv_place_t place, slice_t key,

@@ -26,8 +26,8 @@ int mvcc_get(const kv_reader_t *reader, slice_t key, kv_value_t *value, mvcc_rec
 int mvcc_get_latest(const kv_reader_t *reader, const mvcc_head_t *head, slice_t key,
                     kv_value_t *value, mvcc_record_t *record) __attribute__((warn_unused_result));
 
-/* The key is going to be read: its record is on its way from memory. */
-void mvcc_expect(const kv_reader_t *reader, slice_t key);
+/* Prefetches the records of up to KV_EXPECT_MAX keys that are about to be read. */
+void mvcc_expect(const kv_reader_t *reader, const slice_t *keys, size_t count);
 
 /* The same without the value: `value` and `wire` of the record may be empty. */
 int mvcc_get_revisions(const kv_reader_t *reader, slice_t key, kv_value_t *value,

@@ -95,17 +95,13 @@ record_log_end_t record_log_view_end(const record_log_view_t *self);
  * still be found. */
 int record_log_get(const record_log_view_t *self, record_position_t at, slice_t *value)
     __attribute__((warn_unused_result));
-/* A get in two steps: record_log_prefetch locates the row and prefetches it into the CPU cache, and
- * record_log_get_prefetched reads it. If `file` is NULL, use record_log_get instead. */
-typedef struct {
-    const struct record_file *file;
-    uint64_t offset;
-    bool is_cold; /* the row was requested from the disk, so reading it will probably wait */
-} record_place_t;
-record_place_t record_log_prefetch(const record_log_view_t *self, record_position_t at);
+/* Gets in two steps: record_log_prefetch locates up to KV_EXPECT_MAX rows and prefetches them into the CPU cache, and
+ * record_log_get_prefetched reads one. If a place has no file, use record_log_get instead. */
+void record_log_prefetch(const record_log_view_t *self, const record_position_t *at, size_t count,
+                         kv_place_t *places);
 /* The value at a known place, not verified; empty if its length is impossible. */
-slice_t record_log_peek(record_place_t place);
-int record_log_get_prefetched(const record_log_view_t *self, record_place_t place,
+slice_t record_log_peek(kv_place_t place);
+int record_log_get_prefetched(const record_log_view_t *self, kv_place_t place,
                               record_position_t at, slice_t *value)
     __attribute__((warn_unused_result));
 /* Returns the message for the first damage that was found, or NULL. The log owns the string. */

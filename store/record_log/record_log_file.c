@@ -210,18 +210,14 @@ int record_file_get(const record_file_t *self, record_position_t at, slice_t *va
     return rc == 0 && record_position_compare(found, at) != 0 ? KV_ECORRUPT : rc;
 }
 
-uint64_t record_file_prefetch(const record_file_t *self, record_position_t at)
+void record_file_prefetch_index(const record_file_t *self, record_position_t at)
 {
-    enum { LINE = 64, LINES = 5 }; /* the hardware prefetcher handles the rest of a longer row */
-    record_slot_t slot;
-    if (record_file_seek(self, record_file_extent(self), at, &slot) != 0) {
-        return 0;
+    uint64_t groups = record_file_extent(self).groups;
+    if (groups > 0) {
+        uint64_t group = guess(self, groups, at);
+        __builtin_prefetch(group_at(self, group));
+        __builtin_prefetch(group_at(self, group + 1 < groups ? group + 1 : group));
     }
-    uint64_t offset = record_file_row_offset(self, slot);
-    for (uint64_t line = 0; line < LINES && offset + line * LINE < self->mapped; line++) {
-        __builtin_prefetch(self->data + offset + line * LINE);
-    }
-    return offset;
 }
 
 slice_t record_file_row_bytes(const record_file_t *self, record_position_t at)

@@ -58,11 +58,11 @@ int record_file_seek(const record_file_t *self, record_extent_t extent, record_p
                      record_slot_t *slot);
 /* Gets the value of the row at `at`. Returns 0, KV_ABSENT or KV_ECORRUPT. */
 int record_file_get(const record_file_t *self, record_position_t at, slice_t *value);
-/* Prefetches the row at `at` into the CPU cache. Returns its offset, or 0 if it was not found. */
-uint64_t record_file_prefetch(const record_file_t *self, record_position_t at);
+/* Prefetches the part of the index that probably has `at` into the CPU cache. */
+void record_file_prefetch_index(const record_file_t *self, record_position_t at);
 /* Returns where the index places the row at `at`, without touching it, or an empty slice. */
 slice_t record_file_row_bytes(const record_file_t *self, record_position_t at);
-/* Reads the row at an offset from record_file_prefetch. Returns 0 or KV_ECORRUPT. */
+/* Reads the row at the offset where record_file_row_bytes found it. Returns 0 or KV_ECORRUPT. */
 int record_file_get_prefetched(const record_file_t *self, uint64_t offset, record_position_t at,
                                slice_t *value);
 /* Returns the value at such an offset without verifying it, or an empty slice if it would end outside the file. */

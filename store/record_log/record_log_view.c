@@ -80,9 +80,8 @@ static bool note_request(record_log_t *log, slice_t row)
 /* A page fault reads the device's whole read-ahead window around the row. That warms the cache of a log that fits in
  * memory, but in a larger one it only evicts other rows. So the row is requested first, which also lets a range have
  * several reads in flight. Returns whether it was requested. */
-static bool request_row(record_log_t *log, const record_file_t *file, record_position_t at)
+static bool request_row(record_log_t *log, slice_t row)
 {
-    slice_t row = record_file_row_bytes(file, at);
     bool is_cold = row.len > 0 && note_request(log, row);
     if (is_cold) {
         io_read_ahead(log->io, row);
@@ -97,27 +96,52 @@ int record_log_get(const record_log_view_t *self, record_position_t at, slice_t 
         return KV_ABSENT;
     }
     if (exceeds_memory(self->log)) {
-        request_row(self->log, item->file, at);
+        request_row(self->log, record_file_row_bytes(item->file, at));
     }
     int rc = record_file_get(item->file, at, value);
     return rc == KV_ECORRUPT ? damaged(self, item->file) : rc;
 }
 
-record_place_t record_log_prefetch(const record_log_view_t *self, record_position_t at)
+/* A random row costs one cache miss in the index and several in the file. Each step covers all rows before the next one
+ * begins, so that the CPU waits for their misses at the same time. */
+void record_log_prefetch(const record_log_view_t *self, const record_position_t *at, size_t count,
+                         kv_place_t *places)
 {
-    const record_item_t *item = record_set_find(self->set, at);
-    uint64_t offset = item ? record_file_prefetch(item->file, at) : 0;
-    bool is_cold = offset && exceeds_memory(self->log) && request_row(self->log, item->file, at);
-    return (record_place_t){
-        .file = offset ? item->file : NULL, .offset = offset, .is_cold = is_cold};
+    enum { LINE = 64, BYTES_MAX = 8 * LINE }; /* the hardware prefetches the rest of a longer row */
+    assert(count <= KV_EXPECT_MAX);
+    slice_t rows[KV_EXPECT_MAX];
+    for (size_t i = 0; i < count; i++) {
+        const record_item_t *item = record_set_find(self->set, at[i]);
+        places[i] = (kv_place_t){.file = item ? item->file : NULL};
+        if (item) {
+            record_file_prefetch_index(item->file, at[i]);
+        }
+    }
+    for (size_t i = 0; i < count; i++) {
+        const record_file_t *file = places[i].file;
+        rows[i] = file ? record_file_row_bytes(file, at[i]) : slice(NULL, 0);
+        if (rows[i].len == 0) {
+            places[i].file = NULL;
+            continue;
+        }
+        places[i].offset = (uint64_t)(rows[i].data - file->data);
+        places[i].is_cold = exceeds_memory(self->log) && request_row(self->log, rows[i]);
+    }
+    for (size_t offset = 0; offset < BYTES_MAX; offset += LINE) {
+        for (size_t i = 0; i < count; i++) {
+            if (rows[i].len > 0) {
+                __builtin_prefetch(rows[i].data + (offset < rows[i].len ? offset : rows[i].len - 1));
+            }
+        }
+    }
 }
 
-slice_t record_log_peek(record_place_t place)
+slice_t record_log_peek(kv_place_t place)
 {
     return record_file_peek(place.file, place.offset);
 }
 
-int record_log_get_prefetched(const record_log_view_t *self, record_place_t place,
+int record_log_get_prefetched(const record_log_view_t *self, kv_place_t place,
                               record_position_t at, slice_t *value)
 {
     int rc = record_file_get_prefetched(place.file, place.offset, at, value);

@@ -7,6 +7,8 @@
  * a compressed row, the fields that follow its key are replaced by their compressed form (mvcc_compression.h). */
 #include "store/mvcc/mvcc_internal.h"
 
+#include <assert.h>
+
 #include "base/big_endian.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
@@ -275,8 +277,9 @@ int mvcc_log_row_get(const kv_reader_t *reader, mvcc_position_t at, mvcc_log_row
 int mvcc_log_row_peek(const kv_reader_t *reader, kv_place_t place, mvcc_position_t at,
                       mvcc_log_row_t *row)
 {
-    log_row_key_t key;
-    place = place.file ? place : kv_expect(reader, row_key(at, &key));
+    if (!place.file) {
+        mvcc_log_expect(reader, &at, 1, &place);
+    }
     bool is_plausible =
         mvcc_log_row_parse(kv_peek(reader, place), row) == 0 && row->has_kv && !row->is_delete;
     return is_plausible ? 0 : get_row(reader, place, at, row);
@@ -290,10 +293,15 @@ static int load(const kv_reader_t *reader, kv_place_t place, mvcc_position_t at,
     return rc ? rc : mvcc_log_row_record(&row, at, value, record);
 }
 
-void mvcc_record_expect(const kv_reader_t *reader, mvcc_record_t *record)
+void mvcc_log_expect(const kv_reader_t *reader, const mvcc_position_t *at, size_t count, kv_place_t *places)
 {
-    log_row_key_t key;
-    record->place = kv_expect(reader, row_key(mvcc_record_position(record), &key));
+    assert(count > 0 && count <= KV_EXPECT_MAX);
+    log_row_key_t bytes[KV_EXPECT_MAX];
+    slice_t keys[KV_EXPECT_MAX];
+    for (size_t i = 0; i < count; i++) {
+        keys[i] = row_key(at[i], &bytes[i]);
+    }
+    kv_expect(reader, keys, count, places);
 }
 
 int mvcc_record_load(const kv_reader_t *reader, kv_value_t *value, mvcc_record_t *record)

@@ -191,13 +191,26 @@ static int get_indexed(const kv_reader_t *reader, slice_t key, kv_value_t *value
     return mvcc_log_row_record(&row, at, value, record);
 }
 
-void mvcc_expect(const kv_reader_t *reader, slice_t key)
+void mvcc_expect(const kv_reader_t *reader, const slice_t *keys, size_t count)
 {
-    uint64_t revision = 0;
-    uint64_t sub = 0;
-    if (reader->keys && key_index_find(reader->keys, key, &revision, &sub)) {
-        mvcc_record_t record = {.mod_revision = (int64_t)revision, .sub = (int64_t)sub};
-        mvcc_record_expect(reader, &record);
+    if (!reader->keys || count < 2) { /* a single read has nothing to overlap with */
+        return;
+    }
+    for (size_t i = 0; i < count; i++) {
+        key_index_prefetch(reader->keys, keys[i]);
+    }
+    mvcc_position_t at[KV_EXPECT_MAX];
+    size_t found = 0;
+    for (size_t i = 0; i < count; i++) {
+        uint64_t revision = 0;
+        uint64_t sub = 0;
+        if (key_index_find(reader->keys, keys[i], &revision, &sub)) {
+            at[found++] = (mvcc_position_t){.main = (int64_t)revision, .sub = (int64_t)sub};
+        }
+    }
+    if (found > 0) {
+        kv_place_t places[KV_EXPECT_MAX];
+        mvcc_log_expect(reader, at, found, places);
     }
 }
 

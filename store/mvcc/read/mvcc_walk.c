@@ -23,13 +23,15 @@ enum { STEPS_BEFORE_SEEK = 8 };
 enum { COLD_ROW_COST = 100 };
 
 /* Rows of latest, read ahead: what the log has of them is on its way from memory while others are worked on. */
-enum { AHEAD_MAX = 16 };
+enum { AHEAD_MAX = KV_EXPECT_MAX };
 struct mvcc_ahead {
     buf_t keys;
     struct {
         size_t key_len;
         mvcc_record_t record; /* without a value: the log has it */
     } items[AHEAD_MAX];
+    mvcc_position_t positions[AHEAD_MAX];
+    kv_place_t places[AHEAD_MAX];
     size_t size; /* grows: a range may end soon */
     size_t next, count, next_key;
 };
@@ -137,6 +139,7 @@ static void take_ahead(mvcc_ahead_t *self, slice_t *key, mvcc_record_t *record)
 {
     *key = slice(self->keys.data + self->next_key, self->items[self->next].key_len);
     *record = self->items[self->next].record;
+    record->place = self->places[self->next];
     self->next_key += key->len;
     self->next++;
 }
@@ -152,7 +155,7 @@ static int read_ahead(mvcc_walk_t *self, slice_t key, mvcc_record_t record)
     buf_clear(&ahead->keys);
     for (;;) {
         buf_append(&ahead->keys, key.data, key.len);
-        mvcc_record_expect(self->reader, &record);
+        ahead->positions[ahead->count] = mvcc_record_position(&record);
         ahead->items[ahead->count].key_len = key.len;
         ahead->items[ahead->count++].record = record;
         if (ahead->count == ahead->size || ahead->keys.len >= AHEAD_KEY_BYTES) {
@@ -177,6 +180,7 @@ static int next_latest(mvcc_walk_t *self, slice_t *key, mvcc_record_t *record)
             return rc;
         }
         rc = read_ahead(self, *key, *record);
+        mvcc_log_expect(self->reader, self->ahead->positions, self->ahead->count, self->ahead->places);
         if (rc) {
             return rc;
         }

@@ -7,11 +7,7 @@
 
 #include "actors/gateway/api/core/core_private.h"
 
-enum {
-    KEYS_PER_US = LIMIT_TURN_KEYS / 1000, /* a turn's reads take about a millisecond */
-    /* Fetching a record from memory takes as long as several other reads, so it begins that many reads early. */
-    READS_AHEAD = 4
-};
+enum { KEYS_PER_US = LIMIT_TURN_KEYS / 1000 }; /* a turn's reads take about a millisecond */
 
 bool api_has_reads(const api_t *self)
 {
@@ -36,15 +32,18 @@ static size_t measure(api_t *self, uint64_t since_us, size_t keys)
     return by_time > keys ? by_time : keys;
 }
 
-static void prefetch(const api_t *self, const call_t *call)
+/* Fetching a record from memory takes as long as several reads, so the next reads of a list fetch theirs together. */
+static void prefetch(const api_t *self, call_t *call)
 {
-    for (size_t i = 0; i < READS_AHEAD && call; i++) {
-        call = call->next;
+    slice_t keys[KV_EXPECT_MAX];
+    size_t count = 0;
+    for (size_t i = 0; i < KV_EXPECT_MAX && call && !call->is_prefetched; i++, call = call->next) {
+        call->is_prefetched = true;
+        if (call->ops->prefetches && call->range.key.len > 0 && call->range.range_end.len == 0) {
+            keys[count++] = call->range.key;
+        }
     }
-    if (call && call->ops->prefetches && call->range.key.len > 0 &&
-        call->range.range_end.len == 0) {
-        mvcc_expect(self->view->reader, call->range.key);
-    }
+    mvcc_expect(self->view->reader, keys, count);
 }
 
 /* Starts the first read of the list, and returns its cost. */

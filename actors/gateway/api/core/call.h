@@ -54,6 +54,7 @@ struct call {
     caller_t *caller;               /* NULL = nobody in particular */
     api_client_t *client;           /* NULL for the owner of api_propose_own */
     size_t shares[API_SHARE_COUNT]; /* how much of each resource it holds */
+    bool is_prefetched;             /* its key has been passed to mvcc_expect, if it has one */
     bool is_own;                    /* the member's, which may do everything */
     bool is_permitted;              /* its user may make such a call */
     bool has_request;

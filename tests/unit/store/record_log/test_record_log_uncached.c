@@ -145,12 +145,37 @@ static uint64_t requested_by_get(const record_log_view_t *view, uint64_t row)
     return rig.requested_bytes;
 }
 
+static bool is_cold(const record_log_view_t *view, uint64_t row)
+{
+    kv_place_t place;
+    record_log_prefetch(view, &(record_position_t){row, 0}, 1, &place);
+    return place.is_cold;
+}
+
+TEST(a_prefetch_locates_every_row_that_exists)
+{
+    open_with_rows(64 << 20);
+    record_log_view_t *view = record_log_view_new(rig.log);
+    const record_position_t at[] = {{ROWS, 0}, {0, 0}, {1, 0}, {5, 1}, {6, 0}, {ROWS + 1, 0}};
+    enum { COUNT = sizeof at / sizeof *at };
+    kv_place_t places[COUNT];
+    record_log_prefetch(view, at, COUNT, places);
+    for (size_t i = 0; i < COUNT; i += 2) {
+        slice_t value;
+        assert_non_null(places[i].file);
+        assert_int_equal(record_log_get_prefetched(view, places[i], at[i], &value), 0);
+        check_value(at[i].main, value);
+        assert_null(places[i + 1].file);
+    }
+    finish(&view);
+}
+
 TEST(a_log_that_fits_in_memory_requests_nothing)
 {
     open_with_rows(64 << 20);
     record_log_view_t *view = record_log_view_new(rig.log);
     assert_int_equal(requested_by_get(view, 5), 0);
-    assert_false(record_log_prefetch(view, (record_position_t){6, 0}).is_cold);
+    assert_false(is_cold(view, 6));
     finish(&view);
 }
 
@@ -160,8 +185,8 @@ TEST(a_larger_log_requests_a_row_again_only_after_it_may_have_been_evicted)
     record_log_view_t *view = record_log_view_new(rig.log);
     assert_in_range(requested_by_get(view, 5), size_of(5), size_of(5) + 100);
     assert_int_equal(requested_by_get(view, 5), 0);
-    assert_false(record_log_prefetch(view, (record_position_t){5, 0}).is_cold);
-    assert_true(record_log_prefetch(view, (record_position_t){6, 0}).is_cold);
+    assert_false(is_cold(view, 5));
+    assert_true(is_cold(view, 6));
     for (uint64_t row = 7; row <= ROWS; row++) {
         assert_true(requested_by_get(view, row) >= size_of(row));
     }

@@ -25,10 +25,12 @@ static int reader_appended(const kv_reader_t *reader, slice_t key, slice_t *valu
     return kv_appended(store, key, value);
 }
 
-static kv_place_t reader_expect(const kv_reader_t *reader, slice_t key)
+static void reader_expect(const kv_reader_t *reader, const slice_t *keys, size_t count, kv_place_t *places)
 {
-    (void)key;
-    return (kv_place_t){.file = reader, .offset = 1};
+    (void)keys;
+    for (size_t i = 0; i < count; i++) {
+        places[i] = (kv_place_t){.file = reader, .offset = 1};
+    }
 }
 
 static int reader_expected(const kv_reader_t *reader, kv_place_t place, slice_t key, slice_t *value)
