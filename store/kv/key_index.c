@@ -16,11 +16,12 @@
 #include "store/io/mutex.h"
 
 /* An entry packs tag, revision and sub; 0 means free. Positions that do not fit are not stored. The tag's low bits
- * select the bucket as the table grows, and the others distinguish the keys within a bucket. */
-enum { TAG_BITS = 17, REVISION_BITS = 43, SUB_BITS = 4 };
+ * select the bucket as the table grows, and the others distinguish the keys within a bucket. The sub has room for the
+ * 128 writes that a transaction may have by default. */
+enum { TAG_BITS = 17, REVISION_BITS = 40, SUB_BITS = 7 };
 /* A restore makes the revision jump beyond REVISION_BITS (server/storage/restore_shell.c). An entry therefore has only
  * the low bits of its revision, and the number of a base that has the others. */
-enum { OFFSET_BITS = 40, BASES = 1 << (REVISION_BITS - OFFSET_BITS) };
+enum { OFFSET_BITS = 35, BASES = 1 << (REVISION_BITS - OFFSET_BITS) };
 #define OFFSET_MASK ((UINT64_C(1) << OFFSET_BITS) - 1)
 enum { BUCKET_ENTRIES = 8, BUCKETS_FIRST_BITS = 10, PARTS = 9 };
 #define BUCKET_BYTES (BUCKET_ENTRIES * sizeof(uint64_t))

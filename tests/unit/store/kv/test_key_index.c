@@ -55,6 +55,17 @@ TEST(a_position_that_does_not_fit_replaces_the_older_one_by_none)
     key_index_destroy(&index);
 }
 
+TEST(every_key_of_a_full_transaction_is_found)
+{
+    key_index_t *index = key_index_new();
+    char storage[32];
+    for (unsigned sub = 0; sub < 128; sub++) {
+        key_index_set(index, numbered(storage, sub), 5, sub);
+        assert_int_equal(found(index, numbered(storage, sub)), 500 + sub);
+    }
+    key_index_destroy(&index);
+}
+
 TEST(keys_from_before_and_after_several_restores_are_found)
 {
     static const uint64_t revisions[] = {5, 6300000000000, UINT64_C(1) << 43, 99000000000000};
