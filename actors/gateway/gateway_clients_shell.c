@@ -11,7 +11,7 @@
 void gateway_client_address(const void *conn, char text[CLIENT_ADDRESS_BYTES])
 {
     const client_t *client = ((const conn_t *)conn)->owner;
-    stream_address(&client->stream, text, CLIENT_ADDRESS_BYTES);
+    memcpy(text, client->address, CLIENT_ADDRESS_BYTES);
 }
 
 static void log_close_reason(gateway_t *self, client_t *client)
@@ -69,6 +69,7 @@ client_t *gateway_adopt(gateway_t *self, stream_t stream, const listener_config_
     client_t *client = xcalloc(1, sizeof *client);
     client->source = SOURCE_CLIENT;
     client->stream = stream;
+    stream_address(&stream, client->address, sizeof client->address);
     client->events = EPOLLIN;
     client->config = config;
     client->index = self->client_count;
