@@ -429,6 +429,9 @@ static void apply_span(applier_t *self, uint64_t now_us, outbox_t *out)
     for (size_t count = 0; can_go_on(self, count, began_us) && (entry = next_entry(self));
          count++) {
         assert(entry->index == mvcc_current(self->mvcc)->applied_index + 1);
+        if (self->entry_next % KV_EXPECT_MAX == 0) {
+            apply_prefetch(self, entry, next_burst(self)->entries.count - self->entry_next);
+        }
         if (!apply_entry(self, entry, out)) {
             return;
         }

@@ -173,6 +173,9 @@ struct applier {
     bool failed;    /* fatal: touch nothing more */
 };
 
+/* Prefetches the records that the puts among the first KV_EXPECT_MAX entries will replace. */
+void apply_prefetch(applier_t *self, const entry_t *entries, size_t count);
+
 /* Operations: 0 = done (also when refused: answer->error), APPLY_MALFORMED = the entry says nothing
  * that can be applied, APPLY_LATER_VERSION = only a later version can, APPLY_DIFFERS_AGAIN = this member is not to be
  * repaired a second time, < 0 = the store is broken. Called between mvcc_entry_begin and _end. */

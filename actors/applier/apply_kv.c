@@ -1,6 +1,22 @@
 /* Puts, deletes, compactions. */
 #include "actors/applier/applier_state.h"
 
+void apply_prefetch(applier_t *self, const entry_t *entries, size_t count)
+{
+    slice_t keys[KV_EXPECT_MAX];
+    size_t puts = 0;
+    for (size_t i = 0; i < count && i < KV_EXPECT_MAX; i++) {
+        envelope_t envelope;
+        op_put_t put;
+        if (entries[i].type == ENTRY_NORMAL &&
+            envelope_decode(bytes_slice(entries[i].payload), &envelope) == 0 &&
+            envelope.op == OP_PUT && op_put_decode(envelope.request, &put) == 0) {
+            keys[puts++] = put.key;
+        }
+    }
+    mvcc_expect(kv_latest(self->kv), keys, puts);
+}
+
 int apply_put(applier_t *self, slice_t request, answer_t *answer)
 {
     op_put_t op;

@@ -58,6 +58,14 @@ static int latest_get(const kv_reader_t *reader, slice_t key, kv_value_t *value)
 }
 
 /* The view lives until the next write, and so do the values that it returns. */
+static const record_log_view_t *latest_records(store_t *store)
+{
+    if (!store->latest.records) {
+        store->latest.records = record_log_view_new(store->records);
+    }
+    return store->latest.records;
+}
+
 static int latest_appended(const kv_reader_t *reader, slice_t key, slice_t *value)
 {
     store_t *store = ((const store_latest_t *)reader)->store;
@@ -65,22 +73,19 @@ static int latest_appended(const kv_reader_t *reader, slice_t key, slice_t *valu
     if (!appended_has(&store->appended, key, &at)) {
         return KV_ABSENT;
     }
-    if (!store->latest.records) {
-        store->latest.records = record_log_view_new(store->records);
-    }
-    return store_record_get(store, store->latest.records, at, value);
+    return store_record_get(store, latest_records(store), at, value);
 }
 
 static void latest_expect(const kv_reader_t *reader, const slice_t *keys, size_t count, kv_place_t *places)
 {
-    const store_t *store = ((const store_latest_t *)reader)->store;
+    store_t *store = ((const store_latest_t *)reader)->store;
     record_position_t at[KV_EXPECT_MAX];
     size_t known = 0;
     while (known < count && appended_has(&store->appended, keys[known], &at[known])) {
         known++;
     }
-    if (known > 0 && store->latest.records) {
-        record_log_prefetch(store->latest.records, at, known, places);
+    if (known > 0) {
+        record_log_prefetch(latest_records(store), at, known, places);
     }
 }
 
