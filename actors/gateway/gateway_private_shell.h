@@ -55,9 +55,9 @@ struct client {
     gateway_source_t source;
     stream_t stream;
     char address[CLIENT_ADDRESS_BYTES]; /* cached, because each authenticated write records it */
-    uint32_t events; /* currently registered with epoll */
-    size_t index;    /* in gateway->clients */
-    conn_t *conn;    /* NULL until the first bytes identify the protocol */
+    uint32_t events;                    /* currently registered with epoll */
+    size_t index;                       /* in gateway->clients */
+    conn_t *conn;                       /* NULL until the first bytes identify the protocol */
     uint8_t first[PREFACE_BYTES];
     size_t first_len;
     const listener_config_t *config; /* of the listener that accepted it */

@@ -76,7 +76,8 @@ static int latest_appended(const kv_reader_t *reader, slice_t key, slice_t *valu
     return store_record_get(store, latest_records(store), at, value);
 }
 
-static void latest_expect(const kv_reader_t *reader, const slice_t *keys, size_t count, kv_place_t *places)
+static void latest_expect(const kv_reader_t *reader, const slice_t *keys, size_t count,
+                          kv_place_t *places)
 {
     store_t *store = ((const store_latest_t *)reader)->store;
     record_position_t at[KV_EXPECT_MAX];

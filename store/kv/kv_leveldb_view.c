@@ -252,7 +252,8 @@ static int view_appended(const kv_reader_t *reader, slice_t key, slice_t *value)
 }
 
 /* Stops at a row that is newer than the view, which is rare. The remaining rows are then read without a place. */
-static void view_expect(const kv_reader_t *reader, const slice_t *keys, size_t count, kv_place_t *places)
+static void view_expect(const kv_reader_t *reader, const slice_t *keys, size_t count,
+                        kv_place_t *places)
 {
     store_view_t *self = view_of(reader);
     record_position_t at[KV_EXPECT_MAX];

@@ -162,7 +162,8 @@ int mvcc_log_row_get(const kv_reader_t *reader, mvcc_position_t at, mvcc_log_row
 int mvcc_log_row_peek(const kv_reader_t *reader, kv_place_t place, mvcc_position_t at,
                       mvcc_log_row_t *row) __attribute__((warn_unused_result));
 /* Locates and prefetches 1 to KV_EXPECT_MAX rows of the log. */
-void mvcc_log_expect(const kv_reader_t *reader, const mvcc_position_t *at, size_t count, kv_place_t *places);
+void mvcc_log_expect(const kv_reader_t *reader, const mvcc_position_t *at, size_t count,
+                     kv_place_t *places);
 /* Loads the value of a record from the log. It stays valid as long as kv_appended says, and until *value is freed: a
  * compressed value is decompressed into *value, whose previous content is freed. */
 int mvcc_record_load(const kv_reader_t *reader, kv_value_t *value, mvcc_record_t *record)

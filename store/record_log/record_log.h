@@ -101,9 +101,8 @@ void record_log_prefetch(const record_log_view_t *self, const record_position_t 
                          kv_place_t *places);
 /* The value at a known place, not verified; empty if its length is impossible. */
 slice_t record_log_peek(kv_place_t place);
-int record_log_get_prefetched(const record_log_view_t *self, kv_place_t place,
-                              record_position_t at, slice_t *value)
-    __attribute__((warn_unused_result));
+int record_log_get_prefetched(const record_log_view_t *self, kv_place_t place, record_position_t at,
+                              slice_t *value) __attribute__((warn_unused_result));
 /* Returns the message for the first damage that was found, or NULL. The log owns the string. */
 const char *record_log_damage(const record_log_t *self);
 

@@ -130,7 +130,8 @@ void record_log_prefetch(const record_log_view_t *self, const record_position_t 
     for (size_t offset = 0; offset < BYTES_MAX; offset += LINE) {
         for (size_t i = 0; i < count; i++) {
             if (rows[i].len > 0) {
-                __builtin_prefetch(rows[i].data + (offset < rows[i].len ? offset : rows[i].len - 1));
+                __builtin_prefetch(rows[i].data +
+                                   (offset < rows[i].len ? offset : rows[i].len - 1));
             }
         }
     }
@@ -141,8 +142,8 @@ slice_t record_log_peek(kv_place_t place)
     return record_file_peek(place.file, place.offset);
 }
 
-int record_log_get_prefetched(const record_log_view_t *self, kv_place_t place,
-                              record_position_t at, slice_t *value)
+int record_log_get_prefetched(const record_log_view_t *self, kv_place_t place, record_position_t at,
+                              slice_t *value)
 {
     int rc = record_file_get_prefetched(place.file, place.offset, at, value);
     return rc == KV_ECORRUPT ? damaged(self, place.file) : rc;

@@ -293,7 +293,8 @@ static int load(const kv_reader_t *reader, kv_place_t place, mvcc_position_t at,
     return rc ? rc : mvcc_log_row_record(&row, at, value, record);
 }
 
-void mvcc_log_expect(const kv_reader_t *reader, const mvcc_position_t *at, size_t count, kv_place_t *places)
+void mvcc_log_expect(const kv_reader_t *reader, const mvcc_position_t *at, size_t count,
+                     kv_place_t *places)
 {
     assert(count > 0 && count <= KV_EXPECT_MAX);
     log_row_key_t bytes[KV_EXPECT_MAX];

@@ -180,7 +180,8 @@ static int next_latest(mvcc_walk_t *self, slice_t *key, mvcc_record_t *record)
             return rc;
         }
         rc = read_ahead(self, *key, *record);
-        mvcc_log_expect(self->reader, self->ahead->positions, self->ahead->count, self->ahead->places);
+        mvcc_log_expect(self->reader, self->ahead->positions, self->ahead->count,
+                        self->ahead->places);
         if (rc) {
             return rc;
         }
