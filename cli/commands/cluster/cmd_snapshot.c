@@ -13,6 +13,7 @@
 #include "base/xalloc.h"
 #include "cli/commands/cluster/cluster.h"
 #include "cli/commands/commands.h"
+#include "cli/leader.h"
 #include "cli/streams.h"
 #include "messages/field_numbers.h"
 
@@ -251,6 +252,20 @@ static int choose_member(cli_t *cli)
     return EXIT_DONE;
 }
 
+/* A member without a leader still serves snapshots, so that its data can be saved after quorum loss. The snapshot is
+ * already complete, so a failed query is ignored. */
+static void warn_if_leaderless(cli_t *cli, const char *endpoint)
+{
+    leader_state_t state = {0};
+    grpc_status_t status = {0};
+    if (leader_query(cli->client, cli_command_timeout_ms(cli), &state, &status) == 0 &&
+        !state.has_leader) {
+        fprintf(cli->err, "Warning: %s: has no leader, so the snapshot may lack recent writes\n",
+                endpoint);
+    }
+    grpc_status_deinit(&status);
+}
+
 static int run_save(cli_t *cli, const strings_t *args)
 {
     if (args->n != 1) {
@@ -282,6 +297,9 @@ static int run_save(cli_t *cli, const strings_t *args)
         receive(&self, cli);
     } else {
         save_file(&self, cli, args->items[0]);
+    }
+    if (!self.error && endpoints->n == 1) {
+        warn_if_leaderless(cli, endpoints->items[0]);
     }
     if (self.error) {
         code = cli_fail(cli, EXIT_INTERRUPTED, "%s", self.error);

@@ -48,8 +48,20 @@ def test_quoralctl_saves_the_same_file_as_etcdctl(build, member, directory, seed
     content = path.read_bytes()
     ctl = Ctl(build.ctl, member)
     assert ctl("snapshot", "save", str(path)) == printed
-    piped = subprocess.run([*ctl.command, "snapshot", "save", "-"], capture_output=True, check=True).stdout
-    support.check(path.read_bytes() == content == piped, "snapshots of one revision differ")
+    piped = subprocess.run([*ctl.command, "snapshot", "save", "-"], capture_output=True, check=True)
+    assert not piped.stderr
+    support.check(path.read_bytes() == content == piped.stdout, "snapshots of one revision differ")
+
+
+def test_member_without_a_leader_is_saved_with_a_warning(build, new_cluster, directory):
+    cluster, path = new_cluster(size=2), os.path.join(directory, "quoral.db")
+    survivor, lost = cluster.members
+    lost.kill()
+    wait_until("the quorum is lost", lambda: not cluster.status(survivor).leader)
+    done = Ctl(build.ctl, survivor).run("snapshot", "save", path)
+    assert (done.returncode, done.stdout) == (0, "Snapshot saved at %s\nServer version 3.7.0\n" % path)
+    assert done.stderr == "Warning: %s: has no leader, so the snapshot may lack recent writes\n" % survivor.url
+    stores.run(build.utl, "snapshot", "status", path)
 
 
 def test_etcd_gets_revisions_events_hashes_and_leases(build, member, directory, seed, scale):
