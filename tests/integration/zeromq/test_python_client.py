@@ -159,3 +159,13 @@ def test_cache_continues_when_authentication_is_enabled_under_curve(build, pytho
     output = run(python, "-c", "import quoral\n" + code_blocks()[-1].replace(PRINTED, member.native) + SECURE,
                  directory + "/member", directory + "/somebody")
     assert output.splitlines() == ["PERMISSION_DENIED", "INVALID_ARGUMENT", "b'c'", "b'd' 1"]
+
+
+def test_default_log_shows_the_reconnection_but_not_the_first_connection(python, member):
+    program = Program(python, "-uc", "import quoral, sys; sys.stderr = sys.stdout; c = quoral.Client(sys.argv[1]); "
+                      "print(c.get('key', timeout=%d)); input()" % support.PATIENCE_S, member.native)
+    assert program.expect("^(.*)\n")[1] == "None"
+    member.kill()
+    program.expect("^not connected: ")
+    member.start()
+    program.expect("^connected to " + member.native)

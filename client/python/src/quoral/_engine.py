@@ -474,9 +474,11 @@ class Engine:
         if (reason == self.logged_reason or (self.logged_reason and reason and now < self.log_at)
                 or not (member or reason)):
             return
+        # A log that shows a failure must also show the recovery.
+        log = logger.warning if self.logged_reason else logger.info
         self.logged_reason, self.log_at = reason, now + CONNECTION_LOG_INTERVAL
         if member:
-            logger.info("connected to %s, member %016x", self.session.link.endpoint, member.member_id)
+            log("connected to %s, member %016x", self.session.link.endpoint, member.member_id)
         else:
             logger.warning("not connected: %s", reason)
 
