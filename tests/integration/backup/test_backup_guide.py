@@ -15,7 +15,8 @@ FOUNDERS = ",".join(netns.PREFIX + number for number in "123")
 
 def blocks(heading):
     found = dict(manual.sections(PAGE))[heading]
-    return [code.replace("10.0.0.", netns.PREFIX).replace("/root/", "") for _, _, code in found]
+    return [code.replace("10.0.0.", netns.PREFIX).replace("/root/", "").replace("/etc/quoral/", "")
+            for _, _, code in found]
 
 
 class Machine:
@@ -62,7 +63,6 @@ def test_changes_are_undone_and_a_secured_cluster_is_restored(network, build, di
     machines = [Machine(reader, network.add_node(), name) for name in "abc"]
     wait_until_ready()
     saved = put("saved")
-    reader.run("quoralctl endpoint health --cluster")  # makes every member apply the write
     reader.run(*blocks("Take a snapshot"))
 
     log, *reverts = manual.commands("".join(blocks("Undo changes")))
@@ -78,5 +78,6 @@ def test_changes_are_undone_and_a_secured_cluster_is_restored(network, build, di
         for machine in chosen:
             machine.run(step)
     wait_until_ready()
+    check = machines[0].enter + " " + check.strip()
     support.wait_until("all founders vote", lambda: reader.run(check).count(" follower ") == 2, interval=0.3)
     assert value() == "saved"
