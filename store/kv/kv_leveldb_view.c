@@ -251,18 +251,21 @@ static int view_appended(const kv_reader_t *reader, slice_t key, slice_t *value)
                                         : KV_ABSENT;
 }
 
-/* Stops at a row that is newer than the view, which is rare. The remaining rows are then read without a place. */
+/* A row that is newer than the view must not get a place, although the record log may already have it. */
 static void view_expect(const kv_reader_t *reader, const slice_t *keys, size_t count,
                         kv_place_t *places)
 {
     store_view_t *self = view_of(reader);
     record_position_t at[KV_EXPECT_MAX];
-    size_t known = 0;
-    while (known < count && has_appended(self, keys[known], &at[known])) {
-        known++;
-    }
-    if (known > 0) {
-        record_log_prefetch(records_of(self), at, known, places);
+    for (size_t first = 0; first < count;) {
+        size_t end = first;
+        while (end < count && has_appended(self, keys[end], &at[end])) {
+            end++;
+        }
+        if (end > first) {
+            record_log_prefetch(records_of(self), at + first, end - first, places + first);
+        }
+        first = end + 1;
     }
 }
 

@@ -488,10 +488,9 @@ static int overlay_appended(const kv_reader_t *reader, slice_t key, slice_t *val
 }
 
 /* Rows of the span itself are near; the others know their place. */
-static void overlay_expect(const kv_reader_t *reader, const slice_t *keys, size_t count,
-                           kv_place_t *places)
+static void overlay_expect(const kv_reader_t *self, const slice_t *keys, size_t n, kv_place_t *out)
 {
-    kv_expect(((const overlay_t *)reader)->base, keys, count, places);
+    kv_expect(((const overlay_t *)self)->base, keys, n, out);
 }
 
 static int overlay_expected(const kv_reader_t *reader, kv_place_t place, slice_t key,
