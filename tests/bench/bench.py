@@ -181,6 +181,11 @@ class Bench:
         self.run_load("preload", *arguments, seconds=900)
         self.wait_until_idle()
 
+    def warm_up(self, *arguments):
+        """Reads most keys. Both servers map their files, and the first access to a page is much slower."""
+        self.run_load("range", *arguments, "--requests", max(self.options.keys // 500, 1), "--inflight", 4, seconds=900)
+        self.wait_until_idle()
+
     # ---- rows ----
 
     def wanted(self, *rows):
@@ -313,7 +318,7 @@ class Bench:
             self.preload("--keys", keys)
         if self.wanted("start after kill -9"):
             self.restart()
-        self.wait_until_idle()
+        self.warm_up("--keys", keys)
         self.load_row("range 1000 keys", "range", "--keys", keys, "--inflight", 16, "--connections", 4)
         self.load_row("count_only of 1M", "count", "--keys", keys, "--inflight", 16, "--connections", 4)
         self.load_row("limit=1 of 1M", "limit", "--keys", keys, "--inflight", 16, "--connections", 4)

@@ -8,6 +8,7 @@ own ZMTP code.
 import json
 import os
 import subprocess
+import tempfile
 
 from harness import support
 from bench_fanout import Broken
@@ -37,10 +38,11 @@ class NativeRows:
     def run(self):
         if self.bench.system != "quorald":
             return
+        self.credentials = ""  # with --baseline, this runs twice
         if self.wanted(GRPC, DEALER, LIBRARY):
             self.rows("ways", [])
         if self.wanted(CURVE + DEALER, CURVE + LIBRARY):
-            keys = os.path.join(self.bench.scratch, "curve-certificates")
+            keys = os.path.join(tempfile.mkdtemp(dir=self.bench.scratch), "curve-certificates")
             subprocess.run([os.path.join(os.path.dirname(self.bench.binaries["quorald"]), "quoralutl"), "certificates",
                             "member", "--clients=bench", "--dir=" + keys], check=True, stdout=subprocess.DEVNULL)
             self.credentials = os.path.join(keys, "bench")

@@ -88,6 +88,7 @@ def run(bench):
         check_permissions(bench.server, ca, pair)
         flags = ["--keys", bench.options.keys, "--cacert", ca, "--cert", pair.cert, "--key", pair.key]
         bench.preload(*flags)
+        bench.warm_up(*flags)
         for row, (mode, inflight) in ROWS.items():
             bench.server = members.leader()
             bench.requests_row(row, mode, inflight, *flags)

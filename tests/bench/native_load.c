@@ -118,6 +118,7 @@ static void greet(void *context, const char *endpoint, client_t *client)
     int wait_ms = WAIT_MS;
     client->socket = zmq_socket(context, ZMQ_DEALER);
     zmq_setsockopt(client->socket, ZMQ_RCVTIMEO, &wait_ms, sizeof wait_ms);
+    zmq_setsockopt(client->socket, ZMQ_SNDTIMEO, &wait_ms, sizeof wait_ms);
     const char *directory = getenv(CREDENTIALS_VARIABLE);
     if (directory && directory[0]) {
         set_keys(client->socket, directory);
