@@ -1,4 +1,4 @@
-"""The comparison of libquoral's pool with a bare DEALER in docs/BENCHMARKS.md."""
+"""The comparison of libquoral's pool with a bare DEALER."""
 
 import os
 import statistics

@@ -1,4 +1,4 @@
-"""The times that docs/BENCHMARKS.md states for TLS."""
+"""Measures how TLS affects latency and failover."""
 
 import resource
 import statistics

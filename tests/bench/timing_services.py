@@ -1,4 +1,4 @@
-"""The times that docs/guides/services.md, docs/reference/quoralctl.md and docs/BENCHMARKS.md state for services."""
+"""The times that the manual states for services."""
 
 import os
 import signal
