@@ -2,7 +2,7 @@
 
 # The Quoral image in your registry, as a string or as {repository, tag, pullPolicy}. The tag defaults to the
 # chart's version. global.imageRegistry applies if the image names no registry.
-# image: registry.example/quoral:0.16.0
+# image: registry.example/quoral:0.15.0
 
 # The Kubernetes secret that has cluster.secret from `quoralutl init`. It needs Quoral 0.15.0 or later.
 clusterSecret: ""
