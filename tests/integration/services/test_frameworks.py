@@ -106,7 +106,8 @@ def test_instances_of_naming_endpoints_come_and_go(go, registry):
 
 def test_the_grpc_resolver_of_etcd_finds_our_instances(go, build, new_member):
     member = new_member(zeromq=True)
-    caller = Program(go, "resolve", member.url, re.search(r'"(etcd:.*?)"', example("go"))[1])
+    with open(PAGE, encoding="utf-8") as page:
+        caller = Program(go, "resolve", member.url, re.search("`(etcd:/.*?)`", page.read())[1])
     for scheme in ("", "tcp://"):
         address = Program(go, "serve").expect(r"^(\S+:\d+)\n")[1]
         Program(build.ctl, "service", "run", "--native-endpoints=" + member.native, "--name=resize",
