@@ -12,6 +12,7 @@
  *
  * With -DRELEASED, it compiles against versions before 0.14.0, and lacks the last four. */
 #include <errno.h>
+#include <poll.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -28,7 +29,10 @@ static void handle(void *stats, const quoral_bytes_t *frames, size_t frames_n,
     quoral_bytes_t job = frames[0];
     char text[STATS_TEXT_MAX];
     printf("started %.*s\n", (int)job.len, (const char *)job.data);
-    while (is(job, "hold") && read(STDIN_FILENO, text, 1) < 0 && errno == EINTR) {
+    /* This waits in poll(), because ThreadSanitizer defers signal handlers while read() blocks. */
+    struct pollfd input = {.fd = STDIN_FILENO, .events = POLLIN};
+    while (is(job, "hold") && (poll(&input, 1, -1) < 0 || read(STDIN_FILENO, text, 1) < 0) &&
+           errno == EINTR) {
     }
     if (is(job, "crash")) {
         _exit(1);

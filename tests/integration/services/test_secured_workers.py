@@ -1,6 +1,7 @@
 """One table of scenarios for secured workers and their callers, in all languages (docs/internals/design.md#workers)."""
 
 import json
+import os
 import pathlib
 import signal
 
@@ -9,6 +10,7 @@ import zmq
 from zmq.utils.monitor import recv_monitor_message
 
 from harness import released, support
+from harness.fixtures import TSAN_TCP
 from harness.secret_cluster import read_credentials
 from harness.support import wait_until
 from services.curve_dealer import request_with_user_id
@@ -60,6 +62,7 @@ class SecuredService(Service):
 
 @pytest.fixture(scope="module")
 def launcher(build, new_cluster):
+    os.environ["TSAN_OPTIONS"] = TSAN_TCP  # this member starts before a test's marker takes effect
     return Launcher(World(build, new_cluster(size=1, secret=True)))
 
 
