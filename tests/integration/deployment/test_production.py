@@ -149,7 +149,7 @@ def check_restore(page):
 
 CHECKS = [("systemctl restart quorald", check_cluster), ("secure=True", check_application),
           ("systemctl restart prometheus", check_alerts), ("systemctl stop quorald\nquoralctl", check_lost),
-          ("amtool", check_restore), ("endpoint health ||", check_cluster)]
+          ("amtool", check_restore), ("|| break", check_cluster)]
 
 
 def test_setup_takes_at_most_ten_simple_commands():
