@@ -279,5 +279,6 @@ const command_t endpoint_overview = {
     .text = "Shows a summary of all members, as seen by the member that answers: role, version, "
             "lag in\n"
             "log entries, size and quota, request rates and latencies over the last minute, last\n"
-            "backup, and any problems. -w json adds more details and the last ten minutes.",
+            "backup, and any problems. -w json adds more details and the last ten minutes.\n\n"
+            "Problems do not affect the exit code. In scripts, use \"endpoint health --cluster\".",
     .run = run};
