@@ -3,6 +3,7 @@
 import unittest
 
 from model_store import World
+from quoral import _cache, _native
 
 SEEDS, STEPS = 60, 400
 
@@ -45,6 +46,20 @@ class CacheTest(unittest.TestCase):
         world.deliver()
         world.answer()
         self.check(world)
+
+    def test_a_read_that_publications_overtake_is_not_mistaken_for_a_restore(self):
+        cache, cluster_id = _cache.Cache(b"a/", queue_max=10), 7
+        cache.linked(0, cluster_id, 1.0)
+        self.assertEqual(cache.next_request(0).kind, _cache.SNAPSHOT)
+        cache.answered(0, cluster_id, 20)
+        cache.advance(0)
+        cache.progress(0, _native.Progress(cluster_id, 10, (1, 0)))  # the member lags
+        cache.advance(0)
+        self.assertEqual(cache.next_request(0).kind, _cache.REVISION)
+        cache.progress(0, _native.Progress(cluster_id, 21, (1, 0)))
+        self.assertEqual(cache.advance(0).revision, 21)
+        cache.answered(0, cluster_id, 20)
+        self.assertIsNone(cache.next_request(0))
 
     def test_equals_the_store_whatever_gets_lost(self):
         lost = repairs = snapshots = 0

@@ -276,9 +276,9 @@ void client_cache_failed(client_cache_t *self, uint64_t now_us, bool compacted)
     self->retry_us = now_us + backoff_delay(self->failures++, RETRY_FIRST_US, RETRY_MAX_US);
 }
 
-static void answer_revision(client_cache_t *self, uint64_t now_us, int64_t revision)
+static void answer_revision(client_cache_t *self, uint64_t now_us, bool is_rewound)
 {
-    if (revision < self->revision) {
+    if (is_rewound) {
         start_over(self, self->member_cluster_id);
     } else {
         self->lagging = self->behind;
@@ -299,11 +299,12 @@ void client_cache_answered(client_cache_t *self, uint64_t now_us, uint64_t clust
     self->asked = (client_cache_want_t){0};
     self->failures = 0;
     self->retry_us = 0;
+    /* Publications can overtake the response, so compare with the revision at the time of the request. */
+    bool is_rewound = complete < asked.min_revision;
     switch (asked.kind) {
     case CLIENT_CACHE_WANTS_NOTHING: break;
     case CLIENT_CACHE_WANTS_SNAPSHOT:
-        /* The newest revision there is, and below one that was there: the history went back. */
-        self->needs_reset = self->needs_reset || complete < asked.min_revision;
+        self->needs_reset = self->needs_reset || is_rewound;
         self->incoming_whole = true;
         self->incoming_revision = complete;
         self->incoming_cluster_id = cluster_id;
@@ -315,7 +316,7 @@ void client_cache_answered(client_cache_t *self, uint64_t now_us, uint64_t clust
         self->counts.repairs++;
         break;
     }
-    case CLIENT_CACHE_WANTS_REVISION: answer_revision(self, now_us, complete); break;
+    case CLIENT_CACHE_WANTS_REVISION: answer_revision(self, now_us, is_rewound); break;
     }
 }
 

@@ -40,7 +40,7 @@ typedef enum {
 
 typedef struct {
     client_cache_want_kind_t kind;
-    int64_t min_revision;      /* a snapshot below it proves that the history went back */
+    int64_t min_revision;      /* a linearizable read below it proves that the history went back */
     native_position_t after;   /* events */
     native_position_t through; /* events */
 } client_cache_want_t;

@@ -244,14 +244,16 @@ class Cache:
             self.failed(now)
             return
         self.pending, self.failures, self.retry_at = Request(), 0, 0.0
+        # Snapshots and reads are linearizable, so they include every revision seen before the request. They need not
+        # include later ones, because publications can overtake the response.
+        is_rewound = complete < pending.min_revision
         if pending.kind == SNAPSHOT:
-            # The snapshot is linearizable, so a revision below one already seen proves that history was rewound.
-            self.needs_reset = self.needs_reset or complete < pending.min_revision
+            self.needs_reset = self.needs_reset or is_rewound
             self.incoming_revision = complete
         elif pending.kind == EVENTS:
             self.repaired.push(Entry(IS_COMPLETE, end_of(complete)))
             self.counts.repairs += 1
-        elif pending.kind == REVISION and complete < self.revision:
+        elif pending.kind == REVISION and is_rewound:
             self._start_over(self.member_cluster_id)
         elif pending.kind == REVISION:
             self.is_lagging = self.behind_since is not None

@@ -682,6 +682,28 @@ TEST(a_member_that_lags_never_takes_it_back)
     world_end(&w);
 }
 
+TEST(a_read_that_publications_overtake_is_not_mistaken_for_a_restore)
+{
+    world_t w = loaded_world();
+    move(&w, 2); /* which has applied nothing yet */
+    publish_mark(&w);
+    deliver_some(&w);
+    ask(&w);
+    assert_int_equal(w.want.kind, CLIENT_CACHE_WANTS_REVISION);
+    int64_t read = now_of(&w)->head;
+    write_revision(&w);
+    while (w.members[2].applied <= read) {
+        apply_one(&w, 2);
+    }
+    publish_mark(&w);
+    while (client_cache_revision(w.cache) == read) {
+        deliver_some(&w);
+    }
+    client_cache_answered(w.cache, w.now_us, now_of(&w)->cluster_id, read);
+    assert_false(client_cache_want(w.cache, w.now_us, &w.want));
+    world_end(&w);
+}
+
 TEST(another_cluster_is_a_fresh_snapshot_at_any_revision)
 {
     world_t w = loaded_world();
