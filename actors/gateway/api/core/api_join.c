@@ -57,7 +57,7 @@ static void measure_roles(api_t *self)
  * might stop one of the remaining voters. Later changes of role do not affect its readiness. */
 static void settle_role(api_t *self, const Quoral__ConfigurationMember *me)
 {
-    bool awaits_seat = self->is_replica && !me->never_votes &&
+    bool awaits_seat = me && self->is_replica && !me->never_votes &&
                        members_count_roles(self->members).voters < self->members->voters;
     /* After a crash, the store may be back at a state from before this member's admission. */
     bool is_role_known = me || !self->cfg.uses_join;
@@ -75,7 +75,7 @@ void api_refresh_members(api_t *self)
     if (rc == 0) {
         rc = members_read(&applied, self->view->reader);
     }
-    if (rc < 0) {
+    if (rc != 0) {
         api_broken(self, rc);
         return;
     }
