@@ -143,6 +143,6 @@ def test_a_store_that_exhausted_version_0_13_is_cleaned_up_in_the_same_memory(ne
     expect_fatal_exit(member, "out of memory")
     cluster.disconnect()
     member.binary = current
-    cluster.start()
-    wait_until("all keys are there", lambda: count(cluster, member) >= accepted)
+    member.start(10 * support.PATIENCE_S)  # it reads hundreds of megabytes of keys
+    wait_until("all keys are there", lambda: count(cluster, member) >= accepted, 10 * support.PATIENCE_S)
     clean_up(cluster, member)
