@@ -194,6 +194,52 @@ def test_charts_have_axes_and_old_rates_are_not_shown_as_current(page, server):
         assert not re.search(r"\n400\n|\d /s|3\.2 ms|healthy|still available|Make leader", page.text()), trouble
 
 
+# While window.holding is set, the responses to reads wait in window.held. Their bodies are read beforehand, so that the
+# page has handled them by the time that RELEASE returns.
+HOLD_READS = """
+const before = window.fetch;
+Object.assign(window, {held: [], holding: true, reading: 0});
+window.fetch = async (path, ...rest) => {
+    if (!window.holding || !path.endsWith('/kv/range')) return before(path, ...rest);
+    window.reading++;
+    const text = await (await before(path, ...rest)).text();
+    window.reading--;
+    const ok = await new Promise((resolve) => window.held.push(resolve));
+    return {ok, status: ok ? 200 : 400, text: async () => (ok ? text : '{"code": 3, "message": "late failure"}'),
+        json: async () => JSON.parse(text)};
+};"""
+RELEASE = """
+window.held.splice(0).forEach((resolve) => resolve(arguments[0]));
+return new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve)));"""
+
+
+def test_late_responses_do_not_replace_a_newer_selection_or_search(page, server):
+    def stop_holding():
+        page.wait("a held response", lambda: page.run("return window.held.length > 0 && !window.reading"))
+        page.run("window.holding = false")
+
+    put(server, "apple", "crisp")
+    put(server, "banana", "yellow")
+    page.open(server.url + "/#/keys")
+    page.see("apple", "banana")
+    page.run(HOLD_READS + "location.hash = '#/keys/apple'")
+    stop_holding()
+    page.run("location.hash = '#/keys/banana'")
+    page.see("yellow")
+    page.run(RELEASE, False)
+    assert "late failure" not in page.text()
+
+    page.press("New key")
+    page.write("Key", "cherry")
+    page.run("window.holding = true")
+    page.press("Save")
+    stop_holding()
+    page.write("Filter by prefix…", "b")
+    page.gone("apple")
+    page.run(RELEASE, True)
+    assert "apple" not in page.text()
+
+
 def test_key_is_created_edited_restored_and_deleted(page, server):
     """The whole life cycle of a key, while another client also writes."""
     page.open(server.url + "/#/keys")

@@ -55,19 +55,18 @@ export function close() {
     past.close();
 }
 
+let round = 0; // responses can arrive in any order, so only the latest request counts
+
 async function load() {
     const {key} = state;
+    const mine = ++round;
     state.isLoading = true;
-    try {
-        const {row} = await get(key);
-        if (key === state.key) {
-            Object.assign(state, {row, error: null, shows: state.shows || bestView(row)});
-        }
-    } catch (error) {
-        state.error = error;
+    const outcome = await get(key).then(
+        ({row}) => ({row, error: null, shows: state.shows || bestView(row)}), (error) => ({error}));
+    if (mine === round && key === state.key) {
+        Object.assign(state, outcome, {isLoading: false});
+        state.redraw();
     }
-    state.isLoading = false;
-    state.redraw();
 }
 
 function reload() {

@@ -23,7 +23,10 @@ const state = {
     redraw: () => {},
 };
 
+let round = 0; // a slow reload must not replace a newer tree
+
 function begin(prefix) {
+    round++;
     state.prefix = prefix;
     state.tree = newTree(prefix);
     state.top = 0;
@@ -261,6 +264,7 @@ export const page = {
 
 /* Reloads the expanded parts of the tree after a key was created or deleted. */
 async function changed() {
+    const mine = ++round;
     const opened = new Set(rows(state.tree).map((each) => each.node && each.node.isOpen && each.node.prefix));
     const fresh = newTree(state.prefix);
     const reopen = async (parent) => {
@@ -271,7 +275,9 @@ async function changed() {
         }
     };
     await reopen(fresh);
-    state.tree = fresh;
-    state.redraw();
+    if (mine === round) {
+        state.tree = fresh;
+        state.redraw();
+    }
 }
 
