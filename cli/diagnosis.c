@@ -5,6 +5,7 @@
 #include <strings.h>
 
 #include "cli/endpoints.h"
+#include "cli/environment.h"
 #include "cli/hints.h"
 #include "cli/leader.h"
 #include "cli/product.h"
@@ -67,9 +68,17 @@ static const char *name_zmq_port(const grpc_trouble_t *trouble)
     }
 }
 
+/* A credentials file keeps the addresses that the members had when it was created. */
+static bool is_from_credentials(const cli_t *cli, const char *endpoint)
+{
+    return cli->credentials.endpoints && strstr(cli->credentials.endpoints, endpoint) &&
+           cli->has_default_endpoints && !environment_get(cli->env, "QUORAL_ENDPOINTS");
+}
+
 void diagnosis_print(void *arg, const grpc_client_t *client)
 {
     cli_t *cli = arg;
+    bool may_have_moved = false;
     fflush(cli->out);
     for (size_t i = 0; i < grpc_client_endpoints(client); i++) {
         grpc_trouble_t trouble;
@@ -86,6 +95,12 @@ void diagnosis_print(void *arg, const grpc_client_t *client)
             print_remedy(cli, trouble.reason);
             fputc('\n', cli->err);
         }
+        may_have_moved |= !trouble.is_hopeless && is_from_credentials(cli, trouble.endpoint);
+    }
+    if (may_have_moved) {
+        (void)fputs("Warning: if a member's address has changed since the credentials file was "
+                    "created, pass --endpoints or create a new file\n",
+                    cli->err);
     }
 }
 

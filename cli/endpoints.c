@@ -54,16 +54,3 @@ void endpoints_apply_defaults(cli_t *cli)
     }
     endpoints_normalize(&flag->strings);
 }
-
-void endpoints_hint_moved(cli_t *cli)
-{
-    bool accepts_cluster = flags_find(&cli->flags, "cluster", strlen("cluster")) != NULL;
-    if (cli->credentials.endpoints && cli->has_default_endpoints &&
-        !environment_get(cli->env, "QUORAL_ENDPOINTS") &&
-        !(accepts_cluster && flags_bool(&cli->flags, "cluster"))) {
-        (void)fprintf(cli->err,
-                      "Warning: the endpoints come from the credentials file; if a member's "
-                      "address has changed, pass %s--endpoints\n",
-                      accepts_cluster ? "--cluster or " : "");
-    }
-}

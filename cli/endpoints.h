@@ -8,6 +8,3 @@ void endpoints_normalize(strings_t *list);
 /* Fills in --endpoints and --native-endpoints, where they were not given: from QUORAL_ENDPOINTS and
  * QUORAL_NATIVE_ENDPOINTS, or else from the credentials file. Also normalizes --endpoints. */
 void endpoints_apply_defaults(cli_t *cli);
-/* Call this after one endpoint has failed. If the endpoints came from a credentials file, which keeps the addresses from
- * its creation, it explains how to reach a member that has moved since. */
-void endpoints_hint_moved(cli_t *cli);

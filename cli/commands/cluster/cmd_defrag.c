@@ -5,7 +5,6 @@
 #include "base/text/go_value.h"
 #include "cli/commands/cluster/cluster.h"
 #include "cli/commands/commands.h"
-#include "cli/endpoints.h"
 #include "base/time/time_units.h"
 
 static const flag_def_t defrag_flags[] = {
@@ -66,9 +65,6 @@ static int run_defrag(cli_t *cli, const strings_t *args)
     }
     for (size_t i = 0; i < endpoints.n && code == 0; i++) {
         code = defragment(cli, endpoints.items[i], &failed);
-    }
-    if (failed) {
-        endpoints_hint_moved(cli);
     }
     strings_deinit(&endpoints);
     return code == 0 && failed ? EXIT_ERROR : code;

@@ -4,7 +4,6 @@
 #include "base/xalloc.h"
 #include "cli/commands/cluster/cluster.h"
 #include "cli/commands/commands.h"
-#include "cli/endpoints.h"
 #include "cli/product.h"
 
 /* What is asked. */
@@ -76,9 +75,6 @@ static int ask_all(cli_t *cli, const question_t *question, answers_t *answers)
     answers->items = xcalloc(answers->endpoints.n + 1, sizeof *answers->items);
     for (size_t i = 0; i < answers->endpoints.n && code == 0; i++) {
         code = ask(cli, question, answers->endpoints.items[i], answers);
-    }
-    if (answers->error != NULL) {
-        endpoints_hint_moved(cli);
     }
     return code;
 }

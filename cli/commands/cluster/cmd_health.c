@@ -8,7 +8,6 @@
 #include "base/xalloc.h"
 #include "cli/commands/cluster/cluster.h"
 #include "cli/diagnosis.h"
-#include "cli/endpoints.h"
 #include "cli/hints.h"
 #include "cli/streams.h"
 
@@ -196,9 +195,6 @@ static int run_health(cli_t *cli, const strings_t *args)
     for (size_t i = 0; i < run.n; i++) {
         if (code == 0 && run.probes[i].error != NULL) {
             hint_login_if_needed(cli->err, run.probes[i].error);
-            if (run.probes[i].timed_out) {
-                endpoints_hint_moved(cli);
-            }
             code = cli_fail(cli, EXIT_ERROR, "unhealthy cluster");
         }
         grpc_client_destroy(&run.probes[i].client);

@@ -5,7 +5,6 @@
 #include "base/text/go_quote.h"
 #include "base/text/go_value.h"
 #include "cli/commands/commands.h"
-#include "cli/endpoints.h"
 
 /* One call to one endpoint, within what is left of the command's time. */
 static int call(cli_t *cli, grpc_client_t *client, const char *path,
@@ -86,9 +85,6 @@ static int run_move_leader(cli_t *cli, const strings_t *args)
     int64_t deadline_ms = cli_now_ms() + cli_command_timeout_ms(cli);
     if (code == 0) {
         code = find_leader(cli, deadline_ms, &leader);
-        if (code != 0) {
-            endpoints_hint_moved(cli);
-        }
     }
     if (code == 0) {
         code = call(cli, cli->client, "/etcdserverpb.Maintenance/MoveLeader", &request.base,
