@@ -11,6 +11,22 @@ KEYS = [b"a", b"a/1", b"a/2", b"a/3", b"a0", b"b", b"b/1", b"b/2", b"c", b"d", b
 ENDS = KEYS + [b"\x00"] * 8 + [b"", b"b0", b"a0", b"l", b"zz"]
 
 
+def flattened(ops):
+    for op in ops:
+        yield op
+        yield from flattened([*op.request_txn.success, *op.request_txn.failure])
+
+
+def avoid_etcd_panic(branch):
+    """etcd's check for duplicate keys overlooks a deletion without an upper bound. etcd then panics if a later put
+    keeps the value or the lease of a deleted key."""
+    follows_deletion = False
+    for op in flattened(branch):
+        follows_deletion |= op.request_delete_range.range_end == b"\x00"
+        if follows_deletion and op.HasField("request_put"):
+            op.request_put.ignore_value = op.request_put.ignore_lease = False
+
+
 class Script:
     def __init__(self, rng, old=False):
         self.rng = rng
@@ -184,6 +200,7 @@ class Script:
         for branch in (m.success, m.failure):
             used = set()
             branch.extend(self.op(depth, read_only, used) for _ in range(self.rng.choice([0, 1, 1, 2, 3, 4])))
+            avoid_etcd_panic(branch)
         if depth == 2 and self.maybe(0.5):
             extra = self.rng.choice([125, 129, 140])
             m.success.extend(rpc.RequestOp(request_range=rpc.RangeRequest(key=b"a")) for _ in range(extra))
