@@ -91,6 +91,7 @@ def test_floods_in_a_mixed_cluster(new_cluster, old_role):
     new, old = members.members
     old.binary = released.version("0.8.0", "quorald").server
     members.start().lead(old if old_role == "leader" else new)
+    term = members.status(members.leader()).raftTerm
     client = connect("gRPC", members, old, "app")
     with concurrent.futures.ThreadPoolExecutor(100) as threads:
         for _ in range(300):  # the old member may refuse its own client
@@ -98,8 +99,9 @@ def test_floods_in_a_mixed_cluster(new_cluster, old_role):
         failure = refusal(flood_beside_modest_client, members, new, "gRPC", "KV/Put", PUT, 100)
     applied = sum(kv.version for kv in Client(members.leader()).range(PUT.key).kvs)
     if failure:
-        # A stall of five seconds breaks the peer connection at any election timeout, and forwarded writes are lost.
-        assert any(member.log_entries("peer became inactive") for member in members.members), failure
+        # A stall of five seconds breaks the peer connection or causes an election, and either fails pending writes.
+        had_election = members.status(members.leader()).raftTerm > term
+        assert had_election or any(member.log_entries("peer became inactive") for member in members.members), failure
         assert failure[0] == "UNAVAILABLE" and applied <= 100
     else:
         assert applied == 100
