@@ -18,7 +18,7 @@ void wal_extents_add(wal_extents_t *self, wal_extent_t *batch, uint64_t index)
 {
     wal_extent_t *last = self->count ? &self->items[self->count - 1] : NULL;
     uint32_t end = batch->offset + batch->len;
-    if (last && index == self->last_index + 1 && last->sequence == batch->sequence &&
+    if (self->count && index == self->last_index + 1 && last->sequence == batch->sequence &&
         (last->offset == batch->offset || end - last->offset <= EXTENT_BYTES)) {
         last->len = end - last->offset;
     } else {
