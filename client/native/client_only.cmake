@@ -20,7 +20,7 @@ file(GLOB_RECURSE own CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*.c)
 file(GLOB_RECURSE used CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/base/*.c ${PROJECT_SOURCE_DIR}/messages/*.c)
 list(FILTER used EXCLUDE REGEX "/messages/json/[^/]+$")
 list(REMOVE_ITEM used ${PROJECT_SOURCE_DIR}/base/encoding/scan.c ${PROJECT_SOURCE_DIR}/messages/raft_log/configuration.c
-    ${PROJECT_SOURCE_DIR}/messages/peer/join_messages.c)
+    ${PROJECT_SOURCE_DIR}/messages/peer/join_messages.c ${PROJECT_SOURCE_DIR}/messages/peer/peer_codec.c)
 add_library(quoral_own STATIC EXCLUDE_FROM_ALL ${own})
 add_library(quoral_used STATIC EXCLUDE_FROM_ALL ${used} ${PROJECT_SOURCE_DIR}/net/zmtp/zmtp.c
     ${PROJECT_SOURCE_DIR}/net/zmtp/curve_certificate.c ${PROJECT_SOURCE_DIR}/net/credentials_file.c

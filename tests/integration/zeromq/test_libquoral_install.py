@@ -151,7 +151,6 @@ def expect_working(programs, member, environment):
         assert ("libquoral.so" in run("readelf", "--dynamic", program)) != program.endswith("/net"), program
 
 
-@pytest.mark.hunt  # it compiles the library again
 def test_project_fetches_the_client_from_git(member, directory):
     support.need_programs("git", "cmake", "ninja")
     environment = without_servers_libraries(directory)
