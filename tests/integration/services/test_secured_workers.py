@@ -9,7 +9,7 @@ import pytest
 import zmq
 from zmq.utils.monitor import recv_monitor_message
 
-from harness import released, support
+from harness import support
 from harness.fixtures import TSAN_TCP
 from harness.secret_cluster import read_credentials
 from harness.support import wait_until
@@ -244,7 +244,7 @@ def test_known_callers_are_served_during_an_outage(service):
 
 
 @pytest.mark.hunt
-@scenario(callers=["%s@%s" % (language, released.NEWEST) for language in ("c", "python")], workers=["c"])
+@scenario(callers=["c@0.14.0", "python@0.14.0"], workers=["c"])  # the last release without secured workers
 def test_released_pool_keeps_using_the_open_workers(service):
     directory = service.members.credentials(service.client) + ".d"
     service.members.administer("credentials", "export", service.members.credentials(service.client), directory)
