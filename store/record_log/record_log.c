@@ -258,6 +258,7 @@ static int finish_file(record_log_t *self, char **error)
         return rc;
     }
     assert(finished);
+    growing->content->finished = record_file_ref(finished);
     mutex_lock(&self->update_lock);
     record_set_t *set = record_set_copy(self->set);
     record_item_t *item = &set->items[set->count - 1];

@@ -353,6 +353,7 @@ void record_file_unref(record_file_t **self_p)
     if (self->pinned_files) {
         atomic_fetch_sub(self->pinned_files, 1);
     }
+    record_file_unref(&self->finished);
     free(self->path);
     free(self);
 }

@@ -26,7 +26,9 @@ typedef struct record_file {
     _Atomic uint64_t
         damaged_slot; /* 1 + group * RECORD_GROUP_ROWS + row that reclaiming could not copy; 0 = none */
 
-    /* For a growing file. */
+    /* For a growing file. Once finished, it holds a reference to that version, because its own mapping also keeps the
+     * disk space in use. */
+    struct record_file *finished;
     record_group_t **chunks;
     _Atomic uint64_t published;           /* groups * 8 + rows in the last group */
     _Atomic uint64_t end;                 /* bytes written; set before `published` */

@@ -182,6 +182,36 @@ TEST(nothing_more_is_borrowed_while_a_reader_holds_replaced_files)
     expect_all_reclaimed();
 }
 
+TEST(a_reader_also_holds_a_file_that_was_still_growing)
+{
+    enum { MORE_ROWS = 10 };
+    static const uint8_t value[VALUE_BYTES];
+    char *error = NULL;
+    record_log_end_file(rig.log);
+    assert_int_equal(record_log_sync(rig.log, &error), 0);
+    set_free(0); /* only files without live rows can go */
+    assert_int_equal(reclaim(), KV_LATER);
+    set_free(RESERVE);
+    uint64_t earlier_files = used_bytes();
+    for (uint64_t i = 1; i <= MORE_ROWS; i++) {
+        record_log_add(rig.log, (record_position_t){ROWS + i, 0}, slice(value, sizeof value));
+    }
+    write_frame();
+    record_log_view_t *view = record_log_view_new(rig.log);
+    for (uint64_t i = 2; i <= MORE_ROWS; i++) { /* the file with the fewest rows is copied first */
+        record_log_delete(rig.log, (record_position_t){ROWS + i, 0});
+    }
+    write_frame();
+    record_log_end_file(rig.log);
+    assert_int_equal(record_log_sync(rig.log, &error), 0);
+    uint64_t all_files = used_bytes();
+    set_free(RESERVE / 2);
+    assert_int_equal(reclaim(), KV_LATER);
+    assert_in_range(used_bytes(), earlier_files, all_files - 1);
+    record_log_view_destroy(&view);
+    expect_all_reclaimed();
+}
+
 TEST(a_copy_is_abandoned_when_the_disk_fills_up_meanwhile)
 {
     uint64_t before = used_bytes();
