@@ -151,6 +151,17 @@ def expect_working(programs, member, environment):
         assert ("libquoral.so" in run("readelf", "--dynamic", program)) != program.endswith("/net"), program
 
 
+def test_client_alone_includes_no_header_of_the_servers_libraries(directory):
+    """Only preprocesses the files that the client shares with the server, which is fast enough for CI."""
+    support.need_programs("cmake", "ninja")
+    environment = without_servers_libraries(directory)
+    build = os.path.join(directory, "build")
+    run("cmake", "-S", support.ROOT, "-B", build, "-DQUORAL_CLIENT_ONLY=ON", "-DCMAKE_C_FLAGS_RELWITHDEBINFO=-E",
+        env=environment)
+    run("cmake", "--build", build, "--target", "quoral_used", env=environment)
+
+
+@pytest.mark.hunt  # it compiles the library again
 def test_project_fetches_the_client_from_git(member, directory):
     support.need_programs("git", "cmake", "ninja")
     environment = without_servers_libraries(directory)
