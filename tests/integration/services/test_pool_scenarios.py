@@ -253,9 +253,11 @@ def test_jobs_behind_a_fatal_one_survive_even_if_no_worker_hands_them_back(servi
     caller = service.caller()
     caller.send("crash", *JOBS, idempotent=True)
     caller.wait_for("requests", 1 + len(JOBS))
-    for _ in range(3):
+    for counter in ("retries", "retries", "errors"):
+        before = getattr(caller.stats(), counter)
         with service.plain_worker(zmq.REP) as dying:
             assert dying.recv() == b"crash"
+        caller.wait_for(counter, before + 1)  # until the pool notices the loss, a new worker would get the queued jobs
     survivor = service.plain_worker(zmq.REP)
     for _ in JOBS:
         survivor.send(survivor.recv())

@@ -240,9 +240,11 @@ def test_standalone_python_example(single, directory):
                       PYTHONUNBUFFERED="1", PYTHONDONTWRITEBYTECODE="")
     program.expect("^7 {b'py/a': b'1'}$")
     put(b"py/b", b"2")
+    # The subscription may arrive after this event. A repair would then show only the newest of several revisions.
+    program.expect("^8 {b'py/a': b'1', b'py/b': b'2'}$")
     put(b"other", b"3")
     put(b"py/large", b"x" * 20000)  # too large to be published: it comes from the history
-    program.expect("^8 {b'py/a': b'1', b'py/b': b'2'}\n(9 .*\n)?10 {b'py/a': b'1', b'py/b': b'2', b'py/large': b'x{20000}'}$")
+    program.expect("^10 {b'py/a': b'1', b'py/b': b'2', b'py/large': b'x{20000}'}$")
     # Both changes of a transaction are shown at once.
     changes = [members.rpc.RequestOp(request_delete_range=members.rpc.DeleteRangeRequest(key=b"py/b")),
                members.rpc.RequestOp(request_put=members.rpc.PutRequest(key=b"py/a", value=b"4"))]
