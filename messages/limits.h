@@ -185,6 +185,7 @@
     253402300799999ull /* of an entry: the end of the year 9999, the last that everybody can print */
 #define LIMIT_PEER_GUESTS      16          /* who say they are members and are not known yet */
 #define LIMIT_PEER_URLS_BYTES  16384       /* where one of those listens */
+#define LIMIT_PEER_DEPARTED    128         /* latest removed members that a process remembers */
 #define LIMIT_PEER_QUEUE       256         /* frames ZeroMQ holds per connection, each way */
 #define LIMIT_PEER_SEND_QUEUE  8192        /* instead, for frames to a member */
 #define LIMIT_PEER_BURST       256         /* frames taken in before the core's end of burst */

@@ -18,9 +18,9 @@
 
 /* For a member that was dropped together with its majority, and may have the only copy of some writes. */
 #define REMOVED_BY_FORCE_REMEDY                                                                    \
-    REMOVED_MEMBER ", probably by --force-new-cluster, and may have writes that the cluster "      \
-                   "lacks; move its data directory aside before you add it again, and see "        \
-                   "\"Resolve a conflict\" in the recovery guide"
+    REMOVED_MEMBER ", together with most voters; move its data directory aside before you add it " \
+                   "again. After --force-new-cluster, it may have writes that the cluster lacks: " \
+                   "see \"Resolve a conflict\" in the recovery guide"
 
 #define LOST_LOG_REMEDY                                                                            \
     "its data directory is an old copy, or its disk has lost synced writes; "                      \

@@ -4,11 +4,12 @@
  *     1. Every acknowledged write, and every value that is read, belongs to the one history that survives.
  *     2. A linearizable read sees every write that was acknowledged before it began.
  *     3. A rightful member never reports a conflict or exits, keeps its entry, and keeps acknowledging writes.
- *     4. Without an accident, no member reports a conflict. */
+ *     4. Without an accident, no current member reports a conflict. */
 #include <assert.h>
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "actors/support/peer/peer_private.h"
 #include "base/xalloc.h"
 #include "etcd/rpc.pb-c.h"
 #include "messages/field_numbers.h"
@@ -212,6 +213,17 @@ void accident_look(member_t *member, const msg_t *msg)
     }
 }
 
+static bool has_lost_most_voters(const member_t *member)
+{
+    const peer_t *peer = member->actors[ACTOR_PEER].core;
+    size_t lost = 0;
+    for (size_t i = 0; i < peer->voter_count; i++) {
+        const member_t *voter = sim_member(member->sim, peer->voters[i]);
+        lost += !voter || !voter->belongs;
+    }
+    return lost > peer->voter_count / 2;
+}
+
 void accident_expect_none(const member_t *member, const msg_t *msg)
 {
     if (msg->kind != MSG_CONFLICT) {
@@ -222,8 +234,12 @@ void accident_expect_none(const member_t *member, const msg_t *msg)
         sim_fail(member->sim, "m%u reports a conflict without an accident: %.*s", member->slot,
                  (int)others.len, (const char *)others.data);
     }
-    if (msg->u.conflict.own != CONFLICT_NONE) {
+    /* A member that has missed the removal of most of its voters cannot tell that from a forced recovery. */
+    conflict_t own = msg->u.conflict.own;
+    bool is_excused = member->removed && has_lost_most_voters(member) &&
+                      (own == CONFLICT_RIVAL || own == CONFLICT_REMOVED);
+    if (own != CONFLICT_NONE && !is_excused) {
         sim_fail(member->sim, "m%u reports a conflict without an accident: %s", member->slot,
-                 conflict_name(msg->u.conflict.own));
+                 conflict_name(own));
     }
 }

@@ -277,6 +277,7 @@ static void adopt(peer_t *self, uint64_t now_us, outbox_t *out)
         !self->started && self->voter_count == 1 && self->voters[0] == self->cfg.member_id;
     if (self->configuration_is_committed || starts_alone) {
         peer_log_membership(&self->cfg, &self->committed, &roster, out);
+        peer_announce_removals(self, &roster, now_us, out);
         roster_deinit(&self->committed);
         self->committed = roster;
     } else {

@@ -161,6 +161,11 @@ bool conflicts_is_premature_campaign(peer_t *self, peer_kind_t kind)
     return self->awaits_voters && (kind == PEER_REQ_PREVOTE || kind == PEER_REQ_VOTE);
 }
 
+void conflicts_on_departure(conflicts_t *self, uint64_t member)
+{
+    self->departed[self->departures++ % LIMIT_PEER_DEPARTED] = member;
+}
+
 /* No single change removes a majority (Raft dissertation, 4.1). If this member's majority still serves, the sender was
  * forced, and the two clusters are compared as rivals. If it does not, it must never serve again. */
 bool conflicts_accept_removal(peer_t *self, const roster_t *roster, uint64_t now_us, outbox_t *out)
@@ -235,9 +240,26 @@ static bool is_related(const peer_t *self, const peer_header_t *header, const pe
            contacts_is_expected_at(self, from_field(claim->urls));
 }
 
+/* A member that the log has removed may have missed that, and still claim its old cluster's age. It has no quorum
+ * (Raft dissertation, 4.1), so it soon stops doing so. The time counts from its first claim, as it may have been paused.
+ * A sole voter does have a quorum: it was forced after its removal. */
+static bool is_leaving(peer_t *self, const peer_header_t *header, const peer_claim_t *claim)
+{
+    conflicts_t *state = &self->conflicts;
+    bool has_left = false;
+    for (size_t i = 0; i < state->departures && i < LIMIT_PEER_DEPARTED; i++) {
+        has_left |= state->departed[i] == header->from;
+    }
+    if (!has_left || (claim->n_voters == 1 && claim->voters[0] == header->from)) {
+        return false;
+    }
+    const peer_stray_t *stray = strays_note(state, header, state->updated_us);
+    return stray && state->updated_us < stray->first_heard_us + CONFLICT_LEAVE * self->silent_us;
+}
+
 /* Returns whether a related sender's cluster can have a quorum apart from this member's. Under one cluster ID, only the
  * side that has dropped the other can tell, so it says so in its reply. */
-static bool is_rival(const peer_t *self, const peer_header_t *header, const peer_claim_t *claim)
+static bool is_rival(peer_t *self, const peer_header_t *header, const peer_claim_t *claim)
 {
     if (header->cluster_id != self->cfg.cluster_id || claim->is_rival) {
         return true;
@@ -254,7 +276,7 @@ static bool is_rival(const peer_t *self, const peer_header_t *header, const peer
         bool is_self = claim->voters[i] == self->cfg.member_id && claim->voters[i] != header->from;
         known += is_self || (link && link->is_member);
     }
-    return claim->n_voters - known > claim->n_voters / 2;
+    return claim->n_voters - known > claim->n_voters / 2 && !is_leaving(self, header, claim);
 }
 
 /* The holder must have answered a PING that was sent after the sender appeared, or the sender may be its next process.
@@ -273,16 +295,32 @@ static bool is_duplicate(peer_t *self, const peer_header_t *header, uint64_t now
     return stray && link->answered_us > stray->first_heard_us + late_us;
 }
 
+/* The last PINGs of a removed member, or of this member's previous process at another address, look like those of a
+ * rival. A running rival replies, reports a permanent conflict or keeps sending. */
+static bool may_have_exited(peer_t *self, const peer_header_t *header, const peer_claim_t *claim,
+                            uint64_t now_us)
+{
+    bool is_predecessor = header->cluster_id == self->cfg.cluster_id &&
+                          header->from == self->cfg.member_id &&
+                          header->incarnation < self->cfg.incarnation;
+    if (claim->reply_to || claim->is_permanent ||
+        !(is_predecessor || roster_has_removed(&self->committed, header->from))) {
+        return false;
+    }
+    const peer_stray_t *stray = strays_note(&self->conflicts, header, now_us);
+    return stray && now_us < stray->first_heard_us + CONFLICT_LATE * self->silent_us;
+}
+
 /* A member that has a leader yields only to a reply, which proves that the two clusters reach each other by the
  * addresses that they advertise. Two deployments may use the same names, and swap an IP address. */
-static bool compare_with_rival(peer_t *self, const peer_claim_t *claim, uint64_t now_us,
-                               outbox_t *out)
+static bool compare_with_rival(peer_t *self, const peer_claim_t *claim, bool is_running,
+                               uint64_t now_us, outbox_t *out)
 {
     if (!is_outranked_by(self, claim)) {
         return false;
     }
     contacts_ask(self, from_field(claim->urls), now_us, out);
-    if (claim->reply_to || !self->conflicts.has_leader) {
+    if (claim->reply_to || (is_running && !self->conflicts.has_leader)) {
         yield_to(self, claim, now_us, out);
     }
     return true;
@@ -296,18 +334,6 @@ static bool may_be_neighbor(const peer_t *self, const peer_header_t *header)
            self->voter_count > 1 && (self->conflicts.has_leader || self->conflicts.is_serving);
 }
 
-/* The last PINGs of a removed member may arrive after further removals, and then look like those of a rival. A running
- * rival replies, reports its own conflict or keeps sending. */
-static bool may_have_exited(peer_t *self, const peer_header_t *header, const peer_claim_t *claim,
-                            uint64_t now_us)
-{
-    if (claim->reply_to || claim->conflict || !roster_has_removed(&self->committed, header->from)) {
-        return false;
-    }
-    const peer_stray_t *stray = strays_note(&self->conflicts, header, now_us);
-    return stray && now_us < stray->first_heard_us + CONFLICT_LATE * self->silent_us;
-}
-
 /* Returns the sender's conflict, as far as this member can tell. */
 static conflict_t judge(peer_t *self, const peer_header_t *header, const peer_claim_t *claim,
                         uint64_t now_us, outbox_t *out)
@@ -317,9 +343,9 @@ static conflict_t judge(peer_t *self, const peer_header_t *header, const peer_cl
         if (may_be_neighbor(self, header)) {
             return CONFLICT_RIVAL;
         }
-        bool prevails = !compare_with_rival(self, claim, now_us, out) && state->is_serving;
-        return prevails && !may_have_exited(self, header, claim, now_us) ? CONFLICT_RIVAL
-                                                                         : CONFLICT_NONE;
+        bool is_running = !may_have_exited(self, header, claim, now_us);
+        bool prevails = !compare_with_rival(self, claim, is_running, now_us, out);
+        return prevails && is_running && state->is_serving ? CONFLICT_RIVAL : CONFLICT_NONE;
     }
     if (claim->reply_to && claim->is_duplicate) {
         conflicts_stop(self, CONFLICT_DUPLICATE, out);
@@ -332,7 +358,9 @@ static conflict_t judge(peer_t *self, const peer_header_t *header, const peer_cl
             return CONFLICT_DUPLICATE;
         }
     }
-    return (conflict_t)claim->conflict;
+    return claim->conflict && !may_have_exited(self, header, claim, now_us)
+               ? (conflict_t)claim->conflict
+               : CONFLICT_NONE;
 }
 
 static void examine(peer_t *self, const peer_header_t *header, const peer_claim_t *claim,

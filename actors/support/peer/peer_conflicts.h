@@ -17,6 +17,8 @@ enum {
     CONFLICT_ESTABLISHED = 5,
     /* A cluster that resumes serving is heard by its rival sooner than this. */
     CONFLICT_STAGGER = 2,
+    /* A removed member loses its leader, stops serving and accepts its removal sooner than this. */
+    CONFLICT_LEAVE = 2 * CONFLICT_LEADERLESS,
     CONFLICT_LATE = 5,  /* the frames of a process that has ended arrive within this time */
     CONFLICT_FORGET = 3 /* a stray process that is silent for this long is no longer reported */
 };
@@ -38,6 +40,8 @@ typedef struct {
     bytes_t *rival_urls;
     uint64_t resume_us;    /* the conflict may end then, unless a rival still prevails */
     uint64_t permanent_us; /* if one still does so then, the conflict is permanent; 0 = not set */
+    uint64_t departed[LIMIT_PEER_DEPARTED]; /* a ring of member IDs */
+    size_t departures;                      /* how many were ever put into it */
     peer_stray_t strays[LIMIT_PEER_GUESTS];
     size_t stray_count;
     bool is_gateways_due, is_maintenance_due; /* they have not been sent the latest state */
@@ -47,6 +51,8 @@ typedef struct {
 /* ---- peer_conflicts.c ---- */
 
 void conflicts_on_role(peer_t *self, bool has_leader, uint64_t now_us);
+/* Records that a member has left through the log, as opposed to being dropped by --force-new-cluster. */
+void conflicts_on_departure(conflicts_t *self, uint64_t member);
 /* Makes the conflict permanent. Only the first one counts. */
 void conflicts_stop(peer_t *self, conflict_t conflict, outbox_t *out);
 /* Examines a PING before the usual checks, because those reject the senders that matter here. Returns whether the frame

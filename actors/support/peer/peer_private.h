@@ -71,6 +71,8 @@ peer_msg_t *peer_cluster_message(const peer_t *self);
 /* ---- peer_receive.c ---- */
 void peer_on_frame(peer_t *self, msg_frame_t *frame, uint64_t now_us, outbox_t *out);
 void peer_on_closed(peer_t *self, uint64_t member, uint64_t now_us, outbox_t *out);
+/* Records and notifies the members that `next` removes. Call it before `next` replaces `committed`. */
+void peer_announce_removals(peer_t *self, const roster_t *next, uint64_t now_us, outbox_t *out);
 
 /* ---- peer_applicants.c ---- */
 /* Answers a JOIN frame, and takes the route. Returns false if the frame is malformed. */

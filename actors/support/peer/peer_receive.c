@@ -91,6 +91,26 @@ static void notify_removed(peer_t *self, peer_link_t *link, uint64_t now_us, out
     }
 }
 
+/* The notice cannot wait for the member's next PING. Further removals may be committed by then, and a member that is
+ * dropped together with its majority must assume that the sender was forced. */
+void peer_announce_removals(peer_t *self, const roster_t *next, uint64_t now_us, outbox_t *out)
+{
+    if (!roster_find(&self->committed, self->cfg.member_id)) {
+        return; /* the log from before this member joined may include a forced recovery */
+    }
+    for (size_t i = 0; i < self->committed.count; i++) {
+        uint64_t id = self->committed.members[i].id;
+        if (roster_find(next, id)) {
+            continue;
+        }
+        conflicts_on_departure(&self->conflicts, id);
+        peer_link_t *link = links_find(&self->links, id);
+        if (link && roster_has_removed(next, id)) {
+            notify_removed(self, link, now_us, out);
+        }
+    }
+}
+
 /* Adds a link to a sender that is not in the configuration, using the URLs in its PING. Returns NULL if there are too
  * many such links, or if the frame is not a PING with URLs. */
 static peer_link_t *link_unknown_sender(peer_t *self, const peer_frame_t *frame, uint64_t now_us,

@@ -659,6 +659,7 @@ TEST(a_removed_member_is_told)
     msg_free(&msg);
     peer_rig_peers(&test, 5, "12", "3", true);
     peer_rig_skip_all(&test);
+    test.now_us += 2ull * HEARTBEAT; /* the first notice was lost */
     peer_rig_say(&test, 3, 30, PEER_REQ_VOTE);
     peer_msg_t *told = peer_rig_expect_frame(&test, 3, PEER_CLUSTER);
     roster_t roster = {0};

@@ -250,6 +250,65 @@ TEST(a_forced_member_does_not_follow_the_old_leader_before_its_first_commit)
     core_test_end(&test);
 }
 
+TEST(a_member_is_notified_as_soon_as_its_removal_is_committed)
+{
+    core_test_t test = start("123", ME, 10);
+    peer_rig_say(&test, 3, 30, PEER_HEARTBEAT);
+    peer_rig_peers(&test, 5, "12", "3", false);
+    collect(&test);
+    peer_rig_peers(&test, 5, "12", "3", true);
+    peer_rig_skip_frame(&test, 3, PEER_CLUSTER);
+    collect(&test);
+    core_test_end(&test);
+}
+
+TEST(a_member_that_has_missed_two_removals_is_a_rival_only_if_it_keeps_serving)
+{
+    core_test_t test = start("123", ME, 10);
+    peer_rig_peers(&test, 5, "12", "3", true);
+    peer_rig_peers(&test, 6, "1", "23", true);
+    const peer_header_t removed = {.cluster_id = CLUSTER, .from = 3, .incarnation = 30};
+    uint64_t voters[] = {1, 2, 3};
+    Quoral__PeerClaim claim = rival(3, 10);
+    claim.voters = voters;
+    peer_rig_wait_until(&test, 60ull * TIMEOUT); /* it is paused */
+    hear(&test, removed, claim, 9);
+    assert_int_equal(seen.own, CONFLICT_NONE);
+    hear(&test, removed, claim, 2);
+    assert_int_equal(seen.own, CONFLICT_RIVAL);
+    core_test_end(&test);
+}
+
+TEST(a_removal_excuses_neither_other_members_nor_one_that_is_then_forced)
+{
+    for (int is_forced = 0; is_forced < 2; is_forced++) {
+        core_test_t test = start(is_forced ? "17" : "12", ME, 10);
+        peer_rig_peers(&test, 5, "1", "2789", true);
+        hear(&test, stranger, rival(is_forced ? 1 : 3, HOUR_S), 1);
+        assert_int_equal(seen.own, CONFLICT_RIVAL);
+        core_test_end(&test);
+    }
+}
+
+TEST(a_sole_voters_previous_process_is_a_rival_only_if_it_keeps_sending)
+{
+    for (int has_leader = 0; has_leader < 2; has_leader++) {
+        core_test_t test = start("1", has_leader ? ME : 0, 2);
+        const peer_header_t previous = {.cluster_id = CLUSTER, .from = ME, .incarnation = PROCESS - 1};
+        uint64_t voter = ME;
+        Quoral__PeerClaim claim = rival(1, 1);
+        claim.voters = &voter;
+        claim.reply_to = 0;
+        hear(&test, previous, claim, 4);
+        assert_int_equal(seen.own, CONFLICT_NONE);
+        assert_false(seen.has_others);
+        hear(&test, previous, claim, 2);
+        assert_int_equal(seen.own, has_leader ? CONFLICT_NONE : CONFLICT_RIVAL);
+        assert_int_equal(seen.has_others, has_leader);
+        core_test_end(&test);
+    }
+}
+
 TEST(damaged_claims_from_many_processes_are_harmless)
 {
     prng_t prng = {.state = 1};
