@@ -99,7 +99,8 @@ void diagnosis_print(void *arg, const grpc_client_t *client)
     }
     if (may_have_moved) {
         (void)fputs("Warning: if a member's address has changed since the credentials file was "
-                    "created, pass --endpoints or create a new file\n",
+                    "created, pass --endpoints (or --cluster, to an endpoint command) or create "
+                    "a new file\n",
                     cli->err);
     }
 }

@@ -115,7 +115,7 @@ static void tell_connection(quoral_client_t *self, uint64_t now_us)
     if (self->on_log) {
         char line[512];
         if (is_connected) {
-            snprintf(line, sizeof line, "connected to %s, member %016llx",
+            snprintf(line, sizeof line, "connected to %s, member %llx",
                      client_session_endpoint(self->session), (unsigned long long)member->member_id);
         } else {
             snprintf(line, sizeof line, "not connected: %s", client_session_reason(self->session));

@@ -478,7 +478,7 @@ class Engine:
         log = logger.warning if self.logged_reason else logger.info
         self.logged_reason, self.log_at = reason, now + CONNECTION_LOG_INTERVAL
         if member:
-            log("connected to %s, member %016x", self.session.link.endpoint, member.member_id)
+            log("connected to %s, member %x", self.session.link.endpoint, member.member_id)
         else:
             logger.warning("not connected: %s", reason)
 
