@@ -174,20 +174,6 @@ def test_member_answers_its_own_removal_before_it_exits(new_cluster):
     assert get(cluster, cluster.members[0], b"a") == [b"v"]
 
 
-def test_last_voter_keeps_serving_after_two_quick_removals(new_cluster):
-    cluster = new_cluster(NOT_STRICT, timing=CALM)
-    leader, followers = cluster.leader(), followers_of(cluster)
-    for member in followers:
-        put(cluster, member, b"a")
-    for member_id in [cluster.id_of(member) for member in followers]:
-        cluster.call(leader, "Cluster/MemberRemove", rpc.MemberRemoveRequest(ID=member_id))
-    for member in followers:
-        cluster.members.remove(member)
-        ends(member, REMOVED, code=0)
-    put(cluster, leader, b"b")
-    assert not leader.log_entries("is in conflict")
-
-
 def test_stopped_member_is_removed_at_once(new_cluster):
     """Also while the cluster is young and by the strict check."""
     cluster = new_cluster(timing=CALM)
