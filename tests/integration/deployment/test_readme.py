@@ -151,14 +151,21 @@ class Reader:
             raise
 
 
+def metric(client_port, name):
+    with urllib.request.urlopen("http://127.0.0.1:%d/metrics" % client_port, timeout=support.PATIENCE_S) as page:
+        return float(re.search(r"^%s (\S+)$" % name, page.read().decode(), re.M)[1])
+
+
 def wait_for_subscriptions(script):
     """A person types the next command long after the subscriber has connected."""
     for port in re.findall(r"\b\d?2382\b", pathlib.Path(script).read_text("utf-8")):
-        def is_subscribed(url="http://127.0.0.1:%d/metrics" % (int(port) - 3)):
-            with urllib.request.urlopen(url, timeout=support.PATIENCE_S) as page:
-                return re.search(r"^quoral_native_registrations 1$", page.read().decode(), re.M)
-
-        support.wait_until("the subscriber has reached port " + port, is_subscribed)
+        client_port = int(port) - 3
+        support.wait_until("the subscriber has reached port " + port,
+                           lambda: metric(client_port, "quoral_native_registrations") == 1)
+        # A member counts a subscription before it starts to watch the store, and skips the changes in between.
+        before = metric(client_port, "quoral_native_marks_total")
+        support.wait_until("port %s publishes a progress notification" % port,
+                           lambda: metric(client_port, "quoral_native_marks_total") > before)
 
 
 @pytest.fixture

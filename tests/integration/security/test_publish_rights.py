@@ -432,6 +432,8 @@ def check_caches(site, kinds, uses_socket):
     for key, user in (("ada", ""), ("bob", "ada")):
         caches = [kind(path, site, key, user) for kind, path in kinds]
         expect_caches_follow(site, caches)
+        if uses_socket and key == "ada":  # until its subscription is active, a cache uses the request connection
+            support.wait_until("a subscription is active", lambda: site.member.metric("quoral_native_marks_total"))
         before = site.published()
         expect_caches_follow(site, caches)
         assert site.published() > before or not (uses_socket and key == "ada")

@@ -228,7 +228,8 @@ def test_key_is_listed_and_survives_a_drain(service):
 @scenario(only_c_in_ci=True)
 def test_known_callers_are_served_during_an_outage(service):
     caller, member = service.caller(), service.members.members[0]
-    instance = registered(caller.reach(service.secured_worker()))
+    worker = caller.reach(service.secured_worker())
+    instance = registered(worker)
     service.members.disconnect()
     member.stop()
     try:
@@ -236,9 +237,11 @@ def test_known_callers_are_served_during_an_outage(service):
         assert service.dial(instance, None)[1] == 500  # so a refresh has failed
         assert service.dial(instance, service.client)[1] == 200
         assert caller.request("caller") == "ok " + service.client
+        worker.program.seen = len(worker.program.read())
     finally:
         member.start()
     caller.reach(late)
+    worker.program.expect("^connected to ")  # it may reconnect after the others, and its refreshes fail until then
     service.revoke(service.client)
     assert service.dial(instance, None)[1] == service.dial(instance, service.client)[1] == 400
 
