@@ -182,6 +182,7 @@ def test_quoralctl_service_commands(build, single, directory):
     # An operator drains it; the program is told after that.
     two = run("run", endpoints, "--name=web", "--addr=tcp://w:2", "--instance=two", "--", "sh", "-c", PROGRAM)
     watch.expect("^added two tcp://w:2 ready")
+    two.expect("^started$")  # its SIGTERM handler is installed
     equal(output("drain", "web", "two"), "")
     watch.expect("^changed two tcp://w:2 draining")
     watch.expect("^removed two")
