@@ -11,6 +11,7 @@
 #include "actors/runtime/wiring.h"
 #include "actors/watch/watch_private.h"
 #include "base/xalloc.h"
+#include "messages/peer/peer_codec.h"
 #include "messages/raft_log/operations.h"
 #include "messages/remedies.h"
 #include "messages/version.h"
@@ -631,6 +632,9 @@ static void collect(member_t *self, actor_id_t id)
     while ((line = outbox_next_line(outbox))) {
         sim_trace(sim, "m%u %s: %s {%s}", self->slot, actor_name(id), line->text, line->fields);
         history_check_line(self, line->text);
+        if (id == ACTOR_PEER && strstr(line->fields, peer_frame_error(PEER_FRAME_MALFORMED))) {
+            sim_fail(sim, "m%u receives a malformed message", self->slot);
+        }
     }
     while ((msg = outbox_take(outbox, &to))) {
         const wiring_edge_t *edge = to < ACTOR_COUNT ? wiring_find(id, to) : NULL;

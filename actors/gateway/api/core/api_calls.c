@@ -256,7 +256,6 @@ void api_read_activate(api_t *self, call_t *call)
 void api_drop_proposal(api_t *self, call_t *call)
 {
     if (call->proposal) {
-        api_withdraw_write(self, call);
         metrics_add(self->metrics, METRIC_PROPOSALS_FAILED, 1);
         bytes_unref(&call->proposal);
     }
@@ -289,5 +288,6 @@ void api_end_request(api_t *self, call_t *call)
 {
     id_map_remove(&self->core->requests, call->request_id);
     call->request_id = 0;
+    api_withdraw_write(self, call); /* even if the caller has already freed the proposal */
     api_drop_proposal(self, call);
 }

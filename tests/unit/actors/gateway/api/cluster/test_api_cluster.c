@@ -582,6 +582,29 @@ TEST(a_learner_publishes_itself)
     api_rig_free(&rig);
 }
 
+TEST(a_refused_publication_is_not_sent_again_once_a_snapshot_contains_it)
+{
+    api_rig_t *rig = api_rig_new(&(rig_options_t){.unpublished = true});
+    rig_member_t members[] = {{.id = 5, .name = "m5", .peer_url = "http://a:1"}, me};
+    members[1].name = NULL;
+    api_rig_members(rig, members, 2);
+    api_rig_role(rig, ROLE_FOLLOWER, 5);
+    api_rig_restored(rig);
+    api_rig_turn(rig);
+    msg_t *msg = core_test_expect(&rig->core, ACTOR_REPLICATOR, MSG_PROPOSE);
+    refused(rig, msg->u.propose.items[0].req_id, API_NO_LEADER);
+    msg_free(&msg);
+    uint64_t retry_us = api_ops.deadline(rig->api);
+    members[1].name = "m1";
+    api_rig_members(rig, members, 2);
+    api_rig_restored(rig);
+    api_rig_turn(rig);
+    rig->core.now_us = retry_us;
+    api_rig_turn(rig);
+    core_test_expect_nothing(&rig->core);
+    api_rig_free(&rig);
+}
+
 /* A leader that stops hands over its leadership, so a new role during shutdown is the usual case. */
 TEST(a_stopping_member_does_not_wake_up_to_publish)
 {
