@@ -372,6 +372,8 @@ void accident_begin(sim_t *sim, const char *name)
     sim->join->founder_count = sim->options.members == 5 ? 5 : 3;
     sim->join->has_aliases = sim_chance(sim, 500);
     sim->options.old_permille = 0;
+    /* With slower hops and a tiny append window, a follower may never keep up with the constant load. */
+    sim->options.slow_hop_us = 5000;
     clients_stop(sim->clients);
     admin_stop(sim->admin);
     nemesis_stop(sim->nemesis);

@@ -42,9 +42,10 @@ struct lost_history {
     uint64_t writes;
     bool is_rolled_back;
     unsigned new_leaders;
-    uint64_t lost_ms, new_ms; /* the latest timestamps, up to the return of the witnesses */
+    uint64_t lost_ms, new_ms;        /* the latest timestamps, up to the return of the witnesses */
+    uint64_t new_term, first_new_ms; /* of the first new leader, which keeps that entry's mark */
     bool have_returned;
-    bool is_undetectable; /* the members may lack the evidence, so the rules are off */
+    bool is_undetectable;            /* the members may lack the evidence, so the rules are off */
     uint32_t checksums[ENTRIES_MAX]; /* of the new history, by index */
 };
 
@@ -70,6 +71,9 @@ static void check_committed(lost_history_t *self, const member_t *member, const 
     }
     if (is_lost) {
         return;
+    }
+    if (entry->term == self->new_term && self->first_new_ms == 0) {
+        self->first_new_ms = entry->time_ms;
     }
     assert(entry->index < ENTRIES_MAX);
     slice_t payload = bytes_slice(entry->payload);
@@ -103,13 +107,16 @@ void history_look(member_t *member, actor_id_t to, const msg_t *msg)
         }
         self->is_undetectable = state->has_lost_history;
         self->elected = member;
-        self->new_leaders += self->is_rolled_back;
+        if (self->is_rolled_back && self->new_leaders++ == 0) {
+            self->new_term = msg->u.term.term;
+        }
     } else if (msg->kind == MSG_READ_AT) {
         if (state->has_lost_history && msg->u.read.read_id == UINT64_MAX) {
             sim_fail(self->sim, "m%u may read from the lost history", member->slot);
         }
     } else if (msg->kind == MSG_SNAP_INSTALLED) {
-        if (state->has_lost_history && self->new_leaders == 1 && self->new_ms > self->lost_ms) {
+        if (state->has_lost_history && self->new_leaders == 1 &&
+            self->first_new_ms > self->lost_ms) {
             sim_fail(self->sim, "a snapshot replaces the lost history of m%u", member->slot);
         }
         state->has_lost_history = false;
@@ -326,7 +333,8 @@ static void bring_back_witnesses(lost_history_t *self)
             pass_time(self, POLL_US);
         }
     }
-    sim_trace(sim, "THE WITNESSES RETURN");
+    sim_trace(sim, "THE WITNESSES RETURN: lost until %" PRIu64 " ms, new from %" PRIu64 " ms",
+              self->lost_ms, self->first_new_ms);
     self->have_returned = true;
     for (uint32_t i = 0; i < sim->member_count; i++) {
         partition(sim, i, false);

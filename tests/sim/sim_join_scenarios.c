@@ -59,7 +59,12 @@ static void expect_writes(sim_t *sim, uint64_t micros)
 {
     uint64_t index = reference_index(sim->reference);
     join_run_for(sim, micros);
-    expect(sim, join_leader(sim) && reference_index(sim->reference) > index, "writes stop");
+    expect(sim, join_leader(sim), "writes stop");
+    /* The clients choose members at random, and may all be waiting for one that is cut off. */
+    for (int s = 0; s < 120 && reference_index(sim->reference) == index; s++) {
+        join_run_for(sim, SECOND_US);
+    }
+    expect(sim, reference_index(sim->reference) > index, "writes stop");
 }
 
 static void expect_no_commits(sim_t *sim)
