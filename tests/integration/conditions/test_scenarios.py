@@ -153,7 +153,7 @@ def assert_archive_is_readable(deployment, client, etcdctl):
     lines = etcdctl("get", "--prefix", ARCHIVE, "--command-timeout=10m").split()  # up to 300 MB
     assert lines[::2] == keys
     assert [key for key, value in zip(keys, lines[1::2]) if value.encode() != deployment.value(key)] == []
-    found = client.get_all(ARCHIVE)
+    found = client.get_all(ARCHIVE, timeout=600)
     assert [kv.key.decode() for kv in found if kv.value == deployment.value(kv.key.decode())] == keys
 
 

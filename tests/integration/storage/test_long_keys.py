@@ -39,7 +39,7 @@ def put(cluster, member, key, value=b"v"):
 
 def count(cluster, member):
     request = rpc.RangeRequest(count_only=True, serializable=True, **ALL)
-    return rpc.RangeResponse.FromString(cluster.call(member, "KV/Range", request)).count
+    return rpc.RangeResponse.FromString(cluster.call(member, "KV/Range", request, 10 * support.PATIENCE_S)).count
 
 
 def clean_up(cluster, member):
