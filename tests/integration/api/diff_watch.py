@@ -142,11 +142,20 @@ def late_watchers(target):
 
 
 class Watcher:
-    def __init__(self, request, start):
+    def __init__(self, request, start, history):
         self.request = request
+        self.history = history  # the revisions before its creation whose previous values were not compacted
         self.start = start
         self.position = 0  # in the record
         self.expected = 0
+
+    def matches(self, reference, event):
+        """etcd notes prev_kv only after it has started the watcher, so events from the history may lack it."""
+        if reference == event or not self.request.prev_kv or event[0] not in self.history:
+            return reference == event
+        bare = kv.Event.FromString(event[3])
+        bare.ClearField("prev_kv")
+        return bare.kv.version != 1 and bare == kv.Event.FromString(reference[3])
 
     def wants(self, event):
         revision, kind, key, _ = event
@@ -244,7 +253,8 @@ class WatchSession:
             return created
         if 0 < m.start_revision <= self.script.revision:
             self.has_past = True
-        self.watchers[created.watch_id] = Watcher(m, m.start_revision or created.header.revision + 1)
+        history = range(self.script.compacted + 1, created.header.revision + 1)
+        self.watchers[created.watch_id] = Watcher(m, m.start_revision or history.stop, history)
         return created
 
     def cancel(self, watch_id=None):
@@ -314,7 +324,7 @@ class WatchSession:
                 self.fault("watcher %d: %d events expected, %d and %d came" % (
                     watch_id, w.expected, len(self.a.events[watch_id]), len(self.b.events[watch_id])), w.request)
             seen_a, seen_b = self.a.events[watch_id], self.b.events[watch_id]
-            if seen_a != seen_b or len(seen_a) != w.expected:
+            if not (len(seen_a) == len(seen_b) == w.expected and all(map(w.matches, seen_a, seen_b))):
                 self.show_events(watch_id, w, seen_a, seen_b)
         if self.a.problems or self.b.problems:
             self.fault("rules broken")
@@ -323,7 +333,7 @@ class WatchSession:
 
     def show_events(self, watch_id, w, seen_a, seen_b):
         i = 0
-        while i < min(len(seen_a), len(seen_b)) and seen_a[i] == seen_b[i]:
+        while i < min(len(seen_a), len(seen_b)) and w.matches(seen_a[i], seen_b[i]):
             i += 1
 
         def text(seen):
