@@ -1,5 +1,6 @@
 """ZeroMQ clients that want more than a member's memory budget, with and without CURVE."""
 
+import signal
 import socket
 import struct
 
@@ -22,6 +23,15 @@ def member(build, new_member, has_curve):
         pytest.skip("sanitizers replace the allocator, which measures the memory")
     server = new_member("--memory-budget-bytes=%d" % BUDGET, "--election-timeout=10000", zeromq=True, start=False)
     return Member(build, server, has_curve)
+
+
+def wait_for_io_thread():
+    """Returns once this process's libzmq has encoded the messages sent so far. It handles commands in order."""
+    sender, receiver = nc.new_socket(zmq.PUSH), nc.new_socket(zmq.PULL)
+    receiver.bind("tcp://127.0.0.1:*")
+    sender.connect(receiver.last_endpoint.decode())
+    sender.send(b"")
+    assert receiver.poll(PATIENCE_S * 1000)
 
 
 def check_memory(member):
@@ -127,6 +137,13 @@ def test_a_connection_that_sends_more_than_the_budget_is_paused(member):
 def test_large_requests_of_many_connections_wait_and_all_succeed(member):
     request = rpc.PutRequest(key=b"k", value=bytes(MB)).SerializeToString()
     clients = [member.session() for _ in range(150)]
-    for client, call in [(client, client.begin(KV + "Put", request)) for client in clients]:
+    # libzmq's one I/O thread starts every frame before it finishes any, and the member closes senders that stall.
+    member.server.pause()
+    try:
+        calls = [client.begin(KV + "Put", request) for client in clients]
+        wait_for_io_thread()
+    finally:
+        member.server.process.send_signal(signal.SIGCONT)
+    for client, call in zip(clients, calls):
         client.finish(call)
         check_memory(member)
