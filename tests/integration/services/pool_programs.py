@@ -12,7 +12,7 @@ import sys
 import zmq
 
 from harness import released, resources, support
-from harness.program import PYTHON_PROGRAMS, Program
+from harness.program import PYTHON_PROGRAMS, WAIT_S, Program
 from harness.support import wait_until
 
 HOUR_MS = 3_600_000
@@ -62,9 +62,9 @@ class Caller:
         lines = [self.program.expect(r"^(\d+) (.*)\n") for _ in range(count)]
         return [line[2] for line in sorted(lines, key=lambda line: int(line[1]))]
 
-    def request(self, job, timeout_ms=HOUR_MS, idempotent=False):
+    def request(self, job, timeout_ms=HOUR_MS, idempotent=False, wait_s=WAIT_S):
         self.program.say("request %d %d %s\n" % (timeout_ms, idempotent, job))
-        return self.program.expect(r"^0 (.*)\n")[1]
+        return self.program.expect(r"^0 (.*)\n", wait_s)[1]
 
     def stats(self):
         self.program.say("stats\n")

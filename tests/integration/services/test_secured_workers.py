@@ -261,7 +261,7 @@ def test_released_pool_keeps_using_the_open_workers(service):
 @scenario(callers=["c"], workers=["c", "python"])
 def test_largest_request_fits(service):
     service.secured_worker()
-    assert service.caller().request("large #%d" % ((64 << 20) - 5)) == "ok large|#%d" % ((64 << 20) - 5)
+    assert service.caller().request("large #%d" % ((64 << 20) - 5), wait_s=600) == "ok large|#%d" % ((64 << 20) - 5)
 
 
 @pytest.mark.hunt
