@@ -85,6 +85,19 @@ static void check_committed(lost_history_t *self, const member_t *member, const 
     self->checksums[entry->index] = checksum;
 }
 
+static void check_elected(lost_history_t *self, member_t *member, uint64_t term)
+{
+    const participant_t *state = &self->members[member->slot];
+    if (state->has_lost_history && self->new_ms > self->lost_ms) {
+        sim_fail(self->sim, "m%u wins an election with the lost history", member->slot);
+    }
+    self->is_undetectable = state->has_lost_history;
+    self->elected = member;
+    if (self->is_rolled_back && self->new_leaders++ == 0) {
+        self->new_term = term;
+    }
+}
+
 void history_look(member_t *member, actor_id_t to, const msg_t *msg)
 {
     lost_history_t *self = member->sim->history;
@@ -102,14 +115,7 @@ void history_look(member_t *member, actor_id_t to, const msg_t *msg)
         self->is_undetectable = content->kind == PEER_APPEND && self->new_leaders > 1 &&
                                 content->u.append.prev_fingerprint.time_ms == 0;
     } else if (msg->kind == MSG_LEAD) {
-        if (state->has_lost_history && self->new_ms > self->lost_ms) {
-            sim_fail(self->sim, "m%u wins an election with the lost history", member->slot);
-        }
-        self->is_undetectable = state->has_lost_history;
-        self->elected = member;
-        if (self->is_rolled_back && self->new_leaders++ == 0) {
-            self->new_term = msg->u.term.term;
-        }
+        check_elected(self, member, msg->u.term.term);
     } else if (msg->kind == MSG_READ_AT) {
         if (state->has_lost_history && msg->u.read.read_id == UINT64_MAX) {
             sim_fail(self->sim, "m%u may read from the lost history", member->slot);

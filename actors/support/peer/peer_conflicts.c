@@ -241,8 +241,8 @@ static bool is_related(const peer_t *self, const peer_header_t *header, const pe
 }
 
 /* A member that the log has removed may have missed that, and still claim its old cluster's age. It has no quorum
- * (Raft dissertation, 4.1), so it soon stops doing so. The time counts from its first claim, as it may have been paused.
- * A sole voter does have a quorum: it was forced after its removal. */
+ * (Raft dissertation, 4.1), so it soon stops doing so. The time counts from its first claim, as it may have been
+ * paused. A sole voter does have a quorum: it was forced after its removal. */
 static bool is_leaving(peer_t *self, const peer_header_t *header, const peer_claim_t *claim)
 {
     conflicts_t *state = &self->conflicts;
