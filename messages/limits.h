@@ -183,12 +183,12 @@
 #define LIMIT_PEER_NUMBER      (1ull << 62) /* of a term, index or id: sums and steps still fit */
 #define LIMIT_TIME_MS                                                                              \
     253402300799999ull /* of an entry: the end of the year 9999, the last that everybody can print */
-#define LIMIT_PEER_GUESTS      16          /* who say they are members and are not known yet */
-#define LIMIT_PEER_URLS_BYTES  16384       /* where one of those listens */
-#define LIMIT_PEER_DEPARTED    128         /* latest removed members that a process remembers */
-#define LIMIT_PEER_QUEUE       256         /* frames ZeroMQ holds per connection, each way */
-#define LIMIT_PEER_SEND_QUEUE  8192        /* instead, for frames to a member */
-#define LIMIT_PEER_BURST       256         /* frames taken in before the core's end of burst */
+#define LIMIT_PEER_GUESTS      16    /* who say they are members and are not known yet */
+#define LIMIT_PEER_URLS_BYTES  16384 /* where one of those listens */
+#define LIMIT_HISTORY_IDS      16    /* a history and its latest ancestors; every PING has them */
+#define LIMIT_PEER_QUEUE       256   /* frames ZeroMQ holds per connection, each way */
+#define LIMIT_PEER_SEND_QUEUE  8192  /* instead, for frames to a member */
+#define LIMIT_PEER_BURST       256   /* frames taken in before the core's end of burst */
 #define LIMIT_PEER_BURST_BYTES (16u << 20) /* and their bytes: two large APPENDs */
 #define LIMIT_JOIN_URLS        64          /* asked at a time which cluster they are */
 #define LIMIT_PEER_IO_THREADS  4 /* of ZeroMQ: one for what comes in from members, others out */

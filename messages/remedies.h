@@ -16,11 +16,12 @@
     REMOVED_MEMBER "; to bring it back, start it with an empty data directory and --join; if it "  \
                    "was removed with `member remove`, first run `member add --learner`"
 
-/* For a member that was dropped together with its majority, and may have the only copy of some writes. */
+/* For a member that was dropped by a forced recovery, and may have the only copy of some writes. */
 #define REMOVED_BY_FORCE_REMEDY                                                                    \
-    REMOVED_MEMBER ", together with most voters; move its data directory aside before you add it " \
-                   "again. After --force-new-cluster, it may have writes that the cluster lacks: " \
-                   "see \"Resolve a conflict\" in the recovery guide"
+    REMOVED_MEMBER                                                                                 \
+        ", or dropped by --force-new-cluster; move its data directory aside before you "           \
+        "add it again. It may have writes that the cluster lacks: "                                \
+        "see \"Resolve a conflict\" in the recovery guide"
 
 #define LOST_LOG_REMEDY                                                                            \
     "its data directory is an old copy, or its disk has lost synced writes; "                      \
@@ -37,6 +38,10 @@
     "--initial-cluster-token or without --initial-cluster-state=existing, or it was restored or "  \
     "has lost its data; decide which cluster to keep, then move the other member's data "          \
     "directory aside (`quorald reset`) and start it with the correct flags"
+
+#define OTHER_HISTORY_REMEDY                                                                       \
+    "one of the two members has data from before a restore or --force-new-cluster, or belongs to " \
+    "another cluster with the same flags; see \"Resolve a conflict\" in the recovery guide"
 
 /* A format that takes the cluster's level. */
 #define ABOVE_MAX_LEVEL                                                                            \

@@ -312,6 +312,7 @@ bytes_t *bootstrap_configuration(const bootstrap_t *self)
     }
     configuration.members = list;
     configuration.n_members = self->count;
+    configuration.is_restoring = self->is_restoring;
     uint8_t *room = NULL;
     bytes_t *encoded = bytes_alloc(quoral__configuration__get_packed_size(&configuration), &room);
     quoral__configuration__pack(&configuration, room);

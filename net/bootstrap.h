@@ -27,6 +27,7 @@ typedef struct {
     size_t count;
     const bootstrap_member_t *own;
     uint64_t cluster_id; /* for a new cluster */
+    bool is_restoring;   /* as in quoral.Configuration */
 } bootstrap_t;
 
 /* Fills *out. Returns NULL, or an error that the caller frees. Call bootstrap_deinit in either case. */

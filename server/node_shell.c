@@ -225,6 +225,9 @@ static void store_conflict(void *context, conflict_t conflict)
               is_stored ? "recorded the conflict in the data directory" : error,
               LOG_FIELDS(log_text("conflict", name)));
     free(error);
+    if (is_stored && conflict == CONFLICT_EMPTY) {
+        damage_restart(DAMAGE_NONE); /* the next process moves the data aside */
+    }
 }
 
 static peer_shell_t *new_peer_shell(node_t *self, const cores_t *cores)

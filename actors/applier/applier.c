@@ -362,6 +362,7 @@ static void update_metrics(applier_t *self)
 static void tell(applier_t *self, changes_t *changes, outbox_t *out)
 {
     tell_level(self, out);
+    members_tell_emptiness(self, out);
     users_report_auth(self, out);
     users_send_token_changes(self, out);
     if (self->restore.phase == RESTORE_SERVING) {

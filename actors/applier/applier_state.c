@@ -25,6 +25,7 @@ msg_applied_t applier_position(const applier_t *self)
         .level = head->level,
         .is_in_repair = self->is_in_repair,
         .has_auth = self->users.state.is_enabled,
+        .is_empty = self->is_empty,
         .alarms = self->alarms,
     };
 }

@@ -124,6 +124,8 @@ struct applier {
     uint64_t latest_ms;         /* as the store has it: store/mvcc/meta/time_bound.h */
     alarm_types_t alarms;       /* in force, the open span included */
     users_t users;
+    bool is_empty,
+        has_client_data;    /* see members_tell_emptiness; neither is set until that is known */
     uint64_t term_reported; /* to the replicator, with --join: see users_report_auth */
     bool auth_reported;
     /* What waits: whole messages, in order. */
@@ -287,6 +289,8 @@ int apply_first_members(applier_t *self);
 
 /* Tells peer who has published itself, when that has changed; after the span's batch is written. */
 void members_tell(applier_t *self, outbox_t *out);
+/* Tells peer whether no client has written to the cluster, in which case a founder may give it up. */
+void members_tell_emptiness(applier_t *self, outbox_t *out);
 
 /* One entry, with its begin and end; its answer, if anybody waits, joins the span's results.
  * False: fatal, said to the outbox. */

@@ -253,3 +253,31 @@ void members_tell(applier_t *self, outbox_t *out)
     bytes_unref(&self->published);
     self->published = ids;
 }
+
+static int find_any(void *context, const mvcc_lease_t *lease)
+{
+    (void)context;
+    (void)lease;
+    return 1;
+}
+
+/* A store that has applied nothing new since the start may lack committed entries. */
+void members_tell_emptiness(applier_t *self, outbox_t *out)
+{
+    enum { FIRST_REVISION = 1, SECURED_AUTH_REVISION = 2 };
+    if (!self->cfg.uses_join || self->has_client_data) {
+        return;
+    }
+    const mvcc_head_t *head = mvcc_current(self->mvcc);
+    const auth_state_t *auth = &self->users.state;
+    self->has_client_data = head->revision != FIRST_REVISION ||
+                            auth->revision != (auth->is_enabled ? SECURED_AUTH_REVISION : 0) ||
+                            mvcc_leases(mvcc_reader(self->mvcc), 0, find_any, NULL) != 0;
+    bool has_caught_up =
+        head->applied_index > self->cfg.start_commit && head->applied_index >= self->commit;
+    bool is_empty = !self->has_client_data && (self->is_empty || has_caught_up);
+    if (is_empty != self->is_empty) {
+        self->is_empty = is_empty;
+        applier_send_position(self, ACTOR_PEER, out);
+    }
+}

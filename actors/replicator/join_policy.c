@@ -71,15 +71,20 @@ static bool outranks_a_voter(const policy_view_t *view, const policy_member_t *r
 
 /* A new voter must have caught up first, or it could stall commits (Raft dissertation, 4.2.1). It must also
  * have answered just now: promoting a replica that has crashed can cost a small cluster its quorum. */
+static bool is_promotable(const policy_view_t *view, size_t position)
+{
+    const member_health_t *health = &view->health[position];
+    return policy_may_vote(view->configuration->members[position]) && health->is_healthy &&
+           health->silent_us < view->election_timeout_us / 2 &&
+           health->healthy_us >= POLICY_STABLE_TIMEOUTS * view->election_timeout_us;
+}
+
 static const policy_member_t *choose_promotion(const policy_view_t *view, bool has_free_seat)
 {
     const policy_member_t *best = NULL;
     for (size_t i = 0; i < view->configuration->n_members; i++) {
         const policy_member_t *member = view->configuration->members[i];
-        const member_health_t *health = &view->health[i];
-        bool is_stable = health->is_healthy && health->silent_us < view->election_timeout_us / 2 &&
-                         health->healthy_us >= POLICY_STABLE_TIMEOUTS * view->election_timeout_us;
-        if (policy_may_vote(member) && is_stable && (!best || rank_of(member) > rank_of(best))) {
+        if (is_promotable(view, i) && (!best || rank_of(member) > rank_of(best))) {
             best = member;
         }
     }
@@ -157,6 +162,53 @@ static policy_decision_t demote(const policy_view_t *view)
     return decision_about(view, is_leader ? POLICY_HAND_OVER : POLICY_DEMOTE, member);
 }
 
+/* A replica that has the address of a voter that is down may be its replacement, or may just have been given that
+ * address. It gets the voter's seat, but the voter remains a member, and can come back with its data. */
+static const policy_member_t *choose_superseded(const policy_view_t *view)
+{
+    const Quoral__Configuration *configuration = view->configuration;
+    for (size_t i = 0; i < configuration->n_members; i++) {
+        const policy_member_t *voter = configuration->members[i];
+        bool is_away = voter->is_managed && !voter->learner && policy_is_down(view, i);
+        for (size_t k = 0; is_away && k < configuration->n_members; k++) {
+            if (is_promotable(view, k) && membership_share_url(voter, configuration->members[k])) {
+                return voter;
+            }
+        }
+    }
+    return NULL;
+}
+
+/* ---- restoring ---- */
+
+/* One member's disk is not enough for a write to survive. Founders that have caught up are promoted first too, because
+ * two voters would not survive the loss of either. */
+static bool is_restore_complete(const policy_view_t *view)
+{
+    const Quoral__Configuration *configuration = view->configuration;
+    bool has_free_seat = membership_count_voters(configuration) < configuration->voters;
+    size_t founders = 0;
+    for (size_t i = 0; i < configuration->n_members; i++) {
+        const policy_member_t *member = configuration->members[i];
+        bool has_data = member->is_founder && view->health[i].is_healthy;
+        if (has_data && has_free_seat && policy_may_vote(member)) {
+            return false;
+        }
+        founders += has_data && !member->learner;
+    }
+    return founders > view->founder_count / 2;
+}
+
+bool policy_may_begin_history(const policy_view_t *view)
+{
+    if (!view->configuration->is_restoring || view->founder_count <= 1) {
+        return policy_has_healthy_majority(view, 0);
+    }
+    /* Such a cluster admits nobody, so it must serve the `member add` requests. */
+    bool is_closed = view->is_open && view->has_auth && view->configuration->n_members == 1;
+    return is_closed || (is_restore_complete(view) && policy_has_healthy_majority(view, 0));
+}
+
 /* ---- the next change ---- */
 
 static bool is_last_founder(const Quoral__Configuration *configuration, size_t position)
@@ -194,6 +246,9 @@ policy_decision_t policy_maintain(const policy_view_t *view)
         voters > target
             ? demote(view)
             : decision_about(view, POLICY_PROMOTE, choose_promotion(view, voters < target));
+    if (decision.action == POLICY_NOTHING && voters == target) {
+        decision = decision_about(view, POLICY_DEMOTE, choose_superseded(view));
+    }
     return decision.action != POLICY_NOTHING
                ? decision
                : decision_about(view, POLICY_EXPIRE, choose_expiry(view));

@@ -24,11 +24,12 @@ typedef struct {
     const member_health_t *health; /* of each member of the configuration, in the same order */
     uint64_t leader;
     uint64_t election_timeout_us;
-    bool uses_join;     /* the leader runs with --join */
-    bool is_open;       /* and with --allow-open-join */
-    bool has_level;     /* the cluster has reached LEVEL_JOIN */
-    bool is_auth_known; /* the leader has applied all entries of earlier terms */
-    bool has_auth;      /* authentication is enabled */
+    bool uses_join;       /* the leader runs with --join */
+    size_t founder_count; /* in its --join */
+    bool is_open;         /* and with --allow-open-join */
+    bool has_level;       /* the cluster has reached LEVEL_JOIN */
+    bool is_auth_known;   /* the leader has applied all entries of earlier terms */
+    bool has_auth;        /* authentication is enabled */
 } policy_view_t;
 
 typedef enum {
@@ -64,6 +65,8 @@ policy_decision_t policy_decide(const policy_view_t *view,
 policy_decision_t policy_maintain(const policy_view_t *view);
 /* Returns the configuration after the decision, or NULL if it would be too large. The caller owns it. */
 bytes_t *policy_apply(const policy_view_t *view, const policy_decision_t *decision);
+/* Whether the leader may draw the history ID, after which a restored cluster starts to serve. */
+bool policy_may_begin_history(const policy_view_t *view);
 /* Whether the member at this position has been silent for POLICY_SILENT_TIMEOUTS. */
 bool policy_is_down(const policy_view_t *view, size_t position);
 /* Whether a majority of the voters is healthy, in the configuration without `excluded`, which may be 0. */

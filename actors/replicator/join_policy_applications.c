@@ -167,20 +167,12 @@ static char *check_replacement(const policy_view_t *view, size_t position,
     return NULL;
 }
 
-/* Whether the applicant is the successor of this member. A replica that was merely given a voter's address is not. Nor
- * is a member that was given the address of a stopped replica, which may come back at another one. */
-static bool is_successor(const policy_view_t *view, size_t position,
-                         const policy_member_t *applicant)
+/* An address proves nothing: its former owner may come back at another one. It only identifies an entry from
+ * `member add` whose member has never registered. */
+static bool is_successor(const policy_member_t *holder, const policy_member_t *applicant)
 {
-    const policy_member_t *holder = view->configuration->members[position];
-    if (has_same_name(holder, applicant)) {
-        return true;
-    }
-    if (holder->is_managed && holder->learner && policy_is_down(view, position)) {
-        return false;
-    }
-    bool is_other_kind = holder->is_managed && !holder->learner && applicant->never_votes;
-    return membership_share_url(holder, applicant) && !is_other_kind;
+    return holder->name[0] ? has_same_name(holder, applicant)
+                           : membership_share_url(holder, applicant);
 }
 
 static policy_decision_t admit(const policy_view_t *view, const application_t *application)
@@ -188,7 +180,8 @@ static policy_decision_t admit(const policy_view_t *view, const application_t *a
     const policy_member_t *applicant = application->member;
     size_t count = view->configuration->n_members;
     size_t position = position_of(view, application->replaces);
-    bool replaces = position < count && is_successor(view, position, applicant);
+    bool replaces =
+        position < count && is_successor(view->configuration->members[position], applicant);
     uint64_t replaced = replaces ? application->replaces : 0;
     const policy_member_t *other = find_conflict(view, applicant, replaced);
     if (other) {

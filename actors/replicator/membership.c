@@ -256,6 +256,10 @@ bytes_t *membership_edit(const configuration_message_t *old, const membership_ed
     }
     edit_removed_names(old, edit, &made);
     edit_expired_ids(old, edit, &made);
+    uint64_t history_id = edit->history_id;
+    made.history = history_id ? &history_id : old->history;
+    made.n_history = history_id ? 1 : old->n_history;
+    made.is_restoring = old->is_restoring && !history_id;
     made.voters = edit->voters;
     made.origin = edit->origin;
     made.request_id = edit->request_id;

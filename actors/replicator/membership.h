@@ -48,10 +48,11 @@ bool membership_share_url(const Quoral__ConfigurationMember *a,
 typedef struct {
     /* Is added, or overwrites the entry with its ID; or NULL. If it is managed, its name is no longer barred. */
     const Quoral__ConfigurationMember *member;
-    uint64_t dropped; /* a member that leaves the configuration; or 0 */
-    bool retires_id;  /* its ID can never be used again; otherwise it may rejoin with its data */
-    bool bars_name;   /* its name cannot join again automatically */
-    uint32_t voters;  /* the target after the change */
+    uint64_t dropped;    /* a member that leaves the configuration; or 0 */
+    bool retires_id;     /* its ID can never be used again; otherwise it may rejoin with its data */
+    bool bars_name;      /* its name cannot join again automatically */
+    uint32_t voters;     /* the target after the change */
+    uint64_t history_id; /* if it is not 0, the history begins, and a restore is complete */
     uint64_t origin, request_id;
 } membership_edit_t;
 

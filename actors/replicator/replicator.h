@@ -33,6 +33,8 @@ typedef struct {
     uint64_t heartbeat_us;        /* a leader says so often that it leads */
     size_t max_learners;          /* --max-learners */
     bool uses_join;               /* --join: as leader, this member admits others */
+    size_t founder_count;         /* in --join, or --bootstrap-expect */
+    uint64_t history_id;          /* random; it becomes the cluster's if that has none. 0 = never */
     bool is_open_join;            /* --allow-open-join */
     leader_priority_t priority;   /* --leader-priority */
     bool is_in_conflict; /* the member takes no part in consensus (messages/peer/conflict.h) */

@@ -20,6 +20,7 @@ struct policy_state {
     member_health_t health[LIMIT_MEMBERS]; /* in the order of the configuration */
     size_t health_count;
     uint64_t next_check_us, next_hand_over_us;
+    bool has_logged_restore;
 };
 
 /* ---- lifecycle ---- */
@@ -128,6 +129,7 @@ static policy_view_t observe(replicator_t *self)
                            .leader = self->cfg.member_id,
                            .election_timeout_us = self->cfg.election_timeout_us,
                            .uses_join = self->cfg.uses_join,
+                           .founder_count = self->cfg.founder_count,
                            .is_open = self->cfg.is_open_join,
                            .has_level = self->level >= LEVEL_JOIN,
                            .is_auth_known = self->applied >= self->lead_first,
@@ -252,6 +254,37 @@ static void maintain(replicator_t *self, const policy_view_t *view, outbox_t *ou
     }
 }
 
+/* ---- the history ---- */
+
+/* Any leader rebuilds configurations from the fields that it knows, so all members must know this one. */
+static void begin_history(replicator_t *self, outbox_t *out)
+{
+    const Quoral__Configuration *old = self->join->configuration;
+    if (old->n_history > 0 || self->level < LEVEL_HISTORY || self->cfg.history_id == 0) {
+        return;
+    }
+    const policy_view_t view = observe(self);
+    if (!policy_may_begin_history(&view)) {
+        if (old->is_restoring && !self->join->has_logged_restore) {
+            self->join->has_logged_restore = true;
+            outbox_log(out, LEVEL_WARN,
+                       "the restored cluster serves once a majority of its founders have copied "
+                       "the data; start them empty (`quorald reset`)",
+                       LOG_FIELDS(log_u64("founders", view.founder_count)));
+        }
+        return;
+    }
+    const membership_edit_t edit = {.voters = old->voters, .history_id = self->cfg.history_id};
+    bytes_t *configuration = membership_edit(old, &edit);
+    if (configuration && replicator_is_safe_next(self, configuration) &&
+        replicator_recall_readers(self, out)) {
+        outbox_log(out, LEVEL_INFO, "starting the cluster's history",
+                   LOG_FIELDS(log_hex("history-id", edit.history_id)));
+        replicator_append_configuration(self, configuration);
+    }
+    bytes_unref(&configuration);
+}
+
 /* An operator's changes take precedence. A leader that is being removed or stopped leaves the work to the next one. */
 static bool may_act(const replicator_t *self)
 {
@@ -274,6 +307,9 @@ void replicator_run_join_policy(replicator_t *self, outbox_t *out)
         if (may_act(self)) {
             maintain(self, &view, out);
         }
+    }
+    if (may_act(self)) {
+        begin_history(self, out);
     }
     bool continues = true;
     while (continues && join->application_count && may_act(self)) {

@@ -196,6 +196,7 @@ static char *restore(restore_job_t *self)
     const char *wal_dir = flags_string(flags, "wal-dir");
     const char *data_dir = flags_string(flags, "data-dir");
     char *named = xasprintf("%s.etcd", flags_string(flags, "name"));
+    self->bootstrap.is_restoring = self->bootstrap.count == 1;
     bytes_t *configuration = bootstrap_configuration(&self->bootstrap);
     self->import.members = bytes_slice(configuration);
     const restore_cfg_t cfg = {.data_dir = *data_dir ? data_dir : named,

@@ -114,6 +114,7 @@ typedef struct {
     bool
         is_in_repair; /* APPLIED: the store differs from what most members have: it is read by nobody */
     bool has_auth;        /* APPLIED: authentication is enabled */
+    bool is_empty;        /* APPLIED: the store has caught up, and no client has written to it */
     alarm_types_t alarms; /* APPLIED: those in force */
 } msg_applied_t;          /* APPLIED, FLUSH and FLUSHED (index only) */
 /* SUBSCRIBE_APPLIED, from the ZeroMQ gateway or one of several gRPC gateways: whether it wants an APPLIED for

@@ -24,6 +24,9 @@ static const struct {
     [CONFLICT_DUPLICATE] = {"duplicate-id",
                             "another process runs with a copy of this member's data directory. "
                             "Give this one a new --name, then " REJOIN},
+    [CONFLICT_EMPTY] = {"empty-cluster",
+                        "this member has founded an empty cluster, but another one with the same "
+                        "--join is serving. It joins that cluster automatically"},
 };
 
 const char *conflict_name(conflict_t conflict)

@@ -10,6 +10,7 @@ typedef enum {
     CONFLICT_REMOVED,   /* a cluster has continued without this member and its majority */
     CONFLICT_HISTORY,   /* it has committed entries that the cluster has lost */
     CONFLICT_DUPLICATE, /* another process runs under its member ID */
+    CONFLICT_EMPTY,     /* it has founded an empty cluster in place of one that is serving */
     CONFLICT_COUNT
 } conflict_t;
 

@@ -167,6 +167,12 @@ static void put_frame(pen_t *pen, const peer_header_t *header, const peer_msg_t 
     }
 }
 
+static void put_tail(pen_t *pen, const peer_header_t *header)
+{
+    put_number(pen, PB_PEER_FRAME_LEVEL, header->level);
+    put_fixed(pen, PB_PEER_FRAME_HISTORY_ID, header->history_id, 8);
+}
+
 static uint8_t needed_version(const peer_msg_t *msg)
 {
     uint64_t level = peer_msg_level(msg);
@@ -181,7 +187,7 @@ bytes_t *peer_frame_encode(const peer_header_t *header, const peer_msg_t *msg)
     put_content(&content, msg);
     put_frame(&head, header, msg, content.len);
     pen_t tail = {0};
-    put_number(&tail, PB_PEER_FRAME_LEVEL, header->level);
+    put_tail(&tail, header);
     size_t size = PREFIX_BYTES + head.len + content.len + tail.len;
     if (size > LIMIT_PEER_FRAME_BYTES) {
         return NULL;
@@ -192,7 +198,7 @@ bytes_t *peer_frame_encode(const peer_header_t *header, const peer_msg_t *msg)
     data[CRC_BYTES] = needed_version(msg);
     put_frame(&pen, header, msg, content.len);
     put_content(&pen, msg);
-    put_number(&pen, PB_PEER_FRAME_LEVEL, header->level);
+    put_tail(&pen, header);
     assert(pen.len == size);
     uint32_t crc = crc32c(0, data + CRC_BYTES, size - CRC_BYTES);
     write_le(data, crc, CRC_BYTES);
@@ -211,6 +217,10 @@ static int take_head_field(const wire_field_t *field, peer_frame_t *frame, uint3
     if (field->number == PB_PEER_FRAME_LEVEL) {
         frame->header.level = field->value;
         return field->type == WIRE_VARINT ? 0 : PEER_FRAME_MALFORMED;
+    }
+    if (field->number == PB_PEER_FRAME_HISTORY_ID) {
+        frame->header.history_id = field->value;
+        return field->type == WIRE_FIXED64 ? 0 : PEER_FRAME_MALFORMED;
     }
     if (field->number > FRAME_CONTENT_LAST) {
         return 0; /* of a later version */

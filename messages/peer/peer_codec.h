@@ -11,6 +11,7 @@ typedef struct {
     uint64_t from, to;    /* to: 0 = whoever listens there */
     uint64_t incarnation; /* of the sending process */
     uint64_t level;       /* its feature level */
+    uint64_t history_id;  /* 0 = it has none yet */
 } peer_header_t;
 
 /* NULL when it would be larger than LIMIT_PEER_FRAME_BYTES. Yours. msg->incarnation is not looked at.

@@ -8,6 +8,7 @@
 #include "membership.pb-c.h"
 #include "messages/limits.h"
 #include "messages/raft_log/configuration.h"
+#include "messages/raft_log/history.h"
 
 static bytes_t *pack(const Quoral__Configuration *configuration)
 {
@@ -214,7 +215,7 @@ static void add_removed(uint64_t *ids, size_t *count, uint64_t id)
 }
 
 static bytes_t *pack_alone(const Quoral__Configuration *existing, uint64_t member_id,
-                           const urls_t *urls)
+                           const urls_t *urls, uint64_t history_id)
 {
     Quoral__Configuration alone = QUORAL__CONFIGURATION__INIT;
     Quoral__ConfigurationMember member = QUORAL__CONFIGURATION_MEMBER__INIT;
@@ -246,20 +247,26 @@ static bytes_t *pack_alone(const Quoral__Configuration *existing, uint64_t membe
     alone.voters = existing->voters;
     alone.removed_names = existing->removed_names;
     alone.n_removed_names = existing->n_removed_names;
+    const history_t parent = history_of(existing->history, existing->n_history);
+    history_t history = parent.count ? history_fork(&parent, history_id) : parent;
+    alone.history = history.ids;
+    alone.n_history = history.count;
     bytes_t *encoded = pack(&alone);
     free(texts);
     free(ids);
     return encoded;
 }
 
-bytes_t *alone_configuration(slice_t configuration, uint64_t member_id, const urls_t *urls)
+bytes_t *alone_configuration(slice_t configuration, uint64_t member_id, const urls_t *urls,
+                             uint64_t history_id)
 {
     Quoral__Configuration *existing = configuration_unpack(configuration);
     bytes_t *encoded = NULL;
     /* If this data is an old copy, the log of an expired replica may continue differently, so its ID is forgotten. */
     if (existing && (existing->n_members != 1 || existing->members[0]->id != member_id ||
-                     existing->members[0]->learner || existing->n_expired_ids > 0)) {
-        encoded = pack_alone(existing, member_id, urls);
+                     existing->members[0]->learner || existing->n_expired_ids > 0 ||
+                     existing->n_history > 0 || existing->is_restoring)) {
+        encoded = pack_alone(existing, member_id, urls, history_id);
     }
     quoral__configuration__free_unpacked(existing, NULL);
     return encoded;

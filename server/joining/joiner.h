@@ -91,8 +91,8 @@ void joiner_on_reply(joiner_t *self, const char *url, slice_t reply);
 /* A CLUSTER frame on such a connection. The IDs are those of the frame's header. */
 void joiner_on_cluster(joiner_t *self, const char *url, uint64_t cluster_id, uint64_t member_id,
                        const peer_cluster_t *cluster);
-/* A PING frame for any member, on the peer listener. `urls` is peer_ping_t.urls. */
-void joiner_on_ping(joiner_t *self, uint64_t cluster_id, slice_t urls);
+/* A PING frame for any member, on the peer listener. The last two are those of peer_ping_t. */
+void joiner_on_ping(joiner_t *self, uint64_t cluster_id, slice_t urls, slice_t claim);
 /* The latest DNS answer for the founders' name, as one peer URL for each address. */
 void joiner_on_hosts(joiner_t *self, const urls_t *hosts, uint64_t now_us);
 /* Call this instead of completing a SAVE_PROMISE if the member must not found a cluster at present. The joiner logs the

@@ -272,6 +272,12 @@ static void wait_for_leader(joiner_t *self, const joiner_contact_t *view)
         voters += !member->learner;
         lost += !member->learner && has_lost_data(self, view, member->id);
     }
+    if (voters - lost <= voters / 2 && view->configuration->is_restoring) {
+        joiner_wait(self, xasprintf("the restored member of cluster %" PRIx64 " has lost its data "
+                                    "before the cluster could serve; restore the backup again",
+                                    view->reply->cluster_id));
+        return;
+    }
     if (voters - lost <= voters / 2) {
         joiner_wait(self,
                     xasprintf("cluster %" PRIx64 " has lost its quorum, with %zu of %zu voters "

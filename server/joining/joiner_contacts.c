@@ -224,12 +224,25 @@ joiner_pinger_t *joiner_note_pinger(joiner_t *self, uint64_t cluster_id)
     return &self->pingers[at];
 }
 
-void joiner_on_ping(joiner_t *self, uint64_t cluster_id, slice_t urls)
+/* Returns whether the sender has the same --join, and has reached this process through it. */
+static bool wants_founder(const joiner_t *self, slice_t encoded)
+{
+    Quoral__PeerClaim *claim = self->cfg.expected ? NULL : join_claim_decode(encoded);
+    bool wants = claim && claim->route == QUORAL__PEER_CLAIM__ROUTE__NAMED &&
+                 claim->founders_hash == self->founders_hash;
+    quoral__peer_claim__free_unpacked(claim, NULL);
+    return wants;
+}
+
+void joiner_on_ping(joiner_t *self, uint64_t cluster_id, slice_t urls, slice_t claim)
 {
     if (cluster_id == 0 || urls.len > LIMIT_PEER_URLS_BYTES) {
         return;
     }
-    const joiner_pinger_t *pinger = joiner_note_pinger(self, cluster_id);
+    joiner_pinger_t *pinger = joiner_note_pinger(self, cluster_id);
+    if (pinger && wants_founder(self, claim)) {
+        *pinger = (joiner_pinger_t){.cluster_id = cluster_id, .has_same_founders = true};
+    }
     if (!pinger || pinger->is_foreign) {
         return;
     }
@@ -245,10 +258,12 @@ void joiner_on_ping(joiner_t *self, uint64_t cluster_id, slice_t urls)
     free(texts);
 }
 
-/* A cluster that has no founder among its members sends them no PINGs, and its configuration does not mention them. */
+/* Before version 0.17.0, a cluster that has no founder among its members sends them no PINGs. An application to any
+ * other process was meant for an earlier owner of its address. */
 void joiner_note_applicant(joiner_t *self, const Quoral__JoinApplication *application)
 {
-    if (!application->has_log || application->founders_hash != self->founders_hash) {
+    if (!self->cfg.is_founder || !application->has_log ||
+        application->founders_hash != self->founders_hash) {
         return;
     }
     joiner_pinger_t *pinger = joiner_note_pinger(self, application->cluster_id);

@@ -159,6 +159,7 @@ static bytes_t *build_configuration(joiner_t *self)
     Quoral__Configuration configuration = QUORAL__CONFIGURATION__INIT;
     configuration.members = list;
     configuration.n_members = count;
+    configuration.is_restoring = true;
     configuration.voters = (uint32_t)joiner_founders_needed(self);
     bytes_t *encoded = join_message_encode(&configuration.base);
     free(members[0].peer_urls);
@@ -193,7 +194,7 @@ void joiner_restore_decide(joiner_t *self, bool has_listened)
     size_t founders = gather_confirmations(self, &others);
     size_t needed = self->cfg.adds_founders ? founders : founders / 2 + 1;
     char *details = buf_take_text(&others);
-    joiner_wait(self, xasprintf("this member was restored, and serves once %zu of the %zu founders "
+    joiner_wait(self, xasprintf("this member was restored, and starts once %zu of the %zu founders "
                                 "have confirmed that they hold no other cluster%s",
                                 needed, founders, details));
     free(details);

@@ -265,7 +265,8 @@ static void on_frame(const joiner_shell_t *self, const bytes_t *route, const byt
     if (frame.kind == PEER_JOIN) {
         answer_join(self, route, msg);
     } else {
-        joiner_on_ping(self->joiner, frame.header.cluster_id, bytes_slice(msg->u.ping.urls));
+        joiner_on_ping(self->joiner, frame.header.cluster_id, bytes_slice(msg->u.ping.urls),
+                       bytes_slice(msg->u.ping.claim));
     }
     peer_msg_free(&msg);
 }

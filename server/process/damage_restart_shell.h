@@ -16,7 +16,8 @@ damage_t damage_restart_finding(const char **data_dir);
 void damage_restart_enable(const char *data_dir);
 void damage_restart_disable(void);
 
-/* Returns only if restarts are disabled or exec fails. Any thread may call it, even in a signal handler. */
+/* Returns only if restarts are disabled or exec fails. Any thread may call it, even in a signal handler. With
+ * DAMAGE_NONE, the next process starts as usual. */
 void damage_restart(damage_t damage);
 /* Like damage_restart, but only if the absolute path `file` is in the data directory. */
 void damage_restart_for_file(const char *file);

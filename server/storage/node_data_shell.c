@@ -9,6 +9,7 @@
 #include "server/storage/node_store_shell.h"
 #include "server/storage/node_wal_shell.h"
 #include "server/storage/replacement_shell.h"
+#include "server/storage/restore_shell.h"
 #include "store/data_dir/data_dir_join.h"
 #include "store/data_dir/data_dir_reset.h"
 #include "store/data_dir/restore_leftovers.h"
@@ -108,6 +109,28 @@ static char *find_or_create(opening_t *self, bool *is_new)
     return verify_store(self, &is_damaged);
 }
 
+/* A founder that has given up its empty cluster starts again without data, and so joins the one that is serving. */
+static char *leave_empty_cluster(const node_join_cfg_t *cfg)
+{
+    bytes_t *note = NULL;
+    char *error = NULL;
+    if (data_dir_read_note(cfg->dir, NOTE_CONFLICT, &note, &error) != 0) {
+        return error;
+    }
+    bool leaves = note && conflict_named(bytes_slice(note)) == CONFLICT_EMPTY &&
+                  cfg->options->join.founders.count > 0;
+    bytes_unref(&note);
+    char *aside = NULL;
+    error = leaves ? restore_shell_reset(cfg->dir, (data_dir_reset_cfg_t){0}, &aside) : NULL;
+    if (!error && aside) {
+        log_write(cfg->log, LEVEL_WARN, LOG_HERE,
+                  "this member has left its empty cluster, and joins the one that is serving",
+                  LOG_FIELDS(log_text("previous-data", aside)));
+    }
+    free(aside);
+    return error;
+}
+
 /* Decides whether a member that has data may run. */
 static char *check_conflicts(opening_t *self)
 {
@@ -179,6 +202,7 @@ char *node_data_open(node_data_t *self, const node_join_cfg_t *cfg, metrics_t me
     bool is_new = false;
     char *error = force_flag_init(&self->force, cfg);
     error = error ? error : data_dir_check_reset(cfg->dir);
+    error = error ? error : leave_empty_cluster(cfg);
     error = error ? error : replacement_begin(cfg->options, cfg->dir, &opening.mark);
     error = error ? error : find_or_create(&opening, &is_new);
     error = error || is_new ? error : check_conflicts(&opening);

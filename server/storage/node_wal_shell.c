@@ -9,6 +9,7 @@
 #include "actors/support/peer/roster.h"
 #include "actors/wal_writer/wal_disk.h"
 #include "actors/wal_writer/wal_writer.h"
+#include "base/time/clock_shell.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "messages/remedies.h"
@@ -380,7 +381,7 @@ static char *force_new_cluster(const node_wal_cfg_t *cfg, wal_recovered_t *recov
     uint64_t index = 0;
     const bytes_t *newest = wal_recovered_configuration(recovered, &index);
     bytes_t *alone = alone_configuration(bytes_slice(newest), recovered->identity.member_id,
-                                         &cfg->options->advertise_peer);
+                                         &cfg->options->advertise_peer, clock_random_seed() | 1);
     if (!alone) {
         return NULL;
     }

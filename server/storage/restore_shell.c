@@ -124,6 +124,16 @@ static char *become_owner(const char *data_dir)
     return error;
 }
 
+char *restore_shell_reset(const data_dir_t *dir, data_dir_reset_cfg_t cfg, char **aside_p)
+{
+    char name[sizeof "before-20260101T000000Z"] = "before";
+    time_t now = time(NULL);
+    struct tm utc;
+    (void)strftime(name, sizeof name, "before-%Y%m%dT%H%M%SZ", gmtime_r(&now, &utc));
+    cfg.name = name;
+    return data_dir_reset(dir, &cfg, aside_p);
+}
+
 static char *replace_data(const options_t *options, data_dir_reset_cfg_t cfg)
 {
     const data_dir_cfg_t paths = {.path = options->data_dir, .wal_path = options->wal_dir};
@@ -134,14 +144,9 @@ static char *replace_data(const options_t *options, data_dir_reset_cfg_t cfg)
         free(error);
         return text;
     }
-    char name[sizeof "before-20260101T000000Z"] = "before";
-    time_t now = time(NULL);
-    struct tm utc;
-    (void)strftime(name, sizeof name, "before-%Y%m%dT%H%M%SZ", gmtime_r(&now, &utc));
-    cfg.name = name;
     char *aside = NULL;
     error = error || !cfg.restore ? error : node_secret_guard_data(options, dir);
-    error = error ? error : data_dir_reset(dir, &cfg, &aside);
+    error = error ? error : restore_shell_reset(dir, cfg, &aside);
     if (!error && aside) {
         printf("Moved the previous data to %s", aside);
         if (options->wal_dir) {
@@ -173,7 +178,8 @@ static char *create_member(restore_command_t *self)
     const options_t *options = self->options;
     bootstrap_member_t own = {
         .id = clock_random_seed() | 1, .name = options->name, .urls = options->advertise_peer};
-    bytes_t *configuration = bootstrap_configuration(&(bootstrap_t){.members = &own, .count = 1});
+    bytes_t *configuration =
+        bootstrap_configuration(&(bootstrap_t){.members = &own, .count = 1, .is_restoring = true});
     self->import.members = bytes_slice(configuration);
     const restore_cfg_t restore = {
         .identity = {.cluster_id = clock_random_seed() | 1, .member_id = own.id},

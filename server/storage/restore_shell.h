@@ -3,9 +3,13 @@
 #pragma once
 
 #include "server/options/options.h"
+#include "store/data_dir/data_dir_reset.h"
 
 /* Prints the outcome, and returns the exit code. */
 int restore_shell_run(const options_t *options);
 /* For a member without --join: returns an error, which the caller frees, if it is configured to have peers. They would
  * form an empty cluster beside it. Its first start checks this again, because the command may have had fewer flags. */
 char *restore_shell_check_alone(const options_t *options) __attribute__((warn_unused_result));
+/* Calls data_dir_reset with the name before-TIME. */
+char *restore_shell_reset(const data_dir_t *dir, data_dir_reset_cfg_t cfg, char **aside_p)
+    __attribute__((warn_unused_result));

@@ -44,6 +44,11 @@ static bool uses_join(const options_t *options)
     return options->join.founders.count > 0;
 }
 
+static size_t count_founders(const options_t *options)
+{
+    return options->join.expected ? options->join.expected : options->join.founders.count;
+}
+
 static uint64_t heartbeat_us(const options_t *options)
 {
     return (uint64_t)options->heartbeat_ms * 1000;
@@ -247,6 +252,8 @@ static replicator_t *new_replicator(const cores_cfg_t *cfg, const applier_t *app
         .priority = cfg->options->leader_priority,
         .uses_join = uses_join(cfg->options),
         .is_open_join = cfg->options->join.is_open,
+        .founder_count = count_founders(cfg->options),
+        .history_id = prng_next(&(prng_t){.state = ~cfg->seed}) | 1,
     };
     return replicator_new(&replicator, &cfg->metrics[ACTOR_REPLICATOR]);
 }
@@ -346,7 +353,9 @@ static peer_cfg_t peer_cfg(const cores_cfg_t *cfg, const bytes_t *urls, const by
                         .configuration = configuration,
                         .configuration_index = index,
                         .configuration_is_committed = index <= cfg->log->commit,
+                        .committed = wal_recovered_committed_configuration(cfg->log),
                         .urls = urls,
+                        .founder_count = count_founders(cfg->options),
                         .joins_by_one_name = cfg->options->join.expected != 0,
                         .are_urls_given = cfg->options->advertise_peer_is_given,
                         .name = cfg->options->name,

@@ -79,7 +79,7 @@ static void feed(joiner_t *joiner, uint64_t round, uint64_t *now_us, slice_t *in
     switch (choice % 5) {
     case 0: *now_us += choice * UINT64_C(10000); break;
     case 1: reply(joiner, url, round, input); break;
-    case 2: joiner_on_ping(joiner, choice / 16, bytes); break;
+    case 2: joiner_on_ping(joiner, choice / 16, bytes, bytes); break;
     case 3: answer = joiner_answer(joiner, bytes); break;
     default:
         cluster.configuration = cluster.published = answer = bytes_new(bytes.data, bytes.len);

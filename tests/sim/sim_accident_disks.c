@@ -88,6 +88,7 @@ static bytes_t *sole_configuration(const member_t *member, uint64_t id)
     Quoral__Configuration configuration = QUORAL__CONFIGURATION__INIT;
     configuration.members = (Quoral__ConfigurationMember *[]){&entry};
     configuration.n_members = 1;
+    configuration.is_restoring = true;
     return join_message_encode(&configuration.base);
 }
 
@@ -137,11 +138,12 @@ void accident_restore(member_t *member)
 
 static void force(member_t *member, wal_recovered_t *log, slice_t configuration)
 {
-    entry_t entry = {
-        .index = wal_recovered_last_index(log) + 1,
-        .term = log->term + 1,
-        .type = ENTRY_CONFIGURATION,
-        .payload = alone_configuration(configuration, member->id, &member->options.advertise_peer)};
+    entry_t entry = {.index = wal_recovered_last_index(log) + 1,
+                     .term = log->term + 1,
+                     .type = ENTRY_CONFIGURATION,
+                     .payload = alone_configuration(configuration, member->id,
+                                                    &member->options.advertise_peer,
+                                                    prng_next(&member->sim->prng) | 1)};
     member->stored_conflict = CONFLICT_NONE;
     if (entry.payload) {
         log->term = entry.term;

@@ -441,7 +441,8 @@ static void pass_to_joiner(member_t *member, const occurrence_t *event)
     char url[MACHINE_URL_BYTES];
     print_url(url, (unsigned)(event->a >> 16));
     if (msg->kind == PEER_PING) {
-        joiner_on_ping(joiner, frame.header.cluster_id, bytes_slice(msg->u.ping.urls));
+        joiner_on_ping(joiner, frame.header.cluster_id, bytes_slice(msg->u.ping.urls),
+                       bytes_slice(msg->u.ping.claim));
     } else if (msg->kind == PEER_JOIN) {
         send_frame(member, PEER_JOIN_REPLY, joiner_answer(joiner, bytes_slice(msg->u.join.encoded)),
                    (occurrence_t){.slot = event->a >> 8 & 0xff, .a = answer_to(event->a)});

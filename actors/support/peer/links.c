@@ -75,6 +75,18 @@ bool links_await_voter(const links_t *self)
     return false;
 }
 
+bool links_have_silent_voter(const links_t *self)
+{
+    for (size_t i = 0; i < self->count; i++) {
+        const peer_link_t *link = &self->items[i];
+        if (link->is_member && link->is_voter && link->state != LINK_CONFIRMED &&
+            !link->has_closed) {
+            return true;
+        }
+    }
+    return false;
+}
+
 size_t links_unreachable_voters(const links_t *self)
 {
     size_t count = 0;

@@ -52,6 +52,8 @@ size_t links_contacts(const links_t *self);
 /* Returns whether the member has neither answered nor failed to answer since its link was created. Accepts NULL. */
 bool link_is_awaited(const peer_link_t *self);
 bool links_await_voter(const links_t *self);
+/* Returns whether a voter neither answers PINGs nor has closed or refused a connection. */
+bool links_have_silent_voter(const links_t *self);
 /* Counts the voters that do not answer PINGs. */
 size_t links_unreachable_voters(const links_t *self);
 

@@ -23,6 +23,14 @@ enum { RETRIES_PER_TIMEOUT = 2 };
 enum { MOVE_PAUSES = 3 };    /* a link gets this many times silent_us before it tries other URLs */
 enum { LARGE_BYTES = 4096 }; /* a larger frame may delay a PING noticeably on a slow link */
 
+/* A new member replays configurations from before it joined, which may belong to an ancestor. */
+static void adopt_history(peer_t *self)
+{
+    if (roster_find(&self->committed, self->cfg.member_id)) {
+        self->history = self->committed.history;
+    }
+}
+
 peer_t *peer_new(const peer_cfg_t *cfg, metrics_t *metrics, peer_metrics_t *by_member)
 {
     assert(cfg->member_id != 0);
@@ -44,9 +52,11 @@ peer_t *peer_new(const peer_cfg_t *cfg, metrics_t *metrics, peer_metrics_t *by_m
     self->name = cfg->name ? bytes_new(cfg->name, strlen(cfg->name)) : NULL;
     self->named_urls = bytes_ref(cfg->named_urls);
     self->given_urls = cfg->are_urls_given ? bytes_ref(cfg->urls) : NULL;
-    self->awaits_voters = cfg->has_run;
+    if (roster_decode(&self->committed, bytes_slice(cfg->committed)) == 0) {
+        adopt_history(self);
+    }
     self->cfg.name = NULL;
-    self->cfg.urls = self->cfg.named_urls = NULL;
+    self->cfg.urls = self->cfg.named_urls = self->cfg.committed = NULL;
     return self;
 }
 
@@ -276,10 +286,13 @@ static void adopt(peer_t *self, uint64_t now_us, outbox_t *out)
     bool starts_alone =
         !self->started && self->voter_count == 1 && self->voters[0] == self->cfg.member_id;
     if (self->configuration_is_committed || starts_alone) {
-        peer_log_membership(&self->cfg, &self->committed, &roster, out);
+        peer_log_membership(
+            &self->cfg, self->has_logged_members ? &self->committed : &(roster_t){0}, &roster, out);
+        self->has_logged_members = true;
         peer_announce_removals(self, &roster, now_us, out);
         roster_deinit(&self->committed);
         self->committed = roster;
+        adopt_history(self);
     } else {
         roster_deinit(&roster);
     }
@@ -309,7 +322,8 @@ static bytes_t *encode(const peer_t *self, uint64_t to, const peer_msg_t *msg)
                                   .from = self->cfg.member_id,
                                   .to = to,
                                   .incarnation = self->cfg.incarnation,
-                                  .level = self->cfg.level};
+                                  .level = self->cfg.level,
+                                  .history_id = history_id(&self->history)};
     return peer_frame_encode(&header, msg);
 }
 
@@ -362,9 +376,8 @@ static void send_ping(peer_t *self, peer_link_t *link, uint64_t now_us, outbox_t
         return; /* it is spoken to when it speaks */
     }
     peer_msg_t *msg = peer_msg_new(PEER_PING, 0);
-    msg->u.ping = (peer_ping_t){.sent_us = now_us,
-                                .urls = bytes_ref(self->own_urls),
-                                .claim = conflicts_claim(self, now_us)};
+    msg->u.ping = (peer_ping_t){
+        .sent_us = now_us, .urls = bytes_ref(self->own_urls), .claim = claims_encode(self, link)};
     ping_check_on_sent(&link->check, now_us);
     peer_send(self, link, msg, out);
     peer_msg_free(&msg);
@@ -388,7 +401,7 @@ static bool is_held_back(const peer_t *self, peer_link_t *link, const peer_msg_t
  * knowing nothing new. */
 static bool may_hear(const peer_t *self, const peer_link_t *link, const peer_msg_t *msg)
 {
-    if (self->conflicts.is_permanent) {
+    if (self->conflicts.is_muted) {
         return false;
     }
     if (link->level_is_known && link->level >= self->cfg.level) {
@@ -443,7 +456,7 @@ static void on_send(peer_t *self, const msg_peer_t *peer, uint64_t now_us, outbo
     }
     peer_link_t *link = links_find(&self->links, peer->member);
     if (!link || !may_hear(self, link, peer->content) ||
-        conflicts_is_premature_campaign(self, peer->content->kind) ||
+        conflicts_is_premature_campaign(self, peer->content->kind, now_us) ||
         is_held_back(self, link, peer->content, now_us)) {
         metrics_add(self->metrics, METRIC_PEER_DROPPED, 1);
         if (forward_id_of(peer->content)) {
@@ -550,12 +563,21 @@ static void tell_common_level(peer_t *self, outbox_t *out)
     self->reported_level = level;
 }
 
+static void on_role(peer_t *self, uint64_t leader)
+{
+    self->conflicts.has_leader = leader != 0;
+    self->is_leader = leader == self->cfg.member_id;
+    self->awaits_voters_us = leader ? 0 : self->awaits_voters_us;
+}
+
 static void peer_step(void *context, const step_in_t *in, outbox_t *out)
 {
     peer_t *self = context;
     if (!self->started) {
         adopt(self, in->now_us, out);
         self->started = true;
+        self->awaits_voters_us =
+            self->cfg.has_run ? in->now_us + CONFLICT_CONFIRM * self->silent_us : 0;
         if (self->cfg.conflict != CONFLICT_NONE) {
             conflicts_stop(self, self->cfg.conflict, out);
         }
@@ -573,7 +595,10 @@ static void peer_step(void *context, const step_in_t *in, outbox_t *out)
         bytes_unref(&self->published);
         self->published = bytes_take(&in->msg->u.published.ids);
         break;
-    case MSG_APPLIED: self->level = in->msg->u.applied.level; break;
+    case MSG_APPLIED:
+        self->level = in->msg->u.applied.level;
+        self->conflicts.is_empty = in->msg->u.applied.is_empty;
+        break;
     case MSG_PEER: on_send(self, &in->msg->u.peer, in->now_us, out); break;
     case MSG_FRAME: peer_on_frame(self, &in->msg->u.frame, in->now_us, out); break;
     case MSG_CLOSED: peer_on_closed(self, in->msg->u.peer_ended.member, in->now_us, out); break;
@@ -581,7 +606,7 @@ static void peer_step(void *context, const step_in_t *in, outbox_t *out)
     case MSG_VERDICT:
         join_verdicts_put(&self->verdicts, &in->msg->u.application, in->now_us);
         break;
-    case MSG_ROLE: conflicts_on_role(self, in->msg->u.role.leader != 0, in->now_us); break;
+    case MSG_ROLE: on_role(self, in->msg->u.role.leader); break;
     case MSG_CONFLICT: conflicts_stop(self, in->msg->u.conflict.own, out); break;
     case MSG_STOP: outbox_stopped(out); break;
     default: assert(!"a message that the wiring table does not send to peer");

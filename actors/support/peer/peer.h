@@ -34,10 +34,12 @@ typedef struct {
     const bytes_t *configuration;
     uint64_t configuration_index;
     bool configuration_is_committed;
+    const bytes_t *committed; /* the newest that is known to be committed; borrowed, or NULL */
     const bytes_t
         *urls; /* where this member listens, until the log says so: NUL between them; borrowed */
     bool uses_join;         /* --join: `urls` stay in effect, because the log may be out of date */
     uint64_t founders_hash; /* identifies the list in --join; 0 without it */
+    size_t founder_count;   /* in that list, or --bootstrap-expect */
     bool joins_by_one_name; /* --bootstrap-expect */
     bool are_urls_given;    /* `urls` are not just the default */
     const char *name;       /* borrowed; may be NULL */

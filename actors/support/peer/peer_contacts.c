@@ -4,12 +4,20 @@
 #include "base/containers/hash.h"
 #include "base/text/text.h"
 
+/* With --secret, a founder that is listed with http:// advertises https://. */
+static slice_t cut_address(slice_t *urls)
+{
+    slice_t url = text_cut(urls, '\0');
+    (void)text_cut(&url, ':');
+    return url;
+}
+
 static bool share_url(slice_t a, slice_t b)
 {
     while (a.len > 0) {
-        slice_t url = text_cut(&a, '\0');
+        slice_t url = cut_address(&a);
         for (slice_t rest = b; rest.len > 0;) {
-            if (slice_equal(url, text_cut(&rest, '\0'))) {
+            if (slice_equal(url, cut_address(&rest))) {
                 return true;
             }
         }
@@ -34,14 +42,6 @@ peer_link_t *contacts_open(peer_t *self, slice_t urls, uint64_t now_us, outbox_t
     return link;
 }
 
-void contacts_ask(peer_t *self, slice_t urls, uint64_t now_us, outbox_t *out)
-{
-    peer_link_t *link = contacts_open(self, urls, now_us, out);
-    if (link) {
-        link->ask_until_us = now_us + CONFLICT_LEADERLESS * self->silent_us;
-    }
-}
-
 static bool is_member_at(const peer_t *self, slice_t url)
 {
     for (size_t i = 0; i < self->links.count; i++) {
@@ -53,17 +53,31 @@ static bool is_member_at(const peer_t *self, slice_t url)
     return false;
 }
 
-/* A forced, restored or cloned member that is the only voter needs nobody, so nothing else would make it meet the
- * cluster that it has left. */
+static bool lacks_founder(const peer_t *self)
+{
+    size_t founders = 0;
+    for (size_t i = 0; i < self->committed.count; i++) {
+        const roster_member_t *member = &self->committed.members[i];
+        const peer_link_t *link = links_find(&self->links, member->id);
+        founders += member->is_founder && (!link || link->is_active);
+    }
+    return founders < self->cfg.founder_count;
+}
+
+/* A sole voter needs nobody, so nothing else would make it meet the cluster that it has left. A member without a quorum
+ * may have been left behind. And a founder that is missing may have lost its disk, and be about to found a cluster. */
 void contacts_ask_named(peer_t *self, uint64_t now_us, outbox_t *out)
 {
-    if (self->voter_count != 1 || self->voters[0] != self->cfg.member_id) {
+    const own_state_t own = conflicts_own_state(self, now_us);
+    bool is_stranded = self->cfg.uses_join && !own.is_serving && !own.has_majority;
+    if (!own.is_alone && !is_stranded && !(self->is_leader && lacks_founder(self))) {
         return;
     }
     for (slice_t rest = bytes_slice(self->named_urls); rest.len > 0;) {
         slice_t url = text_cut(&rest, '\0');
-        if (!is_member_at(self, url)) {
-            contacts_ask(self, url, now_us, out);
+        peer_link_t *link = is_member_at(self, url) ? NULL : contacts_open(self, url, now_us, out);
+        if (link) {
+            link->ask_until_us = now_us + CONFLICT_LEADERLESS * self->silent_us;
         }
     }
 }

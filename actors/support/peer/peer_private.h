@@ -32,7 +32,9 @@ struct peer {
     uint64_t voters[LIMIT_MEMBERS]; /* of the newest configuration */
     size_t voter_count;
     conflicts_t conflicts;
-    bool awaits_voters; /* since the start; see conflicts_is_premature_campaign */
+    history_t history; /* of the newest committed configuration that lists this member */
+    bool is_leader, has_logged_members;
+    uint64_t awaits_voters_us; /* until when; see conflicts_is_premature_campaign */
     join_verdicts_t verdicts;
     msg_t *unsent;  /* proposals that could not be sent, or NULL; bounded by the replicator */
     uint64_t level; /* the cluster's feature level; older processes are refused */
@@ -71,7 +73,7 @@ peer_msg_t *peer_cluster_message(const peer_t *self);
 /* ---- peer_receive.c ---- */
 void peer_on_frame(peer_t *self, msg_frame_t *frame, uint64_t now_us, outbox_t *out);
 void peer_on_closed(peer_t *self, uint64_t member, uint64_t now_us, outbox_t *out);
-/* Records and notifies the members that `next` removes. Call it before `next` replaces `committed`. */
+/* Notifies the members that `next` removes. Call it before `next` replaces `committed`. */
 void peer_announce_removals(peer_t *self, const roster_t *next, uint64_t now_us, outbox_t *out);
 
 /* ---- peer_applicants.c ---- */

@@ -78,32 +78,26 @@ static void on_who(const peer_t *self, bytes_t **route_p, outbox_t *out)
 }
 
 /* Notifies a member of its removal. It may have been down at the time, and would otherwise request votes forever (Raft
- * dissertation, 4.2.3). Each of its PINGs gets a notice, so that one arrives before it campaigns. */
+ * dissertation, 4.2.3). Each of its PINGs gets a notice, so that one arrives before it campaigns. A member without a
+ * leader sends none, because its own disk may be left over from before a restore. */
 static void notify_removed(peer_t *self, peer_link_t *link, uint64_t now_us, outbox_t *out)
 {
     if (link->told_us == 0 || now_us - link->told_us >= self->ping_us / 2) {
         link->told_us = now_us;
         peer_msg_t *msg = peer_cluster_message(self);
-        if (self->configuration_is_committed && self->conflicts.own == CONFLICT_NONE) {
+        if (self->configuration_is_committed && self->conflicts.serves) {
             peer_send(self, link, msg, out);
         }
         peer_msg_free(&msg);
     }
 }
 
-/* The notice cannot wait for the member's next PING. Further removals may be committed by then, and a member that is
- * dropped together with its majority must assume that the sender was forced. */
+/* The notice cannot wait for the member's next PING. Further removals may be committed by then, and a member without a
+ * history ID cannot tell several removals from a forced recovery. */
 void peer_announce_removals(peer_t *self, const roster_t *next, uint64_t now_us, outbox_t *out)
 {
-    if (!roster_find(&self->committed, self->cfg.member_id)) {
-        return; /* the log from before this member joined may include a forced recovery */
-    }
     for (size_t i = 0; i < self->committed.count; i++) {
         uint64_t id = self->committed.members[i].id;
-        if (roster_find(next, id)) {
-            continue;
-        }
-        conflicts_on_departure(&self->conflicts, id);
         peer_link_t *link = links_find(&self->links, id);
         if (link && roster_has_removed(next, id)) {
             notify_removed(self, link, now_us, out);
@@ -171,9 +165,21 @@ static void stop_as_removed(const peer_t *self, const roster_t *roster, uint64_t
     msg_peer_status_t status = {.member = self->cfg.member_id, .since_us = now_us};
     peer_notify_gateways(&status, out);
     const char *remedy = is_added_again ? REMOVED_AND_ADDED_REMEDY : REMOVED_REMEDY;
-    remedy = roster->is_managed ? REMOVED_MANAGED_REMEDY : remedy;
-    outbox_end_node(out,
-                    self->conflicts.own == CONFLICT_REMOVED ? REMOVED_BY_FORCE_REMEDY : remedy);
+    outbox_end_node(out, roster->is_managed ? REMOVED_MANAGED_REMEDY : remedy);
+}
+
+/* A removal counts only within its own history. A member that has no history ID yet relies on the rule that no single
+ * change removes a majority (Raft dissertation, 4.1). If more are gone, it treats the sender as a rival instead. */
+static bool shares_history(const peer_t *self, const roster_t *roster)
+{
+    if (history_id(&self->history) != 0) {
+        return history_id(&self->history) == history_id(&roster->history);
+    }
+    size_t missing = 0;
+    for (size_t i = 0; i < self->voter_count; i++) {
+        missing += !roster_find(roster, self->voters[i]);
+    }
+    return missing <= self->voter_count / 2;
 }
 
 /* Handles an unsolicited CLUSTER. It means that this member was removed while it was down, or by a request that it
@@ -182,8 +188,7 @@ static void on_cluster(peer_t *self, const peer_cluster_t *cluster, uint64_t now
 {
     roster_t roster = {0};
     if (cluster->is_committed && roster_decode(&roster, bytes_slice(cluster->configuration)) == 0 &&
-        roster_has_removed(&roster, self->cfg.member_id) &&
-        conflicts_accept_removal(self, &roster, now_us, out)) {
+        roster_has_removed(&roster, self->cfg.member_id) && shares_history(self, &roster)) {
         stop_as_removed(self, &roster, now_us, out);
     }
     roster_deinit(&roster);
@@ -268,6 +273,9 @@ static const char *check_header(const peer_t *self, const peer_frame_t *frame)
 {
     if (frame->header.cluster_id != self->cfg.cluster_id) {
         return "cluster ID mismatch: " OTHER_CLUSTER_REMEDY;
+    }
+    if (history_differs(&self->history, frame->header.history_id)) {
+        return "history mismatch: " OTHER_HISTORY_REMEDY;
     }
     if (frame->header.to != self->cfg.member_id) {
         return "the message is for another member";
@@ -376,7 +384,7 @@ void peer_on_frame(peer_t *self, msg_frame_t *frame, uint64_t now_us, outbox_t *
         refuse_unreadable(self, &opened, rc, now_us, out);
         return;
     }
-    if ((opened.kind == PEER_PING && conflicts_on_ping(self, &opened, now_us, out)) ||
+    if ((opened.kind == PEER_PING && claims_on_ping(self, &opened, now_us, out)) ||
         self->conflicts.is_permanent) {
         return;
     }

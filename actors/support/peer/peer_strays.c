@@ -6,12 +6,16 @@
 
 enum { QUOTED_BYTES_MAX = 200 };
 
+#define NOT_STOPPED                                                                                \
+    "it belongs to a second cluster, which has not stopped and may accept writes. Decide which "   \
+    "data to keep: see \"Resolve a conflict\" in the recovery guide. If the two are unrelated, "   \
+    "correct --join or --initial-cluster, and the DNS records"
+
 void conflicts_deinit(conflicts_t *self)
 {
     for (size_t i = 0; i < self->stray_count; i++) {
         free(self->strays[i].line);
     }
-    bytes_unref(&self->rival_urls);
 }
 
 static size_t position_of(const conflicts_t *self, uint64_t member, uint64_t incarnation)
@@ -55,18 +59,21 @@ static void append_printable(buf_t *line, slice_t text)
 void strays_describe(conflicts_t *self, peer_stray_t *stray, slice_t name, slice_t urls,
                      conflict_t conflict, outbox_t *out)
 {
-    if (!stray || stray->line) {
+    if (!stray || (stray->line && stray->is_stopped == (conflict != CONFLICT_NONE))) {
         return;
     }
+    stray->is_stopped = conflict != CONFLICT_NONE;
     buf_t line = {0};
     append_printable(&line, name);
     buf_text(&line, " at ");
     append_printable(&line, urls);
-    buf_printf(&line, ": %s", conflict_explain(conflict));
+    buf_printf(&line, ": %s", stray->is_stopped ? conflict_explain(conflict) : NOT_STOPPED);
+    free(stray->line);
     stray->line = buf_take_text(&line);
     self->is_gateways_due = self->is_maintenance_due = true;
     outbox_log(out, LEVEL_WARN, "another process is in conflict with this cluster",
-               LOG_FIELDS(log_text("conflict", conflict_name(conflict)),
+               LOG_FIELDS(log_text("conflict",
+                                   conflict_name(stray->is_stopped ? conflict : CONFLICT_RIVAL)),
                           log_text("process", stray->line)));
 }
 
@@ -90,7 +97,7 @@ void strays_report(peer_t *self, uint64_t now_us, outbox_t *out)
     conflicts_t *state = &self->conflicts;
     for (size_t i = state->stray_count; i-- > 0;) {
         peer_stray_t *stray = &state->strays[i];
-        uint64_t due_us = stray->heard_us + CONFLICT_FORGET * self->silent_us;
+        uint64_t due_us = stray->heard_us + CONFLICT_LEADERLESS * self->silent_us;
         if (now_us < due_us) {
             peer_wake_by(self, due_us);
             continue;

@@ -39,11 +39,14 @@ int roster_decode(roster_t *self, slice_t encoded)
     self->members = xcalloc(from->n_members + 1, sizeof *self->members);
     self->count = from->n_members;
     self->is_managed = from->voters > 0;
+    self->is_restoring = from->is_restoring;
+    self->history = history_of(from->history, from->n_history);
     for (size_t i = 0; i < self->count; i++) {
         const Quoral__ConfigurationMember *member = from->members[i];
         self->members[i].id = member->id;
         self->members[i].is_learner = member->learner;
         self->members[i].is_managed = member->is_managed;
+        self->members[i].is_founder = member->is_founder;
         self->members[i].urls = roster_join_urls(member->peer_urls, member->n_peer_urls);
     }
     self->removed = xcalloc(from->n_removed_ids + 1, sizeof *self->removed);

@@ -3,12 +3,14 @@
 #pragma once
 
 #include "base/bytes.h"
+#include "messages/raft_log/history.h"
 
 typedef struct {
     uint64_t id;
     bytes_t *urls; /* NUL between them; empty when it has none */
     bool is_learner;
     bool is_managed; /* it runs with --join */
+    bool is_founder; /* and is listed there */
 } roster_member_t;
 
 typedef struct {
@@ -17,7 +19,9 @@ typedef struct {
     uint64_t *removed; /* ids that were members once, ascending */
     size_t removed_count;
     bool is_managed; /* the cluster uses --join */
-} roster_t;          /* zero-initialised is empty */
+    bool is_restoring;
+    history_t history;
+} roster_t; /* zero-initialised is empty */
 
 /* Replaces the content. 0, or 1 when the bytes are not a configuration; *self is then unchanged. */
 int roster_decode(roster_t *self, slice_t encoded) __attribute__((warn_unused_result));

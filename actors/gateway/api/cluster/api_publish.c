@@ -236,7 +236,7 @@ static void look(api_t *self, publish_t *publish)
         publish_version(self, publish);
     } else if (api_awaits_secret(self)) {
         secure(self, publish);
-    } else {
+    } else if (!api_is_restoring(self)) {
         announce(self, publish);
         raise_level(self, publish);
     }

@@ -3,7 +3,9 @@
  * A new member starts with an empty store and fills it from the leader's log or from a snapshot. Reading that store
  * would show a state from long before the member existed, and a watch "from now" would replay history. Each member
  * publishes its client URLs through the log (api_publish.c). Once the store contains them, it also contains everything
- * that was committed before the member first started, including users and roles. */
+ * that was committed before the member first started, including users and roles.
+ *
+ * The members of a restored cluster also wait until enough of them have the data. */
 #include "actors/gateway/api/core/core_private.h"
 
 /* A member with a leader is catching up, however long that takes. A keepalive still times out, so that its client can
@@ -28,7 +30,8 @@ static void check_joined(api_t *self, const Quoral__ConfigurationMember *me)
     if (!self->core->join.since_us) {
         self->core->join.since_us = self->now_us;
     }
-    if (self->has_joined || !(self->cfg.has_joined || is_published(self, me))) {
+    if (self->has_joined || api_is_restoring(self) ||
+        !(self->cfg.has_joined || is_published(self, me))) {
         return;
     }
     self->has_joined = true;

@@ -76,6 +76,12 @@ static inline bool api_is_fenced(const api_t *self)
 {
     return self->is_in_repair || self->conflict;
 }
+
+/* Whether the cluster was restored on one member, and does not serve yet (docs/internals/consensus.md#restoring). */
+static inline bool api_is_restoring(const api_t *self)
+{
+    return self->members && self->members->is_restoring;
+}
 /* Checks that the cluster has the feature level. If it is expected to reach it, the request is held and later passed
  * to the handler again. */
 bool api_require_level(api_t *self, call_t *call, request_t *request, uint64_t level);

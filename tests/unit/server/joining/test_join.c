@@ -171,7 +171,7 @@ static Quoral__Configuration *alone_of(size_t count, uint64_t member)
     urls_t urls = {0};
     assert_null(urls_parse(&urls, "http://new:1"));
     bytes_t *existing = configuration(count, removed, 2);
-    bytes_t *alone = alone_configuration(bytes_slice(existing), member, &urls);
+    bytes_t *alone = alone_configuration(bytes_slice(existing), member, &urls, 77);
     Quoral__Configuration *decoded = NULL;
     if (alone) {
         slice_t slice = bytes_slice(alone);
@@ -208,7 +208,7 @@ TEST(alone_all_others_are_removed)
 TEST(a_forced_managed_cluster_keeps_its_target_and_bars_no_further_names)
 {
     bytes_t *existing = managed_sample_configuration("1f 2f 3f 4r /3 -8 !8");
-    bytes_t *alone = alone_configuration(bytes_slice(existing), 4, &(urls_t){0});
+    bytes_t *alone = alone_configuration(bytes_slice(existing), 4, &(urls_t){0}, 77);
     char *text = managed_sample_describe(bytes_slice(alone));
     assert_string_equal(text, "4 /3 -8 -1 -2 -3 !8");
     free(text);
@@ -219,7 +219,7 @@ TEST(a_forced_managed_cluster_keeps_its_target_and_bars_no_further_names)
 TEST(a_forced_cluster_forgets_expired_replicas_even_if_it_has_one_member)
 {
     bytes_t *existing = managed_sample_configuration("1f /1 ~2");
-    bytes_t *alone = alone_configuration(bytes_slice(existing), 1, &(urls_t){0});
+    bytes_t *alone = alone_configuration(bytes_slice(existing), 1, &(urls_t){0}, 77);
     assert_non_null(alone);
     Quoral__Configuration *decoded = join_configuration_decode(bytes_slice(alone));
     assert_int_equal(decoded->n_expired_ids, 0);

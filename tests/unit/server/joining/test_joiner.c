@@ -350,7 +350,7 @@ TEST(a_withdrawn_founder_completes_a_cluster_that_another_has_founded)
 TEST(a_ping_from_the_promised_cluster_completes_it)
 {
     uint64_t cluster_id = reach_promise();
-    joiner_on_ping(t.joiner, cluster_id, slice_str(url_b));
+    joiner_on_ping(t.joiner, cluster_id, slice_str(url_b), (slice_t){0});
     expect_end(JOINER_FOUND);
     assert_int_equal(t.last.cluster_id, cluster_id);
     assert_null(t.evidence);
@@ -398,7 +398,7 @@ TEST(a_cluster_that_was_seen_prevents_founding_after_it_has_gone)
 TEST(a_ping_prevents_founding_and_its_sender_is_asked)
 {
     start();
-    joiner_on_ping(t.joiner, CLUSTER, slice("no url\0http://d:1", 17));
+    joiner_on_ping(t.joiner, CLUSTER, slice("no url\0http://d:1", 17), (slice_t){0});
     expect_waiting("a member of cluster 77");
     assert_null(t.promise);
     set_state(3, STATE(MEMBER), CLUSTER);
@@ -414,7 +414,7 @@ TEST(a_ping_from_an_unrelated_cluster_is_ignored)
     t.members[3].name = name_a;
     set_state(3, STATE(MEMBER), CLUSTER);
     start();
-    joiner_on_ping(t.joiner, CLUSTER, slice_str(url_d));
+    joiner_on_ping(t.joiner, CLUSTER, slice_str(url_d), (slice_t){0});
     poll(MANY_POLLS);
     assert_null(t.request->application);
     assert_non_null(t.promise);
@@ -439,12 +439,12 @@ TEST(stored_evidence_is_dropped_only_for_a_cluster_that_proves_unrelated)
     t.configuration.members = &t.list[3];
     t.configuration.n_members = 1;
     start();
-    joiner_on_ping(t.joiner, CLUSTER, (slice_t){0});
-    joiner_on_ping(t.joiner, CLUSTER + 1, (slice_t){0});
+    joiner_on_ping(t.joiner, CLUSTER, (slice_t){0}, (slice_t){0});
+    joiner_on_ping(t.joiner, CLUSTER + 1, (slice_t){0}, (slice_t){0});
     poll(1);
     start();
     set_state(3, STATE(MEMBER), CLUSTER);
-    joiner_on_ping(t.joiner, CLUSTER, slice_str(url_d));
+    joiner_on_ping(t.joiner, CLUSTER, slice_str(url_d), (slice_t){0});
     expect_waiting("a member of cluster 78");
     set_state(3, STATE(MEMBER), CLUSTER + 1);
     t.replies[3].founders_hash = joiner_founders_hash(&t.founders);

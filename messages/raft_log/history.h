@@ -1,0 +1,30 @@
+/* history: identifies one unbroken run of a cluster's log (docs/internals/consensus.md#histories). Pure; a value. */
+#pragma once
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "messages/limits.h"
+
+typedef struct {
+    uint64_t ids[LIMIT_HISTORY_IDS]; /* its ancestors, oldest first, and then its own ID */
+    size_t count;                    /* 0 until the cluster has drawn an ID */
+} history_t;
+
+/* Copies the newest IDs of a list that may have any length. */
+history_t history_of(const uint64_t *ids, size_t count);
+/* Returns the history with this ID whose parent is `parent`. */
+history_t history_fork(const history_t *parent, uint64_t id);
+
+/* Returns 0 if there is none. */
+static inline uint64_t history_id(const history_t *self)
+{
+    return self->count ? self->ids[self->count - 1] : 0;
+}
+
+/* A missing ID differs from none: its member may simply lag behind. */
+static inline bool history_differs(const history_t *self, uint64_t id)
+{
+    return id != 0 && history_id(self) != 0 && id != history_id(self);
+}
