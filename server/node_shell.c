@@ -221,13 +221,13 @@ static void store_conflict(void *context, conflict_t conflict)
     const char *name = conflict_name(conflict);
     char *error = NULL;
     bool is_stored = data_dir_save_note(self->dir, NOTE_CONFLICT, slice_str(name), &error) == 0;
+    if (is_stored && conflict == CONFLICT_EMPTY) {
+        damage_restart(DAMAGE_NONE); /* the next process moves the data aside */
+    }
     log_write(self->log, LEVEL_WARN, LOG_HERE,
               is_stored ? "recorded the conflict in the data directory" : error,
               LOG_FIELDS(log_text("conflict", name)));
     free(error);
-    if (is_stored && conflict == CONFLICT_EMPTY) {
-        damage_restart(DAMAGE_NONE); /* the next process moves the data aside */
-    }
 }
 
 static peer_shell_t *new_peer_shell(node_t *self, const cores_t *cores)

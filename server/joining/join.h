@@ -18,8 +18,9 @@ bool join_names_others(const bootstrap_t *named, slice_t configuration);
 /* What its log begins with: the same members, but itself as one that does not vote: that it may is for the
  * log to say. Yours. */
 bytes_t *join_configuration(slice_t configuration, uint64_t member_id);
-/* The member alone, as a voter, with `urls` if it is not in the configuration; all others are removed. If the cluster
- * has a history, a descendant with this ID begins. NULL when nothing would change. Yours. A managed cluster keeps its target number of voters, and the names of the others are not
- * barred, so they rejoin automatically with empty data directories. */
+/* Returns the configuration with only this member, as a voter, or NULL if nothing would change. The caller owns it.
+ * `urls` are used if the member has no entry. If the cluster has a history, a descendant with `history_id` begins. A
+ * managed cluster keeps its target number of voters, and the names of the others are not barred, so they rejoin
+ * automatically with empty data directories. */
 bytes_t *alone_configuration(slice_t configuration, uint64_t member_id, const urls_t *urls,
                              uint64_t history_id);

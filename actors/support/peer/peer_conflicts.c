@@ -37,6 +37,8 @@ static void set_conflict(conflicts_t *self, conflict_t conflict, outbox_t *out)
     self->is_gateways_due = self->is_maintenance_due = self->is_lease_due = true;
     if (conflict == CONFLICT_NONE) {
         outbox_log(out, LEVEL_INFO, "the conflict has ended, so this member resumes serving", NULL);
+    } else if (conflict == CONFLICT_EMPTY) { /* the operator has nothing to do */
+        outbox_log(out, LEVEL_WARN, conflict_explain(conflict), NULL);
     } else if (conflict != CONFLICT_REMOVED) { /* that one is logged as the reason for exiting */
         outbox_log(out, LEVEL_ERROR, "this member is in conflict and does not serve",
                    LOG_FIELDS(log_text("conflict", conflict_name(conflict)),

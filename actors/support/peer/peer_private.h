@@ -1,6 +1,7 @@
 /* The state of the peer actor, shared by its own files only.
  *
- *     peer.c             lifecycle, links, membership, sending and timers
+ *     peer.c             lifecycle, links, sending and timers
+ *     peer_members.c     follows the configuration
  *     peer_receive.c     validates incoming frames and routes them to other actors
  *     peer_applicants.c  answers processes that run with --join
  *     peer_conflicts.h   finds second clusters and duplicate members */
@@ -52,6 +53,7 @@ struct peer {
 void peer_wake_by(peer_t *self, uint64_t due_us);
 peer_link_t *peer_add_link(peer_t *self, uint64_t id, const bytes_t *urls, uint64_t now_us,
                            outbox_t *out);
+void peer_connect_link(peer_t *self, peer_link_t *link, uint64_t now_us, outbox_t *out);
 void peer_set_active(peer_link_t *link, bool is_active, uint64_t now_us, outbox_t *out);
 /* Sets the link's state and logs the change. `reason` explains why a link is no longer confirmed. */
 void peer_set_link_state(const peer_t *self, peer_link_t *link, link_state_t state,
@@ -63,12 +65,18 @@ void peer_send(const peer_t *self, peer_link_t *link, const peer_msg_t *msg, out
 /* Reports forwarded proposals that were never sent to the replicator. The report must precede any message from the
  * leader, because the leader's reply to a later proposal would be taken to cover these too. */
 void peer_report_unsent(peer_t *self, outbox_t *out);
-/* Lets the link follow a managed member whose PING or application lists these URLs. */
-void peer_follow_member(peer_t *self, peer_link_t *link, const bytes_t *urls, uint64_t now_us,
-                        outbox_t *out);
 /* Answers a process that asked over its own connection. Takes the route. */
 void peer_answer(const peer_t *self, const peer_msg_t *msg, bytes_t **route_p, outbox_t *out);
 peer_msg_t *peer_cluster_message(const peer_t *self);
+
+/* ---- peer_members.c ---- */
+/* Takes over the newest configuration. */
+void peer_adopt(peer_t *self, uint64_t now_us, outbox_t *out);
+void peer_adopt_history(peer_t *self);
+void peer_on_peers(peer_t *self, msg_members_t *members, uint64_t now_us, outbox_t *out);
+/* Lets the link follow a managed member whose PING or application lists these URLs. */
+void peer_follow_member(peer_t *self, peer_link_t *link, const bytes_t *urls, uint64_t now_us,
+                        outbox_t *out);
 
 /* ---- peer_receive.c ---- */
 void peer_on_frame(peer_t *self, msg_frame_t *frame, uint64_t now_us, outbox_t *out);

@@ -20,6 +20,7 @@ typedef struct {
     uint64_t due_us; /* when the proposal times out */
     uint64_t attributes_next_us, version_next_us, level_next_us; /* earliest retries */
     uint64_t secure_next_us;
+    uint64_t proposed_level;
     uint64_t retry_us;
     bool is_level_logged; /* a restored cluster's level is in the log, or has been proposed */
     uint32_t native_port; /* to publish */
@@ -80,6 +81,7 @@ static void propose_version(api_t *self, publish_t *publish)
 static void propose_level(api_t *self, publish_t *publish, uint64_t level)
 {
     buf_t request = {0};
+    publish->proposed_level = level;
     buf_field_u64(&request, PB_FEATURE_LEVEL_SET_LEVEL, level);
     buf_field_u64(&request, PB_FEATURE_LEVEL_SET_DEFAULT_QUOTA, self->cfg.quota.has_default);
     api_propose_leading(self, &publish->request, OP_FEATURE_LEVEL_SET, buf_slice(&request));
@@ -170,6 +172,11 @@ static void end_request(api_t *self, publish_t *publish, bool success)
 /* Else nothing is left to do. */
 static void raise_level(api_t *self, publish_t *publish)
 {
+    /* A new cluster may raise its level in two steps, and has no history ID until the second. */
+    if (publish->proposed_level != 0 && self->level >= publish->proposed_level) {
+        publish->proposed_level = 0;
+        publish->level_next_us = self->now_us;
+    }
     if (!may_raise_level(self)) {
         publish->done = true;
         end_request(self, publish, true);

@@ -332,12 +332,12 @@ TEST(what_is_not_for_it_is_refused)
         peer_header_t header;
         const char *error;
     } cases[] = {
-        {{CLUSTER + 1, 2, ME, 20, 1}, "cluster ID mismatch: " OTHER_CLUSTER_REMEDY},
-        {{CLUSTER, 2, 3, 20, 1}, "the message is for another member"},
-        {{CLUSTER, 2, 0, 20, 1}, "the message is for another member"},
-        {{CLUSTER, ME, ME, 20, 1}, "the sender has this member's ID"},
-        {{CLUSTER, 8, ME, 20, 1}, "the sender is not a member"},
-        {{CLUSTER, 2, ME, 0, 1}, "malformed message"},
+        {{CLUSTER + 1, 2, ME, 20, 1, 0}, "cluster ID mismatch: " OTHER_CLUSTER_REMEDY},
+        {{CLUSTER, 2, 3, 20, 1, 0}, "the message is for another member"},
+        {{CLUSTER, 2, 0, 20, 1, 0}, "the message is for another member"},
+        {{CLUSTER, ME, ME, 20, 1, 0}, "the sender has this member's ID"},
+        {{CLUSTER, 8, ME, 20, 1, 0}, "the sender is not a member"},
+        {{CLUSTER, 2, ME, 0, 1, 0}, "malformed message"},
     };
     core_test_t test = peer_rig_start("12");
     core_test_flush(&test);
