@@ -51,6 +51,7 @@
     X(IN_REPAIR,           GAUGE,   "quoral_in_repair", "", "1 while this member has diverged from the majority and is being resynchronized: docs/guides/recovery.md.") \
     X(IN_CONFLICT,         GAUGE,   "quoral_in_conflict", "", "1 while this member serves no data because of a conflict; /readyz gives the cause and the remedy.") \
     X(CONFLICTING_PEERS,   GAUGE,   "quoral_conflicting_peers", "", "The number of other processes that are in conflict with this member's cluster; the overview lists them.") \
+    X(JOIN_STALE,          GAUGE,   "quoral_join_stale", "", "1 while this member's --join no longer protects the cluster; the overview shows the list to use: docs/guides/cluster.md.") \
     X(DATA_SET_ASIDE,      GAUGE,   "quoral_data_set_aside", "", "1 while this member keeps the damaged data of its predecessor, and so cannot replace itself again: docs/guides/recovery.md.") \
     X(REPAIRS,             COUNTER, "quoral_repairs_total", "", "Completed resynchronizations of this member after it diverged from the majority.") \
     X(LEADER_PRIORITY,     GAUGE,   "quoral_leader_priority", "", "The --leader-priority of this member.") \

@@ -96,6 +96,14 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }} is {{ $value }} short of its target number of voters; start more members or lower the target"
 
+      # The delay leaves time to restart all members with a new list.
+      - alert: QuoralJoinStale
+        expr: count by (job, cluster) (quoral_join_stale == 1) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: --join is out of date on {{ $value }} of its members; quoralctl endpoint overview shows the list to use"
+
       - alert: QuoralUpgradeUnfinished
         expr: quoral_feature_level{of="process"} > ignoring (of) quoral_feature_level{of="cluster"}
         for: 1d

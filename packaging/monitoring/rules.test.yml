@@ -102,6 +102,21 @@ tests:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 20m
         exp_samples: [{labels: '{alertname="QuoralVotersMissing"}', value: 1}]
+  - name: the members get a new --join one at a time, and the last one is forgotten for a while
+    interval: 1m
+    input_series:
+      - {series: 'quoral_join_stale{job="etcd", cluster="c", instance="m1"}', values: '1+0x5 0+0x40'}
+      - {series: 'quoral_join_stale{job="etcd", cluster="c", instance="m2"}', values: '1+0x40 0+0x5'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: []
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 35m
+        exp_samples: [{labels: '{alertname="QuoralJoinStale"}', value: 1}]
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples: []
   - name: only a lagging member believes that a voter is missing
     interval: 1m
     input_series:

@@ -310,6 +310,17 @@ static auth_t *new_auth(const cores_cfg_t *cfg, uint64_t seed)
     return auth_new(&auth, &cfg->metrics[ACTOR_AUTH]);
 }
 
+static join_list_t join_list(const join_options_t *join)
+{
+    join_list_t list = {.founders = join->founders,
+                        .hash = joiner_founders_hash(&join->founders),
+                        .expected = join->expected};
+    for (size_t i = 0; join->names && i < join->founders.count; i++) {
+        list.has_names |= *join->names[i] != '\0';
+    }
+    return list;
+}
+
 static maintenance_t *new_maintenance(const cores_cfg_t *cfg)
 {
     maintenance_cfg_t maintenance = {.history_ms = cfg->options->history_ms,
@@ -323,6 +334,7 @@ static maintenance_t *new_maintenance(const cores_cfg_t *cfg)
                                      .memory = cfg->memory,
                                      .all_metrics = cfg->metrics,
                                      .conflict = cfg->conflict,
+                                     .join = join_list(&cfg->options->join),
                                      .is_open_join = cfg->options->join.is_open,
                                      .max_level = cfg->options->max_level,
                                      .has_force_flag = cfg->has_force_flag,

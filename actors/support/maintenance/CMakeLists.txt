@@ -1,1 +1,1 @@
-quoral_library(maintenance runtime mvcc)
+quoral_library(maintenance runtime mvcc net)

@@ -23,6 +23,8 @@ maintenance_t *maintenance_new(const maintenance_cfg_t *cfg, metrics_t *metrics)
     assert(cfg->history_ms == 0 || cfg->history_revisions == 0);
     maintenance_t *self = xcalloc(1, sizeof *self);
     self->cfg = *cfg;
+    self->cfg.join.founders = (urls_t){0};
+    urls_copy(&self->cfg.join.founders, &cfg->join.founders);
     self->metrics = metrics;
     self->conflict.own = cfg->conflict;
     metrics_set(metrics, METRIC_IN_CONFLICT, cfg->conflict != CONFLICT_NONE);
@@ -39,6 +41,7 @@ static void maintenance_destroy(void **self_p)
         space_alarm_deinit(self);
         maintenance_overview_deinit(&self->overview);
         top_deinit(&self->top);
+        urls_deinit(&self->cfg.join.founders);
         bytes_unref(&self->conflict.others);
         shared_unref(&self->store);
         free(self);

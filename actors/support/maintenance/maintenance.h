@@ -10,6 +10,7 @@
 
 #include "actors/runtime/metrics.h"
 #include "actors/runtime/step.h"
+#include "actors/support/maintenance/stale_join.h"
 #include "base/memory/memory_budget.h"
 #include "messages/peer/conflict.h"
 #include "store/mvcc/meta/capacity.h"
@@ -30,6 +31,7 @@ typedef struct {
     unsigned extra_gateways;      /* gRPC gateways beyond the first */
     const metrics_t *all_metrics; /* one block per actor; NULL = report no statistics */
     conflict_t conflict;          /* at startup */
+    join_list_t join;             /* maintenance_new copies it */
     bool is_open_join;            /* --allow-open-join */
     bool has_force_flag;          /* --force-new-cluster */
     uint64_t max_level;           /* --max-feature-level; 0 = no limit */

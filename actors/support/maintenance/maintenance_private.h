@@ -129,6 +129,18 @@ void maintenance_on_peer(maintenance_t *self, msg_peer_t *peer, uint64_t now_us,
 /* Called at the end of a burst. Answers the requests that are complete or have timed out. */
 void maintenance_overview_step(maintenance_t *self, uint64_t now_us, outbox_t *out);
 uint64_t maintenance_overview_deadline(const maintenance_t *self);
+/* Requests another member's status, which then arrives in the cache. */
+void maintenance_ask_status(uint64_t member, outbox_t *out);
+
+/* ---- overview_join.c ---- */
+/* Reads the applied configuration, or NULL if the store has none. Returns 0, or < 0 if the store cannot be read. The
+ * caller frees the result with protobuf-c's free_unpacked. */
+int maintenance_read_members(const kv_reader_t *reader, Quoral__Configuration **members_p);
+/* Updates the metric for a stale --join, and asks for the lists of the members on which the next result depends. */
+void maintenance_measure_join(maintenance_t *self, outbox_t *out);
+/* Appends a problem to this member's quoral.MemberOverview if its --join is stale. `members` may be NULL. */
+void maintenance_put_join(const maintenance_t *self, const Quoral__Configuration *members,
+                          buf_t *out);
 
 /* ---- top.c ---- */
 void top_deinit(top_t *self);

@@ -59,6 +59,11 @@ static void send_to_peer(uint64_t member, peer_kind_t kind, peer_overview_t cont
     msg_free(&msg);
 }
 
+void maintenance_ask_status(uint64_t member, outbox_t *out)
+{
+    send_to_peer(member, PEER_OVERVIEW_ASK, (peer_overview_t){0}, out);
+}
+
 static void store_report(overview_report_t *report, bytes_t *text, uint64_t now_us)
 {
     bytes_unref(&report->text);
@@ -192,6 +197,9 @@ void maintenance_overview_step(maintenance_t *self, uint64_t now_us, outbox_t *o
     overview_t *overview = &self->overview;
     size_t left = 0;
     overview->began_us = overview->began_us ? overview->began_us : now_us;
+    if (now_us >= stats_history_deadline(&overview->stats)) {
+        maintenance_measure_join(self, out);
+    }
     stats_history_step(&overview->stats, now_us);
     for (size_t i = 0; i < overview->request_count; i++) {
         overview_request_t *request = &overview->requests[i];

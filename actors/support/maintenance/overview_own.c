@@ -175,8 +175,10 @@ static int put_store(const maintenance_t *self, buf_t *out)
     mvcc_head_t head = {0};
     store_capacity_t usage = {0};
     auth_state_t auth = {0};
+    Quoral__Configuration *members = NULL;
     int rc = mvcc_head(reader, &head);
     rc = rc ? rc : mvcc_auth_state(reader, &auth);
+    rc = rc ? rc : maintenance_read_members(reader, &members);
     rc = rc ? rc : capacity_measure(&self->cfg.quota, kv, reader, &usage);
     if (rc == 0) {
         buf_field_u64(out, PB_NATIVE_MEMBER_OVERVIEW_CLUSTER_LEVEL, head.level);
@@ -197,7 +199,9 @@ static int put_store(const maintenance_t *self, buf_t *out)
             put_problem(out, slice_str(OPEN_JOIN_PROBLEM), OPEN_JOIN_REMEDY);
         }
         rc = put_alarms(self, reader, out);
+        maintenance_put_join(self, members, out);
     }
+    quoral__configuration__free_unpacked(members, NULL);
     kv_snapshot_destroy(&snapshot);
     return rc;
 }
@@ -227,6 +231,7 @@ bytes_t *maintenance_own_overview(const maintenance_t *self, uint64_t now_us)
     buf_field_u64(&out, PB_NATIVE_MEMBER_OVERVIEW_NATIVE_CLIENTS, sum(self, METRIC_NATIVE_CLIENTS));
     buf_field_u64(&out, PB_NATIVE_MEMBER_OVERVIEW_WATCHERS, sum(self, METRIC_WATCHERS));
     buf_field_u64(&out, PB_NATIVE_MEMBER_OVERVIEW_IS_OPEN_JOIN, self->cfg.is_open_join);
+    buf_field_u64(&out, PB_NATIVE_MEMBER_OVERVIEW_JOIN_HASH, self->cfg.join.hash);
     if (self->cfg.makes_backups) {
         put_backup(self, &out);
     }

@@ -18,6 +18,10 @@ typedef struct {
 } cluster_joining_t;
 /* Asks how members join the cluster. The result is only used for advice, so both fields are false after an error. */
 cluster_joining_t cluster_joining(cli_t *cli);
+/* Prints a warning if a change has left --join stale. `header` is that of the response to the change, or NULL. */
+void cluster_warn_of_stale_join(cli_t *cli, const Etcdserverpb__ResponseHeader *header);
+/* The same after the member that answered has removed itself from a cluster that uses --join. */
+void cluster_warn_after_own_removal(cli_t *cli, uint64_t removed_id);
 
 extern const command_t endpoint_health; /* a file of its own */
 extern const command_t endpoint_overview;

@@ -104,6 +104,8 @@ static int call(cli_t *cli, const char *path, const ProtobufCMessage *request,
 static int change(cli_t *cli, const char *path, const ProtobufCMessage *request, const char *done,
                   uint64_t id)
 {
+    bool is_removal = request->descriptor == &etcdserverpb__member_remove_request__descriptor;
+    bool uses_join = cluster_joining(cli).uses_join; /* first, because a removed member exits */
     ProtobufCMessage *answer = NULL;
     int code = call(cli, path, request, &etcdserverpb__member_list_response__descriptor, &answer);
     if (code != 0) {
@@ -111,6 +113,13 @@ static int change(cli_t *cli, const char *path, const ProtobufCMessage *request,
     }
     member_change_t result = {done, id, (const Etcdserverpb__MemberListResponse *)answer};
     code = PRINT(&cli->printer, member_change, &result);
+    const Etcdserverpb__ResponseHeader *header =
+        ((Etcdserverpb__MemberListResponse *)answer)->header;
+    if (uses_join && is_removal && header && header->member_id == id) {
+        cluster_warn_after_own_removal(cli, id);
+    } else if (uses_join) {
+        cluster_warn_of_stale_join(cli, header);
+    }
     protobuf_c_message_free_unpacked(answer, NULL);
     return code;
 }
@@ -202,6 +211,7 @@ static int add(cli_t *cli, const char *name, const strings_t *urls)
         print_environment(cli, name, answer);
         code = print_join_advice(cli, name);
     }
+    cluster_warn_of_stale_join(cli, answer->header); /* a new voter can raise the target */
     protobuf_c_message_free_unpacked(message, NULL);
     return code;
 }

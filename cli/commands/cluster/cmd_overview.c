@@ -163,6 +163,41 @@ static bool is_reported_before(const Quoral__OverviewResponse *answer, size_t po
     return false;
 }
 
+static const Quoral__Problem *find_stale_join(const Quoral__MemberOverview *member)
+{
+    for (size_t i = 0; i < member->n_problems; i++) {
+        if (strncmp(member->problems[i]->kind, "join-", strlen("join-")) == 0) {
+            return member->problems[i];
+        }
+    }
+    return NULL;
+}
+
+static bool has_stale_join(const Quoral__MemberOverview *member, const Quoral__Problem *problem)
+{
+    const Quoral__Problem *own = find_stale_join(member);
+    return own && strcmp(own->what, problem->what) == 0 &&
+           strcmp(own->remedy, problem->remedy) == 0;
+}
+
+/* Most members have the same list, so the problem is printed once, with the names of all that have it. */
+static void print_stale_join(FILE *out, const Quoral__OverviewResponse *answer, size_t position)
+{
+    const Quoral__Problem *problem = find_stale_join(answer->members[position]);
+    const char *separator = "";
+    for (size_t i = 0; i < answer->n_members; i++) {
+        if (!has_stale_join(answer->members[i], problem)) {
+            continue;
+        }
+        if (i < position) {
+            return;
+        }
+        (void)fprintf(out, "%s%s", separator, answer->members[i]->name);
+        separator = ", ";
+    }
+    (void)fprintf(out, ": %s. %s\n", problem->what, problem->remedy);
+}
+
 /* Only conflicts have no separate remedy. Several members may report the same process, which is printed once. */
 static void print_problems(FILE *out, const Quoral__OverviewResponse *answer, size_t position)
 {
@@ -174,7 +209,9 @@ static void print_problems(FILE *out, const Quoral__OverviewResponse *answer, si
     }
     for (size_t i = 0; i < member->n_problems; i++) {
         const Quoral__Problem *problem = member->problems[i];
-        if (problem->remedy[0]) {
+        if (problem == find_stale_join(member)) {
+            print_stale_join(out, answer, position);
+        } else if (problem->remedy[0]) {
             fprintf(out, "%s: %s. %s\n", name, problem->what, problem->remedy);
         } else if (member->conflict[0] && i == 0) {
             fprintf(out, "%s: %s.\n", name, problem->what);
@@ -225,24 +262,74 @@ static void print(cli_t *cli, const Quoral__OverviewResponse *answer)
 
 /* ---- for other commands ---- */
 
-cluster_joining_t cluster_joining(cli_t *cli)
+enum { ADVICE_TIMEOUT_MS = 2000 };
+
+/* Returns the overview of only the member that answers, or NULL after any error. The caller frees it. */
+static Quoral__OverviewResponse *fetch_own(cli_t *cli)
 {
-    enum { TIMEOUT_MS = 2000 };
     Quoral__OverviewRequest request = QUORAL__OVERVIEW_REQUEST__INIT;
     ProtobufCMessage *message = NULL;
     grpc_status_t status = {0};
-    cluster_joining_t joining = {0};
     request.only_this_member = true;
-    if (grpc_client_call(cli->client, "/quoral.Native/Overview", &request.base,
-                         &quoral__overview_response__descriptor, TIMEOUT_MS, &message,
-                         &status) == 0) {
-        const Quoral__OverviewResponse *answer = (const Quoral__OverviewResponse *)message;
+    int rc = grpc_client_call(cli->client, "/quoral.Native/Overview", &request.base,
+                              &quoral__overview_response__descriptor, ADVICE_TIMEOUT_MS, &message,
+                              &status);
+    grpc_status_deinit(&status);
+    return rc == 0 ? (Quoral__OverviewResponse *)message : NULL;
+}
+
+cluster_joining_t cluster_joining(cli_t *cli)
+{
+    Quoral__OverviewResponse *answer = fetch_own(cli);
+    cluster_joining_t joining = {0};
+    if (answer) {
         joining.uses_join = answer->voters_target > 0;
         joining.is_open = answer->n_members > 0 && answer->members[0]->is_open_join;
-        protobuf_c_message_free_unpacked(message, NULL);
     }
-    grpc_status_deinit(&status);
+    quoral__overview_response__free_unpacked(answer, NULL);
     return joining;
+}
+
+/* Only the member that has answered is known to have applied the change. Calls go to the endpoints in turn, so one of
+ * them reaches it. Behind a load balancer, any member has to do. */
+void cluster_warn_of_stale_join(cli_t *cli, const Etcdserverpb__ResponseHeader *header)
+{
+    Quoral__OverviewResponse *answer = header ? fetch_own(cli) : NULL;
+    for (size_t left = flags_strings(&cli->flags, "endpoints")->n;
+         left > 1 && answer && answer->header && answer->header->member_id != header->member_id;
+         left--) {
+        quoral__overview_response__free_unpacked(answer, NULL);
+        answer = fetch_own(cli);
+    }
+    const Quoral__Problem *problem =
+        answer && answer->n_members > 0 ? find_stale_join(answer->members[0]) : NULL;
+    if (problem) {
+        (void)fprintf(cli->err, "Warning: %s. %s\n", problem->what, problem->remedy);
+    }
+    quoral__overview_response__free_unpacked(answer, NULL);
+}
+
+/* The removed member exits. A linearizable read finds another one that has applied the removal. */
+void cluster_warn_after_own_removal(cli_t *cli, uint64_t removed_id)
+{
+    Etcdserverpb__MemberListRequest request = ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
+    ProtobufCMessage *message = NULL;
+    char *error = NULL;
+    request.linearizable = true;
+    bool has_answer = flags_strings(&cli->flags, "endpoints")->n > 1 &&
+                      cli_call(cli, cli->client, "/etcdserverpb.Cluster/MemberList", &request.base,
+                               &etcdserverpb__member_list_response__descriptor, ADVICE_TIMEOUT_MS,
+                               RETRY_REPEATABLE, &message, &error) == 0;
+    Etcdserverpb__MemberListResponse *answer = (Etcdserverpb__MemberListResponse *)message;
+    if (has_answer && answer->header && answer->header->member_id != removed_id) {
+        cluster_warn_of_stale_join(cli, answer->header);
+    } else {
+        (void)fputs("Warning: if --join lists the removed member, it is now out of date. Run "
+                    "\"endpoint overview\" on another member for the list to use.\n",
+                    cli->err);
+    }
+    etcdserverpb__member_list_response__free_unpacked(answer, NULL);
+    free(error);
 }
 
 /* ---- the command ---- */

@@ -109,6 +109,7 @@ static int run(cli_t *cli, const strings_t *args)
                       "; use an odd number\n",
                       target, target - 1);
     }
+    cluster_warn_of_stale_join(cli, ((const Quoral__VotersResponse *)response)->header);
     if (cli->printer.ops == &printer_json) {
         print_json(cli->out, (const Quoral__VotersResponse *)response);
     } else {

@@ -430,9 +430,12 @@ def test_the_cluster_page_shows_replicas_and_missing_voters(page, build):
     page.see("All 2 members are healthy", "replica")
     post(edge, "quoral/voters", {"target": 3})
     page.see("The cluster has 1 of 3 voting members", "start more")
+    page.see("--join has only one founder", "This page then shows the list to use")
     page.open(members.members[0].url + "/#/cluster")
     edge.kill()
     page.see("edge is not responding", "unreachable replica")
+    members.add("more", wait=False)
+    page.see("Set “join: m0=127.0.0.1:", ",more=127.0.0.1:")
 
 
 def streams(server):

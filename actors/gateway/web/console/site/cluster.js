@@ -26,11 +26,18 @@ async function transferLeadership({id, name}, redraw) {
 
 /* ---- problems ---- */
 
+/* The member describes a problem in English. Those that have a kind are translated. */
+function translated({what, remedy, kind, setting}) {
+    return kind && t(kind) ? {what: t(kind), remedy: setting ? t(kind + '-remedy', setting) : t('join-too-few')}
+        : {what, remedy};
+}
+
 function problems() {
     const same = new Map();
     for (const member of overview.members) {
         /* If this member has no leader, the banner already reports that. */
-        for (const {what, remedy} of member.problems.filter((each) => isServing() || each.what !== 'no leader')) {
+        const shown = member.problems.filter((each) => isServing() || each.what !== 'no leader');
+        for (const {what, remedy} of shown.map(translated)) {
             const known = same.get(what) || {what, remedy, names: []};
             known.names.push(member.name);
             same.set(what, known);

@@ -76,6 +76,18 @@ const TEXTS = {
     'add-voters': ['Members without --replica are promoted once they have caught up.'
         + ' If there are too few, start more, or lower the target with “quoralctl member voters”.',
         '不带 --replica 的成员追上进度后会被提升为投票成员。如果这类成员不足，请启动更多成员，或使用“quoralctl member voters”降低目标数量。'],
+    'join-one-founder': ['--join has only one founder, so a machine that replaces it can start a second cluster',
+        '--join 中只有一个创始成员，替换它的机器可能会创建第二个集群'],
+    'join-one-founder-remedy': ['Set “{0}” on every member, and restart them one at a time.',
+        '请在每个成员上设置“{0}”，然后逐个重启。'],
+    'join-not-a-member': [
+        '--join lists a machine that is not a member, which can block a restore or lead to a second cluster',
+        '--join 中列出的机器不是集群成员，这可能导致无法从备份恢复，或产生第二个集群'],
+    'join-not-a-member-remedy': [
+        'Unless it is about to rejoin, set “{0}” on every member, and restart them one at a time.',
+        '除非该机器即将重新加入，否则请在每个成员上设置“{0}”，然后逐个重启。'],
+    'join-too-few': ['Start more members. This page then shows the list to use.',
+        '请启动更多成员，之后此页面会显示应使用的列表。'],
     'no-leader': ['No leader: writes are unavailable', '没有领导者：无法写入'],
     'does-not-answer': ['{0} is not responding', '{0} 没有响应'],
     'do-not-answer': ['{0} are not responding', '{0} 没有响应'],
