@@ -166,6 +166,17 @@ static void put_backup(const maintenance_t *self, buf_t *out)
     buf_deinit(&backup);
 }
 
+/* The ID is a string, because JSON readers round 64-bit numbers. */
+static void put_history(const Quoral__Configuration *members, buf_t *out)
+{
+    if (members && members->n_history > 0) {
+        buf_t id = {0};
+        buf_printf(&id, "%" PRIx64, members->history[members->n_history - 1]);
+        buf_field_bytes(out, PB_NATIVE_MEMBER_OVERVIEW_HISTORY, buf_slice(&id));
+        buf_deinit(&id);
+    }
+}
+
 /* Returns 0, or < 0 if the store cannot be read. */
 static int put_store(const maintenance_t *self, buf_t *out)
 {
@@ -200,6 +211,7 @@ static int put_store(const maintenance_t *self, buf_t *out)
         }
         rc = put_alarms(self, reader, out);
         maintenance_put_join(self, members, out);
+        put_history(members, out);
     }
     quoral__configuration__free_unpacked(members, NULL);
     kv_snapshot_destroy(&snapshot);

@@ -4,6 +4,7 @@ A machine is a network namespace with a host name and a directory, which stands 
 parts of apt-get, scp and systemctl, which test_production.py runs for real.
 """
 
+import json
 import os
 import pathlib
 import re
@@ -55,6 +56,10 @@ class Machine:
 
     def ctl(self, words):
         return self.reader.run("quoralctl --credentials root.creds --endpoints %s:2379 %s" % (self.node.address, words))
+
+    def histories(self):
+        members = json.loads(self.ctl("endpoint overview -w json"))["members"]
+        return {member["history"] for member in members} - {""}
 
     def has_three_voters(self):
         return len(re.findall(r"^db\d +(leader|follower) ", self.ctl("endpoint overview"), re.M)) == 3
@@ -112,6 +117,7 @@ def test_the_check_fails_if_the_new_machine_has_founded_a_cluster(network, survi
         new.type(command)
     assert new.ctl("get greeting") == ""
     assert reader.run("! " + new.shell(check)) == ""
+    support.wait_until("the histories differ", lambda: len(new.histories() | survivors[0].histories()) == 2)
 
     reader.stop(new.service)
     new.type("cd /etc/quoral && quorald reset --name db1 --config-file quorald.yaml")

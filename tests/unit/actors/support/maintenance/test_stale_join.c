@@ -104,20 +104,38 @@ static void send_from_peer(rig_t *rig, uint64_t member, peer_kind_t kind, bytes_
     core_test_send(&rig->test, ACTOR_PEER, &msg);
 }
 
-/* Runs the actor, expects this kind of problem in its overview or "" for none, and frees the rig. */
-static void expect(rig_t *rig, const char *kind, const char *setting)
+static Quoral__MemberOverview *fetch_overview(rig_t *rig)
 {
     start(rig);
     send_from_peer(rig, 2, PEER_OVERVIEW_ASK, NULL);
     msg_t *msg = core_test_expect(&rig->test, ACTOR_PEER, MSG_PEER);
     slice_t text = bytes_slice(msg->u.peer.content->u.overview.text);
     Quoral__MemberOverview *own = quoral__member_overview__unpack(NULL, text.len, text.data);
+    msg_free(&msg);
+    return own;
+}
+
+/* Runs the actor, expects this kind of problem in its overview or "" for none, and frees the rig. */
+static void expect(rig_t *rig, const char *kind, const char *setting)
+{
+    Quoral__MemberOverview *own = fetch_overview(rig);
     assert_int_equal(own->n_problems, *kind ? 2 : 1); /* the last is the leader's absence */
     assert_string_equal(own->problems[0]->kind, kind);
     assert_string_equal(own->problems[0]->setting, setting);
     assert_non_null(strstr(own->problems[0]->remedy, setting));
     quoral__member_overview__free_unpacked(own, NULL);
-    msg_free(&msg);
+    end(rig);
+}
+
+TEST(the_overview_has_the_hash_of_the_list_and_the_newest_history)
+{
+    rig_t *rig = new_rig(THREE, 3, "Fa Fb Fc");
+    rig->configuration.history = (uint64_t[]){1, 0xabc};
+    rig->configuration.n_history = 2;
+    Quoral__MemberOverview *own = fetch_overview(rig);
+    assert_int_equal(own->join_hash, OWN_HASH);
+    assert_string_equal(own->history, "abc");
+    quoral__member_overview__free_unpacked(own, NULL);
     end(rig);
 }
 
