@@ -234,3 +234,10 @@ const char *peer_rig_last_refusal(core_test_t *test)
     }
     return fields;
 }
+
+void peer_rig_set_leader(core_test_t *test, uint64_t leader)
+{
+    msg_t *msg = msg_new(MSG_ROLE);
+    msg->u.role = (msg_role_t){.term = 2, .leader = leader};
+    core_test_send(test, ACTOR_ELECTION, &msg);
+}

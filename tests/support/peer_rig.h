@@ -39,3 +39,5 @@ void peer_rig_closed(core_test_t *test, uint64_t member);
 void peer_rig_expect_gone(core_test_t *test, uint64_t member);
 /* Returns the fields of the last log line about a refusal, or "". Discards all log lines. */
 const char *peer_rig_last_refusal(core_test_t *test);
+/* Reports the leader as the election actor does; 0 = none. */
+void peer_rig_set_leader(core_test_t *test, uint64_t leader);

@@ -427,16 +427,16 @@ static void lend_items(Quoral__PeerPropose *propose, const peer_propose_t *from)
 }
 
 /* PeerAppendAck and PeerHeartbeat have the same fields for it. */
-#define COPY_CONDITION(to, from) \
-    do { \
-        (to).priority_plus_one = (from).priority.plus_one; \
-        (to).sync_ms = (from).latency.sync_ms; \
-        (to).apply_ms = (from).latency.apply_ms; \
-        (to).suspect = (from).is_suspect; \
-        (to).slow = (from).is_slow; \
-        (to).wants_unready = (from).wants_unready; \
-        (to).unready = (from).is_unready; \
-        (to).unreachable_voters = (from).unreachable_voters; \
+#define COPY_CONDITION(to, from)                                                                   \
+    do {                                                                                           \
+        (to).priority_plus_one = (from).priority.plus_one;                                         \
+        (to).sync_ms = (from).latency.sync_ms;                                                     \
+        (to).apply_ms = (from).latency.apply_ms;                                                   \
+        (to).suspect = (from).is_suspect;                                                          \
+        (to).slow = (from).is_slow;                                                                \
+        (to).wants_unready = (from).wants_unready;                                                 \
+        (to).unready = (from).is_unready;                                                          \
+        (to).unreachable_voters = (from).unreachable_voters;                                       \
     } while (0)
 
 static void lend_replication(Quoral__PeerFrame *frame, content_t *content, const peer_msg_t *msg)
@@ -680,6 +680,7 @@ bytes_t *peer_sample_pack(const peer_header_t *header, const peer_msg_t *msg)
     frame.from = header->from;
     frame.to = header->to;
     frame.incarnation = header->incarnation;
+    frame.history_id = header->history_id;
     frame.term = msg->term;
     frame.kind = (Quoral__PeerKind)msg->kind;
     frame.level = header->level;

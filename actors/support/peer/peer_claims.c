@@ -261,9 +261,11 @@ static ping_t read_ping(const peer_t *self, const peer_header_t *header, const p
                    .is_legacy = claim->route == QUORAL__PEER_CLAIM__ROUTE__UNKNOWN,
                    .has_same_founders = claim->founders_hash != 0 &&
                                         claim->founders_hash == self->cfg.founders_hash};
-    ping.is_named = ping.is_legacy
-                        ? header->to == 0 || contacts_is_expected_at(self, from_field(claim->urls))
-                        : claim->route == QUORAL__PEER_CLAIM__ROUTE__NAMED;
+    /* Earlier versions do not say, and ask the addresses in their flags only as sole voters. */
+    ping.is_named = ping.is_legacy ? header->to == 0 ||
+                                         contacts_is_expected_at(self, from_field(claim->urls)) ||
+                                         (ping.has_same_founders && claim->serving_us == 0)
+                                   : claim->route == QUORAL__PEER_CLAIM__ROUTE__NAMED;
     return ping;
 }
 

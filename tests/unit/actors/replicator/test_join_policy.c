@@ -172,6 +172,42 @@ TEST(a_member_that_never_votes_does_not_replace_a_voter)
     world_destroy(&world);
 }
 
+TEST(a_member_with_another_name_gets_the_seat_at_its_address_but_removes_nobody)
+{
+    world_t *world = world_new("1f 2f 3D /3");
+    Quoral__JoinApplication *application = managed_sample_application("13", 3);
+    set_text(&application->member->name, "other");
+    expect_decision(world, application, "1f 2f 3 13r /3");
+    world_destroy(&world);
+    expect_next("1f 2f 3D 13rY /3", "nothing");
+    expect_next("1f 2f 3Q 13r /3", "nothing");
+    expect_next("1f 2f 3D 13rn /3", "nothing");
+    expect_next("1f 2f 3D 13r /3", "1f 2f 3r 13r /3");
+    expect_next("1f 2f 3rD 13r /3", "1f 2f 3r 13 /3");
+}
+
+TEST(a_restore_is_complete_once_most_founders_and_all_that_have_caught_up_are_voters)
+{
+    const struct {
+        const char *members;
+        size_t founders;
+        bool is_closed, is_complete;
+    } cases[] = {{"1f /3", 3, false, false},         {"1f 2fr 3fr /3", 3, false, false},
+                 {"1f 2f 3frY /3", 3, false, false}, {"1f 2fL 3f /5", 5, false, false},
+                 {"1f 4 5 /3", 3, false, false},     {"1f 2f 3frL /3", 3, false, true},
+                 {"1f 2f 3f /3", 3, false, true},    {"1f /1", 1, false, true},
+                 {"1u", 0, false, true},             {"1f /3", 3, true, true},
+                 {"1f 2ur 3ur /3", 3, true, false}};
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        world_t *world = world_new(cases[i].members);
+        world->configuration->is_restoring = true;
+        world->view.founder_count = cases[i].founders;
+        world->view.is_open = world->view.has_auth = cases[i].is_closed;
+        assert_int_equal(policy_may_begin_history(&world->view), cases[i].is_complete);
+        world_destroy(&world);
+    }
+}
+
 TEST(a_late_application_changes_nothing)
 {
     expect_applied("1f 2f 23frD /3 -3", "13f", 3, "wait: member 17 has the same name;");

@@ -80,14 +80,12 @@ TEST(kinds_keep_their_numbers)
     }
 }
 
-static peer_msg_t *read_frame(const bytes_t *bytes, uint64_t level)
+static peer_msg_t *read_frame(const bytes_t *bytes, const peer_header_t *expected)
 {
-    peer_header_t expected = header;
-    expected.level = level;
     peer_frame_t frame;
     peer_msg_t *msg = NULL;
     assert_int_equal(peer_frame_open(bytes_slice(bytes), PEER_FRAME_ANY_LEVEL, &frame), 0);
-    assert_memory_equal(&frame.header, &expected, sizeof expected);
+    assert_memory_equal(&frame.header, expected, sizeof *expected);
     assert_int_equal(peer_frame_decode(&frame, &msg), 0);
     assert_int_equal(msg->incarnation, header.incarnation);
     assert_int_equal(msg->kind, frame.kind);
@@ -114,12 +112,13 @@ TEST(protobuf_c_packs_and_reads_the_same)
     peer_header_t sender = header;
     for (unsigned round = 0; round < 300; round++) {
         sender.level = round % 3;
+        sender.history_id = round % 2 ? prng_next(&prng) : 0;
         for (unsigned kind = 1; kind < PEER_KINDS_COUNT; kind++) {
             peer_msg_t *msg = peer_sample((peer_kind_t)kind, &prng);
             bytes_t *packed = peer_sample_pack(&sender, msg);
             bytes_t *written = peer_frame_encode(&sender, msg);
             assert_true(slice_equal(bytes_slice(packed), bytes_slice(written)));
-            peer_msg_t *read = read_frame(packed, sender.level);
+            peer_msg_t *read = read_frame(packed, &sender);
             assert_int_equal(read->term, msg->term);
             assert_same_entries(read, msg);
             bytes_t *again = peer_frame_encode(&sender, read);
@@ -397,7 +396,7 @@ TEST(errors_travel_as_texts)
         peer_msg_t *msg = peer_msg_new(PEER_PROPOSE_REJ, 1);
         msg->u.propose_reply.error = (api_error_t)error;
         bytes_t *frame = peer_frame_encode(&header, msg);
-        peer_msg_t *read = read_frame(frame, 0);
+        peer_msg_t *read = read_frame(frame, &header);
         assert_int_equal(read->u.propose_reply.error, error);
         peer_msg_free(&read);
         peer_msg_free(&msg);

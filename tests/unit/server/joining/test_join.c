@@ -9,6 +9,7 @@
 #include "base/xalloc.h"
 #include "tests/support/fault_io.h"
 #include "store/wal/wal_dir.h"
+#include "messages/limits.h"
 #include "tests/support/managed_sample.h"
 #include "tests/support/test.h"
 
@@ -214,6 +215,29 @@ TEST(a_forced_managed_cluster_keeps_its_target_and_bars_no_further_names)
     free(text);
     bytes_unref(&alone);
     bytes_unref(&existing);
+}
+
+TEST(forcing_starts_a_descendant_that_keeps_its_latest_ancestors)
+{
+    Quoral__ConfigurationMember member = QUORAL__CONFIGURATION_MEMBER__INIT;
+    member.id = 1;
+    Quoral__Configuration first = QUORAL__CONFIGURATION__INIT;
+    first.members = (Quoral__ConfigurationMember *[]){&member};
+    first.n_members = 1;
+    first.history = (uint64_t[]){1};
+    first.n_history = 1;
+    bytes_t *current = join_message_encode(&first.base);
+    for (uint64_t id = 2; id < 2ull * LIMIT_HISTORY_IDS; id++) {
+        bytes_t *next = alone_configuration(bytes_slice(current), 1, &(urls_t){0}, id);
+        bytes_unref(&current);
+        current = next;
+        Quoral__Configuration *decoded = join_configuration_decode(bytes_slice(current));
+        assert_int_equal(decoded->n_history, id < LIMIT_HISTORY_IDS ? id : LIMIT_HISTORY_IDS);
+        assert_int_equal(decoded->history[decoded->n_history - 1], id);
+        assert_int_equal(decoded->history[0], id + 1 - decoded->n_history);
+        quoral__configuration__free_unpacked(decoded, NULL);
+    }
+    bytes_unref(&current);
 }
 
 TEST(a_forced_cluster_forgets_expired_replicas_even_if_it_has_one_member)

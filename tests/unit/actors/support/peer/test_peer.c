@@ -650,6 +650,7 @@ TEST(guests_are_few)
 TEST(a_removed_member_is_told)
 {
     core_test_t test = peer_rig_start("123");
+    peer_rig_set_leader(&test, ME);
     core_test_flush(&test);
     peer_rig_skip_all(&test);
     /* As long as the removal may be undone, it is listened to. */
@@ -684,6 +685,7 @@ TEST(a_removed_member_is_told)
 TEST(a_removed_member_that_comes_back_is_told)
 {
     core_test_t test = peer_rig_start("12");
+    peer_rig_set_leader(&test, ME);
     core_test_flush(&test);
     peer_rig_peers(&test, 5, "12", "3", true);
     peer_rig_peers(&test, 6, "124", "3", false);

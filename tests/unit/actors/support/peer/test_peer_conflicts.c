@@ -24,7 +24,8 @@ static void note_frame(const bytes_t *bytes)
     assert_int_equal(peer_frame_decode(&frame, &msg), 0);
     seen.votes_requested += frame.kind == PEER_REQ_VOTE;
     seen.notices += frame.kind == PEER_CLUSTER;
-    Quoral__PeerClaim *claim = frame.kind == PEER_PING ? join_claim_decode(bytes_slice(msg->u.ping.claim)) : NULL;
+    Quoral__PeerClaim *claim =
+        frame.kind == PEER_PING ? join_claim_decode(bytes_slice(msg->u.ping.claim)) : NULL;
     if (claim && claim->reply_to) {
         seen.replied_age_us = claim->serving_us;
     }
@@ -50,19 +51,13 @@ static void collect(core_test_t *test)
             seen.own = msg->u.conflict.own;
             seen.has_others = others.len > 0;
             for (size_t i = 0; i < others.len; i++) {
-                assert_true(others.data[i] == '\n' || (others.data[i] >= ' ' && others.data[i] <= '~'));
+                assert_true(others.data[i] == '\n' ||
+                            (others.data[i] >= ' ' && others.data[i] <= '~'));
             }
         }
     }
     assert_int_equal(seen.at_lease, seen.own);
     peer_rig_skip_all(test);
-}
-
-static void set_leader(core_test_t *test, uint64_t leader)
-{
-    msg_t *msg = msg_new(MSG_ROLE);
-    msg->u.role = (msg_role_t){.term = 2, .leader = leader};
-    core_test_send(test, ACTOR_ELECTION, &msg);
 }
 
 /* A history is given by its ID: ROOT and OTHER have no ancestor, CHILD descends from ROOT, and 0 is none. */
@@ -88,19 +83,21 @@ static bytes_t *configuration(const char *members, const char *removed, uint64_t
 static void commit(core_test_t *test, const char *members, const char *removed, uint64_t history_id)
 {
     msg_t *msg = msg_new(MSG_PEERS);
-    msg->u.members =
-        (msg_members_t){.index = 5, .is_committed = true, .configuration = configuration(members, removed, history_id)};
+    msg->u.members = (msg_members_t){.index = 5,
+                                     .is_committed = true,
+                                     .configuration = configuration(members, removed, history_id)};
     core_test_send(test, ACTOR_REPLICATOR, &msg);
 }
 
 /* No other member answers, so one without a leader has no majority either. */
-static core_test_t start(const char *members, const char *removed, uint64_t history_id, uint64_t leader)
+static core_test_t start(const char *members, const char *removed, uint64_t history_id,
+                         uint64_t leader)
 {
     memset(&seen, 0, sizeof seen);
     core_test_t test = peer_rig_start(members);
     ((peer_t *)test.core)->cfg.founders_hash = FOUNDERS;
     commit(&test, members, removed, history_id);
-    set_leader(&test, leader);
+    peer_rig_set_leader(&test, leader);
     peer_rig_wait_until(&test, 2ull * TIMEOUT);
     collect(&test);
     return test;
@@ -191,13 +188,14 @@ TEST(ancestry_and_voters_decide_which_relative_stops)
         uint64_t rival_history;
         conflict_t stored;
     } cases[] = {
-        {"123", ROOT, ME, "7", CHILD, CONFLICT_NONE},      /* production meets a drill */
-        {"1", CHILD, ME, "789", ROOT, CONFLICT_RIVAL},     /* and the drill meets production */
-        {"123", ROOT, ME, "789", CHILD, CONFLICT_NONE},    /* a copy that has grown into a cluster */
-        {"123", ROOT, 0, "3", CHILD, CONFLICT_REMOVED},    /* an old member returns after a recovery */
+        {"123", ROOT, ME, "7", CHILD, CONFLICT_NONE},   /* production meets a drill */
+        {"1", CHILD, ME, "789", ROOT, CONFLICT_RIVAL},  /* and the drill meets production */
+        {"123", ROOT, ME, "789", CHILD, CONFLICT_NONE}, /* a copy that has grown into a cluster */
+        {"123", ROOT, 0, "3", CHILD, CONFLICT_REMOVED}, /* an old member returns after a recovery */
         {"123", ROOT, ME, "389", CHILD, CONFLICT_REMOVED}, /* too late: the recovery is complete */
         {"189", CHILD, 0, "234", ROOT, CONFLICT_NONE},     /* even if the old members start first */
-        {"1", ROOT, ME, "7", CHILD, CONFLICT_NONE},        {"1", CHILD, ME, "7", ROOT, CONFLICT_RIVAL},
+        {"1", ROOT, ME, "7", CHILD, CONFLICT_NONE},
+        {"1", CHILD, ME, "7", ROOT, CONFLICT_RIVAL},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         core_test_t test = start(cases[i].members, "", cases[i].history, cases[i].leader);
@@ -220,15 +218,20 @@ TEST(ancestry_and_voters_decide_which_relative_stops)
 
 TEST(two_serving_relatives_never_both_yield)
 {
-    const kin_t opposite[] = {[KIN_ANCESTOR] = KIN_DESCENDANT, [KIN_DESCENDANT] = KIN_ANCESTOR, [KIN_SIBLING] = KIN_SIBLING};
+    const kin_t opposite[] = {[KIN_ANCESTOR] = KIN_DESCENDANT,
+                              [KIN_DESCENDANT] = KIN_ANCESTOR,
+                              [KIN_SIBLING] = KIN_SIBLING};
     for (kin_t kin = KIN_ANCESTOR; kin <= KIN_SIBLING; kin++) {
         for (unsigned bits = 0; bits < 8; bits++) {
             bool several[] = {bits & 1, bits & 2};
             unsigned yielding = 0;
             for (int side = 0; side < 2; side++) {
-                const own_state_t own = {.is_serving = true, .has_several = several[side], .is_alone = !several[side]};
-                const rival_t rival = {.kin = side ? opposite[kin] : kin, .has_several = several[!side],
-                                       .is_first = side == !(bits & 4), .was_member = true};
+                const own_state_t own = {
+                    .is_serving = true, .has_several = several[side], .is_alone = !several[side]};
+                const rival_t rival = {.kin = side ? opposite[kin] : kin,
+                                       .has_several = several[!side],
+                                       .is_first = side == !(bits & 4),
+                                       .was_member = true};
                 yielding += rivals_judge(&own, &rival) != CONFLICT_NONE;
             }
             assert_int_equal(yielding, kin == KIN_SIBLING && several[0] && several[1] ? 0 : 1);
@@ -332,11 +335,15 @@ TEST(a_new_member_does_not_take_the_history_of_configurations_that_it_replays)
 
 /* ---- removals ---- */
 
-static void give_notice(core_test_t *test, const char *members, const char *removed, uint64_t history_id)
+static void give_notice(core_test_t *test, const char *members, const char *removed,
+                        uint64_t history_id)
 {
-    peer_msg_t notice = {.kind = PEER_CLUSTER,
-                         .u.cluster = {.is_committed = true, .configuration = configuration(members, removed, history_id)}};
-    const peer_header_t header = {.cluster_id = CLUSTER, .from = 3, .to = ME, .incarnation = 30, .history_id = history_id};
+    peer_msg_t notice = {
+        .kind = PEER_CLUSTER,
+        .u.cluster = {.is_committed = true,
+                      .configuration = configuration(members, removed, history_id)}};
+    const peer_header_t header = {
+        .cluster_id = CLUSTER, .from = 3, .to = ME, .incarnation = 30, .history_id = history_id};
     peer_rig_give(test, &header, &notice, NULL);
     bytes_unref(&notice.u.cluster.configuration);
     collect(test);
@@ -348,8 +355,11 @@ TEST(a_removal_counts_only_within_its_history)
         uint64_t own, other;
         const char *left;
         bool exits;
-    } cases[] = {{ROOT, ROOT, "3", true}, {ROOT, OTHER, "23", false}, {ROOT, 0, "23", false},
-                 {0, ROOT, "23", true},   {0, 0, "3", false}};
+    } cases[] = {{ROOT, ROOT, "3", true},
+                 {ROOT, OTHER, "23", false},
+                 {ROOT, 0, "23", false},
+                 {0, ROOT, "23", true},
+                 {0, 0, "3", false}};
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         core_test_t test = start("123", "", cases[i].own, ME);
         give_notice(&test, cases[i].left, "1", cases[i].other);
@@ -374,13 +384,19 @@ TEST(a_restarted_member_knows_the_committed_removals_and_history)
 {
     bytes_t *committed = configuration("124", "3", ROOT);
     bytes_t *newest = configuration("1245", "3", ROOT);
-    const peer_cfg_t cfg = {.cluster_id = CLUSTER, .member_id = ME, .incarnation = PROCESS, .configuration = newest,
-                            .committed = committed, .election_timeout_us = TIMEOUT};
-    core_test_t test = core_test_new(ACTOR_PEER, &peer_ops, peer_new(&cfg, &peer_rig_metrics, &peer_rig_by_member));
+    const peer_cfg_t cfg = {.cluster_id = CLUSTER,
+                            .member_id = ME,
+                            .incarnation = PROCESS,
+                            .configuration = newest,
+                            .committed = committed,
+                            .election_timeout_us = TIMEOUT};
+    core_test_t test = core_test_new(ACTOR_PEER, &peer_ops,
+                                     peer_new(&cfg, &peer_rig_metrics, &peer_rig_by_member));
     memset(&seen, 0, sizeof seen);
     peer_rig_say_ping(&test, 3, "http://m3:1");
     peer_rig_say(&test, 3, 30, PEER_HEARTBEAT);
-    const peer_header_t foreign = {.cluster_id = CLUSTER, .from = 2, .to = ME, .incarnation = 20, .history_id = OTHER};
+    const peer_header_t foreign = {
+        .cluster_id = CLUSTER, .from = 2, .to = ME, .incarnation = 20, .history_id = OTHER};
     peer_rig_give(&test, &foreign, &(peer_msg_t){.kind = PEER_HEARTBEAT, .term = 1}, NULL);
     collect(&test);
     assert_int_equal(seen.raft_messages, 0);
@@ -438,7 +454,7 @@ TEST(a_sole_voter_that_starts_beside_a_cluster_with_data_waits_until_that_has_st
         sender_t other = namesake("789");
         other.claim.is_empty = is_empty;
         hear(&test, other, 1);
-        set_leader(&test, ME);
+        peer_rig_set_leader(&test, ME);
         hear(&test, other, 20);
         other.claim.is_serving = false;
         hear(&test, other, 3); /* an election */
@@ -489,9 +505,11 @@ TEST(an_earlier_version_is_told_to_yield_only_if_it_should)
 
 static void answer_ping(core_test_t *test, uint64_t incarnation)
 {
-    const peer_header_t header = {.cluster_id = CLUSTER, .from = 2, .to = ME, .incarnation = incarnation};
+    const peer_header_t header = {
+        .cluster_id = CLUSTER, .from = 2, .to = ME, .incarnation = incarnation};
     peer_rig_wait_until(test, PING_US);
-    peer_rig_give(test, &header, &(peer_msg_t){.kind = PEER_PONG, .u.ping.sent_us = test->now_us}, NULL);
+    peer_rig_give(test, &header, &(peer_msg_t){.kind = PEER_PONG, .u.ping.sent_us = test->now_us},
+                  NULL);
 }
 
 static bool is_heard(core_test_t *test, uint64_t incarnation)
@@ -538,7 +556,8 @@ TEST(a_forced_member_does_not_follow_the_old_leader_before_its_first_commit)
                             .incarnation = PROCESS,
                             .configuration = forced,
                             .election_timeout_us = TIMEOUT};
-    core_test_t test = core_test_new(ACTOR_PEER, &peer_ops, peer_new(&cfg, &peer_rig_metrics, &peer_rig_by_member));
+    core_test_t test = core_test_new(ACTOR_PEER, &peer_ops,
+                                     peer_new(&cfg, &peer_rig_metrics, &peer_rig_by_member));
     peer_rig_say_ping(&test, 2, "http://m2:1");
     assert_false(is_heard(&test, 20));
     bytes_unref(&forced);
@@ -563,6 +582,7 @@ TEST(damaged_claims_from_many_processes_are_harmless)
     core_test_t test = start("123", "", 0, ME);
     sender_t from = sender("7", CHILD);
     from.claim.reply_to = 0;
+    from.claim.conflict = CONFLICT_RIVAL;
     bytes_t *valid = encode(&from);
     for (int i = 0; i < 2000; i++) {
         uint8_t *data = NULL;
@@ -572,7 +592,8 @@ TEST(damaged_claims_from_many_processes_are_harmless)
         peer_header_t header = from.header;
         for (int k = 0; k < 3; k++) {
             header.incarnation = 1 + prng_below(&prng, 1000);
-            peer_rig_give(&test, &header, &(peer_msg_t){.kind = PEER_PING, .u.ping.claim = damaged}, NULL);
+            peer_rig_give(&test, &header, &(peer_msg_t){.kind = PEER_PING, .u.ping.claim = damaged},
+                          NULL);
         }
         give(&test, header, damaged);
         assert_int_equal(seen.own, CONFLICT_NONE);
