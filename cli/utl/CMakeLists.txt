@@ -1,4 +1,4 @@
-quoral_library(utl cli etcd_files applier)
+quoral_library(utl cli etcd_files applier PkgConfig::YAML)
 
 add_executable(quoralutl main.c)
 target_link_libraries(quoralutl PRIVATE utl)

@@ -5,6 +5,7 @@
 
 #include "base/time/clock_shell.h"
 #include "base/xalloc.h"
+#include "cli/utl/member_dirs.h"
 #include "cli/utl/utl.h"
 #include "store/data_dir/data_dir_join.h"
 
@@ -71,24 +72,28 @@ static char *clear_notes(const data_dir_t *dir, FILE *out)
 
 static int run_clear_conflict(cli_t *cli, const strings_t *args)
 {
-    if (args->n != 1 || !args->items[0][0]) {
+    if (args->n > 1 || (args->n == 1 && !args->items[0][0])) {
         return cli_fail(cli, EXIT_BAD_ARGS, "clear-conflict takes one data directory");
     }
     data_dir_t *dir = NULL;
-    char *error = check_path(args->items[0]);
-    error = error ? error : lock(cli, args->items[0], &dir);
+    member_dirs_t dirs;
+    char *error = member_dirs_choose(&dirs, cli, args->n ? args->items[0] : NULL);
+    error = error ? error : check_path(dirs.data);
+    error = error ? error : lock(cli, dirs.data, &dir);
     error = error ? error : clear_notes(dir, cli->out);
     data_dir_close(&dir);
+    member_dirs_deinit(&dirs);
     return cli_report(cli, EXIT_ERROR, error);
 }
 
 const command_t command_clear_conflict = {
     .name = "clear-conflict",
-    .arguments = "<data directory>",
+    .arguments = "[<data directory>]",
     .summary = "Makes a stopped member forget a conflict or an earlier cluster",
     .text = "Makes a stopped member forget a conflict, an earlier cluster, and its last use of\n"
             "--force-new-cluster. Its data is not modified. These records prevent a second\n"
-            "cluster, so first make sure that the other cluster is stopped for good.",
+            "cluster, so first make sure that the other cluster is stopped for "
+            "good.\n\n" MEMBER_DIRS_HELP,
     .group = GROUP_FILES,
     .run = run_clear_conflict,
 };

@@ -6,6 +6,7 @@
 #include "base/time/clock_shell.h"
 #include "base/text/go_value.h"
 #include "base/xalloc.h"
+#include "cli/utl/member_dirs.h"
 #include "cli/utl/utl.h"
 #include "messages/damage.h"
 #include "messages/version.h"
@@ -17,7 +18,7 @@
 enum { POLL_NS = 20000000 };
 
 static const flag_def_t defrag_flags[] = {
-    {"data-dir", 0, FLAG_STRING, "", "data directory of a stopped member (required)"},
+    {"data-dir", 0, FLAG_STRING, "", "data directory of a stopped member"},
     {0},
 };
 
@@ -112,16 +113,9 @@ static char *defragment(const data_dir_t *dir)
     return error;
 }
 
-static int run_defrag(cli_t *cli, const strings_t *args)
+static int defragment_path(cli_t *cli, const char *path)
 {
-    const char *path = flags_string(&cli->flags, "data-dir");
     data_dir_t *dir = NULL;
-    if (args->n > 0) {
-        return cli_fail(cli, EXIT_BAD_ARGS, "defrag takes no arguments");
-    }
-    if (path[0] == 0) {
-        return cli_fail(cli, EXIT_ERROR, "required flag(s) \"data-dir\" not set");
-    }
     uint64_t begin_us = clock_monotonic_us();
     char *error = utl_refuse_backup(path);
     error = error ? error : check_member(path);
@@ -141,12 +135,31 @@ static int run_defrag(cli_t *cli, const strings_t *args)
     return EXIT_DONE;
 }
 
+static int run_defrag(cli_t *cli, const strings_t *args)
+{
+    const char *path = flags_string(&cli->flags, "data-dir");
+    if (args->n > 0) {
+        return cli_fail(cli, EXIT_BAD_ARGS, "defrag takes no arguments");
+    }
+    /* An empty value is a script's unset variable, which must not select the default. */
+    bool is_empty = !path[0] && flags_changed(&cli->flags, "data-dir");
+    member_dirs_t dirs = {0};
+    char *error = is_empty ? NULL : member_dirs_choose(&dirs, cli, path[0] ? path : NULL);
+    if (!dirs.data) { /* scripts match etcdutl's error */
+        free(error);
+        error = xstrdup("required flag(s) \"data-dir\" not set");
+    }
+    int code = error ? cli_report(cli, EXIT_ERROR, error) : defragment_path(cli, dirs.data);
+    member_dirs_deinit(&dirs);
+    return code;
+}
+
 const command_t command_defrag_dir = {
     .name = "defrag",
     .summary = "Reclaims disk space in the data directory of a stopped member",
     .text =
         "Reclaims the disk space of compacted history in the data directory of a stopped member.\n"
-        "For a running member, use \"quoralctl defrag\".",
+        "For a running member, use \"quoralctl defrag\".\n\n" MEMBER_DIRS_HELP,
     .group = GROUP_FILES,
     .flags = defrag_flags,
     .run = run_defrag,

@@ -268,14 +268,15 @@ static char *salvage(salvage_t *self, const salvage_output_t *output)
 
 static int run_salvage(cli_t *cli, const strings_t *args)
 {
-    if (args->n != 2 || !*args->items[1]) {
+    if (args->n < 1 || args->n > 2 || !*args->items[args->n - 1]) {
         return cli_fail(cli, EXIT_BAD_ARGS,
-                        "salvage takes two arguments: the data directory and the file to write");
+                        "salvage takes an optional data directory, and the file to write");
     }
     salvage_t self = {.out = cli->out};
     salvage_output_t output;
-    char *error = salvage_output_begin(&output, args->items[1]);
-    error = error ? error : stopped_member_open(&self.member, cli, args->items[0], output.links);
+    const char *data_dir = args->n == 2 ? args->items[0] : NULL;
+    char *error = salvage_output_begin(&output, args->items[args->n - 1]);
+    error = error ? error : stopped_member_open(&self.member, cli, data_dir, output.links);
     error = error ? error : salvage(&self, &output);
     kv_close(&self.copy);
     stopped_member_close(&self.member);
@@ -285,7 +286,7 @@ static int run_salvage(cli_t *cli, const strings_t *args)
 
 const command_t command_salvage = {
     .name = "salvage",
-    .arguments = "<data directory> <new snapshot file>",
+    .arguments = "[<data directory>] <new snapshot file>",
     .summary = "Recovers the intact data of a stopped member into a snapshot file",
     .text =
         "Writes all provably intact data from the data directory of a stopped member to a "
@@ -293,7 +294,7 @@ const command_t command_salvage = {
         "file, and lists what was lost. Use \"quoralutl snapshot restore\" to create a new "
         "cluster\n"
         "from that file. The directory is not modified. If it is undamaged, the result is an\n"
-        "offline backup.\n\n"
+        "offline backup.\n\n" MEMBER_DIRS_HELP "\n\n"
         "The exit code is 0 if nothing was lost, 2 if the snapshot was written but is incomplete,\n"
         "and 1 if no snapshot was written.",
     .group = GROUP_FILES,

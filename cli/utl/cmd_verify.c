@@ -104,17 +104,18 @@ static void print_remedy(const stopped_member_t *member, const char *data_dir)
 
 static int run_verify(cli_t *cli, const strings_t *args)
 {
-    if (args->n != 1) {
-        return cli_fail(cli, EXIT_BAD_ARGS, "verify takes one argument: the data directory");
+    if (args->n > 1) {
+        return cli_fail(cli, EXIT_BAD_ARGS,
+                        "verify takes at most one argument: the data directory");
     }
     stopped_member_t member;
-    char *error = stopped_member_open(&member, cli, args->items[0], NULL);
+    char *error = stopped_member_open(&member, cli, args->n ? args->items[0] : NULL, NULL);
     uint64_t findings = member.damaged_files;
     error = error ? error : check_store(&member, &findings);
     if (!error) {
         check_log(&member, &findings);
         if (findings) {
-            print_remedy(&member, args->items[0]);
+            print_remedy(&member, member.dirs.data);
         } else {
             fprintf(cli->out, "No damage found.\n");
         }
@@ -125,12 +126,12 @@ static int run_verify(cli_t *cli, const strings_t *args)
 
 const command_t command_verify = {
     .name = "verify",
-    .arguments = "<data directory>",
+    .arguments = "[<data directory>]",
     .summary = "Checks the data directory of a stopped member for damage",
     .text =
         "Reads the store and the write-ahead log of a stopped member, and lists the damaged "
         "files,\n"
-        "keys and revisions. The directory is not modified.\n\n"
+        "keys and revisions. The directory is not modified.\n\n" MEMBER_DIRS_HELP "\n\n"
         "The exit code is 0 if there is no damage, 2 if there is damage, and 1 if the directory\n"
         "could not be checked.",
     .group = GROUP_FILES,

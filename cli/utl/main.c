@@ -23,5 +23,5 @@ int main(int argc, char **argv)
     hash_set_random_key();
     const struct sigaction action = {.sa_handler = explain_bus_error};
     (void)sigaction(SIGBUS, &action, NULL);
-    return utl_run(argv, (size_t)argc, stdout, stderr);
+    return utl_run(argv, (size_t)argc, environ, stdout, stderr);
 }

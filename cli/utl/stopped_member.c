@@ -14,7 +14,8 @@
 #include "store/wal/wal_reader.h"
 
 const flag_def_t stopped_member_flags[] = {
-    {"wal-dir", 0, FLAG_STRING, "", "the member's --wal-dir, if it was started with one"},
+    {"wal-dir", 0, FLAG_STRING, "",
+     "the member's --wal-dir, if it has one that is not in its configuration"},
     {0},
 };
 
@@ -312,13 +313,18 @@ static char *check_kind(const char *data_dir, const char *member)
 char *stopped_member_open(stopped_member_t *self, const cli_t *cli, const char *data_dir,
                           const char *scratch)
 {
-    const char *wal_dir = flags_string(&cli->flags, "wal-dir");
-    char *member = xasprintf("%s/member", data_dir);
-    *self = (stopped_member_t){
-        .out = cli->out, .wal_dir = *wal_dir ? xstrdup(wal_dir) : xasprintf("%s/wal", member)};
+    *self = (stopped_member_t){.out = cli->out};
     char *error = strcmp(flags_string(&cli->flags, "write-out"), "simple") != 0
                       ? xstrdup("this command only supports --write-out=simple")
-                      : check_kind(data_dir, member);
+                      : member_dirs_choose(&self->dirs, cli, data_dir);
+    if (error) {
+        return error;
+    }
+    const char *flag = flags_string(&cli->flags, "wal-dir");
+    const char *wal_dir = *flag ? flag : self->dirs.wal;
+    char *member = xasprintf("%s/member", self->dirs.data);
+    self->wal_dir = wal_dir ? xstrdup(wal_dir) : xasprintf("%s/wal", member);
+    error = check_kind(self->dirs.data, member);
     error = error ? error : lock(cli, member, &self->lock);
     error = error ? error : lock(cli, self->wal_dir, &self->wal_lock);
     error = error ? error : open_log(self);
@@ -336,6 +342,7 @@ void stopped_member_close(stopped_member_t *self)
     kv_rescue_close(&self->store);
     wal_recovered_deinit(&self->log);
     free(self->wal_dir);
+    member_dirs_deinit(&self->dirs);
     (void)io_close(io_posix(), &self->wal_lock); /* nothing was written */
     (void)io_close(io_posix(), &self->lock);
     *self = (stopped_member_t){0};

@@ -2,6 +2,7 @@
  * damaged file that it finds. Nothing in the directory is changed or created. One owner; zeroed it is closed. */
 #pragma once
 
+#include "cli/utl/member_dirs.h"
 #include "cli/utl/utl.h"
 #include "store/kv/kv_rescue.h"
 #include "store/mvcc/mvcc_read.h"
@@ -12,6 +13,7 @@ enum { EXIT_DAMAGED = 2 };
 
 typedef struct {
     FILE *out;
+    member_dirs_t dirs;
     io_file_t *lock, *wal_lock; /* held so that no member starts meanwhile */
     size_t damaged_files;
 
@@ -31,8 +33,9 @@ typedef struct {
 /* The flag --wal-dir, which stopped_member_open reads. */
 extern const flag_def_t stopped_member_flags[];
 
-/* Waits up to --timeout for a running member to stop. `scratch` is as in kv_read_only_cfg_t. Returns NULL, or an error
- * that the caller frees if the directory cannot be examined. Call stopped_member_close in either case. */
+/* Waits up to --timeout for a running member to stop. `data_dir` is as for member_dirs_choose, and `scratch` as in
+ * kv_read_only_cfg_t. Returns NULL, or an error that the caller frees if the directory cannot be examined. Call
+ * stopped_member_close in either case. */
 char *stopped_member_open(stopped_member_t *self, const cli_t *cli, const char *data_dir,
                           const char *scratch) __attribute__((warn_unused_result));
 void stopped_member_close(stopped_member_t *self);

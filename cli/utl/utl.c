@@ -112,10 +112,14 @@ const program_t program_quoralutl = {
     .globals_text = "These flags apply to every command.",
 };
 
-int utl_run(char *const *argv, size_t argc, FILE *out, FILE *err)
+int utl_run(char *const *argv, size_t argc, char *const *env, FILE *out, FILE *err)
 {
-    cli_t self = {
-        .program = &program_quoralutl, .out = out, .err = err, .argv = argv, .argc = argc};
+    cli_t self = {.program = &program_quoralutl,
+                  .out = out,
+                  .err = err,
+                  .argv = argv,
+                  .argc = argc,
+                  .env = env};
     int code = program_run(&self);
     flags_deinit(&self.flags);
     return code;

@@ -30,4 +30,4 @@ extern const command_t command_certificates;
 
 extern const program_t program_quoralutl;
 /* Runs quoralutl and returns its exit code. */
-int utl_run(char *const *argv, size_t argc, FILE *out, FILE *err);
+int utl_run(char *const *argv, size_t argc, char *const *env, FILE *out, FILE *err);

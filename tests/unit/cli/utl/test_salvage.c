@@ -357,7 +357,8 @@ static int run(member_t *self, char *command, char *file)
     size_t len = 0;
     free(self->text);
     FILE *out = open_memstream(&self->text, &len);
-    int code = utl_run(argv, file ? 4 : 3, out, out);
+    char *const env[] = {(char[]){"QUORAL_CONFIG_FILE=/dev/null"}, NULL};
+    int code = utl_run(argv, file ? 4 : 3, env, out, out);
     assert_int_equal(fclose(out), 0);
     return code;
 }

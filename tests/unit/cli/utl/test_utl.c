@@ -41,7 +41,9 @@ static result_t run(const char *line, const buf_t *content)
     }
     FILE *out = open_memstream(&result.out, &out_size);
     FILE *err = open_memstream(&result.err, &err_size);
-    result.code = utl_run(words.items, words.n, out, err);
+    /* The commands must not default to a member that is installed on this machine. */
+    char *const env[] = {(char[]){"QUORAL_CONFIG_FILE=/dev/null"}, NULL};
+    result.code = utl_run(words.items, words.n, env, out, err);
     fclose(out);
     fclose(err);
     strings_deinit(&words);
@@ -110,7 +112,7 @@ static int run_in(const char *dir, const char *line)
     for (char *word = strtok(copy, " "); word != NULL; word = strtok(NULL, " ")) {
         strings_add(&words, strcmp(word, "DIR") == 0 ? dir : word);
     }
-    int code = utl_run(words.items, words.n, silent, silent);
+    int code = utl_run(words.items, words.n, (char *[]){NULL}, silent, silent);
     fclose(silent);
     strings_deinit(&words);
     free(copy);
