@@ -157,17 +157,14 @@ int cli_configure(cli_t *self)
     }
     int code = refuse_empty_paths(self);
     code = code != 0 ? code : tls_flags_apply_credentials(self);
+    code = code != 0 ? code : refuse_missing_features(self);
+    code = code != 0 ? code : tls_flags_read(self, "", &self->tls);
     if (code != 0) {
         return code;
     }
     endpoints_apply_defaults(self);
     if (flags_bool(&self->flags, "debug")) {
         print_settings(self);
-    }
-    code = refuse_missing_features(self);
-    code = code != 0 ? code : tls_flags_read(self, "", &self->tls);
-    if (code != 0) {
-        return code;
     }
     return cli_choose_printer(self, flags_bool(&self->flags, "hex"));
 }
@@ -215,6 +212,7 @@ grpc_client_t *cli_new_client_with(cli_t *self, grpc_tls_t *tls, char *const *en
     grpc_client_cfg_t cfg = {
         .endpoints = (const char *const *)endpoints,
         .endpoints_n = n,
+        .prefers_first = self->has_local_member && tls == &self->tls,
         .tls = tls,
         .dial_timeout_ms = duration_ms(self, "dial-timeout"),
         .keepalive_time_ms = duration_ms(self, "keepalive-time"),
@@ -334,6 +332,9 @@ int cli_repeat(cli_t *self, grpc_client_t *client, const cli_call_t *call, char 
         }
         if (!may_repeat(client, &status, call->retry) && !login_again(self, client, &status)) {
             break;
+        }
+        if (cli_is_error(&status, API_NOT_SUPPORTED_FOR_LEARNER)) {
+            grpc_client_move_on(client);
         }
     }
     diagnosis_explain(self, client, &status);

@@ -40,6 +40,8 @@ typedef struct cli {
 
     credentials_file_t credentials; /* after cli_configure; empty unless --credentials is a file */
     bool has_default_endpoints;     /* neither --endpoints nor its etcdctl-style variable is set */
+    bool has_local_member;          /* it is the first of --endpoints: cli/local_member.h */
+    strings_t wait_reasons;         /* already printed by cli/diagnosis.c */
 } cli_t;
 
 /* The flags that every command of quoralctl accepts. */

@@ -8,9 +8,11 @@
 #include "cli/environment.h"
 #include "cli/hints.h"
 #include "cli/leader.h"
+#include "cli/print/screen_text.h"
 #include "cli/product.h"
 #include "cli/zmq_port.h"
 #include "client/grpc/grpc_sniff.h"
+#include "net/wait_reason_shell.h"
 
 #define ANSWER_MS 500 /* a healthy member answers from memory */
 
@@ -72,13 +74,45 @@ static const char *name_zmq_port(const grpc_trouble_t *trouble)
 static bool is_from_credentials(const cli_t *cli, const char *endpoint)
 {
     return cli->credentials.endpoints && strstr(cli->credentials.endpoints, endpoint) &&
-           cli->has_default_endpoints && !environment_get(cli->env, "QUORAL_ENDPOINTS");
+           !cli->has_local_member && cli->has_default_endpoints &&
+           !environment_get(cli->env, "QUORAL_ENDPOINTS");
+}
+
+static void collect_wait_reason(void *reasons, slice_t text)
+{
+    buf_t escaped = {0};
+    screen_escape(&escaped, text, "", (locale_t)0);
+    char *reason = buf_take_text(&escaped);
+    strings_add(reasons, reason);
+    free(reason);
+}
+
+/* Prints why members on this machine wait, each reason once per command. Returns whether any does. */
+static bool explain_waiting(cli_t *cli)
+{
+    strings_t ports = {0};
+    strings_t reasons = {0};
+    endpoints_list_ports(flags_strings(&cli->flags, "endpoints"), &ports);
+    for (size_t i = 0; i < ports.n; i++) {
+        wait_reason_query(ports.items[i], collect_wait_reason, &reasons);
+    }
+    for (size_t i = 0; i < reasons.n; i++) {
+        if (!strings_contain(cli->wait_reasons.items, cli->wait_reasons.n, reasons.items[i])) {
+            fprintf(cli->err, "Warning: on this machine, %s\n", reasons.items[i]);
+            strings_add(&cli->wait_reasons, reasons.items[i]);
+        }
+    }
+    bool is_waiting = reasons.n > 0;
+    strings_deinit(&reasons);
+    strings_deinit(&ports);
+    return is_waiting;
 }
 
 void diagnosis_print(void *arg, const grpc_client_t *client)
 {
     cli_t *cli = arg;
     bool may_have_moved = false;
+    bool may_wait = false;
     fflush(cli->out);
     for (size_t i = 0; i < grpc_client_endpoints(client); i++) {
         grpc_trouble_t trouble;
@@ -95,7 +129,20 @@ void diagnosis_print(void *arg, const grpc_client_t *client)
             print_remedy(cli, trouble.reason);
             fputc('\n', cli->err);
         }
-        may_have_moved |= !trouble.is_hopeless && is_from_credentials(cli, trouble.endpoint);
+        if (!trouble.is_hopeless && is_from_credentials(cli, trouble.endpoint)) {
+            may_wait |= trouble.is_refused;
+            may_have_moved = true;
+        }
+    }
+    if (explain_waiting(cli)) {
+        return;
+    }
+    if (may_wait) {
+        (void)fputs(
+            "Warning: a member refuses connections while it is stopped, or waits to form or "
+            "join a cluster; for the reason, read its log or run quoralctl as root on its "
+            "machine\n",
+            cli->err);
     }
     if (may_have_moved) {
         (void)fputs("Warning: if a member's address has changed since the credentials file was "
@@ -167,6 +214,9 @@ native_diagnosis_t diagnosis_print_native(cli_t *cli, const char *endpoints)
         least = trouble < least ? trouble : least;
     }
     strings_deinit(&list);
+    if (least == NATIVE_REFUSED) {
+        (void)explain_waiting(cli);
+    }
     return least;
 }
 
@@ -200,6 +250,8 @@ void diagnosis_check_leaders(cli_t *cli, const grpc_client_t *client)
         grpc_trouble_t trouble;
         if (!grpc_client_trouble(client, i, &trouble)) {
             diagnosis_check_leader_at(cli, trouble.endpoint);
+        } else if (trouble.is_refused) {
+            (void)explain_waiting(cli); /* the reason may have changed since diagnosis_print */
         }
     }
 }

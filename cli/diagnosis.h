@@ -15,7 +15,8 @@ typedef enum {
 } native_diagnosis_t;
 /* Probes comma-separated ZeroMQ endpoints and prints their problems. Returns the state of the best one. */
 native_diagnosis_t diagnosis_print_native(cli_t *cli, const char *endpoints);
-/* Queries the reachable endpoints, and warns about those that have no leader or are still joining. */
+/* Queries the reachable endpoints, and warns about those that have no leader or are still joining. Also prints
+ * why members on this machine wait. */
 void diagnosis_check_leaders(cli_t *cli, const grpc_client_t *client);
 void diagnosis_check_leader_at(cli_t *cli, const char *endpoint);
 /* Prints hints for a failed call. After a timeout or Unavailable, it also runs diagnosis_check_leaders. */

@@ -1,11 +1,15 @@
 #include "cli/endpoints.h"
 
+#include <arpa/inet.h>
 #include <stdlib.h>
 
 #include "base/xalloc.h"
 #include "cli/environment.h"
+#include "cli/local_member.h"
+#include "client/grpc/grpc_endpoint.h"
 #include "client/native/connection/client_credentials_shell.h"
 #include "messages/endpoint_list.h"
+#include "net/urls.h"
 
 void endpoints_normalize(strings_t *list)
 {
@@ -23,12 +27,50 @@ void endpoints_normalize(strings_t *list)
     *list = normalized;
 }
 
+void endpoints_list_ports(const strings_t *list, strings_t *ports)
+{
+    for (size_t i = 0; i < list->n; i++) {
+        grpc_endpoint_t parsed;
+        if (grpc_endpoint_parse(list->items[i], &parsed) == 0 && parsed.port &&
+            !strings_contain(ports->items, ports->n, parsed.port)) {
+            strings_add(ports, parsed.port);
+        }
+        grpc_endpoint_deinit(&parsed);
+    }
+}
+
+bool endpoints_is_local(const char *url)
+{
+    urls_t parsed = {0};
+    struct in_addr address;
+    free(urls_parse_each(&parsed, &url, 1));
+    const char *host =
+        parsed.count && !url_is_unix(parsed.items) ? parsed.items->host : "localhost";
+    bool is_it = strcmp(host, "localhost") == 0 || strcmp(host, "::1") == 0 ||
+                 url_host_is_any(host) ||
+                 (inet_pton(AF_INET, host, &address) == 1 &&
+                  ntohl(address.s_addr) >> IN_CLASSA_NSHIFT == IN_LOOPBACKNET);
+    urls_deinit(&parsed);
+    return is_it;
+}
+
+const char *endpoints_choose_url(const Etcdserverpb__Member *member)
+{
+    const char *best = NULL;
+    for (size_t i = 0; i < member->n_clienturls; i++) {
+        if (!best || (endpoints_is_local(best) && !endpoints_is_local(member->clienturls[i]))) {
+            best = member->clienturls[i];
+        }
+    }
+    return best;
+}
+
 /* Client endpoints from a source of higher precedence leave the flag unset, so that those members are asked. */
-static void apply_native_default(cli_t *cli, bool has_flag, bool has_variable)
+static void apply_native_default(cli_t *cli, bool has_flag, bool overrides_file)
 {
     cli_flag_t *flag = flags_find(&cli->flags, "native-endpoints", strlen("native-endpoints"));
     const char *value = environment_get(cli->env, NATIVE_ENDPOINTS_VARIABLE);
-    value = value || has_variable ? value : cli->credentials.native_endpoints;
+    value = value || overrides_file ? value : cli->credentials.native_endpoints;
     if (flag && !flag->changed && !has_flag && value) {
         free(flags_set(flag, value));
     }
@@ -38,14 +80,17 @@ void endpoints_apply_defaults(cli_t *cli)
 {
     cli_flag_t *flag = flags_find(&cli->flags, "endpoints", strlen("endpoints"));
     const char *variable = environment_get(cli->env, "QUORAL_ENDPOINTS");
-    const char *value = variable ? variable : cli->credentials.endpoints;
+    char *local = flag->changed || variable ? NULL : local_member_endpoints(cli);
+    const char *value = variable ? variable : local ? local : cli->credentials.endpoints;
     bool has_ctl_variable = environment_value(cli->env, "ENDPOINTS")[0] != '\0';
     if (has_ctl_variable && variable && !flags_is(flag, variable)) {
         (void)fputs("Warning: QUORAL_ENDPOINTS is ignored, because ETCDCTL_ENDPOINTS or "
                     "QUORALCTL_ENDPOINTS is set\n",
                     cli->err);
     }
-    apply_native_default(cli, flag->changed && !has_ctl_variable, variable || has_ctl_variable);
+    apply_native_default(cli, flag->changed && !has_ctl_variable,
+                         variable || has_ctl_variable || local);
+    cli->has_local_member = local != NULL;
     cli->has_default_endpoints = !flag->changed;
     if (!flag->changed && value) {
         strings_deinit(&flag->strings);
@@ -53,4 +98,5 @@ void endpoints_apply_defaults(cli_t *cli)
         flag->changed = true;
     }
     endpoints_normalize(&flag->strings);
+    free(local);
 }

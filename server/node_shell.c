@@ -18,6 +18,7 @@
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "messages/version.h"
+#include "net/wait_reason_shell.h"
 #include "server/storage/backup_disk_shell.h"
 #include "server/wiring/cores.h"
 #include "server/process/damage_restart_shell.h"
@@ -438,6 +439,19 @@ static char *make_member(node_t *self)
     return serve_listeners(self, native);
 }
 
+/* With --join, this can wait indefinitely for the other members. */
+static char *open_data(node_t *self)
+{
+    const options_t *options = self->options;
+    const node_join_cfg_t join = join_cfg(self);
+    if (options->join.founders.count > 0 && options->listen_client.count > 0) {
+        wait_reason_open(options->listen_client.items[0].port, options->name);
+    }
+    char *error = node_data_open(&self->data, &join, self->metrics);
+    wait_reason_close();
+    return error;
+}
+
 static char *assemble(node_t *self)
 {
     char *error = NULL;
@@ -454,8 +468,7 @@ static char *assemble(node_t *self)
                                             &self->metrics[ACTOR_NONE], &self->peer_relay);
         error = error ? error : node_auth_key(self->options, &self->token_key);
         self->inbound = inbound_new(curve_domain(self->curve, CURVE_PEER), self->peer_relay);
-        const node_join_cfg_t join = join_cfg(self);
-        error = error ? error : node_data_open(&self->data, &join, self->metrics);
+        error = error ? error : open_data(self);
     }
     if (!error && self->secret.ca) {
         error = node_tls_issue(self->options, self->secret.ca, self->log, &self->tls);

@@ -77,6 +77,7 @@ int cli_run(char *const *argv, size_t argc, char *const *env, FILE *in, FILE *ou
     free(self.native_endpoints);
     login_deinit(&self.login);
     login_deinit(&self.login_there);
+    strings_deinit(&self.wait_reasons);
     flags_deinit(&self.flags);
     return code;
 }

@@ -31,6 +31,8 @@ typedef struct grpc_stream grpc_stream_t;
 typedef struct grpc_client_cfg {
     const char *const *endpoints; /* as grpc_endpoint_parse takes them; copied */
     size_t endpoints_n;
+    bool
+        prefers_first; /* the others are dialed only once the first has failed or answered Unavailable */
     grpc_tls_t *tls; /* must outlive the client; NULL: as if zeroed */
     int64_t dial_timeout_ms;
     /* Ping a server that was silent for so long while calls are open; 0 never. Below 10 s means
@@ -99,6 +101,7 @@ typedef struct grpc_trouble {
     const char *endpoint; /* as it was given */
     const char *reason;   /* "connection refused" */
     bool is_zmtp;         /* it is a port of another protocol of Quoral's, most likely */
+    bool is_refused;      /* nobody listens, or it is hopeless */
     bool is_hopeless;     /* trying again changes nothing */
 } grpc_trouble_t;
 /* Why an endpoint cannot be reached. False: it can, or was never tried; its name is there all the same. */

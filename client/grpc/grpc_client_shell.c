@@ -35,6 +35,7 @@ struct grpc_client {
     size_t recv_bytes_max;
     grpc_connection_t *connections; /* one for each endpoint */
     size_t connections_n;
+    bool prefers_first;
     size_t next_connection;            /* whose turn it is to get a call */
     size_t last_connection;            /* the one that has had the last call */
     struct pollfd *fds;                /* for grpc_client_run */
@@ -202,6 +203,7 @@ bool grpc_client_trouble(const grpc_client_t *self, size_t i, grpc_trouble_t *tr
         .endpoint = connection->endpoint.text,
         .reason = grpc_connection_trouble(connection),
         .is_zmtp = connection->stranger == GRPC_PROTOCOL_ZMTP,
+        .is_refused = connection->is_refused,
         .is_hopeless = connection->is_hopeless,
     };
     return trouble->reason != NULL;
@@ -354,6 +356,11 @@ static bool wants_connections(const grpc_client_t *self)
            (self->streams_n > 0 && self->unavailable);
 }
 
+static bool may_dial(const grpc_client_t *self, size_t i)
+{
+    return i == 0 || !self->prefers_first || self->unavailable || self->connections[0].failures > 0;
+}
+
 static void submit_waiting(grpc_client_t *self)
 {
     if (self->waiting_n == 0) {
@@ -388,7 +395,8 @@ int grpc_client_wait_ms(grpc_client_t *self)
     bool wanted = wants_connections(self);
     int64_t due = self->next_deadline_ms;
     for (size_t i = 0; i < self->connections_n; i++) {
-        due = earlier(due, grpc_connection_due_ms(&self->connections[i], wanted));
+        due = earlier(due,
+                      grpc_connection_due_ms(&self->connections[i], wanted && may_dial(self, i)));
     }
     int64_t limit = 0;
     int64_t now = grpc_now_ms();
@@ -428,7 +436,8 @@ void grpc_client_process(grpc_client_t *self, const struct pollfd *fds)
     int64_t now = grpc_now_ms();
     expire(self, now);
     for (size_t i = 0; i < self->connections_n; i++) {
-        grpc_connection_tick(&self->connections[i], now, wants_connections(self));
+        grpc_connection_tick(&self->connections[i], now,
+                             wants_connections(self) && may_dial(self, i));
     }
     look_at_trouble(self, now);
     submit_waiting(self);
@@ -506,6 +515,7 @@ grpc_client_t *grpc_client_new(const grpc_client_cfg_t *cfg, char **error_p)
     }
     TAILQ_INIT(&self->streams);
     self->tls = cfg->tls != NULL ? cfg->tls : &self->own_tls;
+    self->prefers_first = cfg->prefers_first;
     self->send_bytes_max = cfg->send_bytes_max;
     self->recv_bytes_max = cfg->recv_bytes_max;
     self->hopeless_ms = cfg->hopeless_ms;

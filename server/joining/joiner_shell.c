@@ -9,6 +9,7 @@
 #include "messages/limits.h"
 #include "messages/version.h"
 #include "net/name_cache_shell.h"
+#include "net/wait_reason_shell.h"
 #include "server/joining/own_address_shell.h"
 #include "server/log/notify_shell.h"
 #include "server/options/founders.h"
@@ -306,6 +307,7 @@ void joiner_shell_log_wait(log_t *log, const char *reason, const char *unreachab
     log_words(&words, WAITING_TO_JOIN, fields);
     notify_status(getenv("NOTIFY_SOCKET"), buf_slice(&words));
     buf_deinit(&words);
+    wait_reason_set(reason);
 }
 
 /* Returns why the target does not answer, which the caller frees, or NULL if only contact_explain can tell. */

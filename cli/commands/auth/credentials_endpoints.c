@@ -1,6 +1,5 @@
 /* The endpoints of a new credentials file. Those that quoralctl itself uses are unsuitable: they are often localhost, a
  * tunnel or a single member. */
-#include <arpa/inet.h>
 #include <poll.h>
 #include <stdlib.h>
 
@@ -12,7 +11,6 @@
 #include "cli/streams.h"
 #include "client/grpc/grpc_endpoint.h"
 #include "client/native/connection/client_endpoints.h"
-#include "net/urls.h"
 
 static char *join(char *const *items, size_t count)
 {
@@ -55,34 +53,6 @@ static char *read_flags(const cli_t *cli, credentials_file_t *file)
 }
 
 /* ---- from the cluster ---- */
-
-/* Returns whether the URL leads to this member only on its own machine. */
-static bool is_local(const char *url)
-{
-    urls_t parsed = {0};
-    struct in_addr address;
-    free(urls_parse_each(&parsed, &url, 1));
-    const char *host =
-        parsed.count && !url_is_unix(parsed.items) ? parsed.items->host : "localhost";
-    bool is_it = strcmp(host, "localhost") == 0 || strcmp(host, "::1") == 0 ||
-                 url_host_is_any(host) ||
-                 (inet_pton(AF_INET, host, &address) == 1 &&
-                  ntohl(address.s_addr) >> IN_CLASSA_NSHIFT == IN_LOOPBACKNET);
-    urls_deinit(&parsed);
-    return is_it;
-}
-
-/* Returns the member's best client URL, or NULL if it has not announced one yet. */
-static const char *choose_url(const Etcdserverpb__Member *member)
-{
-    const char *best = NULL;
-    for (size_t i = 0; i < member->n_clienturls; i++) {
-        if (!best || (is_local(best) && !is_local(member->clienturls[i]))) {
-            best = member->clienturls[i];
-        }
-    }
-    return best;
-}
 
 static bool take_first(void *response_p, const uint8_t *message, size_t size)
 {
@@ -171,12 +141,12 @@ static void use_members(cli_t *cli, const Etcdserverpb__MemberListResponse *memb
     bool has_local = false;
     size_t seats = count_urls(members, false);
     for (size_t i = 0; i < members->n_members; i++) {
-        const char *url = choose_url(members->members[i]);
+        const char *url = endpoints_choose_url(members->members[i]);
         if (!url || (members->members[i]->islearner && seats++ >= target)) {
             continue;
         }
         strings_add(&urls, url);
-        has_local |= is_local(url);
+        has_local |= endpoints_is_local(url);
         char *native =
             file->native_endpoints ? NULL : find_native(cli, stored, members->members[i]->id, url);
         if (native) {
