@@ -54,7 +54,7 @@ def test_a_restore_waits_until_the_old_cluster_and_a_second_restore_are_gone(new
     second.start(wait=False).wait_for_log("were restored; stop one of them")
     second.kill()
     run(second, "reset")
-    first.wait_for_log("serves once 2 of the 3 founders")
+    first.wait_for_log("starts once 2 of the 3 founders")
     second.start()
     first.wait_ready(support.PATIENCE_S)
     assert "compacted" in ctl.run("get", "saved", "--rev=3", "--consistency=s").stderr
