@@ -12,7 +12,9 @@ enum {
     BULK_RETRY_US = 1000000,
     /* The primary attempt is abandoned after this many retries, even if it has not failed. */
     RETRIES_MAX = 32,
-    RETRIES_WITHOUT_SPARE_MAX = 8,
+    /* It gets only this many if no spare can run beside it, or once it has connected: spare attempts are too short to
+     * replace a dead connection over a slow link. */
+    RETRIES_SHORT_MAX = 8,
     /* After this many futile attempts, each further one is followed by BACKOFF_RETRIES skipped retries. */
     FUTILE_ATTEMPTS_MAX = 4,
     BACKOFF_RETRIES = 7
@@ -195,14 +197,18 @@ void outbound_follow_name(outbound_t *self)
 
 void outbound_connect(outbound_t *self, const bytes_t *urls)
 {
-    if (self->urls && !slice_equal(bytes_slice(self->urls), bytes_slice(urls))) {
+    outbound_reset_backoff(self);
+    if (self->urls && slice_equal(bytes_slice(self->urls), bytes_slice(urls))) {
+        outbound_retry(self);
+        return;
+    }
+    if (self->urls) {
         handshakes_unwatch(self->sockets[LANE_CONSENSUS], &self->monitor);
         draining_take(&self->draining, self->sockets);
     }
     bytes_t *previous = self->urls;
     self->urls = bytes_ref(urls);
     bytes_unref(&previous);
-    outbound_reset_backoff(self);
     outbound_reconnect(self);
 }
 
@@ -292,6 +298,7 @@ void outbound_retry(outbound_t *self)
     self->was_connected = is_connected;
     if (is_new) {
         self->has_failed = false;
+        self->retries = 0;
         return; /* A PING has until the next retry to get through. */
     }
     self->lookup_since_us = name_cache_recent_us();
@@ -303,7 +310,7 @@ void outbound_retry(outbound_t *self)
     if (self->has_failed && self->retries == 0) { /* refused, rather than timed out */
         count_futile_attempt(self);
     }
-    unsigned retries_max = may_open_spare(self) ? RETRIES_MAX : RETRIES_WITHOUT_SPARE_MAX;
+    unsigned retries_max = may_open_spare(self) && !is_connected ? RETRIES_MAX : RETRIES_SHORT_MAX;
     if (self->has_failed || ++self->retries >= retries_max) {
         outbound_reconnect(self);
     } else if (may_open_spare(self)) {

@@ -51,7 +51,8 @@ typedef struct {
     zsock_t *sockets[LANES]; /* NULL if the URL cannot be used */
     zsock_t *monitor;        /* of the consensus socket, or NULL */
     unsigned attempts;       /* selects the next URL and key */
-    unsigned retries;      /* calls of outbound_retry since the sockets were opened or confirmed */
+    unsigned
+        retries; /* calls of outbound_retry since the sockets were opened, connected or confirmed */
     bool has_failed;       /* a connection was refused, timed out or closed */
     bool was_connected;    /* at the last retry or confirmation */
     bool has_bulk;         /* the bulk connection is known to be established */
@@ -70,8 +71,9 @@ typedef struct {
 
 void outbound_deinit(outbound_t *self);
 
-/* Closes the connections, which drops their queued frames, and connects to the next of `urls`. If the URLs have
- * changed, the old connections stay in use until the new ones are established. */
+/* Connects to the next of `urls`. The old connections stay in use until the new ones are established. With unchanged
+ * URLs, this is only a retry: an overloaded member falls silent again and again, and closing the connections each time
+ * would leave no handshake the time to finish. */
 void outbound_connect(outbound_t *self, const bytes_t *urls);
 /* The member does not answer: starts another attempt, unless that is pointless right now. An established connection
  * stays in use until the new attempt has succeeded. */

@@ -80,7 +80,7 @@ void peer_wake_by(peer_t *self, uint64_t due_us)
     }
 }
 
-/* Afresh: what ZeroMQ has queued for the member is dropped. */
+/* The sockets may replace their connections, which drops what ZeroMQ has queued for the member. */
 void peer_connect_link(peer_t *self, peer_link_t *link, uint64_t now_us, outbox_t *out)
 {
     link->link_due_us = now_us + self->silent_us;

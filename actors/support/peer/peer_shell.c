@@ -216,7 +216,9 @@ static void answer_stranger(peer_shell_t *self, const msg_frame_t *frame)
 static bool send_frame(peer_shell_t *self, const msg_frame_t *frame)
 {
     dealers_t *dealers = find(self, frame->member);
-    if (!dealers) {
+    /* The connection to a silent member may be dead, and a proposal can be repeated only if it was never sent. */
+    if (!dealers ||
+        (frame->forward_id && self->cfg.peer && !peer_is_active(self->cfg.peer, frame->member))) {
         return false;
     }
     int lane = frame->is_bulk ? LANE_BULK : LANE_CONSENSUS;

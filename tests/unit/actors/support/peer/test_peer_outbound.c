@@ -145,6 +145,44 @@ TEST(without_descriptors_for_spare_attempts_the_primary_one_is_restarted)
     assert_int_equal(f->outbound.attempts, 1 + RETRIES / 8);
 }
 
+/* The core asks for the same URLs whenever a member falls silent, which an overloaded one does again and again. */
+TEST(a_slow_handshake_survives_repeated_silences)
+{
+    fixture_t *f = *state;
+    int port = bind_port(f);
+    assert_int_equal(listen(f->fd, RETRIES), 0);
+    for (int i = 0; i < RETRIES / 2; i++) {
+        connect_to(f, port);
+    }
+    assert_int_equal(f->outbound.attempts, 1);
+}
+
+TEST(a_connection_survives_a_silence_but_is_replaced_soon_if_no_answer_follows)
+{
+    fixture_t *f = *state;
+    int port = bind_port(f);
+    assert_int_equal(listen(f->fd, RETRIES), 0);
+    connect_to(f, port);
+    /* The member greets the two primary connections as a ZMTP 2.0 ROUTER, and leaves all spare attempts stuck. */
+    static const uint8_t greeting[] = {0xff, 0, 0, 0, 0, 0, 0, 0, 1, 0x7f, 1, ZMQ_ROUTER, 0, 0};
+    int accepted[LANES];
+    for (int lane = 0; lane < LANES; lane++) {
+        accepted[lane] = accept(f->fd, NULL, NULL);
+        assert_int_equal(write(accepted[lane], greeting, sizeof greeting), sizeof greeting);
+    }
+    wait_for(f->outbound.sockets[LANE_CONSENSUS], ZMQ_POLLOUT);
+    outbound_confirm(&f->outbound);
+    connect_to(f, port);
+    assert_int_equal(f->outbound.attempts, 1);
+    assert_non_null(f->outbound.spares[LANE_CONSENSUS]);
+    for (int i = 0; i < RETRIES / 4; i++) {
+        outbound_retry(&f->outbound);
+    }
+    assert_int_equal(f->outbound.attempts, 2);
+    close(accepted[LANE_CONSENSUS]);
+    close(accepted[LANE_BULK]);
+}
+
 /* Each forwarded keepalive is a frame, and a dropped one is repeated only after a second. */
 TEST(a_burst_of_as_many_frames_as_the_lease_actor_may_send_is_not_dropped)
 {

@@ -118,9 +118,9 @@ static zsock_t *other_dealer(const char *url)
 }
 
 /* Each test has one of its own: ThreadSanitizer does not see that the actor of the test before has ended. */
-static rig_t *start(const char *path)
+static rig_t *start_rig(const char *path, bool follows_links)
 {
-    static rig_t rigs[12];
+    static rig_t rigs[13];
     static size_t used;
     assert_true(used < sizeof rigs / sizeof *rigs);
     rig_t *rig = &rigs[used++];
@@ -128,7 +128,6 @@ static rig_t *start(const char *path)
         .metrics = &rig->metrics, .by_member = &rig->by_member, .log = no_log};
     inbound_t *inbound = inbound_new(NULL, NULL);
     rig->url = listen_somewhere(inbound, path);
-    rig->shell = peer_shell_new(&shell_cfg, &inbound);
     char *other_url = NULL;
     rig->router = other_router("127.0.0.1", "127.0.0.1", &other_url);
     rig->dealer = other_dealer(rig->url);
@@ -140,9 +139,12 @@ static rig_t *start(const char *path)
                       .configuration_is_committed = true,
                       .heartbeat_us = 100000,
                       .election_timeout_us = WAIT_MS * 1000};
+    peer_t *core = peer_new(&cfg, &rig->metrics, &rig->by_member);
+    shell_cfg.peer = follows_links ? core : NULL;
+    rig->shell = peer_shell_new(&shell_cfg, &inbound);
     runtime_cfg_t runtime_cfg = {.id = ACTOR_PEER,
                                  .ops = &peer_ops,
-                                 .core = peer_new(&cfg, &rig->metrics, &rig->by_member),
+                                 .core = core,
                                  .network = peer_shell_network,
                                  .port_context = rig->shell,
                                  .log = no_log,
@@ -158,6 +160,11 @@ static rig_t *start(const char *path)
     runtime_connect(rig->runtime);
     runtime_start(rig->runtime);
     return rig;
+}
+
+static rig_t *start(const char *path)
+{
+    return start_rig(path, false);
 }
 
 static void end(rig_t *rig)
@@ -474,6 +481,21 @@ TEST(a_forward_without_a_connection_comes_back)
     assert_non_null(unsent);
     assert_int_equal(unsent->kind, MSG_UNSENT);
     assert_in_range(unsent->u.unsent.ids[0], 1, id);
+    end(rig);
+}
+
+TEST(a_forward_to_a_silent_member_comes_back_although_it_is_connected)
+{
+    rig_t *rig = start_rig(NULL, true);
+    peer_msg_t *msg = NULL;
+    other_receives(rig, PEER_PING, &msg);
+    peer_msg_free(&msg);
+    msg = peer_msg_new(PEER_PROPOSE_FWD, 3);
+    msg->u.propose.id = 7;
+    say(rig, msg);
+    const msg_t *unsent = wait_for(rig->replicator);
+    assert_int_equal(unsent->kind, MSG_UNSENT);
+    assert_int_equal(unsent->u.unsent.ids[0], 7);
     end(rig);
 }
 
