@@ -74,6 +74,35 @@ bool local_address_is_own(const struct in6_addr *address)
     return is_own;
 }
 
+static bool is_in_subnet(const struct in6_addr *address, const struct ifaddrs *interface)
+{
+    struct in6_addr own;
+    struct in6_addr mask;
+    if (!read_address(interface->ifa_addr, &own) || !read_address(interface->ifa_netmask, &mask) ||
+        !IN6_IS_ADDR_V4MAPPED(&own) != !IN6_IS_ADDR_V4MAPPED(address)) {
+        return false;
+    }
+    unsigned difference = 0;
+    for (size_t i = 0; i < sizeof own.s6_addr; i++) {
+        difference |= (unsigned)(own.s6_addr[i] ^ address->s6_addr[i]) & mask.s6_addr[i];
+    }
+    return difference == 0;
+}
+
+bool local_address_is_on_link(const struct in6_addr *address)
+{
+    bool is_on_link = is_loopback(address);
+    struct ifaddrs *interfaces = NULL;
+    if (is_on_link || getifaddrs(&interfaces) != 0) {
+        return is_on_link;
+    }
+    for (const struct ifaddrs *item = interfaces; item && !is_on_link; item = item->ifa_next) {
+        is_on_link = is_in_subnet(address, item);
+    }
+    freeifaddrs(interfaces);
+    return is_on_link;
+}
+
 bool local_address_find_only(struct in6_addr *address)
 {
     struct ifaddrs *interfaces = NULL;

@@ -32,6 +32,7 @@ void joiner_act(joiner_t *self, joiner_action_t action, bytes_t *bytes)
     self->action_bytes = bytes;
     self->action = action;
     self->action.bytes = bytes;
+    self->action.url = self->nat_url;
     self->has_action = true;
 }
 
@@ -63,7 +64,7 @@ joiner_t *joiner_new(const joiner_cfg_t *cfg, uint64_t now_us)
     joiner_t *self = xcalloc(1, sizeof *self);
     self->cfg = *cfg;
     self->cfg.name = NULL;
-    self->cfg.peer_urls = self->cfg.founders = NULL;
+    self->cfg.peer_urls = self->cfg.founders = self->cfg.nat_urls = NULL;
     self->cfg.promise = self->cfg.evidence = self->cfg.configuration = (slice_t){0};
     self->name = xstrdup(cfg->name);
     urls_copy(&self->peer_urls, cfg->peer_urls);
@@ -79,6 +80,7 @@ joiner_t *joiner_new(const joiner_cfg_t *cfg, uint64_t now_us)
     joiner_contacts_init(self, cfg->configuration);
     joiner_evidence_init(self, cfg->evidence);
     joiner_found_init(self, cfg->mode == JOINER_EMPTY ? cfg->promise : (slice_t){0});
+    joiner_nat_init(self, cfg->nat_urls);
     if (cfg->mode == JOINER_DAMAGED && cfg->has_set_aside) {
         joiner_fail(self, xstrdup("this member's data is damaged for the second time; check the "
                                   "disk, then move set-aside/ out of the data directory"));
@@ -93,6 +95,7 @@ void joiner_destroy(joiner_t **self_p)
     if (self) {
         joiner_contacts_deinit(self);
         urls_deinit(&self->peer_urls);
+        urls_deinit(&self->private_urls);
         urls_deinit(&self->founders);
         bytes_unref(&self->request);
         bytes_unref(&self->promised);
@@ -128,6 +131,9 @@ static void decide(joiner_t *self, uint64_t now_us)
         return;
     }
     self->has_news = false;
+    if (joiner_nat_decide(self, now_us)) {
+        return;
+    }
     if (self->cfg.mode == JOINER_RESTORED || !joiner_apply_decide(self)) {
         joiner_found_decide(self, now_us);
     }
@@ -166,14 +172,30 @@ static void start_poll(joiner_t *self, uint64_t now_us)
     self->has_news = true;
 }
 
+/* Adds the contact's URL to the current request. Protobuf merges messages that are concatenated. */
+static bytes_t *address_request(const joiner_t *self, const joiner_contact_t *contact)
+{
+    Quoral__JoinRequest address = QUORAL__JOIN_REQUEST__INIT;
+    address.url = contact->is_founder ? contact->url : address.url;
+    slice_t request = bytes_slice(self->request);
+    uint8_t *data = NULL;
+    bytes_t *encoded =
+        bytes_alloc(request.len + quoral__join_request__get_packed_size(&address), &data);
+    memcpy(data, request.data, request.len);
+    quoral__join_request__pack(&address, data + request.len);
+    return encoded;
+}
+
 static bool next_send(joiner_t *self, joiner_action_t *action)
 {
     for (size_t i = 0; i < self->contact_count; i++) {
         joiner_contact_t *contact = &self->contacts[i];
         if (contact->is_send_due) {
             contact->is_send_due = false;
-            *action =
-                (joiner_action_t){.kind = JOINER_SEND, .url = contact->url, .bytes = self->request};
+            bytes_unref(&self->action_bytes);
+            self->action_bytes = address_request(self, contact);
+            *action = (joiner_action_t){
+                .kind = JOINER_SEND, .url = contact->url, .bytes = self->action_bytes};
             return true;
         }
     }

@@ -30,9 +30,10 @@ typedef struct {
     const urls_t *founders;  /* join_options_t.founders: 1 to LIMIT_MEMBERS */
     uint32_t expected; /* join_options_t.expected; unless 0, the shell calls joiner_on_hosts */
     bool is_founder, never_votes;
-    uint64_t max_level;   /* --max-feature-level; 0 = no limit */
-    uint64_t seed;        /* must differ in every call, because member IDs derive from it */
-    uint64_t incarnation; /* as in peer_cfg_t */
+    const urls_t *nat_urls; /* own_address_t.nat_urls; may be NULL */
+    uint64_t max_level;     /* --max-feature-level; 0 = no limit */
+    uint64_t seed;          /* must differ in every call, because member IDs derive from it */
+    uint64_t incarnation;   /* as in peer_cfg_t */
     uint64_t election_timeout_us;
     uint64_t timeout_us; /* FAIL after this long; 0 = wait forever */
 
@@ -69,7 +70,9 @@ typedef enum {
  * members, so log it as a field. */
 typedef struct {
     joiner_action_kind_t kind;
-    const char *url; /* urls_parse_each accepts it; a bounded set of URLs is in use at any time */
+    /* SEND: urls_parse_each accepts it, and a bounded set of URLs is in use at any time. FOUND and JOIN: the one of
+     * `nat_urls` that the member must advertise, or NULL. */
+    const char *url;
     const bytes_t *bytes;
     const char *text;
     uint64_t cluster_id, member_id; /* FOUND, JOIN and REGISTERED */

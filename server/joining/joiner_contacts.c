@@ -46,7 +46,7 @@ static joiner_contact_t *find_contact(joiner_t *self, const char *url)
     return NULL;
 }
 
-static void drop_reply(joiner_contact_t *contact)
+void joiner_contact_drop_reply(joiner_contact_t *contact)
 {
     quoral__join_reply__free_unpacked(contact->reply, NULL);
     quoral__configuration__free_unpacked(contact->configuration, NULL);
@@ -59,7 +59,7 @@ static void evict_contact(joiner_t *self, bool is_for_founder)
 {
     for (size_t i = 0; self->contact_count == JOINER_CONTACTS_MAX && i < self->contact_count; i++) {
         if (!self->contacts[i].is_founder && (is_for_founder || !self->contacts[i].reply)) {
-            drop_reply(&self->contacts[i]);
+            joiner_contact_drop_reply(&self->contacts[i]);
             free(self->contacts[i].url);
             self->contact_count--;
             memmove(&self->contacts[i], &self->contacts[i + 1],
@@ -146,7 +146,7 @@ void joiner_contacts_init(joiner_t *self, slice_t configuration)
 void joiner_contacts_deinit(joiner_t *self)
 {
     for (size_t i = 0; i < self->contact_count; i++) {
-        drop_reply(&self->contacts[i]);
+        joiner_contact_drop_reply(&self->contacts[i]);
         free(self->contacts[i].url);
     }
     self->contact_count = 0;
@@ -239,6 +239,7 @@ void joiner_on_ping(joiner_t *self, uint64_t cluster_id, slice_t urls, slice_t c
     if (cluster_id == 0 || urls.len > LIMIT_PEER_URLS_BYTES) {
         return;
     }
+    joiner_nat_note_ping(self, claim);
     joiner_pinger_t *pinger = joiner_note_pinger(self, cluster_id);
     if (pinger && wants_founder(self, claim)) {
         *pinger = (joiner_pinger_t){.cluster_id = cluster_id, .has_same_founders = true};
@@ -318,7 +319,7 @@ static void store_reply(joiner_t *self, joiner_contact_t *contact, slice_t encod
         quoral__join_reply__free_unpacked(reply, NULL);
         return;
     }
-    drop_reply(contact);
+    joiner_contact_drop_reply(contact);
     contact->reply = reply;
     contact->is_legacy = is_legacy;
     self->has_news = true;
@@ -361,7 +362,7 @@ void joiner_contacts_poll(joiner_t *self)
     for (size_t i = 0; i < self->contact_count; i++) {
         joiner_contact_t *contact = &self->contacts[i];
         if (contact->reply && !is_recent(self, contact->reply)) {
-            drop_reply(contact);
+            joiner_contact_drop_reply(contact);
         }
         contact->is_send_due = !contact->is_local;
         if (contact->is_local) {

@@ -160,6 +160,7 @@ bytes_t *joiner_answer(joiner_t *self, slice_t request)
     if (!decoded) {
         return NULL;
     }
+    joiner_nat_note_url(self, slice_str(decoded->url));
     if (decoded->application) {
         joiner_note_applicant(self, decoded->application);
     }
@@ -182,7 +183,8 @@ bytes_t *joiner_answer(joiner_t *self, slice_t request)
     reply.n_founders = self->founders.count;
     reply.expected = self->cfg.expected;
     reply.never_votes = self->cfg.never_votes;
-    reply.restored_id = self->restored_id;
+    /* The restored member may put the URLs of a confirmation into its configuration. */
+    reply.restored_id = self->is_locating ? 0 : self->restored_id;
     reply.is_restored = self->cfg.mode == JOINER_RESTORED;
     bytes_t *encoded = join_message_encode(&reply.base);
     free(reply.peer_urls);

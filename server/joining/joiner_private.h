@@ -4,6 +4,7 @@
  *   joiner_contacts.c  the URLs that are polled, and their latest replies
  *   joiner_evidence.c  storing the evidence of earlier clusters
  *   joiner_founders.c  the processes that take part in founding
+ *   joiner_nat.c       the founder's URL that leads to this member through NAT
  *   joiner_found.c     founding: proposals and promises
  *   joiner_restore.c   confirming a restore, and waiting for confirmations
  *   joiner_apply.c     applying to an existing cluster */
@@ -30,6 +31,11 @@ typedef struct {
     Quoral__JoinReply *reply;             /* the latest one; NULL if there is no recent reply */
     Quoral__Configuration *configuration; /* the reply's, if its state is MEMBER */
     bool is_legacy;                       /* the reply was converted from a CLUSTER frame */
+
+    bool may_be_nat; /* the URL is one of joiner_cfg_t.nat_urls */
+    bool
+        is_reached; /* a message for it has arrived here since another process last answered there */
+    uint64_t own_from_us; /* if so: when it starts to count as this member's URL */
 } joiner_contact_t;
 
 /* A cluster whose members have sent PINGs or registrations to this address, or have answered at a founder's. */
@@ -60,6 +66,13 @@ struct joiner {
     joiner_pinger_t pingers[JOINER_PINGERS_MAX];
     size_t pinger_count;
     bytes_t *evidence; /* what is on disk, or NULL */
+
+    /* NAT: */
+    const char *nat_url; /* the contact's URL that is in `peer_urls`, or NULL */
+    urls_t private_urls; /* `peer_urls` without NAT */
+    uint64_t
+        silent_until_us; /* the end of the wait for messages; 0 until another process answers */
+    bool is_locating;    /* `peer_urls` may be about to change */
 
     /* Founding: */
     uint64_t founder_id;
@@ -107,6 +120,7 @@ void joiner_contacts_init(joiner_t *self, slice_t configuration);
 void joiner_contacts_deinit(joiner_t *self);
 /* Drops old replies, and schedules a request to every contact. */
 void joiner_contacts_poll(joiner_t *self);
+void joiner_contact_drop_reply(joiner_contact_t *contact);
 void joiner_contacts_add_member(joiner_t *self, const Quoral__ConfigurationMember *member);
 bool joiner_has_any_url(const Quoral__ConfigurationMember *member, const urls_t *urls);
 /* Returns whether the contact is a member of a cluster that these founders may have formed. */
@@ -133,6 +147,17 @@ bool joiner_founders_answer(const joiner_t *self);
 bool joiner_founders_gather(joiner_t *self);
 /* Returns the least number of founders, which is also the number of voters in a new cluster. */
 size_t joiner_founders_needed(const joiner_t *self);
+
+/* ---- joiner_nat.c ---- */
+
+/* Call this after joiner_found_init. */
+void joiner_nat_init(joiner_t *self, const urls_t *nat_urls);
+/* Takes note that a message that was sent to this URL has arrived here. */
+void joiner_nat_note_url(joiner_t *self, slice_t url);
+/* The same for the URL in the encoded claim of a PING. */
+void joiner_nat_note_ping(joiner_t *self, slice_t claim);
+/* Updates the member's peer URLs. Returns true if they are still in doubt, so that nothing else may be decided. */
+bool joiner_nat_decide(joiner_t *self, uint64_t now_us);
 
 /* ---- joiner_found.c ---- */
 

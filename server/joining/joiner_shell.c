@@ -19,8 +19,9 @@ enum {
     NEXT_ADDRESS_US = 200000, /* the shortest time between attempts at two addresses of a name */
     STALE_US = 1000000,       /* a name is resolved again if it does not answer for this long */
     /* A connection without replies is replaced after this long, because it may be half open. It is longer than a TLS
-     * relay waits for a connection or a greeting. */
+     * relay waits for a connection or a greeting. It doubles for the next connections, whose handshakes may be slow. */
     SILENT_US = 6000000,
+    SILENT_DOUBLINGS_MAX = 2,
     REFUSED_US =
         1000000, /* likewise, because ZeroMQ does not retry after a CURVE key was refused */
     UNUSED_US = 10000000,  /* a connection to a URL that the joiner has stopped asking is closed */
@@ -39,7 +40,8 @@ typedef struct {
     const char *last_refusal; /* of the previous connection */
     bytes_t *unsent;          /* the latest request, if there was no connection for it */
     uint64_t opened_us, asked_us;
-    uint64_t heard_us; /* 0 = never */
+    uint64_t heard_us;  /* 0 = never */
+    unsigned doublings; /* of SILENT_US */
 } join_target_t;
 
 struct joiner_shell {
@@ -47,6 +49,7 @@ struct joiner_shell {
     contact_env_t env;
     joiner_t *joiner;
     uint64_t sender; /* the member ID in the header of frames; receivers only log it */
+    bool may_be_behind_nat;
     uint64_t started_us, hosts_due_us;
     join_target_t *targets;
     size_t count, capacity;
@@ -76,6 +79,7 @@ joiner_shell_t *joiner_shell_new(const joiner_shell_cfg_t *cfg, joiner_cfg_t joi
         .cfg = *cfg,
         .env = {.curve = cfg->curve, .relay = cfg->relay, .reconnect_max_ms = RECONNECT_MAX_MS},
         .sender = joiner.member_id ? joiner.member_id : clock_random_seed() | 1,
+        .may_be_behind_nat = joiner.nat_urls && joiner.nat_urls->count > 0,
         .started_us = clock_monotonic_us(),
         .repeat_us = REPEAT_US};
     self->joiner = joiner_new(&joiner, self->started_us);
@@ -141,7 +145,7 @@ static void keep_connected(const joiner_shell_t *self, join_target_t *target, ui
     size_t current = name_answer_find(addresses, contact->address);
     uint64_t active_us =
         target->heard_us > target->opened_us ? target->heard_us : target->opened_us;
-    uint64_t patience_us = contact->refusal ? REFUSED_US : SILENT_US;
+    uint64_t patience_us = contact->refusal ? REFUSED_US : (uint64_t)SILENT_US << target->doublings;
     if (!contact->socket || (contact->has_failed && addresses->count > 1)) {
         patience_us = NEXT_ADDRESS_US;
     }
@@ -150,6 +154,7 @@ static void keep_connected(const joiner_shell_t *self, join_target_t *target, ui
     } else if (current == addresses->count) {
         reconnect(self, target, addresses->items[0], now_us);
     } else if (now_us - active_us >= patience_us) {
+        target->doublings += patience_us >= SILENT_US && target->doublings < SILENT_DOUBLINGS_MAX;
         reconnect(self, target, addresses->items[(current + 1) % addresses->count], now_us);
     }
 }
@@ -190,16 +195,23 @@ static void receive_replies(joiner_shell_t *self, join_target_t *target, uint64_
     const char *url = target->url;
     peer_header_t header;
     peer_msg_t *msg = NULL;
+    bool is_own = false;
     for (int i = 0; i < LIMIT_PEER_BURST && (msg = contact_receive(&target->contact, &header));
          i++) {
         target->heard_us = now_us;
         target->last_refusal = NULL;
+        target->doublings = 0;
+        is_own = header.from == self->sender;
         if (msg->kind == PEER_JOIN_REPLY) {
             joiner_on_reply(self->joiner, url, bytes_slice(msg->u.join.encoded));
         } else if (msg->kind == PEER_CLUSTER) {
             joiner_on_cluster(self->joiner, url, header.cluster_id, header.from, &msg->u.cluster);
         }
         peer_msg_free(&msg);
+    }
+    /* Unlike NAT, a load balancer leads further connections to other members. */
+    if (is_own && self->may_be_behind_nat) {
+        reconnect(self, target, target->contact.address, now_us);
     }
 }
 

@@ -218,6 +218,59 @@ static char *find_founder(const own_search_t *self, const url_t **found)
     return error;
 }
 
+/* ---- NAT ---- */
+
+/* 1:1 NAT keeps the port. A sole entry that leads here indirectly is more likely a load balancer for all members, and
+ * an entry that has another member's name is never this member's. */
+static bool may_be_translated(const own_search_t *self, size_t index)
+{
+    const options_t *options = self->options;
+    const url_t *url = &self->founders->items[index];
+    bool has_port = false;
+    for (size_t i = 0; i < options->listen_peer.count; i++) {
+        has_port |= strcmp(options->listen_peer.items[i].port, url->port) == 0;
+    }
+    return has_port && self->founders->count > 1 && !*options->join.names[index] &&
+           !is_sibling(self, url->host) && !options->join.never_votes &&
+           !options->advertise_peer_is_given && self->facts->key_urls.count == 0 &&
+           is_certified(self, &options->peer_tls, url->host);
+}
+
+static bool is_behind_router(const own_search_t *self, const char *host)
+{
+    struct in6_addr literal;
+    host_addresses_t addresses = resolve(self, host, &literal);
+    for (size_t i = 0; i < addresses.count; i++) {
+        if (self->facts->is_on_link(self->facts->context, &addresses.items[i])) {
+            return false;
+        }
+    }
+    return addresses.count > 0;
+}
+
+/* Returns the entry that is known to lead here through NAT, or NULL. Its scheme changes when a secret is added. */
+static const url_t *find_translated(const own_search_t *self)
+{
+    const char *known = self->facts->nat_url ? strchr(self->facts->nat_url, ':') : NULL;
+    for (size_t i = 0; known && i < self->founders->count; i++) {
+        const url_t *url = &self->founders->items[i];
+        if (strcmp(url->text + strlen(url->scheme), known) == 0 && may_be_translated(self, i)) {
+            return url;
+        }
+    }
+    return NULL;
+}
+
+static void list_nat_urls(const own_search_t *self)
+{
+    for (size_t i = 0; self->facts->last_urls.count == 0 && i < self->founders->count; i++) {
+        const url_t *url = &self->founders->items[i];
+        if (may_be_translated(self, i) && is_behind_router(self, url->host)) {
+            add_url(&self->out->nat_urls, url->text);
+        }
+    }
+}
+
 /* ---- one name for several hosts ---- */
 
 /* Members connect to each address of the name, so the credentials must be for that address. */
@@ -504,11 +557,14 @@ char *own_address_find(const options_t *options, const own_facts_t *facts, own_a
                          .domain_name = options->join.expected ? NULL : find_domain_name(options)};
     const url_t *founder = NULL;
     char *error = options->join.expected ? find_among_hosts(&self) : find_founder(&self, &founder);
+    founder = founder ? founder : find_translated(&self);
     if (founder) {
         free(out->doubt);
         *out = (own_address_t){.is_founder = true};
-    } else if (out->certainty == OWN_MAY_BE_FOUNDER) {
-        out->is_founder = facts->was_founder;
+    } else {
+        out->is_founder =
+            out->certainty == OWN_MAY_BE_FOUNDER ? facts->was_founder : out->is_founder;
+        list_nat_urls(&self);
     }
     error = error ? error : find_peer_urls(&self, founder);
     if (!error) {
@@ -523,6 +579,7 @@ void own_address_deinit(own_address_t *self)
     urls_deinit(&self->peer_urls);
     urls_deinit(&self->client_urls);
     urls_deinit(&self->other_hosts);
+    urls_deinit(&self->nat_urls);
     free(self->doubt);
     *self = (own_address_t){0};
 }

@@ -7,6 +7,8 @@
 typedef struct {
     const host_lookup_t *names;
     bool (*is_local)(void *context, const struct in6_addr *address);
+    /* Returns whether the address is in the subnet of one of the machine's interfaces. */
+    bool (*is_on_link)(void *context, const struct in6_addr *address);
     /* Finds the local address from which `target` is reached. If `target` is NULL, finds the machine's only address
      * apart from loopback and link-local ones. Returns false if there is none. */
     bool (*find_source)(void *context, const struct in6_addr *target, struct in6_addr *source);
@@ -19,6 +21,7 @@ typedef struct {
     urls_t key_urls;  /* with peer CURVE: the peer URLs in this member's key file */
     urls_t last_urls; /* for a member that has data: its peer URLs in the cluster's configuration */
     bool was_founder; /* likewise */
+    const char *nat_url; /* the one of `nat_urls` that has proved to lead to this member, or NULL */
 } own_facts_t;
 
 /* What a later attempt, with more DNS records, could change. */
@@ -33,6 +36,7 @@ typedef struct {
     bool is_founder;
     urls_t peer_urls, client_urls;
     urls_t other_hosts; /* as in join_options_t */
+    urls_t nat_urls; /* for a new member: the entries of --join that may lead to it through NAT */
     own_certainty_t certainty;
     char *doubt; /* unless OWN_CERTAIN: the reason, for the log */
 } own_address_t;

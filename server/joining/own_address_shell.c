@@ -32,6 +32,12 @@ static bool is_local(void *context, const struct in6_addr *address)
     return local_address_is_own(address);
 }
 
+static bool is_on_link(void *context, const struct in6_addr *address)
+{
+    (void)context;
+    return local_address_is_on_link(address);
+}
+
 static bool find_source(void *context, const struct in6_addr *target, struct in6_addr *source)
 {
     (void)context;
@@ -62,6 +68,18 @@ static void read_key_urls(const char *path, urls_t *urls)
     char *error = keys_dir_read_certificate(path, &key, &mode);
     free(error ? error : urls_parse(urls, key.peer_urls));
     curve_certificate_deinit(&key);
+}
+
+static own_facts_t machine_facts(const options_t *options)
+{
+    own_facts_t facts = {.is_local = is_local,
+                         .is_on_link = is_on_link,
+                         .find_source = find_source,
+                         .is_certified = is_certified};
+    if (options->peer_curve_secret_key) {
+        read_key_urls(options->peer_curve_secret_key, &facts.key_urls);
+    }
+    return facts;
 }
 
 static void read_own_entry(const own_address_cfg_t *cfg, own_facts_t *facts)
@@ -168,11 +186,8 @@ static void log_result(log_t *log, const own_address_t *own)
 
 char *own_address_apply(const own_address_cfg_t *cfg, options_t *options)
 {
-    own_facts_t facts = {
-        .is_local = is_local, .find_source = find_source, .is_certified = is_certified};
-    if (options->peer_curve_secret_key) {
-        read_key_urls(options->peer_curve_secret_key, &facts.key_urls);
-    }
+    own_facts_t facts = machine_facts(options);
+    facts.nat_url = cfg->nat_url;
     read_own_entry(cfg, &facts);
     own_address_t own = {0};
     char *error = find_patiently(cfg, options, &facts, &own);
@@ -181,6 +196,9 @@ char *own_address_apply(const own_address_cfg_t *cfg, options_t *options)
         urls_deinit(&options->join.other_hosts);
         urls_copy(&options->join.other_hosts, &own.other_hosts);
         options_set_advertised(options, &own.peer_urls, &own.client_urls);
+        if (cfg->nat_urls) {
+            urls_copy(cfg->nat_urls, &own.nat_urls);
+        }
         log_result(cfg->log, &own);
     }
     own_address_deinit(&own);
@@ -201,14 +219,11 @@ char *own_address_check_founder(const options_t *options)
 
 bool own_address_may_be_founder(const options_t *options)
 {
-    own_facts_t facts = {
-        .is_local = is_local, .find_source = find_source, .is_certified = is_certified};
-    if (options->peer_curve_secret_key) {
-        read_key_urls(options->peer_curve_secret_key, &facts.key_urls);
-    }
+    own_facts_t facts = machine_facts(options);
     own_address_t own = {0};
     char *error = find_once(options, &facts, &own); /* the member reports it when it starts */
-    bool may_be = error || own.is_founder || own.certainty >= OWN_MAY_BE_FOUNDER;
+    bool may_be =
+        error || own.is_founder || own.nat_urls.count > 0 || own.certainty >= OWN_MAY_BE_FOUNDER;
     free(error);
     own_address_deinit(&own);
     urls_deinit(&facts.key_urls);

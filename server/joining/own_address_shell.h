@@ -15,6 +15,8 @@ typedef struct {
     uint64_t member_id;
     slice_t configuration;
     uint64_t timeout_us; /* the longest wait for DNS records; 0 = no limit */
+    const char *nat_url; /* as in own_facts_t */
+    urls_t *nat_urls;    /* receives those of own_address_t; may be NULL */
 } own_address_cfg_t;
 
 /* Sets the advertised URLs, join.is_founder and join.other_hosts. Returns NULL, or an error that the caller frees. */

@@ -168,7 +168,8 @@ int finish_setting_aside(const data_dir_t *self, char **error)
     free(aside);
     rc = rc ? rc : move_data(self, SET_ASIDE_DIR, is_store, error);
     for (data_dir_note_t note = 0; note < NOTE_COUNT; note++) {
-        rc = rc ? rc : data_dir_delete_note(self, note, error);
+        /* The member's successor has the same address. */
+        rc = rc || note == NOTE_PUBLIC_URL ? rc : data_dir_delete_note(self, note, error);
     }
     rc = rc ? rc : data_dir_clear_marks(self, error);
     return rc ? rc : dir_delete_file(self->io, self->member, SETTING_ASIDE_FILE, error);

@@ -13,7 +13,8 @@ static const char *const files[NOTE_COUNT] = {[NOTE_PROMISE] = "PROMISE",
                                               [NOTE_RESTORED] = "RESTORED",
                                               [NOTE_UNCONFIRMED] = "UNCONFIRMED",
                                               [NOTE_RESETTING] = "RESETTING",
-                                              [NOTE_SECURED] = "SECURED"};
+                                              [NOTE_SECURED] = "SECURED",
+                                              [NOTE_PUBLIC_URL] = "PUBLIC_URL"};
 
 /* No valid note is this long. A longer file is read in part, and its user rejects it. */
 enum { NOTE_BYTES_MAX = 1 << 20 };

@@ -51,6 +51,7 @@ static peer_claim_t own_claim(peer_t *self, bool is_named)
 bytes_t *claims_encode(peer_t *self, const peer_link_t *link)
 {
     peer_claim_t claim = own_claim(self, contacts_is_expected_at(self, bytes_slice(link->urls)));
+    claim.to_url = to_field(claim.route == QUORAL__PEER_CLAIM__ROUTE__NAMED ? link->urls : NULL);
     /* Earlier versions adopt this age from their own cluster. It is the least that keeps a sole voter from stopping
      * them. */
     if (claim.is_serving && self->voter_count > 1) {

@@ -789,3 +789,107 @@ TEST(a_corrupted_reply_never_creates_a_log)
         bytes_unref(&intact);
     }
 }
+
+/* ---- NAT ---- */
+
+/* The member's own URL is http://d:1, and any of the founders' may lead to it. */
+static void start_behind_router(void)
+{
+    assert_null(urls_parse(&t.own, url_d));
+    t.cfg.is_founder = false;
+    t.cfg.nat_urls = &t.founders;
+    start();
+}
+
+static void reach_at(char *url)
+{
+    Quoral__JoinRequest request = QUORAL__JOIN_REQUEST__INIT;
+    request.url = url;
+    bytes_t *encoded = join_message_encode(&request.base);
+    bytes_t *reply = joiner_answer(t.joiner, bytes_slice(encoded));
+    bytes_unref(&reply);
+    bytes_unref(&encoded);
+}
+
+static void expect_application(const char *url)
+{
+    poll(2 * MANY_POLLS);
+    assert_non_null(t.request->application);
+    assert_string_equal(t.request->application->member->peer_urls[0], url);
+    assert_int_equal(t.request->application->member->is_founder, url != url_d);
+}
+
+TEST(a_founder_promises_the_url_at_which_it_was_reached_and_keeps_it_after_a_restart)
+{
+    start_behind_router();
+    poll(2 * MANY_POLLS);
+    assert_null(t.promise);
+    assert_string_equal(t.request->url, url_c);
+    reach_at(url_a);
+    poll(MANY_POLLS);
+    uint64_t cluster_id = own_state().cluster_id;
+    set_state(1, STATE(PROMISED), cluster_id);
+    set_state(2, STATE(PROMISED), cluster_id);
+    start();
+    expect_end(JOINER_FOUND);
+    assert_string_equal(t.last.url, url_a);
+    Quoral__Configuration *founded = join_configuration_decode(bytes_slice(t.result));
+    assert_string_equal(founded->members[0]->peer_urls[0], url_a);
+    quoral__configuration__free_unpacked(founded, NULL);
+}
+
+TEST(a_wiped_founder_waits_for_the_pings_to_its_former_self)
+{
+    run_cluster();
+    start_behind_router();
+    poll(MANY_POLLS / 2);
+    assert_null(t.request->application);
+    Quoral__PeerClaim claim = QUORAL__PEER_CLAIM__INIT;
+    claim.urls = (ProtobufCBinaryData){.len = strlen(url_b), .data = (uint8_t *)url_b};
+    claim.to_url = (ProtobufCBinaryData){.len = strlen(url_a), .data = (uint8_t *)url_a};
+    bytes_t *encoded = join_message_encode(&claim.base);
+    joiner_on_ping(t.joiner, CLUSTER, slice_str(url_b), bytes_slice(encoded));
+    bytes_unref(&encoded);
+    expect_application(url_a);
+}
+
+TEST(a_founder_that_has_moved_does_not_take_its_former_url)
+{
+    run_cluster();
+    start_behind_router();
+    expect_application(url_d);
+}
+
+TEST(a_member_applies_at_once_if_all_founders_answer)
+{
+    run_cluster();
+    set_state(0, STATE(MEMBER), CLUSTER);
+    start_behind_router();
+    poll(2);
+    assert_non_null(t.request->application);
+}
+
+TEST(a_url_that_also_leads_to_another_process_is_not_taken)
+{
+    run_cluster();
+    start_behind_router();
+    reach_at(url_a);
+    poll(2);
+    set_state(0, STATE(MEMBER), CLUSTER);
+    expect_application(url_d);
+}
+
+TEST(a_url_is_given_up_if_the_cluster_uses_the_list_only_as_a_way_in)
+{
+    static char other_url[] = "http://z:1";
+    static char *other_urls[] = {other_url};
+    t.replies[1].member_id = t.replies[2].member_id = 0;
+    start_behind_router();
+    reach_at(url_a);
+    poll(MANY_POLLS);
+    run_cluster();
+    t.configuration.members = &t.list[1];
+    t.configuration.n_members = 1;
+    t.members[1].peer_urls = other_urls;
+    expect_application(url_d);
+}

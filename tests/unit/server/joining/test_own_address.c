@@ -182,7 +182,7 @@ typedef struct {
     const char *here, *elsewhere; /* names that resolve to this machine, and to another one */
     const char *second;           /* another address of the names in `here` */
     const char *certified;
-    const char *key_url, *last_url;
+    const char *key_url, *last_url, *nat_url;
     bool was_founder;
     const char *expected; /* part of the description or the error */
 } address_case_t;
@@ -218,6 +218,12 @@ static bool is_local(void *context, const struct in6_addr *address)
     return IN6_ARE_ADDR_EQUAL(address, &own_ip) || address->s6_addr[12] == 192;
 }
 
+static bool is_on_link(void *context, const struct in6_addr *address)
+{
+    (void)context;
+    return address->s6_addr[12] == 10;
+}
+
 static bool find_source(void *context, const struct in6_addr *target, struct in6_addr *source)
 {
     (void)context;
@@ -248,6 +254,8 @@ static void check_case(address_case_t machine)
     assert_null(parse(machine.flags, NULL, &options));
     own_facts_t facts = {.names = &(host_lookup_t){.lookup = look_up, .context = &machine},
                          .is_local = is_local,
+                         .is_on_link = is_on_link,
+                         .nat_url = machine.nat_url,
                          .find_source = find_source,
                          .is_certified = is_certified,
                          .is_reachable = is_reachable,
@@ -261,8 +269,10 @@ static void check_case(address_case_t machine)
     if (!text) {
         char *peer = urls_text(&own.peer_urls);
         char *client = urls_text(&own.client_urls);
-        text = xasprintf("%s %s%s; %s", own.is_founder ? "founder" : "other", peer,
-                         certainties[own.certainty], client);
+        char *nat = urls_text(&own.nat_urls);
+        text = xasprintf("%s %s%s; %s; NAT [%s]", own.is_founder ? "founder" : "other", peer,
+                         certainties[own.certainty], client, nat);
+        free(nat);
         free(client);
         free(peer);
     }
@@ -350,6 +360,35 @@ TEST(a_name_for_several_hosts_is_not_one_founder)
     CHECK(OPEN "--join=a,b", .here = " b ", .second = "10.0.0.1", .expected = "several hosts");
     CHECK(OPEN "--join=a", .here = " a ", .second = "fd00::9", .expected = "founder http://a:");
     CHECK(OPEN "--join=a", .here = " a ", .second = "192.0.2.9", .expected = "founder http://a:");
+}
+
+#define PUBLIC "--join=198.51.100.1,198.51.100.2 "
+
+TEST(only_an_unexplained_entry_behind_a_router_may_lead_here_through_nat)
+{
+    CHECK(OPEN "--join=10.0.0.1,198.51.100.1,m=198.51.100.2,198.51.100.3:1,unresolved",
+          .expected = "NAT [http://198.51.100.1:2380]");
+    CHECK(PEER_TLS PUBLIC, .certified = " 10.0.0.9 198.51.100.2 ",
+          .expected = "NAT [https://198.51.100.2:2380]");
+    CHECK(OPEN "--join=198.51.100.1", .expected = "NAT []");
+    CHECK(OPEN "--join=198.51.100.1,10.0.0.9", .expected = "NAT []");
+    CHECK(OPEN PUBLIC "--replica", .expected = "NAT []");
+    CHECK(OPEN PUBLIC "--initial-advertise-peer-urls=http://x:2380", .expected = "NAT []");
+    CHECK(CURVE PUBLIC, .key_url = "http://x:2380", .expected = "NAT []");
+    CHECK(OPEN PUBLIC, .last_url = "http://10.0.0.9:2380", .expected = "NAT []");
+}
+
+TEST(a_public_url_is_kept_only_if_it_has_led_here_and_is_still_listed)
+{
+    static const char url[] = "http://198.51.100.2:2380";
+    CHECK(OPEN PUBLIC, .nat_url = url, .last_url = url,
+          .expected = "founder http://198.51.100.2:2380; http://198.51.100.2:2379");
+    CHECK(PEER_TLS PUBLIC, .nat_url = url, .certified = " 198.51.100.2 ",
+          .expected = "founder https://198.51.100.2:2380");
+    CHECK(OPEN PUBLIC, .last_url = url, .was_founder = true,
+          .expected = "other http://10.0.0.9:2380");
+    CHECK(OPEN "--join=198.51.100.1,198.51.100.3", .nat_url = url, .last_url = url,
+          .expected = "other http://10.0.0.9:2380");
 }
 
 #define ONE_NAME "--join=box --bootstrap-expect=3 "
