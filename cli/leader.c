@@ -6,6 +6,18 @@
 #define ROUND_PAUSE_MS 25
 #define STREAM_MS      1000 /* longer than a connection attempt, and than most elections */
 
+/* Only the cause is compared, because the advice that follows it differs between versions. */
+static bool reports(const Etcdserverpb__StatusResponse *member, conflict_t conflict)
+{
+    const char *text = conflict_explain(conflict);
+    for (size_t i = 0; i < member->n_errors; i++) {
+        if (strncmp(member->errors[i], text, strcspn(text, ".")) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 int leader_query(grpc_client_t *client, int64_t timeout_ms, leader_state_t *state_p,
                  grpc_status_t *status)
 {
@@ -22,7 +34,7 @@ int leader_query(grpc_client_t *client, int64_t timeout_ms, leader_state_t *stat
                                 .is_joining = strings_contain(member->errors, member->n_errors,
                                                               api_error_text(API_JOINING))};
     for (conflict_t conflict = CONFLICT_NONE + 1; conflict < CONFLICT_COUNT; conflict++) {
-        if (strings_contain(member->errors, member->n_errors, conflict_explain(conflict))) {
+        if (reports(member, conflict)) {
             state_p->conflict = conflict;
         }
     }

@@ -19,9 +19,9 @@
 /* For a member that was dropped by a forced recovery, and may have the only copy of some writes. */
 #define REMOVED_BY_FORCE_REMEDY                                                                    \
     REMOVED_MEMBER                                                                                 \
-        ", or dropped by --force-new-cluster; move its data directory aside before you "           \
-        "add it again. It may have writes that the cluster lacks: "                                \
-        "see \"Resolve a conflict\" in the recovery guide"
+    ", or dropped by --force-new-cluster; move its data directory aside before you "               \
+    "add it again. It may have writes that the cluster lacks: "                                    \
+    "see \"Resolve a conflict\" in the recovery guide"
 
 #define LOST_LOG_REMEDY                                                                            \
     "its data directory is an old copy, or its disk has lost synced writes; "                      \
@@ -38,6 +38,10 @@
     "--initial-cluster-token or without --initial-cluster-state=existing, or it was restored or "  \
     "has lost its data; decide which cluster to keep, then move the other member's data "          \
     "directory aside (`quorald reset`) and start it with the correct flags"
+
+#define RESTORING_PROBLEM                                                                          \
+    "the restored cluster serves once a majority of its founders have copied the data"
+#define RESTORING_REMEDY "Start any missing founders, after `quorald reset` if they have old data."
 
 #define OTHER_HISTORY_REMEDY                                                                       \
     "one of the two members has data from before a restore or --force-new-cluster, or belongs to " \

@@ -9,7 +9,7 @@
  *    leadership: leases then have their full time again, or the time of their checkpoint.
  * 6. A keepalive is answered only when the log has no checkpoint that predates it (lease_checkpoints.c).
  * 7. A lease does not expire while a keepalive that came in time waits for the applier.
- * 8. A conflict counts as a pause for as long as it lasts, because the gateways refuse keepalives meanwhile. */
+ * 8. A conflict or an unfinished restore counts as a pause, because the gateways accept no keepalives meanwhile. */
 #include <assert.h>
 #include <stdlib.h>
 
@@ -216,9 +216,10 @@ static void mind_pause(lease_t *self, uint64_t now_us, outbox_t *out)
     suspend(self, now_us, out);
 }
 
-static void on_conflict(lease_t *self, conflict_t own, uint64_t now_us, outbox_t *out)
+static void on_conflict(lease_t *self, const msg_conflict_t *conflict, uint64_t now_us,
+                        outbox_t *out)
 {
-    self->is_in_conflict = own != CONFLICT_NONE;
+    self->is_in_conflict = conflict->own != CONFLICT_NONE || conflict->is_restoring;
     if (self->term) {
         suspend(self, now_us, out);
     }
@@ -413,7 +414,7 @@ static void handle(lease_t *self, msg_t *msg, uint64_t now_us, outbox_t *out)
     switch (msg->kind) {
     case MSG_LEASE_APPLIED: on_lease_applied(self, &msg->u.lease_applied, now_us, out); break;
     case MSG_ROLE: on_role(self, &msg->u.role, now_us, out); break;
-    case MSG_CONFLICT: on_conflict(self, msg->u.conflict.own, now_us, out); break;
+    case MSG_CONFLICT: on_conflict(self, &msg->u.conflict, now_us, out); break;
     case MSG_LEASE_ASK: lease_on_ask(self, msg, now_us, out); break;
     case MSG_REPORT: lease_on_report(self, &msg->u.report); break;
     case MSG_REPORTS_ASK: lease_on_reports_ask(self, msg, now_us); break;

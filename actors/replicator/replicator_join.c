@@ -7,6 +7,7 @@
 #include "actors/replicator/replicator_state.h"
 #include "base/xalloc.h"
 #include "messages/peer/join_messages.h"
+#include "messages/remedies.h"
 #include "messages/version.h"
 
 /* Writes pause during a leadership transfer, so a failed one is retried only after this many election timeouts. */
@@ -267,10 +268,9 @@ static void begin_history(replicator_t *self, outbox_t *out)
     if (!policy_may_begin_history(&view)) {
         if (old->is_restoring && !self->join->has_logged_restore) {
             self->join->has_logged_restore = true;
-            outbox_log(out, LEVEL_WARN,
-                       "the restored cluster serves once a majority of its founders have copied "
-                       "the data; start them empty (`quorald reset`)",
-                       LOG_FIELDS(log_u64("founders", view.founder_count)));
+            outbox_log(out, LEVEL_INFO, RESTORING_PROBLEM,
+                       LOG_FIELDS(log_u64("founders", view.founder_count),
+                                  log_text("remedy", RESTORING_REMEDY)));
         }
         return;
     }

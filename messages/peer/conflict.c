@@ -13,8 +13,9 @@ static const struct {
     [CONFLICT_NONE] = {"none", ""},
     [CONFLICT_RIVAL] =
         {"second-cluster",
-         "this member belongs to a second cluster, and the other one is serving. To join that "
-         "cluster, " REJOIN ". To keep this member's data instead, " GUIDE},
+         "this member belongs to a second cluster, and the other one is serving. To keep this "
+         "member's data, start the rest of its cluster, or " GUIDE ". To give that data up and "
+         "join the other cluster, " REJOIN},
     [CONFLICT_REMOVED] = {"removed", "the cluster has continued without this member. To return to "
                                      "it, " REJOIN ". To keep this member's data instead, " GUIDE},
     [CONFLICT_HISTORY] = {"lost-history",

@@ -17,6 +17,7 @@ typedef enum {
 /* The content of CONFLICT. */
 typedef struct {
     conflict_t own;
+    bool is_restoring; /* from peer: the cluster does not serve yet, as in quoral.Configuration */
     /* From peer: one line for each other process that is in conflict with this member's cluster, or NULL. The lines
      * are printable ASCII, but quote names and URLs from the network. */
     bytes_t *others;

@@ -42,6 +42,8 @@ typedef struct {
     bool has_set_aside; /* EMPTY: never found a cluster. DAMAGED: FAIL at once. */
     /* RESTORED: the cluster will admit no applicants, so wait for all founders, and add them as `member add` does. */
     bool adds_founders;
+    bool
+        is_restoring; /* RESTORED: as in its configuration; an earlier version may have restored it */
 
     /* REGISTERING: the member's identity and newest configuration, whose members are contacted as well as the founders.
      * DAMAGED: the same, as far as they can still be read; otherwise 0 and empty. RESTORED: only the IDs. */

@@ -159,7 +159,7 @@ static bytes_t *build_configuration(joiner_t *self)
     Quoral__Configuration configuration = QUORAL__CONFIGURATION__INIT;
     configuration.members = list;
     configuration.n_members = count;
-    configuration.is_restoring = true;
+    configuration.is_restoring = self->cfg.is_restoring;
     configuration.voters = (uint32_t)joiner_founders_needed(self);
     bytes_t *encoded = join_message_encode(&configuration.base);
     free(members[0].peer_urls);

@@ -5,6 +5,7 @@
 
 #include "base/time/clock_shell.h"
 #include "base/xalloc.h"
+#include "messages/peer/join_messages.h"
 #include "server/joining/joiner_shell.h"
 #include "server/joining/own_address_shell.h"
 #include "store/data_dir/data_dir_join.h"
@@ -143,8 +144,8 @@ char *node_join_resume(const node_join_cfg_t *cfg, const wal_recovered_t *recove
     return find_addresses(cfg, recovered->identity.member_id, bytes_slice(configuration), 0, NULL);
 }
 
-char *node_join_restored(const node_join_cfg_t *cfg, wal_identity_t identity, bool has_auth,
-                         node_join_result_t *result)
+char *node_join_restored(const node_join_cfg_t *cfg, const wal_recovered_t *recovered,
+                         bool has_auth, node_join_result_t *result)
 {
     *result = (node_join_result_t){0};
     urls_t nat_urls = {0};
@@ -153,12 +154,17 @@ char *node_join_restored(const node_join_cfg_t *cfg, wal_identity_t identity, bo
         urls_deinit(&nat_urls);
         return error;
     }
+    Quoral__Configuration *restored =
+        join_configuration_decode(bytes_slice(wal_recovered_committed_configuration(recovered)));
+    bool is_restoring = restored && restored->is_restoring;
+    quoral__configuration__free_unpacked(restored, NULL);
     joiner_shell_t *shell =
         new_shell(cfg, (joiner_cfg_t){.mode = JOINER_RESTORED,
+                                      .is_restoring = is_restoring,
                                       .nat_urls = &nat_urls,
                                       .adds_founders = has_auth && cfg->options->join.is_open,
-                                      .cluster_id = identity.cluster_id,
-                                      .member_id = identity.member_id});
+                                      .cluster_id = recovered->identity.cluster_id,
+                                      .member_id = recovered->identity.member_id});
     urls_deinit(&nat_urls);
     error = run_joiner(cfg, shell, result);
     joiner_shell_destroy(&shell);

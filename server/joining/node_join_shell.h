@@ -37,5 +37,6 @@ char *node_join(const node_join_cfg_t *cfg, const node_join_damage_t *damage,
 char *node_join_resume(const node_join_cfg_t *cfg, const wal_recovered_t *recovered)
     __attribute__((warn_unused_result));
 /* For a restored member that has not run yet: opens the peer listeners, and waits for the founders' confirmations. */
-char *node_join_restored(const node_join_cfg_t *cfg, wal_identity_t identity, bool has_auth,
-                         node_join_result_t *result) __attribute__((warn_unused_result));
+char *node_join_restored(const node_join_cfg_t *cfg, const wal_recovered_t *recovered,
+                         bool has_auth, node_join_result_t *result)
+    __attribute__((warn_unused_result));

@@ -430,7 +430,7 @@ char *node_wal_make_writable(const node_wal_cfg_t *cfg, wal_recovered_t *recover
 static char *confirm_restore(const node_wal_cfg_t *cfg, wal_recovered_t *recovered, bool has_auth)
 {
     node_join_result_t result;
-    char *error = node_join_restored(cfg->join, recovered->identity, has_auth, &result);
+    char *error = node_join_restored(cfg->join, recovered, has_auth, &result);
     error = error ? error : repair(cfg->dir, recovered);
     error = error ? error : append_in_new_term(recovered, cfg->dir, result.configuration);
     bytes_unref(&result.configuration);

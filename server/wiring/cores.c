@@ -19,6 +19,7 @@
 #include "base/xalloc.h"
 #include "messages/damage.h"
 #include "messages/limits.h"
+#include "messages/raft_log/configuration.h"
 #include "messages/raft_log/operations.h"
 #include "server/joining/joiner.h"
 #include "server/wiring/named_peers.h"
@@ -195,8 +196,18 @@ static char *check_applied(const wal_recovered_t *log, const applier_t *applier)
     return NULL;
 }
 
-/* A sole voter waits while `peer` asks the other addresses in its flags for a working cluster. That takes up to four
- * PINGs, because each side's first one may find no connection yet. */
+static bool has_other_members(const wal_recovered_t *log)
+{
+    uint64_t index = 0;
+    configuration_t members = {0};
+    slice_t encoded = bytes_slice(wal_recovered_configuration(log, &index));
+    bool has_others = configuration_decode(&members, encoded) == 0 && members.count > 1;
+    configuration_deinit(&members);
+    return has_others;
+}
+
+/* A sole voter waits while `peer` asks its replicas, and the other addresses in its flags, for a working cluster. That
+ * takes up to four PINGs, because each side's first one may find no connection yet. */
 static uint64_t asking_us(const options_t *options)
 {
     enum { ASKING_MIN_US = 1500000 };
@@ -218,7 +229,7 @@ static election_t *new_election(const cores_cfg_t *cfg, bool names_others, uint6
         .priority = cfg->options->leader_priority,
         .heartbeat_us = heartbeat_us(cfg->options),
         .election_timeout_us = election_timeout_us(cfg->options),
-        .alone_delay_us = names_others ? asking_us(cfg->options) : 0,
+        .alone_delay_us = names_others || has_other_members(cfg->log) ? asking_us(cfg->options) : 0,
         .seed = seed,
     };
     return election_new(&election, &cfg->metrics[ACTOR_ELECTION]);

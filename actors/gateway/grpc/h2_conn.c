@@ -18,15 +18,16 @@ static const conn_ops_t h2_ops;
 
 /* gRPC libraries use a connection only after they have received the server's SETTINGS. Withholding them from a member
  * that is catching up makes clients choose their other endpoints, as they do with etcd. A client that sends a request
- * anyway is served. If no leader has reached the member, operators may connect, so that they can ask for its status. */
+ * anyway is served. If no leader has reached the member, or the whole cluster waits, operators may connect, so that
+ * they can ask for its status. */
 static bool should_withhold_settings(const h2_conn_t *conn)
 {
     api_status_t status = api_status(conn->env->api);
     /* On a slow link, the leader times out between large appends. Entry 1 is written at bootstrap. */
     bool was_reached = status.leader != 0 || status.applied_index > 1;
     bool expects_leader = conn->now_us < status.joining_since_us + LIMIT_JOIN_LEADER_WAIT_US;
-    return status.is_joining && (was_reached || expects_leader) && !conn->used && !conn->draining &&
-           !conn->failed;
+    return status.is_joining && !status.is_restoring && (was_reached || expects_leader) &&
+           !conn->used && !conn->draining && !conn->failed;
 }
 
 conn_t *h2_conn_new(const conn_env_t *env, const http_site_t *site, uint64_t now_us)

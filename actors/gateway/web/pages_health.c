@@ -8,6 +8,7 @@
 #include "actors/gateway/web/pages.h"
 #include "base/text/json_writer.h"
 #include "base/xalloc.h"
+#include "messages/remedies.h"
 
 typedef enum {
     CHECK_DATA_CORRUPTION,
@@ -317,7 +318,9 @@ static void fail_reads_while_joining(health_request_t *self)
                            (i == CHECK_SERIALIZABLE_READ && self->kind == PROBE_READYZ);
         if (is_affected && check->wanted && !check->error) {
             local_call_cancel(&check->read, self->env->api);
-            check->error = xstrdup(api_error_text(API_JOINING));
+            check->error =
+                xstrdup(api_status(self->env->api).is_restoring ? RESTORING_PROBLEM
+                                                                : api_error_text(API_JOINING));
         }
     }
 }

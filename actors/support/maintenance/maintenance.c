@@ -153,7 +153,8 @@ static void on_conflict(maintenance_t *self, msg_conflict_t *conflict, uint64_t 
         begin(self, now_us);
     }
     bytes_unref(&self->conflict.others);
-    self->conflict = (msg_conflict_t){conflict->own, bytes_take(&conflict->others)};
+    self->conflict = *conflict;
+    conflict->others = NULL;
     uint64_t count = 0;
     for (slice_t rest = bytes_slice(self->conflict.others); rest.len > 0; count++) {
         (void)text_cut(&rest, '\n');

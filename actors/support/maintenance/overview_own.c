@@ -6,6 +6,7 @@
 #include "base/text/text.h"
 #include "messages/field_numbers.h"
 #include "messages/open_join.h"
+#include "messages/remedies.h"
 #include "messages/version.h"
 #include "store/mvcc/meta/mvcc_alarm.h"
 #include "store/mvcc/auth/mvcc_auth.h"
@@ -87,6 +88,9 @@ static void put_own_problems(const maintenance_t *self, buf_t *out)
         put_problem(out, slice_str("no leader"),
                     "A majority of the voters must be running and able to reach each other. If a "
                     "majority has lost its data, recover from quorum loss.");
+    }
+    if (self->conflict.is_restoring && self->overview.role.role == ROLE_LEADER) {
+        put_problem(out, slice_str(RESTORING_PROBLEM), RESTORING_REMEDY);
     }
     if (self->cfg.has_force_flag) {
         put_problem(out, slice_str("it runs with --force-new-cluster"),

@@ -68,7 +68,7 @@ static bool is_sole_voter(const ping_t *ping)
 }
 
 /* Returns whether the sender can have a quorum among processes that this member's configuration has dropped. Only a
- * sole voter or a member with a leader knows that an ID it has never seen is not simply newer than its log. */
+ * sole voter can rule out that an unknown ID is newer than its log. */
 static bool has_dropped(const peer_t *self, const ping_t *ping, const own_state_t *own)
 {
     const peer_header_t *header = ping->header;
@@ -80,8 +80,7 @@ static bool has_dropped(const peer_t *self, const ping_t *ping, const own_state_
         return is_known && is_sole_voter(ping);
     }
     bool is_guest = header->to == self->cfg.member_id || (sender && sender->is_active);
-    if ((sender && sender->is_member) ||
-        (!is_known && (is_guest || !(own->is_alone || self->conflicts.has_leader)))) {
+    if ((sender && sender->is_member) || (!is_known && (is_guest || !own->is_alone))) {
         return false;
     }
     size_t kept = 0;
@@ -148,7 +147,9 @@ static void note_rival(peer_t *self, peer_stray_t *stray, const ping_t *ping, ki
     rival->has_several = claim->n_voters > 1;
     rival->is_empty = claim->is_empty;
     rival->is_first = is_first(self, ping);
-    rival->was_member |= claim->reply_to && sender && sender->is_member;
+    rival->was_member |=
+        claim->reply_to && sender && sender->is_member &&
+        slice_equal(bytes_slice(sender->urls), bytes_slice(sender->configured_urls));
     /* With --bootstrap-expect, the sender has resolved its --join only once, so the address may have changed hands. */
     rival->wants_founder |= !claim->reply_to && !ping->is_legacy && ping->is_named &&
                             ping->has_same_founders && !self->cfg.joins_by_one_name;

@@ -61,11 +61,16 @@ void conflicts_stop(peer_t *self, conflict_t conflict, outbox_t *out)
 }
 
 /* A voter may have been forced while this member was down. It gets time to say so, or this member could elect a leader
- * with others that have just returned too. The election actor repeats its requests. */
+ * with others that have just returned too. The same holds after a partition, during which a failed connection says
+ * nothing about the voter. The election actor repeats its requests. */
 bool conflicts_is_premature_campaign(const peer_t *self, peer_kind_t kind, uint64_t now_us)
 {
-    return (kind == PEER_REQ_PREVOTE || kind == PEER_REQ_VOTE) && now_us < self->awaits_voters_us &&
-           links_have_silent_voter(&self->links);
+    if (kind != PEER_REQ_PREVOTE && kind != PEER_REQ_VOTE) {
+        return false;
+    }
+    return (now_us < self->awaits_voters_us && links_have_silent_voter(&self->links)) ||
+           (now_us < self->conflicts.stranded_until_us &&
+            links_unreachable_voters(&self->links) > 0);
 }
 
 /* Returns the reason for which this member yields to the process, and records since when it does. */
@@ -135,6 +140,12 @@ void conflicts_end_turn(peer_t *self, uint64_t now_us, outbox_t *out)
     }
     if (state->serves) {
         state->serving_until_us = now_us + CONFLICT_LEADERLESS * self->silent_us;
+        state->stranded_until_us = 0;
+    } else if (self->cfg.has_run || state->serving_until_us != 0) {
+        const own_state_t own = conflicts_own_state(self, now_us);
+        if (!own.is_serving && !own.has_majority) {
+            state->stranded_until_us = now_us + CONFLICT_CONFIRM * self->silent_us;
+        }
     }
     state->serves = state->has_leader && state->own == CONFLICT_NONE && !state->is_muted &&
                     !self->committed.is_restoring;

@@ -35,13 +35,15 @@ typedef struct {
     bool is_permanent; /* it is stored on disk */
     bool is_muted;     /* the member sends only PINGs, and so takes no part in Raft */
     bool has_leader;
-    bool is_empty;             /* no client has written to this cluster */
-    bool serves;               /* as of the latest turn */
-    uint64_t serving_until_us; /* if it no longer does, its cluster counts as serving until then */
+    bool is_restoring;          /* as last reported */
+    bool is_empty;              /* no client has written to this cluster */
+    bool serves;                /* as of the latest turn */
+    uint64_t serving_until_us;  /* if it no longer does, its cluster counts as serving until then */
+    uint64_t stranded_until_us; /* it has had no majority, and waits for all voters until then */
     peer_stray_t strays[LIMIT_PEER_GUESTS];
     size_t stray_count;
     bool is_gateways_due, is_maintenance_due; /* they have not been sent the latest state */
-    bool is_lease_due;                        /* it is told only when `own` changes */
+    bool is_lease_due;                        /* it is not told about other processes */
 } conflicts_t;
 
 /* ---- peer_conflicts.c ---- */

@@ -86,8 +86,9 @@ static void send_state(const conflicts_t *self, actor_id_t to, outbox_t *out)
         }
     }
     msg_t *msg = msg_new(MSG_CONFLICT);
-    msg->u.conflict =
-        (msg_conflict_t){.own = self->own, .others = lines.len ? buf_bytes(&lines) : NULL};
+    msg->u.conflict = (msg_conflict_t){.own = self->own,
+                                       .is_restoring = self->is_restoring,
+                                       .others = lines.len ? buf_bytes(&lines) : NULL};
     outbox_put(out, to, &msg);
     buf_deinit(&lines);
 }
@@ -95,6 +96,10 @@ static void send_state(const conflicts_t *self, actor_id_t to, outbox_t *out)
 void strays_report(peer_t *self, uint64_t now_us, outbox_t *out)
 {
     conflicts_t *state = &self->conflicts;
+    if (state->is_restoring != self->committed.is_restoring) {
+        state->is_restoring = self->committed.is_restoring;
+        state->is_maintenance_due = state->is_lease_due = true;
+    }
     for (size_t i = state->stray_count; i-- > 0;) {
         peer_stray_t *stray = &state->strays[i];
         uint64_t due_us = stray->heard_us + CONFLICT_LEADERLESS * self->silent_us;

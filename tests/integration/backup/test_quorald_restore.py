@@ -6,10 +6,11 @@ import pathlib
 import pwd
 import re
 import subprocess
+import time
 
 import pytest
 
-from harness import membership, support
+from harness import membership, released, support
 from harness.client import Ctl
 from harness.cluster import BRISK
 from harness.secret_cluster import SecretCluster, read_credentials
@@ -68,6 +69,45 @@ def test_a_restore_waits_until_the_old_cluster_and_a_second_restore_are_gone(new
 
     outsider = cluster.add("outsider", start=False)
     assert "not one of the founders" in run(outsider, "restore", backup, code=1)
+
+
+@pytest.mark.hunt
+def test_a_restore_that_waits_for_founders_says_so_and_expires_no_lease(new_cluster, build, directory):
+    cluster = new_cluster(join=True, timing=BRISK)
+    first, second, third = cluster.members
+    ctl = Ctl(build.ctl, first)
+    lease = ctl("lease", "grant", "20").split()[1]
+    ctl("put", "leased", "1", "--lease=" + lease)
+    backup = save(ctl, directory)
+    membership.kill(cluster, *cluster.members)
+    run(first, "restore", backup)
+    run(second, "reset")
+    run(third, "reset")
+    second.extra.append("--max-feature-level=10")  # it confirms the restore, but cannot join
+    first.start(wait=False)
+    membership.ends(second.start(wait=False), "cannot be lowered", code=1)
+    support.wait_until("the overview explains the wait",
+                       lambda: "have copied the data" in ctl.run("endpoint", "overview").stdout, interval=0.3)
+    time.sleep(21)  # the TTL
+    third.start()
+    assert ctl("get", "leased") == "leased\n1\n"
+
+
+@pytest.mark.hunt
+def test_a_restore_by_the_previous_release_is_completed(new_cluster, build, directory):
+    cluster = new_cluster(join=True, timing=BRISK)
+    first, *others = cluster.members
+    backup = save(Ctl(build.ctl, first), directory)
+    membership.kill(cluster, *cluster.members)
+    subprocess.run([released.version("0.16.1", "quorald").server, *first.command()[1:], "restore", backup],
+                   env=first.environment(), check=True)
+    for member in others:
+        run(member, "reset")
+    for member in cluster.members:
+        member.start(wait=False)
+    for member in cluster.members:
+        member.wait_ready(support.PATIENCE_S)
+        assert Ctl(build.ctl, member)("get", "saved") == "saved\n1\n"
 
 
 def test_a_single_member_keeps_its_old_data_and_never_reuses_a_revision(build, directory):

@@ -222,3 +222,15 @@ def test_replica_that_returns_to_empty_founders_recovers_the_cluster(new_cluster
     founder.start()
     cluster.wait_for_voters("m0")
     all_read(cluster.members, b"alice")
+
+
+@pytest.mark.hunt
+def test_sole_voter_that_returns_yields_to_its_forced_replica(new_cluster):
+    cluster = new_cluster(join=True, size=1)
+    voter, replica = cluster.members[0], cluster.add("replica")
+    take_lock(cluster.members, b"free")
+    membership.kill(cluster, voter, replica)
+    replica.extra.append(FORCE)
+    take_lock([replica.start()], b"alice")
+    membership.ends(voter.start(wait=False), membership.REMOVED)
+    all_read([replica], b"alice")

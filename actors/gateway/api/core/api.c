@@ -85,6 +85,7 @@ api_status_t api_status(const api_t *self)
         .serving = self->store && !api_is_fenced(self) && self->role.leader != 0 &&
                    self->is_published && !api_awaits_secret(self) && !api_is_restoring(self),
         .is_joining = self->store && !self->has_joined && !self->conflict,
+        .is_restoring = api_is_restoring(self),
         .joining_since_us = self->core->join.since_us,
         .leader = self->role.leader,
         .term = self->role.term,

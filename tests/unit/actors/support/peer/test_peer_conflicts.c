@@ -254,6 +254,25 @@ TEST(a_member_that_yields_to_a_relative_does_not_campaign_until_that_has_gone)
     core_test_end(&test);
 }
 
+TEST(a_member_that_regains_a_majority_first_waits_for_the_other_voters)
+{
+    core_test_t test = start("123", "", ROOT, ME);
+    peer_rig_set_leader(&test, 0);
+    peer_rig_closed(&test, 3);
+    wait_s(&test, 10);
+    for (int second = 0; second < 5; second++) {
+        for (int i = 0; i < 4; i++) {
+            peer_rig_say(&test, 2, 20, PEER_PREVOTE);
+            peer_rig_wait_until(&test, PING_US);
+        }
+        peer_rig_send(&test, ACTOR_ELECTION, 2, PEER_REQ_VOTE);
+        collect(&test);
+        assert_false(second < 2 && seen.votes_requested);
+    }
+    assert_true(seen.votes_requested);
+    core_test_end(&test);
+}
+
 TEST(a_relative_that_only_reaches_a_reused_address_stops_nobody)
 {
     core_test_t test = start("1", "", CHILD, ME);
