@@ -3,7 +3,12 @@
 #include <stdlib.h>
 
 #include "base/xalloc.h"
+#include "messages/version.h"
 #include "server/joining/joiner_private.h"
+
+/* A member that has lost its quorum asks for its founders after 5 election timeouts, or later if those are very short.
+ * This leaves as much time again. */
+enum { SEEK_TIMEOUTS = 10, SEEK_MIN_US = 10000000 };
 
 static bool has_url(const urls_t *urls, const char *text)
 {
@@ -164,6 +169,14 @@ static size_t pinger_position(const joiner_t *self, uint64_t cluster_id)
     return at;
 }
 
+/* A cluster at this level looks for missing founders through its --join (see wants_founder). If it has reached this
+ * address only in another way, it may be another deployment with the same names, which has given the address up. */
+static bool seeks_founders(const joiner_t *self, const Quoral__JoinReply *reply)
+{
+    return reply->level >= LEVEL_HISTORY && reply->founders_hash == self->founders_hash &&
+           !self->cfg.expected;
+}
+
 /* A PING may come from an unrelated cluster that once had a member at this address. A name alone proves nothing,
  * because two deployments often use the same names. */
 bool joiner_is_related(const joiner_t *self, const joiner_contact_t *contact)
@@ -180,7 +193,8 @@ bool joiner_is_related(const joiner_t *self, const joiner_contact_t *contact)
         const Quoral__ConfigurationMember *member = contact->configuration->members[i];
         is_related =
             joiner_has_any_url(member, &self->founders) ||
-            (strcmp(member->name, self->name) == 0 && joiner_has_any_url(member, &self->peer_urls));
+            (!seeks_founders(self, contact->reply) && strcmp(member->name, self->name) == 0 &&
+             joiner_has_any_url(member, &self->peer_urls));
     }
     return is_related;
 }
@@ -294,9 +308,14 @@ static void note_member(joiner_t *self, joiner_contact_t *contact)
     }
     joiner_pinger_t *pinger = find_pinger(self, reply->cluster_id);
     if (pinger) {
-        /* The same --join is reason enough not to found a cluster, though not to apply to this one. */
+        /* The same --join keeps this process from founding, until that cluster has had time to ask for its founder. */
+        pinger->first_poll = pinger->first_poll ? pinger->first_poll : self->poll;
+        uint64_t known_us = (self->poll - pinger->first_poll) * self->poll_interval_us;
+        bool has_had_time =
+            known_us >= SEEK_MIN_US && known_us >= SEEK_TIMEOUTS * self->cfg.election_timeout_us;
         pinger->is_foreign =
-            !joiner_is_related(self, contact) && reply->founders_hash != self->founders_hash;
+            !joiner_is_related(self, contact) && (reply->founders_hash != self->founders_hash ||
+                                                  (seeks_founders(self, reply) && has_had_time));
     }
 }
 

@@ -420,6 +420,23 @@ TEST(a_ping_from_an_unrelated_cluster_is_ignored)
     assert_non_null(t.promise);
 }
 
+TEST(a_namesake_that_never_asks_for_its_founder_only_delays_founding)
+{
+    t.configuration.members = &t.list[3];
+    t.configuration.n_members = 1;
+    set_state(3, STATE(MEMBER), CLUSTER);
+    t.replies[3].level = LEVEL_HISTORY;
+    t.replies[3].founders_hash = joiner_founders_hash(&t.founders);
+    start();
+    joiner_on_ping(t.joiner, CLUSTER, slice_str(url_d), (slice_t){0});
+    poll(MANY_POLLS);
+    assert_null(t.promise);
+    poll(2 * MANY_POLLS);
+    assert_null(t.request->application);
+    assert_null(t.evidence);
+    assert_non_null(t.promise);
+}
+
 TEST(evidence_survives_a_restart_until_it_is_cleared)
 {
     set_state(2, STATE(MEMBER), CLUSTER);
