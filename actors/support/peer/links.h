@@ -28,6 +28,7 @@ typedef struct {
     uint64_t told_us;            /* that it was removed; 0 = never */
     uint64_t incarnation;        /* of the process heard last; 0 = none yet */
     uint64_t answered_us;        /* when the latest PING that it has answered was sent */
+    uint64_t held_since_us;      /* when `incarnation` last changed */
     bool has_closed;             /* a connection to it has been closed or refused */
     bool is_contact; /* it leads to an address, and `id` is not a member ID (peer_contacts.c) */
     uint64_t ask_until_us; /* a contact gets PINGs until then */

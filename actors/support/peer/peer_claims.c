@@ -180,7 +180,9 @@ static bool is_duplicate(peer_t *self, const peer_header_t *header, uint64_t now
     /* The last PINGs of the holder's previous process may arrive late, so an older process must keep sending. */
     uint64_t late_us =
         header->incarnation < link->incarnation ? CONFLICT_LEADERLESS * self->silent_us : 0;
-    return stray && link->answered_us > stray->first_heard_us + late_us;
+    /* The sender may have held the ID itself since it appeared. */
+    return stray && link->answered_us > stray->first_heard_us + late_us &&
+           link->answered_us > link->held_since_us + late_us;
 }
 
 /* ---- consequences ---- */

@@ -325,6 +325,7 @@ static void record_activity(peer_t *self, peer_link_t *link, size_t bytes, uint6
  * answering there too, or once nobody does. Returns NULL if the sender has the ID, and otherwise the reason. */
 static const char *admit_process(peer_link_t *link, const peer_frame_t *frame, uint64_t now_us)
 {
+    uint64_t holder = link->incarnation;
     peer_msg_t *pong = NULL;
     if (frame->kind == PEER_PONG && peer_frame_decode(frame, &pong) == 0 &&
         pong->u.ping.sent_us > link->answered_us && pong->u.ping.sent_us <= now_us) {
@@ -334,9 +335,11 @@ static const char *admit_process(peer_link_t *link, const peer_frame_t *frame, u
     if (link_is_held_by_other(link, frame->header.incarnation)) {
         return "another process answers under the sender's member ID";
     }
-    return link_admits(link, frame->header.incarnation)
-               ? NULL
-               : "the sender has restarted since it sent this message";
+    if (!link_admits(link, frame->header.incarnation)) {
+        return "the sender has restarted since it sent this message";
+    }
+    link->held_since_us = link->incarnation == holder ? link->held_since_us : now_us;
+    return NULL;
 }
 
 static void receive(peer_t *self, const peer_frame_t *frame, size_t bytes, uint64_t now_us,

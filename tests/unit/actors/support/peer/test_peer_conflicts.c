@@ -621,3 +621,21 @@ TEST(damaged_claims_from_many_processes_are_harmless)
     bytes_unref(&valid);
     core_test_end(&test);
 }
+
+TEST(a_process_that_has_held_the_id_is_no_duplicate_of_its_successor)
+{
+    core_test_t test = start("123", "", ROOT, ME);
+    const peer_header_t second = {.cluster_id = CLUSTER, .from = 2, .to = ME, .incarnation = 21};
+    sender_t from = sender("213", ROOT);
+    answer_ping(&test, 20);
+    give(&test, second, encode(&from)); /* it speaks before it has the ID */
+    for (int i = 0; i < 12; i++) {
+        answer_ping(&test, 21);
+    }
+    for (int i = 0; i < 6; i++) {
+        answer_ping(&test, 22);
+        give(&test, second, encode(&from));
+    }
+    assert_false(seen.has_others);
+    core_test_end(&test);
+}
