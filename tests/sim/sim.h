@@ -19,7 +19,7 @@
  *   sim_instances.c instances of a service, and who has applied what
  *   sim_unattended.c hours without anybody who looks after the cluster
  *   sim_join*.c     members that run with --join: see sim_join.h
- *   sim_accident*.c an operator's mistakes that can split a cluster: see sim_accident.h
+ *   sim_accident*.c mistakes that can split a cluster, and operations that must not: see sim_accident.h
  *
  * Everything random comes from sim->prng, everything timed from sim->now_us: equal seeds give equal runs,
  * which the trace's hash proves. */
@@ -450,27 +450,31 @@ void join_fault_act(sim_t *sim, const occurrence_t *event);
 bool join_converge(sim_t *sim);
 /* An EVENT_JOIN, or an EVENT_FRAME for a machine on which no member runs. */
 void machine_handle(member_t *member, const occurrence_t *event);
-/* Returns the slot of the machine at this address, or SIM_MEMBERS_MAX. */
-uint32_t machine_at(const join_world_t *world, unsigned address);
+/* Returns the slot of the machine that the one in `from` reaches at this address, or SIM_MEMBERS_MAX. */
+uint32_t machine_at(const join_world_t *world, uint32_t from, unsigned address);
 /* The peer actor's FRAME. Returns false if it is lost. */
 bool machine_send(member_t *member, msg_t *msg);
 /* Sets the options of the process that is about to start. */
 void machine_configure(member_t *member);
 void machine_on_start(member_t *member);
 void machine_on_crash(member_t *member);
+/* The member has stored a conflict. If its cluster is empty, it restarts without data, as server/node_shell.c does. */
+void machine_on_conflict(member_t *member);
 /* An actor has put a message, or is given one. */
 void join_rules_look(member_t *member, actor_id_t to, const msg_t *msg);
 void join_rules_delivered(member_t *member, actor_id_t to, const msg_t *msg);
 /* The reference has a new configuration. */
 void join_rules_committed(sim_t *sim);
 
-/* ---- --accident: sim->accident is NULL in all other modes ---- */
+/* ---- --accident and --operation: sim->accident is NULL in all other modes ---- */
 /* Takes the place of join_begin. */
-void accident_begin(sim_t *sim, const char *name);
+void accident_begin(sim_t *sim, const char *name, bool is_legitimate);
 void accident_destroy(accident_t **self_p);
 /* The whole run, with its final checks. */
 void accident_run(sim_t *sim);
 void accident_on_answer(member_t *member, uint64_t call, slice_t message);
+/* The member is about to give up its data. Fails if it has acknowledged a write. */
+void accident_check_unused(const member_t *member);
 /* An actor has put a message. The second function is for the other modes. */
 void accident_look(member_t *member, const msg_t *msg);
 void accident_expect_none(const member_t *member, const msg_t *msg);
@@ -558,6 +562,7 @@ typedef struct {
     bool has_join;
     const char *scenario; /* of sim_join_scenarios.c, or NULL */
     const char *accident; /* of sim_accident_scenarios.c, or NULL */
+    bool is_legitimate;   /* `accident` names one of that file's operations */
     const char *mode;     /* the arguments that repeat a seed's run, each after a space */
 } sim_wishes_t;
 

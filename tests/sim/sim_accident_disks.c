@@ -114,10 +114,15 @@ static void import(kv_t *backup, kv_t *kv, const bytes_t *configuration)
     kv_value_deinit(&value);
 }
 
-void accident_restore(member_t *member)
+kv_t *accident_back_up(const member_t *member)
 {
     kv_t *backup = kv_memory_new();
     loss_copy_rows(member->kv, backup);
+    return backup;
+}
+
+void accident_restore(member_t *member, kv_t *backup)
+{
     machine_wipe(member);
     sim_trace(member->sim, "m%u IS RESTORED", member->slot);
     uint64_t id = prng_next(&member->sim->prng);
@@ -131,7 +136,6 @@ void accident_restore(member_t *member)
     log.evicted.configuration = bytes_ref(log.base_configuration);
     import(backup, create_member(member, &log), log.base_configuration);
     wal_recovered_deinit(&log);
-    kv_close(&backup);
 }
 
 /* ---- --force-new-cluster ---- */
@@ -199,6 +203,7 @@ void accident_start(member_t *member)
     state->has_forced_note = state->has_force_flag;
     state->led_us = 0;
     state->conflict = CONFLICT_NONE;
+    state->reports_others = false;
     member->ended = false;
     machine_start(member);
 }

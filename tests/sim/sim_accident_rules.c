@@ -1,10 +1,11 @@
-/* The rules of --accident. The first two look only at what clients see. They cover every answer of a rightful member,
- * and those of a stray once it has had time to meet the others.
+/* The rules of --accident and --operation. The first two look only at what clients see. They cover every answer of
+ * a rightful member, and those of a stray once it has had time to meet the others.
  *
  *     1. Every acknowledged write, and every value that is read, belongs to the one history that survives.
  *     2. A linearizable read sees every write that was acknowledged before it began.
  *     3. A rightful member never reports a conflict or exits, keeps its entry, and keeps acknowledging writes.
- *     4. Without an accident, no current member reports a conflict. */
+ *     4. Without an accident, no member reports a conflict, neither its own nor another's.
+ *     5. A member that has acknowledged a write never gives up its data. */
 #include <assert.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -48,6 +49,11 @@ static bytes_t *encode(const accident_request_t *request)
     return bytes;
 }
 
+static int64_t *revision_of(const member_t *member)
+{
+    return &member->sim->accident->revisions[join_first_slot(member->sim->join, member->slot)];
+}
+
 static void ask(member_t *member)
 {
     sim_t *sim = member->sim;
@@ -63,7 +69,7 @@ static void ask(member_t *member)
                                     .is_covered = (self->rightful & set_of(member)) || !is_excused,
                                     .began_us = sim->now_us,
                                     .value = self->request_count,
-                                    .floor = kind == ASK_GET ? self->revision : 0};
+                                    .floor = kind == ASK_GET ? *revision_of(member) : 0};
     uint64_t call = self->request_count << 8;
     uint64_t local_us = member_local_us(member);
     bytes_t *message = encode(request);
@@ -85,6 +91,9 @@ void accident_run_for(sim_t *sim, uint64_t micros)
             }
             if (member->up) {
                 accident_follow_quorum(member);
+            }
+            if (member->up && member->paused_until_us <= sim->now_us &&
+                !(sim->accident->unused & set_of(member))) {
                 ask(member);
             }
         }
@@ -122,8 +131,10 @@ static void decode_range(slice_t message, accident_request_t *request)
 
 void accident_on_answer(member_t *member, uint64_t call, slice_t message)
 {
-    accident_t *self = member->sim->accident;
-    accident_request_t *request = &self->requests[(call >> 8) - 1];
+    if ((call & 0xff) == OPERATOR) {
+        return;
+    }
+    accident_request_t *request = &member->sim->accident->requests[(call >> 8) - 1];
     if (request->kind == ASK_PUT) {
         Etcdserverpb__PutResponse *put =
             etcdserverpb__put_response__unpack(NULL, message.len, message.data);
@@ -140,8 +151,8 @@ void accident_on_answer(member_t *member, uint64_t call, slice_t message)
         sim_fail(member->sim, "two histories: m%u reads revision %" PRId64 " after %" PRId64,
                  member->slot, request->revision, request->floor);
     }
-    if (request->is_covered && request->revision > self->revision) {
-        self->revision = request->revision;
+    if (request->is_covered && request->revision > *revision_of(member)) {
+        *revision_of(member) = request->revision;
     }
 }
 
@@ -172,6 +183,10 @@ void accident_check_answers(const member_t *survivor)
     accident_await_writes(sim, set_of(survivor), ACCIDENT_PATIENCE_US);
     for (size_t i = 0; i < self->request_count; i++) {
         accident_request_t *request = &self->requests[i];
+        if (join_first_slot(sim->join, request->slot) !=
+            join_first_slot(sim->join, survivor->slot)) {
+            continue;
+        }
         if (i < count && request->is_covered && !has_survived(survivor, request)) {
             sim_fail(sim, "two histories: m%u %s v%" PRIu64 " at %.3f s, which is lost",
                      request->slot, request->kind == ASK_PUT ? "acknowledged" : "read",
@@ -179,7 +194,15 @@ void accident_check_answers(const member_t *survivor)
         }
         request->is_covered = false;
     }
-    self->revision = 0;
+    *revision_of(survivor) = 0;
+}
+
+void accident_check_unused(const member_t *member)
+{
+    if (accident_machine(member)->wrote_us != 0) {
+        sim_fail(member->sim, "m%u gives up a cluster that has acknowledged a write", member->slot);
+    }
+    *accident_machine(member) = (accident_machine_t){0};
 }
 
 /* ---- conflicts ---- */
@@ -197,25 +220,48 @@ static void check_entries(sim_t *sim, const bytes_t *encoded)
     quoral__configuration__free_unpacked(configuration, NULL);
 }
 
-void accident_look(member_t *member, const msg_t *msg)
+static void check_conflict(const member_t *member, const msg_t *msg)
 {
-    bool is_rightful = member->sim->accident->rightful & set_of(member);
-    if (msg->kind == MSG_RESTORED && msg->u.restored.store) {
-        member->kv = shared_object(msg->u.restored.store);
-    } else if (msg->kind == MSG_MEMBERS && is_rightful) {
-        check_entries(member->sim, msg->u.members.configuration);
-    } else if (msg->kind == MSG_CONFLICT) {
-        conflict_t conflict = accident_machine(member)->conflict = msg->u.conflict.own;
-        if (conflict != CONFLICT_NONE && is_rightful) {
-            sim_fail(member->sim, "m%u of the serving majority is stopped: %s", member->slot,
-                     conflict_name(conflict));
-        }
+    const accident_t *self = member->sim->accident;
+    conflict_t conflict = accident_machine(member)->conflict = msg->u.conflict.own;
+    accident_machine(member)->reports_others = bytes_len(msg->u.conflict.others) > 0;
+    bool is_expected = conflict == CONFLICT_NONE
+                           ? self->refounded != 0
+                           : conflict == CONFLICT_EMPTY && (self->refounded & set_of(member));
+    if (self->is_legitimate && !is_expected) {
+        accident_expect_none(member, msg);
+    }
+    if (conflict != CONFLICT_NONE && (self->rightful & set_of(member))) {
+        sim_fail(member->sim, "m%u of the serving majority is stopped: %s", member->slot,
+                 conflict_name(conflict));
     }
 }
 
-static bool has_lost_most_voters(const member_t *member)
+void accident_look(member_t *member, const msg_t *msg)
+{
+    const accident_t *self = member->sim->accident;
+    if (msg->kind == MSG_RESTORED && msg->u.restored.store) {
+        member->kv = shared_object(msg->u.restored.store);
+    } else if (msg->kind == MSG_MEMBERS) {
+        bytes_unref(&machine_of(member)->configuration);
+        machine_of(member)->configuration = bytes_ref(msg->u.members.configuration);
+        /* In an operation machines move, so an entry may lag behind. */
+        if (!self->is_legitimate && (self->rightful & set_of(member))) {
+            check_entries(member->sim, msg->u.members.configuration);
+        }
+    } else if (msg->kind == MSG_CONFLICT) {
+        check_conflict(member, msg);
+    }
+}
+
+/* Without a history ID, a member that has missed the removal of most of its voters cannot tell that from a forced
+ * recovery. */
+static bool may_assume_recovery(const member_t *member)
 {
     const peer_t *peer = member->actors[ACTOR_PEER].core;
+    if (!member->removed || history_id(&peer->history) != 0) {
+        return false;
+    }
     size_t lost = 0;
     for (size_t i = 0; i < peer->voter_count; i++) {
         const member_t *voter = sim_member(member->sim, peer->voters[i]);
@@ -234,10 +280,9 @@ void accident_expect_none(const member_t *member, const msg_t *msg)
         sim_fail(member->sim, "m%u reports a conflict without an accident: %.*s", member->slot,
                  (int)others.len, (const char *)others.data);
     }
-    /* A member that has missed the removal of most of its voters cannot tell that from a forced recovery. */
     conflict_t own = msg->u.conflict.own;
-    bool is_excused = member->removed && has_lost_most_voters(member) &&
-                      (own == CONFLICT_RIVAL || own == CONFLICT_REMOVED);
+    bool is_excused =
+        may_assume_recovery(member) && (own == CONFLICT_RIVAL || own == CONFLICT_REMOVED);
     if (own != CONFLICT_NONE && !is_excused) {
         sim_fail(member->sim, "m%u reports a conflict without an accident: %s", member->slot,
                  conflict_name(own));

@@ -1,22 +1,34 @@
-/* The accidents. Each begins with three or five founders that have been serving for a while, and a spare machine. The
- * seed chooses the victim, the timing, the partitions and the restarts. The manual's remedy must then give one healthy
- * cluster. */
+/* The accidents, and the legitimate operations. Each begins with founders that have been serving for a while, and spare
+ * machines. The seed chooses the victim, the timing, the partitions and the restarts. After an accident, the manual's
+ * remedy must give one healthy cluster. An operation must need no remedy. */
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "base/xalloc.h"
 #include "tests/sim/sim_accident.h"
 
-/* Long enough for a cluster to count as established, a quorum as lost, and a conflict as permanent. */
+/* Long enough for a quorum to count as lost, and a conflict as permanent. */
 enum { A_WHILE_US = 9 * ELECTION_US };
 /* A member that does not answer within an election timeout counts as partitioned. */
 enum { CONNECT_US = ELECTION_US * 9 / 10 };
+
+struct accident_scenario {
+    const char *name;
+    void (*run)(sim_t *sim, member_t *victim);
+    size_t founders; /* 0 = three or five */
+    size_t spares;
+};
 
 /* ---- machines ---- */
 
 static unsigned founders(const sim_t *sim)
 {
     return (1U << sim->join->founder_count) - 1;
+}
+
+static unsigned everyone(const sim_t *sim)
+{
+    return (1U << sim->join->count) - 1;
 }
 
 static member_t *spare(sim_t *sim)
@@ -107,6 +119,65 @@ static void form(sim_t *sim, unsigned machines)
     accident_run_for(sim, A_WHILE_US);
 }
 
+/* Returns the machines that vote in the member's newest configuration. With `has_replicas`, returns all its members. */
+static unsigned find_listed(const member_t *observer, bool has_replicas)
+{
+    sim_t *sim = observer->sim;
+    Quoral__Configuration *configuration =
+        join_configuration_decode(bytes_slice(machine_of(observer)->configuration));
+    unsigned listed = 0;
+    for (member_t *member = sim->members; member < sim->members + sim->join->count; member++) {
+        const Quoral__ConfigurationMember *entry = join_entry(configuration, member->id);
+        listed |= entry && (has_replicas || !entry->learner) ? set_of(member) : 0;
+    }
+    quoral__configuration__free_unpacked(configuration, NULL);
+    return listed;
+}
+
+static void await_voters(sim_t *sim, unsigned voters)
+{
+    uint64_t until_us = sim->now_us + ACCIDENT_PATIENCE_US;
+    for (member_t *member = sim->members; member < sim->members + sim->join->count; member++) {
+        while ((voters & set_of(member)) && (!member->up || find_listed(member, false) != voters)) {
+            if (sim->now_us > until_us) {
+                sim_fail(sim, "the voters of m%u do not become %03x", member->slot, voters);
+            }
+            accident_run_for(sim, 1);
+        }
+    }
+}
+
+/* The only founder gets two more voters. */
+static void grow(sim_t *sim)
+{
+    operator_set_voters(sim, 3);
+    form(sim, everyone(sim));
+    await_voters(sim, everyone(sim));
+}
+
+static void move(member_t *member)
+{
+    machine_stop(member);
+    machine_of(member)->address = ++member->sim->join->last_address;
+}
+
+/* `heir` gets the address of `owner`, which gets a new one. Both are stopped. */
+static void pass_address(member_t *owner, member_t *heir)
+{
+    unsigned address = machine_of(owner)->address;
+    sim_trace(owner->sim, "m%u GETS h%u FROM m%u", heir->slot, address, owner->slot);
+    move(owner);
+    machine_stop(heir);
+    machine_of(heir)->address = address;
+}
+
+static void restore(member_t *member)
+{
+    kv_t *backup = accident_back_up(member);
+    accident_restore(member, backup);
+    kv_close(&backup);
+}
+
 /* ---- what all accidents share ---- */
 
 /* Nothing can stop the strays from serving until the partition heals. */
@@ -144,8 +215,7 @@ static void start_strays(sim_t *sim, unsigned strays, bool is_partitioned)
     }
 }
 
-/* Both sides serve, and then meet amid restarts and shifting partitions. Either may continue, but only one. If both
- * yield at first, it takes a while to decide whose history is lost. */
+/* Both sides serve, and then meet amid restarts and shifting partitions. Either may continue, but only one. */
 static void start_contest(sim_t *sim, unsigned challengers)
 {
     accident_check_answers(one_of(sim, founders(sim) & ~challengers));
@@ -159,7 +229,6 @@ static void start_contest(sim_t *sim, unsigned challengers)
     }
     isolate(sim, 0);
     sim->accident->split_until_us = sim->now_us + ACCIDENT_GRACE_US;
-    sim->accident->stale_until_us += A_WHILE_US;
     accident_run_for(sim, 2 * A_WHILE_US);
 }
 
@@ -173,6 +242,16 @@ static unsigned find_stopped(sim_t *sim)
         }
     }
     return stopped;
+}
+
+/* Returns the machines that report another process. */
+static unsigned find_reporting(sim_t *sim)
+{
+    unsigned reporting = 0;
+    for (member_t *member = sim->members; member < sim->members + sim->join->count; member++) {
+        reporting |= member->up && accident_machine(member)->reports_others ? set_of(member) : 0;
+    }
+    return reporting;
 }
 
 /* A stray that has found its conflict must not serve again when it restarts and nobody answers. */
@@ -202,7 +281,7 @@ static void move_data_aside(member_t *member)
 static void remedy(sim_t *sim)
 {
     unsigned stopped = find_stopped(sim);
-    if (spare(sim)->up && !(stopped & set_of(spare(sim)))) {
+    if (spare(sim)->up && !((stopped | sim->accident->rightful) & set_of(spare(sim)))) {
         sim_fail(sim, "the stray m%u reports no conflict", spare(sim)->slot);
     }
     sim->accident->rightful = founders(sim) & ~stopped;
@@ -305,16 +384,35 @@ static void forgotten_flag(sim_t *sim, member_t *victim)
     }
 }
 
+/* One member cannot complete a restore, so it must not serve even behind a partition. */
 static void restored_founder(sim_t *sim, member_t *victim)
 {
-    accident_restore(victim);
-    start_strays(sim, set_of(victim), sim_chance(sim, 500));
+    restore(victim);
+    sim->accident->rightful &= ~set_of(victim);
+    isolate(sim, sim_chance(sim, 500) ? set_of(victim) : 0);
+    start(sim, set_of(victim));
+    run_up_to(sim, A_WHILE_US);
+    isolate(sim, 0);
+    start_strays(sim, set_of(victim), false);
 }
 
 static void contested_restore(sim_t *sim, member_t *victim)
 {
-    accident_restore(victim);
+    restore(victim);
     start_contest(sim, set_of(victim));
+}
+
+/* A founder is down while the others are restored, and then boots with its old data. */
+static void missed_restore(sim_t *sim, member_t *victim)
+{
+    unsigned absent = set_of(one_of(sim, founders(sim) & ~set_of(victim)));
+    accident_check_answers(victim);
+    restore(victim);
+    for_each(sim, absent, machine_stop);
+    for_each(sim, founders(sim) & ~absent & ~set_of(victim), move_data_aside);
+    accident_run_for(sim, ELECTION_US); /* a frame in flight would be evidence of the old cluster */
+    form(sim, founders(sim) & ~absent);
+    start_strays(sim, absent, sim_chance(sim, 300));
 }
 
 static void cloned_machine(sim_t *sim, member_t *victim)
@@ -335,61 +433,338 @@ static void empty_founders(sim_t *sim, member_t *victim)
     start_strays(sim, set_of(spare(sim)), sim_chance(sim, 300));
 }
 
-static const struct {
-    const char *name;
-    void (*run)(sim_t *sim, member_t *victim);
-} accidents[] = {
-    {"forced_copy", forced_copy},
-    {"forced_member", forced_member},
-    {"old_members_return", old_members_return},
-    {"contested_recovery", contested_recovery},
-    {"forgotten_flag", forgotten_flag},
-    {"restored_founder", restored_founder},
-    {"contested_restore", contested_restore},
-    {"cloned_machine", cloned_machine},
-    {"empty_founders", empty_founders},
-};
-
-static size_t find_accident(const char *name, uint64_t seed)
+/* The only founder is wiped, and founds a second cluster. Whichever has started first, the majority with the data must
+ * serve. The first client may reach the founder just as the others do. If it gets to write, both clusters must keep
+ * their data and report each other. */
+static void founder_starts_over(sim_t *sim, member_t *victim)
 {
-    size_t count = sizeof accidents / sizeof *accidents;
-    for (size_t i = 0; i < count; i++) {
-        if (strcmp(name, accidents[i].name) == 0 ||
-            (strcmp(name, "each") == 0 && i == seed % count)) {
-            return i;
+    accident_t *self = sim->accident;
+    unsigned others = everyone(sim) & ~set_of(victim);
+    grow(sim);
+    move_data_aside(victim);
+    self->rightful = others;
+    self->split_until_us = DEADLINE_NONE;
+    self->unused = sim_chance(sim, 300) ? set_of(victim) : 0;
+    isolate(sim, set_of(victim));
+    if (sim_chance(sim, 500)) {
+        self->rightful = 0; /* the first to return has no quorum, and may refuse clients */
+        for_each(sim, others, machine_stop);
+    }
+    accident_run_for(sim, ELECTION_US); /* a frame in flight would be evidence of the old cluster */
+    start(sim, set_of(victim));
+    accident_run_for(sim, A_WHILE_US);
+    isolate(sim, 0);
+    run_up_to(sim, 2 * HEARTBEAT_US);
+    self->unused = 0;
+    start(sim, set_of(one_of(sim, others)));
+    run_up_to(sim, A_WHILE_US);
+    start(sim, others);
+    accident_await_writes(sim, others, ACCIDENT_PATIENCE_US);
+    form(sim, others);
+    const member_t *other = one_of(sim, others);
+    if (victim->up &&
+        victim->recovered.identity.cluster_id != other->recovered.identity.cluster_id &&
+        (!(find_reporting(sim) & set_of(victim)) || !(find_reporting(sim) & others))) {
+        sim_fail(sim, "two clusters serve, and do not report each other");
+    }
+    move_data_aside(victim);
+    self->split_until_us = 0;
+    form(sim, everyone(sim));
+}
+
+/* ---- the legitimate operations ---- */
+
+/* The cluster grows from one machine, which is then replaced. If the others cannot reach the new machine at first, it
+ * founds an empty cluster, and must leave that again. Without DNS names, they reach a new address only once they have
+ * been restarted with the new --join. */
+static void first_machine_replaced(sim_t *sim, member_t *first)
+{
+    accident_t *self = sim->accident;
+    unsigned others = everyone(sim) & ~set_of(first);
+    bool moves = sim_chance(sim, 700);
+    bool needs_restarts = moves && !sim->join->has_aliases;
+    grow(sim);
+    move_data_aside(first);
+    self->rightful = others;
+    await_rightful(sim);
+    if (moves) {
+        move(first);
+    }
+    isolate(sim, sim_chance(sim, 500) ? set_of(first) : 0);
+    self->unused = self->refounded = self->isolated || needs_restarts ? set_of(first) : 0;
+    run_up_to(sim, A_WHILE_US);
+    start(sim, set_of(first));
+    run_up_to(sim, 2 * A_WHILE_US);
+    isolate(sim, 0);
+    for (member_t *member = spare(sim); needs_restarts && (others & set_of(member)); member++) {
+        restart(sim, set_of(member));
+        await_rightful(sim);
+    }
+    await_voters(sim, everyone(sim));
+    self->unused = 0;
+    form(sim, everyone(sim));
+    self->refounded = 0;
+}
+
+static void remove_member(member_t *member, const member_t *survivor)
+{
+    sim_t *sim = member->sim;
+    sim->accident->rightful &= ~set_of(member);
+    for (uint64_t until_us = sim->now_us + ACCIDENT_PATIENCE_US;
+         find_listed(survivor, true) & set_of(member);) {
+        if (sim->now_us > until_us) {
+            sim_fail(sim, "m%u cannot be removed", member->slot);
+        }
+        operator_remove(sim, member->id);
+        accident_run_for(sim, 1);
+    }
+}
+
+/* The cluster shrinks to one member, while a minority is frozen and misses the removals. The survivor restarts around
+ * the time at which they wake up. */
+static void shrunk_while_frozen(sim_t *sim, member_t *survivor)
+{
+    unsigned others = founders(sim) & ~set_of(survivor);
+    unsigned frozen = 0;
+    for (size_t i = 0; i < sim->join->founder_count / 2; i++) {
+        member_t *member = one_of(sim, others & ~frozen);
+        frozen |= set_of(member);
+        member->paused_until_us = sim->now_us + A_WHILE_US + sim_below(sim, A_WHILE_US);
+    }
+    uint64_t thawed_us = one_of(sim, frozen)->paused_until_us;
+    sim->accident->rightful &= ~frozen;
+    isolate(sim, sim_chance(sim, 700) ? frozen : 0); /* or the notices wait in their sockets */
+    await_rightful(sim);
+    for (unsigned rest = others; rest;) {
+        member_t *member = one_of(sim, rest & frozen ? rest & frozen : rest);
+        rest &= ~set_of(member);
+        remove_member(member, survivor);
+    }
+    await_rightful(sim);
+    while (sim->now_us + ACCIDENT_GRACE_US < thawed_us) {
+        accident_run_for(sim, 1);
+    }
+    do {
+        run_up_to(sim, ACCIDENT_GRACE_US);
+        machine_stop(survivor);
+        join_partition(sim, 0);
+        restart(sim, set_of(survivor) | (sim_chance(sim, 300) ? frozen : 0));
+    } while (sim_chance(sim, 500));
+    await_rightful(sim);
+    accident_run_for(sim, 2 * A_WHILE_US);
+    for (member_t *member = sim->members; member < spare(sim); member++) {
+        if (member != survivor && member->up) {
+            sim_fail(sim, "m%u does not learn of its removal", member->slot);
         }
     }
-    (void)fprintf(stderr, "sim: there is no accident %s\n", name);
+}
+
+/* A voter reboots, and a new machine gets its address. That one takes the seat, but the voter must be able to return
+ * with its data. Then machines pass their addresses on, and new ones reuse the names of old ones. */
+static void names_and_addresses_reused(sim_t *sim, member_t *victim)
+{
+    uint64_t id = victim->id;
+    pass_address(victim, spare(sim));
+    sim->accident->rightful = everyone(sim) & ~set_of(victim);
+    start(sim, set_of(spare(sim)));
+    await_voters(sim, sim->accident->rightful);
+    form(sim, everyone(sim));
+    if (victim->id != id) {
+        sim_fail(sim, "m%u loses its ID together with its address", victim->slot);
+    }
+    do {
+        await_voters(sim, founders(sim));
+        member_t *founder = one_of(sim, founders(sim));
+        bool is_founder_first = sim_chance(sim, 500);
+        member_t *owner = is_founder_first ? founder : spare(sim);
+        member_t *heir = is_founder_first ? spare(sim) : founder;
+        pass_address(owner, heir);
+        if (sim_chance(sim, 500)) {
+            move_data_aside(sim_chance(sim, 500) ? owner : heir);
+        }
+        sim->accident->rightful &= founders(sim) & ~set_of(founder);
+        start(sim, set_of(owner) | set_of(heir));
+        accident_await_writes(sim, everyone(sim), ACCIDENT_PATIENCE_US);
+        form(sim, everyone(sim));
+    } while (sim_chance(sim, 500));
+}
+
+/* Staging has the same names and --join as production, in another DNS domain. An address passes from one to the other,
+ * whose members keep sending to it. The heir may be a member, a new machine, or the founder of a cluster that does not
+ * exist yet. Its own cluster may be down when it starts. */
+static void unrelated_neighbor(sim_t *sim, member_t *victim)
+{
+    unsigned ours = founders(sim) | set_of(spare(sim));
+    unsigned theirs = everyone(sim) & ~ours;
+    form(sim, sim_chance(sim, 300) ? ours : everyone(sim));
+    do {
+        bool is_ours = sim->accident->rightful == ours || sim_chance(sim, 500);
+        unsigned heirs = is_ours ? theirs : ours;
+        member_t *owner = one_of(sim, is_ours ? ours : theirs);
+        member_t *heir = one_of(sim, heirs);
+        pass_address(owner, heir);
+        if (sim_chance(sim, 300)) {
+            move_data_aside(heir);
+        }
+        if (sim_chance(sim, 300)) {
+            for_each(sim, heirs, machine_stop);
+        }
+        sim->accident->rightful = everyone(sim) & ~set_of(owner) & ~set_of(heir);
+        start(sim, set_of(heir));
+        run_up_to(sim, A_WHILE_US);
+        start(sim, heirs);
+        accident_await_writes(sim, set_of(heir), ACCIDENT_PATIENCE_US);
+        accident_run_for(sim, A_WHILE_US);
+        if (sim_chance(sim, 500)) {
+            restart(sim, (sim_chance(sim, 500) ? ours : theirs) & ~set_of(owner));
+            await_rightful(sim);
+        }
+        start(sim, set_of(owner));
+        accident_await_writes(sim, everyone(sim), ACCIDENT_PATIENCE_US);
+        await_voters(sim, founders(sim));
+        await_voters(sim, founders(sim) << sim->join->neighbor_slot);
+    } while (sim_chance(sim, 300));
+    sim->accident->rightful = everyone(sim);
+    accident_check_answers(victim);
+    accident_check_answers(one_of(sim, theirs));
+}
+
+static void restore_cluster(member_t *member, kv_t *backup)
+{
+    sim_t *sim = member->sim;
+    for_each(sim, founders(sim), move_data_aside);
+    accident_run_for(sim, ELECTION_US); /* a frame in flight would be evidence of the old cluster */
+    accident_restore(member, backup);
+    start(sim, set_of(member));
+    for (member_t *other = sim->members; other < spare(sim); other++) {
+        machine_start_after(other, sim_below(sim, A_WHILE_US));
+    }
+}
+
+static bool has_acknowledged_write(sim_t *sim)
+{
+    for (member_t *member = sim->members; member < spare(sim); member++) {
+        if (accident_machine(member)->wrote_us != 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The restored member loses its disk. Until the first write is acknowledged, the operator restores again. From then on
+ * the others must have the data. If only one of them votes yet, that one is forced. */
+static void restored_member_dies(sim_t *sim, member_t *victim)
+{
+    unsigned others = founders(sim) & ~set_of(victim);
+    accident_check_answers(victim);
+    kv_t *backup = accident_back_up(victim);
+    sim->accident->rightful = 0;
+    do {
+        restore_cluster(victim, backup);
+        bool dies_early = sim_chance(sim, 300);
+        uint64_t until_us =
+            sim->now_us + (dies_early ? sim_below(sim, A_WHILE_US) : ACCIDENT_PATIENCE_US);
+        while (!has_acknowledged_write(sim) && sim->now_us < until_us) {
+            accident_run_for(sim, 1);
+        }
+        if (!has_acknowledged_write(sim) && !dies_early) {
+            sim_fail(sim, "the restored cluster acknowledges no writes");
+        }
+        machine_stop(victim);
+        accident_run_for(sim, 2 * A_WHILE_US);
+    } while (!has_acknowledged_write(sim));
+    kv_close(&backup);
+    unsigned voters = 0;
+    for (member_t *member = sim->members; member < spare(sim); member++) {
+        voters |= member->up ? find_listed(member, false) & set_of(member) : 0;
+    }
+    if (!voters) {
+        sim_fail(sim, "an acknowledged write is lost with the restored member");
+    }
+    move_data_aside(victim);
+    if (!join_leader(sim)) {
+        member_t *survivor = one_of(sim, voters);
+        for_each(sim, others & ~set_of(survivor), move_data_aside);
+        accident_machine(survivor)->has_force_flag = true;
+        restart(sim, set_of(survivor));
+    }
+    form(sim, founders(sim));
+}
+
+/* ---- all of them ---- */
+
+/* clang-format off */
+#define SCENARIO(name, founders, spares) {#name, name, founders, spares}
+/* clang-format on */
+static const accident_scenario_t accidents[] = {
+    SCENARIO(forced_copy, 0, 1),         SCENARIO(forced_member, 0, 1),
+    SCENARIO(old_members_return, 0, 1),  SCENARIO(contested_recovery, 0, 1),
+    SCENARIO(forgotten_flag, 0, 1),      SCENARIO(restored_founder, 0, 1),
+    SCENARIO(contested_restore, 0, 1),   SCENARIO(missed_restore, 0, 1),
+    SCENARIO(cloned_machine, 0, 1),      SCENARIO(empty_founders, 0, 1),
+    SCENARIO(founder_starts_over, 1, 2),
+};
+
+static const accident_scenario_t operations[] = {
+    SCENARIO(first_machine_replaced, 1, 2),     SCENARIO(shrunk_while_frozen, 5, 0),
+    SCENARIO(names_and_addresses_reused, 0, 1), SCENARIO(unrelated_neighbor, 3, 5),
+    SCENARIO(restored_member_dies, 0, 0),
+};
+
+static const accident_scenario_t *find_scenario(const char *name, bool is_legitimate, uint64_t seed)
+{
+    const accident_scenario_t *table = is_legitimate ? operations : accidents;
+    size_t count = (is_legitimate ? sizeof operations : sizeof accidents) / sizeof *table;
+    for (size_t i = 0; i < count; i++) {
+        if (strcmp(name, table[i].name) == 0 || (strcmp(name, "each") == 0 && i == seed % count)) {
+            return &table[i];
+        }
+    }
+    (void)fprintf(stderr, "sim: there is no %s %s\n", is_legitimate ? "operation" : "accident",
+                  name);
     exit(2);
 }
 
-void accident_begin(sim_t *sim, const char *name)
+void accident_begin(sim_t *sim, const char *name, bool is_legitimate)
 {
+    const accident_scenario_t *scenario = find_scenario(name, is_legitimate, sim->seed);
     sim->accident = xcalloc(1, sizeof *sim->accident);
-    sim->accident->number = find_accident(name, sim->seed);
-    sim->join = xcalloc(1, sizeof *sim->join);
-    sim->join->rules = join_rules_new();
-    sim->join->founder_count = sim->options.members == 5 ? 5 : 3;
-    sim->join->has_aliases = sim_chance(sim, 500);
+    sim->accident->scenario = scenario;
+    sim->accident->is_legitimate = is_legitimate;
+    join_world_t *world = sim->join = xcalloc(1, sizeof *world);
+    world->rules = join_rules_new();
+    size_t drawn = sim->options.members == 5 ? 5 : 3;
+    world->founder_count = scenario->founders ? scenario->founders : drawn;
+    if (scenario->run == unrelated_neighbor) {
+        world->neighbor_slot = (uint32_t)world->founder_count + 1;
+    }
+    world->has_aliases = sim_chance(sim, 500) || world->neighbor_slot != 0 ||
+                         scenario->run == names_and_addresses_reused;
     sim->options.old_permille = 0;
-    /* With slower hops and a tiny append window, a follower may never keep up with the constant load. */
+    /* With slower hops or disks and a tiny append window, a follower may never keep up with the constant load. */
     sim->options.slow_hop_us = 5000;
+    sim->options.disk_us = sim->options.disk_us < 20000 ? sim->options.disk_us : 20000;
     clients_stop(sim->clients);
     admin_stop(sim->admin);
     nemesis_stop(sim->nemesis);
     network_heal(sim->network);
-    while (sim->join->count <= sim->join->founder_count) {
+    while (world->count < world->founder_count + scenario->spares) {
         machine_add(sim);
     }
 }
 
 void accident_run(sim_t *sim)
 {
+    const accident_scenario_t *scenario = sim->accident->scenario;
     form(sim, founders(sim));
     member_t *victim = one_of(sim, founders(sim));
-    sim_trace(sim, "ACCIDENT %s of m%u", accidents[sim->accident->number].name, victim->slot);
-    accidents[sim->accident->number].run(sim, victim);
-    remedy(sim);
+    sim_trace(sim, "SCENARIO %s of m%u", scenario->name, victim->slot);
+    scenario->run(sim, victim);
+    if (!sim->accident->is_legitimate) {
+        remedy(sim);
+    } else if (find_reporting(sim)) {
+        sim_fail(sim, "a conflict that has ended is still reported");
+    }
     accident_check_answers(victim);
 }
 

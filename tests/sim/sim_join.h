@@ -16,6 +16,7 @@
 #include "tests/sim/sim.h"
 
 enum { MACHINE_URL_BYTES = 32, SECOND_US = 1000000 };
+enum { OPERATOR = 255 }; /* the low byte of its calls, as in sim_admin.c */
 
 typedef struct join_rules join_rules_t;
 typedef struct join_scenario join_scenario_t;
@@ -51,6 +52,9 @@ struct join_world {
     size_t count, founder_count; /* the founders come first */
     bool has_aliases;  /* --join has stable names, and founders advertise other addresses */
     uint32_t expected; /* --bootstrap-expect; unless 0, --join is one name for all founders */
+    /* Unless it is 0, the machines from this slot on are another deployment. It has the same names and the same
+     * --join, in its own DNS domain. */
+    uint32_t neighbor_slot;
     unsigned last_address;
     uint32_t crash_permille; /* the chance of each fault at a critical moment */
     bool is_reckless;        /* wipes may destroy the quorum */
@@ -64,6 +68,12 @@ struct join_world {
 static inline machine_t *machine_of(const member_t *member)
 {
     return &member->sim->join->machines[member->slot];
+}
+
+/* Returns the first slot of the deployment to which this slot belongs. */
+static inline uint32_t join_first_slot(const join_world_t *world, uint32_t slot)
+{
+    return slot >= world->neighbor_slot ? world->neighbor_slot : 0;
 }
 
 /* Whether this is the newest configuration in the member's log. */

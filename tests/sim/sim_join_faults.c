@@ -10,7 +10,6 @@
 #include "tests/sim/sim_join.h"
 
 enum { FAULT_ANY, FAULT_WIPE, FAULT_CRASH, FAULT_ISOLATE, FAULT_HEAL };
-enum { OPERATOR = 255 }; /* the low byte of its calls, as in sim_admin.c */
 enum { MACHINES_MAX = 7 };
 
 static void schedule(sim_t *sim, uint64_t delay_us, uint64_t what, uint64_t slot)
@@ -29,7 +28,8 @@ static void restart_soon(member_t *member)
 
 static void call(sim_t *sim, method_t method, const ProtobufCMessage *message)
 {
-    member_t *member = sim->join->scenario ? join_leader(sim) : sim_some_member(sim);
+    member_t *member =
+        sim->join->scenario || sim->accident ? join_leader(sim) : sim_some_member(sim);
     if (!member) {
         return;
     }
@@ -165,8 +165,7 @@ static void move(member_t *member)
     sim->counts[COUNT_MOVES]++;
     sim_trace(sim, "m%u MOVES to h%u", member->slot, machine->address);
     restart_soon(member);
-    const Quoral__ConfigurationMember *entry = join_entry(join_committed(sim), other->id);
-    if (is_settled && other != member && may_move(other) && entry && entry->learner) {
+    if (is_settled && other != member && may_move(other)) {
         machine_stop(other);
         machine_of(other)->address = vacated;
         sim_trace(sim, "m%u MOVES to h%u", other->slot, vacated);

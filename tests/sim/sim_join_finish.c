@@ -110,6 +110,9 @@ const char *join_find_unsettled(sim_t *sim)
     if (!join_entry(committed, leader->id) || join_entry(committed, leader->id)->learner) {
         return "the leader is not a voter";
     }
+    if (committed->n_history == 0) {
+        return "the cluster has no history ID";
+    }
     size_t candidates = 0;
     bool has_idle_founder = false;
     bool has_other_voter = false;

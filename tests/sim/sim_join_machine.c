@@ -12,8 +12,8 @@
 #include "tests/sim/sim_join.h"
 
 /* The low byte of an EVENT_JOIN's argument. Questions and answers add the asker's slot and the address it asked. */
-enum { JOIN_START, JOIN_TIMER, JOIN_TICK, JOIN_QUESTION, JOIN_ANSWER };
-enum { FIRST_ALIAS = 900 }; /* address FIRST_ALIAS + n always leads to founder n */
+enum { JOIN_START, JOIN_REEXECUTE, JOIN_TIMER, JOIN_TICK, JOIN_QUESTION, JOIN_ANSWER };
+enum { FIRST_ALIAS = 900 }; /* FIRST_ALIAS + n is the DNS name of founder n */
 enum { LEADERLESS_US = 5 * ELECTION_US, DAMAGED_TIMEOUT_US = 20 * ELECTION_US };
 
 static void schedule(const member_t *member, uint64_t delay_us, uint64_t what)
@@ -34,10 +34,13 @@ void machine_url(const machine_t *machine, char url[MACHINE_URL_BYTES])
     print_url(url, machine->address);
 }
 
-uint32_t machine_at(const join_world_t *world, unsigned address)
+uint32_t machine_at(const join_world_t *world, uint32_t from, unsigned address)
 {
+    if (address >= FIRST_ALIAS) {
+        return join_first_slot(world, from) + address - FIRST_ALIAS;
+    }
     for (uint32_t slot = 0; slot < world->count; slot++) {
-        if (world->machines[slot].address == address || FIRST_ALIAS + slot == address) {
+        if (world->machines[slot].address == address) {
             return slot;
         }
     }
@@ -69,7 +72,7 @@ static void read_flags(const member_t *member, urls_t *own, join_options_t *join
     parse_urls(&join->founders, world->expected ? "http://h0:2380" : text);
     join->expected = world->expected;
     free(text);
-    join->is_founder = member->slot < world->founder_count;
+    join->is_founder = member->slot - join_first_slot(world, member->slot) < world->founder_count;
     join->never_votes = machine->never_votes;
 }
 
@@ -192,7 +195,7 @@ static void send_frame(const member_t *member, peer_kind_t kind, bytes_t *encode
 static void ask(const member_t *member, const joiner_action_t *action)
 {
     unsigned address = network_address(slice_str(action->url));
-    const occurrence_t arrival = {.slot = machine_at(member->sim->join, address),
+    const occurrence_t arrival = {.slot = machine_at(member->sim->join, member->slot, address),
                                   .a = JOIN_QUESTION | member->slot << 8 | (uint64_t)address << 16};
     send_frame(member, PEER_JOIN, bytes_ref(action->bytes), arrival);
     if (member->sim->options.old_permille) {
@@ -338,6 +341,11 @@ void machine_start(member_t *member)
     if (member->up || machine->joiner || member->ended) {
         return;
     }
+    if (member->stored_conflict == CONFLICT_EMPTY) {
+        accident_check_unused(member);
+        machine_wipe(member);
+        machine->is_off = false;
+    }
     if (member->exists) {
         fault_io_limit(member->disk, 0);
         fault_io_fail(member->disk, 0, 0);
@@ -383,6 +391,13 @@ void machine_on_start(member_t *member)
 void machine_on_crash(member_t *member)
 {
     joiner_destroy(&machine_of(member)->joiner);
+}
+
+void machine_on_conflict(member_t *member)
+{
+    if (member->stored_conflict == CONFLICT_EMPTY) {
+        schedule(member, 0, JOIN_REEXECUTE);
+    }
 }
 
 /* A member registers again when it has had no leader for a while: its entry may have expired. */
@@ -460,6 +475,9 @@ void machine_handle(member_t *member, const occurrence_t *event)
     uint64_t what = event->kind == EVENT_JOIN ? event->a & 0xff : JOIN_ANSWER;
     if (what == JOIN_START && !machine->is_off) {
         machine_start(member);
+    } else if (what == JOIN_REEXECUTE && member->up) {
+        machine_stop(member);
+        machine_start(member);
     } else if (what == JOIN_TICK) {
         tick(member);
     } else if (what == JOIN_TIMER && machine->timer_at_us <= member->sim->now_us) {
@@ -482,7 +500,8 @@ member_t *machine_add(sim_t *sim)
     machine_t *machine = machine_of(member);
     *machine = (machine_t){
         .address = ++world->last_address, .priority = LEADER_PRIORITY_DEFAULT, .is_off = true};
-    (void)snprintf(machine->name, sizeof machine->name, "m%u", member->slot);
+    (void)snprintf(machine->name, sizeof machine->name, "m%u",
+                   member->slot - join_first_slot(world, member->slot));
     member->id = 0;
     schedule(member, sim_below(sim, ELECTION_US), JOIN_TICK);
     return member;

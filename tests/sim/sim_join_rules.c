@@ -297,11 +297,27 @@ static void check_appended(const member_t *leader, const entry_t *entry)
 
 /* ---- changes, when they are committed ---- */
 
+static bool share_address(const entry_of_member_t *a, const entry_of_member_t *b)
+{
+    return strcmp(a->peer_urls[0], b->peer_urls[0]) == 0;
+}
+
 static bool is_successor(const entry_of_member_t *old, const entry_of_member_t *added)
 {
     return added && !added->never_votes &&
-           (strcmp(added->name, old->name) == 0 ||
-            strcmp(added->peer_urls[0], old->peer_urls[0]) == 0);
+           (old->name[0] ? strcmp(added->name, old->name) == 0 : share_address(old, added));
+}
+
+/* A replica that has been given a voter's address may take its seat. */
+static bool has_lost_address(const members_t *configuration, const entry_of_member_t *voter)
+{
+    for (size_t i = 0; i < configuration->n_members; i++) {
+        const entry_of_member_t *entry = configuration->members[i];
+        if (entry->learner && !entry->never_votes && share_address(entry, voter)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 static void set_barred(sim_t *sim, const char *name, bool is_barred)
@@ -365,7 +381,7 @@ static bool check_member(sim_t *sim, const members_t *before, const members_t *a
         }
     } else if (now->learner && !old->learner) {
         sim->counts[COUNT_DEMOTIONS]++;
-        if (join_count_voters(before) <= before->voters) {
+        if (join_count_voters(before) + has_lost_address(before, old) <= before->voters) {
             sim_fail(sim, "%s is demoted, although there are not too many voters", old->name);
         }
     } else if (old->learner && !now->learner) {

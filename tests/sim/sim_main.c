@@ -9,6 +9,7 @@
  *        --join                                                     members form and repair the cluster
  *        --scenario NAME                                            one of sim_join_scenarios.c, or "each"
  *        --accident NAME                                            one of sim_accident_scenarios.c, or "each"
+ *        --operation NAME                                           the same for that file's legitimate operations
  *        --unattended                                               see sim_unattended.c; for long runs
  *        sim --bug NAME --rule REGEX [--seeds N] …                  NAME is planted: a seed must break the rule
  *        … --all                                                    and how many do?
@@ -100,7 +101,8 @@ static arguments_t parse(int argc, char **argv)
             arguments.wishes.scenario = argv[i];
             continue;
         }
-        if (strcmp(name, "--accident") == 0) {
+        if (strcmp(name, "--accident") == 0 || strcmp(name, "--operation") == 0) {
+            arguments.wishes.is_legitimate = name[2] == 'o';
             arguments.wishes.has_join = true;
             arguments.wishes.accident = argv[i];
             continue;

@@ -615,6 +615,9 @@ static void to_network(member_t *self, msg_t *msg)
         send_frame(self, msg);
     } else if (msg->kind == MSG_CONFLICT) {
         self->stored_conflict = msg->u.conflict.own;
+        if (self->sim->accident) {
+            machine_on_conflict(self);
+        }
     } else {
         network_link(self->sim->network, self->slot, msg->u.link.member,
                      bytes_slice(msg->u.link.urls));

@@ -82,7 +82,7 @@ uint32_t network_route(const network_t *self, uint32_t from, uint64_t id)
 {
     const sim_link_t *link = find_link(&self->links[from], id);
     if (link && self->sim->join) {
-        return machine_at(self->sim->join, link->address);
+        return machine_at(self->sim->join, from, link->address);
     }
     return link && self->sim->members[link->address].exists ? link->address : SIM_MEMBERS_MAX;
 }

@@ -353,7 +353,7 @@ sim_t *sim_new(uint64_t seed, const sim_wishes_t *wishes)
     damage_init(self);
     if (wishes->has_join) {
         bytes_unref(&configuration);
-        wishes->accident ? accident_begin(self, wishes->accident)
+        wishes->accident ? accident_begin(self, wishes->accident, wishes->is_legitimate)
                          : join_begin(self, wishes->scenario);
         return self;
     }
