@@ -45,6 +45,7 @@ peer_t *peer_new(const peer_cfg_t *cfg, metrics_t *metrics, peer_metrics_t *by_m
     self->given_urls = cfg->are_urls_given ? bytes_ref(cfg->urls) : NULL;
     if (roster_decode(&self->committed, bytes_slice(cfg->committed)) == 0) {
         peer_adopt_history(self);
+        self->was_restoring = self->committed.is_restoring;
     }
     self->cfg.name = NULL;
     self->cfg.urls = self->cfg.named_urls = self->cfg.committed = NULL;

@@ -94,6 +94,13 @@ static bool is_credible(const peer_stray_t *stray, const own_state_t *own)
            (stray->has_replied && !own->is_serving);
 }
 
+/* Without --join, a restored member does not wait for the others. It would start a second cluster at their next outage,
+ * unless it remembers them. */
+static bool is_unused_restore(const peer_t *self)
+{
+    return self->was_restoring && !self->cfg.uses_join && self->conflicts.serving_until_us == 0;
+}
+
 static void stop_for(peer_t *self, const peer_stray_t *stray, conflict_t verdict, outbox_t *out)
 {
     bool is_dropped = stray->rival.kin == KIN_DESCENDANT;
@@ -116,7 +123,7 @@ static void follow_rivals(peer_t *self, uint64_t now_us, outbox_t *out)
         bool is_confirmed =
             stray->prevails_since_us != 0 &&
             stray->claimed_us >= stray->prevails_since_us + CONFLICT_CONFIRM * self->silent_us;
-        if (is_confirmed && (is_relative || verdict == CONFLICT_EMPTY)) {
+        if (is_confirmed && (is_relative || verdict == CONFLICT_EMPTY || is_unused_restore(self))) {
             stop_for(self, stray, verdict, out);
             return;
         }

@@ -33,7 +33,8 @@ struct peer {
     uint64_t voters[LIMIT_MEMBERS]; /* of the newest configuration */
     size_t voter_count;
     conflicts_t conflicts;
-    history_t history; /* of the newest committed configuration that lists this member */
+    history_t history;  /* of the newest committed configuration that lists this member */
+    bool was_restoring; /* at the start of this process */
     bool is_leader, has_logged_members;
     uint64_t awaits_voters_us; /* until when; see conflicts_is_premature_campaign */
     join_verdicts_t verdicts;

@@ -45,16 +45,22 @@ def take_lock(members, holder):
     all_read(members, holder)
 
 
-def is_out_of_service(member, reason):
+def is_unready(member, reason):
     def explains():
         try:
             urllib.request.urlopen(member.url + "/readyz", timeout=support.PATIENCE_S).close()
         except urllib.error.HTTPError as error:
             return reason in error.read().decode()
+        except urllib.error.URLError:  # it is not listening yet
+            pass
         return False
 
+    support.wait_until("/readyz gives the reason", explains)
+
+
+def is_out_of_service(member, reason):
     member.wait_for_log("this member is in conflict")
-    support.wait_until("/readyz explains the conflict", explains)
+    is_unready(member, reason)
     with pytest.raises(grpc.RpcError) as refused:
         Client(member).range("lock", serializable=True)
     assert refused.value.code() == grpc.StatusCode.UNAVAILABLE
@@ -185,20 +191,23 @@ def test_founder_that_is_restored_alone_does_not_serve(new_cluster, build, direc
     subprocess.run([build.utl, "snapshot", "restore", directory + "/backup.db", "--data-dir", restored.data_dir,
                     "--name=m2", "--initial-advertise-peer-urls=" + restored.peer_url,
                     "--initial-cluster=m2=" + restored.peer_url], check=True)
-    restored.start(wait=False).wait_for_log(RECORDED)
+    restored.start(wait=False).wait_for_log("this member is in conflict" if join else RECORDED)
     is_out_of_service(restored, RIVAL)
     overview_shows(build, majority[0], "m2 at " + restored.peer_url)
     all_read(majority, b"alice")
 
     membership.kill(cluster, *cluster.members)
-    is_out_of_service(restored.start(wait=False), RIVAL)  # although nobody reminds it
-    Ctl(build.ctl, restored)("snapshot", "save", directory + "/rescued.db")
+    restored.start(wait=False)  # no other member reminds it
+    if join:
+        is_unready(restored, "serves once a majority of its founders")
+    else:
+        is_out_of_service(restored, RIVAL)
+        Ctl(build.ctl, restored)("snapshot", "save", directory + "/rescued.db")
     restored.stop()
     if keeps == "cluster":
         move_aside(cluster, restored)
     elif keeps == "backup":
         move_aside(cluster, *majority)
-        subprocess.run([build.utl, "clear-conflict", restored.data_dir], check=True)
     if join:
         start(*cluster.members)
         cluster.wait_for_voters(*NAMES)

@@ -96,7 +96,7 @@ static void expect_answer(rig_t *rig, actor_id_t gateway, uint64_t req_id, const
 static Quoral__MemberOverview *report_conflict(rig_t *rig, conflict_t own, const char *others)
 {
     msg_t *msg = msg_new(MSG_CONFLICT);
-    msg->u.conflict = (msg_conflict_t){own, others ? bytes_new(others, strlen(others)) : NULL};
+    msg->u.conflict = (msg_conflict_t){.own = own, .others = others ? bytes_new(others, strlen(others)) : NULL};
     core_test_send(&rig->test, ACTOR_PEER, &msg);
     tell(rig, OTHER, PEER_OVERVIEW_ASK, NULL);
     msg = core_test_expect(&rig->test, ACTOR_PEER, MSG_PEER);
