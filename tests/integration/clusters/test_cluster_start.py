@@ -194,5 +194,5 @@ def test_force_new_cluster_keeps_acknowledged_writes_and_removes_the_others(new_
                 member.extra += IMPATIENT
                 member.start(wait=False)
                 ends(member, REMOVED)
-    survivor.wait_for_log("the sender has been removed")
+    survivor.wait_for_log("rejected stream from remote peer because it was removed")
     put(cluster, survivor, b"last")
