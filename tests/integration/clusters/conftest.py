@@ -5,7 +5,7 @@ import types
 
 import pytest
 
-from harness import support
+from harness import machines, support
 
 
 @pytest.fixture
@@ -19,3 +19,9 @@ def options(build, seed, scale, request):
 def directory():
     """In memory: killing a process loses nothing that it has written, and the disk faults have disks of their own."""
     return support.scratch("cluster", in_memory=True)
+
+
+@pytest.fixture
+def site(network, build, directory):
+    """A network for the clusters of harness/machines.py."""
+    return machines.Site(network, build, directory)
