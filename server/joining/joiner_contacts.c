@@ -185,10 +185,12 @@ bool joiner_is_related(const joiner_t *self, const joiner_contact_t *contact)
         return false;
     }
     size_t at = pinger_position(self, contact->reply->cluster_id);
+    const joiner_pinger_t *pinger = at < self->pinger_count ? &self->pingers[at] : NULL;
     bool is_related = contact->is_founder ||
                       contact->reply->cluster_id == self->promised_cluster_id ||
                       contact->reply->cluster_id == self->founders_cluster_id ||
-                      (at < self->pinger_count && self->pingers[at].has_same_founders);
+                      (pinger && (pinger->has_same_founders ||
+                                  (pinger->has_applied && !seeks_founders(self, contact->reply))));
     for (size_t i = 0; !is_related && i < contact->configuration->n_members; i++) {
         const Quoral__ConfigurationMember *member = contact->configuration->members[i];
         is_related =
@@ -283,8 +285,8 @@ void joiner_note_applicant(joiner_t *self, const Quoral__JoinApplication *applic
     }
     joiner_pinger_t *pinger = joiner_note_pinger(self, application->cluster_id);
     if (pinger) {
-        pinger->has_same_founders = true;
-        pinger->is_foreign = false;
+        pinger->is_foreign &= pinger->has_applied;
+        pinger->has_applied = true;
         joiner_contacts_add_member(self, application->member);
         self->has_news = true;
     }

@@ -421,15 +421,19 @@ static void wait_for_silent(joiner_t *self)
 static char *advise_survivor(const joiner_t *self, const char *reason)
 {
     if (self->cfg.mode != JOINER_EMPTY) {
-        return xstrdup("no member of this member's cluster answers; start them, and check --join");
+        return xstrdup(self->cfg.mode == JOINER_DAMAGED
+                           ? "this member's data is damaged, and the members that could replace it "
+                             "are unreachable; start them, and check --join"
+                           : "the other members are unreachable; start them, and check --join");
     }
-    return xasprintf("this member does not found a new cluster, because %s; start any member that "
-                     "still has that cluster's data, or restore a backup. To start an empty "
-                     "cluster instead, stop all members, and %s",
-                     reason,
-                     self->cfg.has_set_aside
-                         ? "move set-aside/ to a safe place, where `quoralutl salvage` can read it"
-                         : "run `quoralutl clear-conflict DATA_DIR` on each founder");
+    return xasprintf(
+        "this member does not found a new cluster, because %s; start any member that "
+        "still has that cluster's data, or one restored from a backup. To start an empty "
+        "cluster instead, stop all members, and %s",
+        reason,
+        self->cfg.has_set_aside
+            ? "move set-aside/ to a safe place, where `quoralutl salvage` can read it"
+            : "run `quoralutl clear-conflict DATA_DIR` on each founder");
 }
 
 void joiner_found_decide(joiner_t *self, uint64_t now_us)

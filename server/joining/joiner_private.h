@@ -42,7 +42,8 @@ typedef struct {
 typedef struct {
     uint64_t cluster_id;
     bool is_foreign; /* its configuration has shown that it has nothing to do with these founders */
-    bool has_same_founders; /* one of its members has the same --join, so it is never foreign */
+    bool has_same_founders; /* its --join is the same, and leads here, so it is never foreign */
+    bool has_applied;       /* a running member with the same --join has sent an application */
     uint64_t first_poll;    /* the first that one of its members has answered; or 0 */
 } joiner_pinger_t;
 

@@ -437,6 +437,32 @@ TEST(a_namesake_that_never_asks_for_its_founder_only_delays_founding)
     assert_non_null(t.promise);
 }
 
+TEST(an_application_from_a_namesake_does_not_make_it_this_members_cluster)
+{
+    t.configuration.members = &t.list[3];
+    t.configuration.n_members = 1;
+    set_state(3, STATE(MEMBER), CLUSTER);
+    t.replies[3].level = LEVEL_HISTORY;
+    t.replies[3].founders_hash = joiner_founders_hash(&t.founders);
+    start();
+    t.members[3].name = name_b;
+    Quoral__JoinApplication application = QUORAL__JOIN_APPLICATION__INIT;
+    application.cluster_id = CLUSTER;
+    application.member = t.list[3];
+    application.has_log = true;
+    application.founders_hash = t.replies[3].founders_hash;
+    Quoral__JoinRequest request = QUORAL__JOIN_REQUEST__INIT;
+    request.application = &application;
+    bytes_t *encoded = join_message_encode(&request.base);
+    bytes_t *answer = joiner_answer(t.joiner, bytes_slice(encoded));
+    assert_non_null(answer);
+    bytes_unref(&answer);
+    bytes_unref(&encoded);
+    poll(MANY_POLLS);
+    assert_non_null(t.evidence);
+    assert_null(t.request->application);
+}
+
 TEST(evidence_survives_a_restart_until_it_is_cleared)
 {
     set_state(2, STATE(MEMBER), CLUSTER);
@@ -682,7 +708,7 @@ TEST(a_damaged_member_ignores_other_clusters_and_gives_up)
     start();
     expect_end(JOINER_FAIL);
     assert_null(t.request->application);
-    assert_non_null(strstr(t.text, "gave up after 2 s: no member of"));
+    assert_non_null(strstr(t.text, "gave up after 2 s: this member's data is damaged"));
 }
 
 TEST(a_second_damage_needs_an_operator)
