@@ -462,7 +462,10 @@ static void preferred_leader_crashes(sim_t *sim, member_t *m)
     machine_of(&m[0])->priority = 0;
     machine_of(&m[2])->priority = 9;
     form(sim, 3);
-    join_run_for(sim, 2 * A_WHILE_US);
+    /* Lost messages can interrupt the time for which it must have been healthy. */
+    for (int i = 0; i < 2 || (i < 6 && join_leader(sim) != &m[2]); i++) {
+        join_run_for(sim, A_WHILE_US);
+    }
     expect(sim, join_leader(sim) == &m[2], "the preferred member does not lead");
     machine_stop(&m[2]);
     join_run_for(sim, 3 * A_WHILE_US);

@@ -7,7 +7,7 @@
 
 #include "base/xalloc.h"
 
-enum { SECTOR = 512, INODES_MAX = 256, NAMES_MAX = 128 };
+enum { SECTOR = 512, INODES_MAX = 512, NAMES_MAX = 256 };
 
 typedef struct {
     uint8_t *seen;    /* what reading gives */
