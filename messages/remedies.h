@@ -13,8 +13,9 @@
 /* For a cluster that uses --join, where a member is also removed when a successor replaces it. Without --learner, even
  * a member with --replica would come back as an additional voter. */
 #define REMOVED_MANAGED_REMEDY                                                                     \
-    REMOVED_MEMBER "; to bring it back, start it with an empty data directory and --join; if it "  \
-                   "was removed with `member remove`, first run `member add --learner`"
+    REMOVED_MEMBER "; to bring it back, start it with an empty data directory and --join "         \
+                   "(`quorald reset` keeps the old data); if it was removed with `member "         \
+                   "remove`, first run `member add --learner`"
 
 /* For a member that was dropped by a forced recovery, and may have the only copy of some writes. */
 #define REMOVED_BY_FORCE_REMEDY                                                                    \

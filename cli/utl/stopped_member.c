@@ -205,11 +205,17 @@ static int read_log(const stopped_member_t *self, uint64_t first_sequence, wal_r
     return rc == -EIO ? WAL_CORRUPT : rc;
 }
 
-static char *open_log(stopped_member_t *self)
+static char *open_log(stopped_member_t *self, const char *member)
 {
     char *error = NULL;
     int rc = read_log(self, 0, &self->log, &error);
     self->is_log_cut = rc != 0;
+    if (rc == WAL_ABSENT && !exists(member, "store")) {
+        free(error);
+        return xasprintf("the member in %s is empty; `quorald reset` moves data to before-TIME/ in "
+                         "that directory",
+                         self->dirs.data);
+    }
     if (rc == WAL_ABSENT) {
         report_and_free(self, xasprintf("%s: is --wal-dir missing or wrong?", error));
     } else if (rc > 0) {
@@ -327,7 +333,7 @@ char *stopped_member_open(stopped_member_t *self, const cli_t *cli, const char *
     error = check_kind(self->dirs.data, member);
     error = error ? error : lock(cli, member, &self->lock);
     error = error ? error : lock(cli, self->wal_dir, &self->wal_lock);
-    error = error ? error : open_log(self);
+    error = error ? error : open_log(self, member);
     error = error ? error : open_store(self, member, scratch);
     if (!error) {
         skip_applied_damage(self);

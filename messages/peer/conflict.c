@@ -14,7 +14,7 @@ static const struct {
     [CONFLICT_RIVAL] =
         {"second-cluster",
          "this member belongs to a second cluster, and the other one is serving. To keep this "
-         "member's data, start the rest of its cluster, or " GUIDE ". To give that data up and "
+         "member's data, start the rest of its cluster, or " GUIDE ". To discard that data and "
          "join the other cluster, " REJOIN},
     [CONFLICT_REMOVED] = {"removed", "the cluster has continued without this member. To return to "
                                      "it, " REJOIN ". To keep this member's data instead, " GUIDE},

@@ -39,7 +39,7 @@ static void set_conflict(conflicts_t *self, conflict_t conflict, outbox_t *out)
         outbox_log(out, LEVEL_INFO, "the conflict has ended, so this member resumes serving", NULL);
     } else if (conflict == CONFLICT_EMPTY) { /* the operator has nothing to do */
         outbox_log(out, LEVEL_WARN, conflict_explain(conflict), NULL);
-    } else if (conflict != CONFLICT_REMOVED) { /* that one is logged as the reason for exiting */
+    } else {
         outbox_log(out, LEVEL_ERROR, "this member is in conflict and does not serve",
                    LOG_FIELDS(log_text("conflict", conflict_name(conflict)),
                               log_text("error", conflict_explain(conflict))));
@@ -101,15 +101,6 @@ static bool is_unused_restore(const peer_t *self)
     return self->was_restoring && !self->cfg.uses_join && self->conflicts.serving_until_us == 0;
 }
 
-static void stop_for(peer_t *self, const peer_stray_t *stray, conflict_t verdict, outbox_t *out)
-{
-    bool is_dropped = stray->rival.kin == KIN_DESCENDANT;
-    conflicts_stop(self, is_dropped ? CONFLICT_REMOVED : verdict, out);
-    if (is_dropped) {
-        outbox_end_node(out, REMOVED_BY_FORCE_REMEDY);
-    }
-}
-
 static void follow_rivals(peer_t *self, uint64_t now_us, outbox_t *out)
 {
     conflicts_t *state = &self->conflicts;
@@ -124,7 +115,10 @@ static void follow_rivals(peer_t *self, uint64_t now_us, outbox_t *out)
             stray->prevails_since_us != 0 &&
             stray->claimed_us >= stray->prevails_since_us + CONFLICT_CONFIRM * self->silent_us;
         if (is_confirmed && (is_relative || verdict == CONFLICT_EMPTY || is_unused_restore(self))) {
-            stop_for(self, stray, verdict, out);
+            conflicts_stop(self, verdict, out);
+            if (verdict == CONFLICT_REMOVED) {
+                outbox_end_node(out, REMOVED_BY_FORCE_REMEDY);
+            }
             return;
         }
         if (verdict != CONFLICT_NONE && is_credible(stray, &own)) {

@@ -53,7 +53,8 @@ conflict_t rivals_judge(const own_state_t *own, const rival_t *rival)
 {
     assert(rival->kin != KIN_NONE);
     if (rival->kin != KIN_SUSPECT) {
-        return yields_to_relative(own, rival) ? CONFLICT_RIVAL : CONFLICT_NONE;
+        conflict_t reason = rival->kin == KIN_DESCENDANT ? CONFLICT_REMOVED : CONFLICT_RIVAL;
+        return yields_to_relative(own, rival) ? reason : CONFLICT_NONE;
     }
     bool is_tie = rival->is_empty && own->is_alone && !rival->has_several;
     if (own->is_empty && rival->wants_founder && (!is_tie || rival->is_first)) {

@@ -51,6 +51,9 @@ def test_the_configured_directories_are_the_default(utl):
     os.environ.update(QUORAL_DATA_DIR="lib/cluster", QUORAL_WAL_DIR="wal")
     assert "Saved 1 keys" in utl("salvage out.db").stdout
 
+    shutil.rmtree("lib/cluster/member/store")
+    assert "is empty" in utl("verify --wal-dir=missing", code=1).stderr
+
 
 def test_one_members_data_is_not_taken_for_anothers(utl):
     for command in COMMANDS:

@@ -201,7 +201,7 @@ TEST(ancestry_and_voters_decide_which_relative_stops)
         core_test_t test = start(cases[i].members, "", cases[i].history, cases[i].leader);
         bool yields = cases[i].stored != CONFLICT_NONE;
         hear(&test, sender(cases[i].rival_voters, cases[i].rival_history), 1);
-        assert_int_equal(seen.own, yields ? CONFLICT_RIVAL : CONFLICT_NONE);
+        assert_int_equal(seen.own, cases[i].stored);
         assert_int_equal(seen.stored, CONFLICT_NONE);
         hear(&test, sender(cases[i].rival_voters, cases[i].rival_history), 3);
         assert_int_equal(seen.stored, cases[i].stored);
