@@ -2,6 +2,7 @@
 
 #include <assert.h>
 #include <limits.h>
+#include <poll.h>
 #include <sched.h>
 #include <signal.h>
 #include <stdatomic.h>
@@ -31,7 +32,7 @@ static struct {
     int niceness;
 } next;
 
-static atomic_bool is_enabled;
+static atomic_bool is_enabled, is_restarting;
 static damage_t found;
 static char found_in[PATH_MAX];
 
@@ -93,15 +94,22 @@ void damage_restart_disable(void)
     atomic_store(&is_enabled, false);
 }
 
+void damage_restart_await(void)
+{
+    enum { CHECK_MS = 10 };
+    while (atomic_load(&is_restarting)) {
+        (void)poll(NULL, 0, CHECK_MS);
+    }
+}
+
 void damage_restart(damage_t damage)
 {
-    static atomic_flag is_restarting = ATOMIC_FLAG_INIT;
     if (!atomic_load(&is_enabled)) {
         return;
     }
     /* Several threads can find the same damage. The others must not end the process before the first calls exec. */
-    while (atomic_flag_test_and_set(&is_restarting)) {
-        pause();
+    while (atomic_exchange(&is_restarting, true)) {
+        damage_restart_await();
     }
     next.variable[strlen(VARIABLE "=")] = (char)('0' + damage);
     if (next.has_cpus) {
@@ -110,6 +118,7 @@ void damage_restart(damage_t damage)
     (void)setpriority(PRIO_PROCESS, 0, next.niceness);
     pthread_sigmask(SIG_SETMASK, &next.signal_mask, NULL); /* a pending SIGTERM stays pending */
     execve(next.program, next.argv, next.environment);
+    atomic_store(&is_restarting, false);
 }
 
 void damage_restart_for_file(const char *file)

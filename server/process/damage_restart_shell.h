@@ -19,5 +19,7 @@ void damage_restart_disable(void);
 /* Returns only if restarts are disabled or exec fails. Any thread may call it, even in a signal handler. With
  * DAMAGE_NONE, the next process starts as usual. */
 void damage_restart(damage_t damage);
+/* Blocks while another thread is restarting the process. It returns only if there is none, or if exec fails. */
+void damage_restart_await(void);
 /* Like damage_restart, but only if the absolute path `file` is in the data directory. */
 void damage_restart_for_file(const char *file);

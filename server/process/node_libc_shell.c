@@ -6,6 +6,7 @@
 #include "actors/runtime/libc/exhaustion_shell.h"
 #include "actors/runtime/libc/libc_shell.h"
 #include "server/log/fatal_shell.h"
+#include "server/process/damage_restart_shell.h"
 
 static void write_log(void *context, log_level_t level, const char *text, const log_field_t *fields)
 {
@@ -25,6 +26,7 @@ char *node_libc_start(const options_t *options, log_t *log, affinity_shell_t **a
 /* Like a crash, this skips the orderly shutdown, which would need memory. The next start replays the log. */
 void exhaustion_exit(const char *text, log_field_t detail, const char *remedy)
 {
+    damage_restart_await(); /* Linux refuses to create threads during exec */
     fatal_exit_soon(EXIT_FAILURE);
     fatal_write(LOG_HERE, text, LOG_FIELDS(detail, log_text("remedy", remedy)));
     _exit(EXIT_FAILURE);
