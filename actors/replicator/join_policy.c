@@ -204,7 +204,7 @@ bool policy_may_begin_history(const policy_view_t *view)
     if (!view->configuration->is_restoring || view->founder_count <= 1) {
         return policy_has_healthy_majority(view, 0);
     }
-    /* Such a cluster admits nobody, so it must serve the `member add` requests. */
+    /* Open joining admits no applicants once authentication is enabled, so `member add` must be served. */
     bool is_closed = view->is_open && view->has_auth && view->configuration->n_members == 1;
     return is_closed || (is_restore_complete(view) && policy_has_healthy_majority(view, 0));
 }

@@ -101,7 +101,7 @@ typedef struct grpc_trouble {
     const char *endpoint; /* as it was given */
     const char *reason;   /* "connection refused" */
     bool is_zmtp;         /* it is a port of another protocol of Quoral's, most likely */
-    bool is_refused;      /* nobody listens, or it is hopeless */
+    bool is_refused;      /* the port is closed, or a retry cannot succeed */
     bool is_hopeless;     /* trying again changes nothing */
 } grpc_trouble_t;
 /* Why an endpoint cannot be reached. False: it can, or was never tried; its name is there all the same. */

@@ -64,8 +64,8 @@ static bool lacks_founder(const peer_t *self)
     return founders < self->cfg.founder_count;
 }
 
-/* A sole voter needs nobody, so nothing else would make it meet the cluster that it has left. A member without a quorum
- * may have been left behind. And a founder that is missing may have lost its disk, and be about to found a cluster. */
+/* A sole voter needs no other member, so it would not otherwise meet the cluster that it has left. A member without a
+ * quorum may have been replaced. A missing founder may have lost its disk, and be about to found a second cluster. */
 void contacts_ask_named(peer_t *self, uint64_t now_us, outbox_t *out)
 {
     const own_state_t own = conflicts_own_state(self, now_us);

@@ -78,7 +78,7 @@ static void adopt_member(peer_t *self, const roster_member_t *member, uint64_t n
     set_member(link, true, now_us, out);
 }
 
-/* Who is no member any more stays as a guest until it is silent: it may have to be told. */
+/* A removed member keeps its link until it is silent, so that it can be notified of its removal. */
 void peer_adopt(peer_t *self, uint64_t now_us, outbox_t *out)
 {
     roster_t roster = {0};
