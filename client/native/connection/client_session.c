@@ -155,6 +155,19 @@ void client_session_login(client_session_t *self, slice_t request, client_login_
     }
 }
 
+/* A history ID of 0 proves nothing: in a rolling upgrade, only some members report theirs. */
+static void note_history(client_session_t *self, const client_member_t *member)
+{
+    bool is_other_cluster =
+        self->counts.sessions > 0 && member->cluster_id != self->member.cluster_id;
+    bool is_other_history =
+        self->history_id && member->history_id && member->history_id != self->history_id;
+    self->history_changes += is_other_cluster || is_other_history;
+    if (is_other_cluster || member->history_id) {
+        self->history_id = member->history_id;
+    }
+}
+
 static void welcome(client_session_t *self, slice_t body, uint64_t now_us)
 {
     client_welcome_t read;
@@ -169,6 +182,7 @@ static void welcome(client_session_t *self, slice_t body, uint64_t now_us)
         lose(self, "the server belongs to another cluster", false, now_us);
         return;
     }
+    note_history(self, &read.member);
     self->phase = UP;
     self->ask_endpoints_us = 0;
     self->is_learner = false;
@@ -561,26 +575,4 @@ uint64_t client_session_deadline(const client_session_t *self)
         }
     }
     return phase_us < deadline_us ? phase_us : deadline_us;
-}
-
-/* ---- what is known ---- */
-
-const client_member_t *client_session_member(const client_session_t *self)
-{
-    return self->phase == UP ? &self->member : NULL;
-}
-
-uint64_t client_session_generation(const client_session_t *self)
-{
-    return self->generation;
-}
-
-const client_session_counts_t *client_session_counts(const client_session_t *self)
-{
-    return &self->counts;
-}
-
-const char *client_session_reason(const client_session_t *self)
-{
-    return self->reason;
 }

@@ -33,6 +33,7 @@ typedef struct {
 typedef struct {
     uint64_t cluster_id;
     uint64_t member_id;
+    uint64_t history_id;   /* 0 if unknown */
     uint64_t progress_us;  /* interval of marks */
     uint64_t publisher_id; /* in its marks; 0 if it sends none */
     char publish_url[128]; /* of the member, or empty: none was configured */
@@ -108,6 +109,9 @@ buf_t client_session_take_joined(client_session_t *self);
 const client_member_t *client_session_member(const client_session_t *self);
 /* Grows with each session, and when one is lost. */
 uint64_t client_session_generation(const client_session_t *self);
+/* Rises when a session begins in another history than the previous one, as after a restore. Whatever was derived from
+ * earlier responses is then void, so its owner compares this number before it acts on a new response. */
+uint64_t client_session_history_changes(const client_session_t *self);
 const client_session_counts_t *client_session_counts(const client_session_t *self);
 /* What went wrong last, and at which endpoint; empty: nothing did. */
 const char *client_session_reason(const client_session_t *self);

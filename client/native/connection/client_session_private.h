@@ -28,7 +28,9 @@ struct client_session {
     uint64_t phase_until_us; /* PAUSED: when to dial; DIALLING: when to give up */
     uint64_t generation;
     uint64_t hello;
-    client_member_t member;
+    client_member_t member; /* of the current or latest session */
+    uint64_t history_id;    /* the latest nonzero one of that member's cluster */
+    uint64_t history_changes;
 
     uint64_t heartbeat_us;
     uint64_t heard_us;

@@ -28,6 +28,7 @@ static void take_number(client_welcome_t *out, const wire_field_t *field)
         out->member.publish_port = field->value <= UINT16_MAX ? (uint16_t)field->value : 0;
         break;
     case PB_NATIVE_WELCOME_PUBLISHER_ID: out->member.publisher_id = field->value; break;
+    case PB_NATIVE_WELCOME_HISTORY_ID: out->member.history_id = field->value; break;
     case PB_NATIVE_WELCOME_ACCEPTS_PARTS: out->accepts_parts = field->value != 0; break;
     case PB_NATIVE_WELCOME_LISTS_ENDPOINTS: out->member.lists_endpoints = field->value != 0; break;
     default: break;

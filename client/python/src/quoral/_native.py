@@ -222,6 +222,7 @@ class Member(NamedTuple):
     accepts_parts: bool = False
     lists_endpoints: bool = False
     publisher_id: int = 0
+    history_id: int = 0  # 0 if unknown
 
     def may_have_sent(self, progress: Progress) -> bool:
         """Most notifications have no publisher ID. The cluster ID is 0 once after a store is replaced."""
@@ -243,7 +244,8 @@ def read_welcome(body: bytes) -> Optional[Member]:
     return Member(read.number(_pb.NATIVE_WELCOME_CLUSTER_ID), read.number(_pb.NATIVE_WELCOME_MEMBER_ID), heartbeat,
                   calls_max, window, progress or heartbeat, urls[0] if urls else "", port if port <= 0xFFFF else 0,
                   bool(read.number(_pb.NATIVE_WELCOME_ACCEPTS_PARTS)),
-                  bool(read.number(_pb.NATIVE_WELCOME_LISTS_ENDPOINTS)), read.number(_pb.NATIVE_WELCOME_PUBLISHER_ID))
+                  bool(read.number(_pb.NATIVE_WELCOME_LISTS_ENDPOINTS)), read.number(_pb.NATIVE_WELCOME_PUBLISHER_ID),
+                  read.number(_pb.NATIVE_WELCOME_HISTORY_ID))
 
 
 def publish_url(member: Member, endpoint: str) -> str:

@@ -54,6 +54,10 @@ class Session:
         self.links = 0
         self.link = Link()
         self.generation = 0  # changes whenever a session begins or ends
+        # Rises when a session begins in another history than the previous one, as after a restore. Whatever was derived
+        # from earlier responses is then void, so its owner compares this number before it acts on a new response.
+        self.history_changes = 0
+        self.history: Optional[Tuple[int, int]] = None  # the latest cluster ID, and its latest nonzero history ID
         self.hello = nonce
         self.member: Optional[_native.Member] = None
         self.received_at = self.pinged_at = 0.0
@@ -169,12 +173,21 @@ class Session:
         if not self.failover.connected(member.cluster_id, member.member_id, now):
             self._lose("the server belongs to another cluster", now)
             return
+        self._note_history(member)
         self.phase, self.member, self.is_learner, self.reason = UP, member, False, ""
         self.received = self.acknowledged = 0
         self.upload = Upload()
         self.pinged_at = now
         self.generation += 1
         self._log_in()
+
+    def _note_history(self, member: _native.Member) -> None:
+        """A history ID of 0 proves nothing: in a rolling upgrade, only some members report theirs."""
+        cluster_id, history_id = self.history or (member.cluster_id, 0)
+        if member.cluster_id != cluster_id or (history_id and member.history_id not in (0, history_id)):
+            self.history_changes += 1
+            history_id = 0
+        self.history = (member.cluster_id, member.history_id or history_id)
 
     def _on_message(self, answer: _native.Answer, now: float) -> None:
         if answer.command == _native.ERROR:
