@@ -1,0 +1,389 @@
+"""The objects that quoral.aio.Client creates. Each wraps the object of the same name from quoral.Client."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from types import TracebackType
+from typing import (TYPE_CHECKING, Any, Callable, Iterator, List, Mapping, Optional, Sequence, Type, TypeVar, Union,
+                    overload)
+
+import zmq.asyncio
+
+from . import _checks, _follower, _worker, locks, pools, services
+from ._cache import Counts
+from ._fleet import Event, Instance
+from ._lock import LockState
+from ._prefix import Prefix as SyncPrefix
+from ._prefix import View
+from ._registration import ServiceState
+from ._streams import Stream, Streams
+from .model import Change, Snapshot, Text
+from .operations import Condition
+
+if TYPE_CHECKING:
+    from .aio import Client
+
+T = TypeVar("T")
+
+
+async def in_thread(function: Callable[[], T]) -> T:
+    """Runs a briefly blocking function in the event loop's default executor."""
+    return await asyncio.get_running_loop().run_in_executor(None, function)
+
+
+class Prefix(View):
+    """A watch cache of a prefix or a single key: a read-only mapping that equals the store at `revision`.
+
+    Created by `Client.prefix` and `Client.key`. An `async with` block waits until it is loaded.
+    """
+
+    def __init__(self, owner: Client, key: Text, exact: bool):
+        self._signal = owner._signal
+        self._streams: Streams[Change] = Streams(self._signal)
+        self._prefix = SyncPrefix(owner._engine, key, exact, self._push)
+        self._prefix._taken = self._finished
+        self.key, self.exact = self._prefix.key, exact
+        owner._add(self._prefix)
+
+    def _push(self, change: Change) -> None:
+        self._streams.push(change, self._prefix._before)
+
+    def _finished(self) -> float:
+        """Returns the last revision that the program has processed.
+
+        It is capped by this cache's own revision, because a revision that changes several prefixes may reach another
+        cache first.
+        """
+        return min(self._streams.finished(), self._prefix._delivered_revision)
+
+    async def wait(self, revision: int = 1, timeout: Optional[float] = None) -> Prefix:
+        """Waits until the cache has reached `revision`, and returns the cache. By default, waits for the initial load.
+
+        Pass the revision of a write to read that write. Raises Error on timeout, or if the cache is closed first.
+        """
+        _checks.whole("revision", revision)
+        await self._signal.wait_for(lambda: self._prefix._has_reached(revision) or self._prefix._is_closed, timeout)
+        self._prefix.wait(revision, 0)
+        return self
+
+    def changes(self) -> Stream[Change]:
+        """Returns a stream of all later changes.
+
+        If it is called before the first `await` after the cache was created, the stream includes the initial contents.
+        """
+        return self._streams.add()
+
+    def snapshot(self) -> Snapshot:
+        """Returns an immutable view of the cache at its current revision. No data is copied until the cache changes."""
+        return self._prefix.snapshot()
+
+    @property
+    def revision(self) -> int:
+        """The revision at which the cache equals the store; 0 until it is loaded."""
+        return self._prefix.revision
+
+    @property
+    def is_stale(self) -> bool:
+        """Whether the cache is not loaded, or no member has confirmed it for three progress intervals."""
+        return self._prefix.is_stale
+
+    @property
+    def counts(self) -> Counts:
+        """Statistics: the numbers of snapshots, resets, repairs, events and unanswered requests."""
+        return self._prefix.counts
+
+    def close(self) -> None:
+        """Stops updating the cache and ends its streams. The contents remain readable."""
+        self._prefix.close()
+        self._streams.close()
+
+    async def __aenter__(self) -> Prefix:
+        return await self.wait()
+
+    async def __aexit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
+                        trace: Optional[TracebackType]) -> None:
+        self.close()
+
+
+class Lock:
+    """A distributed lock, created by `Client.lock`. An `async with` block waits until the lock is held."""
+
+    def __init__(self, owner: Client, lock: locks.Lock):
+        self._signal, self._lock = owner._signal, lock
+
+    async def wait(self, state: LockState = LockState.HELD, timeout: Optional[float] = None) -> bool:
+        """Waits until the lock has reached `state` or a later one, and returns whether it has.
+
+        A holder can wait for UNSURE to learn when it must stop working.
+        """
+        _checks.state(state, LockState)
+        await self._signal.wait_for(lambda: self._lock.state >= state, timeout)
+        return self._lock._has_reached(state)
+
+    @property
+    def state(self) -> LockState:
+        """The current state. It is also LOST once the lock or its client is closed."""
+        return self._lock.state
+
+    @property
+    def token(self) -> int:
+        """The fencing token, higher than that of every earlier holder; 0 unless the lock is certainly held now."""
+        return self._lock.token
+
+    @property
+    def guard(self) -> Condition:
+        """A transaction condition that is true only if the lock is still held when the transaction is applied."""
+        return self._lock.guard
+
+    def close(self) -> None:
+        """Releases the lock, or leaves the wait queue."""
+        self._lock.close()
+
+    async def __aenter__(self) -> Lock:
+        try:
+            await self._signal.wait_for(self._lock._is_decided, math.inf)
+            self._lock._check_acquired()
+        except BaseException:
+            self.close()
+            raise
+        return self
+
+    async def __aexit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
+                        trace: Optional[TracebackType]) -> None:
+        self.close()
+
+
+class Service:
+    """A service instance that is kept registered, created by `Client.service`."""
+
+    def __init__(self, owner: Client, service: services.Service, follows: Sequence[Prefix]):
+        self._signal, self._service, self._follows = owner._signal, service, follows
+        self.name, self.instance = service.name, service.instance
+
+    async def wait(self, state: ServiceState = ServiceState.REGISTERED, timeout: Optional[float] = None) -> bool:
+        """Waits until the instance has reached `state` or a later one, and returns whether it has."""
+        return await self._signal.wait_for(lambda: self.has_reached(state), timeout)
+
+    def has_reached(self, state: ServiceState) -> bool:
+        """Returns whether the instance is in `state` or a later one. TAKEN does not imply any earlier state."""
+        return self._service.has_reached(state)
+
+    async def drain(self, window: float = 10.0) -> None:
+        """Marks the instance as draining, so that clients stop choosing it, and waits until it is deregistered.
+
+        That happens after `window` seconds, or earlier if there are announced subscribers and all have seen the change.
+        """
+        self._service.drain(window)
+        await self._signal.wait_for(lambda: self._service.state == ServiceState.GONE, math.inf)
+
+    def applied(self, revision: int) -> None:
+        """Reports that the program has applied the followed keys as of `revision`, and no longer uses older values.
+
+        The report takes effect once the program has read all changes up to that revision from its streams. One revision
+        may contain several changes. It also covers the unread changes of streams that have ended, so if one stream's
+        task fails, stop the others.
+
+        The instance is unready until the first report. An empty prefix has no changes, so also report the cache's
+        revision after `Prefix.wait`.
+        """
+        self._service.applied(revision)
+        for prefix in self._follows:
+            prefix._streams.discard_ended()
+        streams = [stream for prefix in self._follows for stream in prefix._streams.open()]
+        if len(streams) == 1:  # with several streams, other tasks may still be processing their items
+            streams[0]._finish(revision)
+
+    @property
+    def state(self) -> ServiceState:
+        """The current state. It is also GONE once the client has stopped."""
+        return self._service.state
+
+    @property
+    def again(self) -> int:
+        """The number of times that the registration was lost and had to be repeated."""
+        return self._service.again
+
+    async def close(self) -> None:
+        """Deregisters the instance, and waits up to a second for that to complete."""
+        await in_thread(self._service.close)
+
+    async def __aenter__(self) -> Service:
+        await self.wait()
+        return self
+
+    async def __aexit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
+                        trace: Optional[TracebackType]) -> None:
+        await self.close()
+
+
+class Follower:
+    """Keeps a socket connected to a service's instances, from the event loop. Created by `Client.connect`."""
+
+    def __init__(self, follower: _follower.Follower):
+        self._follower, self._loop = follower, asyncio.get_running_loop()
+        self.name = follower.name
+        self._loop.add_reader(follower.fileno(), self._update)
+
+    def _update(self) -> None:
+        if not self._follower._try_update():
+            self.close()
+        if not self._follower._socket.closed:
+            # The calls on the socket may have consumed its edge-triggered wakeup. This makes pyzmq look again.
+            self._follower._socket.get(zmq.EVENTS)
+
+    @property
+    def addresses(self) -> List[str]:
+        """The addresses that the socket is connected to, sorted. ZeroMQ may still be establishing the connections."""
+        return self._follower.addresses
+
+    def close(self) -> None:
+        """Stops following the service. The socket keeps its connections."""
+        self._loop.remove_reader(self._follower.fileno())
+        self._follower.close()
+
+    async def __aenter__(self) -> Follower:
+        return self
+
+    async def __aexit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
+                        trace: Optional[TracebackType]) -> None:
+        self.close()
+
+
+class Worker:
+    """A bound socket that is registered as a service instance, created by `Client.bind`. See quoral.Worker."""
+
+    def __init__(self, socket: zmq.asyncio.Socket, service: Service, stop: Optional[_worker.Stop]):
+        self._socket, self._worker = socket, _worker.Worker(socket, service._service, stop)
+        self.service, self.address = service, self._worker.address
+
+    async def running(self) -> bool:
+        """Returns false once the instance has deregistered and the socket has no more input."""
+        worker = self._worker
+        return worker._is_registered() or bool(
+            worker._quiet_ms and await self._socket.poll(worker._quiet_ms) and worker._may_receive())
+
+    async def close(self) -> None:
+        """Deregisters the instance without draining, and restores the signal handlers. The socket stays open."""
+        try:
+            await self.service.close()
+        finally:
+            _worker.signals.remove(self._worker)
+
+    async def __aenter__(self) -> Worker:
+        return self
+
+    async def __aexit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
+                        trace: Optional[TracebackType]) -> None:
+        await self.close()
+
+
+class Discovery:
+    """A continuously updated view of a service's instances, created by `Client.discover`."""
+
+    def __init__(self, owner: Client, name: str, announce: bool):
+        self._signal = owner._signal
+        self._streams: Streams[Event] = Streams(self._signal)
+        self._streams.is_awaited = bool(announce)
+        self._discovery = services.Discovery(owner._engine, name, announce, self._push)
+        self._discovery._prefix._taken = self._streams.taken
+        self.name = name
+        owner._add(self._discovery)
+
+    def _push(self, event: Event) -> None:
+        self._streams.push(event, self._discovery._prefix._before)
+
+    async def wait(self, revision: int = 1, timeout: Optional[float] = None) -> Discovery:
+        """Waits until the instances as of `revision` are known, and returns self. Raises Error on timeout."""
+        await self._signal.wait_for(lambda: self.has_reached(revision) or self._discovery._is_closed, timeout)
+        self._discovery.wait(revision, 0)
+        return self
+
+    def has_reached(self, revision: int) -> bool:
+        """Returns whether the instances as of `revision` are known, including suspects that expired shortly before."""
+        return self._discovery.has_reached(revision)
+
+    def events(self) -> Stream[Event]:
+        """Returns a stream of all later events: instances that are added, changed or removed.
+
+        With `announce`, a draining instance waits until the program has read its event and requested the next one.
+        """
+        return self._streams.add()
+
+    @property
+    def revision(self) -> int:
+        """The revision of the current list of instances; 0 until it is loaded."""
+        return self._discovery.revision
+
+    @property
+    def is_stale(self) -> bool:
+        """Whether the list is not loaded, or no member has confirmed it for three progress intervals."""
+        return self._discovery.is_stale
+
+    def __iter__(self) -> Iterator[Instance]:
+        return iter(self._discovery)
+
+    def instances(self) -> List[Instance]:
+        """Returns all instances at one revision, sorted by name."""
+        return self._discovery.instances()
+
+    def choose(self, *, metadata: Optional[Mapping[str, str]] = None, zone: Optional[str] = None) -> Optional[Instance]:
+        """Returns an instance chosen at random by weight, or None. See quoral.Discovery.choose for the arguments."""
+        return self._discovery.choose(metadata=metadata, zone=zone)
+
+    def announce(self, revision: int) -> None:
+        """Reports that drains up to `revision` may finish. See quoral.Discovery.announce."""
+        self._streams.is_awaited = True
+        self._discovery.announce(revision)
+
+    def close(self) -> None:
+        """Stops updating the instances, ends the streams and withdraws the announcement, if any."""
+        self._discovery.close()
+        self._streams.close()
+
+    async def __aenter__(self) -> Discovery:
+        return await self.wait()
+
+    async def __aexit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
+                        trace: Optional[TracebackType]) -> None:
+        self.close()
+
+
+class Pool:
+    """Sends requests to the instances of a service. Created by `Client.pool`."""
+
+    def __init__(self, pool: pools.Pool):
+        self._pool, self.name, self.stats = pool, pool.name, pool.stats
+
+    @overload
+    async def request(self, body: pools.Frame, timeout: Optional[float] = None, *,
+                      idempotent: bool = False) -> bytes: ...
+
+    @overload
+    async def request(self, body: pools.Frames, timeout: Optional[float] = None, *,
+                      idempotent: bool = False) -> List[bytes]: ...
+
+    async def request(self, body: Any, timeout: Optional[float] = None, *, idempotent: bool = False) -> pools.Reply:
+        """Sends a request to one worker, and returns its reply. See quoral.Pool.request for the arguments.
+
+        Cancelling the task cancels the request, but one that was already sent may still run.
+        """
+        reply: pools.Reply = await self.submit(body, timeout, idempotent=idempotent)
+        return reply
+
+    def submit(self, body: Union[pools.Frame, pools.Frames], timeout: Optional[float] = None, *,
+               idempotent: bool = False) -> asyncio.Future[Any]:
+        """Starts a request, and returns a future for its reply."""
+        loop = asyncio.get_running_loop()
+        return asyncio.wrap_future(self._pool.submit(body, timeout, idempotent=idempotent), loop=loop)
+
+    async def close(self) -> None:
+        """Fails unfinished requests with CANCELLED, disconnects from the workers and withdraws the announcement."""
+        await in_thread(self._pool.close)
+
+    async def __aenter__(self) -> Pool:
+        return self
+
+    async def __aexit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
+                        trace: Optional[TracebackType]) -> None:
+        await self.close()
