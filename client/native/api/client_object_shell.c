@@ -5,6 +5,19 @@
 #include "base/xalloc.h"
 #include "client/native/api/client_shell.h"
 
+bool client_is_inherited(const quoral_client_t *self)
+{
+    return client_has_forked_since(self->fork_count);
+}
+
+bool client_check(const quoral_client_t *self)
+{
+    if (!self) {
+        return client_refuse_no_client();
+    }
+    return !client_is_inherited(self);
+}
+
 void client_list_add(client_list_t *list, void *item)
 {
     list->items = xgrow(list->items, &list->capacity, list->n + 1, sizeof *list->items);

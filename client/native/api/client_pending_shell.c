@@ -142,6 +142,10 @@ static void unreserve(quoral_client_t *client, size_t bytes)
 quoral_code_t client_pending_begin(quoral_client_t *client, client_call_spec_t *spec,
                                    const quoral_reply_t *reply)
 {
+    if (client_is_inherited(client) || (reply->queue && client_queue_is_inherited(reply->queue))) {
+        buf_deinit(&spec->body);
+        return QUORAL_FAILED_PRECONDITION;
+    }
     size_t bytes = spec->body.len;
     if (!reserve(client, bytes, reply->queue)) {
         buf_deinit(&spec->body);

@@ -3,6 +3,8 @@
 
 #include "client/native/api/client_pending_shell.h"
 
+/* Returns whether a parent process created the queue, and sets quoral_error if it did. */
+bool client_queue_is_inherited(const quoral_queue_t *self);
 /* Reserves a slot for one result. Returns false if the queue is full. */
 bool client_queue_reserve(quoral_queue_t *self) __attribute__((warn_unused_result));
 /* Releases the slot of a call that did not start. */

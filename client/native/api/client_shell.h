@@ -15,6 +15,7 @@
 #include "client/native/calls/client_calls.h"
 #include "client/native/calls/client_refusal_shell.h"
 #include "client/native/calls/client_request.h"
+#include "client/native/client_fork_shell.h"
 #include "client/native/client_thread_shell.h"
 #include "client/native/services/client_filter.h"
 #include "client/native/services/client_registration.h"
@@ -37,6 +38,7 @@ typedef struct {
 } client_object_t;
 
 struct quoral_client {
+    unsigned fork_count;
     char **endpoints;
     size_t endpoints_n;
     uint32_t timeout_ms;
@@ -73,6 +75,11 @@ struct quoral_client {
 
 /* A number that others do not have. */
 uint64_t client_random(void);
+/* Returns whether a parent process created the client, and sets quoral_error if it did. The caller then returns what it
+ * would for a NULL object. A `_destroy` frees nothing, because a thread may have been changing it at the fork. */
+bool client_is_inherited(const quoral_client_t *self);
+/* For constructors. Returns false and sets quoral_error if the client is NULL or inherited. */
+bool client_check(const quoral_client_t *self);
 bool client_is_own_thread(const quoral_client_t *self);
 /* Returns NULL if all three CURVE keys are NULL or all are valid, or else a message that the caller frees. */
 char *client_check_keys(const char *server_key, const char *public_key, const char *secret_key);

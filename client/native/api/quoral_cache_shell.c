@@ -63,12 +63,10 @@ quoral_cache_t *quoral_cache_new(quoral_client_t *client, quoral_bytes_t key,
                                  const quoral_cache_options_t *options)
 {
     quoral_cache_t *self = NULL;
-    if (client) {
+    if (client_check(client)) {
         pthread_mutex_lock(&client->lock);
         self = client_caches_add(client, key, options);
         pthread_mutex_unlock(&client->lock);
-    } else {
-        client_refuse_no_client();
     }
     client_refusal_keep(CLIENT_MISSING_CACHE);
     return self;
@@ -91,6 +89,10 @@ void quoral_cache_destroy(quoral_cache_t **self_p)
         return;
     }
     quoral_client_t *client = (*self_p)->object.client;
+    if (client_is_inherited(client)) {
+        *self_p = NULL;
+        return;
+    }
     pthread_mutex_lock(&client->lock);
     client_caches_remove(self_p);
     pthread_mutex_unlock(&client->lock);
@@ -224,7 +226,7 @@ static void explain_timeout(const quoral_cache_t *self, int64_t revision)
 
 bool quoral_cache_wait(quoral_cache_t *self, int64_t revision, uint32_t timeout_ms)
 {
-    if (!self) {
+    if (!self || client_is_inherited(self->object.client)) {
         return false;
     }
     quoral_client_t *client = self->object.client;
@@ -244,7 +246,7 @@ bool quoral_cache_wait(quoral_cache_t *self, int64_t revision, uint32_t timeout_
 
 int64_t quoral_cache_revision(quoral_cache_t *self)
 {
-    if (!self) {
+    if (!self || client_is_inherited(self->object.client)) {
         return 0;
     }
     pthread_mutex_lock(&self->object.client->lock);
@@ -255,7 +257,7 @@ int64_t quoral_cache_revision(quoral_cache_t *self)
 
 uint64_t quoral_cache_time_ms(quoral_cache_t *self)
 {
-    if (!self) {
+    if (!self || client_is_inherited(self->object.client)) {
         return 0;
     }
     pthread_mutex_lock(&self->object.client->lock);
@@ -266,7 +268,7 @@ uint64_t quoral_cache_time_ms(quoral_cache_t *self)
 
 bool quoral_cache_is_stale(quoral_cache_t *self)
 {
-    if (!self) {
+    if (!self || client_is_inherited(self->object.client)) {
         return true;
     }
     pthread_mutex_lock(&self->object.client->lock);
@@ -277,7 +279,7 @@ bool quoral_cache_is_stale(quoral_cache_t *self)
 
 quoral_cache_counts_t quoral_cache_counts(quoral_cache_t *self)
 {
-    if (!self) {
+    if (!self || client_is_inherited(self->object.client)) {
         return (quoral_cache_counts_t){0};
     }
     pthread_mutex_lock(&self->object.client->lock);
@@ -294,7 +296,8 @@ quoral_cache_counts_t quoral_cache_counts(quoral_cache_t *self)
 /* Why nothing can be looked up; NULL: it can. */
 static quoral_result_t *refuse(const quoral_cache_t *self, quoral_bytes_t key)
 {
-    return !self ? client_refused_call(CLIENT_MISSING_CACHE)
+    return !self                                      ? client_refused_call(CLIENT_MISSING_CACHE)
+           : client_is_inherited(self->object.client) ? client_inherited_call()
            : is_missing(key)
                ? client_result_refused("quoral: the key is NULL but has a nonzero length")
                : NULL;

@@ -78,6 +78,9 @@ static quoral_result_t *refuse(const quoral_client_t *client, const char *error)
     if (!client) {
         return client_refused_call(CLIENT_MISSING_CLIENT);
     }
+    if (client_is_inherited(client)) {
+        return client_inherited_call();
+    }
     if (error) {
         return client_result_refused(error);
     }
@@ -252,7 +255,7 @@ quoral_code_t quoral_call_async(quoral_client_t *client, const char *method, quo
 
 void quoral_cancel(quoral_client_t *client, const void *arg)
 {
-    if (client) {
+    if (client && !client_is_inherited(client)) {
         pthread_mutex_lock(&client->lock);
         client_pendings_cancel(client, arg, client_now_us());
         pthread_mutex_unlock(&client->lock);

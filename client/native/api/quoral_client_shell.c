@@ -26,7 +26,7 @@ enum {
     TURN_MAX_US = 1000000, /* nothing is that urgent; a bound in case a deadline is wrong */
 };
 
-static _Thread_local bool is_client_thread;
+static _Thread_local const quoral_client_t *thread_client; /* the client that owns this thread */
 
 uint64_t client_random(void)
 {
@@ -43,7 +43,8 @@ bool client_is_own_thread(const quoral_client_t *self)
 
 bool client_is_any_thread(void)
 {
-    return is_client_thread;
+    /* A child that a callback has forked may block on clients of its own. */
+    return thread_client && thread_client->fork_count == client_fork_count();
 }
 
 void client_signal(int fd)
@@ -266,7 +267,7 @@ static void sleep_until(quoral_client_t *self, uint64_t deadline_us)
 static void *run(void *arg)
 {
     quoral_client_t *self = arg;
-    is_client_thread = true;
+    thread_client = self;
     pthread_mutex_lock(&self->lock);
     uint64_t now_us = client_now_us();
     for (;;) {
@@ -393,6 +394,7 @@ quoral_client_t *client_new_for_cluster(const quoral_client_options_t *options, 
         return refuse(error_p, error);
     }
     quoral_client_t *self = xcalloc(1, sizeof *self);
+    self->fork_count = client_fork_count();
     pthread_mutex_init(&self->lock, NULL);
     client_cond_init(&self->changed);
     TAILQ_INIT(&self->pendings.open);
@@ -514,6 +516,9 @@ static bool is_still_used(quoral_client_t *self)
 
 void quoral_client_destroy(quoral_client_t **self_p)
 {
+    if (self_p && *self_p && client_is_inherited(*self_p)) {
+        *self_p = NULL;
+    }
     if (!self_p || !*self_p || client_is_own_thread(*self_p) || is_still_used(*self_p)) {
         return;
     }
@@ -543,7 +548,7 @@ void quoral_client_destroy(quoral_client_t **self_p)
 
 bool quoral_client_is_connected(quoral_client_t *self)
 {
-    if (!self) {
+    if (!self || client_is_inherited(self)) {
         return false;
     }
     pthread_mutex_lock(&self->lock);

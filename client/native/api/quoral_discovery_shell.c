@@ -109,7 +109,7 @@ int64_t quoral_instances_revision(const quoral_instances_t *self)
 
 quoral_instances_t *quoral_discovery_instances(quoral_discovery_t *self)
 {
-    if (!self) {
+    if (!self || client_is_inherited(self->object.client)) {
         return NULL;
     }
     quoral_instances_t *list = xcalloc(1, sizeof *list);
@@ -146,6 +146,9 @@ quoral_instances_t *quoral_discovery_candidates(quoral_discovery_t *self,
 {
     if (!self) {
         return client_refuse("the discovery is NULL");
+    }
+    if (client_is_inherited(self->object.client)) {
+        return NULL;
     }
     client_filter_t filter;
     if (!client_read_filter(given, &filter)) {
@@ -310,7 +313,8 @@ static client_registration_t *new_announcement(const char *name)
 
 void quoral_discovery_announce(quoral_discovery_t *self, int64_t revision)
 {
-    if (!self || self->options.announce || revision < 0) {
+    if (!self || client_is_inherited(self->object.client) || self->options.announce ||
+        revision < 0) {
         return;
     }
     quoral_client_t *client = self->object.client;
@@ -338,8 +342,8 @@ void client_discovery_withdraw(quoral_discovery_t *self)
 quoral_discovery_t *quoral_discovery_new(quoral_client_t *client, const char *name,
                                          const quoral_discovery_options_t *options)
 {
-    if (!client) {
-        return client_refuse_no_client();
+    if (!client_check(client)) {
+        return NULL;
     }
     if (!instance_is_name(name)) {
         return client_refuse(INSTANCE_INVALID_NAME, "name");
@@ -372,6 +376,9 @@ void quoral_discovery_destroy(quoral_discovery_t **self_p)
     }
     quoral_discovery_t *self = *self_p;
     *self_p = NULL;
+    if (client_is_inherited(self->object.client)) {
+        return;
+    }
     quoral_client_t *client = self->object.client;
     self->object.is_dead = true;
     quoral_cache_t *cache = self->cache; /* a callback that runs may still ask for it */
@@ -484,7 +491,7 @@ int64_t quoral_discovery_revision(quoral_discovery_t *self)
 /* What was told last. */
 static instance_set_change_t told(quoral_discovery_t *self)
 {
-    if (!self) {
+    if (!self || client_is_inherited(self->object.client)) {
         return (instance_set_change_t){0};
     }
     pthread_mutex_lock(&self->object.client->lock);
@@ -512,7 +519,7 @@ const char *client_instance_curve_key(const quoral_instance_t *instance)
 
 bool quoral_discovery_is_suspect(quoral_discovery_t *self)
 {
-    if (!self) {
+    if (!self || client_is_inherited(self->object.client)) {
         return false;
     }
     pthread_mutex_lock(&self->object.client->lock);

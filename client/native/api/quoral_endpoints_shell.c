@@ -3,7 +3,7 @@
 
 void quoral_client_learn_endpoints(quoral_client_t *self, bool is_enabled)
 {
-    if (!self) {
+    if (!self || client_is_inherited(self)) {
         return;
     }
     pthread_mutex_lock(&self->lock);
@@ -14,7 +14,7 @@ void quoral_client_learn_endpoints(quoral_client_t *self, bool is_enabled)
 
 char *quoral_client_endpoints(quoral_client_t *self)
 {
-    if (!self) {
+    if (!self || client_is_inherited(self)) {
         return NULL;
     }
     buf_t list = {0};

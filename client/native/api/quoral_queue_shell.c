@@ -12,6 +12,7 @@
 #include "client/native/client_thread_shell.h"
 
 struct quoral_queue {
+    unsigned fork_count;
     int fd; /* readable while there are results */
     pthread_mutex_t lock;
     client_pending_list_t calls;
@@ -27,11 +28,17 @@ quoral_queue_t *quoral_queue_new(void)
         return client_refuse("cannot create an eventfd: %s", strerror(errno));
     }
     quoral_queue_t *self = xcalloc(1, sizeof *self);
+    self->fork_count = client_fork_count();
     self->fd = fd;
     TAILQ_INIT(&self->calls);
     pthread_mutex_init(&self->lock, NULL);
     client_clear_error();
     return self;
+}
+
+bool client_queue_is_inherited(const quoral_queue_t *self)
+{
+    return client_has_forked_since(self->fork_count);
 }
 
 /* Unlocks the queue, and frees it if it has been destroyed and no more results can arrive. */
@@ -65,6 +72,9 @@ void quoral_queue_destroy(quoral_queue_t **self_p)
     }
     quoral_queue_t *self = *self_p;
     *self_p = NULL;
+    if (client_queue_is_inherited(self)) {
+        return;
+    }
     pthread_mutex_lock(&self->lock);
     self->is_dead = true;
     drop_all(self);
@@ -73,7 +83,7 @@ void quoral_queue_destroy(quoral_queue_t **self_p)
 
 int quoral_queue_fd(const quoral_queue_t *self)
 {
-    return self ? self->fd : -1;
+    return self && !client_queue_is_inherited(self) ? self->fd : -1;
 }
 
 /* ---- producers ---- */
@@ -141,7 +151,7 @@ quoral_result_t *quoral_queue_next(quoral_queue_t *self, uint32_t timeout_ms, vo
     if (arg_p) {
         *arg_p = NULL;
     }
-    if (!self) {
+    if (!self || client_queue_is_inherited(self)) {
         return NULL;
     }
     client_pending_t *call = take(self);

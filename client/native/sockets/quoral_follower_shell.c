@@ -262,7 +262,7 @@ static void report_if_unconnected(quoral_follower_t *self, uint64_t now_us)
 
 void quoral_follower_update(quoral_follower_t *self)
 {
-    if (!self) {
+    if (!self || client_is_inherited(self->client)) {
         return;
     }
     if (atomic_exchange(&self->is_changed, false)) {
@@ -310,6 +310,10 @@ bool quoral_follower_wait(quoral_follower_t *self, uint32_t timeout_ms)
         errno = EINVAL;
         return client_refuse_missing(CLIENT_MISSING_FOLLOWER);
     }
+    if (client_is_inherited(self->client)) {
+        errno = EINVAL;
+        return false;
+    }
     short wanted = self->core.is_receiver ? ZMQ_POLLIN : ZMQ_POLLOUT;
     uint64_t now_us = client_now_us();
     uint64_t until_us = client_is_own_thread(self->client) ? 0
@@ -338,7 +342,7 @@ bool quoral_follower_wait(quoral_follower_t *self, uint32_t timeout_ms)
 
 int quoral_follower_fd(quoral_follower_t *self)
 {
-    return self ? self->timer_fd : -1;
+    return self && !client_is_inherited(self->client) ? self->timer_fd : -1;
 }
 
 static bool is_followable(void *socket, int type)
@@ -358,8 +362,8 @@ static bool is_followable(void *socket, int type)
 static quoral_follower_t *new_follower(quoral_client_t *client, void *socket, const char *name,
                                        const quoral_follower_options_t *given)
 {
-    if (!client) {
-        return client_refuse_no_client();
+    if (!client_check(client)) {
+        return NULL;
     }
     if (!instance_is_name(name)) {
         return client_refuse(INSTANCE_INVALID_NAME, "name");
@@ -414,6 +418,9 @@ void quoral_follower_destroy(quoral_follower_t **self_p)
     }
     quoral_follower_t *self = *self_p;
     *self_p = NULL;
+    if (client_is_inherited(self->client)) {
+        return;
+    }
     client_discovery_withdraw(self->discovery);
     quoral_discovery_destroy(&self->discovery);
     while (self->unresolved.n > 0) {
