@@ -22,6 +22,8 @@ struct client_call {
     bool needs_leader; /* a member that knows none must not answer */
     bool is_for_cache; /* client_feeds decides when its failures call for another member */
     bool yields; /* the library's own calls go first: a lease must not wait behind the program's */
+    /* The application's writes wait until this call has ended. It is also retried after an overload. */
+    bool is_barrier;
     uint64_t deadline_us; /* UINT64_MAX: none */
     bool
         moves_deadline; /* the owner may put it off while messages come, so the server is not told of it */

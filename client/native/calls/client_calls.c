@@ -37,6 +37,7 @@ static void insert(client_calls_t *self, client_call_t *call, client_call_t *nex
     }
     call->is_waiting = true;
     self->waiting_n++;
+    self->barriers += call->is_barrier;
     self->pauses += call->not_before_us > 0;
     self->first_us = earlier(self->first_us, call->deadline_us);
 }
@@ -63,6 +64,7 @@ static void stop_waiting(client_calls_t *self, client_call_t *call)
     TAILQ_REMOVE(&self->waiting, call, link);
     call->is_waiting = false;
     self->waiting_n--;
+    self->barriers -= call->is_barrier;
     self->pauses -= call->not_before_us > 0;
 }
 
@@ -71,6 +73,7 @@ void client_calls_launch(client_calls_t *self, client_call_t *call)
     assert(self->flight_n < CLIENT_CALLS_FLIGHT_MAX && call->id == 0);
     stop_waiting(self, call);
     self->flight_n++;
+    self->barriers += call->is_barrier;
     uint16_t slot = self->free_slots[CLIENT_CALLS_FLIGHT_MAX - self->flight_n];
     assert(!self->flight[slot]);
     self->flight[slot] = call;
@@ -95,6 +98,7 @@ void client_calls_remove(client_calls_t *self, client_call_t *call)
     buf_deinit(&call->parts);
     self->free_slots[CLIENT_CALLS_FLIGHT_MAX - self->flight_n] = (uint16_t)slot;
     self->flight_n--;
+    self->barriers -= call->is_barrier;
     self->flight_writes -= !call->is_repeatable;
     call->id = 0;
 }
@@ -184,6 +188,13 @@ bool client_call_needs_voter(grpc_code_t code, slice_t text)
 {
     return code == GRPC_FAILED_PRECONDITION &&
            slice_equal(text, slice_str(api_error_text(API_NOT_SUPPORTED_FOR_LEARNER)));
+}
+
+bool client_call_should_repeat(const client_call_t *self, grpc_code_t code, slice_t text)
+{
+    bool is_overload = slice_equal(text, slice_str(api_error_text(API_TOO_MANY_REQUESTS)));
+    return self->is_repeatable &&
+           (code == GRPC_UNAVAILABLE || (code != GRPC_OK && self->is_barrier && is_overload));
 }
 
 bool client_call_may_be_done(grpc_code_t code, slice_t text)

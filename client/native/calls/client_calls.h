@@ -10,6 +10,7 @@ typedef struct {
     uint16_t free_slots[CLIENT_CALLS_FLIGHT_MAX];
     size_t flight_n;
     size_t flight_writes; /* those that are not repeatable */
+    size_t barriers;      /* waiting or in flight */
     uint64_t sequence;
     TAILQ_HEAD(client_call_list, client_call) waiting; /* in the order of sending */
     size_t waiting_n;
@@ -49,6 +50,8 @@ uint64_t client_calls_deadline(const client_calls_t *self, uint64_t since_us);
 
 /* A learner answers so, whatever most calls ask for: it has no vote yet, and has done nothing. */
 bool client_call_needs_voter(grpc_code_t code, slice_t text);
+/* Returns whether the session should send a failed call again after a pause. */
+bool client_call_should_repeat(const client_call_t *self, grpc_code_t code, slice_t text);
 /* Whether a write that ended so may be in the log. The server says by itself what was refused before. */
 bool client_call_may_be_done(grpc_code_t code, slice_t text);
 enum { CLIENT_REFUSAL_BYTES = 128 };

@@ -229,12 +229,14 @@ static void on_done(client_session_t *self, const native_message_t *message, uin
         call->had_login = true;
         client_calls_wait(&self->calls, call, true);
         client_login_begin(&self->login, &self->calls);
-    } else if (code == GRPC_UNAVAILABLE && call->is_repeatable && again_us < call->deadline_us) {
+    } else if (client_call_should_repeat(call, code, message->body) &&
+               again_us < call->deadline_us) {
         call->refusals++;
         call->not_before_us = again_us;
         self->counts.repeated++;
         client_calls_wait(&self->calls, call, false);
     } else if (code == GRPC_OK) {
+        self->accepted_in = self->history_changes;
         call->code = code;
         call->text = slice(NULL, 0);
         call->answer = message->body;

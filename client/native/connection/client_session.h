@@ -112,6 +112,11 @@ uint64_t client_session_generation(const client_session_t *self);
 /* Rises when a session begins in another history than the previous one, as after a restore. Whatever was derived from
  * earlier responses is then void, so its owner compares this number before it acts on a new response. */
 uint64_t client_session_history_changes(const client_session_t *self);
+/* Returns true if the history has changed and no call has succeeded since. A refused credential is not final then,
+ * because a restore may begin with an empty cluster. */
+bool client_session_is_history_untried(const client_session_t *self);
+/* Returns whether a call with `is_barrier` is open. */
+bool client_session_has_barriers(const client_session_t *self);
 const client_session_counts_t *client_session_counts(const client_session_t *self);
 /* What went wrong last, and at which endpoint; empty: nothing did. */
 const char *client_session_reason(const client_session_t *self);

@@ -32,7 +32,8 @@ static client_call_t *next_waiting(client_session_t *self, uint64_t now_us)
            (now_us < call->not_before_us || (self->is_failing_over && !call->is_repeatable))) {
         call = TAILQ_NEXT(call, link);
     }
-    return call && is_crowded && call->yields ? NULL : call;
+    bool must_yield = call && (is_crowded || (self->calls.barriers > 0 && !call->is_repeatable));
+    return must_yield && call->yields ? NULL : call;
 }
 
 /* The library's own small calls are sent immediately. All others are paced, and wait for the upload in progress. */

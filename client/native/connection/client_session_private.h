@@ -31,6 +31,7 @@ struct client_session {
     client_member_t member; /* of the current or latest session */
     uint64_t history_id;    /* the latest nonzero one of that member's cluster */
     uint64_t history_changes;
+    uint64_t accepted_in; /* the value of history_changes when a call last succeeded */
 
     uint64_t heartbeat_us;
     uint64_t heard_us;

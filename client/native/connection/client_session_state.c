@@ -16,6 +16,16 @@ uint64_t client_session_history_changes(const client_session_t *self)
     return self->history_changes;
 }
 
+bool client_session_is_history_untried(const client_session_t *self)
+{
+    return self->accepted_in != self->history_changes;
+}
+
+bool client_session_has_barriers(const client_session_t *self)
+{
+    return self->calls.barriers > 0;
+}
+
 const client_session_counts_t *client_session_counts(const client_session_t *self)
 {
     return &self->counts;

@@ -17,6 +17,7 @@ LOGIN_TEXTS = (NO_USER_TEXT, "etcdserver: invalid auth token", "etcdserver: revi
 DENIED_TEXT = "etcdserver: permission denied"  # the lock and election services send it with the code UNKNOWN
 AUTH_DISABLED_TEXT = "etcdserver: authentication is not enabled"
 CREDENTIAL_TEXT = "quoral: the credential "  # starts the errors for a revoked or expired one, which are final
+OVERLOAD_TEXT = "etcdserver: too many requests"
 LEARNER_TEXT = "etcdserver: rpc not supported for learner"  # the request had no effect
 
 
@@ -33,18 +34,19 @@ class Call:
 
     __slots__ = ("method", "body", "is_repeatable", "needs_leader", "yields", "deadline", "moves_deadline",
                  "on_message", "on_done", "error", "answer", "id", "number", "refusals", "had_login", "not_before",
-                 "is_for_cache", "parts")
+                 "is_for_cache", "is_barrier", "parts")
 
     def __init__(self, method: str, body: bytes, on_done: Callable[[Call, float], None], deadline: float = math.inf,
                  is_repeatable: bool = False, needs_leader: bool = False, yields: bool = False,
                  moves_deadline: bool = False, on_message: Optional[Callable[[bytes, float], None]] = None,
-                 is_for_cache: bool = False):
+                 is_for_cache: bool = False, is_barrier: bool = False):
         self.method, self.body, self.on_done, self.on_message = method, body, on_done, on_message
         self.deadline = deadline
         self.moves_deadline = moves_deadline  # the deadline is extended as messages arrive, so it is not sent
         self.is_repeatable = is_repeatable  # idempotent, so it is retried if the response is lost
         self.needs_leader = needs_leader
         self.is_for_cache = is_for_cache  # Feeds decides when its failures call for another member
+        self.is_barrier = is_barrier  # the program's writes wait until it has ended; it is retried after an overload
         self.yields = yields  # a call of the program; the library's own, such as lease renewals, go first
         self.error: Optional[Error] = None
         self.answer = b""
@@ -91,7 +93,7 @@ def may_be_done(code: Code, text: str) -> bool:
     if code == Code.UNAVAILABLE:
         return text != "etcdserver: no leader"
     if code == Code.UNKNOWN:
-        return text != "etcdserver: too many requests"
+        return text != OVERLOAD_TEXT
     return code in (Code.CANCELLED, Code.DEADLINE_EXCEEDED, Code.INTERNAL, Code.DATA_LOSS)
 
 
@@ -104,6 +106,7 @@ class Calls:
         self.pauses = 0  # waiting calls that have a `not_before`
         self.flight: Dict[int, Call] = {}
         self.flight_writes = 0
+        self.barriers = 0  # waiting or in flight
         self.last_id = 0
         self.first_deadline = math.inf  # a lower bound on all deadlines
 
@@ -115,6 +118,7 @@ class Calls:
         queue[call] = None
         queue.move_to_end(call, last=not in_front)
         self.pauses += call.not_before > 0
+        self.barriers += call.is_barrier
         self.first_deadline = min(self.first_deadline, call.deadline)
 
     def sort(self) -> None:
@@ -129,8 +133,10 @@ class Calls:
         call.id = self.last_id
         self.flight[call.id] = call
         self.flight_writes += not call.is_repeatable
+        self.barriers += call.is_barrier
 
     def remove(self, call: Call) -> None:
+        self.barriers -= call.is_barrier
         if call.id:
             del self.flight[call.id]
             self.flight_writes -= not call.is_repeatable
@@ -178,7 +184,7 @@ class Calls:
         is_crowded = len(self.flight) >= calls_max - calls_max // OWN_SHARE
         for call in self.own if is_crowded else self.waiting():
             if now >= call.not_before and (call.is_repeatable or not only_reads):
-                return call
+                return None if self.barriers and call.yields and not call.is_repeatable else call
         return None
 
     def deadline(self, since: float) -> float:

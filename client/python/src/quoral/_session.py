@@ -12,8 +12,8 @@ from collections import deque
 from typing import Deque, List, NamedTuple, Optional, Sequence, Tuple
 
 from . import _native, _pb, _wire
-from ._call import (AUTH_DISABLED_TEXT, FLIGHT_MAX, LEARNER_TEXT, LOGIN_TEXTS, NO_USER_NOTE, NO_USER_TEXT, Call, Calls,
-                    may_be_done)
+from ._call import (AUTH_DISABLED_TEXT, FLIGHT_MAX, LEARNER_TEXT, LOGIN_TEXTS, NO_USER_NOTE, NO_USER_TEXT,
+                    OVERLOAD_TEXT, Call, Calls, may_be_done)
 from ._failover import Failover, Loss
 from ._upload import Upload
 from .errors import Code, Error
@@ -58,6 +58,7 @@ class Session:
         # from earlier responses is then void, so its owner compares this number before it acts on a new response.
         self.history_changes = 0
         self.history: Optional[Tuple[int, int]] = None  # the latest cluster ID, and its latest nonzero history ID
+        self.accepted_in = 0  # the value of `history_changes` when a call last succeeded
         self.hello = nonce
         self.member: Optional[_native.Member] = None
         self.received_at = self.pinged_at = 0.0
@@ -189,6 +190,14 @@ class Session:
             history_id = 0
         self.history = (member.cluster_id, member.history_id or history_id)
 
+    @property
+    def is_history_untried(self) -> bool:
+        """Whether the history has changed and no call has succeeded since.
+
+        A refused credential is not final then, because a restore may begin with an empty cluster.
+        """
+        return self.accepted_in != self.history_changes
+
     def _on_message(self, answer: _native.Answer, now: float) -> None:
         if answer.command == _native.ERROR:
             self._on_error(answer, now)
@@ -228,7 +237,7 @@ class Session:
         if code == Code.DEADLINE_EXCEEDED:
             self._check_leader(now)
         if code == Code.OK:
-            call.answer = answer.body
+            call.answer, self.accepted_in = answer.body, self.history_changes
             call.on_done(call, now)
         elif text == LEARNER_TEXT and len(self.endpoints) > 1:
             self.is_learner = True
@@ -238,7 +247,8 @@ class Session:
             call.had_login = True
             self.calls.wait(call, in_front=True)
             self._log_in()
-        elif code == Code.UNAVAILABLE and call.is_repeatable and now + call.pause() < call.deadline:
+        elif ((code == Code.UNAVAILABLE or (call.is_barrier and text == OVERLOAD_TEXT)) and call.is_repeatable
+              and now + call.pause() < call.deadline):
             call.not_before = now + call.pause()
             call.refusals += 1
             self.calls.wait(call)
