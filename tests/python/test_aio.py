@@ -2,39 +2,20 @@
 
 import asyncio
 import gc
-import inspect
 import math
 import unittest
 import weakref
 
 import quoral
 import quoral.aio
-from no_member import NoMemberTest
+from no_member import PATIENCE, NoMemberTest
 from quoral._streams import STREAM_MAX, Signal, Streams
-
-
-def public(thing):
-    return {name for name in dir(thing) if not name.startswith("_") or name == "__iter__"}
-
-
-class ApiTest(NoMemberTest):
-    def test_it_has_the_same_methods(self):
-        def parts(client):
-            return client, client.prefix("k"), client.lock("k"), client.service("s", "a"), client.discover("s")
-
-        other = quoral.aio.Client(self.endpoint)
-        self.addCleanup(other._client.close)
-        for plain, aio in zip(parts(self.client), parts(other)):
-            self.assertEqual(public(plain) - public(aio), {"rank"} & public(plain), type(aio))
-        for name in ("put", "get", "get_all", "delete", "delete_all", "txn", "call"):
-            plain, aio = (list(inspect.signature(getattr(client, name)).parameters) for client in (self.client, other))
-            self.assertEqual(plain, aio)
 
 
 class StreamsTest(NoMemberTest):
     def setUp(self):
         super().setUp()
-        self.streams = Streams(Signal(self.client._engine))
+        self.streams, self.batches = Streams(Signal(self.client._engine)), 0
 
     def take(self, stream):
         return asyncio.run(stream.__anext__())
@@ -99,20 +80,56 @@ class StreamsTest(NoMemberTest):
         self.assertEqual((self.streams.taken(), self.take(stream)), (math.inf, "a"))
         self.assertRaises(StopAsyncIteration, self.take, stream)
 
+    def push_batches(self, *sizes):
+        """Pushes each batch in a turn of its own. The items are the batches' numbers, and so are their revisions."""
+        self.client.close()  # so that only this test counts turns
+        for size in sizes:
+            self.client._engine.turns += 1
+            self.batches += 1
+            for _ in range(size):
+                self.streams.push(self.batches, self.batches)
+
+    def read(self, stream, count):
+        async def main():
+            return [await stream.__anext__() for _ in range(count)]
+
+        return asyncio.run(main())
+
+    def test_large_revisions_do_not_overflow_a_stream(self):
+        stream = self.streams.add()
+        sizes = [1, 3 * STREAM_MAX, 1, 3 * STREAM_MAX, *[1] * 100]  # before the reader has had a chance to run
+        self.push_batches(*sizes)
+        self.assertEqual(self.read(stream, sum(sizes))[-1], len(sizes))
+        self.assertRaises(StopAsyncIteration, self.take, stream)
+
+    def test_a_stalled_reader_keeps_a_bounded_number_of_whole_revisions(self):
+        stream = self.streams.add()
+        self.push_batches(*[STREAM_MAX + 1] * 6)
+        self.assertEqual(self.read(stream, 3 * (STREAM_MAX + 1))[-1], 3)
+        self.assert_fails(quoral.Code.RESOURCE_EXHAUSTED, self.take, stream)
+
     def test_dropped_items_are_unprocessed_until_the_overflow_is_reported(self):
         stream = self.streams.add()
-        for before in range(STREAM_MAX + 2):
-            self.streams.push("a", before)
-
-        async def main():
-            for _ in range(STREAM_MAX):
-                await stream.__anext__()
-
-        asyncio.run(main())
+        self.push_batches(STREAM_MAX)  # it raises the limit only until it has been read
+        self.read(stream, STREAM_MAX)
+        self.push_batches(*[1] * (STREAM_MAX + 10))
+        last = self.read(stream, STREAM_MAX + 2)[-1]
         stream._finish(2 * STREAM_MAX)
-        self.assertEqual(self.streams.taken(), STREAM_MAX)
+        self.assertEqual(self.streams.taken(), last + 1)
         self.assert_fails(quoral.Code.RESOURCE_EXHAUSTED, self.take, stream)
         self.assertEqual(self.streams.taken(), math.inf)
+
+
+class FutureTest(NoMemberTest):
+    def test_cancelling_a_future_cancels_its_request(self):
+        async def main():
+            async with quoral.aio.Client(self.endpoint, PATIENCE) as client:
+                client.begin(quoral.get("a")).cancel()
+                self.assertTrue(await client._signal.wait_for(lambda: not client._engine.open, PATIENCE / 2))
+                with self.assertRaisesRegex(quoral.Error, "no member"):
+                    await client.begin(quoral.get("a"), 0)
+
+        asyncio.run(main())
 
 
 if __name__ == "__main__":

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import math
 from types import TracebackType
 from typing import (TYPE_CHECKING, Any, Callable, Iterator, List, Mapping, Optional, Sequence, Type, TypeVar, Union,
@@ -11,11 +12,13 @@ from typing import (TYPE_CHECKING, Any, Callable, Iterator, List, Mapping, Optio
 import zmq.asyncio
 
 from . import _checks, _follower, _worker, locks, pools, services
+from ._aio_futures import Pending
 from ._cache import Counts
 from ._fleet import Event, Instance
 from ._lock import LockState
 from ._prefix import Prefix as SyncPrefix
 from ._prefix import View
+from ._process import ProcessBound
 from ._registration import ServiceState
 from ._streams import Stream, Streams
 from .model import Change, Snapshot, Text
@@ -32,10 +35,21 @@ async def in_thread(function: Callable[[], T]) -> T:
     return await asyncio.get_running_loop().run_in_executor(None, function)
 
 
-class Prefix(View):
+@contextlib.contextmanager
+def closed_on_error(close: Callable[[], None]) -> Iterator[None]:
+    """For a wait whose caller never gets the object if it fails or is cancelled, and so cannot close it."""
+    try:
+        yield
+    except BaseException:
+        close()
+        raise
+
+
+class Prefix(ProcessBound, View):
     """A watch cache of a prefix or a single key: a read-only mapping that equals the store at `revision`.
 
-    Created by `Client.prefix` and `Client.key`. An `async with` block waits until it is loaded.
+    Created by `Client.prefix` and `Client.key`. An `async with` block waits until it is loaded, and raises Error if
+    nothing arrives within the client's timeout.
     """
 
     def __init__(self, owner: Client, key: Text, exact: bool):
@@ -99,14 +113,27 @@ class Prefix(View):
         self._streams.close()
 
     async def __aenter__(self) -> Prefix:
-        return await self.wait()
+        with closed_on_error(self.close):
+            await self._signal.wait_for_start(self._prefix)
+            return await self.wait(timeout=0)
 
     async def __aexit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
                         trace: Optional[TracebackType]) -> None:
         self.close()
 
 
-class Lock:
+class Lease(services.Lease):
+    """A lease that has been granted, so that none of its methods blocks. Created by `Client.lease`."""
+
+    async def __aenter__(self) -> Lease:
+        return self
+
+    async def __aexit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
+                        trace: Optional[TracebackType]) -> None:
+        self.close()
+
+
+class Lock(ProcessBound):
     """A distributed lock, created by `Client.lock`. An `async with` block waits until the lock is held."""
 
     def __init__(self, owner: Client, lock: locks.Lock):
@@ -154,7 +181,7 @@ class Lock:
         self.close()
 
 
-class Service:
+class Service(ProcessBound):
     """A service instance that is kept registered, created by `Client.service`."""
 
     def __init__(self, owner: Client, service: services.Service, follows: Sequence[Prefix]):
@@ -209,7 +236,8 @@ class Service:
         await in_thread(self._service.close)
 
     async def __aenter__(self) -> Service:
-        await self.wait()
+        with closed_on_error(self._service._close):
+            await self.wait()
         return self
 
     async def __aexit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
@@ -217,7 +245,7 @@ class Service:
         await self.close()
 
 
-class Follower:
+class Follower(ProcessBound):
     """Keeps a socket connected to a service's instances, from the event loop. Created by `Client.connect`."""
 
     def __init__(self, follower: _follower.Follower):
@@ -250,7 +278,7 @@ class Follower:
         self.close()
 
 
-class Worker:
+class Worker(ProcessBound):
     """A bound socket that is registered as a service instance, created by `Client.bind`. See quoral.Worker."""
 
     def __init__(self, socket: zmq.asyncio.Socket, service: Service, stop: Optional[_worker.Stop]):
@@ -278,7 +306,7 @@ class Worker:
         await self.close()
 
 
-class Discovery:
+class Discovery(ProcessBound):
     """A continuously updated view of a service's instances, created by `Client.discover`."""
 
     def __init__(self, owner: Client, name: str, announce: bool):
@@ -342,14 +370,16 @@ class Discovery:
         self._streams.close()
 
     async def __aenter__(self) -> Discovery:
-        return await self.wait()
+        with closed_on_error(self.close):
+            await self._signal.wait_for_start(self._discovery)
+            return await self.wait(timeout=0)
 
     async def __aexit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
                         trace: Optional[TracebackType]) -> None:
         self.close()
 
 
-class Pool:
+class Pool(ProcessBound):
     """Sends requests to the instances of a service. Created by `Client.pool`."""
 
     def __init__(self, pool: pools.Pool):
@@ -374,8 +404,8 @@ class Pool:
     def submit(self, body: Union[pools.Frame, pools.Frames], timeout: Optional[float] = None, *,
                idempotent: bool = False) -> asyncio.Future[Any]:
         """Starts a request, and returns a future for its reply."""
-        loop = asyncio.get_running_loop()
-        return asyncio.wrap_future(self._pool.submit(body, timeout, idempotent=idempotent), loop=loop)
+        asyncio.get_running_loop()  # without a loop, raise before the request starts
+        return Pending(self._pool.submit(body, timeout, idempotent=idempotent))
 
     async def close(self) -> None:
         """Fails unfinished requests with CANCELLED, disconnects from the workers and withdraws the announcement."""

@@ -28,6 +28,7 @@ from . import _checks
 from ._call import Call
 from ._feed import Feeds
 from ._frames import Wakeup
+from ._process import ChildExit, ProcessBound, check_process
 from ._session import Session
 from ._sockets import Keys, Sockets
 from .errors import Code, Error
@@ -66,7 +67,7 @@ def call_back(what: str, callback: Callable[..., Any], *arguments: Any) -> bool:
     return True
 
 
-class Part:
+class Part(ProcessBound):
     """Base class of the objects that the client's thread maintains: watch caches, leases, locks and services.
 
     An object starts with `Engine.add` and runs until it is closed, even if nothing refers to it or to the client.
@@ -127,10 +128,32 @@ class Part:
 
     def _close(self) -> None:
         """Marks this object as closed and waits for a running callback, unless called from one. No other starts."""
-        if os.getpid() == self._engine.pid:
-            self._close_requested = True
-            self._engine.wake()
-            self._engine.wait(lambda: not self._in_callback, CLOSE_TIMEOUT)
+        self._close_requested = True
+        self._engine.wake()
+        self._engine.wait(lambda: not self._in_callback, CLOSE_TIMEOUT)
+
+    def _is_started(self) -> bool:
+        """Returns whether a `with` block can begin."""
+        return True
+
+    def _progress(self) -> int:
+        """Returns a number that grows while a long start advances."""
+        return 0
+
+    def _log_late_start(self) -> None:
+        """Called when a `with` block begins although `_is_started` is false."""
+
+    def _enter(self, close: Callable[[], None]) -> None:
+        """Waits for `_is_started` until the client's timeout passes without progress. A callback does not wait."""
+        progress = 0
+        try:
+            while not self._engine.wait(lambda: self._is_started() or self._has_ended, None):
+                if self._progress() <= progress:
+                    return self._log_late_start()
+                progress = self._progress()
+        except BaseException:  # such as KeyboardInterrupt, after which Python does not call __exit__
+            close()
+            raise
 
     def _why_closed(self) -> Error:
         if self._engine.is_stopping or self._engine.is_over:
@@ -159,6 +182,7 @@ class Engine:
         self.is_abandoned = self.is_stopping = self.is_over = False
         self.failure = ""  # the exception that ended the thread
         self.stop_at = 0.0
+        self.turns = 0
         self.jobs: Deque[Callable[[float], None]] = deque()
         self.open: Dict[Call, Callable[[Call], None]] = {}  # the program's pending calls and their result handlers
         self.open_bytes = 0
@@ -172,6 +196,7 @@ class Engine:
         self.thread = threading.Thread(target=self._run, name="quoral", daemon=True)
         self.thread.start()
         live_engines.add(self)
+        child_exit.arm()
 
     # ---- called on other threads ----
 
@@ -179,13 +204,10 @@ class Engine:
         return threading.current_thread() is self.thread
 
     def check(self) -> None:
-        """Raises in a forked child. Call it before taking the lock, which may be held forever there."""
-        if os.getpid() != self.pid:
-            raise Error(Code.FAILED_PRECONDITION,
-                        "quoral: a client cannot be used after fork(); create a new one in the child process")
+        """Raises in a forked child. The public methods of a ProcessBound object do this automatically."""
+        check_process(self.pid)
 
     def check_wait(self) -> None:
-        self.check()
         if self.is_own_thread():
             raise Error(Code.FAILED_PRECONDITION,
                         "quoral: a callback cannot call a blocking method; use begin() or another thread")
@@ -220,13 +242,11 @@ class Engine:
 
     def post(self, job: Callable[[float], None]) -> None:
         """Queues a job for the start of the thread's next turn. Drops it if the thread has exited."""
-        self.check()
         if not self.is_over:
             self.jobs.append(job)
             self.wake()
 
     def check_open(self) -> None:
-        self.check()
         if self.is_stopping or self.is_over:
             raise self.why_over()
 
@@ -238,7 +258,6 @@ class Engine:
     def wait(self, predicate: Callable[[], bool], timeout: Optional[float]) -> bool:
         """Blocks until the predicate is true, the timeout expires or the thread exits. Returns the predicate's value.
         """
-        self.check()
         end = clock() + self.limit(timeout)
         with self.lock:
             while not (predicate() or self.is_over or self.is_own_thread() or clock() >= end):
@@ -263,7 +282,6 @@ class Engine:
               is_awaited: bool, first: Optional[Callable[[Call], None]] = None) -> Call:
         """Submits a call. `notify` is called exactly once. `first` is called before it, before the session continues.
         """
-        self.check()
         _checks.one("the operation", operation, Operation)
 
         def on_done(call: Call, now: float) -> None:
@@ -377,7 +395,7 @@ class Engine:
         with self.lock:
             try:
                 while self._turn(clock()):
-                    pass
+                    self.turns += 1
             except BaseException as error:
                 self.failure = repr(error)
                 logger.critical("the client's thread has failed", exc_info=True)
@@ -499,11 +517,21 @@ class Engine:
 
 
 class Pending(Future[T]):
-    """A Future that is safe to wait for in a signal handler."""
+    """A Future that is safe to wait for in a signal handler, and raises in a forked child."""
 
     def __init__(self, engine: Engine):
-        super().__init__()
         self._engine = engine
+        super().__init__()
+
+    @property
+    def _condition(self) -> threading.Condition:
+        """Every method of Future takes this lock first, and so does `concurrent.futures.wait`."""
+        self._engine.check()
+        return self._own_condition
+
+    @_condition.setter
+    def _condition(self, condition: threading.Condition) -> None:
+        self._own_condition = condition
 
     def result(self, timeout: Optional[float] = None) -> T:
         self._wait(timeout)
@@ -548,3 +576,6 @@ live_engines: weakref.WeakSet[Engine] = weakref.WeakSet()
 def _stop_all() -> None:
     for engine in list(live_engines):
         engine.stop()
+
+
+child_exit = ChildExit(_stop_all)

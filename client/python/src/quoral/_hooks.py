@@ -53,6 +53,7 @@ class Hooks:
             return
         for follower in self.followers:
             if not follower._try_update():
+                follower._engine.check()  # in a forked child, the socket's own methods would block forever
                 self.followers = [other for other in self.followers if other is not follower]
                 if not self.followers:
                     self._remove()

@@ -73,6 +73,9 @@ class Prefix(Part, View):
 
     Created by `Client.prefix` and `Client.key`, and updated in the background. Use `snapshot` to read several keys at
     the same revision. Callbacks run on the client's thread, one at a time and in order.
+
+    A `with` block waits until the cache is loaded. If nothing arrives within the client's timeout, it logs a warning
+    and begins with an empty, stale cache, so that a program can start while the cluster is down.
     """
 
     rank = 0
@@ -160,6 +163,7 @@ class Prefix(Part, View):
         self._close()
 
     def __enter__(self) -> Prefix:
+        self._enter(self.close)
         return self
 
     def __exit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
@@ -178,6 +182,19 @@ class Prefix(Part, View):
             raise self._why_closed() if self._has_ended else self._why_late(revision)
         return self
 
+    def _is_started(self) -> bool:
+        return self._cache.is_loaded
+
+    def _progress(self) -> int:
+        return len(self._cache.incoming)
+
+    def _log_late_start(self) -> None:
+        if not self._cache.is_loaded:
+            why = ("a callback cannot wait" if self._engine.is_own_thread()
+                   else self._why_late(1).text.removeprefix("quoral: "))
+            logger.warning("continuing before %r is loaded, so it appears empty: %s",
+                           self.key.decode(errors="replace"), why)
+
     def _why_late(self, revision: int) -> Error:
         engine, refusal = self._engine, self._feed.poller.refusal
         with engine.lock:
@@ -191,7 +208,6 @@ class Prefix(Part, View):
 
     def snapshot(self) -> Snapshot:
         """Returns an immutable view of the cache at its current revision. No data is copied until the cache changes."""
-        self._engine.check()
         with self._engine.lock:
             found = self._snapshot
             # Repeats if a signal handler released the lock and the cache advanced in the meantime.
@@ -223,7 +239,7 @@ class Prefix(Part, View):
         return self._cache.counts
 
     def __repr__(self) -> str:
-        return "<Prefix %r at revision %d>" % (self.key, self.revision)
+        return "<Prefix %r at revision %d>" % (self.key, self._cache.revision)
 
 
 def change_of(item: _native.Change, changes: _cache.Changes) -> Change:

@@ -9,11 +9,13 @@ import weakref
 from collections import deque
 from typing import AsyncIterator, Callable, Deque, Generic, List, Optional, Set, Tuple, TypeVar
 
-from ._engine import Engine
+from ._engine import Engine, Part
+from ._process import ProcessBound
 from .errors import Code, Error
 
 T = TypeVar("T")
-STREAM_MAX = 10000  # unread items per stream
+STREAM_MAX = 10000  # unread items per stream, in addition to BATCHES_MAX times the largest batch
+BATCHES_MAX = 2
 
 
 class Signal:
@@ -52,9 +54,20 @@ class Signal:
             finally:
                 self._waiting.discard(future)
 
+    async def wait_for_start(self, part: Part) -> None:
+        """Waits like `Part._enter`: until it has started, or the client's timeout passes without progress."""
+        progress = 0
+        while not await self.wait_for(lambda: part._is_started() or part._has_ended, None):
+            if part._progress() <= progress:
+                return
+            progress = part._progress()
+
 
 class Backlog(Generic[T]):
     """The unprocessed items of one stream. It outlives the stream, since a consumer may fail in the middle of an item.
+
+    A batch is what one turn of the client's thread delivers: a load, a revision, or all revisions that a gap held back.
+    The reader has had no chance to keep up with it, so it is accepted or dropped whole, and raises the limit.
     """
 
     def __init__(self) -> None:
@@ -63,16 +76,21 @@ class Backlog(Generic[T]):
         self.current = self.dropped = math.inf
         self.last = 0  # that revision for the newest item
         self.history_start = math.inf  # the lowest such revision at which a new history begins among the queued items
+        self.batch, self.batch_size = -1, 0  # the newest batch
+        self.largest = 0  # the size of the largest batch since the queue was empty
 
-    def push(self, item: T, before: int) -> None:
-        if len(self.items) >= STREAM_MAX or self.dropped < math.inf:
+    def push(self, item: T, before: int, batch: int) -> None:
+        is_full = batch != self.batch and len(self.items) >= STREAM_MAX + BATCHES_MAX * self.largest
+        if is_full or self.dropped < math.inf:
             self.dropped = min(self.dropped, before)
             return
         if not self.items:
-            self.history_start = math.inf
+            self.history_start, self.batch_size, self.largest = math.inf, 0, 0
         elif before < self.last:
             self.history_start = min(self.history_start, before)
         self.last = before
+        self.batch, self.batch_size = batch, self.batch_size + 1 if batch == self.batch else 1
+        self.largest = max(self.largest, self.batch_size)
         self.items.append((before, item))
 
     def taken(self) -> float:
@@ -81,12 +99,12 @@ class Backlog(Generic[T]):
         return min(self.current, self.dropped, waiting)
 
 
-class Stream(AsyncIterator[T], Generic[T]):
+class Stream(ProcessBound, AsyncIterator[T], Generic[T]):
     """An async iterator over changes or events, in order, starting when the stream is created.
 
-    It ends when it or its source is closed, or when it is garbage collected. If 10,000 items are unread, later ones are
-    dropped, and the iterator raises RESOURCE_EXHAUSTED after the queued ones; read the current state from the source
-    then.
+    It ends when it or its source is closed, or when it is garbage collected. If the reader falls 10,000 items
+    behind, not counting two loads or revisions of any size, later items are dropped. The iterator then raises
+    RESOURCE_EXHAUSTED after the queued ones; read the current state from the source instead.
 
     An item counts as processed when the program requests the next one.
     """
@@ -114,9 +132,10 @@ class Stream(AsyncIterator[T], Generic[T]):
     async def __anext__(self) -> T:
         backlog = self._backlog
         self._finish(math.inf)
-        await self._owner.signal.wait_for(
-            lambda: bool(backlog.items) or backlog.dropped < math.inf or self._is_closed or self._owner.is_closed,
-            math.inf)
+        if not backlog.items:
+            await self._owner.signal.wait_for(
+                lambda: bool(backlog.items) or backlog.dropped < math.inf or self._is_closed or self._owner.is_closed,
+                math.inf)
         with self._engine.lock:
             if backlog.items:
                 backlog.current, item = backlog.items.popleft()
@@ -163,7 +182,7 @@ class Streams(Generic[T]):
     def push(self, item: T, before: int) -> None:
         """Adds an item that follows revision `before`. Called on the client's thread, which signals afterwards."""
         for stream in self.open():
-            stream._backlog.push(item, before)
+            stream._backlog.push(item, before, self.signal.engine.turns)
 
     def taken(self) -> float:
         """Returns the revision up to which all open streams are processed. Call it with the lock held."""

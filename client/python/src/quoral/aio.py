@@ -4,37 +4,49 @@
         await client.put("greeting", "hello")
 
 It uses the same background thread as quoral.Client. Changes and events are read with `async for` instead of callbacks.
+`on_state` and `is_ready` are called on that thread, not in the event loop.
 """
 
 from __future__ import annotations
 
 import asyncio
+import os
 from types import TracebackType
 from typing import Any, Callable, Iterable, List, Mapping, Optional, Sequence, Type, TypeVar, Union
 
 import zmq.asyncio
 
-from . import _checks, _follower, _worker, client, operations, services
-from ._aio_parts import Discovery, Follower, Lock, Pool, Prefix, Service, Worker, in_thread
+from . import _checks, _follower, _worker, client, operations
+from ._aio_futures import Opening, Pending
+from ._aio_parts import Discovery, Follower, Lease, Lock, Pool, Prefix, Service, Worker, closed_on_error, in_thread
 from ._binding import ANY, Binding, Key, with_zone
 from ._engine import Part
 from ._filter import Filter
+from ._lease import LeaseState
+from ._lock import LockState
+from ._process import ProcessBound
+from ._registration import ServiceState
 from ._serve import Server
 from ._serve_loops import TaskLoop
 from ._stats import Stats
 from ._streams import Signal, Stream
 from .model import KeyValue, Text
-from .operations import Condition, Deleted, Found, Lease, Operation, Outcome, Written
+from .operations import Condition, Deleted, Found, Operation, Outcome, Written
 
 T = TypeVar("T")
-__all__ = ["Client", "Discovery", "Follower", "Lock", "Pool", "Prefix", "Service", "Stream", "Worker"]
+__all__ = ["Client", "Discovery", "Follower", "Lease", "Lock", "Pool", "Prefix", "Service", "Stream", "Worker"]
 
 
-class Client:
+class Client(ProcessBound):
     """The asyncio version of quoral.Client, for use in one event loop. It takes the same arguments."""
 
-    def __init__(self, endpoints: Union[str, Iterable[str], None] = None, timeout: float = 5.0, **options: Any):
-        self._client = client.Client(endpoints, timeout, **options)
+    def __init__(self, endpoints: Union[str, Iterable[str], None] = None, timeout: float = 5.0, *,
+                 dial_timeout: float = 1.0, heartbeat: float = 0.0, server_key: Key = "", public_key: Key = "",
+                 secret_key: Key = "", credentials: Union[str, os.PathLike[str], None] = None,
+                 learn_endpoints: Optional[bool] = None):
+        self._client = client.Client(endpoints, timeout, dial_timeout=dial_timeout, heartbeat=heartbeat,
+                                     server_key=server_key, public_key=public_key, secret_key=secret_key,
+                                     credentials=credentials, learn_endpoints=learn_endpoints)
         self._engine = self._client._engine
         self._signal = Signal(self._engine)
         self._engine.observer = self._signal.notify
@@ -64,13 +76,13 @@ class Client:
 
     def begin(self, operation: Operation[T], timeout: Optional[float] = None) -> asyncio.Future[T]:
         """Starts an operation, and returns a future for its result."""
-        return asyncio.wrap_future(self._client.begin(operation, timeout))
+        return Pending(self._client.begin(operation, timeout))
 
     async def run(self, operation: Operation[T], timeout: Optional[float] = None) -> T:
         """Runs an operation and returns its result, or raises Error. Cancelling the task cancels the request."""
         return await asyncio.wrap_future(self._engine.begin(operation, timeout, is_awaited=True))
 
-    async def put(self, key: Text, value: Text, lease: Lease = 0, previous: bool = False,
+    async def put(self, key: Text, value: Text, lease: operations.Lease = 0, previous: bool = False,
                   timeout: Optional[float] = None) -> Written:
         """Writes a key. See quoral.Client.put for the arguments."""
         return await self.run(operations.put(key, value, lease, previous), timeout)
@@ -124,30 +136,40 @@ class Client:
         """Returns a watch cache of a single key. It is empty until it is loaded; see `Prefix.wait`."""
         return Prefix(self, key, True)
 
-    async def lease(self, ttl: int = 10) -> services.Lease:
-        """Waits until a lease of `ttl` seconds is granted, and returns it. It is renewed until it is closed."""
-        lease = self._client.lease(ttl)
-        try:
-            await self._signal.wait_for(lambda: lease.is_granted, None)
+    def lease(self, ttl: int = 10, on_state: Optional[Callable[[LeaseState], None]] = None) -> Opening[Lease]:
+        """Waits until a lease of `ttl` seconds is granted, and returns it. Use it with `await` or `async with`.
+
+        The lease is renewed until it is closed.
+        """
+        return Opening(self._lease(ttl, on_state))
+
+    async def _lease(self, ttl: int, on_state: Optional[Callable[[LeaseState], None]]) -> Lease:
+        lease = self._engine.add(Lease(self._engine, ttl, on_state))
+        with closed_on_error(lease.close):
+            await self._signal.wait_for_start(lease)
             lease.wait(0)
-        except BaseException:
-            lease.close()  # the caller never gets the lease, so it cannot close it
-            raise
         return lease
 
-    def lock(self, name: Text, value: Text = b"", ttl: int = 10) -> Lock:
+    def lock(self, name: Text, value: Text = b"", ttl: int = 10,
+             on_state: Optional[Callable[[LockState], None]] = None) -> Lock:
         """Starts to acquire a distributed lock. See quoral.Client.lock for the arguments."""
-        return Lock(self, self._client.lock(name, value, ttl))
+        return Lock(self, self._client.lock(name, value, ttl, on_state))
 
-    def service(self, name: str, address: str, follows: Sequence[Prefix] = (), **options: Any) -> Service:
+    def service(self, name: str, address: str, follows: Sequence[Prefix] = (), *, instance: str = "",
+                metadata: Optional[Mapping[str, str]] = None, weight: int = 1, ttl: int = 10,
+                is_ready: Optional[Callable[[], bool]] = None, health: float = 1.0, drain: float = 10.0,
+                suspect: Optional[float] = None, on_state: Optional[Callable[[ServiceState], None]] = None,
+                _curve_key: str = "") -> Service:
         """Registers this program as an instance of a service. See quoral.Client.service for the arguments.
 
         Changes in `follows` count as applied only after `Service.applied`. `is_ready` is called on the client's thread,
         not in the event loop, so it should only read state.
         """
         follows = _checks.several("follows", follows, Prefix)
-        service = self._client.service(name, address, follows=[prefix._prefix for prefix in follows],
-                                       applies_itself=bool(follows), **options)
+        service = self._client.service(
+            name, address, instance=instance, metadata=metadata, weight=weight, ttl=ttl, is_ready=is_ready,
+            health=health, drain=drain, suspect=suspect, follows=[prefix._prefix for prefix in follows],
+            applies_itself=bool(follows), on_state=on_state, _curve_key=_curve_key)
         for prefix in follows:
             prefix._streams.is_awaited = True
         return Service(self, service, follows)
@@ -156,9 +178,15 @@ class Client:
         """Returns a continuously updated view of a service's instances. See quoral.Client.discover for `announce`."""
         return Discovery(self, name, announce)
 
-    def pool(self, name: str, **options: Any) -> Pool:
+    def pool(self, name: str, *, metadata: Optional[Mapping[str, str]] = None, zone: Optional[str] = None,
+             announce: bool = True, timeout: Optional[float] = None, in_flight: int = 16, attempts: int = 3,
+             heartbeat_timeout: float = 3.0, secure: bool = False, server_key: Key = "", public_key: Key = "",
+             secret_key: Key = "") -> Pool:
         """Returns a pool that sends requests to a service's instances. See quoral.Client.pool for the options."""
-        return Pool(self._client.pool(name, **options))
+        return Pool(self._client.pool(
+            name, metadata=metadata, zone=zone, announce=announce, timeout=timeout, in_flight=in_flight,
+            attempts=attempts, heartbeat_timeout=heartbeat_timeout, secure=secure, server_key=server_key,
+            public_key=public_key, secret_key=secret_key))
 
     # ---- the program's ZeroMQ sockets ----
 
@@ -174,11 +202,14 @@ class Client:
         self._engine.add(follower._follower)
         return follower
 
-    async def bind(self, socket: zmq.asyncio.Socket, name: str, *, bind: str = ANY, address: Optional[str] = None,
-                   zone: Optional[str] = None, secret_key: Key = "", stop: Optional[_worker.Stop] = None,
-                   **options: Any) -> Worker:
-        """Binds a zmq.asyncio socket, and registers it. See quoral.Client.bind for the arguments."""
-        return await self._bind(check_socket(socket), name, bind, address, zone, secret_key, stop, **options)
+    def bind(self, socket: zmq.asyncio.Socket, name: str, *, bind: str = ANY, address: Optional[str] = None,
+             zone: Optional[str] = None, secret_key: Key = "", stop: Optional[_worker.Stop] = None,
+             **options: Any) -> Opening[Worker]:
+        """Binds a zmq.asyncio socket, and registers it. Use it with `await` or `async with`.
+
+        See quoral.Client.bind for the arguments.
+        """
+        return Opening(self._bind(check_socket(socket), name, bind, address, zone, secret_key, stop, **options))
 
     async def _bind(self, socket: Any, name: str, bind: str = ANY, address: Optional[str] = None,
                     zone: Optional[str] = None, secret_key: Key = "", stop: Optional[_worker.Stop] = None,
@@ -188,13 +219,16 @@ class Client:
         binding = await in_thread(lambda: Binding(self._engine.session.endpoints, bind, address, secret_key))
         return binding.register(socket, lambda public: Worker(socket, self.service(name, public, **options), stop))
 
-    async def serve(self, name: str, handler: Callable[..., Any], *, concurrency: int = 100, secret_key: Key = "",
-                    allowed_keys: Optional[Iterable[Key]] = None, stats: Optional[Stats] = None, secure: bool = False,
-                    **options: Any) -> None:
+    async def serve(self, name: str, handler: Callable[..., Any], *, concurrency: int = 100,
+                    stats: Optional[Stats] = None, secure: bool = False, secret_key: Key = "",
+                    allowed_keys: Optional[Iterable[Key]] = None, **options: Any) -> None:
         """Answers requests until the instance has drained. See quoral.Client.serve for the arguments.
 
         `handler` may be a coroutine function, and up to `concurrency` calls of it run at once. Cancelling this call
         cancels them, and deregisters the instance without draining.
+
+        After SIGTERM or SIGINT, the code that follows this call runs to its end. If the main task waits for something
+        else, it is cancelled five seconds later, unless the program has its own handler for the signal.
         """
         server = Server(name, handler, secret_key, allowed_keys, concurrency, stats)
         try:

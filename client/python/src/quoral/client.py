@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import re
-import sys
 import weakref
 from concurrent.futures import Future
 from types import TracebackType
@@ -23,6 +22,7 @@ from ._follower import Follower
 from ._lease import LeaseState
 from ._lock import LockState
 from ._prefix import Prefix
+from ._process import ProcessBound, check_idle_threads, check_threads
 from ._registration import ServiceState
 from ._serve import Server
 from ._serve_loops import InlineLoop, ThreadLoop
@@ -37,7 +37,7 @@ ENDPOINTS_MAX = 64
 HEARTBEAT_MAX = 86400
 
 
-class Client:
+class Client(ProcessBound):
     """A thread-safe client of one cluster. It connects to one member at a time, on its ZeroMQ port (client port + 2).
 
     `endpoints` is a list or a comma-separated string, such as "tcp://10.0.0.1:2381,tcp://10.0.0.2:2381". The
@@ -46,7 +46,7 @@ class Client:
     heartbeat interval to request; 0 leaves it to the server. All times are in seconds.
 
     Failed requests raise `quoral.Error`. Callbacks run on the client's thread, so they must not call blocking methods
-    of the client. After a fork, only the parent may use the client. Messages go to the logger "quoral".
+    of the client. A forked child needs a client of its own. Messages go to the logger "quoral".
 
     `credentials` is the path of a file from `quoralctl credentials create`, or of a directory from `quoralutl
     certificates`. Its default is QUORAL_CREDENTIALS, unless you pass all three CURVE keys; "" ignores the variable.
@@ -179,8 +179,8 @@ class Client:
                on_stale: Optional[Callable[[bool], None]] = None) -> Prefix:
         """Returns a watch cache of all keys under a prefix: a read-only mapping that follows the store.
 
-        The cache is empty at first; `Prefix.wait` blocks until it is loaded. `on_change` is called for each changed
-        key, `on_revision` after all changes of a revision, and `on_stale` whenever `Prefix.is_stale` changes.
+        The cache is empty at first; `Prefix.wait` and `with` wait for it to load. `on_change` is called for each
+        changed key, `on_revision` after all changes of a revision, and `on_stale` whenever `Prefix.is_stale` changes.
         """
         return self._engine.add(Prefix(self._engine, prefix, False, on_change, on_revision, on_stale))
 
@@ -229,6 +229,7 @@ class Client:
         for a later change of the same key. Meanwhile a ready instance stays ready, and one that registers stays
         unready. To ignore a bad value, catch the exception.
         """
+        check_idle_threads()
         return self._engine.add(services.Service(
             self._engine, name, address, instance=instance, metadata=metadata, weight=weight, ttl=ttl,
             is_ready=is_ready, health=health, drain=drain, suspect=suspect, follows=follows,
@@ -305,10 +306,10 @@ class Client:
         """Answers requests as an instance of the service `name`, and returns after SIGTERM or SIGINT has drained it.
 
         `handler` is called on this thread with a request's frames as its arguments, and returns the reply: bytes, a
-        string or a list of frames. It may raise HandlerError. Any other Exception is logged, and the caller gets
-        UNKNOWN. With a `concurrency` above 1, it runs on that many other threads. The worker counts in `stats`.
-        `quoral.remaining_time` tells the handler how long its caller still waits. A plain REQ or DEALER caller gets no
-        reply after an error.
+        string or a list of frames. It may raise HandlerError. Any other exception, even SystemExit, is logged, and the
+        caller gets UNKNOWN. With a `concurrency` above 1, it runs on that many other threads. The worker counts in
+        `stats`. `quoral.remaining_time` tells the handler how long its caller still waits. A plain REQ or DEALER caller
+        gets no reply after an error.
 
         With `secure`, requests are encrypted, only users with the right to call `name` are accepted, and
         `quoral.caller` returns the user. Error is raised if the cluster has no secret or refuses this worker.
@@ -327,14 +328,6 @@ class Client:
         finally:
             server.socket.close()
             server.flush()
-
-
-def check_threads() -> None:
-    """As a greenlet, the client's thread would block the whole process while it waits in libzmq."""
-    monkey = sys.modules.get("gevent.monkey")
-    if monkey and monkey.is_module_patched("threading"):
-        raise Error(Code.FAILED_PRECONDITION, "quoral: the client needs real threads, but gevent has replaced them; "
-                                              "use it in a process without gevent's monkey patching")
 
 
 def check_socket(socket: zmq.Socket[T]) -> zmq.Socket[T]:

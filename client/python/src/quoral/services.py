@@ -35,6 +35,7 @@ class Closing(Part):
         self._close()
 
     def __enter__(self: SelfT) -> SelfT:
+        self._enter(self.close)
         return self
 
     def __exit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
@@ -45,7 +46,7 @@ class Closing(Part):
 class Lease(Closing):
     """A lease, created by `Client.lease`, that is renewed three times per TTL.
 
-    Closing it revokes the lease, which deletes its keys.
+    Closing it revokes the lease, which deletes its keys. A `with` block waits up to the client's timeout for the grant.
     """
 
     rank = 2
@@ -83,6 +84,9 @@ class Lease(Closing):
     def _forget(self, now: float) -> None:
         self._keeper.drop(self._engine.session, now)
 
+    def _is_started(self) -> bool:
+        return self.is_granted
+
     def wait(self, timeout: Optional[float] = None) -> int:
         """Blocks until the lease is granted, and returns its ID. Raises Error on timeout, or if it is closed first."""
         self._engine.wait(lambda: self.is_granted or self._is_closed, timeout)
@@ -111,7 +115,8 @@ class Lease(Closing):
 class Service(Closing):
     """A service instance, created by `Client.service`.
 
-    It registers again automatically if its lease expires, its key is deleted or the cluster is restored.
+    It registers again automatically if its lease expires, its key is deleted or the cluster is restored. A `with` block
+    waits up to the client's timeout for the registration, unless the health check fails.
     """
 
     rank = 3
@@ -137,7 +142,7 @@ class Service(Closing):
         self._health_at = math.inf if is_ready is None else 0.0
         self._notified_state = ServiceState.WAITING
         self._refusal = ""  # the last one that was logged
-        self._has_logged_slow_drain = False
+        self._has_logged_slow_drain = self._is_unhealthy = False
         self._is_draining = False  # set by drain(), possibly before the client's thread has acted on it
         self._registration = Registration(_instance.prefix(name) + self.instance.encode(),
                                           _checks.whole("ttl", ttl, 1, TTL_MAX), _instance.subscribers(name),
@@ -181,6 +186,7 @@ class Service(Closing):
         if self._is_draining or self._is_closed:
             return
         self._health_at = now + self._health
+        self._is_unhealthy = not any(answers)
         if any(answers):
             self._set_state("ready")
         elif self._registration.state != ServiceState.WAITING:
@@ -237,6 +243,10 @@ class Service(Closing):
         for prefix in self._follows:
             prefix._resets.remove(self._reset)
 
+    def _is_started(self) -> bool:
+        """An unhealthy instance does not register, and the `with` block may be what makes it healthy."""
+        return self._is_unhealthy or self.state >= ServiceState.REGISTERED
+
     # ---- public methods ----
 
     def wait(self, state: ServiceState = ServiceState.REGISTERED, timeout: Optional[float] = None) -> bool:
@@ -267,7 +277,6 @@ class Service(Closing):
 
         Only for services that were created with `applies_itself`.
         """
-        self._engine.check()
         revision = _checks.whole("revision", revision, 0)
         with self._engine.lock:
             self._declared_revision = revision
@@ -342,7 +351,7 @@ class Discovery(Closing):
     """A continuously updated view of a service's instances, created by `Client.discover`.
 
     It keeps the last known instances while the cluster is unreachable. With `announce`, a draining instance waits until
-    this program has seen that it drains.
+    this program has seen that it drains. A `with` block waits for the first list, like that of a `Prefix`.
     """
 
     rank = 1
@@ -446,6 +455,15 @@ class Discovery(Closing):
         if self._feed.call:
             self._engine.session.cancel(self._feed.call, now)
 
+    def _is_started(self) -> bool:
+        return self.has_reached(1)
+
+    def _progress(self) -> int:
+        return self._prefix._progress()
+
+    def _log_late_start(self) -> None:
+        self._prefix._log_late_start()
+
     # ---- public methods ----
 
     def close(self) -> None:
@@ -465,7 +483,6 @@ class Discovery(Closing):
 
     def instances(self) -> List[Instance]:
         """Returns all instances at one revision, sorted by name."""
-        self._engine.check()
         with self._engine.lock:
             instances = self._feed.instance_set.instances.copy()
         return [instances[name] for name in sorted(instances)]
@@ -487,7 +504,6 @@ class Discovery(Closing):
         Use this if instances stay in use after the callbacks return. Call it first with 0, which announces this
         subscriber. From then on, a draining instance waits for these reports as well as for the callbacks.
         """
-        self._engine.check()
         self._reported = _checks.whole("revision", revision, 0)
         self._engine.wake()
 

@@ -1,0 +1,131 @@
+"""The client and its process: what happens after a fork, at exit, and in hosts that do not run Python's threads."""
+
+from __future__ import annotations
+
+import functools
+import inspect
+import logging
+import os
+import sys
+import threading
+from typing import Any, Callable, List, Type, TypeVar
+
+from .errors import Code, Error
+
+SelfT = TypeVar("SelfT", bound="ProcessBound")
+CLOSERS = ("close", "__exit__", "__aexit__")
+PROTOCOLS = ("__enter__", "__aenter__", "__iter__", "__aiter__", "__anext__", "__await__")
+UWSGI_TEXT = "uWSGI stops the client's thread between requests; start uWSGI with --enable-threads"
+
+
+def check_process(pid: int) -> None:
+    """Raises in a forked child. A fork hook would be cheaper, but servers such as uWSGI fork without running them."""
+    if os.getpid() != pid:
+        raise Error(Code.FAILED_PRECONDITION, "quoral: a client and its objects cannot be used after fork(); create a "
+                                              "new client in the child process")
+
+
+def guarded(method: Callable[..., Any], is_closer: bool = False) -> Callable[..., Any]:
+    @functools.wraps(method)
+    def call(self: ProcessBound, /, *arguments: Any, **options: Any) -> Any:
+        if os.getpid() == self._pid:
+            return method(self, *arguments, **options)
+        return None if is_closer else check_process(self._pid)
+
+    @functools.wraps(method)
+    async def call_async(self: ProcessBound, /, *arguments: Any, **options: Any) -> Any:
+        coroutine = call(self, *arguments, **options)
+        return None if coroutine is None else await coroutine
+
+    return call_async if inspect.iscoroutinefunction(method) else call
+
+
+class ProcessBound:
+    """Base class of the objects that only the process that created them can use.
+
+    A forked child has none of the client's threads, may have locks that stay held forever, and shares its descriptors
+    with the parent. So there, every public method and property of a subclass raises, and closing does nothing.
+    """
+
+    _pid: int
+
+    def __new__(cls: Type[SelfT], *arguments: Any, **options: Any) -> SelfT:
+        self = super().__new__(cls)
+        self._pid = os.getpid()
+        return self
+
+    def __init_subclass__(cls, **options: Any) -> None:
+        super().__init_subclass__(**options)
+        for name, member in list(vars(cls).items()):
+            if name.startswith("_") and name not in CLOSERS + PROTOCOLS:
+                continue
+            if isinstance(member, property) and member.fget:
+                setattr(cls, name, member.getter(guarded(member.fget)))
+            elif callable(member):
+                setattr(cls, name, guarded(member, name in CLOSERS))
+
+
+def check_threads() -> None:
+    """As a greenlet, the client's thread would block the whole process while it waits in libzmq."""
+    monkey = sys.modules.get("gevent.monkey")
+    if monkey and monkey.is_module_patched("threading"):
+        raise Error(Code.FAILED_PRECONDITION, "quoral: the client needs real threads, but gevent has replaced them; "
+                                              "use it in a process without gevent's monkey patching")
+    if is_uwsgi_without_threads():
+        warn_about_uwsgi()
+
+
+def check_idle_threads() -> None:
+    """A registration must outlive the host's requests. Anything else may be used within one, so it is not refused."""
+    if is_uwsgi_without_threads():
+        raise Error(Code.FAILED_PRECONDITION, "quoral: the registration would expire, because " + UWSGI_TEXT)
+
+
+def is_uwsgi_without_threads() -> bool:
+    """Such a worker holds the GIL while it waits for a request. A mule runs its own Python code all the time."""
+    uwsgi = sys.modules.get("uwsgi")
+    return bool(uwsgi and not getattr(uwsgi, "has_threads", True) and not uwsgi.mule_id())
+
+
+@functools.lru_cache(maxsize=None)  # only once, since a program may create a client for each request
+def warn_about_uwsgi() -> None:
+    logging.getLogger("quoral").warning("leases and locks will expire and caches go stale, because %s", UWSGI_TEXT)
+
+
+def other_threads() -> List[threading.Thread]:
+    """Returns the threads that keep the process alive, except the current one."""
+    current = threading.current_thread()
+    return [thread for thread in threading.enumerate()
+            if thread is not current and thread.is_alive() and not thread.daemon]
+
+
+class ChildExit:
+    """Runs a function when a child of `multiprocessing` exits. A forked one ends with os._exit, which skips atexit."""
+
+    def __init__(self, function: Callable[[], None]):
+        self._function = function
+        self._finalizer: Any = None
+        self._is_watching = False
+
+    def arm(self) -> None:
+        """Call this in each process that needs the function. It may be repeated."""
+        util = sys.modules.get("multiprocessing.util")
+        if not util:  # every child has imported it
+            return
+        if not self._is_watching:  # a child imports the main module first, and then discards all finalizers
+            self._is_watching = True
+            util.register_after_fork(self, ChildExit.arm)
+        if util.process.parent_process() and not (self._finalizer and self._finalizer.still_active()):
+            self._finalizer = util.Finalize(None, self._finalize, exitpriority=-1)
+
+    def _finalize(self) -> None:
+        """Finalizers run before the child joins its threads, which may still be working under a lock."""
+        if other_threads():
+            threading.Thread(target=self._run_last, name="quoral-exit", daemon=False).start()
+        else:
+            self._function()
+
+    def _run_last(self) -> None:
+        while others := other_threads():
+            others[0].join()
+        self._function()
