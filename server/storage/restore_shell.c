@@ -200,6 +200,11 @@ static void print_summary(const restore_command_t *self)
     printf("Restored the backup into %s (keys: %" PRIu64 ", leases: %" PRIu64 ", revision: %" PRId64
            ").\n",
            options->data_dir, self->imported.keys, self->imported.leases, self->imported.revision);
+    if (self->imported.lock_keys) {
+        printf("Ended the backup's locks and elections, which may have changed hands since "
+               "(holders and waiters: %" PRIu64 ").\n",
+               self->imported.lock_keys);
+    }
     if (self->imported.has_auth) {
         puts("Users, passwords and roles are those of the backup: repeat any later changes.");
     }

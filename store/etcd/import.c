@@ -12,6 +12,7 @@
 #include "messages/zmq/native_event.h"
 #include "messages/version.h"
 #include "store/etcd/history.h"
+#include "store/etcd/import_locks.h"
 #include "store/mvcc/meta/mvcc_alarm.h"
 #include "store/mvcc/auth/mvcc_auth.h"
 #include "store/mvcc/write/mvcc_load.h"
@@ -303,6 +304,9 @@ static char *end(etcd_import_t *self)
         return error;
     }
     int rc = write_restore_id(self);
+    if (rc == 0 && self->cfg->clock_revision) {
+        rc = import_end_locks(self->mvcc, self->kv, self->out->revision, self->out);
+    }
     rc = rc ? rc : mvcc_load_end(self->mvcc, self->out->revision, self->out->compacted);
     self->out->keys = mvcc_keys(self->mvcc);
     return rc ? store_error(self, rc) : NULL;

@@ -8,7 +8,7 @@
 typedef struct {
     int64_t revision;       /* import the history only up to this revision; 0 for all */
     uint64_t bump;          /* if positive, add this to the revision and mark it as compacted */
-    int64_t clock_revision; /* if positive, raise the revision to this and mark it as compacted */
+    int64_t clock_revision; /* if positive, raise the revision to this, compact, and end all locks */
     bool disables_auth;
     slice_t members; /* the new cluster's quoral.Configuration */
 } import_cfg_t;
@@ -16,6 +16,7 @@ typedef struct {
 typedef struct {
     int64_t revision, compacted; /* `compacted` is -1 if there was no compaction */
     uint64_t keys, leases;
+    uint64_t lock_keys;     /* of holders and waiters, which were deleted */
     bool has_auth;          /* authentication is enabled */
     uint32_t restore_id;    /* store/mvcc/meta/restore_id.h */
     size_t alarms_left_out; /* NOSPACE alarms, which are not imported */

@@ -26,7 +26,7 @@ void mvcc_load_begin(mvcc_t *self)
 }
 
 /* Commits in the middle of the entry. That is safe because the store has no readers yet. */
-static int write_all(mvcc_t *self)
+int mvcc_load_flush(mvcc_t *self)
 {
     self->in_entry = false;
     int rc = mvcc_commit(self);
@@ -37,7 +37,7 @@ static int write_all(mvcc_t *self)
 int mvcc_load_write(mvcc_t *self)
 {
     assert(self->in_entry);
-    return mvcc_span_bytes(self) >= BATCH_BYTES ? write_all(self) : 0;
+    return mvcc_span_bytes(self) >= BATCH_BYTES ? mvcc_load_flush(self) : 0;
 }
 
 static int attach(mvcc_t *self, int64_t lease, bool *is_attached)
@@ -88,6 +88,12 @@ int mvcc_load_change(mvcc_t *self, const mvcc_load_change_t *change)
     }
     kv_value_deinit(&value);
     return rc;
+}
+
+void mvcc_load_drop_lease(mvcc_t *self, int64_t id)
+{
+    mvcc_key_lease(&self->key, id);
+    overlay_delete(self->overlay, buf_slice(&self->key));
 }
 
 int mvcc_load_end(mvcc_t *self, int64_t revision, int64_t compacted)

@@ -32,9 +32,13 @@ enum { LOAD_INDEX = 2, LOAD_TERM = 1 };
 void mvcc_load_begin(mvcc_t *self);
 /* Writes the pending rows if they fill a batch. Call it between other operations; mvcc_load_change calls it itself. */
 int mvcc_load_write(mvcc_t *self) __attribute__((warn_unused_result));
+/* Writes all pending rows, so that a snapshot of the store shows them. */
+int mvcc_load_flush(mvcc_t *self) __attribute__((warn_unused_result));
 /* A key's first change may have any version, since earlier versions may have been compacted. */
 int mvcc_load_change(mvcc_t *self, const mvcc_load_change_t *change)
     __attribute__((warn_unused_result));
+/* Removes a lease that has no keys left. */
+void mvcc_load_drop_lease(mvcc_t *self, int64_t id);
 /* `revision` is at least that of the last change. `compacted` is -1, or at most `revision`. */
 int mvcc_load_end(mvcc_t *self, int64_t revision, int64_t compacted)
     __attribute__((warn_unused_result));

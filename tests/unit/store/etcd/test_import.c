@@ -395,3 +395,71 @@ TEST(a_revision_too_close_to_overflow_is_rejected)
     assert_string_equal(sample.error, "the new revision would exceed 4611686018427387904");
     deinit(&sample);
 }
+
+static void add_leased(sample_t *self, int64_t main, const char *key, int64_t lease)
+{
+    add_change(self, main, 0, key, main, 1);
+    buf_field_u64(&self->rows[self->count - 1].value, 6, (uint64_t)lease);
+}
+
+static void add_plain_lease(sample_t *self, int64_t id)
+{
+    uint8_t key[sizeof id];
+    buf_t lease = {0};
+    write_be(key, (uint64_t)id, sizeof key);
+    buf_field_u64(&lease, 1, (uint64_t)id);
+    buf_field_u64(&lease, 2, 60);
+    add(self, ETCD_LEASE, slice(key, sizeof key), buf_slice(&lease));
+    buf_deinit(&lease);
+}
+
+static void add_locks(sample_t *self)
+{
+    add_leased(self, 2, "a/a1", 0xa1); /* a holder */
+    add_leased(self, 3, "b/b2", 0xb2); /* a waiter, whose lease also has data */
+    add_leased(self, 4, "c", 0xb2);
+    add_leased(self, 5, "d/a1", 0xc3); /* names another lease */
+    add_leased(self, 6, "ec3", 0xc3);  /* has no slash */
+    add_leased(self, 7, "f/0", 0);
+    add_leased(self, 8, "g/-2a", -0x2a);
+    add_leased(self, 9, "h/a1", 0xa1); /* a second lock on one lease */
+    static const int64_t ids[] = {0xa1, 0xb2, 0xc3, 0xd4 /* has no keys */, -0x2a};
+    for (size_t i = 0; i < sizeof ids / sizeof *ids; i++) {
+        add_plain_lease(self, ids[i]);
+    }
+}
+
+static bool has_lease(const sample_t *self, int64_t id)
+{
+    int64_t ttl_s = 0;
+    return mvcc_lease_ttl(kv_latest(self->kv), id, &ttl_s) == 0;
+}
+
+TEST(a_revision_from_the_clock_ends_locks_and_keeps_other_leased_keys)
+{
+    sample_t sample = {0};
+    add_locks(&sample);
+    import(&sample, &(import_cfg_t){.clock_revision = 10});
+    assert_null(sample.error);
+    assert_int_equal(sample.head.revision, 10);
+    expect_keys(&sample, 0, "cdef");
+    assert_int_equal(sample.imported.keys, 4);
+    assert_int_equal(sample.imported.lock_keys, 4);
+    assert_int_equal(sample.imported.leases, 3);
+    assert_false(has_lease(&sample, 0xa1) || has_lease(&sample, -0x2a));
+    assert_true(has_lease(&sample, 0xb2) && has_lease(&sample, 0xc3) && has_lease(&sample, 0xd4));
+    deinit(&sample);
+}
+
+TEST(a_restore_in_the_style_of_etcd_keeps_locks)
+{
+    for (uint64_t bump = 0; bump <= 1000; bump += 1000) {
+        sample_t sample = {0};
+        add_locks(&sample);
+        import(&sample, &(import_cfg_t){.bump = bump});
+        assert_null(sample.error);
+        expect_keys(&sample, 0, "abcdefgh");
+        assert_int_equal(sample.imported.leases, 5);
+        deinit(&sample);
+    }
+}
