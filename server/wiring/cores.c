@@ -113,6 +113,16 @@ static const entry_t *find_repair(const wal_recovered_t *log)
     return found;
 }
 
+static history_t history_in_log(const wal_recovered_t *log)
+{
+    uint64_t index = 0;
+    Quoral__Configuration *last =
+        configuration_unpack(bytes_slice(wal_recovered_configuration(log, &index)));
+    history_t history = last ? history_of(last->history, last->n_history) : (history_t){0};
+    quoral__configuration__free_unpacked(last, NULL);
+    return history;
+}
+
 /* ---- the actors ---- */
 
 /* The ids that mark each gateway's requests in the Raft log. They are never 0, which marks entries that no request
@@ -401,6 +411,7 @@ static api_cfg_t api_cfg(const cores_cfg_t *cfg)
         .name = options->name,
         .has_no_client_urls = options->advertise_client.count == 0,
         .conflict = cfg->conflict,
+        .history = history_in_log(cfg->log),
         .has_joined = published_entry_is_in_wal(cfg->log),
         .max_request_bytes = options->max_request_bytes,
         .memory = cfg->memory,

@@ -23,6 +23,7 @@
 #include "messages/raft_log/alarm.h"
 #include "messages/peer/conflict.h"
 #include "messages/raft_log/credential.h"
+#include "messages/raft_log/history.h"
 #include "messages/errors.h"
 #include "store/mvcc/meta/capacity.h"
 
@@ -62,6 +63,7 @@ typedef struct {
     bool has_no_client_urls; /* --advertise-client-urls is empty */
     bool has_joined;         /* according to the log, even if the store does not show it yet */
     conflict_t conflict;     /* at startup */
+    history_t history;       /* according to the log at startup */
     size_t max_request_bytes;
     size_t max_txn_ops;
     size_t part_bytes;           /* the largest part of a response; 0 = the default */
@@ -172,6 +174,8 @@ typedef struct {
     conflict_t conflict;
 } api_status_t;
 api_status_t api_status(const api_t *self);
+/* Returns the ID of the history that this member serves, or 0 if the cluster has none yet. */
+uint64_t api_history_id(const api_t *self);
 
 bool api_has_secret(const api_t *self);
 /* Returns true if the member runs with --secret, and serves no clients because its store is not secured yet. */

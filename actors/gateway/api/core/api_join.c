@@ -46,6 +46,19 @@ void api_members_changed(api_t *self, uint64_t index)
     }
 }
 
+/* After a forced recovery, only the log has the new ID until the member has elected itself. A client that was told the
+ * store's ID meanwhile would never learn of the change. */
+uint64_t api_history_id(const api_t *self)
+{
+    const Quoral__Configuration *members = self->members;
+    uint64_t applied = members && members->n_history ? members->history[members->n_history - 1] : 0;
+    bool is_behind = applied == 0;
+    for (size_t i = 0; i < self->cfg.history.count; i++) {
+        is_behind |= applied == self->cfg.history.ids[i];
+    }
+    return is_behind ? history_id(&self->cfg.history) : applied;
+}
+
 /* The gauges of all actors are added up, so only one gateway sets these. */
 static void measure_roles(api_t *self)
 {
