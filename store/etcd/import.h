@@ -6,9 +6,10 @@
 #include "store/mvcc/mvcc.h"
 
 typedef struct {
-    int64_t revision;       /* import the history only up to this revision; 0 for all */
-    uint64_t bump;          /* if positive, add this to the revision and mark it as compacted */
-    int64_t clock_revision; /* if positive, raise the revision to this, compact, and end all locks */
+    int64_t revision; /* import the history only up to this revision; 0 for all */
+    uint64_t bump;    /* if positive, add this to the revision and mark it as compacted */
+    int64_t
+        clock_revision; /* if positive, raise the revision to this, compact, and end all locks */
     bool disables_auth;
     slice_t members; /* the new cluster's quoral.Configuration */
 } import_cfg_t;

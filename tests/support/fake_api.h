@@ -213,6 +213,12 @@ void api_revision_times(api_t *self, const int64_t *revisions, size_t n, uint64_
     memset(times_ms, 0, n * sizeof *times_ms);
 }
 
+uint64_t api_history_id(const api_t *self)
+{
+    (void)self;
+    return 0;
+}
+
 void api_keep_token(api_t *self, slice_t token, uint64_t now_us)
 {
     (void)self;
