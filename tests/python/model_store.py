@@ -92,6 +92,8 @@ class World:
         self.resets = self.cache.counts.resets + has_same_id
         self.histories.append(self.history)
         self.link()
+        if not has_same_id:
+            self.cache.reload()  # as Feed does; old members may report no change
 
     def write(self):
         if self.cache.counts.resets >= self.resets:

@@ -19,6 +19,7 @@ class Rig:
         self.cache, self.now, self.revision = Cache(b"a"), 10.0, 5
         self.error = ""  # the response to every call of the first `failing` sessions
         self.failing = 1
+        self.cluster_id, self.history_id = CLUSTER, 0
         self.sessions = self.sent = 0
         self.watches = set()
         self.feeds.add(_feed.Feed(self.cache), self.session, self.now)
@@ -31,7 +32,7 @@ class Rig:
 
     def answer(self, call, method, request):
         through = _wire.Message(request).delimited(3) if method.endswith(b"Events") else b""
-        page = (_wire.delimited(1, _wire.number(1, CLUSTER) + _wire.number(3, self.revision))
+        page = (_wire.delimited(1, _wire.number(1, self.cluster_id) + _wire.number(3, self.revision))
                 + _wire.delimited(4, through or _wire.number(1, self.revision)))
         if self.error and self.sessions <= self.failing:
             self.respond(_native.DONE, call, self.error.encode(), Code.UNAVAILABLE)
@@ -49,7 +50,8 @@ class Rig:
             _, _, command, _, _, call, _, _ = _native.HEADER.unpack(frames[0])
             if command == _native.HELLO:
                 self.sessions += 1
-                fields = {1: CLUSTER, 2: self.sessions, 4: 3600000, 5: 4096, 6: 1 << 20, 8: 1000, 10: 2, 13: PUBLISHER}
+                fields = {1: self.cluster_id, 2: self.sessions, 4: 3600000, 5: 4096, 6: 1 << 20, 8: 1000, 10: 2,
+                          13: PUBLISHER, 14: self.history_id}
                 self.respond(_native.WELCOME, call, b"".join(_wire.number(*field) for field in fields.items()))
             elif command == _native.CALL:
                 self.answer(call, *frames[1:])
@@ -135,6 +137,19 @@ class FeedTest(unittest.TestCase):
         rig.error = _feed.UNHEALTHY_TEXT
         rig.run(4)
         self.assertEqual((rig.sessions, rig.cache.counts.resets), (2, 2))
+
+    def test_a_cache_starts_over_exactly_when_the_history_changes(self):
+        """The revision always looks plausible. A history ID of 0 comes from an old member."""
+        rig = Rig()
+        for rig.cluster_id, rig.history_id, changes in ((7, 1, 0), (7, 0, 0), (7, 1, 0), (7, 2, 1), (7, 0, 1), (7, 3, 2),
+                                                        (8, 0, 3), (8, 4, 3), (9, 5, 4)):
+            resets = rig.cache.counts.resets
+            rig.session.broken(rig.session.link.number, "", rig.now)
+            rig.turn()
+            rig.feeds.step(rig.session, rig.now)
+            self.assertEqual((rig.cache.has_reached(1), rig.cache.has_reached(5)), (True, resets == 1 + changes))
+            rig.run(1)
+            self.assertEqual((rig.session.history_changes, rig.cache.counts.resets), (changes, 1 + changes))
 
     def test_polls_detect_a_restored_backup(self):
         rig = Rig()

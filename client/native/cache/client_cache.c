@@ -27,7 +27,6 @@ struct client_cache {
     keymap_t map;
     int64_t revision;
     bool loaded;
-    uint64_t cluster_id; /* of the map */
     native_position_t position;
     client_cache_queue_t open;
     client_cache_queue_t repaired;
@@ -54,7 +53,6 @@ struct client_cache {
     keymap_t incoming; /* the snapshot that is being received */
     bool incoming_whole;
     int64_t incoming_revision;
-    uint64_t incoming_cluster_id;
     client_cache_counts_t counts;
 };
 
@@ -140,9 +138,6 @@ void client_cache_linked(client_cache_t *self, uint64_t now_us, uint64_t cluster
     self->lagging = false;
     self->failures = 0;
     self->retry_us = 0;
-    if (self->loaded && cluster_id != self->cluster_id) {
-        start_over(self, cluster_id);
-    }
 }
 
 void client_cache_unlinked(client_cache_t *self)
@@ -307,7 +302,6 @@ void client_cache_answered(client_cache_t *self, uint64_t now_us, uint64_t clust
         self->needs_reset = self->needs_reset || is_rewound;
         self->incoming_whole = true;
         self->incoming_revision = complete;
-        self->incoming_cluster_id = cluster_id;
         break;
     case CLIENT_CACHE_WANTS_EVENTS: {
         client_cache_entry_t entry = {.kind = CLIENT_CACHE_ENTRY_COMPLETE,
@@ -331,7 +325,6 @@ static void install_snapshot(client_cache_t *self, uint64_t now_us, client_cache
     self->incoming = (keymap_t){0};
     self->incoming_whole = false;
     self->revision = self->incoming_revision;
-    self->cluster_id = self->incoming_cluster_id;
     self->position = end_of(self->revision);
     client_cache_queue_clear(&self->open);
     client_cache_queue_clear(&self->repaired);
@@ -581,6 +574,11 @@ uint64_t client_cache_deadline(const client_cache_t *self, uint64_t now_us)
 bool client_cache_loaded(const client_cache_t *self)
 {
     return self->loaded;
+}
+
+bool client_cache_has_reached(const client_cache_t *self, int64_t revision)
+{
+    return self->loaded && revision <= (self->needs_reset ? 1 : self->revision);
 }
 
 int64_t client_cache_revision(const client_cache_t *self)

@@ -12,8 +12,8 @@
  *   3. Events become visible with the last one of their revision, all together.
  *   4. A mark says where the subscription's last event is. When that is here, the map equals the store
  *      at the mark's revision.
- *   5. The revision never goes back, whichever member the events come from, unless the cluster is another
- *      one or a linearizable read proves that its history went back (a restored backup). */
+ *   5. The revision never goes back, whichever member the events come from, unless the owner reports another
+ *      history (client_cache_reload) or a linearizable read proves that the history went back. */
 #pragma once
 
 #include "client/native/cache/client_cache_changes.h"
@@ -106,6 +106,8 @@ uint64_t client_cache_deadline(const client_cache_t *self, uint64_t now_us);
 /* ---- what is there ---- */
 
 bool client_cache_loaded(const client_cache_t *self);
+/* A map that awaits a reset counts only as loaded, because its revision belongs to another history. */
+bool client_cache_has_reached(const client_cache_t *self, int64_t revision);
 /* No mark has confirmed the map for three intervals: the store may have moved on. */
 bool client_cache_stale(const client_cache_t *self, uint64_t now_us);
 int64_t client_cache_revision(const client_cache_t *self); /* 0: not loaded yet */

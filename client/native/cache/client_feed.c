@@ -12,6 +12,7 @@ struct client_feed {
     buf_t subscription;
     buf_t mark_subscription, mark_topic;
     uint64_t cluster_id; /* of the member it is linked to */
+    uint64_t history_changes; /* of the session, when it was last linked */
     client_cache_want_kind_t asked;
     client_call_t call;
     client_pages_t pages;
@@ -87,6 +88,10 @@ void client_feed_link(client_feed_t *self, const client_member_t *member, client
 {
     give_up(self, session, now_us);
     client_cache_unlinked(self->cache);
+    if (self->history_changes != client_session_history_changes(session)) {
+        self->history_changes = client_session_history_changes(session);
+        client_cache_reload(self->cache);
+    }
     if (member) {
         self->cluster_id = member->cluster_id;
         client_cache_linked(self->cache, now_us, member->cluster_id, member->progress_us);

@@ -8,7 +8,7 @@ It does no I/O. docs/reference/protocol.md specifies the rules. In short:
 3. The events of a revision become visible together, when the last one arrives.
 4. A progress notification carries the position of the subscription's last event. Once that event has been received, the
    map equals the store at the notification's revision.
-5. The revision never decreases, unless the cluster ID changes or a linearizable read proves that history was rewound.
+5. The revision never decreases, unless the owner reports another history, or a linearizable read proves a rewind.
 """
 
 from __future__ import annotations
@@ -114,7 +114,6 @@ class Cache:
         self.is_shared = False  # a Snapshot refers to `map`, so it must be copied before a write
         self.revision = 0
         self.is_loaded = False
-        self.cluster_id = 0  # of the cluster that `map` came from
         self.position: Position = (0, 0)
         self.open = Queue()  # events of a revision whose last event has not arrived yet
         self.repaired = Queue()
@@ -169,8 +168,6 @@ class Cache:
         self._forget_events()
         self.is_linked, self.member_cluster_id, self.interval, self.progress_at = True, cluster_id, interval, now
         self.behind_since, self.is_lagging, self.failures, self.retry_at = None, False, 0, 0.0
-        if self.is_loaded and cluster_id != self.cluster_id:
-            self._start_over(cluster_id)
 
     def unlinked(self) -> None:
         self._forget_request()
@@ -273,7 +270,7 @@ class Cache:
         reset = not self.is_loaded or self.needs_reset
         self.map, self.is_shared = after, False
         self._forget_request()
-        self.revision, self.cluster_id, self.position = revision, self.member_cluster_id, end_of(revision)
+        self.revision, self.position = revision, end_of(revision)
         self.open.clear()
         self.repaired.clear()
         self.gap, self.needs_snapshot, self.needs_reset, self.is_loaded = None, False, False, True
@@ -405,6 +402,10 @@ class Cache:
         is_slow = self.is_lagging and now >= (self.behind_since or 0.0) + self.silence
         return self.is_linked and (now >= self.progress_at + self.silence or is_slow
                                    or self.failures >= FAILOVER_FAILURES)
+
+    def has_reached(self, revision: int) -> bool:
+        """A map that awaits a reset counts only as loaded, because its revision belongs to another history."""
+        return self.is_loaded and revision <= (1 if self.needs_reset else self.revision)
 
     def is_stale(self, now: float) -> bool:
         """Returns whether the map is not loaded, or has not been confirmed for three progress intervals."""

@@ -229,6 +229,7 @@ class Feed:
         self.progress_subscription = self.progress_topic[:-1]  # requests `closed` only if the subscription is refused
         self.own_topic = self.subscription + b"\0\3"  # carries events and progress with authentication enabled
         self.cluster_id = 0  # of the linked member
+        self.history_changes = 0  # of the session, when it was last linked
         self.request: Optional[Call] = None
         self.poller = ProgressPoller(cache, self.subscription)
 
@@ -237,6 +238,9 @@ class Feed:
             session.cancel(self.request, now)
         self.poller.link(member, session, now)
         self.cache.unlinked()
+        if self.history_changes != session.history_changes:
+            self.history_changes = session.history_changes
+            self.cache.reload()
         if member:
             self.cluster_id = member.cluster_id
             self.cache.linked(now, member.cluster_id, member.progress)

@@ -242,6 +242,9 @@ static void restore(world_t *w, bool new_id)
         w->cache_epoch++; /* what it has seen is a part of both histories */
     }
     move(w, w->member);
+    if (new_id) {
+        client_cache_reload(w->cache); /* as client_feed does; old members may report no change */
+    }
 }
 
 /* A history that forked and overtook the old one before anybody looked cannot be told from it: clusters restored from

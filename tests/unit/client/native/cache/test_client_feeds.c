@@ -14,6 +14,7 @@ typedef struct {
     int64_t revision;  /* of the members' stores */
     api_error_t error; /* the response to every call of the first session */
     bool all_fail;     /* and of all later sessions */
+    uint64_t cluster_id, history_id;
     uint64_t sessions, sent;
     uint64_t watch; /* the open Watch call, or 0 */
 } rig_t;
@@ -31,7 +32,8 @@ static void respond(rig_t *rig, native_header_t header, slice_t body)
 static void welcome(rig_t *rig, uint64_t call)
 {
     Quoral__Welcome message = QUORAL__WELCOME__INIT;
-    message.cluster_id = CLUSTER;
+    message.cluster_id = rig->cluster_id;
+    message.history_id = rig->history_id;
     message.member_id = ++rig->sessions;
     message.publisher_id = PUBLISHER;
     message.heartbeat_ms = 3600000;
@@ -52,7 +54,7 @@ static void answer(rig_t *rig, uint64_t call, slice_t method)
     Etcdserverpb__ResponseHeader header = ETCDSERVERPB__RESPONSE_HEADER__INIT;
     Quoral__Position complete = QUORAL__POSITION__INIT;
     Quoral__EventsResponse page = QUORAL__EVENTS_RESPONSE__INIT;
-    header.cluster_id = CLUSTER;
+    header.cluster_id = rig->cluster_id;
     header.revision = rig->revision;
     complete.revision = rig->revision;
     complete.sub = NATIVE_SUB_MAX;
@@ -131,6 +133,7 @@ static rig_t begin(size_t endpoints_n)
     client_cache_cfg_t cache = {
         .key = slice_str("a"), .prefix = true, .queue_max = 10, .queue_bytes_max = 1000};
     rig_t rig = {.session = client_session_new(&cfg), .now_us = 10000000, .revision = 5};
+    rig.cluster_id = CLUSTER;
     client_feed_t *feed = client_feed_new(&cache);
     rig.cache = client_feed_cache(feed);
     client_feeds_add(&rig.feeds, &feed, rig.session, rig.now_us);
@@ -258,6 +261,30 @@ TEST(data_from_a_member_that_turns_out_to_be_unhealthy_is_loaded_again)
     run(&rig, 4);
     assert_int_equal(rig.sessions, 2);
     assert_int_equal(client_cache_counts(rig.cache)->resets, 2);
+    end(&rig);
+}
+
+/* The revision always looks plausible. A history ID of 0 comes from an old member. */
+TEST(a_cache_starts_over_exactly_when_the_history_changes)
+{
+    static const struct {
+        uint64_t cluster_id, history_id, changes;
+    } steps[] = {{7, 1, 0}, {7, 0, 0}, {7, 1, 0}, {7, 2, 1}, {7, 0, 1},
+                 {7, 3, 2}, {8, 0, 3}, {8, 4, 3}, {9, 5, 4}};
+    rig_t rig = begin(1);
+    for (size_t i = 0; i < sizeof steps / sizeof *steps; i++) {
+        bool is_same = client_cache_counts(rig.cache)->resets == 1 + steps[i].changes;
+        rig.cluster_id = steps[i].cluster_id;
+        rig.history_id = steps[i].history_id;
+        client_session_broken(rig.session, client_session_link(rig.session).number, "", rig.now_us);
+        turn(&rig);
+        client_feeds_step(&rig.feeds, rig.session, "tcp://a:1", rig.now_us);
+        assert_true(client_cache_has_reached(rig.cache, 1));
+        assert_int_equal(client_cache_has_reached(rig.cache, 5), is_same);
+        run(&rig, 1);
+        assert_int_equal(client_session_history_changes(rig.session), steps[i].changes);
+        assert_int_equal(client_cache_counts(rig.cache)->resets, 1 + steps[i].changes);
+    }
     end(&rig);
 }
 
