@@ -8,7 +8,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     client_callers_t callers = {0};
-    bool is_valid = client_callers_apply(&callers, slice(data, size));
+    const client_call_t call = {.answer = slice(data, size)};
+    bool is_valid = client_callers_refresh(&callers, &call, 0).is_current;
     assert(is_valid || callers.n == 0);
     for (size_t i = 0; i < callers.n; i++) {
         const client_caller_t *found = client_callers_find(&callers, callers.items[i].key);

@@ -4,13 +4,15 @@
 
 #include "base/wire.h"
 #include "base/xalloc.h"
+#include "client/native/calls/client_calls.h"
 #include "messages/field_numbers.h"
 
 void client_callers_deinit(client_callers_t *self)
 {
     free(self->items);
     buf_deinit(&self->digest);
-    *self = (client_callers_t){0};
+    self->items = NULL;
+    self->n = 0;
 }
 
 void client_callers_request(const client_callers_t *self, const char *service, buf_t *out)
@@ -40,14 +42,9 @@ static int compare_keys(const void *a, const void *b)
     return strcmp(a, b);
 }
 
-bool client_callers_apply(client_callers_t *self, slice_t response)
+static void read_list(client_callers_t *self, slice_t response)
 {
-    bool is_valid = wire_is_valid(response);
-    if (!is_valid || wire_get_u64(response, PB_NATIVE_CALLERS_RESPONSE_IS_UNCHANGED)) {
-        return is_valid;
-    }
     client_callers_deinit(self);
-    self->is_loaded = true;
     slice_t digest = wire_get_bytes(response, PB_NATIVE_CALLERS_RESPONSE_DIGEST);
     buf_append(&self->digest, digest.data, digest.len);
     size_t capacity = 0;
@@ -61,7 +58,45 @@ bool client_callers_apply(client_callers_t *self, slice_t response)
     if (self->n > 0) {
         qsort(self->items, self->n, sizeof *self->items, compare_keys);
     }
-    return true;
+}
+
+/* Returns what the worker lacks if the call was refused, and otherwise NULL. */
+static const char *missing_requirement(const client_call_t *call, bool is_accepted)
+{
+    if (call->code == GRPC_PERMISSION_DENIED || call->code == GRPC_UNAUTHENTICATED) {
+        return "a valid credential with --serve";
+    }
+    bool is_unsupported = call->code == GRPC_FAILED_PRECONDITION ||
+                          call->code == GRPC_UNIMPLEMENTED || call->code == GRPC_INVALID_ARGUMENT;
+    return is_unsupported && !is_accepted && !client_call_needs_voter(call->code, call->text)
+               ? "a cluster that runs with --secret"
+               : NULL;
+}
+
+client_callers_outcome_t client_callers_refresh(client_callers_t *self, const client_call_t *call,
+                                                uint64_t history_changes)
+{
+    bool is_new_history = self->was_accepted && self->accepted_in != history_changes;
+    if (is_new_history) {
+        client_callers_deinit(self);
+    }
+    const char *missing = missing_requirement(call, self->was_accepted && !is_new_history);
+    if (missing) {
+        bool is_repeated = is_new_history && self->refused_in == history_changes;
+        self->refused_in = history_changes;
+        return (client_callers_outcome_t){.missing = is_repeated ? NULL : missing,
+                                          .is_final = !is_new_history};
+    }
+    if (call->code != GRPC_OK || !wire_is_valid(call->answer)) {
+        return (client_callers_outcome_t){0};
+    }
+    if (wire_get_u64(call->answer, PB_NATIVE_CALLERS_RESPONSE_IS_UNCHANGED)) {
+        return (client_callers_outcome_t){.is_current = !is_new_history};
+    }
+    read_list(self, call->answer);
+    self->was_accepted = true;
+    self->accepted_in = history_changes;
+    return (client_callers_outcome_t){.is_current = true};
 }
 
 const client_caller_t *client_callers_find(const client_callers_t *self, const char *key)

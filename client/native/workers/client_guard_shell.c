@@ -7,7 +7,6 @@
 
 #include "base/xalloc.h"
 #include "client/native/api/client_shell.h"
-#include "client/native/calls/client_calls.h"
 #include "client/native/client_thread_shell.h"
 #include "client/native/sockets/client_borrowed_shell.h"
 
@@ -80,17 +79,23 @@ bool client_guard_find(client_guard_t *self, const char *key, client_caller_t *c
 
 /* ---- refreshes ---- */
 
-/* Returns what the worker lacks if the call's error is permanent, and otherwise NULL. */
-static const char *missing_requirement(const client_guard_t *self, const client_call_t *call)
+static void report_refusal(client_guard_t *self, client_callers_outcome_t outcome, slice_t text)
 {
-    if (call->code == GRPC_PERMISSION_DENIED || call->code == GRPC_UNAUTHENTICATED) {
-        return "a valid credential with --serve";
+    quoral_client_t *client = self->cfg.client;
+    char *why = xasprintf("a secured worker of %s needs %s (%.*s)", self->cfg.service,
+                          outcome.missing, (int)text.len, (const char *)text.data);
+    if (outcome.is_final) {
+        self->failure = why;
+        client_signal(self->cfg.failure_fd);
+        return;
     }
-    bool is_unsupported = call->code == GRPC_FAILED_PRECONDITION ||
-                          call->code == GRPC_UNIMPLEMENTED || call->code == GRPC_INVALID_ARGUMENT;
-    bool is_final = is_unsupported && !self->callers.is_loaded &&
-                    !client_call_needs_voter(call->code, call->text);
-    return is_final ? "a cluster that runs with --secret" : NULL;
+    if (client->on_log) {
+        client_list_add(&client->log_lines,
+                        xasprintf("%s; the cluster was restored or replaced, so the worker admits "
+                                  "no caller and retries",
+                                  why));
+    }
+    free(why);
 }
 
 /* Runs under the client's lock. */
@@ -98,16 +103,15 @@ static void on_done(client_call_t *call, uint64_t now_us)
 {
     (void)now_us;
     client_guard_t *self = call->owner;
-    const char *missing = missing_requirement(self, call);
-    if (missing && !self->failure) {
-        self->failure = xasprintf("a secured worker of %s needs %s (%.*s)", self->cfg.service,
-                                  missing, (int)call->text.len, (const char *)call->text.data);
-        client_signal(self->cfg.failure_fd);
-    }
+    uint64_t history_changes = client_session_history_changes(self->cfg.client->session);
     pthread_mutex_lock(&self->lock);
-    bool is_current = call->code == GRPC_OK && client_callers_apply(&self->callers, call->answer);
+    client_callers_outcome_t outcome =
+        client_callers_refresh(&self->callers, call, history_changes);
     pthread_mutex_unlock(&self->lock);
-    self->refresh = is_current ? REFRESH_SUCCEEDED : REFRESH_FAILED;
+    if (outcome.missing && !self->failure) {
+        report_refusal(self, outcome, call->text);
+    }
+    self->refresh = outcome.is_current ? REFRESH_SUCCEEDED : REFRESH_FAILED;
     client_signal(self->wake_fd);
 }
 

@@ -7,14 +7,14 @@ import functools
 import math
 import threading
 from collections import deque
-from typing import Deque, Dict, List, Optional
+from typing import Deque, Dict, List, Optional, Tuple
 
 import zmq
 from zmq.utils import z85
 
 from . import _pb, _wire
 from ._call import LEARNER_TEXT, Call
-from ._engine import Engine, clock
+from ._engine import Engine, clock, logger
 from ._frames import Wakeup, has_input, receive, send
 from ._pool import BYTES_MAX
 from ._pool_sockets import CURVE_OVERHEAD
@@ -51,6 +51,57 @@ def read_users(response: _wire.Message) -> Dict[str, str]:
     return users
 
 
+class Callers:
+    """The keys that may call a secured worker. No I/O. Keep it equal to libquoral's client_callers.c.
+
+    A refusal is final if it is the first answer, or comes from the history that has last accepted the worker. Any other
+    history may simply not know the worker yet, like the empty cluster that runs before a restore.
+    """
+
+    def __init__(self, service: str):
+        self.service = service
+        self.users: Dict[str, str] = {}  # by key; replaced rather than modified, because other threads read it
+        self.digest = b""
+        # Values of Session.history_changes: of the latest list, and of the latest refusal that was not final.
+        self.accepted_in: Optional[int] = None
+        self.refused_in: Optional[int] = None
+
+    def request(self) -> bytes:
+        return (_wire.delimited(_pb.NATIVE_CALLERS_REQUEST_SERVICE, self.service.encode())
+                + _wire.delimited(_pb.NATIVE_CALLERS_REQUEST_DIGEST, self.digest))
+
+    def refresh(self, call: Call, history_changes: int) -> bool:
+        """Takes the result of Native/Callers. Returns whether the list is current, or raises a final refusal."""
+        is_new_history = self.accepted_in not in (None, history_changes)
+        if is_new_history:
+            self.users, self.digest = {}, b""
+        if call.error:
+            self._check_refusal(call.error, history_changes, is_new_history)
+            return False
+        try:
+            response = _wire.Message(call.answer)
+            if response.number(_pb.NATIVE_CALLERS_RESPONSE_IS_UNCHANGED):
+                return not is_new_history
+            self.users = read_users(response)
+        except _wire.Malformed:
+            return False
+        self.digest, self.accepted_in = response.delimited(_pb.NATIVE_CALLERS_RESPONSE_DIGEST), history_changes
+        return True
+
+    def _check_refusal(self, error: Error, history_changes: int, is_new_history: bool) -> None:
+        is_unsupported = (self.accepted_in != history_changes and error.code in UNSUPPORTED
+                          and error.text != LEARNER_TEXT)
+        if not is_unsupported and error.code not in REVOKED:
+            return
+        need = "a cluster that runs with --secret" if is_unsupported else "a valid credential with --serve"
+        why = "a secured worker of %s needs %s (%s)" % (self.service, need, error.text)
+        if not is_new_history:
+            raise Error(error.code, "quoral: " + why)
+        if self.refused_in != history_changes:
+            self.refused_in = history_changes
+            logger.warning("%s; the cluster was restored or replaced, so the worker admits no caller and retries", why)
+
+
 class Guard:
     """The ZAP handler of a socket that is not bound yet. It runs until the socket's context is terminated.
 
@@ -59,12 +110,10 @@ class Guard:
     """
 
     def __init__(self, engine: Engine, service: str, router: zmq.Socket[bytes]):
-        self._engine, self._service = engine, service
+        self._engine, self._callers = engine, Callers(service)
         self.failure: Optional[Error] = None  # why the worker must stop
-        self._users: Dict[str, str] = {}  # replaced rather than modified
-        self._digest: Optional[bytes] = None  # None before the first list
         self._asked_at, self._is_asking = -math.inf, False
-        self._answers: Deque[Call] = deque()
+        self._answers: Deque[Tuple[Call, int]] = deque()  # with Session.history_changes at the time
         # Only a refresh that starts after a handshake can prove that its key is not a new credential.
         self._waiting: List[Handshake] = []  # for the next refresh
         self._checking: List[Handshake] = []  # for the running one
@@ -83,7 +132,7 @@ class Guard:
 
     def user_of(self, key: str) -> Optional[str]:
         """Returns the user of a connection's key, or None if it may not call."""
-        return self._users.get(key)
+        return self._callers.users.get(key)
 
     def _run(self) -> None:
         poller = zmq.Poller()
@@ -96,20 +145,20 @@ class Guard:
             except zmq.ContextTerminated:
                 pass
             except BaseException as error:  # without a ZAP handler, libzmq may let callers choose their own User-Id
-                self._users = {}
+                self._callers.users = {}
                 self.failure = Error(Code.INTERNAL, "quoral: the thread that checks callers has failed: %r" % error)
 
     def _turn(self) -> float:
         """Returns the seconds until the next turn."""
         self._wakeup.clear()
         if self._answers:
-            status = DENIED if self._apply(self._answers.pop()) else UNDECIDED
+            status = DENIED if self._apply(*self._answers.pop()) else UNDECIDED
             for handshake in self._checking:
                 self._reply(handshake, status)
             self._is_asking, self._checking = False, []
         if has_input(self._zap):
             handshake = receive(self._zap)
-            if key_text(handshake[-1]) in self._users or len(self._waiting) >= HELD_MAX:
+            if key_text(handshake[-1]) in self._callers.users or len(self._waiting) >= HELD_MAX:
                 self._reply(handshake, UNDECIDED)
             else:
                 self._waiting.append(handshake)
@@ -123,36 +172,25 @@ class Guard:
     def _reply(self, handshake: Handshake, status_if_unknown: bytes) -> None:
         """libzmq attaches the reply's User-Id, here the key, to every message of the connection."""
         key = key_text(handshake[-1])
-        send(self._zap, [*handshake[:4], ALLOWED if key in self._users else status_if_unknown, b"", key.encode(), b""])
+        status = ALLOWED if key in self._callers.users else status_if_unknown
+        send(self._zap, [*handshake[:4], status, b"", key.encode(), b""])
 
     def _ask(self) -> None:
         """The call is one of the library's own, so it does not wait behind the program's."""
         self._asked_at, self._is_asking, self._checking, self._waiting = clock(), True, self._waiting, []
-        body = (_wire.delimited(_pb.NATIVE_CALLERS_REQUEST_SERVICE, self._service.encode())
-                + _wire.delimited(_pb.NATIVE_CALLERS_REQUEST_DIGEST, self._digest or b""))
-        call = Call("quoral.Native/Callers", body, self._on_done, self._asked_at + REFRESH, is_repeatable=True,
-                    moves_deadline=True)
+        call = Call("quoral.Native/Callers", self._callers.request(), self._on_done, self._asked_at + REFRESH,
+                    is_repeatable=True, moves_deadline=True)
         self._engine.post(functools.partial(self._engine.session.call, call))
 
     def _on_done(self, call: Call, now: float) -> None:
         """Runs on the client's thread."""
-        self._answers.append(call)
+        self._answers.append((call, self._engine.session.history_changes))
         self._wakeup.set()
 
-    def _apply(self, call: Call) -> bool:
+    def _apply(self, call: Call, history_changes: int) -> bool:
         """Returns whether the list is current."""
-        if call.error:
-            is_unsupported = self._digest is None and call.code in UNSUPPORTED and call.error.text != LEARNER_TEXT
-            if is_unsupported or call.code in REVOKED:
-                need = "a cluster that runs with --secret" if is_unsupported else "a valid credential with --serve"
-                self.failure = Error(call.code, "quoral: a secured worker of %s needs %s (%s)" % (
-                    self._service, need, call.error.text))
-            return False
         try:
-            response = _wire.Message(call.answer)
-            if not response.number(_pb.NATIVE_CALLERS_RESPONSE_IS_UNCHANGED):
-                self._users = read_users(response)
-                self._digest = response.delimited(_pb.NATIVE_CALLERS_RESPONSE_DIGEST)
-        except _wire.Malformed:
+            return self._callers.refresh(call, history_changes)
+        except Error as refusal:
+            self.failure = refusal
             return False
-        return True

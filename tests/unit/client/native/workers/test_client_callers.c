@@ -31,6 +31,11 @@ static client_caller_t add_caller(prng_t *prng, buf_t *response)
     return expected;
 }
 
+static bool apply(client_callers_t *callers, slice_t response)
+{
+    return client_callers_refresh(callers, &(client_call_t){.answer = response}, 0).is_current;
+}
+
 TEST(the_list_has_exactly_the_valid_callers_of_the_last_complete_response)
 {
     static const uint8_t unchanged[] = {PB_NATIVE_CALLERS_RESPONSE_IS_UNCHANGED << 3, 1};
@@ -44,9 +49,9 @@ TEST(the_list_has_exactly_the_valid_callers_of_the_last_complete_response)
         for (size_t i = 0; i < n; i++) {
             expected[i] = add_caller(&prng, &response);
         }
-        assert_true(client_callers_apply(&callers, buf_slice(&response)));
-        assert_false(client_callers_apply(&callers, slice(response.data, response.len - 1)));
-        assert_true(client_callers_apply(&callers, slice(unchanged, sizeof unchanged)));
+        assert_true(apply(&callers, buf_slice(&response)));
+        assert_false(apply(&callers, slice(response.data, response.len - 1)));
+        assert_true(apply(&callers, slice(unchanged, sizeof unchanged)));
         size_t valid = 0;
         for (size_t i = 0; i < n; i++) {
             const client_caller_t *found = client_callers_find(&callers, expected[i].key);
@@ -59,4 +64,59 @@ TEST(the_list_has_exactly_the_valid_callers_of_the_last_complete_response)
         buf_deinit(&response);
     }
     client_callers_deinit(&callers);
+}
+
+/* Each step is a response in a history, and what the worker must make of it. tests/python/test_guard.py has the same. */
+typedef enum { ACCEPTS, KEEPS_LIST, ADMITS_NOBODY, WARNS, STOPS } reaction_t;
+typedef struct {
+    uint64_t history_changes;
+    grpc_code_t code;
+    reaction_t reaction;
+} step_t;
+
+static void expect(const step_t *steps, size_t n)
+{
+    buf_t entry = {0}, response = {0};
+    buf_field_bytes(&entry, PB_NATIVE_CALLER_CURVE_KEY,
+                    slice((uint8_t[CURVE_KEY_BYTES]){0}, CURVE_KEY_BYTES));
+    buf_field_bytes(&entry, PB_NATIVE_CALLER_USER, slice_str("shop"));
+    buf_field_bytes(&response, PB_NATIVE_CALLERS_RESPONSE_CALLERS, buf_slice(&entry));
+    client_callers_t callers = {0};
+    for (const step_t *step = steps; step < steps + n; step++) {
+        const client_call_t call = {.code = step->code, .answer = buf_slice(&response)};
+        client_callers_outcome_t outcome =
+            client_callers_refresh(&callers, &call, step->history_changes);
+        reaction_t reaction = outcome.is_current ? ACCEPTS
+                              : outcome.is_final ? STOPS
+                              : outcome.missing  ? WARNS
+                              : callers.n        ? KEEPS_LIST
+                                                 : ADMITS_NOBODY;
+        assert_int_equal(reaction, step->reaction);
+        assert_true(reaction != WARNS || callers.n == 0);
+    }
+    client_callers_deinit(&callers);
+    buf_deinit(&entry);
+    buf_deinit(&response);
+}
+
+TEST(a_first_refusal_is_final)
+{
+    expect((step_t[]){{1, GRPC_UNAVAILABLE, ADMITS_NOBODY}, {2, GRPC_UNAUTHENTICATED, STOPS}}, 2);
+    expect((step_t[]){{0, GRPC_FAILED_PRECONDITION, STOPS}}, 1);
+}
+
+TEST(a_later_refusal_is_final_only_in_the_history_that_accepted_the_worker)
+{
+    static const step_t steps[] = {
+        {0, GRPC_OK, ACCEPTS},
+        {0, GRPC_UNAVAILABLE, KEEPS_LIST},
+        {0, GRPC_FAILED_PRECONDITION, KEEPS_LIST},
+        {1, GRPC_UNAVAILABLE, ADMITS_NOBODY},
+        {1, GRPC_UNAUTHENTICATED, WARNS},
+        {1, GRPC_PERMISSION_DENIED, ADMITS_NOBODY},
+        {2, GRPC_FAILED_PRECONDITION, WARNS},
+        {3, GRPC_OK, ACCEPTS},
+        {3, GRPC_UNAUTHENTICATED, STOPS},
+    };
+    expect(steps, sizeof steps / sizeof *steps);
 }
