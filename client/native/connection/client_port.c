@@ -117,8 +117,11 @@ const char *client_port_text(client_port_kind_t kind)
     case CLIENT_PORT_CLOSED:
         return "connected, but it closes the connection without responding, as a TLS (https) port "
                "does";
-    default:
+    case CLIENT_PORT_FOREIGN:
         return "connected, but it does not speak ZeroMQ's protocol: a member's client port "
                "(--listen-client-urls), or another server";
+    default: /* the kernel accepts connections for a process that is not running */
+        return "connected, but it does not respond: the member is suspended or overloaded, or this "
+               "is a member's client port (--listen-client-urls) or another server";
     }
 }

@@ -102,3 +102,9 @@ TEST(a_closed_connection_is_classified_too)
     assert_int_equal(client_port_feed(&port, slice(NULL, 0)), CLIENT_PORT_ZEROMQ);
     client_port_deinit(&port);
 }
+
+TEST(a_silent_port_may_be_a_suspended_member)
+{
+    assert_non_null(strstr(client_port_text(CLIENT_PORT_UNKNOWN), "the member is suspended"));
+    assert_non_null(strstr(client_port_text(CLIENT_PORT_FOREIGN), "does not speak"));
+}
