@@ -28,7 +28,8 @@ class Rig:
 
     def __init__(self, serving=(), silent=(), seed=1, learns=True, wants_login=False, configured=(HOME,),
                  is_old=False):
-        self.serving, self.silent, self.foreign = {HOME, *serving}, set(silent), set()
+        self.serving, self.silent = {HOME, *serving}, set(silent)
+        self.ids = {}  # the cluster ID and member ID of the servers that belong to other clusters
         self.is_old, self.wants_login = is_old, wants_login
         self.session = Session(list(configured), nonce=seed, learns=learns)
         self.now, self.sent, self.stream = 1.0, 0, 0
@@ -57,8 +58,8 @@ class Rig:
         if command == _native.HELLO:
             self.dials.append((url, self.now))
             if url in self.serving:
-                fields = {1: 7 + (url in self.foreign), 2: URLS.index(url) or 1, 4: 1000, 5: 64, 6: 1 << 20,
-                          12: not self.is_old}
+                cluster_id, member_id = self.ids.get(url, (7, URLS.index(url) or 1))
+                fields = {1: cluster_id, 2: member_id, 4: 1000, 5: 64, 6: 1 << 20, 12: not self.is_old}
                 self.sent = 0
                 self.say(_native.WELCOME, call, 0, b"".join(_wire.number(*field) for field in fields.items()))
             elif url not in self.silent:
@@ -100,6 +101,20 @@ class Rig:
         self.serving.remove(self.on)
         self.session.broken(self.session.link.number, "lost", self.now)
         self.run_for(0)
+
+    def replace(self, servers):
+        """Stops the current server, and starts others.
+
+        `servers` has a character for each, from m1: its cluster ID, "=" for another address of the previous server, or
+        " " if it is down.
+        """
+        self.serving -= {self.on, M1, M2, M3, M4}
+        for i, server in enumerate(servers, 1):
+            if server != " ":
+                self.serving.add(URLS[i])
+                self.ids[URLS[i]] = self.ids[URLS[i - 1]] if server == "=" else (int(server), 10 * int(server) + i)
+        self.session.broken(self.session.link.number, "lost", self.now)
+        self.run_for(10)
 
     def move(self):
         self.session.move(self.now)
@@ -147,20 +162,47 @@ class FailoverTest(unittest.TestCase):
 
     def test_another_cluster_at_a_learned_endpoint_gets_no_password_and_no_call(self):
         rig = Rig([M2])
-        rig.foreign.add(M2)
+        rig.ids[M2] = (8, 2)
         rig.log_in()
         rig.report("++")
         rig.stop_current()
         rig.run_for(10)
         self.assertTrue(rig.dial_times(M2))
         self.assertEqual((rig.on, {url for url, _ in rig.calls}), (None, {HOME}))
+        self.assertIn("%s: refused; the learned endpoint %s belongs to another cluster" % (HOME, M2),
+                      rig.session.timeout_text())
+
+    def test_another_cluster_is_accepted_only_if_it_has_replaced_a_majority(self):
+        for states, servers, expected in (("+++", "88 ", 8), ("++++", "8 88", 8), ("+++", "8  ", None),
+                                          ("++++", "88  ", None), ("+++", "89 ", None), ("+++", "8==", None),
+                                          ("++-", "887", 7), ("+", "8", None)):
+            for seed in range(5):
+                rig = Rig(seed=seed)
+                rig.report(states)
+                rig.replace(servers)
+                self.assertEqual(rig.session.member and rig.session.member.cluster_id, expected, servers)
+
+    def test_a_configured_endpoint_is_tried_before_another_cluster_is_accepted(self):
+        rig = self.on_fallback()
+        rig.report("+++")
+        rig.serving.add(HOME)
+        rig.replace("888")
+        self.assertEqual(rig.on, HOME)
+
+    def test_a_client_follows_an_empty_cluster_that_lists_nothing_and_then_the_restored_one(self):
+        for states, empty, restored in ((" +++", " 888", " 999"), (" +", " 8", " 9")):
+            rig = self.on_fallback()
+            rig.report(states)
+            rig.replace(empty)
+            rig.replace(restored)
+            self.assertEqual((rig.session.member.cluster_id, rig.session.history_changes), (9, 2))
 
     def test_another_cluster_at_a_configured_endpoint_replaces_the_list(self):
         rig = Rig()
         rig.report("++")
         rig.stop_current()
         rig.serving.add(HOME)
-        rig.foreign.add(HOME)
+        rig.ids[HOME] = (8, 1)
         rig.run_for(1)
         self.assertEqual((rig.on, rig.session.failover.endpoints()), (HOME, [HOME]))
 

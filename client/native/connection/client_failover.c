@@ -88,7 +88,8 @@ bool client_failover_next(client_failover_t *self, uint64_t now_us, uint64_t *un
     }
     *until_us = now_us + self->dial_timeout_us;
     if (member) {
-        member->is_tried = true;
+        member->is_tried = member->is_dialed = true;
+        member->found_cluster_id = member->found_member_id = 0;
         *until_us = earlier(*until_us, self->fallback_until_us);
     } else {
         self->fallback_until_us = 0;
@@ -99,15 +100,68 @@ bool client_failover_next(client_failover_t *self, uint64_t now_us, uint64_t *un
     return true;
 }
 
+/* Counts the members of a cluster that have answered at learned endpoints. Several endpoints may lead to one. */
+static size_t count_found(const client_learned_t *learned, uint64_t cluster_id)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < learned->n; i++) {
+        const client_learned_member_t *member = &learned->members[i];
+        bool is_new = member->is_dialed && member->found_cluster_id == cluster_id;
+        for (const client_learned_member_t *other = learned->members; other < member; other++) {
+            is_new &= other->found_cluster_id != cluster_id ||
+                      other->found_member_id != member->found_member_id;
+        }
+        count += is_new;
+    }
+    return count;
+}
+
+/* Returns whether this cluster has replaced the client's own, as after a restore. That takes a majority of the learned
+ * members' addresses, and no endpoint may be left that could still lead to the old cluster. A single address is weak
+ * evidence, so it counts only if the client already depended on it. */
+static bool is_successor(const client_failover_t *self, uint64_t cluster_id)
+{
+    bool has_tried_all = self->failures >= self->configured_n;
+    for (size_t i = 0; i < self->learned.n; i++) {
+        const client_learned_member_t *member = &self->learned.members[i];
+        has_tried_all &= member->is_dialed || is_configured(self, member->url);
+    }
+    size_t found = count_found(&self->learned, cluster_id);
+    return has_tried_all && 2 * found > self->learned.n && (found > 1 || self->was_on_learned);
+}
+
+const char *client_failover_foreign_url(const client_failover_t *self)
+{
+    for (size_t i = 0; i < self->learned.n; i++) {
+        if (self->learned.members[i].found_cluster_id) {
+            return self->learned.members[i].url;
+        }
+    }
+    return NULL;
+}
+
 bool client_failover_connected(client_failover_t *self, uint64_t cluster_id, uint64_t member_id,
                                uint64_t now_us)
 {
-    if (cluster_id != self->cluster_id) {
-        if (self->is_learned) {
+    if (cluster_id != self->cluster_id && self->is_learned) {
+        client_learned_member_t *dialed = client_learned_find(&self->learned, self->member_id);
+        if (dialed) {
+            dialed->found_cluster_id = cluster_id;
+            dialed->found_member_id = member_id;
+        }
+        /* The list stays, because the successor may refuse to send its own: it is empty until it is restored. */
+        if (!is_successor(self, cluster_id)) {
             return false;
         }
+    } else if (cluster_id != self->cluster_id) {
         client_failover_forget(self);
     }
+    for (size_t i = 0; i < self->learned.n; i++) {
+        client_learned_member_t *member = &self->learned.members[i];
+        member->is_dialed = false;
+        member->found_cluster_id = member->found_member_id = 0;
+    }
+    self->was_on_learned = self->is_learned;
     self->cluster_id = cluster_id;
     self->member_id = member_id;
     self->connected_us = now_us;

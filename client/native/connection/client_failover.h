@@ -3,7 +3,10 @@
  *
  * The configured endpoints are tried in turn, with a growing pause after each round that fails. Learned endpoints are
  * tried only in a *fallback period*, which normally is that pause. They may be unreachable from where the client runs,
- * and this way they do not delay a reconnect to a configured endpoint. */
+ * and this way they do not delay a reconnect to a configured endpoint.
+ *
+ * Another cluster ID at a learned endpoint means either a neighbor that has reused the address, or a restore. Keys do
+ * not tell the two apart, because clusters may share a secret. See is_successor. */
 #pragma once
 
 #include "base/buf.h"
@@ -37,7 +40,8 @@ typedef struct {
     uint64_t connected_us;              /* when the latest session began */
 
     client_learned_t learned;
-    uint64_t cluster_id;               /* of the latest session, and therefore of `learned` */
+    uint64_t cluster_id;               /* of the latest session */
+    bool was_on_learned;               /* the latest session was at a learned endpoint */
     char *names[CLIENT_ENDPOINTS_MAX]; /* of the member last seen at each configured endpoint */
     /* When to leave a learned endpoint, because the member of a configured one is back; or DEADLINE_NONE. */
     uint64_t return_us;
@@ -64,5 +68,7 @@ void client_failover_forget(client_failover_t *self);
 
 /* Returns whether there is a member to fail over to. */
 bool client_failover_has_alternative(const client_failover_t *self);
+/* Returns a learned endpoint that was refused because it belongs to another cluster, or NULL. */
+const char *client_failover_foreign_url(const client_failover_t *self);
 /* Appends the configured endpoints and then the learned ones, separated by commas. */
 void client_failover_list(const client_failover_t *self, buf_t *out);

@@ -13,6 +13,8 @@ typedef struct {
     bool is_active;    /* the reporting member can reach it */
     bool is_tried;     /* in the current fallback period */
     unsigned failures; /* connections to it that failed or ended */
+    bool is_dialed;    /* since the last session */
+    uint64_t found_cluster_id, found_member_id; /* what answered its latest such dial, or zeros */
 } client_learned_member_t;
 
 /* Zero-initialized is empty. */

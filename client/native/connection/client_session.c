@@ -59,7 +59,12 @@ static void finish(client_call_t *call, grpc_code_t code, slice_t text, bool may
 /* Callers may have several endpoints: a reason says which one it is about. */
 static void tell_reason(const client_session_t *self, const char *what, char reason[REASON_BYTES])
 {
-    snprintf(reason, REASON_BYTES, "%.125s: %.255s", self->failover.url, what);
+    int len = snprintf(reason, REASON_BYTES, "%.125s: %.255s", self->failover.url, what);
+    const char *foreign = client_failover_foreign_url(&self->failover);
+    if (foreign) {
+        snprintf(reason + len, REASON_BYTES - (size_t)len,
+                 "; the learned endpoint %s belongs to another cluster", foreign);
+    }
 }
 
 static void add_control(client_session_t *self, native_command_t command, uint64_t call)

@@ -3,6 +3,9 @@
 The configured endpoints are tried in turn, with a growing pause after each round that fails. Learned endpoints are
 tried only in a *fallback period*, which normally is that pause. They may be unreachable from where the client runs, and
 this way they do not delay a reconnect to a configured endpoint.
+
+Another cluster ID at a learned endpoint means either a neighbor that has reused the address, or a restore. Keys do not
+tell the two apart, because clusters may share a secret. See `_is_successor`.
 """
 
 from __future__ import annotations
@@ -45,6 +48,8 @@ class Learned:
     is_active: bool  # the reporting member can reach it
     is_tried: bool = False  # in the current fallback period
     failures: int = 0  # connections to it that failed or ended
+    # The cluster ID and member ID that answered its latest dial, or zeros. None if not dialed since the last session.
+    found: Optional[Tuple[int, int]] = None
 
     @property
     def penalty(self) -> int:
@@ -76,7 +81,8 @@ class Failover:
         self.member_id = 0  # of the member at `url`; 0 if unknown
         self.connected_at = 0.0
         self.learned: List[Learned] = []  # replaced rather than modified, because other threads read it
-        self.cluster_id = 0  # of the latest session, and therefore of `learned`
+        self.cluster_id = 0  # of the latest session
+        self.was_on_learned = False  # the latest session was at a learned endpoint
         self.names: Dict[int, bytes] = {}  # of the member last seen at each configured endpoint
         self.return_at = math.inf  # when to leave a learned endpoint, because the member of a configured one is back
         self.returns = 0  # since the last long session on a configured endpoint
@@ -108,7 +114,7 @@ class Failover:
         if untried:
             # Ties are broken at random, to spread clients.
             member = min(untried, key=lambda member: (member.penalty, self.random.random()))
-            member.is_tried = True
+            member.is_tried, member.found = True, (0, 0)
             self.url, self.is_learned, self.member_id = member.url, True, member.id
             return True, min(now + self.dial_timeout, self.fallback_until)
         if now < self.pause_until:
@@ -116,12 +122,34 @@ class Failover:
         self.url, self.is_learned, self.member_id, self.fallback_until = self.configured[self.at], False, 0, 0.0
         return True, now + self.dial_timeout
 
+    def _is_successor(self, cluster_id: int) -> bool:
+        """Returns whether this cluster has replaced the client's own, as after a restore.
+
+        That takes a majority of the learned members' addresses, and no endpoint may be left that could still lead to
+        the old cluster. A single address is weak evidence, so it counts only if the client already depended on it.
+        """
+        members = {member.found for member in self.learned if member.found and member.found[0] == cluster_id}
+        has_tried_all = self.failures >= len(self.configured) and all(member.found for member in self._fallbacks())
+        return has_tried_all and 2 * len(members) > len(self.learned) and (len(members) > 1 or self.was_on_learned)
+
+    def foreign_url(self) -> str:
+        """Returns a learned endpoint that was refused because it belongs to another cluster, or ""."""
+        return next((member.url for member in self.learned if member.found and member.found[0]), "")
+
     def connected(self, cluster_id: int, member_id: int, now: float) -> bool:
         """Reports a WELCOME. Returns false if a learned endpoint belongs to another cluster, and must not be used."""
-        if cluster_id != self.cluster_id:
-            if self.is_learned:
+        if cluster_id != self.cluster_id and self.is_learned:
+            dialed = self._find(self.member_id)
+            if dialed:
+                dialed.found = (cluster_id, member_id)
+            # The list stays, because the successor may refuse to send its own: it is empty until it is restored.
+            if not self._is_successor(cluster_id):
                 return False
+        elif cluster_id != self.cluster_id:
             self.forget()
+        for member in self.learned:
+            member.found = None
+        self.was_on_learned = self.is_learned
         self.cluster_id, self.member_id, self.connected_at, self.is_returning = cluster_id, member_id, now, False
         self.pause_until = self.fallback_until = 0.0
         return True

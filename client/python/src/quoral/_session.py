@@ -96,6 +96,8 @@ class Session:
         # Users need to know why their own endpoints fail. Learned ones may never be reachable from here.
         if was_up or not self.link.is_learned:
             self.reason = "%s: %s" % (self.link.endpoint, reason)
+            if self.failover.foreign_url():
+                self.reason += "; the learned endpoint %s belongs to another cluster" % self.failover.foreign_url()
         self.phase, self.until = PAUSED, now
         self.link, self.member, self.moving_until, self.refusals = Link(), None, None, 0
         self.controls.clear()

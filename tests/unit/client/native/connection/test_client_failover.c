@@ -21,7 +21,8 @@ typedef struct {
     client_session_t *session;
     uint64_t now_us;
     behavior_t behavior[SERVERS];
-    uint64_t foreign_server; /* it belongs to another cluster; 0 = none */
+    uint64_t
+        foreign_ids[SERVERS]; /* member IDs in other clusters, a tenth of which is the cluster ID */
     bool has_two_endpoints;  /* the first two servers are configured, instead of only the first */
     bool is_old;             /* WELCOME lacks lists_endpoints */
     bool wants_login;
@@ -67,9 +68,10 @@ static void greet(rig_t *rig, size_t server, uint64_t hello)
                               rig->now_us);
     } else if (rig->behavior[server] == SERVES) {
         buf_t body = {0};
-        bool is_foreign = rig->foreign_server == server + 1;
-        buf_field_u64(&body, PB_NATIVE_WELCOME_CLUSTER_ID, CLUSTER + is_foreign);
-        buf_field_u64(&body, PB_NATIVE_WELCOME_MEMBER_ID, server ? server : 1);
+        uint64_t foreign_id = rig->foreign_ids[server];
+        uint64_t own_id = server ? server : 1;
+        buf_field_u64(&body, PB_NATIVE_WELCOME_CLUSTER_ID, foreign_id ? foreign_id / 10 : CLUSTER);
+        buf_field_u64(&body, PB_NATIVE_WELCOME_MEMBER_ID, foreign_id ? foreign_id : own_id);
         buf_field_u64(&body, PB_NATIVE_WELCOME_HEARTBEAT_MS, 1000);
         buf_field_u64(&body, PB_NATIVE_WELCOME_CALLS_MAX, 64);
         buf_field_u64(&body, PB_NATIVE_WELCOME_WINDOW_BYTES, 1 << 20);
@@ -241,7 +243,7 @@ TEST(unreachable_learned_endpoints_neither_delay_the_configured_one_nor_hide_its
 
 TEST(another_cluster_at_a_learned_endpoint_gets_no_password_and_no_call)
 {
-    rig_t rig = {.behavior[2] = SERVES, .foreign_server = 2 + 1};
+    rig_t rig = {.behavior[2] = SERVES, .foreign_ids[2] = 82};
     connect_rig(&rig, 1);
     client_session_login(rig.session, slice_str("secret"), LOGIN_ACCEPTED);
     report(&rig, "++");
@@ -250,7 +252,68 @@ TEST(another_cluster_at_a_learned_endpoint_gets_no_password_and_no_call)
     assert_null(client_session_member(rig.session));
     assert_true(rig.dials[2] > 0);
     assert_int_equal(rig.calls[2], 0);
+    assert_string_equal(
+        client_session_reason(rig.session),
+        "tcp://localhost:1: refused; the learned endpoint tcp://m2:1 belongs to another cluster");
     end(&rig);
+}
+
+/* Stops the current server, and starts others. `servers` has a character for each, from m1: its cluster ID, '=' for
+ * another address of the previous server, or ' ' if it is down. Returns the ID of the client's cluster, or 0. */
+static uint64_t replace(rig_t *rig, const char *servers)
+{
+    rig->behavior[server_of(rig)] = REFUSES;
+    for (size_t i = 1; i <= strlen(servers); i++) {
+        char server = servers[i - 1];
+        rig->behavior[i] = server == ' ' ? REFUSES : SERVES;
+        rig->foreign_ids[i] =
+            server == '=' ? rig->foreign_ids[i - 1] : 10 * (uint64_t)(server - '0') + i;
+    }
+    client_session_broken(rig->session, client_session_link(rig->session).number, "lost",
+                          rig->now_us);
+    run_for(rig, 10 * SECOND_US);
+    const client_member_t *member = client_session_member(rig->session);
+    return member ? member->cluster_id : 0;
+}
+
+TEST(another_cluster_is_accepted_only_if_it_has_replaced_a_majority)
+{
+    static const struct {
+        const char *states, *servers;
+        uint64_t expected;
+    } cases[] = {{"+++", "88 ", 8}, {"++++", "8 88", 8}, {"+++", "8  ", 0}, {"++++", "88  ", 0},
+                 {"+++", "89 ", 0}, {"+++", "8==", 0},   {"++-", "887", 7}, {"+", "8", 0}};
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        for (uint64_t seed = 0; seed < 5; seed++) {
+            rig_t rig = {0};
+            connect_rig(&rig, seed);
+            report(&rig, cases[i].states);
+            assert_int_equal(replace(&rig, cases[i].servers), cases[i].expected);
+            end(&rig);
+        }
+    }
+}
+
+TEST(a_configured_endpoint_is_tried_before_another_cluster_is_accepted)
+{
+    rig_t rig = on_fallback();
+    report(&rig, "+++");
+    rig.behavior[0] = SERVES;
+    assert_int_equal(replace(&rig, "888"), CLUSTER);
+    end(&rig);
+}
+
+TEST(a_client_follows_an_empty_cluster_that_lists_nothing_and_then_the_restored_one)
+{
+    static const char *const cases[][3] = {{" +++", " 888", " 999"}, {" +", " 8", " 9"}};
+    for (size_t i = 0; i < 2; i++) {
+        rig_t rig = on_fallback();
+        report(&rig, cases[i][0]);
+        assert_int_equal(replace(&rig, cases[i][1]), 8);
+        assert_int_equal(replace(&rig, cases[i][2]), 9);
+        assert_int_equal(client_session_history_changes(rig.session), 2);
+        end(&rig);
+    }
 }
 
 TEST(another_cluster_at_a_configured_endpoint_replaces_the_list)
@@ -260,7 +323,7 @@ TEST(another_cluster_at_a_configured_endpoint_replaces_the_list)
     report(&rig, "++");
     stop_current(&rig);
     rig.behavior[0] = SERVES;
-    rig.foreign_server = 0 + 1;
+    rig.foreign_ids[0] = 81;
     run_for(&rig, SECOND_US);
     expect_on(&rig, 0);
     expect_list(&rig, "tcp://localhost:1");
