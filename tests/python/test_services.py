@@ -12,7 +12,7 @@ from quoral.services import Service
 
 def delivered(revision, change, changes):
     return types.SimpleNamespace(_delivered_revision=revision, _changed_revision=change, _change_count=changes,
-                                 _taken=lambda: math.inf)
+                                 _taken=lambda: math.inf, _cache=types.SimpleNamespace(needs_reset=False))
 
 
 class Follows(unittest.TestCase):
@@ -36,6 +36,11 @@ class Follows(unittest.TestCase):
         self.service._follows[1] = delivered(6, 6, 1)  # unchanged
         self.check(5)
         self.service._follows[1] = delivered(7, 7, 2)
+        self.check(0)
+
+    def test_nothing_is_applied_while_a_prefix_awaits_its_reset(self):
+        self.service._declared_revision = 30
+        self.service._follows[1]._cache.needs_reset = True
         self.check(0)
 
     def test_what_was_not_applied_before_a_restore_is_not_afterwards(self):

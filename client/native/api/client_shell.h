@@ -70,6 +70,7 @@ struct quoral_client {
     bool was_connected;
     char told[512];          /* why it is not connected, as on_log has it; "": nothing yet */
     uint64_t tell_us;        /* when another reason may be told */
+    uint64_t logged_history_changes;
     uint64_t tell_events_us; /* when it may be told again that no events come */
 };
 

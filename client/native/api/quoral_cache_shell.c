@@ -235,7 +235,7 @@ bool quoral_cache_wait(quoral_cache_t *self, int64_t revision, uint32_t timeout_
     uint64_t until_us = client_now_us() + (uint64_t)timeout_ms * US_PER_MS;
     bool is_there = false;
     do {
-        is_there = client_cache_loaded(cache) && client_cache_revision(cache) >= revision;
+        is_there = client_cache_has_reached(cache, revision);
     } while (!is_there && client_wait(client, until_us));
     if (!is_there) {
         explain_timeout(self, revision);

@@ -127,6 +127,17 @@ static void tell_connection(quoral_client_t *self, uint64_t now_us)
     }
 }
 
+static void log_history(quoral_client_t *self)
+{
+    uint64_t changes = client_session_history_changes(self->session);
+    if (self->on_log && self->logged_history_changes != changes) {
+        self->logged_history_changes = changes;
+        client_list_add(&self->log_lines,
+                        xstrdup("the cluster was restored or replaced: locks are lost, and caches "
+                                "and registrations start again"));
+    }
+}
+
 /* Why caches and discoveries stay old while the member answers. */
 static void tell_events(quoral_client_t *self, uint64_t now_us)
 {
@@ -212,6 +223,7 @@ static uint64_t turn(quoral_client_t *self, uint64_t now_us)
 {
     client_session_step(self->session, now_us);
     tell_connection(self, now_us);
+    log_history(self);
     log_queued_lines(self);
     client_feeds_step(&self->feeds, self->session, client_session_endpoint(self->session), now_us);
     uint64_t deadline_us = turn_objects(self, now_us);

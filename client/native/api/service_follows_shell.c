@@ -136,19 +136,30 @@ void service_follows_reset(service_follows_t *self, const quoral_cache_t *cache)
     }
 }
 
+/* Returns false while the cache awaits a reset. */
+static bool is_current(const quoral_cache_t *cache)
+{
+    const client_cache_t *core = client_feed_cache(client_cache_feed(cache));
+    return client_cache_has_reached(core, client_cache_told(cache).revision);
+}
+
 /* An application that has applied the last change of the followed keys is as current as its slowest cache. */
 client_told_t service_follows_progress(const service_follows_t *self)
 {
     client_told_t all = {0};
-    bool has_all = true;
+    bool has_all = true, is_outdated = false;
     for (size_t i = 0; i < self->count; i++) {
         client_told_t one = progress_of(self, i);
         all.revision = i == 0 || one.revision < all.revision ? one.revision : all.revision;
         all.changed = one.changed > all.changed ? one.changed : all.changed;
         has_all &= is_applied(self, i);
+        is_outdated |= self->caches[i] && !is_current(self->caches[i]);
     }
     if (self->applies_itself && (!has_all || self->applied > all.revision)) {
         all.revision = self->applied;
+    }
+    if (is_outdated) {
+        all.revision = 0; /* it belongs to a history that the cluster no longer has */
     }
     return all;
 }

@@ -190,6 +190,7 @@ class Engine:
         self.decoding = threading.RLock()
         self.results: List[Callable[[], object]] = []  # result handlers to run without the lock
         self.observer: Callable[[], None] = lambda: None  # called when state may have changed; must not block
+        self.logged_history_changes = 0
         self.logged_reason: Optional[str] = None  # the connection failure that was logged last; "" if connected
         self.log_at = self.log_events_at = -math.inf
         self.pool_threads: List[threading.Thread] = []  # replaced rather than modified, because `stop` reads it
@@ -414,6 +415,7 @@ class Engine:
             now = clock()
         self.session.step(now)
         self._log_connection(now)
+        self._log_history()
         self.feeds.step(self.session, now)
         deadline = min([now + TURN_MAX, *(self._turn_part(part, now) for part in list(self.parts))])
         # The parts may have caused new requests, or a need to fail over.
@@ -499,6 +501,12 @@ class Engine:
             log("connected to %s, member %x", self.session.link.endpoint, member.member_id)
         else:
             logger.warning("not connected: %s", reason)
+
+    def _log_history(self) -> None:
+        if self.logged_history_changes != self.session.history_changes:
+            self.logged_history_changes = self.session.history_changes
+            logger.warning("the cluster was restored or replaced: locks are lost, and caches and registrations start "
+                           "again")
 
     def _log_events(self, now: float) -> None:
         """Logs, with a rate limit, why watch caches get no updates although the member responds."""

@@ -204,7 +204,7 @@ class Prefix(Part, View):
                 revision, self._cache.revision))
 
     def _has_reached(self, revision: int) -> bool:
-        return self._cache.is_loaded and self._cache.revision >= revision
+        return self._cache.has_reached(revision)
 
     def snapshot(self) -> Snapshot:
         """Returns an immutable view of the cache at its current revision. No data is copied until the cache changes."""

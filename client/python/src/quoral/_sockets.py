@@ -37,8 +37,8 @@ REASONS = {
                                           "--native-curve-allowed-keys",
 }
 PROGRESS = {
-    CONNECTED: "connected, but no ZeroMQ greeting arrives; this may be a member's client port (--listen-client-urls), "
-               "another kind of server, or a hung one",
+    CONNECTED: "connected, but it does not respond: the member is suspended or overloaded, or this is a member's "
+               "client port (--listen-client-urls) or another server",
     HANDSHAKE_SUCCEEDED: "connected, but no answer to hello",
 }
 HANDSHAKE_FAILED = (int(zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL), int(zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL))

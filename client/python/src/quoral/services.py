@@ -202,6 +202,8 @@ class Service(Closing):
         changed = max((prefix._changed_revision for prefix in self._follows), default=0)
         if self._applies_itself and (not all(self._are_applied()) or self._declared_revision > revision):
             revision = self._declared_revision
+        if any(prefix._cache.needs_reset for prefix in self._follows):
+            revision = 0  # it belongs to a history that the cluster no longer has
         limits = [prefix._taken() if self._applies_itself else prefix._failures.limit for prefix in self._follows]
         return int(min([revision, *limits])), changed
 
