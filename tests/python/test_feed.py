@@ -141,8 +141,8 @@ class FeedTest(unittest.TestCase):
     def test_a_cache_starts_over_exactly_when_the_history_changes(self):
         """The revision always looks plausible. A history ID of 0 comes from an old member."""
         rig = Rig()
-        for rig.cluster_id, rig.history_id, changes in ((7, 1, 0), (7, 0, 0), (7, 1, 0), (7, 2, 1), (7, 0, 1), (7, 3, 2),
-                                                        (8, 0, 3), (8, 4, 3), (9, 5, 4)):
+        steps = ((7, 1, 0), (7, 0, 0), (7, 1, 0), (7, 2, 1), (7, 0, 1), (7, 3, 2), (8, 0, 3), (8, 4, 3), (9, 5, 4))
+        for rig.cluster_id, rig.history_id, changes in steps:
             resets = rig.cache.counts.resets
             rig.session.broken(rig.session.link.number, "", rig.now)
             rig.turn()

@@ -66,7 +66,7 @@ TEST(the_list_has_exactly_the_valid_callers_of_the_last_complete_response)
     client_callers_deinit(&callers);
 }
 
-/* Each step is a response in a history, and what the worker must make of it. tests/python/test_guard.py has the same. */
+/* A step is a response in some history, and how the worker must react. tests/python/test_guard.py matches. */
 typedef enum { ACCEPTS, KEEPS_LIST, ADMITS_NOBODY, WARNS, STOPS } reaction_t;
 typedef struct {
     uint64_t history_changes;
