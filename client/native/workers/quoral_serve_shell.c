@@ -411,8 +411,8 @@ bool quoral_serve(quoral_client_t *client, const quoral_service_options_t *servi
     if (known.concurrency > CONCURRENCY_MAX) {
         return client_refuse("concurrency must be at most %d", CONCURRENCY_MAX);
     }
-    if (!client) {
-        return client_refuse_no_client();
+    if (!client_check(client)) {
+        return false;
     }
     char *name = xstrdup(service->name ? service->name : "");
     serving_t *self = xmalloc(sizeof *self);

@@ -106,7 +106,7 @@ bool client_worker_gives_up(quoral_worker_t *self)
 
 bool quoral_worker_is_running(quoral_worker_t *self)
 {
-    if (!self || self->is_finished) {
+    if (!self || client_is_inherited(self->client) || self->is_finished) {
         return false;
     }
     if (self->gone_us == 0) {
@@ -121,6 +121,9 @@ bool quoral_worker_wait(quoral_worker_t *self)
 {
     if (!self) {
         return client_refuse_missing(CLIENT_MISSING_WORKER);
+    }
+    if (client_is_inherited(self->client)) {
+        return false;
     }
     if (client_is_own_thread(self->client)) {
         return client_refuse("quoral_worker_wait cannot be called from a callback");
@@ -143,12 +146,12 @@ bool quoral_worker_wait(quoral_worker_t *self)
 
 int quoral_worker_fd(quoral_worker_t *self)
 {
-    return self ? self->gone_fd : -1;
+    return self && !client_is_inherited(self->client) ? self->gone_fd : -1;
 }
 
 quoral_service_t *quoral_worker_service(quoral_worker_t *self)
 {
-    return self ? self->service : NULL;
+    return self && !client_is_inherited(self->client) ? self->service : NULL;
 }
 
 /* ---- binding and registering ---- */
@@ -298,8 +301,8 @@ quoral_worker_t *client_worker_new(quoral_client_t *client, void *socket,
                                    const quoral_service_options_t *service,
                                    const quoral_worker_options_t *given, const char *curve_key)
 {
-    if (!client) {
-        return client_refuse_no_client();
+    if (!client_check(client)) {
+        return NULL;
     }
     if (!service) {
         return client_refuse("the service's options are NULL");
@@ -350,6 +353,9 @@ void quoral_worker_destroy(quoral_worker_t **self_p)
     }
     quoral_worker_t *self = *self_p;
     *self_p = NULL;
+    if (client_is_inherited(self->client)) {
+        return;
+    }
     if (self->listener.arg) {
         client_signals_remove(&self->listener);
     }
