@@ -78,7 +78,7 @@ typedef struct quoral_worker quoral_worker_t;
  * SIGTERM or SIGINT starts a drain with a window of `service->drain_ms`, a second signal ends the window, and a third
  * has its usual effect. Otherwise, the earlier signal handlers receive the signal only when the last worker is
  * destroyed, which restores them. A handler that you install later replaces the library's, so with CZMQ, call zsys_init
- * first. Retry libzmq calls that fail with EINTR.
+ * first. A forked child starts with the earlier handlers. Retry libzmq calls that fail with EINTR.
  *
  * With `secret_key`, every client that knows the public key may connect, unless you run a ZAP handler such as zauth in
  * the socket's context. */

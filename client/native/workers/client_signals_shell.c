@@ -16,7 +16,7 @@ static const int signals[SIGNALS_N] = {SIGTERM, SIGINT};
 static pthread_mutex_t setup_lock = PTHREAD_MUTEX_INITIALIZER;
 static pthread_t thread;
 static struct sigaction earlier[SIGNALS_N];
-static bool has_semaphore;
+static pthread_once_t prepared = PTHREAD_ONCE_INIT;
 
 static pthread_mutex_t listeners_lock = PTHREAD_MUTEX_INITIALIZER;
 static LIST_HEAD(, client_signal_listener) listeners;
@@ -35,7 +35,7 @@ static void handle_signal(int number)
         last_signal = number;
         sem_post(&arrivals);
     } else {
-        /* Neither a stuck worker nor a forked child, which lacks the thread, may become immune to the signal. */
+        /* Neither a stuck worker nor a child that has yet to run reset_child may be immune to the signal. */
         sigaction(number, &earlier[number == signals[0] ? 0 : 1], NULL);
         raise(number);
     }
@@ -60,9 +60,34 @@ static void *notify_listeners(void *arg)
     return arg;
 }
 
+/* Restores the earlier action of signals[i]. Returns false if the application has replaced the library's handler. */
+static bool restore(size_t i)
+{
+    struct sigaction current;
+    sigaction(signals[i], NULL, &current);
+    return current.sa_handler == handle_signal && sigaction(signals[i], &earlier[i], NULL) == 0;
+}
+
+/* Runs in the child of a fork, which has neither the thread nor those that may have held the locks. */
+static void reset_child(void)
+{
+    for (size_t i = 0; i < SIGNALS_N; i++) {
+        restore(i);
+    }
+    pthread_mutex_init(&setup_lock, NULL);
+    pthread_mutex_init(&listeners_lock, NULL);
+    sem_init(&arrivals, 0, 0);
+    LIST_INIT(&listeners);
+}
+
+static void prepare(void)
+{
+    sem_init(&arrivals, 0, 0);
+    pthread_atfork(NULL, NULL, reset_child);
+}
+
 static bool install(void)
 {
-    has_semaphore = has_semaphore || sem_init(&arrivals, 0, 0) == 0;
     while (sem_trywait(&arrivals) == 0) {
     }
     last_signal = 0;
@@ -88,13 +113,8 @@ static int uninstall(void)
 {
     int owed = 0;
     for (size_t i = 0; i < SIGNALS_N; i++) {
-        struct sigaction current;
-        sigaction(signals[i], NULL, &current);
-        if (current.sa_handler == handle_signal) { /* else the application has replaced it */
-            sigaction(signals[i], &earlier[i], NULL);
-            if (last_signal == signals[i] && earlier[i].sa_handler != SIG_DFL) {
-                owed = signals[i];
-            }
+        if (restore(i) && last_signal == signals[i] && earlier[i].sa_handler != SIG_DFL) {
+            owed = signals[i];
         }
     }
     sem_post(&arrivals);
@@ -104,11 +124,10 @@ static int uninstall(void)
 
 bool client_signals_add(client_signal_listener_t *listener)
 {
+    pthread_once(&prepared, prepare);
+    listener->pid = getpid();
     pthread_mutex_lock(&setup_lock);
     pthread_mutex_lock(&listeners_lock);
-    if (owner_pid != getpid()) {
-        LIST_INIT(&listeners); /* those of a forked child belong to its parent */
-    }
     bool is_installed = !LIST_EMPTY(&listeners) || install();
     if (is_installed) {
         LIST_INSERT_HEAD(&listeners, listener, link);
@@ -123,6 +142,9 @@ bool client_signals_add(client_signal_listener_t *listener)
 
 void client_signals_remove(client_signal_listener_t *listener)
 {
+    if (listener->pid != getpid()) {
+        return;
+    }
     pthread_mutex_lock(&setup_lock);
     pthread_mutex_lock(&listeners_lock);
     LIST_REMOVE(listener, link);

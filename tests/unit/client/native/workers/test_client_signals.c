@@ -56,3 +56,33 @@ TEST(a_forked_child_handles_signals_only_if_it_has_a_listener_of_its_own)
     client_signals_remove(&parent);
     assert_int_equal(sem_trywait(&called), -1);
 }
+
+static void ignore(int number)
+{
+    (void)number;
+}
+
+TEST(a_forked_child_has_the_earlier_handlers_and_may_remove_an_inherited_listener)
+{
+    struct sigaction before;
+    sigaction(SIGTERM, &(struct sigaction){.sa_handler = ignore}, &before);
+    sem_t called;
+    sem_init(&called, 0, 0);
+    client_signal_listener_t parent = {.on_signal = post, .arg = &called};
+    assert_true(client_signals_add(&parent));
+    pid_t child = fork();
+    if (child == 0) {
+        struct sigaction found;
+        sigaction(SIGTERM, NULL, &found);
+        if (found.sa_handler != ignore) {
+            _exit(1);
+        }
+        client_signals_remove(&parent);
+        _exit(0);
+    }
+    int status = -1;
+    assert_int_equal(waitpid(child, &status, 0), child);
+    client_signals_remove(&parent);
+    sigaction(SIGTERM, &before, NULL);
+    assert_int_equal(status, 0);
+}
