@@ -232,11 +232,68 @@ def test_errors_deadlines_and_a_drain_while_all_handlers_are_busy(quoral, member
         assert behind.result() and started.qsize() == 1
 
 
-@pytest.mark.parametrize("concurrency", [1, 2])
-def test_handler_that_exits_ends_serve(client, concurrency):
-    client.pool("resize").submit(b"")
-    with pytest.raises(SystemExit):
-        client.serve("resize", sys.exit, bind=LOCAL, concurrency=concurrency, stop=threading.Event())
+class Abort(BaseException):
+    pass
+
+
+@pytest.mark.parametrize("flavor", ["inline", "threads", "asyncio", "to_thread", "subtask"])
+def test_handler_that_exits_fails_only_its_request(quoral, member, client, flavor, caplog):
+    errors = {kind.__name__.encode(): kind for kind in (SystemExit, Abort)}
+    if flavor != "subtask":  # asyncio ends the loop, as for Ctrl-C
+        errors[b"KeyboardInterrupt"] = KeyboardInterrupt
+    if flavor not in ("subtask", "to_thread"):
+        errors[b"GeneratorExit"] = GeneratorExit
+
+    def handler(body):
+        if body in errors:
+            raise errors[body]("private")
+        return body
+
+    async def subtask(body):
+        return await asyncio.gather(asyncio.to_thread(handler, body))
+
+    stop = threading.Event()
+    options = dict(bind=LOCAL, stop=stop, drain=LONG, concurrency=1 if flavor == "inline" else 2)
+    if flavor in ("inline", "threads"):
+        done = in_thread(client.serve, "resize", handler, **options)
+    else:
+        handlers = {"asyncio": handler, "to_thread": lambda body: asyncio.to_thread(handler, body), "subtask": subtask}
+        done = in_thread(serve_async, quoral, member, "resize", handlers[flavor], **options)
+    pool = client.pool("resize", heartbeat_timeout=LONG)
+    for name in errors:
+        error = pool.submit(name).exception()
+        assert error.code == quoral.Code.UNKNOWN and "private" not in error.text
+        assert ("sys.exit" in error.text) == (name == b"SystemExit")
+        assert "%s: private" % name.decode() in caplog.text
+    assert pool.request(b"alive") == b"alive"
+    stop.set()
+    done.result(PATIENCE_S)
+
+
+INTERRUPTED_WORKER = """
+import os, quoral, signal, sys, threading
+
+def handler(body):
+    if body == b"fork":
+        if not os.fork():
+            sys.exit(7)
+        return str(os.waitstatus_to_exitcode(os.wait()[1]))
+    signal.raise_signal(int(body))
+
+signal.signal(signal.SIGINT, signal.default_int_handler)
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(3))
+quoral.Client(sys.argv[1]).serve("resize", handler, bind="tcp://127.0.0.1:*", stop=threading.Event())
+"""
+
+
+@pytest.mark.parametrize("number, status", [(signal.SIGTERM, 3), (signal.SIGINT, -signal.SIGINT)])
+def test_forked_child_and_signal_handler_can_exit_during_a_request(member, client, number, status):
+    python_program("")  # sets PYTHONPATH
+    worker = Program(sys.executable, "-c", INTERRUPTED_WORKER, member.native)
+    pool = client.pool("resize", heartbeat_timeout=LONG)
+    assert pool.request(b"fork") == b"7"
+    pool.submit(b"%d" % number)
+    assert worker.wait() == status
 
 
 UNCLOSED_WORKER = """

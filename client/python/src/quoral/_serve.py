@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import contextvars
 import inspect
+import os
 import threading
 import time
 from typing import Any, Callable, FrozenSet, Iterable, Iterator, List, Optional, Tuple
@@ -39,6 +40,10 @@ DRAINING, GONE = ServiceState.DRAINING, ServiceState.GONE
 Outcome = Tuple[int, List[bytes]]  # 0 and the reply, or an error code and its message
 NO_JOB = Job((), [], 0.0)
 current_job = contextvars.ContextVar("quoral_job", default=NO_JOB)
+
+
+class TaskExit(Exception):
+    """Replaces SystemExit in a task that a handler has started."""
 
 
 def remaining_time() -> float:
@@ -112,6 +117,8 @@ class Server:
         self._name, self._handler = name, handler
         self._has_secret_key, self._has_allowlist = bool(secret_key), allowed is not None
         self._guard: Optional[Guard] = None
+        self._pid = os.getpid()
+        self._release_signal: Callable[[], object] = lambda: None
         self.core = ServeCore(check_name("name", name), _checks.whole("concurrency", concurrency, 1),
                               Stats() if stats is None else _checks.one("stats", stats, Stats))
         self.is_stopping = False  # no further job starts
@@ -149,11 +156,22 @@ class Server:
     def flush(self) -> None:
         """Blocks until the last replies have been sent. Close the socket first."""
         self._context.term()
+        self._release_signal()
+
+    def attach(self, loop: asyncio.AbstractEventLoop) -> None:
+        """Declares that the current task of `loop` runs the server, and that another thread will call `flush`."""
+        if self._worker._stop is None:
+            self._worker._loop = loop
+            self._worker._note_task()
+            self._release_signal = lambda: loop.is_closed() or loop.call_soon_threadsafe(signals.release, self)
 
     @contextlib.contextmanager
     def serving(self, worker: Worker) -> Iterator[None]:
         """Surrounds a loop. `worker` is the socket's registration."""
         self._worker = worker
+        if worker._stop is None:
+            signals.hold(self)
+            self._release_signal = lambda: signals.release(self)
         if not self._guard:  # another service would have other callers
             self.core.is_alias = worker._has_name
         with signals.watched() if worker._stop is None else contextlib.nullcontext():
@@ -263,7 +281,7 @@ class Server:
         token = current_job.set(job)
         try:
             return outcome_of(job, self._handler(*job.body))
-        except (Exception, asyncio.CancelledError) as error:  # the handler may run an event loop of its own
+        except BaseException as error:
             return self.failure(job, error)
         finally:
             current_job.reset(token)
@@ -275,12 +293,18 @@ class Server:
         try:
             result = self._handler(*job.body)
             return outcome_of(job, await result if inspect.isawaitable(result) else result)
-        except Exception as error:
+        except (asyncio.CancelledError, GeneratorExit):  # TaskLoop knows whether these are meant for the worker
+            raise
+        except BaseException as error:
             return self.failure(job, error)
 
     def failure(self, job: Job, error: BaseException) -> Outcome:
+        """Fails only the request, unless the exception ends a child that the handler has forked, or is an interrupt."""
+        if os.getpid() != self._pid or signals.is_interrupt(error):
+            raise error
         if isinstance(error, HandlerError) and job.id is not None:
             return error.code, [error.text.encode(errors="replace")]
         logger.error("the handler of %s failed%s", self._name,
                      ", so its plain caller gets no reply" if job.id is None else "", exc_info=error)
-        return Code.UNKNOWN, [b"quoral: the handler failed; see the worker's log"]
+        what = b"called sys.exit" if isinstance(error, (SystemExit, TaskExit)) else b"failed"
+        return Code.UNKNOWN, [b"quoral: the handler %s; see the worker's log" % what]

@@ -5,17 +5,19 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
+import inspect
 import queue
 import selectors
 import threading
 import time
 from collections import deque
-from typing import Deque, Optional, Set, Tuple
+from typing import Any, Callable, Coroutine, Deque, Optional, Set, Tuple
 
 from ._engine import clock
 from ._frames import Wakeup
-from ._serve import Outcome, Server
+from ._serve import NO_JOB, Outcome, Server, TaskExit, current_job
 from ._serve_core import STALL_MIN, Job
+from ._worker import signals
 from .errors import Error
 
 # Each look of the standby thread competes for the GIL, so it looks less often while this many jobs start in between.
@@ -117,12 +119,11 @@ class ThreadLoop:
         self._server = server
         self._jobs: queue.SimpleQueue[Optional[Job]] = queue.SimpleQueue()
         self._finished: Deque[Tuple[Job, Outcome]] = deque()
-        self._exit: Optional[BaseException] = None  # such as a handler's SystemExit
 
     def run(self) -> None:
         server, poller, threads = self._server, Poller(self._server), 0
         try:
-            while self._exit is None:
+            while True:
                 while self._finished:
                     done, outcome = self._finished.popleft()
                     server.core.finish(done, *outcome, clock())
@@ -137,7 +138,6 @@ class ThreadLoop:
                 if server.is_over:
                     return
                 poller.wait(0.0 if server.core.output else until)
-            raise self._exit
         finally:
             for _ in range(threads):
                 self._jobs.put(None)
@@ -145,11 +145,36 @@ class ThreadLoop:
 
     def _work(self, wakeup: Wakeup) -> None:
         while job := self._jobs.get():
-            try:
-                self._finished.append((job, self._server.call(job)))
-            except BaseException as error:
-                self._exit = error
+            self._finished.append((job, self._server.call(job)))
             wakeup.set()
+
+
+async def contain_exit(coroutine: Coroutine[Any, Any, Any]) -> Any:
+    try:
+        return await coroutine
+    except SystemExit as error:
+        if signals.is_interrupt(error):
+            raise
+        raise TaskExit("a task of a handler called sys.exit(%r)" % (error.code,)) from error
+
+
+class TaskFactory:
+    """Wraps the tasks that handlers start, as with `gather` or `wait_for`, and leaves all others alone.
+
+    asyncio ends the event loop if SystemExit leaves any task, so the handler that awaits the task would never see it.
+    """
+
+    def __init__(self, previous: Optional[Callable[..., Any]]):
+        self._create = previous or (lambda loop, coroutine, **options: asyncio.Task(coroutine, loop=loop, **options))
+
+    def __call__(self, loop: asyncio.AbstractEventLoop, coroutine: Any, **options: Any) -> Any:
+        if current_job.get() is NO_JOB or not inspect.iscoroutine(coroutine):
+            return self._create(loop, coroutine, **options)
+        wrapper: Any = contain_exit(coroutine)
+        wrapper.__qualname__ = coroutine.__qualname__
+        task = self._create(loop, wrapper, **options)
+        task.add_done_callback(lambda _: coroutine.close())  # else an early cancellation would warn "never awaited"
+        return task
 
 
 class TaskLoop:
@@ -165,6 +190,9 @@ class TaskLoop:
         self._done: asyncio.Future[None] = self._loop.create_future()
 
     async def run(self) -> None:
+        self._server.attach(self._loop)
+        if not isinstance(self._loop.get_task_factory(), TaskFactory):
+            self._loop.set_task_factory(TaskFactory(self._loop.get_task_factory()))
         self._loop.add_reader(self._server.fd, self._turn)
         try:
             self._turn()
@@ -215,9 +243,9 @@ class TaskLoop:
                 self._turn_at(0.0 if server.core.output else server.core.stall_at)
             try:
                 outcome = await server.call_async(job)
-            except asyncio.CancelledError as error:
-                if self._done.done():
+            except (asyncio.CancelledError, GeneratorExit) as error:
+                if self._done.done() or not self._loop.is_running():
                     raise
-                outcome = server.failure(job, error)  # something that the handler awaited was cancelled
+                outcome = server.failure(job, error)  # such as when something that the handler awaited was cancelled
             server.core.finish(job, *outcome, clock())
         self._turn()

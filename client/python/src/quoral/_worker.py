@@ -2,29 +2,26 @@
 
 from __future__ import annotations
 
+import asyncio
 import atexit
-import contextlib
 import os
-import signal
-import socket
-import struct
-import threading
-from types import FrameType, TracebackType
-from typing import Any, Dict, Iterator, List, Optional, Protocol, Type
+from types import TracebackType
+from typing import Any, Dict, Optional, Protocol, Type
 
 import zmq
+import zmq.asyncio
 
 from ._checks import refuse
 from ._engine import clock, logger
+from ._process import ProcessBound
 from ._registration import ServiceState
+from ._signals import Signals, is_main_thread
 from .errors import Code, Error
 from .services import Service
 
-SIGNALS = (signal.SIGTERM, signal.SIGINT)
 # The socket types that a worker can have, and how long each must be silent after the instance has deregistered. PULL
 # waits longer, because its senders may still be flushing their queues.
 QUIET_MS: Dict[int, int] = {zmq.REP: 200, zmq.ROUTER: 200, zmq.PULL: 1000, zmq.PUB: 0, zmq.XPUB: 0, zmq.PUSH: 0}
-CREDENTIALS = struct.Struct("iII")  # struct ucred in unix(7): the process, user and group IDs
 OVERTIME_MIN = 1.0  # seconds for the last messages, even if the drain window is shorter
 
 
@@ -32,10 +29,6 @@ class Stop(Protocol):
     """A threading.Event or an asyncio.Event."""
 
     def is_set(self) -> bool: ...
-
-
-def is_main_thread() -> bool:
-    return threading.current_thread() is threading.main_thread()
 
 
 def check_worker(socket: zmq.Socket[Any], stop: Optional[Stop]) -> None:
@@ -49,86 +42,18 @@ def check_worker(socket: zmq.Socket[Any], stop: Optional[Stop]) -> None:
                                               "an Event as stop=, and set it to drain the worker")
 
 
-def replace_wakeup_fd(old: int, new: int) -> None:
-    """Leaves any other descriptor in place, such as that of an event loop with signal handlers."""
-    found = signal.set_wakeup_fd(new, warn_on_full_buffer=False)
-    if found != old:
-        signal.set_wakeup_fd(found)
-
-
-class Signals:
-    """Handles SIGTERM and SIGINT for all workers of the main thread, and restores the earlier handlers afterward."""
-
-    def __init__(self) -> None:
-        self._workers: List[Worker] = []
-        self._previous: Dict[int, Any] = {}
-
-    def add(self, worker: Worker) -> None:
-        self._workers.append(worker)
-        for number in SIGNALS:
-            if signal.getsignal(number) not in (signal.SIG_IGN, self._on_signal):
-                self._previous[number] = signal.signal(number, self._on_signal)
-
-    def remove(self, worker: Worker) -> None:
-        self._workers = [other for other in self._workers if other is not worker]
-        if not self._workers and is_main_thread():
-            self._restore()
-
-    def forget(self) -> None:
-        """Releases the unclosed workers at exit. pyzmq cannot close an asyncio socket once modules are torn down."""
-        self._workers = []
-
-    @contextlib.contextmanager
-    def watched(self) -> Iterator[None]:
-        """Starts the drain from another thread, because Python runs no signal handler until a long C call returns."""
-        if not hasattr(socket, "SO_PASSCRED"):
-            yield
-            return
-        reader, writer = socket.socketpair()
-        reader.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
-        reader.setblocking(True)
-        writer.setblocking(False)
-        threading.Thread(target=self._watch, args=(reader,), name="quoral-signals", daemon=True).start()
-        with writer:
-            replace_wakeup_fd(-1, writer.fileno())
-            try:
-                yield
-            finally:
-                replace_wakeup_fd(writer.fileno(), -1)
-
-    def _watch(self, reader: socket.socket) -> None:
-        """Forked children report their signals on the same socket, so the sender's process ID is checked."""
-        with reader:
-            while True:
-                number, control, _, _ = reader.recvmsg(1, socket.CMSG_SPACE(CREDENTIALS.size))
-                if not number:
-                    return
-                is_own = control and CREDENTIALS.unpack(control[0][2])[0] == os.getpid()
-                if is_own and signal.getsignal(number[0]) == self._on_signal:
-                    for worker in self._workers:
-                        worker._drain()
-
-    def _on_signal(self, number: int, frame: Optional[FrameType]) -> None:
-        if not any([worker._on_signal() for worker in self._workers]):
-            self._restore()
-            signal.raise_signal(number)
-
-    def _restore(self) -> None:
-        for number in SIGNALS:
-            if signal.getsignal(number) == self._on_signal:
-                signal.signal(number, self._previous[number] or signal.SIG_DFL)
-
-
 signals = Signals()
 atexit.register(signals.forget)
+os.register_at_fork(before=signals.before_fork, after_in_parent=signals.after_fork,
+                    after_in_child=signals.after_fork_in_child)
 
 
-class Worker:
+class Worker(ProcessBound):
     """A bound socket that is registered as a service instance, created by `Client.bind`.
 
     Use the socket for as long as `running` returns true. `address` is the registered address, and `service` the
     registration. The first SIGTERM or SIGINT starts the drain, the second deregisters the instance immediately, and
-    the third has its usual effect.
+    the third has its usual effect. Otherwise, the program's own handler is called when the last worker has closed.
     """
 
     def __init__(self, socket: zmq.Socket[Any], service: Service, stop: Optional[Stop]):
@@ -138,11 +63,21 @@ class Worker:
         self._window = service._registration.drain_window
         self._signals = 0
         self._give_up_at: Optional[float] = None
+        self._loop: Optional[asyncio.AbstractEventLoop] = None  # set only if signals drain this worker
+        self._task: Optional[asyncio.Task[Any]] = None  # the one that will see the end of the drain
         if stop is None:
+            if isinstance(socket, zmq.asyncio.Socket):
+                self._loop = asyncio.get_running_loop()
             signals.add(self)
 
+    def _note_task(self) -> None:
+        task = asyncio.current_task(self._loop) if self._loop else None
+        if task is not self._task:
+            self._task = task
+            signals.follow_tasks()
+
     def _on_signal(self) -> bool:
-        """Returns false if the signal is not for this worker, as in a child that `multiprocessing` has forked."""
+        """Returns false if the signal is not for this worker, as in a child that C code has forked."""
         engine = self.service._engine
         self._signals += 1
         if os.getpid() != engine.pid or engine.is_over or self._signals > 2:
@@ -163,6 +98,7 @@ class Worker:
                    for part in self.service._engine.parts)
 
     def _is_registered(self) -> bool:
+        self._note_task()
         return self._state() != ServiceState.GONE
 
     def _state(self) -> ServiceState:

@@ -1,0 +1,119 @@
+"""Ends an asyncio program whose workers a signal has drained, if the program does not end by itself.
+
+The code that follows `serve` runs to its end, however long that takes. It is in the task that called `serve`, in the
+tasks that resume because that task has finished, and so on. These are the successors. If the main task is one of them,
+the program ends with it. Otherwise, it is cancelled once no successor has run for GRACE seconds.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import inspect
+from types import CodeType
+from typing import Any, Callable, Dict, List, Optional, Tuple
+
+from ._engine import logger
+
+GRACE = 5.0  # for programs that notice the end in another way, such as by polling
+TICK = 0.05
+TURNS = 8  # of the event loop, for the end of a task to pass through gather, wait, shield and the like
+Position = List[Tuple[CodeType, int]]
+
+
+def awaited_by(task: asyncio.Task[Any]) -> Optional[asyncio.Future[Any]]:
+    """asyncio has no public way to get this. Without the attribute, only the callers of `serve` are successors."""
+    return getattr(task, "_fut_waiter", None)
+
+
+def position_of(task: asyncio.Task[Any]) -> Position:
+    """Returns the line at which a task is suspended, and those of its callers."""
+    position: Position = []
+    coroutine: Any = task.get_coro()
+    while frame := getattr(coroutine, "cr_frame", None):
+        position.append((frame.f_code, frame.f_lineno))
+        coroutine = coroutine.cr_await
+    return position
+
+
+def main_future() -> Optional[asyncio.Future[Any]]:
+    """In a callback, returns what `asyncio.run` or `run_until_complete` waits for. None for run_forever and uvloop."""
+    frame = inspect.currentframe()
+    while frame and frame.f_code is not asyncio.BaseEventLoop.run_until_complete.__code__:
+        frame = frame.f_back
+    return frame.f_locals.get("future") if frame else None
+
+
+class Shutdown:
+    """Created by a signal handler. It uses callbacks, because a program may wait for all tasks or cancel them.
+
+    `error` ends the program. `last_call` comes just before that, and may `cancel` the shutdown.
+    """
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, error: BaseException, is_draining: Callable[[], bool],
+                 last_call: Callable[[], None]):
+        self.error, self._loop, self._is_draining, self._last_call = error, loop, is_draining, last_call
+        self._successors: Dict[asyncio.Task[Any], Optional[Position]] = {}  # with where each waited before it resumed
+        self._main: Optional[asyncio.Future[Any]] = None
+        self._is_cancelled = False
+        loop.call_soon_threadsafe(self._begin)
+
+    def cancel(self) -> None:
+        """Leaves the end of the program to its own signal handler."""
+        self._is_cancelled = True
+
+    def follow(self, task: asyncio.Task[Any], position: Optional[Position] = None) -> None:
+        if task not in self._successors:
+            task.add_done_callback(self._on_done)
+        self._successors[task] = position
+
+    def _begin(self) -> None:
+        self._main = main_future()
+        for task in asyncio.all_tasks(self._loop):
+            self._watch(task)
+        self._tick(self._loop.time() + GRACE)
+
+    def _watch(self, task: asyncio.Task[Any]) -> None:
+        if future := awaited_by(task):
+            future.add_done_callback(functools.partial(self._on_resumed, task, position_of(task)))
+
+    def _on_resumed(self, task: asyncio.Task[Any], position: Position, _: object) -> None:
+        if task not in self._successors and any(other.done() for other in self._successors):
+            self.follow(task, position)
+
+    def _on_done(self, task: asyncio.Task[Any], turns: int = TURNS) -> None:
+        if turns:
+            self._loop.call_soon(self._on_done, task, turns - 1)
+        else:
+            self._successors.pop(task, None)
+
+    def _tick(self, deadline: float) -> None:
+        if self._is_cancelled or main_future() is not self._main:  # or the program has started the loop anew
+            return
+        for task, position in list(self._successors.items()):
+            # A periodic task may have resumed by coincidence. Unlike a successor, it returns to where it waited.
+            if awaited_by(task) and position == position_of(task):
+                del self._successors[task]
+                task.remove_done_callback(self._on_done)
+                self._watch(task)
+        if self._successors or self._is_draining():
+            deadline = self._loop.time() + GRACE
+        if self._loop.time() < deadline:
+            self._loop.call_later(TICK, self._tick, deadline)
+        else:
+            self._end()
+
+    def _end(self) -> None:
+        self._last_call()
+        if self._is_cancelled or (self._main and self._main.done()):
+            return
+        logger.warning("a signal has stopped the workers, but the program still runs after %g s; cancelling it", GRACE)
+        if not self._main:
+            raise self.error
+        self._main.add_done_callback(self._exit)
+        self._main.cancel()
+
+    def _exit(self, main: asyncio.Future[Any]) -> None:
+        """Replaces the CancelledError that would leave `asyncio.run`. `gather` stores it as an exception."""
+        if main.cancelled() or isinstance(main.exception(), asyncio.CancelledError):
+            raise self.error

@@ -1,0 +1,208 @@
+"""Turns SIGTERM and SIGINT into a drain of the main thread's workers, and passes the signal on afterward."""
+
+from __future__ import annotations
+
+import contextlib
+import inspect
+import os
+import signal
+import socket
+import struct
+import threading
+import traceback
+import weakref
+from types import FrameType
+from typing import TYPE_CHECKING, Any, Dict, Iterator, List, Optional
+
+from ._registration import ServiceState
+from ._shutdown import Shutdown
+
+if TYPE_CHECKING:
+    from ._worker import Worker
+
+SIGNALS = (signal.SIGTERM, signal.SIGINT)
+CREDENTIALS = struct.Struct("iII")  # struct ucred in unix(7): the process, user and group IDs
+
+
+def is_main_thread() -> bool:
+    return threading.current_thread() is threading.main_thread()
+
+
+def replace_wakeup_fd(old: int, new: int) -> None:
+    """Leaves any other descriptor in place, such as that of an event loop with signal handlers."""
+    found = signal.set_wakeup_fd(new, warn_on_full_buffer=False)
+    if found != old:
+        signal.set_wakeup_fd(found)
+
+
+def is_program_handler(handler: Any) -> bool:
+    """False for the default actions, which include the handlers for Ctrl-C of Python and of asyncio.run."""
+    is_runner = getattr(getattr(handler, "func", None), "__module__", "") == "asyncio.runners"
+    return callable(handler) and handler is not signal.default_int_handler and not is_runner
+
+
+def is_from_signal_handler(error: BaseException) -> bool:
+    """Recognizes a signal handler in the traceback by its argument, which is the frame that it has interrupted."""
+    frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
+    for interrupted, frame in zip(frames, frames[1:]):
+        names, rest, _, values = inspect.getargvalues(frame)
+        more = values.get(rest or "")
+        if any(value is interrupted for value in (*map(values.get, names), *(more if type(more) is tuple else ()))):
+            return True
+    return False
+
+
+class Signals:
+    """Handles SIGTERM and SIGINT while there is a worker. It belongs to the main thread.
+
+    The program's own handler is called after the last worker has closed, as in libquoral. The default action is not
+    taken, because the code that follows `serve` must run. Shutdown takes its place in an asyncio program.
+    """
+
+    def __init__(self) -> None:
+        self._previous: Dict[int, Any] = {}
+        self._masks = threading.local()  # of threads that are forking
+        self.forget()
+
+    def forget(self) -> None:
+        """Releases the unclosed workers. At exit, pyzmq cannot close an asyncio socket once modules are torn down."""
+        self._workers: List[Worker] = []
+        self._holders: weakref.WeakSet[object] = weakref.WeakSet()
+        self._writers: List[socket.socket] = []
+        self._arrived = 0  # the signal that has yet to be passed on
+        self._shutdown: Optional[Shutdown] = None
+
+    # ---- workers ----
+
+    def add(self, worker: Worker) -> None:
+        self._workers.append(worker)
+        for number in SIGNALS:
+            if signal.getsignal(number) not in (signal.SIG_IGN, self._on_signal):
+                self._previous[number] = signal.getsignal(number) or signal.SIG_DFL  # first, for a concurrent fork
+                signal.signal(number, self._on_signal)
+        if self._arrived and not worker._signals:  # a late worker must not keep the process alive
+            worker._on_signal()
+
+    def remove(self, worker: Worker) -> None:
+        worker._note_task()
+        self._workers = [other for other in self._workers if other is not worker]
+        if not self._workers and is_main_thread():
+            self._restore()
+            if not self._holders:
+                self._pass_on()
+
+    def hold(self, holder: object) -> None:
+        """Delays the program's handler, which may end the process, until `holder` has sent its last replies."""
+        self._holders.add(holder)
+
+    def release(self, holder: object) -> None:
+        self._holders.discard(holder)
+        if not self._workers and not self._holders:
+            self._pass_on()
+
+    def follow_tasks(self) -> None:
+        """After a signal, tells the Shutdown which tasks run the asyncio workers."""
+        for worker in self._workers if self._arrived else ():
+            if worker._loop and not worker._loop.is_closed():
+                if not self._shutdown:
+                    error = KeyboardInterrupt() if self._arrived == signal.SIGINT else SystemExit()
+                    self._shutdown = Shutdown(worker._loop, error, self._is_draining, self._pass_on)
+                if worker._task:
+                    worker._loop.call_soon_threadsafe(self._shutdown.follow, worker._task)
+
+    def _is_draining(self) -> bool:
+        return any(worker._signals and worker.service.state != ServiceState.GONE for worker in self._workers)
+
+    def is_interrupt(self, error: BaseException) -> bool:
+        """Whether a signal has raised this exception to end the program, whatever code happened to be running."""
+        if not isinstance(error, (KeyboardInterrupt, SystemExit)) or not is_main_thread():
+            return False
+        return (isinstance(error, KeyboardInterrupt) and signal.getsignal(signal.SIGINT) != self._on_signal
+                or is_from_signal_handler(error))
+
+    # ---- signals ----
+
+    @contextlib.contextmanager
+    def watched(self) -> Iterator[None]:
+        """Starts the drain from another thread, because Python runs no signal handler until a long C call returns."""
+        if not hasattr(socket, "SO_PASSCRED"):
+            yield
+            return
+        reader, writer = socket.socketpair()
+        reader.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
+        reader.setblocking(True)
+        writer.setblocking(False)
+        threading.Thread(target=self._watch, args=(reader,), name="quoral-signals", daemon=True).start()
+        with writer:
+            self._writers.append(writer)
+            replace_wakeup_fd(-1, writer.fileno())
+            try:
+                yield
+            finally:
+                replace_wakeup_fd(writer.fileno(), -1)
+                self._writers = [other for other in self._writers if other is not writer]
+
+    def _watch(self, reader: socket.socket) -> None:
+        """A child that C code has forked reports its signals on the same socket, so the sender is checked."""
+        with reader:
+            while True:
+                number, control, _, _ = reader.recvmsg(1, socket.CMSG_SPACE(CREDENTIALS.size))
+                if not number:
+                    return
+                is_own = control and CREDENTIALS.unpack(control[0][2])[0] == os.getpid()
+                if is_own and signal.getsignal(number[0]) == self._on_signal:
+                    for worker in self._workers:
+                        worker._drain()
+
+    def _on_signal(self, number: int, frame: Optional[FrameType]) -> None:
+        if any([worker._on_signal() for worker in self._workers]):
+            self._arrived = number
+            self.follow_tasks()
+        else:
+            self._arrived = 0
+            self._restore()
+            signal.raise_signal(number)
+
+    def _restore(self) -> None:
+        for number in SIGNALS:
+            if signal.getsignal(number) == self._on_signal:
+                signal.signal(number, self._previous[number])
+
+    def _pass_on(self) -> None:
+        """Calls the handler directly. An event loop with a handler has already seen the signal on its descriptor."""
+        number, shutdown, self._arrived, self._shutdown = self._arrived, self._shutdown, 0, None
+        handler: Any = self._previous.get(number)
+        if not is_program_handler(handler):
+            return
+        try:
+            handler(number, inspect.currentframe())
+        except (KeyboardInterrupt, SystemExit) as error:  # it must not skip the code that follows `serve`
+            if shutdown:
+                shutdown.error = error
+        else:
+            if shutdown:
+                shutdown.cancel()
+
+    # ---- fork ----
+
+    def before_fork(self) -> None:
+        """Blocks the signals, because Python discards those that reach a child before its fork hooks have run."""
+        if self._workers:
+            self._masks.saved = signal.pthread_sigmask(signal.SIG_BLOCK, ())  # a handler can raise in the next call
+            signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
+
+    def after_fork(self) -> None:
+        saved = vars(self._masks).pop("saved", None)
+        if saved is not None:
+            signal.pthread_sigmask(signal.SIG_SETMASK, saved)
+
+    def after_fork_in_child(self) -> None:
+        """A Python handler cannot stand in for the default action: it does not run while the child is in a C call."""
+        try:
+            for writer in self._writers:
+                replace_wakeup_fd(writer.fileno(), -1)
+                writer.close()
+            self._restore()
+            self.forget()
+        finally:
+            self.after_fork()

@@ -1,0 +1,292 @@
+"""What SIGTERM and SIGINT do to programs that run a worker, and to their children. No member is needed for that."""
+
+import asyncio
+import contextlib
+import os
+import signal
+import sys
+import threading
+import time
+import unittest
+from unittest import mock
+
+import zmq
+import zmq.asyncio
+
+import quoral.aio
+from no_member import NoMemberTest
+from quoral import _shutdown, _worker
+from quoral._serve import Server
+
+LOCAL = "tcp://127.0.0.1:*"
+GRACE = 0.05
+SLOW = 5 * GRACE  # work that outlasts the grace period
+
+
+class SignalTest(NoMemberTest):
+    def setUp(self):
+        super().setUp()
+        for patch in (mock.patch.object(_shutdown, "GRACE", GRACE), mock.patch.object(_shutdown, "TICK", GRACE / 5),
+                      mock.patch.dict(_worker.QUIET_MS, {zmq.ROUTER: 10})):
+            patch.start()
+            self.addCleanup(patch.stop)
+        self.handle(signal.SIGINT, signal.default_int_handler)
+        self.handle(signal.SIGTERM, signal.SIG_DFL)
+        self.events = []
+
+    def handle(self, number, handler):
+        self.addCleanup(signal.signal, number, signal.signal(number, handler))
+
+
+class Asyncio(SignalTest):
+    def setUp(self):
+        super().setUp()
+        self.aio = quoral.aio.Client(self.endpoint)
+        self.addCleanup(self.aio._client.close)
+
+    async def serve(self, name="resize"):
+        await self.aio.serve(name, bytes, bind=LOCAL, drain=0)
+
+    async def clean_up(self):
+        await asyncio.sleep(SLOW)
+        self.events.append("cleaned up")
+
+    async def serve_and_clean_up(self):
+        await self.serve()
+        await self.clean_up()
+
+    async def lead(self, period=3600):
+        try:
+            while True:
+                await asyncio.sleep(period)
+        finally:
+            await asyncio.sleep(0.01)
+            self.events.append("resigned")
+
+    def signal_when_serving(self, loop, number=signal.SIGTERM, workers=1):
+        if len(_worker.signals._workers) < workers:
+            loop.call_later(0.001, self.signal_when_serving, loop, number, workers)
+        else:
+            signal.raise_signal(number)
+
+    def run_program(self, main, **options):
+        async def start():
+            self.signal_when_serving(asyncio.get_running_loop(), **options)
+            await main()
+
+        asyncio.run(start())
+
+    def assert_exits(self, main, *events, code=None, **options):
+        with self.assertRaises(SystemExit) as caught:
+            self.run_program(main, **options)
+        self.assertEqual((caught.exception.code, self.events), (code, list(events)))
+
+    def assert_returns(self, main, *events, **options):
+        self.run_program(main, **options)
+        self.assertEqual(self.events, list(events))
+
+    # ---- programs that end by themselves ----
+
+    def test_code_after_serve_runs(self):
+        self.assert_returns(self.serve_and_clean_up, "cleaned up")
+
+    def test_code_after_serve_runs_after_ctrl_c(self):
+        self.assert_returns(self.serve_and_clean_up, "cleaned up", number=signal.SIGINT)
+
+    def test_code_after_two_workers_runs(self):
+        async def main():
+            await asyncio.gather(self.serve("a"), self.serve_and_clean_up())
+            await self.clean_up()
+
+        self.assert_returns(main, "cleaned up", "cleaned up", workers=2)
+
+    def test_code_after_any_wait_for_the_worker_runs(self):
+        async def in_turn(task):
+            for one in (asyncio.create_task(asyncio.wait([task])), asyncio.create_task(self.serve("b"))):
+                await one
+
+        for wait, workers in ((lambda task: task, 1), (lambda task: asyncio.wait_for(asyncio.shield(task), 3600), 1),
+                              (in_turn, 2)):
+            async def main(wait=wait):
+                await wait(asyncio.create_task(self.serve()))
+                await self.clean_up()
+
+            self.events.clear()
+            self.assert_returns(main, "cleaned up", workers=workers)
+
+    def test_program_stops_its_other_task_itself(self):
+        async def main():
+            leader = asyncio.create_task(self.lead())
+            await asyncio.wait([leader, asyncio.create_task(self.serve())], return_when=asyncio.FIRST_COMPLETED)
+            await self.clean_up()
+            leader.cancel()
+            await asyncio.wait([leader])
+
+        self.assert_returns(main, "cleaned up", "resigned")
+
+    def test_cleanup_in_a_second_run_of_the_loop_runs(self):
+        with contextlib.closing(asyncio.new_event_loop()) as loop:
+            self.signal_when_serving(loop)
+            loop.run_until_complete(self.serve())
+            loop.run_until_complete(self.clean_up())
+
+    def test_late_worker_drains_too(self):
+        async def main():
+            with zmq.asyncio.Context() as context, context.socket(zmq.PUB) as socket:
+                async with await self.aio.bind(socket, "prices", bind=LOCAL, drain=0) as worker:
+                    while await worker.running():
+                        await asyncio.sleep(0.001)
+                    await self.serve_and_clean_up()
+
+        self.assert_returns(main, "cleaned up")
+
+    # ---- programs that also lead ----
+
+    def test_gather_ends_after_the_code_that_follows_serve(self):
+        async def workers():
+            await asyncio.gather(self.serve("a"), self.serve_and_clean_up())
+            await self.clean_up()
+
+        self.assert_exits(lambda: asyncio.gather(workers(), self.lead()), "cleaned up", "cleaned up", "resigned",
+                          workers=2)
+
+    def test_ctrl_c_ends_it_as_usual(self):
+        with self.assertRaises(KeyboardInterrupt):
+            self.run_program(lambda: asyncio.gather(self.serve(), self.lead()), number=signal.SIGINT)
+        self.assertEqual(self.events, ["resigned"])
+
+    @unittest.skipIf(sys.version_info < (3, 11), "no TaskGroup")
+    def test_task_group_ends(self):
+        async def main():
+            async with asyncio.TaskGroup() as group:
+                group.create_task(self.serve_and_clean_up())
+                group.create_task(self.lead())
+
+        self.assert_exits(main, "cleaned up", "resigned")
+
+    def test_busy_main_task_ends(self):
+        async def main():
+            self.task = asyncio.create_task(self.serve_and_clean_up())
+            await self.lead(0)
+
+        self.assert_exits(main, "cleaned up", "resigned")
+
+    def test_main_task_that_resumes_by_coincidence_ends(self):
+        async def main():
+            work = asyncio.Queue()
+            self.task = asyncio.create_task(self.serve())
+            self.task.add_done_callback(work.put_nowait)
+            while await work.get():
+                self.events.append("resumed")
+
+        self.assert_exits(main, "resumed")
+
+    def test_bound_socket_ends_it_too(self):
+        async def publish(worker):
+            while await worker.running():
+                await asyncio.sleep(0.001)
+            await self.clean_up()
+
+        async def main():
+            with zmq.asyncio.Context() as context, context.socket(zmq.PUB) as socket:
+                async with await self.aio.bind(socket, "prices", bind=LOCAL, drain=0) as worker:
+                    await asyncio.gather(publish(worker), self.lead())
+
+        self.assert_exits(main, "cleaned up", "resigned")
+
+    def test_run_forever_ends(self):
+        with contextlib.closing(asyncio.new_event_loop()) as loop:
+            self.signal_when_serving(loop)
+            task = loop.create_task(self.serve_and_clean_up())
+            self.assertRaises(SystemExit, loop.run_forever)
+        self.assertEqual((task.result(), self.events), (None, ["cleaned up"]))
+
+    # ---- programs with their own handler ----
+
+    def test_own_handler_is_called_once_and_decides(self):
+        for install in (lambda handler: self.handle(signal.SIGTERM, lambda *_: handler()),
+                        lambda handler: asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, handler)):
+            async def main(install=install):
+                install(lambda: self.events.append("signal"))
+                task = asyncio.create_task(self.serve())
+                while not task.done():
+                    await asyncio.sleep(0.001)
+                await self.clean_up()
+
+            self.events.clear()
+            self.assert_returns(main, "signal", "cleaned up")
+
+    def test_own_handler_that_exits_waits_for_the_code_that_follows_serve(self):
+        self.handle(signal.SIGTERM, lambda *_: sys.exit(3))
+        self.assert_exits(lambda: asyncio.gather(self.serve_and_clean_up(), self.lead()), "cleaned up", "resigned",
+                          code=3)
+
+
+class Threads(SignalTest):
+    def test_own_handler_is_called_after_the_last_replies_and_cannot_skip_the_code_that_follows(self):
+        def send_signal():
+            while signal.getsignal(signal.SIGTERM) == handler:
+                time.sleep(0.001)
+            os.kill(os.getpid(), signal.SIGTERM)
+
+        def handler(*_):
+            self.events.append("signal")
+            sys.exit()
+
+        def flush(server, original=Server.flush):
+            self.events.append("flush")
+            original(server)
+
+        self.handle(signal.SIGTERM, handler)
+        threading.Thread(target=send_signal, daemon=True).start()
+        with mock.patch.object(Server, "flush", flush):
+            self.client.serve("resize", bytes, bind=LOCAL, drain=0)
+        self.assertEqual(self.events, ["flush", "signal"])
+
+
+class Fork(SignalTest):
+    def setUp(self):
+        super().setUp()
+        stack = contextlib.ExitStack()
+        self.addCleanup(stack.close)
+        self.handle(signal.SIGINT, signal.SIG_IGN)
+        socket = stack.enter_context(stack.enter_context(zmq.Context()).socket(zmq.PUB))
+        self.worker = stack.enter_context(self.client.bind(socket, "prices", bind=LOCAL))
+        stack.enter_context(_worker.signals.watched())
+
+    @staticmethod
+    def status_of(child):
+        return os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
+
+    def test_child_has_the_signal_settings_of_the_program(self):
+        def fork():
+            signal.pthread_sigmask(signal.SIG_SETMASK, [signal.SIGINT])
+            child = os.fork()
+            mask = signal.pthread_sigmask(signal.SIG_BLOCK, [])
+            if not child:
+                found = signal.getsignal(signal.SIGTERM), signal.getsignal(signal.SIGINT), signal.set_wakeup_fd(-1)
+                os._exit((*found, mask) != (signal.SIG_DFL, signal.SIG_IGN, -1, {signal.SIGINT}))
+            self.events += [self.status_of(child), mask]
+
+        thread = threading.Thread(target=fork)
+        thread.start()
+        self.assert_ends(thread)
+        self.assertEqual(self.events, [0, {signal.SIGINT}])
+
+    def test_signal_right_after_the_fork_ends_only_the_child(self):
+        for _ in range(20):
+            reader, writer = os.pipe()
+            child = os.fork()
+            if not child:
+                os.close(writer)
+                os.read(reader, 1)
+                os._exit(0)
+            os.kill(child, signal.SIGTERM)
+            os.close(reader)
+            os.close(writer)
+            self.assertEqual(self.status_of(child), -signal.SIGTERM)
+        self.assertLess(self.worker.service.state, quoral.ServiceState.DRAINING)
+
+
+if __name__ == "__main__":
+    unittest.main()
