@@ -30,7 +30,8 @@ SECTIONS = {
     "coordination.md": [SETUP, "Locks", "Leader election", "Shards", "Work queues"],
 }
 TESTED_ELSEWHERE = {
-    "services.md": ["Secure the workers", "Connect your own sockets"],  # test_services_page.py, test_sockets.py
+    "services.md": ["Stop a worker", "Secure the workers",  # test_services_page.py
+                    "Connect your own sockets"],  # test_sockets.py
 }
 TASKS = 8
 SHARDS = 64
