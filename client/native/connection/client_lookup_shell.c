@@ -64,8 +64,21 @@ static void *run(void *arg)
     return NULL;
 }
 
+/* A forked child has none of its parent's lookup threads, so nothing would release their slots. */
+static void reset_threads(void)
+{
+    threads = 0;
+}
+
+static void watch_forks(void)
+{
+    pthread_atfork(NULL, NULL, reset_threads);
+}
+
 static int start_thread(client_lookup_t *self)
 {
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    pthread_once(&once, watch_forks);
     pthread_t thread;
     int rc = atomic_fetch_add(&threads, 1) < THREADS_MAX ? client_thread_start(&thread, run, self)
                                                          : EAGAIN;
