@@ -9,13 +9,13 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "client/native/api/client_fork_shell.h"
 #include "client/native/api/client_pending_shell.h"
 #include "client/native/api/client_sockets_shell.h"
 #include "client/native/cache/client_feeds.h"
 #include "client/native/calls/client_calls.h"
 #include "client/native/calls/client_refusal_shell.h"
 #include "client/native/calls/client_request.h"
-#include "client/native/client_fork_shell.h"
 #include "client/native/client_thread_shell.h"
 #include "client/native/services/client_filter.h"
 #include "client/native/services/client_registration.h"
@@ -68,8 +68,8 @@ struct quoral_client {
     uint64_t (*on_turn)(void *arg, uint64_t now_us);
     void *turn_arg;
     bool was_connected;
-    char told[512];          /* why it is not connected, as on_log has it; "": nothing yet */
-    uint64_t tell_us;        /* when another reason may be told */
+    char told[512];   /* why it is not connected, as on_log has it; "": nothing yet */
+    uint64_t tell_us; /* when another reason may be told */
     uint64_t logged_history_changes;
     uint64_t tell_events_us; /* when it may be told again that no events come */
 };

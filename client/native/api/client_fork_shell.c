@@ -1,4 +1,4 @@
-#include "client/native/client_fork_shell.h"
+#include "client/native/api/client_fork_shell.h"
 
 #include <pthread.h>
 #include <stdlib.h>
