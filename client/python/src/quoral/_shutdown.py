@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import functools
 import inspect
+import traceback
 from types import CodeType
 from typing import Any, Callable, Dict, List, Optional, Tuple
 
@@ -44,6 +45,12 @@ def main_future() -> Optional[asyncio.Future[Any]]:
     return frame.f_locals.get("future") if frame else None
 
 
+def position_of_loop() -> Position:
+    """In a callback, returns the lines from which the program has started the event loop."""
+    return [(frame.f_code, line) for frame, line in traceback.walk_stack(inspect.currentframe())
+            if not frame.f_globals.get("__name__", "").startswith(("asyncio.", __name__))]
+
+
 class Shutdown:
     """Created by a signal handler. It uses callbacks, because a program may wait for all tasks or cancel them.
 
@@ -55,6 +62,7 @@ class Shutdown:
         self.error, self._loop, self._is_draining, self._last_call = error, loop, is_draining, last_call
         self._successors: Dict[asyncio.Task[Any], Optional[Position]] = {}  # with where each waited before it resumed
         self._main: Optional[asyncio.Future[Any]] = None
+        self._started_at: Position = []
         self._is_cancelled = False
         loop.call_soon_threadsafe(self._begin)
 
@@ -68,7 +76,7 @@ class Shutdown:
         self._successors[task] = position
 
     def _begin(self) -> None:
-        self._main = main_future()
+        self._main, self._started_at = main_future(), position_of_loop()
         for task in asyncio.all_tasks(self._loop):
             self._watch(task)
         self._tick(self._loop.time() + GRACE)
@@ -88,8 +96,8 @@ class Shutdown:
             self._successors.pop(task, None)
 
     def _tick(self, deadline: float) -> None:
-        if self._is_cancelled or main_future() is not self._main:  # or the program has started the loop anew
-            return
+        if self._is_cancelled or (main_future(), position_of_loop()) != (self._main, self._started_at):
+            return  # a program that has started the loop anew is past `serve`
         for task, position in list(self._successors.items()):
             # A periodic task may have resumed by coincidence. Unlike a successor, it returns to where it waited.
             if awaited_by(task) and position == position_of(task):
