@@ -23,6 +23,11 @@ slice_t zmtp_greeting(void)
     return slice(greeting, sizeof greeting);
 }
 
+bool zmtp_is_old_greeting(slice_t in)
+{
+    return in.len > MAJOR && in.data[0] == 0xff && in.data[SIGNATURE_END] & 1 && in.data[MAJOR] < 3;
+}
+
 int zmtp_read_greeting(slice_t in, uint8_t *minor)
 {
     if ((in.len > 0 && in.data[0] != 0xff) ||

@@ -22,6 +22,8 @@ slice_t zmtp_greeting(void);
 /* 0 or one of the above; *minor is that of version 3. Another version is told from the first bytes: its greeting may be
  * shorter than ours. */
 int zmtp_read_greeting(slice_t in, uint8_t *minor) __attribute__((warn_unused_result));
+/* Returns whether `in` begins with the greeting of a version below 3. That takes ZMTP_VERSION_BYTES. */
+bool zmtp_is_old_greeting(slice_t in);
 
 typedef struct {
     uint8_t flags;

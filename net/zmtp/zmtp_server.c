@@ -220,6 +220,9 @@ static zmtp_state_t handshake(zmtp_server_t *self, zmtp_client_t *client, slice_
     if (rc == ZMTP_PARTIAL) {
         return ZMTP_OK;
     }
+    if (rc == ZMTP_OTHER_VERSION && zmtp_is_old_greeting(*in)) {
+        return ZMTP_VERSION_MISMATCH;
+    }
     if (rc != 0) {
         return rc == ZMTP_OTHER_MECHANISM ? ZMTP_MECHANISM_MISMATCH : ZMTP_BROKEN;
     }

@@ -47,6 +47,7 @@ typedef struct zmtp_client {
 typedef enum {
     ZMTP_OK,
     ZMTP_BROKEN,            /* invalid ZMTP, an incompatible socket type, or over a limit */
+    ZMTP_VERSION_MISMATCH,  /* the client speaks ZMTP 2.0, and this socket does not */
     ZMTP_MECHANISM_MISMATCH /* the client uses another mechanism, usually CURVE */
 } zmtp_state_t;
 

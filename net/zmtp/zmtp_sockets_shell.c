@@ -271,7 +271,7 @@ bool zmtp_sockets_send(zmtp_sockets_t *self)
 /* ---- receiving ---- */
 
 /* Reports the address without its port, so that the log's rate limit applies per host. */
-static void report_mismatch(const zmtp_connection_t *connection, uint64_t now_us)
+static void report_mismatch(const zmtp_connection_t *connection, zmtp_state_t why, uint64_t now_us)
 {
     char address[INET6_ADDRSTRLEN] = "";
     struct sockaddr_storage peer = {0};
@@ -280,7 +280,7 @@ static void report_mismatch(const zmtp_connection_t *connection, uint64_t now_us
         getnameinfo((struct sockaddr *)&peer, size, address, sizeof address, NULL, 0,
                     NI_NUMERICHOST);
     }
-    connection->service->mismatched(connection->service->context, address, now_us);
+    connection->service->mismatched(connection->service->context, why, address, now_us);
 }
 
 static void read_from(zmtp_sockets_t *self, zmtp_connection_t *connection, uint64_t *now_us)
@@ -304,8 +304,12 @@ static void read_from(zmtp_sockets_t *self, zmtp_connection_t *connection, uint6
         }
         return;
     case ZMTP_MECHANISM_MISMATCH:
-        report_mismatch(connection, *now_us);
+        report_mismatch(connection, ZMTP_MECHANISM_MISMATCH, *now_us);
         write_to(self, connection); /* our greeting shows the client which mechanism we use */
+        break;
+    case ZMTP_VERSION_MISMATCH:
+        report_mismatch(connection, ZMTP_VERSION_MISMATCH, *now_us);
+        connection->service->refused(connection->service->context);
         break;
     case ZMTP_BROKEN: connection->service->refused(connection->service->context); break;
     }

@@ -17,8 +17,9 @@ typedef struct {
     void *context;
     /* Called when a connection is closed because of a limit or a protocol error. */
     void (*refused)(void *context);
-    /* Called when a client uses another security mechanism. `address` is its IP address, or "" for a Unix socket. */
-    void (*mismatched)(void *context, const char *address, uint64_t now_us);
+    /* Called when a client uses another version or security mechanism. `address` is its IP address, or "" for a Unix
+     * socket. */
+    void (*mismatched)(void *context, zmtp_state_t why, const char *address, uint64_t now_us);
 } zmtp_service_t;
 
 /* Aborts if no descriptor is available. */

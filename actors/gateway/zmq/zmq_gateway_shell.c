@@ -155,10 +155,14 @@ void zmq_gateway_shell_attach(zmq_gateway_shell_t *self, zmq_gateway_t *core)
     sessions_set_transport(zmq_gateway_sessions(core), &transport);
 }
 
-static void on_mismatch(void *context, const char *address, uint64_t now_us)
+static void on_mismatch(void *context, zmtp_state_t why, const char *address, uint64_t now_us)
 {
     zmq_gateway_shell_t *self = context;
-    handshakes_note_mismatch(&self->handshakes, address, now_us);
+    if (why == ZMTP_VERSION_MISMATCH) {
+        handshakes_note_old_version(&self->handshakes, address, now_us);
+    } else {
+        handshakes_note_mismatch(&self->handshakes, address, now_us);
+    }
 }
 
 /* ---- requests ---- */

@@ -33,6 +33,7 @@ typedef struct curve_connection {
     _Atomic bool is_paused;
     struct epoll_event event; /* as libzmq has set it */
     frame_scanner_t scanner;
+    size_t received;             /* bytes, counted only as far as the greeting's version */
     _Atomic size_t wanted;       /* the size of the frame that waits, or 0 */
     bool is_resumed;             /* its next frame has waited, and has been admitted */
     bool has_received;           /* since the last sweep */
@@ -235,6 +236,20 @@ static void limit_read_ahead(curve_connection_t *connection, size_t bytes)
     }
 }
 
+/* Returns whether these bytes complete the start of a ZMTP 2.0 greeting, whose eleventh byte is the version. */
+static bool has_old_version(curve_connection_t *connection, slice_t bytes)
+{
+    enum { VERSION_OFFSET = 10, ZMTP_2 = 1, SIGNATURE = 0xff };
+    size_t offset = connection->received;
+    if (offset > VERSION_OFFSET) {
+        return false;
+    }
+    bool is_zmtp = offset > 0 || bytes.data[0] == SIGNATURE;
+    connection->received = is_zmtp ? offset + bytes.len : SIZE_MAX;
+    return is_zmtp && connection->received > VERSION_OFFSET &&
+           bytes.data[VERSION_OFFSET - offset] == ZMTP_2;
+}
+
 /* This defines the symbol recv. It has another name in C because _FORTIFY_SOURCE defines recv() inline. */
 ssize_t recv_replacement(int fd, void *buffer, size_t len, int flags) __asm__("recv");
 
@@ -246,6 +261,11 @@ ssize_t recv_replacement(int fd, void *buffer, size_t len, int flags)
     }
     ssize_t limit = read_limit(connection, buffer, len);
     ssize_t got = limit > 0 ? recvfrom(fd, buffer, (size_t)limit, flags, NULL, NULL) : limit;
+    /* libzmq would refuse it without any event. It does pass the errno of a failed read to the socket's monitor. */
+    if (got > 0 && has_old_version(connection, slice(buffer, (size_t)got))) {
+        errno = EPROTONOSUPPORT;
+        return -1;
+    }
     if (got > 0) {
         slice_t rest = slice(buffer, (size_t)got);
         size_t pending = frame_scanner_pending(&connection->scanner);
