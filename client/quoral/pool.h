@@ -44,8 +44,8 @@ typedef struct {
     const char *public_key;
     const char *secret_key;
     uint32_t in_flight; /* unanswered requests per worker, at most 400; 0 means 16 */
-    /* A worker that is silent for this long after a heartbeat counts as lost. Each frame of a request or reply must be
-     * transferred within this time. From 100 to 3,600,000; 0 means 3000. */
+    /* A worker that is silent for this long after a heartbeat counts as lost, unless it is still receiving a
+     * request. From 100 to 3,600,000; 0 means 3000. */
     uint32_t heartbeat_timeout_ms;
     /* Do not register under /subscribers/<name>/. Draining workers then do not wait for this pool. */
     bool unannounced;

@@ -6,23 +6,27 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "base/time/time_units.h"
 #include "base/xalloc.h"
 #include "client/native/connection/client_lookup_shell.h"
+#include "client/native/pools/client_pool_probe_shell.h"
 #include "client/native/sockets/client_borrowed_shell.h"
 #include "client/native/sockets/client_context_shell.h"
 #include "client/native/sockets/client_pool_address.h"
 
 enum {
-    /* Smaller frames are copied. A small received frame would keep libzmq's whole 8 KiB read buffer alive. */
-    SHARE_BYTES_MIN = 8192,
     READ_BURST = LIMIT_POOL_IN_FLIGHT + 1, /* messages of one link, before the others have a turn */
     NEVER_MS = 1000000000,
-    HEARTBEATS_PER_TIMEOUT = 3,
+    LOG_PAUSE_US = 60 * 1000 * 1000,
     ZAP_DENIED = 400,
 };
 
 static const char no_descriptors[] = "the process is out of file descriptors";
 static const char denied[] = "permission denied";
+static const char unreachable[] = "connection refused, or host unreachable";
+static const char bad_address[] = "libzmq rejects this address";
+static const char old_version[] =
+    "it speaks ZMTP 2.0, and needs a ZeroMQ library with ZMTP 3, such as libzmq 4";
 
 struct client_pool_link {
     client_pool_worker_t *worker;
@@ -32,12 +36,17 @@ struct client_pool_link {
     client_lookup_t *lookup;
     struct addrinfo *addresses;
     const struct addrinfo *next; /* the address to try if this one refuses */
-    void *socket;
+    char *url;                   /* the current address, for libzmq */
+    client_pool_peer_t peer;     /* the same, for probes */
+    client_pool_probe_t *probe;
+    void *socket; /* NULL until the first probe has ended */
     void *monitor;
+    int fd; /* libzmq's descriptor of the established connection */
+    client_pool_liveness_t liveness;
     bool is_established;
     bool is_unread;      /* the socket may have messages */
     bool is_deferred;    /* it may have messages too, but the pool expects none */
-    bool has_events;     /* the monitor or the lookup may have news */
+    bool has_events;     /* the monitor, the lookup or the probe may have news */
     const char *problem; /* the connection has ended, and the pool must be told why */
 };
 
@@ -93,6 +102,30 @@ static bool is_secured(const client_pool_links_t *self, const client_pool_link_t
     return link->worker->curve_key[0] && !self->keys.server[0];
 }
 
+static bool is_ipc(const client_pool_link_t *link)
+{
+    return link->peer.address.ss_family == AF_UNIX;
+}
+
+static void set_liveness_options(const client_pool_links_t *self, const client_pool_link_t *link)
+{
+    int interval_ms = self->heartbeat_timeout_ms / CLIENT_POOL_PINGS_PER_TIMEOUT;
+    if (link->liveness.is_pinged) {
+        set_int(link->socket, ZMQ_HEARTBEAT_IVL, interval_ms);
+        /* A Unix socket has no counters, but no slow frames either, so libzmq's own timeout is right for it. */
+        set_int(link->socket, ZMQ_HEARTBEAT_TIMEOUT, is_ipc(link) ? self->heartbeat_timeout_ms : 0);
+        set_int(link->socket, ZMQ_TCP_MAXRT, self->heartbeat_timeout_ms);
+        return;
+    }
+    /* This finds a vanished host while the connection is idle. ZMQ_TCP_MAXRT would also end the connection of a worker
+     * that reads no requests during a long job. */
+    int interval_s = (interval_ms + MS_PER_S - 1) / MS_PER_S;
+    set_int(link->socket, ZMQ_TCP_KEEPALIVE, 1);
+    set_int(link->socket, ZMQ_TCP_KEEPALIVE_IDLE, interval_s);
+    set_int(link->socket, ZMQ_TCP_KEEPALIVE_INTVL, interval_s);
+    set_int(link->socket, ZMQ_TCP_KEEPALIVE_CNT, CLIENT_POOL_PINGS_PER_TIMEOUT);
+}
+
 static void set_options(const client_pool_links_t *self, const client_pool_link_t *link)
 {
     void *socket = link->socket;
@@ -105,10 +138,8 @@ static void set_options(const client_pool_links_t *self, const client_pool_link_
     set_int(socket, ZMQ_SNDHWM, 0);
     set_int(socket, ZMQ_RCVHWM, 0);
     set_int(socket, ZMQ_HANDSHAKE_IVL, 0); /* the pool has its own limit */
-    set_int(socket, ZMQ_HEARTBEAT_IVL, self->heartbeat_timeout_ms / HEARTBEATS_PER_TIMEOUT);
-    set_int(socket, ZMQ_HEARTBEAT_TIMEOUT, self->heartbeat_timeout_ms);
-    /* The heartbeat timeout does not start while the ping waits behind a request that the worker does not read. */
-    set_int(socket, ZMQ_TCP_MAXRT, self->heartbeat_timeout_ms);
+    set_int(socket, ZMQ_IPV6, link->peer.address.ss_family == AF_INET6);
+    set_liveness_options(self, link);
     int64_t frame_max = LIMIT_POOL_BYTES + (server_key[0] ? CLIENT_CURVE_OVERHEAD : 0);
     int rc = zmq_setsockopt(socket, ZMQ_MAXMSGSIZE, &frame_max, sizeof frame_max);
     if (server_key[0]) {
@@ -139,11 +170,11 @@ static void close_sockets(const client_pool_links_t *self, client_pool_link_t *l
 }
 
 /* Returns NULL, or why the connection cannot be attempted. */
-static const char *dial(client_pool_links_t *self, client_pool_link_t *link, const char *url,
-                        bool is_ipv6)
+static const char *dial(client_pool_links_t *self, client_pool_link_t *link, bool is_pinged)
 {
-    const int events = ZMQ_EVENT_HANDSHAKE_SUCCEEDED | ZMQ_EVENT_HANDSHAKE_FAILED_AUTH |
-                       ZMQ_EVENT_DISCONNECTED | ZMQ_EVENT_CLOSED | ZMQ_EVENT_CONNECT_RETRIED;
+    const int events = ZMQ_EVENT_CONNECTED | ZMQ_EVENT_HANDSHAKE_SUCCEEDED |
+                       ZMQ_EVENT_HANDSHAKE_FAILED_AUTH | ZMQ_EVENT_DISCONNECTED | ZMQ_EVENT_CLOSED |
+                       ZMQ_EVENT_CONNECT_RETRIED;
     char name[48];
     snprintf(name, sizeof name, "inproc://monitor-%llu", (unsigned long long)self->next_number++);
     link->socket = zmq_socket(self->context, ZMQ_DEALER);
@@ -151,8 +182,8 @@ static const char *dial(client_pool_links_t *self, client_pool_link_t *link, con
     if (!link->socket || !link->monitor) {
         return no_descriptors;
     }
+    link->liveness.is_pinged = is_pinged;
     set_options(self, link);
-    set_int(link->socket, ZMQ_IPV6, is_ipv6);
     set_int(link->monitor, ZMQ_LINGER, 0);
     if (zmq_socket_monitor(link->socket, name, events) != 0 ||
         !client_borrowed_call(zmq_connect, link->monitor, name) ||
@@ -163,8 +194,27 @@ static const char *dial(client_pool_links_t *self, client_pool_link_t *link, con
     link->is_unread = true;
     link->has_events = true;
     self->is_unread = true;
-    return client_borrowed_call(zmq_connect, link->socket, url) ? NULL
-                                                                : "libzmq rejects this address";
+    return client_borrowed_call(zmq_connect, link->socket, link->url) ? NULL : bad_address;
+}
+
+static bool start_probe(client_pool_links_t *self, client_pool_link_t *link)
+{
+    client_pool_probe_destroy(&link->probe);
+    link->probe = client_pool_probe_new(&link->peer, self->epoll_fd, link->number * 2);
+    link->has_events = true;
+    self->is_unread = true;
+    return link->probe;
+}
+
+/* Takes ownership of `url`. A secured worker needs no probe: it has CURVE, and must answer PINGs. */
+static const char *connect_to(client_pool_links_t *self, client_pool_link_t *link, char *url)
+{
+    free(link->url);
+    link->url = url;
+    if (is_secured(self, link)) {
+        return dial(self, link, true);
+    }
+    return start_probe(self, link) ? NULL : no_descriptors;
 }
 
 static const char *dial_next(client_pool_links_t *self, client_pool_link_t *link)
@@ -178,10 +228,9 @@ static const char *dial_next(client_pool_links_t *self, client_pool_link_t *link
     }
     link->next = address->ai_next;
     bool is_ipv6 = address->ai_family == AF_INET6;
-    char *url = xasprintf(is_ipv6 ? "tcp://[%s]:%s" : "tcp://%s:%s", host, port);
-    const char *problem = dial(self, link, url, is_ipv6);
-    free(url);
-    return problem;
+    memcpy(&link->peer.address, address->ai_addr, address->ai_addrlen);
+    link->peer.size = address->ai_addrlen;
+    return connect_to(self, link, xasprintf(is_ipv6 ? "tcp://[%s]:%s" : "tcp://%s:%s", host, port));
 }
 
 static const char *start(client_pool_links_t *self, client_pool_link_t *link)
@@ -198,7 +247,9 @@ static const char *start(client_pool_links_t *self, client_pool_link_t *link)
         return "it is a secured worker, and this client has no credentials";
     }
     if (address.is_ipc) {
-        return dial(self, link, link->worker->address, false);
+        return client_pool_peer_of_ipc(link->worker->address, &link->peer)
+                   ? connect_to(self, link, xstrdup(link->worker->address))
+                   : bad_address;
     }
     link->lookup = client_lookup_new(address.host, address.port, &link->addresses);
     if (link->lookup) {
@@ -239,6 +290,8 @@ static void close_link(void *arg, void *link_arg)
     client_pool_links_t *self = arg;
     client_pool_link_t *link = link_arg;
     close_sockets(self, link);
+    client_pool_probe_destroy(&link->probe);
+    free(link->url);
     end_lookup(self, link);
     if (link->addresses) {
         freeaddrinfo(link->addresses);
@@ -249,48 +302,12 @@ static void close_link(void *arg, void *link_arg)
 
 /* ---- sending ---- */
 
-static void unref_body(void *data, void *hint)
-{
-    (void)data;
-    bytes_t *body = hint;
-    bytes_unref(&body);
-}
-
-/* A large frame lies in `body`, which libzmq then shares. */
-static bool send_frame(void *socket, slice_t frame, const bytes_t *body, bool has_more)
-{
-    zmq_msg_t part;
-    int rc = frame.len < SHARE_BYTES_MIN
-                 ? zmq_msg_init_size(&part, frame.len)
-                 : zmq_msg_init_data(&part, (void *)(uintptr_t)frame.data, frame.len, unref_body,
-                                     bytes_ref(body));
-    assert(rc == 0); /* libquoral aborts when memory is exhausted */
-    if (frame.len > 0 && frame.len < SHARE_BYTES_MIN) {
-        memcpy(zmq_msg_data(&part), frame.data, frame.len);
-    }
-    do {
-        rc = zmq_msg_send(&part, socket, ZMQ_DONTWAIT | (has_more ? ZMQ_SNDMORE : 0));
-    } while (rc < 0 && errno == EINTR);
-    if (rc < 0) {
-        zmq_msg_close(&part);
-    }
-    return rc >= 0;
-}
-
-/* libzmq delivers all frames or none, so a request whose last frame was not accepted has not been sent. */
 static bool send_request(void *arg, void *link_arg, slice_t header,
                          const client_pool_request_t *request)
 {
     client_pool_links_t *self = arg;
     client_pool_link_t *link = link_arg;
-    slice_t rest = bytes_slice(request->body);
-    bool is_sent = send_frame(link->socket, header, NULL, true) &&
-                   send_frame(link->socket, slice(NULL, 0), NULL, true);
-    for (size_t i = 0; i < request->frames_n && is_sent; i++) {
-        is_sent = send_frame(link->socket, slice(rest.data, request->sizes[i]), request->body,
-                             i + 1 < request->frames_n);
-        rest = slice_skip(rest, request->sizes[i]);
-    }
+    bool is_sent = client_pool_frames_send(link->socket, header, request);
     link->problem = is_sent ? link->problem : "the connection was lost";
     link->is_unread = true; /* sending may have consumed the signal of ZMQ_FD */
     self->is_unread = true;
@@ -298,93 +315,6 @@ static bool send_request(void *arg, void *link_arg, slice_t header,
 }
 
 /* ---- receiving ---- */
-
-static bool receive_part(void *socket, zmq_msg_t *part)
-{
-    int rc = 0;
-    zmq_msg_init(part);
-    do {
-        rc = zmq_msg_recv(part, socket, ZMQ_DONTWAIT);
-    } while (rc < 0 && errno == EINTR);
-    if (rc < 0) {
-        zmq_msg_close(part);
-    }
-    return rc >= 0;
-}
-
-static void close_parts(zmq_msg_t *parts, size_t n)
-{
-    for (size_t i = 0; i < n; i++) {
-        zmq_msg_close(&parts[i]);
-    }
-}
-
-/* Receives a message into `parts` and `frames`. Returns the number of its frames, or 0 if there is no message. */
-static size_t receive(client_pool_links_t *self, void *socket)
-{
-    size_t n = 0;
-    do {
-        self->parts = xgrow(self->parts, &self->parts_capacity, n + 1, sizeof *self->parts);
-        if (!receive_part(socket, &self->parts[n])) {
-            close_parts(self->parts, n);
-            return 0;
-        }
-    } while (zmq_msg_more(&self->parts[n++]));
-    self->frames = xgrow(self->frames, &self->frames_capacity, n, sizeof *self->frames);
-    for (size_t i = 0; i < n; i++) {
-        self->frames[i] = slice(zmq_msg_data(&self->parts[i]), zmq_msg_size(&self->parts[i]));
-    }
-    return n;
-}
-
-typedef struct {
-    zmq_msg_t *parts;
-    size_t n;
-} kept_reply_t;
-
-static void release_reply(void *owner)
-{
-    kept_reply_t *reply = owner;
-    close_parts(reply->parts, reply->n);
-    free(reply->parts);
-    free(reply);
-}
-
-/* Passes one reply to the pool. Returns false if there is none. */
-static bool read_reply(client_pool_links_t *self, const client_pool_link_t *link,
-                       client_pool_t *pool, uint64_t now_us)
-{
-    size_t n = receive(self, link->socket);
-    size_t bytes = 0;
-    for (size_t i = 0; i < n; i++) {
-        bytes += self->frames[i].len;
-    }
-    client_body_t memory = {.release = release_reply};
-    if (bytes >= SHARE_BYTES_MIN) {
-        memory.owner = xmemdup(&(kept_reply_t){self->parts, n}, sizeof(kept_reply_t));
-        self->parts = NULL;
-        self->parts_capacity = 0;
-    }
-    if (n > 0) {
-        client_pool_reply(pool, link->worker, self->frames, n, &memory, now_us);
-    }
-    close_parts(self->parts, memory.owner ? 0 : n);
-    return n > 0;
-}
-
-/* Returns the monitor's next event and sets its *value, or returns 0. */
-static uint16_t next_event(client_pool_links_t *self, const client_pool_link_t *link,
-                           uint32_t *value)
-{
-    uint16_t event = 0;
-    size_t n = receive(self, link->monitor);
-    if (n > 0) {
-        memcpy(&event, self->frames[0].data, sizeof event);
-        memcpy(value, self->frames[0].data + sizeof event, sizeof *value);
-    }
-    close_parts(self->parts, n);
-    return event;
-}
 
 static const char *problem_of(const client_pool_links_t *self, const client_pool_link_t *link,
                               uint16_t event, uint32_t value)
@@ -401,7 +331,7 @@ static const char *problem_of(const client_pool_links_t *self, const client_pool
         return "CURVE handshake failed: another process has the worker's address";
     }
     switch (event) {
-    case ZMQ_EVENT_CLOSED: return "connection refused, or host unreachable";
+    case ZMQ_EVENT_CLOSED: return unreachable;
     case ZMQ_EVENT_CONNECT_RETRIED: return no_descriptors; /* there was no socket to close */
     case ZMQ_EVENT_HANDSHAKE_FAILED_AUTH: return "the worker rejects this caller's key";
     default:
@@ -413,18 +343,43 @@ static const char *problem_of(const client_pool_links_t *self, const client_pool
     }
 }
 
+static void read_probe(client_pool_links_t *self, client_pool_link_t *link)
+{
+    client_pool_probe_result_t result = client_pool_probe_advance(link->probe);
+    if (result == CLIENT_POOL_PROBE_PENDING) {
+        return;
+    }
+    client_pool_probe_destroy(&link->probe);
+    if (link->is_established) {
+        link->liveness.is_probe_over = true;
+    } else if (result == CLIENT_POOL_PROBE_UNREACHABLE) {
+        link->problem = link->next ? dial_next(self, link) : unreachable;
+    } else if (result == CLIENT_POOL_PROBE_ZMTP_2) {
+        link->problem = old_version;
+    } else {
+        link->problem = dial(self, link, result != CLIENT_POOL_PROBE_ZMTP_3_0);
+    }
+}
+
 static void read_events(client_pool_links_t *self, client_pool_link_t *link, client_pool_t *pool)
 {
+    link->has_events = false;
     if (link->lookup) {
         link->addresses = client_lookup_take(link->lookup);
         link->next = link->addresses;
         end_lookup(self, link);
         link->problem = dial_next(self, link);
     }
+    if (link->probe) {
+        read_probe(self, link);
+    }
     uint16_t event = 0;
     uint32_t value = 0;
-    while (!link->problem && (event = next_event(self, link, &value))) {
-        if (event == ZMQ_EVENT_HANDSHAKE_SUCCEEDED) {
+    while (!link->problem && link->monitor &&
+           (event = client_pool_frames_next_event(&self->frames, link->monitor, &value))) {
+        if (event == ZMQ_EVENT_CONNECTED) {
+            link->fd = (int)value;
+        } else if (event == ZMQ_EVENT_HANDSHAKE_SUCCEEDED) {
             link->is_established = true;
             client_pool_workers_connected(&pool->workers, link->worker);
         } else if (event == ZMQ_EVENT_CLOSED && link->next) {
@@ -434,7 +389,6 @@ static void read_events(client_pool_links_t *self, client_pool_link_t *link, cli
             link->problem = problem_of(self, link, event, value);
         }
     }
-    link->has_events = false;
 }
 
 static void read_link(client_pool_links_t *self, client_pool_link_t *link, client_pool_t *pool,
@@ -443,9 +397,15 @@ static void read_link(client_pool_links_t *self, client_pool_link_t *link, clien
     if (link->has_events) {
         read_events(self, link, pool);
     }
+    if (link->problem == old_version && now_us >= self->log_us) {
+        self->log_us = now_us + LOG_PAUSE_US;
+        client_borrowed_log(self->client, "the pool for %s cannot use the worker at %s: %s",
+                            pool->workers.cfg.service, link->worker->address, old_version);
+    }
     if (link->problem) {
         /* Replies that arrived before the connection ended still count. */
-        while (link->is_established && read_reply(self, link, pool, now_us)) {
+        while (link->is_established && client_pool_frames_read_reply(&self->frames, link->socket,
+                                                                     pool, link->worker, now_us)) {
         }
         client_pool_worker_t *denying = link->problem == denied ? link->worker : NULL;
         client_pool_lost(pool, link->worker, link->problem, now_us);
@@ -454,9 +414,11 @@ static void read_link(client_pool_links_t *self, client_pool_link_t *link, clien
         }
         return;
     }
+    link->is_unread = link->is_unread && link->socket;
     for (int i = 0; i < READ_BURST && link->is_unread; i++) {
         bool was_busy = link->worker->outstanding > 0;
-        link->is_unread = read_reply(self, link, pool, now_us);
+        link->is_unread =
+            client_pool_frames_read_reply(&self->frames, link->socket, pool, link->worker, now_us);
         /* Finding the socket empty costs system calls. An idle worker's next request makes it unread anyway. */
         link->is_deferred = was_busy && link->worker->outstanding == 0 && link->worker->window > 0;
         link->is_unread = link->is_unread && !link->is_deferred;
@@ -477,11 +439,41 @@ void client_pool_links_read(client_pool_links_t *self, client_pool_t *pool, uint
     }
 }
 
+/* ---- liveness ---- */
+
+static void check_link(client_pool_links_t *self, client_pool_link_t *link)
+{
+    bool is_busy = link->worker->outstanding > 0;
+    switch (client_pool_liveness_check(&link->liveness, client_pool_traffic(link->fd), is_busy)) {
+    case CLIENT_POOL_WAIT: break;
+    case CLIENT_POOL_PROBE: link->liveness.is_probe_over = !start_probe(self, link); break;
+    case CLIENT_POOL_LOST:
+        link->problem = "the connection was lost: no answer to heartbeats";
+        self->is_unread = true;
+        break;
+    }
+}
+
+void client_pool_links_check(client_pool_links_t *self, client_pool_t *pool, uint64_t now_us)
+{
+    self->check_us =
+        now_us + (uint64_t)self->heartbeat_timeout_ms * US_PER_MS / CLIENT_POOL_CHECKS_PER_TIMEOUT;
+    for (size_t i = 0; i < self->slots_n; i++) {
+        client_pool_link_t *link = self->slots[i];
+        if (link && link->is_established && !(is_ipc(link) && link->liveness.is_pinged)) {
+            check_link(self, link);
+        }
+    }
+    client_pool_links_read(self, pool, now_us);
+}
+
 /* ---- life cycle ---- */
 
-int client_pool_links_init(client_pool_links_t *self, const quoral_pool_options_t *options)
+int client_pool_links_init(client_pool_links_t *self, quoral_client_t *client,
+                           const quoral_pool_options_t *options)
 {
-    *self = (client_pool_links_t){.epoll_fd = epoll_create1(EPOLL_CLOEXEC),
+    *self = (client_pool_links_t){.client = client,
+                                  .epoll_fd = epoll_create1(EPOLL_CLOEXEC),
                                   .heartbeat_timeout_ms = (int)options->heartbeat_timeout_ms};
     if (options->server_key) {
         memcpy(self->keys.server, options->server_key, CURVE_KEY_TEXT);
@@ -501,8 +493,7 @@ void client_pool_links_deinit(client_pool_links_t *self)
     if (self->epoll_fd >= 0) {
         close(self->epoll_fd);
     }
-    free(self->parts);
-    free(self->frames);
+    client_pool_frames_deinit(&self->frames);
     explicit_bzero(self, sizeof *self);
 }
 

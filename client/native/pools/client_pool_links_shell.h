@@ -2,32 +2,31 @@
  * lets the sockets move between threads.
  *
  * A link is one DEALER socket for one connection, with its monitor. It never reconnects, so every message and event on
- * it belongs to that connection. */
+ * it belongs to that connection. A probe precedes it, to learn whether the worker understands PINGs. */
 #pragma once
 
 #include <sys/epoll.h>
-#include <zmq.h>
 
 #include "client/native/connection/client_credentials_shell.h"
-#include "client/native/pools/client_pool.h"
+#include "client/native/pools/client_pool_frames_shell.h"
 
 typedef struct client_pool_link client_pool_link_t;
 
 typedef struct {
+    quoral_client_t *client; /* for its log */
+    uint64_t log_us;         /* nothing is logged before this time */
     void *context;
     int epoll_fd; /* the owner may add descriptors, with `data.u64` 0 */
     /* The pool's own keys, for every worker. If `server` is empty, the client's key pair, for secured workers. */
     client_credentials_t keys;
     int heartbeat_timeout_ms;
+    uint64_t check_us; /* when client_pool_links_check is due */
     client_pool_link_t *slots[LIMIT_POOL_CONNECTIONS];
     size_t slots_n; /* all later slots are free */
     uint64_t next_number;
     /* Some link must be read before anybody waits on `epoll_fd`, because ZMQ_FD signals only changes. */
     bool is_unread;
-    zmq_msg_t *parts; /* the message being received */
-    size_t parts_capacity;
-    slice_t *frames;
-    size_t frames_capacity;
+    client_pool_frames_t frames;
 } client_pool_links_t;
 
 typedef struct {
@@ -36,7 +35,8 @@ typedef struct {
 } client_pool_events_t;
 
 /* Returns 0, or -1 with errno set. Call client_pool_links_deinit in either case. */
-int client_pool_links_init(client_pool_links_t *self, const quoral_pool_options_t *options)
+int client_pool_links_init(client_pool_links_t *self, quoral_client_t *client,
+                           const quoral_pool_options_t *options)
     __attribute__((warn_unused_result));
 /* All links must be closed. */
 void client_pool_links_deinit(client_pool_links_t *self);
@@ -51,3 +51,5 @@ void client_pool_links_mark(client_pool_links_t *self, const client_pool_events_
 void client_pool_links_mark_deferred(client_pool_links_t *self);
 /* Passes the replies and connection events of the unread links to the pool. */
 void client_pool_links_read(client_pool_links_t *self, client_pool_t *pool, uint64_t now_us);
+/* Checks that the workers are alive, and reports the lost ones to the pool. Call it at `check_us`. */
+void client_pool_links_check(client_pool_links_t *self, client_pool_t *pool, uint64_t now_us);

@@ -165,6 +165,9 @@ static void step(quoral_pool_t *self, uint64_t now_us)
         poll_links(self);
         client_pool_links_read(&self->links, &self->core, now_us);
     }
+    if (now_us >= self->links.check_us) {
+        client_pool_links_check(&self->links, &self->core, now_us);
+    }
     if (self->is_changed && now_us >= self->refresh_us) {
         refresh(self);
     }
@@ -219,6 +222,7 @@ static void unlock(quoral_pool_t *self)
 static uint64_t deadline(quoral_pool_t *self, uint64_t now_us)
 {
     uint64_t due_us = self->catch_up_us ? self->catch_up_us : client_pool_deadline(&self->core);
+    due_us = earlier(due_us, self->links.check_us);
     if (self->core.workers.revision == 0) {
         due_us = earlier(due_us, now_us + UNKNOWN_US);
     }
@@ -458,14 +462,15 @@ static bool read_options(const quoral_pool_options_t *given, quoral_pool_options
     return is_valid;
 }
 
-static bool open_descriptors(quoral_pool_t *self, const quoral_pool_options_t *options)
+static bool open_descriptors(quoral_pool_t *self, quoral_client_t *client,
+                             const quoral_pool_options_t *options)
 {
     self->thread_fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
     self->leader_fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
     self->results_fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
     self->public_fd = epoll_create1(EPOLL_CLOEXEC);
-    bool is_open = client_pool_links_init(&self->links, options) == 0 && self->thread_fd >= 0 &&
-                   add_fd(self->links.epoll_fd, self->leader_fd) == 0 &&
+    bool is_open = client_pool_links_init(&self->links, client, options) == 0 &&
+                   self->thread_fd >= 0 && add_fd(self->links.epoll_fd, self->leader_fd) == 0 &&
                    add_fd(self->public_fd, self->results_fd) == 0;
     return is_open || client_refuse("cannot create a file descriptor: %s", strerror(errno));
 }
@@ -490,7 +495,8 @@ static bool start(quoral_pool_t *self, quoral_client_t *client,
                                           .connect_timeout_us =
                                               (uint64_t)options->heartbeat_timeout_ms * US_PER_MS,
                                           .seed = client_random()});
-    if (!open_descriptors(self, options) || !client_read_filter(options->filter, &self->filter)) {
+    if (!open_descriptors(self, client, options) ||
+        !client_read_filter(options->filter, &self->filter)) {
         return false;
     }
     self->filter.is_secure = options->secure;

@@ -153,6 +153,12 @@ static void load(void)
     printf("loaded %zu\n", (size_t)last_number);
 }
 
+static void print_log(void *arg, const char *line)
+{
+    (void)arg;
+    printf("%s\n", line);
+}
+
 int main(int argc, char **argv)
 {
     if (argc < 3) {
@@ -178,7 +184,9 @@ int main(int argc, char **argv)
     options.secure = option(argv, "secure=", NULL) != NULL;
     options.stats = quoral_stats_new();
 #endif
-    quoral_client_t *client = quoral_client_new(&(quoral_client_options_t){.endpoints = argv[1]}, NULL);
+    quoral_client_options_t client_options = {.endpoints = argv[1],
+                                              .on_log = option(argv, "log=", NULL) ? print_log : NULL};
+    quoral_client_t *client = quoral_client_new(&client_options, NULL);
     pool = quoral_pool_new(client, argv[2], &options);
     char line[256];
     while (fgets(line, sizeof line, stdin)) {

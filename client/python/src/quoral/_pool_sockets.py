@@ -6,6 +6,7 @@ Each worker has its own DEALER, because a DEALER cannot address a peer and a ROU
 from __future__ import annotations
 
 import contextlib
+import logging
 import math
 import re
 import selectors
@@ -13,7 +14,7 @@ import socket
 import struct
 import threading
 from collections import deque
-from typing import Deque, Dict, List, Optional, Tuple
+from typing import Deque, Dict, List, Optional, Set, Tuple
 
 import zmq
 from zmq.utils import z85
@@ -21,12 +22,16 @@ from zmq.utils import z85
 from ._binding import is_name, join
 from ._frames import Wakeup, has_input, receive, send
 from ._pool import BYTES_MAX, CLOSE, OPEN, PoolCore
+from ._pool_liveness import CHECKS_PER_TIMEOUT, LOST, PINGS_PER_TIMEOUT, PROBE, Liveness
+from ._pool_probe import UNREACHABLE, ZMTP_2, ZMTP_3_0, Probe, traffic
 from ._pool_workers import CONNECTED, CONNECTING, CONNECTIONS_MAX, Worker
 from ._sockets import HANDSHAKE_SUCCEEDED, Keys
 
+logger = logging.getLogger("quoral")
+
 BURST = 1024  # messages to receive from one worker per turn; more than a worker can have in flight
 QUICK = 0.002  # seconds for which a thread that has borrowed a DEALER waits on it
-PINGS_PER_TIMEOUT = 3
+LOG_PAUSE = 60.0
 CURVE_OVERHEAD = 33  # bytes per frame, which libzmq counts toward ZMQ_MAXMSGSIZE
 # libzmq must not reconnect, because it would pass queued requests to the next process at the address. Disabling
 # reconnection, like ZMQ_IMMEDIATE, makes it discard the replies that arrived just before a disconnect.
@@ -35,13 +40,14 @@ FAILED_WITH_KEYS = "CURVE handshake failed: check that server_key is the workers
 FAILED_WITHOUT_KEYS = "ZeroMQ handshake failed: the worker needs a REP or ROUTER socket; if it uses CURVE, pass keys"
 FAILED_WITH_CREDENTIALS = "CURVE handshake failed: another process has the worker's address"
 UNDECIDED = "the worker does not know this caller, and cannot ask the cluster"
+OLD_VERSION = "it speaks ZMTP 2.0, and needs a ZeroMQ library with ZMTP 3, such as libzmq 4"
 ZAP_DENIED = 400
 PROBLEMS = {
     int(zmq.EVENT_CLOSED): "connection refused, or the host is unreachable",
     int(zmq.EVENT_CONNECT_RETRIED): "the process is out of file descriptors, or the network is unreachable",
     int(zmq.EVENT_HANDSHAKE_FAILED_AUTH): "the worker does not allow this client's key or address",
 }
-WATCHED = (sum(PROBLEMS) | HANDSHAKE_SUCCEEDED | int(zmq.EVENT_DISCONNECTED)
+WATCHED = (sum(PROBLEMS) | HANDSHAKE_SUCCEEDED | int(zmq.EVENT_CONNECTED) | int(zmq.EVENT_DISCONNECTED)
            | int(zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL) | int(zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL))
 
 
@@ -56,6 +62,26 @@ def is_key(text: str) -> bool:
         return len(z85.decode(text)) == 32  # type: ignore[no-untyped-call]
     except (ValueError, KeyError, struct.error):
         return False
+
+
+def liveness_options(endpoint: str, is_pinged: bool, timeout: float) -> List[Tuple[int, int]]:
+    timeout_ms = math.ceil(timeout * 1000)
+    if is_pinged:  # a Unix socket has no counters, but no slow frames either, so libzmq's own timeout is right for it
+        return [(zmq.HEARTBEAT_IVL, timeout_ms // PINGS_PER_TIMEOUT), (zmq.TCP_MAXRT, timeout_ms),
+                (zmq.HEARTBEAT_TIMEOUT, timeout_ms if endpoint.startswith("ipc://") else 0)]
+    # This finds a vanished host while the connection is idle. TCP_MAXRT would also end the connection of a worker that
+    # reads no requests during a long job.
+    interval = math.ceil(timeout / PINGS_PER_TIMEOUT)
+    return [(zmq.TCP_KEEPALIVE, 1), (zmq.TCP_KEEPALIVE_IDLE, interval), (zmq.TCP_KEEPALIVE_INTVL, interval),
+            (zmq.TCP_KEEPALIVE_CNT, PINGS_PER_TIMEOUT)]
+
+
+class Watch:
+    """What the pool needs to check that a connection's worker is alive."""
+
+    def __init__(self, endpoint: str, is_pinged: bool):
+        self.endpoint, self.liveness = endpoint, Liveness(is_pinged)
+        self.fd = -1  # libzmq's descriptor of the connection
 
 
 class PoolSockets:
@@ -75,6 +101,10 @@ class PoolSockets:
         self.selector = selectors.DefaultSelector()
         self.links: Dict[Worker, Tuple[zmq.Socket[bytes], zmq.Socket[bytes]]] = {}  # each DEALER and its monitor
         self.unread: Dict[Worker, bool] = {}  # those whose DEALER may have input, and whether their monitor may
+        self.watches: Dict[Worker, Watch] = {}  # of the links that libzmq's own timeout does not cover
+        self.probes: Dict[Worker, Probe] = {}
+        self.ready_probes: Set[Worker] = set()
+        self.check_at = self.log_at = 0.0  # when `receive` next checks the workers, and when it may log again
         self.opened = 0
         self.lookups: Dict[str, Dict[Worker, int]] = {}  # for each host being resolved, the waiting workers and ports
         self.resolved: Deque[Tuple[str, List[str], str]] = deque()  # host, its addresses, and the error if none
@@ -88,7 +118,9 @@ class PoolSockets:
         """Blocks until there may be input for `receive`, or `wake` is called."""
         is_woken = False
         for key, _ in self.selector.select(0 if self.unread else seconds):
-            if key.data:
+            if isinstance(key.data, Worker):
+                self.ready_probes.add(key.data)
+            elif key.data:
                 worker, is_monitor = key.data
                 self.unread[worker] = is_monitor or self.unread.get(worker, False)
             else:
@@ -97,7 +129,7 @@ class PoolSockets:
             self.wakeup.clear()
 
     def close(self) -> None:
-        for worker in list(self.links):
+        for worker in [*self.links, *self.probes]:
             self._close(worker)
         self.selector.close()
         self.events.close()
@@ -175,31 +207,53 @@ class PoolSockets:
                     self.core.broken(worker, "cannot resolve the host name: " + error, now)
 
     def _open_endpoint(self, worker: Worker, endpoint: str, now: float) -> None:
+        if self._is_secured(worker):  # it needs no probe: it has CURVE, and must answer PINGs
+            self._dial(worker, endpoint, True, now)
+        elif problem := self._start_probe(worker, endpoint):
+            self.core.broken(worker, problem, now)
+
+    def _start_probe(self, worker: Worker, endpoint: str) -> str:
+        """Returns why the probe has failed at once, if it has."""
+        self._end_probe(worker)
+        try:
+            self.probes[worker] = Probe(endpoint, self.selector, worker)
+        except (ConnectionError, FileNotFoundError):
+            return PROBLEMS[zmq.EVENT_CLOSED]
+        except (OSError, ValueError, OverflowError) as error:
+            return "cannot connect: %s" % (getattr(error, "strerror", None) or error)
+        return ""
+
+    def _end_probe(self, worker: Worker) -> None:
+        self.ready_probes.discard(worker)
+        if worker in self.probes:
+            self.probes.pop(worker).close()
+
+    def _dial(self, worker: Worker, endpoint: str, is_pinged: bool, now: float) -> None:
         with contextlib.ExitStack() as undo:
             try:
                 dealer = undo.enter_context(self.context.socket(zmq.DEALER))
                 monitor = undo.enter_context(self.context.socket(zmq.PAIR))
-                self._connect(dealer, monitor, endpoint, self._keys_for(worker))
+                self._connect(dealer, monitor, endpoint, is_pinged, self._keys_for(worker))
             except zmq.ZMQError as error:
                 self.core.broken(worker, "cannot connect: %s" % error.strerror, now)
                 return
             undo.pop_all()
         self.links[worker] = (dealer, monitor)
+        if not (is_pinged and endpoint.startswith("ipc://")):
+            self.watches[worker] = Watch(endpoint, is_pinged)
         self.unread[worker] = True
         for end in (dealer, monitor):
             self.selector.register(int(end.getsockopt(zmq.FD)), selectors.EVENT_READ, (worker, end is monitor))
         self.events.register(int(monitor.getsockopt(zmq.FD)), selectors.EVENT_READ)
 
-    def _connect(self, dealer: zmq.Socket[bytes], monitor: zmq.Socket[bytes], endpoint: str,
+    def _connect(self, dealer: zmq.Socket[bytes], monitor: zmq.Socket[bytes], endpoint: str, is_pinged: bool,
                  keys: Optional[Keys]) -> None:
-        timeout_ms = math.ceil(self.core.heartbeat_timeout * 1000)
         # The core bounds both queues. The receive queue must never be full: libzmq aborts if a heartbeat is due then
-        # on a connection that was reset. TCP_MAXRT covers a full send buffer, behind which no heartbeat is sent.
+        # on a connection that was reset.
         for option, value in ((zmq.LINGER, 0), (zmq.IPV6, 1), (zmq.SNDHWM, 0), (zmq.RCVHWM, 0),
                               (zmq.RECONNECT_IVL, RECONNECT_NEVER_MS), (zmq.HANDSHAKE_IVL, 0),
                               (zmq.RCVTIMEO, round(QUICK * 1000)),
-                              (zmq.HEARTBEAT_IVL, timeout_ms // PINGS_PER_TIMEOUT),
-                              (zmq.HEARTBEAT_TIMEOUT, timeout_ms), (zmq.TCP_MAXRT, timeout_ms),
+                              *liveness_options(endpoint, is_pinged, self.core.heartbeat_timeout),
                               (zmq.MAXMSGSIZE, BYTES_MAX + (CURVE_OVERHEAD if keys else 0))):
             dealer.setsockopt(option, value)
         if keys:
@@ -214,7 +268,9 @@ class PoolSockets:
         dealer.connect(endpoint)
 
     def _close(self, worker: Worker) -> None:
-        if worker not in self.links:  # it could not be opened, or its host name is being resolved
+        self._end_probe(worker)
+        self.watches.pop(worker, None)
+        if worker not in self.links:  # it could not be opened, or was still being resolved or probed
             for waiting in self.lookups.values():
                 waiting.pop(worker, None)
             return
@@ -235,7 +291,10 @@ class PoolSockets:
             self._receive_replies(worker, dealer, BURST, now)
             while has_events and has_input(monitor):
                 event, value = struct.unpack_from("=HI", monitor.recv_multipart()[0])
-                if event == HANDSHAKE_SUCCEEDED:
+                if event == zmq.EVENT_CONNECTED:
+                    if worker in self.watches:
+                        self.watches[worker].fd = value
+                elif event == HANDSHAKE_SUCCEEDED:
                     self.core.connected(worker, now)
                 elif event == zmq.EVENT_HANDSHAKE_FAILED_AUTH and self._is_secured(worker):
                     is_denied = value == ZAP_DENIED
@@ -244,6 +303,41 @@ class PoolSockets:
                     self._receive_replies(worker, dealer, math.inf, now)  # all that arrived before the disconnect
                     self.core.broken(worker, self._problem(worker, event), now)
         self._open_resolved(now)
+        while self.ready_probes:
+            self._advance_probe(self.ready_probes.pop(), now)
+        if now >= self.check_at:
+            self._check(now)
+
+    def _advance_probe(self, worker: Worker, now: float) -> None:
+        probe = self.probes[worker]
+        result = probe.advance()
+        if result is None:
+            return
+        self._end_probe(worker)
+        if worker in self.watches:
+            self.watches[worker].liveness.is_probe_over = True
+        elif result == UNREACHABLE:
+            self.core.broken(worker, PROBLEMS[zmq.EVENT_CLOSED], now)
+        elif result == ZMTP_2:
+            if now >= self.log_at:
+                self.log_at = now + LOG_PAUSE
+                logger.warning("the pool for %s cannot use the worker at %s: %s", self.core.service, worker.address,
+                               OLD_VERSION)
+            self.core.broken(worker, OLD_VERSION, now)
+        else:
+            self._dial(worker, probe.endpoint, result != ZMTP_3_0, now)
+
+    def _check(self, now: float) -> None:
+        self.check_at = now + self.core.heartbeat_timeout / CHECKS_PER_TIMEOUT
+        for worker, watch in self.watches.items():
+            if worker.state != CONNECTED:
+                continue
+            verdict = watch.liveness.check(traffic(watch.fd), worker.load > 0)
+            if verdict == PROBE:
+                watch.liveness.is_probe_over = bool(self._start_probe(worker, watch.endpoint))
+            elif verdict == LOST:
+                self._receive_replies(worker, self.links[worker][0], math.inf, now)
+                self.core.broken(worker, "it did not answer heartbeats", now)
 
     def _receive_replies(self, worker: Worker, dealer: zmq.Socket[bytes], most: float, now: float) -> None:
         while has_input(dealer):
@@ -255,8 +349,7 @@ class PoolSockets:
 
     def _problem(self, worker: Worker, event: int) -> str:
         if worker.state == CONNECTED:
-            return ("it closed the connection, did not answer heartbeats, or sent a frame that was above 64 MiB or "
-                    "took longer than heartbeat_timeout to arrive")
+            return "it closed the connection, did not answer heartbeats, or sent a frame above 64 MiB"
         if self._is_secured(worker):
             return PROBLEMS.get(event, FAILED_WITH_CREDENTIALS)
         return PROBLEMS.get(event, FAILED_WITH_KEYS if self.keys else FAILED_WITHOUT_KEYS)

@@ -159,7 +159,7 @@ class Pool(Closing):
         if self._has_ended:
             return now
         drains = len(self._core.drains)
-        deadline = self._core.step(now)
+        deadline = min(self._core.step(now), self._sockets.check_at)
         if self._sockets.execute(now):
             deadline = now
         if len(self._core.drains) < drains:

@@ -2,17 +2,27 @@
 
 import asyncio
 import itertools
+import logging
 import queue
 import sys
 
 import quoral
 
 TAGS = itertools.count(1)
+PRINTED_MAX = 64
+
+
+def pattern(size):
+    return (bytes(range(251)) * (size // 251 + 1))[:size]
+
+
+def frames_of(words):
+    return [pattern(int(word[1:])) if word.startswith("#") else word for word in words]
 
 
 def submit(pool, words, on_done, tag):
     timeout_ms, flags, *frames = words
-    future = pool.submit(frames, int(timeout_ms) / 1000, idempotent=flags == "1")
+    future = pool.submit(frames_of(frames), int(timeout_ms) / 1000, idempotent=flags == "1")
     future.add_done_callback(lambda _: on_done("%d %s" % (tag, describe(future))))
 
 
@@ -22,7 +32,8 @@ def describe(future):
 
 
 def success(frames):
-    return "ok " + b"|".join(frames).decode()
+    return "ok " + "|".join("#%d" % len(frame) if len(frame) > PRINTED_MAX and frame == pattern(len(frame))
+                            else frame.decode() for frame in frames)
 
 
 def failure(error):
@@ -45,7 +56,8 @@ def run(endpoints, service, options):
                 print_stats(pool.stats)
             else:
                 try:
-                    print(0, success(pool.request(words[2:], int(words[0]) / 1000, idempotent=words[1] == "1")))
+                    reply = pool.request(frames_of(words[2:]), int(words[0]) / 1000, idempotent=words[1] == "1")
+                    print(0, success(reply))
                 except quoral.Error as error:
                     print(0, failure(error))
 
@@ -65,7 +77,8 @@ async def run_async(endpoints, service, options):
                 print_stats(pool.stats)
             else:
                 try:
-                    print(0, success(await pool.request(words[2:], int(words[0]) / 1000, idempotent=words[1] == "1")))
+                    reply = await pool.request(frames_of(words[2:]), int(words[0]) / 1000, idempotent=words[1] == "1")
+                    print(0, success(reply))
                 except quoral.Error as error:
                     print(0, failure(error))
 
@@ -77,6 +90,8 @@ def main(endpoints, service, *words):
     options["heartbeat_timeout"] = options.pop("heartbeat_timeout_ms", 3_600_000) / 1000
     if "secure" in options:
         options["secure"] = True
+    if options.pop("log", False):
+        logging.basicConfig(stream=sys.stdout, format="%(message)s")
     if options.pop("asyncio", False):
         asyncio.run(run_async(endpoints, service, options))
     else:
