@@ -41,6 +41,7 @@ enum {
 };
 
 struct quoral_pool {
+    quoral_client_t *client;
     char *name;
     client_filter_t filter;
     uint32_t timeout_ms;
@@ -354,6 +355,9 @@ quoral_result_t *quoral_pool_request(quoral_pool_t *self, const quoral_bytes_t *
     if (!self) {
         return client_refused_call(CLIENT_MISSING_POOL);
     }
+    if (client_is_inherited(self->client)) {
+        return client_inherited_call();
+    }
     if (client_is_any_thread()) {
         return client_result_failed(
             QUORAL_FAILED_PRECONDITION,
@@ -384,6 +388,9 @@ quoral_code_t quoral_pool_send(quoral_pool_t *self, const quoral_bytes_t *frames
         quoral_result_destroy(&result);
         return QUORAL_INVALID_ARGUMENT;
     }
+    if (client_is_inherited(self->client)) {
+        return QUORAL_FAILED_PRECONDITION;
+    }
     client_pool_submission_t submission = {
         .frames = frames, .frames_n = frames_n, .timeout_ms = timeout_ms, .tag = tag};
     quoral_code_t code = QUORAL_OK;
@@ -398,7 +405,7 @@ quoral_code_t quoral_pool_send(quoral_pool_t *self, const quoral_bytes_t *frames
 
 quoral_result_t *quoral_pool_receive(quoral_pool_t *self, uint32_t timeout_ms, void **tag_p)
 {
-    if (!self) {
+    if (!self || client_is_inherited(self->client)) {
         return NULL;
     }
     pthread_mutex_lock(&self->lock);
@@ -419,7 +426,7 @@ static int add_fd(int epoll_fd, int fd)
 
 int quoral_pool_fd(quoral_pool_t *self)
 {
-    if (!self) {
+    if (!self || client_is_inherited(self->client)) {
         return -1;
     }
     pthread_mutex_lock(&self->lock);
@@ -513,8 +520,8 @@ static quoral_pool_t *new_pool(quoral_client_t *client, const char *name,
                                const quoral_pool_options_t *given)
 {
     quoral_pool_options_t options;
-    if (!client) {
-        return client_refuse_no_client();
+    if (!client_check(client)) {
+        return NULL;
     }
     if (!read_options(given, &options) ||
         (options.secure && !client_guard_has_credentials(client))) {
@@ -525,6 +532,7 @@ static quoral_pool_t *new_pool(quoral_client_t *client, const char *name,
         options.secret_key = client->sockets.secret_key;
     }
     quoral_pool_t *self = xcalloc(1, sizeof *self);
+    self->client = client;
     self->name = xstrdup(name ? name : "");
     self->timeout_ms = client->timeout_ms;
     self->announces = !options.unannounced;
@@ -551,6 +559,9 @@ void quoral_pool_destroy(quoral_pool_t **self_p)
     }
     quoral_pool_t *self = *self_p;
     *self_p = NULL;
+    if (client_is_inherited(self->client)) {
+        return;
+    }
     if (self->has_thread) {
         pthread_mutex_lock(&self->lock);
         self->is_stopping = true;
