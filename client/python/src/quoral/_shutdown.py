@@ -19,6 +19,8 @@ from ._engine import logger
 GRACE = 5.0  # for programs that notice the end in another way, such as by polling
 TICK = 0.05
 TURNS = 8  # of the event loop, for the end of a task to pass through gather, wait, shield and the like
+# Where asyncio keeps the main task, by module and function. Only the second has a Python frame with uvloop.
+MAIN_VARIABLES = {("asyncio.base_events", "run_until_complete"): "future", ("asyncio.runners", "run"): "task"}
 Position = List[Tuple[CodeType, int]]
 
 
@@ -38,11 +40,12 @@ def position_of(task: asyncio.Task[Any]) -> Position:
 
 
 def main_future() -> Optional[asyncio.Future[Any]]:
-    """In a callback, returns what `asyncio.run` or `run_until_complete` waits for. None for run_forever and uvloop."""
-    frame = inspect.currentframe()
-    while frame and frame.f_code is not asyncio.BaseEventLoop.run_until_complete.__code__:
-        frame = frame.f_back
-    return frame.f_locals.get("future") if frame else None
+    """In a callback, returns what `asyncio.run` or `run_until_complete` waits for, or None if that is unknown."""
+    for frame, _ in traceback.walk_stack(inspect.currentframe()):
+        if variable := MAIN_VARIABLES.get((frame.f_globals.get("__name__", ""), frame.f_code.co_name)):
+            found = frame.f_locals.get(variable)
+            return found if isinstance(found, asyncio.Future) else None
+    return None
 
 
 def position_of_loop() -> Position:
