@@ -11,7 +11,7 @@ struct client_feed {
     client_cache_t *cache;
     buf_t subscription;
     buf_t mark_subscription, mark_topic;
-    uint64_t cluster_id; /* of the member it is linked to */
+    uint64_t cluster_id;      /* of the member it is linked to */
     uint64_t history_changes; /* of the session, when it was last linked */
     client_cache_want_kind_t asked;
     client_call_t call;

@@ -10,10 +10,10 @@ typedef struct {
     uint64_t id;
     char *name;
     char *url;
-    bool is_active;    /* the reporting member can reach it */
-    bool is_tried;     /* in the current fallback period */
-    unsigned failures; /* connections to it that failed or ended */
-    bool is_dialed;    /* since the last session */
+    bool is_active;                             /* the reporting member can reach it */
+    bool is_tried;                              /* in the current fallback period */
+    unsigned failures;                          /* connections to it that failed or ended */
+    bool is_dialed;                             /* since the last session */
     uint64_t found_cluster_id, found_member_id; /* what answered its latest such dial, or zeros */
 } client_learned_member_t;
 
