@@ -167,3 +167,14 @@ def test_a_slow_link_loses_no_worker_but_a_partition_does(network, build, new_cl
         worker.wait_for_start("hold")
         partition(worker.address())
     assert all(caller.receive()[0].startswith(LOST) for caller, _ in started)
+
+
+@pytest.mark.hunt
+def test_a_go_worker_moves_large_frames_over_a_slow_link(go_worker, network, build, new_cluster):
+    launcher, link = Launcher(World(build, new_cluster(size=1, zeromq=True))), SlowLink()
+    pairs = new_pairs(launcher, (go_worker, "REP"), heartbeat_timeout_ms=DEFAULT_TIMEOUT_MS)
+    for pair in pairs:
+        link.limit(port_of(pair.address))
+        pair.caller.send("large " + LARGE)
+    assert [pair.caller.receive() for pair in pairs] == [["ok large|" + LARGE]] * 2
+    link.assert_was_saturated()
