@@ -16,7 +16,7 @@ typedef struct quoral_lease quoral_lease_t;
 typedef enum {
     QUORAL_LEASE_PENDING, /* not granted yet */
     QUORAL_LEASE_ALIVE,   /* cannot have expired yet */
-    QUORAL_LEASE_UNSURE,  /* not renewed in time, so it may have expired */
+    QUORAL_LEASE_UNSURE,  /* may be gone: not renewed in time, or not since a restore */
     QUORAL_LEASE_LOST,    /* expired or revoked; this state is final */
 } quoral_lease_state_t;
 
@@ -32,7 +32,8 @@ typedef struct {
 QUORAL_API QUORAL_MUST_USE quoral_lease_t *quoral_lease_new(quoral_client_t *client, int64_t ttl_s,
                                                             const quoral_lease_options_t *options);
 
-/* Revokes the lease in the background, which deletes its keys, and sets *self_p to NULL. */
+/* Revokes the lease in the background, which deletes its keys, and sets *self_p to NULL. If the cluster is
+ * unavailable, the client revokes it when it is back. */
 QUORAL_API void quoral_lease_destroy(quoral_lease_t **self_p);
 
 /* Waits up to `timeout_ms` for the lease to be granted. Returns its id, or 0 on timeout. It does not wait in a

@@ -20,7 +20,8 @@ typedef enum {
     /* The lease was not renewed in time. Stop working within a fifth of the TTL. The state returns to HELD if a renewal
      * succeeds. */
     QUORAL_LOCK_UNSURE,
-    QUORAL_LOCK_LOST, /* another client may hold the lock; this state is final */
+    /* Another client may hold the lock, for example after the cluster was restored. This state is final. */
+    QUORAL_LOCK_LOST,
 } quoral_lock_state_t;
 
 /* Options of quoral_lock_new. */
@@ -36,17 +37,26 @@ typedef struct {
 } quoral_lock_options_t;
 
 /* Joins the wait queue of the lock `name` (1 to 2,000 bytes) and returns without waiting. The client keeps trying until
- * it holds the lock, even if its lease, its member or its connection fails. The queue is shared with `quoralctl lock`,
+ * it holds the lock, across lease expiries, member failures and restores. The queue is shared with `quoralctl lock`,
  * `quoralctl elect` and etcd clients. `options` may be NULL. Returns NULL if an argument is invalid. */
 QUORAL_API QUORAL_MUST_USE quoral_lock_t *quoral_lock_new(quoral_client_t *client, const char *name,
                                                           const quoral_lock_options_t *options);
 
-/* Releases the lock or leaves its wait queue in the background, and sets *self_p to NULL. */
+/* Releases the lock or leaves its wait queue in the background, and sets *self_p to NULL. If the cluster is
+ * unavailable, the client does so when it is back. */
 QUORAL_API void quoral_lock_destroy(quoral_lock_t **self_p);
+
+/* Waits up to `timeout_ms` until the lock has been acquired, and returns QUORAL_OK or QUORAL_DEADLINE_EXCEEDED. If the
+ * server refuses the lock, it returns early with QUORAL_PERMISSION_DENIED, QUORAL_UNAUTHENTICATED or
+ * QUORAL_INVALID_ARGUMENT. After a failure, quoral_error has the reason, and the client keeps trying until the lock is
+ * destroyed. It does not wait in a callback. */
+QUORAL_API QUORAL_MUST_USE quoral_code_t quoral_lock_acquire(quoral_lock_t *self,
+                                                             uint32_t timeout_ms);
 
 /* Waits up to `timeout_ms` until the lock is in `state` or in one listed after it in quoral_lock_state_t, and returns
  * whether it is. So a wait for QUORAL_LOCK_HELD also succeeds if the lock is already lost, and a wait for
- * QUORAL_LOCK_UNSURE returns true when the holder must stop. It does not wait in a callback. */
+ * QUORAL_LOCK_UNSURE returns true when the holder must stop. Unlike quoral_lock_acquire, it keeps waiting after a
+ * refusal. It does not wait in a callback. */
 QUORAL_API bool quoral_lock_wait(quoral_lock_t *self, quoral_lock_state_t state,
                                  uint32_t timeout_ms);
 
@@ -58,7 +68,7 @@ QUORAL_API quoral_lock_state_t quoral_lock_state(quoral_lock_t *self);
 QUORAL_API int64_t quoral_lock_token(quoral_lock_t *self);
 
 /* Adds a condition to `txn` that holds only if this object still holds the lock when the server executes the
- * transaction. The condition is false if the lock has not been acquired yet. */
+ * transaction. The condition is false if the lock has not been acquired yet, or is lost. */
 QUORAL_API void quoral_lock_guard(quoral_lock_t *self, quoral_txn_t *txn);
 
 #ifdef __cplusplus

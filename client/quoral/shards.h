@@ -38,8 +38,9 @@ typedef struct {
     void *arg; /* passed to the callbacks */
 } quoral_shards_options_t;
 
-/* Makes the instance take a share of the shards, according to its weight, while it is registered and ready. Returns
- * without waiting. Destroy this object before the service. Returns NULL if the options are invalid. */
+/* Makes the instance take a share of the shards, according to its weight, while it is registered and ready. When the
+ * cluster is restored, it loses all shards and takes its share again. Returns without waiting. Destroy this object
+ * before the service. Returns NULL if the options are invalid. */
 QUORAL_API QUORAL_MUST_USE quoral_shards_t *
 quoral_shards_new(quoral_service_t *service, const quoral_shards_options_t *options);
 
@@ -51,7 +52,7 @@ QUORAL_API void quoral_shards_release(quoral_shards_t *self, uint32_t shard, int
 QUORAL_API int64_t quoral_shards_token(quoral_shards_t *self, uint32_t shard);
 
 /* Adds a condition to `txn` that holds only if `shard` still has this `token` when the server executes the
- * transaction. */
+ * transaction. It is false for a token from before a restore. */
 QUORAL_API void quoral_shards_guard(const quoral_shards_t *self, quoral_txn_t *txn, uint32_t shard,
                                     int64_t token);
 

@@ -53,8 +53,15 @@ int main(void)
         fprintf(stderr, "cannot request the lock: %s\n", quoral_error());
         return 1;
     }
-    while (!quoral_lock_wait(lock, QUORAL_LOCK_HELD, 60000)) {
+    quoral_code_t code = QUORAL_OK;
+    while ((code = quoral_lock_acquire(lock, 60000)) == QUORAL_DEADLINE_EXCEEDED) {
         printf("still waiting for the lock\n");
+    }
+    if (code != QUORAL_OK) {
+        fprintf(stderr, "cannot acquire the lock: %s\n", quoral_error());
+        quoral_lock_destroy(&lock);
+        quoral_client_destroy(&client);
+        return 1;
     }
     printf("token %lld\n", (long long)quoral_lock_token(lock));
     while (issue_invoice(client, lock)) {

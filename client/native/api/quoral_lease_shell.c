@@ -62,6 +62,7 @@ static quoral_lease_state_t state_of(const quoral_lease_t *self)
 static void turn(quoral_lease_t *self, uint64_t now_us)
 {
     client_session_t *session = self->object.client->session;
+    client_lease_calls_doubt_if_history_changed(&self->calls, session);
     client_lease_step(&self->lease, now_us);
     client_lease_calls_ask(&self->calls, client_lease_want(&self->lease, now_us), session, now_us);
     quoral_lease_state_t state = state_of(self);

@@ -17,6 +17,8 @@ struct quoral_lock {
     quoral_lock_options_t options;
     quoral_lock_state_t notified_state;
     char refusal[CLIENT_REFUSAL_BYTES]; /* the rejection last passed to on_log */
+    uint64_t
+        waiting_since_us; /* when quoral_lock_acquire began to wait; UINT64_MAX if it does not wait */
 };
 
 static bool read_options(const char *name, const quoral_lock_options_t *given,
@@ -50,6 +52,7 @@ quoral_lock_t *quoral_lock_new(quoral_client_t *client, const char *name,
     quoral_lock_t *self = xcalloc(1, sizeof *self);
     self->object.client = client;
     self->options = given;
+    self->waiting_since_us = UINT64_MAX;
     client_lock_init(&self->lock, given.ttl_s ? given.ttl_s : TTL_S);
     client_lock_calls_init(&self->calls, &self->lock, slice_str(name), slice_of(given.value));
     self->options.value = (quoral_bytes_t){0}; /* the caller's bytes were only borrowed */
@@ -104,13 +107,22 @@ static const char *refusal_of(const quoral_lock_t *self)
     return self->calls.refusal[0] ? self->calls.refusal : self->calls.lease.refusal;
 }
 
+/* Wakes quoral_lock_acquire if the server has finally refused the lock. */
+static void notify_refusal(quoral_lock_t *self)
+{
+    const char *text = NULL;
+    if (client_lock_calls_final_refusal(&self->calls, self->waiting_since_us, &text)) {
+        pthread_cond_broadcast(&self->object.client->changed);
+    }
+}
+
 bool client_locks_turn(void *object, uint64_t now_us, uint64_t *deadline_us)
 {
     quoral_lock_t *self = object;
     client_session_t *session = self->object.client->session;
-    client_lock_step(&self->lock, now_us);
-    client_lock_calls_send(&self->calls, session, now_us);
+    client_lock_calls_step(&self->calls, session, now_us);
     notify_state(self, now_us);
+    notify_refusal(self);
     if (client_refusal_is_new(self->refusal, refusal_of(self))) {
         slice_t name = bytes_slice(self->calls.name);
         client_object_log(&self->object, xasprintf("lock %.*s is refused: %s", (int)name.len,
@@ -127,6 +139,33 @@ bool client_locks_turn(void *object, uint64_t now_us, uint64_t *deadline_us)
 }
 
 /* ---- queries ---- */
+
+quoral_code_t quoral_lock_acquire(quoral_lock_t *self, uint32_t timeout_ms)
+{
+    if (!self) {
+        return QUORAL_INVALID_ARGUMENT; /* quoral_error still says why quoral_lock_new failed */
+    }
+    quoral_client_t *client = self->object.client;
+    pthread_mutex_lock(&client->lock);
+    /* Earlier refusals do not count, because the application may have logged in since. */
+    uint64_t since_us = client_now_us();
+    uint64_t until_us = since_us + (uint64_t)timeout_ms * US_PER_MS;
+    self->waiting_since_us = since_us;
+    const char *text = NULL;
+    grpc_code_t code = GRPC_OK;
+    while (!self->lock.key && code == GRPC_OK) {
+        code = client_lock_calls_final_refusal(&self->calls, since_us, &text);
+        if (code != GRPC_OK) {
+            client_refuse("the server rejected the request: %s", text);
+        } else if (!client_wait(client, until_us)) {
+            code = GRPC_DEADLINE_EXCEEDED;
+            client_wait_failed(client, slice_str(refusal_of(self)), "the lock");
+        }
+    }
+    self->waiting_since_us = UINT64_MAX;
+    pthread_mutex_unlock(&client->lock);
+    return (quoral_code_t)code;
+}
 
 bool quoral_lock_wait(quoral_lock_t *self, quoral_lock_state_t state, uint32_t timeout_ms)
 {
@@ -172,11 +211,11 @@ int64_t quoral_lock_token(quoral_lock_t *self)
 void quoral_lock_guard(quoral_lock_t *self, quoral_txn_t *txn)
 {
     slice_t key = slice(NULL, 1); /* an invalid key, so that the commit fails */
-    int64_t token = -1;           /* never matches, for a lock that has not been acquired */
+    int64_t token = -1;           /* never matches, for a lock that is not acquired or is lost */
     if (self) {
         pthread_mutex_lock(&self->object.client->lock);
         key = bytes_slice(self->lock.key ? self->lock.key : self->calls.name);
-        token = self->lock.key ? self->lock.token : token;
+        token = self->lock.key && !self->lock.is_lost ? self->lock.token : token;
         pthread_mutex_unlock(&self->object.client->lock);
     }
     quoral_txn_if(txn, (quoral_bytes_t){key.data, key.len}, QUORAL_IF_CREATED, QUORAL_EQUAL, token);

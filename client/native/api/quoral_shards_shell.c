@@ -164,6 +164,9 @@ void quoral_shards_guard(const quoral_shards_t *self, quoral_txn_t *txn, uint32_
     if (self) {
         client_shards_prefix(&key, self->name);
         buf_printf(&key, "%" PRIu32, shard);
+        pthread_mutex_lock(&self->object.client->lock);
+        token = client_shards_is_token_void(self->shards, shard, token) ? 0 : token;
+        pthread_mutex_unlock(&self->object.client->lock);
     }
     /* Compare with -1 instead of 0, which would match a shard without an owner. */
     quoral_txn_if(txn, (quoral_bytes_t){key.data, self ? key.len : 1}, QUORAL_IF_CREATED,
@@ -244,6 +247,7 @@ bool client_shards_turn(void *object, uint64_t now_us, uint64_t *deadline_us)
     if (!self->object.is_dead) {
         follow_service(self);
     }
+    client_shards_calls_check_history(&self->calls, self->object.client->session, now_us);
     client_shards_step(self->shards, now_us);
     notify_shards(self);
     notify_error(self);

@@ -18,7 +18,9 @@ void client_lease_init(client_lease_t *self, int64_t ttl_s)
 void client_lease_restart(client_lease_t *self)
 {
     assert(self->state == CLIENT_LEASE_LOST && !self->releasing);
+    int64_t previous_id = self->id;
     client_lease_init(self, self->ttl_s);
+    self->previous_id = previous_id;
 }
 
 void client_lease_release(client_lease_t *self, uint64_t now_us)
@@ -30,6 +32,21 @@ void client_lease_release(client_lease_t *self, uint64_t now_us)
     if (nothing_there || self->state == CLIENT_LEASE_LOST) {
         self->state = CLIENT_LEASE_RELEASED;
     }
+}
+
+void client_lease_doubt(client_lease_t *self)
+{
+    if (self->state == CLIENT_LEASE_ALIVE || self->state == CLIENT_LEASE_UNSURE) {
+        self->state = CLIENT_LEASE_UNSURE;
+        self->alive_until_us = 0;
+        self->renew_us = 0;
+        self->retry_us = 0;
+    }
+}
+
+void client_lease_abandon(client_lease_t *self)
+{
+    self->state = self->releasing ? CLIENT_LEASE_RELEASED : CLIENT_LEASE_LOST;
 }
 
 static client_lease_want_t want_kind(const client_lease_t *self, uint64_t now_us)
@@ -115,6 +132,7 @@ void client_lease_step(client_lease_t *self, uint64_t now_us)
     bool is_held = self->state == CLIENT_LEASE_ALIVE || self->state == CLIENT_LEASE_UNSURE;
     if (self->releasing && is_held && now_us > self->give_up_us) {
         self->state = CLIENT_LEASE_RELEASED;
+        self->is_overdue = true;
     }
 }
 

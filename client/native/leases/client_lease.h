@@ -27,7 +27,8 @@ typedef enum {
 typedef struct {
     int64_t ttl_s;
     client_lease_state_t state;
-    int64_t id; /* 0: none */
+    int64_t id;          /* 0: none */
+    int64_t previous_id; /* the last one before client_lease_restart, or 0 */
     uint64_t alive_until_us;
     uint64_t renew_us; /* when to renew */
     bool releasing;
@@ -35,7 +36,8 @@ typedef struct {
     uint64_t asked_us;
     unsigned failures; /* in a row */
     uint64_t retry_us;
-    uint64_t give_up_us; /* of a release: it has expired by itself then */
+    uint64_t give_up_us; /* when a release stops waiting for the revocation */
+    bool is_overdue;     /* it has stopped waiting, and the owner must pass the revocation on */
 } client_lease_t;
 
 /* Before a question that has failed is asked again; also for what is kept by a lease. */
@@ -44,8 +46,12 @@ enum { CLIENT_RETRY_FIRST_US = 100000, CLIENT_RETRY_MAX_US = 1000000 };
 void client_lease_init(client_lease_t *self, int64_t ttl_s);
 /* After CLIENT_LEASE_LOST: a new one, with another id. */
 void client_lease_restart(client_lease_t *self);
-/* No more renewals; it is revoked, or has expired, when the state is RELEASED. */
+/* Stops renewing the lease. The state becomes RELEASED once it is revoked, or its TTL has passed. */
 void client_lease_release(client_lease_t *self, uint64_t now_us);
+/* Makes a held lease UNSURE until the next renewal, which is due at once. */
+void client_lease_doubt(client_lease_t *self);
+/* Treats the lease as lost, although the server may still have it. No request may be pending. */
+void client_lease_abandon(client_lease_t *self);
 
 /* What to ask the server for, if anything; the owner says how it ended. */
 client_lease_want_t client_lease_want(client_lease_t *self, uint64_t now_us);

@@ -2,7 +2,8 @@
  *
  * A waiter that loses its lease joins the wait queue again with a new one. Once acquired, the lock has one fencing
  * token, and losing it is final. The reported state is conservative: the lease shows whether the lock may have expired,
- * and the key is checked periodically because an operator may delete it.
+ * and the key is checked periodically because an operator may delete it. A change of history counts as a lost lease,
+ * because a backup may hold the keys of several clients that have held the lock since.
  *
  * Locks and registered keys (client_entry.h) both build on client_lease.h. These state machines only decide what to
  * request, so they can be tested without a server. client_lease_calls.h and client_lock_calls.h send the requests. */

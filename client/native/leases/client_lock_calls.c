@@ -51,6 +51,7 @@ static void on_done(client_call_t *call, uint64_t now_us)
         return; /* the call was cancelled */
     }
     client_call_refusal(call, self->refusal);
+    client_denial_note(&self->denial, call, self->session, now_us);
     slice_t key = {0};
     int64_t revision = 0;
     bool is_answered = call->code == GRPC_OK;
@@ -98,15 +99,27 @@ static void send_lock_request(client_lock_calls_t *self, client_session_t *sessi
     call->needs_leader = true; /* a partitioned member would never see the lock released */
     call->deadline_us = is_claim ? UINT64_MAX : now_us + CLIENT_QUESTION_US;
     call->on_done = on_done;
+    self->session = session;
     client_session_call(session, call, now_us);
 }
 
-void client_lock_calls_send(client_lock_calls_t *self, client_session_t *session, uint64_t now_us)
+void client_lock_calls_step(client_lock_calls_t *self, client_session_t *session, uint64_t now_us)
 {
-    send_lock_request(self, session,
-                      now_us); /* first, to cancel the claim before its lease is revoked */
+    client_lease_calls_abandon_if_history_changed(&self->lease, session, now_us);
+    client_lock_step(self->lock, now_us);
+    /* This comes first, to cancel the claim before its lease is revoked. */
+    send_lock_request(self, session, now_us);
     client_lease_calls_ask(&self->lease, client_lease_want(&self->lock->lease, now_us), session,
                            now_us);
+}
+
+grpc_code_t client_lock_calls_final_refusal(const client_lock_calls_t *self, uint64_t since_us,
+                                            const char **text)
+{
+    bool is_claim = self->denial.final_us > since_us;
+    const client_denial_t *denial = is_claim ? &self->denial : &self->lease.denial;
+    *text = is_claim ? self->refusal : self->lease.refusal;
+    return denial->final_us > since_us ? denial->code : GRPC_OK;
 }
 
 void client_lock_calls_deinit(client_lock_calls_t *self, client_session_t *session, uint64_t now_us)

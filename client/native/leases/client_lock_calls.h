@@ -13,6 +13,8 @@ typedef struct {
     bytes_t *name;
     bytes_t *value;                     /* value of the lock's key, which identifies the holder */
     char refusal[CLIENT_REFUSAL_BYTES]; /* why the server rejects the requests, or "" */
+    client_denial_t denial;
+    const client_session_t *session; /* of the last request */
     client_call_t call;
 } client_lock_calls_t;
 
@@ -21,5 +23,9 @@ void client_lock_calls_init(client_lock_calls_t *self, client_lock_t *lock, slic
                             slice_t value);
 void client_lock_calls_deinit(client_lock_calls_t *self, client_session_t *session,
                               uint64_t now_us);
-/* Sends the requests that the lock and its lease need now. */
-void client_lock_calls_send(client_lock_calls_t *self, client_session_t *session, uint64_t now_us);
+/* Updates the lock, and sends the requests that it and its lease need now. */
+void client_lock_calls_step(client_lock_calls_t *self, client_session_t *session, uint64_t now_us);
+/* Returns the code with which the server has finally refused the claim or its lease after `since_us`, and sets *text
+ * to the reason. Returns GRPC_OK if it has not. */
+grpc_code_t client_lock_calls_final_refusal(const client_lock_calls_t *self, uint64_t since_us,
+                                            const char **text);

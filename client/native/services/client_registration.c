@@ -305,6 +305,9 @@ static bool may_ask_subscribers(const client_registration_t *self)
 void client_registration_step(client_registration_t *self, client_session_t *session,
                               uint64_t now_us)
 {
+    if (client_lease_calls_abandon_if_history_changed(&self->lease_calls, session, now_us)) {
+        client_session_cancel(session, &self->key_call, now_us);
+    }
     client_entry_step(&self->entry, now_us);
     if (self->phase == DRAINING && now_us >= self->drain_until_us) {
         client_registration_leave(self, now_us);

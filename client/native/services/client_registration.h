@@ -7,7 +7,7 @@
  * announce themselves below `subscribers` (keys whose values are decimal revisions) are known, and once each of them
  * has seen the revision of that value, nobody has to be waited for. Subscribers that do not announce themselves
  * cannot be known: as long as there is no known one, the whole window is waited. Leaving revokes the lease, which
- * removes the key. */
+ * removes the key. After a change of history, the instance registers again with a new lease. */
 #pragma once
 
 #include "client/native/connection/client_session.h"

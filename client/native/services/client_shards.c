@@ -33,6 +33,7 @@ struct client_shards {
     uint32_t weight;
     bool is_leaving;
     bool has_joined;
+    bool has_history_changed;
     bool is_changed;  /* the input has changed since the last plan */
     bool is_followed; /* `own` is up to date with the view */
     bool was_secure;
@@ -104,6 +105,13 @@ bool client_shards_release(client_shards_t *self, uint32_t shard, int64_t token)
         self->own[shard].phase = ENDED;
     }
     return is_asked_for;
+}
+
+void client_shards_history_changed(client_shards_t *self)
+{
+    self->has_history_changed = true;
+    self->has_joined = false; /* the backup may hold the instance's key under an older lease */
+    self->needed = 0;
 }
 
 void client_shards_leave(client_shards_t *self, uint64_t now_us)
@@ -379,6 +387,13 @@ int64_t client_shards_token(const client_shards_t *self, uint32_t shard, uint64_
     bool is_certain =
         self->lease.state == CLIENT_LEASE_ALIVE && now_us < self->lease.alive_until_us;
     return is_there && is_certain ? self->own[shard].token : 0;
+}
+
+bool client_shards_is_token_void(const client_shards_t *self, uint32_t shard, int64_t token)
+{
+    bool is_current = shard < self->view.shards && self->own[shard].phase != NOT_OURS &&
+                      self->own[shard].token == token;
+    return self->has_history_changed && !is_current;
 }
 
 bool client_shards_is_refused(const client_shards_t *self, uint32_t *number)

@@ -72,6 +72,9 @@ void client_shards_set(client_shards_t *self, uint32_t weight, bool is_leaving);
 /* Records that the application has released a shard. Returns false if no release was requested, or the shard is
  * lost. */
 bool client_shards_release(client_shards_t *self, uint32_t shard, int64_t token);
+/* Records that the cluster's history has changed. The owner has abandoned the lease, so the next step loses all shards
+ * and the instance joins again. */
+void client_shards_history_changed(client_shards_t *self);
 /* Releases all shards by revoking the lease, which deletes their keys. */
 void client_shards_leave(client_shards_t *self, uint64_t now_us);
 
@@ -96,6 +99,9 @@ void client_shards_failed(client_shards_t *self, uint64_t now_us);
 
 /* Returns the shard's fencing token, or 0 unless the application is certain to own it at `now_us`. */
 int64_t client_shards_token(const client_shards_t *self, uint32_t shard, uint64_t now_us);
+/* Returns true if `token` may be from an earlier history. A restore can reuse revisions, so it may match the token of
+ * another owner. */
+bool client_shards_is_token_void(const client_shards_t *self, uint32_t shard, int64_t token);
 /* Returns true if the other instances use a different shard count. *number receives the stored count. */
 bool client_shards_is_refused(const client_shards_t *self, uint32_t *number);
 const client_shards_view_t *client_shards_view(const client_shards_t *self);

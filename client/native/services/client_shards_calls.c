@@ -195,6 +195,16 @@ void client_shards_calls_deinit(client_shards_calls_t *self, client_session_t *s
     free(self->instance);
 }
 
+void client_shards_calls_check_history(client_shards_calls_t *self, client_session_t *session,
+                                       uint64_t now_us)
+{
+    if (client_lease_calls_abandon_if_history_changed(&self->lease, session, now_us)) {
+        /* A queued deletion could match the token of another owner. */
+        client_session_cancel(session, &self->call, now_us);
+        client_shards_history_changed(self->shards);
+    }
+}
+
 void client_shards_calls_send(client_shards_calls_t *self, client_session_t *session,
                               uint64_t now_us, uint64_t wall_ms)
 {

@@ -18,6 +18,9 @@ void client_shards_calls_init(client_shards_calls_t *self, client_shards_t *shar
                               const char *instance);
 void client_shards_calls_deinit(client_shards_calls_t *self, client_session_t *session,
                                 uint64_t now_us);
+/* Starts again with a new lease if the history has changed. Call it before client_shards_step. */
+void client_shards_calls_check_history(client_shards_calls_t *self, client_session_t *session,
+                                       uint64_t now_us);
 /* Sends the requests that are needed now. `wall_ms`, in milliseconds since 1970, is stored only for display. */
 void client_shards_calls_send(client_shards_calls_t *self, client_session_t *session,
                               uint64_t now_us, uint64_t wall_ms);

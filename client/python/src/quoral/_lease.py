@@ -3,6 +3,9 @@
 The state is conservative. A lease lives for at least its TTL after the server granted or renewed it, which cannot have
 been before the request was sent. So it is certainly alive until `alive_until`, and UNSURE from then until the server
 responds.
+
+A lease that its owner has given up must still be revoked: a new leader gives every lease a full TTL, and a restored
+cluster may have it again. The session owns such revocations (`revoke_abandoned`), so they outlive the owner.
 """
 
 from __future__ import annotations
@@ -13,6 +16,7 @@ from typing import List, Optional
 
 from . import _pb, _wire
 from ._call import Call, backoff
+from ._refusal import Refusal
 from ._session import Session
 from .errors import Code
 
@@ -26,8 +30,9 @@ NOTHING, GRANT, KEEP_ALIVE, REVOKE = range(4)
 class LeaseState(enum.IntEnum):
     """The state of a lease.
 
-    PENDING: not granted yet. ALIVE: it cannot have expired yet. UNSURE: it was not renewed within its TTL and may have
-    expired. LOST: the server no longer has it. RELEASED: it was closed, and is revoked or left to expire.
+    PENDING: not granted yet. ALIVE: it cannot have expired yet. UNSURE: it may be gone, because it was not renewed within
+    its TTL or since a restore. LOST: the server no longer has it. RELEASED: it was closed. If the cluster was
+    unavailable for a whole TTL, the client revokes it when the cluster is back.
     """
 
     PENDING = 0
@@ -37,19 +42,36 @@ class LeaseState(enum.IntEnum):
     RELEASED = 4
 
 
+def revoke_abandoned(session: Session, lease: int, now: float) -> None:
+    """Revokes a lease as soon as the cluster is available, and before any write of the program that is still unsent.
+
+    Such a write may be guarded by a key of this lease. The calls cannot pile up: each needs a lease that was granted,
+    and the server that grants leases also answers them.
+    """
+    if lease:
+        session.call(Call("etcdserverpb.Lease/LeaseRevoke", _wire.number(_pb.LEASE_REVOKE_REQUEST_ID, lease),
+                          lambda call, now: None, is_repeatable=True, needs_leader=True, is_barrier=True), now)
+
+
 class LeaseKeeper:
-    """Grants, renews and revokes one lease. The owner calls `step` and `send_due` at `deadline`."""
+    """Grants, renews and revokes one lease. The owner calls `step` and `send_due` at `deadline`.
+
+    If the lease stands for a claim, such as a lock, the owner calls `abandon_if_history_changed` first.
+    """
 
     def __init__(self, ttl: int):
         self.ttl = ttl
         self.call: Optional[Call] = None
-        self.refusal = ""  # why the server refused the last request, or ""
+        self.refused = Refusal()
         self.is_releasing = False
+        self.id = self.previous_id = 0
+        self.is_overdue = False  # `release` has stopped waiting, and `send_due` must pass the revocation on
+        self.history_changes = 0  # the session's, as last seen
         self.restart()
 
     def restart(self) -> None:
         """Starts over with a new lease, which will have a different ID."""
-        self.state, self.id = LeaseState.PENDING, 0
+        self.state, self.id, self.previous_id = LeaseState.PENDING, 0, self.id or self.previous_id
         self.alive_until = self.renew_at = self.retry_at = self.give_up_at = 0.0
         self.pending, self.sent_at = NOTHING, 0.0
         self.failures = 0
@@ -58,8 +80,13 @@ class LeaseKeeper:
     def is_held(self) -> bool:
         return self.state in (LeaseState.ALIVE, LeaseState.UNSURE)
 
+    @property
+    def refusal(self) -> str:
+        """Why the server refused the last request, or ""."""
+        return self.refused.text
+
     def release(self, now: float) -> None:
-        """Stops renewing the lease. The state becomes RELEASED once it is revoked or has expired."""
+        """Stops renewing the lease. The state becomes RELEASED once it is revoked, or its TTL has passed."""
         self.is_releasing, self.retry_at, self.give_up_at = True, 0.0, max(now, self.alive_until)
         if self.state == LeaseState.LOST or (not self.id and not self.pending):
             self.state = LeaseState.RELEASED
@@ -75,9 +102,37 @@ class LeaseKeeper:
             return REVOKE
         return KEEP_ALIVE if now >= self.renew_at else NOTHING
 
+    # ---- changes of history ----
+
+    def _has_history_changed(self, session: Session) -> bool:
+        seen, self.history_changes = self.history_changes, session.history_changes
+        return seen != self.history_changes
+
+    def abandon_if_history_changed(self, session: Session, now: float) -> bool:
+        """Returns whether the history has changed since the last call. If so, the lease counts as lost, and is revoked.
+
+        A lost lease and the previous one are revoked too, because the last history may have been an empty cluster that
+        preceded the restored one.
+        """
+        if not self._has_history_changed(session):
+            return False
+        revoke_abandoned(session, self.previous_id, now)
+        revoke_abandoned(session, self.id, now)
+        if self.id:
+            self.drop(session, now)
+            self.state = LeaseState.RELEASED if self.is_releasing else LeaseState.LOST
+        return True
+
     # ---- requests ----
 
     def send_due(self, session: Session, now: float) -> None:
+        # An owner that has not abandoned the lease keeps data under it. A renewal tells whether it still exists.
+        if self._has_history_changed(session) and self.is_held:
+            self.state, self.alive_until, self.renew_at, self.retry_at = LeaseState.UNSURE, 0.0, 0.0, 0.0
+        if self.is_overdue:
+            self.is_overdue = False
+            self.drop(session, now)
+            revoke_abandoned(session, self.id, now)
         kind = self._due_kind(now)
         if not kind or now < self.retry_at:
             return
@@ -88,7 +143,8 @@ class LeaseKeeper:
         answers: List[bytes] = []
 
         def on_done(call: Call, now: float) -> None:
-            self.call, self.refusal = None, call.refusal
+            self.call = None
+            self.refused.note(call, session, now)
             if call.error:
                 self._failed(now, call.code)
             elif kind == REVOKE:
@@ -144,7 +200,7 @@ class LeaseKeeper:
         if self.state == LeaseState.ALIVE and now >= self.alive_until:
             self.state = LeaseState.UNSURE
         if self.is_releasing and self.is_held and now > self.give_up_at:
-            self.state = LeaseState.RELEASED
+            self.state, self.is_overdue = LeaseState.RELEASED, True
 
     def deadline(self, now: float) -> float:
         times = [math.inf]
@@ -159,6 +215,6 @@ class LeaseKeeper:
         return min(times)
 
     def drop(self, session: Session, now: float) -> None:
-        """Cancels the pending request, because the owner is being removed."""
+        """Cancels the pending request."""
         if self.call:
             session.cancel(self.call, now)

@@ -2,12 +2,14 @@
 
 A waiter that loses its lease loses its place in the queue, and joins the queue again. Once acquired, a lock has one
 fencing token, and is not acquired again if it is lost. The state is conservative: the lease shows whether the lock can
-have expired, and the key is checked periodically because an operator may delete it.
+have expired, and the key is checked periodically because an operator may delete it. A change of history counts as a
+lost lease, because a backup may hold the keys of several clients that have held the lock since.
 """
 
 from __future__ import annotations
 
 import enum
+import functools
 import math
 from typing import Optional, Tuple
 
@@ -15,6 +17,7 @@ from . import _pb, _wire
 from ._call import Call, backoff
 from ._lease import RETRY_FIRST, RETRY_MAX, LeaseKeeper, LeaseState
 from ._native import interval, read_kv
+from ._refusal import Refusal
 from ._session import Session
 from .errors import Error
 
@@ -28,7 +31,7 @@ class LockState(enum.IntEnum):
 
     WAITING: queued behind other clients, or waiting for the cluster. HELD: acquired. UNSURE: the lease could not be
     renewed, and the program has at most a fifth of the TTL left to stop working; the state returns to HELD after a
-    renewal. LOST: another client may hold the lock; this state is final.
+    renewal. LOST: another client may hold the lock, for example after a restore; this state is final.
     """
 
     WAITING = 0
@@ -51,7 +54,7 @@ class LockKeeper:
         self.call: Optional[Call] = None
         self._request_lease = 0
         self._failures, self._next_at = 0, 0.0
-        self._refusal = ""
+        self._refused = Refusal()
 
     def release(self, now: float) -> None:
         """Releases the lock. It is free for others once the lease's state is RELEASED."""
@@ -60,6 +63,7 @@ class LockKeeper:
     # ---- requests ----
 
     def step(self, session: Session, now: float) -> None:
+        self.lease.abandon_if_history_changed(session, now)
         self.lease.step(now)
         if self.lease.state == LeaseState.LOST:
             self.is_lost = bool(self.key)
@@ -88,21 +92,22 @@ class LockKeeper:
         leader, because a partitioned member would never see the lock become free.
         """
         self._request_lease = self.lease.id
+        done = functools.partial(self._done, session)
         if self.key:
-            self.call = Call("etcdserverpb.KV/Range", interval(self.key, True), self._done, now + REQUEST_TIMEOUT,
+            self.call = Call("etcdserverpb.KV/Range", interval(self.key, True), done, now + REQUEST_TIMEOUT,
                              is_repeatable=True, needs_leader=True)
         else:
             body = (_wire.delimited(_pb.CAMPAIGN_REQUEST_NAME, self.name)
                     + _wire.number(_pb.CAMPAIGN_REQUEST_LEASE, self.lease.id)
                     + _wire.delimited(_pb.CAMPAIGN_REQUEST_VALUE, self.value))
-            self.call = Call("v3electionpb.Election/Campaign", body, self._done, is_repeatable=True, needs_leader=True)
+            self.call = Call("v3electionpb.Election/Campaign", body, done, is_repeatable=True, needs_leader=True)
         session.call(self.call, now)
 
-    def _done(self, call: Call, now: float) -> None:
+    def _done(self, session: Session, call: Call, now: float) -> None:
         if call is not self.call:
             return  # the call was cancelled
         self.call = None
-        self._refusal = call.refusal
+        self._refused.note(call, session, now)
         try:
             if call.error:
                 raise call.error
@@ -128,7 +133,11 @@ class LockKeeper:
     @property
     def refusal(self) -> str:
         """The error message with which the server refuses the claim or its lease, or ""."""
-        return self._refusal or self.lease.refusal
+        return self._refused.text or self.lease.refusal
+
+    def final_refusal(self, since: float) -> Optional[Error]:
+        """Returns the error with which the server has finally refused the claim or its lease after `since`, if any."""
+        return next((each.error for each in (self._refused, self.lease.refused) if each.final_at > since), None)
 
     def _secure_until(self) -> float:
         """Returns the time by which the lease must be renewed for the state to remain HELD."""

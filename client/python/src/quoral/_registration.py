@@ -3,7 +3,7 @@
 While the instance serves, Entry keeps it registered. Draining starts by writing a value with the state "draining".
 Announced subscribers have keys under `subscribers`, whose values are the decimal revisions that they have seen.
 Draining ends once all of them have seen that write; if there are none, it lasts for the whole window. Leaving revokes
-the lease, which deletes the key.
+the lease, which deletes the key. After a change of history, the instance registers again with a new lease.
 """
 
 from __future__ import annotations
@@ -165,6 +165,8 @@ class Registration:
     # ---- timers ----
 
     def step(self, session: Session, now: float) -> None:
+        if self.entry.lease.abandon_if_history_changed(session, now) and self.key_call:
+            session.cancel(self.key_call, now)
         self.entry.step(now)
         if self.phase == DRAINING and now >= self.drain_until:
             self.leave(now)

@@ -7,11 +7,10 @@ import math
 from typing import Callable, Optional
 
 from . import _checks
-from ._call import CREDENTIAL_TEXT
 from ._engine import Engine, clock
 from ._lease import TTL_MAX, LeaseState
 from ._lock import LockKeeper, LockState
-from .errors import Code, Error
+from .errors import Error
 from .model import Text, to_bytes
 from .operations import Condition, key
 from .services import Closing
@@ -23,20 +22,23 @@ logger = logging.getLogger("quoral")
 class Lock(Closing):
     """A distributed lock, created by `Client.lock`. A `with` block waits until the lock is held.
 
-    The lock keeps waiting across lease expiries, member failures and reconnects. It shares its wait queue with
+    The lock keeps waiting across lease expiries, member failures and restores. It shares its wait queue with
     `quoralctl lock`, `quoralctl elect` and etcd's clients. Closing it releases the lock or leaves the queue.
     """
 
     rank = 2
 
     def __init__(self, engine: Engine, name: Text, value: Text = b"", ttl: int = 10,
-                 on_state: Optional[Callable[[LockState], None]] = None):
+                 on_state: Optional[Callable[[LockState], None]] = None, timeout: Optional[float] = None):
         super().__init__(engine)
         if not 1 <= len(to_bytes(name)) <= NAME_MAX:
             raise _checks.refuse("the lock name has %d bytes, but must have 1 to %d" % (len(to_bytes(name)), NAME_MAX))
         self._keeper = LockKeeper(to_bytes(name), to_bytes(value), _checks.whole("ttl", ttl, 1, TTL_MAX))
         self._on_state = _checks.callback("on_state", on_state)
         self._notified_state, self._refusal = LockState.WAITING, ""
+        self._timeout = math.inf if timeout is None else engine.limit(timeout)
+        self._waiting_since = math.inf  # when the `with` block began to wait
+        self._refused: Optional[Error] = None  # the refusal that ends that wait
 
     # ---- called on the client's thread ----
 
@@ -46,6 +48,7 @@ class Lock(Closing):
             self._refusal = self._keeper.refusal
             if self._refusal:
                 logger.warning("lock %s is refused: %s", self._keeper.name.decode(errors="replace"), self._refusal)
+        self._refused = self._refused or self._keeper.final_refusal(self._waiting_since)
         self._notify_state(now)
         return self._keeper.deadline(now)
 
@@ -79,19 +82,29 @@ class Lock(Closing):
     def _has_reached(self, state: LockState) -> bool:
         return self.state >= state and not (state == LockState.HELD and self._has_ended)
 
+    def _start_waiting(self) -> float:
+        """Starts the wait of a `with` block, and returns its timeout.
+
+        Earlier refusals do not count, because the program may have logged in since.
+        """
+        self._waiting_since = clock()
+        return self._timeout
+
     def _is_decided(self) -> bool:
         """Whether a `with` block can stop waiting."""
-        return self.state >= LockState.HELD or self._refusal.startswith(CREDENTIAL_TEXT)
+        return self.state >= LockState.HELD or self._refused is not None
 
     def _check_acquired(self) -> None:
-        if not self._has_reached(LockState.HELD):
-            is_refused = self._refusal.startswith(CREDENTIAL_TEXT)
-            raise Error(Code.UNAUTHENTICATED, self._refusal) if is_refused else self._why_closed()
+        if self._has_reached(LockState.HELD):
+            return
+        if self._has_ended:
+            raise self._why_closed()
+        raise self._refused or self._engine.why_late(self._refusal, "the lock")
 
     def __enter__(self) -> Lock:
         try:
             self._engine.check_wait()
-            self._engine.wait(self._is_decided, math.inf)
+            self._engine.wait(self._is_decided, self._start_waiting())
             self._check_acquired()
         except BaseException:
             self.close()
@@ -114,6 +127,6 @@ class Lock(Closing):
     def guard(self) -> Condition:
         """A transaction condition that is true only if the lock is still held when the transaction is applied."""
         with self._engine.lock:
-            if not self._keeper.key:  # never acquired: return a condition that is always false
+            if not self._keeper.key or self._keeper.is_lost:  # return a condition that is always false
                 return key(self._keeper.name).created == -1
             return key(self._keeper.key).created == self._keeper.token
