@@ -19,8 +19,8 @@ struct quoral_lease {
 quoral_lease_t *quoral_lease_new(quoral_client_t *client, int64_t ttl_s,
                                  const quoral_lease_options_t *options)
 {
-    if (!client) {
-        return client_refuse_no_client();
+    if (!client_check(client)) {
+        return NULL;
     }
     if (ttl_s < 1 || ttl_s > LIMIT_KEPT_LEASE_TTL_S) {
         return client_refuse("ttl_s is %" PRId64 ", which is not between 1 and %d", ttl_s,
@@ -42,6 +42,9 @@ void quoral_lease_destroy(quoral_lease_t **self_p)
     }
     quoral_lease_t *self = *self_p;
     *self_p = NULL;
+    if (client_is_inherited(self->object.client)) {
+        return;
+    }
     quoral_client_t *client = self->object.client;
     pthread_mutex_lock(&client->lock);
     client_object_retire(&self->object);
@@ -92,7 +95,7 @@ bool client_leases_turn(void *object, uint64_t now_us, uint64_t *deadline_us)
 
 int64_t quoral_lease_wait(quoral_lease_t *self, uint32_t timeout_ms)
 {
-    if (!self) {
+    if (!self || client_is_inherited(self->object.client)) {
         return 0;
     }
     quoral_client_t *client = self->object.client;
@@ -110,7 +113,7 @@ int64_t quoral_lease_wait(quoral_lease_t *self, uint32_t timeout_ms)
 
 int64_t quoral_lease_id(quoral_lease_t *self)
 {
-    if (!self) {
+    if (!self || client_is_inherited(self->object.client)) {
         return 0;
     }
     pthread_mutex_lock(&self->object.client->lock);
@@ -121,7 +124,7 @@ int64_t quoral_lease_id(quoral_lease_t *self)
 
 quoral_lease_state_t quoral_lease_state(quoral_lease_t *self)
 {
-    if (!self) {
+    if (!self || client_is_inherited(self->object.client)) {
         return QUORAL_LEASE_LOST;
     }
     pthread_mutex_lock(&self->object.client->lock);

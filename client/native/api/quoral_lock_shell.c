@@ -43,8 +43,8 @@ quoral_lock_t *quoral_lock_new(quoral_client_t *client, const char *name,
                                const quoral_lock_options_t *options)
 {
     quoral_lock_options_t given = {0};
-    if (!client) {
-        return client_refuse_no_client();
+    if (!client_check(client)) {
+        return NULL;
     }
     if (!read_options(name, options, &given)) {
         return NULL;
@@ -67,6 +67,9 @@ void quoral_lock_destroy(quoral_lock_t **self_p)
     }
     quoral_lock_t *self = *self_p;
     *self_p = NULL;
+    if (client_is_inherited(self->object.client)) {
+        return;
+    }
     quoral_client_t *client = self->object.client;
     pthread_mutex_lock(&client->lock);
     client_object_retire(&self->object);
@@ -145,6 +148,9 @@ quoral_code_t quoral_lock_acquire(quoral_lock_t *self, uint32_t timeout_ms)
     if (!self) {
         return QUORAL_INVALID_ARGUMENT; /* quoral_error still says why quoral_lock_new failed */
     }
+    if (client_is_inherited(self->object.client)) {
+        return QUORAL_FAILED_PRECONDITION;
+    }
     quoral_client_t *client = self->object.client;
     pthread_mutex_lock(&client->lock);
     /* Earlier refusals do not count, because the application may have logged in since. */
@@ -169,7 +175,7 @@ quoral_code_t quoral_lock_acquire(quoral_lock_t *self, uint32_t timeout_ms)
 
 bool quoral_lock_wait(quoral_lock_t *self, quoral_lock_state_t state, uint32_t timeout_ms)
 {
-    if (!self) {
+    if (!self || client_is_inherited(self->object.client)) {
         return false;
     }
     quoral_client_t *client = self->object.client;
@@ -188,7 +194,7 @@ bool quoral_lock_wait(quoral_lock_t *self, quoral_lock_state_t state, uint32_t t
 
 quoral_lock_state_t quoral_lock_state(quoral_lock_t *self)
 {
-    if (!self) {
+    if (!self || client_is_inherited(self->object.client)) {
         return QUORAL_LOCK_LOST;
     }
     pthread_mutex_lock(&self->object.client->lock);
@@ -199,7 +205,7 @@ quoral_lock_state_t quoral_lock_state(quoral_lock_t *self)
 
 int64_t quoral_lock_token(quoral_lock_t *self)
 {
-    if (!self) {
+    if (!self || client_is_inherited(self->object.client)) {
         return 0;
     }
     pthread_mutex_lock(&self->object.client->lock);
@@ -212,7 +218,7 @@ void quoral_lock_guard(quoral_lock_t *self, quoral_txn_t *txn)
 {
     slice_t key = slice(NULL, 1); /* an invalid key, so that the commit fails */
     int64_t token = -1;           /* never matches, for a lock that is not acquired or is lost */
-    if (self) {
+    if (self && !client_is_inherited(self->object.client)) {
         pthread_mutex_lock(&self->object.client->lock);
         key = bytes_slice(self->lock.key ? self->lock.key : self->calls.name);
         token = self->lock.key && !self->lock.is_lost ? self->lock.token : token;

@@ -202,8 +202,8 @@ quoral_service_t *client_service_new(quoral_client_t *client,
                                      const quoral_service_options_t *options,
                                      const quoral_service_plan_t *given, const char *curve_key)
 {
-    if (!client) {
-        return client_refuse_no_client();
+    if (!client_check(client)) {
+        return NULL;
     }
     quoral_service_plan_t plan;
     if (!is_usable(options) || !read_plan(given, &plan) ||
@@ -234,7 +234,7 @@ quoral_service_t *client_service_new(quoral_client_t *client,
 
 void quoral_service_drain(quoral_service_t *self, uint32_t window_ms)
 {
-    if (!self) {
+    if (!self || client_is_inherited(self->object.client)) {
         return;
     }
     quoral_client_t *client = self->object.client;
@@ -275,7 +275,7 @@ bool client_service_has_name(const quoral_service_t *self, slice_t name)
 
 void quoral_service_applied(quoral_service_t *self, int64_t revision)
 {
-    if (self) {
+    if (self && !client_is_inherited(self->object.client)) {
         pthread_mutex_lock(&self->object.client->lock);
         service_follows_set_applied(&self->follows, revision);
         client_wake(self->object.client);
@@ -337,7 +337,7 @@ static void explain_timeout(const quoral_service_t *self)
 
 bool quoral_service_wait(quoral_service_t *self, quoral_service_state_t state, uint32_t timeout_ms)
 {
-    if (!self) {
+    if (!self || client_is_inherited(self->object.client)) {
         return false;
     }
     pthread_mutex_lock(&self->object.client->lock);
@@ -356,6 +356,9 @@ void quoral_service_destroy(quoral_service_t **self_p)
     }
     quoral_service_t *self = *self_p;
     *self_p = NULL;
+    if (client_is_inherited(self->object.client)) {
+        return;
+    }
     quoral_client_t *client = self->object.client;
     pthread_mutex_lock(&client->lock);
     client_shards_forget(client, self);
@@ -368,7 +371,7 @@ void quoral_service_destroy(quoral_service_t **self_p)
 
 quoral_service_state_t quoral_service_state(quoral_service_t *self)
 {
-    if (!self) {
+    if (!self || client_is_inherited(self->object.client)) {
         return QUORAL_SERVICE_GONE;
     }
     pthread_mutex_lock(&self->object.client->lock);
@@ -384,7 +387,7 @@ const char *quoral_service_instance(const quoral_service_t *self)
 
 uint64_t quoral_service_again(quoral_service_t *self)
 {
-    if (!self) {
+    if (!self || client_is_inherited(self->object.client)) {
         return 0;
     }
     pthread_mutex_lock(&self->object.client->lock);

@@ -78,12 +78,12 @@ quoral_shards_t *quoral_shards_new(quoral_service_t *service,
     if (!service) {
         return client_refuse("the service is NULL");
     }
+    client_service_identity_t identity = client_service_identity(service);
     quoral_shards_options_t given = {0};
-    if (!read_options(options, &given)) {
+    if (client_is_inherited(identity.client) || !read_options(options, &given)) {
         return NULL;
     }
     quoral_shards_t *self = xcalloc(1, sizeof *self);
-    client_service_identity_t identity = client_service_identity(service);
     self->object.client = identity.client;
     self->service = service;
     self->options = given;
@@ -117,6 +117,9 @@ void quoral_shards_destroy(quoral_shards_t **self_p)
     }
     quoral_shards_t *self = *self_p;
     *self_p = NULL;
+    if (client_is_inherited(self->object.client)) {
+        return;
+    }
     quoral_client_t *client = self->object.client;
     quoral_cache_t *cache = self->cache;
     quoral_cache_destroy(&cache);
@@ -138,7 +141,7 @@ void client_shards_forget(quoral_client_t *client, const quoral_service_t *servi
 
 void quoral_shards_release(quoral_shards_t *self, uint32_t shard, int64_t token)
 {
-    if (self) {
+    if (self && !client_is_inherited(self->object.client)) {
         pthread_mutex_lock(&self->object.client->lock);
         client_shards_release(self->shards, shard, token);
         client_wake(self->object.client);
@@ -148,7 +151,7 @@ void quoral_shards_release(quoral_shards_t *self, uint32_t shard, int64_t token)
 
 int64_t quoral_shards_token(quoral_shards_t *self, uint32_t shard)
 {
-    if (!self) {
+    if (!self || client_is_inherited(self->object.client)) {
         return 0;
     }
     pthread_mutex_lock(&self->object.client->lock);
@@ -161,7 +164,8 @@ void quoral_shards_guard(const quoral_shards_t *self, quoral_txn_t *txn, uint32_
                          int64_t token)
 {
     buf_t key = {0};
-    if (self) {
+    bool is_usable = self && !client_is_inherited(self->object.client);
+    if (is_usable) {
         client_shards_prefix(&key, self->name);
         buf_printf(&key, "%" PRIu32, shard);
         pthread_mutex_lock(&self->object.client->lock);
@@ -169,7 +173,7 @@ void quoral_shards_guard(const quoral_shards_t *self, quoral_txn_t *txn, uint32_
         pthread_mutex_unlock(&self->object.client->lock);
     }
     /* Compare with -1 instead of 0, which would match a shard without an owner. */
-    quoral_txn_if(txn, (quoral_bytes_t){key.data, self ? key.len : 1}, QUORAL_IF_CREATED,
+    quoral_txn_if(txn, (quoral_bytes_t){key.data, is_usable ? key.len : 1}, QUORAL_IF_CREATED,
                   QUORAL_EQUAL, token > 0 ? token : -1);
     buf_deinit(&key);
 }
