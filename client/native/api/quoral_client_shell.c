@@ -247,7 +247,8 @@ static bool is_over(const quoral_client_t *self, uint64_t now_us)
 {
     size_t farewells =
         self->leases.n + self->services.n + self->discoveries.n + self->shards.n + self->locks.n;
-    return self->is_stopping && (farewells == 0 || now_us >= self->stop_us);
+    bool is_done = farewells == 0 && !client_session_has_barriers(self->session);
+    return self->is_stopping && (is_done || now_us >= self->stop_us);
 }
 
 /* Until something came, or it is time for the next turn. Lets others have the lock in any case. */

@@ -169,7 +169,7 @@ class Lock(ProcessBound):
 
     async def __aenter__(self) -> Lock:
         try:
-            await self._signal.wait_for(self._lock._is_decided, math.inf)
+            await self._signal.wait_for(self._lock._is_decided, self._lock._start_waiting())
             self._lock._check_acquired()
         except BaseException:
             self.close()

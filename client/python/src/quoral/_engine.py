@@ -423,7 +423,7 @@ class Engine:
         self.session.step(now)
         self._log_events(now)
         self.sockets.follow(self.session, self.feeds, now)
-        if self.stop_at and (not self.parts or now >= self.stop_at):
+        if self.stop_at and (not (self.parts or self.session.calls.barriers) or now >= self.stop_at):
             return False
         if self.is_abandoned and not (self.parts or self.jobs or self.open):
             return False

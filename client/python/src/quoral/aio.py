@@ -151,9 +151,9 @@ class Client(ProcessBound):
         return lease
 
     def lock(self, name: Text, value: Text = b"", ttl: int = 10,
-             on_state: Optional[Callable[[LockState], None]] = None) -> Lock:
+             on_state: Optional[Callable[[LockState], None]] = None, timeout: Optional[float] = None) -> Lock:
         """Starts to acquire a distributed lock. See quoral.Client.lock for the arguments."""
-        return Lock(self, self._client.lock(name, value, ttl, on_state))
+        return Lock(self, self._client.lock(name, value, ttl, on_state, timeout))
 
     def service(self, name: str, address: str, follows: Sequence[Prefix] = (), *, instance: str = "",
                 metadata: Optional[Mapping[str, str]] = None, weight: int = 1, ttl: int = 10,

@@ -198,14 +198,17 @@ class Client(ProcessBound):
         return self._engine.add(services.Lease(self._engine, ttl, on_state))
 
     def lock(self, name: Text, value: Text = b"", ttl: int = 10,
-             on_state: Optional[Callable[[LockState], None]] = None) -> locks.Lock:
+             on_state: Optional[Callable[[LockState], None]] = None, timeout: Optional[float] = None) -> locks.Lock:
         """Starts to acquire a distributed lock, and returns without blocking. A `with` block waits until it is held.
 
         If the holder crashes, the lock is released after `ttl` seconds. `value` is visible to clients that look up the
         holder; in an election, it is the value that the leader proclaims. `on_state` is called whenever the state
         changes.
+
+        The `with` block raises Error if the server refuses the lock, for example for a missing permission, or if the
+        lock is not held within `timeout` seconds. By default, it waits without limit.
         """
-        return self._engine.add(locks.Lock(self._engine, name, value, ttl, on_state))
+        return self._engine.add(locks.Lock(self._engine, name, value, ttl, on_state, timeout))
 
     def service(self, name: str, address: str, *, instance: str = "", metadata: Optional[Mapping[str, str]] = None,
                 weight: int = 1, ttl: int = 10, is_ready: Optional[Callable[[], bool]] = None, health: float = 1.0,
