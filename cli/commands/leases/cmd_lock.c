@@ -36,7 +36,7 @@ static int run_command(cli_session_t *session, const strings_t *args, ProtobufCB
         argv[i - 1] = args->items[i];
     }
     bool is_bound = flags_bool(&session->cli->flags, "stop-when-lost");
-    int code = is_bound ? cli_session_run_bound(session, key, token, argv, variables, n)
+    int code = is_bound ? cli_session_run_bound(session, argv, variables, n)
                         : cli_session_run(session, argv, variables, n);
     if (cli_session_is_lost(session)) {
         (void)fputs("Warning: the lock was lost while the command was running, so another client "
@@ -57,7 +57,7 @@ static int run_locked(cli_session_t *session, const strings_t *args, ProtobufCBi
                       int64_t revision)
 {
     Etcdserverpb__RangeResponse *range = NULL;
-    int code = cli_session_get(session, key, lost, &range);
+    int code = cli_session_take(session, key, lost, &range);
     if (code == EXIT_DONE) {
         code = run_command(session, args, key, revision ? revision : range->header->revision,
                            range->kvs[0]->create_revision);

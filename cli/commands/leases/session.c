@@ -18,7 +18,8 @@ enum { RETRY_MS = 100 };
 
 /* ---- the lease ---- */
 
-void cli_session_note_status(cli_session_t *self, const grpc_status_t *status)
+/* Records a call's status from a callback, so that cli_session_turn can renew an expired token. */
+static void note_status(cli_session_t *self, const grpc_status_t *status)
 {
     if (status->code != GRPC_OK) {
         grpc_status_set(&self->refusal, status->code, status->message);
@@ -27,7 +28,7 @@ void cli_session_note_status(cli_session_t *self, const grpc_status_t *status)
 
 static void on_broken(void *arg, const grpc_status_t *status)
 {
-    cli_session_note_status(arg, status);
+    note_status(arg, status);
 }
 
 static void on_renewed(void *arg, const Etcdserverpb__LeaseKeepAliveResponse *answer)
@@ -111,6 +112,10 @@ static int revoke_lease(cli_session_t *self)
 
 int cli_session_end(cli_session_t *self, int code)
 {
+    if (self->holding.read) {
+        grpc_stream_cancel(self->holding.read);
+    }
+    free(self->holding.key.data);
     if (self->renewer.id != 0) {
         renewer_stop(&self->renewer);
         int revoke_code = revoke_lease(self);
@@ -126,8 +131,62 @@ int cli_session_end(cli_session_t *self, int code)
 
 bool cli_session_is_lost(const cli_session_t *self)
 {
-    return self->renewer.id != 0 && (self->is_key_gone || self->renewer.gone ||
+    return self->renewer.id != 0 && (self->holding.lost || self->renewer.gone ||
                                      renewer_now_ms() >= self->renewer.deadline_ms);
+}
+
+/* ---- the lock's key ---- */
+
+static void on_oldest_key(void *arg, const uint8_t *message, size_t size)
+{
+    cli_holding_t *holding = &((cli_session_t *)arg)->holding;
+    Etcdserverpb__RangeResponse *range = etcdserverpb__range_response__unpack(NULL, size, message);
+    const Mvccpb__KeyValue *oldest = range && range->n_kvs > 0 ? range->kvs[0] : NULL;
+    if (oldest && oldest->create_revision < holding->created) {
+        holding->lost = "a restore has given the lock to an earlier holder";
+    } else if (range && (!oldest || oldest->create_revision != holding->created ||
+                         !slice_equal(slice(oldest->key.data, oldest->key.len),
+                                      slice(holding->key.data, holding->key.len)))) {
+        holding->lost = "the lock's key was deleted";
+    }
+    etcdserverpb__range_response__free_unpacked(range, NULL);
+}
+
+static void on_key_checked(void *arg, const grpc_status_t *status)
+{
+    cli_session_t *self = arg;
+    note_status(self, status);
+    self->holding.read = NULL;
+}
+
+/* Checks that the session's key is still the oldest of the lock. A live lease does not prove that: an operator may
+ * delete the key, and a restore may bring back an older one. gRPC does not report restores. */
+static void check_key(cli_session_t *self)
+{
+    cli_holding_t *holding = &self->holding;
+    const uint8_t *slash =
+        holding->key.len ? memrchr(holding->key.data, '/', holding->key.len) : NULL;
+    if (!slash || holding->read || holding->checked_for_ms == self->renewer.deadline_ms ||
+        cli_session_is_lost(self)) {
+        return;
+    }
+    holding->checked_for_ms = self->renewer.deadline_ms;
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    request.key = (ProtobufCBinaryData){(size_t)(slash + 1 - holding->key.data), holding->key.data};
+    request.range_end = kv_bytes(request.key.data, request.key.len);
+    request.range_end.data[request.key.len - 1]++;
+    request.max_create_revision = holding->created;
+    request.sort_target = ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__CREATE;
+    request.sort_order = ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__ASCEND;
+    request.limit = 1;
+    request.keys_only = true;
+    holding->read = streams_start(self->cli->client, &request.base,
+                                  (grpc_stream_cfg_t){.path = "/etcdserverpb.KV/Range",
+                                                      .timeout_ms = self->ttl_ms,
+                                                      .on_message = on_oldest_key,
+                                                      .on_done = on_key_checked,
+                                                      .arg = self});
+    free(request.range_end.data);
 }
 
 /* ---- waiting ---- */
@@ -158,6 +217,7 @@ void cli_session_turn(cli_session_t *self, int64_t wait_ms)
     grpc_client_t *client = self->cli->client;
     if (self->renewer.id != 0) {
         renewer_tick(&self->renewer);
+        check_key(self);
     }
     struct pollfd signals = {.fd = self->signals, .events = POLLIN};
     streams_poll(&client, 1, &signals, 1, streams_sooner(wait_ms, renewal_wait_ms(self)));
@@ -247,8 +307,8 @@ int cli_session_call(cli_session_t *self, const char *path, const ProtobufCMessa
     return cli_fail(self->cli, EXIT_ERROR, "%s", self->is_interrupted ? "context canceled" : lost);
 }
 
-int cli_session_get(cli_session_t *self, ProtobufCBinaryData key, const char *lost,
-                    Etcdserverpb__RangeResponse **range_p)
+int cli_session_take(cli_session_t *self, ProtobufCBinaryData key, const char *lost,
+                     Etcdserverpb__RangeResponse **range_p)
 {
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
     ProtobufCMessage *answer = NULL;
@@ -256,7 +316,15 @@ int cli_session_get(cli_session_t *self, ProtobufCBinaryData key, const char *lo
     int code = cli_session_call(self, "/etcdserverpb.KV/Range", &request.base,
                                 &etcdserverpb__range_response__descriptor, lost, &answer);
     *range_p = (Etcdserverpb__RangeResponse *)answer;
-    return answer && (*range_p)->n_kvs == 0 ? cli_fail(self->cli, EXIT_ERROR, "%s", lost) : code;
+    if (!answer) {
+        return code;
+    }
+    if ((*range_p)->n_kvs == 0) {
+        return cli_fail(self->cli, EXIT_ERROR, "%s", lost);
+    }
+    self->holding = (cli_holding_t){.key = kv_bytes(key.data, key.len),
+                                    .created = (*range_p)->kvs[0]->create_revision};
+    return EXIT_DONE;
 }
 
 int cli_session_campaign(cli_session_t *self, const char *name, const char *value, const char *lost,
@@ -281,7 +349,7 @@ int cli_session_hold(cli_session_t *self, ProtobufCBinaryData key, const char *l
                      const char *lost)
 {
     Etcdserverpb__RangeResponse *range = NULL;
-    int code = cli_session_get(self, key, lost_at_once, &range);
+    int code = cli_session_take(self, key, lost_at_once, &range);
     code = code ? code : PRINT(&self->cli->printer, range, range);
     etcdserverpb__range_response__free_unpacked(range, NULL);
     while (code == EXIT_DONE && !self->is_interrupted && !cli_session_is_lost(self)) {

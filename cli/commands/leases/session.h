@@ -10,6 +10,15 @@
 
 #include "cli/commands/leases/renewer.h"
 
+/* The lock or leadership that a session holds. */
+typedef struct {
+    ProtobufCBinaryData key; /* owned; empty until it is held */
+    int64_t created;         /* the key's create revision */
+    grpc_stream_t *read;     /* the check in flight, or NULL */
+    int64_t checked_for_ms;  /* lease deadline at the last check; there is one check per renewal */
+    const char *lost;        /* why it is lost although the lease may be alive, or NULL */
+} cli_holding_t;
+
 typedef struct cli_session {
     cli_t *cli;
     renewer_t renewer; /* its id is 0 if there is no lease */
@@ -17,7 +26,7 @@ typedef struct cli_session {
     sigset_t old_mask;
     bool is_interrupted;
     bool is_renewed;
-    bool is_key_gone;      /* only cli_session_run_bound detects this */
+    cli_holding_t holding;
     grpc_status_t refusal; /* error of a call in this turn, which may be an expired token */
     int64_t ttl_ms;        /* TTL of the lease */
 } cli_session_t;
@@ -31,9 +40,7 @@ int cli_session_end(cli_session_t *self, int code) __attribute__((warn_unused_re
 
 /* Waits for a response, a signal or a child's exit, for up to `wait_ms`. A negative `wait_ms` means no limit. */
 void cli_session_turn(cli_session_t *self, int64_t wait_ms);
-/* Records a call's status from a callback, so that cli_session_turn can renew an expired token. */
-void cli_session_note_status(cli_session_t *self, const grpc_status_t *status);
-/* Returns whether the lease has expired or the lock's key has been deleted. */
+/* Returns whether the lease has expired, or the session's key does not hold the lock any more. */
 bool cli_session_is_lost(const cli_session_t *self);
 
 /* The next four functions return 0, or print the error and return an exit code. `lost` is the message for a lost
@@ -43,9 +50,10 @@ bool cli_session_is_lost(const cli_session_t *self);
 int cli_session_call(cli_session_t *self, const char *path, const ProtobufCMessage *request,
                      const ProtobufCMessageDescriptor *answer_type, const char *lost,
                      ProtobufCMessage **answer_p) __attribute__((warn_unused_result));
-/* Reads a key of the session. A missing key counts as a lost session. */
-int cli_session_get(cli_session_t *self, ProtobufCBinaryData key, const char *lost,
-                    Etcdserverpb__RangeResponse **range_p) __attribute__((warn_unused_result));
+/* Reads the key with which the session has acquired a lock, and from then on checks it after each renewal. A missing
+ * key counts as a lost session. */
+int cli_session_take(cli_session_t *self, ProtobufCBinaryData key, const char *lost,
+                     Etcdserverpb__RangeResponse **range_p) __attribute__((warn_unused_result));
 /* Waits to be elected, and sets *key_p to the leader's key. */
 int cli_session_campaign(cli_session_t *self, const char *name, const char *value, const char *lost,
                          ProtobufCBinaryData *key_p) __attribute__((warn_unused_result));
@@ -57,8 +65,7 @@ int cli_session_hold(cli_session_t *self, ProtobufCBinaryData key, const char *l
  * 0, or prints the error and returns the program's exit code. */
 int cli_session_run(cli_session_t *self, char *const *argv, char *const *variables, size_t n)
     __attribute__((warn_unused_result));
-/* Like cli_session_run, but kills the program and its descendants when the lease expires, this process exits, or the
- * key with the create revision `created` is deleted. Interrupts are forwarded to the program. */
-int cli_session_run_bound(cli_session_t *self, ProtobufCBinaryData key, int64_t created,
-                          char *const *argv, char *const *variables, size_t n)
+/* Like cli_session_run, but kills the program and its descendants when the session is lost or this process exits.
+ * Interrupts are forwarded to the program. */
+int cli_session_run_bound(cli_session_t *self, char *const *argv, char *const *variables, size_t n)
     __attribute__((warn_unused_result));

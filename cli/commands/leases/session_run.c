@@ -7,7 +7,6 @@
 #include "cli/exec.h"
 #include "cli/commands/leases/watchdog.h"
 #include "cli/commands/leases/session.h"
-#include "cli/streams.h"
 
 enum {
     MARGIN = 5,    /* the program gets 1/MARGIN of the TTL to exit */
@@ -45,47 +44,7 @@ int cli_session_run(cli_session_t *self, char *const *argv, char *const *variabl
 typedef struct {
     cli_session_t *session;
     watchdog_t watchdog;
-    ProtobufCBinaryData key;
-    int64_t created;         /* the key's create revision */
-    grpc_stream_t *key_read; /* the read of the key in flight, or NULL */
-    int64_t checked_for_ms;  /* lease deadline at the last read; there is one read per renewal */
 } bound_program_t;
-
-static void on_key(void *arg, const uint8_t *message, size_t size)
-{
-    bound_program_t *self = arg;
-    Etcdserverpb__RangeResponse *range = etcdserverpb__range_response__unpack(NULL, size, message);
-    if (range && (range->n_kvs == 0 || range->kvs[0]->create_revision != self->created)) {
-        self->session->is_key_gone = true;
-    }
-    etcdserverpb__range_response__free_unpacked(range, NULL);
-}
-
-static void on_key_read(void *arg, const grpc_status_t *status)
-{
-    bound_program_t *self = arg;
-    cli_session_note_status(self->session, status);
-    self->key_read = NULL;
-}
-
-/* Checks that the key still exists. If it is deleted, the next waiter gets the lock although the lease is alive. */
-static void check_key(bound_program_t *self)
-{
-    cli_session_t *session = self->session;
-    if (self->key_read || self->checked_for_ms == session->renewer.deadline_ms) {
-        return;
-    }
-    self->checked_for_ms = session->renewer.deadline_ms;
-    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    request.key = self->key;
-    request.keys_only = true;
-    self->key_read = streams_start(session->cli->client, &request.base,
-                                   (grpc_stream_cfg_t){.path = "/etcdserverpb.KV/Range",
-                                                       .timeout_ms = session->ttl_ms,
-                                                       .on_message = on_key,
-                                                       .on_done = on_key_read,
-                                                       .arg = self});
-}
 
 /* Passes lease renewals, interrupts and the loss of the lock on to the watchdog and the group. The watchdog enforces
  * the lease's deadline on its own, even if this process is stopped. */
@@ -95,11 +54,8 @@ static void turn(bound_program_t *self, int64_t wait_ms)
     watchdog_extend(&self->watchdog, session->renewer.deadline_ms);
     if (cli_session_is_lost(session)) {
         kill(-self->watchdog.group, SIGKILL);
-    } else {
-        if (session->is_interrupted && !watchdog_has_fired(&self->watchdog)) {
-            watchdog_terminate(&self->watchdog);
-        }
-        check_key(self);
+    } else if (session->is_interrupted && !watchdog_has_fired(&self->watchdog)) {
+        watchdog_terminate(&self->watchdog);
     }
     session->is_interrupted = false;
     cli_session_turn(session, wait_ms);
@@ -121,8 +77,8 @@ static int await_group(bound_program_t *self, pid_t program)
 /* Returns why the program was terminated, or NULL if it was not. */
 static const char *why_ended(const bound_program_t *self)
 {
-    if (self->session->is_key_gone) {
-        return "the lock's key was deleted";
+    if (self->session->holding.lost) {
+        return self->session->holding.lost;
     }
     if (watchdog_has_fired(&self->watchdog) || cli_session_is_lost(self->session)) {
         return "the lease could not be renewed";
@@ -132,10 +88,9 @@ static const char *why_ended(const bound_program_t *self)
                : NULL;
 }
 
-int cli_session_run_bound(cli_session_t *self, ProtobufCBinaryData key, int64_t created,
-                          char *const *argv, char *const *variables, size_t n)
+int cli_session_run_bound(cli_session_t *self, char *const *argv, char *const *variables, size_t n)
 {
-    bound_program_t bound = {.session = self, .key = key, .created = created};
+    bound_program_t bound = {.session = self};
     pid_t pid = 0;
     fflush(self->cli->out);
     /* Start the watchdog first, so that the program never runs unsupervised. */
@@ -145,9 +100,6 @@ int cli_session_run_bound(cli_session_t *self, ProtobufCBinaryData key, int64_t 
     char *error =
         exec_start(argv, self->cli->env, variables, n, &self->old_mask, bound.watchdog.group, &pid);
     int status = error ? 0 : await_group(&bound, pid);
-    if (bound.key_read) {
-        grpc_stream_cancel(bound.key_read);
-    }
     const char *reason = why_ended(&bound);
     watchdog_end(&bound.watchdog);
     if (reason) {
