@@ -6,6 +6,7 @@ tests/unit/client/native/leases/test_client_lock.c does the same for libquoral.
 import unittest
 
 from quoral import _wire
+from quoral._lease import LeaseKeeper, LeaseState
 from quoral._lock import LockKeeper, LockState
 from quoral.errors import Code, Error
 
@@ -17,6 +18,7 @@ class Session:
 
     def __init__(self):
         self.open, self.cancelled = [], []
+        self.history_changes, self.is_history_untried = 0, False
 
     def call(self, call, now):
         self.open.append(call)
@@ -24,6 +26,8 @@ class Session:
     def cancel(self, call, now):
         self.open.remove(call)
         self.cancelled.append(call.method.rpartition("/")[2])
+        call.error = Error(Code.CANCELLED, "canceled")
+        call.on_done(call, now)
 
     def answer(self, method, now, body=b"", code=None):
         """Answers the pending call of this method, which must exist."""
@@ -31,6 +35,10 @@ class Session:
         self.open.remove(call)
         call.error, call.answer = (Error(code, "no") if code else None), body
         call.on_done(call, now)
+
+    def abandoned(self):
+        """Returns the leases whose revocations the session owns."""
+        return [_wire.Message(call.body).number(1) for call in self.open if call.is_barrier]
 
     def methods(self):
         return [call.method.rpartition("/")[2] for call in self.open]
@@ -121,6 +129,75 @@ class LockTest(unittest.TestCase):
         self.lock.release(2)
         self.lock.step(self.session, 2)
         self.assertEqual((self.session.cancelled, self.session.methods()), (["Campaign"], ["LeaseRevoke"]))
+
+    def test_a_release_outlasts_an_outage_of_any_length(self):
+        self.hold()
+        self.lock.release(2)
+        for now in (2, 12):
+            self.lock.step(self.session, now)
+        self.assertEqual(self.lock.lease.state, LeaseState.RELEASED)
+        self.lock.step(self.session, 13)
+        self.lock.drop(self.session, 13)
+        self.assertEqual((self.session.methods(), self.session.abandoned()), (["LeaseRevoke"], [7]))
+
+    def test_locks_that_never_got_a_lease_leave_nothing_to_revoke(self):
+        session, lock = Session(), LockKeeper(b"a", b"", TTL)
+        lock.step(session, 1)
+        lock.release(2)
+        session.answer("LeaseGrant", 6, code=Code.DEADLINE_EXCEEDED)
+        lock.step(session, 100)
+        self.assertEqual((lock.lease.state, session.open), (LeaseState.RELEASED, []))
+
+    def test_a_holder_loses_the_lock_when_the_history_changes(self):
+        self.hold()
+        for _ in range(2):  # first the empty cluster, then the restored one
+            self.session.history_changes += 1
+            self.lock.step(self.session, 2)
+            self.assertEqual((self.lock.state(2), self.lock.token_at(2)), (LockState.LOST, 0))
+            self.assertEqual(self.session.abandoned(), [7])
+            self.session.answer("LeaseRevoke", 2)
+        self.lock.step(self.session, 100)
+        self.assertEqual(self.session.open, [])
+
+    def test_a_waiter_queues_again_when_the_history_changes(self):
+        self.session.history_changes += 1
+        self.lock.step(self.session, 2)
+        self.assertEqual((self.session.cancelled, self.session.abandoned()), (["Campaign"], [7]))
+        self.session.answer("LeaseRevoke", 2)
+        self.session.answer("LeaseGrant", 2, lease(8))
+        self.lock.step(self.session, 2)
+        self.session.history_changes += 1
+        self.lock.step(self.session, 3)
+        self.assertEqual(self.session.abandoned(), [7, 8])
+        self.session.answer("LeaseGrant", 3, lease(9))
+        self.lock.step(self.session, 3)
+        self.hold(3)
+
+    def test_a_plain_lease_is_unsure_until_it_is_renewed_in_the_new_history(self):
+        for ttl, state in ((TTL, LeaseState.ALIVE), (0, LeaseState.LOST)):
+            session, keeper = Session(), LeaseKeeper(TTL)
+            keeper.send_due(session, 1)
+            session.answer("LeaseGrant", 1, lease(7))
+            session.history_changes += 1
+            keeper.send_due(session, 2)
+            self.assertEqual((keeper.state, session.methods()), (LeaseState.UNSURE, ["LeaseKeepAlive"]))
+            session.answer("LeaseKeepAlive", 2, lease(7, ttl))
+            self.assertEqual(keeper.state, state)
+
+    def refuse(self, now, code):
+        self.session.answer("Campaign", now, code=code)
+        self.lock.step(self.session, now + 1)
+        return self.lock.final_refusal(0)
+
+    def test_only_a_repeated_refusal_that_cannot_pass_is_final(self):
+        self.assertIsNone(self.refuse(2, Code.UNAUTHENTICATED))
+        self.assertIsNone(self.refuse(3, Code.RESOURCE_EXHAUSTED))
+        self.assertIsNone(self.refuse(4, Code.RESOURCE_EXHAUSTED))
+        self.assertIsNone(self.refuse(5, Code.PERMISSION_DENIED))
+        self.assertEqual(self.refuse(6, Code.PERMISSION_DENIED).code, Code.PERMISSION_DENIED)
+        self.assertIsNone(self.lock.final_refusal(6.5))
+        self.session.is_history_untried = True
+        self.assertIsNone(self.refuse(7, Code.UNAUTHENTICATED))
 
 
 if __name__ == "__main__":

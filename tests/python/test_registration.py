@@ -21,6 +21,7 @@ class Store:
         self.revision, self.lease, self.leases = 1, 0, 0
         self.value, self.key_lease, self.key_revision = b"", 0, 0
         self.calls, self.reports = [], []
+        self.history_changes, self.is_history_untried = 0, False
 
     def call(self, call, now):
         self.calls.append(call)

@@ -30,6 +30,8 @@ typedef struct {
     bool is_forbidden;    /* to write the key */
     int64_t reported;
     unsigned reports;
+    bool is_down;
+    unsigned overloads; /* revocations that it will refuse */
 } rig_t;
 
 static void say(rig_t *rig, native_command_t command, uint64_t call, uint32_t code, slice_t body)
@@ -86,6 +88,11 @@ static void keep_alive(rig_t *rig, uint64_t call, slice_t body)
 static void revoke(rig_t *rig, uint64_t call)
 {
     Etcdserverpb__LeaseRevokeResponse answer = ETCDSERVERPB__LEASE_REVOKE_RESPONSE__INIT;
+    if (rig->overloads > 0) {
+        rig->overloads--;
+        say(rig, NATIVE_DONE, call, GRPC_UNKNOWN, slice_str("etcdserver: too many requests"));
+        return;
+    }
     rig->value[0] = rig->key_lease == rig->lease ? '\0' : rig->value[0];
     rig->lease = 0;
     say_message(rig, NATIVE_DONE, call, &answer.base);
@@ -181,7 +188,11 @@ static void serve(rig_t *rig, const native_message_t *got, slice_t body)
 {
     slice_t method = got->method;
     uint64_t call = got->header.call;
+    if (rig->is_down) {
+        return;
+    }
     if (got->header.command == NATIVE_HELLO) {
+        rig->sent = 0;
         welcome(rig, call);
     } else if (slice_equal(method, slice_str("etcdserverpb.Lease/LeaseGrant"))) {
         grant(rig, call);
@@ -289,6 +300,24 @@ TEST(it_stays_registered)
     client_registration_set(rig.registration, slice_str("unready"));
     settle(&rig);
     assert_string_equal(rig.value, "unready");
+    end(&rig);
+}
+
+/* A new leader gives the lease a full TTL, so it does not expire during the outage. */
+TEST(its_lease_is_revoked_after_an_outage_longer_than_the_ttl)
+{
+    rig_t rig = registered_rig();
+    rig.is_down = true;
+    client_session_broken(rig.session, client_session_link(rig.session).number, "down", rig.now_us);
+    client_registration_leave(rig.registration, rig.now_us);
+    run(&rig, 3 * TTL_S * 1000000);
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_LEFT);
+    assert_true(client_session_has_barriers(rig.session));
+    rig.is_down = false;
+    rig.overloads = 2;
+    run(&rig, TTL_S * 1000000);
+    assert_int_equal(rig.lease, 0);
+    assert_false(client_session_has_barriers(rig.session));
     end(&rig);
 }
 
