@@ -16,6 +16,7 @@ from cli.processes import with_errors
 from harness import resources, stores
 from harness.client import Ctl
 from harness.cluster import BRISK
+from harness.secret_cluster import SecretCluster
 from harness.support import wait_until
 from services.world import World
 
@@ -25,13 +26,16 @@ KINDS = (lock_clients.C, lock_clients.Python)
 
 
 class Site:
-    """A secured cluster, and clients that may use the keys under /app/."""
+    """A cluster, and clients that may use the keys under /app/."""
 
     def __init__(self, build, quoral, cluster, directory):
         self.build, self.quoral, self.cluster, self.directory = build, quoral, cluster, directory
         self.member = cluster.members[0]
         self.world = World(build, cluster)
-        self.credentials = cluster.create("app", "--readwrite=/app/")
+        is_secured = isinstance(cluster, SecretCluster)
+        self.credentials = cluster.create("app", "--readwrite=/app/") if is_secured else None
+        flags = ["--credentials=" + cluster.credentials("root")] if is_secured else []
+        self.root = Ctl(build.ctl, self.member, flags=flags)
 
     def connect(self, kind):
         client = kind(self.build, self.quoral, self.cluster.native, self.credentials)
@@ -53,7 +57,7 @@ class Site:
             shutil.copytree(self.member.data_dir, self.directory + "/old")
             self.member.start()
         else:
-            self.cluster.administer("snapshot", "save", self.directory + "/backup.db")
+            self.root("snapshot", "save", self.directory + "/backup.db")
 
     def stop(self):
         self.cluster.disconnect()
@@ -89,7 +93,7 @@ class Contest:
 
     def hand_over(self):
         """The first holder does not notice that it has lost the lock, as if it were suspended."""
-        self.site.cluster.administer("del", self.site.queue(self.name)[0].key.decode())
+        self.site.root("del", self.site.queue(self.name)[0].key.decode())
         wait_until("the second client takes over", lambda: self.states() == [HELD, HELD, WAITING])
         self.later_state = self.clients[0].lease()[1]
         self.writes = [client.guarded_write(lock) for client, lock in zip(self.clients[:2], self.locks)]
@@ -125,7 +129,7 @@ def test_no_earlier_holder_can_write_after_a_restore(site, way):
 @pytest.mark.hunt
 def test_no_earlier_holder_can_write_after_a_restore_with_the_same_cluster_id(build, quoral, new_cluster, directory):
     """The clients connect before the restored cluster has a leader, which chooses its history ID."""
-    cluster = new_cluster(secret=True, timing=BRISK)
+    cluster = new_cluster(zeromq=True, timing=BRISK)
 
     def restore(clients):
         for member in cluster.members:
@@ -158,7 +162,7 @@ def test_a_waiter_outlives_the_empty_cluster_before_a_restore(site):
         site.stop()
         site.restore("keep-revision")
         assert [wait.result()[0] for wait in waits] == [0, 0]
-    site.cluster.administer("credentials", "revoke", "app")
+    site.root("credentials", "revoke", "app")
     assert [holder.acquire("/app/revoked", None)[0] for holder in holders] == [UNAUTHENTICATED] * 2
 
 
@@ -190,13 +194,13 @@ def test_instances_and_shards_start_again_with_new_leases(site, directory):
     pytest.param("", "^Error: session expired", marks=pytest.mark.hunt)], ids=["command", "no_command"])
 def test_quoralctl_notices_that_a_restore_has_brought_back_an_earlier_holder(build, site, command, message):
     ctl = [*Ctl(build.ctl, site.member).command, "--credentials=" + site.credentials]
-    lease = site.cluster.ctl("lease", "grant", str(TTL_S))[1].split()[1]
-    site.cluster.administer("put", "/app/lock/" + lease, "", "--lease=" + lease)
+    lease = site.root("lease", "grant", str(TTL_S)).split()[1]
+    site.root("put", "/app/lock/" + lease, "", "--lease=" + lease)
     script = ["echo /app/lock/held; exec sleep infinity"] if command else []
     holder = with_errors(*ctl, "lock", "/app/lock", "--ttl=%d" % TTL_S, *command.split(), *script)
     wait_until("it waits", lambda: len(site.queue("/app/lock")) == 2)
     site.save("keep-revision")
-    site.cluster.administer("lease", "revoke", lease)
+    site.root("lease", "revoke", lease)
     holder.expect("^/app/lock/")
     site.stop()
     site.restore("keep-revision")

@@ -250,10 +250,8 @@ static void run(rig_t *rig, uint64_t us)
 static rig_t new_rig(void)
 {
     static char *endpoints[] = {"tcp://a:1"};
-    client_session_cfg_t session = {.endpoints = endpoints,
-                                    .endpoints_n = 1,
-                                    .dial_timeout_us = 1000000,
-                                    .waiting_max = 10};
+    client_session_cfg_t session = {
+        .endpoints = endpoints, .endpoints_n = 1, .dial_timeout_us = 1000000, .waiting_max = 10};
     client_registration_cfg_t registration = {.key = slice_str(KEY),
                                               .subscribers = slice_str("/subscribers/s/"),
                                               .ttl_s = TTL_S,
