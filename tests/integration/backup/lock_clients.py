@@ -21,8 +21,7 @@ class C:
         self.library, self.objects = ctypes.CDLL(build.library), []
         self.library.quoral_error.restype = ctypes.c_char_p
         options = ClientOptions(endpoints.encode(), support.PATIENCE_S * 1000)
-        path = credentials and credentials.encode()
-        self.client = self.new("client", "new_with_credentials", ctypes.byref(options), path, None)
+        self.client = self.new("client", "new_with_credentials", ctypes.byref(options), credentials.encode(), None)
 
     def call(self, name, result, *arguments):
         function = getattr(self.library, "quoral_" + name)

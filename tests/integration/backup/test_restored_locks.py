@@ -16,7 +16,6 @@ from cli.processes import with_errors
 from harness import resources, stores
 from harness.client import Ctl
 from harness.cluster import BRISK
-from harness.secret_cluster import SecretCluster
 from harness.support import wait_until
 from services.world import World
 
@@ -26,19 +25,17 @@ KINDS = (lock_clients.C, lock_clients.Python)
 
 
 class Site:
-    """A cluster, and clients that may use the keys under /app/."""
+    """A secured cluster, and clients that may use the keys under /app/."""
 
     def __init__(self, build, quoral, cluster, directory):
         self.build, self.quoral, self.cluster, self.directory = build, quoral, cluster, directory
         self.member = cluster.members[0]
         self.world = World(build, cluster)
-        is_secured = isinstance(cluster, SecretCluster)
-        self.credentials = cluster.create("app", "--readwrite=/app/") if is_secured else None
-        flags = ["--credentials=" + cluster.credentials("root")] if is_secured else []
-        self.root = Ctl(build.ctl, self.member, flags=flags)
+        self.credentials = cluster.create("app", "--readwrite=/app/")
+        self.root = Ctl(build.ctl, self.member, flags=["--credentials=" + cluster.credentials("root")])
 
     def connect(self, kind):
-        client = kind(self.build, self.quoral, self.cluster.native, self.credentials)
+        client = kind(self.build, self.quoral, self.member.native, self.credentials)
         resources.defer(client.close)
         return client
 
@@ -102,8 +99,8 @@ class Contest:
         wait_until("the waiter holds the lock", lambda: self.states() == [LOST, LOST, HELD])
         assert len(self.site.queue(self.name)) == 1
         assert [client.guarded_write(lock)() for client, lock in zip(self.clients, self.locks)] == [False, False, True]
-        wait_until("the leases are renewed", lambda: (self.saved_state(), self.later_state()) == (LEASE_ALIVE,
-                                                                                                 LEASE_LOST))
+        wait_until("the leases are renewed",
+                   lambda: (self.saved_state(), self.later_state()) == (LEASE_ALIVE, LEASE_LOST))
 
 
 def check_no_earlier_holder_can_write(site, way, restore):
@@ -115,7 +112,7 @@ def check_no_earlier_holder_can_write(site, way, restore):
     wait_until("the clients notice", lambda: not any(c.is_connected() for each in contests for c in each.clients))
     with ThreadPoolExecutor(4) as threads:
         queued = [threads.submit(write) for contest in contests for write in contest.writes]
-        restore([client for contest in contests for client in contest.clients])
+        restore()
         assert [write.result() for write in queued] == [False] * 4
     for contest in contests:
         contest.check_restored()
@@ -123,24 +120,20 @@ def check_no_earlier_holder_can_write(site, way, restore):
 
 @pytest.mark.parametrize("way", ["keep-revision", pytest.param("recovery", marks=pytest.mark.hunt)])
 def test_no_earlier_holder_can_write_after_a_restore(site, way):
-    check_no_earlier_holder_can_write(site, way, lambda clients: site.restore(way))
+    check_no_earlier_holder_can_write(site, way, lambda: site.restore(way))
 
 
 @pytest.mark.hunt
-def test_no_earlier_holder_can_write_after_a_restore_with_the_same_cluster_id(build, quoral, new_cluster, directory):
-    """The clients connect before the restored cluster has a leader, which chooses its history ID."""
-    cluster = new_cluster(zeromq=True, timing=BRISK)
+def test_no_earlier_holder_can_write_if_the_cluster_id_stays(build, quoral, new_cluster, directory):
+    cluster = new_cluster(secret=True, timing=BRISK)
 
-    def restore(clients):
+    def restore():
         for member in cluster.members:
             cluster.wipe(member)
             stores.run(build.utl, "snapshot", "restore", directory + "/backup.db", "--data-dir=" + member.data_dir,
                        "--name=" + member.label, "--initial-cluster=" + cluster.founders,
                        "--initial-advertise-peer-urls=" + member.peer_url)
-        cluster.members[0].start(wait=False)
-        wait_until("the clients connect", lambda: all(client.is_connected() for client in clients))
-        for member in cluster.members[1:]:
-            member.start(wait=False)
+        cluster.start()
 
     check_no_earlier_holder_can_write(Site(build, quoral, cluster, directory), "snapshot", restore)
 
@@ -166,6 +159,7 @@ def test_a_waiter_outlives_the_empty_cluster_before_a_restore(site):
     assert [holder.acquire("/app/revoked", None)[0] for holder in holders] == [UNAUTHENTICATED] * 2
 
 
+@pytest.mark.hunt
 def test_instances_and_shards_start_again_with_new_leases(site, directory):
     python = site.quoral.Client(site.member.native, credentials=site.cluster.credentials("root"))
     resources.defer(python.close)

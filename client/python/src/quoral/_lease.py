@@ -30,8 +30,8 @@ NOTHING, GRANT, KEEP_ALIVE, REVOKE = range(4)
 class LeaseState(enum.IntEnum):
     """The state of a lease.
 
-    PENDING: not granted yet. ALIVE: it cannot have expired yet. UNSURE: it may be gone, because it was not renewed within
-    its TTL or since a restore. LOST: the server no longer has it. RELEASED: it was closed. If the cluster was
+    PENDING: not granted yet. ALIVE: it cannot have expired yet. UNSURE: it may be gone, because it was not renewed
+    within its TTL or since a restore. LOST: the server no longer has it. RELEASED: it was closed. If the cluster was
     unavailable for a whole TTL, the client revokes it when the cluster is back.
     """
 
