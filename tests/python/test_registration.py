@@ -111,6 +111,15 @@ class FollowingTest(unittest.TestCase):
         self.apply(self.store.revision, 1)
         self.assertEqual((self.store.value, self.registration.state), (VALUE, ServiceState.REGISTERED))
 
+    def test_it_registers_again_with_a_new_lease_when_the_history_changes(self):
+        self.apply(self.store.revision, 1)
+        old = self.store.lease
+        self.store.history_changes += 1
+        self.registration.step(self.store, self.now)
+        self.assertEqual([call.body for call in self.store.calls if call.is_barrier], [_wire.number(1, old)])
+        self.run_for(0)
+        self.assertEqual((self.store.value, self.store.key_lease), (BEGINNING, old + 1))
+
     def test_becoming_ready_does_not_overwrite_a_drain_request(self):
         self.store.write(DRAINING, self.store.lease)
         self.registration.drain_window = 5

@@ -30,6 +30,7 @@ typedef struct {
     bool is_forbidden;    /* to write the key */
     int64_t reported;
     unsigned reports;
+    uint64_t history_id;
     bool is_down;
     unsigned overloads; /* revocations that it will refuse */
 } rig_t;
@@ -59,6 +60,7 @@ static void welcome(rig_t *rig, uint64_t hello)
     Quoral__Welcome message = QUORAL__WELCOME__INIT;
     message.heartbeat_ms = 60000;
     message.calls_max = 10;
+    message.history_id = rig->history_id;
     message.window_bytes = 1 << 20;
     say_message(rig, NATIVE_WELCOME, hello, &message.base);
 }
@@ -259,6 +261,7 @@ static rig_t new_rig(void)
     return (rig_t){.session = client_session_new(&session),
                    .registration = client_registration_new(&registration),
                    .now_us = 1000000,
+                   .history_id = 1,
                    .revision = 10};
 }
 
@@ -298,6 +301,18 @@ TEST(it_stays_registered)
     client_registration_set(rig.registration, slice_str("unready"));
     settle(&rig);
     assert_string_equal(rig.value, "unready");
+    end(&rig);
+}
+
+TEST(it_registers_again_with_a_new_lease_when_the_history_changes)
+{
+    rig_t rig = registered_rig();
+    rig.history_id++;
+    client_session_broken(rig.session, client_session_link(rig.session).number, "down", rig.now_us);
+    run(&rig, 2 * 1000000);
+    assert_int_equal(rig.key_lease, 2);
+    assert_string_equal(rig.value, "ready");
+    assert_int_equal(client_registration_again(rig.registration), 1);
     end(&rig);
 }
 
