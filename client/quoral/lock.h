@@ -49,7 +49,7 @@ QUORAL_API void quoral_lock_destroy(quoral_lock_t **self_p);
 /* Waits up to `timeout_ms` until the lock has been acquired, and returns QUORAL_OK or QUORAL_DEADLINE_EXCEEDED. If the
  * server refuses the lock, it returns early with QUORAL_PERMISSION_DENIED, QUORAL_UNAUTHENTICATED or
  * QUORAL_INVALID_ARGUMENT. After a failure, quoral_error has the reason, and the client keeps trying until the lock is
- * destroyed. It does not wait in a callback. */
+ * destroyed. It does not wait in a callback. Returns QUORAL_FAILED_PRECONDITION if `self` is NULL. */
 QUORAL_API QUORAL_MUST_USE quoral_code_t quoral_lock_acquire(quoral_lock_t *self,
                                                              uint32_t timeout_ms);
 

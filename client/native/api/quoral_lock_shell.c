@@ -145,10 +145,7 @@ bool client_locks_turn(void *object, uint64_t now_us, uint64_t *deadline_us)
 
 quoral_code_t quoral_lock_acquire(quoral_lock_t *self, uint32_t timeout_ms)
 {
-    if (!self) {
-        return QUORAL_INVALID_ARGUMENT; /* quoral_error still says why quoral_lock_new failed */
-    }
-    if (client_is_inherited(self->object.client)) {
+    if (!self || client_is_inherited(self->object.client)) {
         return QUORAL_FAILED_PRECONDITION;
     }
     quoral_client_t *client = self->object.client;
