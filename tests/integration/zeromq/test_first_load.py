@@ -1,0 +1,55 @@
+"""`with` blocks begin with their objects ready, and loads and revisions of any size reach the program whole."""
+
+import asyncio
+import os
+
+from harness.program import Program
+from harness.support import PATIENCE_S
+
+KEYS = 20100  # more than a stream's limit, and more than a cache buffers
+
+
+def test_with_blocks_wait_for_their_objects(member, quoral):
+    with quoral.Client(member.native, PATIENCE_S) as client:
+        client.put("config/db", "real")
+        with client.prefix("config/") as config, client.key("config/db") as one:
+            assert config.get("config/db", b"default") == one.get("config/db", b"default") == b"real"
+            with client.lease() as lease:
+                assert lease.state == quoral.LeaseState.ALIVE
+            with client.service("s", "a", follows=[config], applies_itself=True) as service:
+                assert service.state == quoral.ServiceState.REGISTERED
+                with client.discover("s") as found:
+                    assert [instance.name for instance in found] == [service.instance]
+
+
+def test_an_asyncio_lease_works_in_every_form(member, quoral):
+    async def main():
+        async with quoral.aio.Client(member.native, PATIENCE_S) as client, client.prefix("leased/") as keys:
+            async with client.lease(3600) as first, await client.lease(3600) as second:
+                with await asyncio.create_task(client.lease(3600)) as third:
+                    for lease in (first, second, third):
+                        await keys.wait((await client.put("leased/%d" % lease.id, "", lease=lease)).revision)
+                    changes = keys.changes()
+            return [(await asyncio.wait_for(changes.__anext__(), PATIENCE_S)).kv for _ in range(3)]
+
+    assert asyncio.run(main()) == [None] * 3
+
+
+def test_a_large_load_and_a_large_revision_arrive_whole(build, member, quoral):
+    async def main():
+        async with quoral.aio.Client(member.native, PATIENCE_S) as client:
+            await asyncio.gather(*(client.txn([], [quoral.put("big/%d" % i, "") for i in range(first, first + 100)])
+                                   for first in range(0, KEYS, 100)))
+            cache = Program(os.path.join(build.programs, "client/examples/example_cache"), member.native, "big/")
+            keys = client.prefix("big/")
+            changes = keys.changes()
+            await keys.wait()
+            cache.expect("^fresh at")
+            await client.delete_all("big/")
+            await keys.wait((await client.put("big/last", "x")).revision)
+            keys.close()
+            assert len([change async for change in changes]) == 2 * KEYS + 1
+            cache.expect(" put big/last x$")
+            assert (cache.text.count(" put "), cache.text.count(" delete ")) == (KEYS + 1, KEYS)
+
+    asyncio.run(main())

@@ -1,0 +1,148 @@
+"""Uses every public method and property of every object in a forked child, while other threads hold their locks."""
+
+import asyncio
+import concurrent.futures
+import faulthandler
+import inspect
+import os
+import threading
+import traceback
+import unittest
+import warnings
+
+import zmq
+import zmq.asyncio
+
+import quoral
+import quoral.aio
+from no_member import PATIENCE, NoMemberTest
+
+CLOSERS = {"close": 0, "__exit__": 3, "__aexit__": 3}  # with their numbers of arguments
+PROTOCOLS = {"__enter__", "__aenter__", "__iter__", "__aiter__", "__anext__", "__len__", "__getitem__", "__contains__"}
+LOCAL = "tcp://127.0.0.1:*"
+REASON = "cannot be used after fork"
+
+
+def use(thing, name, count=None):
+    """Reads a property, or calls a method with dummy arguments and runs it to its end without an event loop."""
+    result = getattr(thing, name)
+    if callable(result):
+        if count is None:
+            count = sum(one.default is one.empty and one.kind in (one.POSITIONAL_ONLY, one.POSITIONAL_OR_KEYWORD)
+                        for one in inspect.signature(result).parameters.values())
+        result = result(*["x"] * count)
+    if inspect.iscoroutine(result):
+        try:
+            result.send(None)
+        except StopIteration:
+            return
+        raise AssertionError("it waits")
+
+
+def names_of(thing):
+    kind = type(thing)
+    return [name for name in dir(kind) if (not name.startswith("_") or name in PROTOCOLS) and name not in CLOSERS
+            and (callable(getattr(kind, name)) or isinstance(getattr(kind, name), property))]
+
+
+class ForkTest(NoMemberTest):
+    def socket(self, context, kind):
+        socket = context.socket(kind)
+        self.addCleanup(context.term)
+        self.addCleanup(socket.close, 0)
+        return socket
+
+    def in_child(self, locks, function):
+        """Forks while another thread holds the locks, and expects the function to return in the child."""
+        are_held, has_forked = threading.Event(), threading.Event()
+
+        def hold():
+            for lock in locks:
+                lock.acquire()
+            are_held.set()
+            has_forked.wait()
+            for lock in locks:
+                lock.release()
+
+        threading.Thread(target=hold).start()
+        are_held.wait()
+        faulthandler.cancel_dump_traceback_later()
+        with warnings.catch_warnings():
+            warnings.simplefilter("ignore", DeprecationWarning)
+            child = os.fork()
+        if not child:
+            try:
+                faulthandler.dump_traceback_later(PATIENCE, exit=True)
+                function()
+                os._exit(0)
+            finally:
+                traceback.print_exc()
+                os._exit(1)
+        has_forked.set()
+        self.assertEqual(os.waitpid(child, 0)[1], 0)
+
+    def assert_refused(self, thing, name, count=None):
+        with self.assertRaisesRegex(quoral.Error, REASON, msg="%s.%s" % (type(thing).__name__, name)):
+            use(thing, name, count)
+
+    def assert_all_refused(self, things):
+        for thing in things:
+            for name in names_of(thing):
+                self.assert_refused(thing, name)
+            repr(thing)
+            for name, count in CLOSERS.items():
+                if hasattr(thing, name):
+                    use(thing, name, count)
+
+    def test_the_objects_of_a_client(self):
+        client, receiver = self.client, self.socket(zmq.Context(), zmq.PULL)
+        pool = client.pool("s")
+        worker = client.bind(self.socket(zmq.Context(), zmq.PULL), "s", bind=LOCAL, stop=threading.Event())
+        things = [client, client.prefix("k"), client.lease(), client.lock("k"), client.service("s", "a"),
+                  client.discover("s"), pool, worker, client.connect(receiver, "s")]
+        futures = [client.begin(quoral.get("k")), pool.submit(b"x")]
+
+        def child():
+            for name in ("recv", "poll"):
+                self.assert_refused(receiver, name)
+            self.assert_all_refused(things)
+            for future in futures:
+                for name in ("result", "exception", "done", "cancel", "add_done_callback"):
+                    self.assert_refused(future, name)
+                self.assertRaisesRegex(quoral.Error, REASON, concurrent.futures.wait, [future])
+            with quoral.Client(self.endpoint) as own:
+                self.assert_running(own)
+
+        self.in_child([client._engine.lock, pool._submit_lock, *(future._condition for future in futures)], child)
+        self.assert_running(client)
+        self.assertFalse(any(future.done() for future in futures))
+
+    def test_the_objects_of_an_asyncio_client(self):
+        async def main():
+            async with quoral.aio.Client(self.endpoint, PATIENCE) as client:
+                prefix, pool = client.prefix("k"), client.pool("s")
+                follower = client.connect(self.socket(zmq.asyncio.Context(), zmq.PULL), "s")
+                worker = await client.bind(self.socket(zmq.asyncio.Context(), zmq.PULL), "s", bind=LOCAL,
+                                           stop=asyncio.Event())
+                things = [client, prefix, prefix.changes(), quoral.aio.Lease(client._engine, 10), client.lock("k"),
+                          client.service("s", "a"), client.discover("s"), pool, worker, follower]
+                futures = [client.begin(quoral.get("k")), pool.submit(b"x")]
+
+                def child():
+                    self.assert_all_refused(things)
+                    for future in futures:
+                        for name in ("__await__", "result", "exception", "done", "cancel", "add_done_callback"):
+                            self.assert_refused(future, name, 0)
+
+                self.in_child([client._engine.lock], child)
+                # Both processes share the event loop's epoll set, from which a close would have removed the follower.
+                with open("/proc/self/fdinfo/%d" % asyncio.get_running_loop()._selector.fileno()) as watched:
+                    self.assertRegex(watched.read(), r"tfd: +%d " % follower._follower.fileno())
+                self.assertTrue(all([future.cancel() for future in futures]))
+                follower.close()
+
+        asyncio.run(main())
+
+
+if __name__ == "__main__":
+    unittest.main()
