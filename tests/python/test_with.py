@@ -1,4 +1,4 @@
-"""What a `with` block does if its object cannot start. test_python_processes.py has the cases with a member."""
+"""What a `with` block does if its object cannot start. test_first_load.py has the cases with a member."""
 
 import asyncio
 import queue
@@ -33,9 +33,18 @@ class WithTest(NoMemberTest):
         client.service("s", "a", is_ready=callback, health=3600)
         self.assertEqual(sizes.get(timeout=PATIENCE), 0)
 
-    def test_an_unhealthy_service_does_not_delay_the_block_that_makes_it_healthy(self):
-        with quoral.Client(self.endpoint, 3600) as client, client.service("s", "a", is_ready=lambda: False) as service:
-            self.assertEqual(service.state, quoral.ServiceState.WAITING)
+    def test_a_service_does_not_delay_the_block_that_makes_it_ready(self):
+        async def main():
+            async with quoral.aio.Client(self.endpoint, 3600) as client:
+                for options in ({"is_ready": lambda: False}, {"follows": [client.prefix("k")]}):
+                    async with client.service("s", "a", **options) as service:
+                        self.assertLess(service.state, quoral.ServiceState.REGISTERED)
+
+        asyncio.run(main())
+        with quoral.Client(self.endpoint, 3600) as client:
+            for options in ({"is_ready": lambda: False}, {"follows": [client.prefix("k")], "applies_itself": True}):
+                with client.service("s", "a", **options) as service:
+                    self.assertLess(service.state, quoral.ServiceState.REGISTERED)
 
     def test_closing_the_client_ends_the_wait(self):
         client = quoral.Client(self.endpoint, 3600)

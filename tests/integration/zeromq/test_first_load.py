@@ -16,7 +16,7 @@ def test_with_blocks_wait_for_their_objects(member, quoral):
             assert config.get("config/db", b"default") == one.get("config/db", b"default") == b"real"
             with client.lease() as lease:
                 assert lease.state == quoral.LeaseState.ALIVE
-            with client.service("s", "a", follows=[config], applies_itself=True) as service:
+            with client.service("s", "a", follows=[config]) as service:
                 assert service.state == quoral.ServiceState.REGISTERED
                 with client.discover("s") as found:
                     assert [instance.name for instance in found] == [service.instance]

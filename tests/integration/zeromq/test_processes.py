@@ -113,6 +113,6 @@ def test_uwsgi(member, client, directory, flags):
         assert text.endswith("start uWSGI with --enable-threads")
         return
     assert text == "True"
-    client.put("timer", "", lease=client.grant(5).ID)
+    client.put("timer", "", lease=client.grant(5))
     support.wait_until("two of the instance's TTLs have passed", lambda: client.get("timer") is None)
     assert client.range("/services/web/", prefix=True).count == 1

@@ -237,7 +237,7 @@ class Service(ProcessBound):
 
     async def __aenter__(self) -> Service:
         with closed_on_error(self._service._close):
-            await self.wait()
+            await self._signal.wait_for_start(self._service)
         return self
 
     async def __aexit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],

@@ -116,7 +116,7 @@ class Service(Closing):
     """A service instance, created by `Client.service`.
 
     It registers again automatically if its lease expires, its key is deleted or the cluster is restored. A `with` block
-    waits up to the client's timeout for the registration, unless the health check fails.
+    waits up to the client's timeout for the registration, unless that needs a passing health check or `applied`.
     """
 
     rank = 3
@@ -246,8 +246,8 @@ class Service(Closing):
             prefix._resets.remove(self._reset)
 
     def _is_started(self) -> bool:
-        """An unhealthy instance does not register, and the `with` block may be what makes it healthy."""
-        return self._is_unhealthy or self.state >= ServiceState.REGISTERED
+        """The `with` block may be what makes the instance healthy, or what calls `applied`."""
+        return self._is_unhealthy or self._applies_itself or self.state >= ServiceState.REGISTERED
 
     # ---- public methods ----
 
