@@ -1,5 +1,9 @@
 /* Calls every function of quoral.h with each pointer NULL in turn, using the list that null_arguments.py generates.
- * Each call must return the documented error without crashing. Each runs in its own process. */
+ * Also calls them with objects that were inherited through a fork. Each call must return the documented error without
+ * crashing. Each runs in its own process. */
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <pthread.h>
 #include <quoral.h>
 #include <signal.h>
 #include <stdio.h>
@@ -32,7 +36,46 @@ static bool is_refusal(const quoral_result_t *result)
            !quoral_result_may_have_happened(result);
 }
 
+static bool is_forked;
+
+/* Replaces the C library's function. Any mutex may have been locked at the fork, so a child must take none. */
+int pthread_mutex_lock(pthread_mutex_t *mutex)
+{
+    require(!is_forked, "it takes a mutex");
+    int (*next)(pthread_mutex_t *) = NULL;
+    void *symbol = dlsym(RTLD_NEXT, "pthread_mutex_lock");
+    memcpy(&next, &symbol, sizeof next);
+    return next(mutex);
+}
+
+/* Returns only in the child. The parent exits with the child's verdict. */
+static void continue_in_child(void)
+{
+    pid_t child = fork();
+    if (child == 0) {
+        alarm(SECONDS_MAX);
+        is_forked = true;
+        return;
+    }
+    int status = 0;
+    require(child > 0 && waitpid(child, &status, 0) == child, "cannot fork");
+    _exit(status != 0);
+}
+
+static void require_fork_reason(const char *text)
+{
+    require(strstr(text, "cannot be used after fork()") != NULL, "it does not report the reason");
+}
+
+static void require_fork_result(const quoral_result_t *result)
+{
+    require_error(quoral_result_code(result) == QUORAL_FAILED_PRECONDITION &&
+                  !quoral_result_may_have_happened(result));
+    require_fork_reason(quoral_result_text(result));
+}
+
 /* The expected return values. */
+#define FORK_RESULT(call) require_fork_result(call)
 #define NOTHING(call)        (call)
 #define ANYTHING(call)       ((void)!(call))
 #define REFUSAL(call)        require_error(is_refusal(call))
@@ -83,7 +126,7 @@ int main(void)
         }
         if (status != 0) {
             failed++;
-            printf("%s = NULL: %s\n", names[i],
+            printf("%s: %s\n", names[i],
                    WIFSIGNALED(status) ? strsignal(WTERMSIG(status)) : "failed");
             fflush(stdout);
         }

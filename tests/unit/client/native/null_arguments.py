@@ -1,6 +1,8 @@
 #!/usr/bin/python3
 """Generates the calls for null_arguments.c: every function of quoral.h, with each of its pointers NULL in turn.
 
+Each function that takes a client or one of its objects is also called in a forked child, where it must fail likewise.
+
     null_arguments.py client/quoral.h client/quoral/*.h null_arguments_calls.h
 
 Each call must return the usual error value of its type, or X if the function's comment says "Returns X if `self` is
@@ -23,6 +25,8 @@ OPTIONS = {
 # Optional structures that start with their size.
 SIZED = ("quoral_service_plan_t", "quoral_lock_options_t", "quoral_filter_t", "quoral_pool_options_t",
          "quoral_follower_options_t", "quoral_worker_options_t")
+# The objects that a forked child cannot use. The others are plain data.
+BOUND = re.compile(r"quoral_(client|queue|cache|lease|lock|service|shards|discovery|pool|follower|worker)_t\b")
 DECLARATION = re.compile(r"(?:^/\*(?P<comment>(?:(?!\*/).)*)\*/\n)?^QUORAL_API\s+(?:QUORAL_MUST_USE\s+)?"
                          r"(?P<type>[^()]*?)\b(?P<name>\w+)\((?P<parameters>[^;]*)\);", re.S | re.M)
 OF_NULL = re.compile(r"Returns (-?\w+) if (?:`self`|a required argument) is NULL")
@@ -149,6 +153,21 @@ def is_valid_worker(function: Function, parameter: Parameter, null: str) -> bool
     return is_worker and (parameter.name == "options" or ".address = NULL" in null)
 
 
+def inherited_call(function: Function, values: Values) -> str:
+    """Returns statements that create the arguments, fork, and check the call in the child."""
+    code = "".join(f"{p.type} a{i} = {'new_socket()' if p.name == 'socket' else values.of(p.type)}; "
+                   for i, p in enumerate(function.parameters))
+    check = {"quoral_result_t *": "FORK_RESULT(", "quoral_code_t": "THIS(QUORAL_FAILED_PRECONDITION, "}.get(
+        function.type, expected(function, function.parameters[0].type))
+    if function.name in ("quoral_queue_next", "quoral_pool_receive"):  # they return NULL if there is no result
+        check = "THIS(NULL, "
+    arguments = ", ".join(f"a{i}" for i in range(len(function.parameters)))
+    code += f"continue_in_child(); {check}{function.name}({arguments}));"
+    if function.name.endswith("_destroy"):
+        return code + " require_error(*a0 == NULL);"
+    return code + " require_fork_reason(quoral_error());"
+
+
 def main() -> None:
     """Reads the headers, writes the calls."""
     *headers, output = sys.argv[1:]
@@ -166,9 +185,13 @@ def main() -> None:
             for null in nulls(parameter.type):
                 if is_valid_worker(function, parameter, null):
                     continue
-                names.append(f'    "{function.name}, {parameter.name}",')
+                names.append(f'    "{function.name}, {parameter.name} = NULL",')
                 call = f"{expected(function, parameter.type)}{values.call(function, i, null)})"
                 calls.append(f"    case {len(calls)}: {call}; break;")
+        # An instance's name never changes, so a child may read it.
+        if any(BOUND.search(p.type) for p in function.parameters) and function.name != "quoral_service_instance":
+            names.append(f'    "{function.name}, after a fork",')
+            calls.append(f"    case {len(calls)}: {{ {inherited_call(function, values)} break; }}")
     lines += ["static const char *const names[] = {", *names, "};"]
     lines += ["static void make_call(size_t number)", "{", "    switch (number) {", *calls, "    }", "}", ""]
     with open(output, "w", encoding="utf-8") as out:
