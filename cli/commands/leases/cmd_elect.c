@@ -35,12 +35,15 @@ typedef struct {
     cli_session_t *session;
     int64_t printed; /* mod revision of the last value printed */
     bool is_open, has_failed, needs_login;
+    bool is_reconnecting; /* it has seen a leader, but not since its stream broke */
+    bool has_warned;      /* about a refused credential, while it is reconnecting */
     int code;
 } elect_observer_t;
 
 static void on_leader(void *arg, const uint8_t *message, size_t size)
 {
     elect_observer_t *self = arg;
+    self->is_reconnecting = self->has_warned = false;
     V3electionpb__LeaderResponse *leader =
         v3electionpb__leader_response__unpack(NULL, size, message);
     if (leader != NULL && leader->kv != NULL && leader->kv->mod_revision != self->printed) {
@@ -54,13 +57,22 @@ static void on_leader(void *arg, const uint8_t *message, size_t size)
     v3electionpb__leader_response__free_unpacked(leader, NULL);
 }
 
-/* After Unavailable, the observer fails over to another endpoint. */
+/* After Unavailable, the observer fails over to another endpoint. An unknown credential is not final then, because a
+ * restore may begin with an empty cluster. */
 static void on_done(void *arg, const grpc_status_t *status)
 {
     elect_observer_t *self = arg;
     self->is_open = false;
-    self->has_failed = status->code != GRPC_UNAVAILABLE;
     cli_t *cli = self->session->cli;
+    bool may_be_restoring = self->is_reconnecting && status->message &&
+                            strcmp(status->message, api_error_text(API_CREDENTIAL_REFUSED)) == 0;
+    if (may_be_restoring && !self->has_warned) {
+        self->has_warned = true;
+        fprintf(cli->err, "Warning: retrying, in case the cluster is being restored: %s\n",
+                status->message);
+    }
+    self->has_failed = status->code != GRPC_UNAVAILABLE && !may_be_restoring;
+    self->is_reconnecting = self->printed != 0 && !self->has_failed;
     self->needs_login = login_can_renew(cli, cli->client, status->message);
 }
 

@@ -105,7 +105,7 @@ int64_t quoral_lease_wait(quoral_lease_t *self, uint32_t timeout_ms)
     }
     int64_t id = self->lease.id;
     if (id == 0) {
-        client_wait_failed(client, slice_str(self->calls.refusal), "the lease to be granted");
+        client_wait_failed(client, slice_str(self->calls.denial.text), "the lease to be granted");
     }
     pthread_mutex_unlock(&client->lock);
     return id;

@@ -107,7 +107,7 @@ static void notify_state(quoral_lock_t *self, uint64_t now_us)
 /* Returns why the server rejects the requests for the lock or its lease, or "". */
 static const char *refusal_of(const quoral_lock_t *self)
 {
-    return self->calls.refusal[0] ? self->calls.refusal : self->calls.lease.refusal;
+    return self->calls.denial.text[0] ? self->calls.denial.text : self->calls.lease.denial.text;
 }
 
 /* Wakes quoral_lock_acquire if the server has finally refused the lock. */

@@ -121,7 +121,6 @@ static void on_done(client_call_t *call, uint64_t now_us)
     client_lease_calls_t *self = call->owner;
     client_lease_want_t asked = self->asked;
     self->asked = CLIENT_LEASE_WANTS_NOTHING;
-    client_call_refusal(call, self->refusal);
     client_denial_note(&self->denial, call, self->session, now_us);
     bool is_answered = call->code == GRPC_OK;
     if (is_answered && asked == CLIENT_LEASE_WANTS_GRANT) {

@@ -14,7 +14,6 @@ typedef struct {
     client_lease_want_t asked;
     int64_t id; /* of the answer */
     int64_t ttl_s;
-    char refusal[CLIENT_REFUSAL_BYTES]; /* why the server refused the last request, or "" */
     client_denial_t denial;
     const client_session_t *session; /* of the last request */
     uint64_t history_changes;        /* the session's, as last seen */

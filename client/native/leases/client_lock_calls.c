@@ -50,7 +50,6 @@ static void on_done(client_call_t *call, uint64_t now_us)
     if (lock->asked == CLIENT_LOCK_WANTS_NOTHING) {
         return; /* the call was cancelled */
     }
-    client_call_refusal(call, self->refusal);
     client_denial_note(&self->denial, call, self->session, now_us);
     slice_t key = {0};
     int64_t revision = 0;
@@ -118,7 +117,7 @@ grpc_code_t client_lock_calls_final_refusal(const client_lock_calls_t *self, uin
 {
     bool is_claim = self->denial.final_us > since_us;
     const client_denial_t *denial = is_claim ? &self->denial : &self->lease.denial;
-    *text = is_claim ? self->refusal : self->lease.refusal;
+    *text = denial->text;
     return denial->final_us > since_us ? denial->code : GRPC_OK;
 }
 

@@ -11,8 +11,7 @@ typedef struct {
     client_lock_t *lock;
     client_lease_calls_t lease;
     bytes_t *name;
-    bytes_t *value;                     /* value of the lock's key, which identifies the holder */
-    char refusal[CLIENT_REFUSAL_BYTES]; /* why the server rejects the requests, or "" */
+    bytes_t *value; /* value of the lock's key, which identifies the holder */
     client_denial_t denial;
     const client_session_t *session; /* of the last request */
     client_call_t call;

@@ -354,7 +354,7 @@ client_registration_state_t client_registration_state(const client_registration_
 
 const char *client_registration_refusal(const client_registration_t *self)
 {
-    return self->refusal[0] ? self->refusal : self->lease_calls.refusal;
+    return self->refusal[0] ? self->refusal : self->lease_calls.denial.text;
 }
 
 const char *client_registration_subscribers_refusal(const client_registration_t *self)

@@ -37,16 +37,16 @@ class C:
     def is_connected(self):
         return self.call("client_is_connected", ctypes.c_bool, self.client)
 
-    def lock(self, name):
-        options = LockOptions(ctypes.sizeof(LockOptions), TTL_S)
+    def lock(self, name, value=b""):
+        options = LockOptions(ctypes.sizeof(LockOptions), TTL_S, Bytes(value, len(value)))
         return self.new("lock", "new", self.client, name.encode(), ctypes.byref(options))
 
     def state(self, lock):
         return self.call("lock_state", ctypes.c_int, lock)
 
-    def acquire(self, name, seconds):
+    def acquire(self, name, seconds, value=b""):
         """Returns the status code and the error message."""
-        code = self.call("lock_acquire", ctypes.c_int, self.lock(name), int((seconds or TTL_S) * 1000))
+        code = self.call("lock_acquire", ctypes.c_int, self.lock(name, value), int((seconds or TTL_S) * 1000))
         return code, self.library.quoral_error().decode()
 
     def guarded_write(self, lock):
@@ -89,9 +89,9 @@ class Python:
     def state(lock):
         return lock.state
 
-    def acquire(self, name, seconds):
+    def acquire(self, name, seconds, value=b""):
         try:
-            with self.client.lock(name, ttl=TTL_S, timeout=seconds):
+            with self.client.lock(name, value, ttl=TTL_S, timeout=seconds):
                 return 0, ""
         except self.quoral.Error as error:
             return error.code, error.text

@@ -19,7 +19,7 @@ from harness.cluster import BRISK
 from harness.support import wait_until
 from services.world import World
 
-DEADLINE_EXCEEDED, PERMISSION_DENIED, UNAUTHENTICATED = 4, 7, 16
+INVALID_ARGUMENT, DEADLINE_EXCEEDED, PERMISSION_DENIED, UNAUTHENTICATED = 3, 4, 7, 16
 LEASE_ALIVE, LEASE_LOST = 1, 3
 KINDS = (lock_clients.C, lock_clients.Python)
 
@@ -203,12 +203,34 @@ def test_quoralctl_notices_that_a_restore_has_brought_back_an_earlier_holder(bui
     assert len(site.queue("/app/lock")) == 1
 
 
+@pytest.mark.hunt
+def test_an_election_observer_outlives_the_empty_cluster_before_a_restore(build, site):
+    site.root("put", "/app/leader/1", "before")
+    site.save("keep-revision")
+    observer = with_errors(*Ctl(build.ctl, site.member).command, "--credentials=" + site.credentials, "elect", "-l",
+                           "/app/leader")
+    observer.expect("^before$")
+    site.stop()
+    site.cluster.wipe(site.member)
+    site.member.start()
+    observer.expect("^Warning: .*unknown or revoked")
+    site.stop()
+    site.restore("keep-revision")
+    site.root("put", "/app/leader/1", "after")
+    observer.expect("^after$")
+    site.root("credentials", "revoke", "app")
+    assert observer.wait() != 0
+
+
 def test_a_wait_for_a_lock_ends_with_a_refusal_or_a_timeout(site, quoral):
     holder = site.connect(lock_clients.Python)
     site.enqueue(holder, "/app/taken")
     for client in map(site.connect, KINDS):
         code, text = client.acquire("forbidden", None)
         assert code == PERMISSION_DENIED and "permission denied" in text
+        for size in (1600000, 2200000):  # above the limits of requests and of messages
+            code, text = client.acquire("/app/large", None, bytes(size))
+            assert code == INVALID_ARGUMENT and "large" in text
         assert client.acquire("/app/taken", 0.2)[0] == DEADLINE_EXCEEDED
         assert client.acquire("/app/" + type(client).__name__, None)[0] == 0
 

@@ -11,6 +11,7 @@ from .errors import Code, Error
 
 # RESOURCE_EXHAUSTED is not among them: a full disk or an overload passes, and a standby must outlast it.
 FINAL_CODES = (Code.PERMISSION_DENIED, Code.UNAUTHENTICATED, Code.INVALID_ARGUMENT)
+TOO_LARGE_TEXTS = ("request is too large", "message larger than max")  # these come with various codes
 
 
 class Refusal:
@@ -29,6 +30,8 @@ class Refusal:
         """Records the outcome of an attempt."""
         self.text = call.refusal
         code = Code.PERMISSION_DENIED if self.text == DENIED_TEXT else call.code
+        if call.error and any(text in call.error.text for text in TOO_LARGE_TEXTS):
+            self.text, code = call.error.text, Code.INVALID_ARGUMENT
         may_be_final = code in FINAL_CODES and not session.is_history_untried
         self.final_at = now if may_be_final and self.error else -math.inf
         self.error = Error(code, self.text) if may_be_final else None

@@ -658,6 +658,25 @@ TEST(a_program_has_time_to_stop_before_its_lease_may_have_ended)
     free_world(w);
 }
 
+TEST(tokens_are_void_after_a_change_of_history)
+{
+    world_t *w = new_world(1);
+    start(w, 0, 1);
+    run(w, 10 * S);
+    client_shards_t *shards = w->processes[0].shards;
+    int64_t token = client_shards_token(shards, 0, w->now_us);
+    assert_false(client_shards_is_token_void(shards, 0, token + 1));
+    end_lease(w, client_shards_lease(shards)->id);
+    client_lease_abandon(client_shards_lease(shards));
+    client_shards_history_changed(shards);
+    client_shards_step(shards, w->now_us);
+    assert_true(client_shards_is_token_void(shards, 0, token));
+    run(w, 10 * S);
+    assert_int_equal(working(w, 0), SHARDS);
+    assert_false(client_shards_is_token_void(shards, 0, client_shards_token(shards, 0, w->now_us)));
+    free_world(w);
+}
+
 TEST(of_two_with_one_name_the_later_one_takes_part)
 {
     world_t *w = new_world(1);
