@@ -6,7 +6,8 @@ tests/unit/client/native/leases/test_client_lock.c does the same for libquoral.
 import unittest
 
 from quoral import _wire
-from quoral._lease import LeaseKeeper, LeaseState
+from quoral._call import Call, Calls
+from quoral._lease import LeaseKeeper, LeaseState, revoke_abandoned
 from quoral._lock import LockKeeper, LockState
 from quoral.errors import Code, Error
 
@@ -139,6 +140,19 @@ class LockTest(unittest.TestCase):
         self.lock.step(self.session, 13)
         self.lock.drop(self.session, 13)
         self.assertEqual((self.session.methods(), self.session.abandoned()), (["LeaseRevoke"], [7]))
+
+    def test_writes_wait_for_the_revocation_of_an_abandoned_lease(self):
+        revoke_abandoned(self.session, 7, 1)
+        calls, revocation = Calls(), self.session.open[-1]
+        read, write = (Call("", b"", print, is_repeatable=is_read, yields=True) for is_read in (True, False))
+        for call in (read, write, revocation):
+            calls.wait(call)
+        for call in (revocation, read):
+            self.assertIs(calls.next(1, False, 100), call)
+            calls.launch(call)
+        self.assertIsNone(calls.next(1, False, 100))
+        calls.remove(revocation)
+        self.assertIs(calls.next(1, False, 100), write)
 
     def test_locks_that_never_got_a_lease_leave_nothing_to_revoke(self):
         session, lock = Session(), LockKeeper(b"a", b"", TTL)

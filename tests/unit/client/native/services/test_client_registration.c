@@ -3,7 +3,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/wire.h"
 #include "base/xalloc.h"
+#include "messages/field_numbers.h"
 #include "messages/services/instance.h"
 #include "client/native/services/client_registration.h"
 #include "etcd/rpc.pb-c.h"
@@ -316,6 +318,12 @@ TEST(it_registers_again_with_a_new_lease_when_the_history_changes)
     end(&rig);
 }
 
+static void ignore_end(client_call_t *call, uint64_t now_us)
+{
+    (void)call;
+    (void)now_us;
+}
+
 /* A new leader gives the lease a full TTL, so it does not expire during the outage. */
 TEST(its_lease_is_revoked_after_an_outage_longer_than_the_ttl)
 {
@@ -328,7 +336,16 @@ TEST(its_lease_is_revoked_after_an_outage_longer_than_the_ttl)
     assert_true(client_session_has_barriers(rig.session));
     rig.is_down = false;
     rig.overloads = 2;
+    /* The rig accepts a put without a lease only after the revocation. */
+    client_call_t write = {.method = "etcdserverpb.KV/Put",
+                           .yields = true,
+                           .deadline_us = UINT64_MAX,
+                           .on_done = ignore_end};
+    buf_field_bytes(&write.body, PB_PUT_REQUEST_KEY, slice_str(KEY));
+    client_session_call(rig.session, &write, rig.now_us);
     run(&rig, TTL_S * 1000000);
+    assert_int_equal(rig.puts, 2);
+    buf_deinit(&write.body);
     assert_int_equal(rig.lease, 0);
     assert_false(client_session_has_barriers(rig.session));
     end(&rig);
