@@ -117,8 +117,9 @@ class Machine(support.Server):
         self.insist("KV/Put", rpc.PutRequest(key=key))
 
     def keys(self):
-        """All keys, by a linearizable read."""
-        return {kv.key for kv in self.insist("KV/Range", rpc.RangeRequest(key=b"\0", range_end=prefix_end(""))).kvs}
+        """All keys, by a linearizable read, except those under /, which belong to applications."""
+        kvs = self.insist("KV/Range", rpc.RangeRequest(key=b"\0", range_end=prefix_end(""))).kvs
+        return {kv.key for kv in kvs if not kv.key.startswith(b"/")}
 
     def roster(self):
         """The member list by name, by a linearizable read."""
@@ -233,12 +234,12 @@ class MachineCluster:
         self.administer("snapshot", "save", path)
         return path, keys
 
-    def restore(self, backup, founder):
+    def restore(self, backup, founder, *flags):
         """Stops all members, and prepares their disks for the restored cluster."""
         path, keys = backup
         self.shut_down()
         for machine in self.machines:
-            machine.run(*(["restore", path] if machine is founder else ["reset"]))
+            machine.run(*(["restore", path, *flags] if machine is founder else ["reset"]))
         self.acknowledged, self.unanswered, self.voter_target = set(keys), set(), len(self.join)
 
     def force(self, survivor):
