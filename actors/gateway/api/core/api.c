@@ -231,7 +231,6 @@ static void on_applied(api_t *self, const msg_applied_t *applied)
         on_users(self, applied->users_index);
     }
     api_members_changed(self, applied->members_index);
-    api_refresh_members(self); /* a WELCOME may follow at once, and names the history */
     api_notify(self, API_EVENT_APPLIED);
 }
 
