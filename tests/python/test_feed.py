@@ -19,7 +19,7 @@ class Rig:
         self.cache, self.now, self.revision = Cache(b"a"), 10.0, 5
         self.error = ""  # the response to every call of the first `failing` sessions
         self.failing = 1
-        self.cluster_id, self.history_id = CLUSTER, 0
+        self.cluster_id, self.history_id, self.is_unavailable = CLUSTER, 0, False
         self.sessions = self.sent = 0
         self.watches = set()
         self.feeds.add(_feed.Feed(self.cache), self.session, self.now)
@@ -29,6 +29,11 @@ class Rig:
         frames = [_native.header(command, call, code, self.sent), body]
         self.sent = 0 if command == _native.WELCOME else self.sent + sum(map(len, frames))
         self.session.message(self.session.link.number, frames, self.now)
+
+    def welcome(self):
+        fields = {1: self.cluster_id, 2: self.sessions, 4: 3600000, 5: 4096, 6: 1 << 20, 8: 1000, 10: 2,
+                  13: PUBLISHER, 14: self.history_id, 15: self.is_unavailable}
+        return b"".join(_wire.number(*field) for field in fields.items())
 
     def answer(self, call, method, request):
         through = _wire.Message(request).delimited(3) if method.endswith(b"Events") else b""
@@ -50,9 +55,7 @@ class Rig:
             _, _, command, _, _, call, _, _ = _native.HEADER.unpack(frames[0])
             if command == _native.HELLO:
                 self.sessions += 1
-                fields = {1: self.cluster_id, 2: self.sessions, 4: 3600000, 5: 4096, 6: 1 << 20, 8: 1000, 10: 2,
-                          13: PUBLISHER, 14: self.history_id}
-                self.respond(_native.WELCOME, call, b"".join(_wire.number(*field) for field in fields.items()))
+                self.respond(_native.WELCOME, call, self.welcome())
             elif command == _native.CALL:
                 self.answer(call, *frames[1:])
             elif command == _native.CANCEL:
@@ -150,6 +153,27 @@ class FeedTest(unittest.TestCase):
             self.assertEqual((rig.cache.has_reached(1), rig.cache.has_reached(5)), (True, resets == 1 + changes))
             rig.run(1)
             self.assertEqual((rig.session.history_changes, rig.cache.counts.resets), (changes, 1 + changes))
+
+    def test_a_history_id_that_arrives_during_a_session_counts(self):
+        rig = Rig()
+        for late_id, changes in ((1, 0), (1, 0), (2, 1)):
+            rig.history_id = 0
+            rig.session.broken(rig.session.link.number, "", rig.now)
+            rig.run(1)
+            sessions, rig.history_id = rig.sessions, late_id
+            frames = [_native.header(_native.WELCOME, rig.session.hello), rig.welcome()]
+            rig.session.message(rig.session.link.number, frames, rig.now)
+            rig.run(1)
+            self.assertEqual((rig.session.history_changes, rig.cache.counts.resets, rig.sessions),
+                             (changes, 1 + changes, sessions + changes))
+
+    def test_an_unavailable_member_is_skipped_only_if_it_has_another_history(self):
+        rig = Rig()
+        rig.is_unavailable = True
+        for rig.cluster_id, rig.history_id, is_used in ((7, 1, True), (7, 2, False), (8, 0, False), (7, 1, True)):
+            rig.session.broken(rig.session.link.number, "", rig.now)
+            rig.run(5)
+            self.assertEqual((rig.session.member is not None, rig.session.history_changes), (is_used, 0))
 
     def test_polls_detect_a_restored_backup(self):
         rig = Rig()

@@ -239,8 +239,11 @@ static void welcome(sessions_t *self, session_t *session)
 {
     buf_t body = {0};
     slice_t urls = bytes_slice(self->welcome_urls);
+    const api_status_t status = api_status(self->api);
+    session->awaits_history &= api_history_id(self->api) == 0;
     buf_field_u64(&body, PB_NATIVE_WELCOME_CLUSTER_ID, self->cfg.cluster_id);
     buf_field_u64(&body, PB_NATIVE_WELCOME_HISTORY_ID, api_history_id(self->api));
+    buf_field_u64(&body, PB_NATIVE_WELCOME_IS_UNAVAILABLE, !status.leader || status.conflict);
     buf_field_u64(&body, PB_NATIVE_WELCOME_MEMBER_ID, self->cfg.member_id);
     buf_field_bytes(&body, PB_NATIVE_WELCOME_VERSION, slice_str(QUORAL_VERSION));
     buf_field_u64(&body, PB_NATIVE_WELCOME_HEARTBEAT_MS, session->heartbeat_us / 1000);
@@ -343,7 +346,8 @@ static bool is_version(slice_t text)
 }
 
 /* NATIVE_OK, or NATIVE_BAD_BODY. */
-static native_error_t read_hello(slice_t body, slice_t *version, bool *accepts_parts)
+static native_error_t read_hello(slice_t body, slice_t *version, bool *accepts_parts,
+                                 bool *awaits_history)
 {
     wire_field_t field;
     int rc = 0;
@@ -352,6 +356,8 @@ static native_error_t read_hello(slice_t body, slice_t *version, bool *accepts_p
             *version = field.data;
         } else if (field.number == PB_NATIVE_HELLO_ACCEPTS_PARTS && field.type == 0) {
             *accepts_parts = field.value != 0;
+        } else if (field.number == PB_NATIVE_HELLO_AWAITS_HISTORY && field.type == 0) {
+            *awaits_history = field.value != 0;
         }
     }
     return rc == WIRE_END && is_version(*version) ? NATIVE_OK : NATIVE_BAD_BODY;
@@ -380,7 +386,8 @@ static void on_hello(sessions_t *self, session_t *session, slice_t route,
 {
     slice_t version = slice(NULL, 0);
     bool accepts_parts = false;
-    native_error_t error = read_hello(message->body, &version, &accepts_parts);
+    bool awaits_history = false;
+    native_error_t error = read_hello(message->body, &version, &accepts_parts, &awaits_history);
     if (error == NATIVE_OK && !session && self->count >= self->cfg.clients_max) {
         error = NATIVE_TOO_MANY;
     }
@@ -404,6 +411,7 @@ static void on_hello(sessions_t *self, session_t *session, slice_t route,
     session->connection = self->log.connection ? self->log.connection(self->log.context) : 0;
     session->accepts_parts = accepts_parts;
     session->hello = message->header.call;
+    session->awaits_history = awaits_history;
     session->client_version = version.len ? bytes_new(version.data, version.len) : NULL;
     session->read_octets = self->cfg.window_octets / READS_AT_FIRST;
     session->heartbeat_us = heartbeat_of(self, message->header.argument);
@@ -514,6 +522,9 @@ static bool look_at(sessions_t *self, session_t *session)
     uint64_t silent_us = metrics_elapsed_us(session->heard_us, self->now_us);
     if (silent_us > SILENT_INTERVALS * session->heartbeat_us && !session->is_paused) {
         return false;
+    }
+    if (session->greeted && session->awaits_history && api_history_id(self->api)) {
+        welcome(self, session);
     }
     uint64_t asked_us =
         session->heard_us > session->asked_us ? session->heard_us : session->asked_us;

@@ -94,7 +94,8 @@ struct session {
     uint64_t route_hash;
     size_t index; /* in sessions->list */
     uint64_t hello;
-    bool greeted; /* WELCOME is on its way */
+    bool greeted;        /* WELCOME is on its way */
+    bool awaits_history; /* it wants another WELCOME once the cluster has a history ID */
     uint64_t heartbeat_us, heard_us, asked_us;
     bytes_t *client_version; /* or NULL */
     bytes_t *user;           /* of its certificate, or NULL */

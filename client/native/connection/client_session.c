@@ -160,24 +160,16 @@ void client_session_login(client_session_t *self, slice_t request, client_login_
     }
 }
 
-/* A history ID of 0 proves nothing: in a rolling upgrade, only some members report theirs. */
-static void note_history(client_session_t *self, const client_member_t *member)
-{
-    bool is_other_cluster =
-        self->counts.sessions > 0 && member->cluster_id != self->member.cluster_id;
-    bool is_other_history =
-        self->history_id && member->history_id && member->history_id != self->history_id;
-    self->history_changes += is_other_cluster || is_other_history;
-    if (is_other_cluster || member->history_id) {
-        self->history_id = member->history_id;
-    }
-}
-
 static void welcome(client_session_t *self, slice_t body, uint64_t now_us)
 {
     client_welcome_t read;
     if (client_welcome_read(body, &read)) {
         lose(self, "the server's WELCOME message is malformed", false, now_us);
+        return;
+    }
+    /* It may be a machine that has missed a restore, and must not cost the client its locks. */
+    if (read.is_unavailable && client_session_is_other_history(self, &read.member)) {
+        lose(self, "the server belongs to another cluster, which is unavailable", false, now_us);
         return;
     }
     bool is_expected = self->counts.sessions > 0 || self->cfg.cluster_id == 0 ||
@@ -187,7 +179,7 @@ static void welcome(client_session_t *self, slice_t body, uint64_t now_us)
         lose(self, "the server belongs to another cluster", false, now_us);
         return;
     }
-    note_history(self, &read.member);
+    client_session_note_history(self, &read.member);
     self->phase = UP;
     self->ask_endpoints_us = 0;
     self->is_learner = false;
@@ -206,6 +198,15 @@ static void welcome(client_session_t *self, slice_t body, uint64_t now_us)
     self->counts.sessions++;
     self->reason[0] = '\0';
     client_login_begin(&self->login, &self->calls);
+}
+
+/* A cluster gets its history ID just after its founding or its upgrade, which may be during a session. */
+static void welcome_again(client_session_t *self, slice_t body, uint64_t now_us)
+{
+    client_welcome_t read;
+    if (client_welcome_read(body, &read) == 0 && client_session_note_history(self, &read.member)) {
+        lose(self, "the cluster was replaced", true, now_us);
+    }
 }
 
 /* ---- what comes ---- */
@@ -372,9 +373,13 @@ void client_session_message(client_session_t *self, uint64_t link, const slice_t
         return;
     }
     self->heard_us = now_us;
-    if (self->phase == UP) {
+    bool is_welcome =
+        message.header.command == NATIVE_WELCOME && message.header.call == self->hello;
+    if (self->phase == UP && is_welcome) {
+        welcome_again(self, message.body, now_us);
+    } else if (self->phase == UP) {
         on_session_message(self, &message, now_us);
-    } else if (message.header.command == NATIVE_WELCOME && message.header.call == self->hello) {
+    } else if (is_welcome) {
         welcome(self, message.body, now_us);
     } else if (message.header.command == NATIVE_ERROR) {
         on_error(self, &message, now_us);

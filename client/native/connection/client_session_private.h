@@ -74,3 +74,7 @@ void client_session_check_leader(client_session_t *self, const client_call_t *ti
 void client_session_ask_endpoints(client_session_t *self, uint64_t now_us);
 /* Returns when that call is due, or DEADLINE_NONE. */
 uint64_t client_session_endpoints_deadline(const client_session_t *self);
+/* Returns whether a WELCOME names another history than the last one. */
+bool client_session_is_other_history(const client_session_t *self, const client_member_t *member);
+/* Records the history that a WELCOME names. Returns whether it has changed. */
+bool client_session_note_history(client_session_t *self, const client_member_t *member);

@@ -2,8 +2,11 @@
 
 import subprocess
 
+import pytest
+
+from backup import lock_clients
 from backup.test_quorald_restore import run
-from harness import native_client, support
+from harness import native_client, resources, support
 from harness.client import Ctl
 from harness.cluster import BRISK
 from harness.secret_cluster import SecretCluster, read_credentials
@@ -56,16 +59,64 @@ def test_welcome_names_a_new_history_from_the_first_moment_of_a_forced_recovery(
 
     def greeting(member):
         welcome = support.load_native().Welcome.FromString(native_client.Client(member.native, curve=curve).hello())
-        return welcome.cluster_id, welcome.history_id
+        return welcome.cluster_id, welcome.history_id, welcome.is_unavailable
 
     wait_until("every member knows the history", lambda: all(greeting(member)[1] for member in cluster.members))
-    before, = set(map(greeting, cluster.members))
+    before, = {greeting(member)[:2] for member in cluster.members}
     survivor = cluster.leader()
     cluster.stop()
-    assert greeting(survivor.start(wait=False)) == before  # a restart is no change
+    assert greeting(survivor.start(wait=False)) == (*before, True)  # a restart is no change
     survivor.kill()
     survivor.extra.append("--force-new-cluster")
     first = greeting(survivor.start(wait=False))
     assert first[0] == before[0] and first[1] not in (0, before[1])
     cluster.administer("put", "key", "value")
-    assert greeting(survivor) == first
+    assert greeting(survivor) == (*first[:2], False)
+
+
+def test_welcome_is_repeated_on_request_when_the_history_begins(new_cluster):
+    """A cluster stays below feature level 11 until it has heard from every founder."""
+    cluster = new_cluster(zeromq=True, timing=BRISK, start=False)
+    first, second, third = cluster.members
+    first.start(wait=False)
+    second.start()
+    native = support.load_native()
+    plain, asking = (native_client.Client(second.native, heartbeat_ms=1000) for _ in range(2))
+    welcome = asking.hello(body=native.Hello(awaits_history=True).SerializeToString())
+    assert native.Welcome.FromString(welcome).history_id == 0
+    plain.hello()
+    third.start(wait=False)
+
+    def repeated():
+        assert plain.receive(0.01) is None
+        return asking.receive(0.01)
+
+    again = wait_until("WELCOME is repeated", repeated)
+    assert again.command == native_client.WELCOME and native.Welcome.FromString(again.body).history_id != 0
+    assert repeated() is None
+
+
+@pytest.mark.hunt
+def test_locks_survive_a_machine_that_has_missed_the_restore(build, quoral, new_cluster, directory):
+    cluster = new_cluster(secret=True, join=True, timing=BRISK)
+    first, second, stale = cluster.members
+    root = Ctl(build.ctl, first, flags=["--credentials=" + cluster.credentials("root")])
+    root("snapshot", "save", directory + "/backup.db")
+    cluster.stop()
+    run(first, "restore", directory + "/backup.db")
+    run(second, "reset")
+    first.start(wait=False)
+    second.start()
+    clients = [kind(build, quoral, second.native + "," + stale.native, cluster.credentials("root"))
+               for kind in (lock_clients.C, lock_clients.Python)]
+    locks = {client: client.lock(type(client).__name__) for client in clients}
+    for client, lock in locks.items():
+        resources.defer(client.close)
+        wait_until("the lock is held", lambda: client.state(lock) == lock_clients.HELD)
+    stale.start(wait=False).wait_for_log("cluster ID mismatch")
+    first.kill()
+    second.kill()
+    assert all(client.acquire("other", 1)[0] for client in clients)  # they try every endpoint meanwhile
+    first.start(wait=False)
+    second.start()
+    assert [client.guarded_write(lock)() for client, lock in locks.items()] == [True, True]

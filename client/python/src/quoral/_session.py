@@ -57,7 +57,8 @@ class Session:
         # Rises when a session begins in another history than the previous one, as after a restore. Whatever was derived
         # from earlier responses is then void, so its owner compares this number before it acts on a new response.
         self.history_changes = 0
-        self.history: Optional[Tuple[int, int]] = None  # the latest cluster ID, and its latest nonzero history ID
+        self.cluster_id: Optional[int] = None  # of the latest session
+        self.history_id = 0  # that cluster's latest nonzero one
         self.accepted_in = 0  # the value of `history_changes` when a call last succeeded
         self.hello = nonce
         self.member: Optional[_native.Member] = None
@@ -161,9 +162,12 @@ class Session:
             self._lose("the server does not support this version of Quoral's ZeroMQ protocol", now)
             return
         self.received_at = now
-        if self.phase == UP:
+        is_welcome = answer.command == _native.WELCOME and answer.call == self.hello
+        if self.phase == UP and is_welcome:
+            self._welcome_again(answer.body, now)
+        elif self.phase == UP:
             self._on_message(answer, now)
-        elif answer.command == _native.WELCOME and answer.call == self.hello:
+        elif is_welcome:
             self._welcome(answer.body, now)
         elif answer.command == _native.ERROR:
             self._on_error(answer, now)
@@ -172,6 +176,10 @@ class Session:
         member = _native.read_welcome(body)
         if member is None:
             self._lose("the server's WELCOME message is malformed", now)
+            return
+        # It may be a machine that has missed a restore, and must not cost the client its locks.
+        if member.is_unavailable and self._is_other_history(member):
+            self._lose("the server belongs to another cluster, which is unavailable", now)
             return
         if not self.failover.connected(member.cluster_id, member.member_id, now):
             self._lose("the server belongs to another cluster", now)
@@ -184,13 +192,25 @@ class Session:
         self.generation += 1
         self._log_in()
 
-    def _note_history(self, member: _native.Member) -> None:
+    def _welcome_again(self, body: bytes, now: float) -> None:
+        """A cluster gets its history ID just after its founding or its upgrade, which may be during a session."""
+        member = _native.read_welcome(body)
+        if member and self._note_history(member):
+            self._lose("the cluster was replaced", now, stay=True)
+
+    def _is_other_history(self, member: _native.Member) -> bool:
         """A history ID of 0 proves nothing: in a rolling upgrade, only some members report theirs."""
-        cluster_id, history_id = self.history or (member.cluster_id, 0)
-        if member.cluster_id != cluster_id or (history_id and member.history_id not in (0, history_id)):
-            self.history_changes += 1
-            history_id = 0
-        self.history = (member.cluster_id, member.history_id or history_id)
+        return (self.cluster_id not in (None, member.cluster_id)
+                or (self.history_id != 0 and member.history_id not in (0, self.history_id)))
+
+    def _note_history(self, member: _native.Member) -> bool:
+        """Records the history that a WELCOME names. Returns whether it has changed."""
+        has_changed = self._is_other_history(member)
+        self.history_changes += has_changed
+        if has_changed or member.history_id:
+            self.history_id = member.history_id
+        self.cluster_id = member.cluster_id
+        return has_changed
 
     @property
     def is_history_untried(self) -> bool:

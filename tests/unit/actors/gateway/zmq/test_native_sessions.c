@@ -11,6 +11,7 @@ FIXTURE(setup, teardown)
 TEST(welcome_says_what_counts)
 {
     rig_t *rig = rig_of(state);
+    rig->api->status.leader = 88;
     say(rig, "a", NATIVE_HELLO, 9);
     const native_message_t *message = hear(rig, "a", NATIVE_WELCOME);
     assert_true(message->header.call == 9 && message->header.octets == 0);

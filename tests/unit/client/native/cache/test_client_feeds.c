@@ -17,24 +17,27 @@ typedef struct {
     uint64_t cluster_id, history_id;
     uint64_t sessions, sent;
     uint64_t watch; /* the open Watch call, or 0 */
+    uint64_t hello; /* the latest one's call ID */
+    bool is_unavailable;
 } rig_t;
 
 static void respond(rig_t *rig, native_header_t header, slice_t body)
 {
     uint8_t head[NATIVE_HEADER_BYTES];
-    header.octets = rig->sent;
+    header.octets = header.command == NATIVE_WELCOME ? 0 : rig->sent;
     native_header_write(head, &header);
     rig->sent += header.command == NATIVE_WELCOME ? 0 : native_octets(body.len);
     client_session_message(rig->session, client_session_link(rig->session).number,
                            (slice_t[]){slice(head, sizeof head), body}, 2, rig->now_us);
 }
 
-static void welcome(rig_t *rig, uint64_t call)
+static void welcome(rig_t *rig)
 {
     Quoral__Welcome message = QUORAL__WELCOME__INIT;
     message.cluster_id = rig->cluster_id;
     message.history_id = rig->history_id;
-    message.member_id = ++rig->sessions;
+    message.is_unavailable = rig->is_unavailable;
+    message.member_id = rig->sessions;
     message.publisher_id = PUBLISHER;
     message.heartbeat_ms = 3600000;
     message.calls_max = 10;
@@ -42,8 +45,7 @@ static void welcome(rig_t *rig, uint64_t call)
     message.progress_ms = INTERVAL_US / 1000;
     message.publish_port = 2382;
     uint8_t body[64];
-    rig->sent = 0;
-    respond(rig, (native_header_t){.command = NATIVE_WELCOME, .call = call},
+    respond(rig, (native_header_t){.command = NATIVE_WELCOME, .call = rig->hello},
             slice(body, quoral__welcome__pack(&message, body)));
 }
 
@@ -85,7 +87,10 @@ static void turn(rig_t *rig)
         native_message_t said;
         assert_int_equal(native_decode(NATIVE_FROM_CLIENT, frames, count, &said), NATIVE_OK);
         if (said.header.command == NATIVE_HELLO) {
-            welcome(rig, said.header.call);
+            rig->hello = said.header.call;
+            rig->sessions++;
+            rig->sent = 0;
+            welcome(rig);
         } else if (said.header.command == NATIVE_CALL) {
             answer(rig, said.header.call, said.method);
         } else if (said.header.command == NATIVE_CANCEL && said.header.call == rig->watch) {
@@ -284,6 +289,45 @@ TEST(a_cache_starts_over_exactly_when_the_history_changes)
         run(&rig, 1);
         assert_int_equal(client_session_history_changes(rig.session), steps[i].changes);
         assert_int_equal(client_cache_counts(rig.cache)->resets, 1 + steps[i].changes);
+    }
+    end(&rig);
+}
+
+TEST(a_history_id_that_arrives_during_a_session_counts)
+{
+    static const uint64_t late_ids[] = {1, 1, 2};
+    rig_t rig = begin(1);
+    for (size_t i = 0; i < sizeof late_ids / sizeof *late_ids; i++) {
+        rig.history_id = 0;
+        client_session_broken(rig.session, client_session_link(rig.session).number, "", rig.now_us);
+        run(&rig, 1);
+        uint64_t sessions = rig.sessions;
+        uint64_t changes = late_ids[i] - 1;
+        rig.history_id = late_ids[i];
+        welcome(&rig);
+        run(&rig, 1);
+        assert_int_equal(client_session_history_changes(rig.session), changes);
+        assert_int_equal(client_cache_counts(rig.cache)->resets, 1 + changes);
+        assert_int_equal(rig.sessions, sessions + changes);
+    }
+    end(&rig);
+}
+
+TEST(an_unavailable_member_is_skipped_only_if_it_has_another_history)
+{
+    static const struct {
+        uint64_t cluster_id, history_id;
+        bool is_used;
+    } steps[] = {{7, 1, true}, {7, 2, false}, {8, 0, false}, {7, 1, true}};
+    rig_t rig = begin(1);
+    rig.is_unavailable = true;
+    for (size_t i = 0; i < sizeof steps / sizeof *steps; i++) {
+        rig.cluster_id = steps[i].cluster_id;
+        rig.history_id = steps[i].history_id;
+        client_session_broken(rig.session, client_session_link(rig.session).number, "", rig.now_us);
+        run(&rig, 5);
+        assert_int_equal(client_session_member(rig.session) != NULL, steps[i].is_used);
+        assert_int_equal(client_session_history_changes(rig.session), 0);
     }
     end(&rig);
 }
