@@ -15,6 +15,7 @@ struct quoral_lock {
     client_lock_t lock;
     client_lock_calls_t calls;
     quoral_lock_options_t options;
+    char *description; /* "lock NAME" */
     quoral_lock_state_t notified_state;
     char refusal[CLIENT_REFUSAL_BYTES]; /* the rejection last passed to on_log */
     uint64_t
@@ -52,6 +53,7 @@ quoral_lock_t *quoral_lock_new(quoral_client_t *client, const char *name,
     quoral_lock_t *self = xcalloc(1, sizeof *self);
     self->object.client = client;
     self->options = given;
+    self->description = xasprintf("lock %s", name);
     self->waiting_since_us = UINT64_MAX;
     client_lock_init(&self->lock, given.ttl_s ? given.ttl_s : TTL_S);
     client_lock_calls_init(&self->calls, &self->lock, slice_str(name), slice_of(given.value));
@@ -127,13 +129,13 @@ bool client_locks_turn(void *object, uint64_t now_us, uint64_t *deadline_us)
     notify_state(self, now_us);
     notify_refusal(self);
     if (client_refusal_is_new(self->refusal, refusal_of(self))) {
-        slice_t name = bytes_slice(self->calls.name);
-        client_object_log(&self->object, xasprintf("lock %.*s is refused: %s", (int)name.len,
-                                                   (const char *)name.data, self->refusal));
+        client_object_log(&self->object,
+                          xasprintf("%s is refused: %s", self->description, self->refusal));
     }
     if (client_object_is_gone(&self->object, self->lock.lease.state == CLIENT_LEASE_RELEASED)) {
         client_lock_calls_deinit(&self->calls, session, now_us);
         client_lock_deinit(&self->lock);
+        free(self->description);
         free(self);
         return false;
     }
@@ -159,10 +161,10 @@ quoral_code_t quoral_lock_acquire(quoral_lock_t *self, uint32_t timeout_ms)
     while (!self->lock.key && code == GRPC_OK) {
         code = client_lock_calls_final_refusal(&self->calls, since_us, &text);
         if (code != GRPC_OK) {
-            client_refuse("the server rejected the request: %s", text);
+            client_refuse("%s is refused: %s", self->description, text);
         } else if (!client_wait(client, until_us)) {
             code = GRPC_DEADLINE_EXCEEDED;
-            client_wait_failed(client, slice_str(refusal_of(self)), "the lock");
+            client_wait_failed(client, slice_str(refusal_of(self)), self->description);
         }
     }
     self->waiting_since_us = UINT64_MAX;

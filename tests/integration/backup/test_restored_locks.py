@@ -227,11 +227,12 @@ def test_a_wait_for_a_lock_ends_with_a_refusal_or_a_timeout(site, quoral):
     site.enqueue(holder, "/app/taken")
     for client in map(site.connect, KINDS):
         code, text = client.acquire("forbidden", None)
-        assert code == PERMISSION_DENIED and "permission denied" in text
+        assert code == PERMISSION_DENIED and "lock forbidden is refused: etcdserver: permission denied" in text
         for size in (1600000, 2200000):  # above the limits of requests and of messages
             code, text = client.acquire("/app/large", None, bytes(size))
             assert code == INVALID_ARGUMENT and "large" in text
-        assert client.acquire("/app/taken", 0.2)[0] == DEADLINE_EXCEEDED
+        code, text = client.acquire("/app/taken", 0.2)
+        assert code == DEADLINE_EXCEEDED and "waiting for lock /app/taken" in text
         assert client.acquire("/app/" + type(client).__name__, None)[0] == 0
 
     async def error_of(name, **options):
@@ -241,5 +242,6 @@ def test_a_wait_for_a_lock_ends_with_a_refusal_or_a_timeout(site, quoral):
                     pass
         return raised.value.code
 
+    assert holder.acquire("/app/free", 0)[0] == INVALID_ARGUMENT
     assert asyncio.run(error_of("forbidden")) == PERMISSION_DENIED
     assert asyncio.run(error_of("/app/taken", timeout=0.2)) == DEADLINE_EXCEEDED

@@ -34,9 +34,12 @@ class Lock(Closing):
         if not 1 <= len(to_bytes(name)) <= NAME_MAX:
             raise _checks.refuse("the lock name has %d bytes, but must have 1 to %d" % (len(to_bytes(name)), NAME_MAX))
         self._keeper = LockKeeper(to_bytes(name), to_bytes(value), _checks.whole("ttl", ttl, 1, TTL_MAX))
+        self._description = "lock " + self._keeper.name.decode(errors="replace")
         self._on_state = _checks.callback("on_state", on_state)
         self._notified_state, self._refusal = LockState.WAITING, ""
         self._timeout = math.inf if timeout is None else engine.limit(timeout)
+        if self._timeout == 0:  # it looks like a try-lock, but would always fail
+            raise _checks.refuse("timeout is 0, but even a free lock takes a few round trips to acquire")
         self._waiting_since = math.inf  # when the `with` block began to wait
         self._refused: Optional[Error] = None  # the refusal that ends that wait
 
@@ -47,7 +50,7 @@ class Lock(Closing):
         if self._keeper.refusal != self._refusal:
             self._refusal = self._keeper.refusal
             if self._refusal:
-                logger.warning("lock %s is refused: %s", self._keeper.name.decode(errors="replace"), self._refusal)
+                logger.warning("%s is refused: %s", self._description, self._refusal)
         self._refused = self._refused or self._keeper.final_refusal(self._waiting_since)
         self._notify_state(now)
         return self._keeper.deadline(now)
@@ -99,7 +102,9 @@ class Lock(Closing):
             return
         if self._has_ended:
             raise self._why_closed()
-        raise self._refused or self._engine.why_late(self._refusal, "the lock")
+        if self._refused:
+            raise Error(self._refused.code, "quoral: %s is refused: %s" % (self._description, self._refused.text))
+        raise self._engine.why_late(self._refusal, self._description)
 
     def __enter__(self) -> Lock:
         try:
