@@ -114,6 +114,37 @@ class Asyncio(SignalTest):
             self.events.clear()
             self.assert_returns(main, "cleaned up", workers=workers)
 
+    def test_code_after_a_wait_that_began_after_the_signal_runs(self):
+        async def main():
+            task = asyncio.create_task(self.serve())
+            while not task.done():
+                await asyncio.wait([task], timeout=0.001)
+            await self.clean_up()
+
+        with mock.patch.object(_shutdown, "is_leading", lambda: True):
+            self.assert_returns(main, "cleaned up")
+
+    def test_cleanup_in_a_new_task_runs(self):
+        async def main():
+            ended = asyncio.get_running_loop().create_future()
+            task = asyncio.create_task(self.serve())
+            task.add_done_callback(lambda _: asyncio.create_task(self.clean_up()).add_done_callback(ended.set_result))
+            await ended
+
+        self.assert_returns(main, "cleaned up")
+
+    def test_cleanup_in_a_task_that_notices_the_end_by_itself_runs(self):
+        async def flush():
+            while not self.events:
+                await asyncio.sleep(0)
+            await self.clean_up()
+
+        async def serve():
+            await self.serve()
+            self.events.append("served")
+
+        self.assert_returns(lambda: asyncio.gather(serve(), flush()), "served", "cleaned up")
+
     def test_program_stops_its_other_task_itself(self):
         async def main():
             leader = asyncio.create_task(self.lead())
@@ -149,6 +180,17 @@ class Asyncio(SignalTest):
 
         self.assert_exits(lambda: asyncio.gather(workers(), self.lead()), "cleaned up", "cleaned up", "resigned",
                           workers=2)
+
+    def test_candidate_that_is_elected_after_the_signal_ends(self):
+        async def main():
+            lock = self.client.lock("leader")
+            self.task = asyncio.create_task(self.serve())
+            while not self.task.done():
+                await asyncio.sleep(0)
+            with mock.patch.object(lock._keeper, "state", lambda now: quoral.LockState.HELD):
+                await self.lead()
+
+        self.assert_exits(main, "resigned")
 
     def test_ctrl_c_ends_it_as_usual(self):
         with self.assertRaises(KeyboardInterrupt):
@@ -231,17 +273,18 @@ class Threads(SignalTest):
 
         def handler(*_):
             self.events.append("signal")
-            sys.exit()
+            raise error
 
         def flush(server, original=Server.flush):
             self.events.append("flush")
             original(server)
 
         self.handle(signal.SIGTERM, handler)
-        threading.Thread(target=send_signal, daemon=True).start()
-        with mock.patch.object(Server, "flush", flush):
-            self.client.serve("resize", bytes, bind=LOCAL, drain=0)
-        self.assertEqual(self.events, ["flush", "signal"])
+        for error in (SystemExit(), RuntimeError("stop")):
+            threading.Thread(target=send_signal, daemon=True).start()
+            with mock.patch.object(Server, "flush", flush):
+                self.client.serve("resize", bytes, bind=LOCAL, drain=0)
+        self.assertEqual(self.events, ["flush", "signal"] * 2)
 
 
 class Fork(SignalTest):

@@ -3,6 +3,9 @@
 The code that follows `serve` runs to its end, however long that takes. It is in the task that called `serve`, in the
 tasks that resume because that task has finished, and so on. These are the successors. If the main task is one of them,
 the program ends with it. Otherwise, it is cancelled once no successor has run for GRACE seconds.
+
+A task can also notice the end by polling or through an event. So the program is left alone while any task waits at
+another line than when the signal came, unless it holds a lock: that task may be a candidate that has just been elected.
 """
 
 from __future__ import annotations
@@ -10,13 +13,16 @@ from __future__ import annotations
 import asyncio
 import functools
 import inspect
+import os
 import traceback
 from types import CodeType
 from typing import Any, Callable, Dict, List, Optional, Tuple
 
-from ._engine import logger
+from ._engine import live_engines, logger
+from ._lock import LockState
+from .locks import Lock
 
-GRACE = 5.0  # for programs that notice the end in another way, such as by polling
+GRACE = 5.0  # the time that other tasks have to notice the end
 TICK = 0.05
 TURNS = 8  # of the event loop, for the end of a task to pass through gather, wait, shield and the like
 # Where asyncio keeps the main task, by module and function. Only the second has a Python frame with uvloop.
@@ -54,6 +60,11 @@ def position_of_loop() -> Position:
             if not frame.f_globals.get("__name__", "").startswith(("asyncio.", __name__))]
 
 
+def is_leading() -> bool:
+    return any(isinstance(part, Lock) and LockState.HELD <= part.state < LockState.LOST
+               for engine in list(live_engines) if engine.pid == os.getpid() for part in list(engine.parts))
+
+
 class Shutdown:
     """Created by a signal handler. It uses callbacks, because a program may wait for all tasks or cancel them.
 
@@ -64,14 +75,16 @@ class Shutdown:
                  last_call: Callable[[], None]):
         self.error, self._loop, self._is_draining, self._last_call = error, loop, is_draining, last_call
         self._successors: Dict[asyncio.Task[Any], Optional[Position]] = {}  # with where each waited before it resumed
+        self._homes: Dict[asyncio.Task[Any], Position] = {}  # where each task waited when the signal came
+        self._watched: Dict[asyncio.Task[Any], object] = {}  # all tasks, and what each awaited last
         self._main: Optional[asyncio.Future[Any]] = None
         self._started_at: Position = []
-        self._is_cancelled = False
+        self._is_over = False
         loop.call_soon_threadsafe(self._begin)
 
     def cancel(self) -> None:
         """Leaves the end of the program to its own signal handler."""
-        self._is_cancelled = True
+        self._is_over = True
 
     def follow(self, task: asyncio.Task[Any], position: Optional[Position] = None) -> None:
         if task not in self._successors:
@@ -80,44 +93,54 @@ class Shutdown:
 
     def _begin(self) -> None:
         self._main, self._started_at = main_future(), position_of_loop()
-        for task in asyncio.all_tasks(self._loop):
-            self._watch(task)
+        self._homes = {task: position_of(task) for task in asyncio.all_tasks(self._loop)}
         self._tick(self._loop.time() + GRACE)
 
     def _watch(self, task: asyncio.Task[Any]) -> None:
-        if future := awaited_by(task):
+        future = awaited_by(task)
+        if future and future is not self._watched.get(task):
             future.add_done_callback(functools.partial(self._on_resumed, task, position_of(task)))
+        self._watched[task] = future
 
     def _on_resumed(self, task: asyncio.Task[Any], position: Position, _: object) -> None:
         if task not in self._successors and any(other.done() for other in self._successors):
             self.follow(task, position)
+        if not self._is_over:
+            self._watch(task)
 
     def _on_done(self, task: asyncio.Task[Any], turns: int = TURNS) -> None:
         if turns:
             self._loop.call_soon(self._on_done, task, turns - 1)
-        else:
-            self._successors.pop(task, None)
+        elif self._successors.pop(task, []) is None:  # a worker's task, which may have left its cleanup to a new one
+            self._homes.update({new: [] for new in asyncio.all_tasks(self._loop) if new not in self._watched})
 
     def _tick(self, deadline: float) -> None:
-        if self._is_cancelled or (main_future(), position_of_loop()) != (self._main, self._started_at):
-            return  # a program that has started the loop anew is past `serve`
+        if self._is_over or (main_future(), position_of_loop()) != (self._main, self._started_at):
+            self._is_over = True  # a program that has started the loop anew is past `serve`
+            return
         for task, position in list(self._successors.items()):
             # A periodic task may have resumed by coincidence. Unlike a successor, it returns to where it waited.
             if awaited_by(task) and position == position_of(task):
                 del self._successors[task]
                 task.remove_done_callback(self._on_done)
-                self._watch(task)
+        self._watched = {task: self._watched.get(task) for task in asyncio.all_tasks(self._loop)}
+        for task in list(self._watched):
+            self._watch(task)
         if self._successors or self._is_draining():
             deadline = self._loop.time() + GRACE
-        if self._loop.time() < deadline:
+        if self._loop.time() < deadline or (self._has_task_moved() and not is_leading()):
             self._loop.call_later(TICK, self._tick, deadline)
         else:
             self._end()
 
+    def _has_task_moved(self) -> bool:
+        return any(not task.done() and position_of(task) != home for task, home in self._homes.items())
+
     def _end(self) -> None:
         self._last_call()
-        if self._is_cancelled or (self._main and self._main.done()):
+        if self._is_over or (self._main and self._main.done()):
             return
+        self._is_over = True
         logger.warning("a signal has stopped the workers, but the program still runs after %g s; cancelling it", GRACE)
         if not self._main:
             raise self.error

@@ -14,6 +14,7 @@ import weakref
 from types import FrameType
 from typing import TYPE_CHECKING, Any, Dict, Iterator, List, Optional
 
+from ._engine import logger
 from ._registration import ServiceState
 from ._shutdown import Shutdown
 
@@ -179,6 +180,8 @@ class Signals:
         except (KeyboardInterrupt, SystemExit) as error:  # it must not skip the code that follows `serve`
             if shutdown:
                 shutdown.error = error
+        except Exception:
+            logger.exception("the program's signal handler has raised an exception after the drain")
         else:
             if shutdown:
                 shutdown.cancel()

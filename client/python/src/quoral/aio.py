@@ -227,8 +227,8 @@ class Client(ProcessBound):
         `handler` may be a coroutine function, and up to `concurrency` calls of it run at once. Cancelling this call
         cancels them, and deregisters the instance without draining.
 
-        After SIGTERM or SIGINT, the code that follows this call runs to its end. If the main task waits for something
-        else, it is cancelled five seconds later, unless the program has its own handler for the signal.
+        After SIGTERM or SIGINT, the code that follows this call runs to its end. If other tasks stay in their loops or
+        hold a lock, the main task is cancelled five seconds later, unless the program has its own signal handler.
         """
         server = Server(name, handler, secret_key, allowed_keys, concurrency, stats)
         try:
