@@ -17,6 +17,7 @@
 #include "client/native/client_thread_shell.h"
 #include "client/native/sockets/client_borrowed_shell.h"
 #include "client/native/workers/client_guard_shell.h"
+#include "client/native/workers/client_outflow_shell.h"
 #include "client/native/workers/client_serve_socket_shell.h"
 #include "client/native/workers/quoral_worker_shell.h"
 
@@ -46,6 +47,7 @@ typedef struct {
     client_caller_t caller; /* the one that may_call found last */
     client_serve_t core;
     client_serve_socket_t socket;
+    client_outflow_t outflow;
     bool has_leader;
     size_t followers_n;
     size_t watchers_n; /* threads that wait for the socket */
@@ -108,6 +110,10 @@ static void check_end(serving_t *self, uint64_t now_us)
 {
     bool is_idle = STAILQ_EMPTY(&self->core.queue) && self->core.running == 0;
     self->quiet_us = is_idle ? earlier(self->quiet_us, now_us + QUIET_US) : DEADLINE_NONE;
+    if (now_us >= self->quiet_us &&
+        client_outflow_is_moving(&self->outflow, self->socket.router, now_us)) {
+        self->quiet_us = now_us + QUIET_US;
+    }
     if (now_us >= self->quiet_us ||
         (!STAILQ_EMPTY(&self->core.queue) && client_worker_gives_up(self->worker))) {
         self->quiet_us = DEADLINE_NONE;
@@ -204,6 +210,15 @@ static void wait_for(serving_t *self, int event_fd, int timer_fd, bool watches)
 
 /* ---- the threads ---- */
 
+static size_t size_of(const quoral_answer_t *answer)
+{
+    size_t bytes = 0;
+    for (size_t i = 0; i < answer->frames.n; i++) {
+        bytes += zmq_msg_size(&answer->frames.items[i]);
+    }
+    return bytes;
+}
+
 static void run_job(serving_t *self, client_serve_job_t *job)
 {
     quoral_answer_t answer;
@@ -216,6 +231,9 @@ static void run_job(serving_t *self, client_serve_job_t *job)
                           self->service.arg);
     pthread_mutex_lock(&self->lock);
     if (client_serve_finish(&self->core, &job, answer.code, client_now_us())) {
+        if (self->state >= QUORAL_SERVICE_DRAINING) {
+            client_outflow_note(&self->outflow, size_of(&answer), client_now_us());
+        }
         client_serve_socket_send_answer(&self->socket, &answer);
     } else {
         zmq_msg_t *text = answer.frames.items;

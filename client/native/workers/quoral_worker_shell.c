@@ -19,7 +19,6 @@
 
 enum {
     DRAIN_MS = 10000,
-    LINGER_MS = 5000,
     KEEPALIVE_IDLE_S = 10,
     KEEPALIVE_INTERVAL_S = 5,
     KEEPALIVE_PROBES = 3,
@@ -273,7 +272,7 @@ static bool start(quoral_worker_t *self, const quoral_service_options_t *service
     }
     /* CZMQ's default of 0 would discard the last messages, and with -1, a stalled peer would block the exit. */
     if (client_borrowed_get(self->socket, ZMQ_LINGER) <= 0) {
-        client_borrowed_swap(self->socket, ZMQ_LINGER, LINGER_MS);
+        client_borrowed_swap(self->socket, ZMQ_LINGER, CLIENT_WORKER_LINGER_MS);
     }
     /* ZeroMQ's heartbeats would also disconnect a caller that is only stopped, or whose receive queue is full. */
     if (client_borrowed_get(self->socket, ZMQ_TCP_KEEPALIVE) < 0) {

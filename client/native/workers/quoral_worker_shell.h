@@ -5,6 +5,8 @@
 
 /* Callers stop sending before the instance deregisters, so only requests in transit can still arrive. */
 enum { CLIENT_WORKER_QUIET_MS = 200 };
+/* The time to flush the last messages to a slow client. */
+enum { CLIENT_WORKER_LINGER_MS = 5000 };
 
 /* Like quoral_worker_new, and registers `curve_key` unless it is NULL. */
 quoral_worker_t *client_worker_new(quoral_client_t *client, void *socket,

@@ -74,7 +74,7 @@ int main(int argc, char **argv)
                                         .instance = option(argv, "instance=", NULL),
                                         .weight = atoi(option(argv, "weight=", "0")),
                                         .ttl_s = 600,
-                                        .drain_ms = 600000};
+                                        .drain_ms = 1000 * atoi(option(argv, "drain=", "600"))};
     quoral_worker_options_t options = {.size = sizeof options,
                                        .bind = option(argv, "bind=", "tcp://127.0.0.1:*"),
                                        .zone = option(argv, "zone=", NULL),

@@ -170,6 +170,45 @@ def test_a_slow_link_loses_no_worker_but_a_partition_does(network, build, new_cl
 
 
 @pytest.mark.hunt
+def test_a_worker_delivers_its_last_reply_over_a_slow_link_after_the_drain_window(network, build, new_cluster):
+    """The replies share the link, so they outlast both the window and the socket's linger time."""
+    cluster = new_cluster(size=1, zeromq=True, secret=True)
+    launcher, link = Launcher(World(build, cluster)), SlowLink()
+    options = {"credentials": cluster.credentials("root"), "secure": 1}
+    started = []
+    for kinds in (("c", "python"), ("python", "c"), ("c", "asyncio")):
+        service = Service(launcher, *kinds)
+        worker = service.worker(drain=1, **options)
+        started.append((service.caller(heartbeat_timeout_ms=5 * DEFAULT_TIMEOUT_MS, **options), worker))
+    for caller, _ in started:
+        caller.send("hold " + LARGE)
+    for _, worker in started:
+        worker.wait_for_start("hold")
+        link.limit(port_of(worker.address()))
+        worker.terminate()
+    for _, worker in started:
+        wait_until("the worker has deregistered", lambda: not worker.registration())
+        worker.release()
+    assert [caller.receive() for caller, _ in started] == [["ok hold|" + LARGE]] * len(started)
+    assert [worker.program.wait() for _, worker in started] == [0] * len(started)
+
+
+@pytest.mark.hunt
+def test_a_frozen_caller_does_not_keep_a_drained_worker_running(launcher):
+    started = []
+    for kind in ("c", "python"):
+        service = Service(launcher, "c", kind)
+        worker, caller = service.worker(drain=1), service.caller()
+        caller.send("hold " + LARGE)
+        worker.wait_for_start("hold")
+        caller.program.signal(signal.SIGSTOP)
+        worker.terminate()
+        worker.release()
+        started.append(worker)
+    assert [worker.program.wait() for worker in started] == [0, 0]
+
+
+@pytest.mark.hunt
 def test_a_go_worker_moves_large_frames_over_a_slow_link(go_worker, network, build, new_cluster):
     launcher, link = Launcher(World(build, new_cluster(size=1, zeromq=True))), SlowLink()
     pairs = new_pairs(launcher, (go_worker, "REP"), heartbeat_timeout_ms=DEFAULT_TIMEOUT_MS)

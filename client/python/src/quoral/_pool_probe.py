@@ -14,10 +14,11 @@ import selectors
 import socket
 import struct
 import sys
-from typing import Any, Optional, Tuple
+from typing import Any, Callable, Optional, Tuple, TypeVar
 
 from ._pool_liveness import Traffic
 
+T = TypeVar("T")
 GREETING = b"\xff" + bytes(7) + b"\x01\x7f\x03\x01" + b"NULL".ljust(52, b"\0")
 SIGNATURE_END, MAJOR, MINOR, MECHANISM = 9, 10, 11, slice(12, 32)  # offsets in a greeting
 READY = b"\x04\x1c\x05READY\x0bSocket-Type\0\0\0\x06DEALER"
@@ -104,18 +105,27 @@ class Probe:
         return bool(got)
 
 
-def traffic(fd: int) -> Traffic:
-    """Only reads, so it is harmless if libzmq has just closed `fd` and something else has reused it."""
+def query(fd: int, read: Callable[[socket.SocketType], T], default: T) -> T:
+    """`read` must only read. Then it is harmless if libzmq has just closed `fd` and something else has reused it."""
     if sys.platform != "linux":
-        return Traffic()
+        return default
     try:
         # With SOCK_NONBLOCK, Python leaves the descriptor's flags alone even if the program has set a default timeout.
         view = socket.SocketType(socket.AF_INET, socket.SOCK_STREAM | socket.SOCK_NONBLOCK, 0, fd)
         try:
-            info = view.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, TCP_INFO.size)
+            return read(view)
         finally:
             view.detach()
     except (OSError, ValueError):
-        return Traffic()
+        return default
+
+
+def local_port(fd: int) -> int:
+    address: Any = query(fd, socket.SocketType.getsockname, None)
+    return int(address[1]) if isinstance(address, tuple) else 0
+
+
+def traffic(fd: int) -> Traffic:
+    info = query(fd, lambda view: view.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, TCP_INFO.size), b"")
     retransmits, acknowledged, received, unsent = TCP_INFO.unpack(info.ljust(TCP_INFO.size, b"\0"))
     return Traffic(received, acknowledged, unsent > 0, retransmits > 0)

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import contextvars
 import inspect
+import math
 import os
 import threading
 import time
@@ -20,6 +21,7 @@ from ._checks import refuse
 from ._engine import Engine, clock, logger
 from ._frames import DONTWAIT, has_input, receive, receive_with_key, send, to_frame
 from ._guard import Guard, require_credentials
+from ._outflow import Outflow
 from ._pool import BYTES_MAX
 from ._pool_direct import may_run_handlers
 from ._registration import ServiceState
@@ -124,6 +126,7 @@ class Server:
         self.is_stopping = False  # no further job starts
         self._empty_at = self._active_at = clock()  # when the socket was last seen empty; and last registered or used
         self._exchange_at = 0.0
+        self._outflow, self._quiet_at = Outflow(), math.inf  # when a deregistered, idle worker stops
         self._context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
         self.socket: zmq.Socket[bytes] = self._context.socket(zmq.ROUTER)
         self.fd = int(self.socket.getsockopt(zmq.FD))
@@ -261,14 +264,19 @@ class Server:
     def _send_output(self) -> None:
         for frames in self.core.output:
             send(self.socket, frames)
+            if self.core.is_draining:
+                self._outflow.note(frames, clock())
         self.core.output.clear()
 
     def _check_end(self, now: float) -> None:
         """After the deregistration, plain callers are served until they fall silent, for one more drain window."""
-        if self.core.queue or now < self._active_at + self._worker._quiet_ms / 1000:
+        quiet = self._worker._quiet_ms / 1000
+        self._quiet_at = math.inf if self.core.running else min(self._quiet_at, now + quiet)
+        if self.core.queue or now < self._active_at + quiet:
             self.is_stopping = self.core.running < self.core.concurrency and not self._worker._may_receive()
-        else:
-            self.is_stopping = not self.core.running
+        elif now >= self._quiet_at:
+            self._quiet_at = now + quiet
+            self.is_stopping = not self._outflow.is_moving(self.socket.getsockopt_string(zmq.LAST_ENDPOINT), now)
 
     def start(self) -> Optional[Job]:
         return self.core.start(clock()) if self.core.queue and not self.is_stopping else None
