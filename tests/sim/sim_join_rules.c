@@ -23,10 +23,10 @@ typedef struct {
     bool is_added_by_operator;
     /* By the slot of a leader, in its present term: */
     uint64_t heard_us[SIM_MEMBERS_MAX], acknowledged[SIM_MEMBERS_MAX];
-} history_t;
+} id_record_t;
 
 struct join_rules {
-    history_t *ids;
+    id_record_t *ids;
     size_t id_count, id_capacity;
     members_t *committed;
     uint64_t lead_us[SIM_MEMBERS_MAX];
@@ -47,7 +47,7 @@ void join_rules_destroy(join_rules_t **self_p)
 }
 
 /* The result is valid until the next call. */
-static history_t *history_of(const sim_t *sim, uint64_t id)
+static id_record_t *record_of(const sim_t *sim, uint64_t id)
 {
     join_rules_t *self = sim->join->rules;
     for (size_t i = 0; i < self->id_count; i++) {
@@ -56,7 +56,7 @@ static history_t *history_of(const sim_t *sim, uint64_t id)
         }
     }
     self->ids = xgrow(self->ids, &self->id_capacity, self->id_count + 1, sizeof *self->ids);
-    self->ids[self->id_count] = (history_t){.id = id};
+    self->ids[self->id_count] = (id_record_t){.id = id};
     return &self->ids[self->id_count++];
 }
 
@@ -99,7 +99,7 @@ static bool votes_in(const members_t *configuration, uint64_t id)
 
 void join_rules_promised(member_t *member, uint64_t member_id, uint64_t cluster_id)
 {
-    history_t *history = history_of(member->sim, member_id);
+    id_record_t *history = record_of(member->sim, member_id);
     if (history->promised_cluster_id) {
         sim_fail(member->sim, "m%u promises twice with ID %" PRIx64, member->slot, member_id);
     }
@@ -112,7 +112,7 @@ static void check_no_desertion(sim_t *sim)
 {
     const join_rules_t *self = sim->join->rules;
     for (size_t i = 0; !self->has_lost_log && i < self->id_count; i++) {
-        const history_t *history = &self->ids[i];
+        const id_record_t *history = &self->ids[i];
         if (history->is_released && history->promised_cluster_id == sim->join->cluster_id) {
             sim_fail(sim, "m%u gives up its promise to a cluster that is founded",
                      history->promiser);
@@ -154,7 +154,7 @@ static void check_founding(member_t *member, const joiner_action_t *action)
     members_t *configuration = join_configuration_decode(bytes_slice(action->bytes));
     for (size_t i = 0; i < configuration->n_members; i++) {
         const entry_of_member_t *founder = configuration->members[i];
-        if (history_of(sim, founder->id)->promised_cluster_id != action->cluster_id) {
+        if (record_of(sim, founder->id)->promised_cluster_id != action->cluster_id) {
             sim_fail(sim, "m%u founds a cluster that %s has not promised", member->slot,
                      founder->name);
         }
@@ -180,14 +180,14 @@ static void check_joining(member_t *member, const joiner_action_t *action)
 {
     sim_t *sim = member->sim;
     const machine_t *machine = machine_of(member);
-    if (machine->is_damaged && !history_of(sim, machine->damaged_id)->is_removed &&
+    if (machine->is_damaged && !record_of(sim, machine->damaged_id)->is_removed &&
         join_entry(join_committed(sim), machine->damaged_id)) {
         sim_fail(sim, "m%u sets its data aside before its removal is committed", member->slot);
     }
     if (machine->is_damaged && machine->has_set_aside) {
         sim_fail(sim, "m%u sets its data aside for the second time", member->slot);
     }
-    const history_t *history = history_of(sim, action->member_id);
+    const id_record_t *history = record_of(sim, action->member_id);
     if (!history->is_committed && !history->is_added_by_operator) {
         sim_fail(sim, "m%u joins before its admission is committed", member->slot);
     }
@@ -195,7 +195,7 @@ static void check_joining(member_t *member, const joiner_action_t *action)
 
 void join_rules_creates_log(member_t *member, const joiner_action_t *action)
 {
-    if (history_of(member->sim, action->member_id)->has_lost_log) {
+    if (record_of(member->sim, action->member_id)->has_lost_log) {
         sim_fail(member->sim, "m%u reuses ID %" PRIx64 ", which could vote twice", member->slot,
                  action->member_id);
     }
@@ -209,7 +209,7 @@ void join_rules_creates_log(member_t *member, const joiner_action_t *action)
 void join_rules_loses_log(member_t *member)
 {
     /* A promise is still on disk only if the member has never run. */
-    history_of(member->sim, member->id)->has_lost_log = !machine_of(member)->promise;
+    record_of(member->sim, member->id)->has_lost_log = !machine_of(member)->promise;
     member->sim->join->rules->has_lost_log = true;
 }
 
@@ -218,14 +218,14 @@ void join_rules_loses_log(member_t *member)
 static uint64_t silence_us(const member_t *leader, uint64_t id)
 {
     const sim_t *sim = leader->sim;
-    uint64_t heard_us = history_of(sim, id)->heard_us[leader->slot];
+    uint64_t heard_us = record_of(sim, id)->heard_us[leader->slot];
     uint64_t lead_us = sim->join->rules->lead_us[leader->slot];
     return sim->now_us - (heard_us > lead_us ? heard_us : lead_us);
 }
 
 static bool was_heard(const member_t *leader, uint64_t id, uint64_t within_us)
 {
-    uint64_t heard_us = history_of(leader->sim, id)->heard_us[leader->slot];
+    uint64_t heard_us = record_of(leader->sim, id)->heard_us[leader->slot];
     return id == leader->id || (heard_us && leader->sim->now_us - heard_us < within_us);
 }
 
@@ -267,7 +267,7 @@ static void check_policy(const member_t *leader, const members_t *before, const 
         }
         if (now && old->learner && !now->learner &&
             (!was_heard(leader, old->id, SILENT_US) ||
-             history_of(sim, old->id)->acknowledged[leader->slot] == 0)) {
+             record_of(sim, old->id)->acknowledged[leader->slot] == 0)) {
             sim_fail(sim, "%s is promoted before it has caught up", old->name);
         }
         if (!old->learner != votes_in(after, old->id)) {
@@ -288,7 +288,7 @@ static void check_appended(const member_t *leader, const entry_t *entry)
         check_policy(leader, before, after);
     }
     for (size_t i = 0; after->origin != 0 && i < after->n_members; i++) {
-        history_of(leader->sim, after->members[i]->id)->is_added_by_operator |=
+        record_of(leader->sim, after->members[i]->id)->is_added_by_operator |=
             !join_entry(before, after->members[i]->id);
     }
     quoral__configuration__free_unpacked(before, NULL);
@@ -421,10 +421,10 @@ static void note_committed(sim_t *sim, const bytes_t *encoded)
 {
     members_t *configuration = join_configuration_decode(bytes_slice(encoded));
     for (size_t i = 0; i < configuration->n_members; i++) {
-        history_of(sim, configuration->members[i]->id)->is_committed = true;
+        record_of(sim, configuration->members[i]->id)->is_committed = true;
     }
     for (size_t i = 0; i < configuration->n_removed_ids; i++) {
-        history_of(sim, configuration->removed_ids[i])->is_removed = true;
+        record_of(sim, configuration->removed_ids[i])->is_removed = true;
     }
     quoral__configuration__free_unpacked(configuration, NULL);
 }
@@ -473,7 +473,7 @@ void join_rules_delivered(member_t *member, actor_id_t to, const msg_t *msg)
         (content->kind != PEER_APPEND_ACK && content->kind != PEER_HB_ACK)) {
         return;
     }
-    history_t *history = history_of(member->sim, msg->u.peer.member);
+    id_record_t *history = record_of(member->sim, msg->u.peer.member);
     history->heard_us[member->slot] = member->sim->now_us;
     if (content->kind == PEER_APPEND_ACK && content->u.append_ack.ok) {
         history->acknowledged[member->slot] = content->u.append_ack.index;
