@@ -207,13 +207,11 @@
     10240 /* more than clients, so that one too many is told; runtime/descriptors.h may allow fewer */
 #define LIMIT_NATIVE_SEND_BYTES                                                                    \
     (18u << 20) /* that wait for one connection: a window of small answers, and PONGs */
-#define LIMIT_NATIVE_SEND_QUEUE                                                                    \
-    32768 /* with CURVE, messages ZeroMQ holds for one: those on the way, twice since it counts late, and PONGs */
-/* With CURVE, messages of one client that were drained from libzmq and not processed yet: 8 for each call. */
-#define LIMIT_NATIVE_RECEIVE_QUEUE 32768
 /* DONEs that wait for one client, which keeps calling without reading: about 150 bytes each. Its session then ends. */
 #define LIMIT_NATIVE_UNSENT_RESULTS 65536
-#define LIMIT_NATIVE_BURST          1024 /* messages taken in before the end of the turn */
+/* Of each port. A low limit on open files reduces both. */
+#define LIMIT_NATIVE_HANDSHAKES 4096 /* in progress */
+#define LIMIT_NATIVE_STRANGERS  1024 /* connections with a key that --secret does not know */
 
 /* ---- pools in libquoral ---- */
 #define LIMIT_POOL_REQUESTS 10000 /* unfinished or not received, as for asynchronous requests */
@@ -298,8 +296,7 @@
 
 /* ---- events for native clients: the publish socket ---- */
 /* A message is at most a topic, a header with all links and an inline body: 22 KiB. Who does not read costs a number
- * for each that waits, and the socket's buffer; the messages are there once, within the backlog's bounds. With CURVE
- * the socket is libzmq's: then it is 64 bytes a frame, and the messages have no bound but their number. */
+ * for each that waits, and the socket's buffer; the messages are there once, within the backlog's bounds. */
 #define LIMIT_NATIVE_TOPIC_BYTES        4096 /* of a topic, and so of a subscription that gets positions */
 #define LIMIT_NATIVE_INLINE_BYTES       16384 /* of an event's body; a larger one is fetched */
 #define LIMIT_NATIVE_PLAIN_CHANGES      256   /* in a plain message: three frames each */

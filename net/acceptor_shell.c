@@ -63,6 +63,11 @@ int acceptor_next(acceptor_t *self, const listener_t *listener, uint64_t now_us)
     return fd;
 }
 
+void acceptor_pause(acceptor_t *self, uint64_t now_us)
+{
+    set_paused(self, true, now_us);
+}
+
 void acceptor_tick(acceptor_t *self, uint64_t now_us)
 {
     if (self->resume_us <= now_us) {

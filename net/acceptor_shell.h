@@ -31,6 +31,8 @@ void acceptor_remove(acceptor_t *self, const void *context);
 /* Accepts a connection, and returns its non-blocking socket. Returns -1 if none is waiting, on an error, or after a
  * burst of rejected connections. The owner limits how many it accepts per turn. */
 int acceptor_next(acceptor_t *self, const listener_t *listener, uint64_t now_us);
+/* Pauses all listeners for a moment. New connections wait in the kernel meanwhile. */
+void acceptor_pause(acceptor_t *self, uint64_t now_us);
 /* Resumes paused listeners when it is time. Call it in every turn of the loop. */
 void acceptor_tick(acceptor_t *self, uint64_t now_us);
 /* Closes all listening sockets. It may be called more than once. */

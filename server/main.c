@@ -68,9 +68,7 @@ static int serve(char **argv, options_t *options, log_t *log)
     damage_restart_init(argv);
     bus_error_install_handler();
     memory_shell_configure(options->memory_bytes);
-    /* Before the first socket. Native clients with keys have one of their own; those without need none. */
-    zsys_set_io_threads(LIMIT_PEER_IO_THREADS +
-                        (options->native_curve_secret_key || options->secret_path));
+    zsys_set_io_threads(LIMIT_PEER_IO_THREADS); /* before the first socket */
     raise_descriptor_limit();
     say_what_starts(options, log);
     dir_permissions_check("data-dir", options->data_dir, log);

@@ -55,7 +55,7 @@ struct node {
     disk_watch_t *disk_watch;
     node_data_t data;
     metrics_t metrics[ACTORS_MAX]; /* ACTOR_NONE holds those that belong to no actor */
-    curve_t *curve;                /* NULL if CURVE is not used */
+    curve_service_t *curve;        /* NULL if CURVE is not used */
     peer_metrics_t peer_metrics;
     snapshot_metrics_t snapshot_metrics;
     inbound_t *inbound; /* until the peer shell takes it over */

@@ -110,7 +110,7 @@
     X(TLS_REFUSED,         COUNTER, "quoral_client_tls_handshakes_total", "result=\"refused\"", "TLS handshakes of gRPC and HTTP clients.") \
     X(NATIVE_CLIENTS,      GAUGE,   "quoral_native_clients", "", "ZeroMQ clients that have a session.") \
     X(NATIVE_LOST,         COUNTER, "quoral_native_clients_lost_total", "", "ZeroMQ sessions closed because the client timed out, disconnected or stopped reading.") \
-    X(NATIVE_CONNECTIONS_REFUSED, COUNTER, "quoral_native_connections_refused_total", "", "Connections to the ZeroMQ request port closed because of the connection or file descriptor limit, or because the client did not use ZeroMQ.") \
+    X(NATIVE_CONNECTIONS_REFUSED, COUNTER, "quoral_native_connections_refused_total", "", "Connections to the ZeroMQ request port closed because of a limit on connections, file descriptors or memory, or because the client did not use ZeroMQ.") \
     X(NATIVE_CALLS,        GAUGE,   "quoral_native_calls", "", "ZeroMQ calls in progress.") \
     X(NATIVE_WAITING,      GAUGE,   "quoral_native_requests_waiting", "", "ZeroMQ requests waiting for their turn, or for their client to acknowledge earlier responses.") \
     X(NATIVE_UNACKNOWLEDGED, GAUGE, "quoral_native_unacknowledged_bytes", "", "Response bytes that ZeroMQ clients have not acknowledged.") \
@@ -138,9 +138,9 @@
     X(CURVE_PEER_REVOKED,  COUNTER, "quoral_curve_revoked_keys_total", "domain=\"peer\"", "CURVE public keys removed from the allowed keys.") \
     X(CURVE_NATIVE_REVOKED,  COUNTER, "quoral_curve_revoked_keys_total", "domain=\"native\"", "CURVE public keys removed from the allowed keys.") \
     X(PEER_DROPPED,        COUNTER, "quoral_peer_messages_dropped_total", "", "Peer messages dropped because the member is unknown or unreachable, or an internal queue is full.") \
-    X(NATIVE_SUBSCRIBERS,  GAUGE,   "quoral_native_subscribers", "", "Connections to the ZeroMQ publish port. Not counted with CURVE.") \
-    X(NATIVE_SUBSCRIBERS_REFUSED, COUNTER, "quoral_native_subscribers_refused_total", "", "Connections to the ZeroMQ publish port closed because of the connection or subscription limit, or because the client is not a ZMTP 3 subscriber.") \
-    X(NATIVE_DROPPED,      COUNTER, "quoral_native_publications_dropped_total", "", "Messages dropped for slow subscribers, counted once for each subscriber. Not counted with CURVE.") \
+    X(NATIVE_SUBSCRIBERS,  GAUGE,   "quoral_native_subscribers", "", "Connections to the ZeroMQ publish port.") \
+    X(NATIVE_SUBSCRIBERS_REFUSED, COUNTER, "quoral_native_subscribers_refused_total", "", "Connections to the ZeroMQ publish port closed because of a limit on connections, subscriptions or memory, or because the client is not a ZMTP 3 subscriber.") \
+    X(NATIVE_DROPPED,      COUNTER, "quoral_native_publications_dropped_total", "", "Messages dropped for slow subscribers, counted once for each subscriber.") \
     X(NATIVE_REGISTRATIONS, GAUGE,  "quoral_native_registrations", "", "Registered subscriptions, which receive positions and progress notifications.") \
     X(NATIVE_REGISTERED,   COUNTER, "quoral_native_registrations_total", "", "Subscriptions registered since startup.") \
     X(NATIVE_REGISTRATIONS_REFUSED, COUNTER, "quoral_native_registrations_refused_total", "", "Subscriptions not registered because they are malformed, exceed a limit or lack read permission.") \

@@ -18,6 +18,23 @@ static const uint8_t greeting[ZMTP_GREETING_BYTES] = {[0] = 0xff,
                                                       'L',
                                                       'L'};
 
+static const uint8_t curve_greeting[ZMTP_GREETING_BYTES] = {[0] = 0xff,
+                                                            [NAME_SIZE] = 1,
+                                                            [SIGNATURE_END] = 0x7f,
+                                                            [MAJOR] = 3,
+                                                            [MINOR] = 1,
+                                                            [MECHANISM] = 'C',
+                                                            'U',
+                                                            'R',
+                                                            'V',
+                                                            'E',
+                                                            [AS_SERVER] = 1};
+
+slice_t zmtp_curve_greeting(void)
+{
+    return slice(curve_greeting, sizeof curve_greeting);
+}
+
 slice_t zmtp_greeting(void)
 {
     return slice(greeting, sizeof greeting);
@@ -28,7 +45,7 @@ bool zmtp_is_old_greeting(slice_t in)
     return in.len > MAJOR && in.data[0] == 0xff && in.data[SIGNATURE_END] & 1 && in.data[MAJOR] < 3;
 }
 
-int zmtp_read_greeting(slice_t in, uint8_t *minor)
+static int read_greeting(slice_t in, const uint8_t *ours, uint8_t *minor)
 {
     if ((in.len > 0 && in.data[0] != 0xff) ||
         (in.len > SIGNATURE_END && !(in.data[SIGNATURE_END] & 1))) {
@@ -40,11 +57,21 @@ int zmtp_read_greeting(slice_t in, uint8_t *minor)
     if (in.len < ZMTP_GREETING_BYTES) {
         return ZMTP_PARTIAL;
     }
-    if (memcmp(in.data + MECHANISM, greeting + MECHANISM, AS_SERVER - MECHANISM) != 0) {
+    if (memcmp(in.data + MECHANISM, ours + MECHANISM, AS_SERVER - MECHANISM) != 0) {
         return ZMTP_OTHER_MECHANISM;
     }
     *minor = in.data[MAJOR] > 3 ? UINT8_MAX : in.data[MINOR]; /* later ones have to speak ours */
     return 0;
+}
+
+int zmtp_read_greeting(slice_t in, uint8_t *minor)
+{
+    return read_greeting(in, greeting, minor);
+}
+
+int zmtp_read_curve_greeting(slice_t in, uint8_t *minor)
+{
+    return read_greeting(in, curve_greeting, minor);
 }
 
 /* ---- frames ---- */
@@ -137,13 +164,18 @@ static bool has_identity(const char *socket_type)
            strcmp(socket_type, "REQ") == 0;
 }
 
+void zmtp_write_metadata(buf_t *out, const char *socket_type)
+{
+    write_property(out, "Socket-Type", socket_type);
+    if (has_identity(socket_type)) {
+        write_property(out, "Identity", "");
+    }
+}
+
 void zmtp_write_ready(buf_t *out, const char *socket_type)
 {
     buf_t content = {0};
-    write_property(&content, "Socket-Type", socket_type);
-    if (has_identity(socket_type)) {
-        write_property(&content, "Identity", "");
-    }
+    zmtp_write_metadata(&content, socket_type);
     zmtp_write_command(out, "READY", buf_slice(&content));
     buf_deinit(&content);
 }

@@ -1,7 +1,8 @@
-/* zmtp: the bytes of ZMTP 3 with the NULL mechanism (https://rfc.zeromq.org/spec/37/), for sockets that do without
- * libzmq, and for load generators. Pure. Everything that is read is untrusted.
+/* zmtp: the bytes of ZMTP 3 (https://rfc.zeromq.org/spec/37/), for sockets that do without libzmq, and for load
+ * generators. Pure. Everything that is read is untrusted.
  *
- *   connection: greeting, then frames; the first one of each side is the command READY. */
+ * A connection consists of a greeting and frames. With the NULL mechanism, each side's first frame is the command
+ * READY. For CURVE, see curve_server.h. */
 #pragma once
 
 #include "base/buf.h"
@@ -13,7 +14,7 @@ enum {
     ZMTP_PARTIAL = 1,         /* the rest is not there yet */
     ZMTP_MALFORMED = 2,       /* not ZMTP, or longer than allowed */
     ZMTP_OTHER_VERSION = 3,   /* below 3 */
-    ZMTP_OTHER_MECHANISM = 4, /* CURVE, mostly */
+    ZMTP_OTHER_MECHANISM = 4, /* not the expected one */
 };
 
 /* The whole greeting, with the as-server field 0. A side that wants to see the other's mechanism first sends only
@@ -24,6 +25,9 @@ slice_t zmtp_greeting(void);
 int zmtp_read_greeting(slice_t in, uint8_t *minor) __attribute__((warn_unused_result));
 /* Returns whether `in` begins with the greeting of a version below 3. That takes ZMTP_VERSION_BYTES. */
 bool zmtp_is_old_greeting(slice_t in);
+/* The same two functions for a server with the CURVE mechanism. Those above use NULL. */
+slice_t zmtp_curve_greeting(void);
+int zmtp_read_curve_greeting(slice_t in, uint8_t *minor) __attribute__((warn_unused_result));
 
 typedef struct {
     uint8_t flags;
@@ -46,7 +50,8 @@ void zmtp_write_head(buf_t *out, uint8_t flags, size_t body_len);
 bool zmtp_is_command(slice_t body, const char *name, slice_t *content);
 void zmtp_write_command(buf_t *out, const char *name, slice_t content);
 
-/* With an empty name where libzmq's socket of this type has one. */
+/* Appends the content of READY, with an empty name where libzmq's socket of this type has one. */
+void zmtp_write_metadata(buf_t *out, const char *socket_type);
 void zmtp_write_ready(buf_t *out, const char *socket_type);
 /* The other side's type out of READY's content; 0 or ZMTP_MALFORMED, also without one. */
 int zmtp_read_ready(slice_t content, slice_t *socket_type) __attribute__((warn_unused_result));

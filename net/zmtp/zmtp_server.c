@@ -1,4 +1,7 @@
-#include "net/zmtp/zmtp_server.h"
+#include "net/zmtp/zmtp_server_private.h"
+
+#include <assert.h>
+#include <stdlib.h>
 
 #include "base/xalloc.h"
 
@@ -82,6 +85,16 @@ void zmtp_server_init(zmtp_server_t *self, const zmtp_server_cfg_t *cfg, const z
     TAILQ_INIT(&self->dirty);
     TAILQ_INIT(&self->clock);
     TAILQ_INIT(&self->waiters);
+    TAILQ_INIT(&self->handshakes);
+    TAILQ_INIT(&self->closing);
+    TAILQ_INIT(&self->newcomers);
+    TAILQ_INIT(&self->strangers);
+}
+
+void zmtp_server_deinit(zmtp_server_t *self)
+{
+    assert(self->count == 0);
+    buf_deinit(&self->sealed);
 }
 
 void zmtp_server_wake(zmtp_server_t *self, zmtp_client_t *client)
@@ -99,22 +112,61 @@ static void schedule_check(zmtp_server_t *self, zmtp_client_t *client, uint64_t 
     TAILQ_INSERT_TAIL(&self->clock, client, clock);
 }
 
+void zmtp_restart_clock(zmtp_server_t *self, zmtp_client_t *client, uint64_t now_us)
+{
+    TAILQ_REMOVE(&self->clock, client, clock);
+    schedule_check(self, client, now_us);
+}
+
 zmtp_client_t *zmtp_server_add(zmtp_server_t *self, void *connection, uint64_t now_us)
 {
     zmtp_client_t *client = self->ops->create(self->context);
     client->connection = connection;
     client->received_us = now_us;
     schedule_check(self, client, now_us);
-    buf_append(&client->own, zmtp_greeting().data, ZMTP_VERSION_BYTES);
+    buf_append(&client->wire, zmtp_greeting().data, ZMTP_VERSION_BYTES);
+    TAILQ_INSERT_TAIL(&self->newcomers, client, group);
+    self->newcomer_count++;
     zmtp_server_wake(self, client);
     self->count++;
     return client;
+}
+
+static void leave_newcomers(zmtp_server_t *self, zmtp_client_t *client)
+{
+    TAILQ_REMOVE(&self->newcomers, client, group);
+    self->newcomer_count--;
+}
+
+void zmtp_server_close(zmtp_server_t *self, zmtp_client_t *client)
+{
+    if (client->is_closing) {
+        return;
+    }
+    if (client->phase != ZMTP_ACTIVE) {
+        leave_newcomers(self, client);
+    }
+    zmtp_curve_forget(self, client);
+    client->is_closing = true;
+    TAILQ_INSERT_TAIL(&self->closing, client, queue);
+}
+
+bool zmtp_server_evict_newcomer(zmtp_server_t *self, uint64_t now_us)
+{
+    zmtp_client_t *oldest = TAILQ_FIRST(&self->newcomers);
+    if (!oldest || oldest->is_queued || oldest->due_us > now_us + self->cfg.handshake_us / 2) {
+        return false;
+    }
+    zmtp_server_close(self, oldest);
+    return true;
 }
 
 void zmtp_server_remove(zmtp_server_t *self, zmtp_client_t **client_p)
 {
     zmtp_client_t *client = *client_p;
     *client_p = NULL;
+    zmtp_server_close(self, client);
+    TAILQ_REMOVE(&self->closing, client, queue);
     if (client->is_dirty) {
         TAILQ_REMOVE(&self->dirty, client, dirty);
     }
@@ -122,22 +174,31 @@ void zmtp_server_remove(zmtp_server_t *self, zmtp_client_t **client_p)
     forget_frame(self, client);
     buf_deinit(&client->input);
     buf_deinit(&client->own);
+    buf_deinit(&client->wire);
+    free(client->user);
+    client->user = NULL;
     self->count--;
     self->ops->destroy(self->context, client);
 }
 
 /* ---- greeting and handshake ---- */
 
-static zmtp_state_t greeted(zmtp_server_t *self, zmtp_client_t *client, slice_t name)
+enum { ROUTING_ID_MAX = 255 };
+
+zmtp_state_t zmtp_activate(zmtp_server_t *self, zmtp_client_t *client, slice_t name)
 {
-    enum { NAME_MAX = 255 };
+    leave_newcomers(self, client);
     client->phase = ZMTP_ACTIVE;
-    return name.len <= NAME_MAX && self->ops->greeted(self->context, client, name) ? ZMTP_OK
-                                                                                   : ZMTP_BROKEN;
+    bool is_taken = name.len <= ROUTING_ID_MAX && self->ops->greeted(self->context, client, name);
+    return is_taken ? ZMTP_OK : ZMTP_BROKEN;
 }
 
-static bool is_compatible(const zmtp_server_t *self, slice_t type)
+bool zmtp_is_compatible(const zmtp_server_t *self, slice_t metadata)
 {
+    slice_t type;
+    if (zmtp_read_ready(metadata, &type) != 0) {
+        return false;
+    }
     const char *const *peer = self->cfg.peers;
     while (*peer && !slice_equal(type, slice_str(*peer))) {
         peer++;
@@ -148,12 +209,11 @@ static bool is_compatible(const zmtp_server_t *self, slice_t type)
 static zmtp_state_t on_ready(zmtp_server_t *self, zmtp_client_t *client, const zmtp_frame_t *frame)
 {
     slice_t content;
-    slice_t type;
     if (!(frame->flags & ZMTP_COMMAND) || !zmtp_is_command(frame->body, "READY", &content) ||
-        zmtp_read_ready(content, &type) != 0 || !is_compatible(self, type)) {
+        !zmtp_is_compatible(self, content)) {
         return ZMTP_BROKEN;
     }
-    return greeted(self, client, zmtp_read_identity(content));
+    return zmtp_activate(self, client, zmtp_read_identity(content));
 }
 
 /* In ZMTP 2.0 the socket type follows the version, and a frame with the routing id replaces READY. */
@@ -161,7 +221,7 @@ enum { MAJOR = 10, MAJOR_2 = 1, GREETING_2_BYTES = 12 };
 
 static bool is_zmtp_2(const zmtp_server_t *self, slice_t in)
 {
-    return self->cfg.type_2 && in.len > MAJOR && in.data[0] == 0xff && in.data[MAJOR - 1] & 1 &&
+    return self->cfg.type_2 && !zmtp_has_curve(self) && zmtp_is_old_greeting(in) &&
            in.data[MAJOR] == MAJOR_2;
 }
 
@@ -169,8 +229,8 @@ static int take_greeting_2(zmtp_server_t *self, zmtp_client_t *client, slice_t *
 {
     if (client->phase == ZMTP_VERSION) {
         static const uint8_t no_name[] = {0, 0};
-        buf_byte(&client->own, self->cfg.type_2);
-        buf_append(&client->own, no_name, sizeof no_name);
+        buf_byte(&client->wire, self->cfg.type_2);
+        buf_append(&client->wire, no_name, sizeof no_name);
         zmtp_server_wake(self, client);
         client->phase = ZMTP_GREETING;
     }
@@ -186,8 +246,9 @@ static int take_greeting_2(zmtp_server_t *self, zmtp_client_t *client, slice_t *
  * different mechanism earlier might disconnect without sending its own. */
 static void greet(zmtp_server_t *self, zmtp_client_t *client)
 {
-    slice_t rest = slice_skip(zmtp_greeting(), ZMTP_VERSION_BYTES);
-    buf_append(&client->own, rest.data, rest.len);
+    slice_t whole = zmtp_has_curve(self) ? zmtp_curve_greeting() : zmtp_greeting();
+    slice_t rest = slice_skip(whole, ZMTP_VERSION_BYTES);
+    buf_append(&client->wire, rest.data, rest.len);
     client->phase = ZMTP_GREETING;
     zmtp_server_wake(self, client);
 }
@@ -201,11 +262,14 @@ static int take_greeting(zmtp_server_t *self, zmtp_client_t *client, slice_t *in
     if (client->phase == ZMTP_VERSION && in->len >= ZMTP_VERSION_BYTES) {
         greet(self, client);
     }
-    int rc = zmtp_read_greeting(*in, &client->minor);
+    int rc = zmtp_has_curve(self) ? zmtp_read_curve_greeting(*in, &client->minor)
+                                  : zmtp_read_greeting(*in, &client->minor);
     if (rc == 0) {
         *in = slice_skip(*in, ZMTP_GREETING_BYTES);
         client->phase = ZMTP_HANDSHAKE;
-        zmtp_write_ready(&client->own, self->cfg.type);
+    }
+    if (rc == 0 && !zmtp_has_curve(self)) {
+        zmtp_write_ready(&client->wire, self->cfg.type);
         zmtp_server_wake(self, client);
     }
     return rc;
@@ -216,6 +280,9 @@ static zmtp_state_t handshake(zmtp_server_t *self, zmtp_client_t *client, slice_
 {
     zmtp_frame_t frame;
     int rc = client->phase <= ZMTP_GREETING ? take_greeting(self, client, in) : 0;
+    if (rc == 0 && zmtp_has_curve(self)) {
+        return zmtp_curve_queue(self, client, *in);
+    }
     rc = rc == 0 ? zmtp_read_frame(*in, self->cfg.frame_max, &frame) : rc;
     if (rc == ZMTP_PARTIAL) {
         return ZMTP_OK;
@@ -227,16 +294,16 @@ static zmtp_state_t handshake(zmtp_server_t *self, zmtp_client_t *client, slice_
         return rc == ZMTP_OTHER_MECHANISM ? ZMTP_MECHANISM_MISMATCH : ZMTP_BROKEN;
     }
     *in = slice_skip(*in, frame.size);
-    return client->phase == ZMTP_NAME ? greeted(self, client, frame.body)
+    return client->phase == ZMTP_NAME ? zmtp_activate(self, client, frame.body)
                                       : on_ready(self, client, &frame);
 }
 
 /* ---- input ---- */
 
-/* Releases the memory that a large message has left in the buffer. */
+/* Releases the memory that a large message or a long read has left in the buffer. */
 static void shrink(buf_t *kept)
 {
-    enum { LARGE = 1 << 18, PARTS = 4 };
+    enum { LARGE = 2 * FRAME_SMALL_BYTES, PARTS = 4 };
     if (kept->len == 0) {
         buf_deinit(kept);
     } else if (kept->capacity > LARGE && kept->len < kept->capacity / PARTS) {
@@ -267,6 +334,9 @@ static void keep(buf_t *kept, const zmtp_rest_t *rest)
 
 static zmtp_state_t take(zmtp_server_t *self, zmtp_client_t *client, slice_t in, zmtp_rest_t *rest)
 {
+    if (client->phase == ZMTP_ACTIVE && zmtp_has_curve(self)) {
+        return zmtp_curve_input(self, client, rest);
+    }
     if (client->phase != ZMTP_ACTIVE) {
         zmtp_state_t state = handshake(self, client, &in);
         *rest = (zmtp_rest_t){.parts = {in}, .count = 1};
@@ -283,7 +353,10 @@ zmtp_state_t zmtp_server_input(zmtp_server_t *self, zmtp_client_t *client, slice
     buf_t *kept = &client->input;
     zmtp_rest_t rest = {0};
     client->received_us = now_us;
-    if (kept->len > 0) {
+    if (client->is_closing) {
+        return ZMTP_OK;
+    }
+    if (kept->len > 0 || zmtp_has_curve(self)) { /* CURVE decrypts in place */
         buf_append(kept, bytes.data, bytes.len);
         bytes = buf_slice(kept);
     }
@@ -297,6 +370,9 @@ zmtp_state_t zmtp_server_input(zmtp_server_t *self, zmtp_client_t *client, slice
     size_t size = zmtp_long_frame_size(partial);
     keep(kept, &rest);
     if (size > FRAME_SMALL_BYTES) {
+        if (!zmtp_curve_charge(self, client, size)) {
+            return ZMTP_BROKEN;
+        }
         expect_frame(self, client, kept->len - partial.len, size);
     }
     return state;
@@ -333,15 +409,54 @@ bool zmtp_server_pending(const zmtp_server_t *self)
     return !TAILQ_EMPTY(&self->dirty);
 }
 
-size_t zmtp_server_output(const zmtp_server_t *self, const zmtp_client_t *client,
+/* Shortens the parts to `limit` bytes in total, and returns how many remain. */
+static size_t limit_parts(slice_t *parts, size_t count, size_t limit)
+{
+    size_t i = 0;
+    for (; i < count && limit > 0; i++) {
+        parts[i].len = parts[i].len < limit ? parts[i].len : limit;
+        limit -= parts[i].len;
+    }
+    return i;
+}
+
+size_t zmtp_server_output(zmtp_server_t *self, zmtp_client_t *client, size_t limit,
                           slice_t parts[ZMTP_PARTS_MAX])
 {
-    return self->ops->output(self->context, client, parts);
+    if (client->is_closing) {
+        return 0;
+    }
+    if (client->wire.len == 0) {
+        size_t count = self->ops->output(self->context, client, parts);
+        if (!zmtp_has_curve(self)) {
+            return limit_parts(parts, count, limit);
+        }
+        zmtp_curve_seal(self, client, parts, count, limit);
+    }
+    if (client->wire.len > 0) {
+        parts[0] = zmtp_client_wire(client);
+        return limit_parts(parts, 1, limit);
+    }
+    parts[0] = buf_slice(&self->sealed);
+    return parts[0].len > 0;
 }
 
 void zmtp_server_sent(zmtp_server_t *self, zmtp_client_t *client, size_t bytes, bool is_full)
 {
-    bool has_more = self->ops->sent(self->context, client, bytes);
+    if (client->is_closing) {
+        return;
+    }
+    size_t plain = 0;
+    if (self->sealed.len > 0) { /* its nonces are used, so the rest cannot be encrypted again */
+        buf_append(&client->wire, self->sealed.data + bytes, self->sealed.len - bytes);
+        buf_clear(&self->sealed);
+    } else if (client->wire.len == 0) {
+        plain = bytes;
+    } else if ((client->wire_sent += bytes) == client->wire.len) {
+        buf_deinit(&client->wire);
+        client->wire_sent = 0;
+    }
+    bool has_more = self->ops->sent(self->context, client, plain) || client->wire.len > 0;
     client->is_blocked = is_full && has_more;
     if (has_more) {
         zmtp_server_wake(self, client);
@@ -393,11 +508,13 @@ static void discount_stall(zmtp_client_t *client, uint64_t now_us)
 
 zmtp_client_t *zmtp_server_expire(zmtp_server_t *self, uint64_t now_us)
 {
+    if (!TAILQ_EMPTY(&self->closing)) {
+        return TAILQ_FIRST(&self->closing);
+    }
     while (!TAILQ_EMPTY(&self->clock) && TAILQ_FIRST(&self->clock)->due_us <= now_us) {
         zmtp_client_t *client = TAILQ_FIRST(&self->clock);
         discount_stall(client, now_us);
-        TAILQ_REMOVE(&self->clock, client, clock);
-        schedule_check(self, client, now_us);
+        zmtp_restart_clock(self, client, now_us);
         if (has_timed_out(self, client, now_us)) {
             return client;
         }
@@ -407,6 +524,9 @@ zmtp_client_t *zmtp_server_expire(zmtp_server_t *self, uint64_t now_us)
 
 uint64_t zmtp_server_deadline(const zmtp_server_t *self)
 {
+    if (!TAILQ_EMPTY(&self->closing) || !TAILQ_EMPTY(&self->handshakes)) {
+        return 0;
+    }
     if (!TAILQ_EMPTY(&self->waiters)) {
         return self->retry_us;
     }

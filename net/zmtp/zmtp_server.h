@@ -1,14 +1,15 @@
-/* zmtp_server: the protocol state of a listening ZeroMQ socket without CURVE. For each connection it handles the
- * greeting, the handshake, partial frames and heartbeats, and it schedules connections for writing. The owner
- * interprets and produces the messages, and embeds a zmtp_client_t in its own state for each client. Pure; one owner.
+/* zmtp_server: the protocol state of a listening ZeroMQ socket. For each connection it handles the greeting, the
+ * handshake, encryption, partial frames and heartbeats, and it schedules connections for writing. The owner interprets
+ * and produces plain frames, and embeds a zmtp_client_t in its own state for each client. Pure; one owner.
  *
- * On the wire it behaves like libzmq: ZMTP 3.0 and 3.1 with the NULL mechanism, and optionally 2.0. It answers PINGs
- * but sends none, because a PING can abort a libzmq peer whose receive queue is full.
+ * On the wire it behaves like libzmq: ZMTP 3.0 and 3.1 with either the NULL or the CURVE mechanism, and optionally 2.0
+ * with NULL. It answers PINGs but sends none, because a PING can abort a libzmq peer whose receive queue is full.
  *
  * The shell (zmtp_sockets_shell) drives it as follows:
  *
  *     a connection is accepted    zmtp_server_add
  *     bytes arrive                zmtp_server_input
+ *     a CURVE command is queued   zmtp_server_next_handshake, zmtp_server_handshake
  *     output is pending           zmtp_server_next, zmtp_server_output, zmtp_server_sent
  *     the socket is writable      zmtp_server_writable
  *     the connection ends         zmtp_server_remove
@@ -18,6 +19,7 @@
 #include <sys/queue.h>
 
 #include "messages/frame_memory.h"
+#include "net/zmtp/curve_server.h"
 #include "net/zmtp/zmtp.h"
 
 typedef enum { ZMTP_VERSION, ZMTP_GREETING, ZMTP_NAME, ZMTP_HANDSHAKE, ZMTP_ACTIVE } zmtp_phase_t;
@@ -30,6 +32,12 @@ typedef struct zmtp_client {
     bool is_blocked;           /* waiting for the socket to become writable */
     bool is_paused;            /* the shell is not reading from it, so its silence is no timeout */
     bool is_dirty, is_waiting; /* whether `dirty` and `waiter` are in their lists */
+    bool is_queued;            /* its CURVE command waits for zmtp_server_handshake */
+    bool is_closing;           /* it gets no output, and its input is ignored */
+    bool is_stranger;          /* its key is ZMTP_KEY_UNKNOWN */
+    TAILQ_ENTRY(zmtp_client) queue; /* in `handshakes` or `closing` */
+    TAILQ_ENTRY(zmtp_client)
+    group; /* in `newcomers` until it is active, and then perhaps in `strangers` */
     TAILQ_ENTRY(zmtp_client) dirty;  /* in the list of clients with output */
     TAILQ_ENTRY(zmtp_client) clock;  /* in the list ordered by `due_us` */
     TAILQ_ENTRY(zmtp_client) waiter; /* in the list of clients whose frame waits for memory */
@@ -40,16 +48,49 @@ typedef struct zmtp_client {
     /* The TTL from the client's PINGs, after which silence is a timeout; 0 = none. */
     uint64_t ttl_us;
     buf_t input; /* an incomplete frame or message */
-    buf_t own;   /* output as whole frames, from the server and the owner */
+    buf_t own;   /* output as whole plain frames, from the server and the owner */
     size_t own_sent;
+    buf_t
+        wire; /* goes out first, as it is: the handshake, or encrypted frames that the socket has not taken */
+    size_t wire_sent;
+
+    /* With CURVE: */
+    curve_t curve;
+    uint8_t key[CURVE_KEY_BYTES]; /* its permanent public key, once the handshake has proved it */
+    char *user;                   /* from zmtp_security_t; NULL until it is active */
+    size_t decrypted;             /* bytes at the front of `input` */
+    size_t charge;                /* what it has used of the strangers' budget */
 } zmtp_client_t;
+
+typedef TAILQ_HEAD(zmtp_clients, zmtp_client) zmtp_clients_t;
 
 typedef enum {
     ZMTP_OK,
-    ZMTP_BROKEN,            /* invalid ZMTP, an incompatible socket type, or over a limit */
-    ZMTP_VERSION_MISMATCH,  /* the client speaks ZMTP 2.0, and this socket does not */
-    ZMTP_MECHANISM_MISMATCH /* the client uses another mechanism, usually CURVE */
+    ZMTP_BROKEN,              /* invalid ZMTP, an incompatible socket type, or over a limit */
+    ZMTP_VERSION_MISMATCH,    /* the client speaks ZMTP 2.0, and this socket does not */
+    ZMTP_MECHANISM_MISMATCH,  /* one side uses CURVE, and the other does not */
+    ZMTP_SERVER_KEY_MISMATCH, /* its HELLO cannot be decrypted */
+    ZMTP_NOT_ALLOWED,         /* its key is ZMTP_KEY_REFUSED */
+    ZMTP_FULL,                /* from the shell: there are too many connections */
+    ZMTP_STALLED,             /* from the shell: it does not read, and socket buffers are scarce */
 } zmtp_state_t;
+
+typedef enum {
+    ZMTP_KEY_REFUSED, /* the handshake fails with ZAP status 400 */
+    /* The client is a stranger. It is connected, so that it can be told why its requests fail, and because its key may
+     * become known. All strangers share a small budget. */
+    ZMTP_KEY_UNKNOWN,
+    ZMTP_KEY_KNOWN
+} zmtp_verdict_t;
+
+typedef struct {
+    const curve_server_t *keys; /* borrowed */
+    /* Decides on client->key, during its handshake and in each review. Unless it refuses the key, it sets *user to a
+     * name that stays valid until the next call. */
+    zmtp_verdict_t (*judge)(void *context, const zmtp_client_t *client, const char **user);
+    void *context;
+    size_t strangers_max; /* above this number, the oldest stranger is closed */
+} zmtp_security_t;
 
 /* The input that the owner cannot process yet, in order of arrival: the first frames of a message, and a partial
  * frame. */
@@ -66,6 +107,7 @@ typedef struct {
     bool (*greeted)(void *context, zmtp_client_t *client, slice_t name);
     /* Processes input, which starts with the previous call's `rest`. Stores what remains unprocessed in *rest. */
     zmtp_state_t (*input)(void *context, zmtp_client_t *client, slice_t in, zmtp_rest_t *rest);
+    /* Returns whole frames. A part ends after a frame, or between a head and its body, which is then the next part. */
     size_t (*output)(const void *context, const zmtp_client_t *client, slice_t *parts);
     /* Reports that `bytes` of the output were written. Returns true if more output remains. */
     bool (*sent)(void *context, zmtp_client_t *client, size_t bytes);
@@ -88,17 +130,29 @@ typedef struct {
     zmtp_server_cfg_t cfg;
     const zmtp_ops_t *ops;
     void *context;
-    TAILQ_HEAD(, zmtp_client) dirty, clock, waiters;
-    size_t count;
-    size_t admitted_bytes;          /* `expected` of the clients that do not wait */
+    zmtp_security_t security;             /* zeroed = the NULL mechanism */
+    zmtp_clients_t dirty, clock, waiters; /* `clock` has all clients */
+    zmtp_clients_t handshakes, closing, newcomers, strangers;
+    size_t count, newcomer_count, stranger_count;
+    size_t strangers_charge;
+    buf_t sealed;          /* the encrypted output of the client that is being written to */
+    size_t admitted_bytes; /* `expected` of the clients that do not wait */
     uint64_t advanced_us, retry_us; /* when `waiters` last advanced, and when to try again */
 } zmtp_server_t;
 
 void zmtp_server_init(zmtp_server_t *self, const zmtp_server_cfg_t *cfg, const zmtp_ops_t *ops,
                       void *context);
+/* All clients must have been removed. */
+void zmtp_server_deinit(zmtp_server_t *self);
+/* Makes the server require CURVE. Call it before the first client is added. */
+void zmtp_server_secure(zmtp_server_t *self, const zmtp_security_t *security);
 
 /* ---- for the owner ---- */
 
+/* Judges all keys again. Closes the clients whose key is refused or has another user. */
+void zmtp_server_review(zmtp_server_t *self);
+/* Stops serving the client at once. It stays valid until zmtp_server_expire has returned it. */
+void zmtp_server_close(zmtp_server_t *self, zmtp_client_t *client);
 /* Schedules the client for writing, because it has new output. */
 void zmtp_server_wake(zmtp_server_t *self, zmtp_client_t *client);
 /* Handles a command frame that the owner does not handle itself. Only PING has an effect. */
@@ -109,6 +163,12 @@ static inline slice_t zmtp_client_own(const zmtp_client_t *client)
     return slice_skip(buf_slice(&client->own), client->own_sent);
 }
 
+/* Returns the unsent part of `wire`. */
+static inline slice_t zmtp_client_wire(const zmtp_client_t *client)
+{
+    return slice_skip(buf_slice(&client->wire), client->wire_sent);
+}
+
 /* ---- for the shell ---- */
 
 zmtp_client_t *zmtp_server_add(zmtp_server_t *self, void *connection, uint64_t now_us);
@@ -117,6 +177,16 @@ void zmtp_server_remove(zmtp_server_t *self, zmtp_client_t **client_p);
 /* Any result other than ZMTP_OK means that the client must be removed. The shell may write its pending output first. */
 zmtp_state_t zmtp_server_input(zmtp_server_t *self, zmtp_client_t *client, slice_t bytes,
                                uint64_t now_us) __attribute__((warn_unused_result));
+/* Returns the client whose CURVE handshake should continue next, or NULL. */
+zmtp_client_t *zmtp_server_next_handshake(const zmtp_server_t *self);
+/* Processes that client's command, which takes about 0.1 ms. `random` must be fresh. The result is as for input. */
+zmtp_state_t zmtp_server_handshake(zmtp_server_t *self, zmtp_client_t *client,
+                                   uint8_t random[CURVE_RANDOM_BYTES], uint64_t now_us)
+    __attribute__((warn_unused_result));
+/* Each closes one client to make room for a new one, or returns false: the oldest stranger, or the client that has
+ * delayed its handshake longest, if that is a good part of the time allowed. */
+bool zmtp_server_evict_stranger(zmtp_server_t *self);
+bool zmtp_server_evict_newcomer(zmtp_server_t *self, uint64_t now_us);
 /* Returns how much to read from the client next, or 0 while its frame waits for memory. */
 size_t zmtp_server_read_limit(const zmtp_server_t *self, const zmtp_client_t *client);
 /* Returns the client that has waited longest if its frame has got memory, and otherwise NULL. */
@@ -125,13 +195,14 @@ zmtp_client_t *zmtp_server_admit(zmtp_server_t *self, uint64_t now_us);
 zmtp_client_t *zmtp_server_next(zmtp_server_t *self);
 bool zmtp_server_pending(const zmtp_server_t *self);
 enum { ZMTP_PARTS_MAX = 64 };
-/* Stores the client's pending output in `parts`, and returns their number. They are valid until the next call. */
-size_t zmtp_server_output(const zmtp_server_t *self, const zmtp_client_t *client,
+/* Stores up to `limit` bytes of the client's pending output in `parts`, and returns their number. Encryption may
+ * exceed the limit by one frame. Call zmtp_server_sent next, even if nothing could be written. */
+size_t zmtp_server_output(zmtp_server_t *self, zmtp_client_t *client, size_t limit,
                           slice_t parts[ZMTP_PARTS_MAX]);
 /* Reports that `bytes` were written. `is_full` means that the socket accepts no more for now. */
 void zmtp_server_sent(zmtp_server_t *self, zmtp_client_t *client, size_t bytes, bool is_full);
 void zmtp_server_pause(zmtp_client_t *client, bool is_paused);
 void zmtp_server_writable(zmtp_server_t *self, zmtp_client_t *client);
-/* Returns a client that has timed out and must be removed, or NULL if there is none before the next deadline. */
+/* Returns a client that has timed out or is closing, and must be removed, or NULL if there is none before the next deadline. */
 zmtp_client_t *zmtp_server_expire(zmtp_server_t *self, uint64_t now_us);
 uint64_t zmtp_server_deadline(const zmtp_server_t *self); /* UINT64_MAX = never */

@@ -2,28 +2,41 @@
 
 #include <assert.h>
 #include <errno.h>
+#include <linux/sockios.h>
 #include <netdb.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <sodium.h>
 #include <stdlib.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "base/memory/tally.h"
 #include "base/time/clock_shell.h"
 #include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "net/epoll_shell.h"
 #include "net/tls/tls_stream_shell.h"
+#include "net/zmtp/send_queues.h"
 
 /* The first member of every object that is registered with epoll. It identifies the object's type. */
 typedef enum { SOURCE_LISTENER, SOURCE_CONNECTION, SOURCE_OTHER } zmtp_source_t;
 
 typedef struct {
+    const zmtp_service_t *service;
+    send_queues_t queues; /* per service, so that stalled subscribers cannot delay responses */
+} zmtp_port_t;
+
+typedef struct {
     zmtp_source_t source;
     stream_t stream;
     bool awaits_writable;
-    const zmtp_service_t *service;
+    bool awaits_sweep; /* it has used its share of `queues` */
+    send_queue_t queue;
+    zmtp_port_t *port;
+    zmtp_server_t *server;
     zmtp_client_t *client;
     size_t index;
 } zmtp_connection_t;
@@ -42,14 +55,20 @@ enum {
     WRITE_BYTES = 256 << 10,     /* to one connection */
     TURN_WRITE_BYTES = 2 << 20,  /* to all connections of a service */
     TURN_READ_BYTES = 512 << 10, /* shared equally by the connections that have input */
-    READ_BYTES_MIN = 8 << 10
+    READ_BYTES_MIN = 8 << 10,
+    TURN_HANDSHAKES = 8, /* CURVE commands of a service */
+    ENCRYPTION_COST = 4, /* how many times as much a byte counts with CURVE */
+    /* What Linux allocates for an idle TCP socket, its inode and its epoll entry. A cgroup is charged for it. */
+    SOCKET_BYTES = 4 << 10
 };
 
 struct zmtp_sockets {
     int epoll;
     acceptor_t acceptor;
-    const zmtp_service_t *services[SERVICES_MAX];
-    size_t service_count;
+    zmtp_port_t ports[SERVICES_MAX];
+    size_t port_count;
+    const memory_budget_t *memory;
+    tally_t socket_bytes;
     zmtp_connection_t **all;
     size_t count, capacity;
     watched_fd_t *others;
@@ -57,9 +76,14 @@ struct zmtp_sockets {
     uint8_t buffer[LIMIT_READ_BYTES];
 };
 
-zmtp_sockets_t *zmtp_sockets_new(void)
+zmtp_sockets_t *zmtp_sockets_new(memory_budget_t *memory)
 {
     zmtp_sockets_t *self = xcalloc(1, sizeof *self);
+    if (sodium_init() < 0) {
+        abort(); /* it fails only if it cannot take its own lock */
+    }
+    self->memory = memory;
+    self->socket_bytes.total = memory ? &memory->reserved : NULL;
     self->epoll = epoll_open();
     self->acceptor = acceptor(self->epoll);
     return self;
@@ -77,16 +101,23 @@ void zmtp_sockets_set_timeout(int fd, int timeout_s)
     setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof on);
 }
 
-void zmtp_sockets_listen(zmtp_sockets_t *self, const zmtp_service_t *service, int fd)
+static zmtp_port_t *port_of(zmtp_sockets_t *self, const zmtp_service_t *service)
 {
     size_t i = 0;
-    while (i < self->service_count && self->services[i] != service) {
+    while (i < self->port_count && self->ports[i].service != service) {
         i++;
     }
-    if (i == self->service_count) {
+    if (i == self->port_count) {
         assert(i < SERVICES_MAX);
-        self->services[self->service_count++] = service;
+        self->ports[self->port_count++] =
+            (zmtp_port_t){.service = service, .queues = send_queues(self->memory)};
     }
+    return &self->ports[i];
+}
+
+void zmtp_sockets_listen(zmtp_sockets_t *self, const zmtp_service_t *service, int fd)
+{
+    (void)port_of(self, service);
     acceptor_add(&self->acceptor, SOURCE_LISTENER, fd, service);
 }
 
@@ -129,17 +160,35 @@ static void set_socket_options(int fd, int send_buffer)
     }
 }
 
+/* Reports the address without its port, so that the log's rate limit applies per host. */
+static void report(const zmtp_service_t *service, zmtp_state_t why, const zmtp_client_t *client,
+                   int fd)
+{
+    char host[INET6_ADDRSTRLEN] = "";
+    struct sockaddr_storage peer = {0};
+    socklen_t size = sizeof peer;
+    if (getpeername(fd, (struct sockaddr *)&peer, &size) == 0 && peer.ss_family != AF_UNIX) {
+        getnameinfo((struct sockaddr *)&peer, size, host, sizeof host, NULL, 0, NI_NUMERICHOST);
+    }
+    const slice_t mapped = slice_str("::ffff:"); /* how a socket for both families shows IPv4 */
+    bool is_mapped = slice_starts_with(slice_str(host), mapped) && strchr(host, '.');
+    service->refused(service->context, why, client, host + (is_mapped ? mapped.len : 0));
+}
+
 static void refuse(const zmtp_service_t *service, int fd)
 {
-    service->refused(service->context);
+    report(service, ZMTP_FULL, NULL, fd);
     close(fd);
 }
 
 static void adopt(zmtp_sockets_t *self, const zmtp_service_t *service, int fd, uint64_t now_us)
 {
     zmtp_connection_t *connection = xcalloc(1, sizeof *connection);
-    *connection = (zmtp_connection_t){
-        .source = SOURCE_CONNECTION, .stream.fd = fd, .service = service, .index = self->count};
+    *connection = (zmtp_connection_t){.source = SOURCE_CONNECTION,
+                                      .stream.fd = fd,
+                                      .port = port_of(self, service),
+                                      .server = service->server,
+                                      .index = self->count};
     struct epoll_event event = {.events = EPOLLIN, .data.ptr = connection};
     /* the limit of epoll watches is reached */
     if (epoll_ctl(self->epoll, EPOLL_CTL_ADD, fd, &event) < 0) {
@@ -150,27 +199,41 @@ static void adopt(zmtp_sockets_t *self, const zmtp_service_t *service, int fd, u
     connection->client = zmtp_server_add(service->server, connection, now_us);
     self->all = xgrow(self->all, &self->capacity, self->count + 1, sizeof *self->all);
     self->all[self->count++] = connection;
+    tally_set(&self->socket_bytes, self->count * SOCKET_BYTES, MEMORY_LIGHT_BYTES);
     set_socket_options(fd, service->send_buffer);
 }
 
 static void drop(zmtp_sockets_t *self, zmtp_connection_t *connection)
 {
-    zmtp_server_remove(connection->service->server, &connection->client);
+    zmtp_server_remove(connection->server, &connection->client);
+    send_queues_measured(&connection->port->queues, &connection->queue, 0, 0);
     stream_close(&connection->stream, self->buffer, sizeof self->buffer);
     self->all[connection->index] = self->all[--self->count];
     self->all[connection->index]->index = connection->index;
+    tally_set(&self->socket_bytes, self->count * SOCKET_BYTES, MEMORY_LIGHT_BYTES);
     free(connection);
 }
 
 static void accept_some(zmtp_sockets_t *self, const listener_t *listener, uint64_t *now_us)
 {
     const zmtp_service_t *service = listener->context;
+    zmtp_server_t *server = service->server;
+    size_t most = memory_fraction(self->memory, ZMTP_BUDGET_PER_CONNECTION, SIZE_MAX);
     for (int i = 0; i < LIMIT_ACCEPT_BURST; i++) {
+        /* Only in the first round is it known that a connection waits. */
+        if (server->newcomer_count >= service->handshakes_max &&
+            (i > 0 || !zmtp_server_evict_newcomer(server, *now_us))) {
+            if (i == 0) {
+                acceptor_pause(&self->acceptor, *now_us);
+            }
+            return;
+        }
         int fd = acceptor_next(&self->acceptor, listener, *now_us);
         if (fd < 0) {
             return;
         }
-        if (service->server->count >= service->clients_max) {
+        if ((server->count >= service->clients_max || self->count >= most) &&
+            !zmtp_server_evict_stranger(server) && !zmtp_server_evict_newcomer(server, *now_us)) {
             refuse(service, fd);
         } else {
             *now_us = clock_monotonic_us();
@@ -189,7 +252,7 @@ void zmtp_sockets_address(const zmtp_client_t *client, char *text, size_t size)
 
 static size_t read_limit(const zmtp_connection_t *connection)
 {
-    return zmtp_server_read_limit(connection->service->server, connection->client);
+    return zmtp_server_read_limit(connection->server, connection->client);
 }
 
 /* epoll reports a reset even without EPOLLIN, so a paused connection is then read to its end. */
@@ -206,12 +269,6 @@ void zmtp_sockets_pause(const zmtp_sockets_t *self, zmtp_client_t *client, bool 
     update_events(self, client->connection);
 }
 
-void zmtp_sockets_close(const zmtp_client_t *client)
-{
-    const zmtp_connection_t *connection = client->connection;
-    shutdown(connection->stream.fd, SHUT_RDWR);
-}
-
 static void await_writable(const zmtp_sockets_t *self, zmtp_connection_t *connection, bool waits)
 {
     if (connection->awaits_writable != waits) {
@@ -220,48 +277,90 @@ static void await_writable(const zmtp_sockets_t *self, zmtp_connection_t *connec
     }
 }
 
-/* Shortens the parts to WRITE_BYTES in total, and returns how many remain. */
-static size_t limit_parts(slice_t *parts, size_t count)
+static void measure(zmtp_connection_t *connection, uint64_t now_us)
 {
-    size_t left = WRITE_BYTES;
-    size_t i = 0;
-    for (; i < count && left > 0; i++) {
-        parts[i].len = parts[i].len < left ? parts[i].len : left;
-        left -= parts[i].len;
+    int bytes = 0;
+    (void)ioctl(connection->stream.fd, SIOCOUTQ, &bytes);
+    send_queues_measured(&connection->port->queues, &connection->queue, (size_t)bytes, now_us);
+}
+
+/* Measures the port's queues, closes stalled connections if that is necessary, and lets the others try again. */
+static void sweep(const zmtp_sockets_t *self, zmtp_port_t *port, uint64_t now_us)
+{
+    for (size_t i = 0; i < self->count; i++) {
+        if (self->all[i]->port == port && self->all[i]->queue.bytes > 0) {
+            measure(self->all[i], now_us);
+        }
     }
-    return i;
+    bool is_scarce = send_queues_are_scarce(&port->queues);
+    for (size_t i = 0; i < self->count; i++) {
+        zmtp_connection_t *connection = self->all[i];
+        if (connection->port != port || connection->client->is_closing) {
+            continue;
+        }
+        if (is_scarce && send_queue_is_stalled(&connection->queue, now_us)) {
+            /* After an orderly close, the kernel would keep the queue. */
+            const struct linger reset = {.l_onoff = 1};
+            setsockopt(connection->stream.fd, SOL_SOCKET, SO_LINGER, &reset, sizeof reset);
+            report(port->service, ZMTP_STALLED, connection->client, connection->stream.fd);
+            zmtp_server_close(connection->server, connection->client);
+        } else if (connection->awaits_sweep) {
+            connection->awaits_sweep = false;
+            zmtp_server_writable(connection->server, connection->client);
+        }
+    }
+    send_queues_swept(&port->queues, now_us, clock_monotonic_us());
+}
+
+static size_t write_limit(zmtp_connection_t *connection, uint64_t now_us)
+{
+    const send_queues_t *queues = &connection->port->queues;
+    if (connection->queue.bytes > 0 && send_queues_credit(queues, &connection->queue) == 0) {
+        measure(connection, now_us);
+    }
+    size_t credit = send_queues_credit(queues, &connection->queue);
+    return credit < WRITE_BYTES ? credit : WRITE_BYTES;
 }
 
 /* A failed write does not close the connection, because the kernel may still hold messages that the client sent before
  * it left. The connection stays blocked, and read_from() closes it at the end of its input. Returns the number of
  * bytes written. */
-static size_t write_to(const zmtp_sockets_t *self, zmtp_connection_t *connection)
+static size_t write_to(const zmtp_sockets_t *self, zmtp_connection_t *connection, uint64_t now_us)
 {
-    zmtp_server_t *server = connection->service->server;
+    zmtp_server_t *server = connection->server;
     slice_t parts[ZMTP_PARTS_MAX];
     size_t taken = 0;
-    size_t count = limit_parts(parts, zmtp_server_output(server, connection->client, parts));
+    size_t limit = write_limit(connection, now_us);
+    size_t count = zmtp_server_output(server, connection->client, limit, parts);
     stream_result_t result =
         count ? stream_write_parts(&connection->stream, parts, count, &taken) : STREAM_DONE;
     if (result == STREAM_BROKEN) {
         shutdown(connection->stream.fd, SHUT_RDWR); /* guarantees that the input ends */
     }
     await_writable(self, connection, result == STREAM_BLOCKED);
-    zmtp_server_sent(server, connection->client, taken, result != STREAM_DONE);
+    connection->awaits_sweep = limit == 0;
+    connection->port->queues.has_waiters |= limit == 0;
+    send_queues_written(&connection->port->queues, &connection->queue, taken, now_us);
+    zmtp_server_sent(server, connection->client, taken, result != STREAM_DONE || limit == 0);
     return taken;
 }
 
 bool zmtp_sockets_send(zmtp_sockets_t *self)
 {
     bool more = false;
-    for (size_t i = 0; i < self->service_count; i++) {
-        zmtp_server_t *server = self->services[i]->server;
+    uint64_t now_us = clock_monotonic_us();
+    for (size_t i = 0; i < self->port_count; i++) {
+        if (send_queues_deadline(&self->ports[i].queues) <= now_us) {
+            sweep(self, &self->ports[i], now_us);
+        }
+        zmtp_server_t *server = self->ports[i].service->server;
+        size_t cost = server->security.keys ? ENCRYPTION_COST : 1;
         zmtp_client_t *next = NULL;
         size_t bytes = 0;
         for (int k = 0; k < LIMIT_NATIVE_SENDS && bytes < TURN_WRITE_BYTES &&
                         (next = zmtp_server_next(server));
              k++) {
-            bytes += write_to(self, next->connection);
+            bytes += cost * write_to(self, next->connection, now_us);
         }
         more |= zmtp_server_pending(server);
     }
@@ -270,17 +369,21 @@ bool zmtp_sockets_send(zmtp_sockets_t *self)
 
 /* ---- receiving ---- */
 
-/* Reports the address without its port, so that the log's rate limit applies per host. */
-static void report_mismatch(const zmtp_connection_t *connection, zmtp_state_t why, uint64_t now_us)
+/* Acts on the result of a client's input. */
+static void conclude(zmtp_sockets_t *self, zmtp_connection_t *connection, zmtp_state_t state,
+                     uint64_t now_us)
 {
-    char address[INET6_ADDRSTRLEN] = "";
-    struct sockaddr_storage peer = {0};
-    socklen_t size = sizeof peer;
-    if (getpeername(connection->stream.fd, (struct sockaddr *)&peer, &size) == 0) {
-        getnameinfo((struct sockaddr *)&peer, size, address, sizeof address, NULL, 0,
-                    NI_NUMERICHOST);
+    if (state == ZMTP_OK) {
+        if (read_limit(connection) == 0) {
+            update_events(self, connection);
+        }
+        return;
     }
-    connection->service->mismatched(connection->service->context, why, address, now_us);
+    report(connection->port->service, state, connection->client, connection->stream.fd);
+    if (state == ZMTP_MECHANISM_MISMATCH || state == ZMTP_NOT_ALLOWED) {
+        write_to(self, connection, now_us); /* our greeting or ERROR tells the client why */
+    }
+    drop(self, connection);
 }
 
 static void read_from(zmtp_sockets_t *self, zmtp_connection_t *connection, uint64_t *now_us)
@@ -297,23 +400,31 @@ static void read_from(zmtp_sockets_t *self, zmtp_connection_t *connection, uint6
     }
     *now_us = clock_monotonic_us();
     slice_t bytes = slice(self->buffer, (size_t)got);
-    switch (zmtp_server_input(connection->service->server, connection->client, bytes, *now_us)) {
-    case ZMTP_OK:
-        if (read_limit(connection) == 0) {
-            update_events(self, connection);
-        }
-        return;
-    case ZMTP_MECHANISM_MISMATCH:
-        report_mismatch(connection, ZMTP_MECHANISM_MISMATCH, *now_us);
-        write_to(self, connection); /* our greeting shows the client which mechanism we use */
-        break;
-    case ZMTP_VERSION_MISMATCH:
-        report_mismatch(connection, ZMTP_VERSION_MISMATCH, *now_us);
-        connection->service->refused(connection->service->context);
-        break;
-    case ZMTP_BROKEN: connection->service->refused(connection->service->context); break;
+    zmtp_state_t state = zmtp_server_input(connection->server, connection->client, bytes, *now_us);
+    conclude(self, connection, state, *now_us);
+}
+
+bool zmtp_sockets_has_handshakes(const zmtp_sockets_t *self)
+{
+    bool has_any = false;
+    for (size_t i = 0; i < self->port_count; i++) {
+        has_any |= zmtp_server_next_handshake(self->ports[i].service->server) != NULL;
     }
-    drop(self, connection);
+    return has_any;
+}
+
+void zmtp_sockets_shake_hands(zmtp_sockets_t *self, uint64_t now_us)
+{
+    for (size_t i = 0; i < self->port_count; i++) {
+        zmtp_server_t *server = self->ports[i].service->server;
+        zmtp_client_t *next = NULL;
+        for (int k = 0; k < TURN_HANDSHAKES && (next = zmtp_server_next_handshake(server)); k++) {
+            uint8_t random[CURVE_RANDOM_BYTES];
+            randombytes_buf(random, sizeof random);
+            conclude(self, next->connection, zmtp_server_handshake(server, next, random, now_us),
+                     now_us);
+        }
+    }
 }
 
 static void on_connection(zmtp_sockets_t *self, zmtp_connection_t *connection, uint32_t events,
@@ -321,7 +432,7 @@ static void on_connection(zmtp_sockets_t *self, zmtp_connection_t *connection, u
 {
     if (events & EPOLLOUT) {
         await_writable(self, connection, false);
-        zmtp_server_writable(connection->service->server, connection->client);
+        zmtp_server_writable(connection->server, connection->client);
     }
     if (events & (EPOLLIN | EPOLLERR | EPOLLHUP)) { /* read the remaining input before closing */
         read_from(self, connection, now_us);
@@ -330,13 +441,14 @@ static void on_connection(zmtp_sockets_t *self, zmtp_connection_t *connection, u
 
 static void expire(zmtp_sockets_t *self, uint64_t now_us)
 {
-    for (size_t i = 0; i < self->service_count; i++) {
+    for (size_t i = 0; i < self->port_count; i++) {
+        zmtp_server_t *server = self->ports[i].service->server;
         zmtp_client_t *expired = NULL;
-        while ((expired = zmtp_server_expire(self->services[i]->server, now_us))) {
+        while ((expired = zmtp_server_expire(server, now_us))) {
             drop(self, expired->connection);
         }
         const zmtp_client_t *admitted = NULL;
-        while ((admitted = zmtp_server_admit(self->services[i]->server, now_us))) {
+        while ((admitted = zmtp_server_admit(server, now_us))) {
             update_events(self, admitted->connection);
         }
     }
@@ -367,8 +479,9 @@ uint64_t zmtp_sockets_receive(zmtp_sockets_t *self, int timeout_ms, uint64_t *no
 uint64_t zmtp_sockets_deadline(const zmtp_sockets_t *self)
 {
     uint64_t due_us = self->acceptor.resume_us;
-    for (size_t i = 0; i < self->service_count; i++) {
-        due_us = earlier(due_us, zmtp_server_deadline(self->services[i]->server));
+    for (size_t i = 0; i < self->port_count; i++) {
+        due_us = earlier(due_us, zmtp_server_deadline(self->ports[i].service->server));
+        due_us = earlier(due_us, send_queues_deadline(&self->ports[i].queues));
     }
     return due_us;
 }

@@ -13,17 +13,20 @@ typedef struct zmtp_sockets zmtp_sockets_t;
 typedef struct {
     zmtp_server_t *server;
     size_t clients_max;
-    int send_buffer; /* SO_SNDBUF in bytes; 0 = the kernel's default */
+    size_t handshakes_max; /* further connections wait in the kernel's backlog */
+    int send_buffer;       /* SO_SNDBUF in bytes; 0 = the kernel's default */
     void *context;
-    /* Called when a connection is closed because of a limit or a protocol error. */
-    void (*refused)(void *context);
-    /* Called when a client uses another version or security mechanism. `address` is its IP address, or "" for a Unix
-     * socket. */
-    void (*mismatched)(void *context, zmtp_state_t why, const char *address, uint64_t now_us);
+    /* Called before a connection is closed because of a limit, a failed handshake or a protocol error. `client` is NULL
+     * if the connection was never served. `host` is its IP address, or "" for a Unix socket. */
+    void (*refused)(void *context, zmtp_state_t why, const zmtp_client_t *client, const char *host);
 } zmtp_service_t;
 
-/* Aborts if no descriptor is available. */
-zmtp_sockets_t *zmtp_sockets_new(void);
+/* All services together have at most one connection for this much of the memory budget. An idle one uses less than a
+ * third of it, most of that in the kernel, which leaves memory for the work of those that are connected. */
+enum { ZMTP_BUDGET_PER_CONNECTION = 20 << 10 };
+
+/* `memory` may be NULL. Aborts if no descriptor is available. */
+zmtp_sockets_t *zmtp_sockets_new(memory_budget_t *memory);
 /* Writes as much pending output as possible without blocking, then closes all connections. Nulls the pointer; accepts
  * NULL. */
 void zmtp_sockets_destroy(zmtp_sockets_t **self_p);
@@ -43,12 +46,13 @@ void zmtp_sockets_forget(zmtp_sockets_t *self, int fd);
 /* Waits up to `timeout_ms` for events. Then accepts connections, reads input, and closes connections that have timed
  * out. Updates *now_us before each input that it passes to a server. Returns the time at which the wait ended. */
 uint64_t zmtp_sockets_receive(zmtp_sockets_t *self, int timeout_ms, uint64_t *now_us);
+/* Continues a bounded number of CURVE handshakes, if there are any to continue. */
+bool zmtp_sockets_has_handshakes(const zmtp_sockets_t *self);
+void zmtp_sockets_shake_hands(zmtp_sockets_t *self, uint64_t now_us);
 /* Writes a bounded number of bytes to a bounded number of connections. Returns true if more output is pending. */
 bool zmtp_sockets_send(zmtp_sockets_t *self);
 /* Stops or resumes reading from a client, so that TCP's flow control slows it down. */
 void zmtp_sockets_pause(const zmtp_sockets_t *self, zmtp_client_t *client, bool is_paused);
-/* Shuts the client's connection down. A later zmtp_sockets_receive removes it. */
-void zmtp_sockets_close(const zmtp_client_t *client);
 uint64_t zmtp_sockets_deadline(const zmtp_sockets_t *self);
 /* Writes the client's address: "127.0.0.1:41636", or "@" for a Unix socket. */
 void zmtp_sockets_address(const zmtp_client_t *client, char *text, size_t size);

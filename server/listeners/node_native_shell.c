@@ -17,17 +17,16 @@ typedef struct {
 static char *take(void *context, const url_t *url, int fd)
 {
     native_listener_t *self = context;
-    bool is_unix = url_is_unix(url);
     admission_listen(fd, self->kind);
-    char *reason = self->kind == CONNECTION_NATIVE
-                       ? zmq_gateway_shell_requests(self->shell, fd, is_unix)
-                       : zmq_gateway_shell_events(self->shell, fd, is_unix);
-    char *error = reason ? xasprintf("cannot listen on %s: %s", url->text, reason) : NULL;
-    free(reason);
-    if (!error && !is_unix && self->port == 0) {
+    if (self->kind == CONNECTION_NATIVE) {
+        zmq_gateway_shell_requests(self->shell, fd);
+    } else {
+        zmq_gateway_shell_events(self->shell, fd);
+    }
+    if (!url_is_unix(url) && self->port == 0) {
         self->port = (uint32_t)strtoul(url->port, NULL, 10);
     }
-    return error;
+    return NULL;
 }
 
 static void report_request_port(const node_native_t *self, uint32_t port)

@@ -15,11 +15,8 @@ static void write_log(void *context, log_level_t level, const char *text, const 
 
 char *node_libc_start(const options_t *options, log_t *log, affinity_shell_t **affinity_p)
 {
-    libc_cfg_t cfg = {.disables_speedups = options->disable_speedups,
-                      .has_curve_publisher =
-                          options->native_curve_secret_key || options->secret_path,
-                      .log = write_log,
-                      .log_context = log};
+    libc_cfg_t cfg = {
+        .disables_speedups = options->disable_speedups, .log = write_log, .log_context = log};
     return libc_start(&cfg, affinity_p);
 }
 

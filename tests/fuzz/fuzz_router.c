@@ -43,8 +43,9 @@ static void on_message(void *context, const zmtp_client_t *client, slice_t route
     world->route_len = route.len;
 }
 
-static void on_left(void *context, slice_t route)
+static void on_left(void *context, const zmtp_client_t *client, slice_t route)
 {
+    (void)client;
     const world_t *world = context;
     assert(!router_send(world->core, route, slice_str("nobody"), NULL));
 }

@@ -26,7 +26,7 @@ void zmtp_peer_hang_up(zmtp_server_t *server, zmtp_peer_t **self_p)
 size_t zmtp_peer_take(zmtp_server_t *server, zmtp_client_t *client, size_t capacity, buf_t *got)
 {
     slice_t parts[ZMTP_PARTS_MAX];
-    size_t count = zmtp_server_output(server, client, parts);
+    size_t count = zmtp_server_output(server, client, SIZE_MAX, parts);
     size_t sent = 0;
     assert(count > 0);
     for (size_t i = 0; i < count; i++) {

@@ -5,38 +5,20 @@
 
 #include "actors/gateway/api/key_user.h"
 #include "actors/gateway/zmq/plain.h"
-#include "actors/gateway/zmq/topics.h"
-#include "base/big_endian.h"
 #include "base/xalloc.h"
-
-/* Three sets, each with the connections that hold its entries. An entry of ALLOWED or DENIED is a user and a
- * subscription. An entry of REGISTERED is what the publisher has registered for these connections. */
-typedef enum { ALLOWED, DENIED, REGISTERED, SETS } grants_set_t;
-
-enum { USER_LENGTH_BYTES = 4 };
-
-typedef struct {
-    topic_member_t in[SETS];
-} grants_connection_t;
 
 struct grants {
     publisher_t *publisher;
+    subscribers_t *subscribers;
     metrics_t *metrics;
     const cluster_secret_t *secret; /* NULL without --secret */
-    topics_t sets[SETS];
-    grants_connection_t **connections; /* indexed by their numbers; NULL = has not subscribed */
-    size_t connection_count, connection_capacity;
-    uint64_t now_us;
-    buf_t entry, mark_topic, grant, withdraw, notice_topic, notice;
-};
-
-/* The arguments of one call of grants_decide. */
-typedef struct {
     const shared_t *rights;
-    grants_connection_t *connection;
-    slice_t user;
-    slice_t text; /* as the subscriber sent it */
-} grants_request_t;
+    /* An entry is a user, a zero byte and a valid subscription, so equal requests of one user are checked once. Its tag
+     * is the result of `check`. */
+    topics_t requests;
+    uint64_t now_us;
+    buf_t entry, topic;
+};
 
 /* ---- permissions ---- */
 
@@ -50,128 +32,53 @@ static bool is_for_marks(slice_t text)
     return text.len && text.data[0] == NATIVE_MARKS;
 }
 
+/* Returns the subscription that a request is about. It is empty for a malformed request for progress notifications. */
+static slice_t subscription_of(slice_t text)
+{
+    bool is_optional = false;
+    return is_for_marks(text) ? native_mark_subscription_read(text, &is_optional) : text;
+}
+
 /* With --secret, replaces the name of a key with its user. */
-static api_error_t resolve(const grants_t *self, const shared_t *rights, slice_t *user)
+static api_error_t resolve(const grants_t *self, slice_t *user)
 {
     const user_credential_t *found = NULL;
     api_error_t error =
-        self->secret ? key_user_find(self->secret, rights, *user, &found) : API_NONE;
+        self->secret ? key_user_find(self->secret, self->rights, *user, &found) : API_NONE;
     *user = found ? found->user : *user;
     return error;
 }
 
-/* `text` is a valid subscription or mark-subscription. The user needs read permission for its whole key range. */
-static bool may_read(const grants_t *self, const shared_t *rights, slice_t user, slice_t text)
+/* Returns API_NONE if the user may read the subscription's whole key range, API_PERMISSION_DENIED if not, or an error
+ * of key_user_find. */
+static api_error_t check(const grants_t *self, slice_t user, slice_t subscription)
 {
-    if (resolve(self, rights, &user)) {
-        return false;
+    api_error_t error = resolve(self, &user);
+    if (error) {
+        return error;
     }
     buf_t native = {0}, key = {0}, range_end = {0};
-    if (is_plain(text)) {
-        plain_read_prefix(text, &key);
+    if (is_plain(subscription)) {
+        plain_read_prefix(subscription, &key);
         native_subscription(&native, NATIVE_EVENTS, buf_slice(&key), false);
-        text = buf_slice(&native);
-    } else if (is_for_marks(text)) {
-        bool is_optional = false;
-        text = native_mark_subscription_read(text, &is_optional);
+        subscription = buf_slice(&native);
     }
-    int rc = native_subscription_interval(text, &key, &range_end);
+    int rc = native_subscription_interval(subscription, &key, &range_end);
     assert(rc == 0);
-    bool may = key_user_may_read(rights, user, buf_slice(&key), buf_slice(&range_end));
+    bool may = key_user_may_read(self->rights, user, buf_slice(&key), buf_slice(&range_end));
     buf_deinit(&native);
     buf_deinit(&key);
     buf_deinit(&range_end);
-    return may;
-}
-
-bool grants_match(const grants_t *self, const shared_t *rights)
-{
-    for (grants_set_t set = ALLOWED; set <= DENIED; set++) {
-        for (size_t i = 0; i < self->sets[set].set.count; i++) {
-            slice_t entry = bytes_slice(self->sets[set].set.items[i]->text);
-            slice_t user =
-                slice(entry.data + USER_LENGTH_BYTES, read_be(entry.data, USER_LENGTH_BYTES));
-            slice_t text = slice_skip(entry, USER_LENGTH_BYTES + user.len);
-            if (may_read(self, rights, user, text) != (set == ALLOWED)) {
-                return false;
-            }
-        }
-    }
-    return true;
-}
-
-bool grants_are_empty(const grants_t *self)
-{
-    return self->sets[ALLOWED].set.count == 0 && self->sets[DENIED].set.count == 0;
-}
-
-/* ---- what a connection holds ---- */
-
-static slice_t entry_of(grants_t *self, slice_t user, slice_t text)
-{
-    buf_clear(&self->entry);
-    write_be(buf_reserve(&self->entry, USER_LENGTH_BYTES), user.len, USER_LENGTH_BYTES);
-    buf_advance(&self->entry, USER_LENGTH_BYTES);
-    buf_append(&self->entry, user.data, user.len);
-    buf_append(&self->entry, text.data, text.len);
-    return buf_slice(&self->entry);
-}
-
-/* Returns false if a limit is reached. */
-static bool remember(grants_t *self, const grants_request_t *request, grants_set_t set)
-{
-    return topics_join(&self->sets[set], &request->connection->in[set],
-                       entry_of(self, request->user, request->text));
-}
-
-static void forget(grants_t *self, const grants_request_t *request, slice_t text)
-{
-    slice_t entry = entry_of(self, request->user, text);
-    for (grants_set_t set = ALLOWED; set <= DENIED; set++) {
-        (void)topics_leave(&self->sets[set], &request->connection->in[set], entry);
-    }
-}
-
-/* Writes the topic on which the publisher sends the messages of this registration. */
-static void write_topic(buf_t *out, slice_t registration)
-{
-    if (is_plain(registration) || is_for_marks(registration)) {
-        buf_append(out, registration.data, registration.len);
-    } else {
-        native_own_topic(out, registration);
-    }
-}
-
-/* Returns false if a limit is reached. */
-static bool grant(grants_t *self, const grants_request_t *request, slice_t registration)
-{
-    topic_member_t *member = &request->connection->in[REGISTERED];
-    if (!topics_join(&self->sets[REGISTERED], member, registration)) {
-        return false;
-    }
-    if (!publisher_register(self->publisher, registration, self->now_us)) {
-        (void)topics_leave(&self->sets[REGISTERED], member, registration);
-        return false;
-    }
-    write_topic(&self->grant, registration);
-    return true;
-}
-
-static void withdraw(grants_t *self, const grants_request_t *request, slice_t registration)
-{
-    if (topics_leave(&self->sets[REGISTERED], &request->connection->in[REGISTERED], registration)) {
-        publisher_unregister(self->publisher, registration, self->now_us);
-    }
-    write_topic(&self->withdraw, registration);
+    return may ? API_NONE : API_PERMISSION_DENIED;
 }
 
 /* ---- notices ---- */
 
-/* The topic starts with the subscription, or the SUB socket would drop the notice. Its ending keeps it from being a
- * prefix of any topic with data: the connection is granted this topic, and libzmq cannot take that back. */
-static void refuse(grants_t *self, slice_t text, const char *reason)
+/* The topic starts with the subscription, or the SUB socket would drop the notice. */
+static void refuse(grants_t *self, subscriber_t *subscriber, slice_t text, const char *reason)
 {
-    buf_t *topic = &self->notice_topic;
+    buf_t *topic = &self->topic;
+    buf_clear(topic);
     uint8_t space = text.len ? text.data[0] : 0;
     if (space == NATIVE_EVENTS || space == NATIVE_PREVIOUS || space == NATIVE_MARKS) {
         native_notice_topic(topic, text);
@@ -180,152 +87,187 @@ static void refuse(grants_t *self, slice_t text, const char *reason)
         buf_append(topic, text.data, text.len);
         buf_text(topic, lacks_star ? "*!" : "!");
     }
-    buf_text(&self->notice, reason);
+    const slice_t frames[] = {buf_slice(topic), slice_str(reason)};
+    subscribers_send(self->subscribers, subscriber, frames, 2);
     metrics_add(self->metrics, METRIC_NATIVE_REGISTRATIONS_REFUSED, 1);
 }
 
-static void deny(grants_t *self, const grants_request_t *request)
+static void deny(grants_t *self, subscriber_t *subscriber, slice_t text)
 {
-    slice_t user = request->user;
-    api_error_t error = resolve(self, request->rights, &user);
-    if (error == API_NOT_SECURED) {
-        return; /* all subscribers reconnect when the store is secured */
-    }
+    slice_t user = subscriber_user(subscriber);
+    api_error_t error = resolve(self, &user);
     if (error) {
-        refuse(self, request->text, api_error_text(error));
+        refuse(self, subscriber, text, api_error_text(error));
         return;
     }
-    bool is_unknown = !key_user_exists(request->rights, user);
+    bool is_unknown = !key_user_exists(self->rights, user);
     char *reason =
         xasprintf("permission denied: this CURVE key belongs to the user \"%.*s\", %s",
                   (int)user.len, (const char *)user.data,
                   is_unknown ? "which does not exist"
                              : "which has no read permission for the whole subscription");
-    refuse(self, request->text, reason);
+    refuse(self, subscriber, text, reason);
     free(reason);
 }
 
-/* ---- decisions ---- */
-
-/* Returns true if the connection already receives `closed` for this subscription (see decide_marks). */
-static bool receives_closed(grants_t *self, const grants_request_t *request)
+/* An invalid key must not use up registrations, so it gets `closed` once instead of periodically. */
+static void send_closed(grants_t *self, subscriber_t *subscriber, slice_t subscription)
 {
-    buf_clear(&self->mark_topic);
-    native_mark_topic(&self->mark_topic, request->text);
-    return topics_has_joined(&self->sets[REGISTERED], &request->connection->in[REGISTERED],
-                             buf_slice(&self->mark_topic));
+    buf_t head = {0};
+    native_closed_write(&head);
+    buf_clear(&self->topic);
+    native_mark_topic(&self->topic, subscription);
+    const slice_t frames[] = {buf_slice(&self->topic), buf_slice(&head)};
+    subscribers_send(self->subscribers, subscriber, frames, 2);
+    buf_deinit(&head);
 }
 
-static void subscribe(grants_t *self, const grants_request_t *request)
+/* ---- topics ---- */
+
+static slice_t entry_of(grants_t *self, const subscriber_t *subscriber, slice_t text)
 {
-    const char *error = plain_validate(request->text);
+    slice_t user = subscriber_user(subscriber);
+    buf_clear(&self->entry);
+    buf_append(&self->entry, user.data, user.len);
+    buf_byte(&self->entry, 0);
+    buf_append(&self->entry, text.data, text.len);
+    return buf_slice(&self->entry);
+}
+
+static bool has_requested(grants_t *self, subscriber_t *subscriber, slice_t text)
+{
+    return topics_has_joined(&self->requests, subscriber_requests(subscriber),
+                             entry_of(self, subscriber, text));
+}
+
+/* Undoes native_own_topic. Plain and progress topics are registered as they are. */
+static slice_t registration_of(slice_t topic)
+{
+    enum { OWN_ENDING_BYTES = 2 };
+    return is_plain(topic) || is_for_marks(topic) ? topic
+                                                  : slice(topic.data, topic.len - OWN_ENDING_BYTES);
+}
+
+/* Joins or leaves self->topic. Returns false if a limit is reached. */
+static bool set_topic(grants_t *self, subscriber_t *subscriber, bool is_wanted)
+{
+    slice_t topic = buf_slice(&self->topic);
+    if (is_wanted && subscribers_join(self->subscribers, subscriber, topic) &&
+        publisher_register(self->publisher, registration_of(topic), self->now_us)) {
+        return true;
+    }
+    subscribers_leave(self->subscribers, subscriber, topic);
+    return !is_wanted;
+}
+
+/* Makes the subscriber's topics for one subscription match its requests and `verdict`. Returns false if a limit is
+ * reached.
+ *
+ * While authentication is enabled, the progress topic carries only `closed`, so any user may have it. A watch cache
+ * that receives `closed` watches over its request connection instead, where it may be logged in as a different user.
+ * Caches up to 0.6.0 request the whole topic, and cannot use the progress notifications on the subscription's own.
+ * Events without them would put such a cache ahead of its watch, and it would conclude that this member lags. */
+static bool update_topics(grants_t *self, subscriber_t *subscriber, slice_t subscription,
+                          api_error_t verdict)
+{
+    buf_t *topic = &self->topic;
+    bool may_read = verdict == API_NONE && has_requested(self, subscriber, subscription);
+    buf_clear(topic);
+    if (is_plain(subscription)) {
+        buf_append(topic, subscription.data, subscription.len);
+        return set_topic(self, subscriber, may_read);
+    }
+    native_optional_mark_topic(topic, subscription);
+    bool is_refused =
+        verdict == API_PERMISSION_DENIED && has_requested(self, subscriber, buf_slice(topic));
+    buf_clear(topic);
+    native_mark_topic(topic, subscription);
+    bool is_old_cache = (verdict == API_NONE || verdict == API_PERMISSION_DENIED) &&
+                        has_requested(self, subscriber, buf_slice(topic));
+    bool fits = set_topic(self, subscriber, is_refused || is_old_cache);
+    buf_clear(topic);
+    native_own_topic(topic, subscription);
+    return set_topic(self, subscriber, may_read && !is_old_cache) && fits;
+}
+
+/* Acts on a request that is new, or whose verdict has changed. */
+static void apply(grants_t *self, subscriber_t *subscriber, slice_t text, api_error_t verdict)
+{
+    slice_t subscription = subscription_of(text);
+    if (!update_topics(self, subscriber, subscription, verdict)) {
+        refuse(self, subscriber, text, PLAIN_TOO_MANY);
+    } else if (verdict == API_NONE || verdict == API_NOT_SECURED) {
+        return; /* the latter changes as soon as the member knows its credentials */
+    } else if (!is_for_marks(text)) {
+        deny(self, subscriber, text);
+    } else if (verdict != API_PERMISSION_DENIED) {
+        send_closed(self, subscriber, subscription);
+    }
+}
+
+void grants_review(grants_t *self, const shared_t *rights)
+{
+    self->rights = rights;
+    for (size_t i = 0; i < self->requests.set.count; i++) {
+        topic_t *request = (topic_t *)self->requests.set.items[i];
+        slice_t entry = bytes_slice(request->node.text);
+        slice_t user = slice_str((const char *)entry.data);
+        slice_t text = slice_skip(entry, user.len + 1);
+        api_error_t verdict = check(self, user, subscription_of(text));
+        for (size_t k = 0; (int)verdict != request->tag && k < request->count; k++) {
+            apply(self, subscriber_of_requests(request->places[k].member), text, verdict);
+        }
+        request->tag = (int)verdict;
+    }
+}
+
+bool grants_are_empty(const grants_t *self)
+{
+    return self->requests.set.count == 0;
+}
+
+/* ---- the guard ---- */
+
+static const char *validate(slice_t text)
+{
+    if (!is_for_marks(text)) {
+        return plain_validate(text);
+    }
+    return subscription_of(text).len ? NULL : PLAIN_HINT;
+}
+
+/* An existing entry keeps its verdict until the next review. Otherwise a credential that has just expired could change
+ * it unnoticed, and the entry's other subscribers would keep their topics. */
+static void on_request(void *context, subscriber_t *subscriber, bool is_subscribing, slice_t text)
+{
+    grants_t *self = context;
+    const char *error = validate(text);
     if (error) {
-        refuse(self, request->text, error);
-        return;
-    }
-    bool may = may_read(self, request->rights, request->user, request->text);
-    if (may && receives_closed(self, request)) {
-        return;
-    }
-    if (!remember(self, request, may ? ALLOWED : DENIED) ||
-        (may && !grant(self, request, request->text))) {
-        forget(self, request, request->text);
-        refuse(self, request->text, PLAIN_TOO_MANY);
-    } else if (!may) {
-        deny(self, request);
-    }
-}
-
-static void unsubscribe(grants_t *self, const grants_request_t *request)
-{
-    if (!plain_validate(request->text)) {
-        forget(self, request, request->text);
-        withdraw(self, request, request->text);
-    }
-}
-
-/* Handles a subscription to progress notifications. While authentication is enabled their topic carries only `closed`,
- * so any client may have it. A watch cache that receives `closed` watches over its request connection instead, where it
- * may be logged in as a different user. */
-static void decide_marks(grants_t *self, const grants_request_t *request, bool is_subscribing)
-{
-    bool is_optional = false;
-    slice_t subscription = native_mark_subscription_read(request->text, &is_optional);
-    if (subscription.len == 0) {
         if (is_subscribing) {
-            refuse(self, request->text, PLAIN_HINT);
+            refuse(self, subscriber, text, error);
         }
         return;
     }
-    buf_clear(&self->mark_topic);
-    native_mark_topic(&self->mark_topic, subscription);
-    slice_t topic = buf_slice(&self->mark_topic);
-    bool fits = true;
+    slice_t entry = entry_of(self, subscriber, text);
+    const topic_t *known = prefix_set_find(&self->requests.set, entry);
+    api_error_t verdict = known ? (api_error_t)known->tag
+                                : check(self, subscriber_user(subscriber), subscription_of(text));
     if (!is_subscribing) {
-        forget(self, request, request->text);
-        withdraw(self, request, topic);
-    } else if (is_optional) {
-        bool may = may_read(self, request->rights, request->user, request->text);
-        fits =
-            remember(self, request, may ? ALLOWED : DENIED) && (may || grant(self, request, topic));
+        (void)topics_leave(&self->requests, subscriber_requests(subscriber), entry);
+        (void)update_topics(self, subscriber, subscription_of(text), verdict);
+    } else if (topics_join(&self->requests, subscriber_requests(subscriber), entry)) {
+        topic_t *request = prefix_set_find(&self->requests.set, entry);
+        request->tag = (int)verdict;
+        apply(self, subscriber, text, verdict);
     } else {
-        /* Caches up to 0.6.0 cannot use the progress notifications on the subscription's own topic. Events without them
-         * would put such a cache ahead of its watch, and it would conclude that this member lags. */
-        forget(self, request, subscription);
-        withdraw(self, request, subscription);
-        fits = grant(self, request, topic);
-    }
-    if (!fits) {
-        refuse(self, request->text, PLAIN_TOO_MANY);
+        refuse(self, subscriber, text, PLAIN_TOO_MANY);
     }
 }
 
-static grants_connection_t *connection_of(grants_t *self, size_t number)
-{
-    self->connections = xgrow(self->connections, &self->connection_capacity, number + 1,
-                              sizeof(grants_connection_t *));
-    while (self->connection_count <= number) {
-        self->connections[self->connection_count++] = NULL;
-    }
-    if (!self->connections[number]) {
-        self->connections[number] = xcalloc(1, sizeof(grants_connection_t));
-    }
-    return self->connections[number];
-}
-
-grants_decision_t grants_decide(grants_t *self, const shared_t *rights, grants_sender_t sender,
-                                slice_t message, uint64_t now_us)
-{
-    assert(message.len > 0 && message.data[0] <= 1);
-    bool is_subscribing = message.data[0];
-    const grants_request_t request = {.rights = rights,
-                                      .connection = connection_of(self, sender.connection),
-                                      .user = sender.user,
-                                      .text = slice_skip(message, 1)};
-    self->now_us = now_us;
-    buf_clear(&self->grant);
-    buf_clear(&self->withdraw);
-    buf_clear(&self->notice_topic);
-    buf_clear(&self->notice);
-    if (is_for_marks(request.text)) {
-        decide_marks(self, &request, is_subscribing);
-    } else if (is_subscribing) {
-        subscribe(self, &request);
-    } else {
-        unsubscribe(self, &request);
-    }
-    return (grants_decision_t){.grant = buf_slice(&self->grant),
-                               .withdraw = buf_slice(&self->withdraw),
-                               .notice_topic = buf_slice(&self->notice_topic),
-                               .notice = buf_slice(&self->notice)};
-}
-
-/* ---- connections that end ---- */
-
-static void unregister(void *context, slice_t registration)
+static void on_released(void *context, slice_t topic)
 {
     const grants_t *self = context;
-    publisher_unregister(self->publisher, registration, self->now_us);
+    publisher_unregister(self->publisher, registration_of(topic), self->now_us);
 }
 
 static void ignore(void *context, slice_t entry)
@@ -334,27 +276,23 @@ static void ignore(void *context, slice_t entry)
     (void)entry;
 }
 
-void grants_disconnected(grants_t *self, size_t number, uint64_t now_us)
+static void on_left(void *context, subscriber_t *subscriber)
 {
-    grants_connection_t *connection =
-        number < self->connection_count ? self->connections[number] : NULL;
-    if (!connection) {
-        return;
-    }
-    self->now_us = now_us;
-    for (grants_set_t set = ALLOWED; set < SETS; set++) {
-        topics_leave_all(&self->sets[set], &connection->in[set],
-                         set == REGISTERED ? unregister : ignore, self);
-    }
-    free(connection);
-    self->connections[number] = NULL;
+    grants_t *self = context;
+    topics_leave_all(&self->requests, subscriber_requests(subscriber), ignore, NULL);
 }
 
-void grants_clear(grants_t *self, uint64_t now_us)
+void grants_guard(grants_t *self, subscribers_t *subscribers, bool is_on)
 {
-    for (size_t i = 0; i < self->connection_count; i++) {
-        grants_disconnected(self, i, now_us);
-    }
+    const subscribers_guard_t guard = {
+        .context = self, .request = on_request, .released = on_released, .left = on_left};
+    self->subscribers = subscribers;
+    subscribers_set_guard(subscribers, is_on ? &guard : NULL);
+}
+
+void grants_set_time(grants_t *self, uint64_t now_us)
+{
+    self->now_us = now_us;
 }
 
 /* ---- lifecycle ---- */
@@ -366,9 +304,7 @@ grants_t *grants_new(publisher_t *publisher, const cluster_secret_t *secret,
     self->publisher = publisher;
     self->metrics = metrics;
     self->secret = secret;
-    for (grants_set_t set = ALLOWED; set < SETS; set++) {
-        topics_init(&self->sets[set], LIMIT_NATIVE_TOPICS, memory);
-    }
+    topics_init(&self->requests, LIMIT_NATIVE_TOPICS, memory);
     return self;
 }
 
@@ -376,18 +312,10 @@ void grants_destroy(grants_t **self_p)
 {
     grants_t *self = *self_p;
     *self_p = NULL;
-    if (!self) {
-        return;
+    if (self) {
+        topics_deinit(&self->requests);
+        buf_deinit(&self->entry);
+        buf_deinit(&self->topic);
+        free(self);
     }
-    grants_clear(self, self->now_us);
-    for (grants_set_t set = ALLOWED; set < SETS; set++) {
-        topics_deinit(&self->sets[set]);
-    }
-    buf_t *buffers[] = {&self->entry,    &self->mark_topic,   &self->grant,
-                        &self->withdraw, &self->notice_topic, &self->notice};
-    for (size_t i = 0; i < sizeof buffers / sizeof *buffers; i++) {
-        buf_deinit(buffers[i]);
-    }
-    free(self->connections);
-    free(self);
 }

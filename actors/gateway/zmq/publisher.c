@@ -175,17 +175,6 @@ void publisher_set_mode(publisher_t *self, publish_mode_t mode)
     self->mode = mode;
 }
 
-void publisher_reset(publisher_t *self, uint64_t now_us)
-{
-    registrations_t *all = &self->registrations;
-    for (size_t i = 0; i < all->set.count; i++) {
-        registration_t *item = (registration_t *)all->set.items[i];
-        if (!item->is_lingering) {
-            registrations_linger(all, item, now_us + self->cfg.linger_us);
-        }
-    }
-}
-
 bool publisher_refuses(const publisher_t *self, slice_t subscription)
 {
     return !prefix_set_find(&self->registrations.set, subscription) &&

@@ -42,9 +42,9 @@ typedef struct {
      * is lost, which subscribers notice. */
     void (*publish)(void *context, const slice_t *frames, size_t count);
     bool has_curve; /* the socket knows the user of each subscriber */
-    /* The gateway calls this before it publishes in another mode. With CURVE it must also disconnect all subscribers,
-     * and the gateway calls it for that purpose, too. May be NULL. */
-    void (*restart)(void *context, publish_mode_t mode);
+    /* The gateway calls this before it publishes in another mode, and whenever users, roles or credentials have changed
+     * or expired. May be NULL. */
+    void (*review)(void *context, publish_mode_t mode);
 } publisher_sink_t;
 
 publisher_t *publisher_new(const publisher_cfg_t *cfg, const publisher_sink_t *sink,
@@ -59,8 +59,6 @@ bool publisher_register(publisher_t *self, slice_t subscription, uint64_t now_us
     __attribute__((warn_unused_result));
 /* Its last subscriber has gone. */
 void publisher_unregister(publisher_t *self, slice_t subscription, uint64_t now_us);
-/* The socket is another one: nobody subscribes to anything, until they come again. */
-void publisher_reset(publisher_t *self, uint64_t now_us);
 /* Is a registration of this (valid) subscription refused, now? Then its subscriber gets no positions. */
 bool publisher_refuses(const publisher_t *self, slice_t subscription);
 /* Drops all registrations on entering or leaving PUBLISH_PER_USER. After PUBLISH_CLOSED it resumes where it stopped; on

@@ -184,7 +184,8 @@ static void compact_output(dealer_t *dealer)
 
 static size_t unsent_bytes(const dealer_t *dealer)
 {
-    return zmtp_client_own(&dealer->client).len + dealer->body_bytes - dealer->body_sent;
+    return zmtp_client_wire(&dealer->client).len + zmtp_client_own(&dealer->client).len +
+           dealer->body_bytes - dealer->body_sent;
 }
 
 /* The limits apply to what is already queued, so a single response may have any size. */
@@ -308,7 +309,7 @@ static void destroy(void *context, zmtp_client_t *client)
     if (dealer->is_registered) {
         table_remove(&self->by_name, dealer->name_hash, dealer);
         self->last_receiver = NULL;
-        self->sink.left(self->sink.context, bytes_slice(dealer->name));
+        self->sink.left(self->sink.context, client, bytes_slice(dealer->name));
     }
     while (dealer->bodies.count) {
         drop_body(dealer);
@@ -347,7 +348,7 @@ void router_destroy(router_t **self_p)
     router_t *self = *self_p;
     *self_p = NULL;
     if (self) {
-        assert(self->server.count == 0);
+        zmtp_server_deinit(&self->server);
         table_deinit(&self->by_name);
         free(self);
     }

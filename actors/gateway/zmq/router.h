@@ -1,5 +1,5 @@
-/* router: our own ROUTER socket for requests without CURVE. It turns the bytes of any number of connections into
- * messages, and back. Pure; owned by the gateway's thread. With CURVE, libzmq's ROUTER is used instead.
+/* router: our own ROUTER socket for requests. It turns the bytes of any number of connections into messages, and back.
+ * Pure; owned by the gateway's thread.
  *
  * libzmq wakes its I/O thread for each request and each response, which was a third of the cost of a request
  * (docs/internals/design.md#zeromq-clients).
@@ -28,7 +28,7 @@ typedef struct {
     void (*message)(void *context, const zmtp_client_t *client, slice_t route,
                     const slice_t *frames, size_t count);
     /* Called when the connection of this route has closed, after its last message. */
-    void (*left)(void *context, slice_t route);
+    void (*left)(void *context, const zmtp_client_t *client, slice_t route);
 } router_sink_t;
 
 router_t *router_new(const router_cfg_t *cfg, const router_sink_t *sink);

@@ -134,7 +134,7 @@ bool sessions_begin_parts(sessions_t *self, uint64_t id, size_t len)
     if (!call) {
         return true;
     }
-    if (call->session->state == SESSION_ABANDONED) { /* it ends in session_advance_abandoned */
+    if (call->session->is_abandoned) { /* it ends in session_advance_abandoned */
         call->has_parts = true;
         session_mark_dirty(self, call->session);
         return true;
@@ -172,7 +172,7 @@ static void send_part(sessions_t *self, session_call_t *call, uint64_t id, bytes
 void sessions_part(sessions_t *self, uint64_t id, bytes_t **part_p)
 {
     session_call_t *call = session_call_find(self, id);
-    if (!call || call->session->state == SESSION_ABANDONED) {
+    if (!call || call->session->is_abandoned) {
         bytes_unref(part_p);
         return;
     }

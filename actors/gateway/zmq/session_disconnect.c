@@ -25,32 +25,21 @@ void session_advance_abandoned(sessions_t *self, session_t *session)
     }
 }
 
-static void abandon(sessions_t *self, session_t *session)
-{
-    session->state = SESSION_ABANDONED;
-    forget_route(self, session);
-    session_advance_abandoned(self, session);
-}
-
 void sessions_left(sessions_t *self, slice_t route)
 {
     session_t *session = session_find(self, route);
     if (session) {
-        abandon(self, session);
+        session->is_abandoned = true;
+        forget_route(self, session);
+        session_advance_abandoned(self, session);
     }
 }
 
-void sessions_disconnecting(sessions_t *self)
-{
-    if (self->sending) {
-        self->sending->state = SESSION_DISCONNECTING;
-    }
-}
-
-void sessions_disconnected(sessions_t *self, slice_t route)
+void sessions_drop(sessions_t *self, slice_t route)
 {
     session_t *session = session_find(self, route);
-    if (session && session->state == SESSION_DISCONNECTING) {
-        abandon(self, session);
+    if (session) {
+        self->touched = true; /* the next tick updates the gauges */
+        session_end(self, session);
     }
 }

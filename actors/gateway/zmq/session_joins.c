@@ -27,7 +27,7 @@ struct session_join {
     uint64_t waits_since_us;
     bytes_t *message; /* NULL while it waits for memory */
     uint8_t *data;
-    tally_t copies; /* reserves the memory that libzmq needs to encrypt it */
+    tally_t copies; /* reserves the memory for its encrypted copy */
     fifo_t early;   /* bytes_t *: the parts that have arrived meanwhile */
 };
 
@@ -40,14 +40,13 @@ static bool is_unsent(const sessions_t *self, const session_t *session)
            transport->unsent(transport->context, bytes_slice(session->route)) > LARGE_BYTES;
 }
 
-/* A client need not acknowledge promptly while its window has room, and the window then bounds its memory anyway. */
+/* A client need not acknowledge promptly, so a response also counts as gone once it has been written. */
 static bool has_left(const sessions_t *self, const session_t *session)
 {
     if (!session->large.end) {
         return false;
     }
-    return session->acknowledged >= session->large.end ||
-           (self->transport.unsent ? !is_unsent(self, session) : session_has_window(self, session));
+    return session->acknowledged >= session->large.end || !is_unsent(self, session);
 }
 
 void session_drop_large(sessions_t *self, session_t *session)
@@ -173,10 +172,10 @@ typedef struct {
     bool is_exhausted; /* it waits for stalled sessions */
 } join_round_t;
 
-/* With CURVE, libzmq needs two more copies to encrypt a response. */
+/* With CURVE, a response and its encrypted copy exist together for a moment. */
 static size_t cost_of(const sessions_t *self, size_t len)
 {
-    return self->transport.unsent ? len : 3 * len;
+    return self->log.user ? 2 * len : len;
 }
 
 /* Large responses count as one client of the budget. Caches do not shrink for a waiter, so a response that runs alone

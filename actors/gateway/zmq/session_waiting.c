@@ -121,8 +121,7 @@ void session_update_pressure(sessions_t *self, session_t *session)
     if (session->is_paused != should_pause(self, session)) {
         session->is_paused = !session->is_paused;
         session->heard_us = self->now_us;
-        transport->pause(transport->context, bytes_slice(session->route), session->connection,
-                         session->is_paused);
+        transport->pause(transport->context, bytes_slice(session->route), session->is_paused);
     }
 }
 
@@ -187,8 +186,7 @@ void session_release(sessions_t *self, session_t *session)
     while (session->waiting.count && session_admits(self, session, fifo_front(&session->waiting))) {
         session_request_t request = take_waiting(self, session);
         session_deliver(self, &request);
-        if (session->state ==
-            SESSION_ABANDONED) { /* it must not time out while it makes progress */
+        if (session->is_abandoned) { /* it must not time out while it makes progress */
             session->heard_us = self->now_us;
         }
     }

@@ -110,12 +110,10 @@ static void clear(sessions_t *self, session_t *session)
     session_drop_upload(self, session);
     bytes_unref(&session->client_version);
     bytes_unref(&session->user);
-    bytes_unref(&session->key);
     bytes_unref(&session->token);
     free(session->address);
     session->address = NULL;
     session->greeted = false;
-    session->state = SESSION_CONNECTED;
 }
 
 void session_clear_dirty(sessions_t *self, session_t *session)
@@ -148,7 +146,7 @@ void session_end(sessions_t *self, session_t *session)
     free(session);
 }
 
-void sessions_reset(sessions_t *self)
+static void end_all(sessions_t *self)
 {
     stray_t *stray = NULL;
     while (self->count) {
@@ -168,7 +166,7 @@ void sessions_destroy(sessions_t **self_p)
     if (!self) {
         return;
     }
-    sessions_reset(self);
+    end_all(self);
     fifo_deinit(&self->strays);
     fifo_deinit(&self->joins);
     fifo_deinit(&self->uploads);
@@ -276,7 +274,6 @@ static bool output_of(sessions_t *self, session_t *session, native_output_t *out
     native_header_write(out->header, &next.header);
     out->body = next.body;
     out->route = bytes_slice(session->route);
-    out->connection = session->connection;
     self->sending = session;
     session->burst_bytes += native_octets(bytes_len(next.body));
     if (session->burst_bytes >= NATIVE_PART_BYTES) { /* the other sessions go first */
@@ -298,7 +295,6 @@ static bool output_of_stray(sessions_t *self, native_output_t *out)
     native_header_write(out->header, &stray->header);
     out->body = stray->text;
     out->route = bytes_slice(self->stray_route);
-    out->connection = 0;
     self->sending = NULL;
     fifo_pop(&self->strays);
     return true;
@@ -309,11 +305,11 @@ bool sessions_output(sessions_t *self, native_output_t *out)
     session_t *session = NULL;
     bool found = false;
     while (!found && (session = TAILQ_FIRST(&self->dirty))) {
-        if (session->state == SESSION_ABANDONED) {
+        if (session->is_abandoned) {
             session_advance_abandoned(self, session);
             continue;
         }
-        found = session->state == SESSION_CONNECTED && output_of(self, session, out);
+        found = output_of(self, session, out);
         if (!found) {
             session_clear_dirty(self, session);
             session_release(self, session); /* which may answer at once */
@@ -375,12 +371,6 @@ static void tick_by(sessions_t *self, uint64_t due_us)
     self->next_tick_us = due_us < self->next_tick_us ? due_us : self->next_tick_us;
 }
 
-static bytes_t *copy_of(const sessions_t *self, const char *(*property)(void *context))
-{
-    const char *text = property ? property(self->log.context) : NULL;
-    return text ? bytes_new(text, strlen(text)) : NULL;
-}
-
 static void on_hello(sessions_t *self, session_t *session, slice_t route,
                      const native_message_t *message)
 {
@@ -402,13 +392,12 @@ static void on_hello(sessions_t *self, session_t *session, slice_t route,
         clear(self, session);
     } else {
         session = add(self, route);
-        api_load_on_connection(self->api, session->number, self->log.key != NULL);
+        api_load_on_connection(self->api, session->number, self->log.user != NULL);
     }
     const char *address = self->log.sender ? self->log.sender(self->log.context) : NULL;
     session->address = address ? xstrdup(address) : NULL;
-    session->user = copy_of(self, self->log.user);
-    session->key = copy_of(self, self->log.key);
-    session->connection = self->log.connection ? self->log.connection(self->log.context) : 0;
+    const char *user = self->log.user ? self->log.user(self->log.context) : NULL;
+    session->user = user ? bytes_new(user, strlen(user)) : NULL;
     session->accepts_parts = accepts_parts;
     session->hello = message->header.call;
     session->awaits_history = awaits_history;
@@ -421,16 +410,6 @@ static void on_hello(sessions_t *self, session_t *session, slice_t route,
     if (self->is_ready) {
         welcome(self, session);
     }
-}
-
-/* A route that a client has left may be taken by another one, which has to begin with HELLO. */
-static bool is_its_own(const sessions_t *self, const session_t *session)
-{
-    if (!self->log.key) {
-        return true;
-    }
-    const char *key = self->log.key(self->log.context);
-    return slice_equal(bytes_slice(session->key), slice_str(key ? key : ""));
 }
 
 /* A client that is there is logged in, however long it asks for nothing. */
@@ -469,10 +448,6 @@ void sessions_input(sessions_t *self, slice_t route, const slice_t *frames, size
     native_error_t error = native_decode(NATIVE_FROM_CLIENT, frames, count, &message);
     session_t *session = session_find(self, route);
     metrics_add(self->metrics, METRIC_NATIVE_RECEIVED, 1);
-    if (session && !is_its_own(self, session)) {
-        session_end(self, session);
-        session = NULL;
-    }
     if (session) {
         session->heard_us = now_us;
     }
@@ -515,8 +490,7 @@ static bool look_at(sessions_t *self, session_t *session)
 {
     const sessions_transport_t *transport = &self->transport;
     if (self->now_us >= session->heard_us + session->heartbeat_us && transport->awaits_memory &&
-        transport->awaits_memory(transport->context, bytes_slice(session->route),
-                                 session->connection)) {
+        transport->awaits_memory(transport->context, bytes_slice(session->route))) {
         session->heard_us = self->now_us - session->heartbeat_us; /* it still gets PINGs */
     }
     uint64_t silent_us = metrics_elapsed_us(session->heard_us, self->now_us);

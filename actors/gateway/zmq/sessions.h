@@ -33,30 +33,25 @@ sessions_t *sessions_new(const sessions_cfg_t *cfg, metrics_t *metrics);
 void sessions_attach(sessions_t *self, api_t *api);
 /* Before the publish port is known, clients cannot come. */
 void sessions_set_publish_port(sessions_t *self, uint32_t port);
-/* Who is told of slow calls; their client is its address, a string. `sender`: the address that what sessions_input is
- * given has come from; valid for as long, NULL = not known. `user`: the same for the name that its certificate gives
- * it; NULL = nobody has one. Before the first input.
- *
- * With CURVE, `key` returns the sender's public key and `connection` identifies its connection. A session is bound to
- * both when it begins, because another client may later take over its route. */
+/* Describes the sender of the message that sessions_input is processing, and reports slow calls. `sender` returns its
+ * address, and `user` the name of its CURVE key; both may return NULL. Without CURVE, `user` itself is NULL. Set this
+ * before the first input. */
 typedef struct {
     slow_calls_t slow;
     const char *(*sender)(void *context);
     const char *(*user)(void *context);
-    const char *(*key)(void *context);
-    uint64_t (*connection)(void *context);
     void *context;
 } sessions_log_t;
 void sessions_set_log(sessions_t *self, const sessions_log_t *log);
-/* Controls the connection of a route. With CURVE, `unsent` and `close` are NULL. They must not
- * call back into the sessions, and must accept a route whose connection has closed. */
+/* Controls the connection of a route. The functions must not call back into the sessions, and must accept a route whose
+ * connection has closed. */
 typedef struct {
     size_t (*unsent)(void *context,
                      slice_t route); /* bytes that have not been written to the socket */
     /* Stops or resumes reading. */
-    void (*pause)(void *context, slice_t route, uint64_t connection, bool is_paused);
+    void (*pause)(void *context, slice_t route, bool is_paused);
     /* Returns true if its next frame is not being read. */
-    bool (*awaits_memory)(void *context, slice_t route, uint64_t connection);
+    bool (*awaits_memory)(void *context, slice_t route);
     void (*close)(void *context, slice_t route);
     void *context;
 } sessions_transport_t;
@@ -72,13 +67,8 @@ void sessions_input(sessions_t *self, slice_t route, const slice_t *frames, size
 /* The connection of this route has ended, and all its requests have been passed in. Streams, ranges and waits for a
  * lock are cancelled. Other calls run to completion, or until the session times out; their responses are discarded. */
 void sessions_left(sessions_t *self, slice_t route);
-/* The message taken last cannot be sent because its connection has closed, but requests from that connection may still
- * be queued. The session sends nothing more. Call sessions_disconnected after passing in those requests. */
-void sessions_disconnecting(sessions_t *self);
-/* Like sessions_left, unless a new session has begun on this route since sessions_disconnecting. */
-void sessions_disconnected(sessions_t *self, slice_t route);
-/* The socket is another one: no route leads to anybody any more. All clients go, and may come again. */
-void sessions_reset(sessions_t *self);
+/* Like sessions_left, but cancels all calls. */
+void sessions_drop(sessions_t *self, slice_t route);
 /* Heartbeats that are due, clients that are gone. */
 void sessions_tick(sessions_t *self, uint64_t now_us);
 /* When to tick again; DEADLINE_NONE without clients, 0 = at once: the request core has been given something since. */
@@ -92,7 +82,6 @@ void sessions_set_ready(sessions_t *self, bool is_ready, uint64_t now_us);
  * caller's. False = nothing now. Sessions take turns, so the caller may stop early and continue later. */
 typedef struct {
     slice_t route;
-    uint64_t connection; /* the only one that may get the message; 0 = any */
     uint8_t header[NATIVE_HEADER_BYTES];
     bytes_t *body;
 } native_output_t;

@@ -81,15 +81,9 @@ typedef struct {
     bytes_t *body; /* NULL = none */
 } session_request_t;
 
-typedef enum {
-    SESSION_CONNECTED,
-    SESSION_DISCONNECTING, /* nothing is sent, but requests that were queued still arrive */
-    SESSION_ABANDONED      /* its remaining calls run to completion, and responses are discarded */
-} session_state_t;
-
 struct session {
-    session_state_t state;
-    uint64_t number; /* api_call_t.connection; a second HELLO keeps it */
+    bool is_abandoned; /* its remaining calls run to completion, and responses are discarded */
+    uint64_t number;   /* api_call_t.connection; a second HELLO keeps it */
     bytes_t *route;
     uint64_t route_hash;
     size_t index; /* in sessions->list */
@@ -99,8 +93,6 @@ struct session {
     uint64_t heartbeat_us, heard_us, asked_us;
     bytes_t *client_version; /* or NULL */
     bytes_t *user;           /* of its certificate, or NULL */
-    bytes_t *key;            /* its CURVE public key, or NULL */
-    uint64_t connection;     /* see sessions_log_t */
     bytes_t *token;          /* of the user that has logged in; NULL = nobody has */
     char *address;           /* NULL = nobody asks for it */
     id_map_t calls;          /* by the client's id: slot + 1 */

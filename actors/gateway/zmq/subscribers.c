@@ -5,23 +5,25 @@
 
 #include "actors/gateway/zmq/backlog.h"
 #include "actors/gateway/zmq/fifo.h"
-#include "actors/gateway/zmq/topics.h"
 #include "base/xalloc.h"
 
-typedef struct {
+struct subscriber {
     zmtp_client_t client; /* first: a client is a subscriber */
     topic_member_t member;
+    topic_member_t requests; /* the guard's */
+    bool has_subscribed;
     bool is_skipping;       /* a message of several frames, which no subscription is */
     uint64_t matched;       /* number of the last publication that was for it */
     publication_t *partial; /* the rest of it goes out before anything else */
     size_t partial_sent;
     fifo_t queue; /* uint64_t: numbers of publications */
-} subscriber_t;
+};
 
 struct subscribers {
     zmtp_server_t server;
     subscribers_cfg_t cfg;
     subscribers_sink_t sink;
+    subscribers_guard_t guard; /* zeroed = none */
     metrics_t *metrics;
     topics_t topics;
     backlog_t backlog;
@@ -46,7 +48,7 @@ void subscribers_destroy(subscribers_t **self_p)
     subscribers_t *self = *self_p;
     *self_p = NULL;
     if (self) {
-        assert(self->server.count == 0);
+        zmtp_server_deinit(&self->server);
         topics_deinit(&self->topics);
         backlog_deinit(&self->backlog);
         buf_deinit(&self->scratch);
@@ -91,7 +93,60 @@ static void tell(subscribers_t *self, uint8_t what, slice_t text)
 
 static void tell_last(void *context, slice_t text)
 {
-    tell(context, UNSUBSCRIBE, text);
+    subscribers_t *self = context;
+    if (self->guard.released) {
+        self->guard.released(self->guard.context, text);
+    } else {
+        tell(self, UNSUBSCRIBE, text);
+    }
+}
+
+static void leave_all(subscribers_t *self, subscriber_t *subscriber)
+{
+    topics_leave_all(&self->topics, &subscriber->member, tell_last, self);
+    if (self->guard.left) {
+        self->guard.left(self->guard.context, subscriber);
+    }
+}
+
+void subscribers_set_guard(subscribers_t *self, const subscribers_guard_t *guard)
+{
+    zmtp_client_t *client = NULL;
+    TAILQ_FOREACH (client, &self->server.clock, clock) {
+        subscriber_t *subscriber = (subscriber_t *)client;
+        if (subscriber->has_subscribed) {
+            leave_all(self, subscriber);
+            zmtp_server_close(&self->server, client);
+        }
+    }
+    self->guard = guard ? *guard : (subscribers_guard_t){0};
+}
+
+bool subscribers_join(subscribers_t *self, subscriber_t *subscriber, slice_t topic)
+{
+    return topics_join(&self->topics, &subscriber->member, topic);
+}
+
+void subscribers_leave(subscribers_t *self, subscriber_t *subscriber, slice_t topic)
+{
+    if (topics_leave(&self->topics, &subscriber->member, topic)) {
+        tell_last(self, topic);
+    }
+}
+
+slice_t subscriber_user(const subscriber_t *subscriber)
+{
+    return slice_str(subscriber->client.user);
+}
+
+topic_member_t *subscriber_requests(subscriber_t *subscriber)
+{
+    return &subscriber->requests;
+}
+
+subscriber_t *subscriber_of_requests(topic_member_t *requests)
+{
+    return (subscriber_t *)((char *)requests - offsetof(subscriber_t, requests));
 }
 
 static void unwait_first(subscribers_t *self, subscriber_t *subscriber)
@@ -110,7 +165,7 @@ static void destroy(void *context, zmtp_client_t *client)
 {
     subscribers_t *self = context;
     subscriber_t *subscriber = (subscriber_t *)client;
-    topics_leave_all(&self->topics, &subscriber->member, tell_last, self);
+    leave_all(self, subscriber);
     while (subscriber->queue.count > 0) {
         unwait_first(self, subscriber);
     }
@@ -125,10 +180,19 @@ static zmtp_state_t subscribe(subscribers_t *self, subscriber_t *subscriber, uin
                               slice_t text)
 {
     enum { LONGEST = LIMIT_NATIVE_TOPIC_BYTES + 3 }; /* of a mark */
+    if (self->sink.prepare) {
+        self->sink.prepare(self->sink.context);
+    }
+    if (subscriber->client.is_closing) {
+        return ZMTP_OK;
+    }
+    subscriber->has_subscribed = true;
+    if (self->guard.request) {
+        self->guard.request(self->guard.context, subscriber, what == SUBSCRIBE, text);
+        return ZMTP_OK;
+    }
     if (what == UNSUBSCRIBE) {
-        if (topics_leave(&self->topics, &subscriber->member, text)) {
-            tell(self, UNSUBSCRIBE, text);
-        }
+        subscribers_leave(self, subscriber, text);
         return ZMTP_OK;
     }
     if (text.len <= LONGEST && !topics_join(&self->topics, &subscriber->member, text)) {
@@ -217,6 +281,23 @@ static void enqueue(subscribers_t *self, subscriber_t *subscriber, uint64_t numb
     zmtp_server_wake(&self->server, &subscriber->client);
 }
 
+static uint64_t add_publication(subscribers_t *self, const slice_t *frames, size_t count)
+{
+    buf_clear(&self->scratch);
+    for (size_t i = 0; i < count; i++) {
+        zmtp_write_frame(&self->scratch, i + 1 < count ? ZMTP_MORE : 0, frames[i]);
+    }
+    return backlog_add(&self->backlog, buf_slice(&self->scratch));
+}
+
+void subscribers_send(subscribers_t *self, subscriber_t *subscriber, const slice_t *frames,
+                      size_t count)
+{
+    uint64_t number = add_publication(self, frames, count);
+    enqueue(self, subscriber, number, frames, count);
+    backlog_release(&self->backlog, number);
+}
+
 void subscribers_publish(subscribers_t *self, const slice_t *frames, size_t count)
 {
     subscribers_publish_narrowly(self, 0, frames, count);
@@ -229,11 +310,8 @@ void subscribers_publish_narrowly(subscribers_t *self, size_t shortest, const sl
     if (!topic) {
         return;
     }
-    buf_clear(&self->scratch);
-    for (size_t i = 0; i < count; i++) {
-        zmtp_write_frame(&self->scratch, i + 1 < count ? ZMTP_MORE : 0, frames[i]);
-    }
-    uint64_t number = backlog_add(&self->backlog, buf_slice(&self->scratch));
+    shortest = self->guard.request ? frames[0].len : shortest;
+    uint64_t number = add_publication(self, frames, count);
     for (; topic && bytes_len(topic->node.text) >= shortest; topic = topic->node.parent) {
         for (size_t i = 0; i < topic->count; i++) {
             enqueue(self, of_member(topic->places[i].member), number, frames, count);

@@ -1,9 +1,9 @@
-/* subscribers: the publish socket without libzmq, as bytes in and bytes out: an XPUB of ZMTP 3 with the NULL mechanism
- * for any number of connections. Pure; one owner, the gateway's thread.
+/* subscribers: the publish socket, as bytes in and bytes out: an XPUB for any number of connections. Pure; one owner,
+ * the gateway's thread.
  *
  * Why not libzmq's: it keeps 24 to 55 KiB for a connection and has two threads work for every message of each
  * (docs/internals/design.md#zeromq-clients). Here a subscriber that keeps up is some hundred bytes, a publication is
- * there once, and what goes to one socket in a turn goes in one system call. With CURVE the publish socket is libzmq's.
+ * there once, and what goes to one socket in a turn goes in one system call.
  *
  * What a subscriber does not take waits for it, up to LIMIT_NATIVE_PUBLISH_QUEUE publications and as far as memory
  * allows; what comes then is lost for it, which it notices (docs/reference/protocol.md).
@@ -11,6 +11,7 @@
  * Connections and bytes are zmtp_server's: subscribers_server is what the shell feeds and asks. */
 #pragma once
 
+#include "actors/gateway/zmq/topics.h"
 #include "actors/runtime/metrics.h"
 #include "actors/runtime/step.h"
 #include "base/slice.h"
@@ -18,6 +19,7 @@
 #include "net/zmtp/zmtp_server.h"
 
 typedef struct subscribers subscribers_t;
+typedef struct subscriber subscriber_t;
 
 typedef struct {
     size_t topics_max;     /* of all subscribers */
@@ -32,6 +34,8 @@ typedef struct {
     /* As an XPUB with ZMQ_XPUB_VERBOSE has it: %x01 and the subscription, each time; %x00 and the subscription when the
      * last one of its subscribers has gone. */
     void (*subscription)(void *context, slice_t message);
+    /* Called before each subscription is handled. It may set or remove the guard. May be NULL. */
+    void (*prepare)(void *context);
     /* A message, of `bytes` in all, was queued for a subscriber. May be NULL. */
     void (*queued)(void *context, const zmtp_client_t *client, const slice_t *frames, size_t count,
                    size_t bytes);
@@ -41,11 +45,40 @@ subscribers_t *subscribers_new(const subscribers_cfg_t *cfg, const subscribers_s
                                metrics_t *metrics);
 void subscribers_destroy(subscribers_t **self_p);
 
-/* One message, for all who have subscribed to a prefix of its first frame. */
+/* One message, for all who have subscribed to a prefix of its first frame. With a guard, only for those that have
+ * joined exactly that topic. */
 void subscribers_publish(subscribers_t *self, const slice_t *frames, size_t count);
 /* The same, but only for subscriptions of at least `shortest` bytes. */
 void subscribers_publish_narrowly(subscribers_t *self, size_t shortest, const slice_t *frames,
                                   size_t count);
+
+/* ---- guarded subscriptions ---- */
+
+/* A guard takes the place of the sink's `subscription`. A subscription then has no effect of its own: the subscriber
+ * receives only the topics that the guard joins for it. */
+typedef struct {
+    void *context;
+    void (*request)(void *context, subscriber_t *subscriber, bool is_subscribing, slice_t text);
+    /* The topic has lost its last subscriber. */
+    void (*released)(void *context, slice_t topic);
+    /* The guard must empty subscriber_requests. */
+    void (*left)(void *context, subscriber_t *subscriber);
+} subscribers_guard_t;
+
+/* Sets or, with NULL, removes the guard. Closes the connections that have subscribed, so that they do it again. */
+void subscribers_set_guard(subscribers_t *self, const subscribers_guard_t *guard);
+/* Returns false if a limit is reached. Joining twice, or leaving a topic that was not joined, has no effect. */
+bool subscribers_join(subscribers_t *self, subscriber_t *subscriber, slice_t topic)
+    __attribute__((warn_unused_result));
+void subscribers_leave(subscribers_t *self, subscriber_t *subscriber, slice_t topic);
+/* Queues a message for this subscriber only, in order with its publications. */
+void subscribers_send(subscribers_t *self, subscriber_t *subscriber, const slice_t *frames,
+                      size_t count);
+/* Returns the name of the subscriber's CURVE key. */
+slice_t subscriber_user(const subscriber_t *subscriber);
+/* Converts between a subscriber and its membership in the guard's own topics_t. */
+topic_member_t *subscriber_requests(subscriber_t *subscriber);
+subscriber_t *subscriber_of_requests(topic_member_t *requests);
 
 /* The connections. Borrowed. */
 zmtp_server_t *subscribers_server(subscribers_t *self);

@@ -1,4 +1,4 @@
-/* topics: the subscriptions of each subscriber, for a publish socket without libzmq. Pure; embedded in `subscribers`.
+/* topics: the subscriptions of each subscriber, for the publish socket. Pure; embedded in its owner.
  *
  * A member keeps a seat per topic, a topic a place per member, and each says where the other is; so joining and leaving
  * cost the same with any number of members.
@@ -21,6 +21,7 @@ struct topic {
     prefix_node_t node;
     topic_place_t *places;
     size_t count, capacity;
+    int tag; /* for the owner; 0 at first */
 };
 
 typedef struct {

@@ -9,6 +9,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "actors/gateway/api/key_user.h"
 #include "actors/gateway/api/local_calls.h"
 #include "actors/gateway/zmq/fifo.h"
 #include "actors/gateway/zmq/plain.h"
@@ -22,16 +23,16 @@ struct zmq_gateway {
     publisher_t *publisher;
     publisher_sink_t sink;
     grants_t *grants;
+    const cluster_secret_t *secret; /* NULL without --secret */
     uint64_t now_us;
     bool is_subscribed, has_position, is_ready, is_stopping;
     publish_mode_t mode, logged_mode;
     shared_t *rights; /* that `mode` and the grants follow; NULL = authentication is disabled */
     uint64_t next_expiry_s; /* they also follow api_next_expiry and api_awaits_secret */
     bool awaits_secret;
-    bool has_changed_grants; /* to be logged */
-    int store_error;         /* to be reported; < 0 */
-    local_call_t watch;      /* the publisher's */
-    fifo_t responses;        /* bytes_t *: of `watch`, not yet published */
+    int store_error;    /* to be reported; < 0 */
+    local_call_t watch; /* the publisher's */
+    fifo_t responses;   /* bytes_t *: of `watch`, not yet published */
 };
 
 /* ---- answers of the request core; it is not called from here ---- */
@@ -127,6 +128,7 @@ zmq_gateway_t *zmq_gateway_new(const zmq_gateway_cfg_t *cfg, const publisher_sin
         memory_fraction(cfg->api.memory, 64, publisher.registration_bytes_max);
     self->publisher = publisher_new(&publisher, sink, metrics);
     self->sink = *sink;
+    self->secret = cfg->api.secret;
     fifo_init(&self->responses, sizeof(bytes_t *));
     self->grants = grants_new(self->publisher, cfg->api.secret, cfg->api.memory, metrics);
     self->watch = (local_call_t){
@@ -224,22 +226,6 @@ static void end_watch(zmq_gateway_t *self)
     }
 }
 
-static void restart_socket(const zmq_gateway_t *self)
-{
-    if (self->sink.restart) {
-        self->sink.restart(self->sink.context, self->mode);
-    }
-}
-
-void zmq_gateway_disconnect_subscribers(zmq_gateway_t *self, uint64_t now_us)
-{
-    restart_socket(self);
-    grants_clear(self->grants, now_us);
-    publisher_reset(self->publisher, now_us);
-}
-
-/* libzmq can neither withdraw a grant nor add one later. So when a change of permissions affects a subscription, all
- * subscribers are disconnected, and their sockets subscribe again automatically. */
 static void follow_rights(zmq_gateway_t *self)
 {
     shared_t *rights = api_rights(self->api);
@@ -248,7 +234,6 @@ static void follow_rights(zmq_gateway_t *self)
         api_next_expiry(self->api) == self->next_expiry_s) {
         return;
     }
-    bool owes_notices = self->awaits_secret && !awaits_secret && !grants_are_empty(self->grants);
     self->awaits_secret = awaits_secret;
     self->next_expiry_s = api_next_expiry(self->api);
     shared_unref(&self->rights);
@@ -256,18 +241,17 @@ static void follow_rights(zmq_gateway_t *self)
     publish_mode_t mode = !api_enforces_users(self->api) ? PUBLISH_OPEN
                           : self->sink.has_curve         ? PUBLISH_PER_USER
                                                          : PUBLISH_CLOSED;
+    if (self->sink.review) {
+        self->sink.review(self->sink.context, mode);
+    }
     if (mode != self->mode) {
         self->mode = mode;
-        restart_socket(self);
-        grants_clear(self->grants, self->now_us);
         publisher_set_mode(self->publisher, mode);
         if (mode == PUBLISH_CLOSED) {
             end_watch(self);
         }
-    } else if (mode == PUBLISH_PER_USER && (owes_notices || !grants_match(self->grants, rights))) {
-        zmq_gateway_disconnect_subscribers(self, self->now_us);
-        self->has_changed_grants = true;
     }
+    grants_review(self->grants, self->rights);
 }
 
 /* Returns false if the permissions at `revision` are not known. */
@@ -285,14 +269,15 @@ static bool catch_up(zmq_gateway_t *self, int64_t revision)
 void zmq_gateway_refresh_users(zmq_gateway_t *self, uint64_t now_us)
 {
     self->now_us = now_us;
+    grants_set_time(self->grants, now_us);
     (void)catch_up(self, INT64_MAX);
 }
 
-grants_decision_t zmq_gateway_decide(zmq_gateway_t *self, grants_sender_t sender, slice_t message,
-                                     uint64_t now_us)
+bool zmq_gateway_is_stranger(const zmq_gateway_t *self, const char *name)
 {
-    assert(self->mode == PUBLISH_PER_USER);
-    return grants_decide(self->grants, self->rights, sender, message, now_us);
+    const user_credential_t *found = NULL;
+    api_error_t error = key_user_find(self->secret, self->rights, slice_str(name), &found);
+    return error != API_NONE && error != API_NOT_SECURED;
 }
 
 /* Events come through the watch actor, and can overtake the APPLIED or RESTORED that announces a change of permissions
@@ -319,11 +304,6 @@ static void report(zmq_gateway_t *self, outbox_t *out)
         self->logged_mode = self->mode;
         outbox_log(out, self->mode == PUBLISH_CLOSED ? LEVEL_WARN : LEVEL_INFO, texts[self->mode],
                    NULL);
-    }
-    if (self->has_changed_grants) {
-        self->has_changed_grants = false;
-        outbox_log(out, LEVEL_INFO,
-                   "the permissions of a subscriber have changed: all subscribers reconnect", NULL);
     }
     if (self->store_error) {
         outbox_fatal_with(out, self->store_error == KV_ECORRUPT ? DAMAGE_FILES : DAMAGE_NONE,
@@ -380,6 +360,7 @@ static void step(void *state, const step_in_t *in, outbox_t *out)
 {
     zmq_gateway_t *self = state;
     self->now_us = in->now_us;
+    grants_set_time(self->grants, in->now_us);
     if (!in->msg) {
         sessions_tick(self->sessions, in->now_us);
         run_publisher(self);

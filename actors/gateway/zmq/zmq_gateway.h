@@ -27,14 +27,12 @@ extern const core_ops_t zmq_gateway_ops;
 sessions_t *zmq_gateway_sessions(zmq_gateway_t *self);
 publisher_t *zmq_gateway_publisher(zmq_gateway_t *self);
 grants_t *zmq_gateway_grants(zmq_gateway_t *self);
-/* Reads the current users and roles, which an idle gateway does not follow. Call it before deciding on subscriptions.
- * It may call the sink's `restart`. */
+/* Reads the current users and roles, which an idle gateway does not follow. Call it before deciding on keys or
+ * subscriptions. It may call the sink's `review`. */
 void zmq_gateway_refresh_users(zmq_gateway_t *self, uint64_t now_us);
-/* With PUBLISH_PER_USER: grants_decide with the current permissions. */
-grants_decision_t zmq_gateway_decide(zmq_gateway_t *self, grants_sender_t sender, slice_t message,
-                                     uint64_t now_us);
-/* With CURVE: calls the sink's `restart`, so that every subscriber must connect and subscribe again. */
-void zmq_gateway_disconnect_subscribers(zmq_gateway_t *self, uint64_t now_us);
+/* With --secret: returns true if the key with this credential_name is unknown, revoked or expired. Returns false while
+ * the member cannot tell yet. */
+bool zmq_gateway_is_stranger(const zmq_gateway_t *self, const char *name);
 /* Where requests are taken, for those who ask; see api_set_native_port. */
 void zmq_gateway_set_port(zmq_gateway_t *self, uint32_t port);
 /* RPC counters, as api_rpc_metrics. */

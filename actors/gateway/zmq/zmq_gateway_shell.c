@@ -3,11 +3,10 @@
 #include <stdlib.h>
 
 #include "actors/gateway/api/load_estimates.h"
-#include "actors/support/curve/handshakes_shell.h"
-#include "actors/gateway/zmq/curve_sockets_shell.h"
+#include "actors/gateway/zmq/port_security_shell.h"
 #include "actors/gateway/zmq/router.h"
 #include "actors/gateway/zmq/subscribers.h"
-#include "actors/runtime/libc/curve_flow_shell.h"
+#include "actors/runtime/libc/admission_shell.h"
 #include "actors/runtime/libc/exhaustion_shell.h"
 #include "base/time/clock_shell.h"
 #include "base/time/deadline.h"
@@ -15,7 +14,7 @@
 #include "messages/limits.h"
 #include "net/zmtp/zmtp_sockets_shell.h"
 
-/* The gateway sends no ZMTP PINGs, because they can abort a libzmq peer (curve_socket_shell.h). TCP detects dead
+/* The gateway sends no ZMTP PINGs, because they can abort a libzmq peer (zmtp_server.h). TCP detects dead
  * connections instead. Subscribers get longer: one without TCP keepalive would not notice being disconnected during a
  * network partition. */
 enum { HANDSHAKE_US = 5000000, CLIENT_TIMEOUT_S = 15, SUBSCRIBER_TIMEOUT_S = 60 };
@@ -27,12 +26,12 @@ struct zmq_gateway_shell {
     zmq_gateway_shell_cfg_t cfg;
     zmq_gateway_t *core;
     zmtp_sockets_t *sockets;
-    curve_sockets_t *curve;     /* NULL = without CURVE; then: */
+    port_security_t security;
     router_t *router;           /* NULL = no requests are taken */
     subscribers_t *subscribers; /* NULL = nothing is published */
     zmtp_service_t routing, publishing;
-    bool is_closed; /* PUBLISH_CLOSED */
-    handshakes_t handshakes;
+    publish_mode_t mode;
+    bool are_users_fresh;        /* the core has read them in this turn */
     bool is_woken;               /* the mailbox or the pipe has something */
     uint64_t now_us;             /* of the latest input */
     const zmtp_client_t *sender; /* of the request that the core looks at */
@@ -49,34 +48,14 @@ zmq_gateway_shell_t *zmq_gateway_shell_new(const zmq_gateway_shell_cfg_t *cfg)
 {
     zmq_gateway_shell_t *self = xcalloc(1, sizeof *self);
     self->cfg = *cfg;
-    self->sockets = zmtp_sockets_new();
-    self->handshakes = (handshakes_t){.has_curve = cfg->curve != NULL,
-                                      .flag = "--native-curve-secret-key",
-                                      .metrics = cfg->metrics,
-                                      .counter = METRIC_NATIVE_HANDSHAKES_FAILED,
-                                      .log = cfg->log,
-                                      .log_context = cfg->log_context,
-                                      .actor = ACTOR_ZMQ_GATEWAY};
-    if (cfg->curve) {
-        const curve_sockets_cfg_t curve = {.message_bytes_max = cfg->message_bytes_max,
-                                           .curve = cfg->curve,
-                                           .memory = exhaustion_budget(),
-                                           .metrics = cfg->metrics,
-                                           .handshakes = &self->handshakes,
-                                           .loop = self->sockets,
-                                           .log = cfg->log,
-                                           .log_context = cfg->log_context};
-        self->curve = curve_sockets_new(&curve);
-    }
+    self->sockets = zmtp_sockets_new(exhaustion_budget());
+    port_security_init(&self->security, cfg, self->sockets);
     return self;
 }
 
 static const char *address_of_sender(void *context)
 {
     zmq_gateway_shell_t *self = context;
-    if (self->curve) {
-        return curve_requests_sender(&self->curve->requests);
-    }
     zmtp_sockets_address(self->sender, self->address, sizeof self->address);
     return self->address;
 }
@@ -84,19 +63,7 @@ static const char *address_of_sender(void *context)
 static const char *user_of_sender(void *context)
 {
     const zmq_gateway_shell_t *self = context;
-    return curve_requests_user(&self->curve->requests);
-}
-
-static const char *key_of_sender(void *context)
-{
-    const zmq_gateway_shell_t *self = context;
-    return self->curve->requests.current->key;
-}
-
-static uint64_t connection_of_sender(void *context)
-{
-    const zmq_gateway_shell_t *self = context;
-    return self->curve->requests.current->connection;
+    return self->sender->user;
 }
 
 static size_t unsent_to(void *context, slice_t route)
@@ -105,25 +72,18 @@ static size_t unsent_to(void *context, slice_t route)
     return router_unsent(self->router, route);
 }
 
-static void pause_route(void *context, slice_t route, uint64_t connection, bool is_paused)
+static void pause_route(void *context, slice_t route, bool is_paused)
 {
     const zmq_gateway_shell_t *self = context;
-    if (self->curve) {
-        curve_flow_pause(connection, is_paused);
-        return;
-    }
     zmtp_client_t *client = router_client(self->router, route);
     if (client) {
         zmtp_sockets_pause(self->sockets, client, is_paused);
     }
 }
 
-static bool awaits_memory(void *context, slice_t route, uint64_t connection)
+static bool awaits_memory(void *context, slice_t route)
 {
     const zmq_gateway_shell_t *self = context;
-    if (self->curve) {
-        return curve_flow_awaits_memory(connection);
-    }
     const zmtp_client_t *client = router_client(self->router, route);
     return client && zmtp_server_read_limit(router_server(self->router), client) == 0;
 }
@@ -131,38 +91,52 @@ static bool awaits_memory(void *context, slice_t route, uint64_t connection)
 static void close_route(void *context, slice_t route)
 {
     const zmq_gateway_shell_t *self = context;
-    const zmtp_client_t *client = router_client(self->router, route);
+    zmtp_client_t *client = router_client(self->router, route);
     if (client) {
-        zmtp_sockets_close(client);
+        zmtp_server_close(router_server(self->router), client);
     }
 }
 
 void zmq_gateway_shell_attach(zmq_gateway_shell_t *self, zmq_gateway_t *core)
 {
     self->core = core;
+    self->security.core = core;
     const sessions_log_t log = {.slow = self->cfg.slow,
                                 .sender = address_of_sender,
-                                .user = self->curve ? user_of_sender : NULL,
-                                .key = self->curve ? key_of_sender : NULL,
-                                .connection = self->curve ? connection_of_sender : NULL,
+                                .user = self->cfg.curve ? user_of_sender : NULL,
                                 .context = self};
     sessions_set_log(zmq_gateway_sessions(core), &log);
-    const sessions_transport_t transport = {.unsent = self->curve ? NULL : unsent_to,
+    const sessions_transport_t transport = {.unsent = unsent_to,
                                             .pause = pause_route,
                                             .awaits_memory = awaits_memory,
-                                            .close = self->curve ? NULL : close_route,
+                                            .close = close_route,
                                             .context = self};
     sessions_set_transport(zmq_gateway_sessions(core), &transport);
 }
 
-static void on_mismatch(void *context, zmtp_state_t why, const char *address, uint64_t now_us)
+/* Only keys need this. Without them, nothing is published before the gateway has heard from the applier. */
+static void refresh_users(void *context)
 {
     zmq_gateway_shell_t *self = context;
-    if (why == ZMTP_VERSION_MISMATCH) {
-        handshakes_note_old_version(&self->handshakes, address, now_us);
-    } else {
-        handshakes_note_mismatch(&self->handshakes, address, now_us);
+    if (self->cfg.curve && !self->are_users_fresh) {
+        self->are_users_fresh = true;
+        zmq_gateway_refresh_users(self->core, self->now_us);
     }
+}
+
+static size_t smaller(size_t a, size_t b)
+{
+    return a < b ? a : b;
+}
+
+/* Unfinished handshakes and unknown keys must leave most descriptors to clients with valid keys. */
+static void limit_service(zmq_gateway_shell_t *self, zmtp_service_t *service,
+                          connection_kind_t kind)
+{
+    size_t capacity = admission_capacity(kind);
+    service->handshakes_max = smaller(LIMIT_NATIVE_HANDSHAKES, capacity / 2 + 1);
+    port_security_protect(&self->security, service->server,
+                          smaller(LIMIT_NATIVE_STRANGERS, capacity / 8 + 1));
 }
 
 /* ---- requests ---- */
@@ -171,32 +145,37 @@ static void on_message(void *context, const zmtp_client_t *client, slice_t route
                        const slice_t *frames, size_t count)
 {
     zmq_gateway_shell_t *self = context;
+    port_security_follow_list(&self->security);
+    if (client->is_closing) {
+        return;
+    }
     self->sender = client;
     sessions_input(zmq_gateway_sessions(self->core), route, frames, count, self->now_us);
     self->has_had_clients |= sessions_present(zmq_gateway_sessions(self->core));
 }
 
-static void on_left(void *context, slice_t route)
+/* What a stranger has asked for must not outlive the connection that was charged for it. */
+static void on_left(void *context, const zmtp_client_t *client, slice_t route)
 {
     const zmq_gateway_shell_t *self = context;
-    if (self->core) { /* else the actor has ended */
+    if (self->core && client->is_stranger) {
+        sessions_drop(zmq_gateway_sessions(self->core), route);
+    } else if (self->core) { /* else the actor has ended */
         sessions_left(zmq_gateway_sessions(self->core), route);
     }
 }
 
-static void on_refused_client(void *context)
+static void on_refused_client(void *context, zmtp_state_t why, const zmtp_client_t *client,
+                              const char *host)
 {
-    const zmq_gateway_shell_t *self = context;
-    metrics_add(self->cfg.metrics, METRIC_NATIVE_CONNECTIONS_REFUSED, 1);
+    zmq_gateway_shell_t *self = context;
+    port_security_report(&self->security, METRIC_NATIVE_CONNECTIONS_REFUSED, why, client, host);
 }
 
-char *zmq_gateway_shell_requests(zmq_gateway_shell_t *self, int fd, bool is_unix)
+void zmq_gateway_shell_requests(zmq_gateway_shell_t *self, int fd)
 {
     enum { SLACK = 1 << 20 }; /* so that a body a little too large is answered */
     zmtp_sockets_set_timeout(fd, CLIENT_TIMEOUT_S);
-    if (self->curve) {
-        return curve_socket_listen(&self->curve->requests.socket, fd, is_unix);
-    }
     if (!self->router) {
         const router_cfg_t cfg = {.frame_max = self->cfg.message_bytes_max + SLACK,
                                   .memory = exhaustion_budget(),
@@ -209,11 +188,10 @@ char *zmq_gateway_shell_requests(zmq_gateway_shell_t *self, int fd, bool is_unix
         self->routing = (zmtp_service_t){.server = router_server(self->router),
                                          .clients_max = LIMIT_NATIVE_CONNECTIONS,
                                          .context = self,
-                                         .refused = on_refused_client,
-                                         .mismatched = on_mismatch};
+                                         .refused = on_refused_client};
+        limit_service(self, &self->routing, CONNECTION_NATIVE);
     }
     zmtp_sockets_listen(self->sockets, &self->routing, fd);
-    return NULL;
 }
 
 /* Returns true if it stopped at `bytes_max`. A large body is only referenced, so it costs no more than a part. */
@@ -225,10 +203,7 @@ static bool send_outputs(zmq_gateway_shell_t *self, size_t bytes_max)
     while (bytes < bytes_max && sessions_output(sessions, &out)) {
         size_t len = bytes_len(out.body);
         bytes += MESSAGE_COST_BYTES + (len < NATIVE_PART_BYTES ? len : NATIVE_PART_BYTES);
-        if (self->curve) {
-            curve_requests_send(&self->curve->requests, sessions, &out);
-        } else if (!router_send(self->router, out.route, slice(out.header, sizeof out.header),
-                                out.body)) {
+        if (!router_send(self->router, out.route, slice(out.header, sizeof out.header), out.body)) {
             sessions_undelivered(sessions);
         }
         bytes_unref(&out.body);
@@ -262,7 +237,7 @@ static void keep_events(load_sketch_t *sketch, load_measure_t measure, uint64_t 
     load_sketch_keep(sketch, measure, amount, &source);
 }
 
-/* Counts events for Native/Top. With CURVE this is not possible, because libzmq does not say who receives them. */
+/* Counts events for Native/Top. */
 static void on_queued(void *context, const zmtp_client_t *client, const slice_t *frames,
                       size_t count, size_t bytes)
 {
@@ -285,45 +260,48 @@ static void on_queued(void *context, const zmtp_client_t *client, const slice_t 
     }
 }
 
-static void on_refused_subscriber(void *context)
+static void on_refused_subscriber(void *context, zmtp_state_t why, const zmtp_client_t *client,
+                                  const char *host)
 {
-    const zmq_gateway_shell_t *self = context;
-    metrics_add(self->cfg.metrics, METRIC_NATIVE_SUBSCRIBERS_REFUSED, 1);
+    zmq_gateway_shell_t *self = context;
+    port_security_report(&self->security, METRIC_NATIVE_SUBSCRIBERS_REFUSED, why, client, host);
 }
 
-char *zmq_gateway_shell_events(zmq_gateway_shell_t *self, int fd, bool is_unix)
+static void guard_subscribers(const zmq_gateway_shell_t *self)
+{
+    grants_guard(zmq_gateway_grants(self->core), self->subscribers, self->mode == PUBLISH_PER_USER);
+}
+
+void zmq_gateway_shell_events(zmq_gateway_shell_t *self, int fd)
 {
     zmtp_sockets_set_timeout(fd, SUBSCRIBER_TIMEOUT_S);
-    if (self->curve) {
-        return curve_socket_listen(&self->curve->publish.socket, fd, is_unix);
-    }
     if (!self->subscribers) {
         const subscribers_cfg_t cfg = {.topics_max = LIMIT_NATIVE_TOPICS,
                                        .queue_max = LIMIT_NATIVE_PUBLISH_QUEUE,
                                        .backlog_max = LIMIT_NATIVE_BACKLOG,
                                        .memory = exhaustion_budget(),
                                        .handshake_us = HANDSHAKE_US};
-        const subscribers_sink_t sink = {
-            .context = self, .subscription = on_subscription, .queued = on_queued};
+        const subscribers_sink_t sink = {.context = self,
+                                         .subscription = on_subscription,
+                                         .prepare = refresh_users,
+                                         .queued = on_queued};
         self->subscribers = subscribers_new(&cfg, &sink, self->cfg.metrics);
         /* Of what is on its way to one subscriber the kernel keeps a bounded part: by itself it would be megabytes. */
         self->publishing = (zmtp_service_t){.server = subscribers_server(self->subscribers),
                                             .clients_max = LIMIT_NATIVE_SUBSCRIBERS,
                                             .send_buffer = LIMIT_NATIVE_SEND_BUFFER_BYTES,
                                             .context = self,
-                                            .refused = on_refused_subscriber,
-                                            .mismatched = on_mismatch};
+                                            .refused = on_refused_subscriber};
+        limit_service(self, &self->publishing, CONNECTION_SUBSCRIBER);
+        guard_subscribers(self);
     }
     zmtp_sockets_listen(self->sockets, &self->publishing, fd);
-    return NULL;
 }
 
 static void publish(void *context, const slice_t *frames, size_t count)
 {
     zmq_gateway_shell_t *self = context;
-    if (self->curve) {
-        curve_publish_send(&self->curve->publish, frames, count);
-    } else if (self->subscribers && self->is_closed) {
+    if (self->subscribers && self->mode == PUBLISH_CLOSED) {
         /* The topic of a notice is somebody's subscription. Subscribers of a shorter prefix must not see it. */
         bool is_optional = false;
         bool is_mark = native_mark_subscription_read(frames[0], &is_optional).len;
@@ -333,19 +311,23 @@ static void publish(void *context, const slice_t *frames, size_t count)
     }
 }
 
-static void restart(void *context, publish_mode_t mode)
+static void review(void *context, publish_mode_t mode)
 {
     zmq_gateway_shell_t *self = context;
-    self->is_closed = mode == PUBLISH_CLOSED;
-    if (self->curve) {
-        curve_publish_restart(&self->curve->publish, mode);
+    bool was_guarded = self->mode == PUBLISH_PER_USER;
+    self->mode = mode;
+    if (self->subscribers && was_guarded != (mode == PUBLISH_PER_USER)) {
+        guard_subscribers(self);
     }
+    port_security_review(&self->security);
 }
 
 publisher_sink_t zmq_gateway_shell_sink(zmq_gateway_shell_t *self)
 {
-    return (publisher_sink_t){
-        .context = self, .publish = publish, .has_curve = self->curve != NULL, .restart = restart};
+    return (publisher_sink_t){.context = self,
+                              .publish = publish,
+                              .has_curve = self->cfg.curve != NULL,
+                              .review = review};
 }
 
 /* ---- closing unused ports ---- */
@@ -360,7 +342,7 @@ void zmq_gateway_shell_watch(zmq_gateway_shell_t *self, int fd, void (*callback)
 
 bool zmq_gateway_shell_is_used(const zmq_gateway_shell_t *self)
 {
-    return self->curve || self->has_had_clients;
+    return self->cfg.curve || self->has_had_clients;
 }
 
 void zmq_gateway_shell_close_requests(zmq_gateway_shell_t *self)
@@ -384,6 +366,7 @@ static int sleep_ms(const zmq_gateway_shell_t *self, const runtime_t *runtime)
 /* Returns the time at which it polled the sockets. */
 static uint64_t receive(zmq_gateway_shell_t *self, runtime_t *runtime, int timeout_ms)
 {
+    self->are_users_fresh = false;
     uint64_t polled_us = zmtp_sockets_receive(self->sockets, timeout_ms, &self->now_us);
     if (self->is_woken) {
         self->is_woken = false;
@@ -393,8 +376,9 @@ static uint64_t receive(zmq_gateway_shell_t *self, runtime_t *runtime, int timeo
         self->watched.is_readable = false;
         self->watched.callback(self->watched.context);
     }
-    if (self->curve) {
-        curve_sockets_receive(self->curve, self->core);
+    if (zmtp_sockets_has_handshakes(self->sockets)) {
+        refresh_users(self);
+        zmtp_sockets_shake_hands(self->sockets, self->now_us);
     }
     return polled_us;
 }
@@ -413,8 +397,8 @@ void zmq_gateway_shell_loop(runtime_t *runtime, void *shell)
         uint64_t polled_us = receive(self, runtime, is_pending ? 0 : sleep_ms(self, runtime));
         runtime_turn(runtime, polled_us);
         has_more = send_outputs(self, runtime_ended(runtime) ? SIZE_MAX : TURN_OUTPUT_BYTES);
+        port_security_follow_list(&self->security);
         has_more |= zmtp_sockets_send(self->sockets);
-        has_more |= self->curve && curve_sockets_pending(self->curve, self->core);
     }
     for (int i = 0; i < RUNTIME_FDS; i++) {
         zmtp_sockets_forget(self->sockets, fds[i]);
@@ -427,12 +411,12 @@ void zmq_gateway_shell_destroy(zmq_gateway_shell_t **self_p)
     *self_p = NULL;
     if (self) {
         self->core = NULL;
-        curve_sockets_destroy(&self->curve);
         zmtp_sockets_destroy(&self->sockets);
         router_destroy(&self->router);
         if (self->subscribers) {
             subscribers_destroy(&self->subscribers);
         }
+        port_security_deinit(&self->security);
         free(self);
     }
 }

@@ -1,6 +1,6 @@
 /* zmq_gateway_shell: the native gateway's sockets and its loop: a ROUTER for requests, an XPUB for events, the actor's
- * mailbox. The first two are `router` and `subscribers`, with CURVE libzmq's. Touches sockets and the clock; what is
- * said is the core's business.
+ * mailbox. The first two are `router` and `subscribers`. Touches sockets and the clock; what is said is the core's
+ * business.
  *
  * One turn: messages of both sockets go to the core, the core is stepped, what it has to say is sent. Owned by main
  * until the actor starts, then by the actor's thread, then by main again. */
@@ -28,11 +28,9 @@ zmq_gateway_shell_t *zmq_gateway_shell_new(const zmq_gateway_shell_cfg_t *cfg);
 publisher_sink_t zmq_gateway_shell_sink(zmq_gateway_shell_t *self);
 /* Borrowed; before anything is listened on. */
 void zmq_gateway_shell_attach(zmq_gateway_shell_t *self, zmq_gateway_t *core);
-/* Each takes a listening stream socket: a socket file, or TCP. Before the actor starts. NULL, or why not, yours. */
-char *zmq_gateway_shell_requests(zmq_gateway_shell_t *self, int fd, bool is_unix)
-    __attribute__((warn_unused_result));
-char *zmq_gateway_shell_events(zmq_gateway_shell_t *self, int fd, bool is_unix)
-    __attribute__((warn_unused_result));
+/* Each takes a listening Unix or TCP socket. Call them before the actor starts. */
+void zmq_gateway_shell_requests(zmq_gateway_shell_t *self, int fd);
+void zmq_gateway_shell_events(zmq_gateway_shell_t *self, int fd);
 /* Makes the loop call `callback` whenever the descriptor is readable. At most once, before the actor starts. The
  * descriptor must stay open until the shell is destroyed. */
 void zmq_gateway_shell_watch(zmq_gateway_shell_t *self, int fd, void (*callback)(void *context),
@@ -44,5 +42,5 @@ void zmq_gateway_shell_close_requests(zmq_gateway_shell_t *self);
 void zmq_gateway_shell_close_events(zmq_gateway_shell_t *self);
 /* For runtime_cfg_t: .loop with the shell as .loop_context. */
 void zmq_gateway_shell_loop(runtime_t *runtime, void *shell);
-/* After the loop has ended. Nulls the pointer; accepts NULL. */
+/* After the loop has ended, and before the core is destroyed. Nulls the pointer; accepts NULL. */
 void zmq_gateway_shell_destroy(zmq_gateway_shell_t **self_p);

@@ -243,14 +243,12 @@ void admission_listen(int fd, connection_kind_t kind)
     pthread_mutex_unlock(&admission.lock);
 }
 
-connection_kind_t admission_kind(int fd)
+size_t admission_capacity(connection_kind_t kind)
 {
-    ino_t inode = inode_of(fd);
     pthread_mutex_lock(&admission.lock);
-    bool is_known = inode && (size_t)fd < admission.end && admission.connections[fd].inode == inode;
-    connection_kind_t kind = is_known ? admission.connections[fd].kind : CONNECTION_KINDS;
+    size_t count = admission.is_on ? descriptors_alone(&admission.shares, kind) : SIZE_MAX;
     pthread_mutex_unlock(&admission.lock);
-    return kind;
+    return count;
 }
 
 /* Members can join without an operator, who would otherwise learn of the shortage only at the next start. */

@@ -28,8 +28,8 @@ void admission_end(void);
 /* Counts connections accepted on this listener, or on a duplicate of it, as `kind`. Connections to the TLS relay's
  * private sockets count as CONNECTION_PEER. Those to other listeners are not counted. */
 void admission_listen(int fd, connection_kind_t kind);
-/* Returns the kind of an accepted connection, or CONNECTION_KINDS for any other descriptor. */
-connection_kind_t admission_kind(int fd);
+/* Returns how many connections of this kind fit while there are no others, or SIZE_MAX without a limit. */
+size_t admission_capacity(connection_kind_t kind);
 /* Updates the number of cluster members, which determines the descriptors reserved for peers. */
 void admission_set_members(size_t members);
 /* Returns the number of other members for which descriptors are reserved for a spare connection attempt. */

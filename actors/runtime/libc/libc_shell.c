@@ -31,11 +31,6 @@ static char *check_requirements(const libc_cfg_t *cfg, const zmq_probe_t *probe)
         return unsupported_libzmq("it bypasses quorald's accept(), so connections could use up the "
                                   "file descriptors that the write-ahead log needs");
     }
-    if (cfg->has_curve_publisher && !probe->obeys_hold) {
-        return unsupported_libzmq(
-            "it does not call quorald's poll() as expected, so with --native-curve-secret-key "
-            "a subscriber could receive a message that is meant for another");
-    }
     return NULL;
 }
 

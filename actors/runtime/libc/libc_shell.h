@@ -3,9 +3,7 @@
  *
  *     accept, accept4                admission_shell.h    required: reserves descriptors for the WAL and the store
  *     malloc, mmap, pthread_create   exhaustion_shell.h   required: a failure ends the process with one log line
- *     recv, epoll_ctl, epoll_wait    curve_flow_shell.h   bounds libzmq's memory for CURVE clients
- *     poll, holding commands         poll_shell.h         required by the CURVE publisher
- *     poll, cache                    poll_shell.h         speed-up
+ *     poll                           poll_shell.h         speed-up
  *     getpid                         process_id_shell.h   speed-up
  *     thread placement               affinity_shell.h     speed-up
  *
@@ -17,7 +15,6 @@
 
 typedef struct {
     bool disables_speedups;
-    bool has_curve_publisher;
     void (*log)(void *context, log_level_t level, const char *text, const log_field_t *fields);
     void *log_context;
 } libc_cfg_t;

@@ -13,7 +13,6 @@ typedef struct {
 static bool is_cache_enabled = true;
 static _Thread_local cached_fd_t cached[CACHED_MAX];
 static _Thread_local size_t cached_count;
-static _Thread_local int held_fd = -1;
 
 static cached_fd_t *find(int fd)
 {
@@ -39,10 +38,6 @@ int poll_replacement(struct pollfd *fds, nfds_t count, int timeout_ms)
 {
     if (count != 1 || timeout_ms != 0 || fds->events != POLLIN) {
         return poll_kernel(fds, count, timeout_ms);
-    }
-    if (fds->fd == held_fd) {
-        fds->revents = 0;
-        return 0;
     }
     cached_fd_t *entry = find(fds->fd);
     if (!entry) {
@@ -87,14 +82,4 @@ bool poll_cache_contains(int fd)
 void poll_cache_clear(void)
 {
     cached_count = 0;
-}
-
-void poll_hold(int fd)
-{
-    held_fd = fd;
-}
-
-void poll_release(void)
-{
-    held_fd = -1;
 }

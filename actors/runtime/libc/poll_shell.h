@@ -1,12 +1,6 @@
-/* poll: replaces poll() for the whole process, to control what libzmq learns about a socket's mailbox descriptor
- * (ZMQ_FD). libzmq checks that descriptor with poll({fd, POLLIN}, 1, 0). Every other call goes to the kernel. All state
- * is per thread, except for the switch that enables the cache. */
-#pragma once
-
-#include <poll.h>
-#include <stdbool.h>
-
-/* ---- the cache: an optional speed-up ----
+/* poll: replaces poll() for the whole process, to cache the state of ZeroMQ sockets' mailbox descriptors (ZMQ_FD).
+ * Optional speed-up. libzmq checks such a descriptor with poll({fd, POLLIN}, 1, 0). Every other call goes to the kernel.
+ * All state is per thread, except for the switch that enables the cache.
  *
  * libzmq makes three such checks for each message that arrives alone. The cache answers them from the result of the
  * poll that began the actor's turn. "Readable" is returned only once, because libzmq then consumes the signal. A stale
@@ -14,6 +8,10 @@
  *
  * Do not call zmq_disconnect() or zmq_unbind() on a cached socket; close it instead. They depend on commands sent in
  * the same turn, and would leave an endpoint in place that was connected or bound in that turn. */
+#pragma once
+
+#include <poll.h>
+#include <stdbool.h>
 
 /* The cache is enabled by default. Call this before any actor runs. */
 void poll_cache_enable(bool is_enabled);
@@ -23,11 +21,3 @@ int poll_cache_poll(struct pollfd *fds, nfds_t count, int timeout_ms);
 bool poll_cache_contains(int fd);
 /* Call this at the end of each turn. Otherwise a thread that always has input on one socket would starve the others. */
 void poll_cache_clear(void);
-
-/* ---- holding commands: needed for correctness, and independent of the cache ----
- *
- * Until poll_release(), libzmq finds this mailbox descriptor unreadable on the calling thread. The socket then
- * processes no commands from libzmq's I/O threads, so none of its connections begins or ends. libzmq has no option for
- * that: zmq_send() and ZMQ_EVENTS always may process commands first. */
-void poll_hold(int fd);
-void poll_release(void);

@@ -57,17 +57,6 @@ static bool sees_message(const probe_pair_t *pair)
     return get_int(pair->receiver, ZMQ_EVENTS) & ZMQ_POLLIN;
 }
 
-static bool obeys_hold(const probe_pair_t *pair)
-{
-    send_next(pair);
-    poll_hold(pair->mailbox.fd);
-    zmq_send(pair->receiver, "", 0,
-             ZMQ_DONTWAIT); /* a socket's first send always checks for commands */
-    bool is_held = !sees_message(pair);
-    poll_release();
-    return is_held && sees_message(pair);
-}
-
 /* A cached "not readable" must hide a new command. One cached "readable" must deliver it and consume its signal. */
 static bool obeys_cache(probe_pair_t *pair)
 {
@@ -108,7 +97,6 @@ zmq_probe_t zmq_probe_run(void)
     assert(context);
     probe_pair_t pair = open_pair(context);
     uint64_t getpid_calls = process_id_uncached_calls();
-    result.obeys_hold = obeys_hold(&pair);
     result.obeys_cache = obeys_cache(&pair);
     result.calls_getpid = process_id_uncached_calls() > getpid_calls;
     zmq_close(pair.sender);

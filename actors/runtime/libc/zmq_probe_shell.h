@@ -11,7 +11,6 @@
 typedef struct {
     bool calls_getpid; /* libzmq calls our getpid() */
     bool obeys_cache;  /* poll_cache_poll() answers libzmq's polls, and no message is lost */
-    bool obeys_hold;   /* poll_hold() keeps a socket from processing commands */
     bool calls_accept; /* libzmq accepts connections through our accept() or accept4() */
     int accept_error;  /* the errno if there was no connection to test that with, or 0 */
 } zmq_probe_t;

@@ -45,7 +45,7 @@ struct curve_domain {
     bool cannot_look; /* it has said so */
 };
 
-struct curve {
+struct curve_service {
     curve_cfg_t cfg;
     curve_domain_t *domains[CURVE_DOMAINS]; /* NULL = without CURVE */
     zsock_t *zap;
@@ -53,7 +53,8 @@ struct curve {
     log_limiter_t noted;
 };
 
-static void say(const curve_t *self, log_level_t level, const char *text, const log_field_t *fields)
+static void say(const curve_service_t *self, log_level_t level, const char *text,
+                const log_field_t *fields)
 {
     self->cfg.log(self->cfg.log_context, level, text, fields);
 }
@@ -102,7 +103,7 @@ static void replace_keys(curve_domain_t *self, shared_t *keys, bool revoked)
 
 /* ---- looking at the directories ---- */
 
-static void say_complaints(const curve_t *self, const curve_domain_t *domain)
+static void say_complaints(const curve_service_t *self, const curve_domain_t *domain)
 {
     size_t count = 0;
     const complaint_t *complaints = keys_dir_complaints(domain->dir, &count);
@@ -115,17 +116,21 @@ static void say_complaints(const curve_t *self, const curve_domain_t *domain)
     }
 }
 
-static void say_keys(const curve_t *self, const curve_domain_t *domain, size_t count, size_t lost)
+static void say_keys(const curve_service_t *self, const curve_domain_t *domain, size_t count,
+                     size_t lost)
 {
     say(self, lost ? LEVEL_WARN : LEVEL_INFO,
-        lost ? "loaded allowed keys; some were revoked, so all connections must be reestablished"
-             : "loaded allowed keys",
+        !lost ? "loaded allowed keys"
+        : domain == self->domains[CURVE_PEER]
+            ? "loaded allowed keys; some were revoked, so all connections must be reestablished"
+            : "loaded allowed keys; some were revoked, so their connections are closed",
         LOG_FIELDS(log_text("domain", domain->name), log_u64("keys", count),
                    log_u64("skipped-files", keys_dir_skipped(domain->dir)),
                    log_u64("revoked", lost)));
 }
 
-static void adopt(const curve_t *self, curve_domain_id_t id, allowed_keys_t *keys, bool is_first)
+static void adopt(const curve_service_t *self, curve_domain_id_t id, allowed_keys_t *keys,
+                  bool is_first)
 {
     curve_domain_t *domain = self->domains[id];
     const allowed_keys_t *before = shared_object(domain->keys); /* only this thread replaces it */
@@ -145,7 +150,7 @@ static void adopt(const curve_t *self, curve_domain_id_t id, allowed_keys_t *key
 }
 
 /* A directory that cannot be read says nothing of who is allowed: what it said before holds. */
-static void look(const curve_t *self, curve_domain_id_t id)
+static void look(const curve_service_t *self, curve_domain_id_t id)
 {
     curve_domain_t *domain = self->domains[id];
     allowed_keys_t keys = {0};
@@ -209,16 +214,14 @@ static void send_part(void *socket, slice_t part, int flags)
     (void)zmq_send(socket, part.data, part.len, ZMQ_DONTWAIT | flags);
 }
 
-/* Each message of the connection says who sends it: the key as "User-Id", its file or credential_name as "Name". */
+/* Each message of the connection says who sends it: the key as "User-Id", its file as "Name". */
 static void reply(void *socket, slice_t asker, const zap_answer_t *answer)
 {
     char user[CURVE_KEY_TEXT + 1] = "";
     buf_t properties = {0};
-    if (answer->is_admitted) {
-        char name[CREDENTIAL_NAME_SIZE];
-        credential_name(CREDENTIAL_BY_CURVE, answer->key, name);
+    if (answer->holder) {
         curve_key_encode(answer->key, user);
-        zap_add_property(&properties, "Name", answer->holder ? answer->holder->file : name);
+        zap_add_property(&properties, "Name", answer->holder->file);
     }
     send_part(socket, asker, ZMQ_SNDMORE);
     send_part(socket, slice_str(""), ZMQ_SNDMORE);
@@ -231,7 +234,7 @@ static void reply(void *socket, slice_t asker, const zap_answer_t *answer)
     buf_deinit(&properties);
 }
 
-static void say_refused(curve_t *self, const zap_answer_t *answer)
+static void say_refused(curve_service_t *self, const zap_answer_t *answer)
 {
     char key[CURVE_KEY_TEXT + 1] = "";
     char *what = NULL;
@@ -250,15 +253,14 @@ static void say_refused(curve_t *self, const zap_answer_t *answer)
     free(what);
 }
 
-static void answer(curve_t *self, question_t *question)
+static void answer(curve_service_t *self, question_t *question)
 {
     slice_t frames[ZAP_PARTS];
     zap_domain_t domains[CURVE_DOMAINS] = {{0}};
     for (int id = 0; id < CURVE_DOMAINS; id++) {
         if (self->domains[id]) {
             domains[id] = (zap_domain_t){.name = self->domains[id]->name,
-                                         .keys = shared_object(self->domains[id]->keys),
-                                         .admits_any_key = !self->domains[id]->dir};
+                                         .keys = shared_object(self->domains[id]->keys)};
         }
     }
     size_t count = 0;
@@ -268,17 +270,17 @@ static void answer(curve_t *self, question_t *question)
     zap_answer_t answer = zap_decide(frames, count, domains, CURVE_DOMAINS);
     if (answer.domain >= 0) {
         metrics_add(self->cfg.metrics,
-                    answer.is_admitted ? domain_infos[answer.domain].allowed
-                                       : domain_infos[answer.domain].refused,
+                    answer.holder ? domain_infos[answer.domain].allowed
+                                  : domain_infos[answer.domain].refused,
                     1);
     }
-    if (!answer.is_admitted) {
+    if (!answer.holder) {
         say_refused(self, &answer);
     }
     reply(zsock_resolve(self->zap), part_of(question, 0), &answer);
 }
 
-static void answer_all(curve_t *self)
+static void answer_all(curve_service_t *self)
 {
     question_t question;
     while (receive(zsock_resolve(self->zap), &question)) {
@@ -289,7 +291,7 @@ static void answer_all(curve_t *self)
     }
 }
 
-static void look_at_all(const curve_t *self)
+static void look_at_all(const curve_service_t *self)
 {
     for (int id = 0; id < CURVE_DOMAINS; id++) {
         if (self->domains[id] && self->domains[id]->dir) {
@@ -300,7 +302,7 @@ static void look_at_all(const curve_t *self)
 
 static void thread_main(zsock_t *pipe, void *argument)
 {
-    curve_t *self = argument;
+    curve_service_t *self = argument;
     uint64_t look_due_us = clock_monotonic_us() + LOOK_MS * UINT64_C(1000);
     zsock_signal(pipe, 0);
     for (;;) {
@@ -355,7 +357,8 @@ static char *check_pair(const curve_certificate_t *own)
 }
 
 /* With another member's key nobody connects to this one, and the others look for that one here. */
-static void doubt_owner(const curve_t *self, const char *path, const curve_certificate_t *own)
+static void doubt_owner(const curve_service_t *self, const char *path,
+                        const curve_certificate_t *own)
 {
     const urls_t *urls = self->cfg.peer_urls;
     const allowed_key_t key = {.peer_urls = own->peer_urls};
@@ -377,7 +380,7 @@ static void doubt_owner(const curve_t *self, const char *path, const curve_certi
     free(advertised);
 }
 
-static char *load_own(const curve_t *self, curve_domain_id_t id)
+static char *load_own(const curve_service_t *self, curve_domain_id_t id)
 {
     curve_domain_t *domain = self->domains[id];
     const char *path = self->cfg.secret_key[id];
@@ -405,7 +408,7 @@ static char *load_own(const curve_t *self, curve_domain_id_t id)
     return NULL;
 }
 
-static char *load_first(const curve_t *self, curve_domain_id_t id)
+static char *load_first(const curve_service_t *self, curve_domain_id_t id)
 {
     allowed_keys_t keys = {0};
     char *error = NULL;
@@ -423,7 +426,7 @@ static bool uses_secret(const curve_cfg_t *cfg, curve_domain_id_t id)
     return cfg->secret && id == CURVE_NATIVE;
 }
 
-static char *add_domain(curve_t *self, curve_domain_id_t id)
+static char *add_domain(curve_service_t *self, curve_domain_id_t id)
 {
     curve_domain_t *domain = xcalloc(1, sizeof *domain);
     allowed_keys_t nobody = {0};
@@ -448,7 +451,7 @@ static char *add_domain(curve_t *self, curve_domain_id_t id)
     return error;
 }
 
-static char *start_thread(curve_t *self)
+static char *start_thread(curve_service_t *self)
 {
     self->zap = zsock_new(ZMQ_ROUTER);
     if (!self->zap || zmq_bind(zsock_resolve(self->zap), zap_address) != 0) {
@@ -459,7 +462,7 @@ static char *start_thread(curve_t *self)
     return NULL;
 }
 
-char *curve_start(const curve_cfg_t *cfg, curve_t **curve_p)
+char *curve_start(const curve_cfg_t *cfg, curve_service_t **curve_p)
 {
     bool is_wanted = cfg->secret != NULL;
     char *error = NULL;
@@ -474,7 +477,7 @@ char *curve_start(const curve_cfg_t *cfg, curve_t **curve_p)
     if (!zmq_has("curve")) {
         return xstrdup("this machine's libzmq is built without CURVE");
     }
-    curve_t *self = xcalloc(1, sizeof *self);
+    curve_service_t *self = xcalloc(1, sizeof *self);
     self->cfg = *cfg;
     for (curve_domain_id_t id = 0; id < CURVE_DOMAINS && !error; id++) {
         error = cfg->secret_key[id] || uses_secret(cfg, id) ? add_domain(self, id) : NULL;
@@ -490,9 +493,9 @@ char *curve_start(const curve_cfg_t *cfg, curve_t **curve_p)
     return NULL;
 }
 
-void curve_stop(curve_t **self_p)
+void curve_stop(curve_service_t **self_p)
 {
-    curve_t *self = *self_p;
+    curve_service_t *self = *self_p;
     *self_p = NULL;
     if (!self) {
         return;
@@ -508,12 +511,31 @@ void curve_stop(curve_t **self_p)
     free(self);
 }
 
-curve_domain_t *curve_domain(curve_t *self, curve_domain_id_t id)
+curve_domain_t *curve_domain(curve_service_t *self, curve_domain_id_t id)
 {
     return self ? self->domains[id] : NULL;
 }
 
 /* ---- the user's side ---- */
+
+const uint8_t *curve_secret_key(const curve_domain_t *self)
+{
+    return self->secret_key;
+}
+
+bool curve_has_list(const curve_domain_t *self)
+{
+    return self->dir != NULL;
+}
+
+char *curve_user_of(curve_domain_t *self, const uint8_t key[CURVE_KEY_BYTES])
+{
+    shared_t *keys = keys_of(self);
+    const allowed_key_t *holder = allowed_keys_find(shared_object(keys), key);
+    char *user = holder ? xstrdup(holder->file) : NULL;
+    shared_unref(&keys);
+    return user;
+}
 
 static void set(zsock_t *socket, int option, const void *value, size_t len)
 {

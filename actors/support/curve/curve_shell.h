@@ -1,11 +1,9 @@
-/* curve: who may speak to this process over ZeroMQ. One per process: a thread that answers ZeroMQ's question for
- * each new connection (ZAP) and looks at the directories of allowed keys once a second; and, per domain, what the
- * thread that owns the sockets needs. Sockets, files, the clock.
+/* curve: the CURVE keys of this process, and those that are allowed to connect to it. One instance per process. Its
+ * thread reloads the allowed keys once a second, and answers libzmq's question about each new peer connection (ZAP).
+ * The ports for clients do not use libzmq, so their gateway asks curve_user_of instead.
  *
- * A key that is not allowed any more still has its connections, which ZeroMQ gives nobody a way to close. So
- * whoever serves a domain asks curve_take_change before it takes messages, and when keys were revoked closes its
- * sockets and binds new ones: everybody comes through ZAP again. Messages that an old socket still holds are lost
- * with it.
+ * The user of a domain calls curve_take_change before it takes messages. After a revocation, the gateway closes the
+ * connections of that key. libzmq cannot close a single connection, so the peer actor binds a new socket.
  *
  * Owned by main: started before the first socket of a domain, stopped after the last. Each domain has one user. */
 #pragma once
@@ -20,7 +18,7 @@
 
 typedef enum { CURVE_PEER, CURVE_NATIVE, CURVE_DOMAINS } curve_domain_id_t;
 
-typedef struct curve curve_t;
+typedef struct curve_service curve_service_t;
 typedef struct curve_domain curve_domain_t;
 
 typedef struct {
@@ -36,14 +34,21 @@ typedef struct {
 } curve_cfg_t;
 
 /* NULL = *curve_p runs; NULL too when no domain has CURVE: there is no thread then. Else why not, yours. */
-char *curve_start(const curve_cfg_t *cfg, curve_t **curve_p) __attribute__((warn_unused_result));
+char *curve_start(const curve_cfg_t *cfg, curve_service_t **curve_p)
+    __attribute__((warn_unused_result));
 /* Accepts NULL; nulls the pointer. */
-void curve_stop(curve_t **self_p);
+void curve_stop(curve_service_t **self_p);
 /* NULL = the domain is without CURVE; also of NULL. */
-curve_domain_t *curve_domain(curve_t *self, curve_domain_id_t id);
+curve_domain_t *curve_domain(curve_service_t *self, curve_domain_id_t id);
 
 /* ---- for the domain's user ---- */
 
+/* Returns the domain's own secret key, which is CURVE_KEY_BYTES long. */
+const uint8_t *curve_secret_key(const curve_domain_t *self);
+/* Returns false for a domain with a cluster secret, whose keys are in the store. */
+bool curve_has_list(const curve_domain_t *self);
+/* Returns the name under which the key is listed, which the caller frees, or NULL if it is not allowed. */
+char *curve_user_of(curve_domain_t *self, const uint8_t key[CURVE_KEY_BYTES]);
 /* Makes a socket one that lets in only allowed keys. Before it is bound. */
 void curve_serve(const curve_domain_t *self, zsock_t *socket);
 /* Makes a socket one that connects to the member that listens at `url`, in its `turn` if its certificates hold
@@ -58,7 +63,7 @@ bool curve_is_key_of(curve_domain_t *self, const char *url,
 typedef enum {
     CURVE_SAME,
     CURVE_CHANGED, /* keys were added, or their certificates changed */
-    CURVE_REVOKED  /* a key is not allowed any more: close, and bind again */
+    CURVE_REVOKED  /* a key is not allowed any more, or belongs to another user */
 } curve_change_t;
 /* What has happened since the last call; cheap when nothing has. */
 curve_change_t curve_take_change(curve_domain_t *self);

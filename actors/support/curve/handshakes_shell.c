@@ -1,14 +1,10 @@
 #include "actors/support/curve/handshakes_shell.h"
 
 #include <assert.h>
-#include <errno.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 
 #include "base/xalloc.h"
-
-static const char old_version[] = "refused a connection that speaks ZMTP 2.0: the client needs a "
-                                  "ZeroMQ library with ZMTP 3, such as libzmq 4";
 
 zsock_t *handshakes_watch(zsock_t *socket, int events)
 {
@@ -85,8 +81,6 @@ bool handshakes_explain(unsigned event, unsigned value, handshakes_side_t side, 
         *text = explain_protocol(value, is_server, has_curve);
     } else if (event == ZMQ_EVENT_HANDSHAKE_FAILED_AUTH && !is_server) {
         *text = "the other side does not allow this key";
-    } else if (event == ZMQ_EVENT_HANDSHAKE_FAILED_NO_DETAIL && value == EPROTONOSUPPORT) {
-        *text = old_version; /* from curve_flow's recv() */
     } else if (event == ZMQ_EVENT_HANDSHAKE_FAILED_NO_DETAIL && has_curve) {
         *text = "the other side closed the connection during the handshake: it may be stopping, "
                 "have a different key, or not use CURVE";
@@ -120,22 +114,6 @@ static void note(handshakes_t *self, unsigned event, unsigned value, const char 
     }
 }
 
-void handshakes_note_mismatch(handshakes_t *self, const char *address, uint64_t now_us)
-{
-    enum { VALUE = ZMQ_PROTOCOL_ERROR_ZMTP_MECHANISM_MISMATCH };
-    note(self, ZMQ_EVENT_HANDSHAKE_FAILED_PROTOCOL, VALUE,
-         explain_protocol(VALUE, true, self->has_curve), address, now_us);
-}
-
-void handshakes_note_old_version(handshakes_t *self, const char *address, uint64_t now_us)
-{
-    uint64_t held_back = 0;
-    if (log_limiter_admit(&self->noted, EPROTONOSUPPORT, slice_str(address), now_us, &held_back)) {
-        self->log(self->log_context, LEVEL_WARN, self->actor, old_version,
-                  LOG_FIELDS(log_text("address", address), log_u64("held-back", held_back)));
-    }
-}
-
 bool handshakes_take(handshakes_t *self, zsock_t *monitor, handshakes_side_t side, uint64_t now_us,
                      handshakes_news_t *news)
 {
@@ -146,10 +124,6 @@ bool handshakes_take(handshakes_t *self, zsock_t *monitor, handshakes_side_t sid
         const char *text = NULL;
         if (!handshakes_next(monitor, &event, &value, address, sizeof address)) {
             return false;
-        }
-        if (news->connection && (event & (ZMQ_EVENT_ACCEPTED | ZMQ_EVENT_DISCONNECTED))) {
-            news->connection(news->context, value, event == ZMQ_EVENT_ACCEPTED);
-            continue;
         }
         if (event & (ZMQ_EVENT_DISCONNECTED | ZMQ_EVENT_CLOSED)) {
             news->closed = true;

@@ -45,18 +45,11 @@ typedef struct {
                     the same key again and again when it was closed upon */
     bool
         closed; /* if ZMQ_EVENT_DISCONNECTED and _CLOSED are watched: a connection has ended, or none could be made */
-    /* Set by a caller that watches ZMQ_EVENT_ACCEPTED and _DISCONNECTED: called for each, with the descriptor. */
-    void (*connection)(void *context, unsigned fd, bool is_open);
-    void *context;
 } handshakes_news_t;
 /* Takes what has happened, a bounded number, and says in *news, zeroed before, what was among it. True = there may be
  * more, and no descriptor will tell. */
 bool handshakes_take(handshakes_t *self, zsock_t *monitor, handshakes_side_t side, uint64_t now_us,
                      handshakes_news_t *news);
-/* Counts and, now and then, logs who has come with CURVE to a server without, for sockets that are not ZeroMQ's. */
-void handshakes_note_mismatch(handshakes_t *self, const char *address, uint64_t now_us);
-/* Logs, once a minute per address, that a client was refused because it speaks ZMTP 2.0. */
-void handshakes_note_old_version(handshakes_t *self, const char *address, uint64_t now_us);
 /* One event of a monitor that belongs to the side. True = it tells of a key or a mechanism that does not fit;
  * *text is then for people. For handshakes_take, and for who reads a monitor of its own. */
 bool handshakes_explain(unsigned event, unsigned value, handshakes_side_t side, bool has_curve,

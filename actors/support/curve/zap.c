@@ -61,8 +61,7 @@ zap_answer_t zap_decide(const slice_t *frames, size_t count, const zap_domain_t 
     }
     answer.key = frames[FRAME_KEY].data;
     answer.holder = allowed_keys_find(domains[answer.domain].keys, answer.key);
-    answer.is_admitted = answer.holder || domains[answer.domain].admits_any_key;
-    return answer.is_admitted ? end(answer, "200", "OK") : end(answer, "400", "key is not allowed");
+    return answer.holder ? end(answer, "200", "OK") : end(answer, "400", "key is not allowed");
 }
 
 void zap_add_property(buf_t *out, const char *name, const char *value)

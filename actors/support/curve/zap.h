@@ -8,7 +8,6 @@ enum { ZAP_FRAMES_MAX = 16 }; /* of a request; seven make one */
 typedef struct {
     const char *name; /* what its sockets call it; NULL = it has none */
     const allowed_keys_t *keys;
-    bool admits_any_key; /* its gateway looks the key up for each request */
 } zap_domain_t;
 
 typedef struct {
@@ -19,7 +18,6 @@ typedef struct {
     slice_t address;    /* of who wants in */
     const uint8_t *key; /* CURVE_KEY_BYTES of them, of who wants in; NULL = it showed none */
     const allowed_key_t *holder; /* of the key, if it is listed */
-    bool is_admitted;
 } zap_answer_t;
 
 /* `frames`: behind the delimiter. Everything in the answer is borrowed from the arguments. */

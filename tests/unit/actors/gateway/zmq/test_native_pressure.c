@@ -27,9 +27,8 @@ static size_t on_unsent(void *context, slice_t route)
     return connection_of(route)->unsent;
 }
 
-static void on_pause(void *context, slice_t route, uint64_t connection, bool is_paused)
+static void on_pause(void *context, slice_t route, bool is_paused)
 {
-    (void)connection;
     (void)context;
     connection_of(route)->is_paused = is_paused;
 }

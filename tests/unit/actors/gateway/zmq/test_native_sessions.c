@@ -679,29 +679,6 @@ TEST(an_abandoned_session_times_out_like_a_silent_one)
     assert_int_equal(metric(rig, METRIC_NATIVE_CLIENTS), 0);
 }
 
-TEST(requests_that_were_queued_when_the_connection_closed_are_executed)
-{
-    rig_t *rig = rig_of(state);
-    greet(rig, "a");
-    sessions_disconnecting(rig->sessions);
-    put(rig, "a", 1, "x");
-    hear_nothing(rig);
-    sessions_disconnected(rig->sessions, slice_str("a"));
-    assert_int_equal(rig->api->count, 1);
-    assert_int_equal(metric(rig, METRIC_NATIVE_CLIENTS), 0);
-}
-
-TEST(the_end_of_an_old_connection_does_not_end_a_new_session_on_its_route)
-{
-    rig_t *rig = rig_of(state);
-    greet(rig, "a");
-    sessions_disconnecting(rig->sessions);
-    greet(rig, "a");
-    sessions_disconnected(rig->sessions, slice_str("a"));
-    put(rig, "a", 1, "x");
-    hear_done(rig, "a", 1, "x");
-}
-
 /* Routes are names that clients may choose. */
 TEST(who_takes_the_route_of_another_client_inherits_nothing)
 {
@@ -753,23 +730,17 @@ TEST(nonsense_is_answered_and_the_session_goes_on)
     assert_int_equal(answers, LIMIT_NATIVE_STRAYS);
 }
 
-TEST(with_another_socket_all_begin_anew)
+TEST(a_dropped_session_leaves_no_call_behind)
 {
     rig_t *rig = rig_of(state);
     greet(rig, "a");
-    greet(rig, "b");
     rig->api->hold = true;
     put(rig, "a", 1, "x");
-    call_with(rig, "b", 1, "etcdserverpb.Watch/Watch", "x", 0);
-    say(rig, "stray", NATIVE_PING, 0); /* its answer is not sent yet */
-    sessions_reset(rig->sessions);
+    sessions_drop(rig->sessions, slice_str("a"));
     assert_int_equal(fake_open_calls(rig->api), 0);
     hear_nothing(rig);
     say(rig, "a", NATIVE_PING, 0);
     hear_error(rig, "a", NATIVE_HELLO_FIRST);
-    greet(rig, "a");
-    put(rig, "a", 1, "x");
-    assert_int_equal(fake_open_calls(rig->api), 1);
 }
 
 /* ---- call ids ---- */

@@ -40,8 +40,9 @@ static void on_message(void *context, const zmtp_client_t *client, slice_t route
     }
 }
 
-static void on_left(void *context, slice_t route)
+static void on_left(void *context, const zmtp_client_t *client, slice_t route)
 {
+    (void)client;
     rig_t *rig = context;
     buf_byte(&rig->heard, '-');
     buf_append(&rig->heard, route.data, route.len);
@@ -392,7 +393,7 @@ TEST(output_that_never_drains_does_not_grow)
         assert_true(answer(rig, "me", "a", i % 10 ? 1000 : 2500));
         zmtp_client_t *next = zmtp_server_next(rig->server);
         slice_t parts[ZMTP_PARTS_MAX];
-        size_t count = zmtp_server_output(rig->server, next, parts);
+        size_t count = zmtp_server_output(rig->server, next, SIZE_MAX, parts);
         size_t wanted = 0;
         for (size_t k = 0; k < count; k++) {
             wanted += parts[k].len;

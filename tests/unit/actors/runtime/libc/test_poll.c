@@ -44,7 +44,6 @@ TEST(the_installed_libzmq_passes_the_probe)
     assert_true(probe.calls_accept);
     assert_true(probe.calls_getpid);
     assert_true(probe.obeys_cache);
-    assert_true(probe.obeys_hold);
     assert_int_equal(eventfd(0, EFD_CLOEXEC), lowest_free);
     close(lowest_free);
 }
@@ -78,16 +77,12 @@ TEST(no_message_is_lost)
     zsock_destroy(&in);
 }
 
-TEST(a_disabled_cache_asks_the_kernel_but_still_holds)
+TEST(a_disabled_cache_asks_the_kernel)
 {
     int fd = eventfd(0, EFD_CLOEXEC);
     poll_cache_enable(false);
     assert_int_equal(poll_cache_poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, 0), 0);
     assert_int_equal(eventfd_write(fd, 1), 0);
-    assert_int_equal(poll_once(fd), 1);
-    poll_hold(fd);
-    assert_int_equal(poll_once(fd), 0);
-    poll_release();
     assert_int_equal(poll_once(fd), 1);
     poll_cache_enable(true);
     close(fd);

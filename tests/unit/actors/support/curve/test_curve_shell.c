@@ -144,7 +144,7 @@ typedef struct {
     char *own, *allowed; /* directories */
     pair_t server, client;
     metrics_t metrics;
-    curve_t *curve;
+    curve_service_t *curve;
     curve_domain_t *domain;
     zsock_t *router;
     int port;
@@ -395,7 +395,7 @@ TEST(nonsense_gets_an_answer)
 TEST(without_keys_there_is_no_thread)
 {
     curve_cfg_t cfg = {.log = no_log};
-    curve_t *curve = (curve_t *)state;
+    curve_service_t *curve = (curve_service_t *)state;
     assert_null(curve_start(&cfg, &curve));
     assert_null(curve);
     assert_null(curve_domain(curve, CURVE_PEER));
@@ -422,7 +422,7 @@ static void expect_warning(const char *urls, const char *expected)
     pair_t pair = new_pair();
     metrics_t metrics = {0};
     urls_t advertised = {0};
-    curve_t *curve = NULL;
+    curve_service_t *curve = NULL;
     assert_null(urls ? urls_parse(&advertised, urls) : NULL);
     write_certificate(dir, "s_secret", &pair, "http://a:1,http://b:1", true);
     curve_cfg_t cfg = {.secret_key = {[CURVE_PEER] = secret},
