@@ -61,6 +61,7 @@ endif()
 if(NOT QUORAL_SANITIZE)
     hunt_test(salvage env "QUORAL_SEEDS=@SEED@ 60" $<TARGET_FILE:unit_tests> salvage)
     hunt_test(client_shards env "QUORAL_SEEDS=@SEED@ 1000" $<TARGET_FILE:unit_tests> client_shards)
+    hunt_test(curve_server env "QUORAL_SEEDS=@SEED@ 20000" $<TARGET_FILE:unit_tests> curve_server)
 endif()
 
 find_program(PROTOC protoc)
