@@ -204,6 +204,7 @@ zmtp_state_t zmtp_curve_input(zmtp_server_t *self, zmtp_client_t *client, zmtp_r
     while ((rc = zmtp_read_frame(in, self->cfg.frame_max + CURVE_MESSAGE_OVERHEAD, &frame)) == 0) {
         size_t size = curve_open(&client->curve, frame.body, data + plain);
         if (size == 0 || !zmtp_curve_charge(self, client, size + FRAME_COST_BYTES)) {
+            zmtp_server_close(self, client); /* without its key, it cannot be sent anything */
             return ZMTP_BROKEN;
         }
         plain += size;

@@ -184,9 +184,7 @@ static void act(world_t *world)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
     static world_t world;
-    router_cfg_t cfg = {.frame_max = FRAME_MAX,
-                        .waiting_max = 5000,
-                        .handshake_us = 5000000};
+    router_cfg_t cfg = {.frame_max = FRAME_MAX, .waiting_max = 5000, .handshake_us = 5000000};
     router_sink_t sink = {.context = &world, .message = on_message, .left = on_left};
     world = (world_t){.input = slice(data, len), .now_us = 1};
     world.core = router_new(&cfg, &sink);

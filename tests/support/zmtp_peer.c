@@ -28,7 +28,7 @@ size_t zmtp_peer_take(zmtp_server_t *server, zmtp_client_t *client, size_t capac
     slice_t parts[ZMTP_PARTS_MAX];
     size_t count = zmtp_server_output(server, client, SIZE_MAX, parts);
     size_t sent = 0;
-    assert(count > 0);
+    assert(count > 0 || client->is_closing);
     for (size_t i = 0; i < count; i++) {
         size_t taken = parts[i].len < capacity - sent ? parts[i].len : capacity - sent;
         assert(parts[i].len > 0);

@@ -60,7 +60,8 @@ static bool sees_message(const probe_pair_t *pair)
 /* A cached "not readable" must hide a new command. One cached "readable" must deliver it and consume its signal. */
 static bool obeys_cache(probe_pair_t *pair)
 {
-    bool is_idle = poll_cache_poll(&pair->mailbox, 1, 0) == 0;
+    /* The first check processes the command that connects the pair. */
+    bool is_idle = !sees_message(pair) && poll_cache_poll(&pair->mailbox, 1, 0) == 0;
     send_next(pair);
     bool obeys = is_idle && !sees_message(pair) && poll_cache_poll(&pair->mailbox, 1, 0) == 1 &&
                  sees_message(pair) && poll_cache_poll(&pair->mailbox, 1, 0) == 0;

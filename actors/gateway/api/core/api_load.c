@@ -87,7 +87,7 @@ static bool has_port(slice_t address)
                      !memchr(colon + 1, ':', address.len - (size_t)(colon + 1 - address.data)));
 }
 
-/* Unix sockets have no port, and libzmq does not reveal it. The connection's number then tells clients apart. */
+/* Unix sockets have no port. The connection's number then tells clients apart. */
 static void cache_address(api_t *self, const call_t *call)
 {
     api_load_t *load = self->load;

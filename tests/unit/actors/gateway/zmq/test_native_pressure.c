@@ -45,14 +45,13 @@ static void leave_room(rig_t *rig, size_t bytes)
     rig->memory.overhead = memory_room(&rig->memory) - bytes;
 }
 
-static rig_t *start(void **state, bool has_transport)
+static rig_t *start(void **state)
 {
     rig_t *rig = rig_of(state);
     memset(connections, 0, sizeof connections);
-    if (has_transport) {
-        sessions_set_transport(rig->sessions, &(sessions_transport_t){
-                                                  .unsent = on_unsent, .pause = on_pause, .close = on_close});
-    }
+    const sessions_transport_t transport = {
+        .unsent = on_unsent, .pause = on_pause, .close = on_close};
+    sessions_set_transport(rig->sessions, &transport);
     rig->api->hold = true;
     greet(rig, "a");
     greet(rig, "b");
@@ -121,7 +120,7 @@ static void pass_ms(rig_t *rig, int ms)
 
 TEST(large_responses_get_their_memory_in_turn_and_small_ones_at_once)
 {
-    rig_t *rig = start(state, true);
+    rig_t *rig = start(state);
     leave_room(rig, WHOLE_MAX);
     producer_t a = list(rig, "a", LARGE);
     producer_t b = list(rig, "b", LARGE);
@@ -134,28 +133,16 @@ TEST(large_responses_get_their_memory_in_turn_and_small_ones_at_once)
     complete(rig, &b, "b");
 }
 
-TEST(without_a_transport_the_acknowledgement_frees_the_memory)
-{
-    rig_t *rig = start(state, false);
-    leave_room(rig, 3 * WHOLE_MAX);
-    producer_t a = list(rig, "a", WHOLE_MAX);
-    producer_t b = list(rig, "b", LARGE);
-    complete(rig, &a, "a");
-    assert_false(produce(rig, &b));
-    acknowledge(rig, "a", native_octets(WHOLE_MAX));
-    complete(rig, &b, "b");
-}
-
 TEST(a_response_that_can_never_fit_is_left_to_the_request_core)
 {
-    rig_t *rig = start(state, true);
+    rig_t *rig = start(state);
     call_with(rig, "a", 1, "etcdserverpb.KV/Range", "", NATIVE_FLAG_END);
     assert_false(sessions_begin_parts(rig->sessions, last_call(rig)->id, WHOLE_MAX + 1));
 }
 
 TEST(a_response_that_fails_or_loses_its_client_frees_its_memory)
 {
-    rig_t *rig = start(state, true);
+    rig_t *rig = start(state);
     leave_room(rig, WHOLE_MAX);
     producer_t a = list(rig, "a", LARGE);
     producer_t b = ask(rig, "b", 1, "etcdserverpb.KV/Txn", LARGE);
@@ -171,7 +158,7 @@ TEST(a_response_that_fails_or_loses_its_client_frees_its_memory)
 
 TEST(a_slow_client_blocks_nobody_while_the_budget_lasts)
 {
-    rig_t *rig = start(state, true);
+    rig_t *rig = start(state);
     leave_room(rig, WHOLE_MAX);
     producer_t a = list(rig, "a", WHOLE_MAX - LARGE);
     complete(rig, &a, "a");
@@ -183,7 +170,7 @@ TEST(a_slow_client_blocks_nobody_while_the_budget_lasts)
 
 TEST(when_memory_runs_out_the_largest_holder_loses_its_session_and_not_the_oldest)
 {
-    rig_t *rig = start(state, true);
+    rig_t *rig = start(state);
     leave_room(rig, 2 * WHOLE_MAX);
     producer_t a = list(rig, "a", LARGE);
     complete(rig, &a, "a");
@@ -201,7 +188,7 @@ TEST(when_memory_runs_out_the_largest_holder_loses_its_session_and_not_the_oldes
 
 TEST(a_stream_of_joined_messages_pauses_while_the_window_is_full)
 {
-    rig_t *rig = start(state, true);
+    rig_t *rig = start(state);
     producer_t a = ask(rig, "a", 1, "etcdserverpb.KV/RangeStream", 2 * PART);
     assert_true(produce(rig, &a));
     assert_int_equal(hear(rig, "a", NATIVE_REPLY)->body.len, 2 * PART);
@@ -227,7 +214,7 @@ static void send_large_request(rig_t *rig, const char *route)
 
 TEST(a_connection_over_its_share_is_paused_and_its_silence_is_no_timeout)
 {
-    rig_t *rig = start(state, true);
+    rig_t *rig = start(state);
     become_busy(rig, "a");
     size_t sent = 0;
     for (; !connections[0].is_paused; sent++) {
@@ -252,7 +239,7 @@ TEST(a_connection_over_its_share_is_paused_and_its_silence_is_no_timeout)
 
 TEST(a_paused_connection_is_read_again_when_acknowledgements_are_needed)
 {
-    rig_t *rig = start(state, true);
+    rig_t *rig = start(state);
     become_busy(rig, "a");
     while (!connections[0].is_paused) {
         send_large_request(rig, "a");
@@ -277,7 +264,7 @@ static rig_t *start_full_size(void **state)
                                  &rig->metrics);
     sessions_attach(rig->sessions, rig->api);
     sessions_set_ready(rig->sessions, true, rig->now_us);
-    start(state, true);
+    start(state);
     static const uint8_t hello[] = {PB_NATIVE_HELLO_ACCEPTS_PARTS << 3, 1};
     slice_t body = slice(hello, sizeof hello);
     say_parts(rig, "a", &(native_header_t){.command = NATIVE_HELLO}, &body, 1);
@@ -327,7 +314,7 @@ TEST(one_large_request_does_not_pause_a_connection_beside_many_floods)
 
 TEST(a_whole_response_that_gets_no_memory_fails_without_inviting_a_retry)
 {
-    rig_t *rig = start(state, true);
+    rig_t *rig = start(state);
     leave_room(rig, MIB);
     producer_t a = ask(rig, "a", 1, "etcdserverpb.KV/Txn", LARGE);
     pass_ms(rig, 29900);
@@ -392,15 +379,22 @@ TEST(a_small_request_behind_one_large_one_is_never_refused)
     hear_nothing(rig);
 }
 
-TEST(the_copies_for_encryption_are_reserved_and_must_fit_the_budget)
+static const char *no_user(void *context)
 {
-    rig_t *rig = start(state, false);
-    rig->memory.limit = 4 * WHOLE_MAX;
+    (void)context;
+    return NULL;
+}
+
+TEST(the_encrypted_copy_is_reserved_and_must_fit_the_budget)
+{
+    rig_t *rig = start(state);
+    sessions_set_log(rig->sessions, &(sessions_log_t){.user = no_user});
+    rig->memory.limit = 3 * WHOLE_MAX - 3;
     list(rig, "b", WHOLE_MAX);
     producer_t a = list(rig, "a", LARGE);
     sessions_tick(rig->sessions, rig->now_us);
     assert_int_equal(hear(rig, "b", NATIVE_DONE)->header.argument, GRPC_RESOURCE_EXHAUSTED);
-    assert_int_equal(rig->memory.reserved, 2 * LARGE);
+    assert_int_equal(rig->memory.reserved, LARGE);
     complete(rig, &a, "a");
     assert_int_equal(rig->memory.reserved, 0);
 }

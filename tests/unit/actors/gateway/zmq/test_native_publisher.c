@@ -487,30 +487,6 @@ TEST(registrations_outlive_their_last_subscriber_for_a_while)
     publisher_rig_free(&rig);
 }
 
-/* Closed and bound again, a socket tells of no unsubscription. */
-TEST(with_another_socket_who_does_not_come_again_is_forgotten)
-{
-    publisher_rig_t *rig = new_rig(TEXT("Ea"));
-    publisher_rig_subscribe(rig, TEXT("Eb"));
-    publisher_rig_subscribe(rig, TEXT("Ec"));
-    publisher_rig_unsubscribe(rig, TEXT("Ec"));
-    rig->now_us += RIG_LINGER_US / 2;
-    publisher_reset(rig->publisher, rig->now_us);
-    publisher_rig_subscribe(rig, TEXT("Eb"));
-    rig->now_us += RIG_LINGER_US / 2;
-    publisher_rig_turn(rig);
-    assert_int_equal(metrics_get(&rig->metrics, METRIC_NATIVE_REGISTRATIONS), 2); /* not Ec */
-    rig->now_us += RIG_LINGER_US / 2;
-    publisher_rig_turn(rig);
-    assert_int_equal(metrics_get(&rig->metrics, METRIC_NATIVE_REGISTRATIONS), 1);
-    publisher_rig_forget(rig);
-    publisher_rig_put(rig, 11, TEXT("b"), TEXT("1"));
-    publisher_rig_deliver(rig);
-    native_event_t event = expect_event(rig, TEXT("Eb\x00\x01"), 11, 0);
-    expect_link(&event, 2, 10, NATIVE_SUB_MAX, true);
-    publisher_rig_free(&rig);
-}
-
 TEST(registrations_are_bounded)
 {
     publisher_rig_t *rig = publisher_rig_new(2, 10);

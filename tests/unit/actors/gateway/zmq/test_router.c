@@ -9,11 +9,7 @@
 #include "tests/support/test.h"
 #include "tests/support/zmtp_peer.h"
 
-enum {
-    FRAME_MAX = 200000,
-    WAITING_MAX = 4000,
-    HANDSHAKE_US = 5000000
-};
+enum { FRAME_MAX = 200000, WAITING_MAX = 4000, HANDSHAKE_US = 5000000 };
 
 typedef struct {
     router_t *core;
@@ -245,11 +241,14 @@ TEST(large_frames_wait_for_memory_in_turn_and_light_ones_pass)
     const size_t sizes[] = {FRAME_MAX, FRAME_MAX, FRAME_MAX / 2, 20000};
     for (size_t i = 0; i < 4; i++) {
         peers[i] = begin_frame(rig, &"abcd"[i], sizes[i]);
-        assert_int_equal(zmtp_server_read_limit(rig->server, peers[i]->client), i % 3 ? 0 : sizes[i]);
+        assert_int_equal(zmtp_server_read_limit(rig->server, peers[i]->client),
+                         i % 3 ? 0 : sizes[i]);
     }
     assert_null(zmtp_server_admit(rig->server, rig->now_us));
     assert_int_equal(zmtp_server_deadline(rig->server), rig->now_us + MEMORY_RETRY_US);
-    assert_int_equal(zmtp_server_input(rig->server, peers[0]->client, slice(body, FRAME_MAX), rig->now_us), ZMTP_OK);
+    assert_int_equal(
+        zmtp_server_input(rig->server, peers[0]->client, slice(body, FRAME_MAX), rig->now_us),
+        ZMTP_OK);
     assert_true(rig->heard.len > FRAME_MAX);
     assert_ptr_equal(zmtp_server_admit(rig->server, rig->now_us), peers[1]->client);
     for (size_t i = 0; i < 4; i++) {
@@ -278,7 +277,8 @@ TEST(neither_a_stalled_frame_nor_a_waiting_one_stays_forever)
     assert_ptr_equal(zmtp_server_expire(rig->server, rig->now_us + HANDSHAKE_US), stalled->client);
     assert_null(zmtp_server_expire(rig->server, rig->now_us + HANDSHAKE_US));
     zmtp_peer_hang_up(rig->server, &stalled);
-    assert_ptr_equal(zmtp_server_expire(rig->server, rig->now_us + ZMTP_MEMORY_WAIT_US), waiting->client);
+    assert_ptr_equal(zmtp_server_expire(rig->server, rig->now_us + ZMTP_MEMORY_WAIT_US),
+                     waiting->client);
     zmtp_peer_hang_up(rig->server, &waiting);
 }
 

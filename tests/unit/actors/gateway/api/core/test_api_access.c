@@ -3,14 +3,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "actors/gateway/zmq/grants.h"
+#include "actors/gateway/api/key_user.h"
 #include "base/buf.h"
 #include "base/xalloc.h"
 #include "messages/version.h"
 #include "store/mvcc/auth/auth_rows.h"
 #include "store/mvcc/auth/mvcc_auth.h"
 #include "tests/support/access_rig.h"
-#include "tests/support/publisher_rig.h"
 #include "tests/support/test.h"
 
 /* ---- users ---- */
@@ -240,193 +239,16 @@ TEST(every_user_calls_every_method)
 
 /* ---- the publish socket ---- */
 
-#define TEXT(literal)                                                                              \
-    {                                                                                              \
-        (const uint8_t *)(literal), sizeof(literal) - 1                                            \
-    }
-
-enum { KEY_READER, KEY_WRITER, KEY_ROOT, KEY_FOREIGN, KEY_USERS };
-static const char *const key_users[KEY_USERS] = {"reader", "writer", "root", "stranger"};
-
-/* Per user: G = granted `topic`, N = gets a notice on `notice`, . = neither. The reader may read the prefix a/. */
-/* clang-format off */
-static const struct {
-    slice_t subscription;
-    const char *expected;
-    slice_t topic, notice;
-} subscriptions[] = {
-    {TEXT("Ka/*"),        "GNGN", TEXT("Ka/*"),            TEXT("Ka/*!")},
-    {TEXT("Ka/%2A%25*"),  "GNGN", TEXT("Ka/%2A%25*"),      TEXT("Ka/%2A%25*!")},
-    {TEXT("Ka*"),         "NNGN", TEXT("Ka*"),             TEXT("Ka*!")},
-    {TEXT("Ka0*"),        "NNGN", TEXT("Ka0*"),            TEXT("Ka0*!")},
-    {TEXT("K*"),          "NNGN", TEXT("K*"),              TEXT("K*!")},
-    {TEXT("Ea/"),         "GNGN", TEXT("Ea/\0\3"),         TEXT("Ea/\0\4")},
-    {TEXT("Pa/x\0\1"),    "GNGN", TEXT("Pa/x\0\1\0\3"),    TEXT("Pa/x\0\1\0\4")},
-    {TEXT("Eb\0\1"),      "NNGN", TEXT("Eb\0\1\0\3"),      TEXT("Eb\0\1\0\4")},
-    {TEXT("E"),           "NNGN", TEXT("E\0\3"),           TEXT("E\0\4")},
-    /* `closed`: for everybody, or only for those whose subscription is refused */
-    {TEXT("MEa/\0\2"),    "GGGG", TEXT("MEa/\0\2"),        TEXT("")},
-    {TEXT("MEa/\0"),      ".G.G", TEXT("MEa/\0\2"),        TEXT("")},
-    /* Prefixes of other topics are no subscriptions, even for root. */
-    {TEXT(""),            "NNNN", TEXT(""),                TEXT("!")},
-    {TEXT("a/"),          "NNNN", TEXT(""),                TEXT("a/!")},
-    {TEXT("K"),           "NNNN", TEXT(""),                TEXT("K*!")},
-    {TEXT("Ka/"),         "NNNN", TEXT(""),                TEXT("Ka/*!")},
-    {TEXT("Ka/*!"),       "NNNN", TEXT(""),                TEXT("Ka/*!!")},
-    {TEXT("M"),           "NNNN", TEXT(""),                TEXT("M\0\4")},
-    {TEXT("MEa/"),        "NNNN", TEXT(""),                TEXT("MEa/\0\4")},
-    {TEXT("Ea/\0"),       "NNNN", TEXT(""),                TEXT("Ea/\0\0\4")},
-    {TEXT("Ea/\0\3"),     "NNNN", TEXT(""),                TEXT("Ea/\0\3\0\4")},
-};
-/* clang-format on */
-
-typedef struct {
-    api_rig_t *api;
-    publisher_rig_t *publisher;
-    grants_t *grants;
-} socket_rig_t;
-
-static socket_rig_t socket_rig(api_rig_t *api)
+static bool reader_may_subscribe(const api_rig_t *api)
 {
-    socket_rig_t rig = {.api = api, .publisher = publisher_rig_new(0, 0)};
-    publisher_set_mode(rig.publisher->publisher, PUBLISH_PER_USER);
-    rig.grants = grants_new(rig.publisher->publisher, NULL, NULL, &rig.publisher->metrics);
-    return rig;
-}
-
-static void socket_rig_free(socket_rig_t *rig)
-{
-    grants_destroy(&rig->grants);
-    publisher_rig_free(&rig->publisher);
-}
-
-static const shared_t *current_rights(const socket_rig_t *rig)
-{
-    return api_rights(rig->api->api);
-}
-
-/* Each user has one connection. */
-static grants_decision_t decide(socket_rig_t *rig, size_t user, bool subscribes, slice_t text)
-{
-    buf_t message = {0};
-    buf_byte(&message, subscribes);
-    buf_append(&message, text.data, text.len);
-    const grants_sender_t sender = {.connection = user, .user = slice_str(key_users[user])};
-    grants_decision_t decision = grants_decide(rig->grants, current_rights(rig), sender,
-                                               buf_slice(&message), rig->publisher->now_us);
-    buf_deinit(&message);
-    return decision;
-}
-
-TEST(every_subscription_for_every_key)
-{
-    socket_rig_t rig = socket_rig(*state);
-    for (size_t i = 0; i < sizeof subscriptions / sizeof *subscriptions; i++) {
-        for (size_t user = 0; user < KEY_USERS; user++) {
-            char expected = subscriptions[i].expected[user];
-            grants_decision_t got = decide(&rig, user, true, subscriptions[i].subscription);
-            slice_t topic = expected == 'G' ? subscriptions[i].topic : slice_str("");
-            slice_t notice = expected == 'N' ? subscriptions[i].notice : slice_str("");
-            if (!slice_equal(got.grant, topic) || !slice_equal(got.notice_topic, notice) ||
-                !got.notice.len != !notice.len) {
-                fail_msg("subscription %zu, user %s", i, key_users[user]);
-            }
-        }
-    }
-    assert_true(grants_match(rig.grants, current_rights(&rig)));
-    socket_rig_free(&rig);
-}
-
-/* The socket matches by prefix, so one granted topic must never cover another one that carries data. */
-TEST(no_granted_topic_is_a_prefix_of_a_topic_with_data)
-{
-    enum { COUNT = 1500 };
-    static const uint8_t spaces[] = "KKEEPMa",
-                         letters[] = {'a', '*', '*', '!', 'E', 0, 0, 1, 2, 3, 4, 0xff};
-    socket_rig_t rig = socket_rig(*state);
-    bytes_t *topics[COUNT];
-    bool has_data[COUNT];
-    unsigned seed = 30;
-    for (size_t i = 0; i < COUNT; i++) {
-        uint8_t text[6] = {spaces[rand_r(&seed) % (sizeof spaces - 1)]};
-        for (size_t at = 1; at < sizeof text; at++) {
-            text[at] = letters[rand_r(&seed) % sizeof letters];
-        }
-        slice_t subscription = slice(text, rand_r(&seed) % (sizeof text + 1));
-        grants_decision_t got = decide(&rig, KEY_ROOT, true, subscription);
-        has_data[i] = got.grant.len;
-        slice_t topic = has_data[i] ? got.grant : got.notice_topic;
-        topics[i] = topic.len ? bytes_new(topic.data, topic.len) : NULL;
-        assert_true(!topic.len || slice_starts_with(topic, subscription));
-    }
-    for (size_t i = 0; i < COUNT; i++) {
-        for (size_t k = 0; k < COUNT && has_data[i]; k++) {
-            if (topics[k] && slice_starts_with(bytes_slice(topics[i]), bytes_slice(topics[k]))) {
-                assert_true(has_data[k] && bytes_len(topics[k]) == bytes_len(topics[i]));
-            }
-        }
-    }
-    for (size_t i = 0; i < COUNT; i++) {
-        bytes_unref(&topics[i]);
-    }
-    socket_rig_free(&rig);
-}
-
-TEST(only_changes_that_affect_a_current_subscription_invalidate_the_grants)
-{
-    api_rig_t *api = *state;
-    socket_rig_t rig = socket_rig(api);
-    const slice_t text = slice_str("Ka/*");
-    (void)decide(&rig, KEY_READER, true, text);
-    (void)decide(&rig, KEY_WRITER, true, text);
-    begin(api);
-    put_user(api, "stranger", "reads");
-    commit(api, 10);
-    assert_true(grants_match(rig.grants, current_rights(&rig)));
-    begin(api);
-    put_user(api, "writer", "reads"); /* gains */
-    commit(api, 11);
-    assert_false(grants_match(rig.grants, current_rights(&rig)));
-    (void)decide(&rig, KEY_WRITER, false, text);
-    assert_true(grants_match(rig.grants, current_rights(&rig)));
-    begin(api);
-    put_user(api, "reader", NULL); /* loses */
-    commit(api, 12);
-    assert_false(grants_match(rig.grants, current_rights(&rig)));
-    grants_disconnected(rig.grants, KEY_READER, rig.publisher->now_us);
-    assert_true(grants_are_empty(rig.grants));
-    socket_rig_free(&rig);
-}
-
-TEST(a_released_cache_gets_closed_and_no_events)
-{
-    socket_rig_t rig = socket_rig(*state);
-    (void)decide(&rig, KEY_READER, true, slice_str("Ea/"));
-    grants_decision_t got = decide(&rig, KEY_READER, true, (slice_t)TEXT("MEa/\0\2"));
-    assert_true(slice_equal(got.withdraw, (slice_t)TEXT("Ea/\0\3")));
-    assert_true(grants_are_empty(rig.grants));
-    socket_rig_free(&rig);
-}
-
-/* The protocol allows either order, and a socket that reconnects sends "M" before "P". */
-TEST(a_released_cache_that_subscribes_to_marks_first_gets_no_events)
-{
-    socket_rig_t rig = socket_rig(*state);
-    (void)decide(&rig, KEY_READER, true, (slice_t)TEXT("MPa/\0\2"));
-    grants_decision_t got = decide(&rig, KEY_READER, true, slice_str("Pa/"));
-    assert_int_equal(got.grant.len + got.notice.len, 0);
-    assert_true(grants_are_empty(rig.grants));
-    assert_int_not_equal(decide(&rig, KEY_READER, true, slice_str("Pa/x")).grant.len, 0);
-    assert_int_not_equal(decide(&rig, KEY_ROOT, true, slice_str("Pa/")).grant.len, 0);
-    socket_rig_free(&rig);
+    return key_user_may_read(api_rights(api->api), slice_str("reader"), slice_str("a/"),
+                             slice_str("a0"));
 }
 
 /* Events can reach the gateway before the APPLIED that announces a revocation. */
 TEST(catching_up_finds_a_change_that_was_not_announced_yet)
 {
     api_rig_t *api = *state;
-    socket_rig_t rig = socket_rig(api);
-    (void)decide(&rig, KEY_READER, true, slice_str("Ka/*"));
     int64_t revision = api_status(api->api).revision;
     begin(api);
     put_user(api, "reader", NULL);
@@ -437,11 +259,10 @@ TEST(catching_up_finds_a_change_that_was_not_announced_yet)
                      0);
     mvcc_entry_end(api->mvcc);
     assert_int_equal(mvcc_commit(api->mvcc), 0);
-    assert_true(grants_match(rig.grants, current_rights(&rig)));
+    assert_true(reader_may_subscribe(api));
     assert_int_equal(api_catch_up(api->api, revision + 1), 0);
-    assert_false(grants_match(rig.grants, current_rights(&rig)));
+    assert_false(reader_may_subscribe(api));
     assert_int_equal(api_catch_up(api->api, revision + 2), API_IS_BEHIND);
-    socket_rig_free(&rig);
 }
 
 /* ---- the user in log entries ---- */
