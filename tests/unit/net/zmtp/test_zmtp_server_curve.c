@@ -303,18 +303,17 @@ TEST(strangers_share_one_budget_which_neither_a_modest_nor_a_known_client_needs)
     secured_peer_t known = connect_as(rig, 0, ZMTP_KEY_KNOWN);
     secured_peer_t greedy = connect_as(rig, 1, ZMTP_KEY_UNKNOWN);
     secured_peer_t other = connect_as(rig, 2, ZMTP_KEY_UNKNOWN);
-    size_t sent = 0;
-    for (; secured_peer_send(&greedy, 0, filler(4000)) == ZMTP_OK; sent += 4000) {
-        assert_true(sent < STRANGER_BYTES);
+    while (rig->server->strangers_charge < STRANGER_BYTES - 5000) {
+        assert_int_equal(secured_peer_send(&greedy, 0, filler(4000)), ZMTP_OK);
     }
-    assert_true(sent > STRANGER_BYTES / 2);
-    assert_int_equal(secured_peer_send(&other, 0, filler(1000)), ZMTP_OK);
+    assert_int_equal(secured_peer_send(&other, 0, filler(6000)), ZMTP_OK);
     assert_int_equal(secured_peer_send(&known, 0, filler(FRAME_MAX)), ZMTP_OK);
 
     buf_t wire = {0};
     secured_peer_seal(&other, 0, filler(FRAME_MAX), &wire);
     assert_int_equal(secured_peer_write(&other, slice(wire.data, 100)), ZMTP_BROKEN);
     assert_true(other.peer->client->input.capacity < 1000);
+    assert_int_equal(secured_peer_send(&greedy, 0, filler(1)), ZMTP_BROKEN);
     secured_peer_hang_up(&greedy);
     secured_peer_hang_up(&other);
     other = connect_as(rig, 2, ZMTP_KEY_UNKNOWN);
