@@ -30,6 +30,6 @@ void send_queues_measured(send_queues_t *self, send_queue_t *queue, size_t bytes
 /* Returns when the next sweep is due, or UINT64_MAX. */
 uint64_t send_queues_deadline(const send_queues_t *self);
 void send_queues_swept(send_queues_t *self, uint64_t began_us, uint64_t ended_us);
-/* Returns true if so little is left that it slows down clients that do read. Stalled connections must then be closed. */
+/* Returns true if so little is left that it slows down clients that do read. The stalled ones must then be closed. */
 bool send_queues_are_scarce(const send_queues_t *self);
 bool send_queue_is_stalled(const send_queue_t *queue, uint64_t now_us);

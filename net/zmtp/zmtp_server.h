@@ -203,6 +203,6 @@ size_t zmtp_server_output(zmtp_server_t *self, zmtp_client_t *client, size_t lim
 void zmtp_server_sent(zmtp_server_t *self, zmtp_client_t *client, size_t bytes, bool is_full);
 void zmtp_server_pause(zmtp_client_t *client, bool is_paused);
 void zmtp_server_writable(zmtp_server_t *self, zmtp_client_t *client);
-/* Returns a client that has timed out or is closing, and must be removed, or NULL if there is none before the next deadline. */
+/* Returns a client that has timed out or is closing, and must be removed, or NULL. */
 zmtp_client_t *zmtp_server_expire(zmtp_server_t *self, uint64_t now_us);
 uint64_t zmtp_server_deadline(const zmtp_server_t *self); /* UINT64_MAX = never */

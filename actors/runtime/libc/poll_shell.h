@@ -1,6 +1,6 @@
 /* poll: replaces poll() for the whole process, to cache the state of ZeroMQ sockets' mailbox descriptors (ZMQ_FD).
- * Optional speed-up. libzmq checks such a descriptor with poll({fd, POLLIN}, 1, 0). Every other call goes to the kernel.
- * All state is per thread, except for the switch that enables the cache.
+ * Optional speed-up. libzmq checks such a descriptor with poll({fd, POLLIN}, 1, 0). Every other call goes to the
+ * kernel. All state is per thread, except for the switch that enables the cache.
  *
  * libzmq makes three such checks for each message that arrives alone. The cache answers them from the result of the
  * poll that began the actor's turn. "Readable" is returned only once, because libzmq then consumes the signal. A stale

@@ -421,11 +421,6 @@ static char *load_first(const curve_service_t *self, curve_domain_id_t id)
     return NULL;
 }
 
-static bool uses_secret(const curve_cfg_t *cfg, curve_domain_id_t id)
-{
-    return cfg->secret && id == CURVE_NATIVE;
-}
-
 static char *add_domain(curve_service_t *self, curve_domain_id_t id)
 {
     curve_domain_t *domain = xcalloc(1, sizeof *domain);
@@ -438,7 +433,7 @@ static char *add_domain(curve_service_t *self, curve_domain_id_t id)
     if (domain->change_fd < 0) {
         return xasprintf("CURVE: %s", strerror(errno));
     }
-    if (uses_secret(&self->cfg, id)) {
+    if (self->cfg.secret && id == CURVE_NATIVE) {
         memcpy(domain->secret_key, self->cfg.secret->curve_secret_key, CURVE_KEY_BYTES);
         return NULL;
     }
@@ -480,10 +475,11 @@ char *curve_start(const curve_cfg_t *cfg, curve_service_t **curve_p)
     curve_service_t *self = xcalloc(1, sizeof *self);
     self->cfg = *cfg;
     for (curve_domain_id_t id = 0; id < CURVE_DOMAINS && !error; id++) {
-        error = cfg->secret_key[id] || uses_secret(cfg, id) ? add_domain(self, id) : NULL;
+        bool has_key = cfg->secret_key[id] || (cfg->secret && id == CURVE_NATIVE);
+        error = has_key ? add_domain(self, id) : NULL;
     }
-    if (!error) {
-        error = start_thread(self);
+    if (!error && (cfg->secret_key[CURVE_PEER] || cfg->secret_key[CURVE_NATIVE])) {
+        error = start_thread(self); /* a cluster secret alone has no keys to reload */
     }
     if (error) {
         curve_stop(&self);
