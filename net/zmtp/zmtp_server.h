@@ -35,9 +35,8 @@ typedef struct zmtp_client {
     bool is_queued;            /* its CURVE command waits for zmtp_server_handshake */
     bool is_closing;           /* it gets no output, and its input is ignored */
     bool is_stranger;          /* its key is ZMTP_KEY_UNKNOWN */
-    TAILQ_ENTRY(zmtp_client) queue; /* in `handshakes` or `closing` */
-    TAILQ_ENTRY(zmtp_client)
-    group; /* in `newcomers` until it is active, and then perhaps in `strangers` */
+    TAILQ_ENTRY(zmtp_client) queue;  /* in `handshakes` or `closing` */
+    TAILQ_ENTRY(zmtp_client) group;  /* in `newcomers`, and later perhaps in `strangers` */
     TAILQ_ENTRY(zmtp_client) dirty;  /* in the list of clients with output */
     TAILQ_ENTRY(zmtp_client) clock;  /* in the list ordered by `due_us` */
     TAILQ_ENTRY(zmtp_client) waiter; /* in the list of clients whose frame waits for memory */
@@ -50,8 +49,8 @@ typedef struct zmtp_client {
     buf_t input; /* an incomplete frame or message */
     buf_t own;   /* output as whole plain frames, from the server and the owner */
     size_t own_sent;
-    buf_t
-        wire; /* goes out first, as it is: the handshake, or encrypted frames that the socket has not taken */
+    /* Goes out first, as it is: the handshake, or encrypted frames that the socket has not taken. */
+    buf_t wire;
     size_t wire_sent;
 
     /* With CURVE: */

@@ -114,7 +114,7 @@ void zmq_gateway_shell_attach(zmq_gateway_shell_t *self, zmq_gateway_t *core)
     sessions_set_transport(zmq_gateway_sessions(core), &transport);
 }
 
-/* Only keys need this. Without them, nothing is published before the gateway has heard from the applier. */
+/* An idle gateway does not follow changes to users, so it reads them before it decides on a key or a subscription. */
 static void refresh_users(void *context)
 {
     zmq_gateway_shell_t *self = context;
