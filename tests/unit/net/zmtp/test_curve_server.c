@@ -383,7 +383,7 @@ static void box_for_small_order(uint8_t *box, slice_t text, const char *prefix, 
     uint8_t key[32];
     uint8_t nonce[24];
     size_t len = strlen(prefix);
-    memcpy(nonce, prefix, len);
+    memcpy(nonce, prefix, len + 1);
     memcpy(nonce + len, rest, sizeof nonce - len);
     crypto_core_hsalsa20(key, zeros, zeros, NULL);
     crypto_box_easy_afternm(box, text.data, text.len, nonce, key);
