@@ -223,7 +223,9 @@ hunt_part() {
         clang-tidy) tests/tidy/clang_tidy.py --full ;;
         arm64) tests/systems/arm64 ;;
         debian12) tests/systems/debian bookworm sh -c './dev test && ./dev check-packages' ;;
-        debian13) tests/systems/debian trixie ./dev test ;;
+        debian13) tests/systems/debian trixie sh -c './dev test &&
+            apt-get install -y -qq --no-install-recommends default-jdk-headless libjeromq-java &&
+            python3 -m pytest -q --hunt tests/integration/security/test_curve_libraries.py -k jeromq' ;;
         debian-testing) tests/systems/debian testing ./dev check ;;
     esac
 }

@@ -59,3 +59,7 @@ endforeach()
 add_executable(socket_peer programs/socket_peer.c)
 target_link_libraries(socket_peer PRIVATE quoral PkgConfig::CZMQ PkgConfig::ZMQ)
 target_compile_options(socket_peer PRIVATE -Wall -Wextra ${WERROR})
+# For test_curve_libraries.py.
+add_executable(czmq_client programs/czmq_client.c)
+target_link_libraries(czmq_client PRIVATE PkgConfig::CZMQ)
+target_compile_options(czmq_client PRIVATE -Wall -Wextra ${WERROR})

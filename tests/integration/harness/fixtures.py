@@ -4,6 +4,7 @@ import importlib
 import itertools
 import os
 import re
+import resource
 
 import pytest
 
@@ -13,6 +14,7 @@ from harness.cluster import Cluster
 from harness.native_cluster import NativeCluster
 from harness.secret_cluster import SecretCluster
 from harness.secured_cluster import SecuredCluster
+from harness.setups import Setup
 
 TSAN_TCP = "ignore_interceptors_accesses=1:suppressions=" + os.path.join(support.ROOT, "tests", "tsan_tcp.supp")
 # These folders, and all tests of a sanitizer build, run members with four gateways. The others use the default.
@@ -135,6 +137,12 @@ def new_cluster(build):
     return new
 
 
+@pytest.fixture(params=["open", "secured"])
+def setup(request, new_member, new_cluster):
+    """Runs a test twice: setup.member() and setup.cluster() start open members, and then members with --secret."""
+    return Setup(request.param == "secured", new_member, new_cluster)
+
+
 @pytest.fixture
 def member(build, new_member):
     """A running single member, with its ZeroMQ ports."""
@@ -165,6 +173,15 @@ def quoral(monkeypatch):
     monkeypatch.syspath_prepend(os.path.join(support.ROOT, "client", "python", "src"))
     importlib.import_module("quoral.aio")
     return importlib.import_module("quoral")
+
+
+@pytest.fixture
+def many_sockets():
+    """Raises the limit on open files for a test that is marked `isolated`, and for members that start afterward."""
+    most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    if most < 16000:
+        pytest.skip("the limit on open files is below 16,000")
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
 
 
 @pytest.fixture

@@ -94,8 +94,8 @@ class Cache:
         self.detach()
         self.session = session
         self.socket = new_socket(zmq.SUB)
-        self.socket.subscribe(b"M" + self.subscription + b"\0\2")
         self.socket.subscribe(self.subscription)
+        self.socket.subscribe(b"M" + self.subscription + b"\0")
         self.socket.connect(publish_url)
         self.mark_at = time.monotonic()
 
@@ -220,7 +220,10 @@ class Cache:
             self.handle(self.socket.recv_multipart())
 
     def handle(self, frames):
-        if frames[0] == b"M" + self.subscription + b"\0\2":
+        if frames[0] == b"M" + self.subscription + b"\0\5":
+            return  # a copy that names the publisher
+        if len(frames) == 2:  # with authentication, it has the same topic as the events
+            assert frames[0] in (b"M" + self.subscription + b"\0\2", self.subscription + b"\0\3"), frames
             layout, kind, flags, _, interval, cluster_id, revision, last, sub = struct.unpack_from(
                 ">BBBBIQQQI", frames[1])
             assert (layout, kind, len(frames)) == (1, 2, 2)

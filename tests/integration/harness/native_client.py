@@ -17,12 +17,15 @@ WELCOME, REPLY, DONE, ERROR = range(0x81, 0x85)
 END_FLAG, REQUIRE_LEADER = 1, 2
 PATIENT_MS = 60000  # the longest interval of heartbeats: a test is not held to answer them in time
 HEADER = struct.Struct(">2sBBB3xQIQ")
+default_curve = None  # the keys of new sockets, while a test runs in the secured setup (setups.py)
 
 
-def new_socket(kind):
-    """A ZeroMQ socket that is closed after the test at the latest."""
-    socket = zmq.Context.instance().socket(kind)
+def new_socket(kind, curve=None, context=None):
+    """A ZeroMQ socket that is closed after the test at the latest. `curve` is ((public, secret), the server's key)."""
+    socket = (context or zmq.Context.instance()).socket(kind)
     socket.linger = 0
+    if curve := curve or default_curve:
+        (socket.curve_publickey, socket.curve_secretkey), socket.curve_serverkey = curve
     resources.defer(socket.close, 0)
     return socket
 
@@ -68,12 +71,11 @@ class Message:
 class Client:
     patience_s = 60  # for an answer
 
-    def __init__(self, endpoint, heartbeat_ms=PATIENT_MS, acknowledge=True, curve=None):
-        """`heartbeat_ms`: 0 = the server's. `curve`: the own pair (public, secret) and the server's public key."""
-        self.socket = new_socket(zmq.DEALER)
-        if curve:
-            self.socket.curve_publickey, self.socket.curve_secretkey = curve[0]
-            self.socket.curve_serverkey = curve[1]
+    def __init__(self, endpoint, heartbeat_ms=PATIENT_MS, acknowledge=True, curve=None, **options):
+        """`heartbeat_ms`: 0 = the server's. `curve` is as for new_socket, and `options` are the socket's."""
+        self.socket = new_socket(zmq.DEALER, curve)
+        for option, value in options.items():
+            setattr(self.socket, option, value)
         self.socket.connect(endpoint)
         self.acknowledge = acknowledge
         self.heartbeat_ms = heartbeat_ms

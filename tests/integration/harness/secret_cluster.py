@@ -16,6 +16,13 @@ def read_credentials(path):
     return json.loads(pathlib.Path(path).read_text(encoding="utf-8"))
 
 
+def curve_keys(path):
+    """Returns ((public, secret), the server's public key) from a credentials file."""
+    public, secret, server = (read_credentials(path)["curve_%s_key" % name].encode()
+                              for name in ("public", "secret", "server"))
+    return (public, secret), server
+
+
 class CredentialCalls(support.Calls):
     """gRPC calls over TLS, with a credentials file."""
 

@@ -34,6 +34,9 @@ def pytest_collection_modifyitems(config, items):
             item.add_marker("deployment")
         if "scale" in item.fixturenames:
             item.add_marker("scaled")
+        in_ci = item.get_closest_marker("ci_only")
+        if in_ci and item.callspec.params["setup"] not in in_ci.args:
+            item.add_marker("hunt")
         if item.get_closest_marker("hunt") and not config.getoption("hunt"):
             item.add_marker(pytest.mark.skip(reason="runs only with --hunt"))
         if config.getoption("hunt") and not item.get_closest_marker("timeout"):

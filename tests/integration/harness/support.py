@@ -311,6 +311,7 @@ class Server:
     member and cluster ids. start() from the main thread only (the child dies with the thread that made it)."""
 
     url_scheme = "http"  # for clients and peers
+    metrics_url = None  # by default, the client URL
 
     def __init__(self, binary, data_dir, extra=(), label=None):
         self.binary = binary
@@ -361,6 +362,9 @@ class Server:
     def peer_url(self):
         """What the others are told."""
         return self.listen_peer_url
+
+    def calls(self):
+        return Calls(self.target)
 
     def prepare_child(self):
         for function in self.in_child:
@@ -432,7 +436,7 @@ class Server:
 
     def metric(self, name):
         """The value of one series on the plain HTTP /metrics page. The name includes its labels."""
-        with urllib.request.urlopen(self.url + "/metrics", timeout=PATIENCE_S) as page:
+        with urllib.request.urlopen((self.metrics_url or self.url) + "/metrics", timeout=PATIENCE_S) as page:
             lines = [line for line in page.read().decode().splitlines() if line.startswith(name + " ")]
         assert lines, "%s has no metric %s" % (self.label, name)
         return float(lines[0].split()[-1])

@@ -425,18 +425,6 @@ class NativeSide:
     def put(self, client, key, value):
         client.call("etcdserverpb.KV/Put", self.rpc.PutRequest(key=key, value=value))
 
-    def put_again(self, client, key, value):
-        """As a client does when its session is gone."""
-        def is_written():
-            try:
-                client.hello(timeout=2)
-            except native_client.Lost:
-                return False
-            self.put(client, key, value)
-            return True
-
-        Cluster.wait("the client finds its way back", is_written)
-
     def get(self, client, key):
         answer = client.call("etcdserverpb.KV/Range", self.rpc.RangeRequest(key=key), self.rpc.RangeResponse)
         return answer.kvs[0].value if answer.kvs else None
@@ -491,7 +479,7 @@ def test_only_clients_with_an_allowed_key_are_served(side):
     plain_changes(side, alice)
 
 
-def test_revoked_client_is_disconnected_and_the_others_return(side):
+def test_only_the_revoked_client_is_disconnected(side):
     keys, server = side.keys, side.server
     alice, bob = side.client("alice"), side.client("bob")
     alice.hello()
@@ -504,7 +492,8 @@ def test_revoked_client_is_disconnected_and_the_others_return(side):
         support.fail("another event than that of the put")
     bobs = side.knock("bob", side.publish_port)
     bobs.let_in()
-    with alice.losing_connection(), bob.losing_connection():
+    disconnections = [monitor(one.socket, zmq.EVENT_DISCONNECTED) for one in (alice, subscriber)]
+    with bob.losing_connection():
         keys.revoke("bob")
     bobs.event(zmq.EVENT_DISCONNECTED)
     bobs.refused(zmq.EVENT_HANDSHAKE_FAILED_AUTH, 400)
@@ -514,10 +503,9 @@ def test_revoked_client_is_disconnected_and_the_others_return(side):
         support.fail("who has a revoked key still writes")
     except (native_client.Lost, AssertionError, zmq.Again):
         pass
-    side.put_again(alice, b"a1", b"after")
-    while b"last" not in (value := side_event(side, alice, subscriber)):
-        if not value:
-            support.fail("a subscriber does not come back")
+    side.put(alice, b"a1", b"after")
+    assert b"after" in subscriber.next_value()
+    assert not any(events.poll(0) for events in disconnections)
     if side.get(alice, b"b1") != b"before":
         support.fail("who has a revoked key has written")
     keys.allow("bob")
@@ -527,21 +515,9 @@ def test_revoked_client_is_disconnected_and_the_others_return(side):
     bob.hello()
     side.put(bob, b"b1", b"again")
     wait_metric(server, "quoral_native_clients", 2)  # no old sessions are left
-    time.sleep(6)  # longer than a registration lingers
-    wait_metric(server, "quoral_native_registrations", 1)
     code, _ = server.terminate()
     if code != 0:
         support.fail("the server ended with %d" % code)
-
-
-def side_event(side, alice, subscriber):
-    """Puts until the subscriber hears of it: it may be on its way back, and says what it wants when it is asked."""
-    end = time.monotonic() + ALLOWED_S
-    while time.monotonic() < end:
-        side.put(alice, b"a2", b"last")
-        if subscriber.socket.poll(200):
-            return subscriber.next_value()
-    return b""
 
 
 # ---- libquoral ----
@@ -596,7 +572,7 @@ def test_libquoral_reports_why_it_is_refused(build, side):
     Cluster.wait("the revoked key is refused", lambda: carol.is_refused("refuses this client's key"), ALLOWED_S)
     if side.server.metric('quoral_curve_revoked_keys_total{domain="native"}') != 1:
         support.fail("a revoked key is not counted")
-    Cluster.wait("the others are served again", alice.put, ALLOWED_S)
+    assert alice.put(), alice.text
 
 
 # ---- quoralctl service ----

@@ -20,13 +20,12 @@ import zmq
 
 from harness import released, resources, support
 from harness.cluster import CALM
-from harness.native_client import new_socket
+from harness.native_client import monitor, new_socket
 from harness.native_cluster import NativeCluster
 from harness.program import Program
 from security.curve_keys import Bytes, ClientOptions, Keys
 
 INTERVAL = "--native-progress-interval=100ms"
-RECONNECT = b"the permissions of a subscriber have changed"
 HINT = b"for example K/config/*"
 
 
@@ -198,50 +197,13 @@ def test_malformed_subscription_gets_a_hint(site):
     expect_hints(site, b"!")
 
 
-# ---- situations in which libzmq loses track of which connection has sent a subscription ----
-
-
-def test_grant_after_a_message_that_is_no_subscription(site, scale):
+def test_message_that_is_no_subscription_is_ignored(site):
     site.enable()
-    for _ in range(scale(3, hunt=100)):
-        ada, bob = Subscriber(site, "ada", b"K/a/*"), Subscriber(site, "bob", b"K/b/ready*")
-        ada.expect(b"K/a/*"), bob.expect(b"K/b/ready*")
-        site.member.pause()  # so that libzmq queues the following messages together
-        bob.socket.send(b"no subscription")
-        bob.subscribe(b"K/b/*")
-        ada.subscribe(b"K/a/more*")
-        for subscriber in (ada, bob):
-            subscriber.socket.poll(20)  # gives the I/O thread a moment; the checks hold without it, too
-        os.kill(site.member.process.pid, signal.SIGCONT)
-        bob.expect(b"K/b/*")
-        site.put(b"/b/x", b"classified")
-        ada.reach(b"K/a/more*", site.put(b"/a/more"))
-        assert ada.topics() == {b"K/a/*", b"K/a/more*"}, ada.topics()
-        ada.close(), bob.close()
-
-
-def test_grant_for_a_connection_that_is_already_closed(site, scale):
-    site.enable()
-    for _ in range(scale(6, hunt=250)):
-        bob = Subscriber(site, "bob", b"K/b/ready*")
-        bob.expect(b"K/b/ready*")
-        site.member.pause()  # libzmq frees this connection while its last subscriptions are still queued
-        for i in range(900):
-            bob.subscribe(b"K/b/%d*" % i)
-        bob.socket.close(linger=1000)
-        ada = Subscriber(site, "ada")
-        ada.socket.poll(20)
-        os.kill(site.member.process.pid, signal.SIGCONT)
-        site.put(b"/other")
-        later = [ada, *(Subscriber(site, "ada") for _ in range(3))]  # one of them may reuse its memory
-        for ada in later:
-            ada.subscribe(b"K/a/*")
-            ada.expect(b"K/a/*")
-        revision = site.put(b"/b/899", b"classified")
-        for ada in later:
-            ada.reach(b"K/a/*", revision)
-            assert ada.topics() == {b"K/a/*"}, ada.topics()
-            ada.close()
+    ada = Subscriber(site, "ada")
+    ada.socket.send(b"K/b/*")
+    ada.subscribe(b"K/a/*")
+    expect_change(site, ada, b"K/a/*", b"/a/x")
+    assert ada.topics() == {b"K/a/*"}
 
 
 def test_grants_while_subscribers_come_and_go(site, scale):
@@ -274,8 +236,12 @@ def expect_loss(site, ada, take_away):
     """Nothing that is written after take_away() reaches the subscriber, and it is told why."""
     expect_change(site, ada, b"K/a/*", b"/a/before")
     take_away()
-    site.put(b"/a/x", b"classified")
+    revision = site.put(b"/a/x", b"classified")
     assert b"permission denied" in ada.expect(b"K/a/*!")[1]
+    with contextlib.closing(Subscriber(site, "root", b"K/a/*")) as witness:
+        witness.reach(b"K/a/*", revision)
+    ada.subscribe(b"marker")  # its hint follows all that was published
+    ada.expect(b"marker!")
     assert not ada.has_seen(b"classified")
 
 
@@ -284,6 +250,9 @@ def test_subscribers_follow_changes_of_permissions(site):
     early = Subscriber(site, "bob", b"", b"K/a/*")
     expect_loss(site, early, site.enable)
     early.close()
+    expect_change(site, ada, b"K/a/*", b"/a/x")  # enabling authentication makes all subscribers reconnect
+    expect_change(site, bob, b"K/b/*", b"/b/x")
+    disconnections = monitor(bob.socket, zmq.EVENT_DISCONNECTED)
     expect_loss(site, ada, lambda: site.call("auth/user/revoke", name="ada", role="ada"))
     site.call("auth/user/grant", user="ada", role="ada")
     expect_loss(site, ada, lambda: site.call("auth/role/revoke", role="ada", key=encode(b"/a/"),
@@ -293,7 +262,7 @@ def test_subscribers_follow_changes_of_permissions(site):
     site.permit("bob", b"/c/")  # affects no subscription
     site.call("auth/user/add", name="carol", password="carol")
     expect_change(site, bob, b"K/b/*", b"/b/x")
-    assert site.member.log_since_start().count(RECONNECT) == 4
+    assert not disconnections.poll(0)
     os.rename(os.path.join(site.keys.allowed, "ada"), os.path.join(site.keys.allowed, "carol"))
     assert b'"carol"' in ada.expect(b"K/a/*!")[1]
     os.rename(os.path.join(site.keys.allowed, "carol"), os.path.join(site.keys.allowed, "ada"))

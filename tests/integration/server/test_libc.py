@@ -136,17 +136,12 @@ def test_speedup_that_libzmq_bypasses_is_switched_off(build, new_member, functio
     assert switched_off(member) == [function + " cache"]
 
 
-@pytest.mark.parametrize("function, flags, reason", [
-    ("accept4", (), "write-ahead log"),
-    ("poll", (), "a subscriber could receive"),
-    ("poll", ("--disable-speedups",), "a subscriber could receive"),
-], ids=["accept", "poll", "poll-without-speedups"])
-def test_requirement_that_libzmq_bypasses_stops_the_start(build, new_cluster, function, flags, reason):
-    member = new_cluster(*flags, size=1, secured=[], start=False).members[0]
-    spy_on(build, member, SPY_BYPASS=function)
+def test_requirement_that_libzmq_bypasses_stops_the_start(build, new_cluster):
+    member = new_cluster(size=1, secured=[], start=False).members[0]
+    spy_on(build, member, SPY_BYPASS="accept4")
     assert member.start(wait=False).process.wait(support.PATIENCE_S) == 1
     [text] = member.log_fatal()
-    assert "is not supported" in text and reason in text
+    assert "is not supported" in text and "write-ahead log" in text
     assert not os.path.exists(member.data_dir)
 
 

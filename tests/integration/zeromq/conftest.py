@@ -4,6 +4,7 @@ from zeromq.native_member import Native
 
 
 @pytest.fixture
-def native(member):
+def native(setup):
+    member = setup.member()
     yield Native(member)
     assert member.log_fatal() == []

@@ -4,6 +4,9 @@ from harness.client import Client, rpc
 
 
 class Store(Client):
+    def __init__(self, member, calls=None):
+        super().__init__(member, calls or member.calls())
+
     def delete(self, key, prefix=False, **fields):
         """Returns the new revision."""
         return super().delete(key, prefix, **fields).header.revision

@@ -46,7 +46,7 @@ def test_unary_calls(native):
     equal(put(client, b"a", b"2", prev_kv=True).prev_kv.value, b"1", "prev_kv")
     found = get(client, b"a")
     equal([(e.key, e.value, e.version) for e in found.kvs], [(b"a", b"2", 2)], "get")
-    grpc = support.Calls(native.server.target)
+    grpc = native.server.calls()
     resources.defer(grpc.close)
     over_grpc = rpc.RangeResponse.FromString(
         grpc.unary(KV + "Range")(rpc.RangeRequest(key=b"a").SerializeToString(), timeout=PATIENCE_S))
@@ -93,6 +93,7 @@ def test_unary_calls(native):
     client.close()
 
 
+@pytest.mark.ci_only("secured")
 def test_pipelined_puts_keep_their_order_and_a_large_range_yields(native, scale):
     client, puts = native.client(), scale(10000, hunt=30000)
     calls, revisions = [], []
@@ -268,6 +269,7 @@ def expect_no_sessions(native):
         native.until_metric(name, 0)
 
 
+@pytest.mark.ci_only("secured")
 def test_silent_client_loses_its_session(native):
     silent = None
 
@@ -288,6 +290,7 @@ def test_silent_client_loses_its_session(native):
     equal(get(silent, b"none").count, 0, "and after HELLO")
 
 
+@pytest.mark.ci_only("secured")
 def test_idle_client_that_answers_pings_stays(native):
     def idles(interval_ms):
         client = native.client(heartbeat_ms=interval_ms)
@@ -296,6 +299,7 @@ def test_idle_client_that_answers_pings_stays(native):
     assert survives_with_heartbeats(idles)
 
 
+@pytest.mark.ci_only("secured")
 def test_paused_server_keeps_its_sessions(native):
     """A server that was stopped for long has heard nobody, which is not their fault."""
     def outlasts_pause(interval_ms):
@@ -338,6 +342,7 @@ def await_count(client, line, count):
     wait_until("there are %d keys" % count, lambda: get(client, count_only=True, **line).count == count)
 
 
+@pytest.mark.ci_only("secured")
 def test_flow_control_window(native):
     """A client that does not acknowledge, or does not read, is held up, and costs a bounded amount."""
     helper = native.client()

@@ -26,8 +26,8 @@ UNHEARD_PUTS, UNHEARD_BYTES = 80, 16 << 10
 
 
 @pytest.fixture
-def member(new_member):
-    return new_member(INTERVAL, zeromq=True)
+def member(setup):
+    return setup.member(INTERVAL)
 
 
 @pytest.fixture
@@ -36,13 +36,13 @@ def store(member):
 
 
 @pytest.fixture
-def cluster(new_cluster):
-    return new_cluster(INTERVAL, zeromq=True)
+def cluster(setup):
+    return setup.cluster(INTERVAL)
 
 
 @pytest.fixture
-def calm_cluster(new_cluster):
-    return new_cluster(INTERVAL, zeromq=True, timing=CALM)
+def calm_cluster(setup):
+    return setup.cluster(INTERVAL, timing=CALM)
 
 
 @pytest.mark.smoke
@@ -61,6 +61,7 @@ def test_a_cache_equals_the_store(member, store):
     assert cache.shown == {} and cache.snapshots == 1, cache.describe()
 
 
+@pytest.mark.ci_only("secured")
 def test_idle_caches_stay_fresh(member, store):
     begin = time.monotonic()
     cache = Cache(Session(member.native), member.publish, b"/idle/")
@@ -160,6 +161,7 @@ def test_what_is_compacted_takes_a_fresh_snapshot(member, store):
     assert [a - b for a, b in zip(after, before)] == [1, 1], (before, after)
 
 
+@pytest.mark.ci_only("secured")
 def test_bad_requests_are_told(member, store):
     session, native = Session(member.native), support.load_native()
     for text, code in ((b"", 3), (b"X", 3), (b"Ea\0", 3), (b"E" * 5000, 8)):
@@ -202,6 +204,7 @@ def test_both_protocols_answer_the_same(member, store):
         assert over_zmq == over_grpc and len(over_zmq) > 0, method
 
 
+@pytest.mark.ci_only("secured")
 def test_who_stops_reading_loses_and_repairs(member, store):
     """More than all queues on the way hold: ZeroMQ drops, and nobody is told. Others are not held up meanwhile."""
     session = Session(member.native)
@@ -218,6 +221,7 @@ def test_who_stops_reading_loses_and_repairs(member, store):
 
 @pytest.mark.asan
 @pytest.mark.tsan(tcp=True)
+@pytest.mark.ci_only("secured")
 def test_caches_under_load(member, store, seed):
     """Caches of overlapping subscriptions that lose one message in ten; compaction now and then."""
     rng = random.Random(seed)
@@ -286,6 +290,7 @@ def test_a_restart_of_the_member(member, store):
     cache.wait("it stays stale", lambda: not cache.is_stale)
 
 
+@pytest.mark.ci_only("open")
 def test_a_cluster_that_was_restored(member, store):
     """With another id, or with a lower revision under the same: caches begin anew, and only then go back."""
     content, _ = store.content(Cache(Session(member.native), member.publish, b"/s/"))
@@ -316,6 +321,7 @@ def test_a_cluster_that_was_restored(member, store):
 
 # ---- three members ----
 
+@pytest.mark.ci_only("secured")
 def test_a_cache_moves_between_members(calm_cluster):
     """To members that are even, behind, and ahead; it neither misses anything nor goes back."""
     m = calm_cluster.members
@@ -336,6 +342,7 @@ def test_a_cache_moves_between_members(calm_cluster):
     assert [e[:2] for e in cache.events] == sorted({e[:2] for e in cache.events}), "an event came twice or out of order"
 
 
+@pytest.mark.ci_only("open")
 def test_times_are_the_same_everywhere(calm_cluster):
     """Whichever member tells a revision's time, at once or from history, and whoever leads. It never goes back."""
     cluster = calm_cluster
@@ -374,6 +381,7 @@ def put_again(cluster, store, key):
     return done[0]
 
 
+@pytest.mark.ci_only("open")
 def test_a_member_that_is_behind(cluster):
     """It can't have what its client has seen elsewhere: it says so, and gives it once it can."""
     leader = cluster.leader()
@@ -417,6 +425,7 @@ def test_a_member_that_is_behind(cluster):
     assert cache.snapshots == 1, cache.describe()
 
 
+@pytest.mark.ci_only("open")
 def test_without_a_leader_marks_say_so(cluster):
     leader = cluster.leader()
     alone = [m for m in cluster.members if m is not leader][0]
@@ -433,6 +442,7 @@ def test_without_a_leader_marks_say_so(cluster):
     cache.wait("marks do not tell that there is one again", lambda: not cache.leaderless)
 
 
+@pytest.mark.ci_only("secured")
 def test_members_die_under_their_caches(cluster, seed, scale):
     """kill -9 and restart, one after the other, while others write; whose member is gone moves to another one."""
     rng = random.Random(seed)

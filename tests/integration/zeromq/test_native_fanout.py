@@ -6,7 +6,6 @@ go on reading for a program that does not.
 """
 
 import itertools
-import resource
 import selectors
 import socket
 import struct
@@ -16,8 +15,9 @@ import time
 import pytest
 
 from harness import native_cache
-from harness import support
-from harness.client import Client, rpc
+from harness import support, zmtp
+from harness.client import rpc
+from zeromq.store import Store
 
 MIB = 1 << 20
 BACKLOG_BYTES = 128 * MIB  # messages/limits.h
@@ -25,81 +25,22 @@ VALUE = b"v" * 16000       # as large as an event may be to go along
 PER_TXN = 60
 KEY = b"/hot/1"
 PROMPT_S = 60.0  # so busy may the machine be; who waited for the stalled ones would wait for good
-MORE, LONG, COMMAND = 1, 2, 4
 
 
-def command(name, content=b""):
-    body = bytes([len(name)]) + name + content
-    assert len(body) < 256
-    return bytes([COMMAND, len(body)]) + body
+class Subscriber(zmtp.Connection):
+    """Counts events and gaps."""
 
-
-class Subscriber:
-    """A SUB socket in ZMTP 3.1, without a thread of its own."""
-
-    def __init__(self, port, subscription, receive_bytes=None):
-        self.socket = socket.socket()
-        if receive_bytes:
-            self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, receive_bytes)
-        self.socket.connect(("127.0.0.1", port))
-        self.buffer = bytearray()
-        self.frames = []
-        self.greeted = False
+    def __init__(self, member, keys, subscription, receive_bytes=None):
+        super().__init__(member.publish, b"SUB", keys, receive_bytes)
         self.last = None  # position of the last event
         self.events = self.holes = 0
         self.told = None  # the last event's position, by the newest mark
         self.subscription = subscription
-        self.socket.sendall(b"\xff" + bytes(8) + b"\x7f\3\1NULL" + bytes(48) +
-                            command(b"READY", b"\x0bSocket-Type\0\0\0\3SUB"))
-        self.socket.setblocking(False)
-
-    def receive(self):
-        """One read, and what has come with it. False = nothing was there."""
-        try:
-            got = self.socket.recv(1 << 18)
-        except BlockingIOError:
-            return False
-        if not got:
-            support.fail("the server has closed a subscriber's connection")
-        self.buffer += got
-        if not self.greeted and len(self.buffer) >= 64:
-            del self.buffer[:64]
-            self.greeted = True
-        while self.greeted and self.next_frame():
-            pass
-        return True
-
-    def next_frame(self):
-        if len(self.buffer) < 9 and (len(self.buffer) < 2 or self.buffer[0] & LONG):
-            return False
-        flags = self.buffer[0]
-        head, size = (9, struct.unpack_from(">Q", self.buffer, 1)[0]) if flags & LONG else (2, self.buffer[1])
-        if len(self.buffer) < head + size:
-            return False
-        body = bytes(self.buffer[head:head + size])
-        del self.buffer[:head + size]
-        if flags & COMMAND:
-            self.on_command(body)
-            return True
-        self.frames.append(body)
-        if not flags & MORE:
-            frames, self.frames = self.frames, []
-            self.on_message(frames)
-        return True
-
-    def on_command(self, body):
-        if body.startswith(b"\5READY"):
-            for text in (b"M" + self.subscription + b"\0\2", self.subscription):
-                self.socket.sendall(command(b"SUBSCRIBE", text))
-        elif body.startswith(b"\4PING"):
-            self.pong(body[7:])
-
-    def pong(self, context=b""):
-        """Also unasked, as a sign of life of who does not read."""
-        self.socket.sendall(command(b"PONG", context))
+        for text in (subscription, b"M" + subscription + b"\0"):
+            self.command(b"SUBSCRIBE", text)
 
     def on_message(self, frames):
-        if frames[0][:1] == b"M":
+        if len(frames) == 2:
             _, _, _, _, _, _, _, *told = struct.unpack_from(">BBBBIQQQI", frames[1])
             self.told = tuple(told)
             self.holes += self.last is not None and self.told > self.last
@@ -121,31 +62,22 @@ class Subscriber:
         return self.last is not None and self.last[0] >= revision
 
 
-class Member(support.Server):
-    def __init__(self, *arguments, **keywords):
-        super().__init__(*arguments, **keywords)
-        self.publish_port, = support.free_ports(1)
-        self.extra.append("--listen-publish-urls=tcp://127.0.0.1:%d" % self.publish_port)
-        self.client = Client(self)
-        self.put = self.client.put
-
-
-def flood(member, events, numbers):
+def flood(store, events, numbers):
     """Large changes that only the stalled subscribers want, PER_TXN of them in a revision."""
     for _ in range(0, events, PER_TXN):
         txn = rpc.TxnRequest()
         for _ in range(PER_TXN):
             put = txn.success.add().request_put
             put.key, put.value = b"/bulk/%d" % (next(numbers) % 1000), VALUE
-        member.client.call("KV/Txn", txn)
+        store.call("KV/Txn", txn)
 
 
 class Subscribers:
     """Many that are looked after together. They stand when this is made: each has had a mark."""
 
-    def __init__(self, port, count, subscription, receive_bytes=None):
+    def __init__(self, member, keys, count, subscription, receive_bytes=None):
         self.meanwhile = lambda: None  # while it is waited for them: others must not seem dead
-        self.all = [Subscriber(port, subscription, receive_bytes) for _ in range(count)]
+        self.all = [Subscriber(member, keys, subscription, receive_bytes).handshake() for _ in range(count)]
         self.selector = selectors.DefaultSelector()
         for one in self.all:
             self.selector.register(one.socket, selectors.EVENT_READ, one)
@@ -153,7 +85,8 @@ class Subscribers:
 
     def receive(self, seconds):
         for key, _ in self.selector.select(seconds):
-            key.data.receive()
+            key.data.read()
+            assert not key.data.is_closed, "the server has closed a subscriber's connection"
         self.meanwhile()
 
     def until(self, what, is_done, seconds):
@@ -171,47 +104,48 @@ class Subscribers:
             one.socket.close()
         self.all = self.all[:but]
 
-    def put_and_wait(self, member, number):
+    def put_and_wait(self, store, number):
         """Seconds until all have the event of a put, counted from before it."""
         begin = time.monotonic()
-        revision = member.put(KEY, b"%d" % number)
+        revision = store.put(KEY, b"%d" % number)
         self.until("they do not get an event", lambda one: one.has(revision), PROMPT_S)
         return time.monotonic() - begin
 
 
-def put_while(member, readers, events, numbers):
+def put_while(store, readers, events, numbers):
     """Puts for the readers as long as the flood lasts. The times they took."""
-    thread = threading.Thread(target=flood, args=(member, events, numbers), daemon=True)
+    thread = threading.Thread(target=flood, args=(store, events, numbers), daemon=True)
     thread.start()
     times = []
     while thread.is_alive() or len(times) < 20:
-        times.append(readers.put_and_wait(member, len(times)))
+        times.append(readers.put_and_wait(store, len(times)))
         time.sleep(0.01)
     thread.join()
     return sorted(times)
 
 
 @pytest.mark.isolated
-def test_stalled_subscribers_delay_nobody_and_cost_bounded_memory(new_member, scale):
-    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+@pytest.mark.ci_only("secured")
+def test_stalled_subscribers_delay_nobody_and_cost_bounded_memory(many_sockets, setup, scale):
     reader_count, stalled_count = scale(100, hunt=5000), scale(50, hunt=500)
-    member = new_member(kind=Member)
+    member = setup.member()
+    store = Store(member)
     numbers = itertools.count()
-    readers = Subscribers(member.publish_port, reader_count, native_cache.subscription(KEY, exact=True))
+    readers = Subscribers(member, setup.keys, reader_count, native_cache.subscription(KEY, exact=True))
     # Log, caches and write buffers are as large now as they get.
-    before = put_while(member, readers, 8000, numbers)
+    before = put_while(store, readers, 8000, numbers)
     base = member.metric("quoral_memory_used_bytes")  # resident memory would depend on when the heap is trimmed
-    stalled = Subscribers(member.publish_port, stalled_count, native_cache.subscription(b"/"), receive_bytes=4096)
+    stalled = Subscribers(member, setup.keys, stalled_count, native_cache.subscription(b"/"), receive_bytes=4096)
     lively = {"at": 0.0}
 
     def stay():
         if time.monotonic() > lively["at"]:
             lively["at"] = time.monotonic() + 2
             for one in stalled.all:
-                one.pong()
+                one.command(b"PONG")
 
     readers.meanwhile = stay
-    beside = put_while(member, readers, 16000, numbers)
+    beside = put_while(store, readers, 16000, numbers)
     readers.meanwhile = lambda: None
     grown = member.metric("quoral_memory_used_bytes") - base
     dropped = member.metric("quoral_native_publications_dropped_total")
@@ -224,7 +158,7 @@ def test_stalled_subscribers_delay_nobody_and_cost_bounded_memory(new_member, sc
     if any(one.holes or one.events != len(before) + len(beside) for one in readers.all):
         support.fail("a subscriber that reads has lost an event: %s" % [one.events for one in readers.all])
     # Who reads again gets what waits, and a mark then tells what is missing and where the present is.
-    revision = member.put(KEY, b"the last")
+    revision = store.put(KEY, b"the last")
     stalled.close(but=1)
     stalled.all[0].socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, MIB)
     stalled.meanwhile = lambda: readers.receive(0)

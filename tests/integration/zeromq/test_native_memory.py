@@ -1,44 +1,41 @@
-"""ZeroMQ clients that want more than a member's memory budget, with and without CURVE."""
+"""ZeroMQ clients that want more than a member's memory budget, open and secured."""
 
 import signal
-import socket
 import struct
 
 import pytest
 import zmq
 
 from harness import native_client as nc
+from harness import zmtp
 from harness.client import rpc
 from harness.support import PATIENCE_S
 from zeromq.native_member import KV, memory, put
 from zeromq.test_slow_clients import MB, Member
 
 BUDGET = 128 << 20
-both_transports = pytest.mark.parametrize("has_curve", [False, True], ids=["plain", "curve"])
 
 
 @pytest.fixture
-def member(build, new_member, has_curve):
+def member(build, setup):
     if build.sanitizers:
         pytest.skip("sanitizers replace the allocator, which measures the memory")
-    server = new_member("--memory-budget-bytes=%d" % BUDGET, "--election-timeout=10000", zeromq=True, start=False)
-    return Member(build, server, has_curve)
+    return Member(build, setup.member("--memory-budget-bytes=%d" % BUDGET, "--election-timeout=10000"))
 
 
 def wait_for_io_thread():
     """Returns once this process's libzmq has encoded the messages sent so far. It handles commands in order."""
-    sender, receiver = nc.new_socket(zmq.PUSH), nc.new_socket(zmq.PULL)
-    receiver.bind("tcp://127.0.0.1:*")
-    sender.connect(receiver.last_endpoint.decode())
-    sender.send(b"")
-    assert receiver.poll(PATIENCE_S * 1000)
+    with zmq.Context.instance().socket(zmq.PUSH) as sender, zmq.Context.instance().socket(zmq.PULL) as receiver:
+        receiver.bind("tcp://127.0.0.1:*")
+        sender.connect(receiver.last_endpoint.decode())
+        sender.send(b"")
+        assert receiver.poll(PATIENCE_S * 1000)
 
 
 def check_memory(member):
     assert memory(member.server) < BUDGET
 
 
-@both_transports
 def test_stalled_watchers_leave_memory_for_a_reading_one_and_catch_up(member):
     create = rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"k")).SerializeToString()
     clients = [member.session(rcvhwm=1, rcvbuf=65536) for _ in range(30)]
@@ -61,7 +58,6 @@ def test_stalled_watchers_leave_memory_for_a_reading_one_and_catch_up(member):
     assert late == versions
 
 
-@both_transports
 def test_a_stalled_subscriber_costs_a_reading_one_no_event(member):
     stalled = member.socket(zmq.SUB, member.server.publish, rcvhwm=1, subscribe=b"K/*")
     reading = member.socket(zmq.SUB, member.server.publish, subscribe=b"K/small*")
@@ -79,18 +75,14 @@ def test_a_stalled_subscriber_costs_a_reading_one_no_event(member):
             if b"%d." % i in reading.recv_multipart():
                 break
         check_memory(member)
-    assert not member.has_curve or member.server.metric("quoral_memory_refusals_total") > 0
 
 
-@both_transports
-def test_a_frame_is_not_allocated_until_it_has_memory(member):
+def test_a_frame_is_not_allocated_until_it_has_memory(setup, member):
     """The connections stall after the size of a frame, as on a slow link."""
     client = member.session()
-    host, port = member.server.native.removeprefix("tcp://").split(":")
-    greeting = (b"\xff" + bytes(8) + b"\x7f\x03\x00" + (b"CURVE" if member.has_curve else b"NULL")).ljust(64, b"\0")
-    connections = [socket.create_connection((host, int(port)), PATIENCE_S) for _ in range(100)]
+    connections = [zmtp.Connection(member.server.native, b"DEALER", setup.keys).handshake() for _ in range(100)]
     for connection in connections:
-        connection.sendall(greeting + struct.pack(">BQ", 6, 2 * MB))
+        connection.write(struct.pack(">BQ", zmtp.LONG, 2 * MB))
     for _ in range(5):
         put(client, b"light", bytes(20000))
     assert member.server.metric("quoral_memory_used_bytes") < BUDGET * 5 / 8
@@ -100,17 +92,15 @@ def test_a_frame_is_not_allocated_until_it_has_memory(member):
     client.finish(call)
 
 
-@pytest.mark.parametrize("has_curve, budget_mib, flags, size_mb", [
-    (False, 128, ["--max-response-bytes=%d" % (20 * MB)], 18),
-    pytest.param(False, 512, ["--max-response-bytes=%d" % (100 * MB)], 90, marks=pytest.mark.hunt),
-    pytest.param(False, 512, [], 230, marks=pytest.mark.hunt),
-    pytest.param(True, 512, [], 80, marks=pytest.mark.hunt)])
-def test_whole_responses_may_use_the_free_memory(build, new_member, has_curve, budget_mib, flags, size_mb):
+@pytest.mark.parametrize("budget_mib, flags, size_mb", [
+    pytest.param(128, ["--max-response-bytes=%d" % (20 * MB)], 18, marks=pytest.mark.ci_only("secured")),
+    pytest.param(512, ["--max-response-bytes=%d" % (100 * MB)], 90, marks=pytest.mark.hunt),
+    pytest.param(512, [], 230, marks=pytest.mark.hunt)])
+def test_whole_responses_may_use_the_free_memory(build, setup, budget_mib, flags, size_mb):
     if build.sanitizers:
         pytest.skip("the sizes are for the C library's allocator")
-    server = new_member("--memory-budget-bytes=%d" % (budget_mib << 20), "--election-timeout=10000", *flags,
-                        zeromq=True, start=False)
-    client = Member(build, server, has_curve).session()
+    server = setup.member("--memory-budget-bytes=%d" % (budget_mib << 20), "--election-timeout=10000", *flags)
+    client = Member(build, server).session()
     keys = {"key": b"k", "range_end": b"l"}
     for i in range(size_mb):
         put(client, b"k%d" % i, bytes(MB))
@@ -124,7 +114,6 @@ def test_whole_responses_may_use_the_free_memory(build, new_member, has_curve, b
 
 
 @pytest.mark.hunt
-@both_transports
 def test_a_connection_that_sends_more_than_the_budget_is_paused(member):
     request = rpc.PutRequest(key=b"k", value=bytes(60000)).SerializeToString()
     client = member.session(sndhwm=0)
@@ -133,7 +122,6 @@ def test_a_connection_that_sends_more_than_the_budget_is_paused(member):
 
 
 @pytest.mark.hunt
-@both_transports
 def test_large_requests_of_many_connections_wait_and_all_succeed(member):
     request = rpc.PutRequest(key=b"k", value=bytes(MB)).SerializeToString()
     clients = [member.session() for _ in range(150)]

@@ -2,9 +2,6 @@
 
 import contextlib
 import fcntl
-import os
-import resource
-import shutil
 import signal
 import socket
 import struct
@@ -12,12 +9,11 @@ import termios
 
 import pytest
 import zmq
-import zmq.auth
 
 from harness import native_client as nc
 from harness.client import rpc
 from harness.support import check, equal, wait_until
-from zeromq.native_member import get, memory, put, survives_with_heartbeats
+from zeromq.native_member import Native, get, memory, put, survives_with_heartbeats
 
 MANY = 1000
 GREETING = b"\xff" + struct.pack(">Q", 1) + b"\x7f\x03\x01" + b"NULL".ljust(20, b"\0") + bytes(32)
@@ -117,28 +113,14 @@ def wait_for_puts(client, count):
     wait_until("all puts are applied", lambda: get(client, b"last/", range_end=b"last0").count == count)
 
 
-@pytest.mark.parametrize("security", ["plain", "curve"])
-def test_calls_of_a_client_that_has_left_are_executed(new_member, directory, security):
+def test_calls_of_a_client_that_has_left_are_executed(native):
     """The member is paused while the client sends and leaves. A response would make the client's kernel reset the
     connection and discard what it has not sent yet, which no server can prevent."""
-    server = new_member(zeromq=True, start=False)
-    curve = None
-    if security == "curve":
-        os.mkdir(directory + "/allowed")
-        server_public, server_secret = zmq.auth.create_certificates(directory, "server")
-        os.chmod(server_secret, 0o600)
-        public, secret = zmq.auth.create_certificates(directory, "app")
-        shutil.copy(public, directory + "/allowed")
-        server.extra += ["--native-curve-secret-key", server_secret,
-                         "--native-curve-allowed-keys", directory + "/allowed"]
-        curve = zmq.auth.load_certificate(secret), zmq.auth.load_certificate(server_public)[0]
-    server.start()
+    server = native.server
     with contextlib.ExitStack() as stack:
         context = stack.enter_context(zmq.Context())
-        sock = stack.enter_context(context.socket(zmq.DEALER))
+        sock = stack.enter_context(nc.new_socket(zmq.DEALER, context=context))
         sock.linger = 60000
-        if curve:
-            (sock.curve_publickey, sock.curve_secretkey), sock.curve_serverkey = curve
         sock.connect(server.native)
         sock.send(header(nc.PING))
         equal(answer(sock).command, nc.ERROR, "the response that proves that the handshake is complete")
@@ -146,14 +128,13 @@ def test_calls_of_a_client_that_has_left_are_executed(new_member, directory, sec
             for frames in hello_and_puts(20):
                 sock.send_multipart(frames)
             stack.close()  # returns when libzmq has written everything and closed the connection
-    client = nc.Client(server.native, curve=curve)
-    client.hello()
-    wait_for_puts(client, 20)
+    wait_for_puts(native.client(), 20)
     wait_until("the abandoned session has ended", lambda: server.metric("quoral_native_clients") == 1)
 
 
-def test_requests_are_read_although_writing_to_their_connection_has_failed(native):
+def test_requests_are_read_although_writing_to_their_connection_has_failed(member):
     """The connection is reset before the member accepts it, so the member fails to write its greeting."""
+    native = Native(member)
     data = GREETING + b"\x04" + bytes([len(READY)]) + READY
     for frames in hello_and_puts(20):
         data += b"".join(bytes([frame is not frames[-1], len(frame)]) + frame for frame in frames)
@@ -166,6 +147,7 @@ def test_requests_are_read_although_writing_to_their_connection_has_failed(nativ
     native.until_metric("quoral_native_clients", 1)
 
 
+@pytest.mark.ci_only("secured")
 def test_zmtp_heartbeats_are_answered(native):
     def stays_connected(interval_ms):
         sock = nc.new_socket(zmq.DEALER)
@@ -178,6 +160,7 @@ def test_zmtp_heartbeats_are_answered(native):
     assert survives_with_heartbeats(stays_connected)
 
 
+@pytest.mark.ci_only("secured")
 def test_client_that_does_not_read_delays_nobody(native):
     helper = native.client()
     put(helper, b"large", bytes(100000))
@@ -206,8 +189,8 @@ def test_client_that_does_not_read_delays_nobody(native):
 
 
 @pytest.mark.isolated
-def test_many_connections(native):
-    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+@pytest.mark.ci_only("secured")
+def test_many_connections(many_sockets, native):
     zmq.Context.instance().set(zmq.MAX_SOCKETS, 4 * MANY)
     socks = [nc.new_socket(zmq.DEALER) for _ in range(MANY)]
     for sock in socks:
@@ -227,8 +210,10 @@ def test_many_connections(native):
     native.until_metric("quoral_native_clients", 0)
 
 
-def test_raw_zmtp(native):
+def test_raw_zmtp(member):
     """Bytes as another library might send them."""
+    native = Native(member)
+
     def read(sock, count):
         got = b""
         while len(got) < count and (more := sock.recv(count - len(got))):

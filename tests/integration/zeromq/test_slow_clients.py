@@ -1,14 +1,11 @@
-"""Slow links, and slow, paused and vanishing ZeroMQ clients, each with and without CURVE."""
+"""Slow links, and slow, paused and vanishing ZeroMQ clients, each open and secured."""
 
-import os
-import shutil
 import signal
 import subprocess
 import time
 
 import pytest
 import zmq
-import zmq.auth
 
 from harness import native_client as nc
 from harness import support
@@ -26,39 +23,21 @@ def run(command):
 
 
 class Member:
-    """A single member, and credentials for the clients `app` and `other`."""
+    """A single member and its clients."""
 
-    def __init__(self, build, server, has_curve):
-        self.build, self.server, self.has_curve = build, server, has_curve
-        self.directory = directory = support.scratch("keys", in_memory=True)
-        self.environment = {}
-        if has_curve:
-            for name in ("server", "app", "other"):
-                os.chmod(zmq.auth.create_certificates(directory, name)[1], 0o600)
-            os.mkdir(directory + "/allowed")
-            for source, target in (("app.key", "allowed"), ("other.key", "allowed"), ("server.key", "native-server"),
-                                   ("app.key_secret", "native_secret")):
-                shutil.copy(os.path.join(directory, source), os.path.join(directory, target))
-            server.extra += ["--native-curve-secret-key", directory + "/server.key_secret",
-                             "--native-curve-allowed-keys", directory + "/allowed"]
-            self.environment = {"QUORAL_CREDENTIALS": directory}
-        server.start()
+    def __init__(self, build, server):
+        self.build, self.server = build, server
 
-    def socket(self, kind, url, name="app", **options):
+    @staticmethod
+    def socket(kind, url, **options):
         socket = nc.new_socket(kind)
-        if self.has_curve:
-            socket.curve_publickey, socket.curve_secretkey = zmq.auth.load_certificate(
-                "%s/%s.key_secret" % (self.directory, name))
-            socket.curve_serverkey = zmq.auth.load_certificate(self.directory + "/server.key")[0]
         for option, value in options.items():
             setattr(socket, option, value)
         socket.connect(url)
         return socket
 
     def session(self, **options):
-        client = nc.Client("inproc://replaced")
-        client.socket.close()
-        client.socket = self.socket(zmq.DEALER, self.server.native, **options)
+        client = nc.Client(self.server.native, **options)
         client.hello()
         return client
 
@@ -72,7 +51,7 @@ class Member:
 
     def program(self, language, *arguments):
         path = python_program("slow_client") if language == "python" else self.build.test_program("slow_client")
-        return Program(path, self.server.native, *map(str, arguments), **self.environment)
+        return Program(path, self.server.native, *map(str, arguments))
 
     def connections(self, *endpoints):
         """How many connections the member has open, by default on both ZeroMQ ports."""
@@ -80,12 +59,12 @@ class Member:
         return len(run("ss -Htn state established ( %s )" % " or ".join(ports)).splitlines())
 
 
-@pytest.fixture(params=["plain", "curve"])
-def member(request, build, new_member):
+@pytest.fixture
+def member(build, setup):
     support.need_programs("ss")
     # The election timeout also sets the request timeout (25 s) and the lowest TTL (15 s).
-    server = new_member("--max-request-bytes=%d" % (12 * MB), "--election-timeout=10000", zeromq=True, start=False)
-    yield Member(build, server, request.param == "curve")
+    server = setup.member("--max-request-bytes=%d" % (12 * MB), "--election-timeout=10000")
+    yield Member(build, server)
     assert server.alive()
 
 
@@ -192,8 +171,7 @@ def test_reused_routing_id_inherits_no_session(member):
     victim.next_message(victim.begin("etcdserverpb.Watch/Watch", create.SerializeToString(), end=False))
     victim.close(bye=False)
     wait_until("the connection is closed", lambda: member.connections() == 0)
-    member.put([(b"other", b"")])  # a few loop iterations, during which libzmq releases the routing id
-    successor = member.socket(zmq.DEALER, member.server.native, "other", routing_id=b"victim", immediate=1)
+    successor = member.socket(zmq.DEALER, member.server.native, routing_id=b"victim", immediate=1)
     successor.poll(PATIENCE_S * 1000, zmq.POLLOUT)
     member.put([(b"other", b"")])
     member.put([(b"secret", b"the value")])
