@@ -9,7 +9,7 @@ endforeach()
 
 # The load generator of ./dev bench.
 file(GLOB load CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/load*.c)
-add_executable(load ${load})
+add_executable(load ${load} ../support/curve_client.c)
 target_link_libraries(load PRIVATE client_shell zmtp m)
 
 # The load generator for the ZeroMQ protocol.

@@ -33,6 +33,7 @@ import bench_noisy  # noqa: E402  pylint: disable=wrong-import-position
 import bench_objects  # noqa: E402  pylint: disable=wrong-import-position
 import bench_registry  # noqa: E402  pylint: disable=wrong-import-position
 import bench_secured  # noqa: E402  pylint: disable=wrong-import-position
+import bench_secured_zeromq  # noqa: E402  pylint: disable=wrong-import-position
 import bench_slow_disk  # noqa: E402  pylint: disable=wrong-import-position
 import bench_threads  # noqa: E402  pylint: disable=wrong-import-position
 import bench_tls  # noqa: E402  pylint: disable=wrong-import-position
@@ -68,6 +69,7 @@ GOALS = {
     ("memory with 1M values", "RssAnon MiB"): ("<=", 1 / 5),
     **bench_cluster.GOALS,
     **bench_secured.GOALS,
+    **bench_secured_zeromq.GOALS,
     **bench_fanout.GOALS,
     **bench_tls.GOALS,
     **bench_json.GOALS,
@@ -78,7 +80,7 @@ GOALS = {
 }
 # Goals for quorald's own value, whatever etcd's is.
 OWN_GOALS = {**bench_native.GOALS, **bench_noisy.GOALS, **bench_heartbeats.OWN_GOALS, **bench_registry.OWN_GOALS,
-             **bench_slow_disk.OWN_GOALS, **bench_large.OWN_GOALS}
+             **bench_slow_disk.OWN_GOALS, **bench_large.OWN_GOALS, **bench_secured_zeromq.OWN_GOALS}
 
 
 def cpu_seconds(pid):
@@ -356,6 +358,7 @@ class Bench:
                       "many_subscribers": bench_fanout.FanOutRows(self).run, "many_keys": self.many_keys,
                       "three_members": bench_cluster.ClusterRows(self).run, "tls": bench_tls.TlsRows(self).run,
                       "secured": lambda: bench_secured.run(self), "threads": bench_threads.ThreadRows(self).run,
+                      "secured_zeromq": lambda: bench_secured_zeromq.run(self),
                       "objects": bench_objects.ObjectRows(self).run,
                       "json": bench_json.JsonRows(self).run, "noisy": bench_noisy.NoisyRows(self).run,
                       "heartbeats": lambda: bench_heartbeats.run(self), "registry": lambda: bench_registry.run(self),

@@ -46,7 +46,6 @@ class Receivers:
     def expect(self, wanted=None):
         line = self.process.stdout.readline()
         if not line or wanted not in (None, line):
-            self.process.kill()
             raise Broken(self.process.communicate()[1].strip() or "load has ended")
         return line
 

@@ -1,8 +1,7 @@
 """The ./dev bench rows that compare quorald's interfaces: gRPC, the ZeroMQ protocol over DEALER sockets, and libquoral.
 
 All interfaces use the same single member. They are measured back to back for each row, so that machine load affects
-them equally. The CURVE rows use a separate server, because with CURVE it serves requests through libzmq instead of its
-own ZMTP code.
+them equally. The CURVE rows need a separate server.
 """
 
 import json

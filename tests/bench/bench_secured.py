@@ -29,9 +29,9 @@ GOALS = {("secured: put @256", "rate"): (">=", 5.0), ("secured: get @256", "rate
 class QuoralCluster(SecretCluster):
     """Uses --join and --secret, as docs/guides/production.md does."""
 
-    def __init__(self, bench, directory):
+    def __init__(self, bench, directory, **keywords):
         super().__init__(bench.binaries["quorald"], directory, timing=[], join=True,
-                         extra=["--quota-backend-bytes=%d" % QUOTA_BYTES])
+                         extra=["--quota-backend-bytes=%d" % QUOTA_BYTES], **keywords)
 
     def init(self):
         self.programs = os.path.join(support.ROOT, "build", "release")  # --baseline may have no tools beside it
@@ -47,8 +47,8 @@ class QuoralCluster(SecretCluster):
 class EtcdCluster(WorkloadCluster):
     """Authenticates clients by the common name of their certificate, and has a port that serves only gRPC."""
 
-    def __init__(self, bench, directory):
-        super().__init__(bench, directory, extra=[])
+    def __init__(self, bench, directory, size=3):
+        super().__init__(bench, directory, extra=[], size=size)
         self.client_pair = self.authority.issue("root")
 
     def add_user(self):

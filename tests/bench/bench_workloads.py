@@ -74,7 +74,7 @@ class Compactor(threading.Thread):
 class WorkloadCluster(cluster.Cluster):
     """Three members of the system that `bench` is measuring, with default timeouts."""
 
-    def __init__(self, bench, directory, extra):
+    def __init__(self, bench, directory, extra, size=3):
         self.bench = bench
         self.authority = Authority(directory, "ca")
         self.member_pair = self.authority.issue("member", LOCAL)
@@ -83,7 +83,7 @@ class WorkloadCluster(cluster.Cluster):
         flags = [*pair_flags(self.member_pair), "--trusted-ca-file=" + self.authority.cert, "--client-cert-auth",
                  *peer_flags(self.member_pair, self.authority.cert), "--peer-client-cert-auth",
                  "--quota-backend-bytes=%d" % QUOTA_BYTES, *extra]
-        super().__init__(bench.binaries[bench.system], directory, timing=[], extra=flags)
+        super().__init__(bench.binaries[bench.system], directory, size, timing=[], extra=flags)
 
     def new_server(self, name):
         server = super().new_server(name)

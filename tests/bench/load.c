@@ -19,6 +19,7 @@
  *   --watch key|prefix         what the watchers of fan-out watch
  *   --watch-at HOST:PORT       of another member, where they do
  *   --subscribe HOST:PORT      fan-out to ZeroMQ subscribers of that publish socket, a connection each
+ *   --curve-keys SECRET,SERVER their secret key and the server's public key, in Z85
  *   --throttled N     0        beside the watchers of fan-out: half of them read once a second, half never
  *   --pause                    fan-out: says "standing" when all watchers stand, and goes on with a line on stdin;
  *                              keeps them after the result until stdin ends

@@ -48,11 +48,12 @@ typedef struct load_options {
     uint64_t ttl_s;
     size_t watchers;
     size_t streams;
-    const char *watch_at;  /* HOST:PORT of the watchers, if not the endpoint */
-    double rate;           /* puts per second; 0: as fast as answers or events arrive */
-    bool watch_prefix;     /* else the key itself */
-    const char *subscribe; /* HOST:PORT of the publish socket: ZeroMQ subscribers, no watches */
-    size_t throttled;      /* receivers beside --watchers that read once a second or never */
+    const char *watch_at;   /* HOST:PORT of the watchers, if not the endpoint */
+    double rate;            /* puts per second; 0: as fast as answers or events arrive */
+    bool watch_prefix;      /* else the key itself */
+    const char *subscribe;  /* HOST:PORT of the publish socket: ZeroMQ subscribers, no watches */
+    const char *curve_keys; /* SECRET,SERVER in Z85: the subscribers use CURVE */
+    size_t throttled;       /* receivers beside --watchers that read once a second or never */
     bool
         pauses; /* fan-out: until stdin has a line when all receivers stand, and its end at the end */
 } load_options_t;

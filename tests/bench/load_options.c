@@ -32,6 +32,7 @@ enum {
     OPT_WATCH,
     OPT_WATCH_AT,
     OPT_SUBSCRIBE,
+    OPT_CURVE_KEYS,
     OPT_THROTTLED,
     OPT_PAUSE,
 };
@@ -58,6 +59,7 @@ static const struct option long_options[] = {
     {"watch", required_argument, NULL, OPT_WATCH},
     {"watch-at", required_argument, NULL, OPT_WATCH_AT},
     {"subscribe", required_argument, NULL, OPT_SUBSCRIBE},
+    {"curve-keys", required_argument, NULL, OPT_CURVE_KEYS},
     {"throttled", required_argument, NULL, OPT_THROTTLED},
     {"pause", no_argument, NULL, OPT_PAUSE},
     {NULL, 0, NULL, 0},
@@ -128,6 +130,7 @@ static void take(load_options_t *self, int option, const char *text)
         break;
     case OPT_WATCH_AT: self->watch_at = text; break;
     case OPT_SUBSCRIBE: self->subscribe = text; break;
+    case OPT_CURVE_KEYS: self->curve_keys = text; break;
     case OPT_THROTTLED: self->throttled = number(text, 0, 10000); break;
     case OPT_PAUSE: self->pauses = true; break;
     default: load_die("see the head of tests/bench/load.c");

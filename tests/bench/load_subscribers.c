@@ -6,6 +6,7 @@
 #include <netdb.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <sodium.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/epoll.h>
@@ -14,8 +15,10 @@
 
 #include "base/xalloc.h"
 #include "messages/zmq/native_event.h"
+#include "net/zmtp/curve_certificate.h"
 #include "net/zmtp/zmtp.h"
 #include "tests/bench/load.h"
+#include "tests/support/curve_client.h"
 
 enum { READ_BYTES = 65536 };
 
@@ -24,10 +27,10 @@ typedef enum { READS, READS_SLOWLY, NEVER_READS } manner_t;
 typedef struct {
     int fd;
     manner_t manner;
-    bool is_greeted, stands;
-    bool is_mark;   /* the message that is being received */
-    uint8_t frames; /* of it, received */
-    buf_t rest;     /* of what was read: less than a frame */
+    bool is_greeted, is_ready, stands;
+    uint8_t frames; /* received of the current message */
+    curve_client_t curve;
+    buf_t rest; /* of what was read: less than a frame */
 } subscriber_t;
 
 typedef struct {
@@ -38,6 +41,9 @@ typedef struct {
     int64_t slow_turn_ns; /* the next */
     buf_t subscriptions;  /* of each */
     uint8_t *buffer;
+    bool has_curve;
+    uint8_t secret_key[CURVE_KEY_BYTES], public_key[CURVE_KEY_BYTES], server_key[CURVE_KEY_BYTES];
+    buf_t text; /* the last frame that was decrypted */
 } subscribers_t;
 
 /* ---- what is said ---- */
@@ -50,7 +56,7 @@ static void add_subscriptions(buf_t *out, const load_options_t *options)
     buf_t subscription = {0};
     buf_t marks = {0};
     native_subscription(&subscription, NATIVE_EVENTS, covered, !options->watch_prefix);
-    native_mark_topic(&marks, buf_slice(&subscription));
+    native_optional_mark_topic(&marks, buf_slice(&subscription));
     zmtp_write_command(out, "SUBSCRIBE", buf_slice(&marks));
     zmtp_write_command(out, "SUBSCRIBE", buf_slice(&subscription));
     buf_deinit(&subscription);
@@ -64,19 +70,71 @@ static void say(subscribers_t *self, const subscriber_t *one, const buf_t *out)
     }
 }
 
+static void greet(subscribers_t *self, subscriber_t *one)
+{
+    buf_t out = {0}, body = {0};
+    if (self->has_curve) {
+        curve_client_init(&one->curve, self->server_key, self->count);
+        memcpy(one->curve.secret_key, self->secret_key, CURVE_KEY_BYTES);
+        memcpy(one->curve.public_key, self->public_key, CURVE_KEY_BYTES);
+        curve_client_hello(&one->curve, &body);
+        buf_append(&out, zmtp_curve_greeting().data, ZMTP_GREETING_BYTES);
+        zmtp_write_frame(&out, ZMTP_COMMAND, buf_slice(&body));
+    } else {
+        buf_append(&out, zmtp_greeting().data, ZMTP_GREETING_BYTES);
+        zmtp_write_ready(&out, "SUB");
+    }
+    say(self, one, &out);
+    buf_deinit(&out);
+    buf_deinit(&body);
+}
+
+static void initiate(subscribers_t *self, subscriber_t *one)
+{
+    buf_t metadata = {0}, body = {0}, out = {0};
+    zmtp_write_metadata(&metadata, "SUB");
+    curve_client_initiate(&one->curve, buf_slice(&metadata), &body);
+    zmtp_write_frame(&out, ZMTP_COMMAND, buf_slice(&body));
+    say(self, one, &out);
+    buf_deinit(&metadata);
+    buf_deinit(&body);
+    buf_deinit(&out);
+}
+
+static void subscribe_encrypted(subscribers_t *self, subscriber_t *one)
+{
+    enum { INNER_COMMAND = 2 };
+    buf_t body = {0}, out = {0};
+    zmtp_frame_t frame;
+    for (slice_t in = buf_slice(&self->subscriptions); zmtp_read_frame(in, SIZE_MAX, &frame) == 0;
+         in = slice_skip(in, frame.size)) {
+        buf_clear(&self->text);
+        buf_byte(&self->text, INNER_COMMAND);
+        buf_append(&self->text, frame.body.data, frame.body.len);
+        buf_clear(&body);
+        curve_client_seal(&one->curve, buf_slice(&self->text), &body);
+        zmtp_write_frame(&out, 0, buf_slice(&body));
+    }
+    say(self, one, &out);
+    buf_deinit(&body);
+    buf_deinit(&out);
+}
+
 /* ---- what is heard ---- */
 
-/* Subscriptions before the other side's READY would be part of the handshake, which they are not. */
-static void on_command(subscribers_t *self, const subscriber_t *one, slice_t body)
+/* The server sends commands only during the handshake. Subscriptions must wait for its READY. */
+static void on_handshake(subscribers_t *self, subscriber_t *one, slice_t body)
 {
     slice_t content;
-    if (zmtp_is_command(body, "READY", &content)) {
+    one->is_ready = zmtp_is_command(body, "READY", &content);
+    if (!self->has_curve && one->is_ready) {
         say(self, one, &self->subscriptions);
-    } else if (zmtp_is_command(body, "PING", &content)) {
-        buf_t pong = {0};
-        zmtp_write_pong(&pong, content);
-        say(self, one, &pong);
-        buf_deinit(&pong);
+    } else if (self->has_curve && curve_client_welcome(&one->curve, body)) {
+        initiate(self, one);
+    } else if (self->has_curve && curve_client_ready(&one->curve, body, &self->text)) {
+        subscribe_encrypted(self, one);
+    } else {
+        self->sink.on_error(self->sink.arg, "a subscriber's handshake has failed");
     }
 }
 
@@ -94,12 +152,10 @@ static void on_frame(subscribers_t *self, subscriber_t *one, uint8_t flags, slic
     enum { TOPIC, HEADER, CHANGE }; /* docs/reference/protocol.md */
     slice_t value;
     if (flags & ZMTP_COMMAND) {
-        on_command(self, one, body);
+        on_handshake(self, one, body);
         return;
     }
-    if (one->frames == TOPIC) {
-        one->is_mark = body.len > 0 && body.data[0] == NATIVE_MARKS;
-    } else if (one->is_mark) {
+    if (one->frames == HEADER && !(flags & ZMTP_MORE)) {
         on_stands(self, one);
     } else if (one->frames == CHANGE && one->manner == READS) {
         if (load_event_value(body, &value)) {
@@ -111,20 +167,33 @@ static void on_frame(subscribers_t *self, subscriber_t *one, uint8_t flags, slic
     one->frames = flags & ZMTP_MORE ? one->frames + 1 : 0;
 }
 
+static void on_encrypted_frame(subscribers_t *self, subscriber_t *one, slice_t body)
+{
+    buf_clear(&self->text);
+    if (!curve_client_open(&one->curve, body, &self->text) || self->text.len == 0) {
+        load_die("a subscriber cannot decrypt a frame");
+    }
+    on_frame(self, one, self->text.data[0] & ZMTP_MORE, slice_skip(buf_slice(&self->text), 1));
+}
+
 /* Returns what is left: a part of a frame. */
 static slice_t take(subscribers_t *self, subscriber_t *one, slice_t in)
 {
     zmtp_frame_t frame;
     uint8_t minor = 0;
     if (!one->is_greeted) {
-        if (zmtp_read_greeting(in, &minor) != 0) {
+        if ((self->has_curve ? zmtp_read_curve_greeting : zmtp_read_greeting)(in, &minor) != 0) {
             return in;
         }
         one->is_greeted = true;
         in = slice(in.data + ZMTP_GREETING_BYTES, in.len - ZMTP_GREETING_BYTES);
     }
     while (zmtp_read_frame(in, LOAD_VALUE_BYTES_MAX, &frame) == 0) {
-        on_frame(self, one, frame.flags, frame.body);
+        if (self->has_curve && one->is_ready) {
+            on_encrypted_frame(self, one, frame.body);
+        } else {
+            on_frame(self, one, frame.flags, frame.body);
+        }
         in = slice(in.data + frame.size, in.len - frame.size);
     }
     return in;
@@ -214,6 +283,20 @@ static void open_throttled(subscribers_t *self, size_t count)
     }
 }
 
+static void read_keys(subscribers_t *self, const char *keys)
+{
+    self->has_curve = keys != NULL;
+    if (!keys) {
+        return;
+    }
+    if (strlen(keys) != 2 * CURVE_KEY_TEXT + 1 ||
+        !curve_key_decode(slice(keys, CURVE_KEY_TEXT), self->secret_key) ||
+        !curve_key_decode(slice_str(keys + CURVE_KEY_TEXT + 1), self->server_key)) {
+        load_die("--curve-keys needs two keys in Z85, separated by a comma");
+    }
+    crypto_scalarmult_base(self->public_key, self->secret_key);
+}
+
 static void *start(const load_options_t *options, const load_sink_t *sink)
 {
     subscribers_t *self = xcalloc(1, sizeof *self);
@@ -224,21 +307,19 @@ static void *start(const load_options_t *options, const load_sink_t *sink)
                         .slow_turn_ns = INT64_MAX,
                         .buffer = xmalloc(READ_BYTES)};
     struct addrinfo *address = resolve(options->subscribe);
-    buf_t hello = {0};
-    buf_append(&hello, zmtp_greeting().data, ZMTP_GREETING_BYTES);
-    zmtp_write_ready(&hello, "SUB");
+    read_keys(self, options->curve_keys);
     add_subscriptions(&self->subscriptions, options);
     while (self->count < options->throttled + options->watchers) {
         subscriber_t *one = &self->all[self->count++];
         one->fd = dial(address, self->count <= options->throttled);
-        say(self, one, &hello);
+        greet(self, one);
         wait_for(self, one, true);
+        turn(self); /* or the first handshakes could time out */
         if (self->count == options->throttled) {
             open_throttled(self, self->count);
             self->slow_turn_ns = 0;
         }
     }
-    buf_deinit(&hello);
     freeaddrinfo(address);
     return self;
 }
@@ -279,6 +360,7 @@ static void end(void *arg)
     }
     close(self->epoll_fd);
     buf_deinit(&self->subscriptions);
+    buf_deinit(&self->text);
     free(self->all);
     free(self->buffer);
     free(self);

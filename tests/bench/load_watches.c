@@ -82,7 +82,17 @@ static void on_done(void *arg, const grpc_status_t *status)
                         status->message != NULL ? status->message : "a watch stream ended");
 }
 
-/* `watchers` watches on `streams` streams. */
+static bool wait_until_created(watches_t *self, load_pool_t *pool, size_t wanted)
+{
+    int64_t end_ns = load_now_ns() + LOAD_GRACE_S * INT64_C(1000000000);
+    while (self->created < wanted && load_now_ns() < end_ns) {
+        load_pool_run(pool, 10);
+    }
+    return self->created >= wanted;
+}
+
+/* Opens `watchers` watches on `streams` streams. It does so in batches, because thousands of TLS handshakes at once
+ * would all time out. */
 static void open_watches(watches_t *self, const load_options_t *options, load_pool_t *pool,
                          size_t watchers, size_t streams, bool is_measured)
 {
@@ -97,7 +107,12 @@ static void open_watches(watches_t *self, const load_options_t *options, load_po
     Etcdserverpb__WatchRequest request = ETCDSERVERPB__WATCH_REQUEST__INIT;
     request.request_union_case = ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
     request.create_request = &create;
+    enum { BATCH = 100 };
+    size_t wanted = self->created;
     for (size_t i = 0; i < streams; i++) {
+        if (i % BATCH == 0 && !wait_until_created(self, pool, wanted)) {
+            return;
+        }
         grpc_stream_t *stream = grpc_client_start(
             pool->clients[i % pool->clients_n],
             &(grpc_stream_cfg_t){.path = "/etcdserverpb.Watch/Watch",
@@ -107,6 +122,7 @@ static void open_watches(watches_t *self, const load_options_t *options, load_po
                                  .arg = self});
         for (size_t k = i; k < watchers; k += streams) {
             grpc_stream_send_message(stream, &request.base);
+            wanted++;
         }
     }
 }
@@ -121,12 +137,9 @@ static void open_throttled(watches_t *self, const load_options_t *options, load_
                            size_t count)
 {
     load_pool_init(pool, options, endpoint_of(options), count);
-    open_watches(self, options, pool, count, count, false);
     size_t wanted = self->created + count;
-    int64_t end_ns = load_now_ns() + LOAD_GRACE_S * INT64_C(1000000000);
-    while (self->created < wanted && load_now_ns() < end_ns) {
-        load_pool_run(pool, 10);
-    }
+    open_watches(self, options, pool, count, count, false);
+    wait_until_created(self, pool, wanted);
 }
 
 static size_t least(size_t a, size_t b)
