@@ -173,7 +173,8 @@ static inline slice_t zmtp_client_wire(const zmtp_client_t *client)
 zmtp_client_t *zmtp_server_add(zmtp_server_t *self, void *connection, uint64_t now_us);
 /* Destroys the client and nulls the pointer. */
 void zmtp_server_remove(zmtp_server_t *self, zmtp_client_t **client_p);
-/* Any result other than ZMTP_OK means that the client must be removed. The shell may write its pending output first. */
+/* Any result other than ZMTP_OK means that the client must be removed. The shell may first write the output of a failed
+ * handshake. It must not ask for an active client's output, whose key may be wiped. */
 zmtp_state_t zmtp_server_input(zmtp_server_t *self, zmtp_client_t *client, slice_t bytes,
                                uint64_t now_us) __attribute__((warn_unused_result));
 /* Returns the client whose CURVE handshake should continue next, or NULL. */

@@ -220,10 +220,10 @@ class Cache:
             self.handle(self.socket.recv_multipart())
 
     def handle(self, frames):
-        if frames[0] == b"M" + self.subscription + b"\0\5":
-            return  # a copy that names the publisher
-        if len(frames) == 2:  # with authentication, it has the same topic as the events
-            assert frames[0] in (b"M" + self.subscription + b"\0\2", self.subscription + b"\0\3"), frames
+        if len(frames) == 2:
+            # The second topic is used with authentication. Those of longer subscriptions can match our prefix too.
+            if frames[0] not in (b"M" + self.subscription + b"\0\2", self.subscription + b"\0\3"):
+                return
             layout, kind, flags, _, interval, cluster_id, revision, last, sub = struct.unpack_from(
                 ">BBBBIQQQI", frames[1])
             assert (layout, kind, len(frames)) == (1, 2, 2)

@@ -342,7 +342,7 @@ def await_count(client, line, count):
     wait_until("there are %d keys" % count, lambda: get(client, count_only=True, **line).count == count)
 
 
-@pytest.mark.ci_only("secured")
+@pytest.mark.ci_only("open")
 def test_flow_control_window(native):
     """A client that does not acknowledge, or does not read, is held up, and costs a bounded amount."""
     helper = native.client()
