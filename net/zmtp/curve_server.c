@@ -128,7 +128,7 @@ static bool advance(curve_t *self, bool is_valid, curve_phase_t next)
 /* ---- HELLO and WELCOME ---- */
 
 /* Stores the key that C' and S share in `shared`. libsodium refuses a C' of small order, for which anyone could
- * compute that key. */
+ * compute that key. Like libzmq, it ignores the padding, which NetMQ does not clear when it reuses a buffer. */
 static bool read_hello(const curve_server_t *server, slice_t body, hello_t *hello,
                        uint8_t shared[KEY])
 {
@@ -140,7 +140,6 @@ static bool read_hello(const curve_server_t *server, slice_t body, hello_t *hell
     nonce_t nonce = full_nonce("CurveZMQHELLO---", hello->nonce);
     uint8_t zeros[HELLO_ZEROS];
     return hello->major == 1 && hello->minor == 0 &&
-           sodium_is_zero(hello->padding, HELLO_PADDING) &&
            crypto_box_beforenm(shared, hello->client, server->secret_key) == 0 &&
            crypto_box_open_easy_afternm(zeros, hello->box, sizeof hello->box, nonce.bytes,
                                         shared) == 0 &&

@@ -73,7 +73,9 @@ static void damage(world_t *w)
     } else if (how % 3 == 1) {
         buf_byte(&w->body, how);
     } else {
-        w->body.data[at] ^= 1u << how % 7; /* X25519 ignores the top bit of a key */
+        bool is_padding = w->curve.phase == CURVE_EXPECT_HELLO && at >= 8 && at < 80; /* ignored */
+        w->body.data[is_padding ? 0 : at] ^= 1u
+                                             << how % 7; /* X25519 ignores the top bit of a key */
     }
 }
 

@@ -295,13 +295,15 @@ TEST(every_truncation_and_extension_is_refused)
 /* X25519 ignores the top bit of a public key. Changing it in HELLO changes the C' that the vouch must name. */
 TEST(every_changed_bit_is_refused)
 {
-    enum { IGNORED_BIT = 111 * 8 + 7 };
+    enum { IGNORED_BIT = 111 * 8 + 7, PADDING_BEGIN = 8, PADDING_END = 80 };
     for (step_t step = HELLO; step < STEPS; step++) {
         curve_t before = prepare(step);
         for (size_t bit = 0; bit < w.body.len * 8; bit++) {
             w.curve = before;
             w.body.data[bit / 8] ^= 1u << bit % 8;
-            assert_int_equal(offer(step, buf_slice(&w.body)), step == HELLO && bit == IGNORED_BIT);
+            bool is_padding = bit / 8 >= PADDING_BEGIN && bit / 8 < PADDING_END;
+            assert_int_equal(offer(step, buf_slice(&w.body)),
+                             step == HELLO && (is_padding || bit == IGNORED_BIT));
             w.body.data[bit / 8] ^= 1u << bit % 8;
         }
     }
