@@ -260,7 +260,7 @@ static void on_request(void *context, subscriber_t *subscriber, bool is_subscrib
         request->tag = (int)verdict;
         apply(self, subscriber, text, verdict);
     } else {
-        refuse(self, subscriber, text, PLAIN_TOO_MANY);
+        subscribers_reject(self->subscribers, subscriber);
     }
 }
 

@@ -122,9 +122,19 @@ void subscribers_set_guard(subscribers_t *self, const subscribers_guard_t *guard
     self->guard = guard ? *guard : (subscribers_guard_t){0};
 }
 
+void subscribers_reject(subscribers_t *self, subscriber_t *subscriber)
+{
+    metrics_add(self->metrics, METRIC_NATIVE_SUBSCRIBERS_REFUSED, !subscriber->client.is_closing);
+    zmtp_server_close(&self->server, &subscriber->client);
+}
+
 bool subscribers_join(subscribers_t *self, subscriber_t *subscriber, slice_t topic)
 {
-    return topics_join(&self->topics, &subscriber->member, topic);
+    bool has_joined = topics_join(&self->topics, &subscriber->member, topic);
+    if (!has_joined) {
+        subscribers_reject(self, subscriber);
+    }
+    return has_joined;
 }
 
 void subscribers_leave(subscribers_t *self, subscriber_t *subscriber, slice_t topic)

@@ -67,7 +67,11 @@ typedef struct {
 
 /* Sets or, with NULL, removes the guard. Closes the connections that have subscribed, so that they do it again. */
 void subscribers_set_guard(subscribers_t *self, const subscribers_guard_t *guard);
-/* Returns false if a limit is reached. Joining twice, or leaving a topic that was not joined, has no effect. */
+/* Closes a subscriber for whose subscription there is no memory. It subscribes again when it reconnects, whereas a
+ * notice would leave it without events after the shortage has passed. */
+void subscribers_reject(subscribers_t *self, subscriber_t *subscriber);
+/* Rejects the subscriber and returns false if a limit is reached. Joining twice, or leaving a topic that was not
+ * joined, has no effect. */
 bool subscribers_join(subscribers_t *self, subscriber_t *subscriber, slice_t topic)
     __attribute__((warn_unused_result));
 void subscribers_leave(subscribers_t *self, subscriber_t *subscriber, slice_t topic);

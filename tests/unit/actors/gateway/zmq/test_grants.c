@@ -17,7 +17,7 @@
         (const uint8_t *)(literal), sizeof(literal) - 1                                            \
     }
 
-enum { EXPIRES_S = 1000, LONG_US = 100000000 };
+enum { EXPIRES_S = 1000, LONG_US = 100000000, BUDGET_BYTES = 256 << 20 };
 
 typedef struct {
     publisher_rig_t *publisher;
@@ -25,6 +25,7 @@ typedef struct {
     zmtp_server_t *server;
     grants_t *grants;
     metrics_t metrics;
+    memory_budget_t for_topics, for_requests;
     shared_t *rights;
 } rig_t;
 
@@ -96,14 +97,18 @@ static int set_up(void **state)
 {
     rig_t *rig = xcalloc(1, sizeof *rig);
     wall_s = 1;
-    subscribers_cfg_t cfg = {
-        .topics_max = 100, .queue_max = 100, .backlog_max = 100, .handshake_us = LONG_US};
+    rig->for_topics.limit = rig->for_requests.limit = BUDGET_BYTES;
+    subscribers_cfg_t cfg = {.topics_max = 100,
+                             .queue_max = 100,
+                             .backlog_max = 100,
+                             .handshake_us = LONG_US,
+                             .memory = &rig->for_topics};
     rig->subscribers =
         subscribers_new(&cfg, &(subscribers_sink_t){.subscription = ignore}, &rig->metrics);
     rig->server = subscribers_server(rig->subscribers);
     rig->publisher = publisher_rig_new(0, 0);
     publisher_set_mode(rig->publisher->publisher, PUBLISH_PER_USER);
-    rig->grants = grants_new(rig->publisher->publisher, &secret, NULL, &rig->metrics);
+    rig->grants = grants_new(rig->publisher->publisher, &secret, &rig->for_requests, &rig->metrics);
     grants_guard(rig->grants, rig->subscribers, true);
     *state = rig;
     return 0;
@@ -312,6 +317,24 @@ TEST(a_key_gets_nothing_before_it_is_known_or_after_it_expires)
     grants_review(rig->grants, rig->rights);
     publish_all(rig);
     expect(rig, peer, TEXT("Ex\0\4,MEx\0\2,"));
+}
+
+/* libzmq repeats a subscription only when it reconnects, so a refusal would outlast the shortage. */
+TEST(a_subscriber_that_gets_no_memory_is_closed_so_that_it_tries_again)
+{
+    rig_t *rig = *state;
+    permit(rig, "y");
+    zmtp_peer_t *bystander = subscriber(rig, 'a', TEXT("Kx*"));
+    memory_budget_t *budgets[] = {&rig->for_topics, &rig->for_requests};
+    for (size_t i = 0; i < 2; i++) {
+        budgets[i]->reserved = BUDGET_BYTES;
+        assert_true(subscriber(rig, 'a', TEXT("Kx*"))->client->is_closing);
+        budgets[i]->reserved = 0;
+    }
+    zmtp_peer_t *again = subscriber(rig, 'a', TEXT("Kx*"));
+    publish_all(rig);
+    expect(rig, again, TEXT("Kx*,"));
+    expect(rig, bystander, TEXT("Kx*,"));
 }
 
 TEST(subscriptions_from_before_authentication_end_with_their_connections)
