@@ -1,9 +1,11 @@
 #include "net/zmtp/send_queues.h"
 
 enum {
-    /* Beyond the allowance, and up to twice as much, each connection may still queue this much. */
+    ALLOWANCE_PARTS = 4,
+    LIMIT_PARTS = 512,
     SHARE_MIN = 4 << 10,
-    WRITE_COST_BYTES = 512, /* the kernel's own structures for a small write */
+    STALLED_BYTES_MIN = 1 << 10, /* closing a connection with less would gain nothing */
+    WRITE_COST_BYTES = 512,      /* the kernel's own structures for a small write */
     STALLED_US = 3 * 1000 * 1000,
     SWEEP_PAUSE_FACTOR = 10 /* times as long as the sweep took */
 };
@@ -13,17 +15,21 @@ send_queues_t send_queues(const memory_budget_t *memory)
     return (send_queues_t){.allowance = memory_fraction(memory, 16, SIZE_MAX / 4)};
 }
 
-static size_t left_of(const send_queues_t *self)
+static size_t left_of(const send_queues_t *self, size_t total)
 {
-    return self->allowance > self->bytes ? self->allowance - self->bytes : 0;
+    return total > self->bytes ? total - self->bytes : 0;
+}
+
+static size_t larger(size_t a, size_t b)
+{
+    return a > b ? a : b;
 }
 
 size_t send_queues_credit(const send_queues_t *self, const send_queue_t *queue)
 {
-    size_t share = left_of(self) / 4;
-    if (share < SHARE_MIN && self->bytes < 2 * self->allowance) {
-        share = SHARE_MIN;
-    }
+    size_t left = left_of(self, 2 * self->allowance);
+    size_t small_share = left > 0 ? larger(left / LIMIT_PARTS, SHARE_MIN) : 0;
+    size_t share = larger(left_of(self, self->allowance) / ALLOWANCE_PARTS, small_share);
     return share > queue->bytes ? share - queue->bytes : 0;
 }
 
@@ -61,10 +67,10 @@ void send_queues_swept(send_queues_t *self, uint64_t began_us, uint64_t ended_us
 
 bool send_queues_are_scarce(const send_queues_t *self)
 {
-    return left_of(self) < self->allowance / 32;
+    return left_of(self, 2 * self->allowance) < self->allowance / 2;
 }
 
 bool send_queue_is_stalled(const send_queue_t *queue, uint64_t now_us)
 {
-    return queue->bytes > 0 && now_us - queue->advanced_us >= STALLED_US;
+    return queue->bytes >= STALLED_BYTES_MIN && now_us - queue->advanced_us >= STALLED_US;
 }

@@ -2,8 +2,11 @@
  * a thousand readers that stall would otherwise exhaust a small member's memory. Pure; embedded in its owner.
  *
  * The port's allowance is 1/16 of the memory budget, and a connection may fill its queue up to a quarter of what is
- * left. Asking the kernel costs a system call, so written bytes count as queued until the owner measures them. It does
- * that for a connection without credit, and for all connections in a sweep. */
+ * left. A dozen paused readers can use that up, so there is as much again in small shares, which last for hundreds.
+ * Only when half of that is gone as well are stalled readers closed.
+ *
+ * Asking the kernel costs a system call, so written bytes count as queued until the owner measures them. It does that
+ * for a connection without credit, and for all connections in a sweep. */
 #pragma once
 
 #include "base/memory/memory_budget.h"

@@ -32,6 +32,27 @@ TEST(stalled_readers_hold_at_most_an_eighth_of_the_budget)
     assert_int_equal(send_queues_credit(&queues, &readers[0]), 4 * MIB);
 }
 
+/* The worst order: each has filled its queue before the next one pauses. */
+TEST(hundreds_of_readers_may_pause_while_the_others_keep_a_useful_share)
+{
+    static send_queue_t readers[300];
+    send_queues_t queues = send_queues(&memory);
+    for (size_t i = 0; i < sizeof readers / sizeof *readers; i++) {
+        fill(&queues, &readers[i]);
+    }
+    assert_false(send_queues_are_scarce(&queues));
+    assert_true(send_queues_credit(&queues, &(send_queue_t){0}) >= 16 << 10);
+}
+
+/* A subscriber in a brief partition would miss the reset, and without TCP keepalive it would never reconnect. */
+TEST(a_queue_of_a_few_progress_notifications_is_not_worth_a_reset)
+{
+    send_queues_t queues = send_queues(&memory);
+    send_queue_t quiet = {0};
+    send_queues_written(&queues, &quiet, 500, 0);
+    assert_false(send_queue_is_stalled(&quiet, (uint64_t)10 * SECOND));
+}
+
 TEST(only_a_queue_that_does_not_shrink_is_stalled)
 {
     send_queues_t queues = send_queues(&memory);
