@@ -33,17 +33,17 @@ def check_all_work(member, sessions, subscribers):
 @pytest.mark.ci_only("secured")
 def test_idle_clients_fit(setup, member, scale):
     count = scale(1200, hunt=5000)
-    sessions = crowd.connect(crowd.Session, count, member, setup.keys)
     subscribers = crowd.connect(crowd.Subscriber, count, member, setup.keys)
+    sessions = crowd.connect(crowd.Session, count, member, setup.keys)
     assert len(sessions) == len(subscribers) == count
     check_all_work(member, sessions, subscribers)
 
 
 @pytest.mark.hunt
 def test_clients_beyond_the_budget_are_refused(setup, member):
-    sessions = crowd.connect(crowd.Session, 7500, member, setup.keys)
     subscribers = crowd.connect(crowd.Subscriber, 7500, member, setup.keys)
-    assert 5000 <= len(subscribers) < 7500
+    sessions = crowd.connect(crowd.Session, 7500, member, setup.keys)
+    assert 5000 <= len(sessions) < 7500
     assert sum(map(member.metric, REFUSALS)) == 15000 - len(sessions) - len(subscribers)
     check_all_work(member, sessions, subscribers)
     for one in sessions[-10:]:

@@ -99,6 +99,8 @@ def test_a_frame_is_not_allocated_until_it_has_memory(setup, member):
 def test_whole_responses_may_use_the_free_memory(build, setup, budget_mib, flags, size_mb):
     if build.sanitizers:
         pytest.skip("the sizes are for the C library's allocator")
+    if setup.is_secured and not flags:
+        size_mb //= 2  # the member needs memory for the encrypted copy too
     server = setup.member("--memory-budget-bytes=%d" % (budget_mib << 20), "--election-timeout=10000", *flags)
     client = Member(build, server).session()
     keys = {"key": b"k", "range_end": b"l"}
