@@ -69,6 +69,7 @@ typedef enum {
     ZMTP_VERSION_MISMATCH,    /* the client speaks ZMTP 2.0, and this socket does not */
     ZMTP_MECHANISM_MISMATCH,  /* one side uses CURVE, and the other does not */
     ZMTP_SERVER_KEY_MISMATCH, /* its HELLO cannot be decrypted */
+    ZMTP_KEY_PAIR_MISMATCH,   /* its INITIATE does not prove that it holds its secret key */
     ZMTP_NOT_ALLOWED,         /* its key is ZMTP_KEY_REFUSED */
     ZMTP_FULL,                /* from the shell: there are too many connections */
     ZMTP_STALLED,             /* from the shell: it does not read, and socket buffers are scarce */

@@ -143,8 +143,9 @@ static zmtp_state_t on_hello(zmtp_server_t *self, zmtp_client_t *client, slice_t
 static zmtp_state_t on_initiate(zmtp_server_t *self, zmtp_client_t *client, slice_t body)
 {
     curve_peer_t peer;
+    slice_t content;
     if (!curve_initiate(&client->curve, self->security.keys, body, &peer)) {
-        return ZMTP_BROKEN;
+        return zmtp_is_command(body, "INITIATE", &content) ? ZMTP_KEY_PAIR_MISMATCH : ZMTP_BROKEN;
     }
     slice_t metadata = slice(peer.metadata, peer.metadata_len);
     if (!zmtp_is_compatible(self, metadata)) {

@@ -86,6 +86,8 @@ static const char *explain(const port_security_t *self, zmtp_state_t why)
                    : "refused a connection with CURVE: no CURVE key is configured for this port";
     case ZMTP_SERVER_KEY_MISMATCH:
         return "refused a connection that expected a different server key";
+    case ZMTP_KEY_PAIR_MISMATCH:
+        return "refused a connection whose public key does not match its secret key";
     case ZMTP_NOT_ALLOWED: return "refused a connection";
     case ZMTP_FULL:
         return "refused a connection: this member has as many ZeroMQ connections as its limits and "
@@ -100,7 +102,8 @@ static metric_t counter_of(zmtp_state_t why, metric_t refusals)
 {
     switch (why) {
     case ZMTP_MECHANISM_MISMATCH:
-    case ZMTP_SERVER_KEY_MISMATCH: return METRIC_NATIVE_HANDSHAKES_FAILED;
+    case ZMTP_SERVER_KEY_MISMATCH:
+    case ZMTP_KEY_PAIR_MISMATCH: return METRIC_NATIVE_HANDSHAKES_FAILED;
     case ZMTP_NOT_ALLOWED: return METRIC_CURVE_NATIVE_REFUSED;
     default: return refusals;
     }

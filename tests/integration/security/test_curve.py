@@ -474,6 +474,9 @@ def test_only_clients_with_an_allowed_key_are_served(side):
         support.fail("refused clients are not counted")
     Cluster.wait("failed handshakes are counted",
                  lambda: server.metric("quoral_native_handshakes_failed_total") >= 2, ALLOWED_S)
+    mixed = Client(None, (keys.public("alice"), keys.pair("stranger")[1]), side.server_key, side.request_port)
+    wait_log(server, "refused a connection whose public key does not match its secret key", address="127.0.0.1")
+    mixed.close()
     alice = side.client("alice")
     alice.hello()
     plain_changes(side, alice)

@@ -249,6 +249,18 @@ TEST(a_refused_key_gets_status_400_and_its_messages_are_not_delivered)
     assert_int_equal(rig->heard.len, 0);
 }
 
+TEST(a_public_key_of_another_pair_is_reported_and_gets_no_answer)
+{
+    rig_t *rig = *state;
+    secured_peer_t peer = secured_peer_dial(rig->server, 0, NOW);
+    memcpy(peer.curve.public_key, rig->clients[1].key, CURVE_KEY_BYTES);
+    secured_peer_hello(&peer);
+    assert_int_equal(secured_peers_shake(rig->server, NOW), ZMTP_OK);
+    secured_peer_initiate(&peer, "DEALER");
+    assert_int_equal(secured_peers_shake(rig->server, NOW), ZMTP_KEY_PAIR_MISMATCH);
+    assert_int_equal(peer.peer->got.len, 0);
+}
+
 TEST(a_review_closes_only_keys_that_are_revoked_or_have_another_user)
 {
     rig_t *rig = *state;
