@@ -1,7 +1,7 @@
 /* The comments use the notation of RFC 26. C and S are the permanent public keys of client and server, C' and S' the
  * transient ones, and s' is the secret key of S'. Box [X](A->B) is X, encrypted and authenticated by A for B.
  *
- * Where libzmq departs from the RFCs, this file follows libzmq, and says so. */
+ * The comments note each departure from the RFCs, and each check that libzmq does not make. */
 #include "net/zmtp/curve_server.h"
 
 #include <assert.h>
@@ -55,7 +55,8 @@ typedef struct {
     uint8_t metadata[CURVE_METADATA_MAX];
 } initiate_text_t;
 
-/* The flags inside a MESSAGE. The RFC reserves the second bit, but libzmq marks commands with it. */
+/* The flags inside a MESSAGE. The RFC reserves the second bit, but libzmq marks commands with it. We refuse the other
+ * reserved bits, which libzmq ignores. */
 enum { INNER_MORE = 1, INNER_COMMAND = 2 };
 
 typedef struct {
@@ -128,7 +129,8 @@ static bool advance(curve_t *self, bool is_valid, curve_phase_t next)
 /* ---- HELLO and WELCOME ---- */
 
 /* Stores the key that C' and S share in `shared`. libsodium refuses a C' of small order, for which anyone could
- * compute that key. Like libzmq, it ignores the padding, which NetMQ does not clear when it reuses a buffer. */
+ * compute that key. The RFC wants zeros in the padding and in the box, and libzmq checks neither. We check only the
+ * box, because NetMQ does not clear the padding when it reuses a buffer. */
 static bool read_hello(const curve_server_t *server, slice_t body, hello_t *hello,
                        uint8_t shared[KEY])
 {
@@ -196,7 +198,8 @@ static bool open_cookie(const curve_t *self, const boxed_keys_t *cookie, two_key
                                       self->key) == 0;
 }
 
-/* The vouch proves that the holder of C chose C', in order to talk to S. `cookie` holds C' and s'. */
+/* The vouch proves that the holder of C chose C', in order to talk to S. libzmq does not check S.
+ * `cookie` holds C' and s'. */
 static bool is_vouched(const curve_server_t *server, const initiate_text_t *text,
                        const two_keys_t *cookie)
 {
@@ -317,7 +320,8 @@ size_t curve_open(curve_t *self, slice_t body, uint8_t *out)
     return size;
 }
 
-/* RFC 25 makes MESSAGE a command, but libzmq sends it without flags, and would add ours to the inner ones. */
+/* RFCs 25 and 37 make MESSAGE a command, but libzmq sends it without flags, and would add ours to the inner ones.
+ * RFC 37 also recommends random padding and noise, for which RFC 26 has no format. */
 void curve_seal(curve_t *self, uint8_t flags, slice_t body, buf_t *out)
 {
     assert(self->phase == CURVE_ACTIVE);

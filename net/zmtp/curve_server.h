@@ -15,7 +15,7 @@
 
 enum {
     CURVE_RANDOM_BYTES = 96,                             /* for one handshake */
-    CURVE_METADATA_MAX = 4096,                           /* bytes; the RFC has no limit */
+    CURVE_METADATA_MAX = 4096,                           /* unlike the RFC, to bound a handshake */
     CURVE_HANDSHAKE_BODY_MAX = 257 + CURVE_METADATA_MAX, /* the largest frame before CURVE_ACTIVE */
     CURVE_MESSAGE_OVERHEAD = 33, /* what encryption adds to the body of a frame */
 };
@@ -68,7 +68,8 @@ bool curve_initiate(curve_t *self, const curve_server_t *server, slice_t body, c
 /* Appends READY with the server's metadata. The connection is then active. */
 void curve_accept(curve_t *self, slice_t metadata, buf_t *out);
 /* Appends ERROR and closes the connection. libzmq reports a `status` of "400" (ZAP, spec/27) as
- * ZMQ_EVENT_HANDSHAKE_FAILED_AUTH, and does not reconnect. */
+ * ZMQ_EVENT_HANDSHAKE_FAILED_AUTH, and does not reconnect. RFC 26 asks for ERROR in two places, and for a silent close
+ * in a third. Clients rely on the ERROR that libzmq sends. */
 void curve_refuse(curve_t *self, const char *status, buf_t *out);
 
 /* Decrypts a MESSAGE, and writes the frame inside it to `out` as plain ZMTP with its head. Returns the size of that

@@ -45,6 +45,7 @@ bool zmtp_is_old_greeting(slice_t in)
     return in.len > MAJOR && in.data[0] == 0xff && in.data[SIGNATURE_END] & 1 && in.data[MAJOR] < 3;
 }
 
+/* Ignores as-server, although RFC 25 assigns the roles by it, because libzmq sends 0 in both roles. */
 static int read_greeting(slice_t in, const uint8_t *ours, uint8_t *minor)
 {
     if ((in.len > 0 && in.data[0] != 0xff) ||
@@ -191,12 +192,13 @@ static bool is_property(slice_t name, const char *wanted)
     return equal;
 }
 
-/* The last one counts. False = they are malformed. */
+/* Finds the last property with this name. Returns false if any is malformed. Unlike the RFCs, it allows any characters
+ * in a name, because libzmq's ZMQ_METADATA does. */
 static bool find_property(slice_t content, const char *wanted, slice_t *found)
 {
     while (content.len > 0) {
         size_t name = content.data[0];
-        if (content.len < 1 + name + VALUE_SIZE_BYTES) {
+        if (name == 0 || content.len < 1 + name + VALUE_SIZE_BYTES) {
             return false;
         }
         size_t value = read_be(content.data + 1 + name, VALUE_SIZE_BYTES);

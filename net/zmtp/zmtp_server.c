@@ -193,6 +193,8 @@ zmtp_state_t zmtp_activate(zmtp_server_t *self, zmtp_client_t *client, slice_t n
     return is_taken ? ZMTP_OK : ZMTP_BROKEN;
 }
 
+/* RFC 37 only recommends Socket-Type, but we need it to detect a client on the wrong port. It also recommends ERROR for
+ * a wrong type, which would stop the client from reconnecting. Like libzmq, we only close the connection. */
 bool zmtp_is_compatible(const zmtp_server_t *self, slice_t metadata)
 {
     slice_t type;

@@ -94,6 +94,13 @@ TEST(ready_tells_the_socket_type)
     buf_deinit(&out);
 }
 
+TEST(a_property_needs_a_name)
+{
+    static const uint8_t nameless[] = "\13Socket-Type\0\0\0\3SUB\0\0\0\0\1x";
+    slice_t type;
+    assert_int_equal(zmtp_read_ready(slice(nameless, sizeof nameless - 1), &type), ZMTP_MALFORMED);
+}
+
 TEST(a_ping_is_answered_with_its_context)
 {
     buf_t ping = {0};
