@@ -21,6 +21,7 @@ struct local_call {
     caller_t *caller;    /* otherwise its credentials; borrowed, NULL = anonymous */
     unsigned flags;      /* CALL_* flags */
     uint64_t connection; /* of the client for which it works, as in api_call_t; 0 = none */
+    size_t page_bytes; /* a stream's largest message, and how far it reads ahead; 0 = the default */
 };
 
 void local_call_begin(local_call_t *self, api_t *api, method_t method, uint64_t now_us);

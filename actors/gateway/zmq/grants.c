@@ -9,6 +9,7 @@
 
 struct grants {
     publisher_t *publisher;
+    feeds_t *feeds;
     subscribers_t *subscribers;
     metrics_t *metrics;
     const cluster_secret_t *secret; /* NULL without --secret */
@@ -58,7 +59,7 @@ static api_error_t check(const grants_t *self, slice_t user, slice_t subscriptio
         return error;
     }
     buf_t native = {0}, key = {0}, range_end = {0};
-    if (is_plain(subscription)) {
+    if (is_plain(subscription) || plain_is_feed(subscription)) {
         plain_read_prefix(subscription, &key);
         native_subscription(&native, NATIVE_EVENTS, buf_slice(&key), false);
         subscription = buf_slice(&native);
@@ -83,7 +84,8 @@ static void refuse(grants_t *self, subscriber_t *subscriber, slice_t text, const
     if (space == NATIVE_EVENTS || space == NATIVE_PREVIOUS || space == NATIVE_MARKS) {
         native_notice_topic(topic, text);
     } else {
-        bool lacks_star = space == NATIVE_PLAIN && !memchr(text.data, '*', text.len);
+        bool lacks_star =
+            (space == NATIVE_PLAIN || space == PLAIN_FEED) && !memchr(text.data, '*', text.len);
         buf_append(topic, text.data, text.len);
         buf_text(topic, lacks_star ? "*!" : "!");
     }
@@ -172,6 +174,12 @@ static bool update_topics(grants_t *self, subscriber_t *subscriber, slice_t subs
 {
     buf_t *topic = &self->topic;
     bool may_read = verdict == API_NONE && has_requested(self, subscriber, subscription);
+    if (plain_is_feed(subscription)) {
+        if (!may_read) {
+            feeds_leave(self->feeds, subscriber, subscription);
+        }
+        return !may_read || feeds_join(self->feeds, subscriber, subscription);
+    }
     buf_clear(topic);
     if (is_plain(subscription)) {
         buf_append(topic, subscription.data, subscription.len);
@@ -306,6 +314,11 @@ grants_t *grants_new(publisher_t *publisher, const cluster_secret_t *secret,
     self->secret = secret;
     topics_init(&self->requests, LIMIT_NATIVE_TOPICS, memory);
     return self;
+}
+
+void grants_set_feeds(grants_t *self, feeds_t *feeds)
+{
+    self->feeds = feeds;
 }
 
 void grants_destroy(grants_t **self_p)

@@ -7,6 +7,7 @@
  * alone. */
 #pragma once
 
+#include "actors/gateway/zmq/feeds.h"
 #include "actors/gateway/zmq/publisher.h"
 #include "actors/gateway/zmq/subscribers.h"
 #include "base/memory/shared.h"
@@ -17,6 +18,8 @@ typedef struct grants grants_t;
 /* `publisher` is borrowed. Granted subscriptions are registered with it. */
 grants_t *grants_new(publisher_t *publisher, const cluster_secret_t *secret,
                      const memory_budget_t *memory, metrics_t *metrics);
+/* `feeds` is borrowed. Granted subscriptions in its space join it. */
+void grants_set_feeds(grants_t *self, feeds_t *feeds);
 /* It must not be guarding any subscriber. Nulls the pointer; accepts NULL. */
 void grants_destroy(grants_t **self_p);
 

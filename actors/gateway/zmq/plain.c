@@ -38,14 +38,21 @@ const char *plain_validate(slice_t subscription)
     if (subscription.len > LIMIT_NATIVE_TOPIC_BYTES) {
         return "this subscription is too long";
     }
-    if (subscription.len == 0 || subscription.data[0] != NATIVE_PLAIN) {
+    bool is_feed = plain_is_feed(subscription);
+    if (!is_feed && (subscription.len == 0 || subscription.data[0] != NATIVE_PLAIN)) {
         return native_subscription_read(subscription, &read, NULL) ? PLAIN_HINT : NULL;
     }
     if (subscription.len < 2 || subscription.data[subscription.len - 1] != STAR) {
-        return "a subscription must consist of K, a key prefix and a final *";
+        return is_feed ? "a subscription must consist of W, a key prefix and a final *"
+                       : "a subscription must consist of K, a key prefix and a final *";
     }
     slice_t prefix = slice(subscription.data + 1, subscription.len - 2);
+    size_t len =
+        subscription.len; /* a feed reads history in the space E, which escapes zero bytes */
     for (; prefix.len > 0; prefix = slice_skip(prefix, 1)) {
+        if (is_feed && prefix.data[0] == 0 && ++len > LIMIT_NATIVE_TOPIC_BYTES) {
+            return "this subscription is too long";
+        }
         if (prefix.data[0] == STAR || (prefix.data[0] == ESCAPE && !is_escape(prefix))) {
             return "in a key prefix, write * as %2A and % as %25; no other escapes are allowed";
         }

@@ -36,14 +36,23 @@ typedef struct {
 void plain_deinit(plain_t *self);
 
 #define PLAIN_HINT                                                                                 \
-    "to receive changes, subscribe to K, a key prefix and *, for example K/config/* (K* for all "  \
-    "keys)"
+    "subscribe to W, a key prefix and *, as in W/config/*, for the keys and their changes. For "   \
+    "changes only, subscribe to K, a key prefix and *, for example K/config/* (K* for all keys)"
 #define PLAIN_TOO_MANY "too many subscriptions are registered"
 #define PLAIN_NEEDS_CURVE                                                                          \
     "authentication is enabled, so subscribers need a CURVE key: start this member with "          \
     "--native-curve-secret-key and --native-curve-allowed-keys"
 
-/* Returns NULL for a valid subscription in the spaces K, E and P, and otherwise an explanation for the subscriber. */
+/* The space of subscriptions that get a state and then changes (feeds.h). They are spelled like plain ones. */
+enum { PLAIN_FEED = 'W' };
+
+static inline bool plain_is_feed(slice_t subscription)
+{
+    return subscription.len && subscription.data[0] == PLAIN_FEED;
+}
+
+/* Returns NULL for a valid subscription in the spaces K, W, E and P, and otherwise an explanation for the
+ * subscriber. */
 const char *plain_validate(slice_t subscription);
 /* Appends the unescaped key prefix of a valid plain subscription. */
 void plain_read_prefix(slice_t subscription, buf_t *out);

@@ -150,6 +150,9 @@ void publisher_subscription(publisher_t *self, slice_t message, uint64_t now_us)
         return; /* it registers nothing: marks are about other subscriptions */
     }
     const char *fault = plain_validate(subscription);
+    if (!fault && plain_is_feed(subscription)) {
+        return; /* `feeds` serves it */
+    }
     if (message.data[0] == UNSUBSCRIBE && !fault) {
         publisher_unregister(self, subscription, now_us);
     } else if (message.data[0] == SUBSCRIBE &&

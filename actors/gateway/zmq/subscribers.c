@@ -17,13 +17,18 @@ struct subscriber {
     publication_t *partial; /* the rest of it goes out before anything else */
     size_t partial_sent;
     fifo_t queue; /* uint64_t: numbers of publications */
+    void *feeds;  /* the feeder's */
+    fifo_t fed;   /* bytes_t *: goes out before `queue` */
+    size_t fed_bytes;
+    size_t fed_sent; /* of the first; if that has begun, its rest goes out before anything else */
 };
 
 struct subscribers {
     zmtp_server_t server;
     subscribers_cfg_t cfg;
     subscribers_sink_t sink;
-    subscribers_guard_t guard; /* zeroed = none */
+    subscribers_guard_t guard;   /* zeroed = none */
+    subscribers_feeder_t feeder; /* zeroed = none */
     metrics_t *metrics;
     topics_t topics;
     backlog_t backlog;
@@ -67,6 +72,7 @@ static zmtp_client_t *create(void *context)
     subscriber_t *subscriber = xcalloc(1, sizeof *subscriber);
     subscriber->matched = UINT64_MAX;
     fifo_init(&subscriber->queue, sizeof(uint64_t));
+    fifo_init(&subscriber->fed, sizeof(bytes_t *));
     metrics_set(self->metrics, METRIC_NATIVE_SUBSCRIBERS, self->server.count + 1);
     return &subscriber->client;
 }
@@ -106,6 +112,9 @@ static void leave_all(subscribers_t *self, subscriber_t *subscriber)
     topics_leave_all(&self->topics, &subscriber->member, tell_last, self);
     if (self->guard.left) {
         self->guard.left(self->guard.context, subscriber);
+    }
+    if (subscriber->feeds) {
+        self->feeder.left(self->feeder.context, subscriber);
     }
 }
 
@@ -180,6 +189,10 @@ static void destroy(void *context, zmtp_client_t *client)
         unwait_first(self, subscriber);
     }
     fifo_deinit(&subscriber->queue);
+    for (; subscriber->fed.count > 0; fifo_pop(&subscriber->fed)) {
+        bytes_unref(fifo_front(&subscriber->fed));
+    }
+    fifo_deinit(&subscriber->fed);
     publication_drop(&subscriber->partial);
     free(subscriber);
     metrics_set(self->metrics, METRIC_NATIVE_SUBSCRIBERS, self->server.count);
@@ -199,6 +212,10 @@ static zmtp_state_t subscribe(subscribers_t *self, subscriber_t *subscriber, uin
     subscriber->has_subscribed = true;
     if (self->guard.request) {
         self->guard.request(self->guard.context, subscriber, what == SUBSCRIBE, text);
+        return ZMTP_OK;
+    }
+    if (self->feeder.request &&
+        self->feeder.request(self->feeder.context, subscriber, what == SUBSCRIBE, text)) {
         return ZMTP_OK;
     }
     if (what == UNSUBSCRIBE) {
@@ -331,6 +348,51 @@ void subscribers_publish_narrowly(subscribers_t *self, size_t shortest, const sl
     metrics_set(self->metrics, METRIC_MEMORY_WATCHES, self->backlog.bytes);
 }
 
+/* ---- messages that are never dropped ---- */
+
+enum {
+    FED_BYTES = 1 << 20,
+    FED_TIGHT_BYTES = 16 << 10,
+    FED_ENTRY_BYTES = 64, /* what a reference counts besides its messages */
+    FED_CAPACITY_KEPT = 16
+};
+
+void subscribers_set_feeder(subscribers_t *self, const subscribers_feeder_t *feeder)
+{
+    self->feeder = *feeder;
+}
+
+void **subscriber_feeds(subscriber_t *subscriber)
+{
+    return &subscriber->feeds;
+}
+
+bool subscribers_can_feed(const subscribers_t *self, const subscriber_t *subscriber, size_t bytes)
+{
+    size_t total = subscriber->fed_bytes + bytes;
+    return subscriber->fed.count == 0 || total <= FED_TIGHT_BYTES ||
+           (total <= FED_BYTES && !memory_is_tight(self->cfg.memory));
+}
+
+void subscribers_feed(subscribers_t *self, subscriber_t *subscriber, const bytes_t *messages,
+                      slice_t topic, size_t changes)
+{
+    *(bytes_t **)fifo_push(&subscriber->fed) = bytes_ref(messages);
+    subscriber->fed_bytes += FED_ENTRY_BYTES + bytes_len(messages);
+    if (self->sink.fed) {
+        self->sink.fed(self->sink.context, &subscriber->client, topic, changes,
+                       bytes_len(messages));
+    }
+    zmtp_server_wake(&self->server, &subscriber->client);
+}
+
+static slice_t fed_at(const subscriber_t *subscriber, size_t i)
+{
+    return bytes_slice(*(bytes_t **)fifo_at(&subscriber->fed, i));
+}
+
+/* ---- output ---- */
+
 static size_t on_output(const void *context, const zmtp_client_t *client, slice_t *parts)
 {
     const subscribers_t *self = context;
@@ -342,8 +404,15 @@ static size_t on_output(const void *context, const zmtp_client_t *client, slice_
         parts[count++] = slice(partial->data + subscriber->partial_sent,
                                partial->len - subscriber->partial_sent);
     }
+    if (subscriber->fed_sent) {
+        parts[count++] = slice_skip(fed_at(subscriber, 0), subscriber->fed_sent);
+    }
     if (own.len > 0) {
         parts[count++] = own;
+    }
+    for (size_t i = subscriber->fed_sent > 0; i < subscriber->fed.count && count < ZMTP_PARTS_MAX;
+         i++) {
+        parts[count++] = fed_at(subscriber, i);
     }
     for (size_t i = 0; i < subscriber->queue.count && count < ZMTP_PARTS_MAX; i++) {
         const publication_t *next = backlog_get(&self->backlog, queue_at(&subscriber->queue, i));
@@ -368,6 +437,25 @@ static void send_partial(subscriber_t *subscriber, size_t *bytes)
     if (subscriber->partial &&
         advance(&subscriber->partial_sent, subscriber->partial->len, bytes)) {
         publication_drop(&subscriber->partial);
+    }
+}
+
+/* Counts what was sent of the first entry. */
+static void send_fed(subscribers_t *self, subscriber_t *subscriber, size_t *bytes)
+{
+    size_t len = fed_at(subscriber, 0).len;
+    if (!advance(&subscriber->fed_sent, len, bytes)) {
+        return;
+    }
+    bytes_unref(fifo_front(&subscriber->fed));
+    fifo_pop(&subscriber->fed);
+    subscriber->fed_sent = 0;
+    subscriber->fed_bytes -= FED_ENTRY_BYTES + len;
+    if (subscriber->fed.count == 0) {
+        if (subscriber->fed.capacity > FED_CAPACITY_KEPT) {
+            fifo_deinit(&subscriber->fed);
+        }
+        self->feeder.drained(self->feeder.context, subscriber);
     }
 }
 
@@ -406,12 +494,19 @@ static bool on_sent(void *context, zmtp_client_t *client, size_t bytes)
     subscribers_t *self = context;
     subscriber_t *subscriber = (subscriber_t *)client;
     send_partial(subscriber, &bytes);
+    if (subscriber->fed_sent) {
+        send_fed(self, subscriber, &bytes);
+    }
     send_own(subscriber, &bytes);
+    while (bytes > 0 && subscriber->fed.count > 0) {
+        send_fed(self, subscriber, &bytes);
+    }
     if (!subscriber->partial && client->own.len == 0) {
         send_queue(self, subscriber, &bytes);
     }
     assert(bytes == 0);
-    return subscriber->partial || client->own.len > 0 || subscriber->queue.count > 0;
+    return subscriber->partial || client->own.len > 0 || subscriber->queue.count > 0 ||
+           subscriber->fed.count > 0;
 }
 
 /* ---- life ---- */

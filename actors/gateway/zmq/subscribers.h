@@ -39,6 +39,9 @@ typedef struct {
     /* A message, of `bytes` in all, was queued for a subscriber. May be NULL. */
     void (*queued)(void *context, const zmtp_client_t *client, const slice_t *frames, size_t count,
                    size_t bytes);
+    /* The same for subscribers_feed. May be NULL. */
+    void (*fed)(void *context, const zmtp_client_t *client, slice_t topic, size_t changes,
+                size_t bytes);
 } subscribers_sink_t;
 
 subscribers_t *subscribers_new(const subscribers_cfg_t *cfg, const subscribers_sink_t *sink,
@@ -83,6 +86,28 @@ slice_t subscriber_user(const subscriber_t *subscriber);
 /* Converts between a subscriber and its membership in the guard's own topics_t. */
 topic_member_t *subscriber_requests(subscriber_t *subscriber);
 subscriber_t *subscriber_of_requests(topic_member_t *requests);
+
+/* ---- messages that are never dropped ---- */
+
+/* A feeder serves some subscriptions itself, through a second queue of each subscriber. */
+typedef struct {
+    void *context;
+    /* Without a guard, it is offered each subscription first. Returns true if it has handled it. */
+    bool (*request)(void *context, subscriber_t *subscriber, bool is_subscribing, slice_t text);
+    /* The second queue has become empty. */
+    void (*drained)(void *context, subscriber_t *subscriber);
+    /* The feeder must reset subscriber_feeds to NULL. */
+    void (*left)(void *context, subscriber_t *subscriber);
+} subscribers_feeder_t;
+
+void subscribers_set_feeder(subscribers_t *self, const subscribers_feeder_t *feeder);
+/* Returns true if the second queue has room for `bytes` more. An empty one always has. */
+bool subscribers_can_feed(const subscribers_t *self, const subscriber_t *subscriber, size_t bytes);
+/* Queues a reference to whole ZMTP messages, which have this topic and this many changes. */
+void subscribers_feed(subscribers_t *self, subscriber_t *subscriber, const bytes_t *messages,
+                      slice_t topic, size_t changes);
+/* Returns the place for the feeder's own state. */
+void **subscriber_feeds(subscriber_t *subscriber);
 
 /* The connections. Borrowed. */
 zmtp_server_t *subscribers_server(subscribers_t *self);

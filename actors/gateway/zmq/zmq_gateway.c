@@ -23,6 +23,7 @@ struct zmq_gateway {
     publisher_t *publisher;
     publisher_sink_t sink;
     grants_t *grants;
+    feeds_t *feeds;
     const cluster_secret_t *secret; /* NULL without --secret */
     uint64_t now_us;
     bool is_subscribed, has_position, is_ready, is_stopping;
@@ -131,6 +132,12 @@ zmq_gateway_t *zmq_gateway_new(const zmq_gateway_cfg_t *cfg, const publisher_sin
     self->secret = cfg->api.secret;
     fifo_init(&self->responses, sizeof(bytes_t *));
     self->grants = grants_new(self->publisher, cfg->api.secret, cfg->api.memory, metrics);
+    const feeds_cfg_t feeds = {.progress_us = publisher.progress_us,
+                               .feeds_max = publisher.registrations_max,
+                               .recipients_max = LIMIT_NATIVE_TOPICS,
+                               .memory = cfg->api.memory};
+    self->feeds = feeds_new(&feeds, self->api, metrics);
+    grants_set_feeds(self->grants, self->feeds);
     self->watch = (local_call_t){
         .context = self, .take = on_watch_response, .finish = on_watch_end, .is_own = true};
     return self;
@@ -150,6 +157,7 @@ static void destroy(void **self_p)
     fifo_deinit(&self->responses);
     shared_unref(&self->rights);
     grants_destroy(&self->grants);
+    feeds_destroy(&self->feeds);
     publisher_destroy(&self->publisher);
     free(self);
 }
@@ -167,6 +175,11 @@ publisher_t *zmq_gateway_publisher(zmq_gateway_t *self)
 grants_t *zmq_gateway_grants(zmq_gateway_t *self)
 {
     return self->grants;
+}
+
+feeds_t *zmq_gateway_feeds(zmq_gateway_t *self)
+{
+    return self->feeds;
 }
 
 void zmq_gateway_set_port(zmq_gateway_t *self, uint32_t port)
@@ -199,6 +212,7 @@ static void update_ready(zmq_gateway_t *self)
 static void subscribe(zmq_gateway_t *self, outbox_t *out)
 {
     bool wanted = sessions_present(self->sessions) || self->watch.id ||
+                  feeds_are_wanted(self->feeds) ||
                   publisher_wants_call(self->publisher, self->now_us) ||
                   (self->mode == PUBLISH_CLOSED && publisher_is_wanted(self->publisher)) ||
                   publisher_has_complaints(self->publisher) || !grants_are_empty(self->grants);
@@ -284,11 +298,15 @@ bool zmq_gateway_is_stranger(const zmq_gateway_t *self, const char *name)
  * before them. If the store is not the one that they come from, the publisher fetches them again in a new call. */
 static void guard_events(zmq_gateway_t *self, const msg_watch_out_t *answers)
 {
-    for (size_t i = 0; i < answers->count && self->watch.id; i++) {
+    for (size_t i = 0; i < answers->count; i++) {
         const watch_item_t *item = &answers->items[i];
-        if (item->stream == self->watch.id && item->type == WATCH_ITEM_EVENTS &&
-            !catch_up(self, item->revision)) {
+        if (item->type != WATCH_ITEM_EVENTS) {
+            continue;
+        }
+        if (item->stream == self->watch.id && !catch_up(self, item->revision)) {
             end_watch(self);
+        } else if (item->stream == feeds_watch_id(self->feeds) && !catch_up(self, item->revision)) {
+            feeds_end_watch(self->feeds);
         }
     }
 }
@@ -344,6 +362,13 @@ static void run_publisher(zmq_gateway_t *self)
 
 /* ---- the core ---- */
 
+static feeds_mode_t feeds_mode(const zmq_gateway_t *self)
+{
+    return !self->is_ready || self->is_stopping ? FEEDS_PAUSED
+           : self->mode == PUBLISH_CLOSED       ? FEEDS_CLOSED
+                                                : FEEDS_OPEN;
+}
+
 static void look_at(zmq_gateway_t *self, const msg_t *msg)
 {
     switch (msg->kind) {
@@ -364,9 +389,11 @@ static void step(void *state, const step_in_t *in, outbox_t *out)
     if (!in->msg) {
         sessions_tick(self->sessions, in->now_us);
         run_publisher(self);
+        feeds_begin_turn(self->feeds, feeds_mode(self), in->now_us);
         api_ops.step(self->api, in, out);
         follow_rights(self);
         update_ready(self);
+        feeds_end_turn(self->feeds, feeds_mode(self), in->now_us);
         if (self->is_ready || !publisher_has_complaints(self->publisher)) {
             publisher_turn(self->publisher, in->now_us);
         }
@@ -389,6 +416,7 @@ static uint64_t deadline(const void *state)
         return 0;
     }
     uint64_t due_us = earlier(api_ops.deadline(self->api), sessions_deadline(self->sessions));
+    due_us = earlier(due_us, feeds_deadline(self->feeds));
     bool is_waiting = self->is_subscribed && !self->is_ready; /* so does the publisher */
     return is_waiting ? due_us : earlier(due_us, publisher_deadline(self->publisher));
 }

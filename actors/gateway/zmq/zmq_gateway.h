@@ -27,6 +27,7 @@ extern const core_ops_t zmq_gateway_ops;
 sessions_t *zmq_gateway_sessions(zmq_gateway_t *self);
 publisher_t *zmq_gateway_publisher(zmq_gateway_t *self);
 grants_t *zmq_gateway_grants(zmq_gateway_t *self);
+feeds_t *zmq_gateway_feeds(zmq_gateway_t *self);
 /* Reads the current users and roles, which an idle gateway does not follow. Call it before deciding on keys or
  * subscriptions. It may call the sink's `review`. */
 void zmq_gateway_refresh_users(zmq_gateway_t *self, uint64_t now_us);

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "actors/gateway/api/load_estimates.h"
+#include "actors/gateway/zmq/plain.h"
 #include "actors/gateway/zmq/port_security_shell.h"
 #include "actors/gateway/zmq/router.h"
 #include "actors/gateway/zmq/subscribers.h"
@@ -213,11 +214,17 @@ static bool send_outputs(zmq_gateway_shell_t *self, size_t bytes_max)
 
 /* ---- events ---- */
 
-static void on_subscription(void *context, slice_t message)
+static void before_subscription(void *context)
 {
     zmq_gateway_shell_t *self = context;
+    self->has_had_clients = true;
+    refresh_users(self);
+}
+
+static void on_subscription(void *context, slice_t message)
+{
+    const zmq_gateway_shell_t *self = context;
     if (self->core) { /* else the actor has ended */
-        self->has_had_clients = true;
         publisher_subscription(zmq_gateway_publisher(self->core), message, clock_monotonic_us());
     }
 }
@@ -229,7 +236,7 @@ static void keep_events(load_sketch_t *sketch, load_measure_t measure, uint64_t 
 {
     char address[CLIENT_ADDRESS_BYTES];
     zmtp_sockets_address(client, address, sizeof address);
-    bool is_plain = topic.data[0] == NATIVE_PLAIN;
+    bool is_plain = topic.data[0] == NATIVE_PLAIN || plain_is_feed(topic);
     size_t len = is_plain ? topic.len - 2 : strnlen((const char *)topic.data + 1, topic.len - 1);
     load_source_t source = {.client = slice_str(address),
                             .scope = is_plain ? LOAD_KEY_PREFIX : LOAD_ONE_KEY,
@@ -238,25 +245,33 @@ static void keep_events(load_sketch_t *sketch, load_measure_t measure, uint64_t 
 }
 
 /* Counts events for Native/Top. */
+static void count_events(void *context, const zmtp_client_t *client, slice_t topic, size_t events,
+                         size_t bytes)
+{
+    const zmq_gateway_shell_t *self = context;
+    load_sketch_t *sketch = zmq_gateway_load_sketch(self->core);
+    if (!sketch || !events || topic.len < 2) {
+        return;
+    }
+    if (load_sketch_offer(sketch, LOAD_WATCH_EVENTS, events)) {
+        keep_events(sketch, LOAD_WATCH_EVENTS, events, client, topic);
+    }
+    if (load_sketch_offer(sketch, LOAD_READ_BYTES, bytes)) {
+        keep_events(sketch, LOAD_READ_BYTES, bytes, client, topic);
+    }
+    uint64_t time_us = load_events_us(events, bytes);
+    if (load_sketch_offer(sketch, LOAD_TIME_US, time_us)) {
+        keep_events(sketch, LOAD_TIME_US, time_us, client, topic);
+    }
+}
+
 static void on_queued(void *context, const zmtp_client_t *client, const slice_t *frames,
                       size_t count, size_t bytes)
 {
     enum { EVENT_FRAMES = 3 }; /* a plain message starts with as many, and has as many per event */
-    const zmq_gateway_shell_t *self = context;
-    load_sketch_t *sketch = zmq_gateway_load_sketch(self->core);
-    if (!sketch || count < EVENT_FRAMES || frames[0].len < 2) {
-        return;
-    }
-    size_t events = count / EVENT_FRAMES - (frames[0].data[0] == NATIVE_PLAIN);
-    if (events && load_sketch_offer(sketch, LOAD_WATCH_EVENTS, events)) {
-        keep_events(sketch, LOAD_WATCH_EVENTS, events, client, frames[0]);
-    }
-    if (events && load_sketch_offer(sketch, LOAD_READ_BYTES, bytes)) {
-        keep_events(sketch, LOAD_READ_BYTES, bytes, client, frames[0]);
-    }
-    uint64_t time_us = load_events_us(events, bytes);
-    if (events && load_sketch_offer(sketch, LOAD_TIME_US, time_us)) {
-        keep_events(sketch, LOAD_TIME_US, time_us, client, frames[0]);
+    if (count >= EVENT_FRAMES && frames[0].len > 0) {
+        size_t events = count / EVENT_FRAMES - (frames[0].data[0] == NATIVE_PLAIN);
+        count_events(context, client, frames[0], events, bytes);
     }
 }
 
@@ -283,9 +298,11 @@ void zmq_gateway_shell_events(zmq_gateway_shell_t *self, int fd)
                                        .handshake_us = HANDSHAKE_US};
         const subscribers_sink_t sink = {.context = self,
                                          .subscription = on_subscription,
-                                         .prepare = refresh_users,
-                                         .queued = on_queued};
+                                         .prepare = before_subscription,
+                                         .queued = on_queued,
+                                         .fed = count_events};
         self->subscribers = subscribers_new(&cfg, &sink, self->cfg.metrics);
+        feeds_attach(zmq_gateway_feeds(self->core), self->subscribers);
         /* Of what is on its way to one subscriber the kernel keeps a bounded part: by itself it would be megabytes. */
         self->publishing = (zmtp_service_t){.server = subscribers_server(self->subscribers),
                                             .clients_max = LIMIT_NATIVE_SUBSCRIBERS,

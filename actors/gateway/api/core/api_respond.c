@@ -15,6 +15,7 @@
 #include <stdlib.h>
 
 #include "actors/gateway/api/core/core_private.h"
+#include "actors/gateway/api/local_calls.h"
 #include "base/xalloc.h"
 
 enum {
@@ -378,6 +379,9 @@ size_t api_response_slice(api_t *self, call_t *call)
 
 static size_t stream_window_bytes(const read_memory_t *memory, const call_t *call)
 {
+    if (call->local && call->local->page_bytes) {
+        return call->local->page_bytes / 2;
+    }
     return (read_memory_is_plentiful(memory, call) ? STREAM_WINDOW_PARTS : 1) * memory->part_bytes;
 }
 
@@ -399,6 +403,9 @@ size_t api_stream_next(api_t *self, call_t *call)
     bool is_reduced =
         bytes > all->memory.part_bytes && !read_memory_is_plentiful(&all->memory, call);
     size_t message_bytes = is_reduced ? all->memory.part_bytes : bytes;
+    if (call->local && call->local->page_bytes && call->local->page_bytes < message_bytes) {
+        message_bytes = call->local->page_bytes;
+    }
     read_memory_reserve(&all->memory, call, call->unsent_bytes + message_bytes + bytes);
     return message_bytes;
 }
