@@ -416,6 +416,14 @@ void virtual_node_native_turn(virtual_node_t *self)
     run(self);
 }
 
+void virtual_node_tell(virtual_node_t *self, actor_id_t to, msg_t *msg)
+{
+    step(self, to, msg);
+    msg_free(&msg);
+    step(self, to, NULL);
+    run(self);
+}
+
 void virtual_node_hold_disk(virtual_node_t *self, bool hold)
 {
     self->disk_held = hold;

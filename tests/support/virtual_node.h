@@ -44,6 +44,8 @@ size_t virtual_node_composites(const virtual_node_t *self);
 /* The native gateway, to be fed; then a turn of it, until nothing is left to do. Another one after each start. */
 zmq_gateway_t *virtual_node_native(const virtual_node_t *self);
 void virtual_node_native_turn(virtual_node_t *self);
+/* Delivers a message that no actor has sent, and frees it. */
+void virtual_node_tell(virtual_node_t *self, actor_id_t to, msg_t *msg);
 
 /* While held, writes to the log wait in front of the disk. Releasing runs the node. */
 void virtual_node_hold_disk(virtual_node_t *self, bool hold);

@@ -1,0 +1,179 @@
+"""The member's side of "State and changes" (docs/reference/protocol.md): frames, permissions and memory. The unit tests
+cover slow subscribers and compactions."""
+
+import os
+import signal
+
+import pytest
+import zmq
+
+from conditions import tight_memory
+from harness import native_client as nc
+from harness import support, zmtp
+from harness.secret_cluster import curve_keys
+from security.test_publish_rights import Site
+from zeromq import crowd
+from zeromq.store import Store
+
+MB = 1000000
+INTERVAL = "--native-progress-interval=100ms"
+
+
+class Reader:
+    """A subscriber of one member. An XSUB socket does not filter, so it shows everything that the member sends."""
+
+    def __init__(self, member, *subscriptions, curve=None):
+        self.socket = nc.new_socket(zmq.XSUB, curve)
+        self.socket.rcvtimeo = int(support.PATIENCE_S * 1000)
+        self.socket.connect(member.publish)
+        for subscription in subscriptions:
+            self.socket.send(b"\1" + subscription)
+
+    def receive(self):
+        """Returns the next message that is no progress notification."""
+        while (frames := self.socket.recv_multipart())[1] == b"progress":
+            pass
+        return frames
+
+    def update(self):
+        """Returns the kind, the revision and the changes of the next state or revision, and its number of parts."""
+        _, kind, revision, _, *changes = self.receive()
+        parts = 1
+        while not revision:
+            _, later, revision, _, *more = self.receive()
+            assert later == b"changes"
+            changes += more
+            parts += 1
+        return kind, int(revision), changes, parts
+
+
+def test_a_state_and_then_changes_of_any_size(setup):
+    member = setup.member(INTERVAL)
+    store, large = Store(member), os.urandom(1500000)
+    keys = [b"/a/%04d" % i for i in range(6000)]
+    for first in range(0, len(keys), 100):
+        store.txn(*((key, b"v") for key in keys[first:first + 100]))
+    revision = store.put(b"/a/large", large)
+    reader = Reader(member, b"W/a/*")
+    *state, parts = reader.update()
+    assert state == [b"state", revision, [*(x for key in keys for x in (b"put", key, b"v")), b"put", b"/a/large", large]]
+    assert parts > 2
+    store.put(b"/other")
+    revision = store.txn((b"/a/large", None), (b"/a/\0*", b""))
+    assert reader.update() == (b"changes", revision, [b"delete", b"/a/large", b"", b"put", b"/a/\0*", b""], 1)
+    revision = store.put(b"/a/large", large)
+    assert reader.update() == (b"changes", revision, [b"put", b"/a/large", large], 1)
+    revision = store.delete(b"/a/", prefix=True)
+    *changes, parts = reader.update()
+    assert changes == [b"changes", revision, [x for key in (b"/a/\0*", *keys, b"/a/large") for x in (b"delete", key, b"")]]
+    assert parts > 1
+    revision = store.put(b"/other")
+    while (frames := reader.socket.recv_multipart())[2] != b"%d" % revision:
+        assert frames[1] == b"progress"
+    assert frames[1] == b"progress" and len(frames) == 4
+
+
+def test_other_subscriptions_get_what_they_got_before(member):
+    others = {text: Reader(member, text) for text in (b"W", b"W/a/", b"W/a/*x")}
+    for text, other in others.items():
+        while (frames := other.receive())[0] != text:
+            assert len(frames) == 2
+    everything = Reader(member, b"")
+    assert len(everything.receive()) == 2
+    reader = Reader(member, b"W/a/*")
+    assert reader.update()[0] == b"state"
+    Store(member).put(b"/a/k")
+    assert reader.update()[0] == b"changes"
+    for other in (everything, *others.values()):
+        other.socket.send(b"\1marker")
+        while (frames := other.receive())[0] != b"marker":
+            assert len(frames) == 2
+
+
+@pytest.mark.parametrize("setup", ["secured"], indirect=True)
+def test_a_subscriber_gets_only_what_its_user_may_read_at_the_time(setup):
+    member = setup.member(INTERVAL)
+    store, cluster = Store(member), setup.secured
+    store.txn((b"/a/k", b"1"), (b"/b/k", b"secret"))
+    keys = curve_keys(cluster.create("ada", "--read=/a/"))
+    reader = Reader(member, b"W/b/*", b"W*", b"W/a/*", curve=keys)
+    for topic in (b"W/b/*!", b"W*!"):
+        notice = reader.receive()
+        assert len(notice) == 2 and notice[0] == topic and b"permission denied" in notice[1]
+    assert reader.update()[::2] == (b"state", [b"put", b"/a/k", b"1"])
+    cluster.administer("role", "revoke-permission", "ada", "/a/", "--prefix")
+    store.put(b"/a/k", b"secret")
+    assert reader.receive()[0] == b"W/a/*!"
+    store.put(b"/a/k", b"2")
+    cluster.administer("role", "grant-permission", "ada", "read", "/a/", "--prefix")
+    assert reader.update()[::2] == (b"state", [b"put", b"/a/k", b"2"])
+    revision = store.txn((b"/a/k", b"3"), (b"/b/k", b"secret"))
+    assert reader.update() == (b"changes", revision, [b"put", b"/a/k", b"3"], 1)
+
+
+def test_authentication_without_curve_sends_only_the_reason(build, directory):
+    site = Site(build, directory, with_curve=False)
+    early = Reader(site.member, b"W/a/*")
+    assert early.update()[0] == b"state"
+    site.enable()
+    site.put(b"/a/k", b"secret")
+    readers = (early, Reader(site.member, b"W/a/*"))
+    for reader in readers * 2:
+        topic, reason = reader.receive()
+        assert topic == b"W/a/*" and b"subscribers need a CURVE key" in reason
+    site.put(b"/a/k", b"public")
+    site.disable()
+    for reader in readers:
+        while len(frames := reader.receive()) == 2:
+            pass
+        assert frames[1] == b"state" and frames[4:] == [b"put", b"/a/k", b"public"]
+
+
+class Counter(zmtp.Connection):
+    """Counts the bytes after its handshake. Python would need minutes to parse them."""
+
+    def __init__(self, member, keys):
+        super().__init__(member.publish, b"SUB", keys)
+        self.bytes = 0
+
+    def read(self, buffer=bytearray(1 << 18)):
+        if not self.is_ready:
+            super().read()
+        elif got := self.socket.recv_into(buffer):
+            self.bytes += got
+        else:
+            self.is_closed = True
+
+
+@pytest.mark.isolated
+@pytest.mark.ci_only("secured")
+@pytest.mark.parametrize("values", [1, pytest.param(20, marks=pytest.mark.hunt),
+                                    pytest.param(5000, marks=pytest.mark.hunt)])
+def test_a_crowd_gets_its_state_within_a_real_memory_limit(build, many_sockets, setup, quoral, scale, values):
+    """With CURVE, each connection needs its own copy of a value."""
+    if build.sanitizers:
+        pytest.skip("sanitizers need more memory than the limit")
+    member = setup.member("--election-timeout=10000", wrapper=tight_memory.new_limit().wrapper)
+    store, count, subscribers = Store(member), scale(400, hunt=5000), []
+    for first in range(0, values, 100):
+        store.txn(*((b"/app/%d" % i, os.urandom(MB // values)) for i in range(first, min(first + 100, values))))
+    for _ in range(count // crowd.BATCH):
+        batch = [Counter(member, setup.keys) for _ in range(crowd.BATCH)]
+        subscribers += zmtp.read_all(batch, lambda one: one.is_ready)
+    with quoral.Client(member.native) as client, client.lease(ttl=scale(60, hunt=5)) as lease:
+        client.put("/modest", "", lease=lease)
+        member.pause()
+        for one in subscribers:
+            one.command(b"SUBSCRIBE", b"W/app/*")
+        member.process.send_signal(signal.SIGCONT)
+        assert len(zmtp.read_all(subscribers, lambda one: one.bytes >= MB, 600)) == count
+        for one in subscribers:
+            one.bytes = 0
+        store.put(b"/app/0", bytes(MB // values))
+        assert len(zmtp.read_all(subscribers, lambda one: one.bytes >= MB // values, 600)) == count
+        assert store.get(b"/modest") is not None and lease.state.name == "ALIVE"
+    assert member.alive()
+    with open("/proc/%d/status" % member.process.pid, encoding="ascii") as status:
+        peak = next(int(line.split()[1]) for line in status if line.startswith("VmHWM")) << 10
+    support.count("%d subscribers of %d values: at most %d MiB resident" % (count, values, peak >> 20))
+    assert peak < tight_memory.LIMIT_BYTES * 3 / 4
