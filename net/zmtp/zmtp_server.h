@@ -135,8 +135,10 @@ typedef struct {
     zmtp_clients_t handshakes, closing, newcomers, strangers;
     size_t count, newcomer_count, stranger_count;
     size_t strangers_charge;
-    buf_t sealed;          /* the encrypted output of the client that is being written to */
-    size_t admitted_bytes; /* `expected` of the clients that do not wait */
+    buf_t sealed; /* the encrypted output of the client that is being written to */
+    /* Set by the shell: a large frame is encrypted only within the output's limit, so the output may be empty. */
+    bool rations_copies;
+    size_t admitted_bytes;          /* `expected` of the clients that do not wait */
     uint64_t advanced_us, retry_us; /* when `waiters` last advanced, and when to try again */
 } zmtp_server_t;
 

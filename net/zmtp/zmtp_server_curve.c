@@ -272,6 +272,10 @@ void zmtp_curve_seal(zmtp_server_t *self, zmtp_client_t *client, const slice_t *
            has_bytes(&at)) {
         zmtp_frame_t frame = take_frame(&at);
         buf_t *out = &self->sealed;
+        if (self->rations_copies && frame.size > FRAME_SMALL_BYTES &&
+            out->len + frame.size > limit) {
+            break;
+        }
         if (frame.body.len > FRAME_LIGHT_BYTES) {
             if (plain > 0) {
                 break;

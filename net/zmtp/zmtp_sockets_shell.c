@@ -27,6 +27,7 @@ typedef enum { SOURCE_LISTENER, SOURCE_CONNECTION, SOURCE_OTHER } zmtp_source_t;
 typedef struct {
     const zmtp_service_t *service;
     send_queues_t queues; /* per service, so that stalled subscribers cannot delay responses */
+    size_t copy_bytes;    /* of all its connections */
 } zmtp_port_t;
 
 typedef struct {
@@ -35,6 +36,7 @@ typedef struct {
     bool awaits_writable;
     bool awaits_sweep; /* it has used its share of `queues` */
     send_queue_t queue;
+    size_t copy_bytes; /* the memory of its encrypted output, after the last write */
     zmtp_port_t *port;
     zmtp_server_t *server;
     zmtp_client_t *client;
@@ -207,6 +209,7 @@ static void drop(zmtp_sockets_t *self, zmtp_connection_t *connection)
 {
     zmtp_server_remove(connection->server, &connection->client);
     send_queues_measured(&connection->port->queues, &connection->queue, 0, 0);
+    connection->port->copy_bytes -= connection->copy_bytes;
     stream_close(&connection->stream, self->buffer, sizeof self->buffer);
     self->all[connection->index] = self->all[--self->count];
     self->all[connection->index]->index = connection->index;
@@ -322,6 +325,15 @@ static size_t write_limit(zmtp_connection_t *connection, uint64_t now_us)
     return credit < WRITE_BYTES ? credit : WRITE_BYTES;
 }
 
+/* Thousands of subscribers may need the same large value encrypted. They take turns when memory is tight. A share that
+ * does not depend on the budget keeps them moving, because sending is what frees the memory. */
+static bool must_ration_copies(const zmtp_sockets_t *self, const zmtp_port_t *port)
+{
+    return port->service->shares_output &&
+           port->copy_bytes >= memory_fraction(self->memory, 16, SIZE_MAX) &&
+           memory_is_tight(self->memory);
+}
+
 /* A failed write does not close the connection, because the kernel may still hold messages that the client sent before
  * it left. The connection stays blocked, and read_from() closes it at the end of its input. Returns the number of
  * bytes written. */
@@ -331,7 +343,9 @@ static size_t write_to(const zmtp_sockets_t *self, zmtp_connection_t *connection
     slice_t parts[ZMTP_PARTS_MAX];
     size_t taken = 0;
     size_t limit = write_limit(connection, now_us);
+    server->rations_copies = must_ration_copies(self, connection->port);
     size_t count = zmtp_server_output(server, connection->client, limit, parts);
+    limit = server->rations_copies && count == 0 ? 0 : limit;
     stream_result_t result =
         count ? stream_write_parts(&connection->stream, parts, count, &taken) : STREAM_DONE;
     if (result == STREAM_BROKEN) {
@@ -342,6 +356,8 @@ static size_t write_to(const zmtp_sockets_t *self, zmtp_connection_t *connection
     connection->port->queues.has_waiters |= limit == 0;
     send_queues_written(&connection->port->queues, &connection->queue, taken, now_us);
     zmtp_server_sent(server, connection->client, taken, result != STREAM_DONE || limit == 0);
+    connection->port->copy_bytes += connection->client->wire.capacity - connection->copy_bytes;
+    connection->copy_bytes = connection->client->wire.capacity;
     return taken;
 }
 

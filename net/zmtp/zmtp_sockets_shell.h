@@ -15,6 +15,8 @@ typedef struct {
     size_t clients_max;
     size_t handshakes_max; /* further connections wait in the kernel's backlog */
     int send_buffer;       /* SO_SNDBUF in bytes; 0 = the kernel's default */
+    /* Many clients get the same bytes, so each one's encrypted copy needs memory of its own. */
+    bool shares_output;
     void *context;
     /* Called before a connection is closed because of a limit, a failed handshake or a protocol error. `client` is NULL
      * if the connection was never served. `host` is its IP address, or "" for a Unix socket. */

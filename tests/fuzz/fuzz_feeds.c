@@ -66,7 +66,6 @@ static void change(feeds_rig_t *rig, slice_t *input, bool is_put)
 
 static void act(feeds_rig_t *rig, zmtp_peer_t **peer_p, slice_t *input)
 {
-    api_status_t status = virtual_node_status(rig->node);
     switch (input_byte(input) % 12) {
     case 0: command(rig, *peer_p, input, "CANCEL"); break;
     case 1: change(rig, input, false); break;
@@ -78,11 +77,7 @@ static void act(feeds_rig_t *rig, zmtp_peer_t **peer_p, slice_t *input)
         zmtp_peer_hang_up(rig->server, peer_p);
         *peer_p = feeds_rig_dial(rig);
         break;
-    case 6:
-        if (status.revision > status.compacted) {
-            feeds_rig_compact(rig, status.revision);
-        }
-        break;
+    case 6: feeds_rig_compact(rig, virtual_node_status(rig->node).revision); break;
     case 7:
     case 8: change(rig, input, true); break;
     default: command(rig, *peer_p, input, "SUBSCRIBE"); break;

@@ -25,8 +25,7 @@ static void on_end(void *context, uint64_t call, grpc_code_t code, const char *t
 {
     (void)context;
     (void)call;
-    (void)text;
-    assert(code == GRPC_OK);
+    assert(code == GRPC_OK || strcmp(text, api_error_text(API_COMPACTED)) == 0);
 }
 
 static void on_subscription(void *context, slice_t message)

@@ -307,6 +307,7 @@ void zmq_gateway_shell_events(zmq_gateway_shell_t *self, int fd)
         self->publishing = (zmtp_service_t){.server = subscribers_server(self->subscribers),
                                             .clients_max = LIMIT_NATIVE_SUBSCRIBERS,
                                             .send_buffer = LIMIT_NATIVE_SEND_BUFFER_BYTES,
+                                            .shares_output = true,
                                             .context = self,
                                             .refused = on_refused_subscriber};
         limit_service(self, &self->publishing, CONNECTION_SUBSCRIBER);
