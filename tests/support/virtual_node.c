@@ -7,6 +7,7 @@
 
 #include "actors/gateway/api/core/core_private.h"
 #include "actors/gateway/api/locks/composite.h"
+#include "actors/gateway/zmq/fifo.h"
 #include "actors/runtime/wiring.h"
 #include "actors/wal_writer/wal_disk.h"
 #include "base/xalloc.h"
@@ -48,6 +49,8 @@ struct virtual_node {
     letter_t *letters; /* first in, first out */
     size_t letter_head, letter_count, letter_capacity;
     msg_t *held_write;
+    fifo_t held_for_watch; /* msg_t * */
+    bool watch_held;
     bool disk_held, up;
     bool has_stopped; /* by itself; what is left of it goes at the end of the run */
     uint64_t last_call;
@@ -83,6 +86,7 @@ virtual_node_t *virtual_node_new(const virtual_node_hooks_t *hooks, uint64_t see
     virtual_node_t *self = xcalloc(1, sizeof *self);
     self->hooks = *hooks;
     self->seed = seed;
+    fifo_init(&self->held_for_watch, sizeof(msg_t *));
     member_options(&self->options, (const char *const[]){"--name=one", "--snapshot-count=1000",
                                                          "--snapshot-catchup-entries=100", NULL});
     self->disk = fault_io_new(seed);
@@ -114,6 +118,11 @@ static void forget_process(virtual_node_t *self)
     self->letter_head = 0;
     self->letter_count = 0;
     msg_free(&self->held_write);
+    for (; self->held_for_watch.count; fifo_pop(&self->held_for_watch)) {
+        msg_free(fifo_front(&self->held_for_watch));
+    }
+    fifo_deinit(&self->held_for_watch);
+    self->watch_held = false;
     wal_disk_destroy(&self->files);
     wal_recovered_deinit(&self->recovered);
     self->recovered = (wal_recovered_t){0};
@@ -252,6 +261,20 @@ static void write_to_disk(virtual_node_t *self, msg_t **request_p)
     msg_free(&done);
 }
 
+static void deliver(virtual_node_t *self, actor_id_t to, msg_t **msg_p, bool ends_turn)
+{
+    actor_id_t from = (*msg_p)->from;
+    msg_credit_t credit = {.messages = (*msg_p)->cost ? 1 : 0, .bytes = (*msg_p)->cost};
+    step(self, to, *msg_p);
+    if (ends_turn) {
+        step(self, to, NULL);
+    }
+    msg_free(msg_p);
+    if (credit.messages) {
+        outbox_credit(self->outboxes[from], to, &credit);
+    }
+}
+
 static void deliver_next(virtual_node_t *self)
 {
     letter_t letter = self->letters[self->letter_head++];
@@ -261,14 +284,11 @@ static void deliver_next(virtual_node_t *self)
         write_to_disk(self, &letter.msg);
         return;
     }
-    actor_id_t from = letter.msg->from;
-    msg_credit_t credit = {.messages = letter.msg->cost ? 1 : 0, .bytes = letter.msg->cost};
-    step(self, letter.to, letter.msg);
-    step(self, letter.to, NULL);
-    msg_free(&letter.msg);
-    if (credit.messages) {
-        outbox_credit(self->outboxes[from], letter.to, &credit);
+    if (letter.to == ACTOR_WATCH && self->watch_held) {
+        *(msg_t **)fifo_push(&self->held_for_watch) = letter.msg;
+        return;
     }
+    deliver(self, letter.to, &letter.msg, true);
 }
 
 static uint64_t next_deadline(const virtual_node_t *self, actor_id_t *who)
@@ -431,6 +451,15 @@ void virtual_node_hold_disk(virtual_node_t *self, bool hold)
         msg_t *request = self->held_write;
         self->held_write = NULL;
         write_to_disk(self, &request);
+    }
+    run(self);
+}
+
+void virtual_node_hold_watch(virtual_node_t *self, bool hold)
+{
+    self->watch_held = hold;
+    for (fifo_t *held = &self->held_for_watch; !hold && held->count; fifo_pop(held)) {
+        deliver(self, ACTOR_WATCH, fifo_front(held), held->count == 1);
     }
     run(self);
 }

@@ -73,6 +73,18 @@ def test_a_state_and_then_changes_of_any_size(setup):
     assert frames[1] == b"progress" and len(frames) == 4
 
 
+def test_a_revision_that_is_too_large_for_a_watcher_arrives(new_member):
+    member = new_member("--max-response-bytes=2000000", zeromq=True)
+    store, keys = Store(member), [b"/a/%02d" % i + bytes(100000) for i in range(50)]
+    reader = Reader(member, b"W/a/*")
+    assert reader.update()[0] == b"state"
+    for key in keys:
+        assert store.put(key) == reader.update()[1]
+    revision = store.delete(b"/a/", prefix=True)
+    assert reader.update()[:3] == (b"changes", revision, [x for key in keys for x in (b"delete", key, b"")])
+    assert member.metric("quoral_native_gap_repairs_total") > 0
+
+
 def test_other_subscriptions_get_what_they_got_before(member):
     others = {text: Reader(member, text) for text in (b"W", b"W/a/", b"W/a/*x")}
     for text, other in others.items():

@@ -193,6 +193,35 @@ TEST(compacting_other_keys_costs_a_slow_subscriber_no_change)
     assert_string_equal(heard(rig, 0), "state 1, changes a 2, changes a 5");
 }
 
+TEST(a_state_that_is_ahead_of_the_watch_gets_each_later_change_once)
+{
+    rig_t *rig = *state;
+    subscribe(rig, 0, "W*");
+    virtual_node_hold_watch(rig->member->node, true);
+    put(rig, "a", 1);
+    subscribe(rig, 1, "W*");
+    put(rig, "b", 1);
+    subscribe(rig, 2, "W*");
+    virtual_node_hold_watch(rig->member->node, false);
+    put(rig, "c", 1);
+    assert_string_equal(heard(rig, 0), "state 1, changes a 2, changes b 3, changes c 4");
+    assert_string_equal(heard(rig, 1), "state a 2, changes b 3, changes c 4");
+    assert_string_equal(heard(rig, 2), "state ab 3, changes c 4");
+}
+
+TEST(no_change_is_lost_with_the_watch)
+{
+    rig_t *rig = *state;
+    subscribe(rig, 0, "W*");
+    virtual_node_hold_watch(rig->member->node, true);
+    put(rig, "a", 1);
+    feeds_end_watch(feeds_of(rig));
+    put(rig, "b", 1);
+    virtual_node_hold_watch(rig->member->node, false);
+    put(rig, "c", 1);
+    assert_string_equal(heard(rig, 0), "state 1, changes a 2, changes b 3, changes c 4");
+}
+
 static void stall_in_a_state(rig_t *rig)
 {
     put(rig, "abcdefghijkl", LARGE_BYTES);

@@ -3,6 +3,7 @@
  * compact, and the cluster is replaced while its messages are still queued. Everything comes from a seed.
  *
  * Each connection is checked without a filter, and the interleaving of all three with the documented one. */
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -50,6 +51,7 @@ typedef struct {
     pipe_t pipes[MEMBERS];
     mirror_t mirrors[TOPICS];
     buf_t at[TOPICS];
+    bool has_suffered; /* a connection has broken, or has lost a message */
 } socket_t;
 
 typedef struct {
@@ -228,6 +230,7 @@ static void receive(world_t *world, size_t socket, size_t member, size_t bytes)
         deliver(world, &pipe->mirrors[topic], topic_of(socket, topic), &message);
         if (socket == 0 && world->is_lossy && below(world, 30) == 0) {
             world->counts->lost++;
+            world->sockets[socket].has_suffered = true;
         } else {
             buf_append(&pipe->queue, got->data + pipe->parsed, message.size);
         }
@@ -242,6 +245,7 @@ static void hang_up(world_t *world, size_t socket, size_t member)
 {
     pipe_t *pipe = &world->sockets[socket].pipes[member];
     if (pipe->peer) {
+        world->sockets[socket].has_suffered = true;
         world->counts->cut += pipe->peer->got.len > pipe->parsed;
         zmtp_peer_hang_up(world->rigs[member]->server, &pipe->peer);
     }
@@ -299,6 +303,7 @@ static void close_socket(world_t *world, size_t index)
 static void reopen(world_t *world, size_t index)
 {
     close_socket(world, index);
+    world->sockets[index].has_suffered = false;
     for (size_t member = 0; member < MEMBERS; member++) {
         apply(world, member, SIZE_MAX);
         subscribe(world, index, member);
@@ -326,6 +331,9 @@ static void dissolve(world_t *world)
 static void disturb(world_t *world, size_t socket, size_t member)
 {
     size_t choice = below(world, 40);
+    if (world->seed % 3 == 0 && (choice / 4 == 3 || choice >= 34)) {
+        return; /* connections last, so the filter must never need its timeout */
+    }
     if (choice < 12) {
         subscribe(world, socket, member);
     } else if (choice < 16) {
@@ -351,7 +359,7 @@ static void disturb(world_t *world, size_t socket, size_t member)
 static void step(world_t *world)
 {
     size_t socket = below(world, SOCKETS), member = below(world, MEMBERS);
-    switch (below(world, 6)) {
+    switch (below(world, 7)) {
     case 0: write_something(world); break;
     case 1: apply(world, member, 1 + below(world, 4)); break;
     case 2:
@@ -361,6 +369,7 @@ static void step(world_t *world)
             filter(world, socket, below(world, MEMBERS));
         }
         break;
+    case 5: virtual_node_hold_watch(world->rigs[member]->node, below(world, 3) == 0); break;
     default: disturb(world, socket, member); break;
     }
 }
@@ -380,6 +389,7 @@ static void drain(world_t *world, size_t socket)
 {
     for (size_t member = 0; member < MEMBERS; member++) {
         pipe_t *pipe = &world->sockets[socket].pipes[member];
+        virtual_node_hold_watch(world->rigs[member]->node, false);
         apply(world, member, SIZE_MAX);
         if (!pipe->peer) {
             subscribe(world, socket, member);
@@ -411,6 +421,7 @@ static void run(uint64_t seed, counts_t *counts)
     for (size_t socket = 0; socket < SOCKETS; socket++) {
         drain(world, socket);
         if (!is_current(world, world->sockets[socket].mirrors)) { /* its timeout expires */
+            assert_true(world->sockets[socket].has_suffered);
             reopen(world, socket);
             drain(world, socket);
         }
@@ -424,8 +435,10 @@ static void run(uint64_t seed, counts_t *counts)
 TEST(subscribers_show_the_store_and_never_go_back)
 {
     counts_t counts = {0};
-    const char *more = getenv("FEEDS_SEEDS");
-    for (uint64_t seed = 1; seed <= (more ? strtoull(more, NULL, 10) : SCALED(SEEDS)); seed++) {
+    const char *many = getenv("QUORAL_SEEDS"); /* "FIRST COUNT" */
+    uint64_t first = 1, count = SCALED(SEEDS);
+    assert_true(!many || sscanf(many, "%" SCNu64 " %" SCNu64, &first, &count) == 2);
+    for (uint64_t seed = first; seed < first + count; seed++) {
         run(seed, &counts);
     }
     print_message("%zu states with %zu further parts, %zu split revisions; %zu messages cut, %zu lost, %zu "
