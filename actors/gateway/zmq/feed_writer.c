@@ -6,7 +6,7 @@
 
 /* ---- links ----
  *
- * A link is `low`, `high` and `next`. A subscriber accepts a message if the name of its cursor is between the first two,
+ * A link is `low`, `high` and `next`. A subscriber accepts a message if its cursor's name is between the first two,
  * bytewise, and then takes the third as that name. Members of all versions must agree on these names:
  *
  *     0                            nothing yet

@@ -1,5 +1,5 @@
-/* Reads of the store, for recipients that need their state or are behind. A read is a local call that is cancelled after
- * about a page, so no subscriber holds a call, a view or a place among the reads while it is slow. */
+/* Reads of the store, for recipients that need their state or are behind. A read is a local call that is cancelled
+ * after about a page, so no subscriber holds a call, a view or a place among the reads while it is slow. */
 #include "actors/gateway/zmq/feeds_private.h"
 
 #include <assert.h>
@@ -99,7 +99,7 @@ static size_t page_bytes(const feeds_t *self)
 
 static bool is_current(const recipient_t *recipient)
 {
-    return recipient->cursor.at >= recipient->feed->changed && recipient->cursor.offset == 0;
+    return recipient->cursor.at >= recipient->feed->changed;
 }
 
 static bool has_room(const feeds_t *self, const recipient_t *recipient, size_t bytes)

@@ -56,7 +56,8 @@ def test_a_state_and_then_changes_of_any_size(setup):
     revision = store.put(b"/a/large", large)
     reader = Reader(member, b"W/a/*")
     *state, parts = reader.update()
-    assert state == [b"state", revision, [*(x for key in keys for x in (b"put", key, b"v")), b"put", b"/a/large", large]]
+    puts = [x for key in keys for x in (b"put", key, b"v")]
+    assert state == [b"state", revision, [*puts, b"put", b"/a/large", large]]
     assert parts > 2
     store.put(b"/other")
     revision = store.txn((b"/a/large", None), (b"/a/\0*", b""))
@@ -65,7 +66,8 @@ def test_a_state_and_then_changes_of_any_size(setup):
     assert reader.update() == (b"changes", revision, [b"put", b"/a/large", large], 1)
     revision = store.delete(b"/a/", prefix=True)
     *changes, parts = reader.update()
-    assert changes == [b"changes", revision, [x for key in (b"/a/\0*", *keys, b"/a/large") for x in (b"delete", key, b"")]]
+    deleted = (b"/a/\0*", *keys, b"/a/large")
+    assert changes == [b"changes", revision, [x for key in deleted for x in (b"delete", key, b"")]]
     assert parts > 1
     revision = store.put(b"/other")
     while (frames := reader.socket.recv_multipart())[2] != b"%d" % revision:

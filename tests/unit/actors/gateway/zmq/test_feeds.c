@@ -279,6 +279,43 @@ TEST(subscribers_that_come_together_share_their_reads)
     assert_int_equal(metrics_get(metrics, METRIC_NATIVE_PUBLISHED), 1);
 }
 
+/* Both sockets take everything in the same turn. */
+static void resume_two(rig_t *rig)
+{
+    rig->peers[0]->capacity = SIZE_MAX;
+    zmtp_server_writable(rig->member->server, rig->peers[0]->client);
+    feeds_rig_allow(rig->member, rig->peers[1], SIZE_MAX);
+}
+
+TEST(subscribers_at_different_parts_of_a_state_share_no_read)
+{
+    rig_t *rig = *state;
+    put(rig, "abcde", LARGE_BYTES);
+    feeds_rig_set_tight(rig->member, true);
+    rig->peers[0]->capacity = 1;
+    rig->peers[1]->capacity = (size_t)2 * LARGE_BYTES;
+    subscribe(rig, 0, "W*");
+    subscribe(rig, 1, "W*");
+    resume_two(rig);
+    assert_string_equal(heard(rig, 0), "state a, changes b, changes c, changes d, changes e 2");
+    assert_string_equal(heard(rig, 1), "state a, changes b, changes c, changes d, changes e 2");
+}
+
+TEST(shared_history_fits_subscribers_that_were_told_different_revisions)
+{
+    rig_t *rig = *state;
+    put(rig, "a", LARGE_BYTES);
+    rig->peers[0]->capacity = rig->peers[1]->capacity = 1;
+    subscribe(rig, 0, "Wa*");
+    put(rig, "b", 1);
+    subscribe(rig, 1, "Wa*");
+    feeds_rig_set_tight(rig->member, true);
+    put(rig, "a", 1);
+    resume_two(rig);
+    assert_string_equal(heard(rig, 0), "state a 2, changes a 4");
+    assert_string_equal(heard(rig, 1), "state a 3, changes a 4");
+}
+
 static void tell(rig_t *rig, msg_t *msg)
 {
     virtual_node_tell(rig->member->node, ACTOR_ZMQ_GATEWAY, msg);
@@ -366,17 +403,22 @@ TEST(a_revision_that_takes_several_turns_arrives_whole)
     }
     subscribe(rig, 0, "Wk*");
     subscribe(rig, 1, "Wk*");
-    feeds_rig_set_tight(rig->member, true);
-    (void)heard(rig, 0);
-    (void)heard(rig, 1);
     rig->peers[1]->capacity = 1;
+    for (int i = 0; i < 19; i++) { /* its queue has room for a part of the revision */
+        static const uint8_t value[LARGE_BYTES];
+        feeds_rig_add_put(&txn, slice_str("k1"), slice(value, sizeof value));
+        feeds_rig_commit(rig->member, &txn);
+    }
+    feeds_rig_run(rig->member);
+    int64_t before = virtual_node_status(rig->member->node).revision;
     feeds_rig_add_delete(&txn, slice_str("k"), slice_str("l"));
     feeds_rig_commit(rig->member, &txn);
     feeds_rig_allow(rig->member, rig->peers[1], SIZE_MAX);
     for (size_t peer = 0; peer < 2; peer++) {
         size_t count = 0;
         feed_message_t message = {0};
-        while (!message.revision) {
+        while (message.revision <= before) {
+            count = message.revision ? 0 : count;
             assert_true(next_message(rig, peer, &message) && feed_filter_accepts(&rig->at[peer], &message));
             count += message.count;
         }

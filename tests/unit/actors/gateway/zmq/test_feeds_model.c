@@ -1,6 +1,6 @@
 /* Subscribers of "State and changes" against a model of the store. Three real members apply the same log, each at its
- * own pace. Connections stall, break in the middle of a message and lose messages as behind a proxy. Members restart and
- * compact, and the cluster is replaced while its messages are still queued. Everything comes from a seed.
+ * own pace. Connections stall, break in the middle of a message and lose messages as behind a proxy. Members restart
+ * and compact, and the cluster is replaced while its messages are still queued. Everything comes from a seed.
  *
  * Each connection is checked without a filter, and the interleaving of all three with the documented one. */
 #include <inttypes.h>
