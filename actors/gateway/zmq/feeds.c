@@ -219,16 +219,25 @@ static void repeat_state(feeds_t *self, recipient_t *recipient)
     }
 }
 
+static bool admit(feeds_t *self, subscriber_t *subscriber, slice_t subscription)
+{
+    const feeds_connection_t *connection = connection_of(subscriber);
+    bool has_memory = watch_memory_admits(self->cfg.memory, connection ? connection->bytes : 0,
+                                          cost_of(subscription));
+    if (!has_memory) {
+        subscribers_reject(self->subscribers, subscriber);
+    }
+    return has_memory;
+}
+
 bool feeds_join(feeds_t *self, subscriber_t *subscriber, slice_t subscription)
 {
     buf_t prefix = {0};
     plain_read_prefix(subscription, &prefix);
     feed_t *feed = prefix_set_find(&self->set, buf_slice(&prefix));
     recipient_t *known = find_recipient(feed, subscriber);
-    const feeds_connection_t *connection = connection_of(subscriber);
-    bool fits = !known && self->count < self->cfg.recipients_max &&
-                watch_memory_admits(self->cfg.memory, connection ? connection->bytes : 0,
-                                    cost_of(subscription)) &&
+    bool fits = !known && admit(self, subscriber, subscription) &&
+                self->count < self->cfg.recipients_max &&
                 (feed || (feed = add_feed(self, buf_slice(&prefix), subscription)));
     buf_deinit(&prefix);
     if (known) {

@@ -33,7 +33,7 @@ void feeds_destroy(feeds_t **self_p);
 void feeds_attach(feeds_t *self, subscribers_t *subscribers);
 
 /* For the guard of the subscribers, with a valid subscription. Joining again sends the state again. Returns false if a
- * limit is reached. */
+ * limit is reached. If that is memory, it also rejects the subscriber. */
 bool feeds_join(feeds_t *self, subscriber_t *subscriber, slice_t subscription)
     __attribute__((warn_unused_result));
 void feeds_leave(feeds_t *self, subscriber_t *subscriber, slice_t subscription);

@@ -388,6 +388,14 @@ TEST(a_subscriber_that_waits_for_memory_gets_signs_of_life)
     assert_string_equal(heard(rig, 0), "state a 2");
 }
 
+TEST(a_subscriber_that_gets_no_memory_is_closed_so_that_it_tries_again)
+{
+    rig_t *rig = *state;
+    atomic_store(&rig->member->memory.allocated, (int64_t)rig->member->memory.limit);
+    feeds_rig_command(rig->member, rig->peers[0], "SUBSCRIBE", slice_str("W*"));
+    assert_true(rig->peers[0]->client->is_closing);
+}
+
 TEST(a_revision_that_takes_several_turns_arrives_whole)
 {
     enum { KEYS = 12000 };
