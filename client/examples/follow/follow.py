@@ -1,91 +1,63 @@
-"""Keeps an up-to-date copy of all keys under a prefix, using pyzmq and no Quoral library (docs/guides/subscribe.md).
+"""Prints the keys under a prefix and then every change, using pyzmq and no Quoral library (docs/guides/subscribe.md).
 
-On Debian, install python3-zmq. For a cluster, list the client address of every member.
+On Debian, install python3-zmq. List port 2382 of every member. On a secured cluster, set QUORAL_CREDENTIALS.
 
-    python3 follow.py /config/ 127.0.0.1:2379
+    python3 follow.py /config/ tcp://127.0.0.1:2382
 """
 
-import base64
-import http.client
 import json
+import os
 import sys
-import urllib.request
-from collections.abc import Iterator
+import time
 
 import zmq
 
-PUBLISH_PORT_OFFSET = 3
+TIMEOUT_S = 10
 
 
-def read_all(prefix: bytes, members: list[str]) -> tuple[int, dict[bytes, bytes]] | None:
-    """Returns the current revision and all keys under the prefix, or None if no member responds."""
-    range_end = prefix[:-1] + bytes([prefix[-1] + 1])
-    request = {"key": base64.b64encode(prefix).decode(), "range_end": base64.b64encode(range_end).decode()}
-    body = json.dumps(request).encode()
-    for member in members:
-        try:
-            with urllib.request.urlopen(f"http://{member}/v3/kv/range", body, timeout=3) as response:
-                result = json.load(response)
-        except (OSError, ValueError, http.client.HTTPException) as error:
-            print(f"cannot read the keys from {member}: {error}", file=sys.stderr)
+def subscribe(prefix: str, endpoints: list[str]) -> zmq.Socket:
+    subscriber = zmq.Context.instance().socket(zmq.SUB)
+    if path := os.environ.get("QUORAL_CREDENTIALS"):
+        with open(path, encoding="utf-8") as file:
+            credentials = json.load(file)
+        subscriber.curve_serverkey = credentials["curve_server_key"].encode()
+        subscriber.curve_publickey = credentials["curve_public_key"].encode()
+        subscriber.curve_secretkey = credentials["curve_secret_key"].encode()
+    subscriber.subscribe("W" + prefix.replace("%", "%25").replace("*", "%2A") + "*")
+    for endpoint in endpoints:
+        subscriber.connect(endpoint)
+    return subscriber
+
+
+def handle(kind: bytes, revision: bytes, changes: list[bytes]) -> None:
+    """Replace this with your own code."""
+    if kind == b"state":  # forget all keys
+        print("state")
+    for i in range(0, len(changes), 3):  # "put" or "delete", the key, the value
+        print(*(frame.decode(errors="replace") for frame in changes[i:i + 3]))
+    if revision and kind != b"progress":  # the keys equal the store's at this revision
+        print("revision", int(revision), flush=True)
+
+
+def follow(subscriber: zmq.Socket) -> None:
+    """Handles each message that continues the previous one. Returns if there is none for TIMEOUT_S."""
+    at, heard = b"0", time.monotonic()
+    while subscriber.poll(TIMEOUT_S * 1000) and time.monotonic() < heard + TIMEOUT_S:
+        frames = subscriber.recv_multipart()
+        if len(frames) == 2:  # a refusal
+            print(frames[1].decode(), file=sys.stderr)
             continue
-        keys = {}
-        for kv in result.get("kvs", []):  # the API omits empty fields
-            keys[base64.b64decode(kv["key"])] = base64.b64decode(kv.get("value", ""))
-        return int(result["header"]["revision"]), keys
-    return None
-
-
-def follow(prefix: bytes, members: list[str]) -> Iterator[tuple[int, dict[bytes, bytes]]]:
-    """Yields the revision and the keys, once at the start and again after each change."""
-    changes = zmq.Context.instance().socket(zmq.SUB)
-    # TCP keepalive detects a host that fails without closing the connection. Set it before connecting.
-    changes.tcp_keepalive = 1
-    changes.tcp_keepalive_idle = 5
-    changes.tcp_keepalive_intvl = 2
-    changes.tcp_keepalive_cnt = 3
-    changes.rcvtimeo = 5000
-    for member in members:
-        host, port = member.rsplit(":", 1)
-        changes.connect(f"tcp://{host}:{int(port) + PUBLISH_PORT_OFFSET}")
-    changes.subscribe(b"K" + prefix.replace(b"%", b"%25").replace(b"*", b"%2A") + b"*")
-
-    keys: dict[bytes, bytes] = {}
-    local_revision = 0
-    while True:
-        try:
-            frames = changes.recv_multipart()
-        except zmq.Again:
-            print("no message from any member for 5 s; the keys may be out of date", file=sys.stderr)
-            continue
-        if len(frames) == 2:  # a notice: the member explains why it sends no changes
-            print(frames[1].decode(errors="replace"), file=sys.stderr)
-            continue
-        _, after, revision, *events = frames
-        if int(after) > local_revision:  # a gap: earlier changes were missed
-            local_revision = 0  # if no member responds, the next message triggers a retry
-            result = read_all(prefix, members)
-            if result:
-                local_revision, keys = result
-                yield local_revision, keys
-        elif int(revision) > local_revision:  # otherwise it is a duplicate, such as from another member
-            local_revision = int(revision)
-            for kind, key, value in zip(events[0::3], events[1::3], events[2::3]):
-                if kind == b"put":
-                    keys[key] = value
-                else:
-                    keys.pop(key, None)
-            if events:
-                yield local_revision, keys
-
-
-def main() -> None:
-    if len(sys.argv) < 3 or not sys.argv[1]:
-        sys.exit("usage: follow.py PREFIX HOST:PORT...")
-    for revision, keys in follow(sys.argv[1].encode(), sys.argv[2:]):
-        as_text = {key.decode(): value.decode() for key, value in keys.items()}
-        print(revision, json.dumps(as_text), flush=True)
+        _, kind, revision, link, *changes = frames
+        low, high, new = link.split()
+        if low <= at <= high or (kind, at) == (b"state", b"0"):
+            handle(kind, revision, changes)
+            at, heard = new, time.monotonic()
 
 
 if __name__ == "__main__":
-    main()
+    if len(sys.argv) < 3:
+        sys.exit("usage: follow.py PREFIX ENDPOINT...")
+    while True:
+        with subscribe(sys.argv[1], sys.argv[2:]) as socket:
+            follow(socket)
+        print("the keys may be out of date; subscribing again", file=sys.stderr)

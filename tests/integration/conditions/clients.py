@@ -97,7 +97,7 @@ class Writer:
 
 
 class PlainSubscriber:
-    """A SUB socket connected to all members, as in docs/guides/subscribe.md. `messages` collects their frames."""
+    """A SUB socket for the plain changes, connected to all members. `messages` collects their frames."""
 
     def __init__(self, deployment, prefix):
         self.messages = []

@@ -16,7 +16,6 @@ import re
 import shlex
 import shutil
 import signal
-import urllib.request
 
 import markdown_it
 import pytest
@@ -136,7 +135,7 @@ class Reader:
             assert terminal.status() == 0
             self.terminals["2"].expect("^added ", manual.COMMAND_S)
         elif re.fullmatch(r"/usr/bin/python3 \S+", command):
-            wait_for_subscriptions(command.split()[1])
+            terminal.expect("^b'", manual.COMMAND_S)  # a person types the next command long after its first output
         elif not re.fullmatch(RUNS_UNTIL_INTERRUPTED, command):
             assert terminal.status() == 0, "%s failed:\n%s" % (command, terminal.text[-2000:])
 
@@ -149,23 +148,6 @@ class Reader:
             for number, each in self.terminals.items():
                 print("terminal %s:\n%s" % (number, each.text[-2000:]))
             raise
-
-
-def metric(client_port, name):
-    with urllib.request.urlopen("http://127.0.0.1:%d/metrics" % client_port, timeout=support.PATIENCE_S) as page:
-        return float(re.search(r"^%s (\S+)$" % name, page.read().decode(), re.M)[1])
-
-
-def wait_for_subscriptions(script):
-    """A person types the next command long after the subscriber has connected."""
-    for port in re.findall(r"\b\d?2382\b", pathlib.Path(script).read_text("utf-8")):
-        client_port = int(port) - 3
-        support.wait_until("the subscriber has reached port " + port,
-                           lambda: metric(client_port, "quoral_native_registrations") == 1)
-        # A member counts a subscription before it starts to watch the store, and skips the changes in between.
-        before = metric(client_port, "quoral_native_marks_total")
-        support.wait_until("port %s publishes a progress notification" % port,
-                           lambda: metric(client_port, "quoral_native_marks_total") > before)
 
 
 @pytest.fixture

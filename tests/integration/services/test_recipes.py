@@ -20,7 +20,7 @@ from services.world import POLL_S
 GUIDES = pathlib.Path(support.ROOT, "docs", "guides")
 RECIPES = pathlib.Path(support.ROOT, "client", "examples", "recipes")
 SETUP, HEALTH = "Set up", "Register any program"
-CACHE, PLAIN, SECURED = "Use a watch cache", "Use a plain SUB socket", "Subscribe with authentication"
+CACHE, PLAIN, SECURED = "Use a watch cache", "Use a SUB socket", "Subscribe with authentication"
 APPLIED = "Wait until every instance has applied a change"
 BUILD_LIBRARY = "./dev build release libquoral"
 # The sections with code that this file runs.
@@ -188,7 +188,7 @@ def new_subscriber(build, *addresses):
 
 
 @manual.sandboxed
-def test_subscribers_get_changes_and_fill_gaps(build):
+def test_subscribers_get_the_keys_and_their_changes(build):
     reader = new_subscriber(build)
     reader.start("quorald --data-dir data").expect(manual.SERVING)
     (_, commands, cache_output), (_, subscribe, plain_output) = code(CACHE), code(PLAIN)
@@ -200,7 +200,7 @@ def test_subscribers_get_changes_and_fill_gaps(build):
     reader.run("quoralctl del /config/db")
     cache.expect("^3 b'/config/db' deleted$")
     plain.expect("^3 {}$")
-    for value in ("small", "x" * 20000):  # the second is too large to publish
+    for value in ("small", "x" * 20000):  # the cache has to fetch the second
         reader.run("quoralctl put /config/db " + value)
         for program in (cache, plain):
             program.expect("/config/db.*'%s'" % value)
@@ -218,10 +218,10 @@ def test_subscribers_follow_a_secured_cluster(build):
     for member in members:
         member.expect(manual.SERVING)
     for_cache, lines, for_plain = code(SECURED)
-    create, put, watch, export, subscribe = manual.commands(for_cache + for_plain)
-    replaced = re.search("`(scheme.*)`", blocks("subscribe.md", SECURED)[1][0])[1]
-    pathlib.Path("subscriber.py").write_text(code(PLAIN)[0].replace(replaced, lines), encoding="utf-8")
-    for command in (create, put, export):
+    create, put, watch, subscribe = manual.commands(for_cache + for_plain)
+    after = re.search("`(context =.*)`", blocks("subscribe.md", SECURED)[1][0])[1] + "\n"
+    pathlib.Path("subscriber.py").write_text(code(PLAIN)[0].replace(after, after + lines), encoding="utf-8")
+    for command in (create, put):
         reader.run(command)
     cache, plain = reader.start("env " + watch), reader.start(subscribe)
     for program in (cache, plain):
@@ -232,7 +232,7 @@ def test_subscribers_follow_a_secured_cluster(build):
     for _ in members:
         plain.expect("^permission denied")
     reader.run(as_root + "put /config/db missed")
-    members[0].signal(signal.SIGTERM)  # the gap must be filled from another member
+    members[0].signal(signal.SIGTERM)  # the keys must come from another member
     members[0].wait()
     reader.run(as_root + "role grant-permission reader read /config/ --prefix")
     for program in (cache, plain):
