@@ -1,4 +1,4 @@
-// A minimal replacement for the zeromq package, used by the Node programs of test_follow.py where it is not installed.
+// A minimal replacement for the zeromq package, used by the tests of follow.mjs where it is not installed.
 // It provides a reconnecting SUB socket that speaks ZMTP 3.0 without CURVE (https://rfc.zeromq.org/spec/23/).
 const net = require('node:net');
 
@@ -24,11 +24,13 @@ class Subscriber {
   }
 
   connect(endpoint) {
+    if (this.closed) return;
     const { hostname, port } = new URL(endpoint.replace('tcp:', 'http:'));
     const socket = net.connect(Number(port), hostname);
     let bytes = Buffer.alloc(0), greeted = false, frames = [];
     socket.write(Buffer.concat([GREETING, READY]));
     socket.on('data', (data) => {
+      if (this.closed) socket.destroy();
       bytes = Buffer.concat([bytes, data]);
       if (!greeted && bytes.length >= GREETING.length) {
         [greeted, bytes] = [true, bytes.subarray(GREETING.length)];
@@ -74,8 +76,9 @@ class Subscriber {
     return this.messages.shift();
   }
 
-  async* [Symbol.asyncIterator]() {
-    for (;;) yield this.receive();
+  close() {
+    this.closed = true;
+    this.sockets.forEach((socket) => socket.destroy());
   }
 }
 

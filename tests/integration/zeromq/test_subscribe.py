@@ -1,0 +1,177 @@
+"""The subscribers of the README, the guide and the examples: failover, permissions and proxies."""
+
+import pathlib
+import re
+import sys
+import threading
+
+import pytest
+import zmq
+
+from harness import released, resources, support
+from harness.cluster import CALM
+from harness.native_client import new_socket
+from harness.program import Program
+from zeromq.subscribers import (NEVER_S, PREFIX, PROGRESS, SHORT_S, STARTS_OVER, Record, Subscriber, command_for,
+                                node_package)
+
+# The tests of one program run in turn, so that Go compiles the shared packages only once.
+NAMES = [pytest.param(name, marks=[pytest.mark.xdist_group("follow-" + name)] + [pytest.mark.hunt] * (name == "go"))
+         for name in ("guide", "py", "c", "go", "mjs")]
+
+
+def readme_subscriber(member):
+    page = pathlib.Path(support.ROOT, "README.md").read_text("utf-8")
+    source = re.search(r"```python\n(import zmq.*?)```", page, re.S)[1]
+    return Program(sys.executable, "-uc", source.replace("tcp://127.0.0.1:2382", member.publish))
+
+
+def test_readme_subscriber_gets_a_large_value_and_a_state_after_a_restart(member, client):
+    client.put("/config/db", "1")
+    program = readme_subscriber(member)
+    assert program.expect(r"^.*\n")[0] == "b'state' [b'put', b'/config/db', b'1']\n"
+    client.put("/config/db", "x" * 100000)
+    program.expect(r"^b'changes' .*b'x{100000}'\]\n")
+    client.put("/config/db", "2")
+    program.expect(r"^b'changes' .*\n")
+    member.kill()
+    member.start()
+    assert program.expect(r"^.*\n")[0] == "b'state' [b'put', b'/config/db', b'2']\n"
+
+
+def test_readme_subscriber_prints_a_refusal(member, ctl):
+    program = readme_subscriber(member)
+    program.expect("^b'state'")
+    for words in ("user add root:pw", "user grant-role root root", "auth enable"):
+        ctl(*words.split())
+    program.expect("^b.*--native-curve-secret-key")
+
+
+@pytest.mark.parametrize("name", NAMES)
+def test_failover_needs_no_timeout(new_cluster, name):
+    cluster = new_cluster(PROGRESS, zeromq=True, timing=CALM)
+    record = Record(cluster)
+    subscriber = Subscriber(name, command_for(name, NEVER_S), record, [member.publish for member in cluster.members])
+    subscriber.catch_up()
+    for victim in [member for member in cluster.members if member is not cluster.leader()]:
+        record.reachable = [cluster.leader()]
+        record.write((PREFIX + b"empty", None), (PREFIX + b"text", "\u00fc %d".encode() % record.revision))
+        victim.kill()
+        record.write((PREFIX + b"empty", b""))
+        subscriber.catch_up()
+        victim.start()
+    record.touch()
+    subscriber.catch_up()
+
+
+@pytest.mark.parametrize("name", NAMES[1:])
+def test_a_prefix_may_contain_a_star_and_a_percent_sign(member, client, name):
+    for key in ("/a*%", "/a*%25", "/b"):
+        client.put(key, "v")
+    program = Program(*command_for(name, NEVER_S), "/a*%25", member.publish)
+    program.expect("^revision 4\n")
+    assert program.text == "state\nput /a*%25 v\nrevision 4\n"
+
+
+@pytest.mark.parametrize("name", NAMES)
+def test_permission_is_granted_and_revoked(new_cluster, name):
+    if name == "mjs" and not node_package():
+        support.skip("the stand-in for Node's zeromq package has no CURVE")
+    cluster = new_cluster(PROGRESS, size=1, secret=True, join=True)
+    record = Record(cluster)
+    record.touch()
+    subscriber = Subscriber(name, command_for(name, NEVER_S), record, [cluster.members[0].publish],
+                            QUORAL_CREDENTIALS=cluster.create("reader", "--read", "/config/part/"))
+    subscriber.expect_error("permission denied")
+    for _ in range(2):
+        cluster.administer("role", "grant-permission", "reader", "read", "/config/", "--prefix")
+        subscriber.catch_up()
+        before, refusals = subscriber.revision, subscriber.errors.read_text().count("\n")
+        cluster.administer("role", "revoke-permission", "reader", "/config/", "--prefix")
+        record.touch()
+        support.wait_until("it is refused", lambda n=refusals: subscriber.errors.read_text().count("\n") > n)
+        assert not subscriber.check() and subscriber.revision == before
+    cluster.administer("role", "grant-permission", "reader", "read", "/config/", "--prefix")
+    subscriber.catch_up()
+    refusals = subscriber.errors.read_text().count("\n")
+    cluster.administer("credentials", "revoke", "reader")
+    record.touch()
+    support.wait_until("it is refused", lambda: subscriber.errors.read_text().count("\n") > refusals)
+    assert not subscriber.check()
+
+
+@pytest.mark.hunt
+@pytest.mark.parametrize("name", NAMES)
+def test_an_old_member_does_not_stop_the_subscriber(new_cluster, new_member, name):
+    """It answers with a hint of two frames, as during a rolling upgrade."""
+    old = new_member(binary=released.version("0.17.0", "quorald").server, zeromq=True)
+    cluster = new_cluster(size=1, zeromq=True)
+    record = Record(cluster)
+    subscriber = Subscriber(name, command_for(name, NEVER_S), record, [old.publish, cluster.members[0].publish])
+    subscriber.expect_error("K/config/*")
+    record.touch()
+    subscriber.catch_up()
+
+
+class Proxy:
+    """An XSUB/XPUB proxy. It drops the next message that has the frame `drops`."""
+
+    def __init__(self, member, is_verbose):
+        self.endpoint = "tcp://127.0.0.1:%d" % support.free_ports(1)[0]
+        self.upstream, self.downstream = new_socket(zmq.XSUB), new_socket(zmq.XPUB)
+        self.downstream.xpub_verbose = is_verbose
+        self.upstream.connect(member.publish)
+        self.downstream.bind(self.endpoint)
+        self.drops, self.ends = None, threading.Event()
+        thread = threading.Thread(target=self.run)
+        thread.start()
+        resources.defer(thread.join)
+        resources.defer(self.ends.set)
+
+    def run(self):
+        while not self.ends.is_set():
+            for socket in zmq.select([self.upstream, self.downstream], [], [], 0.05)[0]:
+                frames = socket.recv_multipart()
+                if self.drops in frames:
+                    self.drops = None
+                else:
+                    (self.downstream if socket is self.upstream else self.upstream).send_multipart(frames)
+
+
+@pytest.fixture
+def record(new_cluster):
+    return Record(new_cluster(PROGRESS, size=1, zeromq=True))
+
+
+def write_parts(record):
+    """A revision of five parts."""
+    record.write(*((PREFIX + b"%d" % i, b"%d" % record.revision + b"v" * 60000) for i in range(5)))
+
+
+@pytest.mark.parametrize("key", [b"2", *(pytest.param(key, marks=pytest.mark.hunt) for key in (b"0", b"4"))])
+def test_a_part_that_a_proxy_drops_is_detected(record, key):
+    write_parts(record)
+    proxy, command = Proxy(record.cluster.members[0], is_verbose=True), command_for("guide", SHORT_S)
+    proxy.drops = PREFIX + key  # of the state
+    first = Subscriber("first", command, record, [proxy.endpoint])
+    first.catch_up()
+    assert proxy.drops is None
+    second = Subscriber("second", command, record, [proxy.endpoint])
+    second.catch_up()
+    proxy.drops = PREFIX + key  # of a revision
+    write_parts(record)
+    record.touch()
+    for subscriber in (first, second):
+        subscriber.catch_up()
+    assert proxy.drops is None
+
+
+def test_a_subscription_that_a_proxy_swallows_is_detected(record):
+    proxy = Proxy(record.cluster.members[0], is_verbose=False)
+    first = Subscriber("first", command_for("guide", NEVER_S), record, [proxy.endpoint])
+    first.catch_up()
+    second = Subscriber("second", command_for("guide", SHORT_S), record, [proxy.endpoint])
+    support.wait_until("the second gives up", lambda: record.touch() or STARTS_OVER in second.errors.read_text(),
+                       interval=0.1)
+    first.catch_up()
+    assert second.output.read() == b""
