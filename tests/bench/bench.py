@@ -80,7 +80,8 @@ GOALS = {
 }
 # Goals for quorald's own value, whatever etcd's is.
 OWN_GOALS = {**bench_native.GOALS, **bench_noisy.GOALS, **bench_heartbeats.OWN_GOALS, **bench_registry.OWN_GOALS,
-             **bench_slow_disk.OWN_GOALS, **bench_large.OWN_GOALS, **bench_secured_zeromq.OWN_GOALS}
+             **bench_slow_disk.OWN_GOALS, **bench_large.OWN_GOALS, **bench_secured_zeromq.OWN_GOALS,
+             **bench_fanout.OWN_GOALS}
 
 
 def cpu_seconds(pid):

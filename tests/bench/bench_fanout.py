@@ -16,15 +16,18 @@ NAME = "5000 subscribers: "
 WATCHES = "5000 watches: "
 SHARED = "5000 watches on 20 connections: "
 MEMORY, FAST, RATED, THROTTLED = ("memory of each", "as fast as they follow", "at a fixed rate", "beside 50 throttled")
+WITH_STATE = "state and changes"
 
 GOALS = {
     (NAME + MEMORY, "idle KiB"): ("<=", 1 / 10),
     (NAME + MEMORY, "afterwards KiB"): ("<=", 1 / 10),
     (NAME + FAST, "cpu"): ("<=", 1 / 5),
 }
+OWN_GOALS = {(NAME + WITH_STATE, "rate to events"): (">=", 0.8)}
 
 INFLIGHT = 8         # puts whose events are on the way: with more, etcd's time out on a busy machine
 PUTS_PER_S = 2       # of the row at a fixed rate: more, and etcd does not follow
+WITH_STATE_TURNS = 3
 THROTTLED_COUNT = 50
 THROTTLED_TURNS = 3
 THROTTLED_VALUE_BYTES = 4096  # of the puts beside them: enough to fill what the kernel holds for each
@@ -78,6 +81,13 @@ class FanOutRows:
                 self.start()
                 self.rows(kind())
                 self.bench.drop()
+        if self.bench.system == "quorald" and self.bench.wanted(NAME + WITH_STATE):
+            self.start()
+            try:
+                self.with_state()
+            except Broken as error:
+                self.bench.broken(NAME + WITH_STATE, error)
+            self.bench.drop()
 
     def start(self):
         extra = []
@@ -161,6 +171,15 @@ class FanOutRows:
         got, cpu = self.run_receivers(receivers, *rate)
         self.record(RATED, rate=got["per_second"], p50=got["p50_us"] / 1e3, p99=got["p99_us"] / 1e3, cpu=cpu,
                     **{"put p50 ms": got["put_p50_us"] / 1e3, "put p50 ms alone": alone["p50_us"] / 1e3})
+
+    def with_state(self):
+        """Subscriptions to E and to W alternate, so that a change in the machine's speed affects both."""
+        load = self.subscribers() + ["--inflight", INFLIGHT, "--seconds", self.bench.options.seconds]
+        turns = [(self.run_receivers(load)[0], *self.run_receivers(load, "--with-state"))
+                 for _ in range(WITH_STATE_TURNS)]
+        rate, p99, cpu, events = map(statistics.median, zip(*(
+            (got["per_second"], got["p99_us"] / 1e3, cpu, plain["per_second"]) for plain, got, cpu in turns)))
+        self.bench.record(NAME + WITH_STATE, rate=rate, p99=p99, cpu=cpu, **{"rate to events": rate / events})
 
     def throttled(self, receivers):
         """Without and beside them in turn, so that both have the same machine."""

@@ -166,13 +166,13 @@ def gets(bench):
     return {"rate": rate, "cpu": cpu, "open /s": open_rate, "open CPU s/100k": open_cpu, "CPU to open": cpu / open_cpu}
 
 
-def events(bench):
+def events(bench, *more):
     count = bench.options.subscribers
     if bench.system == "quorald":
         site = Site(bench)
         ca, pair = site.ca, site.pair
         flags = ["--subscribe", site.member.publish.removeprefix("tcp://"),
-                 "--curve-keys", b",".join((site.keys[0][1], site.keys[1])).decode()]
+                 "--curve-keys", b",".join((site.keys[0][1], site.keys[1])).decode(), *more]
     else:
         cluster = EtcdCluster(bench, new_directory(bench), size=1)
         bench.server = cluster.start().leader()
@@ -191,7 +191,8 @@ def events(bench):
 
 
 def run(bench):
-    rows = {IDLE: idle, TOO_MANY: too_many, STALLED: stalled, REVOCATIONS: revocations, GETS: gets, EVENTS: events}
+    rows = {IDLE: idle, TOO_MANY: too_many, STALLED: stalled, REVOCATIONS: revocations, GETS: gets, EVENTS: events,
+            EVENTS + ", state and changes": lambda bench: events(bench, "--with-state")}
     for row, measure in rows.items():
         if bench.wanted(row) and (bench.system == "quorald" or row == EVENTS):
             resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)

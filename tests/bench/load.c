@@ -20,6 +20,7 @@
  *   --watch-at HOST:PORT       of another member, where they do
  *   --subscribe HOST:PORT      fan-out to ZeroMQ subscribers of that publish socket, a connection each
  *   --curve-keys SECRET,SERVER their secret key and the server's public key, in Z85
+ *   --with-state               they subscribe to the state and the changes (W) instead of the events (E)
  *   --throttled N     0        beside the watchers of fan-out: half of them read once a second, half never
  *   --pause                    fan-out: says "standing" when all watchers stand, and goes on with a line on stdin;
  *                              keeps them after the result until stdin ends

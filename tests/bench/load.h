@@ -51,6 +51,7 @@ typedef struct load_options {
     const char *watch_at;   /* HOST:PORT of the watchers, if not the endpoint */
     double rate;            /* puts per second; 0: as fast as answers or events arrive */
     bool watch_prefix;      /* else the key itself */
+    bool with_state;        /* subscribers use W, for the state and the changes, instead of E */
     const char *subscribe;  /* HOST:PORT of the publish socket: ZeroMQ subscribers, no watches */
     const char *curve_keys; /* SECRET,SERVER in Z85: the subscribers use CURVE */
     size_t throttled;       /* receivers beside --watchers that read once a second or never */

@@ -33,6 +33,7 @@ enum {
     OPT_WATCH_AT,
     OPT_SUBSCRIBE,
     OPT_CURVE_KEYS,
+    OPT_WITH_STATE,
     OPT_THROTTLED,
     OPT_PAUSE,
 };
@@ -60,6 +61,7 @@ static const struct option long_options[] = {
     {"watch-at", required_argument, NULL, OPT_WATCH_AT},
     {"subscribe", required_argument, NULL, OPT_SUBSCRIBE},
     {"curve-keys", required_argument, NULL, OPT_CURVE_KEYS},
+    {"with-state", no_argument, NULL, OPT_WITH_STATE},
     {"throttled", required_argument, NULL, OPT_THROTTLED},
     {"pause", no_argument, NULL, OPT_PAUSE},
     {NULL, 0, NULL, 0},
@@ -131,6 +133,7 @@ static void take(load_options_t *self, int option, const char *text)
     case OPT_WATCH_AT: self->watch_at = text; break;
     case OPT_SUBSCRIBE: self->subscribe = text; break;
     case OPT_CURVE_KEYS: self->curve_keys = text; break;
+    case OPT_WITH_STATE: self->with_state = true; break;
     case OPT_THROTTLED: self->throttled = number(text, 0, 10000); break;
     case OPT_PAUSE: self->pauses = true; break;
     default: load_die("see the head of tests/bench/load.c");

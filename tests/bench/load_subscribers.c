@@ -28,7 +28,8 @@ typedef struct {
     int fd;
     manner_t manner;
     bool is_greeted, is_ready, stands;
-    uint8_t frames; /* received of the current message */
+    bool has_revision; /* the current message */
+    size_t frames;     /* received of the current message */
     curve_client_t curve;
     buf_t rest; /* of what was read: less than a frame */
 } subscriber_t;
@@ -41,7 +42,7 @@ typedef struct {
     int64_t slow_turn_ns; /* the next */
     buf_t subscriptions;  /* of each */
     uint8_t *buffer;
-    bool has_curve;
+    bool with_state, has_curve;
     uint8_t secret_key[CURVE_KEY_BYTES], public_key[CURVE_KEY_BYTES], server_key[CURVE_KEY_BYTES];
     buf_t text; /* the last frame that was decrypted */
 } subscribers_t;
@@ -54,6 +55,14 @@ static void add_subscriptions(buf_t *out, const load_options_t *options)
     load_key(key, 0);
     slice_t covered = slice(key, options->watch_prefix ? 6 : LOAD_KEY_BYTES);
     buf_t subscription = {0};
+    if (options->with_state) {
+        buf_byte(&subscription, 'W');
+        buf_append(&subscription, covered.data, covered.len);
+        buf_byte(&subscription, '*');
+        zmtp_write_command(out, "SUBSCRIBE", buf_slice(&subscription));
+        buf_deinit(&subscription);
+        return;
+    }
     buf_t marks = {0};
     native_subscription(&subscription, NATIVE_EVENTS, covered, !options->watch_prefix);
     native_optional_mark_topic(&marks, buf_slice(&subscription));
@@ -147,6 +156,20 @@ static void on_stands(subscribers_t *self, subscriber_t *one)
     }
 }
 
+/* A subscriber stands after its state, whose value is not counted as an event. */
+static void on_state_or_changes(subscribers_t *self, subscriber_t *one, uint8_t flags, slice_t body)
+{
+    enum { TOPIC, KIND, REVISION, LINK, OP, KEY, VALUE }; /* docs/reference/protocol.md */
+    if (one->frames == REVISION) {
+        one->has_revision = body.len > 0;
+    } else if (one->frames == VALUE && one->stands && one->manner == READS) {
+        self->sink.on_value(self->sink.arg, body);
+    }
+    if (!(flags & ZMTP_MORE) && one->has_revision) {
+        on_stands(self, one);
+    }
+}
+
 static void on_frame(subscribers_t *self, subscriber_t *one, uint8_t flags, slice_t body)
 {
     enum { TOPIC, HEADER, CHANGE }; /* docs/reference/protocol.md */
@@ -155,7 +178,9 @@ static void on_frame(subscribers_t *self, subscriber_t *one, uint8_t flags, slic
         on_handshake(self, one, body);
         return;
     }
-    if (one->frames == HEADER && !(flags & ZMTP_MORE)) {
+    if (self->with_state) {
+        on_state_or_changes(self, one, flags, body);
+    } else if (one->frames == HEADER && !(flags & ZMTP_MORE)) {
         on_stands(self, one);
     } else if (one->frames == CHANGE && one->manner == READS) {
         if (load_event_value(body, &value)) {
@@ -305,6 +330,7 @@ static void *start(const load_options_t *options, const load_sink_t *sink)
                         .all = xcalloc(options->throttled + options->watchers, sizeof *self->all),
                         .epoll_fd = epoll_create1(EPOLL_CLOEXEC),
                         .slow_turn_ns = INT64_MAX,
+                        .with_state = options->with_state,
                         .buffer = xmalloc(READ_BYTES)};
     struct addrinfo *address = resolve(options->subscribe);
     read_keys(self, options->curve_keys);
