@@ -15,7 +15,7 @@ import zmq
 TIMEOUT_S = 10
 
 
-def subscribe(prefix: str, endpoints: list[str]) -> zmq.Socket:
+def subscribe(prefix: str, endpoints: list[str]) -> zmq.Socket[bytes]:
     subscriber = zmq.Context.instance().socket(zmq.SUB)
     if path := os.environ.get("QUORAL_CREDENTIALS"):
         with open(path, encoding="utf-8") as file:
@@ -39,7 +39,7 @@ def handle(kind: bytes, revision: bytes, changes: list[bytes]) -> None:
         print("revision", int(revision), flush=True)
 
 
-def follow(subscriber: zmq.Socket) -> None:
+def follow(subscriber: zmq.Socket[bytes]) -> None:
     """Handles each message that continues the previous one. Returns if there is none for TIMEOUT_S."""
     at, heard = b"0", time.monotonic()
     while subscriber.poll(TIMEOUT_S * 1000) and time.monotonic() < heard + TIMEOUT_S:
