@@ -67,6 +67,10 @@ class Run:
         for subscriber in self.subscribers:
             subscriber.process.send_signal(number)
 
+    def unfiltered_states(self):
+        """The others may also get a state because of their timeout."""
+        return sum(subscriber.states for subscriber in self.subscribers if subscriber.name.startswith("unfiltered"))
+
     # ---- faults ----
 
     def large_value(self):
@@ -104,6 +108,8 @@ class Run:
 
     def slow_reading(self, compacts=False):
         """The subscribers stop for more data than the kernel and the member queue for them."""
+        self.catch_up()
+        states = self.unfiltered_states()
         self.signal_subscribers(signal.SIGSTOP)
         for _ in range(6):
             self.large_value()
@@ -111,6 +117,8 @@ class Run:
         if compacts:
             self.record.compact()
         self.signal_subscribers(signal.SIGCONT)
+        self.catch_up()
+        assert compacts or self.unfiltered_states() == states, "a state has replaced changes that the member still had"
 
     def compaction(self):
         self.slow_reading(compacts=True)
