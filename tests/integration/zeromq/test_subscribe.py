@@ -1,4 +1,4 @@
-"""The subscribers of the README, the guide and the examples: failover, permissions and proxies."""
+"""The subscribers of the README, the guide and the examples: failover, permissions, proxies and new histories."""
 
 import pathlib
 import re
@@ -9,6 +9,7 @@ import pytest
 import zmq
 
 from harness import released, resources, support
+from harness.client import Client, Ctl
 from harness.cluster import CALM
 from harness.native_client import new_socket
 from harness.program import Program
@@ -20,13 +21,24 @@ NAMES = [pytest.param(name, marks=[pytest.mark.xdist_group("follow-" + name)] + 
          for name in ("guide", "py", "c", "go", "mjs")]
 
 
+def wait_for_history(member):
+    """A new cluster draws its history ID soon after its start, and then sends its subscribers another state."""
+    member.wait_for_log("starting the cluster's history")
+
+
 def readme_subscriber(member):
     page = pathlib.Path(support.ROOT, "README.md").read_text("utf-8")
     source = re.search(r"```python\n(import zmq.*?)```", page, re.S)[1]
     return Program(sys.executable, "-uc", source.replace("tcp://127.0.0.1:2382", member.publish))
 
 
+def enable_authentication(ctl):
+    for words in ("user add root:pw", "user grant-role root root", "auth enable"):
+        ctl(*words.split())
+
+
 def test_readme_subscriber_gets_a_large_value_and_a_state_after_a_restart(member, client):
+    wait_for_history(member)
     client.put("/config/db", "1")
     program = readme_subscriber(member)
     assert program.expect(r"^.*\n")[0] == "b'state' [b'put', b'/config/db', b'1']\n"
@@ -42,8 +54,7 @@ def test_readme_subscriber_gets_a_large_value_and_a_state_after_a_restart(member
 def test_readme_subscriber_prints_a_refusal(member, ctl):
     program = readme_subscriber(member)
     program.expect("^b'state'")
-    for words in ("user add root:pw", "user grant-role root root", "auth enable"):
-        ctl(*words.split())
+    enable_authentication(ctl)
     program.expect("^b.*--native-curve-secret-key")
 
 
@@ -66,6 +77,7 @@ def test_failover_needs_no_timeout(new_cluster, name):
 
 @pytest.mark.parametrize("name", NAMES[1:])
 def test_a_prefix_may_contain_a_star_and_a_percent_sign(member, client, name):
+    wait_for_history(member)
     for key in ("/a*%", "/a*%25", "/b"):
         client.put(key, "v")
     program = Program(*command_for(name, NEVER_S), "/a*%25", member.publish)
@@ -140,12 +152,36 @@ class Proxy:
 
 @pytest.fixture
 def record(new_cluster):
-    return Record(new_cluster(PROGRESS, size=1, zeromq=True))
+    cluster = new_cluster(PROGRESS, size=1, zeromq=True)
+    wait_for_history(cluster.members[0])
+    record = Record(cluster)
+    record.touch()
+    return record
 
 
 def write_parts(record):
     """A revision of five parts."""
     record.write(*((PREFIX + b"%d" % i, b"%d" % record.revision + b"v" * 60000) for i in range(5)))
+
+
+@pytest.mark.parametrize("name", NAMES)
+def test_another_history_that_passes_the_revision_is_ignored(build, record, new_member, name):
+    """As from a recreated cluster. No timeout can hide a mistake here by starting over."""
+    other = new_member(PROGRESS, zeromq=True, start=False)
+    for _ in range(3):
+        record.touch()
+    endpoints = [record.cluster.members[0].publish, other.publish]
+    subscriber = Subscriber(name, command_for(name, NEVER_S), record, endpoints)
+    subscriber.catch_up()
+    other.start()
+    client = Client(other)
+    support.wait_until("it has connected", lambda: other.metric("quoral_native_subscribers") > 0)
+    for _ in range(10):
+        client.put("/config/other", "v")
+    enable_authentication(Ctl(build.ctl, other))
+    subscriber.expect_error("--native-curve-secret-key")  # it has read all that the other member sent
+    record.touch()
+    subscriber.catch_up()
 
 
 @pytest.mark.parametrize("key", [b"2", *(pytest.param(key, marks=pytest.mark.hunt) for key in (b"0", b"4"))])
