@@ -30,6 +30,7 @@
 #include "quoral/calls.h"
 #include "quoral/async.h"
 #include "quoral/cache.h"
+#include "quoral/watch.h"
 #include "quoral/lease.h"
 #include "quoral/lock.h"
 #include "quoral/service.h"

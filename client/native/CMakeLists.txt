@@ -6,7 +6,7 @@ endif()
 # libquoral consists of pure cores and a shell with the sockets and the thread. The tests link these two archives;
 # applications link the libraries below.
 quoral_library(native_client net zmtp PkgConfig::JANSSON
-    SUBFOLDERS api cache calls connection leases pools services sockets workers)
+    SUBFOLDERS api cache calls connection leases pools services sockets watches workers)
 target_compile_options(native_client PRIVATE -fno-strict-aliasing) # TAILQ_LAST and TAILQ_PREV need it
 target_link_libraries(native_client_shell PUBLIC net_shell PkgConfig::ZMQ Threads::Threads)
 

@@ -55,6 +55,10 @@ foreach(name pool_caller pool_server pool_worker)
     target_link_libraries(${name} PRIVATE quoral PkgConfig::ZMQ Threads::Threads)
     target_compile_options(${name} PRIVATE -Wall -Wextra ${WERROR})
 endforeach()
+# For test_watch.py: reads a watch with zpoller, with zloop or by blocking.
+add_executable(watch_reader programs/watch_reader.c)
+target_link_libraries(watch_reader PRIVATE quoral PkgConfig::CZMQ PkgConfig::ZMQ Threads::Threads)
+target_compile_options(watch_reader PRIVATE -Wall -Wextra ${WERROR})
 # For test_sockets.py: a followed socket or a worker, written with CZMQ.
 add_executable(socket_peer programs/socket_peer.c)
 target_link_libraries(socket_peer PRIVATE quoral PkgConfig::CZMQ PkgConfig::ZMQ)

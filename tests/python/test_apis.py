@@ -8,16 +8,17 @@ import quoral
 import quoral.aio
 from quoral._aio_futures import Opening
 
-CLASSES = ["Client", "Discovery", "Follower", "Lease", "Lock", "Pool", "Prefix", "Service", "Worker"]
+CLASSES = ["Client", "Discovery", "Follower", "Lease", "Lock", "Pool", "Prefix", "Service", "Watch", "Worker"]
 PROTOCOLS = {"__iter__", "__len__", "__getitem__", "__contains__"}
-ONLY_SYNC = {"Follower.fileno", "Follower.update"}  # the event loop calls them
+# The event loop calls those of a Follower, and a Watch has __aiter__ instead.
+ONLY_SYNC = {"Follower.fileno", "Follower.update", "Watch.__iter__"}
 ONLY_ASYNC = {"Prefix.changes", "Discovery.events"}
 STREAMED = {"on_change", "on_event", "on_revision", "on_stale"}
 # The methods that wait. Those of a Lease do not, because asyncio programs get it only once it is granted.
 COROUTINES = {
     "Client": {"call", "close", "delete", "delete_all", "get", "get_all", "login", "put", "run", "serve", "txn"},
     "Discovery": {"wait"}, "Lock": {"wait"}, "Pool": {"close", "request"}, "Prefix": {"wait"},
-    "Service": {"close", "drain", "wait"}, "Worker": {"close", "running"},
+    "Service": {"close", "drain", "wait"}, "Watch": {"next", "wait"}, "Worker": {"close", "running"},
 }
 
 

@@ -18,7 +18,8 @@ import quoral.aio
 from no_member import PATIENCE, NoMemberTest
 
 CLOSERS = {"close": 0, "__exit__": 3, "__aexit__": 3}  # with their numbers of arguments
-PROTOCOLS = {"__enter__", "__aenter__", "__iter__", "__aiter__", "__anext__", "__len__", "__getitem__", "__contains__"}
+PROTOCOLS = {"__enter__", "__aenter__", "__iter__", "__next__", "__aiter__", "__anext__", "__len__", "__getitem__",
+             "__contains__"}
 LOCAL = "tcp://127.0.0.1:*"
 REASON = "cannot be used after fork"
 
@@ -99,7 +100,7 @@ class ForkTest(NoMemberTest):
         pool = client.pool("s")
         worker = client.bind(self.socket(zmq.Context(), zmq.PULL), "s", bind=LOCAL, stop=threading.Event())
         things = [client, client.prefix("k"), client.lease(), client.lock("k"), client.service("s", "a"),
-                  client.discover("s"), pool, worker, client.connect(receiver, "s")]
+                  client.discover("s"), pool, worker, client.connect(receiver, "s"), client.watch("k")]
         futures = [client.begin(quoral.get("k")), pool.submit(b"x")]
 
         def child():
@@ -125,7 +126,7 @@ class ForkTest(NoMemberTest):
                 worker = await client.bind(self.socket(zmq.asyncio.Context(), zmq.PULL), "s", bind=LOCAL,
                                            stop=asyncio.Event())
                 things = [client, prefix, prefix.changes(), quoral.aio.Lease(client._engine, 10), client.lock("k"),
-                          client.service("s", "a"), client.discover("s"), pool, worker, follower]
+                          client.service("s", "a"), client.discover("s"), pool, worker, follower, client.watch("k")]
                 futures = [client.begin(quoral.get("k")), pool.submit(b"x")]
 
                 def child():

@@ -57,6 +57,7 @@ struct quoral_client {
     client_session_t *session;
     client_feeds_t feeds;
     client_list_t caches;
+    client_list_t watches;
     client_list_t leases;
     client_list_t services;
     client_list_t discoveries;
@@ -188,4 +189,4 @@ void client_services_reset(quoral_client_t *self, const quoral_cache_t *cache);
  * lowers *deadline_us to when the next turn is needed. Returns false if the object was dead and has been freed. */
 typedef bool client_turn_t(void *object, uint64_t now_us, uint64_t *deadline_us);
 client_turn_t client_caches_turn, client_discoveries_turn, client_leases_turn, client_services_turn,
-    client_shards_turn, client_locks_turn;
+    client_shards_turn, client_locks_turn, client_watches_turn;

@@ -205,6 +205,7 @@ static uint64_t turn_objects(quoral_client_t *self, uint64_t now_us)
 {
     uint64_t deadline_us = now_us + TURN_MAX_US;
     turn_each(&self->caches, client_caches_turn, now_us, &deadline_us);
+    turn_each(&self->watches, client_watches_turn, now_us, &deadline_us);
     turn_each(&self->discoveries, client_discoveries_turn, now_us, &deadline_us);
     if (self->on_turn) {
         uint64_t next_us = self->on_turn(self->turn_arg, now_us);
@@ -504,6 +505,7 @@ static const char *living_object(quoral_client_t *self)
 {
     pthread_mutex_lock(&self->lock);
     const char *name = has_living(&self->caches)        ? "cache"
+                       : has_living(&self->watches)     ? "watch"
                        : has_living(&self->leases)      ? "lease"
                        : has_living(&self->shards)      ? "set of shards"
                        : has_living(&self->services)    ? "service"
@@ -549,8 +551,8 @@ void quoral_client_destroy(quoral_client_t **self_p)
     self->stop_us = 0;
     turn_objects(self, client_now_us());
     pthread_mutex_unlock(&self->lock);
-    client_list_t *lists[] = {&self->caches,      &self->leases, &self->services,
-                              &self->discoveries, &self->shards, &self->locks};
+    client_list_t *lists[] = {&self->caches, &self->leases, &self->services, &self->discoveries,
+                              &self->shards, &self->locks,  &self->watches};
     for (size_t i = 0; i < sizeof lists / sizeof *lists; i++) {
         assert(lists[i]->n == 0); /* the last turn has removed the dead */
         free(lists[i]->items);

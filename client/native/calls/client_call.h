@@ -24,6 +24,7 @@ struct client_call {
     bool yields; /* the library's own calls go first: a lease must not wait behind the program's */
     /* The application's writes wait until this call has ended. It is also retried after an overload. */
     bool is_barrier;
+    bool stays_open;      /* a Watch that will be followed by progress requests */
     uint64_t deadline_us; /* UINT64_MAX: none */
     bool
         moves_deadline; /* the owner may put it off while messages come, so the server is not told of it */

@@ -466,6 +466,13 @@ void client_session_cancel(client_session_t *self, client_call_t *call, uint64_t
     }
 }
 
+void client_session_request_progress(client_session_t *self, const client_call_t *call)
+{
+    if (call->id) {
+        add_control(self, NATIVE_DATA, call->id);
+    }
+}
+
 void client_session_timeout_text(const client_session_t *self, char text[CLIENT_TIMEOUT_TEXT_BYTES])
 {
     char reason[REASON_BYTES] = "";

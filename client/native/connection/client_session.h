@@ -68,6 +68,8 @@ void client_session_login(client_session_t *self, slice_t request, client_login_
 void client_session_call(client_session_t *self, client_call_t *call, uint64_t now_us);
 /* Gives it up: on_done is called, as GRPC_CANCELLED. Does nothing for a call that is not open. */
 void client_session_cancel(client_session_t *self, client_call_t *call, uint64_t now_us);
+/* Sends a progress request on a Watch call that has `stays_open`, if it is in flight. */
+void client_session_request_progress(client_session_t *self, const client_call_t *call);
 
 /* A message from the link: all of its frames, borrowed. */
 void client_session_message(client_session_t *self, uint64_t link, const slice_t *frames,

@@ -1,7 +1,9 @@
 /* The output side of client_session: chooses and encodes the next message to send. */
 #include "client/native/connection/client_session_private.h"
 
+#include "base/wire.h"
 #include "client/native/connection/client_welcome.h"
+#include "messages/field_numbers.h"
 
 enum { OWN_SHARE = 16 }; /* 1/OWN_SHARE of the call slots is reserved for the library's own calls */
 
@@ -61,6 +63,11 @@ static size_t write_control(client_session_t *self, client_session_control_t con
     if (control.command == NATIVE_PING) {
         client_upload_pinged(&self->upload);
     }
+    if (control.command == NATIVE_DATA) {
+        static const uint8_t progress[] = {PB_WATCH_REQUEST_PROGRESS_REQUEST << 3 | WIRE_LEN, 0};
+        frames[1] = slice(progress, sizeof progress);
+        return 2;
+    }
     frames[1] = client_hello_body();
     return is_hello ? 2 : 1;
 }
@@ -82,7 +89,7 @@ static size_t write_call(client_session_t *self, client_call_t *call, uint64_t n
     }
     write_header(self,
                  (native_header_t){.command = NATIVE_CALL,
-                                   .flags = NATIVE_FLAG_END |
+                                   .flags = (call->stays_open ? 0 : NATIVE_FLAG_END) |
                                             (call->needs_leader ? NATIVE_FLAG_REQUIRE_LEADER : 0),
                                    .call = call->id,
                                    .argument = client_call_timeout_ms(call, now_us)});

@@ -1,6 +1,6 @@
 """Python client for Quoral, a replicated key-value store.
 
-It offers reads, writes, transactions, watch caches, leases, locks and service discovery over ZeroMQ. Start with
+It offers reads, writes, transactions, watches, caches, leases, locks and service discovery over ZeroMQ. Start with
 `quoral.Client`, or with `quoral.aio.Client` for asyncio. The manual is docs/reference/python.md.
 """
 
@@ -12,6 +12,7 @@ from ._prefix import Prefix
 from ._registration import ServiceState
 from ._serve import caller, remaining_time
 from ._stats import Stats
+from ._watch import Watch
 from ._worker import Worker
 from .client import Client
 from .errors import Code, Error, HandlerError
@@ -26,6 +27,6 @@ __version__ = "0.17.0"
 __all__ = [
     "Change", "Client", "Code", "Deleted", "Discovery", "Error", "Event", "Follower", "Found", "HandlerError",
     "Instance", "KeyValue", "Lease", "LeaseState", "Lock", "LockState", "Operation", "Outcome", "Pool", "Prefix",
-    "Reason", "Service", "ServiceState", "Snapshot", "Stats", "Worker", "Written", "caller", "delete", "delete_all",
-    "get", "get_all", "key", "put", "raw", "remaining_time", "txn",
+    "Reason", "Service", "ServiceState", "Snapshot", "Stats", "Watch", "Worker", "Written", "caller", "delete",
+    "delete_all", "get", "get_all", "key", "put", "raw", "remaining_time", "txn",
 ]

@@ -34,12 +34,12 @@ class Call:
 
     __slots__ = ("method", "body", "is_repeatable", "needs_leader", "yields", "deadline", "moves_deadline",
                  "on_message", "on_done", "error", "answer", "id", "number", "refusals", "had_login", "not_before",
-                 "is_for_cache", "is_barrier", "parts")
+                 "is_for_cache", "is_barrier", "stays_open", "parts")
 
     def __init__(self, method: str, body: bytes, on_done: Callable[[Call, float], None], deadline: float = math.inf,
                  is_repeatable: bool = False, needs_leader: bool = False, yields: bool = False,
                  moves_deadline: bool = False, on_message: Optional[Callable[[bytes, float], None]] = None,
-                 is_for_cache: bool = False, is_barrier: bool = False):
+                 is_for_cache: bool = False, is_barrier: bool = False, stays_open: bool = False):
         self.method, self.body, self.on_done, self.on_message = method, body, on_done, on_message
         self.deadline = deadline
         self.moves_deadline = moves_deadline  # the deadline is extended as messages arrive, so it is not sent
@@ -47,6 +47,7 @@ class Call:
         self.needs_leader = needs_leader
         self.is_for_cache = is_for_cache  # Feeds decides when its failures call for another member
         self.is_barrier = is_barrier  # the program's writes wait until it has ended; it is retried after an overload
+        self.stays_open = stays_open  # a Watch that will be followed by progress requests
         self.yields = yields  # a call of the program; the library's own, such as lease renewals, go first
         self.error: Optional[Error] = None
         self.answer = b""

@@ -20,7 +20,7 @@ import time
 import weakref
 from collections import deque
 from concurrent.futures import Future
-from typing import Any, Callable, Deque, Dict, Iterator, List, Optional, Sequence, TypeVar
+from typing import Any, Callable, Deque, Dict, Iterator, List, Optional, Sequence, Set, TypeVar
 
 import zmq
 
@@ -176,6 +176,7 @@ class Engine:
                                heartbeat, learns)
         self.feeds = Feeds()
         self.parts: List[Part] = []
+        self.watches: Set[Part] = set()  # those that the program has not closed
         self.sockets = Sockets(keys, self.wake)
         self.wakeup = Wakeup()
         self.sockets.poller.register(self.wakeup.fd, zmq.POLLIN)

@@ -14,6 +14,7 @@ FLAG_END, FLAG_REQUIRE_LEADER = 1, 2
 HELLO_FIRST, BAD_OCTETS, BAD_CALL = 9, 10, 7  # codes of ERROR messages
 PART_BYTES = 65536  # larger bodies are split, if both sides accept PART messages
 HELLO_BODY = _wire.number(_pb.NATIVE_HELLO_ACCEPTS_PARTS, True) + _wire.number(_pb.NATIVE_HELLO_AWAITS_HISTORY, True)
+PROGRESS_BODY = _wire.delimited(_pb.WATCH_REQUEST_PROGRESS_REQUEST, b"")
 
 HEADER = struct.Struct(">2sBBB3sQIQ")
 EVENT_HEAD = struct.Struct(">BBBBIQQ")

@@ -392,6 +392,11 @@ class Session:
             maybe = self._withdraw(call)
             self._fail(call, Code.CANCELLED, "quoral: canceled by the application", maybe, now)
 
+    def request_progress(self, call: Call) -> None:
+        """Sends a progress request on a Watch call that has `stays_open`, if it is in flight."""
+        if call.id:
+            self.controls.append((_native.DATA, call.id))
+
     def timeout_text(self) -> str:
         """Returns the error message of a call that times out now. Without a connection, it includes the reason."""
         if self.phase == UP:
@@ -475,6 +480,8 @@ class Session:
     def _control(self, command: int, number: int) -> List[bytes]:
         if command == _native.HELLO:
             return [self._header(command, number, int(self.requested_heartbeat * 1000)), _native.HELLO_BODY]
+        if command == _native.DATA:
+            return [self._header(command, number), _native.PROGRESS_BODY]
         if command == _native.PING:
             self.upload.pinged()
         return [self._header(command, number)]
@@ -506,5 +513,5 @@ class Session:
         body, is_last = self.upload.next(call) if self.member.accepts_parts else (call.body, True)
         if not is_last:
             return [self._header(_native.PART, call.id), body]
-        flags = _native.FLAG_END | (_native.FLAG_REQUIRE_LEADER if call.needs_leader else 0)
+        flags = (0 if call.stays_open else _native.FLAG_END) | (_native.FLAG_REQUIRE_LEADER if call.needs_leader else 0)
         return [self._header(_native.CALL, call.id, call.timeout_ms(now), flags), call.method.encode(), body]

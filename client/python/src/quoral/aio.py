@@ -19,6 +19,7 @@ import zmq.asyncio
 from . import _checks, _follower, _worker, client, operations
 from ._aio_futures import Opening, Pending
 from ._aio_parts import Discovery, Follower, Lease, Lock, Pool, Prefix, Service, Worker, closed_on_error, in_thread
+from ._aio_watch import Watch
 from ._binding import ANY, Binding, Key, with_zone
 from ._engine import Part
 from ._filter import Filter
@@ -30,11 +31,13 @@ from ._serve import Server
 from ._serve_loops import TaskLoop
 from ._stats import Stats
 from ._streams import Signal, Stream
+from ._watch import WatchPart
 from .model import KeyValue, Text
 from .operations import Condition, Deleted, Found, Operation, Outcome, Written
 
 T = TypeVar("T")
-__all__ = ["Client", "Discovery", "Follower", "Lease", "Lock", "Pool", "Prefix", "Service", "Stream", "Worker"]
+__all__ = ["Client", "Discovery", "Follower", "Lease", "Lock", "Pool", "Prefix", "Service", "Stream", "Watch",
+           "Worker"]
 
 
 class Client(ProcessBound):
@@ -135,6 +138,14 @@ class Client(ProcessBound):
     def key(self, key: Text) -> Prefix:
         """Returns a watch cache of a single key. It is empty until it is loaded; see `Prefix.wait`."""
         return Prefix(self, key, True)
+
+    def watch(self, key: Text, revision: int = 0, previous: bool = False) -> Watch:
+        """Returns an async iterator over the changes of a key. See quoral.Client.watch for the arguments."""
+        return Watch(WatchPart(self._engine, key, True, revision, previous), self._signal)
+
+    def watch_all(self, prefix: Text, revision: int = 0, previous: bool = False) -> Watch:
+        """Returns an async iterator over the changes of all keys under a prefix. See quoral.Client.watch."""
+        return Watch(WatchPart(self._engine, prefix, False, revision, previous), self._signal)
 
     def lease(self, ttl: int = 10, on_state: Optional[Callable[[LeaseState], None]] = None) -> Opening[Lease]:
         """Waits until a lease of `ttl` seconds is granted, and returns it. Use it with `await` or `async with`.

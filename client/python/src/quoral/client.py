@@ -27,6 +27,7 @@ from ._registration import ServiceState
 from ._serve import Server
 from ._serve_loops import InlineLoop, ThreadLoop
 from ._stats import Stats
+from ._watch import Watch, WatchPart
 from ._worker import Stop, Worker, check_worker
 from .errors import Code, Error
 from .model import Change, KeyValue, Text, to_bytes
@@ -189,6 +190,22 @@ class Client(ProcessBound):
             on_stale: Optional[Callable[[bool], None]] = None) -> Prefix:
         """Returns a watch cache of a single key. The callbacks are those of `Client.prefix`."""
         return self._engine.add(Prefix(self._engine, key, True, on_change, on_revision, on_stale))
+
+    def watch(self, key: Text, revision: int = 0, previous: bool = False) -> Watch:
+        """Returns an iterator over the changes of a key, each once and in order. Does not block.
+
+        `revision` is the first revision to deliver, and may be in the future. The default is from now: the watch
+        includes this client's later writes, and all writes that begin after `Watch.wait` or in a `with` block. With
+        `previous`, a change includes the old key-value, unless that has been compacted.
+
+        The watch fails over automatically. While about 8 MiB of changes are unread, it receives no more, and later
+        continues from the cluster's history. A client can have 1,000 watches.
+        """
+        return Watch(WatchPart(self._engine, key, True, revision, previous))
+
+    def watch_all(self, prefix: Text, revision: int = 0, previous: bool = False) -> Watch:
+        """Returns an iterator over the changes of all keys under a prefix. See `Client.watch` for the arguments."""
+        return Watch(WatchPart(self._engine, prefix, False, revision, previous))
 
     def lease(self, ttl: int = 10, on_state: Optional[Callable[[LeaseState], None]] = None) -> services.Lease:
         """Returns a lease of `ttl` seconds that is renewed automatically, for use in `put(..., lease=lease)`.

@@ -41,12 +41,14 @@ class KeyValue(NamedTuple):
 
 
 class Change(NamedTuple):
-    """A write or deletion of one key in a watch cache.
+    """A write or deletion of one key, from a watch cache or a watch.
 
     `kv` is the new key-value, or None for a deletion. `previous` is the old one, or None for a new key. `revision` is
     the cache's revision, which includes all changes of that revision. `time_ms` is the Unix time at which the cluster
     accepted the change, or 0 if unknown, as for changes derived from a snapshot. `reset` is true if the change comes
     from a snapshot of a new history: the initial load, a different cluster, or a restored backup.
+
+    From a watch, `revision` is that of the write, `time_ms` is 0, `reset` is false, and `previous` must be requested.
     """
 
     key: bytes

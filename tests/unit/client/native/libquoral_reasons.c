@@ -25,6 +25,38 @@ static quoral_client_t *new_client(void)
     return client;
 }
 
+TEST(a_watch_reports_wrong_arguments_timeouts_and_its_limit)
+{
+    enum { WATCHES_MAX = 1000 };
+    static char long_key[2001];
+    static quoral_watch_t *watches[WATCHES_MAX];
+    quoral_client_t *client = new_client();
+    quoral_watch_options_t negative = {.size = sizeof negative, .revision = -1};
+    assert_null(quoral_watch_new(client, quoral_str("k"), &negative));
+    assert_non_null(strstr(quoral_error(), "negative"));
+    assert_null(quoral_watch_new(client, quoral_str(""), NULL));
+    assert_null(quoral_watch_new(client, (quoral_bytes_t){long_key, sizeof long_key}, NULL));
+    for (size_t i = 0; i < WATCHES_MAX; i++) {
+        watches[i] = quoral_watch_new(client, quoral_str("k"), NULL);
+        assert_non_null(watches[i]);
+    }
+    assert_null(quoral_watch_new(client, quoral_str("k"), NULL));
+    assert_non_null(strstr(quoral_error(), "at most 1000 watches"));
+    quoral_watch_destroy(&watches[0]);
+    watches[0] = quoral_watch_new(client, quoral_str("k"), NULL);
+    quoral_change_t change;
+    assert_false(quoral_watch_wait(watches[0], 1));
+    assert_int_equal(quoral_watch_next(watches[0], 1, &change), QUORAL_DEADLINE_EXCEEDED);
+    assert_non_null(strstr(quoral_error(), "no member could be reached"));
+    quoral_client_destroy(&client);
+    assert_non_null(client); /* its watches must be destroyed first */
+    for (size_t i = 0; i < WATCHES_MAX; i++) {
+        quoral_watch_destroy(&watches[i]);
+    }
+    quoral_client_destroy(&client);
+    assert_null(client);
+}
+
 TEST(each_wrong_option_of_a_service_is_named)
 {
     static char long_address[2000];

@@ -24,9 +24,9 @@ OPTIONS = {
 }
 # Optional structures that start with their size.
 SIZED = ("quoral_service_plan_t", "quoral_lock_options_t", "quoral_filter_t", "quoral_pool_options_t",
-         "quoral_follower_options_t", "quoral_worker_options_t")
+         "quoral_follower_options_t", "quoral_worker_options_t", "quoral_watch_options_t")
 # The objects that a forked child cannot use. The others are plain data.
-BOUND = re.compile(r"quoral_(client|queue|cache|lease|lock|service|shards|discovery|pool|follower|worker)_t\b")
+BOUND = re.compile(r"quoral_(client|queue|cache|watch|lease|lock|service|shards|discovery|pool|follower|worker)_t\b")
 DECLARATION = re.compile(r"(?:^/\*(?P<comment>(?:(?!\*/).)*)\*/\n)?^QUORAL_API\s+(?:QUORAL_MUST_USE\s+)?"
                          r"(?P<type>[^()]*?)\b(?P<name>\w+)\((?P<parameters>[^;]*)\);", re.S | re.M)
 OF_NULL = re.compile(r"Returns (-?\w+) if (?:`self`|a required argument) is NULL")
@@ -94,6 +94,7 @@ class Values:
                        "const void *": '"x"', "void **": "&(void *){NULL}", "void *": "NULL", "unsigned": "0",
                        "const quoral_bytes_t *": '&(quoral_bytes_t){"x", 1}', "size_t *": "&(size_t){0}",
                        "const quoral_result_t *": 'quoral_get(NULL, quoral_str("x"), NULL)'}
+        self.known["quoral_change_t *"] = "&(quoral_change_t){0}"
         # An answer exists only inside a handler.
         self.known |= {"quoral_handler_t *": "handler", "quoral_answer_t *": "NULL", "const quoral_answer_t *": "NULL"}
 
