@@ -30,7 +30,7 @@ README = os.path.join(support.ROOT, "README.md")
 TUTORIAL = os.path.join(support.ROOT, "docs", "tutorial.md")
 COMPOSE = "Run a cluster with Docker Compose"
 SERVERS = {r"\./dev run\b.*": 1, r"\./dev cluster": 3}  # command -> number of members
-RUNS_UNTIL_INTERRUPTED = r".* watch .*"
+RUNS_UNTIL_INTERRUPTED = r".* watch .*|/usr/bin/python3 \S+"
 # IDs, times, the addresses of workers, and request numbers.
 VARIABLE = r"\b[0-9a-f]{15,16}\b|\d{4}-\d\d-\d\dT[\d:.]+Z|tcp://[\d.]+:\d+|(?<=resized image )\d+"
 INSTRUCTION = r"(?:`([^`]+)` in |(Ctrl-C) in )?[Tt]erminal (\d)"
@@ -134,8 +134,8 @@ class Reader:
         elif command.endswith(" worker.py &"):  # a person types the next command long after it has registered
             assert terminal.status() == 0
             self.terminals["2"].expect("^added ", manual.COMMAND_S)
-        elif re.fullmatch(r"/usr/bin/python3 \S+", command):
-            terminal.expect("^b'", manual.COMMAND_S)  # a person types the next command long after its first output
+        elif command.endswith(" subscriber.py"):  # a person types the next command long after it has its state
+            terminal.expect("^b'state'", manual.COMMAND_S)
         elif not re.fullmatch(RUNS_UNTIL_INTERRUPTED, command):
             assert terminal.status() == 0, "%s failed:\n%s" % (command, terminal.text[-2000:])
 
