@@ -71,8 +71,8 @@ static void end_joining(session_call_t *call)
 static void close_call(sessions_t *self, session_call_t *slot, uint64_t octets)
 {
     end_read(slot, octets);
+    slot->session->parts_bytes -= slot->session->accepts_parts ? slot->unreported : 0;
     if (slot->has_parts) {
-        slot->session->parts_bytes -= slot->session->accepts_parts ? slot->unreported : 0;
         end_joining(slot);
         session_join_drop(slot);
     }
@@ -105,6 +105,24 @@ static bool has_one_answer(method_t method)
     return method_info(method)->type == RPC_UNARY;
 }
 
+/* The watch actor limits and accounts for a Watch's unsent responses, so they are treated like produced parts. A few
+ * watches that are behind would otherwise fill the window, and hold all of their client's requests. */
+static bool is_paced_watch(const session_call_t *call)
+{
+    return call->method == METHOD_WATCH && call->session->accepts_parts;
+}
+
+/* Sends a PART or REPLY that the request core accounts for until it has been reported as sent. */
+static void send_produced(sessions_t *self, session_call_t *call, uint64_t id,
+                          native_command_t command, bytes_t *body)
+{
+    session_out_t out = {
+        .header = {.command = command, .call = call->id}, .body = body, .is_produced_part = true};
+    call->unreported += bytes_len(body);
+    call->session->parts_bytes += bytes_len(body);
+    session_answer(self, call->session, out, id);
+}
+
 /* `report_to`: as `call` of session_answer. */
 static void take_message(sessions_t *self, session_call_t *call, bytes_t *message,
                          uint64_t report_to)
@@ -122,7 +140,9 @@ static void take_message(sessions_t *self, session_call_t *call, bytes_t *messag
 void sessions_message(sessions_t *self, uint64_t id, bytes_t **message_p)
 {
     session_call_t *call = session_call_find(self, id);
-    if (call) {
+    if (call && is_paced_watch(call)) {
+        send_produced(self, call, id, NATIVE_REPLY, bytes_take(message_p));
+    } else if (call) {
         take_message(self, call, bytes_take(message_p), id);
     }
     bytes_unref(message_p);
@@ -157,13 +177,7 @@ bool sessions_begin_parts(sessions_t *self, uint64_t id, size_t len)
 static void send_part(sessions_t *self, session_call_t *call, uint64_t id, bytes_t *part)
 {
     bool is_reply = call->parts_left == 0 && !has_one_answer(call->method);
-    session_out_t out = {
-        .header = {.command = is_reply ? NATIVE_REPLY : NATIVE_PART, .call = call->id},
-        .body = part,
-        .is_produced_part = true};
-    call->unreported += bytes_len(part);
-    call->session->parts_bytes += bytes_len(part);
-    session_answer(self, call->session, out, id);
+    send_produced(self, call, id, is_reply ? NATIVE_REPLY : NATIVE_PART, part);
     if (call->parts_left == 0 && !is_reply) {
         take_message(self, call, bytes_new("", 0), 0);
     }
@@ -518,6 +532,9 @@ void session_on_cancel(sessions_t *self, session_t *session, uint64_t client_id)
 {
     uint64_t id = find_by_client_id(self, session, client_id);
     if (id) {
+        if (is_paced_watch(session_call_find(self, id))) {
+            session_drop_answers(self, session, client_id);
+        }
         session_end_call(self, id, api_error_code(API_CANCELED), api_error_text(API_CANCELED));
     } else if (session->upload.id == client_id) {
         session_drop_upload(self, session);

@@ -1,17 +1,18 @@
 /* The order in which a session's responses leave. A client that does not accept PART messages gets them first in,
- * first out. For the others, lease renewals go first, and small responses alternate with the parts of large ones.
- * The responses of one call always keep their order. */
+ * first out. For the others, lease renewals go first, and small responses alternate with watch events and with
+ * the parts of large ones. The responses of one call always keep their order. */
 #include "actors/gateway/zmq/sessions_private.h"
 
 #include <stdlib.h>
 
 #include "base/xalloc.h"
 
-/* The responses of one call, beginning with one that is sent in parts. */
+/* The responses of one call, beginning with one that is sent in parts or belongs to a Watch. */
 typedef struct {
-    uint64_t id;      /* the client's call id */
-    fifo_t responses; /* session_out_t */
-    size_t offset;    /* bytes of the first body that have been sent */
+    uint64_t id;        /* the client's call id */
+    fifo_t responses;   /* session_out_t */
+    size_t offset;      /* bytes of the first body that have been sent */
+    size_t turn_octets; /* sent since the lane came to the front */
 } lane_t;
 
 void session_replies_init(session_replies_t *self)
@@ -82,7 +83,15 @@ static void move_to_lane(session_replies_t *self, lane_t *lane)
     fifo_pop(&self->ordinary);
 }
 
-/* Takes one message from the first lane, which then moves to the back. */
+/* The lane must be empty, and no longer in `lanes`. */
+static void free_lane(session_replies_t *self, lane_t *lane)
+{
+    id_map_remove(&self->lane_by_id, lane->id);
+    fifo_deinit(&lane->responses);
+    free(lane);
+}
+
+/* Takes one message from the first lane, which moves to the back once it has sent the size of a part. */
 static void take_from_lane(session_replies_t *self, session_piece_t *piece)
 {
     lane_t *lane = *(lane_t **)fifo_front(&self->lanes);
@@ -104,13 +113,16 @@ static void take_from_lane(session_replies_t *self, session_piece_t *piece)
         }
         lane->offset = 0;
     }
+    lane->turn_octets += native_octets(bytes_len(piece->out.body));
+    if (lane->responses.count > 0 && lane->turn_octets < NATIVE_PART_BYTES) {
+        return;
+    }
+    lane->turn_octets = 0;
     fifo_pop(&self->lanes);
     if (lane->responses.count > 0) {
         *(lane_t **)fifo_push(&self->lanes) = lane;
     } else {
-        id_map_remove(&self->lane_by_id, lane->id);
-        fifo_deinit(&lane->responses);
-        free(lane);
+        free_lane(self, lane);
     }
 }
 
@@ -143,6 +155,54 @@ bool session_replies_take(session_replies_t *self, bool accepts_parts, session_p
     take_from_lane(self, piece);
     self->small_octets = 0;
     return true;
+}
+
+static bool has_done(const fifo_t *responses, uint64_t id)
+{
+    for (size_t i = 0; i < responses->count; i++) {
+        const session_out_t *out = fifo_at(responses, i);
+        if (out->header.call == id && out->header.command == NATIVE_DONE) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Removes a call's responses from a queue. The others keep their order. */
+static void drop_from(session_replies_t *self, fifo_t *responses, uint64_t id)
+{
+    for (size_t left = responses->count; left > 0; left--) {
+        session_out_t out = *(session_out_t *)fifo_front(responses);
+        fifo_pop(responses);
+        if (out.header.call == id) {
+            discount(self, &out);
+            bytes_unref(&out.body);
+        } else {
+            *(session_out_t *)fifo_push(responses) = out;
+        }
+    }
+}
+
+void session_replies_drop(session_replies_t *self, uint64_t id)
+{
+    lane_t *lane = id_map_get(&self->lane_by_id, id);
+    /* A client may reuse an id, and the responses of the earlier call must still arrive. */
+    if (has_done(&self->ordinary, id) || (lane && has_done(&lane->responses, id))) {
+        return;
+    }
+    drop_from(self, &self->ordinary, id);
+    if (!lane) {
+        return;
+    }
+    drop_from(self, &lane->responses, id);
+    for (size_t left = self->lanes.count; left > 0; left--) {
+        lane_t *other = *(lane_t **)fifo_front(&self->lanes);
+        fifo_pop(&self->lanes);
+        if (other != lane) {
+            *(lane_t **)fifo_push(&self->lanes) = other;
+        }
+    }
+    free_lane(self, lane);
 }
 
 void session_replies_cancel(session_replies_t *self, uint64_t id)

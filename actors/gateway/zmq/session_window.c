@@ -114,6 +114,13 @@ void session_cancel_answer(sessions_t *self, session_t *session, uint64_t id)
     session_mark_dirty(self, session);
 }
 
+void session_drop_answers(sessions_t *self, session_t *session, uint64_t id)
+{
+    self->outstanding_total -= session->replies.octets;
+    session_replies_drop(&session->replies, id);
+    self->outstanding_total += session->replies.octets;
+}
+
 static void report_sent(sessions_t *self, uint64_t call, size_t bytes)
 {
     if (call && session_call_find(self, call)) {

@@ -31,7 +31,7 @@ typedef struct session_join session_join_t;
 typedef struct {
     native_header_t header; /* octets: filled in when it is sent */
     bytes_t *body;
-    bool is_produced_part; /* it came through sessions_part */
+    bool is_produced_part; /* it came through sessions_part, or is a response of a Watch */
 } session_out_t;
 
 /* REPLYs and DONEs that have not been sent completely. */
@@ -251,6 +251,8 @@ void session_replies_add(session_replies_t *self, const session_out_t *out, bool
 /* Each takes the next message, whose body the caller then owns, or returns false. Urgent ones must be taken first. */
 bool session_replies_take_urgent(session_replies_t *self, session_piece_t *piece);
 bool session_replies_take(session_replies_t *self, bool accepts_parts, session_piece_t *piece);
+/* Drops the unsent responses of the open call `id`. A failure must follow, since one may have been sent in part. */
+void session_replies_drop(session_replies_t *self, uint64_t id);
 /* If the result of call `id` is being sent in parts, replaces the remainder with DONE CANCELLED. */
 void session_replies_cancel(session_replies_t *self, uint64_t id);
 
@@ -269,6 +271,8 @@ bool session_has_window(const sessions_t *self, const session_t *session);
 bool session_awaits_acknowledgement(const sessions_t *self, const session_t *session);
 /* The client no longer wants the result of its call `id`, which has already finished. */
 void session_cancel_answer(sessions_t *self, session_t *session, uint64_t id);
+/* The client is canceling its open call `id`, and no longer wants the responses that are still queued. */
+void session_drop_answers(sessions_t *self, session_t *session, uint64_t id);
 /* May this request of the session go to the request core now? */
 bool session_admits(const sessions_t *self, const session_t *session,
                     const session_request_t *request);

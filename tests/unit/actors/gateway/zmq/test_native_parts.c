@@ -265,6 +265,99 @@ TEST(cancelling_a_download_frees_the_link)
     end_rig(rig); /* which waits 3 s, and the download would need 10 */
 }
 
+enum { WATCHES = 4, WATCH_BYTES = 3 * MB };
+
+static void count_bytes(client_call_t *call, slice_t body, uint64_t now_us)
+{
+    (void)now_us;
+    *(size_t *)call->owner += body.len;
+}
+
+/* The watches' queued responses are three times the window, and take 12 s to send. */
+static rig_t *new_rig_with_watches(probe_t watches[WATCHES], size_t bytes, size_t *received)
+{
+    static const uint8_t response[WATCH_BYTES];
+    rig_t *rig = new_rig(MB);
+    for (size_t i = 0; i < WATCHES; i++) {
+        begin(rig, &watches[i], "etcdserverpb.Watch/Watch", 8, false);
+        watches[i].call.on_message = count_bytes;
+        watches[i].call.owner = received;
+    }
+    while (rig->api.count < WATCHES) {
+        step(rig);
+    }
+    for (size_t i = 0; i < WATCHES * (WATCH_BYTES / bytes); i++) {
+        fake_message(&rig->api, rig->api.calls[i % WATCHES].id, response, bytes);
+    }
+    return rig;
+}
+
+TEST(other_calls_are_answered_while_watches_catch_up)
+{
+    for (size_t bytes = 10000; bytes <= MB; bytes *= 100) {
+        probe_t watches[WATCHES], small;
+        size_t received = 0;
+        rig_t *rig = new_rig_with_watches(watches, bytes, &received);
+        put(rig, &small, 10);
+        assert_true(finish(rig, &small) < SECOND && small.is_echo);
+        for (size_t i = 0; i < WATCHES; i++) {
+            fake_finish(&rig->api, rig->api.calls[i].id, GRPC_UNAVAILABLE, "");
+        }
+        for (size_t i = 0; i < WATCHES; i++) {
+            finish(rig, &watches[i]);
+        }
+        assert_int_equal(received, WATCHES * WATCH_BYTES);
+        end_rig(rig);
+    }
+}
+
+TEST(a_watch_with_small_responses_gets_its_share_of_the_link)
+{
+    enum { COUNT = 500, BYTES = 100 };
+    static const uint8_t response[BYTES];
+    probe_t watches[WATCHES], live;
+    size_t others = 0, received = 0;
+    rig_t *rig = new_rig_with_watches(watches, MB, &others);
+    begin(rig, &live, "etcdserverpb.Watch/Watch", 8, false);
+    live.call.on_message = count_bytes;
+    live.call.owner = &received;
+    while (rig->api.count == WATCHES) {
+        step(rig);
+    }
+    for (size_t i = 0; i < COUNT; i++) {
+        fake_message(&rig->api, rig->api.calls[WATCHES].id, response, BYTES);
+    }
+    for (int i = 0; i < 2000; i++) {
+        step(rig);
+    }
+    assert_int_equal(received, COUNT * BYTES);
+    client_session_cancel(rig->client, &live.call, rig->now_us);
+    for (size_t i = 0; i < WATCHES; i++) {
+        client_session_cancel(rig->client, &watches[i].call, rig->now_us);
+    }
+    end_rig(rig);
+}
+
+TEST(cancelling_watches_frees_the_link)
+{
+    for (size_t bytes = 10000; bytes <= MB; bytes *= 100) {
+        probe_t watches[WATCHES];
+        size_t received = 0;
+        rig_t *rig = new_rig_with_watches(watches, bytes, &received);
+        for (size_t i = 1; i < WATCHES; i++) {
+            client_session_cancel(rig->client, &watches[i].call, rig->now_us);
+        }
+        uint64_t begin_us = rig->now_us;
+        while (received < WATCH_BYTES) {
+            step(rig);
+            assert_true(rig->now_us < begin_us + 4 * SECOND);
+        }
+        assert_int_equal(rig->api.calls[0].sent_bytes, WATCH_BYTES);
+        client_session_cancel(rig->client, &watches[0].call, rig->now_us);
+        end_rig(rig);
+    }
+}
+
 TEST(an_oversized_upload_fails_and_the_session_continues)
 {
     rig_t *rig = new_rig(100 * MB);
