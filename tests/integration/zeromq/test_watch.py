@@ -150,6 +150,30 @@ def test_a_watch_includes_the_clients_next_write_and_advances_while_it_is_quiet(
     asyncio.run(main())
 
 
+def test_an_asyncio_reader_that_is_behind_lets_other_tasks_run(site, quoral):
+    first = site.put(**{"k%d" % i: b"v" for i in range(100)})
+
+    async def main():
+        async with quoral.aio.Client(site.cluster.native, 60, credentials=site.credentials) as client:
+            watch, seen = client.watch_all(PREFIX, first), []
+
+            async def read():
+                async for change in watch:
+                    seen.append(change.key)
+
+            seen.append((await watch.next()).key)
+            task = asyncio.create_task(read())
+            while len(seen) < 2:
+                await asyncio.sleep(0)
+            task.cancel()
+            await asyncio.wait([task])
+            assert len(seen) < 100
+            seen += [(await watch.next()).key for _ in range(100 - len(seen))]
+            assert seen == [b"/app/k%d" % i for i in range(100)]
+
+    asyncio.run(main())
+
+
 def test_compaction_refusal_and_restore_are_errors(site, directory):
     modes = ("zpoller", "python")
     first = site.put(a=b"1")

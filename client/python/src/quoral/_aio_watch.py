@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import math
 from types import TracebackType
 from typing import AsyncIterator, Optional, Type
@@ -27,6 +28,7 @@ class Watch(BaseWatch, AsyncIterator[Change]):
 
     async def next(self, timeout: Optional[float] = None) -> Optional[Change]:
         """Returns the next change, or None after `timeout` seconds. See quoral.Watch.next."""
+        await asyncio.sleep(0)  # another thread refills the queue, so this task might otherwise never yield
         await self._signal.wait_for(self._is_readable, timeout)
         return self._part._take()
 
