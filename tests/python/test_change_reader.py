@@ -4,6 +4,7 @@ import random
 import unittest
 
 from quoral import _native, _wire
+from quoral._call import Call
 from quoral._change_reader import CHANGE_BYTES, ChangeReader
 from quoral._session import Session
 from quoral._wire import delimited, number
@@ -227,6 +228,17 @@ class ChangeReaderTest(unittest.TestCase):
             rig.reader.step(rig.now)
             self.assertEqual(rig.session.calls.barriers, not revision)
             self.assertEqual(rig.run(1).session.calls.barriers, 0)
+
+    def test_a_new_watch_does_not_hold_earlier_writes(self):
+        """A program that keeps starting watches could otherwise never write."""
+        rig = Rig().run(1)
+        earlier, later = [Call("etcdserverpb.KV/Put", b"", lambda call, now: None, yields=True) for _ in range(2)]
+        rig.session.call(earlier, rig.now)
+        ChangeReader(rig.session, b"k", True, 0, False).step(rig.now)
+        rig.session.call(later, rig.now)
+        while rig.session.output(rig.now):
+            pass
+        self.assertEqual((earlier.id != 0, later.id != 0), (True, False))
 
 
 if __name__ == "__main__":

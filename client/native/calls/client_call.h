@@ -24,6 +24,7 @@ struct client_call {
     bool yields; /* the library's own calls go first: a lease must not wait behind the program's */
     /* The application's writes wait until this call has ended. It is also retried after an overload. */
     bool is_barrier;
+    uint64_t holds_from;  /* a barrier does not hold writes with a lower `number` */
     bool stays_open;      /* a Watch that will be followed by progress requests */
     uint64_t deadline_us; /* UINT64_MAX: none */
     bool

@@ -146,6 +146,30 @@ bool client_calls_has_application_write(const client_calls_t *self)
     return false;
 }
 
+static bool holds(const client_call_t *barrier, const client_call_t *call)
+{
+    return barrier && barrier->is_barrier && barrier->holds_from <= call->number;
+}
+
+bool client_calls_is_held(const client_calls_t *self, const client_call_t *call)
+{
+    if (self->barriers == 0 || !call->yields || call->is_repeatable) {
+        return false;
+    }
+    for (const client_call_t *other = TAILQ_FIRST(&self->waiting); other;
+         other = TAILQ_NEXT(other, link)) {
+        if (holds(other, call)) {
+            return true;
+        }
+    }
+    for (size_t slot = 0; slot < CLIENT_CALLS_FLIGHT_MAX; slot++) {
+        if (holds(self->flight[slot], call)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Most calls end long before their deadline, so all of them are looked at only when the first one may have passed. */
 client_call_t *client_calls_expired(client_calls_t *self, uint64_t now_us)
 {

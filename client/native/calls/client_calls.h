@@ -40,6 +40,8 @@ client_call_t *client_calls_any_flight(const client_calls_t *self);
 bool client_calls_are_idle(const client_calls_t *self);
 /* Returns whether a write of the application, as opposed to one of the library, is in flight. */
 bool client_calls_has_application_write(const client_calls_t *self);
+/* Returns whether a barrier holds this waiting call back. */
+bool client_calls_is_held(const client_calls_t *self, const client_call_t *call);
 /* Any one whose deadline has passed; NULL: none. */
 client_call_t *client_calls_expired(client_calls_t *self, uint64_t now_us);
 /* When client_calls_expired may find one, though it may be none yet; or the end of a pause after `since_us`: calls

@@ -34,7 +34,7 @@ static client_call_t *next_waiting(client_session_t *self, uint64_t now_us)
            (now_us < call->not_before_us || (self->is_failing_over && !call->is_repeatable))) {
         call = TAILQ_NEXT(call, link);
     }
-    bool must_yield = call && (is_crowded || (self->calls.barriers > 0 && !call->is_repeatable));
+    bool must_yield = call && (is_crowded || client_calls_is_held(&self->calls, call));
     return must_yield && call->yields ? NULL : call;
 }
 

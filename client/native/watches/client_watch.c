@@ -42,7 +42,8 @@ struct client_watch {
     uint32_t sub;      /* the position of the last of those */
     int64_t confirmed; /* the highest revision that is known to exist */
     uint64_t history_changes, generation;
-    uint64_t served_by; /* the member that last sent a change */
+    uint64_t first_write; /* the lowest number that a later call of the application can have */
+    uint64_t served_by;   /* the member that last sent a change */
     client_call_t call;
     call_kind_t kind;
     client_pages_t pages;
@@ -420,6 +421,7 @@ static void send_call(client_watch_t *self, call_kind_t kind, uint64_t now_us)
         call->method = "etcdserverpb.KV/Range";
         /* The application's later writes wait until "now" is known, so that the watch includes them. */
         call->is_barrier = self->next == 0;
+        call->holds_from = self->first_write;
         client_pages_ask_revision(&call->body, buf_slice(&self->subscription));
     } else if (kind == CALL_WATCH) {
         call->method = "etcdserverpb.Watch/Watch";
@@ -456,6 +458,7 @@ client_watch_t *client_watch_new(const client_watch_cfg_t *cfg, client_session_t
     self->next = cfg->revision;
     self->history_changes = client_session_history_changes(session);
     self->generation = client_session_generation(session);
+    self->first_write = client_session_counts(session)->calls;
     self->leave_us = UINT64_MAX;
     STAILQ_INIT(&self->queue);
     native_subscription(&self->subscription, cfg->previous ? NATIVE_PREVIOUS : NATIVE_EVENTS,

@@ -34,12 +34,12 @@ class Call:
 
     __slots__ = ("method", "body", "is_repeatable", "needs_leader", "yields", "deadline", "moves_deadline",
                  "on_message", "on_done", "error", "answer", "id", "number", "refusals", "had_login", "not_before",
-                 "is_for_cache", "is_barrier", "stays_open", "parts")
+                 "is_for_cache", "is_barrier", "holds_from", "stays_open", "parts")
 
     def __init__(self, method: str, body: bytes, on_done: Callable[[Call, float], None], deadline: float = math.inf,
                  is_repeatable: bool = False, needs_leader: bool = False, yields: bool = False,
                  moves_deadline: bool = False, on_message: Optional[Callable[[bytes, float], None]] = None,
-                 is_for_cache: bool = False, is_barrier: bool = False, stays_open: bool = False):
+                 is_for_cache: bool = False, is_barrier: bool = False, holds_from: int = 0, stays_open: bool = False):
         self.method, self.body, self.on_done, self.on_message = method, body, on_done, on_message
         self.deadline = deadline
         self.moves_deadline = moves_deadline  # the deadline is extended as messages arrive, so it is not sent
@@ -47,6 +47,7 @@ class Call:
         self.needs_leader = needs_leader
         self.is_for_cache = is_for_cache  # Feeds decides when its failures call for another member
         self.is_barrier = is_barrier  # the program's writes wait until it has ended; it is retried after an overload
+        self.holds_from = holds_from  # a barrier does not hold writes with a lower `number`
         self.stays_open = stays_open  # a Watch that will be followed by progress requests
         self.yields = yields  # a call of the program; the library's own, such as lease renewals, go first
         self.error: Optional[Error] = None
@@ -185,8 +186,13 @@ class Calls:
         is_crowded = len(self.flight) >= calls_max - calls_max // OWN_SHARE
         for call in self.own if is_crowded else self.waiting():
             if now >= call.not_before and (call.is_repeatable or not only_reads):
-                return None if self.barriers and call.yields and not call.is_repeatable else call
+                return None if self._is_held(call) else call
         return None
+
+    def _is_held(self, call: Call) -> bool:
+        if not self.barriers or not call.yields or call.is_repeatable:
+            return False
+        return any(other.is_barrier and other.holds_from <= call.number for other in (*self.own, *self.flight.values()))
 
     def deadline(self, since: float) -> float:
         """Returns the earliest time at which a call may expire, or at which a backoff ends after `since`."""

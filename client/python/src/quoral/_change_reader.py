@@ -52,6 +52,7 @@ class ChangeReader:
         self.confirmed = 0  # the highest revision that is known to exist
         self.history_changes = session.history_changes
         self.generation = session.generation
+        self.first_write = session.calls_given + 1  # the lowest number that a later call of the program can have
         self.served_by = 0  # the member that last sent a change
         self.call: Optional[Call] = None
         self.is_verified = False  # the Range of this session has succeeded
@@ -184,7 +185,7 @@ class ChangeReader:
         body = (_wire.delimited(_pb.RANGE_REQUEST_KEY, self.key or b"\0")
                 + _wire.number(_pb.RANGE_REQUEST_COUNT_ONLY, True))
         self._send(Call("etcdserverpb.KV/Range", body, self._handler(self._on_revision), now + REQUEST_TIMEOUT,
-                        is_repeatable=True, is_barrier=not self.next), now)
+                        is_repeatable=True, is_barrier=not self.next, holds_from=self.first_write), now)
 
     def _on_revision(self, call: Call, now: float) -> None:
         pages = Pages()

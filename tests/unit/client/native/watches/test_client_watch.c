@@ -407,6 +407,35 @@ TEST(only_a_repeated_refusal_is_final)
     end(rig, GRPC_PERMISSION_DENIED);
 }
 
+static void ignore_result(client_call_t *call, uint64_t now_us)
+{
+    (void)call, (void)now_us;
+}
+
+/* An application that keeps starting watches could otherwise never write. */
+TEST(a_new_watch_holds_only_later_writes)
+{
+    rig_t *rig = begin(0, 0);
+    client_call_t earlier = {.method = "etcdserverpb.KV/Put",
+                             .yields = true,
+                             .deadline_us = UINT64_MAX,
+                             .on_done = ignore_result};
+    client_call_t later = earlier;
+    client_session_call(rig->session, &earlier, rig->now_us);
+    client_watch_t *watch = client_watch_new(
+        &(client_watch_cfg_t){.key = slice_str("k"), .bytes_max = BYTES_MAX}, rig->session);
+    client_watch_step(watch, rig->now_us);
+    client_session_call(rig->session, &later, rig->now_us);
+    slice_t frames[NATIVE_FRAMES_MAX];
+    size_t count = 0;
+    while (client_session_output(rig->session, rig->now_us, frames, &count)) {
+    }
+    assert_true(earlier.id != 0);
+    assert_int_equal(later.id, 0);
+    client_watch_destroy(&watch, rig->now_us);
+    end(rig, GRPC_OK);
+}
+
 TEST(an_election_causes_no_failover_but_an_outage_does)
 {
     rig_t *rig = begin(0, 0);
