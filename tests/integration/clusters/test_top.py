@@ -123,7 +123,7 @@ def test_users_are_named_and_only_root_may_ask(new_cluster):
 
     def is_named(response):
         user = leader_by(response.users, "written_bytes")
-        return ((user.name, user.prefix) == (b"app", b"app/") and user.client.startswith("127.0.0.1#")
+        return ((user.name, user.prefix) == (b"app", b"app/") and user.client.startswith("127.0.0.1:")
                 and (b"app/x", "app") in [(key.name, key.user) for key in response.keys] and not missing(response))
 
     wait_for_top(
