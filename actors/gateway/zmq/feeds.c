@@ -328,6 +328,13 @@ static void send_progress(feeds_t *self, recipient_t *recipient)
     feed_writer_clear(&writer);
 }
 
+/* Blocked recipients wait for an empty queue, which a slow connection's notifications could prevent forever. */
+static bool has_room_for_progress(const feeds_t *self, subscriber_t *subscriber)
+{
+    return TAILQ_EMPTY(&connection_of(subscriber)->blocked) &&
+           subscribers_can_feed(self->subscribers, subscriber, 0);
+}
+
 /* A member that cannot learn of changes is silent, like a dead one. A new recipient gets its first notification after
  * an interval, so that its state is normally its first message. */
 static void send_due_progress(feeds_t *self)
@@ -340,7 +347,7 @@ static void send_due_progress(feeds_t *self)
             return;
         }
         if (speaks && (recipient->progress_due_us || is_closed) &&
-            subscribers_can_feed(self->subscribers, recipient->subscriber, 0)) {
+            has_room_for_progress(self, recipient->subscriber)) {
             send_progress(self, recipient);
         }
         recipient->progress_due_us = self->now_us + self->cfg.progress_us;

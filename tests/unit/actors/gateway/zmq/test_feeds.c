@@ -164,6 +164,27 @@ TEST(a_slow_subscriber_delays_nobody_and_catches_up_from_history)
     assert_true(metrics_get(metrics, METRIC_NATIVE_REPAIRS) > repairs);
 }
 
+TEST(progress_does_not_displace_changes_on_a_slow_connection)
+{
+    enum { QUIET = 200, BYTES_PER_SECOND = 10000 }; /* less than their progress notifications need */
+    rig_t *rig = *state;
+    subscribe(rig, 0, "Wa*");
+    for (int i = 0; i < QUIET; i++) {
+        char text[16];
+        snprintf(text, sizeof text, "Wq%d*", i);
+        subscribe(rig, 0, text);
+    }
+    feeds_rig_set_tight(rig->member, true);
+    rig->peers[0]->capacity = 1;
+    pass_a_second(rig);
+    put(rig, "a", LARGE_BYTES);
+    for (int i = 0; i < 20; i++) {
+        feeds_rig_allow(rig->member, rig->peers[0], BYTES_PER_SECOND);
+        pass_a_second(rig);
+    }
+    assert_non_null(strstr(heard(rig, 0), "changes a 2"));
+}
+
 TEST(a_subscriber_behind_a_compaction_gets_the_state_again)
 {
     rig_t *rig = *state;
