@@ -16,6 +16,7 @@
 #include "base/time/clock_shell.h"
 #include "base/time/deadline.h"
 #include "base/xalloc.h"
+#include "messages/frame_memory.h"
 #include "messages/limits.h"
 #include "net/epoll_shell.h"
 #include "net/tls/tls_stream_shell.h"
@@ -61,7 +62,8 @@ enum {
     TURN_HANDSHAKES = 8, /* CURVE commands of a service */
     ENCRYPTION_COST = 4, /* how many times as much a byte counts with CURVE */
     /* What Linux allocates for an idle TCP socket, its inode and its epoll entry. A cgroup is charged for it. */
-    SOCKET_BYTES = 4 << 10
+    SOCKET_BYTES = 4 << 10,
+    TIGHT_SWEEP_US = 1000 * 1000
 };
 
 struct zmtp_sockets {
@@ -287,6 +289,25 @@ static void measure(zmtp_connection_t *connection, uint64_t now_us)
     send_queues_measured(&connection->port->queues, &connection->queue, (size_t)bytes, now_us);
 }
 
+static bool needs_memory_back(const zmtp_sockets_t *self, const zmtp_port_t *port)
+{
+    return port->service->held_bytes && memory_is_tight(self->memory);
+}
+
+/* Stalled connections may keep 1/32 of the memory, of which `kept` is used. That is half of the amount at which the
+ * others' reads and encrypted copies have to wait. */
+static bool may_keep_output(const zmtp_sockets_t *self, const zmtp_connection_t *connection,
+                            size_t *kept)
+{
+    size_t held =
+        connection->copy_bytes + connection->port->service->held_bytes(connection->client);
+    if (held > FRAME_SMALL_BYTES && *kept + held > memory_fraction(self->memory, 32, SIZE_MAX)) {
+        return false;
+    }
+    *kept += held;
+    return true;
+}
+
 /* Measures the port's queues, closes stalled connections if that is necessary, and lets the others try again. */
 static void sweep(const zmtp_sockets_t *self, zmtp_port_t *port, uint64_t now_us)
 {
@@ -296,12 +317,15 @@ static void sweep(const zmtp_sockets_t *self, zmtp_port_t *port, uint64_t now_us
         }
     }
     bool is_scarce = send_queues_are_scarce(&port->queues);
+    bool is_tight = needs_memory_back(self, port);
+    size_t kept = 0;
     for (size_t i = 0; i < self->count; i++) {
         zmtp_connection_t *connection = self->all[i];
         if (connection->port != port || connection->client->is_closing) {
             continue;
         }
-        if (is_scarce && send_queue_is_stalled(&connection->queue, now_us)) {
+        if (send_queue_is_stalled(&connection->queue, now_us) &&
+            (is_scarce || (is_tight && !may_keep_output(self, connection, &kept)))) {
             /* After an orderly close, the kernel would keep the queue. */
             const struct linger reset = {.l_onoff = 1};
             setsockopt(connection->stream.fd, SOL_SOCKET, SO_LINGER, &reset, sizeof reset);
@@ -366,7 +390,10 @@ bool zmtp_sockets_send(zmtp_sockets_t *self)
     bool more = false;
     uint64_t now_us = clock_monotonic_us();
     for (size_t i = 0; i < self->port_count; i++) {
-        if (send_queues_deadline(&self->ports[i].queues) <= now_us) {
+        /* Nothing announces that memory has become tight, but progress notifications cause regular turns. */
+        if (send_queues_deadline(&self->ports[i].queues) <= now_us ||
+            (self->ports[i].queues.sweep_us + TIGHT_SWEEP_US <= now_us &&
+             needs_memory_back(self, &self->ports[i]))) {
             sweep(self, &self->ports[i], now_us);
         }
         zmtp_server_t *server = self->ports[i].service->server;

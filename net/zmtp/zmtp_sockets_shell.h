@@ -17,6 +17,8 @@ typedef struct {
     int send_buffer;       /* SO_SNDBUF in bytes; 0 = the kernel's default */
     /* Many clients get the same bytes, so each one's encrypted copy needs memory of its own. */
     bool shares_output;
+    /* Returns the memory of output that only closing the client would free. NULL = the owner limits that itself. */
+    size_t (*held_bytes)(const zmtp_client_t *client);
     void *context;
     /* Called before a connection is closed because of a limit, a failed handshake or a protocol error. `client` is NULL
      * if the connection was never served. `host` is its IP address, or "" for a Unix socket. */

@@ -107,6 +107,15 @@ static bool has_room(const feeds_t *self, const recipient_t *recipient, size_t b
     return subscribers_can_feed(self->subscribers, recipient->subscriber, bytes);
 }
 
+/* A read ends when its page is queued, so the request core sees no client that holds too much. Without this limit, slow
+ * subscribers would take all the memory that large requests need. */
+static bool has_memory(const feeds_t *self)
+{
+    const memory_budget_t *memory = self->cfg.memory;
+    return subscribers_fed_bytes(self->subscribers) < memory_fraction(memory, 16, SIZE_MAX) ||
+           !memory_is_tight(memory);
+}
+
 /* Returns the work done. */
 static size_t start_read(feeds_t *self, feeds_read_t *read, const recipient_t *first)
 {
@@ -163,6 +172,9 @@ void feeds_start_reads(feeds_t *self)
             recipient_move(self, next, RECIPIENT_LIVE, NULL);
         } else if (!has_room(self, next, page_bytes(self))) {
             recipient_move(self, next, RECIPIENT_BLOCKED, NULL);
+        } else if (!has_memory(self)) {
+            self->retry_us = self->now_us + MEMORY_RETRY_US;
+            return;
         } else {
             work += start_read(self, &self->reads[unused], next);
         }

@@ -93,7 +93,7 @@ static const char *explain(const port_security_t *self, zmtp_state_t why)
         return "refused a connection: this member has as many ZeroMQ connections as its limits and "
                "its memory budget allow";
     case ZMTP_STALLED:
-        return "closed a connection that does not read: the memory for socket buffers is used up";
+        return "closed a connection that does not read: the memory for unsent messages is used up";
     default: return NULL;
     }
 }

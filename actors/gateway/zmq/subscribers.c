@@ -7,6 +7,12 @@
 #include "actors/gateway/zmq/fifo.h"
 #include "base/xalloc.h"
 
+/* Messages of the feeder, shared by the subscribers that wait for them. */
+typedef struct {
+    bytes_t *messages;
+    size_t holders;
+} fed_t;
+
 struct subscriber {
     zmtp_client_t client; /* first: a client is a subscriber */
     topic_member_t member;
@@ -18,7 +24,7 @@ struct subscriber {
     size_t partial_sent;
     fifo_t queue; /* uint64_t: numbers of publications */
     void *feeds;  /* the feeder's */
-    fifo_t fed;   /* bytes_t *: goes out before `queue` */
+    fifo_t fed;   /* fed_t *: goes out before `queue` */
     size_t fed_bytes;
     size_t fed_sent; /* of the first; if that has begun, its rest goes out before anything else */
 };
@@ -32,7 +38,9 @@ struct subscribers {
     metrics_t *metrics;
     topics_t topics;
     backlog_t backlog;
-    size_t queued; /* in all queues */
+    size_t queued;    /* in all queues */
+    size_t fed_bytes; /* of all fed_t */
+    fed_t *last_fed;  /* the newest, while it has holders */
     buf_t scratch;
 };
 
@@ -72,7 +80,7 @@ static zmtp_client_t *create(void *context)
     subscriber_t *subscriber = xcalloc(1, sizeof *subscriber);
     subscriber->matched = UINT64_MAX;
     fifo_init(&subscriber->queue, sizeof(uint64_t));
-    fifo_init(&subscriber->fed, sizeof(bytes_t *));
+    fifo_init(&subscriber->fed, sizeof(fed_t *));
     metrics_set(self->metrics, METRIC_NATIVE_SUBSCRIBERS, self->server.count + 1);
     return &subscriber->client;
 }
@@ -180,6 +188,23 @@ static void unwait_first(subscribers_t *self, subscriber_t *subscriber)
     metrics_set(self->metrics, METRIC_MEMORY_WATCHES, self->backlog.bytes);
 }
 
+static fed_t *fed_entry(const subscriber_t *subscriber, size_t i)
+{
+    return *(fed_t **)fifo_at(&subscriber->fed, i);
+}
+
+static void pop_fed(subscribers_t *self, subscriber_t *subscriber)
+{
+    fed_t *fed = fed_entry(subscriber, 0);
+    fifo_pop(&subscriber->fed);
+    if (--fed->holders == 0) {
+        self->fed_bytes -= bytes_len(fed->messages);
+        self->last_fed = self->last_fed == fed ? NULL : self->last_fed;
+        bytes_unref(&fed->messages);
+        free(fed);
+    }
+}
+
 static void destroy(void *context, zmtp_client_t *client)
 {
     subscribers_t *self = context;
@@ -189,8 +214,8 @@ static void destroy(void *context, zmtp_client_t *client)
         unwait_first(self, subscriber);
     }
     fifo_deinit(&subscriber->queue);
-    for (; subscriber->fed.count > 0; fifo_pop(&subscriber->fed)) {
-        bytes_unref(fifo_front(&subscriber->fed));
+    while (subscriber->fed.count > 0) {
+        pop_fed(self, subscriber);
     }
     fifo_deinit(&subscriber->fed);
     publication_drop(&subscriber->partial);
@@ -377,7 +402,13 @@ bool subscribers_can_feed(const subscribers_t *self, const subscriber_t *subscri
 void subscribers_feed(subscribers_t *self, subscriber_t *subscriber, const bytes_t *messages,
                       slice_t topic, size_t changes)
 {
-    *(bytes_t **)fifo_push(&subscriber->fed) = bytes_ref(messages);
+    if (!self->last_fed || self->last_fed->messages != messages) {
+        self->last_fed = xcalloc(1, sizeof *self->last_fed);
+        self->last_fed->messages = bytes_ref(messages);
+        self->fed_bytes += bytes_len(messages);
+    }
+    self->last_fed->holders++;
+    *(fed_t **)fifo_push(&subscriber->fed) = self->last_fed;
     subscriber->fed_bytes += FED_ENTRY_BYTES + bytes_len(messages);
     if (self->sink.fed) {
         self->sink.fed(self->sink.context, &subscriber->client, topic, changes,
@@ -388,7 +419,22 @@ void subscribers_feed(subscribers_t *self, subscriber_t *subscriber, const bytes
 
 static slice_t fed_at(const subscriber_t *subscriber, size_t i)
 {
-    return bytes_slice(*(bytes_t **)fifo_at(&subscriber->fed, i));
+    return bytes_slice(fed_entry(subscriber, i)->messages);
+}
+
+size_t subscribers_fed_bytes(const subscribers_t *self)
+{
+    return self->fed_bytes;
+}
+
+size_t subscriber_held_bytes(const zmtp_client_t *client)
+{
+    const subscriber_t *subscriber = (const subscriber_t *)client;
+    size_t bytes = 0;
+    for (size_t i = 0; i < subscriber->fed.count; i++) {
+        bytes += fed_at(subscriber, i).len / fed_entry(subscriber, i)->holders;
+    }
+    return bytes;
 }
 
 /* ---- output ---- */
@@ -447,8 +493,7 @@ static void send_fed(subscribers_t *self, subscriber_t *subscriber, size_t *byte
     if (!advance(&subscriber->fed_sent, len, bytes)) {
         return;
     }
-    bytes_unref(fifo_front(&subscriber->fed));
-    fifo_pop(&subscriber->fed);
+    pop_fed(self, subscriber);
     subscriber->fed_sent = 0;
     subscriber->fed_bytes -= FED_ENTRY_BYTES + len;
     if (subscriber->fed.count == 0) {

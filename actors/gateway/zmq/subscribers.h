@@ -106,6 +106,10 @@ bool subscribers_can_feed(const subscribers_t *self, const subscriber_t *subscri
 /* Queues a reference to whole ZMTP messages, which have this topic and this many changes. */
 void subscribers_feed(subscribers_t *self, subscriber_t *subscriber, const bytes_t *messages,
                       slice_t topic, size_t changes);
+/* Returns the size of all second queues. Messages that were fed to several subscribers in a row count once. */
+size_t subscribers_fed_bytes(const subscribers_t *self);
+/* Returns one subscriber's share of that. */
+size_t subscriber_held_bytes(const zmtp_client_t *client);
 /* Returns the place for the feeder's own state. */
 void **subscriber_feeds(subscriber_t *subscriber);
 

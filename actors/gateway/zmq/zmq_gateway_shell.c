@@ -308,6 +308,7 @@ void zmq_gateway_shell_events(zmq_gateway_shell_t *self, int fd)
                                             .clients_max = LIMIT_NATIVE_SUBSCRIBERS,
                                             .send_buffer = LIMIT_NATIVE_SEND_BUFFER_BYTES,
                                             .shares_output = true,
+                                            .held_bytes = subscriber_held_bytes,
                                             .context = self,
                                             .refused = on_refused_subscriber};
         limit_service(self, &self->publishing, CONNECTION_SUBSCRIBER);

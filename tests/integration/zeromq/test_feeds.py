@@ -3,6 +3,7 @@ cover slow subscribers and compactions."""
 
 import os
 import signal
+import time
 
 import pytest
 import zmq
@@ -31,8 +32,9 @@ class Reader:
 
     def receive(self):
         """Returns the next message that is no progress notification."""
+        end = time.monotonic() + support.PATIENCE_S
         while (frames := self.socket.recv_multipart())[1] == b"progress":
-            pass
+            assert time.monotonic() < end, "the member sends nothing but progress notifications"
         return frames
 
     def update(self):
@@ -141,6 +143,24 @@ def test_authentication_without_curve_sends_only_the_reason(build, directory):
         while len(frames := reader.receive()) == 2:
             pass
         assert frames[1] == b"state" and frames[4:] == [b"put", b"/a/k", b"public"]
+
+
+@pytest.mark.ci_only("secured")
+def test_subscribers_that_stop_reading_leave_memory_to_others(setup):
+    """Each has a state of its own, and they are too few to use up the kernel's buffers."""
+    member = setup.member(INTERVAL, "--election-timeout=10000", "--memory-budget-bytes=%d" % (128 << 20))
+    store, value, stalled = Store(member), os.urandom(1500000), []
+    store.txn((b"/app/a", value))
+    store.txn((b"/app/b", value))
+    for _ in range(30 if setup.is_secured else 60):  # with CURVE, each also holds an encrypted copy
+        store.put(b"/other")
+        stalled.append(zmtp.Connection(member.publish, b"SUB", setup.keys, receive_bytes=4096).handshake())
+        stalled[-1].command(b"SUBSCRIBE", b"W/app/*")
+        stalled[-1].read()
+    kind, _, changes, _ = Reader(member, b"W/app/*").update()
+    assert kind == b"state" and changes == [b"put", b"/app/a", value, b"put", b"/app/b", value]
+    store.put(b"/large", value)
+    assert b"closed a connection that does not read" in member.log_since_start()
 
 
 class Counter(zmtp.Connection):

@@ -409,6 +409,27 @@ TEST(a_subscriber_that_waits_for_memory_gets_signs_of_life)
     assert_string_equal(heard(rig, 0), "state a 2");
 }
 
+TEST(slow_subscribers_leave_memory_to_other_clients)
+{
+    rig_t *rig = *state;
+    put(rig, "a", LARGE_BYTES);
+    rig->peers[0]->capacity = rig->peers[1]->capacity = 1;
+    feeds_rig_command(rig->member, rig->peers[0], "SUBSCRIBE", slice_str("W*"));
+    subscribe(rig, 1, "W*");
+    assert_in_range(subscribers_fed_bytes(rig->member->subscribers), LARGE_BYTES, LARGE_BYTES + 200);
+    assert_in_range(subscriber_held_bytes(rig->peers[0]->client), LARGE_BYTES / 2, LARGE_BYTES / 2 + 100);
+    const memory_budget_t small = {.limit = (size_t)16 * LARGE_BYTES, .allocated = (int64_t)9 * LARGE_BYTES};
+    feeds_of(rig)->cfg.memory = &small; /* the request core still has enough */
+    subscribe(rig, 2, "W*");
+    assert_string_equal(heard(rig, 2), "");
+    resume_two(rig);
+    virtual_node_advance(rig->member->node, MEMORY_RETRY_US);
+    feeds_rig_run(rig->member);
+    assert_string_equal(heard(rig, 2), "state a 2");
+    assert_int_equal(subscribers_fed_bytes(rig->member->subscribers), 0);
+    feeds_of(rig)->cfg.memory = &rig->member->memory;
+}
+
 TEST(a_subscriber_that_gets_no_memory_is_closed_so_that_it_tries_again)
 {
     rig_t *rig = *state;
