@@ -21,7 +21,7 @@ class CallersTest(unittest.TestCase):
                     return "accepts"
             except Error:
                 return "stops"
-        return "keeps its list" if callers.users else "warns" if warning.called else "admits nobody"
+        return "admits nobody" if not callers.users else "warns" if warning.called else "keeps its list"
 
     def expect(self, *steps):
         callers = _guard.Callers("resize")
@@ -35,12 +35,19 @@ class CallersTest(unittest.TestCase):
         self.expect((0, Code.OK, "accepts"),
                     (0, Code.UNAVAILABLE, "keeps its list"),
                     (0, Code.FAILED_PRECONDITION, "keeps its list"),
-                    (1, Code.UNAVAILABLE, "admits nobody"),
+                    (1, Code.UNAVAILABLE, "keeps its list"),
                     (1, Code.UNAUTHENTICATED, "warns"),
-                    (1, Code.PERMISSION_DENIED, "admits nobody"),
+                    (1, Code.PERMISSION_DENIED, "keeps its list"),
                     (2, Code.FAILED_PRECONDITION, "warns"),
                     (3, Code.OK, "accepts"),
                     (3, Code.UNAUTHENTICATED, "stops"))
+
+    def test_a_history_that_keeps_refusing_ends_the_list(self):
+        self.expect((0, Code.OK, "accepts"),
+                    (1, Code.UNAUTHENTICATED, "warns"),
+                    *[(1, Code.UNAUTHENTICATED, "keeps its list")] * (_guard.REFUSALS_MAX - 2),
+                    (1, Code.UNAUTHENTICATED, "admits nobody"),
+                    (2, Code.OK, "accepts"))
 
 
 if __name__ == "__main__":

@@ -78,12 +78,16 @@ client_callers_outcome_t client_callers_refresh(client_callers_t *self, const cl
 {
     bool is_new_history = self->was_accepted && self->accepted_in != history_changes;
     if (is_new_history) {
-        client_callers_deinit(self);
+        buf_clear(&self->digest); /* a digest is valid only in its own history */
     }
     const char *missing = missing_requirement(call, self->was_accepted && !is_new_history);
     if (missing) {
         bool is_repeated = is_new_history && self->refused_in == history_changes;
         self->refused_in = history_changes;
+        self->refusals = is_repeated ? self->refusals + 1 : 1;
+        if (self->refusals >= CLIENT_CALLERS_REFUSALS_MAX) {
+            client_callers_deinit(self);
+        }
         return (client_callers_outcome_t){.missing = is_repeated ? NULL : missing,
                                           .is_final = !is_new_history};
     }

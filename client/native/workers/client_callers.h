@@ -2,7 +2,8 @@
  * owned by a client_guard_t. Keep it equal to Callers in the Python package's _guard.py.
  *
  * A refusal is final if it is the first answer, or comes from the history that has last accepted the worker. Any other
- * history may simply not know the worker yet, like the empty cluster that runs before a restore. */
+ * history may simply not know the worker yet, like the empty cluster that runs before a restore. The worker then
+ * keeps its list for a while, as in an outage, but not for ever, because it would miss every revocation. */
 #pragma once
 
 #include "client/native/calls/client_call.h"
@@ -14,6 +15,9 @@ typedef struct {
     char user[LIMIT_CREDENTIAL_USER_BYTES + 1];
 } client_caller_t;
 
+/* After this many refusals by another history, normally ten minutes, the list is dropped. */
+enum { CLIENT_CALLERS_REFUSALS_MAX = 300 };
+
 /* A zero-initialized list is empty. */
 typedef struct {
     client_caller_t *items; /* sorted by key */
@@ -22,6 +26,7 @@ typedef struct {
     bool was_accepted;
     /* Values of client_session_history_changes: of the latest list, and of the latest refusal that was not final. */
     uint64_t accepted_in, refused_in;
+    uint64_t refusals; /* in that history */
 } client_callers_t;
 
 typedef struct {
@@ -35,7 +40,7 @@ void client_callers_deinit(client_callers_t *self);
 /* Appends the CallersRequest for the next refresh. */
 void client_callers_request(const client_callers_t *self, const char *service, buf_t *out);
 /* Takes the result of Native/Callers, without any caller whose key or name is invalid. A failure or a malformed
- * response keeps the list, unless that is from another history. */
+ * response keeps the list. */
 client_callers_outcome_t client_callers_refresh(client_callers_t *self, const client_call_t *call,
                                                 uint64_t history_changes);
 /* Returns the caller with this key, or NULL. `key` may be NULL. */

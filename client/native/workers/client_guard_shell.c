@@ -90,10 +90,9 @@ static void report_refusal(client_guard_t *self, client_callers_outcome_t outcom
         return;
     }
     if (client->on_log) {
-        client_list_add(&client->log_lines,
-                        xasprintf("%s; the cluster was restored or replaced, so the worker admits "
-                                  "no caller and retries",
-                                  why));
+        client_list_add(
+            &client->log_lines,
+            xasprintf("%s; the cluster was restored or replaced, so the worker retries", why));
     }
     free(why);
 }

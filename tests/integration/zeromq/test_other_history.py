@@ -10,7 +10,7 @@ from harness.client import Ctl
 from harness.cluster import BRISK
 from harness.support import equal
 from services.pool_programs import Launcher
-from services.test_secured_workers import DENIED, SecuredService, wait_for_result
+from services.test_secured_workers import SecuredService, wait_for_result
 from services.world import World
 from zeromq.test_learned_endpoints import Clients
 
@@ -73,14 +73,16 @@ def test_secured_worker_outlives_the_empty_cluster_but_not_a_revocation(build, n
     cluster.disconnect()
     cluster.wipe(member)
     member.start()
-    worker.program.expect("needs a valid credential with --serve .* admits no caller")
-    wait_for_result(caller, DENIED)
+    worker.program.expect("needs a valid credential with --serve .* so the worker retries")
+    wait_for_result(caller, "ok hello")
 
     member.terminate()
     run(member, "restore", directory + "/backup.db")
     member.start()
-    wait_for_result(caller, "ok hello")
-    equal(worker.program.read().count("admits no caller"), 1, "number of warnings")
+    newcomer = service.caller(service.user("--call"), secure=1)  # only a list from the restored cluster has it
+    wait_for_result(newcomer, "ok hello")
+    assert "ok hello" in caller.request("hello")
+    equal(worker.program.read().count("so the worker retries"), 1, "number of warnings")
 
     service.revoke(service.server)
     assert worker.program.wait() != 0

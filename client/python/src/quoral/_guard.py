@@ -22,6 +22,7 @@ from .errors import Code, Error
 
 REFRESH = 2.0  # seconds between two refreshes, and the timeout of each
 EARLY_REFRESH = 0.25  # the same while a handshake waits, which bounds the load that strangers can put on the cluster
+REFUSALS_MAX = 300  # by another history, before the list is dropped: normally ten minutes
 HELD_MAX = 256  # handshakes that wait for one refresh; further callers try again
 KEY_BYTES = 32
 ZAP_ENFORCE_DOMAIN = 93  # a draft option of libzmq: fail handshakes if no handler is bound
@@ -55,7 +56,8 @@ class Callers:
     """The keys that may call a secured worker. No I/O. Keep it equal to libquoral's client_callers.c.
 
     A refusal is final if it is the first answer, or comes from the history that has last accepted the worker. Any other
-    history may simply not know the worker yet, like the empty cluster that runs before a restore.
+    history may simply not know the worker yet, like the empty cluster that runs before a restore. The worker then
+    keeps its list for a while, as in an outage, but not for ever, because it would miss every revocation.
     """
 
     def __init__(self, service: str):
@@ -65,6 +67,7 @@ class Callers:
         # Values of Session.history_changes: of the latest list, and of the latest refusal that was not final.
         self.accepted_in: Optional[int] = None
         self.refused_in: Optional[int] = None
+        self.refusals = 0  # in that history
 
     def request(self) -> bytes:
         return (_wire.delimited(_pb.NATIVE_CALLERS_REQUEST_SERVICE, self.service.encode())
@@ -74,7 +77,7 @@ class Callers:
         """Takes the result of Native/Callers. Returns whether the list is current, or raises a final refusal."""
         is_new_history = self.accepted_in not in (None, history_changes)
         if is_new_history:
-            self.users, self.digest = {}, b""
+            self.digest = b""  # a digest is valid only in its own history
         if call.error:
             self._check_refusal(call.error, history_changes, is_new_history)
             return False
@@ -98,8 +101,11 @@ class Callers:
         if not is_new_history:
             raise Error(error.code, "quoral: " + why)
         if self.refused_in != history_changes:
-            self.refused_in = history_changes
-            logger.warning("%s; the cluster was restored or replaced, so the worker admits no caller and retries", why)
+            self.refused_in, self.refusals = history_changes, 0
+            logger.warning("%s; the cluster was restored or replaced, so the worker retries", why)
+        self.refusals += 1
+        if self.refusals >= REFUSALS_MAX:
+            self.users = {}
 
 
 class Guard:

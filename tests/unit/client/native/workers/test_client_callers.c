@@ -92,7 +92,7 @@ static void expect(const step_t *steps, size_t n)
                               : callers.n        ? KEEPS_LIST
                                                  : ADMITS_NOBODY;
         assert_int_equal(reaction, step->reaction);
-        assert_true(reaction != WARNS || callers.n == 0);
+        assert_true(reaction != WARNS || callers.n == 1);
     }
     client_callers_deinit(&callers);
     buf_deinit(&entry);
@@ -111,12 +111,23 @@ TEST(a_later_refusal_is_final_only_in_the_history_that_accepted_the_worker)
         {0, GRPC_OK, ACCEPTS},
         {0, GRPC_UNAVAILABLE, KEEPS_LIST},
         {0, GRPC_FAILED_PRECONDITION, KEEPS_LIST},
-        {1, GRPC_UNAVAILABLE, ADMITS_NOBODY},
+        {1, GRPC_UNAVAILABLE, KEEPS_LIST},
         {1, GRPC_UNAUTHENTICATED, WARNS},
-        {1, GRPC_PERMISSION_DENIED, ADMITS_NOBODY},
+        {1, GRPC_PERMISSION_DENIED, KEEPS_LIST},
         {2, GRPC_FAILED_PRECONDITION, WARNS},
         {3, GRPC_OK, ACCEPTS},
         {3, GRPC_UNAUTHENTICATED, STOPS},
     };
     expect(steps, sizeof steps / sizeof *steps);
+}
+
+TEST(a_history_that_keeps_refusing_ends_the_list)
+{
+    enum { LAST = CLIENT_CALLERS_REFUSALS_MAX };
+    step_t steps[LAST + 2] = {{0, GRPC_OK, ACCEPTS}, {1, GRPC_UNAUTHENTICATED, WARNS}};
+    for (size_t i = 2; i <= LAST; i++) {
+        steps[i] = (step_t){1, GRPC_UNAUTHENTICATED, i < LAST ? KEEPS_LIST : ADMITS_NOBODY};
+    }
+    steps[LAST + 1] = (step_t){2, GRPC_OK, ACCEPTS};
+    expect(steps, LAST + 2);
 }
