@@ -1,7 +1,7 @@
 /* Calls every function of quoral.h with each pointer NULL in turn, using the list that null_arguments.py generates.
  * Also calls them with objects that were inherited through a fork. Each call must return the documented error without
  * crashing. Each runs in its own process. */
-#define _GNU_SOURCE
+#define _GNU_SOURCE /* NOLINT(bugprone-reserved-identifier) */
 #include <dlfcn.h>
 #include <pthread.h>
 #include <quoral.h>
