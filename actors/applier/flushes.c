@@ -18,13 +18,19 @@ static bool is_compacted(const applier_t *self)
     return self->compacted_rows > 0 && !mvcc_compact_pending(self->mvcc);
 }
 
+/* The WAL may be what fills the disk, and no more writes will come to trigger the flush that releases it. */
+static uint64_t flush_bytes(const applier_t *self)
+{
+    return self->alarms & alarm_bit(ALARM_NOSPACE) ? LIMIT_WAL_SEGMENT_BYTES : LIMIT_FLUSH_BYTES;
+}
+
 static uint64_t due_us(const applier_t *self)
 {
     if (self->users.needs_flush) {
         return self->next_flush_us;
     }
     uint64_t entries = mvcc_current(self->mvcc)->applied_index - self->flush_asked;
-    bool is_large = self->unflushed_bytes >= LIMIT_FLUSH_BYTES || self->has_unflushed_parts;
+    bool is_large = self->unflushed_bytes >= flush_bytes(self) || self->has_unflushed_parts;
     if (entries < self->cfg.flush_entries && !is_large && !is_compacted(self)) {
         return DEADLINE_NONE;
     }

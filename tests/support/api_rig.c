@@ -244,6 +244,7 @@ api_rig_t *api_rig_new(const rig_options_t *options)
         .secret = options->secret,
         .allows_passwords = options->allows_passwords,
         .quota = {.quota_bytes = options->quota_bytes,
+                  .compacts_when_full = options->compacts_when_full,
                   .disk = options->has_full_disk ? full_disk : NULL},
     };
     api_sink_t sink = {.context = self,

@@ -55,7 +55,7 @@ typedef struct {
 typedef struct {
     size_t max_request_bytes, max_txn_ops, part_bytes;
     int64_t quota_bytes;
-    bool has_full_disk;
+    bool has_full_disk, compacts_when_full;
     bool unpublished;    /* the store does not know the member's name yet */
     bool has_joined;     /* the log says so, whatever the store knows */
     bool uses_join;      /* --join */

@@ -92,6 +92,7 @@ typedef struct {
 typedef enum {
     SPACE_ALARM_KEEP,
     SPACE_ALARM_RAISE,
+    SPACE_ALARM_WAIT,    /* raise it with CAPACITY_WAIT_NOTE */
     SPACE_ALARM_EXPLAIN, /* add the largest prefixes as a note */
     SPACE_ALARM_CLEAR
 } space_alarm_change_t;
@@ -101,6 +102,7 @@ typedef struct {
     store_capacity_t now; /* usage at the last check */
     /* since when the alarm is raised although space is ample; 0 = it is not */
     uint64_t ample_since_us;
+    uint64_t raised_since_us;      /* 0 = the alarm is not raised */
     bool was_absent;               /* the alarm has been absent at some time since startup */
     space_alarm_change_t proposed; /* proposed, but not yet seen in the store */
     uint64_t request_id;           /* the id of that proposal */

@@ -48,10 +48,11 @@ static void put_space_alarm(const maintenance_t *self, const alarm_t *alarm, sli
                      ? fullness_remedy(self)
                      : xstrdup("Free some disk space, delete unneeded keys and compact, or restart "
                                "the members with a larger --quota-backend-bytes.");
+    bool do_writes_wait = slice_equal(alarm->note, slice_str(CAPACITY_WAIT_NOTE));
     char *remedy = xasprintf(
-        "Writes are refused. %s %s", cure,
+        "%s%s %s", do_writes_wait ? "" : "Writes are refused. ", cure,
         alarm->by_server
-            ? "The alarm clears a minute after space is freed, or with `quoralctl alarm disarm`."
+            ? "The alarm clears within a minute of freeing space, or with `quoralctl alarm disarm`."
             : "Only `quoralctl alarm disarm` clears this alarm.");
     put_problem(out, what, remedy);
     free(remedy);

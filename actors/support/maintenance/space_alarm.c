@@ -4,7 +4,10 @@
  * raised it for a rejected write. It is cleared automatically once ample space has been free for a while, so that the
  * returning writes do not raise it again at once. An alarm that an operator has raised or taken over is left alone.
  *
- * With --compact-when-full, the quota raises no alarm while a compaction is about to free space (fullness.c).
+ * With --compact-when-full, the quota raises no alarm while a compaction is about to free space (fullness.c). A disk
+ * cannot be overdrawn, and only an alarm stops the writes that come through other members. So its alarm first makes
+ * writes wait (CAPACITY_WAIT_NOTE), and is cleared as soon as space is back. It is raised a little before the reserve
+ * is reached, because this member's gateways already hold back the writes that would reach it.
  *
  * The disk of a read replica raises no alarm: the cluster can do without the replica, but not without writes.
  *
@@ -24,6 +27,7 @@ enum {
     CHECK_US = 1000000,
     FAST_CHECK_US = 100000,  /* used while space is running out quickly, */
     FAST_CHECKS = 4,         /* which means within this many checks */
+    NEAR_CHECK_US = 20000,   /* used near a disk's reserve, with --compact-when-full */
     APPLY_MAX_US = 10000000, /* then it is proposed again, which is harmless */
     AMPLE_DIVISOR =
         10, /* ample = a tenth of the quota is free, and a tenth of the reserve above it */
@@ -61,11 +65,22 @@ static uint64_t free_bytes(const store_capacity_t *space)
     return earlier(space->quota_left, space->disk.left);
 }
 
+static bool has_ample_disk(const store_capacity_t *space)
+{
+    return space->disk.left > 0 && space->disk.left >= space->disk.reserve / AMPLE_DIVISOR;
+}
+
 static bool has_ample_space(const store_capacity_t *space)
 {
     bool has_quota = space->quota_bytes >= 0;
     return (!has_quota || space->quota_left >= (uint64_t)space->quota_bytes / AMPLE_DIVISOR) &&
-           space->disk.left >= space->disk.reserve / AMPLE_DIVISOR;
+           has_ample_disk(space);
+}
+
+static bool is_disk_full(const maintenance_t *self)
+{
+    const store_capacity_t *now = &self->space.now;
+    return self->cfg.quota.compacts_when_full ? !has_ample_disk(now) : now->disk.left == 0;
 }
 
 /* Returns this member's NOSPACE alarm, or NULL. */
@@ -85,14 +100,26 @@ static space_alarm_change_t wanted_change(const maintenance_t *self, const alarm
 {
     const space_alarm_t *space = &self->space;
     if (!alarm) {
-        bool is_full = (space->now.quota_left == 0 && !fullness_expects_relief(self)) ||
-                       (space->now.disk.left == 0 && !is_replica);
-        return is_full ? SPACE_ALARM_RAISE : SPACE_ALARM_KEEP;
+        if (space->now.quota_left == 0 && !fullness_expects_relief(self)) {
+            return SPACE_ALARM_RAISE;
+        }
+        if (!is_disk_full(self) || is_replica) {
+            return SPACE_ALARM_KEEP;
+        }
+        return self->cfg.quota.compacts_when_full ? SPACE_ALARM_WAIT : SPACE_ALARM_RAISE;
     }
     if (!alarm->by_server) {
         return SPACE_ALARM_KEEP;
     }
-    if (space->ample_since_us && now_us - space->ample_since_us >= self->cfg.alarm_clear_us) {
+    if (slice_equal(alarm->note, slice_str(CAPACITY_WAIT_NOTE))) {
+        if (has_ample_disk(&space->now)) {
+            return SPACE_ALARM_CLEAR;
+        }
+        bool is_overdue = now_us - space->raised_since_us >= CAPACITY_WAIT_US;
+        return is_overdue ? SPACE_ALARM_EXPLAIN : SPACE_ALARM_KEEP;
+    }
+    uint64_t clear_us = self->cfg.quota.compacts_when_full ? 0 : self->cfg.alarm_clear_us;
+    if (space->ample_since_us && now_us - space->ample_since_us >= clear_us) {
         return SPACE_ALARM_CLEAR;
     }
     /* An alarm from before a restart needs no note if space is ample now, for example because the quota was raised. */
@@ -184,7 +211,8 @@ static void change(maintenance_t *self, const alarm_t *alarm, bool is_replica, u
     if (wanted == SPACE_ALARM_EXPLAIN) {
         begin_prefix_scan(self, out);
     } else if (wanted != SPACE_ALARM_KEEP) {
-        propose(self, wanted, slice(NULL, 0), now_us, out);
+        propose(self, wanted, slice_str(wanted == SPACE_ALARM_WAIT ? CAPACITY_WAIT_NOTE : ""),
+                now_us, out);
     }
 }
 
@@ -229,6 +257,9 @@ static void record_usage(space_alarm_t *space, const store_capacity_t *now, bool
     space->due_us = now_us + (is_soon_full ? FAST_CHECK_US : CHECK_US);
     space->now = *now;
     space->was_absent |= !is_raised;
+    if (!is_raised || space->raised_since_us == 0) {
+        space->raised_since_us = is_raised ? now_us : 0;
+    }
     if (!is_raised || !has_ample_space(now)) {
         space->ample_since_us = 0;
     } else if (space->ample_since_us == 0) {
@@ -259,8 +290,12 @@ static void check_space(maintenance_t *self, uint64_t now_us, outbox_t *out)
         int rc = capacity_measure(&self->cfg.quota, shared_object(self->store), view.reader, &now);
         rc = rc ? rc : mvcc_alarms(view.reader, &alarms);
         record_usage(&self->space, &now, own_alarm(self, &alarms) != NULL, now_us);
+        /* Writes stop and resume at full speed here, and the reserve must absorb what arrives between checks. */
+        if (self->cfg.quota.compacts_when_full && now.disk.left / 2 < now.disk.reserve) {
+            self->space.due_us = now_us + NEAR_CHECK_US;
+        }
         rc = rc ? rc : defragment_if_tight(self, &view);
-        rc = rc || now.disk.left ? rc : maintenance_read_role(self, view.reader, &is_replica);
+        rc = rc || !is_disk_full(self) ? rc : maintenance_read_role(self, view.reader, &is_replica);
         if (rc < 0) {
             maintenance_fail(self, out);
         } else if (!can_change(self, own_alarm(self, &alarms))) {

@@ -14,6 +14,12 @@
 #define CAPACITY_DEFAULT_QUOTA_BYTES 2147483648 /* 2 GiB, as in etcd */
 #endif
 
+/* With --compact-when-full, a full disk usually holds data that is about to be deleted. Its member then raises NOSPACE
+ * with this note, which makes the writes of all members wait instead of fail. Neither the note nor a write's wait lasts
+ * longer than CAPACITY_WAIT_US, which is less than the request timeout. Members compare the text, so keep it. */
+#define CAPACITY_WAIT_NOTE "writes are waiting for disk space to be reclaimed"
+enum { CAPACITY_WAIT_US = 4000000 };
+
 /* Disk space in bytes. `reserve` is kept free for the WAL and for flushes, and `left` is what is free beyond it. */
 typedef struct {
     uint64_t left, reserve;

@@ -86,6 +86,41 @@ def test_history_does_not_fill_a_disk_that_is_smaller_than_the_quota(build, dire
     assert compacted(client) > 0
 
 
+@pytest.mark.isolated
+@pytest.mark.parametrize("is_leader", [True, False])
+def test_fast_writers_wait_for_a_member_with_a_small_disk(
+        new_cluster: NewCluster, directory: str, is_leader: bool) -> None:
+    """These writes use up the space that a compaction leaves before the next flush, which comes once a second."""
+    cluster = new_cluster("--compact-when-full", secret=True, join=True, start=False)
+    small = cluster.members[0]
+    small.data_dir = os.path.join(disks.tmpfs(directory, 256 * disks.MIB), small.label)
+    leader = small if is_leader else cluster.members[1]
+    cluster.start().lead(leader)
+
+    def rewrite(key: bytes) -> None:
+        request = rpc.PutRequest(key=key, value=os.urandom(1000000))
+        for _ in range(100):
+            cluster.call(leader, "KV/Put", request)
+
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(rewrite, [b"a", b"b", b"c", b"d"]))
+    revision = cluster.status(leader).header.revision
+    wait_until("the small member has every write", lambda: cluster.status(small).header.revision == revision)
+
+
+@pytest.mark.isolated
+def test_the_log_does_not_fill_a_small_disk_but_live_data_does(build, directory: str) -> None:
+    """Only the store compresses values, so it stays too small for a compaction, which would release the log."""
+    mount_point = disks.tmpfs(directory, 200 * disks.MIB)
+    client = Client(disks.server_on(mount_point, directory, build.server, ["--compact-when-full"]).start())
+    for _ in range(4000):
+        client.put("status", bytes(60000))
+    with pytest.raises(grpc.RpcError, match="database space exceeded"):
+        for i in range(200):
+            client.put("live%d" % i, os.urandom(1000000))
+    wait_until("the alarm gives the reason", lambda: any("a disk was full" in e for e in client.status().errors))
+
+
 class Clock:
     """The wall clock of the members that start after this object is created."""
 

@@ -364,6 +364,7 @@ static void end_of_turn(api_t *self)
     self->core->again_us = self->now_us < self->core->again_us ? self->core->again_us : 0;
     api_refresh_members(self);
     api_resume_level_waiters(self);
+    api_resume_space_waiters(self);
     RUN_HOOKS(self, before_flush);
     api_flush_proposals(self);
     api_run_responses(self);
@@ -375,6 +376,7 @@ static void end_of_turn(api_t *self)
     report_queues(self);
     api_load_end_turn(self);
     api_report_usage(self);
+    api_release_space(self);
     if (self->cfg.siblings) {
         api_siblings_end_turn(self);
     }
@@ -403,7 +405,7 @@ static uint64_t deadline(const void *state)
     }
     const call_t *first = call_heap_first(&self->core->heap);
     uint64_t due_us = earlier(first ? first->due_us : DEADLINE_NONE, self->core->leaderless_due_us);
-    due_us = earlier(due_us, api_write_deadline(self));
+    due_us = earlier(due_us, earlier(api_write_deadline(self), api_space_deadline(self)));
     due_us = earlier(due_us, earlier(api_leader_retry_deadline(self), api_level_deadline(self)));
     due_us = earlier(due_us, api_responses_deadline(self));
     due_us = earlier(due_us, api_load_deadline(self));

@@ -6,7 +6,8 @@
  * for the switch that ends a copy from etcd.
  *
  * The store is asked for its free space periodically, and proposals are subtracted from it in between. The first write
- * that does not fit raises the NOSPACE alarm, which rejects writes on all members. */
+ * that does not fit raises the NOSPACE alarm, which rejects writes on all members. With --compact-when-full, it first
+ * waits for space, as all writes do while an alarm asks for that (CAPACITY_WAIT_NOTE). */
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -135,42 +136,108 @@ static api_error_t alarm_error(const api_t *self, uint64_t cost_bytes)
     return (alarms & alarm_bit(ALARM_NOSPACE)) && cost_bytes ? API_NO_SPACE : API_NONE;
 }
 
-static void propose_if_fits(api_t *self, call_t *call, uint32_t op, slice_t request,
-                            uint64_t cost_bytes)
+/* Returns true if no NOSPACE alarm asks for more than a wait. If reading fails, the next read stops the node. */
+static bool do_alarms_ask_to_wait(api_t *self)
 {
-    if (cost_bytes == 0 || reserve_space(self, cost_bytes)) {
+    alarms_t alarms = {0};
+    bool asks =
+        self->store && api_refresh_view(self) >= 0 && mvcc_alarms(self->view->reader, &alarms) == 0;
+    for (size_t i = 0; asks && i < alarms.count; i++) {
+        const alarm_t *alarm = &alarms.items[i];
+        asks =
+            alarm->type != ALARM_NOSPACE || slice_equal(alarm->note, slice_str(CAPACITY_WAIT_NOTE));
+    }
+    alarms_deinit(&alarms);
+    return asks;
+}
+
+static void hold(call_t *call, uint32_t op, slice_t request)
+{
+    call->held_op = op;
+    call->request = bytes_new(request.data, request.len);
+}
+
+/* Returns false, and leaves the call alone, if the write must wait for space. `is_current` means that the call has
+ * waited for a read index, so an alarm may reject it. */
+static bool try_write(api_t *self, call_t *call, uint32_t op, slice_t request, bool is_current)
+{
+    bool may_wait = self->now_us - call->started_us < CAPACITY_WAIT_US;
+    api_error_t error = alarm_error(self, call->cost_bytes);
+    if (error == API_NO_SPACE && may_wait && do_alarms_ask_to_wait(self)) {
+        return false;
+    }
+    if (!is_current && (error || api_is_refused_as_copying(self, call->ops))) {
+        hold(call, op, request);
+        api_read_soon(self, call, false);
+    } else if (error) {
+        api_fail(self, call, error);
+    } else if (call->cost_bytes == 0 || reserve_space(self, call->cost_bytes)) {
         api_propose(self, call, op, request);
+    } else if (may_wait && self->cfg.quota.compacts_when_full) {
+        return false;
     } else {
         raise_no_space(self, call);
     }
+    return true;
 }
 
+/* The same for a write that is held in its call. */
+static bool try_held_write(api_t *self, call_t *call, bool is_current)
+{
+    uint32_t op = call->held_op;
+    call->held_op = 0;
+    bytes_t *request = bytes_take(&call->request);
+    if (!try_write(self, call, op, bytes_slice(request), is_current)) {
+        call->held_op = op;
+        call->request = request;
+        return false;
+    }
+    bytes_unref(&request);
+    return true;
+}
+
+/* Even a write that needs no space queues behind those that wait, so that a delete cannot overtake a put. */
 void api_write(api_t *self, call_t *call, uint32_t op, slice_t request, uint64_t cost_bytes)
 {
-    api_core_t *core = self->core;
-    if ((!core->alarms || !alarm_error(self, cost_bytes)) &&
-        !api_is_refused_as_copying(self, call->ops)) {
-        propose_if_fits(self, call, op, request, cost_bytes);
-        return;
-    }
-    call->held_op = op;
+    call_list_t *waiting = &self->core->space.waiting;
     call->cost_bytes = cost_bytes;
-    call->request = bytes_new(request.data, request.len);
-    api_read_soon(self, call, false);
+    if (waiting->first || !try_write(self, call, op, request, false)) {
+        hold(call, op, request);
+        call_list_leave(call);
+        call_list_add(waiting, call);
+    }
 }
 
 void api_write_resume(api_t *self, call_t *call)
 {
-    api_error_t error = alarm_error(self, call->cost_bytes);
-    if (error) {
-        api_fail(self, call, error);
-        return;
+    if (!try_held_write(self, call, true)) {
+        call_list_add(&self->core->space.waiting, call);
     }
-    uint32_t op = call->held_op;
-    call->held_op = 0;
-    bytes_t *request = bytes_take(&call->request);
-    propose_if_fits(self, call, op, bytes_slice(request), call->cost_bytes);
-    bytes_unref(&request);
+}
+
+void api_resume_space_waiters(api_t *self)
+{
+    write_space_t *space = &self->core->space;
+    while (space->waiting.first && self->now_us >= space->retry_us) {
+        call_t *call = call_list_take(&space->waiting);
+        if (!try_held_write(self, call, false)) {
+            call_list_insert(&space->waiting, call, space->waiting.first);
+            space->retry_us = self->now_us + CHECK_FULL_US;
+        }
+    }
+}
+
+/* A view keeps the files of compacted history on disk. Normally the next write retires it. */
+void api_release_space(api_t *self)
+{
+    if (self->core->space.waiting.first || (self->core->alarms & alarm_bit(ALARM_NOSPACE))) {
+        view_retire(&self->view);
+    }
+}
+
+uint64_t api_space_deadline(const api_t *self)
+{
+    return self->core->space.waiting.first ? self->core->space.retry_us : DEADLINE_NONE;
 }
 
 bool api_is_in_flight(const api_t *self, uint64_t flight)

@@ -50,6 +50,8 @@ typedef struct {
     tally_t proposed;          /* the bytes of all writes so far */
     size_t own_bytes;          /* this gateway's part of them */
     size_t others_bytes;       /* the other gateways' part, as far as `left` accounts for it */
+    call_list_t waiting;       /* writes that wait for space, in order of arrival */
+    uint64_t retry_us;         /* when the first of them is tried again */
 } write_space_t;
 
 typedef struct {
@@ -286,6 +288,11 @@ uint64_t api_all_reached_since(const api_t *self);
 /* ---- api_write.c ---- */
 /* Proposes or rejects a write that has waited for a read index. */
 void api_write_resume(api_t *self, call_t *call);
+/* Proposes or rejects the writes that no longer have to wait for space. */
+void api_resume_space_waiters(api_t *self);
+/* Retires the view while writes are stopped for lack of space. Runs at the end of a turn. */
+void api_release_space(api_t *self);
+uint64_t api_space_deadline(const api_t *self);
 /* Makes the next write check the free space. */
 void api_expire_space(api_t *self);
 /* Stores the applied feature level and alarms. */

@@ -50,7 +50,7 @@ static void commit(rig_t *rig)
     assert_int_equal(mvcc_commit(rig->mvcc), 0);
 }
 
-static rig_t *rig_new(int64_t quota_bytes)
+static rig_t *rig_new_with(int64_t quota_bytes, bool compacts_when_full)
 {
     rig_t *rig = xcalloc(1, sizeof *rig);
     char *error = NULL;
@@ -62,13 +62,21 @@ static rig_t *rig_new(int64_t quota_bytes)
     mvcc_raise_level(rig->mvcc, LEVEL_ALARMS);
     commit(rig);
     maintenance_cfg_t cfg = {.member_id = ME,
-                        .quota = {.quota_bytes = quota_bytes, .disk = measure_disk, .context = rig},
+                        .quota = {.quota_bytes = quota_bytes,
+                                  .compacts_when_full = compacts_when_full,
+                                  .disk = measure_disk,
+                                  .context = rig},
                         .alarm_clear_us = CALM_US};
     rig->test = core_test_new(ACTOR_MAINTENANCE, &maintenance_ops, maintenance_new(&cfg, &rig->metrics));
     msg_t *msg = msg_new(MSG_RESTORED);
     msg->u.restored.store = shared_ref(rig->store);
     core_test_send(&rig->test, ACTOR_APPLIER, &msg);
     return rig;
+}
+
+static rig_t *rig_new(int64_t quota_bytes)
+{
+    return rig_new_with(quota_bytes, false);
 }
 
 static void rig_free(rig_t *rig)
@@ -241,6 +249,35 @@ TEST(an_alarm_that_is_disarmed_before_it_is_explained_stays_disarmed)
     set_alarm(rig, &alarm, false);
     pass(rig, 3 * SECOND_US);
     expect(rig, 0, 0, 0);
+    rig_free(rig);
+}
+
+static bool do_writes_wait(const rig_t *rig)
+{
+    alarms_t alarms = {0};
+    assert_int_equal(mvcc_alarms(kv_latest(kv_of(rig)), &alarms), 0);
+    bool is_asked = alarms.count == 1 && slice_equal(alarms.items[0].note, slice_str(CAPACITY_WAIT_NOTE));
+    alarms_deinit(&alarms);
+    return is_asked;
+}
+
+TEST(with_compact_when_full_a_full_disk_makes_writes_wait_before_it_refuses_them)
+{
+    rig_t *rig = rig_new_with(-1, true);
+    rig->disk.left = 100; /* just enough */
+    pass(rig, CALM_US);
+    expect(rig, 0, 0, 0);
+    for (int is_overdue = 0; is_overdue <= 1; is_overdue++) {
+        rig->disk.left = 99;
+        pass(rig, CAPACITY_WAIT_US - SECOND_US);
+        assert_true(do_writes_wait(rig));
+        pass(rig, is_overdue ? 2 * SECOND_US : 0);
+        assert_int_equal(do_writes_wait(rig), !is_overdue);
+        assert_int_equal(rig->alarms, alarm_bit(ALARM_NOSPACE));
+        rig->disk.left = 100;
+        pass(rig, SECOND_US / 4);
+        assert_int_equal(rig->alarms, 0);
+    }
     rig_free(rig);
 }
 

@@ -2,6 +2,7 @@
 #include <etcd/raft_internal.pb-c.h>
 #include <stdlib.h>
 
+#include "base/wire.h"
 #include "base/xalloc.h"
 #include "messages/raft_log/operations.h"
 #include "messages/version.h"
@@ -253,6 +254,66 @@ TEST(each_alarm_refuses_its_writes)
     }
 }
 
+static alarm_t waiting_alarm(void)
+{
+    return (alarm_t){
+        .member_id = OTHER, .type = ALARM_NOSPACE, .by_server = true, .note = slice_str(CAPACITY_WAIT_NOTE)};
+}
+
+static void pass(api_rig_t *rig, uint64_t us)
+{
+    rig->core.now_us += us;
+    api_rig_turn(rig);
+}
+
+static void expect_operation(const proposal_t *proposal, uint32_t op)
+{
+    assert_true(wire_get_bytes(bytes_slice(proposal->payload), op).len > 0);
+}
+
+TEST(writes_wait_in_order_while_another_member_reclaims_space)
+{
+    api_rig_t *rig = *state;
+    api_rig_alarm(rig, waiting_alarm(), true);
+    begin(rig, W_REVOKE);
+    expect_proposed(rig);
+    uint64_t cancelled = begin(rig, W_GRANT);
+    uint64_t put = begin(rig, W_PUT);
+    begin(rig, W_DELETE);
+    api_call_cancel(rig->api, cancelled);
+    pass(rig, CAPACITY_WAIT_US / 2);
+    api_rig_expect_open(rig, put);
+    core_test_expect_nothing(&rig->core);
+
+    api_rig_alarm(rig, waiting_alarm(), false);
+    pass(rig, CAPACITY_WAIT_US / 4);
+    msg_t *msg = core_test_expect(&rig->core, ACTOR_REPLICATOR, MSG_PROPOSE);
+    assert_int_equal(msg->u.propose.count, 2);
+    expect_operation(&msg->u.propose.items[0], OP_PUT);
+    expect_operation(&msg->u.propose.items[1], OP_DELETE_RANGE);
+    msg_free(&msg);
+}
+
+TEST(a_write_stops_waiting_for_a_member_that_never_clears_its_alarm)
+{
+    api_rig_t *rig = *state;
+    api_rig_alarm(rig, waiting_alarm(), true);
+    uint64_t put = begin(rig, W_PUT);
+    pass(rig, CAPACITY_WAIT_US);
+    expect_read(rig);
+    api_rig_expect_error(rig, put, API_NO_SPACE);
+}
+
+TEST(a_write_does_not_wait_if_another_alarm_refuses_it)
+{
+    api_rig_t *rig = *state;
+    api_rig_alarm(rig, waiting_alarm(), true);
+    api_rig_alarm(rig, (alarm_t){.member_id = OTHER + 1, .type = ALARM_NOSPACE}, true);
+    uint64_t put = begin(rig, W_PUT);
+    expect_read(rig);
+    api_rig_expect_error(rig, put, API_NO_SPACE);
+}
+
 /* Another member has answered that the alarm is disarmed; this one has not applied that yet. */
 TEST(a_write_after_an_alarm_is_disarmed_is_not_refused)
 {
@@ -372,6 +433,21 @@ TEST(a_store_at_its_quota_refuses_writes_and_raises_the_alarm)
 }
 
 /* The call that proposed the alarm has ended. An earlier request in flight must not be mistaken for it. */
+TEST(with_compact_when_full_a_write_waits_before_it_raises_the_alarm)
+{
+    api_rig_t *rig = api_rig_new(&(rig_options_t){.has_full_disk = true, .compacts_when_full = true});
+    api_rig_ready(rig);
+    api_rig_level(rig, LEVEL_ALARMS);
+    begin(rig, W_PUT);
+    pass(rig, CAPACITY_WAIT_US / 2);
+    core_test_expect_nothing(&rig->core);
+    pass(rig, CAPACITY_WAIT_US / 2);
+    msg_t *msg = core_test_expect(&rig->core, ACTOR_REPLICATOR, MSG_PROPOSE);
+    expect_operation(&msg->u.propose.items[0], OP_ALARM);
+    msg_free(&msg);
+    api_rig_free(&rig);
+}
+
 TEST(the_next_write_raises_the_alarm_if_none_is_in_flight)
 {
     enum { QUOTA = 100000 };
