@@ -107,10 +107,17 @@ class Application:
     """Each API has every role. The seed decides which roles share a process, and therefore a client."""
 
     def __init__(self, cluster, rng):
-        self.cluster, self.runs, self.processes = cluster, Runs(), []
-        credentials = str(cluster.site.new_path("app.creds"))
-        cluster.administer("credentials", "create", "app", "--readwrite=/app/", "--serve=jobs", "--call=jobs",
-                           "--output=" + credentials)
+        self.cluster, self.runs, self.processes, self.released = cluster, Runs(), [], None
+        self.add_processes(rng)
+
+    def new_credentials(self):
+        path = str(self.cluster.site.new_path("app.creds"))
+        self.cluster.administer("credentials", "create", "app", "--readwrite=/app/", "--serve=jobs", "--call=jobs",
+                                "--output=" + path)
+        return path
+
+    def add_processes(self, rng):
+        cluster, credentials = self.cluster, self.new_credentials()
         python = [sys.executable, program.python_program("application")]
         commands = {"c": [cluster.site.build.test_program("application")], "threads": [*python, "threads"],
                     "asyncio": [*python, "asyncio"]}

@@ -1,0 +1,298 @@
+"""An operator follows docs/guides/upgrading.md on a secured cluster, while an application keeps running.
+
+The old version creates the cluster, its secret and its credentials. Each write is one transaction that adds a key and
+changes the configuration, so the added keys record what every subscriber must have seen, even after a compaction.
+"""
+
+import concurrent.futures
+import itertools
+import json
+import os
+import re
+import subprocess
+import sys
+import threading
+
+import grpc
+import pytest
+import zmq
+
+from clusters.application import CONFIG, INSTANCES, QUEUE, ROLES, Application, Process
+from harness import program, released, resources, support
+from harness.client import rpc
+from harness.machines import Machine, MachineCluster, Site
+from harness.secret_cluster import curve_keys
+from harness.support import wait_until
+
+pytestmark = [pytest.mark.hunt, pytest.mark.long]
+MIB = 1 << 20
+BALLAST_KEYS = 24  # of 1 MiB each, so that a snapshot fills the sender's window several times
+KEPT_ENTRIES = 500
+FLAGS = ["--quota-backend-bytes=%d" % (48 * MIB), "--snapshot-catchup-entries=%d" % KEPT_ENTRIES]
+NEW_FLAGS = ["--compact-when-full", "--allow-password-login"]
+
+
+class MixedApplication(Application):
+    """Every API of both versions has every role. Each version has its own credentials file, in `files`."""
+
+    def __init__(self, cluster, old, new):
+        self.old, self.new, self.files, self.is_loaded = old, new, {}, False
+        super().__init__(cluster, None)
+
+    def add_processes(self, rng):
+        old_program = str(self.cluster.site.new_path("application"))
+        subprocess.run(["cc", "-I", self.old.source + "/client", support.HERE + "/programs/application.c",
+                        self.old.library, "-Wl,-rpath," + os.path.dirname(self.old.library), "-o", old_program],
+                       check=True)
+        python = [sys.executable, program.python_program("application")]
+        for age, c_program, source in (("old", old_program, self.old.source),
+                                       ("new", self.new.test_program("application"), support.ROOT)):
+            self.files[age] = self.new_credentials()
+            for api, command in ("c", [c_program]), ("threads", [*python, "threads"]), ("aio", [*python, "asyncio"]):
+                self.processes.append(Process(self.cluster, age + "-" + api, command, ROLES,
+                                              QUORAL_CREDENTIALS=self.files[age],
+                                              PYTHONPATH=source + "/client/python/src"))
+
+    def running(self, role=None):
+        """Under load, a cache never stands still for a comparison with the store."""
+        return [] if role == "config" and self.is_loaded else super().running(role)
+
+    def leased_keys(self):
+        """A lock's waiter that reconnects may queue again, but its key and its lease stay the same."""
+        return ([(kv.key, kv.lease, kv.create_revision) for kv in self.stored(INSTANCES)],
+                [(kv.key, kv.lease) for kv in self.stored(QUEUE)])
+
+
+class Load:
+    """One writer for each member, and SUB sockets that are connected to all members."""
+
+    def __init__(self, cluster, credentials):
+        self.cluster, self.acknowledged, self.numbers = cluster, {}, itertools.count()
+        self.is_stopping, self.threads, self.messages = threading.Event(), [], []
+        endpoints = ["tcp://%s:2382" % machine.host for machine in cluster.machines]
+        self.events = zmq.Context().socket(zmq.SUB)
+        resources.defer(self.events.context.destroy, linger=0)
+        pair, self.events.curve_serverkey = curve_keys(credentials)
+        self.events.curve_publickey, self.events.curve_secretkey = pair
+        self.events.subscribe(b"K%s*" % CONFIG)
+        for endpoint in endpoints:
+            self.events.connect(endpoint)
+        assert self.events.poll(support.PATIENCE_S * 1000)
+        self.states = cluster.site.new_path("follow.out")
+        with open(self.states, "wb") as output, open(cluster.site.new_path("follow.log"), "wb") as log:
+            support.spawn([sys.executable, support.ROOT + "/client/examples/follow/follow.py", CONFIG, *endpoints],
+                          stdout=output, stderr=log, env=dict(os.environ, QUORAL_CREDENTIALS=credentials))
+
+    def write(self, machine):
+        number = b"%d" % next(self.numbers)
+        puts = [{"request_put": {"key": key, "value": number}} for key in (b"/log/" + number, CONFIG + number[-1:])]
+        try:
+            self.acknowledged[number] = machine.client.call("KV/Txn", rpc.TxnRequest(success=puts), 3).header.revision
+        except (grpc.RpcError, ValueError):  # ValueError means that the member was shut down
+            pass
+
+    def start(self):
+        def run(machine):
+            while not self.is_stopping.wait(0.02):
+                self.write(machine)
+
+        def listen():  # libzmq subscribes again after a reconnection only while the socket is in use
+            while not self.is_stopping.is_set():
+                self.receive_events()
+
+        pool = concurrent.futures.ThreadPoolExecutor(4)
+        resources.defer(self.stop)
+        self.threads = [pool.submit(listen), *(pool.submit(run, machine) for machine in self.cluster.machines)]
+
+    def stop(self):
+        self.is_stopping.set()
+        for thread in self.threads:
+            thread.result()
+
+    def receive_events(self):
+        while self.events.poll(10):
+            self.messages.append(self.events.recv_multipart())
+
+    def progress(self, count=30):
+        goal = len(self.acknowledged) + count
+        wait_until("%d more writes are acknowledged" % count, lambda: len(self.acknowledged) >= goal)
+
+    def history(self, machine):
+        """Checks that the member has all acknowledged writes, and returns each change as (revision, key, value)."""
+        acknowledged = dict(self.acknowledged)
+        kvs = machine.insist("KV/Range", rpc.RangeRequest(key=b"/log/", range_end=b"/log0")).kvs
+        assert not acknowledged.items() - {(kv.value, kv.mod_revision) for kv in kvs}, "%r has lost writes" % machine
+        assert all(kv.version == 1 for kv in kvs), "%r has applied a write twice" % machine
+        return sorted((kv.mod_revision, CONFIG + kv.value[-1:], kv.value) for kv in kvs)
+
+    def check_events(self, history):
+        """Each K message has exactly the changes that it claims, and together they have all of them."""
+        revisions = set()
+
+        def has_all():
+            self.receive_events()
+            while self.messages:
+                _, after, revision, *frames = self.messages.pop()
+                if int(after) <= int(revision):  # otherwise, the member has installed a snapshot
+                    claimed = [change for change in history if int(after) < change[0] <= int(revision)]
+                    assert frames == [frame for change in claimed for frame in (b"put", *change[1:])], (after, revision)
+                    revisions.update(change[0] for change in claimed)
+            return len(revisions) == len(history)
+
+        wait_until("the K subscriber has every change", has_all)
+
+    def wait_for_state(self, revision):
+        """The W subscriber needs a new member. It is silent while there is none."""
+        wait_until("the W subscriber has revision %d" % revision, interval=0.2, condition=lambda: any(
+            int(seen) >= revision for seen in re.findall(rb"^revision (\d+)$", self.states.read_bytes(), re.M)))
+
+    def check_states(self, history):
+        """Each W message is the state at its revision, or has all changes since the previous message."""
+        at = 0
+        for body, revision in re.findall(rb"(.*?)^revision (\d+)\n", self.states.read_bytes(), re.M | re.S):
+            assert int(revision) >= at
+            lines, begin, at = body.splitlines(), at, int(revision)
+            if lines[:1] == [b"state"]:
+                changes = sorted({key: value for number, key, value in history if number <= at}.items())
+                del lines[0]
+            else:
+                changes = [(key, value) for number, key, value in history if begin < number <= at]
+            assert lines == [b"put %s %s" % change for change in changes], "at revision %d" % at
+
+
+class Operator:
+    """Creates the cluster with the site's version, and starts the application and the load."""
+
+    def __init__(self, site, new):
+        self.site, self.old, self.new = site, site.build, new
+        self.cluster = MachineCluster(site, "a", 3, site.new_secret())
+        self.machines, self.ctl = self.cluster.machines, self.cluster.administer
+        for machine in self.machines:
+            machine.extra = list(FLAGS)
+        self.cluster.start().check()
+        self.write_ballast(BALLAST_KEYS)
+        self.application = MixedApplication(self.cluster, self.old, new)
+        self.application.start().check()
+        self.leased_keys = self.application.leased_keys()
+        self.load = Load(self.cluster, self.application.files["old"])
+        self.load.start()
+        self.application.is_loaded = True
+
+    def read(self, *words):
+        done = self.machines[0].ctl(*words)
+        assert done.returncode == 0, done.stdout
+        return done.stdout
+
+    def write_ballast(self, count):
+        for number in range(count):
+            self.machines[0].insist("KV/Put", rpc.PutRequest(key=b"/ballast/%d" % number, value=os.urandom(MIB)))
+
+    def levels(self):
+        """The cluster's level according to each member."""
+        overview = self.read("endpoint", "overview", "-w", "json")
+        return set(map(int, re.findall(r'"cluster_level": ?"?(\d+)', overview)))
+
+    def check(self):
+        self.load.progress()
+        for process in self.application.processes:
+            process.check_running()
+        wait_until("all have their first leases", lambda: self.application.leased_keys() == self.leased_keys)
+        self.cluster.check_no_conflict()
+
+    def check_all(self):
+        """The guide's checks after the last member, and the application's."""
+        revision = min(self.load.history(machine)[-1][0] for machine in self.machines)
+        hashes = json.loads(self.read("endpoint", "hashkv", "--cluster", "--rev=%d" % revision, "-w", "json"))
+        assert len(hashes) == 3 and len({each["HashKV"]["hash"] for each in hashes}) == 1, hashes
+        assert not self.read("alarm", "list")
+        self.application.check()
+        if self.site.build is self.new:
+            self.load.wait_for_state(revision)
+        self.check()
+
+    def roll(self, version, *flags, with_snapshot=False):
+        """With `with_snapshot`, the first member stays away until it needs a snapshot from the other version."""
+        def leads(machine):
+            status = machine.insist("Maintenance/Status", rpc.StatusRequest())
+            return status.leader == status.header.member_id
+
+        for number, machine in enumerate(sorted(self.machines, key=leads)):
+            is_late = with_snapshot and number == 0
+            self.ctl("endpoint", "health", "--cluster")
+            machine.shut_down()
+            self.load.progress(2 * KEPT_ENTRIES if is_late else 30)
+            machine.binary, machine.extra = version.server, [*FLAGS, *flags]
+            machine.start(wait=True)
+            if is_late:
+                machine.wait_for_log("installs a snapshot")
+            self.check()
+        self.site.build = version  # the operator's quoralctl
+        self.check_all()
+
+    def use_new_features(self):
+        """Returns a credentials file that the new version has written."""
+        def listed():
+            return list(map(json.loads, self.read("credentials", "list", "app", "--usage", "-w", "json").splitlines()))
+
+        assert self.read("endpoint", "overview").count("holds the feature level") == 3
+        self.ctl("credentials", "create", "app", "--replace", "--output=" + self.application.files["new"])
+        unused = wait_until("the replaced credential is unused", interval=0.5,
+                            condition=lambda: [each["id"] for each in listed()[:2] if not each.get("connections")])
+        self.ctl("credentials", "revoke", "app", *unused)
+        auditor = str(self.site.new_path("auditor.creds"))
+        self.ctl("credentials", "create", "auditor", "--read-all", "--expires=720h", "--output=" + auditor)
+        self.ctl("credentials", "create", "auditor", "--replace", "--output=" + auditor)
+        self.ctl("user", "add", "person:password")
+        self.write_ballast(BALLAST_KEYS)
+        wait_until("history is compacted", lambda: any(
+            machine.log_entries("compacting the oldest history") for machine in self.machines))
+        self.check_all()
+        return auditor
+
+    def roll_back_too_late(self, machine, stop):
+        """With --join, a member that took its data for damaged would set it aside."""
+        files = sorted(os.listdir(machine.data_dir))
+        stop(machine)
+        machine.binary, machine.extra = self.old.server, FLAGS
+        assert machine.start().ends_within(support.PATIENCE_S), machine.tail()
+        assert any("run a newer version" in line for line in machine.log_fatal()), machine.tail()
+        machine.stop()
+        machine.binary, machine.extra = self.new.server, FLAGS + NEW_FLAGS
+        machine.start(wait=True)
+        assert sorted(os.listdir(machine.data_dir)) == files
+        self.check_all()
+
+    def check_subscribers(self):
+        self.load.stop()
+        self.application.is_loaded = False
+        self.application.check()
+        history = self.load.history(self.machines[0])
+        expected = ["%s=%s@%d" % (key.decode(), value.decode(), revision) for revision, key, value in history]
+        for process in self.application.processes:
+            output, log = (path.read_text(encoding="utf-8") for path in (process.output_path, process.log_path))
+            assert re.findall("^change (.*)$", output, re.M) == expected, process
+            assert " job: " not in log, "a request of the pool of %r has failed" % process
+        self.load.check_events(history)
+        self.load.wait_for_state(history[-1][0])
+        self.load.check_states(history)
+        assert len(self.application.runs.terms) == 1, "the lock has changed hands"
+        support.count("%d writes, %d of them acknowledged" % (len(history), len(self.load.acknowledged)))
+
+
+def test_an_application_notices_no_upgrade_and_no_rollback(network, build, monkeypatch):
+    for name in support.NATIVE_OFF:
+        monkeypatch.delenv(name)
+    old = released.version("0.16.1")
+    operator = Operator(Site(network, old, support.scratch("upgrade", in_memory=True)), build)
+    held = ["--max-feature-level=%d" % old.level, *NEW_FLAGS]
+    operator.roll(build, *held, with_snapshot=True)
+    auditor = operator.use_new_features()
+    operator.roll(old, with_snapshot=True)
+    subprocess.run([old.ctl, "--credentials=" + auditor, "get", CONFIG], check=True)
+    operator.roll(build, *held)
+    assert operator.levels() == {old.level}
+    operator.roll(build, *NEW_FLAGS)
+    wait_until("the level has risen", lambda: min(operator.levels()) >= released.LEVELS[released.NEWEST])
+    operator.roll_back_too_late(operator.machines[1], Machine.stop)  # the new level may be only in its log
+    operator.roll_back_too_late(operator.machines[2], Machine.shut_down)
+    operator.check_subscribers()
