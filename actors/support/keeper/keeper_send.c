@@ -320,13 +320,17 @@ static void release_chunk(send_t *send, uint64_t now_us)
 }
 
 /* Resends the whole window, because the receiver discards the chunks after a lost one. */
-static void resend_if_lost(send_t *send)
+static void resend_if_lost(send_t *send, uint64_t now_us)
 {
     uint64_t number = send->numbers[send->first_seq % SEND_WINDOW_CHUNKS].latest;
     if (send->first_seq < send->send_seq && send->answered >= number) {
         send->send_seq = send->first_seq;
         /* The chunk may only be late. In that case, the answers to its copies must not look like another loss. */
         send->answered = number - 1;
+    } else if (now_us - send->progress_us >= LIMIT_SNAPSHOT_AGAIN_US) {
+        /* After an earlier loss, the count lacks a whole window of answers, and each probe makes up for only one. At
+         * one probe per second, the transfer would time out first. */
+        send->again_us = now_us;
     }
 }
 
@@ -345,7 +349,7 @@ static void take_progress(send_t *send, uint64_t next_seq, uint64_t now_us)
         send->progress_us = now_us;
         send->again_us = now_us + LIMIT_SNAPSHOT_AGAIN_US;
     } else {
-        resend_if_lost(send);
+        resend_if_lost(send, now_us);
     }
 }
 

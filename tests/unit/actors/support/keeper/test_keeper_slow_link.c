@@ -27,6 +27,7 @@ typedef struct {
     size_t memory_bytes; /* the sender's budget; 0 = ample */
     /* Counted from 1; 0 = none. */
     uint64_t lost_chunk, repeated_ack;
+    uint64_t further_lost_chunks; /* right after `lost_chunk`, including resent ones */
     /* Messages in both directions are lost if they would arrive in this period. */
     uint64_t outage_from_us, outage_until_us;
 } scenario_t;
@@ -125,7 +126,8 @@ static void deliver(link_t *self, lane_t *lane)
         keeper_hear(lane->to, lane->from->id, &copy);
     }
     bool is_lost =
-        (payload_bytes(msg) > 0 && ++self->chunks == scenario->lost_chunk) ||
+        (payload_bytes(msg) > 0 && ++self->chunks >= scenario->lost_chunk &&
+         self->chunks <= scenario->lost_chunk + scenario->further_lost_chunks) ||
         (self->now_us >= scenario->outage_from_us && self->now_us < scenario->outage_until_us);
     if (!is_lost && msg->kind == PEER_SNAP_META) {
         keeper_take(lane->to, lane->from->id, msg->u.snap_meta.id, &msg->u.snap_meta);
@@ -306,6 +308,15 @@ TEST(a_lost_chunk_costs_one_window_on_a_long_link)
     scenario_t scenario = distant(10000 * MBIT);
     scenario.lost_chunk = 90;
     assert_in_range(expect_success(&scenario, LONG_WINDOW_BYTES).elapsed_us, 0, 2 * SECOND_US);
+}
+
+/* The connection breaks, and the next one breaks too while it carries the resent window. */
+TEST(the_transfer_resumes_after_a_large_window_is_lost_twice)
+{
+    scenario_t scenario = distant(10000 * MBIT);
+    scenario.lost_chunk = 90;
+    scenario.further_lost_chunks = 2 * LONG_WINDOW_BYTES / LIMIT_SNAPSHOT_CHUNK_BYTES - 1;
+    assert_in_range(expect_success(&scenario, 2 * LONG_WINDOW_BYTES).elapsed_us, 0, 8 * SECOND_US);
 }
 
 TEST(large_values_are_sent_once)
