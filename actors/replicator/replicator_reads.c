@@ -157,19 +157,27 @@ static bool has_confirmed_sooner(const progress_t *a, const progress_t *b)
     return a->round != b->round ? a->round > b->round : a->round_order < b->round_order;
 }
 
-/* Any majority can confirm the leadership (Raft dissertation, 6.4), so the choice affects only the latency. */
+/* Any majority can confirm the leadership (Raft dissertation, 6.4), so the choice affects only the latency.
+ *
+ * On a long round trip, every round goes to all voters, up to one per ROUND_PATIENCE_US. That can fill a thin link, so
+ * a voter that is far behind a majority gets no further round until it has answered. It still gets heartbeats. */
 bool replicator_round_asks(const replicator_t *self, const progress_t *follower)
 {
+    enum { FAR_BEHIND_ROUNDS = 32 };
     assert(self->lead != 0);
     if (!follower->is_voter || follower->round_sent == self->round || self->read_count == 0) {
         return false;
     }
     size_t sooner = replicator_is_voter(self);
+    size_t far_ahead = sooner;
     for (size_t i = 0; i < self->follower_count; i++) {
-        sooner +=
-            self->followers[i].is_voter && has_confirmed_sooner(&self->followers[i], follower);
+        const progress_t *other = &self->followers[i];
+        sooner += other->is_voter && has_confirmed_sooner(other, follower);
+        far_ahead += other->is_voter && other->round > follower->round + FAR_BEHIND_ROUNDS;
     }
-    return self->round_asks_all || sooner < configuration_quorum(&self->configuration);
+    size_t quorum = configuration_quorum(&self->configuration);
+    bool is_lagging = far_ahead >= quorum && follower->round < follower->round_sent;
+    return sooner < quorum || (self->round_asks_all && !is_lagging);
 }
 
 uint64_t replicator_round_due_us(const replicator_t *self)

@@ -672,6 +672,41 @@ TEST(an_overdue_round_goes_to_the_other_voters)
     repl_destroy(&repl);
 }
 
+TEST(a_voter_that_is_far_behind_gets_no_rounds_until_it_answers)
+{
+    enum { ROUNDS = 60, IN_FLIGHT = 5 };
+    repl_t *repl = followed_leader(3);
+    unsigned asked = 0;
+    for (uint64_t round = 1; round <= ROUNDS; round++) {
+        asked = asked_for_read(repl, round);
+        if (round > IN_FLIGHT) {
+            repl_hear_heartbeat_ack(repl, 2, 2, round - IN_FLIGHT);
+        }
+        repl_advance(repl, REPL_ROUND_PATIENCE_US);
+    }
+    assert_int_equal(asked, 1 << 2);
+    repl_hear_heartbeat_ack(repl, 3, 2, ROUNDS - IN_FLIGHT);
+    assert_int_equal(expect_round(repl, 3), ROUNDS);
+    repl_destroy(&repl);
+}
+
+TEST(an_overdue_round_goes_to_a_voter_that_has_not_been_asked_for_long)
+{
+    enum { ROUNDS = 60 };
+    repl_t *repl = followed_leader(3);
+    asked_for_read(repl, 1);
+    repl_hear_heartbeat_ack(repl, 2, 2, 1);
+    repl_hear_heartbeat_ack(repl, 3, 2, 1);
+    for (uint64_t round = 2; round < ROUNDS; round++) {
+        assert_int_equal(asked_for_read(repl, round), 1 << 2);
+        repl_hear_heartbeat_ack(repl, 2, 2, round);
+    }
+    asked_for_read(repl, ROUNDS);
+    repl_advance(repl, REPL_ROUND_PATIENCE_US);
+    assert_int_equal(expect_round(repl, 3), ROUNDS);
+    repl_destroy(&repl);
+}
+
 TEST(reads_that_arrive_during_a_round_share_the_next)
 {
     repl_t *repl = followed_leader(3);
