@@ -5,6 +5,7 @@ import itertools
 import os
 import re
 import resource
+import subprocess
 
 import pytest
 
@@ -173,6 +174,17 @@ def quoral(monkeypatch):
     monkeypatch.syspath_prepend(os.path.join(support.ROOT, "client", "python", "src"))
     importlib.import_module("quoral.aio")
     return importlib.import_module("quoral")
+
+
+@pytest.fixture
+def go():
+    """Builds the Go program in tests/reference/frameworks, and returns its path. List it before `network`."""
+    done = subprocess.run([os.path.join(support.ROOT, "tests", "reference", "frameworks", "build")],
+                          capture_output=True, text=True, check=False)
+    if done.returncode == support.SKIPPED:
+        support.skip(done.stderr.splitlines()[-1])
+    assert done.returncode == 0, done.stderr
+    return done.stdout.strip()
 
 
 @pytest.fixture

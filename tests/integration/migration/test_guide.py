@@ -1,7 +1,6 @@
 """Follows docs/guides/migrating.md as printed, while real clients keep working."""
 
 import json
-import os
 import re
 import signal
 import subprocess
@@ -33,16 +32,6 @@ listen store
     default-server inter 1s fastinter 200ms downinter 200ms rise 1 fall 2
     timeout check 30s
 """
-
-
-@pytest.fixture
-def go():
-    done = subprocess.run([os.path.join(support.ROOT, "tests", "reference", "frameworks", "build")],
-                          capture_output=True, text=True, check=False)
-    if done.returncode == support.SKIPPED:
-        support.skip(done.stderr.splitlines()[-1])
-    assert done.returncode == 0, done.stderr
-    return done.stdout.strip()
 
 
 @pytest.fixture(scope="session")

@@ -6,7 +6,6 @@ import json
 import os
 import re
 import signal
-import subprocess
 
 import grpc
 import pytest
@@ -32,16 +31,6 @@ server {
 
 def example(language):
     return next(code for _, found, code in dict(manual.sections(PAGE))["Go frameworks"] if found == language)
-
-
-@pytest.fixture
-def go():
-    script = os.path.join(support.ROOT, "tests", "reference", "frameworks", "build")
-    done = subprocess.run([script], capture_output=True, text=True, check=False)
-    if done.returncode == 77:
-        support.skip(done.stderr.splitlines()[-1])
-    assert done.returncode == 0, done.stderr
-    return done.stdout.strip()
 
 
 @pytest.fixture
