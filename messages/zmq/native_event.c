@@ -20,6 +20,16 @@ int native_position_compare(native_position_t a, native_position_t b)
     return a.sub < b.sub ? -1 : a.sub > b.sub;
 }
 
+void native_position_write(buf_t *out, uint32_t field, native_position_t position)
+{
+    size_t len = 0;
+    len += position.revision ? 1 + varint_size((uint64_t)position.revision) : 0;
+    len += position.sub ? 1 + varint_size(position.sub) : 0;
+    buf_field_header(out, field, len);
+    buf_field_u64(out, PB_NATIVE_POSITION_REVISION, (uint64_t)position.revision);
+    buf_field_u64(out, PB_NATIVE_POSITION_SUB, position.sub);
+}
+
 /* ---- topics ---- */
 
 /* Of the escaped key at most `max` octets. */

@@ -21,6 +21,8 @@ typedef struct {
 #define NATIVE_SUB_MAX UINT32_MAX
 
 int native_position_compare(native_position_t a, native_position_t b);
+/* Appends the position as a nested quoral.Position message with this field number. */
+void native_position_write(buf_t *out, uint32_t field, native_position_t position);
 
 /* Spaces. */
 enum { NATIVE_EVENTS = 'E', NATIVE_PREVIOUS = 'P', NATIVE_MARKS = 'M', NATIVE_PLAIN = 'K' };

@@ -69,15 +69,6 @@ static bytes_t *state_request(slice_t subscription, const feed_cursor_t *cursor)
     return request;
 }
 
-static void write_position(buf_t *out, uint32_t field, native_position_t position)
-{
-    buf_t content = {0};
-    buf_field_u64(&content, PB_NATIVE_POSITION_REVISION, (uint64_t)position.revision);
-    buf_field_u64(&content, PB_NATIVE_POSITION_SUB, position.sub);
-    buf_field_bytes(out, field, buf_slice(&content));
-    buf_deinit(&content);
-}
-
 /* It ends where the watch is, so that the recipients can take the watch's next messages. */
 static bytes_t *events_request(const feeds_t *self, slice_t subscription, native_position_t after)
 {
@@ -85,8 +76,8 @@ static bytes_t *events_request(const feeds_t *self, slice_t subscription, native
     through = through - after.revision > PAGE_REVISIONS ? after.revision + PAGE_REVISIONS : through;
     buf_t request = {0};
     buf_field_bytes(&request, PB_NATIVE_EVENTS_REQUEST_SUBSCRIPTION, subscription);
-    write_position(&request, PB_NATIVE_EVENTS_REQUEST_AFTER, after);
-    write_position(&request, PB_NATIVE_EVENTS_REQUEST_THROUGH, feed_end_of(through));
+    native_position_write(&request, PB_NATIVE_EVENTS_REQUEST_AFTER, after);
+    native_position_write(&request, PB_NATIVE_EVENTS_REQUEST_THROUGH, feed_end_of(through));
     return buf_take_bytes(&request);
 }
 

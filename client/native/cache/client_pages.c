@@ -5,16 +5,6 @@
 
 /* ---- questions ---- */
 
-static void put_position(buf_t *out, uint32_t field, native_position_t position)
-{
-    size_t len = 0;
-    len += position.revision ? 1 + varint_size((uint64_t)position.revision) : 0;
-    len += position.sub ? 1 + varint_size(position.sub) : 0;
-    buf_field_header(out, field, len);
-    buf_field_u64(out, PB_NATIVE_POSITION_REVISION, (uint64_t)position.revision);
-    buf_field_u64(out, PB_NATIVE_POSITION_SUB, position.sub);
-}
-
 void client_pages_ask_snapshot(buf_t *out, slice_t subscription, uint64_t cluster_id)
 {
     buf_field_bytes(out, PB_NATIVE_SNAPSHOT_REQUEST_SUBSCRIPTION, subscription);
@@ -25,9 +15,9 @@ void client_pages_ask_events(buf_t *out, slice_t subscription, native_position_t
                              native_position_t through, uint64_t cluster_id)
 {
     buf_field_bytes(out, PB_NATIVE_EVENTS_REQUEST_SUBSCRIPTION, subscription);
-    put_position(out, PB_NATIVE_EVENTS_REQUEST_AFTER, after);
+    native_position_write(out, PB_NATIVE_EVENTS_REQUEST_AFTER, after);
     if (through.revision) {
-        put_position(out, PB_NATIVE_EVENTS_REQUEST_THROUGH, through);
+        native_position_write(out, PB_NATIVE_EVENTS_REQUEST_THROUGH, through);
     }
     buf_field_u64(out, PB_NATIVE_EVENTS_REQUEST_CLUSTER_ID, cluster_id);
 }

@@ -37,15 +37,6 @@ void api_native_events_destroy(api_t *self, call_t *call)
 
 /* ---- pages ---- */
 
-static void append_position(buf_t *out, uint32_t field, native_position_t position)
-{
-    buf_t content = {0};
-    buf_field_u64(&content, PB_NATIVE_POSITION_REVISION, (uint64_t)position.revision);
-    buf_field_u64(&content, PB_NATIVE_POSITION_SUB, position.sub);
-    buf_field_bytes(out, field, buf_slice(&content));
-    buf_deinit(&content);
-}
-
 static void append_details(buf_t *out, uint32_t field, const mvcc_event_t *event)
 {
     buf_t content = {0};
@@ -72,8 +63,9 @@ static int on_event(void *context, const mvcc_event_t *event)
         return PAGE_FULL;
     }
     buf_t beside = {0}; /* the event */
-    append_position(&beside, PB_NATIVE_POSITIONED_EVENT_POSITION,
-                    (native_position_t){.revision = event->revision, .sub = (uint32_t)event->sub});
+    native_position_write(
+        &beside, PB_NATIVE_POSITIONED_EVENT_POSITION,
+        (native_position_t){.revision = event->revision, .sub = (uint32_t)event->sub});
     append_details(&beside, PB_NATIVE_POSITIONED_EVENT_DETAILS, event);
     buf_field_header(&job->out, PB_NATIVE_EVENTS_RESPONSE_EVENTS,
                      beside.len + 1 + varint_size(size) + size);
@@ -96,8 +88,8 @@ static void send_page(api_t *self, call_t *call, bool more)
     if (more) {
         buf_field_u64(out, PB_NATIVE_EVENTS_RESPONSE_MORE, true);
     } else {
-        append_position(out, PB_NATIVE_EVENTS_RESPONSE_COMPLETE,
-                        (native_position_t){.revision = job->to, .sub = NATIVE_SUB_MAX});
+        native_position_write(out, PB_NATIVE_EVENTS_RESPONSE_COMPLETE,
+                              (native_position_t){.revision = job->to, .sub = NATIVE_SUB_MAX});
         buf_field_u64(out, PB_NATIVE_EVENTS_RESPONSE_TIME_MS, job->time_ms);
     }
     bytes_t *message = buf_take_bytes(out);
