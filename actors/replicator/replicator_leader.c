@@ -254,8 +254,7 @@ static void send_heartbeat(replicator_t *self, progress_t *follower, outbox_t *o
  * it costs two frames and ten wake-ups. */
 enum { COMMIT_WAITS_US = 2000 };
 
-/* Who has forwarded a proposal, or asked for a read index, waits for the commit index. A watcher does, too, but
- * while appends are on their way the next is not far. */
+/* A follower needs the commit index at once if it has forwarded a proposal, asked for a read index, or has watchers. */
 static void tell_commit(replicator_t *self, progress_t *follower, outbox_t *out)
 {
     uint64_t committed = committed_there(self, follower);
@@ -264,8 +263,7 @@ static void tell_commit(replicator_t *self, progress_t *follower, outbox_t *out)
         return;
     }
     follower->untold_us = follower->untold_us ? follower->untold_us : self->now_us;
-    bool is_awaited = follower->awaited > follower->commit_told ||
-                      (follower->is_watched && follower->window_count == 0);
+    bool is_awaited = follower->awaited > follower->commit_told || follower->is_watched;
     bool is_due = self->now_us - follower->untold_us >= COMMIT_WAITS_US;
     if ((is_awaited || is_due) && outbox_room(out, ACTOR_PEER)) {
         send_heartbeat(self, follower, out);

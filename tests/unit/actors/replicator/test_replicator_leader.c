@@ -379,7 +379,8 @@ TEST(where_somebody_watches_it_is_told_at_once)
     repl_destroy(&repl);
 }
 
-TEST(with_appends_on_their_way_the_next_tells_those_who_watch)
+/* On a long link, some append is always unacknowledged. */
+TEST(watchers_do_not_wait_for_the_next_append)
 {
     repl_t *repl = followed_leader(3);
     repl->is_watched = true;
@@ -390,10 +391,7 @@ TEST(with_appends_on_their_way_the_next_tells_those_who_watch)
     repl_durable(repl, 0);
     repl_clear(repl);
     repl_hear_ack(repl, 2, 2, 3, 0);
-    repl_expect_no_peer(repl, 2, PEER_HEARTBEAT);
-    repl_propose(repl, 7, "c");
-    repl_flush(repl);
-    assert_int_equal(expect_append(repl, 2).commit, 3);
+    expect_commit_notice(repl, 2, 3);
     repl_destroy(&repl);
 }
 
