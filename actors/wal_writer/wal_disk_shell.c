@@ -6,6 +6,7 @@
 
 #include "base/time/clock_shell.h"
 #include "base/xalloc.h"
+#include "store/io/io_release.h"
 #include "store/wal/wal_dir.h"
 #include "store/wal/wal_end.h"
 #include "store/wal/wal_format.h"
@@ -260,7 +261,8 @@ static int purge_one(wal_disk_t *self, char **error)
 {
     assert(self->segment_count > 1); /* the core keeps the one it writes */
     char *path = wal_segment_path(self->dir, self->segments[0].sequence);
-    int rc = io_remove(self->io, path);
+    /* Commits must not wait for the space, unless the next segment needs it. */
+    int rc = self->lacks_room ? io_remove(self->io, path) : io_remove_in_background(self->io, path);
     if (rc == 0) {
         rc = io_sync_dir(self->io, self->dir);
     }
