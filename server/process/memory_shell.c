@@ -7,12 +7,14 @@
 #include <unistd.h>
 
 #include "actors/runtime/libc/exhaustion_shell.h"
+#include "messages/limits.h"
 #include "server/options/cgroup.h"
 #include "server/options/options_shell.h"
 #include "server/process/resident_shell.h"
 
 enum {
-    OWN_MAPPING_BYTES = 4 << 20, /* larger blocks are unmapped when they are freed */
+    /* Larger blocks are unmapped when they are freed, so each use pays for page faults. WAL batches should not. */
+    OWN_MAPPING_BYTES = LIMIT_WAL_BATCH_BYTES,
     BYTES_PER_HEAP = 128 << 20,
     HEAPS_MAX = 16, /* from here on, glibc's own limit applies */
     STACK_BYTES = 1 << 20,
