@@ -17,6 +17,7 @@ from harness import support
 
 LOCK = "3 members: lock handoff"
 WATCH = "3 members: put to a watcher on a follower"
+RANDOM_PUTS = "3 members: put 1M random @256"
 
 GOALS = {
     (LOCK, "rate"): (">=", 2.0),
@@ -58,7 +59,7 @@ class ClusterRows:
     LOAD = ["3 members: put @%d" % n for n in (1, 64, 256)] + [FORWARDED] + [
         "3 members: get from %s @%d" % (who, n) for who in ("leader", "follower") for n in (1, 256)]
     REST = ["3 members: memory idle", WATCH, LOCK, "3 members: no writes after kill -9 of the leader",
-            "3 members: put @64 while a follower catches up"]
+            "3 members: put @64 while a follower catches up", RANDOM_PUTS]
 
     def __init__(self, bench):
         self.bench = bench
@@ -113,6 +114,12 @@ class ClusterRows:
             self.catch_up(members)
         if bench.wanted("3 members: no writes after kill -9 of the leader"):
             self.kill_leaders(members)
+        if bench.wanted(RANDOM_PUTS):
+            bench.server, bench.pids = members.leader(), [m.process.pid for m in members.members]
+            bench.preload("--keys", bench.options.keys)
+            bench.warm_up("--keys", bench.options.keys)
+            bench.server = members.leader()
+            bench.requests_row(RANDOM_PUTS, "put", 256, "--keys", bench.options.keys)
 
     def watch(self, follower):
         """From before a put to the leader until a watcher at a follower has its event."""

@@ -1,6 +1,7 @@
 """The ./dev bench rows with a delay between three members (docs/BENCHMARKS.md). They need root.
 
 Each row's name begins with the round trip. Clients have no delay, so one round trip is the floor for a put or a get.
+Latencies are divided by the round trip that a ping measures.
 """
 
 import contextlib
@@ -25,18 +26,19 @@ CATCH_UP_S_MAX = 300
 
 PUT = f"network {NEAR_MS} ms: put @1"
 FORWARDED = f"network {NEAR_MS} ms: put through a follower @1"
-WATCH = f"network {NEAR_MS} ms: put to a watcher on a follower"
+WATCH = f"network {NEAR_MS} ms: {PUTS_PER_S} puts/s to a watcher on a follower"
 GETS = f"network {NEAR_MS} ms: get @256"
 PACED_GETS = {role: f"network {LONG_MS} ms: {GETS_PER_S} gets/s from {role}" for role in ("leader", "follower")}
+STEADY = f"network {NEAR_MS} ms: {PUTS_PER_S} puts/s"
 LOSSY = f"network {NEAR_MS} ms with {LOSS:.0%} loss: {PUTS_PER_S} puts/s"
 FAR = f"network {NEAR_MS} ms with a follower at {FAR_MS} ms: {PUTS_PER_S} puts/s"
 CATCH_UP = f"network {LONG_MS} ms: a new member catches up"
-ROWS = [PUT, FORWARDED, WATCH, GETS, *PACED_GETS.values(), LOSSY, FAR, CATCH_UP]
+ROWS = [PUT, FORWARDED, WATCH, GETS, *PACED_GETS.values(), STEADY, LOSSY, FAR, CATCH_UP]
 
 GOALS = {(GETS, "rate"): (">=", 1.9), (CATCH_UP, "s"): ("<=", 1 / 1.5)}
 OWN_GOALS = {
     (WATCH, "round trips"): ("<=", 1.55),
-    **{(row, "round trips"): ("<=", 1.1) for row in (PUT, *PACED_GETS.values(), LOSSY, FAR)},
+    **{(row, "round trips"): ("<=", 1.1) for row in (PUT, *PACED_GETS.values(), STEADY, LOSSY, FAR)},
     **{(row, "elections"): ("<=", 0) for row in (LOSSY, FAR, CATCH_UP)},
 }
 
@@ -104,25 +106,29 @@ def measure_latency(bench, row: str, round_trip_ms: float, mode: str, *arguments
 def measure_requests(bench, members: DistantCluster) -> None:
     bench.server, follower = members.leader(), members.follower()
     members.network.configure(NEAR_MS)
+    ping_ms = members.network.ping_ms()
     bench.run_load("put", "--requests", 10, "--inflight", 1)  # warms up, and creates the key for the gets
-    measure_latency(bench, PUT, NEAR_MS, "put", "--inflight", 1)
-    measure_latency(bench, FORWARDED, NEAR_MS, "put", "--inflight", 1, "--endpoint", follower.target)
-    measure_latency(bench, WATCH, NEAR_MS, "fanout", "--watchers", 1, "--streams", 1, "--connections", 1,
-                    "--inflight", 1, "--watch-at", follower.target)
+    measure_latency(bench, PUT, ping_ms, "put", "--inflight", 1)
+    measure_latency(bench, FORWARDED, ping_ms, "put", "--inflight", 1, "--endpoint", follower.target)
+    measure_latency(bench, WATCH, ping_ms, "fanout", "--watchers", 1, "--streams", 1, "--connections", 1,
+                    "--rate", PUTS_PER_S, "--inflight", PUTS_PER_S, "--watch-at", follower.target)
     bench.requests_row(GETS, "get", 256)
     members.network.configure(LONG_MS)
+    ping_ms = members.network.ping_ms()
     for role, member in (("leader", bench.server), ("follower", follower)):
-        measure_latency(bench, PACED_GETS[role], LONG_MS, "get", "--rate", GETS_PER_S, "--inflight", GETS_PER_S,
+        measure_latency(bench, PACED_GETS[role], ping_ms, "get", "--rate", GETS_PER_S, "--inflight", GETS_PER_S,
                         "--endpoint", member.target)
 
 
-def measure_faults(bench, members: DistantCluster) -> None:
-    for row in filter(bench.wanted, (LOSSY, FAR)):
+def measure_steady_puts(bench, members: DistantCluster) -> None:
+    members.network.configure(NEAR_MS)
+    ping_ms = members.network.ping_ms()
+    for row in filter(bench.wanted, (STEADY, LOSSY, FAR)):
         bench.server = members.leader()
-        fault = {"loss": LOSS} if row == LOSSY else {"far": {members.follower().host: FAR_MS}}
+        fault = {STEADY: {}, LOSSY: {"loss": LOSS}, FAR: {"far": {members.follower().host: FAR_MS}}}[row]
         with counting_elections(bench, members, row):
             members.network.configure(NEAR_MS, **fault)
-            measure_latency(bench, row, NEAR_MS, "put", "--rate", PUTS_PER_S, "--inflight", PUTS_PER_S)
+            measure_latency(bench, row, ping_ms, "put", "--rate", PUTS_PER_S, "--inflight", PUTS_PER_S)
 
 
 def has_revision(member: support.Server, revision: int) -> bool:
@@ -174,6 +180,6 @@ def run(bench) -> None:
         bench.pids = [member.process.pid for member in members.members]
         resources.defer(setattr, bench, "pids", None)
         measure_requests(bench, members)
-        measure_faults(bench, members)
+        measure_steady_puts(bench, members)
         if bench.wanted(CATCH_UP):
             measure_catch_up(bench, members)

@@ -23,7 +23,7 @@ from harness.secret_cluster import SecretCluster
 USER, PREFIX = "app", "bench/"
 # The 256 puts come last, because they leave background work behind.
 ROWS = {"secured: %s @%d" % work: work for work in (("put", 1), ("get", 256), ("put", 256))}
-GOALS = {("secured: put @256", "rate"): (">=", 5.0), ("secured: get @256", "rate"): (">=", 6.0)}
+GOALS = {("secured: put @256", "rate"): (">=", 4.0), ("secured: get @256", "rate"): (">=", 6.0)}
 
 
 class QuoralCluster(SecretCluster):

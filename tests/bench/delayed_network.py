@@ -13,6 +13,7 @@ import os
 import random
 import select
 import socket
+import statistics
 import struct
 import subprocess
 import sys
@@ -28,6 +29,7 @@ TUN_F_CSUM, TUN_F_TSO4 = 0x1, 0x2
 DESTINATION = slice(26, 30)  # in the IPv4 header, which follows a virtio header of 10 bytes
 PACKET_BYTES_MAX = 1 << 17
 QUEUE_PACKETS = 20000  # so that the device loses nothing while this program waits for a core
+PINGS, PING_TIMEOUT_S = 11, 60
 
 
 def open_device(node, others: Sequence[str]) -> int:
@@ -38,15 +40,24 @@ def open_device(node, others: Sequence[str]) -> int:
     fcntl.ioctl(device, TUNSETOFFLOAD, TUN_F_CSUM | TUN_F_TSO4)
     node.run("ip", "link", "set", DEVICE, "txqueuelen", str(QUEUE_PACKETS), "up")
     for address in others:
-        node.run("ip", "route", "add", address, "dev", DEVICE, "src", node.address)
+        # CUBIC is the default of Linux. A host that uses BBR would give other results.
+        node.run("ip", "route", "add", address, "dev", DEVICE, "src", node.address, "congctl", "cubic")
     return device
+
+
+def udp_socket(node) -> socket.socket:
+    with node.entered():
+        end = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+    end.bind((node.address, 0))
+    end.settimeout(PING_TIMEOUT_S)
+    return end
 
 
 class DelayedNetwork:
     """Connects nodes of harness/netns.py, at first without delay. Call close() when done."""
 
     def __init__(self, nodes: Sequence) -> None:
-        self.addresses = [node.address for node in nodes]
+        self.nodes = list(nodes)
         devices = {node.address: open_device(node, [other.address for other in nodes if other is not node])
                    for node in nodes}
         self.process = subprocess.Popen([sys.executable, __file__, json.dumps(devices)], text=True,
@@ -57,10 +68,22 @@ class DelayedNetwork:
 
     def configure(self, round_trip_ms: float, loss: float = 0, far: dict[str, float] | None = None) -> None:
         """`loss` is the share of packets lost in each direction. `far` has longer round trips for some addresses."""
-        round_trips = {**dict.fromkeys(self.addresses, round_trip_ms), **(far or {})}
+        round_trips = {node.address: round_trip_ms for node in self.nodes} | (far or {})
         print(json.dumps([round_trips, loss]), file=self.process.stdin, flush=True)
         if not self.process.stdout.readline():
             raise RuntimeError("the delayed network has exited")
+
+    def ping_ms(self) -> float:
+        """Returns the median round trip between two nodes, which includes this program's own delay."""
+        times_ms = []
+        with udp_socket(self.nodes[0]) as first, udp_socket(self.nodes[1]) as second:
+            for _ in range(PINGS):
+                began = time.monotonic()
+                first.sendto(b"ping", second.getsockname())
+                second.sendto(*second.recvfrom(4))
+                first.recv(4)
+                times_ms.append(1e3 * (time.monotonic() - began))
+        return statistics.median(times_ms)
 
     def close(self) -> None:
         self.process.communicate()

@@ -171,8 +171,10 @@ static uint64_t put_and_receive(fanout_t *fanout, int64_t end_ns)
         while (open && may_put(&self)) {
             put(&self);
         }
+        uint64_t before = finished(&self);
         load_pool_run(&self.pool, 0);
-        receive(fanout, self.pool.epoll_fd, 100);
+        /* Responses that follow their events make room for more puts, which must not wait. */
+        receive(fanout, self.pool.epoll_fd, finished(&self) > before ? 0 : 100);
     }
     load_pool_deinit(&self.pool);
     free(self.packed);
