@@ -92,13 +92,8 @@ relay_lookup_t *relay_lookup_of(background_job_t *job)
 
 char *relay_host_of(const char *address)
 {
-    static const char mapped[] = "::ffff:"; /* an IPv4 client of a dual-stack socket */
     bool is_bracketed = *address == '[';
     const char *host = address + is_bracketed;
     const char *end = strrchr(host, is_bracketed ? ']' : ':');
-    size_t len = end ? (size_t)(end - host) : strlen(host);
-    bool is_mapped = len > sizeof mapped && strncmp(host, mapped, sizeof mapped - 1) == 0 &&
-                     memchr(host, '.', len) != NULL;
-    size_t skipped = is_mapped ? sizeof mapped - 1 : 0;
-    return xstrndup(host + skipped, len - skipped);
+    return xstrndup(host, end ? (size_t)(end - host) : strlen(host));
 }

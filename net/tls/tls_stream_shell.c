@@ -111,9 +111,12 @@ void stream_address(const stream_t *self, char *text, size_t size)
                                 NI_NUMERICHOST | NI_NUMERICSERV) == 0;
     if (!is_known) {
         (void)snprintf(text, size, "@");
-    } else {
-        (void)snprintf(text, size, strchr(host, ':') ? "[%s]:%s" : "%s:%s", host, port);
+        return;
     }
+    static const char mapped[] = "::ffff:"; /* an IPv4 client of a dual-stack socket */
+    bool is_mapped = strncmp(host, mapped, sizeof mapped - 1) == 0 && strchr(host, '.');
+    const char *plain = is_mapped ? host + sizeof mapped - 1 : host;
+    (void)snprintf(text, size, strchr(plain, ':') ? "[%s]:%s" : "%s:%s", plain, port);
 }
 
 /* Closing a socket with unread input makes the kernel reset the connection, and the peer could lose our last output. So
