@@ -136,6 +136,13 @@ static api_error_t alarm_error(const api_t *self, uint64_t cost_bytes)
     return (alarms & alarm_bit(ALARM_NOSPACE)) && cost_bytes ? API_NO_SPACE : API_NONE;
 }
 
+/* Only the alarm's member ends the wait, and its full disk may have stopped it. */
+static bool asks_to_wait(const api_t *self, const alarm_t *alarm)
+{
+    return slice_equal(alarm->note, slice_str(CAPACITY_WAIT_NOTE)) &&
+           api_unreachable_us(self, alarm->member_id) < CAPACITY_WAIT_US;
+}
+
 /* Returns true if no NOSPACE alarm asks for more than a wait. If reading fails, the next read stops the node. */
 static bool do_alarms_ask_to_wait(api_t *self)
 {
@@ -144,8 +151,7 @@ static bool do_alarms_ask_to_wait(api_t *self)
         self->store && api_refresh_view(self) >= 0 && mvcc_alarms(self->view->reader, &alarms) == 0;
     for (size_t i = 0; asks && i < alarms.count; i++) {
         const alarm_t *alarm = &alarms.items[i];
-        asks =
-            alarm->type != ALARM_NOSPACE || slice_equal(alarm->note, slice_str(CAPACITY_WAIT_NOTE));
+        asks = alarm->type != ALARM_NOSPACE || asks_to_wait(self, alarm);
     }
     alarms_deinit(&alarms);
     return asks;
@@ -196,12 +202,13 @@ static bool try_held_write(api_t *self, call_t *call, bool is_current)
     return true;
 }
 
-/* Even a write that needs no space queues behind those that wait, so that a delete cannot overtake a put. */
+/* Even a write that needs no space queues behind those that wait, so that a delete cannot overtake a put. A
+ * compaction changes no key, and frees the space that they wait for. */
 void api_write(api_t *self, call_t *call, uint32_t op, slice_t request, uint64_t cost_bytes)
 {
     call_list_t *waiting = &self->core->space.waiting;
     call->cost_bytes = cost_bytes;
-    if (waiting->first || !try_write(self, call, op, request, false)) {
+    if ((waiting->first && op != OP_COMPACTION) || !try_write(self, call, op, request, false)) {
         hold(call, op, request);
         call_list_leave(call);
         call_list_add(waiting, call);
@@ -247,11 +254,15 @@ bool api_is_in_flight(const api_t *self, uint64_t flight)
 
 /* ---- metrics ---- */
 
-static void append_alarms(const alarms_t *alarms, buf_t *out)
+/* Omits an alarm that only delays writes: it is routine on a small disk, and would trigger critical alerts. */
+static void append_alarms(const api_t *self, const alarms_t *alarms, buf_t *out)
 {
     const char name[] = "etcd_debugging_server_alarms";
     metrics_text_head(out, name, "gauge", "Active alarms, labeled with the affected member.");
     for (size_t i = 0; i < alarms->count; i++) {
+        if (asks_to_wait(self, &alarms->items[i])) {
+            continue;
+        }
         buf_t labels = {0};
         buf_text(&labels, "alarm_type=\"");
         alarm_name(&labels, alarms->items[i].type);
@@ -284,7 +295,7 @@ void api_space_metrics(api_t *self, buf_t *out)
                      "Total size of the underlying database logically in use in bytes.",
                      (int64_t)space.used_bytes);
         if (alarms.count) {
-            append_alarms(&alarms, out);
+            append_alarms(self, &alarms, out);
         }
     }
     alarms_deinit(&alarms);

@@ -304,6 +304,61 @@ TEST(a_write_stops_waiting_for_a_member_that_never_clears_its_alarm)
     api_rig_expect_error(rig, put, API_NO_SPACE);
 }
 
+static void set_reachable(api_rig_t *rig, bool is_active)
+{
+    msg_t *msg = msg_new(MSG_PEER_STATUS);
+    msg->u.peer_status = (msg_peer_status_t){.member = OTHER, .is_active = is_active, .since_us = rig->core.now_us};
+    core_test_send(&rig->core, ACTOR_PEER, &msg);
+}
+
+/* Its full disk may have stopped it. Deletes would then queue behind the puts until an operator disarms the alarm. */
+TEST(writes_do_not_wait_for_a_member_that_is_down)
+{
+    api_rig_t *rig = *state;
+    set_reachable(rig, true);
+    api_rig_alarm(rig, waiting_alarm(), true);
+    set_reachable(rig, false);
+    pass(rig, CAPACITY_WAIT_US / 2);
+    uint64_t put = begin(rig, W_PUT);
+    core_test_expect_nothing(&rig->core);
+    pass(rig, CAPACITY_WAIT_US / 2);
+    expect_read(rig);
+    api_rig_expect_error(rig, put, API_NO_SPACE);
+    begin(rig, W_DELETE);
+    expect_proposed(rig);
+}
+
+static bool has_alarm_metric(api_rig_t *rig)
+{
+    buf_t page = {0};
+    api_space_metrics(rig->api, &page);
+    char *text = buf_take_text(&page);
+    bool has = strstr(text, "etcd_debugging_server_alarms{") != NULL;
+    free(text);
+    return has;
+}
+
+TEST(metrics_report_a_waiting_alarm_only_if_it_rejects_writes)
+{
+    api_rig_t *rig = *state;
+    set_reachable(rig, true);
+    api_rig_alarm(rig, waiting_alarm(), true);
+    assert_false(has_alarm_metric(rig));
+    set_reachable(rig, false);
+    pass(rig, CAPACITY_WAIT_US);
+    assert_true(has_alarm_metric(rig));
+}
+
+TEST(a_compaction_overtakes_the_writes_that_wait_for_its_space)
+{
+    api_rig_t *rig = *state;
+    api_rig_alarm(rig, waiting_alarm(), true);
+    uint64_t put = begin(rig, W_PUT);
+    begin(rig, W_COMPACT);
+    expect_proposed(rig);
+    api_rig_expect_open(rig, put);
+}
+
 TEST(a_write_does_not_wait_if_another_alarm_refuses_it)
 {
     api_rig_t *rig = *state;
@@ -432,7 +487,6 @@ TEST(a_store_at_its_quota_refuses_writes_and_raises_the_alarm)
     api_rig_free(&rig);
 }
 
-/* The call that proposed the alarm has ended. An earlier request in flight must not be mistaken for it. */
 TEST(with_compact_when_full_a_write_waits_before_it_raises_the_alarm)
 {
     api_rig_t *rig = api_rig_new(&(rig_options_t){.has_full_disk = true, .compacts_when_full = true});
@@ -448,6 +502,7 @@ TEST(with_compact_when_full_a_write_waits_before_it_raises_the_alarm)
     api_rig_free(&rig);
 }
 
+/* The call that proposed the alarm has ended. An earlier request in flight must not be mistaken for it. */
 TEST(the_next_write_raises_the_alarm_if_none_is_in_flight)
 {
     enum { QUOTA = 100000 };
