@@ -31,7 +31,8 @@ bytes_t *buf_take_bytes(buf_t *self);
 /* Room for `len` more bytes at the end; returns where they go. Call buf_advance after writing. */
 static inline uint8_t *buf_reserve(buf_t *self, size_t len)
 {
-    if (self->capacity - self->len < len) {
+    /* C11 forbids adding even 0 to NULL. */
+    if (self->capacity - self->len < len || (len == 0 && !self->data)) {
         buf_grow(self, len);
     }
     return self->data + self->len;
