@@ -50,24 +50,59 @@ static void fail(tls_relay_t *self, relay_target_t *target, const char *reason, 
     back_off(self, target);
 }
 
+static bool has_same_destination(const relay_target_t *a, const relay_target_t *b)
+{
+    return strcmp(a->url, b->url) == 0 && strcmp(a->address, b->address) == 0;
+}
+
+static bool is_handshaking(const relay_target_t *target)
+{
+    return !target->is_closed &&
+           (target->state == TARGET_HANDSHAKING || target->state == TARGET_AWAITING_GREETING);
+}
+
+/* The peer actor retries beside a slow attempt, in case that one has lost packets. If a retry connects and is slow too,
+ * a member may lack CPU time instead, and more handshakes would keep all of them from finishing. So the next retry
+ * waits for as long again as the slow attempt has taken. */
+static void delay_retries(const tls_relay_t *self, const relay_target_t *abandoned)
+{
+    for (relay_target_t *target = self->targets; target; target = target->next) {
+        if (is_handshaking(target) && has_same_destination(target, abandoned)) {
+            target->alone_until_us = 2 * self->now_us - target->since_us;
+        }
+    }
+}
+
+static bool is_delayed(const tls_relay_t *self, const relay_target_t *retry)
+{
+    const relay_target_t *target = self->targets;
+    while (target && !(is_handshaking(target) && self->now_us < target->alone_until_us &&
+                       has_same_destination(target, retry))) {
+        target = target->next;
+    }
+    return target != NULL;
+}
+
 /* A dial cannot be interrupted. It holds a thread and a descriptor until TCP gives up. */
 static size_t count_abandoned_dials(const tls_relay_t *self, const relay_target_t *like)
 {
     size_t count = 0;
     for (const relay_target_t *target = self->targets; target; target = target->next) {
         count += target->is_closed && target->state == TARGET_DIALING &&
-                 strcmp(target->url, like->url) == 0 && strcmp(target->address, like->address) == 0;
+                 has_same_destination(target, like);
     }
     return count;
 }
 
 static void begin_dial(tls_relay_t *self, relay_target_t *target)
 {
-    if (count_abandoned_dials(self, target) >= ABANDONED_DIALS_MAX) {
+    if (count_abandoned_dials(self, target) >= ABANDONED_DIALS_MAX || is_delayed(self, target)) {
         target->due_us = self->now_us + BACKOFF_US;
         return;
     }
     target->state = TARGET_DIALING;
+    target->since_us = self->now_us;
+    target->alone_until_us = 0;
     target->due_us = UINT64_MAX;
     background_jobs_start(self->jobs,
                           relay_dial_new(target->address, target->port, DIAL_TIMEOUT_US, target));
@@ -388,6 +423,9 @@ static void accept_all(tls_relay_t *self, const listener_t *listener)
 
 static void close_target(tls_relay_t *self, relay_target_t *target)
 {
+    if (is_handshaking(target)) {
+        delay_retries(self, target);
+    }
     target->is_closed = true;
     self->has_closed = true;
     if (target->state == TARGET_AWAITING_GREETING) {

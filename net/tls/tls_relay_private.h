@@ -42,7 +42,9 @@ typedef struct relay_target {
     char *url, *address, *host, *port;
     private_socket_t local; /* libzmq listens on it */
     relay_state_t state;
-    uint64_t since_us, due_us, backoff_us; /* since_us: when the backoff began */
+    uint64_t since_us, due_us, backoff_us; /* since_us: when the backoff or the dial began */
+    uint64_t
+        alone_until_us; /* while its handshake runs, others do not dial this address before then */
     relay_link_t *link;
     struct relay_target *next;
 } relay_target_t;

@@ -275,6 +275,35 @@ TEST(an_abandoned_handshake_is_closed)
     close(silent);
 }
 
+/* The server accepts connections and never answers, like a member that has no CPU time to spare. */
+TEST(retries_beside_a_slow_handshake_become_rare)
+{
+    enum { RETRIES = 40, RETRY_MS = 25 };
+    fixture_t *f = *state;
+    char bytes[4096];
+    struct pollfd silent = {.fd = new_server(f, "IP:127.0.0.1", NULL), .events = POLLIN};
+    call(f, f->url, NULL);
+    assert_int_equal(poll(&silent, 1, WAIT_MS), 1);
+    int first = accept(silent.fd, NULL, NULL);
+    assert_true(read(first, bytes, sizeof bytes) > 0);
+    int connections[RETRIES];
+    int count = 0;
+    for (int i = 0; i < RETRIES; i++) {
+        int retry = tls_relay_connect(f->client.relay, f->url, "127.0.0.1");
+        if (poll(&silent, 1, RETRY_MS) == 1) {
+            connections[count] = accept(silent.fd, NULL, NULL);
+            (void)!read(connections[count++], bytes, sizeof bytes);
+        }
+        close(retry);
+    }
+    assert_in_range(count, 0, RETRIES / 2);
+    while (count > 0) {
+        close(connections[--count]);
+    }
+    close(first);
+    close(silent.fd);
+}
+
 TEST(a_plain_client_is_served_on_the_same_port_if_allowed)
 {
     fixture_t *f = *state;
