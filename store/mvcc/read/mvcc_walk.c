@@ -137,7 +137,8 @@ static int next_row(mvcc_walk_t *self, slice_t *key, mvcc_record_t *record)
 
 static void take_ahead(mvcc_ahead_t *self, slice_t *key, mvcc_record_t *record)
 {
-    *key = slice(self->keys.data + self->next_key, self->items[self->next].key_len);
+    slice_t rest = slice_skip(slice(self->keys.data, self->keys.len), self->next_key);
+    *key = slice(rest.data, self->items[self->next].key_len);
     *record = self->items[self->next].record;
     record->place = self->places[self->next];
     self->next_key += key->len;

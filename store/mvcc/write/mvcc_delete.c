@@ -77,7 +77,8 @@ static void chunk_free(delete_chunk_t *chunk)
 
 static slice_t chunk_key(const delete_chunk_t *chunk, size_t i)
 {
-    return slice(chunk->bytes.data + chunk->items[i].at, chunk->items[i].key_len);
+    slice_t rest = slice_skip(buf_slice(&chunk->bytes), chunk->items[i].at);
+    return slice(rest.data, chunk->items[i].key_len);
 }
 
 static void chunk_add(mvcc_t *self, delete_chunk_t *chunk, slice_t key, const mvcc_record_t *record)

@@ -75,11 +75,11 @@ static int collect(void *context, slice_t key)
 
 static int delete_attached(mvcc_t *self, const attached_t *attached)
 {
-    const uint8_t *at = attached->bytes.data;
+    slice_t rest = buf_slice(&attached->bytes);
     slice_t keys[LIMIT_DELETE_CHUNK_KEYS];
     for (size_t i = 0; i < attached->count; i++) {
-        keys[i] = slice(at, attached->lens[i]);
-        at += keys[i].len;
+        keys[i] = slice(rest.data, attached->lens[i]);
+        rest = slice_skip(rest, keys[i].len);
     }
     int rc = mvcc_delete_keys(self, keys, attached->count);
     return rc == KV_ABSENT ? KV_ECORRUPT : rc; /* an attached key is live */
@@ -91,8 +91,9 @@ static void go_behind(const attached_t *attached, buf_t *from)
 {
     if (attached->count) {
         size_t len = attached->lens[attached->count - 1];
+        slice_t last = slice_skip(buf_slice(&attached->bytes), attached->bytes.len - len);
         buf_clear(from);
-        buf_append(from, attached->bytes.data + attached->bytes.len - len, len);
+        buf_append(from, last.data, last.len);
         buf_byte(from, 0);
     }
 }
