@@ -15,6 +15,8 @@ from migration.site import EVERY, PASSWORD, Site, blocks
 
 pytestmark = pytest.mark.long
 
+# Each of these fills two cores for minutes, so two at once would starve the clusters of other tests.
+HEAVY = [pytest.mark.hunt, pytest.mark.xdist_group("heavy_migrations")]
 COPY_S = 800
 FOLLOWING, STOP_ETCD = "The copy has caught up", "systemctl disable --now etcd"
 CERTIFICATES = "../../certificates/"  # from a machine's /root
@@ -129,8 +131,8 @@ def restart_leaders(site):
 
 
 @pytest.mark.parametrize("route, etcd", [
-    ("same port", None), pytest.param("balancer", None, marks=pytest.mark.hunt),
-    pytest.param("balancer", support.debian_etcd, marks=pytest.mark.hunt)], ids=["same_port", "balancer", "debian"])
+    ("same port", None), pytest.param("balancer", None, marks=HEAVY),
+    pytest.param("balancer", support.debian_etcd, marks=HEAVY)], ids=["same_port", "balancer", "debian"])
 def test_clientv3_keeps_its_writes_watch_and_lock(go, network, build, directory, scale, route, etcd):
     site = Site(network, build, directory, etcd and etcd(), has_tls=True)
     site.enable_auth()
