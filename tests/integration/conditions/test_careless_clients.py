@@ -41,6 +41,10 @@ def allocated_bytes(process):
     return int(found[1]) << 10 if found else 0
 
 
+def outcome_of(error):
+    return "refused" if re.search("too many requests|memory", error.details()) else error.code().name
+
+
 @contextlib.contextmanager
 def repeating(action, clients, pause_s):
     """Calls action(client) in a thread, with each client in turn. Yields the counts of its outcomes."""
@@ -52,8 +56,7 @@ def repeating(action, clients, pause_s):
                 action(client)
                 outcomes["ok"] += 1
             except grpc.RpcError as error:
-                is_refusal = re.search("too many requests|memory", error.details())
-                outcomes["refused" if is_refusal else error.code().name] += 1
+                outcomes[outcome_of(error)] += 1
 
     thread = threading.Thread(target=run)
     thread.start()
@@ -63,6 +66,27 @@ def repeating(action, clients, pause_s):
         stop.set()
         thread.join()
         print(action.__name__, dict(outcomes))
+
+
+@contextlib.contextmanager
+def holding_lease(clients):
+    """Keeps the lease of /app/leased alive through each client in turn, and checks that no keepalive is refused.
+
+    Like clientv3, it does not cancel a slow keepalive. A member drops a call that is cancelled before its turn, so with
+    a short deadline, the lease would expire whenever a busy machine delayed every call by that much.
+    """
+    lease, futures = clients[0].grant(LEASE_TTL_S), []
+    clients[0].put("/app/leased", lease=lease)
+
+    def send_keepalive(client):
+        futures.append(client.calls.unary("etcdserverpb.Lease/LeaseKeepAlive").future(
+            rpc.LeaseKeepAliveRequest(ID=lease).SerializeToString(), timeout=LEASE_TTL_S, wait_for_ready=True))
+
+    with repeating(send_keepalive, clients, 0.5):
+        yield
+    outcomes = collections.Counter(outcome_of(future) if future.exception() else "ok" for future in futures)
+    print("keepalives", dict(outcomes))
+    assert outcomes["ok"] and not outcomes["refused"]
 
 
 def clean_up(admin):
@@ -212,11 +236,6 @@ def test_no_member_is_killed(build, new_cluster, seed, scale, security):
     # The modest client has the same user as the careless ones.
     modest = [Client(member, RootCalls(member.target, deployment.credentials()) if security == SECURED else None)
               for member in members]
-    lease = modest[0].grant(LEASE_TTL_S)
-    modest[0].put("/app/leased", lease=lease)
-
-    def keep_alive(client):
-        client.call("Lease/LeaseKeepAlive", rpc.LeaseKeepAliveRequest(ID=lease), timeout=2)
 
     def put(client):
         client.call("KV/Put", rpc.PutRequest(key=b"/app/modest"), timeout=5)
@@ -224,7 +243,7 @@ def test_no_member_is_killed(build, new_cluster, seed, scale, security):
     crowd = Crowd(deployment, seed, lifetimes_s=scale((3, 4, 6), hunt=(3, 6, 12, 40)))
     restarts = max(2, int(seconds // 180))
     backlogs = Backlogs()
-    with repeating(keep_alive, modest, 0.5) as keepalives, repeating(backlogs.measure, zip(members, admins), 0.2):
+    with holding_lease(modest), repeating(backlogs.measure, zip(members, admins), 0.2):
         with repeating(put, modest, 0.2) as puts, repeating(clean_up, admins, 3):
             crowd.run(seconds / (restarts + 1), until=lambda: crowd.reports["answered"] >= 2)
             for number in range(restarts):
@@ -237,7 +256,7 @@ def test_no_member_is_killed(build, new_cluster, seed, scale, security):
             crowd.stop()
         assert all(when_available(admin.get, "/app/leased") for admin in admins), "the lease has expired"
 
-    assert puts["ok"] and not puts["refused"] and not keepalives["refused"]
+    assert puts["ok"] and not puts["refused"]
     # All stores must open again in the same memory. The restart also drops the requests that are still queued.
     crowd.assert_members_live()
     for member in members:
@@ -280,11 +299,6 @@ def test_a_careless_root_does_not_kill_a_member(build, new_cluster, seed) -> Non
         cluster.administer("role", "add", role)
     for arguments in ("users", 18000), ("credentials", 3000), ("services", 30000), ("permissions", 500, 2000):
         fill(admin, *arguments)
-    lease = admin.grant(LEASE_TTL_S)
-    admin.put("/app/leased", lease=lease)
-
-    def keep_alive(client: Client) -> None:
-        client.call("Lease/LeaseKeepAlive", rpc.LeaseKeepAliveRequest(ID=lease), timeout=2)
 
     def list_services(url: str) -> None:
         """Keeps the directory of services in the member's memory."""
@@ -293,13 +307,12 @@ def test_a_careless_root_does_not_kill_a_member(build, new_cluster, seed) -> Non
 
     crowd = Crowd(types.SimpleNamespace(members=[member], credentials=lambda: root), seed, lifetimes_s=(3, 6, 12))
     backlogs = Backlogs()
-    with repeating(keep_alive, [admin], 0.5) as keepalives, repeating(backlogs.measure, [(member, admin)], 0.2):
+    with holding_lease([admin]), repeating(backlogs.measure, [(member, admin)], 0.2):
         with repeating(list_services, [member.url], 2), repeating(clean_up, [admin], 3):
             crowd.run(float(os.environ.get("QUORAL_CARELESS_SECONDS", 300)),
                       until=lambda: crowd.reports["answered"] >= len(careless.ROOT_KINDS))
             crowd.stop()
         assert when_available(admin.get, "/app/leased"), "the lease has expired"
-    assert not keepalives["refused"]
     member.kill()
     member.start(10 * support.PATIENCE_S)
     when_available(admin.put, "/app/last")
