@@ -106,6 +106,7 @@ class Requests:
         self.value = self.chance.choice((self.noise, b"compressible" * REQUEST_BYTES))[:habits.value_bytes]
         self.shares_prefix = self.chance.random() < 0.5  # LevelDB cannot shorten keys that differ only at their end
         self.seed, self.accounts = seed, self.account_requests()
+        self.accounts_lock = threading.Lock()  # JSON connections have a thread each
 
     def next(self):
         return getattr(self, self.habits.kind)()
@@ -178,7 +179,8 @@ class Requests:
                 yield "Auth/UserGrantRole", auth.AuthRequest(name=name, second=role)
 
     def users(self) -> tuple:
-        return next(self.accounts)
+        with self.accounts_lock:
+            return next(self.accounts)
 
     def permissions(self) -> tuple:
         role = self.chance.choice(SHARED_ROLES)
