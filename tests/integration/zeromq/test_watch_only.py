@@ -2,12 +2,10 @@
 
 import itertools
 import re
-import subprocess
 
 import pytest
 
 from harness import netns, support
-from harness.client import Ctl
 from harness.cluster import BRISK
 from harness.program import Program, python_program
 from zeromq.store import Store
@@ -123,24 +121,22 @@ def test_watchers_are_stale_while_no_member_has_a_leader(build, new_cluster, fla
 
 
 @pytest.mark.hunt
-def test_watchers_leave_a_member_in_conflict_and_drop_its_data(network, build, new_cluster, directory):
+def test_watchers_leave_a_member_in_conflict_and_drop_its_data(network, build, new_cluster):
+    """A member is forced behind a partition, and yields to the majority when the partition heals."""
     cluster = new_cluster(join=True, zeromq=True, timing=BRISK, make=placed(network))
-    *majority, restored = cluster.members
-    Ctl(build.ctl, restored)("snapshot", "save", directory + "/backup.db")
-    Store(majority[0]).put(PREFIX + "kept", VALUE)
-    netns.cut([restored.node], [member.node for member in majority])
-    cluster.wipe(restored)
-    subprocess.run([build.utl, "snapshot", "restore", directory + "/backup.db", "--data-dir", restored.data_dir,
-                    "--name=m2", "--initial-advertise-peer-urls=" + restored.peer_url,
-                    "--initial-cluster=m2=" + restored.peer_url], check=True)
-    restored.start()
-    for member in majority:  # so that the watchers start on the restored member
+    *majority, forced = cluster.members
+    forced.terminate()
+    netns.cut([forced.node], [member.node for member in majority])
+    Store(cluster.leader()).put(PREFIX + "kept", VALUE)
+    forced.extra.append("--force-new-cluster")
+    forced.start()
+    for member in majority:  # so that the watchers start on the forced member
         port = member.native.rpartition(":")[2]
         member.node.run("iptables", "-w", "-A", netns.CHAIN, "-p", "tcp", "--dport", port, "-j", "DROP")
     watchers = Watchers(build, *cluster.members)
-    Store(restored).put(PREFIX + "stray", VALUE)
+    Store(forced).put(PREFIX + "stray", VALUE)
     watchers.expect_history("added stray")
     for member in cluster.members:
         member.node.heal()
-    restored.wait_for_log("this member is in conflict")
+    forced.wait_for_log("this member is in conflict")
     watchers.expect_history("added stray", "added kept", "removed stray")
