@@ -85,7 +85,9 @@ def test_manifest_is_the_default_rendering(helm, path, secret):
 def test_values_from_helm_create_take_effect(helm):
     objects = objects_in(helm("template", "quoral", CHART, *CONVENTIONAL))
     assert len(objects) == 5 and {each["metadata"]["name"] for each in objects.values()} == {"db"}
-    assert set(objects["ConfigMap"]["data"].values()) == {"1h", "8589934592", "false"}
+    assert objects["ConfigMap"]["data"] == {
+        "QUORAL_QUOTA_BACKEND_BYTES": "8589934592", "QUORAL_STRICT_RECONFIG_CHECK": "false",
+        "QUORAL_AUTO_COMPACTION_RETENTION": "1h", "QUORAL_COMPACT_WHEN_FULL": "true"}
     assert objects["StatefulSet"]["spec"]["replicas"] == 4
     metadata, pod = objects["StatefulSet"]["spec"]["template"].values()
     container = pod["containers"][0]
