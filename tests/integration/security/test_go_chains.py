@@ -52,12 +52,13 @@ ACCEPTED_BEFORE = {
     "permitted subject": "unhandled critical extension",  # Go does not handle directoryName constraints
 }
 
-# Go accepts these, and Quoral refuses them on purpose. Each trait maps to a part of Quoral's error.
+# Go accepts these, and Quoral refuses them on purpose. Each trait maps to a pattern for Quoral's error.
 STILL_REFUSED = {
     "RSA key of 1024 bits": "key is too weak for OpenSSL's security level",
     "subject is not permitted": "the subject violates a directoryName constraint",
     "excluded address in mapped form": "is excluded by a constraint",
-    "leaf with an unreadable nsCertType": "handshake failure",  # only for an ECDSA or Ed25519 server, with TLS 1.2
+    # Only with TLS 1.2: an ECDSA server refuses to use the leaf, and an Ed25519 server's client refuses to accept it.
+    "leaf with an unreadable nsCertType": "handshake failure|ecc cert not for signing",
 }
 
 
@@ -85,7 +86,8 @@ def classify(case, libssl_accepts, error):
     if go_accepts and accepts:
         return "accepted" if accepted_before else "accepted since 0.8"
     if go_accepts:
-        is_listed = any(trait in STILL_REFUSED and (not is_alone or STILL_REFUSED[trait] in error) for trait in traits)
+        is_listed = any(not is_alone or re.search(STILL_REFUSED[trait], error)
+                        for trait in traits if trait in STILL_REFUSED)
         return "still refused" if is_listed else "WRONG: only Go accepts it"
     if not accepts:
         return "refused"
