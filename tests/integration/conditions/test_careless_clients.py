@@ -72,20 +72,25 @@ def repeating(action, clients, pause_s):
 def holding_lease(clients):
     """Keeps the lease of /app/leased alive through each client in turn, and checks that no keepalive is refused.
 
-    Like clientv3, it does not cancel a slow keepalive. A member drops a call that is cancelled before its turn, so with
-    a short deadline, the lease would expire whenever a busy machine delayed every call by that much.
+    Like clientv3, it waits up to the TTL for each keepalive. A member drops a call that is cancelled while queued, so
+    with a short deadline, the lease would expire whenever a busy machine delayed every call by that much.
     """
-    lease, futures = clients[0].grant(LEASE_TTL_S), []
+    lease, futures, latencies_s = clients[0].grant(LEASE_TTL_S), [], []
     clients[0].put("/app/leased", lease=lease)
 
     def send_keepalive(client):
+        began = time.monotonic()
         futures.append(client.calls.unary("etcdserverpb.Lease/LeaseKeepAlive").future(
             rpc.LeaseKeepAliveRequest(ID=lease).SerializeToString(), timeout=LEASE_TTL_S, wait_for_ready=True))
+        futures[-1].add_done_callback(lambda _: latencies_s.append(time.monotonic() - began))
 
-    with repeating(send_keepalive, clients, 0.5):
-        yield
-    outcomes = collections.Counter(outcome_of(future) if future.exception() else "ok" for future in futures)
-    print("keepalives", dict(outcomes))
+    try:
+        with repeating(send_keepalive, clients, 0.5):
+            yield
+    finally:  # the report matters most when the lease has expired
+        outcomes = collections.Counter(outcome_of(future) if future.exception() else "ok" for future in futures)
+        print("keepalives", dict(outcomes), "by whole seconds of latency:",
+              dict(collections.Counter(map(int, sorted(latencies_s)))))
     assert outcomes["ok"] and not outcomes["refused"]
 
 
