@@ -31,6 +31,13 @@ def test_passes(): pass
 def test_fails(): assert os.path.exists("fixed")
 def test_fails_in_teardown(crashing): pass
 """
+REPORTING = """
+import pytest
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_makereport():
+    (yield).get_result().sections.append(("member", "its log"))
+"""
 
 
 def copy(root, *names):
@@ -69,10 +76,13 @@ def test_hunt_resumes_its_round_with_the_same_seed(tmp_path):
 
 
 def test_pytest_resumes_with_the_tests_that_have_not_passed(tmp_path):
-    (tmp_path / "test_three.py").write_text(TESTS)
+    (tmp_path / "area").mkdir()  # its plugin is loaded after harness.resuming
+    (tmp_path / "area/conftest.py").write_text(REPORTING)
+    (tmp_path / "area/test_three.py").write_text(TESTS)
     command = sys.executable, "-m", "pytest", "-p", "harness.resuming", "--passed=passed"
     assert "1 failed, 2 passed, 1 error" in run(tmp_path, *command, PYTHONPATH=support.HERE).stdout
-    assert (tmp_path / "failures.log").read_text().count("FAILED test_three.py::test_fails") == 2
+    failures = (tmp_path / "failures.log").read_text()
+    assert failures.count("FAILED area/test_three.py::test_fails") == failures.count("---- member\nits log") == 2
     (tmp_path / "fixed").touch()
     assert "2 passed, 1 skipped" in run(tmp_path, *command, PYTHONPATH=support.HERE).stdout
 

@@ -28,14 +28,14 @@ class PassedTests:
             if item.nodeid in passed:
                 item.add_marker(pytest.mark.skip(reason="passed earlier in this round"))
 
-    @pytest.hookimpl(hookwrapper=True, tryfirst=True)
+    @pytest.hookimpl(hookwrapper=True, tryfirst=True)  # resumes last, after reporting.py has added the members' logs
     def pytest_runtest_makereport(self, item, call):
-        report = (yield).get_result()  # other plugins add the members' logs
+        report = (yield).get_result()
         self.outcomes[call.when] = report.passed
         if report.failed:  # pytest prints failures only at the end, which an interrupted run does not reach
+            sections = "".join("---- %s\n%s\n" % section for section in report.sections)
             with self.path.with_name("failures.log").open("a", encoding="utf-8") as file:
-                file.write("FAILED %s\n%s\n" % (item.nodeid, report.longreprtext))
-                file.writelines("---- %s\n%s\n" % section for section in report.sections)
+                file.write("FAILED %s\n%s\n%s" % (item.nodeid, report.longreprtext, sections))
         if call.when == "teardown":  # this is where a member's crash is found
             if self.outcomes == {"setup": True, "call": True, "teardown": True}:
                 with self.path.open("a", encoding="utf-8") as file:

@@ -122,7 +122,7 @@ def test_watchers_are_stale_while_no_member_has_a_leader(build, new_cluster, fla
 
 @pytest.mark.hunt
 def test_watchers_leave_a_member_in_conflict_and_drop_its_data(network, build, new_cluster):
-    """A member is forced behind a partition, and yields to the majority when the partition heals."""
+    """A partitioned member restarts with --force-new-cluster, and yields to the majority when the partition heals."""
     cluster = new_cluster(join=True, zeromq=True, timing=BRISK, make=placed(network))
     *majority, forced = cluster.members
     forced.terminate()
