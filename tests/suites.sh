@@ -10,7 +10,8 @@ extended_packages=("${lint_packages[@]}" g++ clang libclang-rt-dev spin python3-
     python3-wheel python3-wsproto nodejs nghttp2-client etcd-client e2fsprogs xfsprogs btrfs-progs ruby-foreman iptables
     jq chromium chromium-driver python3-selenium libnss3-tools fonts-wqy-microhei haproxy nginx-light dnsmasq-base
     python3-websocket unbound prometheus)
-hunt_packages=(uwsgi-plugin-python3 valgrind patroni python3-etcd python3-cryptography postgresql debootstrap rsync)
+hunt_packages=(uwsgi-plugin-python3 valgrind patroni python3-etcd python3-cryptography postgresql debootstrap rsync
+    runsc)
 arm64_packages=(gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user)
 bench_packages=(nghttp2-client wrk)
 
@@ -187,10 +188,11 @@ cmd_test_extended() {
 
 # ---- the hunt ----
 
+# Go does not come from Debian, and the part debian13 installs Java itself, for its newer JeroMQ.
 find_test_programs() {
     local programs
     mapfile -t programs < <(grep -rhoP --include='*.py' 'need_programs\(\K[^)]*' tests | grep -oP '"\K[\w+-]+(?=")' |
-        sort -u | grep -vx go)
+        sort -u | grep -vxE 'go|javac')
     type "${programs[@]}"
 }
 
