@@ -432,6 +432,7 @@ static void follow_budget(applier_t *self)
 static void apply_span(applier_t *self, uint64_t now_us, outbox_t *out)
 {
     const entry_t *entry = NULL;
+    uint64_t since_index = mvcc_current(self->mvcc)->applied_index;
     self->last_span_us = now_us;
     uint64_t began_us = metrics_clock_us(self->metrics, now_us);
     self->clock_us = began_us;
@@ -454,7 +455,8 @@ static void apply_span(applier_t *self, uint64_t now_us, outbox_t *out)
         drop_entry(self);
     }
     changes_t changes = take_changes(self);
-    int rc = mvcc_commit(self->mvcc);
+    int rc = users_share_rights(self, since_index);
+    rc = rc ? rc : mvcc_commit(self->mvcc);
     results_add_commit_time(self, began_us);
     if (rc) {
         applier_fail(self, out, rc);

@@ -266,6 +266,9 @@ int apply_auth(applier_t *self, const envelope_t *envelope, answer_t *answer);
 int users_delete_role(applier_t *self, slice_t role) __attribute__((warn_unused_result));
 /* Sets *rights to the current ones, which are valid until the next change. Returns 0 or < 0. */
 int users_rights(applier_t *self, const rights_t **rights) __attribute__((warn_unused_result));
+/* Call this before a span is committed. If users or roles have changed after `since_index`, it compiles the rights for
+ * the gateways. Returns 0 or < 0. */
+int users_share_rights(applier_t *self, uint64_t since_index) __attribute__((warn_unused_result));
 /* Returns 0, API_CREDENTIAL_REFUSED if the entry's credential was revoked after its admission, or < 0. */
 int users_check_credential(applier_t *self, const envelope_t *envelope)
     __attribute__((warn_unused_result));

@@ -64,6 +64,22 @@ int users_rights(applier_t *self, const rights_t **rights)
     return rc;
 }
 
+/* Compiling takes time in proportion to all users and roles. If gateways did it, they would never keep up with a series
+ * of changes: each connection that they serve would find a newer revision, and keepalives would wait for all of them.
+ * Compiling in the applier limits the rate of changes instead, and keepalives rarely wait for the applier. */
+int users_share_rights(applier_t *self, uint64_t since_index)
+{
+    if (self->users.changed <= since_index || self->restore.phase != RESTORE_SERVING) {
+        return 0;
+    }
+    const rights_t *rights = NULL;
+    int rc = users_rights(self, &rights);
+    if (rc == 0) {
+        rights_share(self->kv, self->users.rights);
+    }
+    return rc;
+}
+
 /* Returns 0 if the entry's user has its credential, KV_ABSENT if not, or < 0. */
 static int find_own_credential(applier_t *self, const envelope_t *envelope)
 {

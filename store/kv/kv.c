@@ -186,7 +186,9 @@ void kv_init(kv_t *self, const kv_ops_t *ops)
     atomic_init(&self->error, NULL);
     atomic_init(&self->is_damaged, false);
     self->group = NULL;
+    self->memos[0] = self->memos[1] = (kv_memo_t){0};
     int error = pthread_mutex_init(&self->group_lock, NULL);
+    error |= pthread_mutex_init(&self->memo_lock, NULL);
     assert(error == 0);
 }
 
@@ -194,7 +196,10 @@ void kv_deinit(kv_t *self)
 {
     free(atomic_load(&self->error));
     key_index_destroy(&self->keys);
+    shared_unref(&self->memos[0].object);
+    shared_unref(&self->memos[1].object);
     int in_use = pthread_mutex_destroy(&self->group_lock);
+    in_use |= pthread_mutex_destroy(&self->memo_lock);
     assert(in_use == 0);
 }
 

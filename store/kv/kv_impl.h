@@ -8,6 +8,11 @@
 #include "base/memory/shared.h"
 #include "store/kv/kv.h"
 
+typedef struct {
+    uint64_t version;
+    shared_t *object; /* or NULL */
+} kv_memo_t;
+
 /* Each implementation embeds these as first member of its own structs. */
 struct kv {
     const struct kv_ops *ops;
@@ -25,6 +30,9 @@ struct kv {
     shared_t *group; /* the open group of batches (store/kv/kv_group.c), or NULL */
     pthread_mutex_t
         group_lock; /* only the writer changes `group`, so it reads it without the lock */
+
+    kv_memo_t memos[2]; /* newest first (kv_memo.h) */
+    pthread_mutex_t memo_lock;
 };
 
 struct kv_snapshot {

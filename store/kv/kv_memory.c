@@ -462,6 +462,8 @@ void kv_memory_crash(kv_t *kv, uint64_t pick)
     memory_t *self = (memory_t *)kv;
     kv_group_end(kv);
     assert(self->readers == 0);
+    shared_unref(&kv->memos[0].object);
+    shared_unref(&kv->memos[1].object);
     size_t at = (size_t)(pick % self->boundary_count);
     key_index_destroy(&self->kv.keys);
     self->kv.keys = key_index_new();

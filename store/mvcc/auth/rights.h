@@ -22,6 +22,10 @@ typedef struct rights rights_t;
 /* Compiles the rights that are stored in `reader`. Returns 0 and a shared rights_t in *out, which the caller releases,
  * or < 0 and NULL. */
 int rights_read(const kv_reader_t *reader, shared_t **out) __attribute__((warn_unused_result));
+/* Offers rights to the readers of `kv`. Its writer calls this before it commits their rows. */
+void rights_share(kv_t *kv, shared_t *rights);
+/* Returns a new reference to the shared rights of this auth revision with authentication enabled, or NULL. */
+shared_t *rights_find_shared(kv_t *kv, uint64_t revision);
 
 typedef struct {
     size_t stored_bytes;   /* of the rows */
@@ -32,6 +36,9 @@ enum { RIGHTS_CHANGE_BYTES = 128 };
 /* Measures the users and roles in `reader`, even if authentication is disabled. Returns 0 or < 0. */
 int rights_measure(const kv_reader_t *reader, rights_size_t *out)
     __attribute__((warn_unused_result));
+
+/* Returns what rights_measure would, without reading the store, if authentication is enabled. */
+rights_size_t rights_size(const rights_t *self);
 
 /* Returns true if authentication is enabled. Otherwise every check passes, and no users are loaded. */
 bool rights_auth_is_enabled(const rights_t *self);

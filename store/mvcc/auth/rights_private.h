@@ -35,6 +35,7 @@ typedef struct {
 /* The tables are only iterated to free them, so their per-process order cannot affect a decision. */
 struct rights {
     auth_state_t state;
+    rights_size_t size;
     table_t users; /* user_rights_t by name */
     table_t roles; /* role_rights_t by name */
     user_credential_t *credentials;

@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "base/xalloc.h"
+#include "store/kv/kv_memo.h"
 #include "store/mvcc/auth/auth_rows.h"
 #include "store/mvcc/auth/rights_private.h"
 
@@ -31,6 +32,46 @@ void granted_ranges_merge(granted_ranges_t *self)
         }
     }
     self->count = last + 1;
+}
+
+/* ---- size ---- */
+
+/* The allocator's header, and a slot in a table that is half full. */
+enum { ITEM_OVERHEAD_BYTES = 16 + 2 * sizeof(table_slot_t) };
+_Static_assert(ITEM_OVERHEAD_BYTES + sizeof(role_rights_t) <= RIGHTS_CHANGE_BYTES &&
+                   2 * sizeof(granted_range_t) <= RIGHTS_CHANGE_BYTES,
+               "a new role or permission adds the most");
+
+static size_t key_bytes_of(const auth_role_t *role)
+{
+    size_t bytes = 0;
+    for (size_t i = 0; i < role->permission_count; i++) {
+        bytes += role->permissions[i].key.len + role->permissions[i].range_end.len + 1;
+    }
+    return bytes;
+}
+
+static void count_role(rights_size_t *size, slice_t name, slice_t row, const auth_role_t *role)
+{
+    size->stored_bytes += name.len + row.len;
+    size->compiled_bytes += ITEM_OVERHEAD_BYTES + sizeof(role_rights_t) + name.len +
+                            2 * role->permission_count * sizeof(granted_range_t) +
+                            key_bytes_of(role);
+}
+
+/* The names of a user's roles are not compiled, but deleting a role holds the rows of all its users in memory. */
+static void count_user(rights_size_t *size, slice_t name, slice_t row, const auth_user_t *user)
+{
+    size->stored_bytes += name.len + row.len;
+    size->compiled_bytes += ITEM_OVERHEAD_BYTES + sizeof(user_rights_t) + name.len;
+    for (size_t i = 0; i < user->role_count; i++) {
+        size->compiled_bytes += sizeof(role_rights_t *) + user->roles[i].len;
+    }
+}
+
+rights_size_t rights_size(const rights_t *self)
+{
+    return self->size;
 }
 
 /* ---- roles ---- */
@@ -69,15 +110,6 @@ static bool allows(const auth_permission_t *permission, access_t access)
            permission->type == (access == ACCESS_READ ? PERMISSION_READ : PERMISSION_WRITE);
 }
 
-static size_t key_bytes_of(const auth_role_t *role)
-{
-    size_t bytes = 0;
-    for (size_t i = 0; i < role->permission_count; i++) {
-        bytes += role->permissions[i].key.len + role->permissions[i].range_end.len + 1;
-    }
-    return bytes;
-}
-
 static const role_rights_t *compile_role(rights_t *self, slice_t name, const auth_role_t *role)
 {
     size_t count = role->permission_count;
@@ -109,6 +141,7 @@ static int add_role(void *context, slice_t name, slice_t row)
     int rc = auth_role_decode(row, &role);
     if (rc == 0) {
         (void)compile_role(self, name, &role);
+        count_role(&self->size, name, row, &role);
     }
     auth_role_deinit(&role);
     return rc;
@@ -149,6 +182,7 @@ static int add_user(void *context, slice_t name, slice_t row)
     int rc = auth_user_decode(row, &user);
     if (rc == 0) {
         const user_rights_t *compiled = compile_user(self, name, &user);
+        count_user(&self->size, name, row, &user);
         for (size_t i = 0; i < user.credential_count; i++) {
             self->credentials = xgrow(self->credentials, &self->credential_capacity,
                                       self->credential_count + 1, sizeof *self->credentials);
@@ -210,38 +244,41 @@ int rights_read(const kv_reader_t *reader, shared_t **out)
     return 0;
 }
 
-/* ---- size ---- */
+/* ---- sharing ---- */
 
-/* The allocator's header, and a slot in a table that is half full. */
-enum { ITEM_OVERHEAD_BYTES = 16 + 2 * sizeof(table_slot_t) };
-_Static_assert(ITEM_OVERHEAD_BYTES + sizeof(role_rights_t) <= RIGHTS_CHANGE_BYTES &&
-                   2 * sizeof(granted_range_t) <= RIGHTS_CHANGE_BYTES,
-               "a new role or permission adds the most");
+/* Enabling authentication does not increment the auth revision. */
+static uint64_t memo_version(auth_state_t state)
+{
+    return 2 * state.revision + state.is_enabled;
+}
+
+void rights_share(kv_t *kv, shared_t *rights)
+{
+    const rights_t *self = shared_object(rights);
+    kv_memo_put(kv, memo_version(self->state), rights);
+}
+
+shared_t *rights_find_shared(kv_t *kv, uint64_t revision)
+{
+    return kv_memo_get(kv, memo_version((auth_state_t){.is_enabled = true, .revision = revision}));
+}
+
+/* ---- measuring without compiling ---- */
 
 static int measure_role(void *context, slice_t name, slice_t row)
 {
-    rights_size_t *size = context;
     auth_role_t role;
     int rc = auth_role_decode(row, &role);
-    size->stored_bytes += name.len + row.len;
-    size->compiled_bytes += ITEM_OVERHEAD_BYTES + sizeof(role_rights_t) + name.len +
-                            2 * role.permission_count * sizeof(granted_range_t) +
-                            key_bytes_of(&role);
+    count_role(context, name, row, &role);
     auth_role_deinit(&role);
     return rc;
 }
 
-/* The names of a user's roles are not compiled, but deleting a role holds the rows of all its users in memory. */
 static int measure_user(void *context, slice_t name, slice_t row)
 {
-    rights_size_t *size = context;
     auth_user_t user;
     int rc = auth_user_decode(row, &user);
-    size->stored_bytes += name.len + row.len;
-    size->compiled_bytes += ITEM_OVERHEAD_BYTES + sizeof(user_rights_t) + name.len;
-    for (size_t i = 0; i < user.role_count; i++) {
-        size->compiled_bytes += sizeof(role_rights_t *) + user.roles[i].len;
-    }
+    count_user(context, name, row, &user);
     auth_user_deinit(&user);
     return rc;
 }

@@ -101,13 +101,13 @@ def clean_up(admin):
         admin.call("KV/Compact", rpc.CompactionRequest(revision=deleted.header.revision), timeout=10)
 
 
-def applier_cpu_s(process):
-    """Returns the most for any thread with that name, which the store's short-lived threads inherit."""
+def cpu_s(process, name):
+    """Returns the most for any thread whose name contains `name`. The store's short-lived threads inherit theirs."""
     ticks = []
     for path in pathlib.Path("/proc/%d/task" % process.pid).iterdir():
         with contextlib.suppress(OSError):
             fields = (path / "stat").read_text().split()
-            ticks += [int(fields[13]) + int(fields[14])] if fields[1] == "(applier)" else []
+            ticks += [int(fields[13]) + int(fields[14])] if name in fields[1] else []
     return max(ticks, default=0) / os.sysconf("SC_CLK_TCK")
 
 
@@ -124,13 +124,13 @@ class Backlogs:
         if process not in self.awaited and not has_rejoined(member, admin):
             return
         with contextlib.suppress(OSError):  # the member is being restarted
-            before_s = applier_cpu_s(process)
+            before_s = cpu_s(process, "applier")
             status = admin.call("Maintenance/Status", rpc.StatusRequest(), timeout=2)
             index, since_s = self.awaited.get(process, (0, 0))
             if status.raftAppliedIndex < index:
                 self.longest_s = max(self.longest_s, before_s - since_s)
             else:  # raftIndex comes from the applier, so it also stands still during a stall
-                self.awaited[process] = max(status.raftIndex, status.raftAppliedIndex + 1), applier_cpu_s(process)
+                self.awaited[process] = max(status.raftIndex, status.raftAppliedIndex + 1), cpu_s(process, "applier")
 
     def assert_short(self):
         print("the longest backlog took %.1f s of CPU time" % self.longest_s)
@@ -288,6 +288,22 @@ def fill(admin: Client, kind: str, count: int, key_bytes: int = 30) -> None:
         errors.update(future.details() for future in futures if future.exception())
     print("%d requests for %s took %.0f s: %s" % (count, kind, time.monotonic() - began, dict(errors)))
     assert errors.total() < count / 2
+
+
+def test_gateways_do_not_compile_the_rights_after_each_change(new_cluster) -> None:
+    """A gateway that did so fell behind a series of changes, and delayed keepalives until leases expired."""
+    cluster = new_cluster("--gateways=2", secret=True, size=1, timing=CALM)
+    member = cluster.members[0]
+    admin = Client(member, CredentialCalls(member.target, cluster.credentials("root")))
+    for role in careless.SHARED_ROLES:
+        cluster.administer("role", "add", role)
+    fill(admin, "users", 12000)
+    before_s = {name: cpu_s(member.process, name) for name in ("applier", "gateway")}
+    for number in range(100):
+        admin.call("Auth/RoleAdd", careless.auth.AuthRequest(name="new%d" % number))
+    used_s = {name: cpu_s(member.process, name) - before_s[name] for name in before_s}
+    print(used_s)
+    assert used_s["gateway"] < used_s["applier"]
 
 
 @pytest.mark.hunt

@@ -21,7 +21,7 @@ typedef struct {
     call_list_t queued; /* their requests have not been sent to the auth actor yet */
     bool was_enabled;
     rights_size_t size;     /* of the users and roles */
-    uint64_t size_revision; /* the auth revision at which it was measured; 0 = never */
+    uint64_t size_revision; /* the auth revision at which the rows were last read, or 0 */
 } auth_service_t;
 
 /* Checks that every voter has the memory for a request of `bytes` that adds a user, a role or a grant. If not, it fails

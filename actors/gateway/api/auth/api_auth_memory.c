@@ -1,5 +1,5 @@
-/* Limits users and roles to what the smallest voter can hold, because its applier and each of its gateways keep a copy
- * of them all. Only additions are refused, so that a cluster above the limit can be cleaned up. */
+/* Limits users and roles to what the smallest voter can hold, because its applier and each of its gateways may keep a
+ * copy of them all. Only additions are refused, so that a cluster above the limit can be cleaned up. */
 #include "actors/gateway/api/auth/api_auth.h"
 #include "store/mvcc/auth/mvcc_auth.h"
 
@@ -25,7 +25,8 @@ static rights_size_t proposed_size(api_t *self, const call_t *call)
     return size;
 }
 
-/* Updates service->size if it is at least `changes` old. Returns 0 or < 0. */
+/* Updates service->size from the compiled rights. If there are none, reads the rows, but only after `changes` auth
+ * changes. Returns 0 or < 0. */
 static int measure(api_t *self, auth_service_t *service, uint64_t changes)
 {
     if (!self->store) {
@@ -33,6 +34,11 @@ static int measure(api_t *self, auth_service_t *service, uint64_t changes)
     }
     auth_state_t state = {0};
     int rc = api_refresh_view(self);
+    if (rc == 0 && self->view->rights) {
+        service->size = rights_size(shared_object(self->view->rights));
+        service->size_revision = 0;
+        return 0;
+    }
     rc = rc ? rc : mvcc_auth_state(self->view->reader, &state);
     if (rc == 0 &&
         (service->size_revision == 0 || state.revision - service->size_revision >= changes)) {

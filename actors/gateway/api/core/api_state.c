@@ -11,7 +11,8 @@ const api_cfg_t *api_configuration(const api_t *self)
     return &self->cfg;
 }
 
-/* Reuses the previous view's rights unless the auth revision has changed. */
+/* Reuses the previous view's rights unless the auth revision has changed. The applier has usually compiled the new
+ * ones (users_share_rights), but not after a start or a snapshot. */
 static int read_rights(api_t *self)
 {
     access_state_t *users = &self->core->users;
@@ -26,7 +27,8 @@ static int read_rights(api_t *self)
         shared_unref(&self->rights);
     } else if (!self->rights || rights_revision(shared_object(self->rights)) != state.revision) {
         shared_unref(&self->rights);
-        rc = rights_read(self->view->reader, &self->rights);
+        self->rights = rights_find_shared(shared_object(self->store), state.revision);
+        rc = self->rights ? 0 : rights_read(self->view->reader, &self->rights);
     }
     self->view->rights = self->rights ? shared_ref(self->rights) : NULL;
     return rc;
