@@ -16,8 +16,8 @@ typedef struct {
     bytes_t *name;          /* the common_name of api_call_t, or NULL */
     bool is_user_fixed;     /* `user` is not replaced by the user of the key */
     bool is_logged_in;      /* it has no key, and its token was valid (api_logins.c) */
-    /* With --secret: the auth revision at which the key was last found, and its credential. */
-    uint64_t key_revision, key_expires_s;
+    /* With --secret: the generation of the rights in which the key was last found, and its credential. */
+    uint64_t key_generation, key_expires_s;
     char credential_id[CREDENTIAL_ID_TEXT + 1];
 } caller_t;
 

@@ -1,4 +1,4 @@
-/* rights: the keys that each user may read and write, compiled from the users and roles in the store. Pure.
+/* rights: the keys that each user may read and write, compiled from the users and roles in the store.
  *
  * A rights_t is immutable: every change to users or roles produces a new one. Threads therefore share it by reference
  * and use it without a lock. The rules are etcd's: a user has the union of the permissions of its roles, and there are

@@ -182,6 +182,7 @@ static void on_restored(api_t *self, msg_restored_t *restored)
     self->core->is_in_use = false;
     self->revision = restored->revision;
     self->core->members.is_stale = true;
+    self->core->users.has_new_store = true;
     api_notify(self, API_EVENT_STORE);
     api_note_alarms(self, restored->level, restored->alarms);
     on_users(self, 0); /* before anything that has waited goes on */

@@ -82,7 +82,7 @@ slice_t api_caller_fields(api_t *self, const call_t *call)
         if (caller->address) {
             buf_field_bytes(&fields, OP_HEADER_ADDRESS, bytes_slice(caller->address));
         }
-        if (caller->key_revision) {
+        if (caller->key_generation) {
             buf_field_bytes(&fields, OP_HEADER_CREDENTIAL, slice_str(caller->credential_id));
         }
         caller->header_fields = buf_bytes(&fields);

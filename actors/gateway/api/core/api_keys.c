@@ -44,8 +44,8 @@ api_error_t api_resolve_key(const api_t *self, const call_t *call)
     if (!caller) {
         return api_check_key(self, NULL);
     }
-    uint64_t revision = self->rights ? rights_revision(shared_object(self->rights)) : 0;
-    if (revision && caller->key_revision == revision &&
+    uint64_t generation = self->core->users.generation;
+    if (self->rights && caller->key_generation == generation &&
         key_user_now_s(secret) < caller->key_expires_s) {
         return API_NONE;
     }
@@ -59,7 +59,7 @@ api_error_t api_resolve_key(const api_t *self, const call_t *call)
         caller->user = bytes_new(found->user.data, found->user.len);
     }
     memcpy(caller->credential_id, found->names[CREDENTIAL_BY_ID], sizeof caller->credential_id);
-    caller->key_revision = revision;
+    caller->key_generation = generation;
     caller->key_expires_s = found->credential.expires_s;
     return API_NONE;
 }
@@ -90,10 +90,9 @@ void api_review_keys(api_t *self)
     uint64_t unix_us = self->cfg.secret->unix_us();
     uint64_t now_s = unix_us / US_PER_S;
     const rights_t *rights = self->rights ? shared_object(self->rights) : NULL;
-    uint64_t revision = rights ? rights_revision(rights) : 0;
-    if (revision != users->reviewed_revision || now_s >= users->next_expiry_s ||
+    if (users->generation != users->reviewed_generation || now_s >= users->next_expiry_s ||
         now_s < users->reviewed_s) {
-        users->reviewed_revision = revision;
+        users->reviewed_generation = users->generation;
         users->reviewed_s = now_s;
         users->next_expiry_s = rights ? rights_next_expiry(rights, now_s) : UINT64_MAX;
         users->reviews++;

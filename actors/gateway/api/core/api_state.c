@@ -11,8 +11,8 @@ const api_cfg_t *api_configuration(const api_t *self)
     return &self->cfg;
 }
 
-/* Reuses the previous view's rights unless the auth revision has changed. The applier has usually compiled the new
- * ones (users_share_rights), but not after a start or a snapshot. */
+/* Reuses the previous view's rights unless the auth revision or the store has changed. The applier has usually compiled
+ * the new ones (users_share_rights), but not after a start or a snapshot. */
 static int read_rights(api_t *self)
 {
     access_state_t *users = &self->core->users;
@@ -23,12 +23,16 @@ static int read_rights(api_t *self)
     }
     users->loaded_index = self->view->head.applied_index;
     users->may_be_enabled = state.revision > 1 || state.is_enabled;
-    if (!state.is_enabled) {
+    if (self->rights && (!state.is_enabled || users->has_new_store ||
+                         rights_revision(shared_object(self->rights)) != state.revision)) {
         shared_unref(&self->rights);
-    } else if (!self->rights || rights_revision(shared_object(self->rights)) != state.revision) {
-        shared_unref(&self->rights);
+        users->generation++;
+    }
+    users->has_new_store = false;
+    if (state.is_enabled && !self->rights) {
         self->rights = rights_find_shared(shared_object(self->store), state.revision);
         rc = self->rights ? 0 : rights_read(self->view->reader, &self->rights);
+        users->generation++;
     }
     self->view->rights = self->rights ? shared_ref(self->rights) : NULL;
     return rc;

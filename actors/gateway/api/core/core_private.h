@@ -59,14 +59,18 @@ typedef struct {
         may_be_enabled; /* users exist, so each new view must be checked for enabled authentication */
     uint64_t index;     /* the last APPLIED.users_index */
     uint64_t loaded_index; /* the rights include all changes up to this one; 0 = none */
+    /* The auth revision identifies the rights only within one store, because a repair replaces rows that have diverged.
+     * So checks of keys are cached by generation, which counts how often this gateway has replaced its rights. */
+    uint64_t generation;
+    bool has_new_store; /* since the rights were read */
     tokens_t *tokens;
     uint64_t *held; /* ids of the calls whose requests wait for the store, a token or a level */
     size_t held_count, held_capacity;
     refusals_t refusals;
     denial_t denial;            /* from the permission checks since the last api_identify */
     uint64_t notified_revision; /* the auth revision at the last API_EVENT_RIGHTS */
-    /* With --secret: the auth revision and Unix time at which the keys of all calls were last checked. */
-    uint64_t reviewed_revision, reviewed_s;
+    /* With --secret: the generation and Unix time at which the keys of all calls were last checked. */
+    uint64_t reviewed_generation, reviewed_s;
     uint64_t next_expiry_s, review_due_us;
     uint64_t reviews;
     key_usage_t usage_changes; /* that the maintenance actor does not know yet */

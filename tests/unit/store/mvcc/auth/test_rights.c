@@ -528,3 +528,51 @@ TEST(calls_open_to_any_user_still_need_authentication)
     assert_int_equal(rights_check_authenticated(rights, &eve), API_NONE);
     end(&sample);
 }
+
+/* ---- sharing ---- */
+
+static bool is_shared(const sample_t *sample, uint64_t revision)
+{
+    shared_t *found = rights_find_shared(sample->kv, revision);
+    assert_true(!found || rights_revision(shared_object(found)) == revision);
+    bool is_found = found != NULL;
+    shared_unref(&found);
+    return is_found;
+}
+
+static void share(sample_t *sample, auth_state_t state)
+{
+    mvcc_entry_begin(sample->mvcc, ++sample->index, 1, 0);
+    assert_int_equal(mvcc_auth_set_state(sample->mvcc, &state), 0);
+    compile(sample);
+    rights_share(sample->kv, sample->shared);
+}
+
+TEST(the_store_shares_the_last_two_rights_if_they_are_enforced)
+{
+    sample_t sample;
+    begin(&sample);
+    compile(&sample);
+    assert_false(is_shared(&sample, REVISION));
+    for (uint64_t revision = 1; revision <= 3; revision++) {
+        share(&sample, (auth_state_t){.is_enabled = true, .revision = revision});
+    }
+    assert_true(!is_shared(&sample, 1) && is_shared(&sample, 2) && is_shared(&sample, 3));
+    share(&sample, (auth_state_t){.revision = 4});
+    assert_true(is_shared(&sample, 3) && !is_shared(&sample, 4));
+    end(&sample);
+}
+
+TEST(compiled_rights_know_the_size_that_measuring_finds)
+{
+    sample_t sample;
+    begin(&sample);
+    put_role(&sample, "role", &(auth_permission_t){.key = slice_str("a"), .range_end = slice_str("b")}, 1);
+    put_user(&sample, "user", (const char *[]){"role", NULL});
+    rights_size_t known = rights_size(compile(&sample)), measured = {0};
+    assert_int_equal(rights_measure(kv_latest(sample.kv), &measured), 0);
+    assert_true(measured.compiled_bytes > 0 && measured.stored_bytes > 0);
+    assert_int_equal(known.compiled_bytes, measured.compiled_bytes);
+    assert_int_equal(known.stored_bytes, measured.stored_bytes);
+    end(&sample);
+}

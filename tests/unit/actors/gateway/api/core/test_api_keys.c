@@ -4,6 +4,7 @@
 #include "actors/gateway/api/watch_response.h"
 #include "messages/version.h"
 #include "store/mvcc/auth/auth_rows.h"
+#include "store/mvcc/auth/rights.h"
 #include "tests/support/access_rig.h"
 
 enum { EXPIRES_S = 1000 };
@@ -154,6 +155,27 @@ TEST(revocation_and_expiry_end_running_calls)
         assert_int_equal(call->code, GRPC_UNAUTHENTICATED);
         api_rig_free(&rig);
     }
+}
+
+TEST(a_repaired_store_replaces_the_keys_although_its_auth_revision_is_the_same)
+{
+    api_rig_t *rig = new_with_secret();
+    set_keys(rig, 1, 2);
+    uint64_t revision = rights_revision(shared_object(api_rights(rig->api)));
+    const rig_call_t *watch = api_rig_call(rig, start(rig, METHOD_WATCH, NULL, KEY_2));
+    serve(rig);
+    api_rig_restored(rig);
+    serve(rig);
+    assert_false(watch->finished);
+
+    store_keys(rig, 1, 1);
+    begin(rig);
+    commit_silently(rig, revision);
+    api_rig_restored(rig);
+    serve(rig);
+    assert_int_equal(watch->code, GRPC_UNAUTHENTICATED);
+    expect_only_health(rig, NULL, KEY_2, API_CREDENTIAL_REFUSED);
+    api_rig_free(&rig);
 }
 
 TEST(events_cannot_overtake_a_revocation)
