@@ -81,6 +81,7 @@ client_t *gateway_adopt(gateway_t *self, stream_t stream, const listener_config_
     epoll_watch(self->epoll, EPOLL_CTL_ADD, stream.fd, client->events, client);
     gateway_scan_by(self, client->sniff_due_us);
     gateway_anonymous_add(self, client);
+    self->needs_sweep = true;
     return client;
 }
 

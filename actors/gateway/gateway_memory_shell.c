@@ -7,10 +7,12 @@
 enum {
     SWEEP_US = 1000000,
     EXHAUSTED_SWEEP_US = 10000,
-    /* A gateway's connections may always hold this part of the budget, because closing them would gain little. */
+    /* The member's connections may always hold this part of the budget, because closing them would gain little. */
     KEPT_DIVISOR = 64,
     /* A connection with leases must hold this many times as much to be closed. */
     LEASE_DISCOUNT = 16,
+    /* What a TLS connection takes before its first request, which is when gateway_is_full can refuse it. */
+    SILENT_TLS_BYTES = 16 << 10,
     PROVISIONAL_US = 2000000, /* enough to log in and send a keepalive */
     BUDGET_PER_PROVISIONAL_BYTES = 2 << 20,
     BUDGET_PER_LARGE_SOCKET_BYTES = 8 << 20
@@ -53,7 +55,11 @@ bool gateway_admit_provisionally(gateway_t *self, client_t *client)
 
 static void close_for_memory(gateway_t *self, client_t *client)
 {
-    client->conn->close_reason = low_on_memory;
+    if (client->conn) {
+        client->conn->close_reason = low_on_memory;
+    } else {
+        gateway_log_close(self, &client->stream, LEVEL_WARN, low_on_memory);
+    }
     metrics_add(self->cfg.env.metrics, METRIC_MEMORY_REFUSALS, 1);
     gateway_close_client(self, client);
 }
@@ -111,7 +117,7 @@ static void close_heaviest(gateway_t *self, size_t bytes)
         for (size_t i = self->client_count; i > 0 && freed < bytes; i--) {
             client_t *client = self->clients[i - 1];
             bool has_leases = client->conn && client->conn->intake.has_leases;
-            if (client->conn && client->held_bytes / (has_leases ? LEASE_DISCOUNT : 1) >= least) {
+            if (client->held_bytes / (has_leases ? LEASE_DISCOUNT : 1) >= least) {
                 freed += client->held_bytes;
                 close_for_memory(self, client);
             }
@@ -127,24 +133,27 @@ void gateway_sweep(gateway_t *self)
     }
     review_provisional(self);
     size_t unread = 0;
+    size_t tls_input = 0;
     for (size_t i = 0; i < self->client_count; i++) {
         client_t *client = self->clients[i];
         conn_t *conn = client->conn;
         size_t bytes = conn ? conn->ops->trim(conn) : 0;
-        bytes += client->stream.tls ? tls_session_output(client->stream.tls).len : 0;
-        client->held_bytes = conn ? bytes + conn->intake.charged_bytes : 0;
+        const tls_session_t *tls = client->stream.tls;
+        bytes += tls ? tls_session_output(tls).len : 0;
+        size_t input = !tls ? 0 : tls_session_input_bytes(tls) + (conn ? 0 : SILENT_TLS_BYTES);
+        client->held_bytes = bytes + input + (conn ? conn->intake.charged_bytes : 0);
+        tls_input += input;
         unread += bytes;
     }
     if (memory_is_low(env->memory)) {
         pool_trim(calls_pool(env->calls));
     }
-    size_t request_bytes = intake_held_bytes(calls_intake(env->calls));
+    size_t request_bytes = tls_input + intake_held_bytes(calls_intake(env->calls));
     api_set_protocol_memory(env->api, request_bytes, unread);
-    size_t held = unread + intake_charged_bytes(calls_intake(env->calls));
+    size_t held = unread + tls_input + intake_charged_bytes(calls_intake(env->calls));
     self->swept_us = self->now_us;
     self->needs_sweep = unread > 0 || request_bytes > 0 || self->provisional_count > 0;
-    if (memory_is_exhausted(env->memory) &&
-        held > memory_fraction(env->memory, KEPT_DIVISOR, SIZE_MAX)) {
+    if (memory_is_exhausted(env->memory) && held > one_per(self, KEPT_DIVISOR)) {
         close_heaviest(self, held / 4);
     }
 }

@@ -42,6 +42,8 @@ void tls_session_write(tls_session_t *self, slice_t text);
 /* Queues close_notify. Nothing may be written afterwards. */
 void tls_session_close(tls_session_t *self);
 slice_t tls_session_output(const tls_session_t *self);
+/* Returns the memory that an incomplete record takes. */
+size_t tls_session_input_bytes(const tls_session_t *self);
 void tls_session_sent(tls_session_t *self, size_t len);
 
 tls_state_t tls_session_state(const tls_session_t *self);

@@ -35,11 +35,12 @@ static _Atomic size_t socket_bytes;
 static _Atomic size_t untrimmable_bytes; /* the excess after the last trim */
 static bool has_missed_file;             /* only the task's thread uses it */
 
-/* Returns the resident memory that is not allocated, beyond what the budget's reserve covers. */
+/* Returns the resident memory that is not allocated, beyond what the budget's reserve covers. The reserve is a quarter
+ * of the limit. Most of it must stay free for the applier and the kernel, which cannot use the gaps in the heaps. */
 static size_t excess_bytes(const memory_budget_t *budget)
 {
     int64_t excess =
-        resident_bytes() - atomic_load(&budget->allocated) - (int64_t)budget->limit / 8;
+        resident_bytes() - atomic_load(&budget->allocated) - (int64_t)budget->limit / 16;
     return excess > 0 && EXHAUSTION_IS_ACTIVE ? (size_t)excess : 0;
 }
 

@@ -10,7 +10,7 @@ from typing import Iterable
 import grpc
 import pytest
 
-from conditions import tight_memory
+from conditions.tight_memory import GroupedServer
 from harness import native_client, resources, support
 from harness.client import Client, prefix_end, rpc
 from harness.cluster import CALM
@@ -120,25 +120,6 @@ def test_the_cluster_follows_a_changed_limit(new_cluster, size: int) -> None:
         cluster.wait("the budget changes", lambda: resized.metric("quoral_memory_budget_bytes") == budget)
         cluster.wait("writes follow it", lambda: is_accepted(client, 17 * MIB) == (budget == 1024 * MIB))
     assert logged_budgets(resized) == [1024, 512, 1024]
-
-
-class GroupedServer(support.Server):
-    """A member in a new cgroup with 2 GiB."""
-
-    def __init__(self, *arguments, **keywords) -> None:
-        try:
-            self.group = tight_memory.CgroupLimit(2048 * MIB)
-        except OSError:
-            pytest.skip("cannot create a memory cgroup")
-        super().__init__(*arguments, **keywords)
-
-    def command(self) -> list[str]:
-        return self.group.wrapper + super().command()
-
-    def resize(self, limit: int) -> None:
-        name = {1: "memory.limit_in_bytes", 2: "memory.max"}[self.group.version]
-        (self.group.path / name).write_text(str(limit))
-        support.wait_until("the budget changes", lambda: self.metric("quoral_memory_budget_bytes") == limit)
 
 
 @pytest.mark.hunt

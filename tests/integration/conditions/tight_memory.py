@@ -8,7 +8,9 @@ import os
 import pathlib
 import tempfile
 
-from harness import resources
+import pytest
+
+from harness import resources, support
 
 LIMIT_BYTES = 256 << 20
 CGROUPS = pathlib.Path("/sys/fs/cgroup")
@@ -79,3 +81,28 @@ def new_limit():
         with contextlib.suppress(OSError):
             return CgroupLimit()
     return ResourceLimit()
+
+
+class GroupedServer(support.Server):
+    """A member in a new cgroup with 2 GiB."""
+
+    def __init__(self, *arguments, **keywords) -> None:
+        try:
+            self.group = CgroupLimit(2 << 30)
+        except OSError:
+            pytest.skip("cannot create a memory cgroup")
+        super().__init__(*arguments, **keywords)
+
+    def command(self) -> list[str]:
+        return self.group.wrapper + super().command()
+
+    def resize(self, limit: int) -> None:
+        name = {1: "memory.limit_in_bytes", 2: "memory.max"}[self.group.version]
+        (self.group.path / name).write_text(str(limit))
+        support.wait_until("the budget changes", lambda: self.logged_budgets()[-1] == limit)
+
+    def logged_budgets(self) -> list[int]:
+        return [entry["memory-budget-bytes"] for entry in self.log_entries('"memory-budget-bytes"')]
+
+    def anonymous_bytes(self) -> int:
+        return self.group.counters("memory.stat")[{1: "rss", 2: "anon"}[self.group.version]]
