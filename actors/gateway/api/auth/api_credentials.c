@@ -156,13 +156,13 @@ static void append_callers(const rights_t *rights, slice_t service, uint64_t now
 }
 
 /* Workers poll, so the digest consists of what the list depends on, and an unchanged list is never built. It includes
- * this process's origin, because a restored cluster uses auth revisions again. */
+ * this process's origin and its store, because a restore or a repair uses auth revisions again. */
 void api_callers_read(api_t *self, call_t *call)
 {
     enum { PARTS = 4, PART_BYTES = 8 };
     const rights_t *rights = shared_object(self->view->rights);
     uint64_t now_s = key_user_now_s(self->cfg.secret);
-    const uint64_t parts[PARTS] = {self->cfg.origin, rights_revision(rights),
+    const uint64_t parts[PARTS] = {self->cfg.origin + self->store_index, rights_revision(rights),
                                    rights_next_expiry(rights, now_s),
                                    hash_slice_stable(call->range.key)};
     uint8_t bytes[PARTS * PART_BYTES];

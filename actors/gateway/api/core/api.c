@@ -177,6 +177,7 @@ static void on_restored(api_t *self, msg_restored_t *restored)
     shared_unref(&self->store);
     self->store = restored->store;
     restored->store = NULL;
+    self->store_index = restored->index;
     view_retire(&self->view);
     self->is_in_repair = false;
     self->core->is_in_use = false;

@@ -59,6 +59,7 @@ api_error_t api_resolve_key(const api_t *self, const call_t *call)
         caller->user = bytes_new(found->user.data, found->user.len);
     }
     memcpy(caller->credential_id, found->names[CREDENTIAL_BY_ID], sizeof caller->credential_id);
+    bytes_unref(&caller->header_fields);
     caller->key_generation = generation;
     caller->key_expires_s = found->credential.expires_s;
     return API_NONE;

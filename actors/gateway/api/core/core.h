@@ -49,7 +49,8 @@ struct api {
     uint64_t level;                 /* the cluster's feature level */
     uint64_t peers_level;           /* the level that all members support; 0 = unknown */
 
-    shared_t *store; /* NULL until the store is open */
+    shared_t *store;      /* NULL until the store is open */
+    uint64_t store_index; /* its applied index when it was opened or installed */
     uint64_t applied_index, commit_index;
     int64_t revision;
     view_t *view;     /* valid in a `read` hook and after api_refresh_view */
