@@ -7,12 +7,12 @@
 enum {
     SWEEP_US = 1000000,
     EXHAUSTED_SWEEP_US = 10000,
-    /* The member's connections may always hold this part of the budget, because closing them would gain little. */
+    /* Gateways split this part of the budget. Within its share, closing connections would gain a gateway little. */
     KEPT_DIVISOR = 64,
     /* A connection with leases must hold this many times as much to be closed. */
     LEASE_DISCOUNT = 16,
-    /* What a TLS connection takes before its first request, which is when gateway_is_full can refuse it. */
-    SILENT_TLS_BYTES = 16 << 10,
+    IDLE_TLS_BYTES = 32 << 10,
+    SILENT_US = 1000000,
     PROVISIONAL_US = 2000000, /* enough to log in and send a keepalive */
     BUDGET_PER_PROVISIONAL_BYTES = 2 << 20,
     BUDGET_PER_LARGE_SOCKET_BYTES = 8 << 20
@@ -109,6 +109,15 @@ uint64_t gateway_sweep_deadline(const gateway_t *self)
            (memory_is_exhausted(self->cfg.env.memory) ? EXHAUSTED_SWEEP_US : SWEEP_US);
 }
 
+/* gateway_is_full refuses a connection only at its first request, so one that sends nothing after its TLS handshake
+ * counts with its whole session. Its weight grows for SILENT_US, which spares a client whose request is on its way. */
+static size_t silent_bytes(const gateway_t *self, const client_t *client)
+{
+    uint64_t since_us = client->sniff_due_us - LIMIT_HANDSHAKE_US;
+    uint64_t silent_us = self->now_us > since_us ? earlier(self->now_us - since_us, SILENT_US) : 0;
+    return 1 + (size_t)(IDLE_TLS_BYTES * silent_us / SILENT_US); /* 0 would end the sweeps */
+}
+
 /* Frees about `bytes`. Each pass halves the size from which a connection is closed, which avoids sorting them. */
 static void close_heaviest(gateway_t *self, size_t bytes)
 {
@@ -140,7 +149,7 @@ void gateway_sweep(gateway_t *self)
         size_t bytes = conn ? conn->ops->trim(conn) : 0;
         const tls_session_t *tls = client->stream.tls;
         bytes += tls ? tls_session_output(tls).len : 0;
-        size_t input = !tls ? 0 : tls_session_input_bytes(tls) + (conn ? 0 : SILENT_TLS_BYTES);
+        size_t input = !tls ? 0 : conn ? tls_session_input_bytes(tls) : silent_bytes(self, client);
         client->held_bytes = bytes + input + (conn ? conn->intake.charged_bytes : 0);
         tls_input += input;
         unread += bytes;

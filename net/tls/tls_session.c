@@ -303,7 +303,8 @@ void tls_session_sent(tls_session_t *self, size_t len)
 /* OpenSSL keeps a buffer for the largest record until the record that it has begun to read is complete. */
 size_t tls_session_input_bytes(const tls_session_t *self)
 {
-    return SSL_has_pending(self->ssl) ? SSL3_RT_MAX_PACKET_SIZE : 0;
+    bool has_header = strcmp(SSL_rstate_string(self->ssl), "RB") == 0; /* "read body" */
+    return has_header || SSL_has_pending(self->ssl) ? SSL3_RT_MAX_PACKET_SIZE : 0;
 }
 
 tls_state_t tls_session_state(const tls_session_t *self)

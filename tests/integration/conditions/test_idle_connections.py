@@ -42,9 +42,9 @@ class Connection:
         self.tls.write(b"GET /version HTTP/1.1\r\nHost: member\r\n\r\n")
         assert self.complete(self.tls.read).startswith(b"HTTP/1.1 200")
 
-    def begin_upload(self):
+    def begin_upload(self, sent_bytes):
         self.tls.write(b"POST /v3/kv/put HTTP/1.1\r\nHost: member\r\nContent-Length: 99999\r\n\r\n".ljust(RECORD_BYTES))
-        self.socket.sendall(self.outgoing.read()[:-1])
+        self.socket.sendall(self.outgoing.read()[:sent_bytes])
 
 
 @pytest.fixture
@@ -73,16 +73,19 @@ def test_idle_connections_stay_open_and_can_be_used(crowded):
         connection.get_version()
 
 
-def test_idle_connections_that_begin_uploads_do_not_kill_a_member(crowded):
+@pytest.mark.parametrize("sent_bytes", [5, RECORD_BYTES], ids=["header", "most"])
+def test_idle_connections_that_begin_uploads_do_not_kill_a_member(crowded, sent_bytes):
     member, context, connections = crowded
     for connection in connections:
-        connection.begin_upload()
+        connection.begin_upload(sent_bytes)
     support.wait_until("some are closed", lambda: member.log_entries("low on memory") or not member.alive())
 
 
 def test_connections_that_send_nothing_do_not_kill_a_member(crowded):
     member, context, connections = crowded
-    for _ in range(len(connections)):
+    for _ in connections:
         with contextlib.suppress(OSError):
             Connection(member, context)
     assert member.log_entries("low on memory")
+    for connection in connections:
+        connection.get_version()

@@ -1,9 +1,11 @@
 /* gateway_memory_shell: which connections a gateway admits and closes. The test plays the gateway's loop. */
+#include <fcntl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #include "actors/gateway/gateway_private_shell.h"
 #include "base/xalloc.h"
+#include "tests/support/certificates.h"
 #include "tests/support/fake_api.h"
 #include "tests/support/test.h"
 
@@ -108,6 +110,38 @@ TEST(a_lease_holder_is_closed_after_somewhat_lighter_connections)
     assert_ptr_equal(rig->gateway->clients[0], holder);
     pass_seconds(rig, 1);
     assert_int_equal(rig->gateway->client_count, 0);
+}
+
+TEST(a_tls_connection_is_closed_for_its_silence_only_after_its_request_could_have_arrived)
+{
+    enum { CLIENTS = 16 };
+    rig_t *rig = *state;
+    identity_t server = identity_new("server", NULL, NULL, 1);
+    char *error = NULL;
+    tls_context_t *context = tls_context_new(
+        &(tls_cfg_t){.is_server = true,
+                     .certificate = {.bytes = slice_str(server.certificate)},
+                     .key = {.bytes = slice_str(server.key)}},
+        &error);
+    identity_deinit(&server);
+    client_t *newest = NULL;
+    for (size_t i = 0; i < CLIENTS; i++) {
+        int fds[2];
+        assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, fds), 0);
+        rig->fds[rig->count++] = fds[0];
+        newest = gateway_adopt(rig->gateway, (stream_t){.fd = fds[1], .tls = tls_session_accept(context, 0)},
+                               &rig->gateway->listener_configs[LISTENER_CLIENTS][LISTENER_TLS_OFF]);
+        newest->sniff_due_us = rig->gateway->now_us + LIMIT_HANDSHAKE_US;
+    }
+    tls_context_unref(&context);
+    pass_seconds(rig, 1);
+    assert_int_equal(rig->gateway->client_count, CLIENTS);
+    rig->memory.overhead = BUDGET;
+    newest->sniff_due_us = rig->gateway->now_us + SECOND_US + LIMIT_HANDSHAKE_US - 50000;
+    int newest_fd = newest->stream.fd;
+    pass_seconds(rig, 1);
+    assert_in_range(rig->gateway->client_count, 1, CLIENTS - 1);
+    assert_true(fcntl(newest_fd, F_GETFD) >= 0);
 }
 
 /* Returns true if a large read makes the gateway set the size of the client's receive buffer. */
