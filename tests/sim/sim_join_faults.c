@@ -103,8 +103,8 @@ static bool may_lose_log(const member_t *member)
     if (!has_name || (is_last_founder_with_data(member) && join_was_led(sim))) {
         return false;
     }
-    /* Only a cluster that has adopted --join replaces members. */
-    bool is_managed = !join_committed(sim) || join_committed(sim)->voters > 0;
+    /* Only a cluster that was founded with --join, or has adopted it, replaces members. */
+    bool is_managed = join_committed(sim) ? join_committed(sim)->voters > 0 : !sim->join->adopts;
     return is_managed && (sim->join->is_reckless || join_has_quorum(sim, member));
 }
 
