@@ -270,16 +270,26 @@ static bool may_assume_recovery(const member_t *member)
     return lost > peer->voter_count / 2;
 }
 
+/* Members repeat the conflict that a removed member claims. Its own report decides whether that conflict is allowed. */
+static void check_others(const member_t *member)
+{
+    const conflicts_t *conflicts = &((const peer_t *)member->actors[ACTOR_PEER].core)->conflicts;
+    for (size_t i = 0; i < conflicts->stray_count; i++) {
+        const peer_stray_t *stray = &conflicts->strays[i];
+        const member_t *other = sim_member(member->sim, stray->member);
+        if (stray->line && !(stray->is_stopped && (!other || other->removed))) {
+            sim_fail(member->sim, "m%u reports a conflict without an accident: %s", member->slot,
+                     stray->line);
+        }
+    }
+}
+
 void accident_expect_none(const member_t *member, const msg_t *msg)
 {
     if (msg->kind != MSG_CONFLICT) {
         return;
     }
-    slice_t others = bytes_slice(msg->u.conflict.others);
-    if (others.len > 0) {
-        sim_fail(member->sim, "m%u reports a conflict without an accident: %.*s", member->slot,
-                 (int)others.len, (const char *)others.data);
-    }
+    check_others(member);
     conflict_t own = msg->u.conflict.own;
     bool is_excused =
         may_assume_recovery(member) && (own == CONFLICT_RIVAL || own == CONFLICT_REMOVED);
