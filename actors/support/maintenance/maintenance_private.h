@@ -104,6 +104,7 @@ typedef struct {
     uint64_t ample_since_us;
     uint64_t raised_since_us;      /* 0 = the alarm is not raised */
     bool was_absent;               /* the alarm has been absent at some time since startup */
+    bool had_note;                 /* the alarm had a note at the last check */
     space_alarm_change_t proposed; /* proposed, but not yet seen in the store */
     uint64_t request_id;           /* the id of that proposal */
     uint64_t proposed_us;

@@ -55,7 +55,8 @@ static void begin(maintenance_t *self, uint64_t now_us)
     self->space = (space_alarm_t){.due_us = now_us,
                                   .now.quota_left = UINT64_MAX,
                                   .ample_since_us = self->space.ample_since_us,
-                                  .was_absent = self->space.was_absent};
+                                  .was_absent = self->space.was_absent,
+                                  .had_note = self->space.had_note};
 }
 
 /* ---- checking the space ---- */
@@ -247,10 +248,14 @@ static bool can_change(const maintenance_t *self, const alarm_t *alarm)
 }
 
 /* Records a measurement. Ample space counts only while the alarm is raised: a write may have found the disk full
- * between two checks that both saw free space. */
-static void record_usage(space_alarm_t *space, const store_capacity_t *now, bool is_raised,
+ * between two checks that both saw free space. An alarm keeps its note until it is cleared, so one that has lost its
+ * note was cleared and raised again since the last check. */
+static void record_usage(space_alarm_t *space, const store_capacity_t *now, const alarm_t *alarm,
                          uint64_t now_us)
 {
+    bool has_note = alarm && alarm->note.len > 0;
+    bool is_raised = alarm && (has_note || !space->had_note);
+    space->had_note = has_note;
     uint64_t before = free_bytes(&space->now);
     uint64_t left = free_bytes(now);
     bool is_soon_full = before > left && (before - left) * FAST_CHECKS > left;
@@ -289,7 +294,7 @@ static void check_space(maintenance_t *self, uint64_t now_us, outbox_t *out)
     if (maintenance_view_open(self, &view, out)) {
         int rc = capacity_measure(&self->cfg.quota, shared_object(self->store), view.reader, &now);
         rc = rc ? rc : mvcc_alarms(view.reader, &alarms);
-        record_usage(&self->space, &now, own_alarm(self, &alarms) != NULL, now_us);
+        record_usage(&self->space, &now, own_alarm(self, &alarms), now_us);
         /* Writes stop and resume at full speed here, and the reserve must absorb what arrives between checks. */
         if (self->cfg.quota.compacts_when_full && now.disk.left / 2 < now.disk.reserve) {
             self->space.due_us = now_us + NEAR_CHECK_US;

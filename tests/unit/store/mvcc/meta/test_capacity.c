@@ -252,6 +252,24 @@ TEST(an_alarm_that_is_disarmed_before_it_is_explained_stays_disarmed)
     rig_free(rig);
 }
 
+/* A write finds the disk full just after the alarm was cleared, and the space is back before the next check. */
+TEST(an_alarm_that_returns_between_two_checks_is_treated_as_new)
+{
+    const alarm_t alarm = {.member_id = ME, .type = ALARM_NOSPACE, .by_server = true};
+    rig_t *rig = rig_new(-1);
+    pass(rig, SECOND_US);
+    for (unsigned round = 1; round <= 3; round++) {
+        set_alarm(rig, &alarm, true);
+        pass(rig, CALM_US);
+        expect(rig, 0, round, round - 1);
+        for (int i = 0; i < 20 && rig->alarms; i++) {
+            pass(rig, SECOND_US / 10);
+        }
+        expect(rig, 0, round, round);
+    }
+    rig_free(rig);
+}
+
 static bool do_writes_wait(const rig_t *rig)
 {
     alarms_t alarms = {0};
