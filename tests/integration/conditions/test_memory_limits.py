@@ -71,7 +71,10 @@ def test_roles_that_do_not_fit_are_refused_until_one_is_deleted(new_cluster) -> 
     member = new_cluster("--bcrypt-cost=4", size=1, timing=CALM, make=LimitedServer).leader()
     roles = [auth.AuthRequest(name="%08000d" % number) for number in range(1200)]
     errors = [send_all(member, "RoleAdd", roles[first:first + 50]) for first in range(0, len(roles), 50)]
-    assert not any(errors[:20])
+    # About 1,030 fit. A role counts twice from when it is applied until it is answered, so the batch that comes within
+    # 50 of the limit may be told to retry.
+    assert errors[:19] == [set()] * 19
+    assert errors[19] <= {"etcdserver: too many requests"}
     assert ["users and roles exceed the memory budget" in error for error in errors[-1]] == [True]
     assert not send_all(member, "RoleDelete", roles[:2])
     assert not send_all(member, "RoleAdd", roles[:1])
