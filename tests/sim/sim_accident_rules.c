@@ -14,6 +14,7 @@
 #include "base/xalloc.h"
 #include "etcd/rpc.pb-c.h"
 #include "messages/field_numbers.h"
+#include "messages/raft_log/configuration.h"
 #include "store/mvcc/mvcc_read.h"
 #include "tests/sim/sim_accident.h"
 
@@ -270,14 +271,18 @@ static bool may_assume_recovery(const member_t *member)
     return lost > peer->voter_count / 2;
 }
 
-/* Members repeat the conflict that a removed member claims. Its own report decides whether that conflict is allowed. */
+static bool was_excused(const sim_t *sim, uint64_t id)
+{
+    return ids_contain(sim->excused_ids, SIM_MEMBERS_MAX, id);
+}
+
+/* Members repeat the conflict that another member claims, which is allowed if that member's own report was. */
 static void check_others(const member_t *member)
 {
     const conflicts_t *conflicts = &((const peer_t *)member->actors[ACTOR_PEER].core)->conflicts;
     for (size_t i = 0; i < conflicts->stray_count; i++) {
         const peer_stray_t *stray = &conflicts->strays[i];
-        const member_t *other = sim_member(member->sim, stray->member);
-        if (stray->line && !(stray->is_stopped && (!other || other->removed))) {
+        if (stray->line && !(stray->is_stopped && was_excused(member->sim, stray->member))) {
             sim_fail(member->sim, "m%u reports a conflict without an accident: %s", member->slot,
                      stray->line);
         }
@@ -291,9 +296,9 @@ void accident_expect_none(const member_t *member, const msg_t *msg)
     }
     check_others(member);
     conflict_t own = msg->u.conflict.own;
-    bool is_excused =
-        may_assume_recovery(member) && (own == CONFLICT_RIVAL || own == CONFLICT_REMOVED);
-    if (own != CONFLICT_NONE && !is_excused) {
+    if (may_assume_recovery(member) && (own == CONFLICT_RIVAL || own == CONFLICT_REMOVED)) {
+        member->sim->excused_ids[member->slot] = member->id;
+    } else if (own != CONFLICT_NONE) {
         sim_fail(member->sim, "m%u reports a conflict without an accident: %s", member->slot,
                  conflict_name(own));
     }

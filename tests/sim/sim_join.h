@@ -58,7 +58,7 @@ struct join_world {
     unsigned last_address;
     uint32_t crash_permille; /* the chance of each fault at a critical moment */
     bool is_reckless;        /* wipes may destroy the quorum */
-    bool adopts;             /* the cluster was started with --initial-cluster */
+    bool began_static;       /* the cluster was started with --initial-cluster */
     uint64_t last_call;
     uint64_t cluster_id;      /* 0 until a cluster is founded */
     uint64_t committed_index; /* of the reference's configuration */

@@ -104,7 +104,7 @@ static bool may_lose_log(const member_t *member)
         return false;
     }
     /* Only a cluster that was founded with --join, or has adopted it, replaces members. */
-    bool is_managed = join_committed(sim) ? join_committed(sim)->voters > 0 : !sim->join->adopts;
+    bool is_managed = join_committed(sim) ? join_committed(sim)->voters > 0 : !sim->join->began_static;
     return is_managed && (sim->join->is_reckless || join_has_quorum(sim, member));
 }
 

@@ -528,7 +528,7 @@ void machines_bootstrap(sim_t *sim, size_t count)
     configuration.n_members = count;
     bytes_t *encoded = join_message_encode(&configuration.base);
     sim->join->cluster_id = sim->cluster_id;
-    sim->join->adopts = true;
+    sim->join->began_static = true;
     for (size_t i = 0; i < count; i++) {
         create_log(&sim->members[i], members[i].id, encoded, false);
     }
