@@ -62,6 +62,10 @@ static int end_alarm(applier_t *self, const alarm_t *alarm, answer_t *answer, ou
     if (rc == 0 && ended) {
         add_to_response(answer, alarm);
         log_alarm(self, "an alarm has been cleared", alarm, out);
+        if (alarm->member_id == self->cfg.member_id && alarm->type == ALARM_NOSPACE) {
+            msg_t *msg = msg_new(MSG_ALARM_CLEARED);
+            outbox_put(out, ACTOR_MAINTENANCE, &msg);
+        }
     }
     return rc;
 }

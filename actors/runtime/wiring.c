@@ -123,7 +123,8 @@ const wiring_edge_t wiring_edges[] = {
 
     {MAINTENANCE,     KEEPER,     MAILBOX_DATA,    {MSG_COMPARE}, EDGE_FREE, 0, 0, "one per --corrupt-check-time"},
     {KEEPER,     MAINTENANCE,     MAILBOX_DATA,    {MSG_COMPARED}, EDGE_FREE, 0, 0, "answers, and one per start"},
-    {APPLIER,    MAINTENANCE,     MAILBOX_DATA,    {MSG_RESTORED}, EDGE_FREE, 0, 0, "one per start or installed snapshot"},
+    {APPLIER,    MAINTENANCE,     MAILBOX_DATA,    {MSG_RESTORED, MSG_ALARM_CLEARED},
+     EDGE_FREE, 0, 0, "one per start, installed snapshot or cleared alarm"},
     {APPLIER,    BACKUP,     MAILBOX_DATA,    {MSG_RESTORED}, EDGE_FREE, 0, 0, "one per start or installed snapshot"},
     {MAINTENANCE,     REPLICATOR, MAILBOX_DATA,    {MSG_PROPOSE, MSG_READ},
      EDGE_KEEP, 64, MB(1), "what is due stays due"},

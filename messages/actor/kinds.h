@@ -49,6 +49,7 @@
     X(EXPORTED)          /* keeper to gateways: that piece */ \
     X(COMPARE)           /* maintenance to keeper: do the stores of all members hold the same? */ \
     X(COMPARED)          /* keeper to maintenance, and after a start to the applier: whether they do */ \
+    X(ALARM_CLEARED)     /* applier to maintenance: this member's NOSPACE alarm was cleared */ \
     /* other members */ \
     X(PEER)              /* to and from peer: what a member says to another, messages/peer/peer_msg.h */ \
     X(PEERS)             /* replicator to peer: whom to talk to */ \

@@ -192,6 +192,7 @@ static void maintenance_step(void *context, const step_in_t *in, outbox_t *out)
     case MSG_RESTORED: on_restored(self, &in->msg->u.restored, in->now_us); break;
     case MSG_CONFLICT: on_conflict(self, &in->msg->u.conflict, in->now_us); break;
     case MSG_COMPARED: maintenance_on_compared(self, &in->msg->u.compared, in->now_us, out); break;
+    case MSG_ALARM_CLEARED:
     case MSG_REJECTED:
     case MSG_OUTCOME_UNKNOWN:
     case MSG_READ_AT:

@@ -104,7 +104,6 @@ typedef struct {
     uint64_t ample_since_us;
     uint64_t raised_since_us;      /* 0 = the alarm is not raised */
     bool was_absent;               /* the alarm has been absent at some time since startup */
-    bool had_note;                 /* the alarm had a note at the last check */
     space_alarm_change_t proposed; /* proposed, but not yet seen in the store */
     uint64_t request_id;           /* the id of that proposal */
     uint64_t proposed_us;
@@ -137,7 +136,7 @@ typedef struct {
     /* Called when this member gains or loses leadership, or the store is replaced. The policy abandons its work in
      * progress and ignores responses to its earlier requests. */
     void (*begin)(maintenance_t *self, uint64_t now_us);
-    /* Handles a message from the replicator (REJECTED, OUTCOME_UNKNOWN, READ_AT or READ_FAIL), which may be meant for
+    /* Handles a message (REJECTED, OUTCOME_UNKNOWN, READ_AT, READ_FAIL or ALARM_CLEARED), which may be meant for
      * another policy. `msg` is NULL at the end of a burst; the policy then does the work that is due. */
     void (*step)(maintenance_t *self, const msg_t *msg, uint64_t now_us, outbox_t *out);
     /* Returns the time of the next step, or DEADLINE_NONE. */

@@ -55,8 +55,7 @@ static void begin(maintenance_t *self, uint64_t now_us)
     self->space = (space_alarm_t){.due_us = now_us,
                                   .now.quota_left = UINT64_MAX,
                                   .ample_since_us = self->space.ample_since_us,
-                                  .was_absent = self->space.was_absent,
-                                  .had_note = self->space.had_note};
+                                  .was_absent = self->space.was_absent};
 }
 
 /* ---- checking the space ---- */
@@ -248,14 +247,10 @@ static bool can_change(const maintenance_t *self, const alarm_t *alarm)
 }
 
 /* Records a measurement. Ample space counts only while the alarm is raised: a write may have found the disk full
- * between two checks that both saw free space. An alarm keeps its note until it is cleared, so one that has lost its
- * note was cleared and raised again since the last check. */
-static void record_usage(space_alarm_t *space, const store_capacity_t *now, const alarm_t *alarm,
+ * between two checks that both saw free space. */
+static void record_usage(space_alarm_t *space, const store_capacity_t *now, bool is_raised,
                          uint64_t now_us)
 {
-    bool has_note = alarm && alarm->note.len > 0;
-    bool is_raised = alarm && (has_note || !space->had_note);
-    space->had_note = has_note;
     uint64_t before = free_bytes(&space->now);
     uint64_t left = free_bytes(now);
     bool is_soon_full = before > left && (before - left) * FAST_CHECKS > left;
@@ -294,7 +289,7 @@ static void check_space(maintenance_t *self, uint64_t now_us, outbox_t *out)
     if (maintenance_view_open(self, &view, out)) {
         int rc = capacity_measure(&self->cfg.quota, shared_object(self->store), view.reader, &now);
         rc = rc ? rc : mvcc_alarms(view.reader, &alarms);
-        record_usage(&self->space, &now, own_alarm(self, &alarms), now_us);
+        record_usage(&self->space, &now, own_alarm(self, &alarms) != NULL, now_us);
         /* Writes stop and resume at full speed here, and the reserve must absorb what arrives between checks. */
         if (self->cfg.quota.compacts_when_full && now.disk.left / 2 < now.disk.reserve) {
             self->space.due_us = now_us + NEAR_CHECK_US;
@@ -316,7 +311,12 @@ static void check_space(maintenance_t *self, uint64_t now_us, outbox_t *out)
 static void step(maintenance_t *self, const msg_t *msg, uint64_t now_us, outbox_t *out)
 {
     space_alarm_t *space = &self->space;
-    if (msg) {
+    if (msg && msg->kind == MSG_ALARM_CLEARED) {
+        /* A write may raise the alarm again before the next check, which must treat it as new. */
+        space->ample_since_us = space->raised_since_us = 0;
+        space->was_absent = true;
+        space->proposed = SPACE_ALARM_KEEP;
+    } else if (msg) {
         if (space->proposed && maintenance_has_failed(msg, space->request_id)) {
             space->proposed = SPACE_ALARM_KEEP; /* the next check proposes it again */
         }

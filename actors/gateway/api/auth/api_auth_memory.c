@@ -11,7 +11,7 @@ enum {
     CHANGES_PER_MEASUREMENT = 64
 };
 
-/* Sums up this gateway's changes that have not been applied yet. A row holds its name twice. */
+/* Sums up this gateway's changes that have not been answered yet. A row holds its name twice. */
 static rights_size_t proposed_size(api_t *self, const call_t *call)
 {
     rights_size_t size = {0};

@@ -107,6 +107,10 @@ static void set_alarm(rig_t *rig, const alarm_t *alarm, bool is_raised)
                                : mvcc_alarm_clear(rig->mvcc, alarm, &changed, &rig->alarms),
                      0);
     commit(rig);
+    if (changed) {
+        msg_t *msg = msg_new(MSG_ALARM_CLEARED);
+        core_test_send(&rig->test, ACTOR_APPLIER, &msg);
+    }
 }
 
 static void apply(rig_t *rig, const proposal_t *proposal)
@@ -252,22 +256,55 @@ TEST(an_alarm_that_is_disarmed_before_it_is_explained_stays_disarmed)
     rig_free(rig);
 }
 
+/* Returns the time that passes until the alarm is in this state. */
+static uint64_t time_until(rig_t *rig, bool is_raised)
+{
+    uint64_t began_us = rig->test.now_us;
+    while ((rig->alarms != 0) != is_raised && rig->test.now_us - began_us < 2 * (uint64_t)CALM_US) {
+        pass(rig, SECOND_US / 100);
+    }
+    return rig->test.now_us - began_us;
+}
+
 /* A write finds the disk full just after the alarm was cleared, and the space is back before the next check. */
 TEST(an_alarm_that_returns_between_two_checks_is_treated_as_new)
 {
     const alarm_t alarm = {.member_id = ME, .type = ALARM_NOSPACE, .by_server = true};
     rig_t *rig = rig_new(-1);
-    pass(rig, SECOND_US);
-    for (unsigned round = 1; round <= 3; round++) {
+    for (unsigned round = 0; round < 3; round++) {
         set_alarm(rig, &alarm, true);
-        pass(rig, CALM_US);
-        expect(rig, 0, round, round - 1);
-        for (int i = 0; i < 20 && rig->alarms; i++) {
-            pass(rig, SECOND_US / 10);
-        }
-        expect(rig, 0, round, round);
+        assert_in_range(time_until(rig, false), CALM_US, CALM_US + 2 * SECOND_US);
+        expect(rig, 0, round, round + 1); /* the first alarm is from before the start, and gets no reason */
+    }
+    set_alarm(rig, &(alarm_t){.member_id = ME, .type = ALARM_NOSPACE}, true);
+    pass(rig, 2 * (uint64_t)CALM_US);
+    set_alarm(rig, &(alarm_t){.member_id = ME, .type = ALARM_NOSPACE}, false);
+    set_alarm(rig, &alarm, true);
+    assert_in_range(time_until(rig, false), CALM_US, CALM_US + 2 * SECOND_US);
+    rig_free(rig);
+}
+
+TEST(with_compact_when_full_an_alarm_that_returns_clears_at_the_next_check)
+{
+    rig_t *rig = rig_new_with(-1, true);
+    for (unsigned round = 0; round < 3; round++) {
+        set_alarm(rig, &(alarm_t){.member_id = ME, .type = ALARM_NOSPACE, .by_server = true}, true);
+        assert_in_range(time_until(rig, false), 0, SECOND_US);
     }
     rig_free(rig);
+}
+
+TEST(an_alarm_that_is_disarmed_at_once_returns_at_the_next_check)
+{
+    for (int compacts_when_full = 0; compacts_when_full <= 1; compacts_when_full++) {
+        rig_t *rig = rig_new_with(-1, compacts_when_full);
+        rig->disk.left = 0;
+        for (unsigned round = 0; round < 3; round++) {
+            assert_in_range(time_until(rig, true), 0, SECOND_US);
+            set_alarm(rig, &(alarm_t){.member_id = ME, .type = ALARM_NOSPACE}, false);
+        }
+        rig_free(rig);
+    }
 }
 
 static bool do_writes_wait(const rig_t *rig)
