@@ -26,7 +26,8 @@ KEYS = [b"a", b"a\0", b"ab", b"b", b"ba", b"c", b"\xff"]
 ENDS = [b"", b"", b"\0", b"a\0", b"ab", b"b", b"c", b"c\0", b"\xff\xff"]
 LEASES = [1, 2]
 PASSWORD = "pw"
-AGAIN = ("etcdserver: revision of auth store is old", "etcdserver: invalid auth token")
+INVALID_TOKEN = "etcdserver: invalid auth token"
+AGAIN = ("etcdserver: revision of auth store is old", INVALID_TOKEN)
 
 
 class Side:
@@ -106,7 +107,9 @@ class Comparison:
                 message.ClearField("header")
                 data = revision, str(message)
             found.append((code, text, data))
-        if found[0] != found[1]:
+        if method == "Auth/AuthStatus" and found[0][1] == INVALID_TOKEN:  # a documented difference
+            assert found[1][0] == "OK"
+        elif found[0] != found[1]:
             self.differ("%s by %s: %s" % (method, user, request), found)
         self.errors[found[0][1]] = self.errors.get(found[0][1], 0) + 1
         self.allowed += found[0][0] == "OK"
@@ -265,3 +268,13 @@ def test_random_users_and_roles(new_member, directory, seed, scale, side, tokens
     comparison.run(ops)
     assert ops / 10 < comparison.allowed < ops * 9 / 10, "too much or too little was allowed to show anything"
     assert len(comparison.errors) >= 10
+
+
+def test_only_etcd_checks_the_token_of_a_status_request(new_member):
+    support.need_current_reference()
+    comparison = Comparison([Side(each) for each in start_both(new_member, "--bcrypt-cost=4")], 0)
+    comparison.ask("Auth/UserAdd", auth.AuthUserAddRequest(name="bob", password=PASSWORD), auth.AuthResponse)
+    comparison.enable()
+    comparison.ask("Auth/UserDelete", auth.AuthRequest(name="bob"), auth.AuthResponse, "root")
+    assert comparison.ask("Auth/AuthStatus", auth.AuthRequest(), auth.AuthStatusResponse, "bob") == INVALID_TOKEN
+    assert comparison.ask("KV/Range", rpc.RangeRequest(key=b"a"), rpc.RangeResponse, "bob") == INVALID_TOKEN
