@@ -18,6 +18,16 @@ void alarm_name(buf_t *out, int32_t type)
     }
 }
 
+void alarm_describe(buf_t *out, const alarm_t *alarm)
+{
+    buf_text(out, "alarm ");
+    alarm_name(out, alarm->type);
+    if (alarm->note.len) {
+        buf_text(out, ": ");
+        buf_append(out, alarm->note.data, alarm->note.len);
+    }
+}
+
 void alarm_text(buf_t *out, const alarm_t *alarm)
 {
     buf_printf(out, "memberID:%" PRIu64 "  alarm:", alarm->member_id);

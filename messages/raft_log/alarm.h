@@ -26,6 +26,8 @@ static inline alarm_types_t alarm_bit(int32_t type)
 
 /* Appends the type's name, such as "NOSPACE", or its number if the API has no name for it. */
 void alarm_name(buf_t *out, int32_t type);
+/* Appends the type and the note, as the overview shows them. */
+void alarm_describe(buf_t *out, const alarm_t *alarm);
 /* Appends the alarm as etcd's clients print it. */
 void alarm_text(buf_t *out, const alarm_t *alarm);
 

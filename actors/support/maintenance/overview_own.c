@@ -78,12 +78,7 @@ static int put_alarms(const maintenance_t *self, const kv_reader_t *reader, buf_
             continue;
         }
         buf_t what = {0};
-        buf_text(&what, "alarm ");
-        alarm_name(&what, alarm->type);
-        if (alarm->note.len) {
-            buf_text(&what, ": ");
-            buf_append(&what, alarm->note.data, alarm->note.len);
-        }
+        alarm_describe(&what, alarm);
         if (alarm->type == ALARM_NOSPACE) {
             put_space_alarm(self, alarm, buf_slice(&what), out);
         } else {

@@ -12,7 +12,7 @@ import grpc
 import pytest
 
 from harness import disks, released
-from harness.client import Client, rpc
+from harness.client import Client, Ctl, rpc
 from harness.cluster import CALM
 from harness.disks import MIB
 from harness.load import Ledger, Load
@@ -78,6 +78,28 @@ def test_cluster_refuses_writes_at_its_quota_until_data_is_deleted(new_cluster, 
         ledger.tidy(target)  # and so do deletes and compactions
         wait_until_writable(clients, ledger)
         wait_until("all members have the same hash", lambda: len({hash_of(client) for client in clients}) == 1)
+
+
+@pytest.mark.asan
+def test_overview_shows_the_alarm_of_a_member_that_is_down(new_cluster, build):
+    cluster = new_cluster("--quota-backend-bytes=%d" % MIB, timing=CALM)
+    leader = cluster.leader()
+    full = next(member for member in cluster.members if member is not leader)
+    wait_until("the quota takes effect", lambda: Client(full).status().dbSizeQuota == MIB)
+    with pytest.raises(grpc.RpcError, match=NO_SPACE):
+        Client(full).put("large", bytes(MIB))
+    ctl = Ctl(build.ctl, leader)
+
+    def alarms():
+        return [line for line in ctl.run("endpoint", "overview").stdout.splitlines() if ": alarm " in line]
+
+    wait_until("the alarm has its reason", lambda: any("NOSPACE: the quota" in line for line in alarms()))
+    full.kill()
+    [line] = alarms()
+    assert line.startswith(full.label + ": alarm NOSPACE: the quota") and "while its member is down" in line
+    assert put_error(Client(leader)) == NO_SPACE
+    ctl("alarm", "disarm")
+    assert (put_error(Client(leader)), alarms()) == (None, [])
 
 
 @pytest.mark.smoke

@@ -6,6 +6,7 @@
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
 #include "store/mvcc/auth/rights.h"
+#include "store/mvcc/meta/mvcc_alarm.h"
 
 enum { TOP_DEFAULT_LIMIT = 10 };
 
@@ -85,7 +86,36 @@ static slice_t why_missing(const api_t *self, const Quoral__ConfigurationMember 
                          : "it cannot be reached");
 }
 
-static void append_overview_fields(const api_t *self, const Quoral__ConfigurationMember *member,
+static void append_alarm(const alarm_t *alarm, buf_t *fields)
+{
+    buf_t what = {0};
+    buf_t problem = {0};
+    alarm_describe(&what, alarm);
+    buf_field_bytes(&problem, PB_NATIVE_PROBLEM_WHAT, buf_slice(&what));
+    buf_field_bytes(&problem, PB_NATIVE_PROBLEM_REMEDY,
+                    slice_str("The alarm stays in effect while its member is down. Start the "
+                              "member, or fix the cause and run `quoralctl alarm disarm`."));
+    buf_field_bytes(fields, PB_NATIVE_MEMBER_OVERVIEW_PROBLEMS, buf_slice(&problem));
+    buf_deinit(&problem);
+    buf_deinit(&what);
+}
+
+/* A missing member cannot report its alarms, which may be refusing writes on all members. If reading fails, the next
+ * read of the store stops the node. */
+static void append_alarms(api_t *self, uint64_t member_id, buf_t *fields)
+{
+    alarms_t alarms = {0};
+    bool is_read =
+        self->store && api_refresh_view(self) >= 0 && mvcc_alarms(self->view->reader, &alarms) == 0;
+    for (size_t i = 0; is_read && i < alarms.count; i++) {
+        if (alarms.items[i].member_id == member_id) {
+            append_alarm(&alarms.items[i], fields);
+        }
+    }
+    alarms_deinit(&alarms);
+}
+
+static void append_overview_fields(api_t *self, const Quoral__ConfigurationMember *member,
                                    const overview_item_t *item, buf_t *fields)
 {
     buf_field_u64(fields, PB_NATIVE_MEMBER_OVERVIEW_ID, member->id);
@@ -102,6 +132,7 @@ static void append_overview_fields(const api_t *self, const Quoral__Configuratio
         buf_field_bytes(fields, PB_NATIVE_MEMBER_OVERVIEW_MISSING, why_missing(self, member, item));
         buf_field_u64(fields, PB_NATIVE_MEMBER_OVERVIEW_MISSING_MS,
                       api_unreachable_us(self, member->id) / 1000);
+        append_alarms(self, member->id, fields);
     }
 }
 
@@ -117,7 +148,7 @@ static void append_top_fields(const api_t *self, const Quoral__ConfigurationMemb
     }
 }
 
-static void append_member(const api_t *self, const Quoral__ConfigurationMember *member,
+static void append_member(api_t *self, const Quoral__ConfigurationMember *member,
                           const msg_overview_t *overview, buf_t *out)
 {
     overview_item_t item = api_overview_item(overview, member->id);
