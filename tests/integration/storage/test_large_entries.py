@@ -95,9 +95,10 @@ def remove_all(cluster, member, lease, prev_kv):
     """Returns the text of the error, or None."""
     try:
         if lease:
-            cluster.call(member, "Lease/LeaseRevoke", rpc.LeaseRevokeRequest(ID=lease))
+            cluster.call(member, "Lease/LeaseRevoke", rpc.LeaseRevokeRequest(ID=lease), APPLY_S)
         else:
-            cluster.call(member, "KV/DeleteRange", rpc.DeleteRangeRequest(key=FIRST, range_end=END, prev_kv=prev_kv))
+            request = rpc.DeleteRangeRequest(key=FIRST, range_end=END, prev_kv=prev_kv)
+            cluster.call(member, "KV/DeleteRange", request, APPLY_S)
     except grpc.RpcError as error:
         return error.details()
     return None
