@@ -45,8 +45,10 @@ def test_a_replica_is_ready_and_shows_its_role(build, shared):
     assert Client(replica).status().isLearner
     assert [replica.metric("quoral_" + name) for name in ("is_replica", "voters", "voters_target")] == [1, 3, 3]
     assert shared.members[0].metric("quoral_is_replica") == 0
-    rows = [line.split()[:2] for line in Ctl(build.ctl, shared.members[0])("endpoint", "overview").splitlines()]
-    assert ["r0", "replica"] in rows
+    # A replica is ready once it has reached the leader. A follower may connect to it later.
+    ctl = Ctl(build.ctl, shared.members[0])
+    wait_until("the overview shows the replica",
+               lambda: ["r0", "replica"] in [line.split()[:2] for line in ctl("endpoint", "overview").splitlines()])
 
 
 @shares_cluster

@@ -234,7 +234,8 @@ class Operator:
         def listed():
             return list(map(json.loads, self.read("credentials", "list", "app", "--usage", "-w", "json").splitlines()))
 
-        assert self.read("endpoint", "overview").count("holds the feature level") == 3
+        wait_until("all members report the hold",
+                   lambda: self.read("endpoint", "overview").count("holds the feature level") == 3)
         self.ctl("credentials", "create", "app", "--replace", "--output=" + self.application.files["new"])
         unused = wait_until("the replaced credential is unused", interval=0.5,
                             condition=lambda: [each["id"] for each in listed()[:2] if not each.get("connections")])
@@ -290,7 +291,7 @@ def test_an_application_notices_no_upgrade_and_no_rollback(network, build, monke
     operator.roll(old, with_snapshot=True)
     subprocess.run([old.ctl, "--credentials=" + auditor, "get", CONFIG], check=True)
     operator.roll(build, *held)
-    assert operator.levels() == {old.level}
+    wait_until("all members report the held level", lambda: operator.levels() == {old.level})
     operator.roll(build, *NEW_FLAGS)
     wait_until("the level has risen", lambda: min(operator.levels()) >= released.LEVELS[released.NEWEST])
     operator.roll_back_too_late(operator.machines[1], Machine.stop)  # the new level may be only in its log
