@@ -24,6 +24,9 @@ BACKLOG_BYTES = 128 * MIB  # messages/limits.h
 VALUE = b"v" * 16000       # as large as an event may be to go along
 PER_TXN = 60
 KEY = b"/hot/1"
+# The member closes a connection that is full for 60 s, and the flood may last longer. A read prevents that only if it
+# makes room for a whole packet of 64 KiB.
+STALLED_S, STALLED_BUFFER_BYTES = 15, 128 << 10
 PROMPT_S = 60.0  # so busy may the machine be; who waited for the stalled ones would wait for good
 
 
@@ -76,7 +79,7 @@ class Subscribers:
     """Many that are looked after together. They stand when this is made: each has had a mark."""
 
     def __init__(self, member, keys, count, subscription, receive_bytes=None):
-        self.meanwhile = lambda: None  # while it is waited for them: others must not seem dead
+        self.meanwhile = lambda: None  # reads from other connections, so that they do not stay full
         self.all = [Subscriber(member, keys, subscription, receive_bytes).handshake() for _ in range(count)]
         self.selector = selectors.DefaultSelector()
         for one in self.all:
@@ -135,22 +138,22 @@ def test_stalled_subscribers_delay_nobody_and_cost_bounded_memory(many_sockets, 
     # Log, caches and write buffers are as large now as they get.
     before = put_while(store, readers, 8000, numbers)
     base = member.metric("quoral_memory_used_bytes")  # resident memory would depend on when the heap is trimmed
-    stalled = Subscribers(member, setup.keys, stalled_count, native_cache.subscription(b"/"), receive_bytes=4096)
-    lively = {"at": 0.0}
+    stalled = Subscribers(member, setup.keys, stalled_count, native_cache.subscription(b"/"), STALLED_BUFFER_BYTES)
+    read_at = time.monotonic()
 
-    def stay():
-        if time.monotonic() > lively["at"]:
-            lively["at"] = time.monotonic() + 2
-            for one in stalled.all:
-                one.command(b"PONG")
+    def read_rarely():
+        nonlocal read_at
+        if time.monotonic() > read_at + STALLED_S:
+            read_at = time.monotonic()
+            stalled.receive(0)
 
-    readers.meanwhile = stay
+    readers.meanwhile = read_rarely
     beside = put_while(store, readers, 16000, numbers)
     readers.meanwhile = lambda: None
     grown = member.metric("quoral_memory_used_bytes") - base
     dropped = member.metric("quoral_native_publications_dropped_total")
     if member.metric("quoral_native_subscribers") != reader_count + stalled_count:
-        support.fail("a stalled subscriber was given up though it answers")
+        support.fail("a stalled subscriber was disconnected")
     if dropped < stalled_count * 1000:
         support.fail("only %d messages were dropped: the stalled subscribers are no burden" % dropped)
     if grown > BACKLOG_BYTES + stalled_count * MIB // 4 + 32 * MIB:
