@@ -1,5 +1,5 @@
-/* remedies: advice for operators whose member was rejected or removed by the cluster. Where etcd has a message for the
- * same case, the text starts with it, because scripts match on it. */
+/* remedies: advice for operators that several modules give. Where etcd has a message for the same case, the text starts
+ * with it, because scripts match on it. */
 #pragma once
 
 #define REJOIN_START                                                                               \
@@ -47,6 +47,11 @@
 #define OTHER_HISTORY_REMEDY                                                                       \
     "one of the two members has data from before a restore or --force-new-cluster, or belongs to " \
     "another cluster with the same flags; see \"Resolve a conflict\" in the recovery guide"
+
+#define CORRUPT_ALARM_REMEDY                                                                       \
+    "All writes are refused. Compare the members with `quoralctl endpoint hashkv --cluster`, "     \
+    "replace any that has diverged, then run `quoralctl alarm disarm`."
+#define CLIENT_ALARM_REMEDY "A client raised this alarm. Clear it with `quoralctl alarm disarm`."
 
 /* A format that takes the cluster's level. */
 #define ABOVE_MAX_LEVEL                                                                            \

@@ -59,14 +59,6 @@ static void put_space_alarm(const maintenance_t *self, const alarm_t *alarm, sli
     free(cure);
 }
 
-static const char *remedy_of(const alarm_t *alarm)
-{
-    return alarm->type == ALARM_CORRUPT
-               ? "All writes are refused. Compare the members with `quoralctl endpoint hashkv "
-                 "--cluster`, replace the diverged member, then run `quoralctl alarm disarm`."
-               : "A client raised this alarm. Clear it with `quoralctl alarm disarm`.";
-}
-
 /* Every member stores all alarms of the cluster, but reports only its own. */
 static int put_alarms(const maintenance_t *self, const kv_reader_t *reader, buf_t *out)
 {
@@ -82,7 +74,8 @@ static int put_alarms(const maintenance_t *self, const kv_reader_t *reader, buf_
         if (alarm->type == ALARM_NOSPACE) {
             put_space_alarm(self, alarm, buf_slice(&what), out);
         } else {
-            put_problem(out, buf_slice(&what), remedy_of(alarm));
+            put_problem(out, buf_slice(&what),
+                        alarm->type == ALARM_CORRUPT ? CORRUPT_ALARM_REMEDY : CLIENT_ALARM_REMEDY);
         }
         buf_deinit(&what);
     }

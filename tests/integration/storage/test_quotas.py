@@ -11,7 +11,7 @@ import types
 import grpc
 import pytest
 
-from harness import disks, released
+from harness import disks, membership, released
 from harness.client import Client, Ctl, rpc
 from harness.cluster import CALM
 from harness.disks import MIB
@@ -98,6 +98,33 @@ def test_overview_shows_the_alarm_of_a_member_that_is_down(new_cluster, build):
     [line] = alarms()
     assert line.startswith(full.label + ": alarm NOSPACE: the quota") and "while its member is down" in line
     assert put_error(Client(leader)) == NO_SPACE
+    ctl("alarm", "disarm")
+    assert (put_error(Client(leader)), alarms()) == (None, [])
+
+
+@pytest.mark.asan
+@pytest.mark.parametrize("kind, remedy", [("NOSPACE", "Only `quoralctl alarm disarm`"), ("CORRUPT", "endpoint hashkv")])
+def test_overview_shows_an_alarm_until_it_is_cleared(new_cluster, build, kind, remedy):
+    """Starting the member would not clear these alarms, and neither does removing it."""
+    cluster = new_cluster(membership.NOT_STRICT, join=True, timing=CALM)
+    leader = cluster.leader()
+    owner = next(member for member in cluster.members if member is not leader)
+    owner_id, ctl = cluster.id_of(owner), Ctl(build.ctl, leader)
+
+    def alarms():
+        return [line for line in ctl.run("endpoint", "overview").stdout.splitlines() if ": alarm " in line]
+
+    Client(leader).call("Maintenance/Alarm", rpc.AlarmRequest(action="ACTIVATE", memberID=owner_id, alarm=kind))
+    [line] = wait_until("the owner reports its alarm", alarms)
+    assert line.startswith("%s: alarm %s. " % (owner.label, kind)) and remedy in line
+    membership.kill(cluster, owner)
+    [line] = alarms()
+    assert line.startswith("%s: alarm %s. " % (owner.label, kind)) and remedy in line and "Start" not in line
+    ctl("member", "remove", "%x" % owner_id)
+    wait_until("the member is gone", lambda: owner.label not in ctl("endpoint", "overview").split())
+    assert put_error(Client(leader))
+    [line] = alarms()
+    assert line.startswith("%s: alarm %s (for member %x, " % (leader.label, kind, owner_id)) and remedy in line
     ctl("alarm", "disarm")
     assert (put_error(Client(leader)), alarms()) == (None, [])
 

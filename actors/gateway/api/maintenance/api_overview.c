@@ -1,10 +1,12 @@
 /* Native/Overview and Native/Top: the gateway knows the members and which of them are reachable, and the maintenance
  * actor collects their reports. */
+#include <inttypes.h>
 #include <stdlib.h>
 
 #include "actors/gateway/api/maintenance/maintenance_private.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
+#include "messages/remedies.h"
 #include "store/mvcc/auth/rights.h"
 #include "store/mvcc/meta/mvcc_alarm.h"
 
@@ -86,30 +88,50 @@ static slice_t why_missing(const api_t *self, const Quoral__ConfigurationMember 
                          : "it cannot be reached");
 }
 
-static void append_alarm(const alarm_t *alarm, buf_t *fields)
+static const char *remedy_of(const alarm_t *alarm, bool has_member)
+{
+    if (alarm->type != ALARM_NOSPACE) {
+        return alarm->type == ALARM_CORRUPT ? CORRUPT_ALARM_REMEDY : CLIENT_ALARM_REMEDY;
+    }
+    return alarm->by_server && has_member
+               ? "Writes are refused, and the alarm stays in effect while its member is down. "
+                 "Start the member, or free space and run `quoralctl alarm disarm`."
+               : "Writes are refused. Only `quoralctl alarm disarm` clears this alarm.";
+}
+
+static void append_alarm(const alarm_t *alarm, bool has_member, buf_t *fields)
 {
     buf_t what = {0};
     buf_t problem = {0};
     alarm_describe(&what, alarm);
+    if (!has_member) {
+        buf_printf(&what, " (for member %" PRIx64 ", which is not in the cluster)",
+                   alarm->member_id);
+    }
     buf_field_bytes(&problem, PB_NATIVE_PROBLEM_WHAT, buf_slice(&what));
-    buf_field_bytes(&problem, PB_NATIVE_PROBLEM_REMEDY,
-                    slice_str("The alarm stays in effect while its member is down. Start the "
-                              "member, or fix the cause and run `quoralctl alarm disarm`."));
+    buf_field_bytes(&problem, PB_NATIVE_PROBLEM_REMEDY, slice_str(remedy_of(alarm, has_member)));
     buf_field_bytes(fields, PB_NATIVE_MEMBER_OVERVIEW_PROBLEMS, buf_slice(&problem));
     buf_deinit(&problem);
     buf_deinit(&what);
 }
 
-/* A missing member cannot report its alarms, which may be refusing writes on all members. If reading fails, the next
- * read of the store stops the node. */
-static void append_alarms(api_t *self, uint64_t member_id, buf_t *fields)
+/* An alarm may refuse writes on all members, even if its own member cannot report it. A missing member's alarms are
+ * listed under that member. Those whose member is not in the cluster, as after a removal or a restore, are listed under
+ * this one. If reading fails, the next read of the store stops the node. */
+static void append_unreported_alarms(api_t *self, uint64_t member_id, bool is_missing,
+                                     buf_t *fields)
 {
+    bool is_this_member = member_id == self->cfg.member_id;
+    if (!self->members || !self->store || !(is_missing || is_this_member)) {
+        return;
+    }
     alarms_t alarms = {0};
-    bool is_read =
-        self->store && api_refresh_view(self) >= 0 && mvcc_alarms(self->view->reader, &alarms) == 0;
+    bool is_read = api_refresh_view(self) >= 0 && mvcc_alarms(self->view->reader, &alarms) == 0;
     for (size_t i = 0; is_read && i < alarms.count; i++) {
-        if (alarms.items[i].member_id == member_id) {
-            append_alarm(&alarms.items[i], fields);
+        const alarm_t *alarm = &alarms.items[i];
+        bool has_member = configuration_member(self->members, alarm->member_id);
+        if (has_member ? is_missing && alarm->member_id == member_id : is_this_member) {
+            append_alarm(alarm, has_member, fields);
         }
     }
     alarms_deinit(&alarms);
@@ -132,8 +154,8 @@ static void append_overview_fields(api_t *self, const Quoral__ConfigurationMembe
         buf_field_bytes(fields, PB_NATIVE_MEMBER_OVERVIEW_MISSING, why_missing(self, member, item));
         buf_field_u64(fields, PB_NATIVE_MEMBER_OVERVIEW_MISSING_MS,
                       api_unreachable_us(self, member->id) / 1000);
-        append_alarms(self, member->id, fields);
     }
+    append_unreported_alarms(self, member->id, !item->text, fields);
 }
 
 static void append_top_fields(const api_t *self, const Quoral__ConfigurationMember *member,
