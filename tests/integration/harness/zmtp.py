@@ -209,7 +209,10 @@ class Connection:
 
 
 def read_all(connections, is_done, seconds=support.PATIENCE_S):
-    """Reads until is_done(connection) holds for each, or it is closed. Returns those for which it holds."""
+    """Reads until is_done(connection) holds for each, or it is closed. Returns those for which it holds.
+
+    Fails if no connection finishes for `seconds`. Reading each of thousands once can take longer than that.
+    """
     end = time.monotonic() + seconds
     with selectors.DefaultSelector() as selector:
         for one in connections:
@@ -223,4 +226,5 @@ def read_all(connections, is_done, seconds=support.PATIENCE_S):
                 key.data.read()
                 if key.data.is_closed or is_done(key.data):
                     selector.unregister(key.fileobj)
+                    end = time.monotonic() + seconds
     return [one for one in connections if is_done(one)]
