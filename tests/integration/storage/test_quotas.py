@@ -80,6 +80,12 @@ def test_cluster_refuses_writes_at_its_quota_until_data_is_deleted(new_cluster, 
         wait_until("all members have the same hash", lambda: len({hash_of(client) for client in clients}) == 1)
 
 
+def wait_until_missing(ctl, member):
+    """Until the asked member notices the loss, it may answer with a cached report."""
+    row = re.compile(r"^%s +missing$" % member.label, re.M)
+    wait_until("%s is missing" % member.label, lambda: row.search(ctl.run("endpoint", "overview").stdout))
+
+
 @pytest.mark.asan
 def test_overview_shows_the_alarm_of_a_member_that_is_down(new_cluster, build):
     cluster = new_cluster("--quota-backend-bytes=%d" % MIB, timing=CALM)
@@ -95,6 +101,7 @@ def test_overview_shows_the_alarm_of_a_member_that_is_down(new_cluster, build):
 
     wait_until("the alarm has its reason", lambda: any("NOSPACE: the quota" in line for line in alarms()))
     full.kill()
+    wait_until_missing(ctl, full)
     [line] = alarms()
     assert line.startswith(full.label + ": alarm NOSPACE: the quota") and "while its member is down" in line
     assert put_error(Client(leader)) == NO_SPACE
@@ -118,6 +125,7 @@ def test_overview_shows_an_alarm_until_it_is_cleared(new_cluster, build, kind, r
     [line] = wait_until("the owner reports its alarm", alarms)
     assert line.startswith("%s: alarm %s. " % (owner.label, kind)) and remedy in line
     membership.kill(cluster, owner)
+    wait_until_missing(ctl, owner)
     [line] = alarms()
     assert line.startswith("%s: alarm %s. " % (owner.label, kind)) and remedy in line and "Start" not in line
     ctl("member", "remove", "%x" % owner_id)
