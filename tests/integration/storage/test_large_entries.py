@@ -4,12 +4,12 @@ import concurrent.futures
 import itertools
 import os
 import queue
+import subprocess
 
-import grpc
 import pytest
 
 from harness import membership, resources, support
-from harness.client import rpc
+from harness.client import Ctl, rpc
 from harness.cluster import CALM
 from harness.support import wait_until
 from storage.common import LimitedServer
@@ -91,20 +91,15 @@ class Watcher:
         assert events == 0 and "revision %d are larger than --max-response-bytes" % revision in reason
 
 
-def remove_all(cluster, member, lease, prev_kv):
-    """Returns the text of the error, or None."""
-    try:
-        if lease:
-            cluster.call(member, "Lease/LeaseRevoke", rpc.LeaseRevokeRequest(ID=lease), APPLY_S)
-        else:
-            request = rpc.DeleteRangeRequest(key=FIRST, range_end=END, prev_kv=prev_kv)
-            cluster.call(member, "KV/DeleteRange", request, APPLY_S)
-    except grpc.RpcError as error:
-        return error.details()
-    return None
+def start_removal(build, member, lease, prev_kv):
+    """Returns the process. Copying a response of 2 GB here would hold Python's interpreter lock for so long that the
+    member could reset the watches for not reading."""
+    words = ["lease", "revoke", "%x" % lease] if lease else ["del", FIRST, END, "--prev-kv=%s" % prev_kv]
+    ctl = Ctl(build.ctl, member, flags=["--command-timeout=%ds" % APPLY_S, "--keepalive-timeout=%ds" % APPLY_S])
+    return support.spawn([*ctl.command, *words], stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
 
 
-def check_large_delete(cluster, keys, value_bytes, lease, watching):
+def check_large_delete(build, cluster, keys, value_bytes, lease, watching):
     leader = cluster.leader()
     watched = cluster.members[-1]
     revision = fill(cluster, leader, keys, value_bytes, lease)
@@ -118,8 +113,7 @@ def check_large_delete(cluster, keys, value_bytes, lease, watching):
         fragments = Watcher(watched, key=FIRST, range_end=END, prev_kv=True, fragment=True)
         one = Watcher(watched, key=key_at(keys // 2), prev_kv=True)
 
-    prev_kv = watching == "range" and not lease
-    error = in_background(remove_all, cluster, leader, lease, prev_kv, cancel=cluster.disconnect)
+    removal = start_removal(build, leader, lease, prev_kv=watching == "range")
 
     def is_applied(member):
         assert member.alive()
@@ -128,7 +122,8 @@ def check_large_delete(cluster, keys, value_bytes, lease, watching):
         return state == after
 
     wait_until("the keys are deleted", lambda: all([is_applied(m) for m in cluster.members]), APPLY_S, interval=0.05)
-    assert error.result() in (None, "etcdserver: request timed out")
+    _, error = removal.communicate()
+    assert removal.returncode == 0 or "etcdserver: request timed out" in error, error
 
     if watching == "range":
         whole.expect_canceled(revision + 1)
@@ -154,21 +149,21 @@ def limited_cluster(new_cluster, directory):
 
 @pytest.mark.long
 @pytest.mark.hunt
-def test_deleting_300_mb_of_watched_values(limited_cluster):
-    check_large_delete(limited_cluster(1), 3000, 100000, 0, "range")
+def test_deleting_300_mb_of_watched_values(build, limited_cluster):
+    check_large_delete(build, limited_cluster(1), 3000, 100000, 0, "range")
 
 
 @pytest.mark.long
-def test_revoking_a_lease_with_300000_watched_keys(limited_cluster):
-    check_large_delete(limited_cluster(1), 300000, 32, LEASE, "range")
+def test_revoking_a_lease_with_300000_watched_keys(build, limited_cluster):
+    check_large_delete(build, limited_cluster(1), 300000, 32, LEASE, "range")
 
 
 @pytest.mark.hunt
 @pytest.mark.long
-def test_three_members_delete_2_gb_or_a_million_keys(limited_cluster, seed):
+def test_three_members_delete_2_gb_or_a_million_keys(build, limited_cluster, seed):
     """The nine cases are expensive, so the seed chooses one."""
     sizes = [(20000, 100000, 0), (1000000, 32, 0), (1000000, 32, LEASE)]
     cases = list(itertools.product(sizes, ["nothing", "unrelated", "range"]))
     size, watching = cases[seed % len(cases)]
     print("keys, value bytes, lease: %s; watching: %s" % (size, watching))
-    check_large_delete(limited_cluster(3), *size, watching)
+    check_large_delete(build, limited_cluster(3), *size, watching)
