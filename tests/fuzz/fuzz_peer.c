@@ -25,12 +25,22 @@ static void check_entries(const peer_msg_t *msg)
     }
 }
 
-/* Whether the message, or a field that parses as one, holds a group. We skip groups, and protobuf-c rejects them. */
-static bool has_group(slice_t message)
+/* Skips a tag or a length, and returns whether it is padded to more than five bytes. */
+static bool skip_padded(slice_t *rest)
+{
+    size_t before = rest->len;
+    uint64_t value = 0;
+    return wire_varint(rest, &value) == 0 && before - rest->len > 5;
+}
+
+/* Like Go's protobuf, we accept groups and padded tags and lengths. protobuf-c rejects them. Returns whether the
+ * message, or a field that parses as one, has any. */
+static bool exceeds_protobuf_c(slice_t message)
 {
     wire_field_t field;
-    while (wire_next(&message, &field) == 0) {
-        if (field.type == WIRE_GROUP || (field.type == 2 && has_group(field.data))) {
+    for (slice_t head = message; wire_next(&message, &field) == 0; head = message) {
+        if (field.type == WIRE_GROUP || skip_padded(&head) ||
+            (field.type == WIRE_LEN && (skip_padded(&head) || exceeds_protobuf_c(field.data)))) {
             return true;
         }
     }
@@ -60,7 +70,7 @@ static void check(const peer_frame_t *frame, const peer_msg_t *msg, slice_t byte
     bytes_t *packed = peer_sample_pack(&frame->header, msg);
     assert(slice_equal(bytes_slice(written), bytes_slice(packed)));
     Quoral__PeerFrame *unpacked = quoral__peer_frame__unpack(NULL, bytes.len - 5, bytes.data + 5);
-    assert(unpacked || has_group(slice_skip(bytes, 5)));
+    assert(unpacked || exceeds_protobuf_c(slice_skip(bytes, 5)));
     if (unpacked) {
         assert(unpacked->from == frame->header.from && unpacked->term == msg->term);
         quoral__peer_frame__free_unpacked(unpacked, NULL);
