@@ -1,66 +1,20 @@
 """Members with host names, when DNS is slow, changes, or has several or only IPv6 addresses."""
 
-import contextlib
-import pathlib
 import shutil
-import socket
 import subprocess
-import threading
 
 import pytest
 
 from clusters.test_conflicts import RECORDED
 from clusters.test_join import REGISTERED, Pod, waits_for
-from harness import membership, netns, resources, support
+from harness import membership, support
 from harness.certificates import Authority
 from harness.client import Ctl
+from harness.name_server import NameServer
 from harness.tls_server import peer_flags
 from security.curve_keys import Keys
 
 pytestmark = pytest.mark.hunt
-TYPE_A, TYPE_AAAA = 1, 28
-
-
-class NameServer:
-    """Answers the test's members from `addresses`, which are separated by spaces. For None, it never answers."""
-
-    def __init__(self, directory):
-        self.addresses = {}
-        self.delay_s = 0
-        self.socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-        self.socket.bind((netns.HUB, 53))
-        resources.defer(self.socket.close)
-        threading.Thread(target=self.serve, daemon=True).start()
-        support.own_mounts()
-        for name, text in (("nsswitch.conf", "passwd: files\nhosts: dns\n"),
-                           ("resolv.conf", "nameserver %s\noptions timeout:30 attempts:5\n" % netns.HUB)):
-            pathlib.Path(directory, name).write_text(text, encoding="ascii")
-            subprocess.run(["mount", "--bind", directory + "/" + name, "/etc/" + name], check=True)
-
-    def serve(self):
-        while True:
-            query, sender = self.socket.recvfrom(512)
-            at, labels = 12, []
-            while query[at]:
-                labels.append(query[at + 1:at + 1 + query[at]].decode())
-                at += 1 + query[at]
-            address = self.addresses.get(".".join(labels), "")
-            if address is None:
-                continue
-            records = []
-            for text in address.split():
-                family, kind = (socket.AF_INET6, TYPE_AAAA) if ":" in text else (socket.AF_INET, TYPE_A)
-                data = socket.inet_pton(family, text)
-                if query[at + 2] == kind:
-                    records.append(bytes([0xc0, 12, 0, kind, 0, 1, 0, 0, 0, 0, 0, len(data)]) + data)
-            header = query[:2] + bytes([0x81, 0x80, 0, 1, 0, len(records), 0, 0, 0, 0])
-            timer = threading.Timer(self.delay_s, self.reply, [header + query[12:at + 5] + b"".join(records), sender])
-            timer.daemon = True
-            timer.start()
-
-    def reply(self, packet, receiver):
-        with contextlib.suppress(OSError):  # the test has ended
-            self.socket.sendto(packet, receiver)
 
 
 class NamedMember(Pod):
