@@ -59,6 +59,12 @@ void instance_write(buf_t *out, const instance_t *instance)
     if (instance->curve_key) {
         json_write_text(&json, "curve_key", instance->curve_key);
     }
+    if (instance->is_failing) {
+        json_write_bool(&json, "failing", true);
+    }
+    if (instance->is_open) {
+        json_write_bool(&json, "open", true);
+    }
     write_resolver_address(&json, instance->address);
     json_write_close(&json, '}');
 }
@@ -169,6 +175,8 @@ static const char *read_members(const json_t *root, instance_t *instance)
     if (instance->state == INSTANCE_UNREADY) {
         instance->health_error = read_health_error(optional(root, "health_error"));
     }
+    instance->is_failing = json_is_true(json_object_get(root, "failing"));
+    instance->is_open = json_is_true(json_object_get(root, "open"));
     /* An invalid suspect_ms is ignored, because older versions accepted it as an unknown member. */
     instance->has_suspect_ms =
         read_number(optional(root, "suspect_ms"), INSTANCE_SUSPECT_MS_MAX, &instance->suspect_ms);

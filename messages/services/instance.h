@@ -42,6 +42,9 @@ typedef struct {
     instance_state_t state;
     uint32_t suspect_ms; /* how long it is still offered after a mass expiry; 0 disables this */
     bool has_suspect_ms; /* set explicitly; otherwise suspect_ms is INSTANCE_SUSPECT_MS */
+    /* These two are only displayed. They never affect which instance gets work. */
+    bool is_failing; /* the worker's latest jobs have failed unexpectedly */
+    bool is_open;    /* the worker accepts any caller, although its cluster is secured */
 } instance_t;
 
 /* Copies one more entry into the metadata, which must have fewer than INSTANCE_METADATA_MAX. */

@@ -175,3 +175,20 @@ TEST(an_address_with_a_host_and_a_port_is_repeated_for_the_grpc_resolver)
         buf_deinit(&text);
     }
 }
+
+TEST(failing_and_open_are_set_only_by_true_and_never_invalidate_an_instance)
+{
+    instance_t seen;
+    for (int bits = 0; bits < 4; bits++) {
+        char address[] = "a";
+        buf_t text = {0};
+        instance_write(&text, &(instance_t){.address = address, .is_failing = bits & 1, .is_open = bits & 2});
+        assert_int_equal(instance_read(buf_slice(&text), &seen), 0);
+        assert_int_equal(seen.is_failing + 2 * seen.is_open, bits);
+        instance_deinit(&seen);
+        buf_deinit(&text);
+    }
+    assert_int_equal(instance_read(slice_str("{\"address\":\"a\",\"failing\":1,\"open\":\"9-17\"}"), &seen), 0);
+    assert_false(seen.is_failing || seen.is_open);
+    instance_deinit(&seen);
+}
