@@ -444,6 +444,13 @@ static uint16_t event_of(const client_received_t *received)
     return event;
 }
 
+/* Workers derive their address from this. If libzmq has already closed `fd`, the link is about to be replaced. */
+static void note_source(client_socket_t *of, int fd)
+{
+    socklen_t size = sizeof of->source;
+    (void)getsockname(fd, (struct sockaddr *)&of->source, &size);
+}
+
 /* Whether the event means that the connection is no more, or could not be. */
 static bool is_end(uint16_t event)
 {
@@ -480,6 +487,11 @@ static void receive_monitors(client_sockets_t *self, client_session_t *session,
     client_received_t received;
     while (hears(&self->requests.monitor, &received)) {
         uint16_t event = event_of(&received);
+        int32_t fd = -1;
+        if (event == ZMQ_EVENT_CONNECTED && received.frames[0].len >= sizeof event + sizeof fd) {
+            memcpy(&fd, received.frames[0].data + sizeof event, sizeof fd);
+            note_source(&self->requests, fd);
+        }
         client_received_clear(&received);
         on_event(self, session, event);
     }
@@ -509,7 +521,9 @@ static void tell_stream(client_sockets_t *self, client_session_t *session,
                                       [CLIENT_STREAM_REFUSED] = ZMQ_EVENT_CLOSED,
                                       [CLIENT_STREAM_UNKNOWN] = ZMQ_EVENT_CONNECT_RETRIED,
                                       [CLIENT_STREAM_LOST] = ZMQ_EVENT_DISCONNECTED};
-    if (event != CLIENT_STREAM_CONNECTED) {
+    if (event == CLIENT_STREAM_CONNECTED) {
+        note_source(&self->requests, self->stream.fd);
+    } else {
         client_stream_close(&self->stream);
     }
     on_event(self, session, events[event]);

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <poll.h>
+#include <sys/socket.h>
 
 #include "client/native/connection/client_zmq_shell.h"
 #include "client/native/cache/client_feeds.h"
@@ -17,6 +18,7 @@ typedef struct {
     client_zmq_t monitor; /* its events */
     uint64_t number;      /* of the link; 0: there is none */
     char url[CLIENT_FEEDS_URL_BYTES];
+    struct sockaddr_storage source; /* the local address of the request connection, or zeros */
 } client_socket_t;
 
 /* A link that gives no session is looked at before it is given up, on a connection of its own: what ZeroMQ says of a

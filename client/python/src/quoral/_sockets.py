@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 import struct
 import time
 from typing import Callable, List, NamedTuple, Optional
@@ -53,12 +54,27 @@ class Keys(NamedTuple):
     secret: bytes
 
 
+def source_of(fd: int) -> str:
+    """Returns the local IP address of a connection that libzmq owns, or "" if it has none or is already closed."""
+    try:
+        # With SOCK_NONBLOCK, Python leaves the descriptor's flags alone even if the program has set a default timeout.
+        view = socket.SocketType(socket.AF_INET6, socket.SOCK_STREAM | getattr(socket, "SOCK_NONBLOCK", 0), 0, fd)
+        try:
+            address = view.getsockname()
+            return str(address[0]) if isinstance(address, tuple) else ""
+        finally:
+            view.detach()
+    except (OSError, ValueError):
+        return ""
+
+
 class MonitoredSocket:
     """A socket, with a monitor for its connection events."""
 
     def __init__(self, context: zmq.Context[zmq.Socket[bytes]], poller: zmq.Poller, kind: int, number: int, url: str,
                  keys: Optional[Keys]):
         self.number, self.poller = number, poller
+        self.source = ""  # the connection's local IP address, from which workers derive theirs
         self.socket = context.socket(kind)
         self.monitor = context.socket(zmq.PAIR)
         try:
@@ -109,9 +125,12 @@ class MonitoredSocket:
     def monitor_event(self) -> int:
         """Returns the next connection event, or 0 if there is none."""
         try:
-            return int(struct.unpack_from("=H", self.monitor.recv_multipart(zmq.NOBLOCK)[0])[0])
+            event, value = struct.unpack_from("=Hi", self.monitor.recv_multipart(zmq.NOBLOCK)[0])
         except zmq.Again:
             return 0
+        if event == CONNECTED:
+            self.source = source_of(value)
+        return int(event)
 
 
 class Sockets:
