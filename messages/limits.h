@@ -348,6 +348,13 @@
 #define LIMIT_DNS_UDP_BYTES_PER_S                                                                  \
     262144 /* to one network: 2,500 answers for a resolver, and nothing worth forging an address for */
 
+/* The DNS server resolves the host names of instances. */
+#define LIMIT_DNS_HOSTS          10000   /* cached names: about 5 MB */
+#define LIMIT_DNS_HOST_ADDRESSES 8       /* of one name: four of each IP version */
+#define LIMIT_DNS_LOOKUPS        16      /* at a time; each needs a thread */
+#define LIMIT_DNS_WAITING        256     /* UDP queries that wait for a lookup */
+#define LIMIT_DNS_WAIT_US        1500000 /* for a lookup; musl retries a query after 2.5 s */
+
 /* ---- users ---- */
 #define LIMIT_LOGINS_WAITING                                                                       \
     256 /* passwords that wait to be looked at: more than can be within a request timeout */
