@@ -5,6 +5,8 @@ import concurrent.futures
 import faulthandler
 import inspect
 import os
+import subprocess
+import sys
 import threading
 import traceback
 import unittest
@@ -143,6 +145,20 @@ class ForkTest(NoMemberTest):
                 follower.close()
 
         asyncio.run(main())
+
+    def test_a_subclass_keeps_its_own_members_and_inherits_the_check(self):
+        members = {"Missing": KeyError, "path": staticmethod(str.upper), "parse": int, "size": len}
+        with type("Store", (quoral.Client,), members)(self.endpoint) as store:
+            self.assertEqual((store.Missing, store.path("a"), store.parse("1"), store.size("")), (KeyError, "A", 1, 0))
+            self.in_child([], lambda: self.assert_refused(store, "get"))
+
+    def test_the_client_runs_on_a_system_without_fork(self):
+        program = ("import os, random, signal, sys, zmq.asyncio, concurrent.futures.thread\n"
+                   "del os.fork, os.register_at_fork, signal.pthread_sigmask\n"
+                   "sys.modules.update(fcntl=None, termios=None, resource=None)\n"
+                   "import quoral.aio\n"
+                   "quoral.Client(sys.argv[1]).close()")
+        subprocess.run([sys.executable, "-c", program, self.endpoint], check=True, timeout=PATIENCE)
 
 
 if __name__ == "__main__":

@@ -15,19 +15,18 @@ import zmq.asyncio
 
 import quoral.aio
 from no_member import NoMemberTest
-from quoral import _shutdown, _worker
+from quoral import _signals, _worker
 from quoral._serve import Server
 
 LOCAL = "tcp://127.0.0.1:*"
-GRACE = 0.05
-SLOW = 5 * GRACE  # work that outlasts the grace period
+SHORT = 0.02  # an exit_timeout
+SLOW = 5 * SHORT  # work that outlasts it
 
 
 class SignalTest(NoMemberTest):
     def setUp(self):
         super().setUp()
-        for patch in (mock.patch.object(_shutdown, "GRACE", GRACE), mock.patch.object(_shutdown, "TICK", GRACE / 5),
-                      mock.patch.dict(_worker.QUIET_MS, {zmq.ROUTER: 10})):
+        for patch in (mock.patch.object(_signals, "TICK", SHORT / 5), mock.patch.dict(_worker.QUIET_MS, {zmq.ROUTER: 10})):
             patch.start()
             self.addCleanup(patch.stop)
         self.handle(signal.SIGINT, signal.default_int_handler)
@@ -43,9 +42,10 @@ class Asyncio(SignalTest):
         super().setUp()
         self.aio = quoral.aio.Client(self.endpoint)
         self.addCleanup(self.aio._client.close)
+        self.options = {"bind": LOCAL, "drain": 0}
 
-    async def serve(self, name="resize"):
-        await self.aio.serve(name, bytes, bind=LOCAL, drain=0)
+    async def serve(self, name="resize", **options):
+        await self.aio.serve(name, bytes, **{**self.options, **options})
 
     async def clean_up(self):
         await asyncio.sleep(SLOW)
@@ -76,10 +76,11 @@ class Asyncio(SignalTest):
 
         asyncio.run(start())
 
-    def assert_exits(self, main, *events, code=None, **options):
+    def assert_exits(self, main, *events, **options):
+        self.options["exit_timeout"] = SHORT
         with self.assertRaises(SystemExit) as caught:
             self.run_program(main, **options)
-        self.assertEqual((caught.exception.code, self.events), (code, list(events)))
+        self.assertEqual((caught.exception.code, self.events), (1, list(events)))
 
     def assert_returns(self, main, *events, **options):
         self.run_program(main, **options)
@@ -88,6 +89,7 @@ class Asyncio(SignalTest):
     # ---- programs that end by themselves ----
 
     def test_code_after_serve_runs(self):
+        self.options["exit_timeout"] = SHORT
         self.assert_returns(self.serve_and_clean_up, "cleaned up")
 
     def test_code_after_serve_runs_after_ctrl_c(self):
@@ -114,36 +116,20 @@ class Asyncio(SignalTest):
             self.events.clear()
             self.assert_returns(main, "cleaned up", workers=workers)
 
-    def test_code_after_a_wait_that_began_after_the_signal_runs(self):
-        async def main():
-            task = asyncio.create_task(self.serve())
-            while not task.done():
-                await asyncio.wait([task], timeout=0.001)
-            await self.clean_up()
+    def test_another_task_finishes_its_backlog(self):
+        async def main(**options):
+            workers = asyncio.gather(self.serve("a", exit_timeout=0), self.serve("b", **options))
+            backlog = 3
+            while backlog:  # it waits at the same line before and after the signal
+                await asyncio.sleep(SLOW)
+                backlog -= workers.done()
 
-        with mock.patch.object(_shutdown, "is_leading", lambda: True):
-            self.assert_returns(main, "cleaned up")
+        self.assert_returns(main, workers=2)
+        self.assert_returns(lambda: main(exit_timeout=None), workers=2)
 
-    def test_cleanup_in_a_new_task_runs(self):
-        async def main():
-            ended = asyncio.get_running_loop().create_future()
-            task = asyncio.create_task(self.serve())
-            task.add_done_callback(lambda _: asyncio.create_task(self.clean_up()).add_done_callback(ended.set_result))
-            await ended
-
-        self.assert_returns(main, "cleaned up")
-
-    def test_cleanup_in_a_task_that_notices_the_end_by_itself_runs(self):
-        async def flush():
-            while not self.events:
-                await asyncio.sleep(0)
-            await self.clean_up()
-
-        async def serve():
-            await self.serve()
-            self.events.append("served")
-
-        self.assert_returns(lambda: asyncio.gather(serve(), flush()), "served", "cleaned up")
+    def test_bad_exit_timeout_is_refused(self):
+        for options in ({"exit_timeout": -1}, {"exit_timeout": "1"}, {"exit_timeout": 1, "stop": threading.Event()}):
+            self.assert_fails(quoral.Code.INVALID_ARGUMENT, asyncio.run, self.serve(**options))
 
     def test_program_stops_its_other_task_itself(self):
         async def main():
@@ -174,28 +160,22 @@ class Asyncio(SignalTest):
     # ---- programs that also lead ----
 
     def test_gather_ends_after_the_code_that_follows_serve(self):
-        async def workers():
-            await asyncio.gather(self.serve("a"), self.serve_and_clean_up())
-            await self.clean_up()
+        self.assert_exits(lambda: asyncio.gather(self.serve("a"), self.serve_and_clean_up(), self.lead()),
+                          "cleaned up", "resigned", workers=2)
 
-        self.assert_exits(lambda: asyncio.gather(workers(), self.lead()), "cleaned up", "cleaned up", "resigned",
-                          workers=2)
-
-    def test_candidate_that_is_elected_after_the_signal_ends(self):
+    def test_task_that_was_busy_at_the_signal_ends(self):
         async def main():
-            lock = self.client.lock("leader")
             self.task = asyncio.create_task(self.serve())
             while not self.task.done():
                 await asyncio.sleep(0)
-            with mock.patch.object(lock._keeper, "state", lambda now: quoral.LockState.HELD):
-                await self.lead()
+            await self.lead()
 
-        self.assert_exits(main, "resigned")
+        with mock.patch.object(_signals.logger, "disabled", False), self.assertLogs("quoral", "ERROR") as logs:
+            self.assert_exits(main, "resigned")
+        self.assertIn("exit_timeout", logs.output[0])
 
-    def test_ctrl_c_ends_it_as_usual(self):
-        with self.assertRaises(KeyboardInterrupt):
-            self.run_program(lambda: asyncio.gather(self.serve(), self.lead()), number=signal.SIGINT)
-        self.assertEqual(self.events, ["resigned"])
+    def test_ctrl_c_ends_it_too(self):
+        self.assert_exits(lambda: asyncio.gather(self.serve(), self.lead()), "resigned", number=signal.SIGINT)
 
     @unittest.skipIf(sys.version_info < (3, 11), "no TaskGroup")
     def test_task_group_ends(self):
@@ -213,16 +193,6 @@ class Asyncio(SignalTest):
 
         self.assert_exits(main, "cleaned up", "resigned")
 
-    def test_main_task_that_resumes_by_coincidence_ends(self):
-        async def main():
-            work = asyncio.Queue()
-            self.task = asyncio.create_task(self.serve())
-            self.task.add_done_callback(work.put_nowait)
-            while await work.get():
-                self.events.append("resumed")
-
-        self.assert_exits(main, "resumed")
-
     def test_bound_socket_ends_it_too(self):
         async def publish(worker):
             while await worker.running():
@@ -231,12 +201,13 @@ class Asyncio(SignalTest):
 
         async def main():
             with zmq.asyncio.Context() as context, context.socket(zmq.PUB) as socket:
-                async with await self.aio.bind(socket, "prices", bind=LOCAL, drain=0) as worker:
+                async with await self.aio.bind(socket, "prices", **self.options) as worker:
                     await asyncio.gather(publish(worker), self.lead())
 
         self.assert_exits(main, "cleaned up", "resigned")
 
     def test_run_forever_ends(self):
+        self.options["exit_timeout"] = SHORT
         with contextlib.closing(asyncio.new_event_loop()) as loop:
             self.signal_when_serving(loop)
             task = loop.create_task(self.serve_and_clean_up())
@@ -246,6 +217,7 @@ class Asyncio(SignalTest):
     # ---- programs with their own handler ----
 
     def test_own_handler_is_called_once_and_decides(self):
+        self.options["exit_timeout"] = SHORT
         for install in (lambda handler: self.handle(signal.SIGTERM, lambda *_: handler()),
                         lambda handler: asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, handler)):
             async def main(install=install):
@@ -260,8 +232,7 @@ class Asyncio(SignalTest):
 
     def test_own_handler_that_exits_waits_for_the_code_that_follows_serve(self):
         self.handle(signal.SIGTERM, lambda *_: sys.exit(3))
-        self.assert_exits(lambda: asyncio.gather(self.serve_and_clean_up(), self.lead()), "cleaned up", "resigned",
-                          code=3)
+        self.assert_exits(lambda: asyncio.gather(self.serve_and_clean_up(), self.lead()), "cleaned up", "resigned")
 
 
 class Threads(SignalTest):
@@ -285,6 +256,15 @@ class Threads(SignalTest):
             with mock.patch.object(Server, "flush", flush):
                 self.client.serve("resize", bytes, bind=LOCAL, drain=0)
         self.assertEqual(self.events, ["flush", "signal"] * 2)
+
+    def test_system_exit_is_an_interrupt_only_if_a_signal_handler_can_have_raised_it(self):
+        signals = _signals.Signals()
+        self.handle(signal.SIGTERM, signals._on_signal)
+        with contextlib.closing(asyncio.new_event_loop()) as loop:
+            loop.add_signal_handler(signal.SIGUSR1, print)
+            self.assertFalse(signals.is_interrupt(SystemExit()))
+        self.handle(signal.SIGHUP, lambda *_: sys.exit())
+        self.assertTrue(signals.is_interrupt(SystemExit()))
 
 
 class Fork(SignalTest):

@@ -281,8 +281,9 @@ class Follower(ProcessBound):
 class Worker(ProcessBound):
     """A bound socket that is registered as a service instance, created by `Client.bind`. See quoral.Worker."""
 
-    def __init__(self, socket: zmq.asyncio.Socket, service: Service, stop: Optional[_worker.Stop]):
-        self._socket, self._worker = socket, _worker.Worker(socket, service._service, stop)
+    def __init__(self, socket: zmq.asyncio.Socket, service: Service, stop: Optional[_worker.Stop], exit_timeout: float):
+        self._socket = socket
+        self._worker = _worker.Worker(socket, service._service, stop, asyncio.get_running_loop(), exit_timeout)
         self.service, self.address = service, self._worker.address
 
     async def running(self) -> bool:

@@ -56,6 +56,8 @@ class ProcessBound:
 
     def __init_subclass__(cls, **options: Any) -> None:
         super().__init_subclass__(**options)
+        if cls.__module__.rpartition(".")[0] != __name__.rpartition(".")[0]:
+            return  # a program's own subclass inherits guarded methods, and its other members are not ours to replace
         for name, member in list(vars(cls).items()):
             if name.startswith("_") and name not in CLOSERS + PROTOCOLS:
                 continue

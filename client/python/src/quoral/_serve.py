@@ -26,6 +26,7 @@ from ._pool import BYTES_MAX
 from ._pool_direct import may_run_handlers
 from ._registration import ServiceState
 from ._serve_core import Job, ServeCore
+from ._signals import is_main_thread
 from ._stats import Stats
 from ._worker import Worker, signals
 from .errors import Code, HandlerError
@@ -164,7 +165,6 @@ class Server:
     def attach(self, loop: asyncio.AbstractEventLoop) -> None:
         """Declares that the current task of `loop` runs the server, and that another thread will call `flush`."""
         if self._worker._stop is None:
-            self._worker._loop = loop
             self._worker._note_task()
             self._release_signal = lambda: loop.is_closed() or loop.call_soon_threadsafe(signals.release, self)
 
@@ -175,6 +175,8 @@ class Server:
         if worker._stop is None:
             signals.hold(self)
             self._release_signal = lambda: signals.release(self)
+        if is_main_thread():
+            signals.could_exit = signals.can_exit()
         if not self._guard:  # another service would have other callers
             self.core.is_alias = worker._has_name
         with signals.watched() if worker._stop is None else contextlib.nullcontext():

@@ -2,26 +2,27 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import inspect
+import math
 import os
 import signal
 import socket
 import struct
 import threading
-import traceback
 import weakref
 from types import FrameType
-from typing import TYPE_CHECKING, Any, Dict, Iterator, List, Optional
+from typing import TYPE_CHECKING, Any, Callable, Dict, Iterator, List, Optional
 
 from ._engine import logger
-from ._registration import ServiceState
-from ._shutdown import Shutdown
 
 if TYPE_CHECKING:
     from ._worker import Worker
 
 SIGNALS = (signal.SIGTERM, signal.SIGINT)
+LOOP_MODULE = "asyncio.unix_events"  # of the placeholder that `add_signal_handler` installs
+TICK = 0.1  # how often ExitTimer checks the workers
 CREDENTIALS = struct.Struct("iII")  # struct ucred in unix(7): the process, user and group IDs
 
 
@@ -42,22 +43,40 @@ def is_program_handler(handler: Any) -> bool:
     return callable(handler) and handler is not signal.default_int_handler and not is_runner
 
 
-def is_from_signal_handler(error: BaseException) -> bool:
-    """Recognizes a signal handler in the traceback by its argument, which is the frame that it has interrupted."""
-    frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
-    for interrupted, frame in zip(frames, frames[1:]):
-        names, rest, _, values = inspect.getargvalues(frame)
-        more = values.get(rest or "")
-        if any(value is interrupted for value in (*map(values.get, names), *(more if type(more) is tuple else ()))):
-            return True
-    return False
+class ExitTimer:
+    """Ends a program whose event loop still runs `exit_timeout` after its drained workers' tasks have finished.
+
+    It uses callbacks instead of a task, because a program may wait for all tasks or cancel them.
+    """
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, pass_on: Callable[[], None]):
+        self.workers: List[Worker] = []
+        self.is_cancelled = False
+        self._loop, self._pass_on = loop, pass_on
+        loop.call_soon_threadsafe(self._start)
+
+    def _start(self) -> None:
+        timeout = max(worker._exit_timeout for worker in self.workers)
+        if not all(worker._has_finished() for worker in self.workers):
+            self._loop.call_later(TICK, self._start)
+        elif timeout < math.inf:
+            self._loop.call_later(timeout, self._expire, timeout)
+
+    def _expire(self, timeout: float) -> None:
+        if not all(worker._has_finished() for worker in self.workers):  # another task has since closed one
+            return self._start()
+        self._pass_on()  # an unclosed worker has delayed the program's handler until now
+        if not self.is_cancelled:
+            logger.error("exiting: the event loop still runs %g s after a signal stopped the workers; end the other "
+                         "tasks when serve returns, or change exit_timeout", timeout)
+            raise SystemExit(1)
 
 
 class Signals:
     """Handles SIGTERM and SIGINT while there is a worker. It belongs to the main thread.
 
     The program's own handler is called after the last worker has closed, as in libquoral. The default action is not
-    taken, because the code that follows `serve` must run. Shutdown takes its place in an asyncio program.
+    taken, because the code that follows `serve` must run. ExitTimer takes its place in an asyncio program.
     """
 
     def __init__(self) -> None:
@@ -71,7 +90,8 @@ class Signals:
         self._holders: weakref.WeakSet[object] = weakref.WeakSet()
         self._writers: List[socket.socket] = []
         self._arrived = 0  # the signal that has yet to be passed on
-        self._shutdown: Optional[Shutdown] = None
+        self._timer: Optional[ExitTimer] = None
+        self.could_exit = False  # `can_exit` when `serve` began, since a handler may uninstall itself and then exit
 
     # ---- workers ----
 
@@ -83,6 +103,7 @@ class Signals:
                 signal.signal(number, self._on_signal)
         if self._arrived and not worker._signals:  # a late worker must not keep the process alive
             worker._on_signal()
+            self._limit_exit(worker)
 
     def remove(self, worker: Worker) -> None:
         worker._note_task()
@@ -101,25 +122,22 @@ class Signals:
         if not self._workers and not self._holders:
             self._pass_on()
 
-    def follow_tasks(self) -> None:
-        """After a signal, tells the Shutdown which tasks run the asyncio workers."""
-        for worker in self._workers if self._arrived else ():
-            if worker._loop and not worker._loop.is_closed():
-                if not self._shutdown:
-                    error = KeyboardInterrupt() if self._arrived == signal.SIGINT else SystemExit()
-                    self._shutdown = Shutdown(worker._loop, error, self._is_draining, self._pass_on)
-                if worker._task:
-                    worker._loop.call_soon_threadsafe(self._shutdown.follow, worker._task)
+    def _limit_exit(self, worker: Worker) -> None:
+        if worker._loop and not worker._loop.is_closed():
+            self._timer = self._timer or ExitTimer(worker._loop, self._pass_on)
+            self._timer.workers.append(worker)
 
-    def _is_draining(self) -> bool:
-        return any(worker._signals and worker.service.state != ServiceState.GONE for worker in self._workers)
+    def can_exit(self) -> bool:
+        """Whether a signal would run the program's code at once. asyncio defers its handlers to the event loop."""
+        return any(is_program_handler(handler) and getattr(handler, "__module__", "") not in (__name__, LOOP_MODULE)
+                   for handler in map(signal.getsignal, signal.valid_signals()))
 
     def is_interrupt(self, error: BaseException) -> bool:
-        """Whether a signal has raised this exception to end the program, whatever code happened to be running."""
+        """Whether a signal handler can have raised this exception to end the program."""
         if not isinstance(error, (KeyboardInterrupt, SystemExit)) or not is_main_thread():
             return False
         return (isinstance(error, KeyboardInterrupt) and signal.getsignal(signal.SIGINT) != self._on_signal
-                or is_from_signal_handler(error))
+                or self.could_exit or self.can_exit())
 
     # ---- signals ----
 
@@ -158,7 +176,8 @@ class Signals:
     def _on_signal(self, number: int, frame: Optional[FrameType]) -> None:
         if any([worker._on_signal() for worker in self._workers]):
             self._arrived = number
-            self.follow_tasks()
+            for worker in self._workers:
+                self._limit_exit(worker)
         else:
             self._arrived = 0
             self._restore()
@@ -171,20 +190,19 @@ class Signals:
 
     def _pass_on(self) -> None:
         """Calls the handler directly. An event loop with a handler has already seen the signal on its descriptor."""
-        number, shutdown, self._arrived, self._shutdown = self._arrived, self._shutdown, 0, None
+        number, timer, self._arrived, self._timer = self._arrived, self._timer, 0, None
         handler: Any = self._previous.get(number)
         if not is_program_handler(handler):
             return
         try:
             handler(number, inspect.currentframe())
-        except (KeyboardInterrupt, SystemExit) as error:  # it must not skip the code that follows `serve`
-            if shutdown:
-                shutdown.error = error
+        except (KeyboardInterrupt, SystemExit):  # it must not skip the code that follows `serve`
+            pass
         except Exception:
             logger.exception("the program's signal handler has raised an exception after the drain")
         else:
-            if shutdown:
-                shutdown.cancel()
+            if timer:  # the program has handled the signal, so it decides when to exit
+                timer.is_cancelled = True
 
     # ---- fork ----
 

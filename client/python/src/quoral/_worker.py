@@ -9,7 +9,6 @@ from types import TracebackType
 from typing import Any, Dict, Optional, Protocol, Type
 
 import zmq
-import zmq.asyncio
 
 from ._checks import refuse
 from ._engine import clock, logger
@@ -22,6 +21,7 @@ from .services import Service
 # The socket types that a worker can have, and how long each must be silent after the instance has deregistered. PULL
 # waits longer, because its senders may still be flushing their queues.
 QUIET_MS: Dict[int, int] = {zmq.REP: 200, zmq.ROUTER: 200, zmq.PULL: 1000, zmq.PUB: 0, zmq.XPUB: 0, zmq.PUSH: 0}
+EXIT_TIMEOUT = 60.0
 OVERTIME_MIN = 1.0  # seconds for the last messages, even if the drain window is shorter
 
 
@@ -44,8 +44,9 @@ def check_worker(socket: zmq.Socket[Any], stop: Optional[Stop]) -> None:
 
 signals = Signals()
 atexit.register(signals.forget)
-os.register_at_fork(before=signals.before_fork, after_in_parent=signals.after_fork,
-                    after_in_child=signals.after_fork_in_child)
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(before=signals.before_fork, after_in_parent=signals.after_fork,
+                        after_in_child=signals.after_fork_in_child)
 
 
 class Worker(ProcessBound):
@@ -56,25 +57,24 @@ class Worker(ProcessBound):
     the third has its usual effect. Otherwise, the program's own handler is called when the last worker has closed.
     """
 
-    def __init__(self, socket: zmq.Socket[Any], service: Service, stop: Optional[Stop]):
+    def __init__(self, socket: zmq.Socket[Any], service: Service, stop: Optional[Stop],
+                 loop: Optional[asyncio.AbstractEventLoop] = None, exit_timeout: float = EXIT_TIMEOUT):
         self.service, self.address = service, service._value.address
         self._socket, self._stop = socket, stop
         self._quiet_ms = QUIET_MS[int(socket.getsockopt(zmq.TYPE))]
         self._window = service._registration.drain_window
         self._signals = 0
         self._give_up_at: Optional[float] = None
-        self._loop: Optional[asyncio.AbstractEventLoop] = None  # set only if signals drain this worker
-        self._task: Optional[asyncio.Task[Any]] = None  # the one that will see the end of the drain
+        self._loop, self._exit_timeout = loop, exit_timeout
+        self._task: Optional[asyncio.Task[Any]] = None  # the last one that called `serve`, `running` or `close`
         if stop is None:
-            if isinstance(socket, zmq.asyncio.Socket):
-                self._loop = asyncio.get_running_loop()
             signals.add(self)
 
     def _note_task(self) -> None:
-        task = asyncio.current_task(self._loop) if self._loop else None
-        if task is not self._task:
-            self._task = task
-            signals.follow_tasks()
+        self._task = asyncio.current_task(self._loop) if self._loop else None
+
+    def _has_finished(self) -> bool:
+        return self.service.state == ServiceState.GONE and (not self._task or self._task.done())
 
     def _on_signal(self) -> bool:
         """Returns false if the signal is not for this worker, as in a child that C code has forked."""

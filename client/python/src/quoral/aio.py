@@ -10,6 +10,7 @@ It uses the same background thread as quoral.Client. Changes and events are read
 from __future__ import annotations
 
 import asyncio
+import math
 import os
 from types import TracebackType
 from typing import Any, Callable, Iterable, List, Mapping, Optional, Sequence, Type, TypeVar, Union
@@ -218,17 +219,21 @@ class Client(ProcessBound):
              **options: Any) -> Opening[Worker]:
         """Binds a zmq.asyncio socket, and registers it. Use it with `await` or `async with`.
 
-        See quoral.Client.bind for the arguments.
+        See quoral.Client.bind for the arguments, and `serve` for `exit_timeout`.
         """
         return Opening(self._bind(check_socket(socket), name, bind, address, zone, secret_key, stop, **options))
 
     async def _bind(self, socket: Any, name: str, bind: str = ANY, address: Optional[str] = None,
                     zone: Optional[str] = None, secret_key: Key = "", stop: Optional[_worker.Stop] = None,
-                    **options: Any) -> Worker:
+                    exit_timeout: Optional[float] = _worker.EXIT_TIMEOUT, **options: Any) -> Worker:
         _worker.check_worker(socket, stop)
+        limit = math.inf if exit_timeout is None else _checks.seconds("exit_timeout", exit_timeout)
+        if stop is not None and limit not in (_worker.EXIT_TIMEOUT, math.inf):
+            raise _checks.refuse("exit_timeout applies after a signal, so it cannot be combined with stop")
         options = with_zone(options, zone)
         binding = await in_thread(lambda: Binding(self._engine.session.endpoints, bind, address, secret_key))
-        return binding.register(socket, lambda public: Worker(socket, self.service(name, public, **options), stop))
+        return binding.register(
+            socket, lambda public: Worker(socket, self.service(name, public, **options), stop, limit))
 
     async def serve(self, name: str, handler: Callable[..., Any], *, concurrency: int = 100,
                     stats: Optional[Stats] = None, secure: bool = False, secret_key: Key = "",
@@ -238,8 +243,9 @@ class Client(ProcessBound):
         `handler` may be a coroutine function, and up to `concurrency` calls of it run at once. Cancelling this call
         cancels them, and deregisters the instance without draining.
 
-        After SIGTERM or SIGINT, the code that follows this call runs to its end. If other tasks stay in their loops or
-        hold a lock, the main task is cancelled five seconds later, unless the program has its own signal handler.
+        After SIGTERM or SIGINT, the task that awaits this call runs to its end. If the event loop still runs
+        `exit_timeout` seconds after that, it raises SystemExit(1), unless the program's own signal handler has
+        returned. The default is 60, and None means no limit. With several workers, the longest applies.
         """
         server = Server(name, handler, secret_key, allowed_keys, concurrency, stats)
         try:
