@@ -26,7 +26,8 @@ SLOW = 5 * SHORT  # work that outlasts it
 class SignalTest(NoMemberTest):
     def setUp(self):
         super().setUp()
-        for patch in (mock.patch.object(_signals, "TICK", SHORT / 5), mock.patch.dict(_worker.QUIET_MS, {zmq.ROUTER: 10})):
+        for patch in (mock.patch.object(_signals, "TICK", SHORT / 5),
+                      mock.patch.dict(_worker.QUIET_MS, {zmq.ROUTER: 10})):
             patch.start()
             self.addCleanup(patch.stop)
         self.handle(signal.SIGINT, signal.default_int_handler)

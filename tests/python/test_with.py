@@ -22,6 +22,19 @@ class WithTest(NoMemberTest):
         for name in ("config/", "/services/s/"):
             self.assertRegex("\n".join(logs.output), "continuing before '%s' is loaded, so it appears empty: " % name)
 
+    def test_the_waits_of_one_outage_share_a_timeout(self):
+        async def main():
+            async with quoral.aio.Client(self.endpoint, 0.01) as client, client.service("s", "a"):
+                client._engine.timeout = 3600
+                async with client.service("t", "a") as service:
+                    self.assertLess(service.state, quoral.ServiceState.REGISTERED)
+
+        asyncio.run(main())
+        with quoral.Client(self.endpoint, 0.01) as client, client.lease():
+            client._engine.timeout = 3600
+            with client.lease(), client.service("s", "a"), client.key("k") as one, client.discover("s") as found:
+                self.assertEqual((len(one), found.instances()), (0, []))
+
     def test_a_callback_does_not_wait(self):
         client, sizes = quoral.Client(self.endpoint, 3600), queue.SimpleQueue()
         self.addCleanup(client.close)
@@ -48,7 +61,7 @@ class WithTest(NoMemberTest):
 
     def test_closing_the_client_ends_the_wait(self):
         client = quoral.Client(self.endpoint, 3600)
-        thread = threading.Thread(target=client.prefix("k").__enter__)
+        thread = threading.Thread(target=client.prefix("k").__enter__().snapshot)
         thread.start()
         client.close()
         self.assert_ends(thread)
@@ -73,6 +86,7 @@ class WithTest(NoMemberTest):
             config = client.prefix("k")
             config._progress = load_slowly(config._cache)
             with config:
+                config.snapshot()
                 self.assertTrue(config._cache.is_loaded)
 
     def test_async_with_raises_and_leaves_nothing_running(self):

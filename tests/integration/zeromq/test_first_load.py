@@ -2,9 +2,10 @@
 
 import asyncio
 import os
+import queue
 
 from harness.program import Program
-from harness.support import PATIENCE_S
+from harness.support import PATIENCE_S, wait_until
 
 KEYS = 20100  # more than a stream's limit, and more than a cache buffers
 
@@ -20,6 +21,41 @@ def test_with_blocks_wait_for_their_objects(member, quoral):
                 assert service.state == quoral.ServiceState.REGISTERED
                 with client.discover("s") as found:
                     assert [instance.name for instance in found] == [service.instance]
+
+
+def test_the_first_callback_can_read_the_variables_of_its_with_statement(member, quoral, monkeypatch):
+    monkeypatch.setattr(quoral._prefix, "HOLD", 3600)
+
+    def preempted(view):
+        cache = getattr(view, "_prefix", view)._cache
+        wait_until("the snapshot has arrived", lambda: cache.incoming_revision or cache.is_loaded)
+        return view
+
+    def run(create, name):
+        seen = queue.SimpleQueue()
+        with client.prefix("/services/") as outer:
+            with preempted(create(name, on_revision=lambda _: seen.put((len(outer), len(list(view)))))) as view:
+                assert not view.is_stale
+                assert not seen.get(timeout=PATIENCE_S).count(0) and not errors
+
+    errors = []
+    monkeypatch.setattr(quoral._engine.logger, "exception", lambda *words: errors.append(words))
+    with quoral.Client(member.native, PATIENCE_S) as client:
+        client.put("/services/web/a", '{"address":"a:1"}')
+        run(client.prefix, "/services/web/")
+        run(client.key, "/services/web/a")
+        run(client.discover, "web")
+
+
+def test_a_cache_loads_even_if_its_block_does_not_read_it(member, quoral):
+    with quoral.Client(member.native, PATIENCE_S) as client:
+        client.put("unread", "x")
+        changes = queue.SimpleQueue()
+        with client.key("unread", changes.put):
+            assert changes.get(timeout=PATIENCE_S).key == b"unread"
+        with client.key("unread") as cache:
+            pass
+        assert cache["unread"] == b"x"
 
 
 def test_an_asyncio_lease_works_in_every_form(member, quoral):

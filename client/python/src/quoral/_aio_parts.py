@@ -237,7 +237,9 @@ class Service(ProcessBound):
 
     async def __aenter__(self) -> Service:
         with closed_on_error(self._service._close):
-            await self._signal.wait_for_start(self._service)
+            self._service._expect_start()
+            while left := self._service._start_time_left():
+                await self._signal.wait_for(self._service._is_started, left)
         return self
 
     async def __aexit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],

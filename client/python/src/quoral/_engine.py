@@ -80,6 +80,8 @@ class Part(ProcessBound):
     def __init__(self, engine: Engine):
         self._engine = engine
         self._close_requested = self._is_leaving = self._in_callback = False
+        self._start_by = 0.0  # when the wait that `with` has begun times out; 0 if there is none
+        self._start_progress = self._start_verdicts = 0
 
     @property
     def _is_closed(self) -> bool:
@@ -135,7 +137,7 @@ class Part(ProcessBound):
         self._engine.wait(lambda: not self._in_callback, CLOSE_TIMEOUT)
 
     def _is_started(self) -> bool:
-        """Returns whether a `with` block can begin."""
+        """Returns whether the object is ready for a `with` block."""
         return True
 
     def _progress(self) -> int:
@@ -143,16 +145,39 @@ class Part(ProcessBound):
         return 0
 
     def _log_late_start(self) -> None:
-        """Called when a `with` block begins although `_is_started` is false."""
+        """Called when the program continues although `_is_started` is false."""
+
+    def _expect_start(self) -> None:
+        """Starts the timeout for `_is_started`. During one outage, only the first object that waits gets any time."""
+        session, late = self._engine.session, self._engine.late_part
+        # A closed object sends no requests, so the silence of a connected member then proves nothing.
+        is_down = (late is not None and late._start_verdicts == session.verdicts
+                   and not (session.member and late._is_closed))
+        self._start_by, self._start_verdicts = clock() + (0 if is_down else self._engine.timeout), session.verdicts
+
+    def _start_time_left(self) -> Optional[float]:
+        """Returns how much longer to wait for `_is_started`, or None at the end. Progress renews the timeout."""
+        if self._start_by and not (self._is_started() or self._has_ended):
+            if clock() < self._start_by:
+                return self._start_by - clock()
+            if self._progress() > self._start_progress:
+                self._start_by, self._start_progress = clock() + self._engine.timeout, self._progress()
+                return self._engine.timeout
+            self._engine.late_part = self
+            self._log_late_start()
+        self._start_by = 0.0
+        return None
+
+    def _await_start(self) -> None:
+        """Completes the wait that `_expect_start` has begun, if any. A callback does not wait."""
+        while self._start_by and not self._engine.is_own_thread():
+            with self._engine.lock:
+                self._engine.wait(lambda: self._is_started() or self._has_ended, self._start_time_left() or 0)
 
     def _enter(self, close: Callable[[], None]) -> None:
-        """Waits for `_is_started` until the client's timeout passes without progress. A callback does not wait."""
-        progress = 0
+        self._expect_start()
         try:
-            while not self._engine.wait(lambda: self._is_started() or self._has_ended, None):
-                if self._progress() <= progress:
-                    return self._log_late_start()
-                progress = self._progress()
+            self._await_start()
         except BaseException:  # such as KeyboardInterrupt, after which Python does not call __exit__
             close()
             raise
@@ -178,6 +203,8 @@ class Engine:
                                heartbeat, learns)
         self.feeds = Feeds()
         self.parts: List[Part] = []
+        self.late_part: Optional[Part] = None  # the last one whose start has timed out
+        self.creators: Set[int] = set()  # the threads that have not waited since they created a cache; see Prefix._hold
         self.watches: Set[Part] = set()  # those that the program has not closed
         self.sockets = Sockets(credentials.keys, self.wake)
         self.rotation = Rotation(credentials, self.session, self.sockets)
@@ -260,10 +287,16 @@ class Engine:
         self.post(lambda now: self.admit(part, now))
         return part
 
+    def _end_holds(self) -> None:
+        if self.creators and threading.get_ident() in self.creators:
+            self.creators.discard(threading.get_ident())
+            self.wake()
+
     def wait(self, predicate: Callable[[], bool], timeout: Optional[float]) -> bool:
         """Blocks until the predicate is true, the timeout expires or the thread exits. Returns the predicate's value.
         """
         end = clock() + self.limit(timeout)
+        self._end_holds()
         with self.lock:
             while not (predicate() or self.is_over or self.is_own_thread() or clock() >= end):
                 self.changed.wait(min(end - clock(), TURN_MAX))  # a signal handler may have consumed the notification
@@ -288,6 +321,7 @@ class Engine:
         """Submits a call. `notify` is called exactly once. `first` is called before it, before the session continues.
         """
         _checks.one("the operation", operation, Operation)
+        self._end_holds()
 
         def on_done(call: Call, now: float) -> None:
             if first:
@@ -386,6 +420,11 @@ class Engine:
     def admit(self, part: Part, now: float) -> None:
         self.parts = sorted([*self.parts, part], key=lambda other: other.rank)  # other threads read the old list
         part._begin(now)
+
+    def login_ended(self, call: Call) -> None:
+        self.session.login_ended(call)
+        for feed in () if call.error else self.feeds.feeds:
+            feed.poller.denial = Code.OK
 
     def _take_result(self, call: Call) -> None:
         notify = self.open.pop(call, None)

@@ -100,6 +100,7 @@ class ProgressPoller:
         self.revision = 0  # revision of the last progress notification
         self.newest = self.since = 0
         self.refusal = ""  # the server's error message
+        self.denial = Code.OK  # its code, unless another member or a newer login may succeed
         self.is_poll_refused = False  # if so, the refusal is cleared once the member publishes notifications again
 
     def note_result(self, error: Optional[Error]) -> None:
@@ -113,6 +114,7 @@ class ProgressPoller:
         refusals = (Code.PERMISSION_DENIED, Code.UNAUTHENTICATED, Code.INVALID_ARGUMENT)
         if error is None or error.code in refusals or error.text == LEARNER_TEXT:
             self.refusal, self.is_poll_refused = explained(error.text) if error else "", False
+            self.denial = error.code if error and error.code in refusals else Code.OK
 
     def _notify(self, revision: int, last: int, now: float) -> None:
         """Passes a progress notification to the cache, unless this member has already reported a later revision."""

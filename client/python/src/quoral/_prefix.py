@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import abc
+import itertools
 import math
+import threading
 from types import TracebackType
 from typing import Any, Callable, ItemsView, Iterator, KeysView, List, Mapping, Optional, Type, ValuesView, overload
 
@@ -15,6 +17,7 @@ from .errors import Error
 from .model import Change, KeyValue, Snapshot, Text, to_bytes
 
 KEY_BYTES_MAX = 2000
+HOLD = 0.05  # seconds; ten of the intervals at which Python switches threads
 
 
 class View(Mapping[bytes, bytes]):
@@ -74,8 +77,9 @@ class Prefix(Part, View):
     Created by `Client.prefix` and `Client.key`, and updated in the background. Use `snapshot` to read several keys at
     the same revision. Callbacks run on the client's thread, one at a time and in order.
 
-    A `with` block waits until the cache is loaded. If nothing arrives within the client's timeout, it logs a warning
-    and begins with an empty, stale cache, so that a program can start while the cluster is down.
+    In a `with` block, the first read outside a callback waits for the load. If nothing arrives within the client's
+    timeout, it logs a warning and finds an empty, stale cache, so that a program can start while the cluster is down.
+    Reads raise Error while the cluster denies the load.
     """
 
     rank = 0
@@ -104,6 +108,18 @@ class Prefix(Part, View):
         self._failures = Failures()
         # With asyncio: the revision up to which the program has processed its streams.
         self._taken: Callable[[], float] = lambda: math.inf
+        self._is_entered = False
+        self._creator, self._held_until = 0, 0.0
+
+    def _hold(self, *callbacks: object) -> None:
+        """Delays the first load, because `callbacks` may use variables that the caller has yet to assign.
+
+        Python does not report the assignment, so the delay ends when the calling thread next waits for the client, or
+        after HOLD. The callbacks may also read the caches of enclosing `with` blocks, so those load first.
+        """
+        if any(callback is not None for callback in callbacks):
+            self._creator, self._held_until = threading.get_ident(), clock() + HOLD
+            self._engine.creators.add(self._creator)
 
     # ---- called on the client's thread ----
 
@@ -111,6 +127,12 @@ class Prefix(Part, View):
         self._engine.feeds.add(self._feed, self._engine.session, now)
 
     def _turn(self, now: float) -> float:
+        if self._creator and not self._cache.is_loaded and self._cache.incoming_revision:
+            if now < self._held_until and self._creator in self._engine.creators:
+                return self._held_until
+            earlier = itertools.takewhile(lambda part: part is not self, self._engine.parts)
+            if any(isinstance(part, Prefix) and part._is_entered and part._is_loading() for part in earlier):
+                return math.inf
         while not self._is_closed:
             changes = self._cache.advance(now)
             if changes is None:
@@ -163,12 +185,17 @@ class Prefix(Part, View):
         self._close()
 
     def __enter__(self) -> Prefix:
-        self._enter(self.close)
+        self._is_entered = True
+        self._expect_start()
         return self
 
     def __exit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
                  trace: Optional[TracebackType]) -> None:
-        self.close()
+        try:
+            if kind is None:  # the first read may follow the block
+                self._await_start()
+        finally:
+            self.close()
 
     def wait(self, revision: int = 1, timeout: Optional[float] = None) -> Prefix:
         """Blocks until the cache has reached `revision`, and returns the cache. By default, waits for the initial load.
@@ -186,14 +213,20 @@ class Prefix(Part, View):
         return self._cache.is_loaded
 
     def _progress(self) -> int:
-        return len(self._cache.incoming)
+        return sum(len(feed.cache.incoming) for feed in self._engine.feeds.feeds)  # another load may delay this one
+
+    def _is_loading(self) -> bool:
+        return not (self._cache.is_loaded or self._feed.poller.denial)
+
+    def _check_access(self) -> None:
+        """Call it with the lock held. A cache that has loaded once stays readable, and becomes stale instead."""
+        if not self._cache.is_loaded and self._feed.poller.denial:
+            raise Error(self._feed.poller.denial, self._feed.poller.refusal)
 
     def _log_late_start(self) -> None:
-        if not self._cache.is_loaded:
-            why = ("a callback cannot wait" if self._engine.is_own_thread()
-                   else self._why_late(1).text.removeprefix("quoral: "))
+        if self._is_loading():
             logger.warning("continuing before %r is loaded, so it appears empty: %s",
-                           self.key.decode(errors="replace"), why)
+                           self.key.decode(errors="replace"), self._why_late(1).text.removeprefix("quoral: "))
 
     def _why_late(self, revision: int) -> Error:
         engine, refusal = self._engine, self._feed.poller.refusal
@@ -208,7 +241,9 @@ class Prefix(Part, View):
 
     def snapshot(self) -> Snapshot:
         """Returns an immutable view of the cache at its current revision. No data is copied until the cache changes."""
+        self._await_start()
         with self._engine.lock:
+            self._check_access()
             found = self._snapshot
             # Repeats if a signal handler released the lock and the cache advanced in the meantime.
             while found is None or found._kvs is not self._cache.map or found.revision != self._cache.revision:
@@ -223,6 +258,7 @@ class Prefix(Part, View):
 
         It decreases only if the cluster's history is replaced, as by a restore.
         """
+        self._await_start()
         return self._cache.revision
 
     @property
@@ -231,11 +267,13 @@ class Prefix(Part, View):
 
         A stale cache still equals the store at `revision`, but may lack later changes.
         """
+        self._await_start()
         return self._engine.is_over or self._cache.is_stale(clock())
 
     @property
     def counts(self) -> _cache.Counts:
         """Statistics: the numbers of snapshots, resets, repairs, events and unanswered requests."""
+        self._await_start()
         return self._cache.counts
 
     def __repr__(self) -> str:

@@ -61,6 +61,7 @@ class Session:
         self.history_changes = 0
         self.cluster_id: Optional[int] = None  # of the latest session
         self.history_id = 0  # that cluster's latest nonzero one
+        self.verdicts = 0  # counts the results that suggest a working cluster, including refusals
         self.accepted_in = 0  # the value of `history_changes` when a call last succeeded
         self.hello = nonce
         self.member: Optional[_native.Member] = None
@@ -265,6 +266,8 @@ class Session:
             answer = answer._replace(body=b"".join([*call.parts, answer.body]))
             call.parts.clear()
         if answer.command == _native.DONE:
+            is_local = call is self.status_call or call is self.endpoints_call  # answered even without a quorum
+            self.verdicts += not is_local and answer.argument not in (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED)
             self._on_done(call, answer, now)
         elif call.on_message:
             call.on_message(answer.body, now)

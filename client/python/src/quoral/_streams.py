@@ -55,7 +55,7 @@ class Signal:
                 self._waiting.discard(future)
 
     async def wait_for_start(self, part: Part) -> None:
-        """Waits like `Part._enter`: until it has started, or the client's timeout passes without progress."""
+        """Waits until `part` has started, or the client's timeout passes without progress."""
         progress = 0
         while not await self.wait_for(lambda: part._is_started() or part._has_ended, None):
             if part._progress() <= progress:

@@ -173,7 +173,7 @@ class Client(ProcessBound):
         body = (_wire.delimited(_pb.AUTHENTICATE_REQUEST_NAME, to_bytes(user))
                 + _wire.delimited(_pb.AUTHENTICATE_REQUEST_PASSWORD, to_bytes(password)))
         self._engine.run(operations.raw("etcdserverpb.Auth/Authenticate", body, is_read=True), None,
-                         self._engine.session.login_ended)
+                         self._engine.login_ended)
 
     # ---- objects that the client maintains in the background ----
 
@@ -182,16 +182,21 @@ class Client(ProcessBound):
                on_stale: Optional[Callable[[bool], None]] = None) -> Prefix:
         """Returns a watch cache of all keys under a prefix: a read-only mapping that follows the store.
 
-        The cache is empty at first; `Prefix.wait` and `with` wait for it to load. `on_change` is called for each
-        changed key, `on_revision` after all changes of a revision, and `on_stale` whenever `Prefix.is_stale` changes.
+        The cache is empty at first; `Prefix.wait` and the first read in a `with` block wait for it to load. `on_change`
+        is called for each changed key, `on_revision` after all changes of a revision, and `on_stale` whenever
+        `Prefix.is_stale` changes.
         """
-        return self._engine.add(Prefix(self._engine, prefix, False, on_change, on_revision, on_stale))
+        cache = Prefix(self._engine, prefix, False, on_change, on_revision, on_stale)
+        cache._hold(on_change, on_revision, on_stale)
+        return self._engine.add(cache)
 
     def key(self, key: Text, on_change: Optional[Callable[[Change], None]] = None,
             on_revision: Optional[Callable[[int], None]] = None,
             on_stale: Optional[Callable[[bool], None]] = None) -> Prefix:
         """Returns a watch cache of a single key. The callbacks are those of `Client.prefix`."""
-        return self._engine.add(Prefix(self._engine, key, True, on_change, on_revision, on_stale))
+        cache = Prefix(self._engine, key, True, on_change, on_revision, on_stale)
+        cache._hold(on_change, on_revision, on_stale)
+        return self._engine.add(cache)
 
     def watch(self, key: Text, revision: int = 0, previous: bool = False) -> Watch:
         """Returns an iterator over the changes of a key, each once and in order. Does not block.
@@ -267,7 +272,9 @@ class Client(ProcessBound):
         events of a revision, and `on_stale` whenever `Discovery.is_stale` changes. A drain is not confirmed if its
         callback raises.
         """
-        return self._engine.add(services.Discovery(self._engine, name, announce, on_event, on_revision, on_stale))
+        discovery = services.Discovery(self._engine, name, announce, on_event, on_revision, on_stale)
+        discovery._prefix._hold(on_event, on_revision, on_stale)
+        return self._engine.add(discovery)
 
     def pool(self, name: str, *, metadata: Optional[Mapping[str, str]] = None, zone: Optional[str] = None,
              announce: bool = True, timeout: Optional[float] = None, in_flight: int = 16, attempts: int = 3,

@@ -40,7 +40,11 @@ class Closing(Part):
 
     def __exit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
                  trace: Optional[TracebackType]) -> None:
-        self.close()
+        try:
+            if kind is None:  # the first read of a discovery may follow the block
+                self._await_start()
+        finally:
+            self.close()
 
 
 class Lease(Closing):
@@ -353,7 +357,7 @@ class Discovery(Closing):
     """A continuously updated view of a service's instances, created by `Client.discover`.
 
     It keeps the last known instances while the cluster is unreachable. With `announce`, a draining instance waits until
-    this program has seen that it drains. A `with` block waits for the first list, like that of a `Prefix`.
+    this program has seen that it drains. Reads wait for the first list or raise, like those of a `Prefix`.
     """
 
     rank = 1
@@ -458,7 +462,7 @@ class Discovery(Closing):
             self._engine.session.cancel(self._feed.call, now)
 
     def _is_started(self) -> bool:
-        return self.has_reached(1)
+        return self._prefix._is_started() and self._feed.is_complete
 
     def _progress(self) -> int:
         return self._prefix._progress()
@@ -473,6 +477,11 @@ class Discovery(Closing):
         self._close()
         self._prefix.close()
 
+    def __enter__(self) -> Discovery:
+        self._prefix._is_entered = True
+        self._expect_start()
+        return self
+
     def wait(self, revision: int = 1, timeout: Optional[float] = None) -> Discovery:
         """Blocks until the instances as of `revision` are known, and returns self. Raises Error on timeout."""
         self._prefix.wait(revision, timeout)
@@ -481,11 +490,14 @@ class Discovery(Closing):
 
     def has_reached(self, revision: int) -> bool:
         """Returns whether the instances as of `revision` are known, including suspects that expired shortly before."""
+        self._await_start()
         return self._prefix._has_reached(_checks.whole("revision", revision)) and self._feed.is_complete
 
     def instances(self) -> List[Instance]:
         """Returns all instances at one revision, sorted by name."""
+        self._await_start()
         with self._engine.lock:
+            self._prefix._check_access()
             instances = self._feed.instance_set.instances.copy()
         return [instances[name] for name in sorted(instances)]
 
@@ -512,9 +524,11 @@ class Discovery(Closing):
     @property
     def revision(self) -> int:
         """The revision of the current list of instances; 0 until it is loaded."""
+        self._await_start()
         return self._prefix.revision
 
     @property
     def is_stale(self) -> bool:
         """Whether the list is not loaded, or no member has confirmed it for three progress intervals."""
+        self._await_start()
         return self._prefix.is_stale
