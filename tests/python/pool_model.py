@@ -34,6 +34,7 @@ class ModelWorker(Actor):
         self.model, self.name, self.padding = model, name, [b"plain"] * is_plain
         self.core = ServeCore("s", concurrency, Stats())
         self.inbox, self.deaf_from, self.deaf_until, self.is_dead = [], 0, 0, False
+        self.error = lambda request: 0  # the code with which the handler fails at once
 
     def receive(self, frames):
         now = self.model.now
@@ -53,7 +54,9 @@ class ModelWorker(Actor):
             request = model.requests[int(job.body[0])]
             request.runs.append(self.name)
             model.started.append(request)
-            model.at(now + job.delay + request.seconds, self.die if request.kind == "poison" else self.finish, job)
+            code = self.error(request)
+            model.at(now + job.delay + (0.0005 if code else request.seconds),
+                     self.die if request.kind == "poison" else self.finish, job, code)
             if self.core.concurrency == 1:
                 self.deaf_from, self.deaf_until = now, now + (request.seconds if request.kind == "gil" else 0.002)
         self.wake_at(self.core.step(now))
@@ -62,12 +65,12 @@ class ModelWorker(Actor):
             model.at(now + pool.delay, pool.receive, self.name, [header, *rest[len(self.padding):]])
         self.core.output.clear()
 
-    def finish(self, job):
+    def finish(self, job, code):
         self.deaf_until = 0
-        self.core.finish(job, 0, job.body, self.model.now)
+        self.core.finish(job, code, job.body, self.model.now)
         self.step()
 
-    def die(self, _=None):
+    def die(self, *_):
         self.is_dead = True
         for pool in self.model.pools:
             self.model.at(self.model.now + pool.delay, pool.lose, self.name)
@@ -106,6 +109,8 @@ class ModelPool(Actor):
         for request in self.core.finished:
             request.ended = model.now
             model.unfinished -= 1
+            if request.on_done:
+                request.on_done(request)
         self.core.commands, self.core.finished = [], []
 
 
@@ -133,6 +138,15 @@ class Model:
         after = 0
         while (after := after + self.chance.expovariate(rate)) < duration:
             self.submit(seconds(), timeout, after, self.chance.randrange(len(self.pools)))
+
+    def loop(self, duration, seconds, **options):
+        """Plays a thread that makes one request after another."""
+        def ask(_=None):
+            if self.now < end:
+                self.submit(seconds, **options).on_done = ask
+
+        end = self.now + duration
+        ask()
 
     def run(self):
         while self.unfinished:

@@ -5,6 +5,7 @@
 
 #include "base/time/deadline.h"
 #include "base/xalloc.h"
+#include "client/native/pools/client_pool_outliers.h"
 #include "client/native/workers/client_pool_header.h"
 #include "base/time/time_units.h"
 
@@ -301,7 +302,6 @@ static void record_answer(client_pool_t *self, const client_pool_attempt_t *atte
     client_pool_worker_t *worker = attempt->worker;
     uint64_t us = since_moved(request, now_us);
     record_reply_time(self, us);
-    client_pool_workers_succeeded(&self->workers, worker, now_us);
     if (request->moved_us > worker->answered_sent_us) {
         worker->answered_sent_us = request->moved_us;
     }
@@ -373,8 +373,11 @@ void client_pool_reply(client_pool_t *self, client_pool_worker_t *worker, const 
     } else if (request && header.status == CLIENT_POOL_FAILED) {
         bool is_error = header.code > QUORAL_OK && header.code <= QUORAL_UNAUTHENTICATED;
         quoral_code_t code = is_error ? (quoral_code_t)header.code : QUORAL_UNKNOWN;
+        client_pool_outliers_record(&self->workers, worker, client_pool_code_is_fault(code),
+                                    now_us);
         finish(self, request, client_result_failed(code, *body, true), body->len);
     } else if (request) {
+        client_pool_outliers_record(&self->workers, worker, false, now_us);
         size_t bytes = 0;
         for (size_t i = ENVELOPE_FRAMES; i < frames_n; i++) {
             bytes += frames[i].len;

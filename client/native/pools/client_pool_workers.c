@@ -12,7 +12,6 @@ enum {
     RECONNECT_US = 100000,
     RECONNECT_MAX_US = 2000000,
     PAUSE_US = 1000000,
-    PAUSE_MAX_US = 30000000,
     /* Requests wait this long for a preferred worker's first connection before the next group is tried. */
     FIRST_CONNECT_US = 500000,
     PROBE_US = 1000000, /* a window of 0 lasts this long, in case the worker sends no invitation */
@@ -97,8 +96,7 @@ static bool is_newer(const service_instance_t *a, const service_instance_t *b)
     return is_a_suspect == is_b_suspect ? a->revision > b->revision : is_b_suspect;
 }
 
-static void apply_newest(const client_pool_workers_t *self, client_pool_worker_t *worker,
-                         uint64_t now_us)
+static void apply_newest(client_pool_workers_t *self, client_pool_worker_t *worker, uint64_t now_us)
 {
     bool was_draining = worker->drain_revision > 0;
     const service_instance_t *instance = worker->newest;
@@ -121,8 +119,8 @@ static void apply_newest(const client_pool_workers_t *self, client_pool_worker_t
     worker->weight = instance->value.weight;
     if (instance->create_revision > worker->create_revision) {
         /* This is a new registration, so earlier failures say nothing about it. */
-        worker->failures = 0;
-        worker->paused_until_us = 0;
+        client_pool_workers_stop_avoiding(self, worker);
+        worker->faults = 0;
         worker->disconnects = 0;
         worker->reconnect_us = 0;
     } else if (was_draining && instance->create_revision < worker->create_revision) {
@@ -249,18 +247,17 @@ void client_pool_workers_failed(client_pool_workers_t *self, client_pool_worker_
 {
     if (now_us >= worker->paused_until_us) {
         worker->paused_until_us =
-            now_us + backoff_delay(worker->failures++, PAUSE_US, PAUSE_MAX_US);
+            now_us + backoff_delay(worker->failures++, PAUSE_US, CLIENT_POOL_PAUSE_MAX_US);
         self->plan_us = 0;
     }
 }
 
-void client_pool_workers_succeeded(client_pool_workers_t *self, client_pool_worker_t *worker,
-                                   uint64_t now_us)
+void client_pool_workers_stop_avoiding(client_pool_workers_t *self, client_pool_worker_t *worker)
 {
-    if (worker->failures > 0 && now_us >= worker->paused_until_us) {
-        worker->failures = 0;
-        self->plan_us = 0;
-    }
+    worker->failures = 0;
+    worker->paused_until_us = 0;
+    worker->is_outlier = false;
+    self->plan_us = 0;
 }
 
 void client_pool_workers_idle(client_pool_workers_t *self, const client_pool_worker_t *worker)
@@ -441,7 +438,7 @@ client_pool_worker_t *client_pool_workers_choose(client_pool_workers_t *self, bo
         unsigned other = group_of(self->linked[i], now_us);
         group = other < group ? other : group;
     }
-    if (group >= AVOIDED && self->healthy_n > 0) {
+    if (group >= AVOIDED && self->healthy_n > 0 && self->linked_n < LIMIT_POOL_CONNECTIONS) {
         return NULL; /* a healthy worker is about to be connected */
     }
     client_pool_worker_t *turn = NULL;

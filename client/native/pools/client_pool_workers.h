@@ -8,6 +8,8 @@
 #include "client/native/workers/client_stats.h"
 #include "messages/limits.h"
 
+enum { CLIENT_POOL_PAUSE_MAX_US = 30000000 }; /* the longest time for which a worker is avoided */
+
 typedef struct client_pool_request client_pool_request_t;
 typedef struct client_pool_attempt client_pool_attempt_t;
 
@@ -44,6 +46,11 @@ typedef struct {
     uint64_t probe_us; /* when a window of 0 becomes 1 */
     char *rejection;   /* why it rejects requests, or NULL */
     uint32_t limit;    /* the pool's own estimate, in case the window is missing or too large */
+
+    /* Maintained by client_pool_outliers. */
+    uint32_t faults;   /* a bit for each recent reply, the newest lowest */
+    uint64_t fault_us; /* when a bit was last set */
+    bool is_outlier;   /* it is avoided because of its faults */
 
     /* Maintained by client_pool. */
     TAILQ_HEAD(, client_pool_attempt) attempts; /* unanswered requests, oldest first */
@@ -122,14 +129,13 @@ void client_pool_workers_disconnected(client_pool_workers_t *self, client_pool_w
 /* Reports the window in a worker's message. `rejection` is the reason if it rejects a request, and otherwise NULL. */
 void client_pool_workers_set_window(client_pool_workers_t *self, client_pool_worker_t *worker,
                                     uint32_t window, const slice_t *rejection, uint64_t now_us);
-/* Reports a timeout, a rejection or a lost connection, after which the worker is avoided. */
+/* Reports a timeout, a rejection, a lost connection or an outlier, after which the worker is avoided. */
 void client_pool_workers_failed(client_pool_workers_t *self, client_pool_worker_t *worker,
                                 uint64_t now_us);
 /* Reports that a secured worker has denied access. Call it after reporting the rejection or the lost connection. */
 void client_pool_workers_denied(client_pool_workers_t *self, client_pool_worker_t *worker);
-/* Reports a reply that came in time. */
-void client_pool_workers_succeeded(client_pool_workers_t *self, client_pool_worker_t *worker,
-                                   uint64_t now_us);
+/* Ends the worker's pause, and resets its backoff. */
+void client_pool_workers_stop_avoiding(client_pool_workers_t *self, client_pool_worker_t *worker);
 /* Reports that the worker's `awaited` has dropped to 0. */
 void client_pool_workers_idle(client_pool_workers_t *self, const client_pool_worker_t *worker);
 

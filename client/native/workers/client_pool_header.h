@@ -3,6 +3,7 @@
 #pragma once
 
 #include "base/slice.h"
+#include "client/quoral.h"
 
 typedef enum {
     CLIENT_POOL_PLAIN, /* a request, or the reply of a worker that returns the header unchanged */
@@ -34,6 +35,13 @@ typedef struct {
     uint32_t remaining_ms;
     slice_t service;
 } client_pool_header_t;
+
+/* Returns whether a handler's error suggests a broken worker. Any other is its deliberate answer to the request. */
+static inline bool client_pool_code_is_fault(quoral_code_t code)
+{
+    return code == QUORAL_UNKNOWN || code == QUORAL_INTERNAL || code == QUORAL_UNAVAILABLE ||
+           code == QUORAL_DATA_LOSS;
+}
 
 /* Writes a request's header if the status is CLIENT_POOL_PLAIN, and otherwise a reply's. Returns the frame. */
 slice_t client_pool_header_write(const client_pool_header_t *header,

@@ -14,7 +14,8 @@ from typing import Callable, List, Optional, Tuple
 
 from ._filter import Filter
 from ._fleet import Event
-from ._pool_wire import (BUSY, FAILED, FALLBACK, INVITED, LAST, PLAIN, READY, REJECTED, RETRY, parse_reply,
+from ._pool_outliers import record_reply
+from ._pool_wire import (BUSY, FAILED, FALLBACK, FAULTS, INVITED, LAST, PLAIN, READY, REJECTED, RETRY, parse_reply,
                          request_header)
 from ._pool_workers import CONNECTED, CONNECTING, IDLE, Worker, Workers
 from ._stats import Stats
@@ -155,13 +156,12 @@ class PoolCore:
                 request.error = Error(Code.of(code) or Code.UNKNOWN, frames[2].decode(errors="replace"), True)
             else:
                 request.reply = frames[2:]
+            record_reply(self.workers, worker, request.error is not None and request.error.code in FAULTS, now)
             self._finish(request)
 
     def _replied(self, worker: Worker, request: Request, now: float) -> None:
         seconds = now - request.moved_at
         self._measure(seconds)
-        if now >= worker.avoid_until:
-            worker.request_failures = 0
         worker.answered_sent_at = max(worker.answered_sent_at, request.moved_at)
         if request.position == 1:
             worker.alone_time = seconds

@@ -16,6 +16,7 @@ import zmq
 
 from ._frames import receive, send
 from ._pool import PoolCore, Request, next_id
+from ._pool_outliers import HISTORY_MASK
 from ._pool_sockets import QUICK, PoolSockets
 from ._pool_wire import OK, PLAIN, parse_reply, request_header
 from ._pool_workers import Worker
@@ -98,6 +99,7 @@ class Direct:
             if header and header[0] in (OK, PLAIN) and header[2] and header[3] == request.id:
                 self._unfinished = None
                 worker.window, request.reply, request.is_done = header[2], message[2:], True
+                worker.faults = worker.faults << 1 & HISTORY_MASK
                 self._core.stats.requests += 1
             else:
                 self._unfinished = request, worker, message

@@ -6,9 +6,13 @@ import math
 import struct
 from typing import Optional, Tuple
 
+from .errors import Code
+
 MAGIC = b"QRP1"
 PLAIN, OK, FAILED, BUSY, REJECTED, READY = range(6)  # statuses; a plain worker echoes the request's, which is PLAIN
 RETRY, INVITED, LAST, FALLBACK = 1, 2, 4, 8  # flags of a request
+# The codes of FAILED that suggest a broken worker. All others are a handler's deliberate answer to the request.
+FAULTS = frozenset((Code.UNKNOWN, Code.INTERNAL, Code.UNAVAILABLE, Code.DATA_LOSS))
 NO_DEADLINE = 0xffffffff
 WINDOW_MAX = 0xffff
 REPLY = struct.Struct(">4sBBHI")  # magic, status, error code, window, ID

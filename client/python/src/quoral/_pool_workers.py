@@ -47,6 +47,8 @@ class Worker:
         self.answered_sent_at = 0.0  # when the newest request that it has answered was sent
         self.alone_time = 0.0  # how long it took for the last request that it got while it had no other
         self.request_failures, self.avoid_until = 0, 0.0
+        self.faults, self.fault_at = 0, 0.0  # a bit for each recent reply, the newest lowest; and when one was last set
+        self.is_outlier = False  # it is avoided because of its faults
         self.turn = 0.0  # its virtual time in stride scheduling, which advances by 1 / weight per turn
         self.last_id = 0
         self.has_last_attempt = False  # whether the newest request that it was sent is a last attempt
@@ -68,6 +70,9 @@ class Worker:
         if now >= self.avoid_until:
             self.request_failures += 1
             self.avoid_until = now + backoff(self.request_failures - 1, AVOID_FIRST, AVOID_MAX)
+
+    def stop_avoiding(self) -> None:
+        self.request_failures, self.avoid_until, self.is_outlier = 0, 0.0, False
 
 
 class Workers:
@@ -123,8 +128,8 @@ class Workers:
             worker = self.by_address[worker_id(address, key)] = Worker(address, self.chance.random(), key)
         worker.instances[instance.name], self.by_name[instance.name] = instance, worker
         if before is None or before.create_revision != instance.create_revision:  # it may be a new process
-            worker.connect_failures = worker.request_failures = 0
-            worker.avoid_until = 0.0
+            worker.connect_failures = worker.faults = 0
+            worker.stop_avoiding()
         self._update(worker)
 
     def _update(self, worker: Worker) -> None:

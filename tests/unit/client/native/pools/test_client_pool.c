@@ -24,6 +24,7 @@ typedef struct {
     client_pool_worker_t *linked; /* NULL without a link */
     bool is_established;
     bool has_status; /* it has sent a message that is not plain */
+    quoral_code_t error; /* of its FAILED replies; 0 stands for NOT_FOUND */
     unsigned opened;
     unsigned received;
     uint32_t held[LIMIT_POOL_IN_FLIGHT]; /* ids, which are also the numbers of the requests */
@@ -287,7 +288,8 @@ static void answer_with(rig_t *rig, size_t i, size_t at, client_pool_status_t st
     uint32_t id = peer->held[at];
     memmove(peer->held + at, peer->held + at + 1, (--peer->held_n - at) * sizeof id);
     rig->records[id].sent -= status >= CLIENT_POOL_BUSY;
-    tell(rig, i, (client_pool_header_t){.status = status, .code = QUORAL_NOT_FOUND, .window = window, .id = id},
+    uint8_t code = (uint8_t)(peer->error ? peer->error : QUORAL_NOT_FOUND);
+    tell(rig, i, (client_pool_header_t){.status = status, .code = code, .window = window, .id = id},
          status <= CLIENT_POOL_OK ? slice(&id, sizeof id) : slice_str("why\n"));
 }
 
@@ -307,7 +309,8 @@ static size_t round_trip(rig_t *rig)
     const record_t *record = ask(rig, HOUR_MS, false);
     size_t receiver = rig->last_receiver;
     assert_int_equal(record->sent, 1);
-    answer(rig, receiver, rig->peers[receiver].held_n - 1);
+    const peer_t *peer = &rig->peers[receiver];
+    answer_with(rig, receiver, peer->held_n - 1, peer->error ? CLIENT_POOL_FAILED : CLIENT_POOL_PLAIN, IN_FLIGHT);
     assert_int_equal(record->results, 1);
     return receiver;
 }
@@ -569,6 +572,70 @@ TEST(a_handler_error_is_final_and_does_not_count_against_the_worker)
     assert_int_equal(quoral_stats_get(rig->stats, QUORAL_STAT_ERRORS), 2);
 }
 
+/* Makes `n` round trips, and returns how many went to worker `i`. */
+static unsigned share_of(rig_t *rig, size_t i, unsigned n)
+{
+    unsigned share = 0;
+    while (n-- > 0) {
+        share += round_trip(rig) == i;
+    }
+    return share;
+}
+
+TEST(a_worker_that_keeps_failing_unexpectedly_gets_one_request_per_pause_until_it_recovers)
+{
+    rig_t *rig = *state;
+    add_equal(rig, 3);
+    rig->peers[0].error = QUORAL_NOT_FOUND;
+    assert_int_equal(share_of(rig, 0, 300), 100);
+    rig->peers[0].error = QUORAL_UNKNOWN;
+    assert_int_equal(share_of(rig, 0, 300), 4);
+    for (uint64_t ms = 1000; ms <= 16000; ms *= 2) {
+        pass(rig, ms - 1);
+        change(rig, 0, INSTANCE_SET_READY);
+        assert_int_equal(share_of(rig, 0, 30), 0);
+        pass(rig, 1);
+        assert_int_equal(share_of(rig, 0, 30), 1);
+    }
+    rig->peers[0].error = QUORAL_OK;
+    pass(rig, 30000);
+    assert_in_range(share_of(rig, 0, 30), 9, 11);
+}
+
+TEST(outliers_are_readmitted_when_the_others_fail_too)
+{
+    rig_t *rig = *state;
+    add_equal(rig, 3);
+    rig->peers[0].error = rig->peers[1].error = QUORAL_INTERNAL;
+    assert_int_equal(share_of(rig, 2, 100), 92);
+    rig->peers[2].error = QUORAL_INTERNAL;
+    assert_in_range(share_of(rig, 2, 300), 99, 102);
+}
+
+TEST(a_failing_zone_is_left_unless_the_other_has_failed_recently)
+{
+    rig_t *rig = *state;
+    add(rig, 1, 1, "b");
+    add_equal(rig, 1);
+    rig->peers[0].error = QUORAL_UNKNOWN;
+    assert_int_equal(share_of(rig, 0, 100), 32);
+    rig->peers[1].error = QUORAL_UNKNOWN;
+    assert_int_equal(share_of(rig, 1, 100), 15);
+    rig->peers[1].error = QUORAL_OK;
+    pass(rig, 30000);
+    assert_int_equal(share_of(rig, 0, 100), 1);
+}
+
+TEST(requests_are_still_sent_when_outliers_hold_all_connections)
+{
+    rig_t *rig = *state;
+    for (size_t i = 0; i < WORKERS; i++) {
+        add(rig, i, 1, i > 0 ? "a" : "b")->error = QUORAL_UNKNOWN;
+    }
+    publish(rig);
+    share_of(rig, 0, 40 * LIMIT_POOL_CONNECTIONS); /* round_trip checks that each is sent at once */
+}
+
 TEST(refused_requests_keep_their_order_and_wait_for_an_invitation_or_a_second)
 {
     rig_t *rig = *state;
@@ -814,6 +881,7 @@ static void act(rig_t *rig, prng_t *prng)
     } else if (what >= 92 && what < 97 && peer->is_listed) {
         unlist(rig, i);
     } else if (what >= 97) {
+        peer->error = prng_below(prng, 2) ? QUORAL_INTERNAL : QUORAL_OK;
         peer->refuses = prng_below(prng, 4) == 0;
         peer->is_silent = prng_below(prng, 4) == 0;
         peer->rejects_sends = peer->is_established && prng_below(prng, 4) == 0;

@@ -1,0 +1,18 @@
+/* client_pool_outliers: avoids a worker whose handler keeps failing while others succeed. Such a worker usually fails
+ * at once, so it is the least loaded and would get most requests. Pure; its state is in client_pool_worker_t.
+ *
+ * A worker is an outlier after 4 faults in a row (client_pool_code_is_fault), plus 2 for each fault among the last 32
+ * replies of the best worker in its group. A fixed count, like Envoy's consecutive_5xx, would let bad requests or the
+ * outage of a shared database eject healthy workers, and a cap on ejections would leave broken ones in use. Here,
+ * faults that occur everywhere raise the count, which also readmits earlier outliers. The best worker is never an
+ * outlier in its group.
+ *
+ * Workers of other groups, such as remote zones, get no requests, so their clean record proves little. Compared with
+ * them, it takes 32 faults in a row, and their own faults are disregarded after the longest pause. */
+#pragma once
+
+#include "client/native/pools/client_pool_workers.h"
+
+/* Records a reply that came in time, and starts or ends the avoidance of workers. */
+void client_pool_outliers_record(client_pool_workers_t *workers, client_pool_worker_t *worker,
+                                 bool is_fault, uint64_t now_us);
