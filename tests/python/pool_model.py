@@ -34,6 +34,7 @@ class ModelWorker(Actor):
         self.model, self.name, self.padding = model, name, [b"plain"] * is_plain
         self.core = ServeCore("s", concurrency, Stats())
         self.inbox, self.deaf_from, self.deaf_until, self.is_dead = [], 0, 0, False
+        self.link_free_at = 0  # when its network link has carried all requests
         self.error = lambda request: 0  # the code with which the handler fails at once
 
     def receive(self, frames):
@@ -105,7 +106,9 @@ class ModelPool(Actor):
                 self.links[worker.name] = link
                 self.core.connected(link, model.now)
             elif kind == SEND:
-                model.at(model.now + self.delay, worker.receive, [self.name, *frames])
+                size = model.requests[int(frames[2])].size - len(frames[2])
+                worker.link_free_at = max(worker.link_free_at, model.now) + size / model.bytes_per_second
+                model.at(worker.link_free_at + self.delay, worker.receive, [self.name, *frames])
         for request in self.core.finished:
             request.ended = model.now
             model.unfinished -= 1
@@ -118,6 +121,7 @@ class Model:
     def __init__(self, workers, pools=1, concurrency=1, is_plain=False, seed=0):
         self.now, self.events, self.order, self.chance = 0.0, [], itertools.count(), random.Random(seed)
         self.requests, self.started, self.unfinished = [], [], 0
+        self.payload, self.bytes_per_second = [], 100e6  # further frames of each request, and a worker's bandwidth
         self.workers = {name: ModelWorker(self, name, concurrency, is_plain) for name in "abcdefghijklmnop"[:workers]}
         self.pools = [ModelPool(self, number) for number in range(pools)]
 
@@ -125,7 +129,7 @@ class Model:
         heapq.heappush(self.events, (time, next(self.order), function, arguments))
 
     def submit(self, seconds, timeout=1000, after=0, pool=0, kind="", idempotent=False):
-        request = Request([b"%d" % len(self.requests)], idempotent, timeout, self.now + after, None)
+        request = Request([b"%d" % len(self.requests), *self.payload], idempotent, timeout, self.now + after, None)
         request.seconds, request.kind, request.runs = seconds, kind, []
         request.began, request.pool = self.now + after, pool
         self.requests.append(request)

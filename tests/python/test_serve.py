@@ -56,6 +56,25 @@ class Load(unittest.TestCase):
             model.run()
             self.assertEqual((model.started, model.pools[0].core.stats.errors), (model.requests, 0))
 
+    def test_large_requests_are_not_uploaded_again_and_again(self):
+        for bandwidth, each in itertools.product([30e6, 100e6, 1e9], [1, 4]):
+            model = Model(1, 15)
+            model.payload, model.bytes_per_second = [bytes(12 << 20)], bandwidth
+            for i in range(15 * each):
+                model.submit(1, pool=i % 15)
+            model.run()
+            self.assertLess(model.refusals, 2 * len(model.requests))
+            self.assertLess(model.now, 1.25 * len(model.requests))
+
+    def test_callers_that_have_given_up_delay_a_large_request_by_one_job_at_most(self):
+        model = Model(1, 30)
+        model.payload, model.bytes_per_second = [bytes(12 << 20)], math.inf
+        for i in range(29):
+            model.submit(1, timeout=0.5, pool=i)
+        patient = model.submit(1, pool=29)
+        model.run()
+        self.assertLess(patient.ended, 3.1)
+
     def test_only_the_job_that_kills_its_workers_fails(self):
         for (pools, is_plain), seed in itertools.product([(4, False), (1, True)], range(20)):
             model = Model(4, pools, is_plain=is_plain, seed=seed)

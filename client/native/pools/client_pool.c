@@ -13,6 +13,7 @@ enum {
     /* A request that timed out still occupies its worker, but only for this long, since a ROUTER may never reply. */
     FORGET_US = 10000000,
     ENVELOPE_FRAMES = 2,
+    PROBE_BYTES_PER_S = 128 << 10, /* what probing a busy worker may cost */
 };
 
 /* A request that a worker has been sent and has not answered. */
@@ -321,6 +322,15 @@ static bool is_refusal(client_pool_status_t status)
     return status == CLIENT_POOL_BUSY || status == CLIENT_POOL_REJECTED;
 }
 
+/* The probe after a window of 0 is a whole request, so the pool waits longer if its requests are large. */
+static void delay_probe(client_pool_worker_t *worker, const client_pool_request_t *request,
+                        uint64_t now_us)
+{
+    uint64_t probe_us = now_us + earlier((uint64_t)request->bytes * US_PER_S / PROBE_BYTES_PER_S,
+                                         (uint64_t)request->timeout_ms * US_PER_MS / 2);
+    worker->probe_us = probe_us > worker->probe_us ? probe_us : worker->probe_us;
+}
+
 /* Applies a message's header, and ends the attempt that it answers. Returns the request that waits for it, or NULL. */
 static client_pool_request_t *match(client_pool_t *self, client_pool_worker_t *worker,
                                     const client_pool_header_t *header, const slice_t *body,
@@ -346,6 +356,9 @@ static client_pool_request_t *match(client_pool_t *self, client_pool_worker_t *w
     }
     if (!attempt) {
         return NULL;
+    }
+    if (attempt->request && worker->window == 0 && header->status != CLIENT_POOL_REJECTED) {
+        delay_probe(worker, attempt->request, now_us);
     }
     if (attempt->request && !is_refusal(header->status)) {
         record_answer(self, attempt, now_us);

@@ -16,6 +16,7 @@ enum {
     SHORTEST_JOB_US = 10, /* shorter jobs count as this long, which bounds the queue */
     INVITE_GAP_US = 2000, /* how long invited callers have before the next ones are invited too */
     BLOCKED_MAX = 4096,   /* further callers get no invitation, and try again on their own timer */
+    UPLOAD_BYTES_PER_US = 50, /* how fast an invited caller is assumed to send */
     /* A last attempt may kill the worker, so the requests behind it get this long to be handed back. */
     LAST_DELAY_US = 20000,
 };
@@ -25,6 +26,7 @@ struct client_serve_caller {
     uint64_t hash;
     int held; /* its jobs that have not been answered */
     bool is_blocked;
+    size_t bytes;                          /* the size of its last request, if it is blocked */
     TAILQ_ENTRY(client_serve_caller) link; /* among the blocked ones */
     slice_t route;                         /* its bytes follow this struct */
 };
@@ -56,8 +58,13 @@ static void free_if_unused(client_serve_t *self, client_serve_caller_t *caller)
     }
 }
 
-static void block(client_serve_t *self, client_serve_caller_t *caller)
+static void block(client_serve_t *self, const client_serve_job_t *job)
 {
+    client_serve_caller_t *caller = job->caller;
+    caller->bytes = 0;
+    for (size_t i = job->body_at; i < job->frames_n; i++) {
+        caller->bytes += job->frames[i].len;
+    }
     if (!caller->is_blocked && self->blocked < BLOCKED_MAX) {
         caller->is_blocked = true;
         TAILQ_INSERT_TAIL(&self->wait_list, caller, link);
@@ -119,6 +126,21 @@ static uint16_t window_of(const client_serve_caller_t *caller, int places)
     return (uint16_t)(caller->held + places < UINT16_MAX ? caller->held + places : UINT16_MAX);
 }
 
+/* Returns how long to wait for an invited request, since inviting more callers would waste their uploads. The caller
+ * may have nothing left to send, so the wait is short beside a job, and all waits last one job at most. */
+static uint64_t invite_gap_us(const client_serve_t *self, size_t bytes, uint64_t now_us)
+{
+    uint64_t typical_us = (uint64_t)self->typical_us;
+    uint64_t idle_us = now_us - self->finished_us;
+    /* After the first invitation, a second invited request still gets the extra place. */
+    if (idle_us == 0 || idle_us >= typical_us) {
+        return INVITE_GAP_US;
+    }
+    uint64_t gap_us =
+        earlier(bytes / UPLOAD_BYTES_PER_US, earlier(typical_us / 4, typical_us - idle_us));
+    return gap_us > INVITE_GAP_US ? gap_us : INVITE_GAP_US;
+}
+
 /* Shares the free places among the pools that have waited longest. Returns the window of `replying_to`, if any. */
 static uint16_t invite(client_serve_t *self, const client_serve_caller_t *replying_to,
                        uint64_t now_us)
@@ -132,7 +154,7 @@ static uint16_t invite(client_serve_t *self, const client_serve_caller_t *replyi
         assert(caller);
         next = TAILQ_NEXT(caller, link);
         unblock(self, caller);
-        self->invite_us = now_us + INVITE_GAP_US;
+        self->invite_us = now_us + invite_gap_us(self, caller->bytes, now_us);
         uint16_t window = window_of(caller, places / count);
         if (caller == replying_to) {
             found = window;
@@ -177,7 +199,7 @@ static void hand_back(client_serve_t *self, client_serve_job_t *job)
         refuse(self, job, CLIENT_POOL_REJECTED, self->is_closed ? 0 : CLIENT_POOL_FALLBACK,
                "it is draining");
     } else {
-        block(self, job->caller);
+        block(self, job);
         refuse(self, job, CLIENT_POOL_BUSY, 0, "");
     }
 }
@@ -248,7 +270,7 @@ static void admit(client_serve_t *self, client_serve_job_t *job, const client_po
         self->waiting++;
         self->retries += job->is_retry;
         if (++job->caller->held >= header->window) {
-            block(self, job->caller);
+            block(self, job);
         }
     }
 }
@@ -326,7 +348,7 @@ static void reply_to_pool(client_serve_t *self, const client_serve_job_t *job, q
     unblock(self, caller);
     int places = free_places(self, false, now_us);
     if (self->blocked > 0 || places <= 0) {
-        block(self, caller);
+        block(self, job);
         header.window = invite(self, caller, now_us);
     } else {
         header.window = window_of(caller, places);
@@ -343,6 +365,7 @@ bool client_serve_finish(client_serve_t *self, client_serve_job_t **job_p, quora
     assert(self->running > 0);
     self->running--;
     self->stall_us = DEADLINE_NONE;
+    self->finished_us = now_us;
     measure(self, now_us - job->moved_us);
     client_stats_add(self->cfg.stats, QUORAL_STAT_ERRORS, code != QUORAL_OK);
     bool has_reply = job->caller || code == QUORAL_OK;

@@ -58,6 +58,7 @@ typedef struct {
     int backlog;       /* how many jobs may wait */
     uint64_t stall_us; /* when the running jobs count as slow; never while a handler is free */
     uint64_t invite_us;
+    uint64_t finished_us; /* when the last job ended */
     bool is_draining;
     bool is_closed;
 } client_serve_t;

@@ -23,6 +23,7 @@ from .errors import Code, Error
 
 REQUESTS_MAX, BYTES_MAX = 10000, 64 << 20  # limits on a pool's unfinished requests and the total size of their bodies
 PROBE_WAIT = 1.0  # seconds after which a window of 0 becomes 1, in case the worker sends no invitation
+PROBE_RATE = 128 << 10  # bytes per second that such probes may cost, since each sends a whole request
 ABANDONED_WAIT = 10.0  # seconds after which a request that timed out or was cancelled is assumed to get no reply
 OPEN, CLOSE, SEND = range(3)
 Command = Tuple[int, Worker, List[bytes]]
@@ -142,6 +143,8 @@ class PoolCore:
             self.invited.append(worker)
             return
         request = worker.requests.pop(request_id, None)
+        if request and not window and status != REJECTED:
+            worker.probe_at = now + max(min(request.size / PROBE_RATE, request.timeout / 2), PROBE_WAIT)
         if request is None:
             worker.abandoned.pop(request_id, None)
         elif status in (BUSY, REJECTED):

@@ -19,6 +19,7 @@ LONG_JOB = 0.05  # beside jobs of this length a round trip costs little, so no r
 SHORTEST_JOB = 1e-5  # shorter jobs count as this long, which bounds the queue
 STALL_MIN = 0.002  # a job that is shorter than this never counts as slow
 INVITE_GAP = 0.002  # how long invited callers have before the next ones are invited too
+UPLOAD_RATE = 50e6  # bytes per second at which an invited caller is assumed to send
 LAST_DELAY = 0.02  # a last attempt may kill the worker, so the requests behind it get this long to be handed back
 BLOCKED_MAX = 4096  # further callers get no invitation, and try again on their own timer
 Caller = Tuple[bytes, ...]  # a pool's routing ID, or a plain caller's envelope
@@ -52,11 +53,12 @@ class ServeCore:
         self.running = 0
         self.retries = 0  # queued and running jobs that may have killed another worker
         self.held: Dict[Caller, int] = {}  # queued and running jobs by pool
-        self.blocked: OrderedDict[Caller, None] = OrderedDict()  # pools that have used their window, oldest first
+        # The pools that have used their window, oldest first, each with the size of its last request.
+        self.blocked: OrderedDict[Caller, int] = OrderedDict()
         self.typical = 0.0  # the usual duration of a job, or 0 before the first
         self.backlog = 0  # how many jobs may wait
         self.stall_at = math.inf  # when the running jobs count as slow; infinite while a handler is free
-        self.invite_at = 0.0
+        self.invite_at = self.finished_at = 0.0
         self.is_draining = self.is_closed = False
 
     # ---- input ----
@@ -95,12 +97,12 @@ class ServeCore:
             self.retries += flags & RETRY
             held = self.held[job.caller] = self.held.get(job.caller, 0) + 1
             if held >= window:
-                self._block(job.caller)
+                self._block(job)
 
     def finish(self, job: Job, code: int, reply: List[bytes], now: float) -> None:
         """Ends a started job. If `code` is not 0, the handler has failed, and `reply` holds the message."""
         self.running -= 1
-        self.stall_at = math.inf
+        self.stall_at, self.finished_at = math.inf, now
         self._measure(max(now - job.started_at, SHORTEST_JOB))
         if code:
             self.stats.errors += 1
@@ -112,7 +114,7 @@ class ServeCore:
         self._release(job)
         self.blocked.pop(job.caller, None)
         if self.blocked or (places := self._places(now)) <= 0:
-            self._block(job.caller)
+            self._block(job)
             window = self._invite(now, job.caller)
         else:
             window = self._window(job.caller, places)
@@ -180,17 +182,26 @@ class ServeCore:
     def _window(self, caller: Caller, places: int) -> int:
         return min(self.held.get(caller, 0) + places, WINDOW_MAX)
 
-    def _block(self, caller: Caller) -> None:
+    def _block(self, job: Job) -> None:
         if len(self.blocked) < BLOCKED_MAX:
-            self.blocked[caller] = None
+            self.blocked[job.caller] = sum(map(len, job.body))
+
+    def _invite_gap(self, size: int, now: float) -> float:
+        """Returns how long to wait for an invited request, since inviting more callers would waste their uploads.
+
+        The caller may have nothing left to send, so the wait is short beside a job, and all waits last one job at most.
+        """
+        if now == self.finished_at:  # a second invited request still gets the extra place
+            return INVITE_GAP
+        return max(min(size / UPLOAD_RATE, self.typical / 4, self.finished_at + self.typical - now), INVITE_GAP)
 
     def _invite(self, now: float, replying_to: Optional[Caller] = None) -> int:
         """Shares the free places among the pools that have waited longest. Returns the window of `replying_to`."""
         places, found = self._places(now), 0
         count = min(places, len(self.blocked))
         for _ in range(count):
-            caller = self.blocked.popitem(last=False)[0]
-            window, self.invite_at = self._window(caller, places // count), now + INVITE_GAP
+            caller, size = self.blocked.popitem(last=False)
+            window, self.invite_at = self._window(caller, places // count), now + self._invite_gap(size, now)
             if caller == replying_to:
                 found = window
             else:
@@ -220,7 +231,7 @@ class ServeCore:
             self._refuse(job, REJECTED, b"it is draining", 0 if self.is_closed else FALLBACK)
         else:
             self._refuse(job, BUSY, b"")
-            self._block(job.caller)
+            self._block(job)
 
     def _deny(self, job: Job) -> None:
         if job.id is None:  # a plain caller would take a message for a result

@@ -49,6 +49,7 @@ typedef struct {
     size_t peers_n;
     size_t links_n;
     size_t last_receiver;
+    quoral_bytes_t payload;      /* a second frame for each request, unless it is empty */
     client_pool_header_t header; /* of the last request, without its service */
     quoral_stats_t *stats;
     record_t records[REQUESTS];
@@ -258,8 +259,8 @@ static record_t *ask(rig_t *rig, uint32_t timeout_ms, bool is_idempotent)
     uint32_t id = (uint32_t)rig->records_n++;
     record_t *record = &rig->records[id];
     *record = (record_t){.is_idempotent = is_idempotent, .deadline_us = rig->now_us + (uint64_t)timeout_ms * MS};
-    client_pool_submission_t submission = {.frames = &(quoral_bytes_t){&id, sizeof id},
-                                           .frames_n = 1,
+    client_pool_submission_t submission = {.frames = (quoral_bytes_t[]){{&id, sizeof id}, rig->payload},
+                                           .frames_n = rig->payload.len > 0 ? 2 : 1,
                                            .timeout_ms = timeout_ms,
                                            .is_idempotent = is_idempotent,
                                            .tag = record};
@@ -661,6 +662,22 @@ TEST(refused_requests_keep_their_order_and_wait_for_an_invitation_or_a_second)
     assert_int_equal(quoral_stats_get(rig->stats, QUORAL_STAT_REQUESTS), 10);
     assert_int_equal(quoral_stats_get(rig->stats, QUORAL_STAT_REFUSALS), IN_FLIGHT);
     assert_int_equal(quoral_stats_get(rig->stats, QUORAL_STAT_QUEUE_US), 10 * 1000 * MS);
+}
+
+TEST(a_large_request_waits_longer_for_an_invitation_but_at_most_half_its_timeout)
+{
+    static char mebibyte[1 << 20];
+    rig_t *rig = *state;
+    rig->payload = (quoral_bytes_t){mebibyte, sizeof mebibyte};
+    add_equal(rig, 1);
+    for (int is_short = 0; is_short < 2; is_short++) {
+        ask(rig, is_short ? 6000 : HOUR_MS, false);
+        answer_with(rig, 0, 0, CLIENT_POOL_BUSY, 0);
+        pass(rig, is_short ? 2999 : 7999);
+        assert_int_equal(rig->peers[0].held_n, 0);
+        pass(rig, 2);
+        answer_with(rig, 0, 0, CLIENT_POOL_OK, 1);
+    }
 }
 
 TEST(a_worker_that_rejects_a_request_is_avoided_and_its_reason_is_reported)

@@ -29,6 +29,7 @@ typedef struct {
     uint32_t requests_n;
     client_serve_job_t *running[HANDLERS];
     size_t running_n;
+    slice_t body;    /* of each request */
     size_t frame_at; /* within the message that is being sent */
     char receiver;
     char sent[256]; /* "CALLER STATUS ID WINDOW;" for each message */
@@ -108,6 +109,7 @@ static served_t *ask_for(rig_t *rig, char caller, const char *service, uint8_t f
     request->deadline_us = service ? rig->now_us + (uint64_t)remaining_ms * MS : DEADLINE_NONE;
     request->frames[0] = slice(&request->caller, 1);
     request->frames[1] = service ? client_pool_header_write(&header, request->header) : slice_str("id");
+    request->frames[3] = rig->body;
     request->job = (client_serve_job_t){.frames = request->frames, .frames_n = 4};
     client_serve_receive(&rig->core, &(client_serve_job_t *){&request->job}, rig->now_us, rig->now_us);
     settle(rig);
@@ -178,6 +180,25 @@ TEST(a_request_for_another_service_is_rejected)
     ask_for(rig, 'a', "resizer", 0, HOUR_MS);
     assert_sent(rig, "a rejected 0 0;");
     assert_int_equal(ask_for(rig, 'a', "scale", 0, HOUR_MS)->starts, 1);
+}
+
+TEST(invitations_wait_for_large_uploads_but_no_longer_than_one_job)
+{
+    static char large[5000000];
+    rig_t *rig = *state;
+    rig->body = slice(large, sizeof large);
+    for (int i = 0; i < 10; i++) {
+        ask(rig, (char)('a' + i));
+    }
+    pass(rig, 500);
+    rig->sent[0] = '\0';
+    finish(rig, QUORAL_OK);
+    pass(rig, 101);
+    assert_sent(rig, "b ready 0 1;a ok 0 0;c ready 0 1;");
+    pass(rig, 1);
+    assert_sent(rig, "d ready 0 1;");
+    pass(rig, 410);
+    assert_int_equal(rig->core.blocked, 0);
 }
 
 TEST(ten_milliseconds_of_jobs_may_wait_and_an_invited_one)
