@@ -148,6 +148,13 @@ def test_a_failed_handler_is_reported_at_once_and_does_not_count_against_its_wor
     assert (near.started(), far.started()) == (["fail"] * 32 + ["next"], [])
 
 
+@scenario(workers=("python",), also_in_ci=[("python", "python")])
+def test_a_worker_that_keeps_raising_is_avoided(service):
+    caller, near, far = two_zones(service)
+    wait_until("the pool tries the other zone", lambda: caller.request("raise") and far.started(), interval=0)
+    assert len(near.started()) >= 32
+
+
 @scenario(callers=["c"])
 def test_an_oversized_reply_is_a_handler_error(service):
     worker, caller = service.worker(), service.caller()
