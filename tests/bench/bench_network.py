@@ -16,8 +16,8 @@ from collections.abc import Iterator
 from google.protobuf import json_format
 
 from bench_fanout import Broken
-from delayed_network import DelayedNetwork
 from harness import cluster, netns, resources, support
+from harness.delayed_network import DelayedNetwork
 
 NEAR_MS, LONG_MS, FAR_MS, LOSS = 20, 100, 300, 0.01
 GETS_PER_S, PUTS_PER_S = 1000, 200

@@ -3,6 +3,6 @@
 import pytest
 
 pytest.register_assert_rewrite("harness", "api", "backup", "cli", "clusters", "conditions", "deployment", "migration",
-                               "security", "server", "services", "storage", "upgrade", "web", "zeromq")
+                               "partial", "security", "server", "services", "storage", "upgrade", "web", "zeromq")
 
 pytest_plugins = ["harness.fixtures", "harness.selection", "harness.isolation", "harness.reporting", "harness.resuming"]

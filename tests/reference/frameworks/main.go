@@ -8,6 +8,9 @@
 //	frameworks resolve ETCD TARGET           calls through etcd's gRPC resolver, once for each line of input
 //	frameworks fill ETCD CA MEGABYTES        writes random values
 //	frameworks application ETCD CA RATE      a clientv3 program that must survive a migration
+//	frameworks requests ETCD TLS KEY RATE    puts and gets with clientv3; TLS is a directory of certificates
+//	frameworks streams ETCD TLS URL NAME TTL a lease and a watch that start on the member at URL
+//	frameworks ballast ETCD TLS              writes large values at a steady rate
 package main
 
 import (
@@ -141,6 +144,12 @@ func main() {
 		fill(args[1], args[2], args[3])
 	case len(args) == 4 && args[0] == "application":
 		application(args[1], args[2], args[3])
+	case len(args) == 5 && args[0] == "requests":
+		requests(args[1], args[2], args[3], args[4])
+	case len(args) == 6 && args[0] == "streams":
+		streams(args[1], args[2], args[3], args[4], args[5])
+	case len(args) == 3 && args[0] == "ballast":
+		ballast(args[1], args[2])
 	default:
 		log.Fatal("unknown arguments; see the top of tests/reference/frameworks/main.go")
 	}

@@ -1,4 +1,4 @@
-"""A network that delays and loses the packets between members, for the ./dev bench rows of bench_network.py.
+"""A network that delays and loses the packets between members.
 
 Few kernels have netem, so each member's namespace routes the other members' addresses to a TUN device. This file, run
 as a program, carries the packets from one device to another. TCP's slow start, buffers and retransmissions are
