@@ -133,6 +133,22 @@ static void follow_rivals(peer_t *self, uint64_t now_us, outbox_t *out)
     }
 }
 
+/* The wait for unreachable voters runs only while this member reaches a majority. Losing the majority pauses the wait,
+ * because a flapping link would prevent every election if the wait started over. */
+static void update_voter_wait(peer_t *self, uint64_t now_us)
+{
+    conflicts_t *state = &self->conflicts;
+    const own_state_t own = conflicts_own_state(self, now_us);
+    uint64_t wait_us = CONFLICT_CONFIRM * self->silent_us;
+    if (!own.is_serving && !own.has_majority) {
+        state->stranded_until_us = now_us + wait_us - state->waited_us;
+    } else if (now_us < state->stranded_until_us) {
+        state->waited_us = wait_us - (state->stranded_until_us - now_us);
+    } else if (state->stranded_until_us != 0) {
+        state->waited_us = wait_us;
+    }
+}
+
 void conflicts_end_turn(peer_t *self, uint64_t now_us, outbox_t *out)
 {
     conflicts_t *state = &self->conflicts;
@@ -141,12 +157,9 @@ void conflicts_end_turn(peer_t *self, uint64_t now_us, outbox_t *out)
     }
     if (state->serves) {
         state->serving_until_us = now_us + CONFLICT_LEADERLESS * self->silent_us;
-        state->stranded_until_us = 0;
+        state->stranded_until_us = state->waited_us = 0;
     } else if (self->cfg.has_run || state->serving_until_us != 0) {
-        const own_state_t own = conflicts_own_state(self, now_us);
-        if (!own.is_serving && !own.has_majority) {
-            state->stranded_until_us = now_us + CONFLICT_CONFIRM * self->silent_us;
-        }
+        update_voter_wait(self, now_us);
     }
     state->serves = state->has_leader && state->own == CONFLICT_NONE && !state->is_muted &&
                     !self->committed.is_restoring;

@@ -40,6 +40,7 @@ typedef struct {
     bool serves;                /* as of the latest turn */
     uint64_t serving_until_us;  /* if it no longer does, its cluster counts as serving until then */
     uint64_t stranded_until_us; /* it has had no majority, and waits for all voters until then */
+    uint64_t waited_us;         /* how much of that wait it has spent since it last served */
     peer_stray_t strays[LIMIT_PEER_GUESTS];
     size_t stray_count;
     bool is_gateways_due, is_maintenance_due; /* they have not been sent the latest state */

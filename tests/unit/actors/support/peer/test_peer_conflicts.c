@@ -273,6 +273,36 @@ TEST(a_member_that_regains_a_majority_first_waits_for_the_other_voters)
     core_test_end(&test);
 }
 
+/* Ends a long partition from member 2 for one second. Returns whether a vote request is then sent. */
+static bool campaigns_after_brief_contact(core_test_t *test)
+{
+    wait_s(test, 10);
+    for (int i = 0; i < 4; i++) {
+        peer_rig_say(test, 2, 20, PEER_PREVOTE);
+        peer_rig_wait_until(test, PING_US);
+    }
+    seen.votes_requested = 0;
+    peer_rig_send(test, ACTOR_ELECTION, 2, PEER_REQ_VOTE);
+    collect(test);
+    return seen.votes_requested;
+}
+
+TEST(the_wait_for_other_voters_is_spent_once_for_each_period_without_a_leader)
+{
+    core_test_t test = start("123", "", ROOT, ME);
+    peer_rig_closed(&test, 3);
+    for (int period = 0; period < 2; period++) {
+        peer_rig_set_leader(&test, 0);
+        assert_false(campaigns_after_brief_contact(&test));
+        campaigns_after_brief_contact(&test); /* the wait ends about here */
+        assert_true(campaigns_after_brief_contact(&test));
+        assert_true(campaigns_after_brief_contact(&test));
+        peer_rig_set_leader(&test, 2);
+        wait_s(&test, 1);
+    }
+    core_test_end(&test);
+}
+
 TEST(a_relative_that_only_reaches_a_reused_address_stops_nobody)
 {
     core_test_t test = start("1", "", CHILD, ME);
