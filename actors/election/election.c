@@ -247,16 +247,11 @@ static void step_down(election_t *self, const char *why, uint64_t now_us, outbox
     election_follow(self, now_us, out);
 }
 
-/* A leader whose disk hangs would lead without ever committing: hand over, if there is anybody. */
+/* A member with a stalled disk does not campaign. The replicator decides whether such a leader steps down, because that
+ * depends on the followers' disks. */
 static void mind_disk(election_t *self, uint64_t now_us, outbox_t *out)
 {
-    if (!self->disk_stalled || election_is_alone(self)) {
-        return;
-    }
-    if (self->phase.state == LEADING) {
-        step_down(self, "stepped down: the disk of the write-ahead log is not responding", now_us,
-                  out);
-    } else if (campaigns(self)) {
+    if (self->disk_stalled && campaigns(self) && !election_is_alone(self)) {
         election_follow(self, now_us, out);
     }
 }

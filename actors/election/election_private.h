@@ -8,7 +8,7 @@
  *    |                           request for a vote, HIGHER_TERM, TIMEOUT_NOW               |
  *    |                                                                                 v
  *    +--- vote given, term adopted, lost, timeout ------------------------------- standing
- *    +--- quorum silent, disk stalled, resigned ---- leading <------ votes -----------+
+ *    +---------- quorum silent, resigned ----------- leading <------ votes -----------+
  *
  * Invariants:
  * 1. `term` and `vote` are durable: they change only at HS_DURABLE. No vote is changed within a term (S0).

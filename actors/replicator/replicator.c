@@ -165,6 +165,7 @@ static void leave(replicator_t *self, outbox_t *out)
 
 static void end_of_burst(replicator_t *self, outbox_t *out)
 {
+    replicator_check_stall(self, out);
     replicator_release_held(self, out);
     replicator_make_changes(self, out);
     if (self->lead) {
@@ -189,7 +190,6 @@ static void end_of_burst(replicator_t *self, outbox_t *out)
     }
     replicator_mind_sendings(self, out);
     replicator_keep_log(self, out);
-    replicator_check_stall(self, out);
     if (replicator_log_memory(self) > replicator_cache_share(self)) {
         replicator_trim(self);
     }

@@ -93,7 +93,7 @@ void replicator_on_log_durable(replicator_t *self, const msg_log_durable_t *noti
     }
 }
 
-void replicator_check_stall(replicator_t *self, outbox_t *out)
+static void report_stall(replicator_t *self, outbox_t *out)
 {
     if (self->stalled || self->inflight_count == 0) {
         return;
@@ -106,6 +106,34 @@ void replicator_check_stall(replicator_t *self, outbox_t *out)
         outbox_put(out, ACTOR_ELECTION, &msg);
         outbox_log(out, LEVEL_WARN, "the disk of the write-ahead log is slow",
                    LOG_FIELDS(log_u64("oldest-write-age-us", age_us)));
+    }
+}
+
+/* A leader can commit without its own disk (Raft dissertation, 10.2.1), but it applies nothing meanwhile, and its
+ * heartbeats prevent an election. An election helps only if the other disks work. If all disks pause together, it would
+ * only fail the pending writes and restart every lease's TTL. The heartbeat timer repeats this check. */
+static void step_down_if_overtaken(replicator_t *self, outbox_t *out)
+{
+    assert(self->lead != 0);
+    if (self->durable >= self->majority_index) {
+        self->majority_index = replicator_quorum_match(self);
+        self->majority_us = self->now_us;
+    } else if (self->stalled && self->now_us - self->majority_us >= self->cfg.election_timeout_us) {
+        outbox_log(out, LEVEL_WARN,
+                   "stepped down: the disk of the write-ahead log is not responding",
+                   LOG_FIELDS(log_u64("term", self->lead)));
+        replicator_report(self, MSG_RESIGNED, self->lead, self->cfg.member_id, out);
+        replicator_stop_leading(self, out);
+    }
+}
+
+void replicator_check_stall(replicator_t *self, outbox_t *out)
+{
+    report_stall(self, out);
+    if (self->lead && !replicator_is_quorum(self)) {
+        step_down_if_overtaken(self, out);
+    } else {
+        self->majority_index = 0;
     }
 }
 

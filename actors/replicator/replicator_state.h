@@ -218,6 +218,8 @@ struct replicator {
     inflight_t *inflight;
     size_t inflight_count, inflight_capacity;
     bool stalled;
+    uint64_t majority_index; /* leader: an entry that a majority has synced; 0 = none */
+    uint64_t majority_us;    /* when the leader noticed that */
     uint64_t undelivered_us; /* since when something committed waits for more; 0 = nothing does */
     bool commit_was_told;    /* by itself: no append follows that the store could wait for */
     uint64_t read_told;      /* the highest read index that an actor here was given */
@@ -315,6 +317,7 @@ void replicator_report(replicator_t *self, msg_kind_t kind, uint64_t term, uint6
 /* ---- replicator_disk.c ---- */
 void replicator_write_log(replicator_t *self, outbox_t *out);
 void replicator_on_log_durable(replicator_t *self, const msg_log_durable_t *notice, outbox_t *out);
+/* Reports a stalled disk to election. A leader steps down if a majority works without that disk. */
 void replicator_check_stall(replicator_t *self, outbox_t *out);
 /* The record with the last lsn, up to the last index written, is on its way. */
 void replicator_push_inflight(replicator_t *self, bool is_mark);

@@ -21,7 +21,7 @@
     X(LEADER_SEEN)       /* replicator to election: the term's leader was heard */ \
     X(QUORUM_SEEN)       /* replicator to election: a quorum has answered this leader */ \
     X(RESIGNED)          /* replicator to election: it has stopped leading by itself */ \
-    X(DISK_STALL)        /* replicator to election: the disk hangs, others should lead */ \
+    X(DISK_STALL)        /* replicator to election: the disk hangs, so do not campaign */ \
     X(DISK_OK)           /* replicator to election: it does not hang any more */ \
     X(MEMBERS)           /* replicator to election: the newest configuration in the log */ \
     X(ROLE)              /* election to gateways and lease: who leads which term */ \

@@ -130,12 +130,14 @@ TEST(a_leader_whose_replicator_resigned_follows)
     et_rig_end(&rig);
 }
 
-TEST(a_leader_with_a_stuck_disk_steps_down_and_waits_for_it)
+TEST(a_leader_with_a_stuck_disk_leads_until_it_resigns_and_then_waits_for_the_disk)
 {
     et_rig_t rig = et_rig_of(MEMBERS(1, 2, 3));
     et_lead(&rig);
     et_tell_disk(&rig, MSG_DISK_STALL);
-    et_expect_term(&rig, MSG_STEP_DOWN, 5);
+    et_expect_nothing(&rig);
+    et_tell(&rig, MSG_RESIGNED, 5, 0);
+    assert_int_equal(et_expect_role(&rig).role, ROLE_FOLLOWER);
     et_wake_at(&rig, rig.core.now_us + 10 * TIMEOUT);
     et_expect_nothing(&rig);
     assert_int_equal(et_deadline(&rig), DEADLINE_NONE);
@@ -162,8 +164,6 @@ TEST(alone_a_stuck_disk_ends_nothing)
     et_expect_term(&rig, MSG_LEAD, 5);
     et_tell_disk(&rig, MSG_DISK_STALL);
     et_expect_nothing(&rig);
-    et_tell_members(&rig, MEMBERS(1, 2)); /* now there is somebody */
-    et_expect_term(&rig, MSG_STEP_DOWN, 5);
     et_rig_end(&rig);
 }
 
