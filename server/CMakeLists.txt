@@ -17,7 +17,7 @@ if(Git_FOUND)
 endif()
 set_source_files_properties(options/options_shell.c PROPERTIES COMPILE_DEFINITIONS QUORAL_GIT_SHA="${git_sha}")
 
-add_executable(quorald main.c)
+add_executable(quorald main.c ${PROJECT_SOURCE_DIR}/actors/runtime/libc/assert_shell.c)
 target_link_libraries(quorald PRIVATE server_shell)
 set_target_properties(quorald PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 install(TARGETS quorald RUNTIME COMPONENT programs)

@@ -9,6 +9,7 @@
 #include "messages/limits.h"
 #include "messages/version.h"
 #include "base/containers/hash_shell.h"
+#include "server/log/fatal_shell.h"
 #include "server/process/damage_restart_shell.h"
 #include "server/storage/dir_permissions_shell.h"
 #include "server/process/bus_error_shell.h"
@@ -67,6 +68,7 @@ static int serve(char **argv, options_t *options, log_t *log)
     signals_begin_startup(log);
     damage_restart_init(argv);
     bus_error_install_handler();
+    fatal_flush_on_crash();
     memory_shell_configure(options->budget_bytes);
     zsys_set_io_threads(LIMIT_PEER_IO_THREADS); /* before the first socket */
     raise_descriptor_limit();
@@ -111,7 +113,9 @@ int main(int argc, char **argv)
     } else if (code < 0) {
         code = serve(argv, &options, log);
     }
+    fatal_exit_soon(code); /* closing a log file can hang with its disk */
     log_close(&log);
+    alarm(0);
     options_deinit(&options);
     return code;
 }

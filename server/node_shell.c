@@ -280,6 +280,7 @@ static void init_pages(node_t *self, const cores_t *cores)
     self->pages.pages.has_no_json = !options->json_gateway;
     self->pages.metrics.extensive = options->metrics_extensive;
     self->pages.metrics.gates = options->gates;
+    self->pages.metrics.log = self->log;
     self->pages.metrics.peers = &self->peer_metrics;
     self->pages.metrics.snapshots = &self->snapshot_metrics;
 }

@@ -6,7 +6,7 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { LAST_LINE_S = 3 }; /* how long a blocked log output can delay the exit */
+#include "server/log/log_output_shell.h"
 
 static _Atomic(log_t *) the_log;
 static atomic_flag is_written = ATOMIC_FLAG_INIT;
@@ -126,6 +126,7 @@ void fatal_write(const char *caller, const char *text, const log_field_t *fields
     }
     log_t *log = atomic_load(&the_log);
     bool console = log && log_is_console(log);
+    add(&line, log ? LOG_FATAL_PRIORITY : "");
     add(&line, console ? "" : "{\"level\":\"fatal\",\"ts\":\"");
     add_time(&line);
     add(&line, console ? "\tfatal\t" : "\",\"caller\":\"");
@@ -143,6 +144,34 @@ void fatal_write(const char *caller, const char *text, const log_field_t *fields
 
 /* ---- the exit ---- */
 
+void fatal_flush(void)
+{
+    log_t *log = atomic_load(&the_log);
+    if (log) {
+        log_flush(log);
+    }
+}
+
+/* The signal is blocked until the handler returns, so a core dump shows the original location. */
+static void on_crash(int number)
+{
+    fatal_flush();
+    signal(number, SIG_DFL);
+    raise(number);
+}
+
+void fatal_flush_on_crash(void)
+{
+    static const int crashes[] = {SIGABRT, SIGSEGV, SIGILL, SIGFPE};
+    for (size_t i = 0; i < sizeof crashes / sizeof *crashes; i++) {
+        struct sigaction current;
+        /* Sanitizers have handlers of their own. */
+        if (sigaction(crashes[i], NULL, &current) == 0 && current.sa_handler == SIG_DFL) {
+            sigaction(crashes[i], &(struct sigaction){.sa_handler = on_crash}, NULL);
+        }
+    }
+}
+
 static void on_alarm(int number)
 {
     (void)number;
@@ -158,5 +187,5 @@ void fatal_exit_soon(int status)
     sigemptyset(&signals);
     sigaddset(&signals, SIGALRM);
     pthread_sigmask(SIG_UNBLOCK, &signals, NULL);
-    alarm(LAST_LINE_S);
+    alarm(LOG_FLUSH_S + 1);
 }

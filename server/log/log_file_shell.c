@@ -303,16 +303,22 @@ char *log_file_open(const char *path, const log_rotation_t *rotation, log_file_t
     return NULL;
 }
 
-void log_file_close(log_file_t **self_p)
+void log_file_stop(log_file_t *self)
 {
-    log_file_t *self = *self_p;
-    *self_p = NULL;
     if (self && self->has_thread) {
         atomic_store(&self->is_stopping, true);
         sem_post(&self->wake);
         pthread_join(self->thread, NULL);
+        self->has_thread = false;
     }
+}
+
+void log_file_close(log_file_t **self_p)
+{
+    log_file_t *self = *self_p;
+    *self_p = NULL;
     if (self) {
+        log_file_stop(self);
         destroy(self);
     }
 }

@@ -17,6 +17,7 @@ int log_file_descriptor(const log_file_t *self);
 void log_file_start(log_file_t *self, void (*warn)(void *context, const char *text), void *context);
 /* Reports that `len` bytes were written to the descriptor. Thread-safe and async-signal-safe. */
 void log_file_written(log_file_t *self, size_t len);
-/* Stops the thread and closes the file. An unfinished compression is abandoned, and repeated after the next start.
- * Accepts NULL; nulls the pointer. */
+/* Stops the thread. An unfinished compression is abandoned, and repeated after the next start. Accepts NULL. */
+void log_file_stop(log_file_t *self);
+/* Stops the thread and closes the file. Accepts NULL; nulls the pointer. */
 void log_file_close(log_file_t **self_p);

@@ -6,33 +6,29 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/time/clock_shell.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "server/log/fatal_shell.h"
-#include "server/log/log_file_shell.h"
+#include "server/log/log_output_shell.h"
 #include "server/log/notify_shell.h"
 
-enum { PRIORITY_BYTES = 3 };
-
 /* The prefixes from which the journal reads a line's priority (sd-daemon(3)). */
-static const char priorities[][PRIORITY_BYTES + 1] = {[LEVEL_DEBUG] = "<7>",
-                                                      [LEVEL_INFO] = "<6>",
-                                                      [LEVEL_WARN] = "<4>",
-                                                      [LEVEL_ERROR] = "<3>",
-                                                      [LEVEL_FATAL] = "<2>"};
+static const char priorities[][LOG_PRIORITY_BYTES + 1] = {[LEVEL_DEBUG] = "<7>",
+                                                          [LEVEL_INFO] = "<6>",
+                                                          [LEVEL_WARN] = "<4>",
+                                                          [LEVEL_ERROR] = "<3>",
+                                                          [LEVEL_FATAL] = LOG_FATAL_PRIORITY};
 
 struct log {
     log_level_t level;
     bool console;
     int files[LIMIT_LOG_OUTPUTS];
-    bool are_journal[LIMIT_LOG_OUTPUTS];
+    log_output_t *outputs[LIMIT_LOG_OUTPUTS];
     size_t file_count;
     log_file_t *rotating; /* the output that is rotated, or NULL */
-    _Atomic uint64_t lost;
     _Atomic bool is_serving;
 };
 
@@ -61,23 +57,27 @@ static char *open_output(log_t *self, const log_options_t *options, const char *
     return *fd < 0 ? xasprintf("open %s: %s", name, strerror(errno)) : NULL;
 }
 
-/* $JOURNAL_STREAM holds the device and inode of the stream that the journal reads (systemd.exec(5)). */
-static bool is_journal(int file)
+static void describe_loss(void *context, uint64_t lines, buf_t *line)
 {
-    const char *stream = getenv("JOURNAL_STREAM");
-    struct stat info;
-    if (!stream || fstat(file, &info) != 0) {
-        return false;
-    }
-    char *own = xasprintf("%ju:%ju", (uintmax_t)info.st_dev, (uintmax_t)info.st_ino);
-    bool is_same = strcmp(own, stream) == 0;
-    free(own);
-    return is_same;
+    const log_t *self = context;
+    buf_text(line, priorities[LEVEL_WARN]);
+    log_line(line, self->console, LEVEL_WARN, clock_unix_us(), LOG_HERE,
+             "dropped log lines because this output was blocked or failing",
+             LOG_FIELDS(log_u64("lines", lines)));
+}
+
+static bool is_rotated(const log_t *self, int file)
+{
+    return self->rotating && file == log_file_descriptor(self->rotating);
 }
 
 static void add_file(log_t *self, int file)
 {
-    self->are_journal[self->file_count] = is_journal(file);
+    const log_output_cfg_t cfg = {.fd = file,
+                                  .rotating = is_rotated(self, file) ? self->rotating : NULL,
+                                  .describe_loss = describe_loss,
+                                  .context = self};
+    self->outputs[self->file_count] = log_output_new(&cfg);
     self->files[self->file_count++] = file;
 }
 
@@ -86,6 +86,7 @@ log_t *log_open_default(void)
     log_t *self = xcalloc(1, sizeof *self);
     self->level = LEVEL_INFO;
     add_file(self, STDERR_FILENO);
+    log_output_start(self->outputs[0]);
     return self;
 }
 
@@ -103,7 +104,10 @@ char *log_open(const log_options_t *options, log_t **log_p)
         }
         add_file(self, file);
     }
-    fatal_use_log(self);
+    fatal_use_log(self); /* first, so that the failure to create a thread is logged */
+    for (size_t i = 0; i < self->file_count; i++) {
+        log_output_start(self->outputs[i]);
+    }
     if (self->rotating) {
         log_file_start(self->rotating, warn, self);
     }
@@ -119,15 +123,26 @@ void log_close(log_t **self_p)
         return;
     }
     fatal_use_log(NULL);
-    log_file_t *file = self->rotating; /* closed first, since its thread may still log */
-    int rotating = file ? log_file_descriptor(file) : -1;
-    log_file_close(&file);
+    if (!log_flush(self)) {
+        return; /* a blocked thread still uses the log */
+    }
+    log_file_stop(self->rotating);
+    if (!log_flush(self)) { /* the rotation thread may have logged a warning */
+        return;
+    }
     for (size_t i = 0; i < self->file_count; i++) {
-        if (self->files[i] > STDERR_FILENO && self->files[i] != rotating) {
+        log_output_destroy(&self->outputs[i]);
+        if (self->files[i] > STDERR_FILENO && !is_rotated(self, self->files[i])) {
             close(self->files[i]);
         }
     }
+    log_file_close(&self->rotating);
     free(self);
+}
+
+bool log_flush(log_t *self)
+{
+    return log_outputs_flush(self->outputs, self->file_count);
 }
 
 void log_begun(log_t *self)
@@ -153,28 +168,8 @@ bool log_is_on(const log_t *self, log_level_t level)
     return level >= self->level;
 }
 
-static void write_all(log_t *self, int file, const uint8_t *data, size_t len)
-{
-    size_t whole = len;
-    while (len > 0) {
-        ssize_t done = write(file, data, len);
-        if (done < 0 && errno == EINTR) {
-            continue;
-        }
-        if (done <= 0) {
-            atomic_fetch_add(&self->lost, 1);
-            return;
-        }
-        data += done;
-        len -= (size_t)done;
-    }
-    if (self->rotating && file == log_file_descriptor(self->rotating)) {
-        log_file_written(self->rotating, whole);
-    }
-}
-
-void log_write(log_t *self, log_level_t level, const char *caller, const char *text,
-               const log_field_t *fields)
+static void queue_line(log_t *self, log_level_t level, const char *caller, const char *text,
+                       const log_field_t *fields, bool is_exit_reason)
 {
     if (!log_is_on(self, level)) {
         return;
@@ -183,11 +178,24 @@ void log_write(log_t *self, log_level_t level, const char *caller, const char *t
     buf_text(&line, priorities[level]);
     log_line(&line, self->console, level, clock_unix_us(), caller, text, fields);
     for (size_t i = 0; i < self->file_count; i++) {
-        size_t skipped = self->are_journal[i] ? 0 : PRIORITY_BYTES;
-        write_all(self, self->files[i], line.data + skipped, line.len - skipped);
+        log_output_put(self->outputs[i], buf_slice(&line), is_exit_reason);
     }
     buf_deinit(&line);
     notify_service_manager(self, level, text, fields);
+}
+
+void log_write(log_t *self, log_level_t level, const char *caller, const char *text,
+               const log_field_t *fields)
+{
+    queue_line(self, level, caller, text, fields, level == LEVEL_FATAL);
+    if (level == LEVEL_FATAL) {
+        log_flush(self);
+    }
+}
+
+void log_exit_reason(log_t *self, const char *caller, const char *text, const log_field_t *fields)
+{
+    queue_line(self, LEVEL_INFO, caller, text, fields, true);
 }
 
 bool log_is_console(const log_t *self)
@@ -198,15 +206,16 @@ bool log_is_console(const log_t *self)
 void log_write_bytes(log_t *self, const char *line, size_t len)
 {
     for (size_t i = 0; i < self->file_count; i++) {
-        if (self->are_journal[i]) {
-            write_all(self, self->files[i], (const uint8_t *)priorities[LEVEL_FATAL],
-                      PRIORITY_BYTES);
-        }
-        write_all(self, self->files[i], (const uint8_t *)line, len);
+        log_output_put_last(self->outputs[i], slice(line, len));
     }
+    log_flush(self);
 }
 
 uint64_t log_lost(const log_t *self)
 {
-    return atomic_load(&self->lost);
+    uint64_t lost = 0;
+    for (size_t i = 0; i < self->file_count; i++) {
+        lost += log_output_lost(self->outputs[i]);
+    }
+    return lost;
 }

@@ -13,7 +13,7 @@
 
 enum { STATUS_BYTES = 1024 }; /* systemd takes 4096 at a time */
 
-char *notify_send(const char *address, const char *state)
+static char *send_state(const char *address, const char *state, int flags)
 {
     struct sockaddr_un name = {.sun_family = AF_UNIX};
     if (!address || !*address) {
@@ -33,13 +33,18 @@ char *notify_send(const char *address, const char *state)
         return xasprintf("socket: %s", strerror(errno));
     }
     char *error = NULL;
-    ssize_t sent =
-        sendto(fd, state, strlen(state), MSG_NOSIGNAL, (const struct sockaddr *)&name, size);
+    ssize_t sent = sendto(fd, state, strlen(state), MSG_NOSIGNAL | flags,
+                          (const struct sockaddr *)&name, size);
     if (sent < 0) {
         error = xasprintf("%s: %s", address, strerror(errno));
     }
     close(fd);
     return error;
+}
+
+char *notify_send(const char *address, const char *state)
+{
+    return send_state(address, state, 0);
 }
 
 void notify_status(const char *address, slice_t text)
@@ -55,6 +60,6 @@ void notify_status(const char *address, slice_t text)
     buf_text(&state, "STATUS=");
     buf_append(&state, text.data, text.len);
     char *told = buf_take_text(&state);
-    free(notify_send(address, told));
+    free(send_state(address, told, MSG_DONTWAIT)); /* the log calls this, and must not block */
     free(told);
 }

@@ -33,6 +33,14 @@ static void say_gates(buf_t *out, uint32_t values)
     }
 }
 
+static void say_dropped_lines(buf_t *out, const log_t *log)
+{
+    const char name[] = "quoral_log_lines_dropped_total";
+    metrics_text_head(out, name, "counter",
+                      "Log lines that a blocked or failing output did not take.");
+    metrics_text_value(out, name, "", log_lost(log));
+}
+
 void metrics_page_text(const metrics_page_t *page, buf_t *out)
 {
     char id[24];
@@ -53,5 +61,6 @@ void metrics_page_text(const metrics_page_t *page, buf_t *out)
     rpc_metrics_text(out, page->rpc_blocks, page->rpc_block_count, page->extensive);
     peer_metrics_text(out, page->peers, page->member_id);
     snapshot_metrics_text(out, page->snapshots);
+    say_dropped_lines(out, page->log);
     process_text(out);
 }

@@ -7,6 +7,7 @@
 #include "actors/support/keeper/snapshot_metrics.h"
 #include "actors/support/peer/peer_metrics.h"
 #include "base/buf.h"
+#include "server/log/log_shell.h"
 
 typedef struct {
     const metrics_t *const *blocks; /* borrowed, one per actor */
@@ -15,6 +16,7 @@ typedef struct {
     size_t rpc_block_count;
     const peer_metrics_t *peers;         /* borrowed */
     const snapshot_metrics_t *snapshots; /* borrowed */
+    const log_t *log;                    /* borrowed */
     uint64_t member_id;
     uint64_t epoch_us; /* when the actors' clock began, since 1970 */
     bool extensive;    /* --metrics=extensive: with handling times */

@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "base/xalloc.h"
+#include "server/log/fatal_shell.h"
 
 /* The value is one digit for the damage_t, followed by the data directory. */
 #define VARIABLE "QUORALD_FOUND_DAMAGE"
@@ -111,6 +112,7 @@ void damage_restart(damage_t damage)
     while (atomic_exchange(&is_restarting, true)) {
         damage_restart_await();
     }
+    fatal_flush();
     next.variable[strlen(VARIABLE "=")] = (char)('0' + damage);
     if (next.has_cpus) {
         (void)sched_setaffinity(0, sizeof next.cpus, &next.cpus);

@@ -1,8 +1,10 @@
 #include "server/process/node_libc_shell.h"
 
+#include <signal.h>
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "actors/runtime/libc/assert_shell.h"
 #include "actors/runtime/libc/exhaustion_shell.h"
 #include "actors/runtime/libc/libc_shell.h"
 #include "server/log/fatal_shell.h"
@@ -18,6 +20,12 @@ char *node_libc_start(const options_t *options, log_t *log, affinity_shell_t **a
     libc_cfg_t cfg = {
         .disables_speedups = options->disable_speedups, .log = write_log, .log_context = log};
     return libc_start(&cfg, affinity_p);
+}
+
+void assertion_prepare_exit(void)
+{
+    fatal_exit_soon(128 + SIGABRT); /* the status that a shell reports after abort() */
+    fatal_flush();
 }
 
 /* Like a crash, this skips the orderly shutdown, which would need memory. The next start replays the log. */

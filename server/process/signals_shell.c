@@ -44,8 +44,8 @@ static bool is_from_actor(const siginfo_t *info)
 
 static void log_signal(log_t *log, const char *text, const siginfo_t *info)
 {
-    log_write(
-        log, LEVEL_INFO, LOG_HERE, text,
+    log_exit_reason(
+        log, LOG_HERE, text,
         LOG_FIELDS(log_text("signal", info->si_signo == SIGINT ? "interrupt" : "terminated")));
 }
 
@@ -59,6 +59,7 @@ static void *watch_startup(void *context)
         if (atomic_load(&is_starting) && !is_from_actor(&info)) {
             fatal_exit_soon(EXIT_SUCCESS);
             log_signal(context, "received signal during startup; exiting", &info);
+            log_flush(context);
             _exit(EXIT_SUCCESS);
         }
         received = info; /* startup has finished, or is about to since actors are running */
@@ -98,6 +99,6 @@ void signals_wait(log_t *log)
         log_signal(log, "received signal; shutting down", &info);
         return;
     }
-    log_write(log, LEVEL_INFO, LOG_HERE, "this member cannot continue; shutting down",
-              LOG_FIELDS(log_text("reason", info.si_value.sival_ptr)));
+    log_exit_reason(log, LOG_HERE, "this member cannot continue; shutting down",
+                    LOG_FIELDS(log_text("reason", info.si_value.sival_ptr)));
 }

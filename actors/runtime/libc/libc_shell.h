@@ -3,6 +3,7 @@
  *
  *     accept, accept4                admission_shell.h    required: reserves descriptors for the WAL and the store
  *     malloc, mmap, pthread_create   exhaustion_shell.h   required: a failure ends the process with one log line
+ *     __assert_fail                  assert_shell.h       required: a blocked stderr cannot prevent the exit
  *     poll                           poll_shell.h         speed-up
  *     getpid                         process_id_shell.h   speed-up
  *     thread placement               affinity_shell.h     speed-up

@@ -308,6 +308,18 @@ def thread_states(pid):
     return states
 
 
+def is_writing_log(pid):
+    """Whether quorald has queued log lines that it can write. Its first threads write them, and sleep otherwise."""
+    try:
+        for thread in os.listdir("/proc/%d/task" % pid)[1:4]:
+            with open("/proc/%d/task/%s/stat" % (pid, thread)) as stat:
+                if re.search(r"\(log-writer\) [RD]", stat.read()):
+                    return True
+    except (FileNotFoundError, ProcessLookupError):
+        pass  # it has exited
+    return False
+
+
 _starts = collections.Counter()  # how often a server was started at each client address
 
 
@@ -415,7 +427,14 @@ class Server:
             self.wait_ready(timeout)
         return self
 
+    def await_queued_log(self):
+        """Lets the lines that have been logged so far reach the file, unless its disk hangs."""
+        process, end = self.process, time.monotonic() + 5
+        while process and is_writing_log(process.pid) and time.monotonic() < end:
+            time.sleep(0.001)
+
     def log_since_start(self):
+        self.await_queued_log()
         with open(self.log_path, "rb") as log:
             log.seek(self.log_from)
             return log.read()
@@ -467,6 +486,7 @@ class Server:
 
     def kill(self):
         """kill -9, and wait for the end."""
+        self.await_queued_log()
         self.process.send_signal(signal.SIGKILL)
         code = self.process.wait()
         if -code in CRASH_SIGNALS:

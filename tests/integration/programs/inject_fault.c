@@ -4,9 +4,11 @@
  *   alloc    malloc, calloc or realloc fails, in any thread
  *   mmap     mmap fails with ENOMEM
  *   thread   pthread_create fails with EAGAIN
- *   stall    an allocation of the main thread never returns; counted from the creation of the first thread
+ *   stall    an allocation of the main thread never returns; counted once the log and signal threads exist
+ *   assert   an allocation of over 1 MiB fails an assertion
  *
- * When the fault is injected, the line "fault injected" goes to stderr. */
+ * When any other fault is injected, the line "fault injected" goes to stderr. */
+#include <assert.h>
 #include <dlfcn.h>
 #include <errno.h>
 #include <pthread.h>
@@ -23,14 +25,19 @@ void *libc_calloc(size_t count, size_t size) __asm__("__libc_calloc");
 void *libc_realloc(void *old, size_t size) __asm__("__libc_realloc");
 
 static atomic_long calls;
-static atomic_bool has_threads;
+static atomic_int threads;
 
-static bool is_hit(const char *kind)
+static bool is_selected(const char *kind)
 {
     const char *fault = getenv("INJECT_FAULT");
     size_t len = strlen(kind);
-    if (!fault || strncmp(fault, kind, len) != 0 ||
-        atomic_fetch_add(&calls, 1) + 1 != strtol(fault + len, NULL, 10)) {
+    return fault && strncmp(fault, kind, len) == 0 &&
+           atomic_fetch_add(&calls, 1) + 1 == strtol(fault + len, NULL, 10);
+}
+
+static bool is_hit(const char *kind)
+{
+    if (!is_selected(kind)) {
         return false;
     }
     static const char line[] = "fault injected\n";
@@ -40,7 +47,7 @@ static bool is_hit(const char *kind)
 
 static bool allocation_fails(void)
 {
-    if (has_threads && gettid() == getpid() && is_hit("stall")) {
+    if (threads >= 2 && gettid() == getpid() && is_hit("stall")) {
         for (;;) {
             pause();
         }
@@ -54,6 +61,8 @@ static bool allocation_fails(void)
 
 void *malloc(size_t size)
 {
+    bool is_injected = size > 1 << 20 && is_selected("assert");
+    assert(!is_injected);
     return size > 0 && allocation_fails() ? NULL : libc_malloc(size);
 }
 
@@ -91,6 +100,6 @@ int pthread_create(pthread_t *restrict thread, const pthread_attr_t *restrict at
     void *address = dlsym(RTLD_NEXT, "pthread_create");
     memcpy(&create, &address, sizeof address);
     int error = create(thread, attributes, run, context);
-    has_threads = true;
+    threads++;
     return error;
 }

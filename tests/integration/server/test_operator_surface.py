@@ -181,7 +181,7 @@ def test_log_is_rotated_compressed_and_pruned(new_member, directory):
     logs = directory + "/logs"
     path = logs + "/quoral.log"
     server = new_member("--warning-unary-request-duration=1ns", "--enable-log-rotation",
-                        "--log-outputs=%s,stderr" % path,  # in this order, a line on stderr is already in the file
+                        "--log-outputs=%s,stderr" % path,
                         '--log-rotation-config-json={"maxsize": 1, "compress": true}', start=False)
 
     def old(suffix=""):

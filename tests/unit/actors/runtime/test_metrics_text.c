@@ -35,18 +35,21 @@ static char *page(void)
 {
     const metrics_t *blocks[] = {&first, &second};
     const rpc_metrics_t *rpc_blocks[] = {&rpc};
+    log_t *log = log_open_default();
     const metrics_page_t all = {.blocks = blocks,
                                 .block_count = 2,
                                 .rpc_blocks = rpc_blocks,
                                 .rpc_block_count = 1,
                                 .peers = &peers,
                                 .snapshots = &snapshots,
+                                .log = log,
                                 .member_id = 0x8e9e05c52164694dULL,
                                 .epoch_us = epoch_us,
                                 .extensive = extensive,
                                 .gates = gates_values("InitialCorruptCheck=true")};
     buf_t out = {0};
     metrics_page_text(&all, &out);
+    log_close(&log);
     buf_byte(&out, '\0');
     return (char *)out.data;
 }

@@ -67,7 +67,7 @@ TEST(the_journal_is_told_the_priority)
         assert_int_equal(dup2(file, STDERR_FILENO), STDERR_FILENO);
         log_t *log = log_open_default();
         log_write(log, LEVEL_WARN, LOG_HERE, "slow", NULL);
-        log_write_bytes(log, "killed\n", 7);
+        log_write_bytes(log, LOG_FATAL_PRIORITY "killed\n", 10);
         log_close(&log);
         assert_int_equal(dup2(error_output, STDERR_FILENO), STDERR_FILENO);
         char text[300] = "";
@@ -163,6 +163,8 @@ TEST(test_full_disk_is_counted)
     log_t *log = NULL;
     assert_null(log_open(&options, &log));
     log_write(log, LEVEL_ERROR, LOG_HERE, "lost", NULL);
+    while (!log_flush(log)) {
+    }
     assert_int_equal(log_lost(log), 1);
     log_close(&log);
 }
