@@ -67,12 +67,13 @@ QUORAL_API uint64_t quoral_cache_time_ms(quoral_cache_t *self);
 QUORAL_API bool quoral_cache_is_stale(quoral_cache_t *self);
 
 /* Looks up `key` locally. The result is OK and empty if the key is not cached. The caller destroys the result, which
- * later changes of the cache do not affect. */
+ * later changes of the cache do not affect. While the cluster denies the first snapshot, the result is that error, such
+ * as QUORAL_PERMISSION_DENIED. A cache that loses its permission later stays readable, and becomes stale. */
 QUORAL_API QUORAL_MUST_USE quoral_result_t *quoral_cache_get(quoral_cache_t *self,
                                                              quoral_bytes_t key);
 
 /* Returns all cached keys that start with `prefix`, sorted by key and all at one revision. The result is OK and empty
- * if there are none. The caller destroys it. */
+ * if there are none, and fails like that of quoral_cache_get. The caller destroys it. */
 QUORAL_API QUORAL_MUST_USE quoral_result_t *quoral_cache_range(quoral_cache_t *self,
                                                                quoral_bytes_t prefix);
 

@@ -99,7 +99,7 @@ QUORAL_API bool quoral_discovery_is_stale(quoral_discovery_t *self);
 typedef struct quoral_instances quoral_instances_t;
 
 /* Returns all instances, sorted by name. Keys whose value is not a valid registration are omitted. The caller destroys
- * the list. */
+ * the list. Its revision is 0 if the instances are not loaded, for which quoral_discovery_wait reports the reason. */
 QUORAL_API QUORAL_MUST_USE quoral_instances_t *quoral_discovery_instances(quoral_discovery_t *self);
 
 /* Picks a ready instance at random by weight, or a suspect if none is ready. Returns a list with that one instance, or

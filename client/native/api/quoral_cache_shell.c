@@ -303,6 +303,15 @@ static quoral_result_t *refuse(const quoral_cache_t *self, quoral_bytes_t key)
                : NULL;
 }
 
+/* Returns an empty result for a lookup. A denied cache has no keys to add, and must not pass for an empty prefix. */
+static quoral_result_t *new_result(const client_feed_t *feed)
+{
+    grpc_code_t denial = client_feed_denial(feed);
+    return denial == GRPC_OK
+               ? client_result_of_cache(client_cache_revision(client_feed_cache(feed)))
+               : client_result_failed((quoral_code_t)denial, client_feed_refusal(feed), false);
+}
+
 quoral_result_t *quoral_cache_get(quoral_cache_t *self, quoral_bytes_t key)
 {
     quoral_result_t *refusal = refuse(self, key);
@@ -311,7 +320,7 @@ quoral_result_t *quoral_cache_get(quoral_cache_t *self, quoral_bytes_t key)
     }
     pthread_mutex_lock(&self->object.client->lock);
     const client_cache_t *cache = client_feed_cache(self->feed);
-    quoral_result_t *result = client_result_of_cache(client_cache_revision(cache));
+    quoral_result_t *result = new_result(self->feed);
     const keymap_item_t *item = keymap_get(client_cache_map(cache), slice_of(key));
     if (item) {
         client_result_add(result, item);
@@ -330,7 +339,7 @@ quoral_result_t *quoral_cache_range(quoral_cache_t *self, quoral_bytes_t prefix)
     pthread_mutex_lock(&self->object.client->lock);
     const client_cache_t *cache = client_feed_cache(self->feed);
     const keymap_t *map = client_cache_map(cache);
-    quoral_result_t *result = client_result_of_cache(client_cache_revision(cache));
+    quoral_result_t *result = new_result(self->feed);
     keymap_place_t place = keymap_seek(map, slice_of(prefix));
     const keymap_item_t *item = NULL;
     while ((item = keymap_next(map, &place)) && slice_starts_with(item->key, slice_of(prefix))) {

@@ -24,9 +24,11 @@ void client_progress_answered(client_progress_t *self, grpc_code_t code, slice_t
         self->notified = 0;
         client_cache_reload(self->cache);
     }
-    bool is_refused = code == GRPC_PERMISSION_DENIED || code == GRPC_UNAUTHENTICATED ||
-                      code == GRPC_INVALID_ARGUMENT || client_call_needs_voter(code, text);
+    bool is_denied = code == GRPC_PERMISSION_DENIED || code == GRPC_UNAUTHENTICATED ||
+                     code == GRPC_INVALID_ARGUMENT;
+    bool is_refused = is_denied || client_call_needs_voter(code, text);
     if (is_refused || code == GRPC_OK) {
+        self->denial = is_denied ? code : GRPC_OK;
         self->is_poll_refused = false;
         buf_clear(&self->refusal);
         buf_append(&self->refusal, text.data, is_refused ? text.len : 0);

@@ -1,5 +1,6 @@
 """A wait that times out reports its cause, in libquoral, the Python client and quoralctl."""
 
+import contextlib
 import ctypes
 import os
 import subprocess
@@ -20,6 +21,7 @@ DENIED = "the server rejected the request: etcdserver: permission denied"
 UNREACHABLE = "no member could be reached in time ("
 HINT = "Warning: authentication is enabled, and you are not logged in; pass --user"
 WAIT_MS = 20
+PERMISSION_DENIED = 7
 LOCK_HELD, SERVICE_REGISTERED = 1, 2
 
 
@@ -136,6 +138,50 @@ def test_not_logged_in(connect, secured):
 
 def test_permission_denied(connect, secured):
     expect_cause(connect(secured.native, user="nobody"), DENIED, without=["lease"])
+
+
+def grant_reading(build, member):
+    for line in ("put a/eve 1", "role add all", "role grant-permission all read / z", "user grant-role nobody all"):
+        Ctl(build.ctl, member)("--user=root:word", *line.split())
+
+
+def test_a_denied_python_cache_raises_until_it_has_permission(build, secured):
+    python = Python(build, secured.native, (), "nobody")
+    with python.client as client:
+        def is_denied(view):
+            try:
+                list(view)
+            except python.quoral.Error as error:
+                return error.code == python.quoral.Code.PERMISSION_DENIED
+            return False
+
+        views = [client.prefix("a/"), client.key("a/eve"), client.discover("web")]
+        support.wait_until("all reads raise", lambda: all(map(is_denied, views)))
+        client._engine.timeout = 0
+        with client.prefix("a/") as late:
+            support.wait_until("the read in the block raises", lambda: is_denied(late))
+            grant_reading(build, secured)
+            client._engine.timeout = support.PATIENCE_S
+            with client.key("a/eve") as fresh:  # a denial is no outage, so it has not used up the timeout
+                assert len(fresh) == 1
+        assert [len(list(view.wait())) for view in views] == [1, 1, 0]
+
+
+def test_a_denied_c_cache_fails_until_it_has_permission(build, secured):
+    def read(function):
+        function.restype = ctypes.c_void_p
+        result = ctypes.c_void_p(function(dict(client.objects)["cache"], Bytes(b"a/eve", 5)))
+        code = library.quoral_result_code(result)
+        library.quoral_result_destroy(ctypes.byref(result))
+        return code
+
+    with contextlib.closing(Library(build, secured.native, (), "nobody")) as client:
+        library = client.library
+        expect_cause(client, DENIED, without=["lease"])
+        assert read(library.quoral_cache_get) == read(library.quoral_cache_range) == PERMISSION_DENIED
+        grant_reading(build, secured)
+        support.wait_until("the cache loads", lambda: not client.waits["cache"]())
+        assert read(library.quoral_cache_get) == read(library.quoral_cache_range) == 0
 
 
 def test_python_logs_a_denied_lock(build, secured, caplog):
