@@ -283,7 +283,8 @@ int64_t cli_now_ms(void)
 static bool may_repeat(const grpc_client_t *client, const grpc_status_t *status, retry_t retry)
 {
     bool learner = cli_is_error(status, API_NOT_SUPPORTED_FOR_LEARNER);
-    return status->unprocessed || (learner && grpc_client_endpoints(client) > 1) ||
+    return status->unprocessed || cli_is_error(status, API_RETRY_ELSEWHERE) ||
+           (learner && grpc_client_endpoints(client) > 1) ||
            (retry != RETRY_NEVER && status->code == GRPC_UNAVAILABLE);
 }
 

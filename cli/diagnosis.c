@@ -267,5 +267,10 @@ void diagnosis_explain(cli_t *cli, const grpc_client_t *client, const grpc_statu
         hint_auth_management(cli->err);
     } else if (cli_is_error(status, API_NOT_CAPABLE)) {
         hint_versions(cli->err);
+    } else if (cli_is_error(status, API_RETRY_ELSEWHERE)) {
+        (void)fputs(
+            "Warning: the member is behind the others; add their addresses to --endpoints, and run "
+            "\"endpoint overview\" for the cause\n",
+            cli->err);
     }
 }

@@ -161,7 +161,9 @@ typedef enum {
     X(MIGRATION_SOURCE,     GRPC_FAILED_PRECONDITION, \
       "quoral: this cluster is a copy of a different etcd cluster: migrate to a new cluster") \
     X(MIGRATION_STATE,      GRPC_FAILED_PRECONDITION, \
-      "quoral: the migration is not in the state that this step expects: run quoralctl migrate again")
+      "quoral: the migration is not in the state that this step expects: run quoralctl migrate again") \
+    /* After this text, clientv3 repeats even a write. It must never answer a request that may have been proposed. */ \
+    X(RETRY_ELSEWHERE,      GRPC_UNAVAILABLE,         "there is no connection available")
 /* clang-format on */
 
 typedef enum {

@@ -22,6 +22,8 @@ replicator_t *replicator_new(const replicator_cfg_t *cfg, metrics_t *metrics)
     self->is_in_conflict = cfg->is_in_conflict;
     self->join = replicator_join_new();
     replicator_init_placement(self);
+    self->behind.rule.election_timeout_us = cfg->election_timeout_us;
+    self->behind.term_due_us = DEADLINE_NONE;
     raft_log_init(&self->log, cfg->base_index, cfg->base_term, cfg->configuration_index,
                   cfg->configuration);
     self->latest_ms = cfg->latest_ms;
@@ -113,8 +115,11 @@ void replicator_say(uint64_t member, peer_msg_t **content_p, outbox_t *out)
 
 static void on_peer(replicator_t *self, const msg_peer_t *peer, outbox_t *out)
 {
-    if (peer->member == self->cfg.member_id || !replicator_shares_history(self, peer, out) ||
-        !replicator_term_is_open(self, peer, out)) {
+    if (peer->member == self->cfg.member_id || !replicator_shares_history(self, peer, out)) {
+        return;
+    }
+    replicator_hear_majority(self, peer->content);
+    if (!replicator_term_is_open(self, peer, out)) {
         return;
     }
     switch (peer->content->kind) {
@@ -190,6 +195,7 @@ static void end_of_burst(replicator_t *self, outbox_t *out)
     }
     replicator_mind_sendings(self, out);
     replicator_keep_log(self, out);
+    replicator_report_behind(self, out);
     if (replicator_log_memory(self) > replicator_cache_share(self)) {
         replicator_trim(self);
     }
@@ -241,6 +247,7 @@ static uint64_t replicator_deadline(const void *context)
     const replicator_t *self = context;
     uint64_t due_us = earlier(replicator_stall_due_us(self), replicator_handover_due_us(self));
     due_us = earlier(due_us, slowness_due_us(&self->slowness));
+    due_us = earlier(due_us, replicator_behind_due_us(self));
     if (self->lead) {
         due_us = earlier(due_us, replicator_held_due_us(self));
         return earlier(due_us, replicator_lead_due_us(self));

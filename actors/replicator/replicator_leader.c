@@ -95,6 +95,11 @@ static uint64_t match_of(const progress_t *follower)
     return follower->match;
 }
 
+static uint64_t applied_of(const progress_t *follower)
+{
+    return follower->standing.condition.applied;
+}
+
 static uint64_t round_of(const progress_t *follower)
 {
     return follower->round;
@@ -113,6 +118,11 @@ static uint64_t inverted_epoch_of(const progress_t *follower)
 uint64_t replicator_quorum_match(replicator_t *self)
 {
     return count_quorum(self, self->durable, match_of);
+}
+
+uint64_t replicator_quorum_applied(replicator_t *self)
+{
+    return count_quorum(self, self->applied, applied_of);
 }
 
 /* The leader's own copy is one acknowledgement among the voters'; alone it is the quorum. */
@@ -244,6 +254,7 @@ static void send_heartbeat(replicator_t *self, progress_t *follower, outbox_t *o
     content->u.heartbeat.clock_ms = replicator_clock_ms(self);
     content->u.heartbeat.typical = self->placement.typical;
     content->u.heartbeat.may_be_unready = follower->standing.may_be_unready;
+    content->u.heartbeat.majority = replicator_majority(self, follower->standing.condition.sent_us);
     /* The follower first reports the budget that it remembers, which this one would overwrite. */
     content->u.heartbeat.budgets.smallest_bytes = follower->was_heard ? self->smallest_budget : 0;
     follower->commit_told = content->u.heartbeat.commit;
@@ -345,6 +356,7 @@ void replicator_lead(replicator_t *self, bool notifies_voters, outbox_t *out)
         self->tick_us = self->now_us;
         self->tick_round = self->round;
         replicator_observe_lagging(self, out);
+        replicator_measure_majority(self);
     }
     /* Voters come first: commits wait for them, and the other members could use up the credit for the peer actor. */
     for (size_t i = 0; i < self->follower_count; i++) {

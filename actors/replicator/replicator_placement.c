@@ -20,6 +20,9 @@ peer_condition_t replicator_condition(const replicator_t *self)
 {
     peer_condition_t condition = slowness_condition(&self->slowness, self->now_us);
     condition.priority = self->cfg.priority;
+    condition.is_suspect |= self->behind.rule.is_behind; /* its priority must not make it lead */
+    condition.applied = self->applied;
+    condition.sent_us = self->now_us;
     return condition;
 }
 

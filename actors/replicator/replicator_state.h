@@ -16,6 +16,7 @@
  *   replicator_join.c      the changes that the leader makes automatically for members with --join
  *   replicator_transfer.c  handing the leadership over
  *   replicator_placement.c leader priorities and slow members
+ *   replicator_behind.c    whether this member is behind the majority
  *   replicator_memory.c    the members' budgets, and the log's shares of them
  *   replicator_lagging.c   followers that are served from the WAL
  *   replicator_snapshot.c  followers too far behind, and being one
@@ -37,6 +38,7 @@
  * What other members say is never asserted: it is dropped, counted and logged. */
 #pragma once
 
+#include "actors/replicator/replicator_behind.h"
 #include "actors/replicator/lease_entries.h"
 #include "actors/replicator/progress.h"
 #include "actors/replicator/raft_log.h"
@@ -226,8 +228,7 @@ struct replicator {
     size_t unapplied_bytes;  /* of entries above `applied`: proposals wait above the limit */
     uint64_t level;          /* the feature level in force, as the store says */
     bool is_in_repair; /* the store differs, and is to be replaced by one above the commit index */
-    bool
-        is_to_hand_over; /* another leader has a store for one that differs, and this one has not */
+    bool is_to_hand_over; /* this leader is behind, or cannot repair a diverged member */
     uint64_t latest_ms;  /* no entry has had a later time */
     uint64_t epoch_ms;   /* the cluster's time, as replicator_time.c keeps it; 0 = not known */
 
@@ -290,6 +291,7 @@ struct replicator {
     slowness_t slowness;
     succession_t succession;
     placement_t placement;
+    behind_state_t behind;
 };
 
 /* ---- replicator.c ---- */
@@ -565,6 +567,7 @@ void replicator_lead(replicator_t *self, bool notifies_voters, outbox_t *out);
 void replicator_advance_commit(replicator_t *self);
 /* Up to here the log is on the disks of a quorum. */
 uint64_t replicator_quorum_match(replicator_t *self);
+uint64_t replicator_quorum_applied(replicator_t *self);
 /* Highest round that a quorum has confirmed. */
 uint64_t replicator_confirmed_round(replicator_t *self);
 /* The latest one that the clocks of a quorum have reached, given this member's own; 0: too few are known. */

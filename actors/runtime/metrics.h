@@ -56,6 +56,7 @@
     X(REPAIRS,             COUNTER, "quoral_repairs_total", "", "Completed resynchronizations of this member after it diverged from the majority.") \
     X(LEADER_PRIORITY,     GAUGE,   "quoral_leader_priority", "", "The --leader-priority of this member.") \
     X(PRIORITY_TRANSFERS,  COUNTER, "quoral_leader_priority_transfers_total", "", "Leadership transfers that this member started because another voter has a higher priority.") \
+    X(IS_BEHIND,           GAUGE,   "quoral_server_is_behind", "", "1 while this member is behind the majority: docs/concepts/guarantees.md.") \
     X(SLOW_SYNCS,          GAUGE,   "quoral_slow", "stage=\"sync\"", "1 while this member is persistently slower than the other voters: docs/guides/cluster.md.") \
     X(SLOW_APPLIES,        GAUGE,   "quoral_slow", "stage=\"apply\"", "1 while this member is persistently slower than the other voters: docs/guides/cluster.md.") \
     X(SLOW_UNREADY,        GAUGE,   "quoral_slow_unready", "", "1 while this member fails the not_slow check of /readyz.") \

@@ -11,6 +11,7 @@
 #include "messages/actor/application.h"
 #include "messages/actor/kinds.h"
 #include "messages/actor/lease_change.h"
+#include "messages/behind.h"
 #include "messages/errors.h"
 #include "messages/peer/conflict.h"
 #include "messages/peer/peer_msg.h"
@@ -536,6 +537,7 @@ typedef struct msg {
         entries_t log_entries;
         uint64_t keep_index; /* KEEP_LOG; 0 = none */
         msg_role_t role;
+        behind_t behind;
         msg_committed_t committed;
         msg_applied_t applied;
         msg_subscribe_applied_t subscribe_applied;

@@ -50,7 +50,9 @@ static const peer_field_t append_ack_fields[] = {
     {PB_PEER_APPEND_ACK_COMMITTED_TIME_MS, NUMBER, AT(append_ack.committed.fingerprint.time_ms)},
     {PB_PEER_APPEND_ACK_COMMITTED_CHECKSUM, NUMBER, AT(append_ack.committed.fingerprint.checksum)},
     {PB_PEER_APPEND_ACK_BUDGET_BYTES, NUMBER, AT(append_ack.budgets.own_bytes)},
-    {PB_PEER_APPEND_ACK_SMALLEST_BUDGET_BYTES, NUMBER, AT(append_ack.budgets.smallest_bytes)}};
+    {PB_PEER_APPEND_ACK_SMALLEST_BUDGET_BYTES, NUMBER, AT(append_ack.budgets.smallest_bytes)},
+    {PB_PEER_APPEND_ACK_APPLIED, NUMBER, AT(append_ack.condition.applied)},
+    {PB_PEER_APPEND_ACK_SENT_US, NUMBER, AT(append_ack.condition.sent_us)}};
 static const peer_field_t heartbeat_fields[] = {
     {PB_PEER_HEARTBEAT_COMMIT, NUMBER, AT(heartbeat.commit)},
     {PB_PEER_HEARTBEAT_ROUND, NUMBER, AT(heartbeat.round)},
@@ -74,7 +76,12 @@ static const peer_field_t heartbeat_fields[] = {
     {PB_PEER_HEARTBEAT_COMMITTED_CHECKSUM, NUMBER, AT(heartbeat.committed.fingerprint.checksum)},
     {PB_PEER_HEARTBEAT_HEARD_INCARNATION, NUMBER, AT(heartbeat.heard_incarnation)},
     {PB_PEER_HEARTBEAT_BUDGET_BYTES, NUMBER, AT(heartbeat.budgets.own_bytes)},
-    {PB_PEER_HEARTBEAT_SMALLEST_BUDGET_BYTES, NUMBER, AT(heartbeat.budgets.smallest_bytes)}};
+    {PB_PEER_HEARTBEAT_SMALLEST_BUDGET_BYTES, NUMBER, AT(heartbeat.budgets.smallest_bytes)},
+    {PB_PEER_HEARTBEAT_APPLIED, NUMBER, AT(heartbeat.condition.applied)},
+    {PB_PEER_HEARTBEAT_SENT_US, NUMBER, AT(heartbeat.condition.sent_us)},
+    {PB_PEER_HEARTBEAT_MAJORITY_APPLIED, NUMBER, AT(heartbeat.majority.applied)},
+    {PB_PEER_HEARTBEAT_ALLOWANCE_US, NUMBER, AT(heartbeat.majority.allowance_us)},
+    {PB_PEER_HEARTBEAT_ECHO_US, NUMBER, AT(heartbeat.majority.echo_us)}};
 static const peer_field_t read_fields[] = {
     {PB_PEER_READ_ID, NUMBER, AT(read.id)},
     {PB_PEER_READ_INDEX, NUMBER, AT(read.index)},

@@ -82,7 +82,14 @@ typedef struct {
     bool wants_unready;          /* it asks for permission to fail its readiness check */
     bool is_unready;             /* it has that permission, perhaps from an earlier leader */
     uint64_t unreachable_voters; /* how many do not answer its PINGs; set by the peer actor */
+    uint64_t applied, sent_us;   /* its applied index and monotonic clock, from version 0.20.0 on */
 } peer_condition_t;
+/* What a follower needs to tell whether it is behind. All zero from versions before 0.20.0. */
+typedef struct {
+    uint64_t applied;      /* the index that a majority has applied; 0 = unknown */
+    uint64_t allowance_us; /* how long the majority has recently needed for an entry */
+    uint64_t echo_us;      /* the follower's newest `sent_us` */
+} peer_majority_t;
 /* Memory budgets. 0 = unknown, as from versions before 0.14.0. */
 typedef struct {
     uint64_t own_bytes;
@@ -122,6 +129,7 @@ typedef struct {
     log_mark_t committed;       /* an entry that the sender has committed */
     uint64_t heard_incarnation; /* HEARTBEAT: the follower's last process to answer; 0 = unknown */
     peer_budgets_t budgets;     /* HEARTBEAT: only the smallest */
+    peer_majority_t majority;   /* HEARTBEAT */
 } peer_heartbeat_t;
 typedef struct {
     uint64_t id; /* grows per sender incarnation; a repeated question has a new one */

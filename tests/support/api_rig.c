@@ -290,6 +290,13 @@ void api_rig_role(api_rig_t *self, role_t role, uint64_t leader)
     core_test_send(&self->core, ACTOR_ELECTION, &msg);
 }
 
+void api_rig_behind(api_rig_t *self, behind_t behind)
+{
+    msg_t *msg = msg_new(MSG_BEHIND);
+    msg->u.behind = behind;
+    core_test_send(&self->core, ACTOR_REPLICATOR, &msg);
+}
+
 void api_rig_restored(api_rig_t *self)
 {
     msg_t *msg = msg_new(MSG_RESTORED);

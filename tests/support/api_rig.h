@@ -75,6 +75,7 @@ void api_rig_free(api_rig_t **self_p);
 void api_rig_ready(api_rig_t *self);
 api_rig_t *api_rig_new_ready(void);
 void api_rig_role(api_rig_t *self, role_t role, uint64_t leader);
+void api_rig_behind(api_rig_t *self, behind_t behind);
 void api_rig_restored(api_rig_t *self);
 
 /* The Unix time at which a member is added when the rig's time is 0. */

@@ -226,6 +226,8 @@ static peer_condition_t condition(prng_t *prng)
     result.wants_unready = coin(prng);
     result.is_unready = coin(prng);
     result.unreachable_voters = number(prng);
+    result.applied = number(prng);
+    result.sent_us = number(prng);
     return result;
 }
 
@@ -260,6 +262,9 @@ static void fill_replication(peer_msg_t *msg, prng_t *prng)
         msg->u.heartbeat.typical.sync_ms = number(prng);
         msg->u.heartbeat.typical.apply_ms = number(prng);
         msg->u.heartbeat.may_be_unready = coin(prng);
+        msg->u.heartbeat.majority.applied = number(prng);
+        msg->u.heartbeat.majority.allowance_us = number(prng);
+        msg->u.heartbeat.majority.echo_us = number(prng);
         break;
     case PEER_READ_FWD:
     case PEER_READ_FWD_AT:
@@ -441,6 +446,8 @@ static void lend_items(Quoral__PeerPropose *propose, const peer_propose_t *from)
         (to).slow = (from).is_slow;                                                                \
         (to).wants_unready = (from).wants_unready;                                                 \
         (to).unready = (from).is_unready;                                                          \
+        (to).applied = (from).applied;                                                             \
+        (to).sent_us = (from).sent_us;                                                             \
         (to).unreachable_voters = (from).unreachable_voters;                                       \
     } while (0)
 
@@ -488,6 +495,9 @@ static void lend_replication(Quoral__PeerFrame *frame, content_t *content, const
         content->heartbeat.typical_apply_ms = msg->u.heartbeat.typical.apply_ms;
         content->heartbeat.may_be_unready = msg->u.heartbeat.may_be_unready;
         content->heartbeat.heard_incarnation = msg->u.heartbeat.heard_incarnation;
+        content->heartbeat.majority_applied = msg->u.heartbeat.majority.applied;
+        content->heartbeat.allowance_us = msg->u.heartbeat.majority.allowance_us;
+        content->heartbeat.echo_us = msg->u.heartbeat.majority.echo_us;
         COPY_COMMITTED(content->heartbeat, msg->u.heartbeat);
         break;
     case PEER_READ_FWD:

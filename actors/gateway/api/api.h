@@ -116,7 +116,9 @@ enum {
     CALL_REQUIRE_LEADER = 1, /* metadata hasleader: true */
     /* The protocol limits the wait for the call's only request, so the request timeout starts when that arrives. */
     CALL_TIMES_UPLOAD = 2,
-    CALL_HEALTH_CHECK = 4 /* a read whose result is discarded: it need not wait for a large entry */
+    CALL_HEALTH_CHECK =
+        4,              /* a read whose result is discarded: it need not wait for a large entry */
+    CALL_FAILS_OVER = 8 /* a ZeroMQ client's, which leaves a member that has no leader */
 };
 typedef struct {
     method_t method;
@@ -171,6 +173,8 @@ typedef struct {
     bool is_restoring; /* the reason is that the whole cluster waits, after a restore */
     uint64_t joining_since_us;
     uint64_t leader; /* 0 = none */
+    behind_cause_t behind;
+    bool is_current; /* it has a leader, and is not behind */
     uint64_t term;
     role_t role;
     bool is_learner;       /* false for a read replica */

@@ -1,5 +1,8 @@
 #include "actors/gateway/api/watch_response.h"
 
+#include <inttypes.h>
+
+#include "base/xalloc.h"
 #include "messages/field_numbers.h"
 
 static const struct {
@@ -23,6 +26,14 @@ const char *watch_cancel_reason(api_error_t error)
         }
     }
     return api_error_text(error);
+}
+
+char *watch_too_large_reason(int64_t revision)
+{
+    return xasprintf("quoral: the events of revision %" PRId64
+                     " are larger than --max-response-bytes or the free memory: watch with the "
+                     "fragment option, or read the keys again and watch from there",
+                     revision);
 }
 
 api_error_t watch_cancel_error(slice_t reason)

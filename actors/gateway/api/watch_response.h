@@ -19,6 +19,8 @@ typedef struct {
 /* The cancel_reason for an error, as a constant. For authentication errors etcd sends the text of the whole gRPC
  * status, which clients compare to decide whether to log in again. */
 const char *watch_cancel_reason(api_error_t error);
+/* The cancel_reason for a revision whose events do not fit into a response. The caller frees it. */
+char *watch_too_large_reason(int64_t revision);
 /* Maps a cancel_reason back to its authentication error. Returns API_NONE for any other reason. */
 api_error_t watch_cancel_error(slice_t reason);
 

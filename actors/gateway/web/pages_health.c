@@ -335,6 +335,17 @@ static void fail_reads_while_joining(health_request_t *self)
     }
 }
 
+/* The read of a member that is behind would take seconds to time out, and would not give the reason. */
+static void fail_read_while_behind(health_request_t *self)
+{
+    health_check_t *check = &self->checks[CHECK_LINEARIZABLE_READ];
+    behind_cause_t cause = api_status(self->env->api).behind;
+    if (cause && check->read.id) {
+        local_call_cancel(&check->read, self->env->api);
+        check->error = xasprintf("this member is behind: %s", behind_reason(cause));
+    }
+}
+
 /* A member in conflict is alive, because a restart would not help. No query makes it ready. */
 static void answer_conflict(exchange_t *x, conflict_t conflict)
 {
@@ -364,6 +375,7 @@ static void respond_if_done(exchange_t *x)
         return;
     }
     fail_reads_while_joining(self);
+    fail_read_while_behind(self);
     for (unsigned i = 0; i < CHECK_COUNT; i++) {
         if (self->checks[i].read.id) {
             return;

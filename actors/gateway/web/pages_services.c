@@ -81,7 +81,7 @@ static void answer_or_wait(services_page_t *self, const services_query_t *query)
     const conn_env_t *env = self->env;
     directory_feed_t *feed = env->services;
     const directory_t *directory = directory_feed_poll(feed, x->now_us);
-    if (!directory && !api_status(env->api).leader) {
+    if (!directory && !api_status(env->api).is_current) {
         feed = env->local_services;
         directory = directory_feed_poll(feed, x->now_us);
     }

@@ -340,7 +340,7 @@ static bool has_room_for_progress(const feeds_t *self, subscriber_t *subscriber)
 static void send_due_progress(feeds_t *self)
 {
     bool is_closed = self->mode == FEEDS_CLOSED;
-    bool speaks = is_closed || (self->position && api_status(self->api).leader);
+    bool speaks = is_closed || (self->position && api_status(self->api).is_current);
     for (size_t i = 0; i < LIMIT_NATIVE_MARKS; i++) {
         recipient_t *recipient = TAILQ_FIRST(&self->progress);
         if (!recipient || recipient->progress_due_us > self->now_us) {

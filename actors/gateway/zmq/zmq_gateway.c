@@ -391,7 +391,8 @@ static void look_at(zmq_gateway_t *self, const msg_t *msg)
     case MSG_APPLIED:
     /* WELCOME waits for the end of the turn, when the request core has read the history ID. */
     case MSG_RESTORED: self->has_position = self->is_subscribed; break;
-    case MSG_ROLE: publisher_leader(self->publisher, msg->u.role.leader != 0); break;
+    case MSG_ROLE:
+    case MSG_BEHIND: publisher_leader(self->publisher, api_status(self->api).is_current); break;
     case MSG_STOP: self->is_stopping = true; break;
     default: break;
     }

@@ -29,6 +29,7 @@ typedef struct {
 typedef struct {
     uint64_t began_us; /* when this process started */
     msg_role_t role;
+    behind_t behind;
     stats_history_t stats;
     overview_peer_t peers[LIMIT_MEMBERS];
     size_t peer_count;

@@ -119,12 +119,28 @@ static void put_conflicts(const msg_conflict_t *conflict, buf_t *out)
     }
 }
 
+/* A stalled disk keeps a member from following or becoming a leader, so it is reported instead of "no leader". */
+static void put_availability(const maintenance_t *self, buf_t *out)
+{
+    behind_t behind = self->overview.behind;
+    if (behind.others_serve && !sum(self, METRIC_IN_REPAIR)) {
+        char *what = xasprintf("it is behind, because %s", behind_reason(behind.cause));
+        put_problem(out, slice_str(what), behind_remedy(behind.cause));
+        free(what);
+    } else if (behind.is_disk_stalled) {
+        put_problem(out, slice_str(behind_reason(BEHIND_DISK)), behind_remedy(BEHIND_DISK));
+    } else if (self->overview.role.leader == 0) {
+        put_problem(out, slice_str("no leader"),
+                    "A majority of the voters must be running, and able to reach each other and "
+                    "to write to their disks. Only if a majority has lost its data, recover from "
+                    "quorum loss.");
+    }
+}
+
 static void put_own_problems(const maintenance_t *self, buf_t *out)
 {
-    if (self->overview.role.leader == 0 && !self->conflict.own) {
-        put_problem(out, slice_str("no leader"),
-                    "A majority of the voters must be running and able to reach each other. If a "
-                    "majority has lost its data, recover from quorum loss.");
+    if (!self->conflict.own) {
+        put_availability(self, out);
     }
     if (self->conflict.is_restoring && self->overview.role.role == ROLE_LEADER) {
         put_problem(out, slice_str(RESTORING_PROBLEM), RESTORING_REMEDY);

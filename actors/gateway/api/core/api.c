@@ -88,6 +88,8 @@ api_status_t api_status(const api_t *self)
         .is_restoring = api_is_restoring(self),
         .joining_since_us = self->core->join.since_us,
         .leader = self->role.leader,
+        .behind = self->behind.cause,
+        .is_current = self->role.leader != 0 && !self->behind.cause,
         .term = self->role.term,
         .role = self->role.role,
         .is_learner = self->has_joined && self->is_learner,
@@ -258,6 +260,7 @@ static void on_message(api_t *self, msg_t *msg)
     case MSG_CREDIT: break; /* booked by the runner; the end of the turn sends what has waited */
     case MSG_STOP: on_stop(self); break;
     case MSG_ROLE: on_role(self, &msg->u.role); break;
+    case MSG_BEHIND: api_on_behind(self, msg->u.behind); break;
     case MSG_RESTORED: on_restored(self, &msg->u.restored); break;
     case MSG_APPLIED: on_applied(self, &msg->u.applied); break;
     case MSG_CONFLICT: on_conflict(self, msg->u.conflict.own); break;
@@ -370,6 +373,7 @@ static void end_of_turn(api_t *self)
     RUN_HOOKS(self, before_flush);
     api_flush_proposals(self);
     api_run_responses(self);
+    api_turn_away_waiting(self);
     api_run_reads(self);
     RUN_HOOKS(self, after_reads);
     api_flush_proposals(self); /* of writes that have waited for a read index */

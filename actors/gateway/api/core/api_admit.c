@@ -158,9 +158,13 @@ static api_error_t check_begin(const api_t *self, const api_call_t *info)
         return API_COPYING; /* other calls are refused when they read or write */
     }
     bool waits = method->works_leaderless && self->core->leaderless_due_us != DEADLINE_NONE;
-    if ((info->flags & CALL_REQUIRE_LEADER) && self->has_seen_leader && self->role.leader == 0 &&
-        !waits) {
+    /* A member whose disk hangs can hear a leader without being able to follow it. */
+    bool is_leaderless = self->role.leader == 0 && !self->behind.others_serve;
+    if ((info->flags & CALL_REQUIRE_LEADER) && self->has_seen_leader && is_leaderless && !waits) {
         return API_NO_LEADER;
+    }
+    if (api_is_refused_as_behind(self, method, info->flags)) {
+        return info->local || (info->flags & CALL_FAILS_OVER) ? API_NO_LEADER : API_RETRY_ELSEWHERE;
     }
     return API_NONE;
 }
@@ -510,7 +514,7 @@ void api_call_message(api_t *self, uint64_t id, bytes_t **message_p, uint64_t no
             call->started_us = now_us;
             start_timeout(self, call);
         }
-        if (!hold_until_joined(self, call, &message)) {
+        if (!api_turn_away_unanswered(self, call) && !hold_until_joined(self, call, &message)) {
             dispatch(self, call, &message);
         }
     }

@@ -195,8 +195,10 @@ call_t *api_next_call(const api_t *self, size_t *at)
 
 bool api_has_lost_leader(const api_t *self, const call_t *call)
 {
-    return (call->flags & CALL_REQUIRE_LEADER) && self->has_seen_leader && self->role.leader == 0 &&
-           self->core->leaderless_due_us == DEADLINE_NONE;
+    bool is_leaderless = self->has_seen_leader && self->role.leader == 0 &&
+                         self->core->leaderless_due_us == DEADLINE_NONE;
+    return ((call->flags & CALL_REQUIRE_LEADER) && is_leaderless) ||
+           api_is_refused_as_behind(self, call->ops, call->flags);
 }
 
 void api_call_cancel(api_t *self, uint64_t id)

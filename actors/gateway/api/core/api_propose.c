@@ -81,6 +81,7 @@ static void measure(const api_t *self, call_t *call, uint32_t field)
 
 static void make_proposal(api_t *self, call_t *call, uint32_t field, slice_t request)
 {
+    call->was_proposed = true;
     measure(self, call, field);
     uint64_t request_id = api_request_id(self, call);
     slice_t header_fields = self->rights ? api_caller_fields(self, call) : slice(NULL, 0);
@@ -98,6 +99,9 @@ size_t api_entry_bytes_max(const api_t *self, uint32_t op)
 
 void api_propose(api_t *self, call_t *call, uint32_t field, slice_t request)
 {
+    if (api_turn_away(self, call)) {
+        return;
+    }
     make_proposal(self, call, field, request);
     if (bytes_len(call->proposal) > api_entry_bytes_max(self, field)) {
         bytes_unref(&call->proposal);
@@ -129,6 +133,11 @@ void api_propose_leading(api_t *self, call_t *owner, uint32_t field, slice_t req
 
 void api_propose_change(api_t *self, call_t *call, bytes_t **change_p)
 {
+    if (api_turn_away(self, call)) {
+        bytes_unref(change_p);
+        return;
+    }
+    call->was_proposed = true;
     call->proposal = bytes_take(change_p);
     call->is_change = true;
     /* Give up a little before the client does, or it would never see the advice of api_give_up. */

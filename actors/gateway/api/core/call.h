@@ -60,6 +60,7 @@ struct call {
     bool has_request;
     bool has_taken_request; /* a handler has got one */
     bool half_closed;
+    bool was_proposed;    /* it may have an effect, so no error may claim otherwise */
     message_queue_t held; /* not passed to the handler yet (api_admit.c) */
     uint64_t started_us;
     uint64_t measured_us;   /* when what api_measure measures began */

@@ -36,6 +36,7 @@ struct api {
     _Atomic uint32_t native_port; /* the ZeroMQ gateway's thread clears it when the port closes */
 
     msg_role_t role;
+    behind_t behind;
     bool has_seen_leader; /* a leader has been known since the start */
     bool has_joined;      /* the store has caught up once; never reset */
     bool is_in_repair;    /* the store has diverged and must not be read */
@@ -202,7 +203,7 @@ void api_finish(api_t *self, call_t *call, grpc_code_t code, const char *text);
 void api_set_timeout(api_t *self, call_t *call, uint64_t since_us);
 /* Leaves only the client's own deadline. */
 void api_clear_timeout(api_t *self, call_t *call);
-/* Returns true if the call requires a leader, and such calls are being ended because there is none. */
+/* Returns true if the call requires a leader, and such calls are being ended so that their clients fail over. */
 bool api_has_lost_leader(const api_t *self, const call_t *call);
 /* Starts timing the call for a histogram. The measurement ends with api_measured or with the call. */
 void api_measure(const api_t *self, call_t *call, histogram_t id);

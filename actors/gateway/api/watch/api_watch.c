@@ -12,7 +12,6 @@
 #include "actors/gateway/api/watch/api_watch.h"
 
 #include <assert.h>
-#include <inttypes.h>
 #include <stdlib.h>
 
 #include "actors/gateway/api/id_map.h"
@@ -522,11 +521,7 @@ static void on_too_large(api_t *self, call_t *call, const watch_item_t *item)
     if (forget(self, call, item->watch_id)) {
         return;
     }
-    char *reason =
-        xasprintf("quoral: the events of revision %" PRId64
-                  " are larger than --max-response-bytes or the free memory: watch with the "
-                  "fragment option, or read the keys again and watch from there",
-                  item->revision);
+    char *reason = watch_too_large_reason(item->revision);
     say(self, call,
         &(watch_response_t){.watch_id = item->watch_id,
                             .canceled = true,
@@ -544,8 +539,10 @@ static void on_item(api_t *self, call_t *call, const watch_item_t *item)
     case WATCH_ITEM_COMPACTED:
     case WATCH_ITEM_CANCELED: on_canceled(self, call, item); break;
     case WATCH_ITEM_PROGRESS:
-        say(self, call,
-            &(watch_response_t){.revision = item->revision, .watch_id = item->watch_id});
+        if (call->is_own || !self->behind.cause) {
+            say(self, call,
+                &(watch_response_t){.revision = item->revision, .watch_id = item->watch_id});
+        }
         break;
     default: assert(!"a kind of watch item");
     }

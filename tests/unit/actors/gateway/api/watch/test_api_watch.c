@@ -382,6 +382,19 @@ TEST(progress_is_answered_for_the_whole_stream)
     expect_response(rig, call, 3, 2, false, false, "");
 }
 
+TEST(a_member_that_is_behind_withholds_progress)
+{
+    api_rig_t *rig = *state;
+    uint64_t call = api_rig_begin(rig, METHOD_WATCH);
+    watch(rig, call, 3, false);
+    api_rig_behind(rig, (behind_t){.cause = BEHIND_LINK});
+    item(rig, WATCH_ITEM_PROGRESS, call, 3, 1, slice(NULL, 0));
+    api_rig_expect_open(rig, call);
+    api_rig_behind(rig, (behind_t){0});
+    item(rig, WATCH_ITEM_PROGRESS, call, 3, 1, slice(NULL, 0));
+    expect_response(rig, call, 3, 1, false, false, "");
+}
+
 TEST(items_of_streams_that_are_gone_are_dropped)
 {
     api_rig_t *rig = *state;

@@ -1,0 +1,60 @@
+#include "actors/replicator/behind_rule.h"
+
+#include "base/time/deadline.h"
+
+void behind_rule_reset(behind_rule_t *self)
+{
+    *self = (behind_rule_t){.election_timeout_us = self->election_timeout_us};
+}
+
+void behind_rule_hear(behind_rule_t *self, uint64_t term, peer_majority_t majority,
+                      uint64_t applied, uint64_t now_us)
+{
+    if (majority.allowance_us == 0) { /* the leader's version sends no evidence */
+        behind_rule_reset(self);
+        return;
+    }
+    uint64_t timeout_us = self->election_timeout_us;
+    /* After a pause or a partition, the member still has the time for a round trip. */
+    self->waited_us += term == self->term ? earlier(now_us - self->heartbeat_us, timeout_us) : 0;
+    self->term = term;
+    self->heartbeat_us = now_us;
+
+    /* This is below the limit, so that a member near the limit does not change its state with every heartbeat. */
+    uint64_t prompt_us = BEHIND_TIMEOUTS * timeout_us * 3 / 4;
+    bool has_echo = majority.echo_us != 0 && majority.echo_us <= now_us;
+    uint64_t echo_age_us = has_echo ? now_us - majority.echo_us : UINT64_MAX;
+    self->is_unanswered = echo_age_us >= prompt_us;
+
+    bool has_all = majority.applied != 0 && applied >= majority.applied;
+    if (has_all || applied >= self->goal) {
+        self->is_behind &= self->is_unanswered || !(has_all || self->waited_us < prompt_us);
+        self->goal = majority.applied;
+        self->waited_us = earlier(self->waited_us, echo_age_us);
+    }
+    uint64_t excess_us = self->waited_us - earlier(self->waited_us, majority.allowance_us);
+    self->is_behind |= excess_us >= BEHIND_TIMEOUTS * timeout_us;
+    self->is_sustained |= excess_us >= BEHIND_SUSTAINED_TIMEOUTS * timeout_us;
+    self->is_sustained &= self->is_behind;
+}
+
+uint64_t majority_timer_step(majority_timer_t *self, uint64_t last_index, uint64_t majority_applied,
+                             uint64_t election_timeout_us, uint64_t now_us)
+{
+    uint64_t max_us = BEHIND_ALLOWANCE_TIMEOUTS_MAX * election_timeout_us;
+    uint64_t taken_us = self->index ? earlier(now_us - self->started_us, max_us) : 0;
+    if (now_us >= self->expires_us) {
+        self->allowance_us = 0;
+    }
+    /* An allowance lasts until the members that it excuses have run out of time. Slow entries that follow extend it, but
+     * fast ones must not, or it would never end. */
+    if (2 * taken_us >= self->allowance_us) {
+        self->allowance_us = taken_us > self->allowance_us ? taken_us : self->allowance_us;
+        self->expires_us = now_us + self->allowance_us + BEHIND_TIMEOUTS * election_timeout_us;
+    }
+    if (majority_applied >= self->index) {
+        self->index = majority_applied != 0 && majority_applied < last_index ? last_index : 0;
+        self->started_us = now_us;
+    }
+    return self->allowance_us;
+}

@@ -1,0 +1,27 @@
+/* behind: whether a member lacks evidence that it is current, and why (docs/concepts/guarantees.md). Pure. The
+ * replicator decides this (actors/replicator/behind_rule.h), and reports each change to the actors that act on it. */
+#pragma once
+
+#include <stdbool.h>
+
+typedef enum {
+    BEHIND_NONE,
+    BEHIND_UNANSWERED,
+    BEHIND_LINK,
+    BEHIND_DISK,
+    BEHIND_APPLIER
+} behind_cause_t;
+
+typedef struct {
+    behind_cause_t cause;
+    /* These three are false without a cause. */
+    bool others_serve;  /* a leader still sends heartbeats, so clients have somewhere else to go */
+    bool is_sustained;  /* the member has been behind for another election timeout */
+    bool is_unanswered; /* the leader does not answer it in time, whatever the cause */
+    /* This is reported even without a cause, because it can be the reason why there is no leader. */
+    bool is_disk_stalled;
+} behind_t;
+
+/* These take any cause but BEHIND_NONE. */
+const char *behind_reason(behind_cause_t cause);
+const char *behind_remedy(behind_cause_t cause);

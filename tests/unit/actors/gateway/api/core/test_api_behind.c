@@ -1,0 +1,141 @@
+/* What clients get from a member that is behind. */
+#include "tests/support/api_rig.h"
+#include "tests/support/test.h"
+
+static const behind_t BEHIND = {.cause = BEHIND_DISK, .others_serve = true};
+static const behind_t SUSTAINED = {
+    .cause = BEHIND_DISK, .others_serve = true, .is_sustained = true};
+
+static int set_up(void **state)
+{
+    *state = api_rig_new_ready();
+    return 0;
+}
+
+static int tear_down(void **state)
+{
+    api_rig_t *rig = *state;
+    api_rig_free(&rig);
+    return 0;
+}
+
+FIXTURE(set_up, tear_down)
+
+static uint64_t begin(api_rig_t *rig, method_t method, unsigned flags, const void *request)
+{
+    api_call_t info = {.method = method, .deadline_us = DEADLINE_NONE, .flags = flags};
+    uint64_t call = ++rig->last_call;
+    api_call_begin(rig->api, call, &info, rig->core.now_us);
+    if (request) {
+        api_rig_send(rig, call, request);
+    }
+    api_rig_turn(rig);
+    return call;
+}
+
+static uint64_t put(api_rig_t *rig, unsigned flags)
+{
+    Etcdserverpb__PutRequest request = ETCDSERVERPB__PUT_REQUEST__INIT;
+    request.key = rig_text("k");
+    return begin(rig, METHOD_PUT, flags, &request);
+}
+
+static uint64_t get(api_rig_t *rig, unsigned flags, bool is_serializable)
+{
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    request.key = rig_text("k");
+    request.serializable = is_serializable;
+    return begin(rig, METHOD_RANGE, flags, &request);
+}
+
+static uint64_t keep_alive(api_rig_t *rig, unsigned flags)
+{
+    Etcdserverpb__LeaseKeepAliveRequest request = ETCDSERVERPB__LEASE_KEEP_ALIVE_REQUEST__INIT;
+    request.id = 1;
+    return begin(rig, METHOD_LEASE_KEEP_ALIVE, flags, &request);
+}
+
+static void expect_success(const api_rig_t *rig, uint64_t call)
+{
+    assert_true(api_rig_call(rig, call)->finished);
+    assert_int_equal(api_rig_call(rig, call)->code, GRPC_OK);
+}
+
+TEST(a_request_that_is_turned_away_reaches_no_other_actor)
+{
+    api_rig_t *rig = *state;
+    api_rig_behind(rig, BEHIND);
+    api_rig_expect_error(rig, put(rig, CALL_FAILS_OVER), API_NO_LEADER);
+    api_rig_expect_error(rig, get(rig, CALL_FAILS_OVER, false), API_NO_LEADER);
+    api_rig_behind(rig, SUSTAINED);
+    api_rig_expect_error(rig, put(rig, 0), API_RETRY_ELSEWHERE);
+    api_rig_expect_error(rig, get(rig, 0, false), API_RETRY_ELSEWHERE);
+    api_rig_behind(rig, (behind_t){0});
+    api_rig_turn(rig);
+    core_test_expect_nothing(&rig->core);
+}
+
+TEST(a_write_that_has_begun_is_never_turned_away)
+{
+    api_rig_t *rig = *state;
+    uint64_t zeromq_write = put(rig, CALL_FAILS_OVER);
+    api_rig_behind(rig, BEHIND);
+    uint64_t grpc_write = put(rig, 0);
+    uint64_t grpc_read = get(rig, 0, false);
+    api_rig_expect_open(rig, zeromq_write);
+    api_rig_expect_open(rig, grpc_read);
+    api_rig_behind(rig, SUSTAINED);
+    api_rig_expect_error(rig, zeromq_write, API_TIMEOUT);
+    api_rig_expect_error(rig, grpc_read, API_RETRY_ELSEWHERE);
+    api_rig_expect_open(rig, grpc_write);
+    api_rig_serve(rig);
+    expect_success(rig, grpc_write);
+}
+
+TEST(serializable_reads_and_status_calls_still_work)
+{
+    api_rig_t *rig = *state;
+    Etcdserverpb__StatusRequest status = ETCDSERVERPB__STATUS_REQUEST__INIT;
+    api_rig_behind(rig, SUSTAINED);
+    expect_success(rig, get(rig, CALL_REQUIRE_LEADER, true));
+    expect_success(rig, get(rig, CALL_FAILS_OVER, true));
+    expect_success(rig, begin(rig, METHOD_STATUS, 0, &status));
+}
+
+TEST(nothing_is_turned_away_unless_the_others_serve)
+{
+    api_rig_t *rig = *state;
+    api_rig_role(rig, ROLE_FOLLOWER, 0);
+    api_rig_behind(rig, SUSTAINED);
+    api_rig_expect_error(rig, put(rig, CALL_REQUIRE_LEADER), API_RETRY_ELSEWHERE);
+    api_rig_behind(rig, (behind_t){.cause = BEHIND_DISK, .is_sustained = true});
+    api_rig_expect_error(rig, put(rig, CALL_REQUIRE_LEADER), API_NO_LEADER);
+    api_rig_expect_open(rig, put(rig, 0));
+    api_rig_expect_open(rig, get(rig, CALL_FAILS_OVER, false));
+}
+
+TEST(only_watches_that_require_a_leader_end)
+{
+    api_rig_t *rig = *state;
+    uint64_t plain = begin(rig, METHOD_WATCH, 0, NULL);
+    uint64_t strict = begin(rig, METHOD_WATCH, CALL_REQUIRE_LEADER, NULL);
+    api_rig_behind(rig, BEHIND);
+    api_rig_expect_open(rig, plain);
+    api_rig_expect_error(rig, strict, API_NO_LEADER);
+    /* clientv3 would abandon a new watch after "no leader". */
+    api_rig_expect_error(rig, begin(rig, METHOD_WATCH, CALL_REQUIRE_LEADER, NULL),
+                         API_RETRY_ELSEWHERE);
+}
+
+TEST(keepalives_continue_while_the_leader_answers)
+{
+    api_rig_t *rig = *state;
+    behind_t behind = SUSTAINED;
+    api_rig_behind(rig, behind);
+    uint64_t call = keep_alive(rig, CALL_REQUIRE_LEADER);
+    api_rig_expect_open(rig, call);
+    behind.is_unanswered = true;
+    api_rig_behind(rig, behind);
+    api_rig_expect_error(rig, call, API_RETRY_ELSEWHERE);
+    api_rig_expect_error(rig, keep_alive(rig, CALL_FAILS_OVER), API_NO_LEADER);
+}
