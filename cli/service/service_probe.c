@@ -229,9 +229,7 @@ static void *run_check(void *arg)
     if (resolve(self, &addresses) && check(self, addresses)) {
         self->failure[0] = '\0';
     }
-    if (addresses) {
-        freeaddrinfo(addresses);
-    }
+    free(addresses);
     finish(self);
     return NULL;
 }

@@ -1,5 +1,5 @@
-/* Invariant: the socket is open in all states but DISCONNECTED; `session` exists exactly from
- * HANDSHAKE on, and with TLS `tls` from SECURING on. */
+/* Invariant: the socket is open in all states but DISCONNECTED, once the name has resolved; `session` exists exactly
+ * from HANDSHAKE on, and with TLS `tls` from SECURING on. */
 #include "client/grpc/grpc_connection_shell.h"
 
 #include <ctype.h>
@@ -427,6 +427,9 @@ static bool is_dialling(const grpc_connection_t *self)
 
 static const char *why_no_answer(const grpc_connection_t *self)
 {
+    if (self->dial.check_us) {
+        return "the name server has not answered yet";
+    }
     return self->state == GRPC_CONNECTING ? "no answer" : "accepts connections and does not answer";
 }
 
@@ -444,6 +447,9 @@ void grpc_connection_tick(grpc_connection_t *self, int64_t now_ms, bool wanted)
         lose_mute(self);
     } else if (self->broken[0] != 0) {
         lose(self, self->broken);
+    }
+    if (self->dial.check_us) {
+        grpc_connection_process(self, 0);
     }
     if (is_dialling(self) && now_ms >= self->dial_deadline_ms) {
         self->is_mute = self->state == GRPC_SECURING; /* it may wait for the end of a line */
@@ -472,6 +478,9 @@ int64_t grpc_connection_due_ms(const grpc_connection_t *self, bool wanted)
 {
     if (self->broken[0] != 0) {
         return 0;
+    }
+    if (self->dial.check_us) {
+        return (int64_t)earlier(self->dial.check_us / 1000 + 1, (uint64_t)self->dial_deadline_ms);
     }
     if (is_dialling(self)) {
         return self->dial_deadline_ms;

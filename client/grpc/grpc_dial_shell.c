@@ -8,7 +8,9 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include "net/hosts_shell.h"
+#include "base/time/clock_shell.h"
+
+enum { PATIENCE_US = 100000 }; /* how long a lookup may take before the last answer is used */
 
 void grpc_dial_init(grpc_dial_t *self)
 {
@@ -20,9 +22,7 @@ void grpc_dial_close(grpc_dial_t *self)
     if (self->fd >= 0) {
         close(self->fd);
     }
-    if (self->addresses != NULL) {
-        freeaddrinfo(self->addresses);
-    }
+    name_answer_deinit(&self->addresses);
     grpc_dial_init(self);
 }
 
@@ -59,10 +59,17 @@ static int failed(int error, const char **reason_p)
 /* Goes on to the next address of a name until one connects or is about to. */
 static int try_next(grpc_dial_t *self, int error, const char **reason_p)
 {
-    while (self->next != NULL) {
-        struct addrinfo *address = self->next;
-        self->next = address->ai_next;
-        int rc = try_address(self, address->ai_addr, address->ai_addrlen);
+    const struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICHOST};
+    while (self->next < self->addresses.count) {
+        struct addrinfo *address = NULL;
+        int rc = getaddrinfo(self->addresses.items[self->next++], self->endpoint->port, &hints,
+                             &address);
+        if (rc != 0) {
+            *reason_p = gai_strerror(rc);
+            return GRPC_DIAL_FAILED;
+        }
+        rc = try_address(self, address->ai_addr, address->ai_addrlen);
+        freeaddrinfo(address);
         if (rc >= 0) {
             return rc;
         }
@@ -107,23 +114,35 @@ static int look_up_failed(int rc, const char *host, const char **reason_p)
     return can_be_host(host) ? GRPC_DIAL_REFUSED : GRPC_DIAL_HOPELESS;
 }
 
+static int look_up(grpc_dial_t *self, const char **reason_p)
+{
+    name_answer_t *found = &self->addresses;
+    name_answer_deinit(found);
+    *found = name_cache_addresses(self->endpoint->host, self->started_us);
+    bool uses_last = found->count > 0 && clock_monotonic_us() >= self->started_us + PATIENCE_US;
+    self->check_us = found->is_pending && !uses_last ? found->check_us : 0;
+    if (self->check_us) {
+        return GRPC_DIAL_PENDING;
+    }
+    return found->count > 0 ? try_next(self, ENOENT, reason_p)
+                            : look_up_failed(found->status, self->endpoint->host, reason_p);
+}
+
 int grpc_dial_start(grpc_dial_t *self, const grpc_endpoint_t *endpoint, const char **reason_p)
 {
     if (endpoint->unix_socket) {
         return start_unix(self, endpoint->path, reason_p);
     }
-    struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
-    int rc = hosts_getaddrinfo(endpoint->host, endpoint->port, &hints, &self->addresses);
-    if (rc != 0) {
-        self->addresses = NULL;
-        return look_up_failed(rc, endpoint->host, reason_p);
-    }
-    self->next = self->addresses;
-    return try_next(self, ENOENT, reason_p);
+    self->endpoint = endpoint;
+    self->started_us = clock_monotonic_us();
+    return look_up(self, reason_p);
 }
 
 int grpc_dial_continue(grpc_dial_t *self, const char **reason_p)
 {
+    if (self->check_us) {
+        return look_up(self, reason_p);
+    }
     int error = 0;
     socklen_t size = sizeof error;
     if (getsockopt(self->fd, SOL_SOCKET, SO_ERROR, &error, &size) != 0) {

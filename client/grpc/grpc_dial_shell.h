@@ -1,19 +1,24 @@
-/* grpc_dial: connects a socket to an endpoint without blocking (but for the look-up of its name).
+/* grpc_dial: connects a socket to an endpoint without blocking.
  * Touches sockets. Embedded in its owner; internal to client/. */
 #pragma once
 
 #include <netdb.h>
 
 #include "client/grpc/grpc_endpoint.h"
+#include "net/name_cache_shell.h"
 
 typedef struct grpc_dial {
-    int fd; /* -1: none */
-    struct addrinfo *addresses;
-    struct addrinfo *next; /* to be tried when this one fails */
+    int fd;                          /* -1: none */
+    const grpc_endpoint_t *endpoint; /* borrowed */
+    uint64_t started_us;
+    uint64_t
+        check_us; /* while the name is being resolved, when to look for the answer; otherwise 0 */
+    name_answer_t addresses;
+    size_t next; /* to be tried when this one fails */
 } grpc_dial_t;
 
 enum grpc_dial_outcome {
-    GRPC_DIAL_PENDING = 1,  /* wait until fd is writable, then grpc_dial_continue */
+    GRPC_DIAL_PENDING = 1,  /* call grpc_dial_continue at check_us, or when fd is writable */
     GRPC_DIAL_FAILED = 2,   /* *reason_p is a static text */
     GRPC_DIAL_REFUSED = 3,  /* likewise: nobody listens yet, or no such host */
     GRPC_DIAL_HOPELESS = 4, /* likewise, and it will be the same next time */

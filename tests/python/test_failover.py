@@ -2,14 +2,12 @@
 
 import os
 import random
-import socket
-import threading
 import unittest
 from collections import Counter
 from unittest import mock
 
 import quoral
-from quoral import _failover, _lookup, _native, _wire
+from quoral import _failover, _native, _wire
 from quoral._call import NO_USER_TEXT, Call
 from quoral._session import AUTHENTICATE, Session
 from quoral.errors import Code
@@ -360,29 +358,6 @@ class ListTest(unittest.TestCase):
             failover.learn(bytes(body[:rng.choice([len(body), rng.randrange(len(body))])]), 0.0)
             for url in failover.endpoints():
                 self.assertRegex(url, r"\Atcp://[^,;*\s/]+:\d+\Z")
-
-    def test_a_forked_child_does_not_count_the_lookups_of_its_parent(self):
-        with mock.patch.object(_lookup, "threads", threading.BoundedSemaphore(1)), _lookup.threads:
-            child = os.fork()
-            if child == 0:
-                os._exit(not _lookup.threads.acquire(blocking=False))
-        self.assertEqual(os.waitpid(child, 0)[1], 0)
-
-    def test_a_slow_lookup_does_not_block_its_caller(self):
-        answered, woken = threading.Event(), threading.Event()
-
-        def getaddrinfo(host, port, type, flags):
-            if flags & socket.AI_NUMERICHOST:
-                raise socket.gaierror()
-            answered.wait()
-            return [(socket.AF_INET6, type, 0, "", ("::1", 1, 0, 0)), (socket.AF_INET, type, 0, "", ("127.0.0.1", 1))]
-
-        with mock.patch("socket.getaddrinfo", getaddrinfo):
-            lookup = _lookup.Lookup(M1, woken.set)
-            self.assertFalse(lookup.is_done)
-            answered.set()
-            woken.wait()
-        self.assertEqual((lookup.is_done, lookup.url), (True, "tcp://127.0.0.1:1"))
 
 
 if __name__ == "__main__":

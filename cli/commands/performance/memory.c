@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "base/buf.h"
+#include "base/time/clock_shell.h"
 #include "base/xalloc.h"
 #include "client/grpc/grpc_dial_shell.h"
 #include "net/tls/tls_session.h"
@@ -31,7 +32,12 @@ static const char *dial(const cli_t *cli, grpc_dial_t *self, const grpc_endpoint
     const char *reason = "no answer";
     int rc = grpc_dial_start(self, endpoint, &reason);
     while (rc == GRPC_DIAL_PENDING) {
-        if (!wait_for(cli, self->fd, POLLOUT)) {
+        if (self->check_us > self->started_us + (uint64_t)cli_command_timeout_ms(cli) * 1000) {
+            return "the name server has not answered yet";
+        }
+        if (self->check_us) {
+            (void)poll(NULL, 0, clock_poll_ms(self->check_us));
+        } else if (!wait_for(cli, self->fd, POLLOUT)) {
             return "no answer";
         }
         rc = grpc_dial_continue(self, &reason);

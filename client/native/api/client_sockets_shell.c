@@ -27,13 +27,19 @@ void client_sockets_init(client_sockets_t *self, uint64_t dial_timeout_us,
         .context = zmq_ctx_new(), .patience_us = dial_timeout_us / 2, .keys = *keys};
 }
 
-static void close_socket(client_socket_t *self)
+static void close_ends(client_socket_t *self)
 {
     if (self->end.socket) {
         zmq_socket_monitor(self->end.socket, NULL, 0);
     }
     client_zmq_close(&self->end);
     client_zmq_close(&self->monitor);
+}
+
+static void close_socket(client_socket_t *self)
+{
+    close_ends(self);
+    client_target_deinit(&self->target);
     *self = (client_socket_t){0};
 }
 
@@ -41,8 +47,6 @@ void client_sockets_deinit(client_sockets_t *self)
 {
     client_port_close(&self->look.port);
     client_stream_close(&self->stream);
-    client_lookup_destroy(&self->lookup);
-    client_lookup_destroy(&self->events_lookup);
     close_socket(&self->requests);
     close_socket(&self->events);
     if (self->context) {
@@ -73,7 +77,8 @@ static void set_keys(const client_sockets_t *self, void *socket)
 static void watch_socket(client_sockets_t *self, client_socket_t *of, const char *name)
 {
     char address[64];
-    snprintf(address, sizeof address, "inproc://%s-%llu", name, (unsigned long long)of->number);
+    snprintf(address, sizeof address, "inproc://%s-%llu-%zu", name, (unsigned long long)of->number,
+             of->target.tried);
     int events = ZMQ_EVENT_CONNECTED | ZMQ_EVENT_DISCONNECTED | ZMQ_EVENT_CONNECT_RETRIED |
                  ZMQ_EVENT_CLOSED | ZMQ_EVENT_HANDSHAKE_FAILED_NO_DETAIL |
                  ZMQ_EVENT_HANDSHAKE_FAILED_PROTOCOL | ZMQ_EVENT_HANDSHAKE_FAILED_AUTH;
@@ -91,10 +96,11 @@ static void watch_socket(client_sockets_t *self, client_socket_t *of, const char
 
 /* Returns 0, or -1 if there is no such address or no more sockets. ZMTP heartbeats stay off, because libzmq aborts when
  * one meets a full receive queue on a connection that was reset. Session pings and marks detect dead connections. */
-static int open_socket(client_sockets_t *self, client_socket_t *of, int type, uint64_t number,
-                       const char *url)
+static int open_socket(client_sockets_t *self, client_socket_t *of, const char *url)
 {
-    *of = (client_socket_t){.number = number};
+    int type = of == &self->events ? ZMQ_SUB : ZMQ_DEALER;
+    close_ends(of);
+    of->is_tentative = of->target.is_name;
     snprintf(of->url, sizeof of->url, "%s", url);
     if (client_zmq_open(&of->end, self->context, type)) {
         return -1;
@@ -117,10 +123,20 @@ static int open_socket(client_sockets_t *self, client_socket_t *of, int type, ui
     return zmq_connect(socket, url);
 }
 
+/* Connects to the target's next address. Returns false if that fails or none is left, but not during the lookup. */
+static bool open_next(client_sockets_t *self, client_socket_t *of)
+{
+    char *url = client_target_next(&of->target);
+    bool is_open = url && open_socket(self, of, url) == 0;
+    free(url);
+    return is_open || of->target.lookup;
+}
+
 /* ---- what is said of connections ---- */
 
 static const char key_refused[] =
     "the server refuses this client's key: it is not in the member's --native-curve-allowed-keys";
+static const char no_address[] = "the name server has not answered yet";
 static const char no_connection[] = "no connection yet; the host may be down or behind a firewall";
 
 /* libzmq closes a socket that could not connect. For a name without an address, or without descriptors, it had none.
@@ -199,98 +215,57 @@ uint64_t client_sockets_deadline(const client_sockets_t *self)
 
 /* ---- what the cores want ---- */
 
-/* libzmq is for keys, and for addresses that only it knows. 0, or -1: there is no such address, or no more sockets. */
-static int open_requests(client_sockets_t *self, uint64_t number, const char *url)
+static void begin_link(client_sockets_t *self, uint64_t number, const char *url, uint64_t now_us)
 {
-    if (self->keys.server[0] || !client_stream_supports(url)) {
-        return open_socket(self, &self->requests, ZMQ_DEALER, number, url);
-    }
-    self->requests.number = number;
-    snprintf(self->requests.url, sizeof self->requests.url, "%s", url);
-    client_stream_open(&self->stream, url);
-    return 0;
-}
-
-/* Opens the request socket to one of the addresses, which it frees. NULL means that the name did not resolve. */
-static void open_resolved(client_sockets_t *self, client_session_t *session,
-                          struct addrinfo *addresses, uint64_t now_us)
-{
-    uint64_t number = self->requests.number;
-    char *url = client_lookup_to_url(&addresses);
-    if (!url || open_requests(self, number, url)) {
-        client_session_broken(session, number, connect_trouble(ZMQ_EVENT_CONNECT_RETRIED), now_us);
-    }
-    free(url);
-}
-
-static void follow_session(client_sockets_t *self, client_session_t *session, uint64_t now_us)
-{
-    client_link_t link = client_session_link(session);
-    if (link.number == self->requests.number) {
-        if (self->lookup && client_lookup_is_done(self->lookup)) {
-            open_resolved(self, session, client_lookup_take(self->lookup), now_us);
-            client_lookup_destroy(&self->lookup);
-        }
-        return;
-    }
-    client_lookup_destroy(&self->lookup);
     close_socket(&self->requests);
     client_stream_close(&self->stream);
     self->has_more = false;
     client_port_close(&self->look.port);
     self->look = (client_sockets_look_t){.begin_us = now_us + self->patience_us};
-    if (link.is_learned && self->keys.server[0]) {
-        /* libzmq resolves names on its I/O thread, where a slow lookup would delay all later connections. */
-        struct addrinfo *addresses = NULL;
-        self->requests.number = link.number;
-        self->lookup = client_lookup_url(client_session_endpoint(session), &addresses);
-        if (!self->lookup) {
-            open_resolved(self, session, addresses, now_us);
-        }
-    } else if (link.number && open_requests(self, link.number, client_session_endpoint(session))) {
-        client_session_broken(session, self->requests.number, zmq_strerror(errno), now_us);
+    self->requests.number = number;
+    /* libzmq is for keys, and for addresses that only it knows. */
+    if (number && (self->keys.server[0] || !client_stream_supports(url))) {
+        client_target_init(&self->requests.target, url);
+    } else if (number) {
+        snprintf(self->requests.url, sizeof self->requests.url, "%s", url);
+        client_stream_open(&self->stream, url);
     }
-    client_session_seen(session, self->requests.number, no_connection);
 }
 
-/* Opens the link's socket, or continues the lookup that precedes this. Returns 0, or -1 if the link has failed. */
-static int open_events(client_sockets_t *self, const client_feeds_link_t *link)
+static void follow_session(client_sockets_t *self, client_session_t *session, uint64_t now_us)
 {
-    if (!link->is_advertised || strncmp(link->url, "tcp://", 6) != 0 ||
-        !strchr(link->url + 6, ':')) {
-        return open_socket(self, &self->events, ZMQ_SUB, link->number, link->url);
+    client_socket_t *of = &self->requests;
+    uint64_t number = client_session_link(session).number;
+    if (number != of->number) {
+        begin_link(self, number, client_session_endpoint(session), now_us);
     }
-    /* A slow lookup on libzmq's I/O thread would stall the request connection. */
-    struct addrinfo *addresses = NULL;
-    if (!self->events_lookup) {
-        self->events_lookup = client_lookup_url(link->url, &addresses);
-    } else if (client_lookup_is_done(self->events_lookup)) {
-        addresses = client_lookup_take(self->events_lookup);
-        client_lookup_destroy(&self->events_lookup);
+    if (of->target.url && !of->end.socket && !open_next(self, of)) {
+        const char *reason =
+            of->target.is_name ? connect_trouble(ZMQ_EVENT_CONNECT_RETRIED) : zmq_strerror(errno);
+        client_session_broken(session, number, reason, now_us);
+    } else if (!self->look.has_connected) {
+        client_session_seen(session, number,
+                            of->target.lookup || self->stream.lookup ? no_address : no_connection);
     }
-    if (self->events_lookup) {
-        return 0;
-    }
-    char *url = client_lookup_to_url(&addresses);
-    int rc = url ? open_socket(self, &self->events, ZMQ_SUB, link->number, url) : -1;
-    free(url);
-    return rc;
 }
 
 static void follow_feeds(client_sockets_t *self, client_feeds_t *feeds, uint64_t now_us)
 {
     const client_feeds_link_t *link = client_feeds_link(feeds);
     if (link->number != self->events.number) {
-        client_lookup_destroy(&self->events_lookup);
         close_socket(&self->events);
         self->events.number = link->number;
+        if (link->number) {
+            client_target_init(&self->events.target, link->url);
+        }
     }
-    if (link->number && !self->events.end.socket && open_events(self, link)) {
+    if (link->number && !self->events.end.socket && !open_next(self, &self->events)) {
         client_feeds_broken(feeds, link->number, now_us);
     }
     slice_t topic;
     bool subscribe = false;
-    while (self->events.end.socket && client_feeds_topic(feeds, &topic, &subscribe)) {
+    while (self->events.end.socket && !self->events.is_tentative &&
+           client_feeds_topic(feeds, &topic, &subscribe)) {
         int rc = zmq_setsockopt(self->events.end.socket,
                                 subscribe ? ZMQ_SUBSCRIBE : ZMQ_UNSUBSCRIBE, topic.data, topic.len);
         assert(rc == 0);
@@ -321,7 +296,8 @@ static void send_all(client_sockets_t *self, client_session_t *session, uint64_t
     slice_t frames[NATIVE_FRAMES_MAX];
     size_t count = 0;
     int rc = end->out_n > 0 ? client_zmq_flush(end) : 0;
-    while (end->socket && rc == 0 && client_session_output(session, now_us, frames, &count)) {
+    while (end->socket && !self->requests.is_tentative && rc == 0 &&
+           client_session_output(session, now_us, frames, &count)) {
         buf_t body = client_session_take_body(session);
         rc = client_zmq_send(end, frames, count, &body);
         buf_deinit(&body);
@@ -372,15 +348,19 @@ static struct pollfd watch_end(const client_zmq_t *end)
     return watch(end->socket, end->fd, POLLIN);
 }
 
+static struct pollfd watch_link(const client_socket_t *of)
+{
+    return of->target.lookup ? watch(true, client_lookup_fd(of->target.lookup), POLLIN)
+                             : watch_end(&of->end);
+}
+
 void client_sockets_watch(const client_sockets_t *self, struct pollfd items[CLIENT_SOCKETS_ITEMS])
 {
     const client_port_probe_t *look = &self->look.port;
     const client_stream_t *stream = &self->stream;
-    items[REQUESTS] = self->lookup ? watch(true, client_lookup_fd(self->lookup), POLLIN)
-                                   : watch_end(&self->requests.end);
+    items[REQUESTS] = watch_link(&self->requests);
     items[REQUESTS_MONITOR] = watch_end(&self->requests.monitor);
-    items[EVENTS] = self->events_lookup ? watch(true, client_lookup_fd(self->events_lookup), POLLIN)
-                                        : watch_end(&self->events.end);
+    items[EVENTS] = watch_link(&self->events);
     items[EVENTS_MONITOR] = watch_end(&self->events.monitor);
     items[LOOK] = watch(look->socket, look->fd, POLLIN);
     items[STREAM] = watch(stream->is_open, stream->fd, POLLIN | (stream->is_writer ? POLLOUT : 0));
@@ -393,9 +373,9 @@ void client_sockets_busy(client_sockets_t *self)
 
 void client_sockets_woken(client_sockets_t *self, const struct pollfd items[CLIENT_SOCKETS_ITEMS])
 {
-    self->requests.end.is_unread |= items[REQUESTS].revents != 0 && !self->lookup;
+    self->requests.end.is_unread |= items[REQUESTS].revents != 0 && !self->requests.target.lookup;
     self->requests.monitor.is_unread |= items[REQUESTS_MONITOR].revents != 0;
-    self->events.end.is_unread |= items[EVENTS].revents != 0 && !self->events_lookup;
+    self->events.end.is_unread |= items[EVENTS].revents != 0 && !self->events.target.lookup;
     self->events.monitor.is_unread |= items[EVENTS_MONITOR].revents != 0;
     self->stream.is_ready |= items[STREAM].revents != 0;
 }
@@ -481,6 +461,13 @@ static void on_event(client_sockets_t *self, client_session_t *session, uint16_t
     }
 }
 
+/* Returns whether the event is a failure to connect, after which the name's next address is being tried. */
+static bool tries_next(client_sockets_t *self, client_socket_t *of, uint16_t event)
+{
+    of->is_tentative &= event != ZMQ_EVENT_CONNECTED;
+    return of->is_tentative && open_next(self, of);
+}
+
 static void receive_monitors(client_sockets_t *self, client_session_t *session,
                              client_feeds_t *feeds)
 {
@@ -493,12 +480,14 @@ static void receive_monitors(client_sockets_t *self, client_session_t *session,
             note_source(&self->requests, fd);
         }
         client_received_clear(&received);
-        on_event(self, session, event);
+        if (!tries_next(self, &self->requests, event)) {
+            on_event(self, session, event);
+        }
     }
     while (hears(&self->events.monitor, &received)) {
         uint16_t event = event_of(&received);
         client_received_clear(&received);
-        if (is_end(event)) {
+        if (!tries_next(self, &self->events, event) && is_end(event)) {
             client_feeds_broken(feeds, self->events.number, client_now_us());
         }
     }
@@ -523,6 +512,7 @@ static void tell_stream(client_sockets_t *self, client_session_t *session,
                                       [CLIENT_STREAM_LOST] = ZMQ_EVENT_DISCONNECTED};
     if (event == CLIENT_STREAM_CONNECTED) {
         note_source(&self->requests, self->stream.fd);
+        client_stream_peer_url(&self->stream, self->requests.url, sizeof self->requests.url);
     } else {
         client_stream_close(&self->stream);
     }

@@ -12,6 +12,7 @@
 #include "client/native/calls/client_request.h"
 #include "client/native/connection/client_session.h"
 #include "client/native/connection/client_stream_shell.h"
+#include "client/native/connection/client_target_shell.h"
 
 typedef struct {
     client_zmq_t end;
@@ -19,6 +20,9 @@ typedef struct {
     uint64_t number;      /* of the link; 0: there is none */
     char url[CLIENT_FEEDS_URL_BYTES];
     struct sockaddr_storage source; /* the local address of the request connection, or zeros */
+    client_target_t target;
+    bool
+        is_tentative; /* another address of the name may replace the socket, so nothing is queued on it yet */
 } client_socket_t;
 
 /* A link that gives no session is looked at before it is given up, on a connection of its own: what ZeroMQ says of a
@@ -35,14 +39,12 @@ typedef struct {
     void *context;
     client_socket_t requests; /* closed, but for its number, while `stream` is open */
     client_stream_t stream;   /* the same without libzmq */
-    client_lookup_t *lookup;  /* resolves a learned endpoint before `requests` is opened */
     bool has_more;            /* in the stream's memory */
     client_socket_t events;
-    client_lookup_t *events_lookup; /* resolves an advertised URL before `events` is opened */
-    client_sockets_look_t look;     /* at what the request socket is connected to */
-    uint64_t patience_us;           /* for a member's first word, before there is a look */
-    client_received_t *heard;       /* what the session is being told of; NULL: nothing */
-    client_credentials_t keys;      /* of the current link; empty without CURVE */
+    client_sockets_look_t look; /* at what the request socket is connected to */
+    uint64_t patience_us;       /* for a member's first word, before there is a look */
+    client_received_t *heard;   /* what the session is being told of; NULL: nothing */
+    client_credentials_t keys;  /* of the current link; empty without CURVE */
 } client_sockets_t;
 
 void client_sockets_init(client_sockets_t *self, uint64_t dial_timeout_us,

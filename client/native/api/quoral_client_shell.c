@@ -370,6 +370,9 @@ static void make_cores(quoral_client_t *self, const quoral_client_options_t *opt
         .arg = self};
     self->session = client_session_new(&cfg);
     client_sockets_init(&self->sockets, cfg.dial_timeout_us, &self->rotation.current);
+    for (size_t i = 0; i < cfg.endpoints_n; i++) {
+        client_lookup_prefetch(cfg.endpoints[i]);
+    }
 }
 
 static void destroy_cores(quoral_client_t *self)

@@ -215,7 +215,6 @@ static void link_feeds(client_feeds_t *self, client_session_t *session, const ch
     self->member = *client_session_member(session);
     self->generation = client_session_generation(session);
     self->failures = 0;
-    self->link.is_advertised = self->member.publish_url[0];
     self->due_us = client_feeds_url(&self->member, endpoint, self->link.url) ? now_us : UINT64_MAX;
     for (size_t i = 0; i < self->n; i++) {
         link_feed(self, self->feeds[i], session, now_us);

@@ -16,7 +16,6 @@ enum { CLIENT_FEEDS_URL_BYTES = 512 };
 typedef struct {
     uint64_t number; /* 0: none should be there */
     char url[CLIENT_FEEDS_URL_BYTES];
-    bool is_advertised; /* `url` came from the member, and its host name may not resolve here */
 } client_feeds_link_t;
 
 typedef struct {

@@ -1,154 +1,269 @@
 #include "client/native/connection/client_lookup_shell.h"
 
-#include <errno.h>
-#include <poll.h>
 #include <pthread.h>
-#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/eventfd.h>
+#include <sys/queue.h>
 #include <unistd.h>
 
+#include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "client/native/client_thread_shell.h"
 
-/* Limits the lookup threads of the whole process, so that retries cannot pile them up while DNS is slow. */
-enum { THREADS_MAX = 64 };
-static atomic_int threads;
-
-struct client_lookup {
-    int fd;
-    pthread_mutex_t lock;
-    bool is_released; /* the thread or the owner has let go; the other frees the lookup */
-    struct addrinfo *addresses;
-    char *host;
-    char *port;
+enum {
+    NAMES_MAX = 1024,
+    THREADS_MAX = 256,    /* enough for the members and all connections of a pool */
+    PATIENCE_US = 100000, /* how long a query may take before lookups use the last answer */
 };
 
-static struct addrinfo *resolve(const char *host, const char *port, int flags)
-{
-    struct addrinfo hints = {
-        .ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV | flags};
-    struct addrinfo *addresses = NULL;
-    return getaddrinfo(host, port, &hints, &addresses) == 0 ? addresses : NULL;
-}
+typedef struct {
+    char *host;
+    struct addrinfo *answer; /* from getaddrinfo, without ports */
+    bool is_running;
+    uint64_t started_us;
+    LIST_HEAD(, client_lookup) waiting;
+} lookup_name_t;
 
-static void release(client_lookup_t *self)
+typedef struct lookup_cache {
+    lookup_name_t names[NAMES_MAX];
+    size_t names_n;
+    size_t threads;
+    struct lookup_cache *inherited; /* the parent's cache, in a forked child */
+} lookup_cache_t;
+
+struct client_lookup {
+    int fd; /* a timer that fires at `done_us`, or -1 */
+    uint16_t port;
+    uint64_t done_us;
+    struct addrinfo *addresses;
+    bool is_waiting;
+    LIST_ENTRY(client_lookup) link;
+};
+
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* for the cache and all lookups */
+static lookup_cache_t *cache;
+
+/* ---- addresses ---- */
+
+typedef struct {
+    struct addrinfo info;
+    struct sockaddr_in6 address;
+} lookup_address_t;
+
+static struct addrinfo *copy_with_port(const struct addrinfo *list, uint16_t port)
 {
-    pthread_mutex_lock(&self->lock);
-    bool is_last = self->is_released;
-    self->is_released = true;
-    pthread_mutex_unlock(&self->lock);
-    if (is_last) {
-        if (self->addresses) {
-            freeaddrinfo(self->addresses);
-        }
-        pthread_mutex_destroy(&self->lock);
-        close(self->fd);
-        free(self->host);
-        free(self->port);
-        free(self);
+    _Static_assert(offsetof(struct sockaddr_in, sin_port) ==
+                       offsetof(struct sockaddr_in6, sin6_port),
+                   "both families have the port in the same place");
+    size_t n = 0;
+    for (const struct addrinfo *item = list; item; item = item->ai_next) {
+        n++;
     }
+    lookup_address_t *copies = list ? xcalloc(n, sizeof *copies) : NULL;
+    for (lookup_address_t *copy = copies; list; copy++, list = list->ai_next) {
+        memcpy(&copy->address, list->ai_addr, earlier(list->ai_addrlen, sizeof copy->address));
+        copy->address.sin6_port = htons(port);
+        copy->info = *list;
+        copy->info.ai_addr = (struct sockaddr *)&copy->address;
+        copy->info.ai_next = list->ai_next ? &copy[1].info : NULL;
+    }
+    return (struct addrinfo *)copies;
 }
 
-static void *run(void *arg)
+static struct addrinfo *parse_numeric(const char *host, uint16_t port)
 {
-    client_lookup_t *self = arg;
-    struct addrinfo *addresses = resolve(self->host, self->port, 0);
-    pthread_mutex_lock(&self->lock);
-    self->addresses = addresses;
-    (void)eventfd_write(self->fd, 1); /* the only write, so it cannot overflow */
-    pthread_mutex_unlock(&self->lock);
-    release(self);
-    atomic_fetch_sub(&threads, 1);
+    const struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICHOST};
+    struct addrinfo *found = NULL;
+    if (getaddrinfo(host, "0", &hints, &found) != 0) {
+        return NULL;
+    }
+    struct addrinfo *addresses = copy_with_port(found, port);
+    freeaddrinfo(found);
+    return addresses;
+}
+
+static uint16_t parse_port(const char *text)
+{
+    return (uint16_t)strtoul(text, NULL, 10);
+}
+
+/* Returns HOST:PORT of tcp://[SOURCE;]HOST:PORT. */
+static const char *target_of(const char *url)
+{
+    const char *semicolon = strrchr(url, ';');
+    return semicolon ? semicolon + 1 : url + strlen("tcp://");
+}
+
+static char *host_of(const char *url)
+{
+    const char *text = target_of(url);
+    size_t len = (size_t)(strrchr(text, ':') - text);
+    bool is_bracketed = len >= 2 && text[0] == '[' && text[len - 1] == ']';
+    return is_bracketed ? xstrndup(text + 1, len - 2) : xstrndup(text, len);
+}
+
+bool client_lookup_is_needed(const char *url)
+{
+    if (strncmp(url, "tcp://", strlen("tcp://")) != 0 || !strchr(target_of(url), ':')) {
+        return false;
+    }
+    char *host = host_of(url);
+    struct addrinfo *numeric = parse_numeric(host, 0);
+    bool is_name = !numeric;
+    free(numeric);
+    free(host);
+    return is_name;
+}
+
+char *client_lookup_to_url(const char *url, const struct addrinfo *addresses, size_t index)
+{
+    char host[NI_MAXHOST];
+    for (int is_ipv6 = 0; is_ipv6 <= 1; is_ipv6++) {
+        for (const struct addrinfo *item = addresses; item; item = item->ai_next) {
+            if ((item->ai_family == AF_INET6) == is_ipv6 && index-- == 0 &&
+                getnameinfo(item->ai_addr, item->ai_addrlen, host, sizeof host, NULL, 0,
+                            NI_NUMERICHOST) == 0) {
+                return xasprintf(is_ipv6 ? "%.*s[%s]%s" : "%.*s%s%s", (int)(target_of(url) - url),
+                                 url, host, strrchr(url, ':'));
+            }
+        }
+    }
     return NULL;
 }
 
-/* A forked child has none of its parent's lookup threads, so nothing would release their slots. */
-static void reset_threads(void)
+/* ---- the cache ---- */
+
+/* A forked child has none of its parent's threads, and one of them may have been changing the cache. */
+static void new_cache(void)
 {
-    threads = 0;
+    lookup_cache_t *inherited = cache;
+    pthread_mutex_init(&lock, NULL);
+    cache = xcalloc(1, sizeof *cache);
+    cache->inherited = inherited;
 }
 
-static void watch_forks(void)
+static void init_cache(void)
 {
-    pthread_atfork(NULL, NULL, reset_threads);
+    new_cache();
+    pthread_atfork(NULL, NULL, new_cache);
 }
 
-static int start_thread(client_lookup_t *self)
+static void set_answer(lookup_name_t *name, struct addrinfo *answer)
+{
+    if (name->answer) {
+        freeaddrinfo(name->answer);
+    }
+    name->answer = answer;
+}
+
+/* Requires the lock. If the cache is full, evicts the name whose last query is the oldest. */
+static lookup_name_t *find_or_add(const char *host)
+{
+    _Static_assert(THREADS_MAX < NAMES_MAX, "a full cache has a name without a running query");
+    lookup_name_t *oldest = cache->names;
+    for (lookup_name_t *name = cache->names; name < cache->names + cache->names_n; name++) {
+        if (strcmp(name->host, host) == 0) {
+            return name;
+        }
+        if (!name->is_running && (oldest->is_running || name->started_us < oldest->started_us)) {
+            oldest = name;
+        }
+    }
+    lookup_name_t *name = cache->names_n < NAMES_MAX ? &cache->names[cache->names_n++] : oldest;
+    set_answer(name, NULL);
+    free(name->host);
+    *name = (lookup_name_t){.host = xstrdup(host)};
+    return name;
+}
+
+/* Requires the lock. Gives the lookup the name's last answer, to be used from `done_us`. */
+static void offer(client_lookup_t *self, const lookup_name_t *name, uint64_t done_us)
+{
+    free(self->addresses);
+    self->addresses = copy_with_port(name->answer, self->port);
+    self->done_us = done_us;
+    if (self->fd >= 0) {
+        client_timer_set(self->fd, done_us);
+    }
+}
+
+static void *run_query(void *arg)
+{
+    lookup_name_t *name = arg;
+    struct addrinfo *found = NULL;
+    int rc = getaddrinfo(name->host, NULL, &(struct addrinfo){.ai_socktype = SOCK_STREAM}, &found);
+    pthread_mutex_lock(&lock);
+    if (rc == 0 || rc == EAI_NONAME || rc == EAI_NODATA) {
+        set_answer(name, rc == 0 ? found : NULL);
+    }
+    for (client_lookup_t *one = LIST_FIRST(&name->waiting); one; one = LIST_NEXT(one, link)) {
+        one->is_waiting = false;
+        offer(one, name, 1);
+    }
+    LIST_INIT(&name->waiting);
+    name->is_running = false;
+    cache->threads--;
+    pthread_mutex_unlock(&lock);
+    return NULL;
+}
+
+/* ---- lookups ---- */
+
+static client_lookup_t *start(const char *host, uint16_t port, int fd)
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
-    pthread_once(&once, watch_forks);
+    pthread_once(&once, init_cache);
+    client_lookup_t *self = xmalloc(sizeof *self);
+    *self = (client_lookup_t){.fd = fd, .port = port, .done_us = DEADLINE_NONE};
+    pthread_mutex_lock(&lock);
+    lookup_name_t *name = find_or_add(host);
     pthread_t thread;
-    int rc = atomic_fetch_add(&threads, 1) < THREADS_MAX ? client_thread_start(&thread, run, self)
-                                                         : EAGAIN;
-    if (rc) {
-        atomic_fetch_sub(&threads, 1);
-        return rc;
+    if (!name->is_running && cache->threads < THREADS_MAX &&
+        client_thread_start(&thread, run_query, name) == 0) {
+        pthread_detach(thread);
+        cache->threads++;
+        name->is_running = true;
+        name->started_us = client_now_us();
     }
-    return pthread_detach(thread);
+    if (name->is_running) {
+        self->is_waiting = true;
+        LIST_INSERT_HEAD(&name->waiting, self, link);
+        offer(self, name, name->answer && fd >= 0 ? name->started_us + PATIENCE_US : DEADLINE_NONE);
+    } else {
+        offer(self, name, 1);
+    }
+    pthread_mutex_unlock(&lock);
+    return self;
 }
 
 client_lookup_t *client_lookup_new(const char *host, const char *port,
                                    struct addrinfo **addresses_p)
 {
-    *addresses_p = resolve(host, port, AI_NUMERICHOST);
-    int fd = *addresses_p ? -1 : eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
-    if (fd < 0) {
-        return NULL;
-    }
-    client_lookup_t *self = xcalloc(1, sizeof *self);
-    self->fd = fd;
-    self->host = xstrdup(host);
-    self->port = xstrdup(port);
-    pthread_mutex_init(&self->lock, NULL);
-    if (start_thread(self)) {
-        self->is_released = true;
-        release(self);
-        return NULL;
-    }
-    return self;
+    *addresses_p = parse_numeric(host, parse_port(port));
+    int fd = *addresses_p ? -1 : client_timer_new();
+    return fd < 0 ? NULL : start(host, parse_port(port), fd);
 }
 
 client_lookup_t *client_lookup_url(const char *url, struct addrinfo **addresses_p)
 {
-    const char *text = url + strlen("tcp://");
-    const char *colon = strrchr(text, ':');
-    size_t len = (size_t)(colon - text);
-    bool is_bracketed = len >= 2 && text[0] == '[' && text[len - 1] == ']';
-    char *host = is_bracketed ? xstrndup(text + 1, len - 2) : xstrndup(text, len);
-    client_lookup_t *lookup = client_lookup_new(host, colon + 1, addresses_p);
+    char *host = host_of(url);
+    client_lookup_t *self = client_lookup_new(host, strrchr(url, ':') + 1, addresses_p);
     free(host);
-    return lookup;
+    return self;
 }
 
-bool client_lookup_is_done(const client_lookup_t *self)
+client_lookup_t *client_lookup_refresh(const char *url)
 {
-    return poll(&(struct pollfd){.fd = self->fd, .events = POLLIN}, 1, 0) > 0;
+    char *host = host_of(url);
+    client_lookup_t *self = start(host, parse_port(strrchr(url, ':') + 1), -1);
+    free(host);
+    return self;
 }
 
-/* IPv4 is preferred, because members listen on it far more often. */
-char *client_lookup_to_url(struct addrinfo **addresses_p)
+void client_lookup_prefetch(const char *url)
 {
-    const struct addrinfo *address = *addresses_p;
-    if (!address) {
-        return NULL;
-    }
-    while (address && address->ai_family != AF_INET) {
-        address = address->ai_next;
-    }
-    address = address ? address : *addresses_p;
-    char host[NI_MAXHOST];
-    char port[NI_MAXSERV];
-    char *url = NULL;
-    if (getnameinfo(address->ai_addr, address->ai_addrlen, host, sizeof host, port, sizeof port,
-                    NI_NUMERICHOST | NI_NUMERICSERV) == 0) {
-        url = address->ai_family == AF_INET ? xasprintf("tcp://%s:%s", host, port)
-                                            : xasprintf("tcp://[%s]:%s", host, port);
-    }
-    freeaddrinfo(*addresses_p);
-    *addresses_p = NULL;
-    return url;
+    client_lookup_t *self = client_lookup_is_needed(url) ? client_lookup_refresh(url) : NULL;
+    client_lookup_destroy(&self);
 }
 
 int client_lookup_fd(const client_lookup_t *self)
@@ -156,19 +271,38 @@ int client_lookup_fd(const client_lookup_t *self)
     return self->fd;
 }
 
+bool client_lookup_is_done(const client_lookup_t *self)
+{
+    pthread_mutex_lock(&lock);
+    bool is_done = client_now_us() >= self->done_us;
+    pthread_mutex_unlock(&lock);
+    return is_done;
+}
+
 struct addrinfo *client_lookup_take(client_lookup_t *self)
 {
-    pthread_mutex_lock(&self->lock);
+    pthread_mutex_lock(&lock);
     struct addrinfo *addresses = self->addresses;
     self->addresses = NULL;
-    pthread_mutex_unlock(&self->lock);
+    pthread_mutex_unlock(&lock);
     return addresses;
 }
 
 void client_lookup_destroy(client_lookup_t **self_p)
 {
-    if (*self_p) {
-        release(*self_p);
-        *self_p = NULL;
+    client_lookup_t *self = *self_p;
+    if (!self) {
+        return;
     }
+    pthread_mutex_lock(&lock);
+    if (self->is_waiting) {
+        LIST_REMOVE(self, link);
+    }
+    pthread_mutex_unlock(&lock);
+    if (self->fd >= 0) {
+        close(self->fd);
+    }
+    free(self->addresses);
+    free(self);
+    *self_p = NULL;
 }

@@ -1,5 +1,12 @@
-/* client_lookup_shell: asynchronous host name resolution. Not pure: each lookup runs on a detached thread, which exits
- * when getaddrinfo returns. */
+/* client_lookup_shell: resolves host names in the background. libzmq must never get a name, because it would resolve it
+ * on its I/O thread, and stall every connection of the context. Not pure; one thread owns each lookup. Keep it equal to
+ * the Python package's _lookup.py.
+ *
+ * The process runs at most one query per name, on a detached thread, and keeps the answer even if nobody waits for it
+ * any more. Every lookup asks again, because another machine may have taken over the address. It uses the last answer
+ * if the name server is slow or fails. That answer is dropped when the name server replies that the name is gone.
+ *
+ * Each list of addresses is one allocation: release it with free, not with freeaddrinfo. */
 #pragma once
 
 #include <netdb.h>
@@ -7,18 +14,26 @@
 
 typedef struct client_lookup client_lookup_t;
 
-/* Starts a lookup. For a numeric address, returns NULL and sets *addresses_p immediately; release it with freeaddrinfo.
- * Returns NULL with *addresses_p NULL if no descriptor or thread is available. */
+/* Starts a lookup. For a numeric address, returns NULL and sets *addresses_p immediately. Returns NULL with
+ * *addresses_p NULL if no descriptor is available. */
 client_lookup_t *client_lookup_new(const char *host, const char *port,
                                    struct addrinfo **addresses_p);
-/* Like client_lookup_new, for the host and port of tcp://HOST:PORT. */
+/* Like client_lookup_new, for the host and port of tcp://[SOURCE;]HOST:PORT. */
 client_lookup_t *client_lookup_url(const char *url, struct addrinfo **addresses_p);
+/* Starts a lookup that has no descriptor, and waits for the name server however slow it is. Never returns NULL. */
+client_lookup_t *client_lookup_refresh(const char *url);
+/* Returns whether this is a tcp:// URL with a port, whose host is not an IP address. */
+bool client_lookup_is_needed(const char *url);
+/* Resolves the URL's host name, if it has one, so that later lookups have a last answer. */
+void client_lookup_prefetch(const char *url);
+
 /* Returns a descriptor that becomes readable when the lookup has finished. */
 int client_lookup_fd(const client_lookup_t *self);
 bool client_lookup_is_done(const client_lookup_t *self);
-/* Returns the addresses of a finished lookup, or NULL if the name did not resolve. The caller calls freeaddrinfo. */
+/* Returns the addresses of a finished lookup, or NULL if the name did not resolve. */
 struct addrinfo *client_lookup_take(client_lookup_t *self);
-/* Frees the addresses, and returns one of them as a tcp:// URL that the caller frees. Returns NULL for NULL. */
-char *client_lookup_to_url(struct addrinfo **addresses_p);
+/* Returns `url` with one of the addresses as its host, or NULL if `index` is past the last one. The caller frees it.
+ * IPv4 addresses come first, because ZeroMQ sockets bind only those by default. */
+char *client_lookup_to_url(const char *url, const struct addrinfo *addresses, size_t index);
 /* Abandons the lookup without waiting for its thread. */
 void client_lookup_destroy(client_lookup_t **self_p);

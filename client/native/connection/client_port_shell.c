@@ -1,8 +1,11 @@
 #include "client/native/connection/client_port_shell.h"
 
+#include <poll.h>
+#include <stdlib.h>
 #include <zmq.h>
 
 #include "client/native/client_thread_shell.h"
+#include "client/native/connection/client_target_shell.h"
 
 enum { ID_BYTES_MAX = 255, CONNECT_TIMEOUT_MS = 5000 };
 
@@ -58,14 +61,30 @@ client_port_kind_t client_port_receive(client_port_probe_t *self)
     return kind;
 }
 
+/* Returns the URL with a numeric host, which the caller frees, or NULL if there is none within the timeout. */
+static char *resolve(const char *url, int timeout_ms)
+{
+    client_target_t target;
+    client_target_init(&target, url);
+    if (target.lookup) {
+        struct pollfd item = {.fd = client_lookup_fd(target.lookup), .events = POLLIN};
+        (void)poll(&item, 1, timeout_ms);
+    }
+    char *numeric = client_target_next(&target);
+    client_target_deinit(&target);
+    return numeric;
+}
+
 client_port_kind_t client_port_identify(const char *url, int timeout_ms)
 {
     void *context = zmq_ctx_new();
-    client_port_probe_t probe;
+    client_port_probe_t probe = {0};
     client_port_kind_t kind = CLIENT_PORT_UNKNOWN;
     uint64_t end_us = client_now_us() + (uint64_t)timeout_ms * 1000;
-    int left_ms = timeout_ms;
-    bool is_open = client_port_open(&probe, context, url) == 0;
+    char *numeric = resolve(url, timeout_ms);
+    int left_ms = client_poll_ms(end_us, client_now_us());
+    bool is_open = numeric && client_port_open(&probe, context, numeric) == 0;
+    free(numeric);
     while (is_open && kind == CLIENT_PORT_UNKNOWN && left_ms > 0) {
         zmq_pollitem_t item = {.socket = probe.socket, .events = ZMQ_POLLIN};
         zmq_poll(&item, 1, left_ms);

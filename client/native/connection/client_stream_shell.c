@@ -29,6 +29,15 @@ bool client_stream_supports(const char *url)
            (host && !strchr(host, ';') && strrchr(host, ':'));
 }
 
+void client_stream_peer_url(const client_stream_t *self, char *url, size_t size)
+{
+    char *numeric = self->current.ai_addr ? client_lookup_to_url(url, &self->current, 0) : NULL;
+    if (numeric) {
+        snprintf(url, size, "%s", numeric);
+    }
+    free(numeric);
+}
+
 /* ---- connecting ---- */
 
 static void close_fd(client_stream_t *self)
@@ -44,9 +53,7 @@ void client_stream_close(client_stream_t *self)
     if (self->is_open) {
         close_fd(self);
         client_lookup_destroy(&self->lookup);
-        if (self->addresses) {
-            freeaddrinfo(self->addresses);
-        }
+        free(self->addresses);
         client_dealer_deinit(&self->dealer);
         *self = (client_stream_t){0};
     }
@@ -77,6 +84,8 @@ static bool try_next(client_stream_t *self)
     while (self->next) {
         const struct addrinfo *address = self->next;
         self->next = address->ai_next;
+        self->current = *address;
+        self->current.ai_next = NULL;
         if (try_address(self, address->ai_addr, address->ai_addrlen)) {
             return true;
         }

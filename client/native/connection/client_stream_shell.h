@@ -22,6 +22,7 @@ typedef struct {
     client_stream_event_t failure; /* the event to report when all addresses have failed */
     client_lookup_t *lookup;       /* the name lookup in progress, or NULL */
     struct addrinfo *addresses;
+    struct addrinfo current;     /* the address in use, as a list of one; zero for ipc:// */
     const struct addrinfo *next; /* the address to try if the current one fails */
     client_dealer_t dealer;
 } client_stream_t; /* zero-initialised is closed */
@@ -30,6 +31,8 @@ typedef struct {
 bool client_stream_supports(const char *url);
 void client_stream_open(client_stream_t *self, const char *url);
 void client_stream_close(client_stream_t *self);
+/* Replaces the host in `url`, with which the stream was opened, with the IP address in use. */
+void client_stream_peer_url(const client_stream_t *self, char *url, size_t size);
 /* Handles a ready descriptor and returns what happened. Afterwards, take received messages with client_dealer_next. */
 client_stream_event_t client_stream_step(client_stream_t *self);
 /* Writes as much queued output as the socket accepts. The next client_stream_step reports a lost connection. */

@@ -257,8 +257,7 @@ static const char *start(client_pool_links_t *self, client_pool_link_t *link)
         return watch(self, link, client_lookup_fd(link->lookup), false) ? NULL : no_descriptors;
     }
     link->next = link->addresses;
-    return link->addresses ? dial_next(self, link)
-                           : "no thread or file descriptor is available to resolve the host name";
+    return link->addresses ? dial_next(self, link) : no_descriptors;
 }
 
 static void end_lookup(const client_pool_links_t *self, client_pool_link_t *link)
@@ -294,9 +293,7 @@ static void close_link(void *arg, void *link_arg)
     client_pool_probe_destroy(&link->probe);
     free(link->url);
     end_lookup(self, link);
-    if (link->addresses) {
-        freeaddrinfo(link->addresses);
-    }
+    free(link->addresses);
     self->slots[link->slot] = NULL;
     free(link);
 }

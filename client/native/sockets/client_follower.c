@@ -110,11 +110,16 @@ size_t client_follower_set(client_follower_t *self, const client_filter_t *filte
         const service_instance_t *instance = instances[i];
         bool is_candidate =
             best != CLIENT_RANK_NONE && client_filter_rank(filter, instance) == best;
-        client_followed_t *item = find(self, instance->value.address);
-        if (item && (is_candidate || (self->is_receiver && may_still_send(filter, instance)))) {
+        if (!is_candidate && !(self->is_receiver && may_still_send(filter, instance))) {
+            continue;
+        }
+        const char *address =
+            self->io.resolve ? self->io.resolve(self->io.arg, instance) : instance->value.address;
+        client_followed_t *item = address ? find(self, address) : NULL;
+        if (item) {
             item->is_leaving = false;
-        } else if (is_candidate) {
-            missing[missing_n++] = instance->value.address;
+        } else if (address && is_candidate) {
+            missing[missing_n++] = address;
         }
     }
     sweep(self, now_us);

@@ -21,6 +21,8 @@ typedef struct {
     bool (*connect)(void *arg, const char *address);
     void (*disconnect)(void *arg, const char *address);
     void *arg;
+    /* Optional. Returns the address to use in place of the instance's own, or NULL if that is not known yet. */
+    const char *(*resolve)(void *arg, const service_instance_t *instance);
 } client_follower_io_t;
 
 typedef struct {

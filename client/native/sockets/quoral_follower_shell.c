@@ -8,6 +8,7 @@
 #include "client/native/sockets/client_address.h"
 #include "client/native/sockets/client_borrowed_shell.h"
 #include "client/native/sockets/client_follower.h"
+#include "client/native/sockets/client_names_shell.h"
 #include "client/native/connection/client_lookup_shell.h"
 #include "client/native/api/client_shell.h"
 #include "client/native/client_thread_shell.h"
@@ -23,19 +24,18 @@ enum {
     REFILL_MS = 10,
     /* Programs that start together find no instances at first, so that is logged only after this long. */
     UNCONNECTED_US = 3 * US_PER_S,
-    LOOKUP_POLL_US = 5000,
-    LOOKUP_RETRY_US = 100000,
-    LOOKUP_RETRY_MAX_US = 2 * US_PER_S,
+    CONNECT_TIMEOUT_MS = 5000, /* the kernel's own retries get a minute apart */
 };
 
-/* An address that is connected once its host has resolved. Only a host without an IPv4 address gets ZMQ_IPV6: with that
- * option, libzmq ignores the IPv4 address of a name that has both kinds, the only one that sockets bind by default. */
-typedef struct {
-    char *address;
-    client_lookup_t *lookup; /* NULL between attempts */
-    unsigned failures;
-    uint64_t due_us;
-} unresolved_address_t;
+/* A socket that only receives would never notice that its peer has vanished. These options close such a connection
+ * after 25 s, and libzmq then reconnects. */
+static const struct {
+    int option, value;
+} keepalive[] = {{ZMQ_TCP_KEEPALIVE, 1},
+                 {ZMQ_TCP_KEEPALIVE_IDLE, 10},
+                 {ZMQ_TCP_KEEPALIVE_INTVL, 5},
+                 {ZMQ_TCP_KEEPALIVE_CNT, 3}};
+enum { KEEPALIVE_OPTIONS = sizeof keepalive / sizeof *keepalive };
 
 struct quoral_follower {
     quoral_client_t *client;
@@ -50,8 +50,7 @@ struct quoral_follower {
     char *name;
     client_filter_t filter;
     client_follower_t core;
-    client_list_t unresolved;
-    uint64_t resolve_us; /* when to look at them again */
+    client_names_t names;
     bool announces;
     bool has_logged_secured;
     size_t left_out;
@@ -101,61 +100,9 @@ static void log_problem(const quoral_follower_t *self, const char *address, cons
     free(printable);
 }
 
-static bool dial(quoral_follower_t *self, const char *address, bool is_ipv6)
+static void log_unresolved(void *arg, const char *address)
 {
-    /* A connection keeps the options that the socket had when it was made. */
-    int ipv6 = client_borrowed_get(self->socket, ZMQ_IPV6);
-    client_borrowed_swap(self->socket, ZMQ_IPV6, ipv6 || is_ipv6);
-    bool is_connected = client_borrowed_call(zmq_connect, self->socket, address);
-    if (!is_connected) {
-        log_problem(self, address, zmq_strerror(errno));
-    }
-    client_borrowed_swap(self->socket, ZMQ_IPV6, ipv6);
-    return is_connected;
-}
-
-/* Advances a lookup without blocking. Returns the numeric address, which the caller frees, or NULL. */
-static char *resolve(const quoral_follower_t *self, unresolved_address_t *item, uint64_t now_us)
-{
-    struct addrinfo *found = NULL;
-    item->due_us = now_us + LOOKUP_POLL_US;
-    if (!item->lookup) {
-        item->lookup = client_lookup_url(item->address, &found);
-    } else if (client_lookup_is_done(item->lookup)) {
-        found = client_lookup_take(item->lookup);
-        client_lookup_destroy(&item->lookup);
-        if (!found && item->failures == 0) {
-            log_problem(self, item->address, "the host name does not resolve yet");
-        }
-        item->due_us =
-            now_us + backoff_delay(item->failures++, LOOKUP_RETRY_US, LOOKUP_RETRY_MAX_US);
-    }
-    return client_lookup_to_url(&found);
-}
-
-static void remove_unresolved(quoral_follower_t *self, size_t i)
-{
-    unresolved_address_t *item = self->unresolved.items[i];
-    self->unresolved.items[i] = self->unresolved.items[--self->unresolved.n];
-    client_lookup_destroy(&item->lookup);
-    free(item->address);
-    free(item);
-}
-
-static void connect_resolved(quoral_follower_t *self, uint64_t now_us)
-{
-    self->resolve_us = DEADLINE_NONE;
-    for (size_t i = self->unresolved.n; i-- > 0;) {
-        unresolved_address_t *item = self->unresolved.items[i];
-        char *numeric = now_us >= item->due_us ? resolve(self, item, now_us) : NULL;
-        if (numeric) {
-            dial(self, item->address, client_address_is_ipv6(numeric));
-            remove_unresolved(self, i);
-            free(numeric);
-        } else {
-            self->resolve_us = earlier(self->resolve_us, item->due_us);
-        }
-    }
+    log_problem(arg, address, "the host name does not resolve yet");
 }
 
 /* A proxy resolves names itself, including those that this host does not know. */
@@ -163,6 +110,16 @@ static bool has_proxy(void *socket)
 {
     char empty[1]; /* any proxy's address is too long for it */
     return zmq_getsockopt(socket, ZMQ_SOCKS_PROXY, empty, &(size_t){sizeof empty}) != 0;
+}
+
+static const char *resolve_address(void *arg, const service_instance_t *instance)
+{
+    quoral_follower_t *self = arg;
+    const char *address = instance->value.address;
+    return client_address_problem(address) || !client_lookup_is_needed(address) ||
+                   has_proxy(self->socket)
+               ? address
+               : client_names_get(&self->names, address, instance->create_revision);
 }
 
 static bool connect_address(void *arg, const char *address)
@@ -173,12 +130,27 @@ static bool connect_address(void *arg, const char *address)
         log_problem(self, address, problem);
         return false;
     }
-    if (slice_starts_with(slice_str(address), slice_str("ipc://")) || has_proxy(self->socket)) {
-        return dial(self, address, client_address_is_ipv6(address));
+    /* A connection keeps the options that the socket had when it was made. */
+    int ipv6 = client_borrowed_get(self->socket, ZMQ_IPV6);
+    client_borrowed_swap(self->socket, ZMQ_IPV6, ipv6 || client_address_is_ipv6(address));
+    int timeout_ms = client_borrowed_get(self->socket, ZMQ_CONNECT_TIMEOUT);
+    client_borrowed_swap(self->socket, ZMQ_CONNECT_TIMEOUT,
+                         timeout_ms ? timeout_ms : CONNECT_TIMEOUT_MS);
+    bool has_chosen = client_borrowed_get(self->socket, ZMQ_TCP_KEEPALIVE) >= 0;
+    int before[KEEPALIVE_OPTIONS] = {0};
+    for (size_t i = 0; i < KEEPALIVE_OPTIONS && !has_chosen; i++) {
+        before[i] = client_borrowed_swap(self->socket, keepalive[i].option, keepalive[i].value);
     }
-    unresolved_address_t item = {.address = xstrdup(address)};
-    client_list_add(&self->unresolved, xmemdup(&item, sizeof item));
-    return true;
+    bool is_connected = client_borrowed_call(zmq_connect, self->socket, address);
+    if (!is_connected) {
+        log_problem(self, address, zmq_strerror(errno));
+    }
+    for (size_t i = 0; i < KEEPALIVE_OPTIONS && !has_chosen; i++) {
+        client_borrowed_swap(self->socket, keepalive[i].option, before[i]);
+    }
+    client_borrowed_swap(self->socket, ZMQ_CONNECT_TIMEOUT, timeout_ms);
+    client_borrowed_swap(self->socket, ZMQ_IPV6, ipv6);
+    return is_connected;
 }
 
 /* The connection lingers for the time that the socket has at this moment. CZMQ's default of 0 would discard a PUSH
@@ -186,13 +158,6 @@ static bool connect_address(void *arg, const char *address)
 static void disconnect_address(void *arg, const char *address)
 {
     quoral_follower_t *self = arg;
-    for (size_t i = 0; i < self->unresolved.n; i++) {
-        const unresolved_address_t *item = self->unresolved.items[i];
-        if (strcmp(item->address, address) == 0) {
-            remove_unresolved(self, i);
-            return;
-        }
-    }
     int linger =
         client_borrowed_swap(self->socket, ZMQ_LINGER, self->core.is_receiver ? 0 : FLUSH_MS);
     client_borrowed_call(zmq_disconnect, self->socket, address);
@@ -217,6 +182,7 @@ static void apply_instances(quoral_follower_t *self)
     }
     size_t left_out =
         client_follower_set(&self->core, &self->filter, instances, instances_n, client_now_us());
+    client_names_sweep(&self->names);
     free(instances);
     quoral_instances_destroy(&list);
     if (left_out > 0 && self->left_out == 0) {
@@ -274,11 +240,13 @@ void quoral_follower_update(quoral_follower_t *self)
             apply_instances(self);
         }
     }
-    connect_resolved(self, client_now_us());
+    if (client_now_us() >= self->names.due_us && client_names_step(&self->names, client_now_us())) {
+        apply_instances(self);
+    }
     report_if_unconnected(self, client_now_us());
     /* Setting the timer clears it, and may undo a concurrent wake_owner. */
     client_timer_set(self->timer_fd,
-                     earlier(self->report_us, earlier(self->core.check_us, self->resolve_us)));
+                     earlier(self->report_us, earlier(self->core.check_us, self->names.due_us)));
     if (self->is_changed) {
         client_timer_set(self->timer_fd, 1);
     }
@@ -292,7 +260,7 @@ static bool wait_failed(const quoral_follower_t *self, int error)
     }
     if (error != EAGAIN) {
         client_refuse("waiting for the socket failed: %s", zmq_strerror(error));
-    } else if (connected > self->unresolved.n) {
+    } else if (connected > 0) {
         client_refuse("timed out: no instance of %s %s (following %zu); if none ever does, check "
                       "their socket type and CURVE keys",
                       self->name, self->core.is_receiver ? "sent a message" : "accepts a message",
@@ -319,7 +287,7 @@ bool quoral_follower_wait(quoral_follower_t *self, uint32_t timeout_ms)
     uint64_t until_us = client_is_own_thread(self->client) ? 0
                         : timeout_ms == UINT32_MAX         ? INT64_MAX
                                                    : now_us + (uint64_t)timeout_ms * US_PER_MS;
-    bool is_due = self->is_changed || now_us >= earlier(self->core.check_us, self->resolve_us);
+    bool is_due = self->is_changed || now_us >= earlier(self->core.check_us, self->names.due_us);
     for (;;) {
         if (is_due) {
             quoral_follower_update(self);
@@ -383,17 +351,19 @@ static quoral_follower_t *new_follower(quoral_client_t *client, void *socket, co
         return NULL;
     }
     quoral_follower_t *self = xmalloc(sizeof *self);
-    *self = (quoral_follower_t){.client = client,
-                                .timer_fd = timer_fd,
-                                .socket = socket,
-                                .name = xstrdup(name),
-                                .filter = filter,
-                                .announces = !options.unannounced,
-                                .resolve_us = DEADLINE_NONE,
-                                .report_us = client_now_us() + UNCONNECTED_US};
+    *self = (quoral_follower_t){
+        .client = client,
+        .timer_fd = timer_fd,
+        .socket = socket,
+        .name = xstrdup(name),
+        .filter = filter,
+        .announces = !options.unannounced,
+        .names = {.due_us = DEADLINE_NONE, .on_failure = log_unresolved, .arg = self},
+        .report_us = client_now_us() + UNCONNECTED_US};
     client_timer_set(self->timer_fd, self->report_us);
-    client_follower_init(&self->core, type != ZMQ_PUSH,
-                         (client_follower_io_t){connect_address, disconnect_address, self});
+    client_follower_init(
+        &self->core, type != ZMQ_PUSH,
+        (client_follower_io_t){connect_address, disconnect_address, self, resolve_address});
     quoral_discovery_options_t callbacks = {
         .on_event = on_event, .on_revision = on_revision, .arg = self};
     self->discovery = quoral_discovery_new(client, name, &callbacks);
@@ -423,10 +393,7 @@ void quoral_follower_destroy(quoral_follower_t **self_p)
     }
     client_discovery_withdraw(self->discovery);
     quoral_discovery_destroy(&self->discovery);
-    while (self->unresolved.n > 0) {
-        remove_unresolved(self, self->unresolved.n - 1);
-    }
-    free(self->unresolved.items);
+    client_names_deinit(&self->names);
     client_follower_deinit(&self->core);
     client_filter_deinit(&self->filter);
     close(self->timer_fd);

@@ -361,13 +361,13 @@ def test_ipv6_is_enabled_only_for_names_without_an_ipv4_address(client, monkeypa
     answers = {"six.test": [None, [AF_INET6]], "both.test": [[AF_INET6, AF_INET]]}
 
     def resolve(host, *_, **__):
-        families = answers[host].pop(0)
+        families = answers[host].pop(0) if len(answers[host]) > 1 else answers[host][0]
         if families is None:
             raise gaierror("the name does not exist yet")
-        return [(family,) for family in families]
+        return [(family, 0, 0, "", ("::1" if family == AF_INET6 else "127.0.0.1", 0)) for family in families]
 
     monkeypatch.setattr("socket.getaddrinfo", resolve)
-    monkeypatch.setattr("quoral._families.RETRY", 0)
+    monkeypatch.setattr("quoral._names.RETRY", 0)
     receiver, connected = new_socket(zmq.PULL), {}
     vars(receiver)["connect"] = lambda address: connected.update({address: receiver.ipv6})
     for host in answers:
@@ -376,7 +376,8 @@ def test_ipv6_is_enabled_only_for_names_without_an_ipv4_address(client, monkeypa
     while len(connected) < 2:
         assert zmq.select([follower], [], [], PATIENCE_S)[0]
         follower.update()
-    assert (connected, receiver.ipv6) == ({"tcp://six.test:1": 1, "tcp://both.test:1": 0}, 0)
+    assert (connected, receiver.ipv6) == ({"tcp://[::1]:1": 1, "tcp://127.0.0.1:1": 0}, 0)
+    assert follower.addresses == ["tcp://both.test:1", "tcp://six.test:1"]
 
     for families, is_ipv6 in (([AF_INET6], 1), ([AF_INET6, AF_INET], 0)):
         answers["worker.test"], sender = [families], new_socket(zmq.PUSH)

@@ -11,17 +11,18 @@ import errno
 import math
 import os
 import weakref
-from typing import Any, Iterator, List, Optional, Set
+from typing import Any, Dict, Iterator, List, Optional, Set
 
 import zmq
 
-from ._binding import is_connectable
+from ._binding import KEEPALIVE, is_connectable
 from ._checks import refuse
 from ._engine import Engine, clock, logger
-from ._families import Families, needs_lookup
 from ._filter import Filter
 from ._fleet import Event, Instance
+from ._names import Names
 from ._peers import ADDRESSES_MAX, Peers
+from ._sockets import CONNECT_TIMEOUT_MS
 from .errors import Code, Error
 from .services import Closing, Discovery
 
@@ -63,7 +64,9 @@ class Follower(Closing):
         self.name, self._announces = name, announce
         if announce:
             self._discovery.announce(0)
-        self._families = Families(lambda: engine.post(lambda now: self._signal()), lambda: self._has_ended)
+        self._names = Names(lambda: engine.post(self._on_resolved), self._log_unresolved)
+        self._is_resolved = False  # a name has a new endpoint, which the owner has yet to apply
+        self._registered: Dict[str, str] = {}  # for each connected endpoint, the address that it was resolved from
         self._has_events = False
         self._pending: Optional[int] = None  # the revision of the changes that the owner has yet to apply
         self._check_at = self._neglected_at = math.inf
@@ -83,6 +86,9 @@ class Follower(Closing):
             self._logged.add(kind)
             logger.warning("the socket that follows %s: %s", self.name, text)
 
+    def _log_unresolved(self, address: str) -> None:
+        self._log_once("name", "cannot connect to %r: the host name does not resolve yet" % address)
+
     # ---- called on the client's thread ----
 
     def _begin(self, now: float) -> None:
@@ -90,6 +96,10 @@ class Follower(Closing):
 
     def _on_event(self, event: Event) -> None:
         self._has_events = True
+
+    def _on_resolved(self, now: float) -> None:
+        self._is_resolved = True
+        self._signal()
 
     def _turn(self, now: float) -> float:
         if self._has_events:
@@ -132,6 +142,7 @@ class Follower(Closing):
     def _forget(self, now: float) -> None:
         self._signal()  # closing alone would wake the owner with POLLERR, not POLLIN
         self._writer.close()
+        self._names.close()
 
     # ---- called on the socket's thread ----
 
@@ -157,31 +168,40 @@ class Follower(Closing):
     def _apply(self) -> None:
         instances = [instance for instance in self._discovery.instances() if self._filter.matches(instance)]
         self._rejected &= {instance.address for instance in instances}
-        added, removed = self._peers.update([one for one in instances if self._is_usable(one)])
+        instances = [instance for instance in instances if self._is_usable(instance)]
+        has_proxy = self._socket.getsockopt(zmq.SOCKS_PROXY)  # a proxy resolves names itself
+        resolved = self._names.follow(() if has_proxy else instances)
+        added, removed = self._peers.update(instances, resolved)
         self._disconnect(removed)
-        for address in added:
-            if needs_lookup(address) and not self._socket.getsockopt(zmq.SOCKS_PROXY):  # a proxy resolves names itself
-                self._families.add(address)
-            else:
-                self._connect(address, "[" in address)
-        if self._rejected.intersection(added):
+        self._registered.update((url, address) for address, url in resolved.items() if url in self._peers.connected)
+        failed = [address for address in added if not self._connect(address)]
+        if failed:
             self._apply()  # another zone may have to replace them
         if self._peers.omitted:
             self._log_once("limit", "only %d of the instances are used" % ADDRESSES_MAX)
 
-    def _connect(self, address: str, is_ipv6: bool) -> None:
+    def _connect(self, address: str) -> bool:
         try:
-            with self._option(zmq.IPV6, 1) if is_ipv6 else contextlib.nullcontext():
+            with contextlib.ExitStack() as options:  # a connection keeps the options that it was made with
+                if "[" in address:
+                    options.enter_context(self._option(zmq.IPV6, 1))
+                if self._socket.getsockopt(zmq.TCP_KEEPALIVE) == -1:  # the program has made no choice
+                    for option, value in KEEPALIVE:
+                        options.enter_context(self._option(option, value))
+                if not self._socket.getsockopt(zmq.CONNECT_TIMEOUT):  # the kernel's own retries get a minute apart
+                    options.enter_context(self._option(zmq.CONNECT_TIMEOUT, CONNECT_TIMEOUT_MS))
                 self._socket.connect(address)
         except zmq.ZMQError as error:
             self._peers.connected.remove(address)
             self._peers.leaving.pop(address, None)
-            self._rejected.add(address)
+            self._rejected.add(self._registered.pop(address, address))
             self._log_once("address", "cannot connect to %r: %s" % (address, error))
+            return False
+        return True
 
     def _disconnect(self, addresses: List[str]) -> None:
         for address in addresses:
-            self._families.discard(address)
+            self._registered.pop(address, None)
             with self._option(zmq.LINGER, FLUSH_MS if self._is_sender else 0):
                 while not try_disconnect(self._socket, address):
                     pass
@@ -224,14 +244,15 @@ class Follower(Closing):
             self._reader.read(4096)
             revision, self._pending, self._neglected_at = self._pending, None, math.inf
             is_due, self._is_signaled = clock() >= self._check_at, False
+            is_resolved, self._is_resolved = self._is_resolved, False
             if is_due:
                 self._check_at = math.inf
         if revision is not None:
             self._apply()
             if self._announces:
                 self._discovery.announce(revision)
-        for address, is_ipv6 in self._families.take().items():
-            self._connect(address, is_ipv6)
+        elif is_resolved:
+            self._apply()
         if is_due and self._peers.leaving:
             removed = self._peers.checked(self._is_empty())
             self._disconnect(removed)
@@ -244,7 +265,7 @@ class Follower(Closing):
     @property
     def addresses(self) -> List[str]:
         """The addresses that the socket is connected to, sorted. ZeroMQ may still be establishing the connections."""
-        return sorted(self._peers.connected)
+        return sorted({self._registered.get(address, address) for address in list(self._peers.connected)})
 
 
 def try_disconnect(target: zmq.Socket[Any], address: str) -> bool:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Dict, List, Sequence, Set, Tuple
+from typing import Dict, List, Mapping, Optional, Sequence, Set, Tuple
 
 from ._filter import Filter
 from ._fleet import Instance
@@ -24,12 +24,19 @@ class Peers:
         self.leaving: Dict[str, int] = {}  # connected addresses, each with the number of empty checks so far
         self.omitted = 0  # the wanted addresses beyond ADDRESSES_MAX
 
-    def update(self, instances: Sequence[Instance]) -> Tuple[List[str], List[str]]:
-        """Returns the addresses to connect, and those to disconnect."""
-        wanted = {instance.address for instance in self._filter.select(instances)}
+    def update(self, instances: Sequence[Instance],
+               resolved: Optional[Mapping[str, str]] = None) -> Tuple[List[str], List[str]]:
+        """Returns the addresses to connect, and those to disconnect.
+
+        `resolved` replaces each address that has a host name with a numeric one, or with "" if that is not known yet.
+        """
+        def endpoint(instance: Instance) -> str:
+            return (resolved or {}).get(instance.address, instance.address)
+
+        wanted = {endpoint(instance) for instance in self._filter.select(instances)} - {""}
         unwanted = self.connected - wanted
         if self._is_receiver:
-            unwanted -= {instance.address for instance in instances
+            unwanted -= {endpoint(instance) for instance in instances
                          if self._filter.matches(instance) and (instance.state != "ready" or not instance.weight)}
             self.leaving = {address: self.leaving.get(address, 0) for address in unwanted}
             unwanted = set()

@@ -10,21 +10,19 @@ import logging
 import math
 import re
 import selectors
-import socket
 import struct
-import threading
-from collections import deque
-from typing import Deque, Dict, List, Optional, Set, Tuple
+from typing import Dict, List, Optional, Set, Tuple
 
 import zmq
 from zmq.utils import z85
 
 from ._binding import is_name, join
 from ._frames import Wakeup, has_input, receive, send
+from ._lookup import Lookup
 from ._pool import BYTES_MAX, CLOSE, OPEN, PoolCore
 from ._pool_liveness import CHECKS_PER_TIMEOUT, LOST, PINGS_PER_TIMEOUT, PROBE, Liveness
 from ._pool_probe import UNREACHABLE, ZMTP_2, ZMTP_3_0, Probe, traffic
-from ._pool_workers import CONNECTED, CONNECTING, CONNECTIONS_MAX, Worker
+from ._pool_workers import CONNECTED, CONNECTING, Worker
 from ._sockets import HANDSHAKE_SUCCEEDED, Keys
 
 logger = logging.getLogger("quoral")
@@ -87,8 +85,7 @@ class Watch:
 class PoolSockets:
     """Belongs to the pool's thread; only `wake` may be called on others.
 
-    The context is the pool's own, so that large bodies do not delay the client's lease renewals. Host names are
-    resolved on short-lived threads, because libzmq would stall all its connections during a lookup.
+    The context is the pool's own, so that large bodies do not delay the client's lease renewals.
 
     zmq.Poller would query every socket in every turn, so this class waits on their descriptors instead. Those are
     edge-triggered (ZMQ_FD in zmq_getsockopt): after any use of a socket, input may be waiting without a signal.
@@ -106,8 +103,7 @@ class PoolSockets:
         self.ready_probes: Set[Worker] = set()
         self.check_at = self.log_at = 0.0  # when `receive` next checks the workers, and when it may log again
         self.opened = 0
-        self.lookups: Dict[str, Dict[Worker, int]] = {}  # for each host being resolved, the waiting workers and ports
-        self.resolved: Deque[Tuple[str, List[str], str]] = deque()  # host, its addresses, and the error if none
+        self.lookups: Dict[Worker, Lookup] = {}
         self.wakeup = Wakeup()
         self.wake = self.wakeup.set  # ends the current or next `wait`
         self.selector.register(self.wakeup.fd, selectors.EVENT_READ)
@@ -174,37 +170,19 @@ class PoolSockets:
             self.core.broken(worker, "the address must be tcp://HOST:PORT, HOST:PORT or ipc://PATH", now)
         elif not is_name(found[0]):
             self._open_endpoint(worker, join(*found), now)
-        elif found[0] in self.lookups:
-            self.lookups[found[0]][worker] = found[1]
-        elif len(self.lookups) >= CONNECTIONS_MAX:
-            self.core.broken(worker, "too many DNS lookups are pending", now)
         else:
-            try:
-                threading.Thread(target=self._resolve, args=found[:1], name="quoral-dns", daemon=True).start()
-                self.lookups[found[0]] = {worker: found[1]}
-            except RuntimeError as error:  # out of threads, or the interpreter is exiting
-                self.core.broken(worker, "cannot resolve the host name: %s" % error, now)
-
-    def _resolve(self, host: str) -> None:
-        """Runs on its own thread. IPv4 addresses come first, because ZeroMQ sockets bind only those by default."""
-        try:
-            found = sorted(socket.getaddrinfo(host, None, type=socket.SOCK_STREAM), key=lambda item: item[0])
-            self.resolved.append((host, [str(item[4][0]) for item in found], ""))
-        except (OSError, UnicodeError) as error:
-            self.resolved.append((host, [], str(error)))
-        self.wake()
+            self.lookups[worker] = Lookup(join(*found), self.wake)
+            self.wake()  # it may be done already
 
     def _open_resolved(self, now: float) -> None:
-        while self.resolved:
-            host, addresses, error = self.resolved.popleft()
-            for worker, port in self.lookups.pop(host).items():
-                if worker.state != CONNECTING:
-                    continue
-                if addresses:  # each attempt tries the next address
-                    address = addresses[worker.connect_failures % len(addresses)]
-                    self._open_endpoint(worker, join(address, port), now)
-                else:
-                    self.core.broken(worker, "cannot resolve the host name: " + error, now)
+        for worker in [worker for worker, lookup in self.lookups.items() if lookup.is_done]:
+            lookup = self.lookups.pop(worker)
+            if worker.state != CONNECTING:
+                continue
+            if lookup.urls:  # each attempt tries the next address
+                self._open_endpoint(worker, lookup.urls[worker.connect_failures % len(lookup.urls)], now)
+            else:
+                self.core.broken(worker, "cannot resolve the host name: " + lookup.error, now)
 
     def _open_endpoint(self, worker: Worker, endpoint: str, now: float) -> None:
         if self._is_secured(worker):  # it needs no probe: it has CURVE, and must answer PINGs
@@ -271,8 +249,7 @@ class PoolSockets:
         self._end_probe(worker)
         self.watches.pop(worker, None)
         if worker not in self.links:  # it could not be opened, or was still being resolved or probed
-            for waiting in self.lookups.values():
-                waiting.pop(worker, None)
+            self.lookups.pop(worker, None)
             return
         dealer, monitor = self.links.pop(worker)
         self.unread.pop(worker, None)

@@ -28,6 +28,7 @@ FAILED_WITH_KEYS = ("CURVE handshake failed: " + CHECK_PORT + ", that the member
                     "credentials belong to this cluster")
 FAILED_WITHOUT_KEYS = ("ZeroMQ handshake failed: " + CHECK_PORT + "; if the member has CURVE keys, pass credentials= "
                        "or set QUORAL_CREDENTIALS")
+NO_ADDRESS = "the name server has not answered yet"
 REASONS = {
     int(zmq.EVENT_CLOSED): "cannot connect: refused, or unreachable (a member with TLS opens its ZeroMQ ports only if "
                            "it has CURVE keys)",
@@ -71,9 +72,11 @@ def source_of(fd: int) -> str:
 class MonitoredSocket:
     """A socket, with a monitor for its connection events."""
 
-    def __init__(self, context: zmq.Context[zmq.Socket[bytes]], poller: zmq.Poller, kind: int, number: int, url: str,
-                 keys: Optional[Keys]):
+    def __init__(self, context: zmq.Context[zmq.Socket[bytes]], poller: zmq.Poller, kind: int, number: int,
+                 urls: List[str], keys: Optional[Keys]):
         self.number, self.poller = number, poller
+        # The name's other addresses, until this one connects. Meanwhile nothing is queued, because it could be lost.
+        url, *self.fallbacks = urls
         self.source = ""  # the connection's local IP address, from which workers derive theirs
         self.socket = context.socket(kind)
         self.monitor = context.socket(zmq.PAIR)
@@ -103,7 +106,7 @@ class MonitoredSocket:
             self.socket.setsockopt(zmq.SNDHWM, REQUESTS_HWM)
             self.socket.setsockopt(zmq.RCVHWM, 0)  # the member's window bounds this queue
         # The monitor's queue is unbounded: if it filled up, ZeroMQ's I/O thread would block, and so would close().
-        address = "inproc://monitor-%d-%d" % (kind, self.number)
+        address = "inproc://monitor-%d-%d-%d" % (kind, self.number, len(self.fallbacks))
         self.socket.monitor(address, WATCHED)
         self.monitor.setsockopt(zmq.RCVHWM, 0)
         self.monitor.connect(address)
@@ -129,7 +132,7 @@ class MonitoredSocket:
         except zmq.Again:
             return 0
         if event == CONNECTED:
-            self.source = source_of(value)
+            self.source, self.fallbacks = source_of(value), []
         return int(event)
 
 
@@ -155,18 +158,22 @@ class Sockets:
         self.requests = self.events = None
         self.context.term()
 
-    def _open(self, kind: int, number: int, url: str) -> Optional[MonitoredSocket]:
+    def _open(self, kind: int, number: int, urls: List[str]) -> Optional[MonitoredSocket]:
         try:
-            return MonitoredSocket(self.context, self.poller, kind, number, url, self.keys)
+            return MonitoredSocket(self.context, self.poller, kind, number, urls, self.keys)
         except zmq.ZMQError:
             return None
 
     # ---- connections and output ----
 
-    def _open_requests(self, session: Session, url: str, now: float) -> None:
-        self.requests = self._open(zmq.DEALER, self.link_number, url) if url else None
+    def _open_requests(self, session: Session, urls: List[str], now: float) -> None:
+        if self.requests:
+            self.requests.close()
+        self.requests = self._open(zmq.DEALER, self.link_number, urls) if urls else None
         session.note_progress(self.link_number, "no connection yet; the host may be down or behind a firewall")
-        if self.requests is None:
+        if not urls:
+            session.broken(self.link_number, REASONS[zmq.EVENT_CONNECT_RETRIED], now)
+        elif self.requests is None:
             session.broken(self.link_number, "the address is invalid, or the process is out of sockets", now)
 
     def _follow_session(self, session: Session, now: float) -> None:
@@ -174,35 +181,33 @@ class Sockets:
         if link.number != self.link_number:
             if self.requests:
                 self.requests.close()
-            self.link_number, self.requests, self.unsent, self.lookup = link.number, None, None, None
-            if link.is_learned:
-                # libzmq resolves names on its I/O thread, where a slow lookup would delay all later connections.
-                self.lookup = Lookup(link.endpoint, self.wake)
-            elif link.number:
-                self._open_requests(session, link.endpoint, now)
+            self.link_number, self.requests, self.unsent = link.number, None, None
+            self.lookup = Lookup(link.endpoint, self.wake) if link.number else None
+            session.note_progress(link.number, NO_ADDRESS if link.number else "")
+            if link.number == 1:  # so that a failover finds a last answer
+                for endpoint in session.endpoints:
+                    Lookup(endpoint)
         if self.lookup and self.lookup.is_done:
-            url, self.lookup = self.lookup.url, None
-            self._open_requests(session, url, now)
+            urls, self.lookup = self.lookup.urls, None
+            self._open_requests(session, urls, now)
 
-    def _open_events(self, feeds: Feeds, url: str, now: float) -> None:
-        self.events = self._open(zmq.SUB, feeds.number, url) if url else None
+    def _open_events(self, feeds: Feeds, urls: List[str], now: float) -> None:
+        if self.events:
+            self.events.close()
+        self.events = self._open(zmq.SUB, self.events_number, urls) if urls else None
         if self.events is None:
-            feeds.broken(feeds.number, now)
+            feeds.broken(self.events_number, now)
 
     def _follow_feeds(self, feeds: Feeds, now: float) -> None:
         if feeds.number != self.events_number:
             if self.events:
                 self.events.close()
-            self.events_number, self.events, self.events_lookup = feeds.number, None, None
-            if feeds.number and feeds.member and feeds.member.publish_url and feeds.url.startswith("tcp://"):
-                # An advertised name may not resolve here, and a slow lookup in libzmq would stall the requests.
-                self.events_lookup = Lookup(feeds.url, self.wake)
-            elif feeds.number:
-                self._open_events(feeds, feeds.url, now)
+            self.events_number, self.events = feeds.number, None
+            self.events_lookup = Lookup(feeds.url, self.wake) if feeds.number else None
         if self.events_lookup and self.events_lookup.is_done:
-            url, self.events_lookup = self.events_lookup.url, None
-            self._open_events(feeds, url, now)
-        if self.events:
+            urls, self.events_lookup = self.events_lookup.urls, None
+            self._open_events(feeds, urls, now)
+        if self.events and not self.events.fallbacks:
             for subscribe, topic in feeds.topics:
                 self.events.socket.setsockopt(zmq.SUBSCRIBE if subscribe else zmq.UNSUBSCRIBE, topic)
             feeds.topics.clear()
@@ -214,7 +219,7 @@ class Sockets:
 
     def _send(self, session: Session, now: float) -> None:
         end = self.requests
-        while end:
+        while end and not end.fallbacks:
             frames = self.unsent or session.output(now)
             if not frames:
                 break
@@ -257,6 +262,8 @@ class Sockets:
                 break
             if event in PROGRESS:
                 session.note_progress(self.requests.number, PROGRESS[event])
+            elif self.requests.fallbacks:
+                self._open_requests(session, self.requests.fallbacks, clock())
             elif event in HANDSHAKE_FAILED or (event == DISCONNECTED and not session.member):
                 session.broken(self.requests.number, FAILED_WITH_KEYS if self.keys else FAILED_WITHOUT_KEYS, clock())
             else:
@@ -265,5 +272,7 @@ class Sockets:
             event = self.events.monitor_event()
             if not event:
                 break
-            if event not in PROGRESS:
+            if self.events.fallbacks:
+                self._open_events(feeds, self.events.fallbacks, clock())
+            elif event not in PROGRESS:
                 feeds.broken(self.events.number, clock())

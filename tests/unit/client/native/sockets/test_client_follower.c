@@ -31,8 +31,9 @@ static void on_disconnect(void *arg, const char *address)
 
 static void start(bool is_receiver, const char *zone)
 {
-    client_follower_init(&follower, is_receiver,
-                         (client_follower_io_t){on_connect, on_disconnect, NULL});
+    client_follower_init(
+        &follower, is_receiver,
+        (client_follower_io_t){.connect = on_connect, .disconnect = on_disconnect});
     quoral_filter_t given = {
         .metadata = &(quoral_metadata_t){"version", "1"}, .metadata_n = 1, .zone = zone};
     assert_null(client_filter_init(&filter, &given));
@@ -57,12 +58,15 @@ static void expect_calls(const char *expected)
 }
 
 #define INSTANCE(at, is, version, zone)                                                            \
-    &(service_instance_t){.state = INSTANCE_SET_##is,                                              \
-                          .value = {.address = (at),                                               \
-                                    .weight = 1,                                                   \
-                                    .metadata = (instance_metadata_t[]){{"version", version},      \
-                                                                        {"zone", zone}},           \
-                                    .metadata_n = 2}}
+    &(service_instance_t)                                                                          \
+    {                                                                                              \
+        .state = INSTANCE_SET_##is, .value = {                                                     \
+            .address = (at),                                                                       \
+            .weight = 1,                                                                           \
+            .metadata = (instance_metadata_t[]){{"version", version}, {"zone", zone}},             \
+            .metadata_n = 2                                                                        \
+        }                                                                                          \
+    }
 #define AT(at, is) INSTANCE(at, is, "1", "here")
 
 /* Applies these instances, and expects the calls that follow. */
@@ -141,7 +145,8 @@ TEST(a_receiver_leaves_other_zones_and_other_versions)
     start(true, "here");
     SET("+a", AT("a", READY), INSTANCE("b", READY, "1", "there"));
     SET("+b", AT("a", DRAINING), INSTANCE("b", READY, "1", "there"));
-    SET("+c", INSTANCE("a", READY, "2", "here"), INSTANCE("b", READY, "1", "there"), AT("c", READY));
+    SET("+c", INSTANCE("a", READY, "2", "here"), INSTANCE("b", READY, "1", "there"),
+        AT("c", READY));
     check(CLIENT_FOLLOWER_CHECKS, true, "-a-b");
 }
 
