@@ -10,5 +10,5 @@ endforeach()
 
 # The CZMQ subscriber does not use libquoral.
 add_executable(example_follow follow/follow.c)
-target_link_libraries(example_follow PRIVATE PkgConfig::CZMQ PkgConfig::JANSSON)
+target_link_libraries(example_follow PRIVATE PkgConfig::CZMQ PkgConfig::ZMQ PkgConfig::JANSSON)
 target_compile_options(example_follow PRIVATE -Wall -Wextra ${WERROR})

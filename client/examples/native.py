@@ -33,6 +33,8 @@ class Client:
         self.endpoint = endpoint
         self.requests = zmq.Context.instance().socket(zmq.DEALER)
         self.events = zmq.Context.instance().socket(zmq.SUB)
+        for socket in self.requests, self.events:  # reconnect if a connection dies silently
+            socket.tcp_keepalive, socket.tcp_keepalive_idle, socket.tcp_keepalive_intvl = 1, 3, 3
         self.requests.connect(endpoint)
         welcome = self.greet()
         self.events.connect("%s:%d" % (endpoint.rsplit(":", 1)[0], welcome.publish_port))
@@ -53,6 +55,8 @@ class Client:
     def answers(self, wanted, last):  # the bodies of a call's answers, up to the last; heartbeats are answered on the way
         command = call_id = None
         while (command, call_id) != (last, wanted):
+            while not self.requests.poll(10000):  # after a reconnect, the response says that the session is gone
+                self.send(PING, 0)
             header, *frames = self.requests.recv_multipart()
             _, _, command, _, call_id, code, _ = HEADER.unpack(header)
             if command == WELCOME:

@@ -1,7 +1,7 @@
 /* Prints the keys under a prefix and then every change, using CZMQ and no Quoral library (docs/guides/subscribe.md).
  * Keys and values must be text. On Debian, install libczmq-dev and libjansson-dev, then:
  *
- *     cc follow.c -o follow $(pkg-config --cflags --libs libczmq jansson)
+ *     cc follow.c -o follow $(pkg-config --cflags --libs libczmq libzmq jansson)
  *     ./follow /config/ tcp://127.0.0.1:2382
  *
  * List port 2382 of every member. On a secured cluster, set QUORAL_CREDENTIALS. */
@@ -32,6 +32,9 @@ static zsock_t *subscribe(const char *prefix, char **endpoints)
     if (path && *path) {
         use_credentials(subscriber, path);
     }
+    zsock_set_tcp_keepalive(subscriber, 1);
+    zsock_set_tcp_keepalive_idle(subscriber, 3);
+    zsock_set_tcp_keepalive_intvl(subscriber, 3);
     zsock_set_rcvtimeo(subscriber, TIMEOUT_S * 1000);
     zchunk_t *topic = zchunk_new("W", 1);
     for (const char *c = prefix; *c; c++) {
@@ -41,7 +44,9 @@ static zsock_t *subscribe(const char *prefix, char **endpoints)
     zchunk_extend(topic, "*", sizeof "*");
     zsock_set_subscribe(subscriber, (char *)zchunk_data(topic));
     zchunk_destroy(&topic);
-    for (; *endpoints; endpoints++) {
+    /* Each member gets its own I/O thread, so that a hanging DNS lookup blocks no other. */
+    for (uint64_t thread = 1; *endpoints; endpoints++, thread <<= 1) {
+        zmq_setsockopt(zsock_resolve(subscriber), ZMQ_AFFINITY, &thread, sizeof thread);
         if (zsock_connect(subscriber, "%s", *endpoints) != 0) {
             perror(*endpoints);
             exit(1);
@@ -51,44 +56,73 @@ static zsock_t *subscribe(const char *prefix, char **endpoints)
 }
 
 /* Replace this with your own code. */
-static void handle(const char *kind, const char *revision, zmsg_t *changes)
+static void handle(const char *topic, const char *kind, const char *revision, zmsg_t *changes)
 {
-    if (streq(kind, "state")) { /* forget all keys */
-        puts("state");
+    if (streq(kind, "state")) { /* forget this subscription's keys */
+        printf("state %s\n", topic);
     }
     while (zmsg_size(changes) >= 3) { /* "put" or "delete", the key, the value */
         char *op = zmsg_popstr(changes), *key = zmsg_popstr(changes), *value = zmsg_popstr(changes);
         printf("%s %s %s\n", op, key, value);
         free(op), free(key), free(value);
     }
-    if (*revision && !streq(kind, "progress")) { /* the keys equal the store's at this revision */
+    if (*revision && !streq(kind, "progress")) { /* its keys equal the store's at this revision */
         printf("revision %s\n", revision);
         fflush(stdout);
     }
 }
 
-/* Handles each message that continues the previous one. Returns if there is none for TIMEOUT_S. */
+typedef struct {
+    char at[81];
+    int64_t heard;
+} cursor_t;
+
+static cursor_t *cursor_of(zhash_t *cursors, const char *topic)
+{
+    cursor_t *cursor = zhash_lookup(cursors, topic);
+    if (!cursor) {
+        cursor = zmalloc(sizeof *cursor);
+        *cursor = (cursor_t){"0", zclock_mono()};
+        zhash_insert(cursors, topic, cursor);
+        zhash_freefn(cursors, topic, free);
+    }
+    return cursor;
+}
+
+static bool are_current(zhash_t *cursors)
+{
+    cursor_t *cursor = zhash_first(cursors);
+    while (cursor && zclock_mono() - cursor->heard < TIMEOUT_S * INT64_C(1000)) {
+        cursor = zhash_next(cursors);
+    }
+    return !cursor;
+}
+
+/* Handles each message that continues the previous one. Returns if a subscription has none for TIMEOUT_S. */
 static void follow(zsock_t *subscriber)
 {
-    char at[81] = "0", low[81], high[81], next[81];
-    for (int64_t heard = zclock_mono(); zclock_mono() - heard < TIMEOUT_S * INT64_C(1000);) {
-        char *kind = NULL, *revision = NULL, *link = NULL;
+    zhash_t *cursors = zhash_new(); /* for each subscription */
+    while (are_current(cursors)) {
+        char *topic = NULL, *kind = NULL, *revision = NULL, *link = NULL;
         zmsg_t *rest = NULL;
-        if (zsock_recv(subscriber, "ssssm", NULL, &kind, &revision, &link, &rest) != 0) {
-            return;
+        if (zsock_recv(subscriber, "ssssm", &topic, &kind, &revision, &link, &rest) != 0) {
+            break;
         }
+        cursor_t *cursor = cursor_of(cursors, topic);
+        char *at = cursor->at, low[81], high[81], next[81];
         if (!link) { /* a refusal, which has two frames */
             fprintf(stderr, "%s\n", kind);
         } else if (sscanf(link, "%80s %80s %80s", low, high, next) == 3 &&
                    ((strcmp(low, at) <= 0 && strcmp(at, high) <= 0) ||
                     (streq(kind, "state") && streq(at, "0")))) {
-            handle(kind, revision, rest);
-            memcpy(at, next, sizeof at);
-            heard = zclock_mono();
+            handle(topic, kind, revision, rest);
+            memcpy(at, next, sizeof next);
+            cursor->heard = zclock_mono();
         }
-        free(kind), free(revision), free(link);
+        free(topic), free(kind), free(revision), free(link);
         zmsg_destroy(&rest);
     }
+    zhash_destroy(&cursors);
 }
 
 int main(int argc, char **argv)
@@ -98,6 +132,7 @@ int main(int argc, char **argv)
         return 2;
     }
     zsys_handler_set(NULL); /* let SIGINT and SIGTERM end the program */
+    zsys_set_io_threads((size_t)argc - 2);
     while (true) {
         zsock_t *subscriber = subscribe(argv[1], argv + 2);
         follow(subscriber);

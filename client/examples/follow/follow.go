@@ -35,42 +35,57 @@ func subscribe(prefix string, endpoints []string) *zmq4.Socket {
 		key := func(name string) string { return fmt.Sprint(credentials["curve_"+name+"_key"]) }
 		check(subscriber.ClientAuthCurve(key("server"), key("public"), key("secret")))
 	}
+	check(subscriber.SetTcpKeepalive(1))
+	check(subscriber.SetTcpKeepaliveIdle(3))
+	check(subscriber.SetTcpKeepaliveIntvl(3))
 	check(subscriber.SetRcvtimeo(timeout))
 	check(subscriber.SetSubscribe("W" + strings.NewReplacer("%", "%25", "*", "%2A").Replace(prefix) + "*"))
-	for _, endpoint := range endpoints {
+	// Each member gets its own I/O thread, so that a hanging DNS lookup blocks no other.
+	for i, endpoint := range endpoints {
+		check(subscriber.SetAffinity(1 << i))
 		check(subscriber.Connect(endpoint))
 	}
 	return subscriber
 }
 
 // Replace handle with your own code.
-func handle(kind, revision string, changes []string) {
-	if kind == "state" { // forget all keys
-		fmt.Println("state")
+func handle(topic, kind, revision string, changes []string) {
+	if kind == "state" { // forget this subscription's keys
+		fmt.Println("state", topic)
 	}
 	for i := 0; i < len(changes); i += 3 { // "put" or "delete", the key, the value
 		fmt.Println(changes[i], changes[i+1], changes[i+2])
 	}
-	if revision != "" && kind != "progress" { // the keys equal the store's at this revision
+	if revision != "" && kind != "progress" { // its keys equal the store's at this revision
 		fmt.Println("revision", revision)
 	}
 }
 
-// follow handles each message that continues the previous one. It returns if there is none within the timeout.
+// follow handles each message that continues the previous one. It returns if a subscription has none in time.
 func follow(subscriber *zmq4.Socket) {
-	for at, heard := "0", time.Now(); time.Since(heard) < timeout; {
+	cursors, heard := map[string]string{}, map[string]time.Time{} // for each subscription
+	for {
+		for _, last := range heard {
+			if time.Since(last) >= timeout {
+				return
+			}
+		}
 		frames, err := subscriber.RecvMessage(0)
 		if err != nil {
 			return
+		}
+		topic := frames[0]
+		if cursors[topic] == "" {
+			cursors[topic], heard[topic] = "0", time.Now()
 		}
 		if len(frames) == 2 { // a refusal
 			fmt.Fprintln(os.Stderr, frames[1])
 			continue
 		}
-		kind, link := frames[1], strings.Fields(frames[3])
+		at, kind, link := cursors[topic], frames[1], strings.Fields(frames[3])
 		if link[0] <= at && at <= link[1] || kind == "state" && at == "0" {
-			handle(kind, frames[2], frames[4:])
-			at, heard = link[2], time.Now()
+			handle(topic, kind, frames[2], frames[4:])
+			cursors[topic], heard[topic] = link[2], time.Now()
 		}
 	}
 }
@@ -79,6 +94,7 @@ func main() {
 	if len(os.Args) < 3 {
 		log.Fatal("usage: follow PREFIX ENDPOINT...")
 	}
+	check(zmq4.SetIoThreads(len(os.Args) - 2))
 	for {
 		subscriber := subscribe(os.Args[1], os.Args[2:])
 		follow(subscriber)

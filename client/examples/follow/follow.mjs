@@ -4,12 +4,14 @@
 //     npm install zeromq
 //     node follow.mjs /config/ tcp://127.0.0.1:2382
 import { readFileSync } from 'node:fs';
-import { Subscriber } from 'zeromq';
+import { Subscriber, context } from 'zeromq';
 
 const TIMEOUT_S = 10;
 
 function subscribe(prefix, endpoints) {
-  const subscriber = new Subscriber({ receiveTimeout: TIMEOUT_S * 1000 });
+  const subscriber = new Subscriber({
+    receiveTimeout: TIMEOUT_S * 1000, tcpKeepalive: 1, tcpKeepaliveIdle: 3, tcpKeepaliveInterval: 3,
+  });
   if (process.env.QUORAL_CREDENTIALS) {
     const credentials = JSON.parse(readFileSync(process.env.QUORAL_CREDENTIALS));
     subscriber.curveServerKey = credentials.curve_server_key;
@@ -17,31 +19,36 @@ function subscribe(prefix, endpoints) {
     subscriber.curveSecretKey = credentials.curve_secret_key;
   }
   subscriber.subscribe(`W${prefix.replaceAll('%', '%25').replaceAll('*', '%2A')}*`);
-  endpoints.forEach((endpoint) => subscriber.connect(endpoint));
+  // Each member gets its own I/O thread, so that a hanging DNS lookup blocks no other.
+  endpoints.forEach((endpoint, i) => {
+    subscriber.affinity = 2 ** i;
+    subscriber.connect(endpoint);
+  });
   return subscriber;
 }
 
 // Replace this with your own code.
-function handle(kind, revision, changes) {
-  if (kind === 'state') console.log('state'); // forget all keys
+function handle(topic, kind, revision, changes) {
+  if (kind === 'state') console.log('state', topic); // forget this subscription's keys
   for (let i = 0; i < changes.length; i += 3) console.log(changes.slice(i, i + 3).join(' ')); // put or delete, key, value
-  if (revision && kind !== 'progress') console.log('revision', revision); // the keys equal the store's at this revision
+  if (revision && kind !== 'progress') console.log('revision', revision); // its keys equal the store's at this revision
 }
 
-// Handles each message that continues the previous one. Returns or throws EAGAIN if there is none for TIMEOUT_S.
+// Handles each message that continues the previous one. Returns or throws EAGAIN if a subscription has none in time.
 async function follow(subscriber) {
-  let [at, heard] = ['0', performance.now()];
-  while (performance.now() < heard + TIMEOUT_S * 1000) {
-    const frames = (await subscriber.receive()).map(String);
-    if (frames.length === 2) { // a refusal
-      console.error(frames[1]);
+  const cursors = new Map(); // for each subscription
+  while ([...cursors.values()].every(({ heard }) => performance.now() < heard + TIMEOUT_S * 1000)) {
+    const [topic, kind, revision, link, ...changes] = (await subscriber.receive()).map(String);
+    if (!cursors.has(topic)) cursors.set(topic, { at: '0', heard: performance.now() });
+    if (!link) { // a refusal, which has two frames
+      console.error(kind);
       continue;
     }
-    const [, kind, revision, link, ...changes] = frames;
+    const { at } = cursors.get(topic);
     const [low, high, next] = link.split(' ');
     if ((low <= at && at <= high) || (kind === 'state' && at === '0')) {
-      handle(kind, revision, changes);
-      [at, heard] = [next, performance.now()];
+      handle(topic, kind, revision, changes);
+      cursors.set(topic, { at: next, heard: performance.now() });
     }
   }
 }
@@ -51,6 +58,7 @@ if (endpoints.length === 0) {
   console.error('usage: follow.mjs PREFIX ENDPOINT...');
   process.exit(2);
 }
+context.ioThreads = endpoints.length;
 while (true) {
   const subscriber = subscribe(prefix, endpoints);
   await follow(subscriber).catch((error) => {

@@ -152,7 +152,7 @@ class Load:
         for body, revision in re.findall(rb"(.*?)^revision (\d+)\n", self.states.read_bytes(), re.M | re.S):
             assert int(revision) >= at
             lines, begin, at = body.splitlines(), at, int(revision)
-            if lines[:1] == [b"state"]:
+            if body.startswith(b"state "):
                 changes = sorted({key: value for number, key, value in history if number <= at}.items())
                 del lines[0]
             else:

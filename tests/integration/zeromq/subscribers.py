@@ -1,6 +1,6 @@
 """Runs the subscribers of the guide and of client/examples/follow, and compares their output with the store.
 
-Every program takes PREFIX ENDPOINT... and prints the lines "state", "put KEY VALUE", "delete KEY " and "revision N".
+Every program takes PREFIX ENDPOINT... and prints "state TOPIC", "put KEY VALUE", "delete KEY " and "revision N".
 """
 
 import os
@@ -31,10 +31,10 @@ import sys, zmq
 from follow import handle, subscribe
 subscriber, at = subscribe(sys.argv[1], sys.argv[2:]), b"0"
 while True:
-    _, kind, revision, link, *changes = subscriber.recv_multipart()
+    topic, kind, revision, link, *changes = subscriber.recv_multipart()
     low, high, new = link.split()
     assert kind == b"state" or low <= at <= high or link == b"0 0 0", (at, kind, link, changes[:1])
-    handle(kind, revision, changes)
+    handle(topic, kind, revision, changes)
     at = at if new == b"0" else new
 """
 
@@ -46,10 +46,10 @@ def guide_source():
                      for heading in ("Use a SUB socket", "Subscribe with authentication"))
     curve = curve.replace('"reader.creds"', "path")
     for pattern, text in (
-            (r"zmq\.Context\(\)\n", "\\g<0>import os\nfrom follow import handle\n"
+            (r"zmq\.Context\(.*\)\n", "\\g<0>import os\nfrom follow import handle\n"
              "if path := os.environ.get('QUORAL_CREDENTIALS'): exec(%s)\n" % repr(curve).replace("\\", "\\\\")),
             (r"argv\[1:\]", "argv[2:]"),
-            (r"(?s)(in receive\(subscriber\):\n).*flush=True\)", r"\1            handle(kind, revision, changes)")):
+            (r"(?s)(in receive\(subscriber\):\n).*flush=True\)", r"\1            handle(topic, kind, revision, changes)")):
         source, count = re.subn(pattern, text, source)
         assert count == 1, pattern
     return source
@@ -71,17 +71,17 @@ def build_go(directory, package):
     return [str(directory / "program")]
 
 
-def command_for(name, timeout_s):
-    """Builds a subscriber: guide, unfiltered, go-zeromq, or an example (py, c, go, mjs)."""
+def command_for(name, timeout_s, edit=str):
+    """Builds a subscriber: guide, unfiltered, go-zeromq, or an example (py, c, go, mjs). `edit` changes its source."""
     directory = pathlib.Path(support.scratch("subscriber"))
     if name in ("guide", "unfiltered"):
         shutil.copy(EXAMPLES / "follow.py", directory)
-        source = with_timeout(guide_source(), timeout_s) if name == "guide" else UNFILTERED
+        source = with_timeout(edit(guide_source()), timeout_s) if name == "guide" else UNFILTERED
         (directory / "subscriber.py").write_text(source, "utf-8")
         return [sys.executable, str(directory / "subscriber.py")]
     origin, file = (PROGRAMS / "go", "subscriber/main.go") if name == "go-zeromq" else (EXAMPLES, "follow." + name)
     shutil.copytree(origin, directory, dirs_exist_ok=True)
-    source = with_timeout((origin / file).read_text("utf-8"), timeout_s)
+    source = with_timeout(edit((origin / file).read_text("utf-8")), timeout_s)
     (directory / file).write_text(source, "utf-8")
     if name == "py":
         return [sys.executable, str(directory / file)]

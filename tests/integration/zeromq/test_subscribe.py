@@ -184,6 +184,24 @@ def test_another_history_that_passes_the_revision_is_ignored(build, record, new_
     subscriber.catch_up()
 
 
+def with_second_subscription(source):
+    line = re.search(r".*(\.subscribe|SetSubscribe|set_subscribe)\((subscriber, )?", source)[0]
+    return source.replace(line, line + '"W/flags/*"' + ")" * line.count("(") + ";\n" + line)
+
+
+@pytest.mark.parametrize("name", NAMES)
+def test_a_second_subscription_loses_no_keys(member, client, name):
+    wait_for_history(member)
+    client.put("/config/k", "old"), client.put("/flags/k", "old")
+    program = Program(*command_for(name, NEVER_S, with_second_subscription), "/config/", member.publish)
+    program.expect("^revision"), program.expect("^revision")
+    client.put("/config/k", "new"), client.put("/flags/k", "new")
+    program.expect("^revision"), program.expect("^revision")
+    for prefix in ("/config/", "/flags/"):
+        assert [line for line in program.read().splitlines() if prefix in line] == [
+            "state W%s*" % prefix, "put %sk old" % prefix, "put %sk new" % prefix]
+
+
 @pytest.mark.parametrize("key", [b"2", *(pytest.param(key, marks=pytest.mark.hunt) for key in (b"0", b"4"))])
 def test_a_part_that_a_proxy_drops_is_detected(record, key):
     write_parts(record)

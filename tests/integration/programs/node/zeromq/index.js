@@ -83,3 +83,4 @@ class Subscriber {
 }
 
 exports.Subscriber = Subscriber;
+exports.context = {};
