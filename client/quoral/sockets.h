@@ -5,6 +5,9 @@
  * until the instance is removed or filtered out, and the socket has then been empty for a second. A drain is confirmed
  * only when the socket is updated.
  *
+ * Host names are resolved in the background every 5 s, and the socket connects to the IP address. Unless you have set
+ * ZMQ_TCP_KEEPALIVE, an idle connection to a vanished host is replaced after 25 s.
+ *
  * PUSH never moves a message to another peer's queue. A draining worker's queue is delivered for up to 10 s, so give
  * slow workers a low ZMQ_RCVHWM and small kernel buffers. A dead worker loses its queue, and its share of new messages
  * until its lease expires or the queue is full; lower ZMQ_SNDHWM and the TTL to limit that. With ZMQ_IMMEDIATE, new
