@@ -183,7 +183,13 @@ class Asyncio(SignalTest):
         async def main():
             async with asyncio.TaskGroup() as group:
                 group.create_task(self.serve_and_clean_up())
-                group.create_task(self.lead())
+                group.create_task(lead())
+
+        async def lead():
+            try:
+                await asyncio.sleep(3600)
+            finally:  # as after any SystemExit, asyncio.run and the group both cancel it, so it cannot await here
+                self.events.append("resigned")
 
         self.assert_exits(main, "cleaned up", "resigned")
 
