@@ -113,6 +113,10 @@ static void check_configuration(char *const *environment, options_t *self)
 
 void options_check_bitnami(const flag_set_t *flags, char *const *environment, options_t *self)
 {
+    /* Only docker/entrypoint knows that Bitnami's scripts are absent. Elsewhere, they may have started this member. */
+    if (!is_yes(options_variable(environment, "NO_BITNAMI_SCRIPTS"))) {
+        return;
+    }
     check_authentication(flags, environment, self);
     check_restores(environment, self);
     check_files(environment, self);

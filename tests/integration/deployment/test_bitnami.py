@@ -1,4 +1,4 @@
-"""Compose files for Bitnami's etcd image, in which only `image:` has changed."""
+"""Compose files for Bitnami's etcd image, in which only `image:` has changed, and quorald in Bitnami's image."""
 
 import os
 import pathlib
@@ -11,6 +11,7 @@ import pytest
 from harness import manual, support
 from harness.client import Client
 
+ENTRYPOINT = pathlib.Path(support.ROOT, "docker", "entrypoint")
 PASSWORD = "hunter2"
 REFUSED = {
     "ETCD_ROOT_PASSWORD=" + PASSWORD: "--allow-password-login",
@@ -37,8 +38,9 @@ PATH=/:/usr/bin:/usr/sbin exec chroot root sh /entrypoint "$@"
 def start_new(build: Any, directory: str, setting: str) -> str:
     """Returns the last line of the log of a member that must refuse to start."""
     name, value = setting.split("=", 1)
-    done = subprocess.run([build.server], cwd=directory, env=os.environ | {name: value}, capture_output=True, text=True,
-                          check=False, timeout=support.PATIENCE_S)
+    environment = os.environ | {name: value, "PATH": build.programs + ":" + os.environ["PATH"]}
+    done = subprocess.run(["sh", ENTRYPOINT, "--data-dir=data"], cwd=directory, env=environment, capture_output=True,
+                          text=True, check=False, timeout=support.PATIENCE_S)
     assert done.returncode == 1 and PASSWORD not in done.stderr
     return done.stderr.splitlines()[-1]
 
@@ -50,9 +52,18 @@ def test_a_new_member_refuses_what_it_would_ignore(network: Any, build: Any, dir
     assert "/bitnami is mounted" in start_new(build, directory, "IGNORED_MOUNT=/bitnami is mounted")
 
 
+def test_a_new_member_starts_under_bitnamis_own_entry_point(new_member: Any) -> None:
+    """That script acts on the variables itself, and leaves them in the member's environment."""
+    os.environ.update(setting.split("=", 1) for setting in REFUSED)
+    member = new_member()
+    Client(member).put("k")
+    assert not member.log_entries("is not supported")
+    assert PASSWORD.encode() not in member.log_since_start()
+
+
 def test_a_member_with_data_only_warns(new_member: Any) -> None:
     os.environ.update(ALLOW_NONE_AUTHENTICATION="yes", ETCD_ROOT_PASSWORD="", ETCD_START_FROM_SNAPSHOT="no",
-                      ETCD_CFG_DIR="/etc/etcd")
+                      ETCD_CFG_DIR="/etc/etcd", NO_BITNAMI_SCRIPTS="true")
     member = new_member()
     assert not member.log_entries("is not supported")
     Client(member).put("k")
@@ -66,7 +77,7 @@ def test_a_member_with_data_only_warns(new_member: Any) -> None:
 
 
 def test_a_secret_satisfies_the_demand_for_authentication(new_cluster: Any) -> None:
-    os.environ["ALLOW_NONE_AUTHENTICATION"] = "no"
+    os.environ.update(ALLOW_NONE_AUTHENTICATION="no", NO_BITNAMI_SCRIPTS="true")
     new_cluster(size=1, secret=True)
 
 
@@ -81,7 +92,6 @@ def test_a_secret_satisfies_the_demand_for_authentication(new_cluster: Any) -> N
 def test_the_entry_point_reports_ignored_mounts(directory: str, path: str, flags: list[str], problem: str) -> None:
     support.need_root("a mount namespace")
     manual.save(os.path.join(directory, "quorald"), '#!/bin/sh\nprintf %s "${IGNORED_MOUNT:-}"\n')
-    entrypoint = pathlib.Path(support.ROOT, "docker", "entrypoint")
-    reported = subprocess.check_output(["unshare", "--mount", "sh", "-c", CONTAINER, "sh", path, entrypoint, *flags],
+    reported = subprocess.check_output(["unshare", "--mount", "sh", "-c", CONTAINER, "sh", path, ENTRYPOINT, *flags],
                                        cwd=directory, text=True)
     assert problem in reported and bool(reported) == bool(problem)
