@@ -205,8 +205,8 @@ void gateway_loop(runtime_t *runtime, void *gateway)
         gateway_sweep(self);
         intake_turn(calls_intake(self->cfg.env.calls), self->now_us);
         acceptor_tick(&self->acceptor, self->now_us);
-        if (self->dns) {
-            dns_sockets_tick(self->dns, polled_us);
+        if (self->dns && dns_sockets_tick(self->dns, polled_us)) {
+            serve_dns(self);
         }
         directory_feed_turn(self->services, self->now_us);
         directory_feed_turn(self->local_services, self->now_us);

@@ -109,3 +109,9 @@ address_t address_read(const char *text)
         port.len > 1 && port.data[0] == ':' ? read_port(slice_skip(port, 1)) : default_port(scheme);
     return self;
 }
+
+bool address_is_loopback(slice_t ip)
+{
+    static const uint8_t v6[16] = {[15] = 1};
+    return ip.len == 4 ? ip.data[0] == 127 : slice_equal(ip, slice(v6, sizeof v6));
+}

@@ -21,3 +21,5 @@ typedef struct {
 address_t address_read(const char *text);
 /* Returns true if the text is a valid host name: labels of letters, digits, hyphens and underscores. */
 bool address_is_host_name(slice_t text);
+/* `ip` has 4 or 16 bytes. */
+bool address_is_loopback(slice_t ip);

@@ -6,24 +6,28 @@
 #include <stdlib.h>
 
 #include "actors/gateway/discovery/dns_names.h"
+#include "actors/gateway/discovery/dns_records.h"
 #include "actors/gateway/discovery/dns_reply.h"
 #include "base/containers/table.h"
 #include "base/prng.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 
-enum { PRIORITY_SUSPECT = 1, WEIGHT_MAX = 65535, TEXT_BYTES_MAX = 255 };
+enum { PRIORITY_SUSPECT = 1, WEIGHT_MAX = 65535 };
+enum { MUST_WAIT = -1 }; /* in place of a response code */
 
 struct dns {
     dns_cfg_t cfg;
     ldns_rdf *zone;
     prng_t random;
+    dns_hosts_t *hosts;
 };
 
 /* One answer under construction. */
 typedef struct {
     dns_t *dns;
-    const directory_t *directory;
+    const dns_request_t *request;
+    bool is_pending;       /* a host name is being looked up */
     const ldns_rdf *owner; /* the name in the question, in its original case */
     ldns_rr_type type;
     dns_name_t name;
@@ -54,6 +58,7 @@ dns_t *dns_new(const dns_cfg_t *cfg)
     self->cfg = *cfg;
     self->zone = dns_zone_read(cfg->zone);
     self->random = (prng_t){.state = cfg->seed};
+    self->hosts = dns_hosts_new();
     assert(self->zone);
     return self;
 }
@@ -64,8 +69,14 @@ void dns_destroy(dns_t **self_p)
     *self_p = NULL;
     if (self) {
         ldns_rdf_deep_free(self->zone);
+        dns_hosts_destroy(&self->hosts);
         free(self);
     }
+}
+
+dns_hosts_t *dns_host_cache(dns_t *self)
+{
+    return self->hosts;
 }
 
 /* ---- selecting instances ---- */
@@ -151,6 +162,27 @@ static size_t ip_bytes(const address_t *address)
 static bool is_ip(const address_t *address)
 {
     return address->kind == ADDRESS_IPV4 || address->kind == ADDRESS_IPV6;
+}
+
+/* Returns the IP addresses that an instance's address stands for. A machine's own name often resolves to a loopback
+ * address, which only clients on that machine can use. */
+static dns_addresses_t resolve(dns_answer_state_t *self, const address_t *address)
+{
+    dns_addresses_t found = {.items = {*address}, .count = is_ip(address)};
+    if (address->kind != ADDRESS_NAME) {
+        return found;
+    }
+    self->is_pending |=
+        !dns_hosts_find(self->dns->hosts, address->host, self->request->now_us, &found);
+    size_t kept = 0;
+    for (const address_t *item = found.items; item < found.items + found.count; item++) {
+        if (!address_is_loopback(slice(item->ip, ip_bytes(item))) ||
+            address_is_loopback(self->request->client)) {
+            found.items[kept++] = *item;
+        }
+    }
+    found.count = kept;
+    return found;
 }
 
 static ldns_rr *address_record(const dns_answer_state_t *self, const ldns_rdf *owner,
@@ -278,25 +310,18 @@ static size_t add_candidates(dns_answer_state_t *self, dns_candidate_t *candidat
 
 /* ---- A and AAAA ---- */
 
-/* Keeps the first candidate for each address, with the best rank of those that share it. Stops when an answer is
- * full. */
-static size_t merge_addresses(dns_candidate_t *candidates, size_t count)
+/* Appends the candidate, unless one with its address is listed, which gets the better rank. Returns the new count. */
+static size_t merge_address(dns_candidate_t *listed, size_t count, const dns_candidate_t *candidate)
 {
-    size_t kept = 0;
-    for (size_t i = 0; i < count && kept < LIMIT_DNS_INSTANCES; i++) {
-        const address_t *address = &candidates[i].address;
-        size_t same = 0;
-        while (same < kept &&
-               memcmp(candidates[same].address.ip, address->ip, ip_bytes(address)) != 0) {
-            same++;
-        }
-        if (same == kept) {
-            candidates[kept++] = candidates[i];
-        } else if (candidates[i].rank < candidates[same].rank) {
-            candidates[same].rank = candidates[i].rank;
+    const address_t *address = &candidate->address;
+    for (size_t i = 0; i < count; i++) {
+        if (memcmp(listed[i].address.ip, address->ip, ip_bytes(address)) == 0) {
+            listed[i].rank = fmin(listed[i].rank, candidate->rank);
+            return count;
         }
     }
-    return kept;
+    listed[count] = *candidate;
+    return count + 1;
 }
 
 static ldns_rr *make_address(const dns_answer_state_t *self, const dns_candidate_t *candidate)
@@ -304,23 +329,36 @@ static ldns_rr *make_address(const dns_answer_state_t *self, const dns_candidate
     return address_record(self, self->owner, &candidate->address);
 }
 
-/* Falls back to a CNAME for a host name only if no instance has an IP address. */
-static void add_addresses(dns_answer_state_t *self, dns_candidate_t *candidates, size_t count)
+/* If no IP address is known, falls back to a CNAME, which the client's resolver may be able to follow. */
+static void add_addresses(dns_answer_state_t *self, const dns_candidate_t *candidates, size_t count)
 {
+    dns_candidate_t *listed = xmalloc(LIMIT_DNS_INSTANCES * sizeof *listed);
+    size_t listed_count = 0;
+    size_t names = 0;
     const dns_candidate_t *alias = NULL;
     bool has_ip = false;
-    for (size_t i = 0; i < count && !has_ip; i++) {
-        has_ip = is_ip(&candidates[i].address);
-        if (candidates[i].address.kind == ADDRESS_NAME &&
-            (!alias || candidates[i].rank < alias->rank)) {
-            alias = &candidates[i];
+    for (size_t i = 0; i < count && listed_count < LIMIT_DNS_INSTANCES; i++) {
+        dns_candidate_t candidate = candidates[i];
+        if (candidate.address.kind == ADDRESS_NAME) {
+            alias = !alias || candidate.rank < alias->rank ? &candidates[i] : alias;
+            if (++names > LIMIT_DNS_INSTANCES) { /* One query must not flush the cache. */
+                continue;
+            }
+        }
+        const dns_addresses_t found = resolve(self, &candidate.address);
+        has_ip |= found.count > 0;
+        for (size_t j = 0; j < found.count && listed_count < LIMIT_DNS_INSTANCES; j++) {
+            candidate.address = found.items[j];
+            if (is_wanted(self, &candidate)) {
+                listed_count = merge_address(listed, listed_count, &candidate);
+            }
         }
     }
     if (alias && !has_ip) {
         add_alias(self, &alias->address, 0);
     }
-    count = merge_addresses(candidates, keep_wanted(self, candidates, count));
-    add_candidates(self, candidates, count, make_address);
+    add_candidates(self, listed, listed_count, make_address);
+    free(listed);
 }
 
 /* ---- SRV ---- */
@@ -346,7 +384,7 @@ static ldns_rdf *target_of(const dns_answer_state_t *self, const dns_candidate_t
 {
     return candidate->address.kind == ADDRESS_NAME
                ? host_name(&candidate->address)
-               : dns_name_of(self->directory, &self->name, candidate->instance,
+               : dns_name_of(self->request->directory, &self->name, candidate->instance,
                              &candidate->address);
 }
 
@@ -371,41 +409,20 @@ static void add_srv(dns_answer_state_t *self, dns_candidate_t *candidates, size_
     self->weight_max = max_weight(candidates, count);
     count = add_candidates(self, candidates, count, make_srv);
     for (size_t i = 0; i < count && !self->reply->is_full; i++) {
-        if (is_ip(&candidates[i].address)) {
-            ldns_rdf *target = target_of(self, &candidates[i]);
-            add(self, LDNS_SECTION_ADDITIONAL,
-                address_record(self, target, &candidates[i].address));
-            ldns_rdf_deep_free(target);
+        const dns_addresses_t found = resolve(self, &candidates[i].address);
+        ldns_rdf *target = target_of(self, &candidates[i]);
+        for (size_t j = 0; j < found.count; j++) {
+            add(self, LDNS_SECTION_ADDITIONAL, address_record(self, target, &found.items[j]));
         }
+        ldns_rdf_deep_free(target);
     }
 }
 
 /* ---- TXT ---- */
 
-static void push_text(ldns_rr *record, const char *name, const char *value)
-{
-    uint8_t bytes[TEXT_BYTES_MAX + 2];
-    int len = snprintf((char *)bytes + 1, sizeof bytes - 1, "%s=%s", name, value);
-    if (len <= TEXT_BYTES_MAX) { /* omit a long pair, because truncating would change its value */
-        bytes[0] = (uint8_t)len;
-        dns_push(record, LDNS_RDF_TYPE_STR, bytes, (size_t)len + 1);
-    }
-}
-
-/* The instance's name and address come first, which makes the records of different instances distinct. */
 static ldns_rr *make_text(const dns_answer_state_t *self, const dns_candidate_t *candidate)
 {
-    const service_instance_t *instance = candidate->instance;
-    ldns_rr *record = dns_record(self->owner, LDNS_RR_TYPE_TXT, self->dns->cfg.ttl_s);
-    push_text(record, "instance", instance->name);
-    push_text(record, "address", instance->value.address);
-    for (size_t i = 0; i < instance->value.metadata_n; i++) {
-        push_text(record, instance->value.metadata[i].name, instance->value.metadata[i].value);
-    }
-    if (ldns_rr_rd_count(record) == 0) {
-        dns_push(record, LDNS_RDF_TYPE_STR, "", 1);
-    }
-    return record;
+    return dns_txt_record(self->owner, candidate->instance, self->dns->cfg.ttl_s);
 }
 
 /* ---- by name and type ---- */
@@ -433,48 +450,25 @@ static void add_instance(dns_answer_state_t *self)
     const service_instance_t *instance = self->name.instance;
     dns_candidate_t candidate = {.instance = instance,
                                  .address = address_read(instance->value.address)};
-    if (candidate.address.kind == ADDRESS_NAME) {
+    if (candidate.address.kind == ADDRESS_NAME && resolve(self, &candidate.address).count == 0) {
         add_alias(self, &candidate.address, self->dns->cfg.ttl_s);
     } else if (self->type == LDNS_RR_TYPE_TXT) {
         add(self, LDNS_SECTION_ANSWER, make_text(self, &candidate));
     } else if (self->type == LDNS_RR_TYPE_SRV) {
         add_srv(self, &candidate, keep_wanted(self, &candidate, 1));
-    } else if ((self->type == LDNS_RR_TYPE_A || self->type == LDNS_RR_TYPE_AAAA) &&
-               is_wanted(self, &candidate)) {
-        add(self, LDNS_SECTION_ANSWER, address_record(self, self->owner, &candidate.address));
+    } else if (self->type == LDNS_RR_TYPE_A || self->type == LDNS_RR_TYPE_AAAA) {
+        add_addresses(self, &candidate, 1);
     }
 }
 
-/* Adds the SOA record. Its last field is the TTL for negative caching (RFC 2308). */
 static void add_authority(dns_answer_state_t *self, ldns_pkt_section section)
 {
-    enum { SERIAL = 1, REFRESH = 3600, RETRY = 600, EXPIRE = 86400 };
-    const dns_t *dns = self->dns;
-    ldns_rr *record = dns_record(dns->zone, LDNS_RR_TYPE_SOA, dns->cfg.ttl_s);
-    const uint32_t numbers[] = {SERIAL, REFRESH, RETRY, EXPIRE, dns->cfg.ttl_s};
-    for (int i = 0; i < 2; i++) { /* MNAME and RNAME */
-        dns_push(record, LDNS_RDF_TYPE_DNAME, ldns_rdf_data(dns->zone), ldns_rdf_size(dns->zone));
-    }
-    for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) {
-        dns_push_number(record, numbers[i], 4);
-    }
-    add(self, section, record);
-}
-
-/* Answers an ANY query with the minimal HINFO record of RFC 8482. */
-static void add_any_response(dns_answer_state_t *self)
-{
-    static const char text[] = "\x07"
-                               "RFC8482";
-    ldns_rr *record = dns_record(self->owner, LDNS_RR_TYPE_HINFO, self->dns->cfg.ttl_s);
-    dns_push(record, LDNS_RDF_TYPE_STR, text, sizeof text - 1);
-    dns_push(record, LDNS_RDF_TYPE_STR, "", 1);
-    add(self, LDNS_SECTION_ANSWER, record);
+    add(self, section, dns_soa_record(self->dns->zone, self->dns->cfg.ttl_s));
 }
 
 static int add_answers(dns_answer_state_t *self)
 {
-    self->name = dns_name_find(self->directory, self->dns->zone, self->owner);
+    self->name = dns_name_find(self->request->directory, self->dns->zone, self->owner);
     switch (self->name.kind) {
     case DNS_OUT_OF_ZONE: return LDNS_RCODE_REFUSED;
     case DNS_MISSING: add_authority(self, LDNS_SECTION_AUTHORITY); return LDNS_RCODE_NXDOMAIN;
@@ -487,7 +481,7 @@ static int add_answers(dns_answer_state_t *self)
     case DNS_SERVICE:
     case DNS_INSTANCE:
         if (self->type == LDNS_RR_TYPE_ANY) {
-            add_any_response(self);
+            add(self, LDNS_SECTION_ANSWER, dns_any_record(self->owner, self->dns->cfg.ttl_s));
         } else if (self->name.kind == DNS_SERVICE) {
             add_service(self);
         } else if (dns_filter_matches(&self->name.filter, &self->name.instance->value)) {
@@ -527,12 +521,13 @@ static int answer_question(dns_t *self, const dns_request_t *request, const dns_
         return LDNS_RCODE_NOERROR;
     }
     dns_answer_state_t answer = {.dns = self,
-                                 .directory = request->directory,
+                                 .request = request,
                                  .owner = ldns_rr_owner(query->question),
                                  .type = ldns_rr_get_type(query->question),
                                  .reply = reply,
                                  .client_hash = hash_slice_stable(request->client)};
-    return add_answers(&answer);
+    int rcode = add_answers(&answer);
+    return answer.is_pending && request->may_wait ? MUST_WAIT : rcode;
 }
 
 static void count(const dns_t *self, int rcode, bool is_truncated)
@@ -558,12 +553,12 @@ static size_t response_limit(const dns_request_t *request, const dns_query_t *qu
     return capacity > DNS_PLAIN_BYTES ? capacity : (size_t)DNS_PLAIN_BYTES;
 }
 
-void dns_answer(dns_t *self, const dns_request_t *request, buf_t *out)
+bool dns_answer(dns_t *self, const dns_request_t *request, buf_t *out)
 {
     dns_query_t query;
     dns_reply_t reply;
     if (!dns_query_read(request->message, &query)) {
-        return;
+        return true;
     }
     size_t capacity = response_limit(request, &query);
     bool is_budget_tight = request->budget_bytes > 0 && request->budget_bytes < capacity;
@@ -575,11 +570,14 @@ void dns_answer(dns_t *self, const dns_request_t *request, buf_t *out)
         dns_reply_begin(&reply, &query, capacity);
         reply.is_truncated = true;
     }
-    /* TC tells the client to retry over TCP, so it is never set there. */
-    bool is_truncated = reply.is_truncated && request->transport == DNS_UDP;
-    slice_t message = dns_reply_end(&reply, &query, rcode, is_truncated);
-    buf_append(out, message.data, message.len);
-    count(self, rcode, is_truncated);
+    if (rcode != MUST_WAIT) {
+        /* TC tells the client to retry over TCP, so it is never set there. */
+        bool is_truncated = reply.is_truncated && request->transport == DNS_UDP;
+        slice_t message = dns_reply_end(&reply, &query, rcode, is_truncated);
+        buf_append(out, message.data, message.len);
+        count(self, rcode, is_truncated);
+    }
     dns_reply_deinit(&reply);
     dns_query_deinit(&query);
+    return rcode != MUST_WAIT;
 }

@@ -1,5 +1,6 @@
 #include "actors/gateway/discovery/dns_budget.h"
 
+#include "actors/gateway/discovery/address.h"
 #include "base/containers/table.h"
 #include "messages/limits.h"
 #include "base/time/time_units.h"
@@ -12,14 +13,6 @@ static size_t bucket_of(const dns_budget_t *self, slice_t address)
     return hash_u64(hash_slice(slice(address.data, len)) ^ self->seed) % DNS_BUDGETS;
 }
 
-/* A loopback source address cannot be forged from outside, because networks do not forward it. */
-static bool is_loopback(slice_t address)
-{
-    static const uint8_t v6[16] = {[15] = 1};
-    return address.len == V4_BYTES ? address.data[0] == 127
-                                   : slice_equal(address, slice(v6, sizeof v6));
-}
-
 static uint32_t second_of(uint64_t now_us)
 {
     return (uint32_t)(now_us / US_PER_S);
@@ -28,7 +21,8 @@ static uint32_t second_of(uint64_t now_us)
 size_t dns_budget_left(const dns_budget_t *self, slice_t address, uint64_t now_us)
 {
     size_t i = bucket_of(self, address);
-    if (is_loopback(address) || self->spent[i].second != second_of(now_us)) {
+    /* A loopback source address cannot be forged from outside, because networks do not forward it. */
+    if (address_is_loopback(address) || self->spent[i].second != second_of(now_us)) {
         return LIMIT_DNS_UDP_BYTES_PER_S;
     }
     size_t spent = self->spent[i].bytes;

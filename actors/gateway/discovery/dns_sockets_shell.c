@@ -3,10 +3,12 @@
 #include <errno.h>
 #include <netinet/in.h>
 #include <stdlib.h>
+#include <sys/queue.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #include "actors/gateway/discovery/dns_budget.h"
+#include "actors/gateway/discovery/dns_lookups_shell.h"
 #include "actors/gateway/discovery/dns_query.h"
 #include "base/time/clock_shell.h"
 #include "base/time/deadline.h"
@@ -16,6 +18,7 @@
 #include "net/epoll_shell.h"
 
 enum { LENGTH_BYTES = 2, EVENTS = 64, ROUNDS = 16 /* per connection and turn */ };
+enum { POLL_US = 5000 }; /* while host names are being looked up */
 
 /* The first member of every object that is registered with epoll. It identifies the object's type. */
 typedef enum { SOURCE_LISTENER, SOURCE_UDP, SOURCE_CONNECTION } dns_source_t;
@@ -25,6 +28,23 @@ typedef struct udp {
     int fd;
     struct udp *next;
 } dns_udp_socket_t;
+
+/* The state of a query that waits for the lookup of a host name. All zero for other queries. */
+typedef struct {
+    uint64_t since_us, retry_us;
+} dns_wait_t;
+
+typedef struct dns_datagram {
+    int fd;
+    struct sockaddr_storage from;
+    socklen_t from_len;
+    _Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof(struct in6_pktinfo))];
+    size_t control_len;
+    uint8_t query[DNS_QUERY_BYTES_MAX + 1]; /* the extra byte detects an oversized query */
+    size_t query_len;
+    dns_wait_t wait;
+    STAILQ_ENTRY(dns_datagram) link;
+} dns_datagram_t;
 
 typedef struct {
     dns_source_t source;
@@ -36,6 +56,8 @@ typedef struct {
     buf_t out;
     size_t sent; /* bytes of `out` already written */
     uint64_t due_us;
+    dns_wait_t wait;
+    bool is_paused; /* removed from epoll until wait.retry_us */
 } dns_connection_t;
 
 struct dns_sockets {
@@ -45,6 +67,10 @@ struct dns_sockets {
     dns_udp_socket_t *udps;
     dns_connection_t *connections[LIMIT_DNS_CONNECTIONS];
     size_t count;
+    dns_lookups_t lookups;
+    STAILQ_HEAD(, dns_datagram) waiting;
+    size_t waiting_count;
+    uint64_t poll_us; /* when to check lookups and waiting queries; DEADLINE_NONE without any */
     dns_budget_t budget;
     buf_t answer;
     dns_request_t request; /* the fields that all queries of a turn share */
@@ -63,6 +89,8 @@ dns_sockets_t *dns_sockets_new(dns_t **dns_p, uint64_t seed)
     self->dns = *dns_p;
     *dns_p = NULL;
     self->budget.seed = seed;
+    STAILQ_INIT(&self->waiting);
+    self->poll_us = DEADLINE_NONE;
     self->epoll = epoll_open();
     self->acceptor = acceptor(self->epoll);
     return self;
@@ -82,8 +110,20 @@ static void end_connection(dns_sockets_t *self, dns_connection_t *connection)
     free(connection);
 }
 
+static dns_datagram_t *take_waiting(dns_sockets_t *self)
+{
+    dns_datagram_t *datagram = STAILQ_FIRST(&self->waiting);
+    STAILQ_REMOVE_HEAD(&self->waiting, link);
+    self->waiting_count--;
+    return datagram;
+}
+
 void dns_sockets_close(dns_sockets_t *self)
 {
+    self->poll_us = DEADLINE_NONE;
+    while (self->waiting_count > 0) {
+        free(take_waiting(self));
+    }
     acceptor_close(&self->acceptor);
     while (self->udps) {
         dns_udp_socket_t *udp = self->udps;
@@ -103,6 +143,7 @@ void dns_sockets_destroy(dns_sockets_t **self_p)
     if (self) {
         dns_sockets_close(self);
         close(self->epoll);
+        dns_lookups_deinit(&self->lookups);
         dns_destroy(&self->dns);
         buf_deinit(&self->answer);
         free(self);
@@ -153,6 +194,29 @@ char *dns_sockets_listen(dns_sockets_t *self, int fd)
     return NULL;
 }
 
+/* ---- waiting for lookups ---- */
+
+static void poll_soon(dns_sockets_t *self)
+{
+    self->poll_us = earlier(self->poll_us, self->now_us + POLL_US);
+}
+
+/* Returns false if the query must be repeated at wait->retry_us. The interval grows, which bounds the repeated work. */
+static bool try_answer(dns_sockets_t *self, dns_request_t *request, dns_wait_t *wait, buf_t *out)
+{
+    uint64_t since_us = wait->since_us ? wait->since_us : self->now_us;
+    uint64_t waited_us = self->now_us - since_us;
+    request->may_wait = request->may_wait && waited_us < LIMIT_DNS_WAIT_US;
+    if (dns_answer(self->dns, request, out)) {
+        *wait = (dns_wait_t){0};
+        return true;
+    }
+    wait->since_us = since_us;
+    wait->retry_us = earlier(self->now_us + waited_us / 2, since_us + LIMIT_DNS_WAIT_US);
+    poll_soon(self);
+    return false;
+}
+
 /* ---- UDP ---- */
 
 /* Keeps the response's source address, but lets the kernel choose the interface, except for link-local addresses. */
@@ -180,42 +244,71 @@ static slice_t ip_of(const struct sockaddr_storage *from)
     return IN6_IS_ADDR_V4MAPPED(&v6->sin6_addr) ? slice(bytes + 12, 4) : slice(bytes, 16);
 }
 
-/* Answers one datagram, and returns false if there was none. A response that cannot be sent is dropped, as UDP
- * allows. */
-static bool serve_packet(dns_sockets_t *self, const dns_udp_socket_t *udp)
+static struct msghdr message_of(dns_datagram_t *datagram, struct iovec *part)
 {
-    uint8_t query[DNS_QUERY_BYTES_MAX + 1]; /* the extra byte detects an oversized query */
-    union {
-        char bytes[CMSG_SPACE(sizeof(struct in6_pktinfo))];
-        struct cmsghdr alignment;
-    } control;
-    struct sockaddr_storage from;
-    struct iovec part = {.iov_base = query, .iov_len = sizeof query};
-    struct msghdr message = {.msg_name = &from,
-                             .msg_namelen = sizeof from,
-                             .msg_iov = &part,
-                             .msg_iovlen = 1,
-                             .msg_control = &control,
-                             .msg_controllen = sizeof control};
-    ssize_t len = recvmsg(udp->fd, &message, 0);
-    if (len < 0) {
-        return errno != EAGAIN;
-    }
-    slice_t ip = ip_of(&from);
+    return (struct msghdr){.msg_name = &datagram->from,
+                           .msg_namelen = datagram->from_len,
+                           .msg_iov = part,
+                           .msg_iovlen = 1,
+                           .msg_control = datagram->control,
+                           .msg_controllen = datagram->control_len};
+}
+
+/* Returns false if the query must wait. A response that cannot be sent is dropped, as UDP allows. */
+static bool answer_datagram(dns_sockets_t *self, dns_datagram_t *datagram)
+{
+    slice_t ip = ip_of(&datagram->from);
     dns_request_t request = self->request;
-    request.message = slice(query, (size_t)len);
+    request.message = slice(datagram->query, datagram->query_len);
     request.client = ip;
     request.budget_bytes = dns_budget_left(&self->budget, ip, self->now_us);
     request.must_truncate = request.budget_bytes < DNS_PLAIN_BYTES;
+    request.may_wait = self->waiting_count < LIMIT_DNS_WAITING;
     buf_clear(&self->answer);
-    dns_answer(self->dns, &request, &self->answer);
+    if (!try_answer(self, &request, &datagram->wait, &self->answer)) {
+        return false;
+    }
     if (self->answer.len > 0) {
+        struct iovec part = {.iov_base = self->answer.data, .iov_len = self->answer.len};
+        struct msghdr message = message_of(datagram, &part);
         dns_budget_spend(&self->budget, ip, self->answer.len, self->now_us);
         clear_interface(&message);
-        part = (struct iovec){.iov_base = self->answer.data, .iov_len = self->answer.len};
-        message.msg_flags = 0;
-        (void)!sendmsg(udp->fd, &message, 0);
+        (void)!sendmsg(datagram->fd, &message, 0);
     }
+    return true;
+}
+
+static void answer_or_queue(dns_sockets_t *self, dns_datagram_t **datagram_p)
+{
+    dns_datagram_t *datagram = *datagram_p;
+    *datagram_p = NULL;
+    if (datagram->wait.retry_us <= self->now_us && answer_datagram(self, datagram)) {
+        free(datagram);
+    } else {
+        STAILQ_INSERT_TAIL(&self->waiting, datagram, link);
+        self->waiting_count++;
+    }
+}
+
+/* Serves one datagram, and returns false if there was none. */
+static bool serve_packet(dns_sockets_t *self, const dns_udp_socket_t *udp)
+{
+    dns_datagram_t *datagram = xcalloc(1, sizeof *datagram);
+    datagram->fd = udp->fd;
+    datagram->from_len = sizeof datagram->from;
+    datagram->control_len = sizeof datagram->control;
+    struct iovec part = {.iov_base = datagram->query, .iov_len = sizeof datagram->query};
+    struct msghdr message = message_of(datagram, &part);
+    ssize_t len = recvmsg(udp->fd, &message, 0);
+    if (len < 0) {
+        bool has_more = errno != EAGAIN;
+        free(datagram);
+        return has_more;
+    }
+    datagram->query_len = (size_t)len;
+    datagram->from_len = message.msg_namelen;
+    datagram->control_len = message.msg_controllen;
+    answer_or_queue(self, &datagram);
     return true;
 }
 
@@ -284,7 +377,7 @@ static size_t message_bytes(const dns_connection_t *connection)
                                              : LENGTH_BYTES + ((size_t)in[0] << 8) + (size_t)in[1];
 }
 
-/* Answers the first buffered query. Returns false if it has not arrived completely. */
+/* Answers the first buffered query. Returns false if it has not arrived completely, or must wait. */
 static bool answer_next(dns_sockets_t *self, dns_connection_t *connection)
 {
     size_t bytes = message_bytes(connection);
@@ -296,7 +389,12 @@ static bool answer_next(dns_sockets_t *self, dns_connection_t *connection)
     request.client = ip_of(&connection->client);
     request.transport = DNS_TCP;
     buf_append(&connection->out, "\0", LENGTH_BYTES);
-    dns_answer(self->dns, &request, &connection->out);
+    connection->due_us = self->now_us + LIMIT_DNS_IDLE_US;
+    if (!try_answer(self, &request, &connection->wait, &connection->out)) {
+        buf_clear(&connection->out);
+        connection->is_paused = true;
+        return false;
+    }
     size_t len = connection->out.len - LENGTH_BYTES;
     connection->out.data[0] = (uint8_t)(len >> 8);
     connection->out.data[1] = (uint8_t)len;
@@ -305,7 +403,6 @@ static bool answer_next(dns_sockets_t *self, dns_connection_t *connection)
     }
     connection->in_len -= bytes;
     memmove(connection->in, connection->in + bytes, connection->in_len);
-    connection->due_us = self->now_us + LIMIT_DNS_IDLE_US;
     return true;
 }
 
@@ -323,6 +420,10 @@ static bool serve_connection(dns_sockets_t *self, dns_connection_t *connection)
                 break;
             }
             continue;
+        }
+        if (connection->is_paused) {
+            epoll_watch(self->epoll, EPOLL_CTL_DEL, connection->fd, 0, connection);
+            return true;
         }
         if (message_bytes(connection) > sizeof connection->in) {
             return false;
@@ -342,6 +443,28 @@ static bool serve_connection(dns_sockets_t *self, dns_connection_t *connection)
 
 /* ---- turns ---- */
 
+static void retry_waiting(dns_sockets_t *self)
+{
+    self->poll_us = DEADLINE_NONE;
+    dns_lookups_poll(&self->lookups, dns_host_cache(self->dns), self->now_us);
+    for (size_t left = self->waiting_count; left > 0; left--) {
+        dns_datagram_t *datagram = take_waiting(self);
+        answer_or_queue(self, &datagram);
+        if (!has_time(self)) {
+            break;
+        }
+    }
+    for (size_t i = 0; i < self->count; i++) {
+        dns_connection_t *connection = self->connections[i];
+        if (connection->is_paused && connection->wait.retry_us <= self->now_us) {
+            connection->is_paused = false;
+            epoll_watch(self->epoll, EPOLL_CTL_ADD, connection->fd, EPOLLOUT, connection);
+        } else if (connection->is_paused) {
+            poll_soon(self);
+        }
+    }
+}
+
 /* Takes one event at a time. epoll then moves that socket to the back of its list, so sockets that were not served come
  * first in the next turn. */
 void dns_sockets_serve(dns_sockets_t *self, const directory_t *directory, bool is_refused,
@@ -350,7 +473,11 @@ void dns_sockets_serve(dns_sockets_t *self, const directory_t *directory, bool i
     struct epoll_event event;
     self->now_us = now_us;
     self->turn_end_us = clock_monotonic_us() + LIMIT_DNS_BURST_US;
-    self->request = (dns_request_t){.directory = directory, .is_refused = is_refused};
+    self->request = (dns_request_t){
+        .directory = directory, .is_refused = is_refused, .now_us = now_us, .may_wait = true};
+    if (self->poll_us <= now_us) {
+        retry_waiting(self);
+    }
     for (int i = 0; i < EVENTS && epoll_wait(self->epoll, &event, 1, 0) == 1; i++) {
         void *source = event.data.ptr;
         switch (*(const dns_source_t *)source) {
@@ -366,17 +493,23 @@ void dns_sockets_serve(dns_sockets_t *self, const directory_t *directory, bool i
             break;
         }
     }
+    dns_lookups_poll(&self->lookups, dns_host_cache(self->dns), now_us);
+    if (self->lookups.count > 0 || self->waiting_count > 0) {
+        poll_soon(self);
+    }
 }
 
-void dns_sockets_tick(dns_sockets_t *self, uint64_t now_us)
+bool dns_sockets_tick(dns_sockets_t *self, uint64_t now_us)
 {
     acceptor_tick(&self->acceptor, now_us);
     while (self->count > 0 && oldest(self)->due_us <= now_us) {
         end_connection(self, oldest(self));
     }
+    return self->poll_us <= now_us;
 }
 
 uint64_t dns_sockets_deadline(const dns_sockets_t *self)
 {
-    return earlier(self->acceptor.resume_us, self->count ? oldest(self)->due_us : UINT64_MAX);
+    uint64_t due_us = earlier(self->acceptor.resume_us, self->poll_us);
+    return earlier(due_us, self->count ? oldest(self)->due_us : UINT64_MAX);
 }

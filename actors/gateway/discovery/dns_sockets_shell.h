@@ -18,8 +18,8 @@ int dns_sockets_fd(const dns_sockets_t *self);
 /* Answers queries for a bounded time. `directory` is NULL if it is not loaded. `is_refused` refuses all queries. */
 void dns_sockets_serve(dns_sockets_t *self, const directory_t *directory, bool is_refused,
                        uint64_t now_us);
-/* Closes idle connections. Call this once in each turn. */
-void dns_sockets_tick(dns_sockets_t *self, uint64_t now_us);
+/* Closes idle connections. Call this once in each turn, and then dns_sockets_serve if it returns true. */
+bool dns_sockets_tick(dns_sockets_t *self, uint64_t now_us);
 uint64_t dns_sockets_deadline(const dns_sockets_t *self);
 /* Stops listening and closes all connections. */
 void dns_sockets_close(dns_sockets_t *self);

@@ -16,6 +16,7 @@ import pytest
 
 from harness import manual, resources, support
 from harness.client import Client, Ctl
+from harness.name_server import NameServer
 from harness.support import wait_until
 from services.world import POLL_S
 
@@ -173,6 +174,21 @@ def start_resolvers():
     start_daemon("unbound", "-d", "-c", write("unbound.conf", own + example("", "forward-zone:")))
 
 
+def start_nginx(location):
+    configuration = ("daemon off;\nmaster_process off;\nerror_log stderr;\npid nginx.pid;\nevents {}\n"
+                     "http {\n    access_log off;\n    server {\n        listen 127.0.0.1:8000;\n%s    }\n}\n"
+                     % location)
+    start_daemon("nginx", "-p", os.getcwd(), "-e", "stderr", "-c", write("nginx.conf", configuration))
+
+
+def start_haproxy():
+    configuration = ("global\n    stats socket unix@admin.sock\n"
+                     "defaults\n    timeout connect 1s\n    timeout client 1s\n    timeout server 1s\n"
+                     "frontend main\n    bind 127.0.0.1:8001\n    default_backend many\n"
+                     + example("haproxy", "resolvers").replace("resize", "many"))
+    start_daemon("haproxy", "-db", "-f", write("haproxy.cfg", configuration))
+
+
 class AddressPage(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         self.send_response(200)
@@ -229,10 +245,7 @@ def test_dig_and_nginx_examples_work_as_printed(build, sandbox):
     start_web_servers()
     location = example("nginx", "resolver").replace("resize", "web")
     location += location.replace("location /", "location /z1").replace(".service.", ".service.prefer-zone-z1.filter.")
-    configuration = ("daemon off;\nmaster_process off;\nerror_log stderr;\npid nginx.pid;\nevents {}\n"
-                     "http {\n    access_log off;\n    server {\n        listen 127.0.0.1:8000;\n%s    }\n}\n"
-                     % location)
-    start_daemon("nginx", "-p", os.getcwd(), "-e", "stderr", "-c", write("nginx.conf", configuration))
+    start_nginx(location)
     served = set()
     wait_until("nginx has reached both instances",
                lambda: served.add(output("curl", "-s", "http://127.0.0.1:8000/")) or served >= set(HOSTS))
@@ -255,12 +268,58 @@ def test_haproxy_example_finds_every_instance_of_a_large_service(sandbox):
     support.need_programs("haproxy")
     sandbox.put_many(100)
     sandbox.dig.wait_for(["10.0.0.99"], "i99.many.service.quoral")
-    configuration = ("global\n    stats socket unix@admin.sock\n"
-                     "defaults\n    timeout connect 1s\n    timeout client 1s\n    timeout server 1s\n"
-                     "frontend main\n    bind 127.0.0.1:8000\n    default_backend many\n"
-                     + example("haproxy", "resolvers").replace("resize", "many"))
-    start_daemon("haproxy", "-db", "-f", write("haproxy.cfg", configuration))
+    start_haproxy()
     wait_until("HAProxy has all servers", lambda: haproxy_servers() == {"10.0.0.%d" % i for i in range(100)})
+
+
+# ---- instances that register a host name ----
+
+@pytest.fixture
+def name_server():
+    """The system's name server. List it before the fixtures that start members."""
+    support.need_root("resolvers and nginx")
+    manual.enter_sandbox()
+    return NameServer(os.getcwd(), host="127.0.0.53")
+
+
+@manual.sandboxed
+def test_every_setup_reaches_instances_with_host_names(name_server, build, new_member):
+    support.need_programs("dnsmasq", "unbound", "nginx", "haproxy", "curl")
+    registry = Registry(build, new_member, 8053)
+    for i, host in enumerate(HOSTS):
+        name_server.addresses["web%d.lan" % i] = host
+        registry.put("many/i%d" % i, "http://web%d.lan:%d" % (i, PORT))
+    registry.dig.wait_for(HOSTS, "many.service.quoral")
+    start_resolvers()
+    start_haproxy()
+    start_web_servers()
+    start_nginx(example("nginx", "resolver").replace("resize", "many"))
+    for dig in (Dig(DNSMASQ), Dig(UNBOUND)):
+        dig.wait_for(HOSTS, "many.service.quoral")
+        dig.wait_for(HOSTS[1:], "i1.many.service.quoral")
+    wait_until("nginx reaches an instance", lambda: output("curl", "-s", "http://127.0.0.1:8000/") in HOSTS)
+    wait_until("HAProxy has both servers", lambda: haproxy_servers() == set(HOSTS))
+
+    name_server.addresses.update({"web0.lan": "127.0.1.7", "web1.lan": ""})
+    registry.put("many/by-address", "127.0.1.8:80")
+    registry.dig.wait_for(["127.0.1.7", "127.0.1.8"], "many.service.quoral")
+
+
+@manual.sandboxed
+def test_a_query_waits_for_a_lookup_but_not_forever(name_server, registry):
+    numbers = itertools.count()
+
+    def first_answer(address, transport):
+        name = "new%d" % next(numbers)
+        name_server.addresses[name + ".lan"] = address
+        registry.put(name + "/a", name + ".lan:80")
+        return wait_until("the service exists", lambda: registry.dig.short(transport, name + ".service.quoral"))
+
+    assert first_answer(None, "+notcp") == ["new0.lan."]
+    assert first_answer(None, "+tcp") == ["new1.lan."]
+    for transport in ("+notcp", "+tcp"):  # each attempt has a new name, because a lookup can outlast the wait
+        wait_until("a first answer has the address", lambda: first_answer(HOSTS[0], transport) == HOSTS[:1])
+    assert registry.member.terminate()[0] == 0  # two lookups still hang
 
 
 # ---- Prometheus ----

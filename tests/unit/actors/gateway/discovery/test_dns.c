@@ -115,11 +115,11 @@ static const char *ask(rig_t *rig, question_t question)
     assert_int_equal(ldns_pkt2wire(&wire, query, &len), 0);
     const char *text =
         deliver(rig, (dns_request_t){.message = slice(wire, len),
-                                 .client = slice(question.client, sizeof question.client),
-                                 .transport = question.transport,
-                                 .is_refused = question.is_refused,
-                                 .must_truncate = question.must_truncate,
-                                 .budget_bytes = question.budget_bytes});
+                                     .client = slice(question.client, sizeof question.client),
+                                     .transport = question.transport,
+                                     .is_refused = question.is_refused,
+                                     .must_truncate = question.must_truncate,
+                                     .budget_bytes = question.budget_bytes});
     assert_int_equal(ldns_pkt_id(rig->packet), 4711);
     assert_true(ldns_pkt_qr(rig->packet));
     free(wire);
@@ -234,7 +234,7 @@ TEST(an_empty_non_terminal_exists)
     }
 }
 
-TEST(hosts_by_name_are_aliases_and_targets)
+TEST(unresolved_hosts_are_aliases_and_targets)
 {
     rig_t *rig = *state;
     put(rig, "web/a", "https://web1.example.com/x", "");
@@ -247,6 +247,42 @@ TEST(hosts_by_name_are_aliases_and_targets)
     put(rig, "web/b", "10.0.0.1:443", "");
     assert_string_equal(ASK("web.service.quoral.", LDNS_RR_TYPE_A),
                         "web.service.quoral.\t5\tIN\tA\t10.0.0.1\n");
+}
+
+static void finish_lookup(rig_t *rig, const char *name, const char *first, const char *second)
+{
+    dns_addresses_t found = {.items = {address_read(first), address_read(second)}, .count = 2};
+    assert_string_equal(dns_hosts_next_lookup(dns_host_cache(rig->dns)), name);
+    dns_hosts_finish(dns_host_cache(rig->dns), name, &found, 0);
+}
+
+TEST(a_resolved_host_is_listed_with_its_addresses)
+{
+    rig_t *rig = *state;
+    put(rig, "web/a", "web1.lan:80", "");
+    ASK("web.service.quoral.", LDNS_RR_TYPE_A);
+    finish_lookup(rig, "web1.lan", "10.0.0.1", "fd00::1");
+    assert_string_equal(ASK("a.web.service.quoral.", LDNS_RR_TYPE_AAAA),
+                        "a.web.service.quoral.\t5\tIN\tAAAA\tfd00::1\n");
+    assert_string_equal(ASK("web.service.quoral.", LDNS_RR_TYPE_SRV),
+                        "web.service.quoral.\t5\tIN\tSRV\t0 1 80 web1.lan.\n"
+                        "web1.lan.\t5\tIN\tA\t10.0.0.1\nweb1.lan.\t5\tIN\tAAAA\tfd00::1\n");
+    put(rig, "web/same", "web1.lan:81", "");
+    put(rig, "web/unresolved", "web2.lan:80", "");
+    assert_string_equal(ASK("web.service.quoral.", LDNS_RR_TYPE_A),
+                        "web.service.quoral.\t5\tIN\tA\t10.0.0.1\n");
+}
+
+TEST(only_local_clients_get_the_loopback_address_of_a_host)
+{
+    rig_t *rig = *state;
+    put(rig, "web/a", "db1:80", "");
+    ASK("web.service.quoral.", LDNS_RR_TYPE_A);
+    finish_lookup(rig, "db1", "127.0.1.1", "::1");
+    assert_string_equal(ASK("web.service.quoral.", LDNS_RR_TYPE_A, .client = {127, 0, 0, 1}),
+                        "web.service.quoral.\t5\tIN\tA\t127.0.1.1\n");
+    assert_string_equal(ASK("web.service.quoral.", LDNS_RR_TYPE_A, .client = {10, 0, 0, 9}),
+                        "web.service.quoral.\t0\tIN\tCNAME\tdb1.\n");
 }
 
 TEST(txt_records_hold_the_metadata)
@@ -637,7 +673,8 @@ static const char *selected(rig_t *rig, const char *conditions, ldns_rr_type typ
     size_t n = 0;
     for (uint8_t digit = 1; digit <= 9; digit++) {
         for (size_t i = 0; i < ldns_rr_list_rr_count(records); i++) {
-            const ldns_rdf *field = ldns_rr_rdf(ldns_rr_list_rr(records, i), type == LDNS_RR_TYPE_SRV ? 2 : 0);
+            const ldns_rdf *field =
+                ldns_rr_rdf(ldns_rr_list_rr(records, i), type == LDNS_RR_TYPE_SRV ? 2 : 0);
             if (ldns_rdf_data(field)[ldns_rdf_size(field) - 1] == digit) {
                 digits[n++] = (char)('0' + digit);
             }
@@ -661,18 +698,22 @@ TEST(conditions_select_instances_by_their_metadata)
     assert_string_equal(selected(rig, "Zone-EU-1a", LDNS_RR_TYPE_SRV), "13");
     assert_string_equal(selected(rig, "version-v2-1.zone-eu_1a", LDNS_RR_TYPE_A), "3");
     assert_string_equal(selected(rig, "zone-\\229\\140\\151", LDNS_RR_TYPE_A), "4");
-    static const char *const nothing[] = {"version-3", "version-", "zone-eu", "zone----", "version-2.version-20"};
+    static const char *const nothing[] = {"version-3", "version-", "zone-eu", "zone----",
+                                          "version-2.version-20"};
     for (size_t i = 0; i < sizeof nothing / sizeof *nothing; i++) {
         assert_string_equal(selected(rig, nothing[i], LDNS_RR_TYPE_A), "");
     }
-    assert_string_equal(ASK("_web._tcp.service.version-20.filter.quoral.", LDNS_RR_TYPE_SRV),
-                        "_web._tcp.service.version-20.filter.quoral.\t5\tIN\tSRV\t0 1 4 d.web.service.quoral.\n"
-                        "d.web.service.quoral.\t5\tIN\tA\t10.0.0.4\n");
-    assert_non_null(strstr(ASK("a.web.service.version-2.filter.quoral.", LDNS_RR_TYPE_A), "10.0.0.1"));
+    assert_string_equal(
+        ASK("_web._tcp.service.version-20.filter.quoral.", LDNS_RR_TYPE_SRV),
+        "_web._tcp.service.version-20.filter.quoral.\t5\tIN\tSRV\t0 1 4 d.web.service.quoral.\n"
+        "d.web.service.quoral.\t5\tIN\tA\t10.0.0.4\n");
+    assert_non_null(
+        strstr(ASK("a.web.service.version-2.filter.quoral.", LDNS_RR_TYPE_A), "10.0.0.1"));
     assert_string_equal(ASK("d.web.service.version-2.filter.quoral.", LDNS_RR_TYPE_A), SOA);
 }
 
-static void assert_selected(rig_t *rig, const char *conditions, const char *addresses, const char *ports)
+static void assert_selected(rig_t *rig, const char *conditions, const char *addresses,
+                            const char *ports)
 {
     assert_string_equal(selected(rig, conditions, LDNS_RR_TYPE_A), addresses);
     assert_string_equal(selected(rig, conditions, LDNS_RR_TYPE_SRV), ports);
@@ -703,10 +744,19 @@ TEST(filters_have_a_branch_of_their_own_in_which_every_step_exists)
     rig_t *rig = *state;
     put(rig, "web/a", "10.0.0.1:1", METADATA("a", "1"));
     put(rig, "web.service.zone-a.filter/a", "10.0.0.2:2", "");
-    assert_non_null(strstr(ASK("web.service.zone-a.filter.service.quoral.", LDNS_RR_TYPE_A), "10.0.0.2"));
-    static const char *const steps[] = {"", "zone-a.", "prefer-zone-a.a-b.", "service.zone-a.", "_tcp.service.a-b.",
-                                        "web.service.a-1.a-2.a-3.a-4.a-5.a-6.a-7.a-8.prefer-zone-a."};
-    static const char *const missing[] = {"zone.", "web.zone-a.", "web.service.zone.", "none.service.zone-a.",
+    assert_non_null(
+        strstr(ASK("web.service.zone-a.filter.service.quoral.", LDNS_RR_TYPE_A), "10.0.0.2"));
+    static const char *const steps[] = {
+        "",
+        "zone-a.",
+        "prefer-zone-a.a-b.",
+        "service.zone-a.",
+        "_tcp.service.a-b.",
+        "web.service.a-1.a-2.a-3.a-4.a-5.a-6.a-7.a-8.prefer-zone-a."};
+    static const char *const missing[] = {"zone.",
+                                          "web.zone-a.",
+                                          "web.service.zone.",
+                                          "none.service.zone-a.",
                                           "web.service.prefer-zone-a.prefer-zone-b.",
                                           "web.service.a-1.a-2.a-3.a-4.a-5.a-6.a-7.a-8.a-9."};
     for (size_t i = 0; i < 2 * (sizeof steps / sizeof *steps); i++) {
@@ -734,9 +784,11 @@ TEST(a_condition_matches_exactly_the_entries_with_its_spelling)
         }
         char label[12];
         snprintf(label, sizeof label, "%s-%s", spelled[0], spelled[1]);
-        instance_t instance = {.metadata = &(instance_metadata_t){texts[0], texts[1]}, .metadata_n = 1};
+        instance_t instance = {.metadata = &(instance_metadata_t){texts[0], texts[1]},
+                               .metadata_n = 1};
         dns_filter_t filter = {0};
-        bool is_match = dns_filter_add(&filter, slice_str(texts[2])) && dns_filter_matches(&filter, &instance);
+        bool is_match =
+            dns_filter_add(&filter, slice_str(texts[2])) && dns_filter_matches(&filter, &instance);
         assert_int_equal(is_match, strcmp(label, spelled[2]) == 0);
         matches += is_match;
     }
