@@ -15,12 +15,14 @@ import subprocess
 
 import pytest
 
-from harness import contents, support
+from harness import contents, public_api, support
 
 HOME = os.path.join(support.ROOT, "tests", "released")
 
 with open(os.path.join(HOME, "versions"), encoding="utf-8") as _file:
-    LEVELS = {line.split()[0]: int(line.split()[2]) for line in _file if not line.startswith("#")}  # feature levels
+    _ROWS = [line.split() for line in _file if not line.startswith("#")]
+COMMITS = {name: commit for name, commit, _ in _ROWS}
+LEVELS = {name: int(level) for name, _, level in _ROWS}  # feature levels
 NAMES = list(LEVELS)  # oldest first
 # Sample name -> (version, feature level). Only clusters with lease checkpoints write format 8, and only clusters that
 # use --join write format 9, so these formats have their own samples.
@@ -32,6 +34,8 @@ OLDEST, NEWEST = NAMES[0], NAMES[-1]
 # tests all of them.
 LIVE = [pytest.param(name, marks=[] if name in (OLDEST, NEWEST) else [pytest.mark.hunt]) for name in NAMES]
 MIXED = [pytest.param(name, marks=[] if name == NEWEST else [pytest.mark.hunt]) for name in NAMES]
+# The versions whose examples, manual and client tests run with this version's libraries.
+WITH_PROGRAMS = ["0.16.1", "0.19.4"]
 
 
 class Version:
@@ -59,6 +63,23 @@ def version(name, *targets):
         support.skip(done.stderr.strip())
     assert done.returncode == 0, done.stderr
     return Version(*done.stdout.strip().split("=", 1))
+
+
+def unpack(name, directory, *paths):
+    """Extracts a version's sources, or only these paths, from the git history."""
+    support.need_programs("git")
+    git = ["git", "-C", support.ROOT]
+    if subprocess.run([*git, "cat-file", "-e", COMMITS[name]], check=False).returncode != 0:
+        support.skip("the git history does not have " + name)
+    archive = subprocess.check_output([*git, "archive", COMMITS[name], *paths])
+    subprocess.run(["tar", "-x", "--no-same-owner", "-C", directory], input=archive, check=True)
+
+
+def link(source, program, include, library):
+    """Compiles a C file with the headers in `include`, and links it with the shared `library`."""
+    flags = public_api.run("pkg-config", "--cflags", "--libs", "libczmq", "libzmq", "jansson").split()
+    public_api.run("cc", "-D_GNU_SOURCE", "-I", str(include), str(source), "-o", str(program), "-Wl,--as-needed",
+                   library, "-Wl,-rpath," + os.path.dirname(library), "-pthread", *flags)
 
 
 class Sample:
