@@ -76,6 +76,37 @@ class Store:
             call.on_done(call, now)
 
 
+class AmendingTest(unittest.TestCase):
+    def setUp(self):
+        self.store, self.registration = Store(), Registration(KEY, TTL, drain=10)
+        self.registration.set(VALUE)
+        self.states()
+
+    def states(self):
+        """Answers all requests, and returns the states that the registration has had meanwhile."""
+        states = set()
+        for _ in range(5):
+            states.add(self.registration.state)
+            self.registration.step(self.store, 1.0)
+            self.store.answer(1.0)
+        return states
+
+    def test_the_instance_stays_registered(self):
+        self.registration.amend(b"first")
+        self.registration.amend(b"second")
+        self.assertEqual((self.states(), self.store.value), ({ServiceState.REGISTERED}, b"second"))
+
+    def test_a_request_to_drain_is_not_erased(self):
+        self.store.write(DRAINING, self.store.lease)
+        self.registration.amend(b"amended")
+        self.assertEqual((max(self.states()), self.store.value), (ServiceState.DRAINING, DRAINING))
+
+    def test_a_lost_key_is_restored(self):
+        self.store.value = b""
+        self.registration.amend(b"amended")
+        self.assertEqual((min(self.states()), self.store.value), (ServiceState.PENDING, b"amended"))
+
+
 class FollowingTest(unittest.TestCase):
     def setUp(self):
         self.now, self.store = 1.0, Store()

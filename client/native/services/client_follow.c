@@ -26,6 +26,7 @@ void client_follow_deinit(client_follow_t *self, client_session_t *session, uint
 
 void client_follow_begin(client_follow_t *self, slice_t unready_value)
 {
+    bytes_unref(&self->unready_value);
     self->unready_value = bytes_new(unready_value.data, unready_value.len);
 }
 

@@ -28,7 +28,8 @@ struct client_registration {
     phase_t phase;
     client_entry_want_t key_asked;
     client_call_t key_call;
-    bool replaces; /* it is a put that replaces the last one, or does nothing */
+    bool replaces;           /* it is a put that replaces the last one, or does nothing */
+    uint64_t amended_number; /* the entry's value_number after the last amendment */
     char refusal[CLIENT_REFUSAL_BYTES];
     uint64_t drain_us;
     uint64_t drain_until_us;
@@ -81,6 +82,21 @@ void client_registration_set(client_registration_t *self, slice_t value)
     if (self->phase == SERVING) {
         client_follow_set(&self->follow, &self->entry, value);
     }
+}
+
+/* Returns whether the key is in the store, and lacks only an amendment. */
+static bool is_amending(const client_registration_t *self)
+{
+    const client_entry_t *entry = &self->entry;
+    return entry->state == CLIENT_ENTRY_PUTTING && entry->value_number == self->amended_number &&
+           entry->put_number != 0 && entry->put_lease == entry->lease.id;
+}
+
+void client_registration_amend(client_registration_t *self, slice_t value)
+{
+    bool is_there = self->entry.state == CLIENT_ENTRY_THERE || is_amending(self);
+    client_registration_set(self, value);
+    self->amended_number = is_there ? self->entry.value_number : 0;
 }
 
 void client_registration_follow(client_registration_t *self, slice_t beginning)
@@ -220,7 +236,8 @@ static void ask_key(client_registration_t *self, client_session_t *session, uint
     self->key_asked = want;
     buf_clear(&call->body);
     bool is_put = want == CLIENT_ENTRY_WANTS_PUT;
-    self->replaces = is_put && self->phase == SERVING && client_follow_replaces(&self->follow);
+    self->replaces = is_put && self->phase == SERVING &&
+                     (client_follow_replaces(&self->follow) || is_amending(self));
     if (self->replaces) {
         write_replacement(self, &call->body);
     } else if (is_put) {
@@ -340,7 +357,7 @@ client_registration_state_t client_registration_state(const client_registration_
     if (self->phase == DRAINING) {
         return CLIENT_REGISTRATION_DRAINING;
     }
-    switch (self->entry.state) {
+    switch (is_amending(self) ? CLIENT_ENTRY_THERE : self->entry.state) {
     case CLIENT_ENTRY_ABSENT: return CLIENT_REGISTRATION_WAITING;
     case CLIENT_ENTRY_PUTTING: return CLIENT_REGISTRATION_PENDING;
     case CLIENT_ENTRY_THERE:

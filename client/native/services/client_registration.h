@@ -38,8 +38,11 @@ void client_registration_destroy(client_registration_t **self_p, client_session_
                                  uint64_t now_us);
 /* The value from now on. Ignored once it is draining. */
 void client_registration_set(client_registration_t *self, slice_t value);
+/* Like client_registration_set, for a change that the program did not ask for. A registered instance stays PRESENT, and
+ * the write is conditional, so that it cannot erase an operator's request to drain. */
+void client_registration_amend(client_registration_t *self, slice_t value);
 /* It follows keys, and appears with the value `beginning` each time until it has caught up (client_follow.h). Before
- * the first value. */
+ * the first value, and again if `beginning` changes. */
 void client_registration_follow(client_registration_t *self, slice_t beginning);
 /* Nothing of what it follows is left to do up to `applied`; the last change of it was in `changed`. */
 void client_registration_applied(client_registration_t *self, int64_t applied, int64_t changed);

@@ -53,6 +53,7 @@ class Registration:
         self.phase = SERVING
         self.key_call: Optional[Call] = None
         self._refusal = ""
+        self._amended_number = 0  # the entry's value_number after the last amendment
         self.drain_until = self.subscribers_at = 0.0
         self.subscribers_call: Optional[Call] = None
         self.subscribers_refusal = ""  # why the server refused the last poll
@@ -61,6 +62,21 @@ class Registration:
         """Sets the instance's value. Ignored once draining has begun."""
         if self.phase == SERVING:
             self.follow.set(self.entry, value)
+
+    def amend(self, value: bytes) -> None:
+        """Like `set`, for a change that the program did not ask for.
+
+        The instance stays REGISTERED, and the write is conditional, so it cannot erase an operator's request to drain.
+        """
+        is_there = self.entry.state == EntryState.THERE or self._is_amending()
+        self.set(value)
+        self._amended_number = self.entry.value_number if is_there else 0
+
+    def _is_amending(self) -> bool:
+        """Returns whether the key is in the store, and lacks at most an amendment."""
+        entry = self.entry
+        return (entry.value_number == self._amended_number and entry.state in (EntryState.PUTTING, EntryState.THERE)
+                and entry.put_number != 0 and entry.put_lease == entry.lease.id)
 
     def leave(self, now: float) -> None:
         if self.phase != LEAVING:
@@ -85,7 +101,7 @@ class Registration:
         kind = self.entry.next_request(now)
         if not kind:
             return
-        replaces = kind == _entry.PUT and self.phase == SERVING and self.follow.replaces
+        replaces = kind == _entry.PUT and self.phase == SERVING and (self.follow.replaces or self._is_amending())
         put = (_wire.delimited(_pb.PUT_REQUEST_KEY, self.key) + _wire.delimited(_pb.PUT_REQUEST_VALUE, self.entry.value)
                + _wire.number(_pb.PUT_REQUEST_LEASE, self.entry.lease.id))
         if replaces:  # write only if the key is unchanged since this instance's last put
@@ -198,8 +214,9 @@ class Registration:
     def state(self) -> ServiceState:
         if self.phase == DRAINING:
             return ServiceState.DRAINING
-        if self.entry.state == EntryState.THERE:
+        state = self.entry.state  # read once, because the client's thread may be changing it
+        if state == EntryState.THERE or self._is_amending():
             return ServiceState.REGISTERED if self.follow.is_caught_up else ServiceState.PENDING
         return {EntryState.ABSENT: ServiceState.WAITING, EntryState.PUTTING: ServiceState.PENDING,
                 EntryState.TAKEN: ServiceState.TAKEN, EntryState.REMOVING: ServiceState.LEAVING,
-                EntryState.REMOVED: ServiceState.GONE}[self.entry.state]
+                EntryState.REMOVED: ServiceState.GONE}[state]

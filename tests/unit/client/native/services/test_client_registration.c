@@ -447,6 +447,26 @@ TEST(it_drains_when_an_operator_says_so)
     end(&rig);
 }
 
+TEST(an_amendment_keeps_the_state_and_erases_no_drain_request)
+{
+    rig_t rig = registered_rig();
+    client_registration_amend(rig.registration, slice_str("first"));
+    client_registration_amend(rig.registration, slice_str("second"));
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_PRESENT);
+    run(&rig, 1000);
+    assert_string_equal(rig.value, "second");
+    rig.value[0] = '\0';
+    client_registration_amend(rig.registration, slice_str("restored"));
+    run(&rig, 1000);
+    assert_string_equal(rig.value, "restored");
+    snprintf(rig.value, sizeof rig.value, "{\"address\":\"a\",\"state\":\"draining\"}");
+    rig.key_revision = ++rig.revision;
+    client_registration_amend(rig.registration, slice_str("too late"));
+    run(&rig, 1000);
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_DRAINING);
+    end(&rig);
+}
+
 TEST(a_drain_request_is_not_written_a_second_time)
 {
     rig_t rig = registered_rig();
