@@ -51,7 +51,8 @@ typedef struct {
     bool unannounced;
     size_t attempts;       /* how often an idempotent request may run, at most 100; 0 means 3 */
     quoral_stats_t *stats; /* counts the pool's requests; may be NULL */
-    /* Use only secured workers. It needs a client with credentials, and excludes the three keys. */
+    /* Use only secured workers. It needs a client with credentials, and excludes the three keys. Without those,
+     * QUORAL_SECURE_WORKERS=true also turns it on. */
     bool secure;
 } quoral_pool_options_t;
 

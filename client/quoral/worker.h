@@ -13,7 +13,7 @@ extern "C" {
 /* Options of quoral_serve and quoral_worker_new. Later versions may append fields. */
 typedef struct {
     size_t size; /* set to sizeof(quoral_worker_options_t) */
-    /* The tcp:// or ipc:// endpoint to bind. NULL binds a free TCP port on all interfaces. */
+    /* The tcp:// or ipc:// endpoint to bind. NULL means $QUORAL_WORKER_BIND, or a free TCP port on all interfaces. */
     const char *bind;
     const char *zone;       /* registered as the metadata entry "zone"; may be NULL */
     const char *secret_key; /* makes the socket a CURVE server; 40 characters of Z85, or NULL */
@@ -24,7 +24,8 @@ typedef struct {
     size_t concurrency;
     quoral_stats_t *stats; /* only for quoral_serve: counts its requests; may be NULL */
     /* Only for quoral_serve: encrypts requests, and accepts only users with the right to call the service. It needs
-     * credentials for a cluster that runs with --secret, and excludes `secret_key`. */
+     * credentials for a cluster that runs with --secret, and excludes `secret_key`. Without that,
+     * QUORAL_SECURE_WORKERS=true also turns it on. */
     bool secure;
 } quoral_worker_options_t;
 
@@ -39,7 +40,8 @@ typedef void quoral_handler_t(void *arg, const quoral_bytes_t *frames, size_t fr
 
 /* Runs a request-reply worker with a socket of its own. It behaves as quoral_worker_new describes, and passes each
  * request to `handler`, along with `service->arg`. `options` may be NULL. Requests of pools that it cannot start soon,
- * or that have not started when it drains, go back to their pools.
+ * or that have not started when it drains, go back to their pools. Unless you choose a drain window, its drain ends
+ * after 5 s without a job, if no caller is connected.
  *
  * Returns true after the worker has drained and flushed its last replies. Returns false if an argument is invalid, the
  * socket fails, or the cluster refuses a `secure` worker; quoral_error gives the reason. It also fails if it is called
@@ -72,8 +74,8 @@ typedef struct quoral_worker quoral_worker_t;
  * to 5 s. Unless you have set ZMQ_TCP_KEEPALIVE, idle connections to vanished hosts are closed after 25 s. `options`
  * may be NULL. Returns NULL if an argument is invalid or the bind fails.
  *
- * `service->address` is normally NULL, which registers the bound port with an address of this host. Set it if callers
- * must use another address, as with NAT. A port of "*" in it stands for the bound port.
+ * `service->address` is normally NULL, which registers $QUORAL_WORKER_ADDRESS, or else the bound port with this host's
+ * current address. Set it if callers must use another address, as with NAT. A port of "*" stands for the bound port.
  *
  * SIGTERM or SIGINT starts a drain with a window of `service->drain_ms`, a second signal ends the window, and a third
  * has its usual effect. Otherwise, the earlier signal handlers receive the signal only when the last worker is

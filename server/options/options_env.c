@@ -100,7 +100,9 @@ static bool is_command(flag_t flag)
 static bool is_for_clients(const char *name)
 {
     return strcmp(name, "QUORAL_CREDENTIALS") == 0 || strcmp(name, "QUORAL_LEARN_ENDPOINTS") == 0 ||
-           strcmp(name, "QUORAL_ENDPOINTS") == 0 || strcmp(name, "QUORAL_NATIVE_ENDPOINTS") == 0;
+           strcmp(name, "QUORAL_ENDPOINTS") == 0 || strcmp(name, "QUORAL_NATIVE_ENDPOINTS") == 0 ||
+           strcmp(name, "QUORAL_WORKER_BIND") == 0 || strcmp(name, "QUORAL_WORKER_ADDRESS") == 0 ||
+           strcmp(name, "QUORAL_SECURE_WORKERS") == 0;
 }
 
 /* The image and the systemd unit set this variable. It only changes a default, so it also applies with a configuration

@@ -16,7 +16,7 @@ import zmq.asyncio
 from no_member import PATIENCE, NoMemberTest
 
 import quoral.aio
-from quoral import Code, _binding, _serve
+from quoral import Code, _binding, _host, _serve
 
 LOCAL = "tcp://127.0.0.1:*"
 
@@ -38,7 +38,7 @@ class Sockets(NoMemberTest):
         self.assertEqual(self.registered(bind=LOCAL, address="tcp://nat.example:*"), "tcp://nat.example:PORT")
         self.assertEqual(self.registered(bind=LOCAL, address="tcp://nat.example:7"), "tcp://nat.example:7")
         for default_route, host in (("10.1.2.3", "10.1.2.3"), (None, "127.0.0.1")):
-            with mock.patch.object(_binding, "default_route_host", lambda: default_route):
+            with mock.patch.object(_host, "default_route_host", lambda: default_route):
                 self.assertEqual(self.registered(), "tcp://%s:PORT" % host)
 
     def test_relative_ipc_path_is_registered_as_absolute(self):
@@ -49,9 +49,17 @@ class Sockets(NoMemberTest):
             with self.client.bind(self.socket(), "resize", bind="ipc://s") as worker:
                 self.assertEqual(worker.address, "ipc://" + path)
 
-    def test_a_name_that_does_not_resolve_is_an_error_rather_than_loopback(self):
+    def test_a_name_that_does_not_resolve_yet_is_no_error(self):
         with mock.patch.object(socket, "getaddrinfo", side_effect=socket.gaierror("unknown name")):
-            self.assert_fails(Code.UNAVAILABLE, self.client.bind, self.socket(), "resize")
+            self.assertRegex(self.registered(), "^tcp://.*:PORT$")
+
+    def test_arguments_override_the_environment(self):
+        with mock.patch.dict(os.environ, QUORAL_WORKER_BIND=LOCAL, QUORAL_WORKER_ADDRESS="tcp://a.example:*",
+                             QUORAL_SECURE_WORKERS="true"):
+            self.assertEqual(self.registered(), "tcp://a.example:PORT")
+            self.assertEqual(self.registered(address="tcp://b.example:7"), "tcp://b.example:7")
+            self.assertRaisesRegex(quoral.Error, "needs credentials", self.client.pool, "resize")
+            self.client.pool("resize", secure=False).close()
 
     def test_invalid_options_leave_nothing_behind(self):
         handler = signal.getsignal(signal.SIGTERM)

@@ -145,15 +145,28 @@ const service_instance_t *client_listed_instance(const quoral_instances_t *list,
 /* Makes quoral_discovery_destroy delete the key of quoral_discovery_announce, which otherwise remains until its lease
  * expires. Call it just before destroying the discovery. */
 void client_discovery_withdraw(quoral_discovery_t *self);
-/* Like quoral_service_new_with, and registers `curve_key` unless it is NULL. */
+/* What a worker adds to its registration. */
+typedef struct {
+    const char *curve_key; /* may be NULL */
+    bool is_open;
+    /* Called in each turn until the drain, under the lock, with the service's `arg`. It may change the value's
+     * `address` and `is_failing`, and returns whether it did. It lowers *deadline_us to when it needs the next call. */
+    bool (*refresh)(void *arg, instance_t *value, uint64_t now_us, uint64_t *deadline_us);
+} client_service_extras_t;
+/* Like quoral_service_new_with, for a worker. */
 quoral_service_t *client_service_new(quoral_client_t *client,
                                      const quoral_service_options_t *options,
-                                     const quoral_service_plan_t *given, const char *curve_key);
+                                     const quoral_service_plan_t *given,
+                                     const client_service_extras_t *extras);
+/* Like quoral_service_drain. `is_chosen` is false if the window comes from the library. */
+void client_service_drain(quoral_service_t *self, uint32_t window_ms, bool is_chosen);
+/* Returns whether the program has chosen a drain window, in the options or in a call. */
+bool client_service_has_chosen_window(const quoral_service_t *self);
 /* Sets the reason that is registered whenever the instance is unready. Copies the text. */
 void client_service_set_health_error(quoral_service_t *self, const char *text);
 /* Deregisters the instance without waiting, and cuts short a drain. */
 void client_service_leave(quoral_service_t *self);
-/* Returns whether the client has registered this instance's address for the service `name`. */
+/* Returns whether the client has registered this instance's first or current address for the service `name`. */
 bool client_service_has_name(const quoral_service_t *self, slice_t name);
 
 /* What shards have to know of their service. */

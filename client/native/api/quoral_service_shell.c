@@ -16,6 +16,7 @@ enum {
     DRAIN_MS = 10000,
     DESTROY_MS = 1000,
     ADDRESS_BYTES_MAX = 1023,
+    REFRESH_BYTES_MAX = 128, /* "failing", and an IPv6 host in "address" and "Addr" */
     METADATA_BYTES_MAX = INSTANCE_BYTES_MAX / 8, /* escaped, an octet takes up to six */
 };
 
@@ -24,6 +25,9 @@ struct quoral_service {
     service_follows_t follows;
     client_registration_t *registration;
     instance_t value; /* as registered */
+    char *first_address;
+    bool (*refresh)(void *arg, instance_t *value, uint64_t now_us, uint64_t *deadline_us);
+    atomic_bool has_chosen_window;
     char *name;
     char *instance;
     int64_t ttl_s;
@@ -99,10 +103,11 @@ static bool read_plan(const quoral_service_plan_t *given, quoral_service_plan_t 
 }
 
 static instance_t value_of(const quoral_service_options_t *options,
-                           const quoral_service_plan_t *plan, const char *curve_key)
+                           const quoral_service_plan_t *plan, const client_service_extras_t *extras)
 {
     instance_t value = {.address = xstrdup(options->address),
-                        .curve_key = curve_key ? xstrdup(curve_key) : NULL,
+                        .curve_key = extras->curve_key ? xstrdup(extras->curve_key) : NULL,
+                        .is_open = extras->is_open,
                         .weight = options->weight == 0  ? 1
                                   : options->weight < 0 ? 0
                                                         : (uint32_t)options->weight,
@@ -145,8 +150,10 @@ static void follow(quoral_service_t *self)
 {
     buf_t text = {0};
     if (self->follows.count) {
+        instance_state_t state = self->value.state;
         self->value.state = INSTANCE_UNREADY;
         write_value(self, &text);
+        self->value.state = state;
         client_registration_follow(self->registration, buf_slice(&text));
         buf_deinit(&text);
     }
@@ -180,14 +187,14 @@ static void set_state(quoral_service_t *self, instance_state_t state)
 /* Readers ignore a value that is too large. The limits on its parts do not prevent that, because JSON escapes a control
  * character with six bytes. */
 static bool value_fits(const quoral_service_options_t *options, const quoral_service_plan_t *plan,
-                       const char *curve_key)
+                       const client_service_extras_t *extras)
 {
-    quoral_service_t sample = {.value = value_of(options, plan, curve_key)};
+    quoral_service_t sample = {.value = value_of(options, plan, extras)};
     sample.value.state = INSTANCE_DRAINING; /* the longest name of a state */
     service_follows_init(&sample.follows, plan);
     buf_t text = {0};
     write_value(&sample, &text);
-    size_t bytes = text.len;
+    size_t bytes = text.len + (extras->refresh ? REFRESH_BYTES_MAX : 0);
     buf_deinit(&text);
     service_follows_deinit(&sample.follows);
     instance_deinit(&sample.value);
@@ -206,19 +213,20 @@ quoral_service_t *quoral_service_new_with(quoral_client_t *client,
                                           const quoral_service_options_t *options,
                                           const quoral_service_plan_t *given)
 {
-    return client_service_new(client, options, given, NULL);
+    return client_service_new(client, options, given, &(client_service_extras_t){0});
 }
 
 quoral_service_t *client_service_new(quoral_client_t *client,
                                      const quoral_service_options_t *options,
-                                     const quoral_service_plan_t *given, const char *curve_key)
+                                     const quoral_service_plan_t *given,
+                                     const client_service_extras_t *extras)
 {
     if (!client_check(client)) {
         return NULL;
     }
     quoral_service_plan_t plan;
     if (!is_usable(options) || !read_plan(given, &plan) ||
-        !service_follows_belong_to(&plan, client) || !value_fits(options, &plan, curve_key)) {
+        !service_follows_belong_to(&plan, client) || !value_fits(options, &plan, extras)) {
         return NULL;
     }
     quoral_service_t *self = xcalloc(1, sizeof *self);
@@ -228,7 +236,10 @@ quoral_service_t *client_service_new(quoral_client_t *client,
     self->name = xstrdup(options->name);
     self->ttl_s = options->ttl_s ? options->ttl_s : TTL_S;
     self->registration = registration_of(options, self->instance);
-    self->value = value_of(options, &plan, curve_key);
+    self->value = value_of(options, &plan, extras);
+    self->first_address = xstrdup(options->address);
+    self->refresh = extras->refresh;
+    self->has_chosen_window = options->drain_ms != 0;
     service_follows_init(&self->follows, &plan);
     follow(self);
     self->is_ready = options->is_ready;
@@ -245,11 +256,22 @@ quoral_service_t *client_service_new(quoral_client_t *client,
 
 void quoral_service_drain(quoral_service_t *self, uint32_t window_ms)
 {
+    client_service_drain(self, window_ms, true);
+}
+
+bool client_service_has_chosen_window(const quoral_service_t *self)
+{
+    return self->has_chosen_window;
+}
+
+void client_service_drain(quoral_service_t *self, uint32_t window_ms, bool is_chosen)
+{
     if (!self || client_is_inherited(self->object.client)) {
         return;
     }
     quoral_client_t *client = self->object.client;
     pthread_mutex_lock(&client->lock);
+    self->has_chosen_window = self->has_chosen_window || is_chosen;
     self->value.state = INSTANCE_DRAINING;
     self->next_health_us = UINT64_MAX;
     buf_t text = {0};
@@ -291,7 +313,8 @@ bool client_service_has_name(const quoral_service_t *self, slice_t name)
     for (size_t i = 0; i < client->services.n && !is_found; i++) {
         const quoral_service_t *other = client->services.items[i];
         is_found = slice_equal(slice_str(other->name), name) &&
-                   strcmp(other->value.address, self->value.address) == 0;
+                   (strcmp(other->value.address, self->value.address) == 0 ||
+                    strcmp(other->value.address, self->first_address) == 0);
     }
     pthread_mutex_unlock(&client->lock);
     return is_found;
@@ -468,6 +491,21 @@ static void ask_health(quoral_service_t *self, uint64_t now_us)
     }
 }
 
+static void refresh_value(quoral_service_t *self, uint64_t now_us, uint64_t *deadline_us)
+{
+    if (!self->refresh || self->object.is_dead || state_of(self) >= QUORAL_SERVICE_DRAINING ||
+        !self->refresh(self->arg, &self->value, now_us, deadline_us)) {
+        return;
+    }
+    follow(self);
+    if (self->has_value) {
+        buf_t text = {0};
+        write_value(self, &text);
+        client_registration_amend(self->registration, buf_slice(&text));
+        buf_deinit(&text);
+    }
+}
+
 static void tell_state(quoral_service_t *self)
 {
     quoral_service_state_t state = state_of(self);
@@ -509,6 +547,7 @@ static void free_service(quoral_service_t *self, uint64_t now_us)
 {
     client_registration_destroy(&self->registration, self->object.client->session, now_us);
     instance_deinit(&self->value);
+    free(self->first_address);
     free(self->name);
     service_follows_deinit(&self->follows);
     free(self->instance);
@@ -519,6 +558,7 @@ bool client_services_turn(void *object, uint64_t now_us, uint64_t *deadline_us)
 {
     quoral_service_t *self = object;
     ask_health(self, now_us);
+    refresh_value(self, now_us, deadline_us);
     client_told_t told = service_follows_progress(&self->follows);
     client_registration_applied(self->registration, told.revision, told.changed);
     client_registration_step(self->registration, self->object.client->session, now_us);

@@ -526,6 +526,7 @@ static quoral_pool_t *new_pool(quoral_client_t *client, const char *name,
         return NULL;
     }
     if (!read_options(given, &options) ||
+        !client_guard_read_variable(&options.secure, options.server_key != NULL) ||
         (options.secure && !client_guard_has_credentials(client))) {
         return NULL;
     }

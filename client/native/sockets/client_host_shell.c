@@ -13,57 +13,80 @@
 #include "base/xalloc.h"
 #include "client/native/sockets/client_address.h"
 
-/* Returns the address as text, or NULL if other hosts cannot use it. */
-static char *usable_text(const struct sockaddr *address)
+/* Returns the address as text, or NULL if other hosts cannot use it. `family` is AF_INET or AF_UNSPEC. */
+static char *usable_text(const void *address, int family)
 {
-    char text[INET6_ADDRSTRLEN];
-    const void *bytes = NULL;
-    if (address->sa_family == AF_INET) {
-        const struct in_addr *ip = &((const struct sockaddr_in *)(const void *)address)->sin_addr;
-        bytes = ntohl(ip->s_addr) >> IN_CLASSA_NSHIFT == IN_LOOPBACKNET ? NULL : ip;
-    } else if (address->sa_family == AF_INET6) {
-        const struct in6_addr *ip =
-            &((const struct sockaddr_in6 *)(const void *)address)->sin6_addr;
-        bool is_local = IN6_IS_ADDR_LOOPBACK(ip) || IN6_IS_ADDR_LINKLOCAL(ip);
-        bytes = is_local || IN6_IS_ADDR_V4MAPPED(ip) ? NULL : ip;
+    enum { MAPPED_AT = 12 }; /* where an IPv6 socket reports the address of an IPv4 connection */
+    int kind = ((const struct sockaddr *)address)->sa_family;
+    const uint8_t *bytes = NULL;
+    if (kind == AF_INET) {
+        bytes = (const uint8_t *)&((const struct sockaddr_in *)address)->sin_addr;
+    } else if (kind == AF_INET6) {
+        const struct in6_addr *ip = &((const struct sockaddr_in6 *)address)->sin6_addr;
+        if (IN6_IS_ADDR_V4MAPPED(ip)) {
+            kind = AF_INET;
+            bytes = ip->s6_addr + MAPPED_AT;
+        } else if (family != AF_INET && !IN6_IS_ADDR_LOOPBACK(ip) && !IN6_IS_ADDR_LINKLOCAL(ip)) {
+            bytes = ip->s6_addr;
+        }
     }
-    return bytes && inet_ntop(address->sa_family, bytes, text, sizeof text) ? xstrdup(text) : NULL;
+    char text[INET6_ADDRSTRLEN];
+    bool is_usable = bytes && (kind != AF_INET || bytes[0] != IN_LOOPBACKNET);
+    return is_usable && inet_ntop(kind, bytes, text, sizeof text) ? xstrdup(text) : NULL;
 }
 
-/* Connecting a UDP socket makes the kernel choose a source address without sending a packet. */
-static char *source_toward(const struct addrinfo *peer)
+/* Returns zeros if there is no route. Connecting a UDP socket chooses a source address without sending a packet. */
+static struct sockaddr_storage source_toward(const struct sockaddr_storage *peer)
 {
-    int fd = socket(peer->ai_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-    if (fd < 0) {
-        return NULL;
-    }
     struct sockaddr_storage source = {0};
     socklen_t size = sizeof source;
-    bool has_route = connect(fd, peer->ai_addr, peer->ai_addrlen) == 0 &&
-                     getsockname(fd, (struct sockaddr *)&source, &size) == 0;
-    close(fd);
-    return has_route ? usable_text((struct sockaddr *)&source) : NULL;
+    int fd = peer->ss_family ? socket(peer->ss_family, SOCK_DGRAM | SOCK_CLOEXEC, 0) : -1;
+    if (fd >= 0) {
+        if (connect(fd, (const struct sockaddr *)peer, sizeof *peer) == 0) {
+            (void)getsockname(fd, (struct sockaddr *)&source, &size);
+        }
+        close(fd);
+    }
+    return source;
 }
 
-/* If the name has addresses of both families, IPv4 is preferred, because ZeroMQ sockets use only IPv4 by default. */
-static char *source_toward_endpoint(const char *endpoint, int family)
+/* Sets *member if this host reaches one of the `peers` from a usable address. IPv4 is preferred, because ZeroMQ sockets
+ * use only IPv4 by default. Returns whether any of them has a route. */
+static bool choose_member(const struct addrinfo *peers, struct sockaddr_storage *member)
 {
-    char *host = client_address_host(endpoint);
-    struct addrinfo hints = {
-        .ai_family = family, .ai_socktype = SOCK_DGRAM, .ai_flags = AI_NUMERICSERV};
-    struct addrinfo *peers = NULL;
-    char *source = NULL;
-    if (host && getaddrinfo(host, strrchr(endpoint, ':') + 1, &hints, &peers) == 0) {
-        for (const struct addrinfo *peer = peers; peer && !source; peer = peer->ai_next) {
-            source = peer->ai_family == AF_INET ? source_toward(peer) : NULL;
+    bool has_route = false;
+    for (; peers && member->ss_family != AF_INET; peers = peers->ai_next) {
+        struct sockaddr_storage peer = {0};
+        memcpy(&peer, peers->ai_addr, peers->ai_addrlen);
+        struct sockaddr_storage source = source_toward(&peer);
+        char *text = usable_text(&source, AF_UNSPEC);
+        if (text && (!member->ss_family || peer.ss_family == AF_INET)) {
+            *member = peer;
         }
-        for (const struct addrinfo *peer = peers; peer && !source; peer = peer->ai_next) {
-            source = peer->ai_family == AF_INET6 ? source_toward(peer) : NULL;
-        }
-        freeaddrinfo(peers);
+        free(text);
+        has_route = has_route || source.ss_family;
     }
-    free(host);
-    return source;
+    return has_route;
+}
+
+client_host_hint_t client_host_hint(char *const *endpoints, size_t endpoints_n, int family)
+{
+    client_host_hint_t hint = {0};
+    const struct addrinfo wanted = {
+        .ai_family = family, .ai_socktype = SOCK_DGRAM, .ai_flags = AI_NUMERICSERV};
+    for (size_t i = 0; i < endpoints_n && !hint.member.ss_family; i++) {
+        char *host = client_address_host(endpoints[i]);
+        struct addrinfo *peers = NULL;
+        if (host && getaddrinfo(host, strrchr(endpoints[i], ':') + 1, &wanted, &peers) == 0) {
+            hint.is_unknown |= !choose_member(peers, &hint.member);
+            freeaddrinfo(peers);
+        } else if (host) {
+            hint.is_unknown = true;
+        }
+        free(host);
+    }
+    hint.is_unknown = hint.is_unknown && !hint.member.ss_family;
+    return hint;
 }
 
 /* Writes the interface of the IPv4 default route with the lowest metric, or "" if there is none. */
@@ -103,18 +126,20 @@ static char *default_route_address(void)
     for (const struct ifaddrs *one = all; one && !text; one = one->ifa_next) {
         if (one->ifa_addr && one->ifa_addr->sa_family == AF_INET &&
             strcmp(one->ifa_name, interface) == 0) {
-            text = usable_text(one->ifa_addr);
+            text = usable_text(one->ifa_addr, AF_INET);
         }
     }
     freeifaddrs(all);
     return text;
 }
 
-char *client_host_find(char *const *endpoints, size_t endpoints_n, int family)
+char *client_host_find(const struct sockaddr_storage *source, const client_host_hint_t *hint,
+                       int family)
 {
-    char *host = NULL;
-    for (size_t i = 0; i < endpoints_n && !host; i++) {
-        host = source_toward_endpoint(endpoints[i], family);
+    char *host = usable_text(source, family);
+    if (!host) {
+        struct sockaddr_storage routed = source_toward(&hint->member);
+        host = usable_text(&routed, family);
     }
     host = host ? host : default_route_address();
     return host ? host : xstrdup("127.0.0.1");

@@ -4,16 +4,31 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+#include <sys/socket.h>
 
-/* Returns a numeric address, which the caller frees. `family` is AF_INET, or AF_UNSPEC to allow IPv6. The first of
- * these that exists is used:
+/* What the configured endpoints reveal before there is a session. */
+typedef struct {
+    struct sockaddr_storage
+        member; /* the first that this host reaches from a usable address, or zeros */
+    bool
+        is_unknown; /* there is no such member, but an endpoint that does not resolve or has no route yet */
+} client_host_hint_t;
+
+/* May block to resolve names. `family` is AF_INET, or AF_UNSPEC to allow IPv6. */
+client_host_hint_t client_host_hint(char *const *endpoints, size_t endpoints_n, int family);
+
+/* Returns a numeric address, which the caller frees. It does not block. It uses the first of these that exists, is of
+ * `family`, and is neither a loopback nor an IPv6 link-local address:
  *
- * 1. The source address of the route to one of the cluster's `endpoints`, unless it is a loopback or link-local
- *    address. Callers reach the same members, so they probably share that network.
- * 2. The IPv4 address of the interface with the default route. A worker that uses a member on its own host may still
+ * 1. `source`, the local address of a session, which may be zeros. Callers reach the same members, so they probably
+ *    share that network.
+ * 2. The source address of the route to the hint's member. A failover to a member on this host then changes nothing.
+ * 3. The IPv4 address of the interface with the default route. A worker that uses a member on its own host may still
  *    have callers on other hosts.
- * 3. 127.0.0.1. */
-char *client_host_find(char *const *endpoints, size_t endpoints_n, int family);
+ *
+ * The last resort is 127.0.0.1. */
+char *client_host_find(const struct sockaddr_storage *source, const client_host_hint_t *hint,
+                       int family);
 
 /* Returns whether the host of a tcp:// address is an IPv6 address, or a name that resolves to no other kind. */
 bool client_host_has_only_ipv6(const char *address);

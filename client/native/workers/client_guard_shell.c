@@ -56,6 +56,17 @@ bool client_guard_has_credentials(const quoral_client_t *client)
                "the option secure needs credentials for a cluster that runs with --secret");
 }
 
+bool client_guard_read_variable(bool *secure, bool has_own_keys)
+{
+    const char *value = secure_getenv("QUORAL_SECURE_WORKERS");
+    if (*secure || has_own_keys || !value || !value[0]) {
+        return true;
+    }
+    *secure = strcmp(value, "true") == 0;
+    return *secure || strcmp(value, "false") == 0 ||
+           client_refuse("QUORAL_SECURE_WORKERS must be true or false");
+}
+
 const char *client_guard_public_key(const client_guard_t *self)
 {
     return self->public_key;

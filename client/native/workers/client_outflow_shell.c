@@ -5,6 +5,7 @@
 #include <netinet/in.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/un.h>
 #include <zmq.h>
 
 #include "base/time/time_units.h"
@@ -52,6 +53,39 @@ static bool measure(long port, uint64_t *progress)
     }
     closedir(directory);
     return is_connected;
+}
+
+static bool has_local_path(int fd, const char *path)
+{
+    struct sockaddr_un address = {0};
+    socklen_t size = sizeof address;
+    if (getsockname(fd, (struct sockaddr *)&address, &size) != 0 || address.sun_family != AF_UNIX) {
+        return false;
+    }
+    if (!address.sun_path[0]) { /* the abstract namespace */
+        address.sun_path[0] = '@';
+    }
+    return strncmp(address.sun_path, path, sizeof address.sun_path) == 0;
+}
+
+bool client_outflow_has_callers(void *socket)
+{
+    char endpoint[ENDPOINT_BYTES] = "";
+    size_t size = sizeof endpoint;
+    DIR *directory = zmq_getsockopt(socket, ZMQ_LAST_ENDPOINT, endpoint, &size) == 0
+                         ? opendir("/proc/self/fd")
+                         : NULL;
+    if (!directory) {
+        return true;
+    }
+    long port = bound_port(socket);
+    size_t found = 0;
+    for (const struct dirent *entry = readdir(directory); entry; entry = readdir(directory)) {
+        int fd = entry->d_name[0] == '.' ? -1 : (int)strtol(entry->d_name, NULL, 10);
+        found += port ? has_local_port(fd, port) : has_local_path(fd, endpoint + strlen("ipc://"));
+    }
+    closedir(directory);
+    return found != 1; /* the listener */
 }
 
 static uint64_t after_linger(uint64_t now_us)

@@ -21,3 +21,6 @@ void client_outflow_note(client_outflow_t *self, size_t bytes, uint64_t now_us);
 /* `socket` is a bound socket of libzmq. The result is true for the linger time after the last progress, unless all
  * callers have left, as pools do when they have their replies. */
 bool client_outflow_is_moving(client_outflow_t *self, void *socket, uint64_t now_us);
+
+/* Returns whether a caller is connected to the bound socket. It is also true if the system does not reveal that. */
+bool client_outflow_has_callers(void *socket);

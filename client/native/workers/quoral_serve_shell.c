@@ -27,6 +27,7 @@ enum {
     READ_BURST = 1024, /* messages between two jobs, so that a flood cannot starve the handlers */
     READ_GAP_US = 1000,
     LOGGED_TEXT_BYTES = 200,
+    IDLE_DRAIN_US = 5000000,
 };
 
 typedef struct {
@@ -56,6 +57,7 @@ typedef struct {
     uint64_t timer_us;
     uint64_t started_us; /* when the last job started */
     uint64_t quiet_us;   /* when a deregistered, idle worker stops */
+    uint64_t idle_us;    /* when to check whether a draining worker is still needed */
     bool is_stopping;    /* no further job starts */
 } serving_t;
 
@@ -121,6 +123,27 @@ static void check_end(serving_t *self, uint64_t now_us)
     }
 }
 
+/* `docker stop` kills a process after 10 s, which is also the default drain window, so an unused worker leaves sooner.
+ * A recent job counts as use, because its caller may connect anew for each request. */
+static void check_idle(serving_t *self, uint64_t now_us)
+{
+    self->idle_us = earlier(self->idle_us, now_us + IDLE_DRAIN_US);
+    if (now_us < self->idle_us) {
+        return;
+    }
+    self->idle_us = now_us + QUIET_US;
+    quoral_service_t *service = quoral_worker_service(self->worker);
+    if (!client_service_has_chosen_window(service) && self->core.running == 0 &&
+        STAILQ_EMPTY(&self->core.queue) && now_us >= self->started_us + IDLE_DRAIN_US &&
+        !client_outflow_has_callers(self->socket.router)) {
+        self->idle_us = DEADLINE_NONE;
+        client_borrowed_log(self->client,
+                            "the worker of %s has no callers, and ends its drain early",
+                            self->service.name);
+        client_service_leave(service);
+    }
+}
+
 /* Finding the socket empty costs system calls, so an only handler starts its job at once if it was empty recently. */
 static void read_input(serving_t *self, uint64_t now_us)
 {
@@ -145,6 +168,11 @@ static void read_input(serving_t *self, uint64_t now_us)
         }
         client_serve_receive(&self->core, &job, self->empty_us, now_us);
     }
+    if (state == QUORAL_SERVICE_DRAINING) {
+        check_idle(self, now_us);
+    } else {
+        self->idle_us = DEADLINE_NONE;
+    }
     if (self->socket.error) {
         stop(self);
     } else if (state == QUORAL_SERVICE_GONE && !self->is_stopping) {
@@ -154,7 +182,8 @@ static void read_input(serving_t *self, uint64_t now_us)
 
 static void step(serving_t *self, uint64_t now_us)
 {
-    self->due_us = earlier(client_serve_step(&self->core, now_us), self->quiet_us);
+    self->due_us =
+        earlier(client_serve_step(&self->core, now_us), earlier(self->quiet_us, self->idle_us));
 }
 
 /* Returns from when the standby thread must watch the socket. */
@@ -230,6 +259,7 @@ static void run_job(serving_t *self, client_serve_job_t *job)
     client_answer_compute(&answer, job, self->guard ? caller.user : NULL, self->handler,
                           self->service.arg);
     pthread_mutex_lock(&self->lock);
+    client_worker_note_result(self->worker, answer.code);
     if (client_serve_finish(&self->core, &job, answer.code, client_now_us())) {
         if (self->state >= QUORAL_SERVICE_DRAINING) {
             client_outflow_note(&self->outflow, size_of(&answer), client_now_us());
@@ -319,10 +349,11 @@ static bool protect(serving_t *self, const quoral_worker_options_t *options)
 {
     if (!options->secure) {
         if (self->client->has_keys) {
-            client_borrowed_log(self->client,
-                                "the worker of %s accepts any caller; set the option secure to let "
-                                "the cluster's roles decide",
-                                self->service.name);
+            client_borrowed_log(
+                self->client,
+                "the worker of %s accepts any caller; set QUORAL_SECURE_WORKERS=true "
+                "or the option secure to let the cluster's roles decide",
+                self->service.name);
         }
         return true;
     }
@@ -366,7 +397,8 @@ static bool start(serving_t *self, quoral_worker_options_t options)
     options.size = offsetof(quoral_worker_options_t, concurrency); /* the rest is handled here */
     if (protect(self, &options) && start_threads(self)) {
         self->worker = client_worker_new(self->client, self->socket.router, &service, &options,
-                                         self->guard ? client_guard_public_key(self->guard) : NULL);
+                                         self->guard ? client_guard_public_key(self->guard) : NULL,
+                                         !self->guard && self->client->has_keys);
     }
     self->empty_us = client_now_us();
     return self->worker != NULL;
@@ -429,7 +461,8 @@ bool quoral_serve(quoral_client_t *client, const quoral_service_options_t *servi
     if (known.concurrency > CONCURRENCY_MAX) {
         return client_refuse("concurrency must be at most %d", CONCURRENCY_MAX);
     }
-    if (!client_check(client)) {
+    if (!client_check(client) ||
+        !client_guard_read_variable(&known.secure, known.secret_key != NULL)) {
         return false;
     }
     char *name = xstrdup(service->name ? service->name : "");
@@ -439,6 +472,7 @@ bool quoral_serve(quoral_client_t *client, const quoral_service_options_t *servi
                         .handler = handler,
                         .due_us = DEADLINE_NONE,
                         .timer_us = DEADLINE_NONE,
+                        .idle_us = DEADLINE_NONE,
                         .quiet_us = DEADLINE_NONE};
     self->service.name = name;
     pthread_mutex_init(&self->lock, NULL);

@@ -1,19 +1,18 @@
 #include "client/native/workers/quoral_worker_shell.h"
 
 #include <errno.h>
-#include <limits.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/eventfd.h>
-#include <sys/socket.h>
 #include <unistd.h>
 #include <zmq.h>
 
 #include "base/xalloc.h"
 #include "client/native/sockets/client_address.h"
 #include "client/native/sockets/client_borrowed_shell.h"
-#include "client/native/sockets/client_host_shell.h"
 #include "client/native/api/client_shell.h"
+#include "client/native/workers/client_binding_shell.h"
+#include "client/native/workers/client_failing.h"
 #include "client/native/workers/client_signals_shell.h"
 #include "base/time/time_units.h"
 
@@ -25,7 +24,6 @@ enum {
     /* A PUSH socket confirms a drain when it disconnects, and flushes its queue after that. */
     PULL_QUIET_MS = 1000,
     KEY_CHARACTERS = 40,
-    ENDPOINT_BYTES = 256,
 };
 
 _Static_assert(offsetof(quoral_worker_options_t, concurrency) % _Alignof(quoral_worker_options_t) ==
@@ -36,7 +34,9 @@ struct quoral_worker {
     quoral_client_t *client;
     quoral_service_t *service;
     quoral_service_options_t callbacks; /* only is_ready, on_state and arg are set */
-    const char *curve_key;              /* borrowed until the instance is created; may be NULL */
+    client_service_extras_t extras;     /* its key is borrowed until the instance is created */
+    client_binding_t binding;
+    client_failing_t failing;
     uint32_t drain_ms;
     int gone_fd;
     atomic_ullong gone_us; /* when the instance deregistered, or 0 */
@@ -72,13 +72,40 @@ static void on_state(void *arg, quoral_service_t *service, quoral_service_state_
     }
 }
 
+static bool refresh(void *arg, instance_t *value, uint64_t now_us, uint64_t *deadline_us)
+{
+    quoral_worker_t *self = arg;
+    bool was_failing = value->is_failing;
+    value->is_failing = client_failing_step(&self->failing, now_us, deadline_us);
+    char *address = client_binding_check(&self->binding, self->client, now_us, deadline_us);
+    if (!address || strcmp(address, value->address) == 0) {
+        free(address);
+        return value->is_failing != was_failing;
+    }
+    if (self->client->on_log) {
+        client_list_add(
+            &self->client->log_lines,
+            xasprintf("the worker's address has changed from %s to %s", value->address, address));
+    }
+    free(value->address);
+    value->address = address;
+    return true;
+}
+
+void client_worker_note_result(quoral_worker_t *self, quoral_code_t code)
+{
+    if (client_failing_note(&self->failing, code)) {
+        client_signal(self->client->wake_fd);
+    }
+}
+
 static void obey_signals(quoral_worker_t *self)
 {
     unsigned signals_n = self->has_service ? self->signals_n : 0;
     if (signals_n > 1) {
         client_service_leave(self->service);
     } else if (signals_n == 1) {
-        quoral_service_drain(self->service, self->drain_ms);
+        client_service_drain(self->service, self->drain_ms, false);
     }
 }
 
@@ -168,45 +195,6 @@ static bool use_curve(void *socket, const char *secret_key)
     return is_set || client_refuse("libzmq was built without CURVE support");
 }
 
-/* Binds the socket and writes the resolved endpoint to `bound`. Returns the address to register, which the caller
- * frees, or NULL after setting quoral_error. */
-static char *bind_socket(quoral_worker_t *self, const char *bind, const char *given,
-                         char bound[ENDPOINT_BYTES])
-{
-    char directory[PATH_MAX] = "";
-    if (strncmp(bind, "ipc://", strlen("ipc://")) == 0) {
-        if (!getcwd(directory, sizeof directory)) {
-            return client_refuse("cannot find the working directory: %s", zmq_strerror(errno));
-        }
-    } else if (strncmp(bind, "tcp://", strlen("tcp://")) != 0) {
-        return client_refuse("bind does not start with tcp:// or ipc://");
-    }
-    bool is_any_family = strncmp(bind, "tcp://*:", strlen("tcp://*:")) == 0;
-    char *host = NULL;
-    if (!given && client_address_is_wildcard(bind)) {
-        host =
-            client_host_find(self->client->endpoints, self->client->endpoints_n,
-                             is_any_family || client_address_is_ipv6(bind) ? AF_UNSPEC : AF_INET);
-    }
-    if (client_address_is_ipv6(bind) ||
-        (is_any_family && (given ? client_host_has_only_ipv6(given) : host && strchr(host, ':')))) {
-        client_borrowed_swap(self->socket, ZMQ_IPV6, 1);
-    }
-    char *address = NULL;
-    size_t size = ENDPOINT_BYTES;
-    if (client_borrowed_call(zmq_bind, self->socket, bind) &&
-        zmq_getsockopt(self->socket, ZMQ_LAST_ENDPOINT, bound, &size) == 0) {
-        address = client_address_registered(bound, given, host, directory);
-    } else {
-        client_refuse("cannot bind %s: %s", bind,
-                      errno == ENODEV ? "the host must be *, an interface or a local IP address "
-                                        "such as 127.0.0.1, not a host name"
-                                      : zmq_strerror(errno));
-    }
-    free(host);
-    return address;
-}
-
 /* Appends the zone to a copy of the metadata in `entries`. Returns false after setting quoral_error. */
 static bool add_zone(quoral_service_options_t *service, const char *zone,
                      quoral_metadata_t entries[INSTANCE_METADATA_MAX])
@@ -245,7 +233,7 @@ static bool register_address(quoral_worker_t *self, const char *address,
     service.is_ready = service.is_ready ? is_ready : NULL;
     service.on_state = on_state;
     service.arg = self;
-    self->service = client_service_new(self->client, &service, options->plan, self->curve_key);
+    self->service = client_service_new(self->client, &service, options->plan, &self->extras);
     self->has_service = self->service != NULL;
     obey_signals(self);
     return self->has_service;
@@ -281,16 +269,15 @@ static bool start(quoral_worker_t *self, const quoral_service_options_t *service
         client_borrowed_swap(self->socket, ZMQ_TCP_KEEPALIVE_INTVL, KEEPALIVE_INTERVAL_S);
         client_borrowed_swap(self->socket, ZMQ_TCP_KEEPALIVE_CNT, KEEPALIVE_PROBES);
     }
-    char bound[ENDPOINT_BYTES] = "";
-    char *address =
-        bind_socket(self, options->bind ? options->bind : "tcp://*:*", service->address, bound);
+    char *address = client_binding_open(&self->binding, self->client, self->socket, options->bind,
+                                        service->address);
     bool is_started = address && (options->no_signals || handle_signals(self)) &&
                       register_address(self, address, *service, options);
     if (is_started) {
         client_borrowed_log(self->client, "instance %s of %s has the address %s",
                             quoral_service_instance(self->service), service->name, address);
     } else if (address) {
-        client_borrowed_call(zmq_unbind, self->socket, bound);
+        client_borrowed_call(zmq_unbind, self->socket, self->binding.bound);
     }
     free(address);
     return is_started;
@@ -298,7 +285,8 @@ static bool start(quoral_worker_t *self, const quoral_service_options_t *service
 
 quoral_worker_t *client_worker_new(quoral_client_t *client, void *socket,
                                    const quoral_service_options_t *service,
-                                   const quoral_worker_options_t *given, const char *curve_key)
+                                   const quoral_worker_options_t *given, const char *curve_key,
+                                   bool is_open)
 {
     if (!client_check(client)) {
         return NULL;
@@ -325,7 +313,8 @@ quoral_worker_t *client_worker_new(quoral_client_t *client, void *socket,
         .is_ready = service->is_ready, .on_state = service->on_state, .arg = service->arg};
     self->drain_ms = service->drain_ms ? service->drain_ms : DRAIN_MS;
     self->socket = socket;
-    self->curve_key = curve_key;
+    self->extras =
+        (client_service_extras_t){.curve_key = curve_key, .is_open = is_open, .refresh = refresh};
     if (receives) {
         self->quiet_ms = type == ZMQ_PULL ? PULL_QUIET_MS : CLIENT_WORKER_QUIET_MS;
     }
@@ -340,7 +329,7 @@ quoral_worker_t *quoral_worker_new(quoral_client_t *client, void *socket,
                                    const quoral_service_options_t *service,
                                    const quoral_worker_options_t *options)
 {
-    quoral_worker_t *self = client_worker_new(client, socket, service, options, NULL);
+    quoral_worker_t *self = client_worker_new(client, socket, service, options, NULL, false);
     client_refusal_keep(CLIENT_MISSING_WORKER);
     return self;
 }

@@ -8,10 +8,13 @@ enum { CLIENT_WORKER_QUIET_MS = 200 };
 /* The time to flush the last messages to a slow client. */
 enum { CLIENT_WORKER_LINGER_MS = 5000 };
 
-/* Like quoral_worker_new, and registers `curve_key` unless it is NULL. */
+/* Like quoral_worker_new, and registers `curve_key` unless it is NULL, and `is_open`. */
 quoral_worker_t *client_worker_new(quoral_client_t *client, void *socket,
                                    const quoral_service_options_t *service,
-                                   const quoral_worker_options_t *given, const char *curve_key);
+                                   const quoral_worker_options_t *given, const char *curve_key,
+                                   bool is_open);
+/* Records the result of a job, on one thread at a time. */
+void client_worker_note_result(quoral_worker_t *self, quoral_code_t code);
 /* Call this if there is input after the deregistration. Returns true, and logs that, if another drain window has
  * passed, because callers that do not follow the service may never stop. */
 bool client_worker_gives_up(quoral_worker_t *self);

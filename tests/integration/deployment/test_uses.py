@@ -100,7 +100,8 @@ def test_packages(packages):
     check_uses(app, page.addresses[1] + ":2382", lambda: page.machines[2].sh("systemctl stop quorald"))
 
     guide = "docs/guides/services.md"
-    page.first.write("/root/caller.c", block(guide, "quoral_pool_new").replace(".secure = false", ".secure = true"))
+    page.first.write("/root/caller.c", block(guide, "quoral_pool_new").replace(
+        '"resize", NULL', '"resize", &(quoral_pool_options_t){.size = sizeof(quoral_pool_options_t), .secure = true}'))
     page.type(INSTALL + "gcc libc6-dev pkg-config ./libquoral*.deb\n" + block(guide, "cc caller.c").splitlines()[1])
     app.start("./caller")[0].expect(r"JOB \d+")
 

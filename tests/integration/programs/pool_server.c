@@ -6,11 +6,13 @@
  *   crash      exits with 1
  *   huge       replies with more than 64 MiB
  *   fail       fails with NOT_FOUND
+ *   raise      fails with UNKNOWN
  *   remaining  returns the milliseconds until the deadline
  *   caller     returns the caller's user name, or "None"
  *   stats      returns the counters
  *
- * With -DRELEASED, it compiles against versions before 0.14.0, and lacks the last four. */
+ * With -DRELEASED, it compiles against versions before 0.14.0, and lacks the last five. The options bind=default and
+ * drain=default leave the choice to the library. */
 #include <errno.h>
 #include <poll.h>
 #include <stdlib.h>
@@ -44,6 +46,8 @@ static void handle(void *stats, const quoral_bytes_t *frames, size_t frames_n,
 #ifndef RELEASED
     if (is(job, "fail")) {
         quoral_answer_fail(answer, QUORAL_NOT_FOUND, "no such café");
+    } else if (is(job, "raise")) {
+        quoral_answer_fail(answer, QUORAL_UNKNOWN, NULL);
     } else if (is(job, "remaining")) {
         snprintf(text, sizeof text, "%u", quoral_answer_remaining_ms(answer));
         job = quoral_str(text);
@@ -79,6 +83,7 @@ int main(int argc, char **argv)
                                        .bind = option(argv, "bind=", "tcp://127.0.0.1:*"),
                                        .zone = option(argv, "zone=", NULL),
                                        .secret_key = option(argv, "secret_key=", NULL)};
+    options.bind = strcmp(options.bind, "default") == 0 ? NULL : options.bind;
 #ifndef RELEASED
     options.concurrency = (size_t)atol(option(argv, "concurrency=", "0"));
     options.secure = option(argv, "secure=", NULL) != NULL;

@@ -29,7 +29,9 @@ class Launcher:
         language, _, release = kind.partition("@")
         version = released.version(release, "quoral") if release else None
         environment = {"QUORAL_CREDENTIALS": options.pop("credentials", "")}
-        arguments = [self.world.members.native, service, *("%s=%s" % option for option in options.items())]
+        environment.update((name, options.pop(name)) for name in list(options) if name.startswith("QUORAL_"))
+        endpoints = options.pop("endpoints", self.world.members.native)
+        arguments = [endpoints, service, *("%s=%s" % option for option in options.items())]
         if language == "c":
             return Program(self.compiled(name, version) if version else self.world.test_program(name), *arguments,
                            **environment)

@@ -112,6 +112,18 @@ def test_callers_are_served_as_their_users_until_they_are_revoked(service):
     assert "denied" not in worker.started() and WARNING not in worker.program.read()
 
 
+@scenario()
+def test_environment_secures_workers_and_pools(service):
+    exposed = service.open_worker(QUORAL_SECURE_WORKERS="false")
+    assert registered(exposed)["open"] is True
+    caller = service.caller(QUORAL_SECURE_WORKERS="true")
+    wait_for_result(caller, "is secured", timeout_ms=50)
+    assert "open" not in registered(service.open_worker(QUORAL_SECURE_WORKERS="true"))
+    assert caller.request("caller") == "ok " + service.client and "started" not in exposed.program.read()
+    own_key = service.open_worker(QUORAL_SECURE_WORKERS="true", secret_key=zmq.curve_keypair()[1].decode())
+    assert "curve_key" not in registered(own_key)
+
+
 @scenario(only_c_in_ci=True)
 def test_access_follows_the_role(service):
     wait_for_result(service.caller(service.user("--read", "/app/")), "needs --call", timeout_ms=50)

@@ -6,7 +6,6 @@ test_recipes.py follows the parts that need a cluster, and test_service_render.p
 import configparser
 import contextlib
 import os
-import pathlib
 import re
 import signal
 import subprocess
@@ -16,7 +15,7 @@ import pytest
 
 from harness import manual, support
 from harness.program import Program, python_program
-from services.test_recipes import GUIDES, Reader
+from services.test_recipes import Reader
 
 SUSPECTS = ("concepts/services.md", "Suspects")
 PLAIN_KEYS = ("reference/pool_protocol.md", "Register without a library")
@@ -80,13 +79,9 @@ def test_secured_workers_answer_only_permitted_callers(build):
     manual.enter_sandbox()
     reader = Reader(build)
     reader.prepare("services.md", "Python")
-    page = (GUIDES / "services.md").read_text(encoding="utf-8")
-    for name, call in re.findall(r"^\| `(\w+\.py)` \| `(.*)` \|$", page, re.M):
-        program = pathlib.Path(name)
-        program.write_text(program.read_text("utf-8").replace(call.replace(", secure=True", ""), call), "utf-8")
     *sources, commands = blocks("guides/services.md", "C")
     for name, source, command in zip(("worker.c", "caller.c"), sources, manual.commands(commands)):
-        manual.save(name, source.replace(".secure = false", ".secure = true"))
+        manual.save(name, source)
         reader.run(command)
 
     init, member, *credentials, worker, caller = reader.prepare("services.md", "Secure the workers")

@@ -286,7 +286,12 @@ class Worker(ProcessBound):
     def __init__(self, socket: zmq.asyncio.Socket, service: Service, stop: Optional[_worker.Stop], exit_timeout: float):
         self._socket = socket
         self._worker = _worker.Worker(socket, service._service, stop, asyncio.get_running_loop(), exit_timeout)
-        self.service, self.address = service, self._worker.address
+        self.service = service
+
+    @property
+    def address(self) -> str:
+        """The registered address. See quoral.Worker.address."""
+        return self._worker.address
 
     async def running(self) -> bool:
         """Returns false once the instance has deregistered and the socket has no more input."""

@@ -2,33 +2,36 @@
 
 from __future__ import annotations
 
-import contextlib
 import errno
 import inspect
 import ipaddress
+import math
 import os
 import re
 import socket
-from typing import Any, Callable, Dict, Iterable, Mapping, Optional, Sequence, Tuple, TypeVar, Union
+from typing import Any, Callable, Dict, Mapping, Optional, Tuple, TypeVar, Union
 
 import zmq
 
 from . import _checks
 from ._checks import refuse
+from ._engine import Engine, logger
 from ._filter import ZONE, check_metadata
+from ._host import Hint, find_hint, find_host, unmapped
+from ._instance import Extras
 from .errors import Code, Error
 from .services import Service
 
 T = TypeVar("T")
 Key = Union[str, bytes]  # a CURVE key in Z85; pyzmq returns them as bytes
 ANY = "tcp://*:*"
-LOOPBACK = "127.0.0.1"
+BIND_VARIABLE, ADDRESS_VARIABLE = "QUORAL_WORKER_BIND", "QUORAL_WORKER_ADDRESS"
+CHECK = 2.0  # a session over loopback survives a change of the network, so the routes are checked this often
 LINGER_MS = 5000  # time to flush the last messages to a slow client
 # Closes the connection of a vanished peer after 25 s. Unlike heartbeats, it needs nothing from the peer's program.
 KEEPALIVE = ((zmq.TCP_KEEPALIVE, 1), (zmq.TCP_KEEPALIVE_IDLE, 10), (zmq.TCP_KEEPALIVE_INTVL, 5),
              (zmq.TCP_KEEPALIVE_CNT, 3))
 BAD_HOST = "the host must be *, an interface or a local IP address such as 127.0.0.1, not a host name"
-SIOCGIFADDR, IFREQ_BYTES = 0x8915, 40  # netdevice(7)
 
 
 def split(url: str) -> Tuple[str, str]:
@@ -94,64 +97,53 @@ def check_key(what: str, key: Key) -> bytes:
     return text.encode()
 
 
-def default_route_host() -> Optional[str]:
-    """Returns the IPv4 address of the interface that has the default route, if the system is Linux and has one."""
-    with contextlib.suppress(OSError, ValueError), open("/proc/net/route", "rb") as table:
-        import fcntl  # here, so that the package can be imported on systems without it
-        rows = [line.split() for line in table][1:]
-        _, name = min((int(row[6]), row[0]) for row in rows if row[1] == row[7] == b"00000000" and row[0] != b"*")
-        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-            return socket.inet_ntoa(fcntl.ioctl(probe, SIOCGIFADDR, name.ljust(IFREQ_BYTES, b"\0"))[20:24])
-    return None
-
-
-def local_host(endpoints: Iterable[str], family: int) -> str:
-    """Returns the IP address from which this host reaches the cluster. May block to resolve a name.
-
-    A worker that uses a member on its own host must still be reachable from others, so loopback is the last resort.
-    """
-    is_local, problems = False, []
-    for host, port in map(split, endpoints):
-        try:
-            routes = socket.getaddrinfo(host, port, family, socket.SOCK_DGRAM) if host else []
-        except (OSError, UnicodeError) as error:
-            problems.append("%s: %s" % (host, error))
-            continue
-        for route_family, kind, _, _, target in sorted(routes, key=lambda route: route[0] != socket.AF_INET):
-            try:
-                with socket.socket(route_family, kind) as probe:
-                    probe.connect(target)  # for UDP this only selects the route, and sends nothing
-                    source = str(probe.getsockname()[0])
-            except OSError as error:
-                problems.append("%s: %s" % (host, error))
-                continue
-            if not ipaddress.ip_address(source).is_loopback:
-                return source
-            is_local = True
-    if problems and not is_local:
-        raise Error(Code.UNAVAILABLE, "quoral: cannot find this host's address, because there is no route to the "
-                                      "cluster (%s); pass address=" % problems[0])
-    return default_route_host() or LOOPBACK
+def with_environment(bind: Optional[str], address: Optional[str]) -> Tuple[str, Optional[str]]:
+    """Fills in what the program has left open. A program that binds one interface has thereby chosen its address."""
+    if bind is None:
+        bind = check_endpoint(BIND_VARIABLE, os.environ.get(BIND_VARIABLE) or ANY)
+    elif not is_wildcard(split(check_endpoint("bind", bind))[0]):
+        return bind, address
+    if address is None and os.environ.get(ADDRESS_VARIABLE):
+        address = check_endpoint(ADDRESS_VARIABLE, os.environ[ADDRESS_VARIABLE])
+        if split(bind)[1] in ("*", "0") and split(address)[1] not in ("*", "0"):
+            raise refuse("%s has a fixed port, but the worker binds a random one; set %s too, or use the port *"
+                         % (ADDRESS_VARIABLE, BIND_VARIABLE))
+    return bind, address
 
 
 class Binding:
     """The validated options of `Client.bind`. The constructor may block to resolve a name."""
 
-    def __init__(self, endpoints: Sequence[str], bind: str, address: Optional[str], secret_key: Key):
-        self._bind, self._address = check_endpoint("bind", bind), address
+    def __init__(self, engine: Engine, bind: Optional[str], address: Optional[str], secret_key: Key):
+        bind, address = with_environment(bind, address)
+        self._engine, self._bind, self._address = engine, bind, address
+        self._hint: Optional[Hint] = None  # set if nobody has named a host, so that the address follows the session
+        self._bound = self._current = self._source = ""
+        self._check_at = 0.0
         self._secret_key = check_key("secret_key", secret_key) if secret_key not in ("", b"") else None
-        self._host = host = split(bind)[0]
+        host = split(bind)[0]
+        self._is_ipv6 = ":" in host
         if address is not None:
             public_host, port = split(check_endpoint("address", address))
             if not is_connectable(join(public_host, "1") if host and port == "*" else address):
                 raise refuse("clients cannot connect to the address %r; give its host and port" % address)
-            self._host = public_host if host == "*" else host
+            if host == "*":
+                self._is_ipv6 = ":" in public_host or bool(is_name(public_host) and has_only_ipv6(public_host))
         elif is_wildcard(host):
-            self._host = local_host(endpoints, socket.AF_INET if host == "0.0.0.0" else socket.AF_UNSPEC)
-        self._is_ipv6 = ":" in self._host or (host == "*" and is_name(self._host) and has_only_ipv6(self._host))
+            self._hint = find_hint(map(split, engine.session.endpoints),
+                                   socket.AF_INET if host == "0.0.0.0" else socket.AF_UNSPEC)
+            if host == "*":  # the socket is bound only once, so it accepts both families if in doubt
+                self._is_ipv6 = self._hint.is_unknown or self._hint.family == socket.AF_INET6
+
+    def extend(self, options: Mapping[str, Any]) -> Dict[str, Any]:
+        """Returns options for `Client.service` with which the registration follows the address."""
+        return {**options, "_extras": options.get("_extras", Extras())._replace(address=self._check)}
 
     def register(self, target: zmq.Socket[Any], start: Callable[[str], T]) -> T:
-        """Binds the socket, and calls `start` with the address to register. Unbinds the socket if that fails."""
+        """Binds the socket, and calls `start` with the address to register. Unbinds the socket if that fails.
+
+        A derived address is a guess until there is a session, which corrects it before the registration.
+        """
         try:
             if target.getsockopt(zmq.LINGER) in (0, -1):  # would lose the last messages, or hang
                 target.setsockopt(zmq.LINGER, LINGER_MS)
@@ -167,12 +159,24 @@ class Binding:
         except zmq.ZMQError as error:
             why = BAD_HOST if error.errno == errno.ENODEV else error
             raise Error(Code.FAILED_PRECONDITION, "quoral: cannot bind %s: %s" % (self._bind, why)) from None
-        bound = target.getsockopt_string(zmq.LAST_ENDPOINT)
+        self._bound = target.getsockopt_string(zmq.LAST_ENDPOINT)
         try:
-            return start(self._public_address(bound))
+            self._current = self._public_address(self._bound)
+            return start(self._current)
         except BaseException:
-            target.unbind(bound)
+            target.unbind(self._bound)
             raise
+
+    def _check(self, now: float) -> Tuple[str, float]:
+        link = self._engine.sockets.requests
+        if self._hint is None or not (link and self._engine.session.member):
+            return self._current, math.inf
+        if now >= self._check_at or link.source != self._source:
+            self._source, self._check_at = link.source, now + CHECK
+            before, self._current = self._current, self._public_address(self._bound)
+            if self._current != before:
+                logger.info("the worker's address has changed from %s to %s", before, self._current)
+        return self._current, self._check_at
 
     def _public_address(self, bound: str) -> str:
         host, port = split(bound)
@@ -180,7 +184,8 @@ class Binding:
             public_host, public_port = split(self._address)
             return join(public_host, port) if public_port == "*" else self._address
         if host:
-            return join(self._host if is_wildcard(host) else re.sub(r"^::ffff:(?=.*\.)", "", host), port)
+            return join(unmapped(host) if self._hint is None else find_host(self._source, self._hint, ":" in host),
+                        port)
         path = bound[len("ipc://"):]
         return bound if path.startswith("@") else "ipc://" + os.path.abspath(path)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import math
+import os
 import threading
 from collections import deque
 from typing import Deque, Dict, List, Optional, Tuple
@@ -12,7 +13,7 @@ from typing import Deque, Dict, List, Optional, Tuple
 import zmq
 from zmq.utils import z85
 
-from . import _pb, _wire
+from . import _checks, _pb, _wire
 from ._call import LEARNER_TEXT, Call
 from ._engine import Engine, clock, logger
 from ._frames import Wakeup, has_input, receive, send
@@ -30,6 +31,16 @@ ALLOWED, DENIED, UNDECIDED = b"200", b"400", b"500"
 REVOKED = (Code.PERMISSION_DENIED, Code.UNAUTHENTICATED)
 UNSUPPORTED = (Code.FAILED_PRECONDITION, Code.UNIMPLEMENTED, Code.INVALID_ARGUMENT)
 Handshake = List[bytes]  # a ZAP request (RFC 27) with its envelope; the last frame is the caller's public key
+
+
+def is_secure(choice: Optional[bool], has_own_keys: bool) -> bool:
+    """Resolves the option `secure`. The program's choice, or its own CURVE keys, override the environment."""
+    if choice is not None:
+        return _checks.one("secure", choice, bool)
+    value = "" if has_own_keys else os.environ.get("QUORAL_SECURE_WORKERS", "")
+    if value not in ("", "true", "false"):
+        raise _checks.refuse("QUORAL_SECURE_WORKERS must be true or false")
+    return value == "true"
 
 
 def require_credentials(engine: Engine) -> None:

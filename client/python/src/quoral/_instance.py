@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import math
 import re
-from typing import Any, Dict, List, NamedTuple, Optional, Tuple, Union
+from typing import Any, Callable, Dict, List, NamedTuple, Optional, Tuple, Union
 
 STATES = ("ready", "unready", "draining")
 BYTES_MAX, METADATA_MAX, WEIGHT_MAX = 65536, 64, 1000000
@@ -25,6 +25,18 @@ class Value(NamedTuple):
     curve_key: str = ""  # of a secured worker; it may be invalid
 
 
+class Extras(NamedTuple):
+    """What a worker adds to its registration. The client's thread calls the functions in each turn until the drain.
+
+    They take the time, and return the current value and when to ask again.
+    """
+
+    curve_key: str = ""
+    is_open: bool = False  # it accepts any caller, although its cluster is secured
+    address: Optional[Callable[[float], Tuple[str, float]]] = None
+    is_failing: Optional[Callable[[float], Tuple[bool, float]]] = None
+
+
 def _host_and_port(address: str) -> Optional[str]:
     """Returns the address as etcd's gRPC resolver dials it, by the rule of messages/services/instance.c, or None."""
     text = re.split("[/?#]", address.split("://", 1)[-1])[0]
@@ -32,14 +44,18 @@ def _host_and_port(address: str) -> Optional[str]:
     return text if match and len(text) <= 261 and 1 <= int(match.group(1)) <= 65535 else None
 
 
-def write(value: Value, follows: Tuple[List[str], List[str]] = ([], [])) -> bytes:
-    """Encodes a value as JSON. `follows` holds the followed prefixes and the followed single keys."""
+def write(value: Value, follows: Tuple[List[str], List[str]] = ([], []), **flags: bool) -> bytes:
+    """Encodes a value as JSON. `follows` holds the followed prefixes and the followed single keys.
+
+    `flags` are the fields that only operators' tools read.
+    """
     members: Dict[str, Any] = {"address": value.address, "metadata": value.metadata, "weight": value.weight,
                                "state": value.state}
     if value.has_suspect_ms:
         members["suspect_ms"] = value.suspect_ms
     if value.curve_key:
         members["curve_key"] = value.curve_key
+    members.update((name, True) for name, is_set in flags.items() if is_set)
     dialed = _host_and_port(value.address)
     if dialed:
         members["Addr"] = dialed

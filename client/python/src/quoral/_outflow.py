@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import contextlib
 import os
-from typing import List, Optional
+import socket
+from typing import Any, List, Optional
 
 from ._binding import LINGER_MS
-from ._pool_probe import local_port, traffic
+from ._pool_probe import local_port, query, traffic
 
 LARGE_BYTES = 1 << 20
 
@@ -28,6 +29,24 @@ def progress(port: int) -> Optional[int]:
             if seen.received and local_port(fd) == port:
                 total = (total or 0) + (seen.acknowledged if seen.has_backlog or seen.is_retransmitting else 0)
     return total
+
+
+def local_path(fd: int) -> str:
+    address: Any = query(fd, socket.SocketType.getsockname, None)
+    return os.fsdecode(address).replace("\0", "@") if isinstance(address, (str, bytes)) else ""
+
+
+def has_callers(endpoint: str) -> bool:
+    """Returns whether a caller is connected to a bound endpoint. It is also true if the system does not reveal that."""
+    try:
+        fds = list(map(int, os.listdir("/proc/self/fd")))
+    except OSError:
+        return True
+    if endpoint.startswith("tcp://"):
+        found = sum(local_port(fd) == int(endpoint.rpartition(":")[2]) for fd in fds)
+    else:
+        found = sum("ipc://" + local_path(fd) == endpoint for fd in fds)
+    return found != 1  # the listener
 
 
 class Outflow:

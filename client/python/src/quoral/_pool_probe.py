@@ -111,7 +111,8 @@ def query(fd: int, read: Callable[[socket.SocketType], T], default: T) -> T:
         return default
     try:
         # With SOCK_NONBLOCK, Python leaves the descriptor's flags alone even if the program has set a default timeout.
-        view = socket.SocketType(socket.AF_INET, socket.SOCK_STREAM | socket.SOCK_NONBLOCK, 0, fd)
+        # The family only sizes the buffer for an address, and that of AF_UNIX fits all.
+        view = socket.SocketType(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK, 0, fd)
         try:
             return read(view)
         finally:

@@ -20,8 +20,9 @@ from ._binding import Key, check_key
 from ._checks import refuse
 from ._engine import Engine, clock, logger
 from ._frames import DONTWAIT, has_input, receive, receive_with_key, send, to_frame
-from ._guard import Guard, require_credentials
-from ._outflow import Outflow
+from ._guard import Guard, is_secure, require_credentials
+from ._instance import Extras
+from ._outflow import Outflow, has_callers
 from ._pool import BYTES_MAX
 from ._pool_direct import may_run_handlers
 from ._registration import ServiceState
@@ -35,6 +36,7 @@ from .services import check_name
 
 TICK = 0.05  # how often an idle worker checks whether it should stop
 EXCHANGE_GAP = 0.001  # quick jobs share an `exchange` for this long, since finding the socket empty costs system calls
+IDLE_DRAIN, IDLE_CHECK = 5.0, 0.2
 BURST = 1024  # messages to receive between two jobs, so that a flood cannot keep the handler from running
 # A ROUTER drops messages beyond this limit. Each request can cause a reply and an invitation, and libzmq counts up to
 # half of the limit as queued after it has been sent.
@@ -127,6 +129,8 @@ class Server:
         self.is_stopping = False  # no further job starts
         self._empty_at = self._active_at = clock()  # when the socket was last seen empty; and last registered or used
         self._exchange_at = 0.0
+        self._has_chosen_window = False
+        self._idle_at = math.inf  # when to check whether a draining worker is still needed
         self._outflow, self._quiet_at = Outflow(), math.inf  # when a deregistered, idle worker stops
         self._context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
         self.socket: zmq.Socket[bytes] = self._context.socket(zmq.ROUTER)
@@ -143,19 +147,21 @@ class Server:
             zap.bind("inproc://zeromq.zap.01")
             threading.Thread(target=authenticate, args=(zap, allowed, name), name="quoral-zap", daemon=True).start()
 
-    def protect(self, engine: Engine, secure: bool) -> str:
-        """Applies the option `secure` before the socket is bound. Returns the public key to register, or ""."""
-        if not _checks.one("secure", secure, bool):
-            if engine.sockets.keys and not self._has_allowlist:
-                logger.warning("the worker of %s accepts any caller; pass secure=True to let the cluster's roles "
-                               "decide", self._name)
-            return ""
+    def protect(self, engine: Engine, secure: Optional[bool]) -> Extras:
+        """Applies the option `secure` before the socket is bound. Returns what the worker adds to its registration."""
+        self.core.failing.wake = engine.wake
+        if not is_secure(secure, self._has_secret_key):
+            is_open = bool(engine.sockets.keys) and not self._has_allowlist
+            if is_open:
+                logger.warning("the worker of %s accepts any caller; set QUORAL_SECURE_WORKERS=true or pass "
+                               "secure=True to let the cluster's roles decide", self._name)
+            return Extras(is_open=is_open, is_failing=self.core.failing.step)
         if self._has_secret_key:
             raise refuse("secure cannot be combined with secret_key or allowed_keys")
         require_credentials(engine)
         self._guard = Guard(engine, self._name, self.socket)
         self.core.user_of = self._guard.user_of
-        return self._guard.public_key
+        return Extras(self._guard.public_key, is_failing=self.core.failing.step)
 
     def flush(self) -> None:
         """Blocks until the last replies have been sent. Close the socket first."""
@@ -169,9 +175,9 @@ class Server:
             self._release_signal = lambda: loop.is_closed() or loop.call_soon_threadsafe(signals.release, self)
 
     @contextlib.contextmanager
-    def serving(self, worker: Worker) -> Iterator[None]:
+    def serving(self, worker: Worker, has_chosen_window: bool = False) -> Iterator[None]:
         """Surrounds a loop. `worker` is the socket's registration."""
-        self._worker = worker
+        self._worker, self._has_chosen_window = worker, has_chosen_window
         if worker._stop is None:
             signals.hold(self)
             self._release_signal = lambda: signals.release(self)
@@ -201,6 +207,8 @@ class Server:
             self._active_at = now
         if state >= DRAINING:
             self.core.drain(state > DRAINING)
+            if state == DRAINING and not self._has_chosen_window:
+                self._check_idle(now)
         if self._guard and self._guard.failure:
             self.is_stopping = True
             self.core.drain(True)
@@ -270,6 +278,19 @@ class Server:
                 self._outflow.note(frames, clock())
         self.core.output.clear()
 
+    def _check_idle(self, now: float) -> None:
+        """`docker stop` kills a process after 10 s, which is also the default window, so an unused worker leaves
+        sooner. A recent job counts as use, because its caller may connect anew for each request.
+        """
+        self._idle_at = min(self._idle_at, now + IDLE_DRAIN)
+        if now >= self._idle_at:
+            self._idle_at = now + IDLE_CHECK
+            if not (self.core.running or self.core.queue
+                    or has_callers(self.socket.getsockopt_string(zmq.LAST_ENDPOINT))):
+                self._idle_at = math.inf
+                logger.info("the worker of %s has no callers, and ends its drain early", self._name)
+                self._worker.service._engine.post(self._worker.service._leave)
+
     def _check_end(self, now: float) -> None:
         """After the deregistration, plain callers are served until they fall silent, for one more drain window."""
         quiet = self._worker._quiet_ms / 1000
@@ -281,7 +302,10 @@ class Server:
             self.is_stopping = not self._outflow.is_moving(self.socket.getsockopt_string(zmq.LAST_ENDPOINT), now)
 
     def start(self) -> Optional[Job]:
-        return self.core.start(clock()) if self.core.queue and not self.is_stopping else None
+        if not self.core.queue or self.is_stopping:
+            return None
+        self._idle_at = math.inf
+        return self.core.start(clock())
 
     # ---- the handler ----
 

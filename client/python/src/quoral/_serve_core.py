@@ -9,6 +9,7 @@ import math
 from collections import OrderedDict, deque
 from typing import Callable, Deque, Dict, List, Optional, Tuple
 
+from ._failing import Failing
 from ._pool_wire import (BUSY, FAILED, FALLBACK, INVITED, LAST, OK, READY, REJECTED, RETRY, WINDOW_MAX, parse_request,
                          reply_header)
 from ._stats import Stats
@@ -60,6 +61,7 @@ class ServeCore:
         self.stall_at = math.inf  # when the running jobs count as slow; infinite while a handler is free
         self.invite_at = self.finished_at = 0.0
         self.is_draining = self.is_closed = False
+        self.failing = Failing()
 
     # ---- input ----
 
@@ -104,8 +106,9 @@ class ServeCore:
         self.running -= 1
         self.stall_at, self.finished_at = math.inf, now
         self._measure(max(now - job.started_at, SHORTEST_JOB))
-        if code:
-            self.stats.errors += 1
+        if code or self.failing.streak:
+            self.stats.errors += code != 0
+            self.failing.note(code)
         if job.id is None:
             self._invite(now)
             if not code:  # a plain caller would take the message for a result

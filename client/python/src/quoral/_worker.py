@@ -59,7 +59,7 @@ class Worker(ProcessBound):
 
     def __init__(self, socket: zmq.Socket[Any], service: Service, stop: Optional[Stop],
                  loop: Optional[asyncio.AbstractEventLoop] = None, exit_timeout: float = EXIT_TIMEOUT):
-        self.service, self.address = service, service._value.address
+        self.service = service
         self._socket, self._stop = socket, stop
         self._quiet_ms = QUIET_MS[int(socket.getsockopt(zmq.TYPE))]
         self._window = service._registration.drain_window
@@ -75,6 +75,11 @@ class Worker(ProcessBound):
 
     def _has_finished(self) -> bool:
         return self.service.state == ServiceState.GONE and (not self._task or self._task.done())
+
+    @property
+    def address(self) -> str:
+        """The registered address. Unless you have set it, it follows this host's, and is a guess until registered."""
+        return self.service._value.address
 
     def _on_signal(self) -> bool:
         """Returns false if the signal is not for this worker, as in a child that C code has forked."""
@@ -93,8 +98,9 @@ class Worker(ProcessBound):
             self.service.drain(self._window)
 
     def _has_name(self, name: bytes) -> bool:
-        """Whether the client has registered this worker's address for that service."""
-        return any(isinstance(part, Service) and part.name.encode() == name and part._value.address == self.address
+        """Whether the client has registered this worker's first or current address for that service."""
+        addresses = self.service._first_address, self.address
+        return any(isinstance(part, Service) and part.name.encode() == name and part._value.address in addresses
                    for part in self.service._engine.parts)
 
     def _is_registered(self) -> bool:

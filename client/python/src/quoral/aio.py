@@ -21,9 +21,10 @@ from . import _checks, _follower, _worker, client, operations
 from ._aio_futures import Opening, Pending
 from ._aio_parts import Discovery, Follower, Lease, Lock, Pool, Prefix, Service, Worker, closed_on_error, in_thread
 from ._aio_watch import Watch
-from ._binding import ANY, Binding, Key, with_zone
+from ._binding import Binding, Key, with_zone
 from ._engine import Part
 from ._filter import Filter
+from ._instance import Extras
 from ._lease import LeaseState
 from ._lock import LockState
 from ._process import ProcessBound
@@ -171,7 +172,7 @@ class Client(ProcessBound):
                 metadata: Optional[Mapping[str, str]] = None, weight: int = 1, ttl: int = 10,
                 is_ready: Optional[Callable[[], bool]] = None, health: float = 1.0, drain: float = 10.0,
                 suspect: Optional[float] = None, on_state: Optional[Callable[[ServiceState], None]] = None,
-                _curve_key: str = "") -> Service:
+                _extras: Extras = Extras()) -> Service:
         """Registers this program as an instance of a service. See quoral.Client.service for the arguments.
 
         Changes in `follows` count as applied only after `Service.applied`. `is_ready` is called on the client's thread,
@@ -181,7 +182,7 @@ class Client(ProcessBound):
         service = self._client.service(
             name, address, instance=instance, metadata=metadata, weight=weight, ttl=ttl, is_ready=is_ready,
             health=health, drain=drain, suspect=suspect, follows=[prefix._prefix for prefix in follows],
-            applies_itself=bool(follows), on_state=on_state, _curve_key=_curve_key)
+            applies_itself=bool(follows), on_state=on_state, _extras=_extras)
         for prefix in follows:
             prefix._streams.is_awaited = True
         return Service(self, service, follows)
@@ -192,8 +193,8 @@ class Client(ProcessBound):
 
     def pool(self, name: str, *, metadata: Optional[Mapping[str, str]] = None, zone: Optional[str] = None,
              announce: bool = True, timeout: Optional[float] = None, in_flight: int = 16, attempts: int = 3,
-             heartbeat_timeout: float = 3.0, secure: bool = False, server_key: Key = "", public_key: Key = "",
-             secret_key: Key = "") -> Pool:
+             heartbeat_timeout: float = 3.0, secure: Optional[bool] = None, server_key: Key = "",
+             public_key: Key = "", secret_key: Key = "") -> Pool:
         """Returns a pool that sends requests to a service's instances. See quoral.Client.pool for the options."""
         return Pool(self._client.pool(
             name, metadata=metadata, zone=zone, announce=announce, timeout=timeout, in_flight=in_flight,
@@ -214,7 +215,7 @@ class Client(ProcessBound):
         self._engine.add(follower._follower)
         return follower
 
-    def bind(self, socket: zmq.asyncio.Socket, name: str, *, bind: str = ANY, address: Optional[str] = None,
+    def bind(self, socket: zmq.asyncio.Socket, name: str, *, bind: Optional[str] = None, address: Optional[str] = None,
              zone: Optional[str] = None, secret_key: Key = "", stop: Optional[_worker.Stop] = None,
              **options: Any) -> Opening[Worker]:
         """Binds a zmq.asyncio socket, and registers it. Use it with `await` or `async with`.
@@ -223,7 +224,7 @@ class Client(ProcessBound):
         """
         return Opening(self._bind(check_socket(socket), name, bind, address, zone, secret_key, stop, **options))
 
-    async def _bind(self, socket: Any, name: str, bind: str = ANY, address: Optional[str] = None,
+    async def _bind(self, socket: Any, name: str, bind: Optional[str] = None, address: Optional[str] = None,
                     zone: Optional[str] = None, secret_key: Key = "", stop: Optional[_worker.Stop] = None,
                     exit_timeout: Optional[float] = _worker.EXIT_TIMEOUT, **options: Any) -> Worker:
         _worker.check_worker(socket, stop)
@@ -231,12 +232,13 @@ class Client(ProcessBound):
         if stop is not None and limit not in (_worker.EXIT_TIMEOUT, math.inf):
             raise _checks.refuse("exit_timeout applies after a signal, so it cannot be combined with stop")
         options = with_zone(options, zone)
-        binding = await in_thread(lambda: Binding(self._engine.session.endpoints, bind, address, secret_key))
+        binding = await in_thread(lambda: Binding(self._engine, bind, address, secret_key))
+        options = binding.extend(options)
         return binding.register(
             socket, lambda public: Worker(socket, self.service(name, public, **options), stop, limit))
 
     async def serve(self, name: str, handler: Callable[..., Any], *, concurrency: int = 100,
-                    stats: Optional[Stats] = None, secure: bool = False, secret_key: Key = "",
+                    stats: Optional[Stats] = None, secure: Optional[bool] = None, secret_key: Key = "",
                     allowed_keys: Optional[Iterable[Key]] = None, **options: Any) -> None:
         """Answers requests until the instance has drained. See quoral.Client.serve for the arguments.
 
@@ -249,9 +251,9 @@ class Client(ProcessBound):
         """
         server = Server(name, handler, secret_key, allowed_keys, concurrency, stats)
         try:
-            options["_curve_key"] = server.protect(self._engine, secure)
+            options["_extras"] = server.protect(self._engine, secure)
             async with await self._bind(server.socket, name, secret_key=secret_key, **options) as worker:
-                with server.serving(worker._worker):
+                with server.serving(worker._worker, "drain" in options):
                     await TaskLoop(server).run()
         finally:
             server.socket.close()

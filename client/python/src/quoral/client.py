@@ -13,12 +13,14 @@ import zmq
 import zmq.asyncio
 
 from . import _checks, _credentials, _hooks, _pb, _wire, locks, operations, pools, services
-from ._binding import ANY, Binding, Key, with_zone
+from ._binding import Binding, Key, with_zone
 from ._credentials import check_keys
 from ._engine import Engine
 from ._filter import Filter
 from ._fleet import Event
 from ._follower import Follower
+from ._guard import is_secure
+from ._instance import Extras
 from ._lease import LeaseState
 from ._lock import LockState
 from ._prefix import Prefix
@@ -238,7 +240,7 @@ class Client(ProcessBound):
                 weight: int = 1, ttl: int = 10, is_ready: Optional[Callable[[], bool]] = None, health: float = 1.0,
                 drain: float = 10.0, suspect: Optional[float] = None, follows: Sequence[Prefix] = (),
                 applies_itself: bool = False, on_state: Optional[Callable[[ServiceState], None]] = None,
-                _curve_key: str = "") -> services.Service:
+                _extras: Extras = Extras()) -> services.Service:
         """Registers this program as an instance of the service `name`, and keeps it registered.
 
         `instance` names the instance; the default is random. `address`, `metadata` and `weight` are published to the
@@ -260,7 +262,7 @@ class Client(ProcessBound):
         return self._engine.add(services.Service(
             self._engine, name, address, instance=instance, metadata=metadata, weight=weight, ttl=ttl,
             is_ready=is_ready, health=health, drain=drain, suspect=suspect, follows=follows,
-            applies_itself=applies_itself, on_state=on_state, _curve_key=_curve_key))
+            applies_itself=applies_itself, on_state=on_state, _extras=_extras))
 
     def discover(self, name: str, announce: bool = False, on_event: Optional[Callable[[Event], None]] = None,
                  on_revision: Optional[Callable[[int], None]] = None,
@@ -278,8 +280,8 @@ class Client(ProcessBound):
 
     def pool(self, name: str, *, metadata: Optional[Mapping[str, str]] = None, zone: Optional[str] = None,
              announce: bool = True, timeout: Optional[float] = None, in_flight: int = 16, attempts: int = 3,
-             heartbeat_timeout: float = 3.0, secure: bool = False, server_key: Key = "", public_key: Key = "",
-             secret_key: Key = "") -> pools.Pool:
+             heartbeat_timeout: float = 3.0, secure: Optional[bool] = None, server_key: Key = "",
+             public_key: Key = "", secret_key: Key = "") -> pools.Pool:
         """Returns a pool that sends requests to the instances of the service `name`, which are REP or ROUTER sockets.
 
         It uses only instances that have every entry of `metadata`, and prefers those in `zone`. With `announce`, a
@@ -290,11 +292,12 @@ class Client(ProcessBound):
         it.
 
         The pool calls secured workers with the client's credentials, and with `secure` it uses no others. For workers
-        that have a `secret_key`, pass their public key as `server_key`, and a key pair.
+        that have a `secret_key`, pass their public key as `server_key`, and a key pair. Without those, `secure`
+        defaults to the environment variable QUORAL_SECURE_WORKERS.
         """
         return self._engine.add(pools.Pool(
-            self._engine, name, Filter(metadata, zone, secure), check_keys(server_key, public_key, secret_key),
-            announce, timeout, in_flight, heartbeat_timeout, attempts))
+            self._engine, name, Filter(metadata, zone, is_secure(secure, bool(server_key))),
+            check_keys(server_key, public_key, secret_key), announce, timeout, in_flight, heartbeat_timeout, attempts))
 
     # ---- the program's ZeroMQ sockets ----
 
@@ -313,24 +316,26 @@ class Client(ProcessBound):
         _hooks.attach(socket, follower)
         return follower
 
-    def bind(self, socket: zmq.Socket[Any], name: str, *, bind: str = ANY, address: Optional[str] = None,
+    def bind(self, socket: zmq.Socket[Any], name: str, *, bind: Optional[str] = None, address: Optional[str] = None,
              zone: Optional[str] = None, secret_key: Key = "", stop: Optional[Stop] = None, **options: Any) -> Worker:
         """Binds a REP, ROUTER, PULL, PUB, XPUB or PUSH socket, and registers it as an instance of the service `name`.
 
         By default, the socket listens on a free port of all interfaces, and is registered with the IP address from
         which this host reaches the cluster. `address` overrides what is registered, for example behind NAT; its port
         may be "*" for the bound one. `zone` is added to the metadata. With `secret_key`, the socket is a CURVE server.
+        `bind` and `address` default to the environment variables QUORAL_WORKER_BIND and QUORAL_WORKER_ADDRESS.
 
         SIGTERM and SIGINT drain the instance. With `stop`, an Event, signals are left alone and setting the event
         drains it; this is required outside the main thread. The other options are those of `Client.service`.
         """
         check_worker(check_socket(socket), stop)
         options = with_zone(options, zone)
-        binding = Binding(self._engine.session.endpoints, bind, address, secret_key)
+        binding = Binding(self._engine, bind, address, secret_key)
+        options = binding.extend(options)
         return binding.register(socket, lambda public: Worker(socket, self.service(name, public, **options), stop))
 
     def serve(self, name: str, handler: Callable[..., Any], *, concurrency: int = 1, stats: Optional[Stats] = None,
-              secure: bool = False, secret_key: Key = "", allowed_keys: Optional[Iterable[Key]] = None,
+              secure: Optional[bool] = None, secret_key: Key = "", allowed_keys: Optional[Iterable[Key]] = None,
               **options: Any) -> None:
         """Answers requests as an instance of the service `name`, and returns after SIGTERM or SIGINT has drained it.
 
@@ -343,18 +348,22 @@ class Client(ProcessBound):
 
         With `secure`, requests are encrypted, only users with the right to call `name` are accepted, and
         `quoral.caller` returns the user. Error is raised if the cluster has no secret or refuses this worker.
-        Alternatively, `allowed_keys` lists the CURVE public keys of the clients that may connect. The other options are
-        those of `Client.bind`.
+        Alternatively, `allowed_keys` lists the CURVE public keys of the clients that may connect. Without `secret_key`,
+        `secure` defaults to the environment variable QUORAL_SECURE_WORKERS.
+
+        The other options are those of `Client.bind`. Unless you pass `drain`, a drain ends after five seconds without a
+        job, if no caller is connected.
         """
         self._engine.check_wait()
         server = Server(name, _checks.callback("the handler", handler), secret_key, allowed_keys, concurrency, stats)
         try:
-            options["_curve_key"] = server.protect(self._engine, secure)
-            with self.bind(server.socket, name, secret_key=secret_key, **options) as worker, server.serving(worker):
-                if concurrency == 1:
-                    InlineLoop(server).run()
-                else:
-                    ThreadLoop(server).run()
+            options["_extras"] = server.protect(self._engine, secure)
+            with self.bind(server.socket, name, secret_key=secret_key, **options) as worker:
+                with server.serving(worker, "drain" in options):
+                    if concurrency == 1:
+                        InlineLoop(server).run()
+                    else:
+                        ThreadLoop(server).run()
         finally:
             server.socket.close()
             server.flush()

@@ -23,6 +23,7 @@ HEALTH_MIN = 0.001  # the shortest sleep of the client's thread, in seconds
 LEAVE_TIMEOUT = 1.0
 FOLLOWS_MAX, FOLLOWS_BYTES_MAX = 16, 4000
 ADDRESS_MAX, METADATA_BYTES_MAX = 1023, 8191
+REFRESH_BYTES_MAX = 128  # a worker may add "failing", and an IPv6 host in "address" and "Addr"
 SelfT = TypeVar("SelfT", bound="Closing")
 FleetFeed = InstanceSetFeed  # earlier releases exposed it under this name
 
@@ -129,13 +130,14 @@ class Service(Closing):
                  metadata: Optional[Mapping[str, str]] = None, weight: int = 1, ttl: int = 10,
                  is_ready: Optional[Callable[[], bool]] = None, health: float = 1.0, drain: float = 10.0,
                  suspect: Optional[float] = None, follows: Sequence[Prefix] = (), applies_itself: bool = False,
-                 on_state: Optional[Callable[[ServiceState], None]] = None, _curve_key: str = ""):
+                 on_state: Optional[Callable[[ServiceState], None]] = None,
+                 _extras: _instance.Extras = _instance.Extras()):
         super().__init__(engine)
         self.name = check_name("name", name)
         self.instance = secrets.token_hex(8) if instance in ("", None) else check_name("instance", instance)
         self._follows, self._keys = check_follows(engine, follows, applies_itself)
-        self._value = check_value(address, {} if metadata is None else metadata, weight, suspect, self._keys,
-                                  _curve_key)
+        self._value = check_value(address, {} if metadata is None else metadata, weight, suspect, self._keys, _extras)
+        self._extras, self._first_address, self._is_failing = _extras, address, False
         self._applies_itself, self._declared_revision = bool(applies_itself), 0
         # For each prefix: its _change_count at the last history reset, if everything was applied then. Otherwise -1,
         # and _declared_revision decides.
@@ -152,7 +154,7 @@ class Service(Closing):
                                           _checks.whole("ttl", ttl, 1, TTL_MAX), _instance.subscribers(name),
                                           _checks.seconds("drain", drain))
         if self._follows:  # register as unready until the followed keys are applied
-            self._registration.follow.initial_value = _instance.write(self._value, self._keys)
+            self._registration.follow.initial_value = self._encode(self._value)
         if is_ready is None:
             self._set_state("ready")
 
@@ -175,12 +177,30 @@ class Service(Closing):
                          for prefix, is_applied in zip(self._follows, self._are_applied())]
         self._declared_revision = 0
 
+    def _encode(self, value: _instance.Value) -> bytes:
+        return _instance.write(value, self._keys, failing=self._is_failing, open=self._extras.is_open)
+
+    def _refresh(self, now: float) -> float:
+        """Registers a worker's new address or failures. Returns when to check again."""
+        extras, registration = self._extras, self._registration
+        if not extras.address or registration.state >= ServiceState.DRAINING:
+            return math.inf
+        address, address_at = extras.address(now)
+        is_failing, failing_at = extras.is_failing(now) if extras.is_failing else (False, math.inf)
+        if (address, is_failing) != (self._value.address, self._is_failing):
+            self._value, self._is_failing = self._value._replace(address=address), is_failing
+            if self._follows:
+                registration.follow.initial_value = self._encode(self._value._replace(state="unready"))
+            if registration.state != ServiceState.WAITING:
+                registration.amend(self._encode(self._value))
+        return min(address_at, failing_at)
+
     def _set_state(self, state: str) -> None:
         if self._registration.entry.value_number or self._registration.follow.value is not None:
             if state == self._value.state:
                 return
         self._value = self._value._replace(state=state)
-        self._registration.set(_instance.write(self._value, self._keys))
+        self._registration.set(self._encode(self._value))
 
     def _check_health(self, now: float) -> None:
         if now < self._health_at or self._is_closed:
@@ -213,6 +233,7 @@ class Service(Closing):
 
     def _turn(self, now: float) -> float:
         self._check_health(now)
+        refresh_at = self._refresh(now)
         self._registration.follow.applied, self._registration.follow.changed = self._applied()
         self._registration.step(self._engine.session, now)
         self._notify_state(now)
@@ -224,7 +245,7 @@ class Service(Closing):
             self._has_logged_slow_drain = True
             logger.warning("instance %s cannot read /subscribers/%s/, so its drain takes the whole window: %s",
                            self.instance, self.name, self._registration.subscribers_refusal)
-        return min(self._health_at, self._registration.deadline(now))
+        return min(self._health_at, refresh_at, self._registration.deadline(now))
 
     def _notify_state(self, now: float) -> None:
         state = self.state
@@ -235,7 +256,7 @@ class Service(Closing):
     def _drain(self, window: float, now: float) -> None:
         self._value = self._value._replace(state="draining")
         self._health_at = math.inf
-        self._registration.drain(_instance.write(self._value, self._keys), window, now)
+        self._registration.drain(self._encode(self._value), window, now)
 
     def _leave(self, now: float) -> None:
         self._health_at = math.inf
@@ -314,7 +335,7 @@ def check_name(what: str, name: str) -> str:
 
 
 def check_value(address: str, metadata: Mapping[str, str], weight: int, suspect: Optional[float],
-                keys: Tuple[List[str], List[str]], curve_key: str = "") -> _instance.Value:
+                keys: Tuple[List[str], List[str]], extras: _instance.Extras = _instance.Extras()) -> _instance.Value:
     """Validates and returns an instance's value. Other clients would silently ignore an invalid one."""
     if not 1 <= len(_checks.text("the address", address).encode()) <= ADDRESS_MAX:
         raise refuse("the address must be 1 to %d bytes long" % ADDRESS_MAX)
@@ -323,11 +344,12 @@ def check_value(address: str, metadata: Mapping[str, str], weight: int, suspect:
     if len(texts) > _instance.METADATA_MAX or size > METADATA_BYTES_MAX:
         raise refuse("metadata is limited to %d entries and %d bytes" % (_instance.METADATA_MAX, METADATA_BYTES_MAX))
     value = _instance.Value(address, texts, _checks.whole("weight", weight, 0, _instance.WEIGHT_MAX), "unready",
-                            curve_key=curve_key)
+                            curve_key=extras.curve_key)
     if suspect is not None:
         seconds = _checks.seconds("suspect", suspect, 0, _instance.SUSPECT_MS_MAX / 1000)
         value = value._replace(suspect_ms=int(seconds * 1000), has_suspect_ms=True)
-    if len(_instance.write(value._replace(state="draining"), keys)) > _instance.BYTES_MAX:
+    longest = _instance.write(value._replace(state="draining"), keys, open=extras.is_open)
+    if len(longest) + (REFRESH_BYTES_MAX if extras.address else 0) > _instance.BYTES_MAX:
         raise refuse("the instance's JSON value exceeds %d bytes" % _instance.BYTES_MAX)
     return value
 

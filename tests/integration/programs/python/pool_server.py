@@ -1,7 +1,6 @@
-"""pool_server.c with the Python client. With the option asyncio=1, it uses quoral.aio. It has four more jobs:
+"""pool_server.c with the Python client. With the option asyncio=1, it uses quoral.aio. It has three more jobs:
 
     gil     like `hold`, but without releasing the GIL
-    raise   raises an unexpected exception
     cancel  raises asyncio.CancelledError
     alarms  starts a timer signal every 5 ms, as a sampling profiler does
 """
@@ -9,6 +8,7 @@
 import asyncio
 import atexit
 import ctypes
+import logging
 import os
 import signal
 import sys
@@ -73,8 +73,10 @@ async def serve_async(endpoints, service, options):
 
 def main(endpoints, service, *words):
     os.dup2(1, 2)  # the tests read the log
+    logging.basicConfig(level=logging.INFO, format="%(message)s")
     options = {name: int(value) if value.isdigit() else value for name, value in (word.split("=", 1) for word in words)}
     options = {"bind": "tcp://127.0.0.1:*", "ttl": 600, "drain": 600, **options}
+    options = {name: value for name, value in options.items() if value != "default"}
     if STATS is not None:
         options["stats"] = STATS
     if "secure" in options:

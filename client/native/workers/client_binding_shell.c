@@ -1,0 +1,130 @@
+#include "client/native/workers/client_binding_shell.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "base/time/deadline.h"
+#include "client/native/api/client_shell.h"
+#include "client/native/sockets/client_address.h"
+#include "client/native/sockets/client_borrowed_shell.h"
+
+#define BIND_VARIABLE    "QUORAL_WORKER_BIND"
+#define ADDRESS_VARIABLE "QUORAL_WORKER_ADDRESS"
+
+/* A session over loopback survives a change of the network, so the routes are checked periodically. */
+enum { CHECK_US = 2000000 };
+
+static bool starts_with(const char *text, const char *prefix)
+{
+    return strncmp(text, prefix, strlen(prefix)) == 0;
+}
+
+static bool has_any_port(const char *endpoint)
+{
+    const char *port = strrchr(endpoint, ':');
+    return port && (strcmp(port, ":*") == 0 || strcmp(port, ":0") == 0);
+}
+
+/* Leaves *value unchanged if the variable is unset or empty. Returns false after setting quoral_error. */
+static bool read_variable(const char *name, const char **value)
+{
+    const char *text = secure_getenv(name);
+    if (!text || !text[0]) {
+        return true;
+    }
+    *value = text;
+    /* libzmq would silently truncate a port above 65535. */
+    const char *port = starts_with(text, "tcp://") ? strrchr(text, ':') + 1 : "";
+    bool is_number =
+        port[0] && !port[strspn(port, "0123456789")] && strtoul(port, NULL, 10) <= UINT16_MAX;
+    return is_number || strcmp(port, "*") == 0 || starts_with(text, "ipc://") ||
+           client_refuse("%s is '%s', but must be tcp://HOST:PORT, tcp://HOST:* or ipc://PATH",
+                         name, text);
+}
+
+/* Fills in what the program has left open. A program that binds one interface has thereby chosen its address. */
+static bool read_environment(const char **bind, const char **address)
+{
+    bool has_address = *address || (*bind && !client_address_is_wildcard(*bind));
+    if (!*bind) {
+        *bind = "tcp://*:*";
+        if (!read_variable(BIND_VARIABLE, bind)) {
+            return false;
+        }
+    }
+    if (has_address) {
+        return true;
+    }
+    return read_variable(ADDRESS_VARIABLE, address) &&
+           (!*address || has_any_port(*address) || !has_any_port(*bind) ||
+            client_refuse(ADDRESS_VARIABLE " has a fixed port, but the worker binds a random one; "
+                                           "set " BIND_VARIABLE " too, or use the port *"));
+}
+
+static char *derive(const client_binding_t *self)
+{
+    char *host = client_host_find(&self->source, &self->hint,
+                                  client_address_is_ipv6(self->bound) ? AF_UNSPEC : AF_INET);
+    char *address = client_address_registered(self->bound, NULL, host, "");
+    free(host);
+    return address;
+}
+
+char *client_binding_open(client_binding_t *self, const quoral_client_t *client, void *socket,
+                          const char *bind, const char *address)
+{
+    if (!read_environment(&bind, &address)) {
+        return NULL;
+    }
+    char directory[PATH_MAX] = "";
+    if (starts_with(bind, "ipc://")) {
+        if (!getcwd(directory, sizeof directory)) {
+            return client_refuse("cannot find the working directory: %s", zmq_strerror(errno));
+        }
+    } else if (!starts_with(bind, "tcp://")) {
+        return client_refuse("bind does not start with tcp:// or ipc://");
+    }
+    bool is_any_family = starts_with(bind, "tcp://*:");
+    bool is_ipv6 = client_address_is_ipv6(bind);
+    self->is_derived = !address && client_address_is_wildcard(bind);
+    if (self->is_derived) {
+        self->hint = client_host_hint(client->endpoints, client->endpoints_n,
+                                      is_any_family || is_ipv6 ? AF_UNSPEC : AF_INET);
+    }
+    if (is_any_family) { /* the socket is bound only once, so it accepts both families if in doubt */
+        is_ipv6 = address ? client_host_has_only_ipv6(address)
+                          : self->hint.is_unknown || self->hint.member.ss_family == AF_INET6;
+    }
+    if (is_ipv6) {
+        client_borrowed_swap(socket, ZMQ_IPV6, 1);
+    }
+    size_t size = sizeof self->bound;
+    if (!client_borrowed_call(zmq_bind, socket, bind) ||
+        zmq_getsockopt(socket, ZMQ_LAST_ENDPOINT, self->bound, &size) != 0) {
+        return client_refuse("cannot bind %s: %s", bind,
+                             errno == ENODEV
+                                 ? "the host must be *, an interface or a local IP address "
+                                   "such as 127.0.0.1, not a host name"
+                                 : zmq_strerror(errno));
+    }
+    return self->is_derived ? derive(self)
+                            : client_address_registered(self->bound, address, NULL, directory);
+}
+
+char *client_binding_check(client_binding_t *self, const quoral_client_t *client, uint64_t now_us,
+                           uint64_t *deadline_us)
+{
+    if (!self->is_derived || !client_session_member(client->session)) {
+        return NULL;
+    }
+    const struct sockaddr_storage *source = &client->sockets.requests.source;
+    bool is_due = now_us >= self->check_us || memcmp(source, &self->source, sizeof *source) != 0;
+    if (is_due) {
+        self->source = *source;
+        self->check_us = now_us + CHECK_US;
+    }
+    *deadline_us = earlier(*deadline_us, self->check_us);
+    return is_due ? derive(self) : NULL;
+}

@@ -1,0 +1,27 @@
+/* client_binding_shell: binds a worker's socket, and works out the address to register (docs/guides/services.md,
+ * "The worker's address"). Not pure; embedded in a worker. _binding.py does the same. */
+#pragma once
+
+#include "client/native/sockets/client_host_shell.h"
+#include "client/quoral.h"
+
+enum { CLIENT_BINDING_ENDPOINT_BYTES = 256 };
+
+/* Starts zeroed. */
+typedef struct {
+    char bound[CLIENT_BINDING_ENDPOINT_BYTES]; /* ZMQ_LAST_ENDPOINT */
+    bool is_derived; /* nobody has named a host, so the address follows the session */
+    client_host_hint_t hint;
+    struct sockaddr_storage source; /* of the session, at the last check */
+    uint64_t check_us;
+} client_binding_t;
+
+/* Binds the socket. `bind` and `address` are the program's, or NULL. Returns the address to register, which the caller
+ * frees, or NULL after setting quoral_error. A derived address is a guess until client_binding_check confirms it. */
+char *client_binding_open(client_binding_t *self, const quoral_client_t *client, void *socket,
+                          const char *bind, const char *address);
+
+/* Call this in each turn of the client's thread. Returns the derived address, which the caller frees, or NULL if no
+ * check is due. Lowers *deadline_us to the time of the next. */
+char *client_binding_check(client_binding_t *self, const quoral_client_t *client, uint64_t now_us,
+                           uint64_t *deadline_us);

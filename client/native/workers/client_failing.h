@@ -1,0 +1,26 @@
+/* client_failing: decides whether a worker's registration says "failing". Pure; embedded in a worker. _failing.py does
+ * the same. */
+#pragma once
+
+#include <stdatomic.h>
+
+#include "client/quoral.h"
+
+enum {
+    CLIENT_FAILING_STREAK =
+        4, /* a pool avoids the worker after this many, so more would come only slowly */
+    CLIENT_FAILING_GAP_US =
+        10000000, /* between two changes, because each is a write that all callers receive */
+};
+
+/* Starts zeroed. */
+typedef struct {
+    atomic_int streak; /* unexpected failures in a row, up to CLIENT_FAILING_STREAK */
+    bool is_reported;
+    uint64_t change_us; /* when `is_reported` may change again */
+} client_failing_t;
+
+/* Records the result of a job, on one thread at a time. Returns true if client_failing_step should be called. */
+bool client_failing_note(client_failing_t *self, quoral_code_t code);
+/* Returns what to register, and lowers *deadline_us if a change is postponed. It may run on another thread. */
+bool client_failing_step(client_failing_t *self, uint64_t now_us, uint64_t *deadline_us);

@@ -1,0 +1,74 @@
+"""Finds an address of this host that others can probably reach, by the rules in client_host_shell.h. Sends nothing."""
+
+from __future__ import annotations
+
+import contextlib
+import ipaddress
+import re
+import socket
+from typing import Any, Iterable, NamedTuple, Optional, Tuple
+
+LOOPBACK = "127.0.0.1"
+SIOCGIFADDR, IFREQ_BYTES = 0x8915, 40  # netdevice(7)
+
+
+class Hint(NamedTuple):
+    """What the configured endpoints reveal before there is a session."""
+
+    family: int = socket.AF_UNSPEC
+    member: Any = None  # the socket address of the first that this host reaches from a usable address
+    is_unknown: bool = False  # there is no such member, but an endpoint that does not resolve or has no route yet
+
+
+def unmapped(host: str) -> str:
+    """Removes the prefix with which an IPv6 socket reports an IPv4 address."""
+    return re.sub(r"^::ffff:(?=.*\.)", "", host)
+
+
+def usable(host: str, allows_ipv6: bool = True) -> str:
+    """Returns the IP address, or "" if other hosts cannot use it."""
+    ip = ipaddress.ip_address(unmapped(host).partition("%")[0] or LOOPBACK)
+    return "" if ip.is_loopback or (ip.version == 6 and (ip.is_link_local or not allows_ipv6)) else str(ip)
+
+
+def source_toward(family: int, member: Any) -> str:
+    """Returns "" if there is no route. Connecting a UDP socket only selects the route."""
+    with contextlib.suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
+        probe.connect(member)
+        return str(probe.getsockname()[0])
+    return ""
+
+
+def default_route_host() -> Optional[str]:
+    """Returns the IPv4 address of the interface that has the default route, if the system is Linux and has one."""
+    with contextlib.suppress(OSError, ValueError), open("/proc/net/route", "rb") as table:
+        import fcntl  # here, so that the package can be imported on systems without it
+        rows = [line.split() for line in table][1:]
+        _, name = min((int(row[6]), row[0]) for row in rows if row[1] == row[7] == b"00000000" and row[0] != b"*")
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+            return socket.inet_ntoa(fcntl.ioctl(probe, SIOCGIFADDR, name.ljust(IFREQ_BYTES, b"\0"))[20:24])
+    return None
+
+
+def find_hint(members: Iterable[Tuple[str, str]], family: int) -> Hint:
+    """Takes hosts and ports, and may block to resolve them. IPv4 is preferred, as it is by ZeroMQ sockets."""
+    is_unknown = False
+    for host, port in members:
+        has_route = not host
+        with contextlib.suppress(OSError, UnicodeError):
+            routes = socket.getaddrinfo(host, port, family, socket.SOCK_DGRAM) if host else []
+            for route_family, _, _, _, member in sorted(routes, key=lambda route: route[0] != socket.AF_INET):
+                source = source_toward(route_family, member)
+                if usable(source):
+                    return Hint(route_family, member)
+                has_route = has_route or bool(source)
+        is_unknown = is_unknown or not has_route
+    return Hint(is_unknown=is_unknown)
+
+
+def find_host(source: str, hint: Hint, allows_ipv6: bool) -> str:
+    """`source` is the local address of a session, or "". This function does not block."""
+    host = usable(source, allows_ipv6)
+    if not host and hint.member:
+        host = usable(source_toward(hint.family, hint.member), allows_ipv6)
+    return host or default_route_host() or LOOPBACK
