@@ -218,9 +218,15 @@ class ChangeReaderTest(unittest.TestCase):
 
     def test_an_election_causes_no_failover_but_an_outage_does(self):
         rig = Rig().run(1)
-        rig.error = (Code.UNAVAILABLE, b"etcdserver: no leader")
+        rig.error = (Code.UNAVAILABLE, b"etcdserver: leader changed")
         self.assertEqual(rig.run(2).sessions, 1)
         self.assertGreater(rig.run(4).sessions, 1)
+
+    def test_a_member_that_is_behind_is_left_at_once(self):
+        """An election does not end a watch with this error, unless it lasts for several election timeouts."""
+        rig = Rig().run(1)
+        rig.error = (Code.UNAVAILABLE, b"etcdserver: no leader")
+        self.assertGreater(rig.run(1).sessions, 1)
 
     def test_writes_wait_until_now_is_known(self):
         for revision in (0, 3):

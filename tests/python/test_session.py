@@ -112,6 +112,39 @@ class SessionTest(unittest.TestCase):
         self.assertEqual([call.error for call in answered], [None] * 3)
         self.assertEqual(answered, calls)
 
+    def test_a_member_that_is_behind_is_left_at_once_and_only_refused_writes_are_resent(self):
+        session, member, errors = Session(["tcp://a:1", "tcp://b:1"]), Member(None), {}
+
+        def write(body):
+            session.call(Call("a.B/C", body, lambda call, now: errors.update({body: call.error}), yields=True), 0)
+
+        def sent():
+            session.step(0)
+            found = {}
+            for frames in iter(lambda: session.output(0), None):
+                if frames[0][3] == _native.HELLO:
+                    session.message(session.link.number, member.receive(frames, {})[0], 0)
+                else:
+                    found[frames[2]] = _native.HEADER.unpack(frames[0])[5]
+            return found
+
+        def fail(number, text):
+            session.message(session.link.number, member.answer(_native.DONE, number, Code.UNAVAILABLE, text), 0)
+
+        write(b"begun")
+        write(b"refused")
+        first = sent()
+        fail(first[b"refused"], b"etcdserver: no leader")
+        write(b"later")
+        self.assertEqual(sent(), {})
+        fail(first[b"begun"], b"etcdserver: request timed out")
+        second = sent()
+        self.assertEqual((session.link.endpoint, list(second)), ("tcp://b:1", [b"refused", b"later"]))
+        fail(second[b"later"], b"etcdserver: no leader")  # too soon for another failover
+        self.assertIsNone(session.moving_until)
+        self.assertEqual({body: error.may_have_happened for body, error in errors.items()},
+                         {b"begun": True, b"later": False})
+
     def test_a_new_credential_loses_no_write_and_delays_no_renewal(self):
         session, ended, member = Session(["tcp://a:1", "tcp://b:1"]), [], Member(None)
         revoked = (Code.UNAUTHENTICATED, b"quoral: the credential is missing, unknown or revoked")

@@ -185,7 +185,6 @@ static void welcome(client_session_t *self, slice_t body, uint64_t now_us)
     self->phase = UP;
     self->ask_endpoints_us = 0;
     self->is_learner = false;
-    self->is_voter = false;
     self->member = read.member;
     self->heartbeat_us = read.heartbeat_us;
     self->window = read.window;
@@ -223,7 +222,6 @@ static void on_done(client_session_t *self, const native_message_t *message, uin
     client_calls_remove(&self->calls, call);
     /* Caches call at the start of each session, so counting their refusals would reconnect without a pause. */
     self->refusals = code == GRPC_UNAVAILABLE ? self->refusals + !call->is_for_cache : 0;
-    self->is_voter |= code == GRPC_OK && !call->is_repeatable;
     if (code == GRPC_DEADLINE_EXCEEDED) {
         client_session_check_leader(self, call, now_us);
     }
@@ -239,6 +237,8 @@ static void on_done(client_session_t *self, const native_message_t *message, uin
         self->is_learner = true;
         client_calls_wait_again(&self->calls, call); /* for another member */
         client_session_move(self, now_us);
+    } else if (client_session_move_if_refused(self, call, code, message->body, now_us)) {
+        client_calls_wait_again(&self->calls, call);
     } else if (client_login_should_retry(&self->login, call, code, message->body)) {
         call->had_login = true;
         client_calls_wait(&self->calls, call, true);

@@ -1,11 +1,17 @@
-/* The part of client_session that leaves a member without a leader after a call has timed out.
+/* The part of client_session that leaves a member that is behind or has no leader.
  *
  * A member in a minority partition answers heartbeats, and holds each request for longer than the client waits. The
- * client therefore sees only timeouts, as it does on a slow member. Maintenance/Status tells the two apart. */
+ * client therefore sees only timeouts, as it does on a slow member. Maintenance/Status tells the two apart.
+ *
+ * A member that is behind answers "no leader" at once, and only to requests that it has not begun. */
 #include "client/native/connection/client_session_private.h"
 
 #include "base/wire.h"
 #include "messages/field_numbers.h"
+
+/* Only the first "no leader" after this long without one starts a failover. Further ones suggest that no member
+ * has a leader. */
+enum { REFUSAL_QUIET_US = 3000000 };
 
 /* Returns whether the StatusResponse is well-formed and names no leader. */
 static bool is_leaderless(slice_t response)
@@ -39,4 +45,18 @@ void client_session_check_leader(client_session_t *self, const client_call_t *ti
                                             .owner = self};
         client_session_call(self, &self->status_call, now_us);
     }
+}
+
+bool client_session_move_if_refused(client_session_t *self, const client_call_t *call,
+                                    grpc_code_t code, slice_t text, uint64_t now_us)
+{
+    if (code != GRPC_UNAVAILABLE || !slice_equal(text, slice_str(api_error_text(API_NO_LEADER)))) {
+        return false;
+    }
+    if (now_us >= self->refusal_moves_us) {
+        client_session_move(self, now_us);
+    }
+    self->refusal_moves_us = now_us + REFUSAL_QUIET_US;
+    /* No write is sent during a failover, so none overtakes this one. The owner of a stream resumes it. */
+    return self->is_failing_over && !call->is_repeatable && !call->on_message && !call->is_bare;
 }

@@ -130,7 +130,7 @@ bool client_session_output(client_session_t *self, uint64_t now_us,
 buf_t client_session_take_body(client_session_t *self)
 {
     buf_t body = {0};
-    bool stays = self->is_voter || self->cfg.endpoints_n == 1; /* it cannot fail over */
+    bool stays = !client_failover_has_alternative(&self->failover);
     if (self->sent && !self->sent->is_repeatable && stays && !self->cfg.has_new_credential &&
         self->login.call.body.len == 0) { /* it is never resent */
         body = self->sent->body;

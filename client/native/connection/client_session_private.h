@@ -50,10 +50,10 @@ struct client_session {
     unsigned refusals; /* consecutive calls that the member could not serve */
     bool is_failing_over;
     uint64_t failover_until_us;
+    uint64_t refusal_moves_us; /* from this time on, a single "no leader" starts a failover */
     client_session_rotation_t rotation;
     uint64_t rotation_until_us; /* when ROTATION_WAITING ends at the latest */
     bool is_learner;            /* the member has rejected a call because it is a learner */
-    bool is_voter;              /* the member has executed a write, so it is not a learner */
 
     bool accepts_parts; /* the member accepts PART messages; 0.6.0 and earlier do not */
     client_upload_t upload;
@@ -79,6 +79,10 @@ struct client_session {
 /* Called when a call that was sent has timed out. Fails over if the member has no leader. */
 void client_session_check_leader(client_session_t *self, const client_call_t *timed_out,
                                  uint64_t now_us);
+/* Called when a call has ended. Fails over if its error is "no leader", and returns true if the call is a write that
+ * should be sent to the next member. */
+bool client_session_move_if_refused(client_session_t *self, const client_call_t *call,
+                                    grpc_code_t code, slice_t text, uint64_t now_us);
 /* Ends ROTATION_WAITING if that is due. */
 void client_session_step_rotation(client_session_t *self, uint64_t now_us);
 /* Called when a call has ended. Returns true if its credential was refused, and the next link will have a new one. */

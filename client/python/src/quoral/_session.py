@@ -20,6 +20,7 @@ from .errors import Code, Error
 
 SILENT_INTERVALS = 3
 REFUSALS_IN_A_ROW = 3  # UNAVAILABLE errors before failing over, since this member probably has no leader
+REFUSAL_QUIET = 3.0  # a "no leader" this soon after another suggests that no member has one, and starts no failover
 FAILOVER_TIMEOUT = 5.0  # how long a failover waits for writes in flight
 ROTATION_TIMEOUT = 30.0  # how long a new credential waits for the program's writes, while leases are still renewed
 ROTATION_REASON = "reconnecting with the new credential"
@@ -68,6 +69,7 @@ class Session:
         self.received_at = self.pinged_at = 0.0
         self.received = self.acknowledged = 0
         self.refusals = 0  # consecutive
+        self.refusal_moves_at = 0.0  # from this time on, a single "no leader" starts a failover
         self.moving_until: Optional[float] = None
         # Asked when the member refuses the link's credential. If the next link will have another, the refused call
         # waits for that link.
@@ -293,6 +295,8 @@ class Session:
             self.is_learner = True
             self.calls.wait(call)  # retry on another member
             self.move(now)
+        elif code == Code.UNAVAILABLE and not may_be_done(code, text) and self._move_after_refusal(call, now):
+            self.calls.wait(call)
         elif text in LOGIN_TEXTS and self.login_body and not call.had_login and call is not self.login:
             call.had_login = True
             self.calls.wait(call, in_front=True)
@@ -321,6 +325,17 @@ class Session:
             self._fail(call, Code.INTERNAL, "quoral: " + text, False, now)
 
     # ---- members without a leader ----
+
+    def _move_after_refusal(self, call: Call, now: float) -> bool:
+        """Fails over after the error "no leader". Returns whether the call is a write to send to the next member.
+
+        A member that is behind gives that answer at once, and only to requests that it has not begun.
+        """
+        if now >= self.refusal_moves_at:
+            self.move(now)
+        self.refusal_moves_at = now + REFUSAL_QUIET
+        # No write is sent during a failover, so none overtakes this one. The owner of a stream resumes it.
+        return self.moving_until is not None and not call.is_repeatable and not call.on_message
 
     def _check_leader(self, now: float) -> None:
         """Called when a call that was sent has timed out. Fails over if the member has no leader.

@@ -186,12 +186,13 @@ TEST(a_new_credential_loses_no_write_and_delays_no_renewal)
     static const char *const bodies[] = {"a", "b", "c", "d"};
     const slice_t revoked = slice_str(api_error_text(API_CREDENTIAL_REFUSED));
     bool is_replaced = true;
-    rig_t rig = {.client = client_session_new(&(client_session_cfg_t){.endpoints = addresses,
-                                                                      .endpoints_n = 2,
-                                                                      .dial_timeout_us = DIAL_US,
-                                                                      .waiting_max = 100,
-                                                                      .has_new_credential = read_flag,
-                                                                      .arg = &is_replaced})};
+    rig_t rig = {.client =
+                     client_session_new(&(client_session_cfg_t){.endpoints = addresses,
+                                                                .endpoints_n = 2,
+                                                                .dial_timeout_us = DIAL_US,
+                                                                .waiting_max = 100,
+                                                                .has_new_credential = read_flag,
+                                                                .arg = &is_replaced})};
     probe_t *writes[4];
     uint64_t ids[4];
     bring_up(&rig);
@@ -474,9 +475,9 @@ TEST(hello_first_means_a_new_session_with_the_same_member)
     rig.sent = 0;
     say(&rig, NATIVE_ERROR, rig.got.header.call, NATIVE_HELLO_FIRST, slice_str("hello first"));
     assert_true(probe->call.may_have_happened);
-    assert_string_equal(
-        client_session_reason(rig.client),
-        "tcp://a:1: the server has dropped this client's session, for example after a long silence");
+    assert_string_equal(client_session_reason(rig.client),
+                        "tcp://a:1: the server has dropped this client's session, for example "
+                        "after a long silence");
     bring_up(&rig);
     assert_string_equal(client_session_endpoint(rig.client), "tcp://a:1");
     free_probe(&probe);
@@ -589,6 +590,43 @@ TEST(reads_that_are_refused_are_repeated_and_then_another_member_is_asked)
     end(&rig);
 }
 
+static probe_t *unary_write(rig_t *rig, const char *body)
+{
+    probe_t *probe = call(rig, body, false);
+    probe->call.on_message = NULL;
+    return probe;
+}
+
+TEST(a_member_that_is_behind_is_left_at_once_and_only_refused_writes_are_resent)
+{
+    rig_t rig = new_rig(2);
+    slice_t no_leader = slice_str(api_error_text(API_NO_LEADER));
+    bring_up(&rig);
+    probe_t *begun = unary_write(&rig, "1");
+    probe_t *refused = unary_write(&rig, "2");
+    uint64_t begun_id = expect_body(&rig, "1");
+    say(&rig, NATIVE_DONE, expect_body(&rig, "2"), GRPC_UNAVAILABLE, no_leader);
+    probe_t *later = unary_write(&rig, "3");
+    assert_false(take(&rig));
+    say(&rig, NATIVE_DONE, begun_id, GRPC_UNAVAILABLE, slice_str(api_error_text(API_TIMEOUT)));
+    assert_true(begun->call.may_have_happened);
+
+    bring_up(&rig);
+    assert_string_equal(client_session_endpoint(rig.client), "tcp://b:1");
+    say(&rig, NATIVE_DONE, expect_body(&rig, "2"), GRPC_OK, slice_str("ok"));
+    assert_string_equal(refused->answer, "ok");
+
+    /* Another refusal so soon does not start another failover. */
+    say(&rig, NATIVE_DONE, expect_body(&rig, "3"), GRPC_UNAVAILABLE, no_leader);
+    assert_int_equal(later->done, 1);
+    assert_false(later->call.may_have_happened);
+    assert_false(take(&rig));
+    free_probe(&begun);
+    free_probe(&refused);
+    free_probe(&later);
+    end(&rig);
+}
+
 /* The next call has this body, and its answer is that of a learner. */
 static void refuse_as_learner(rig_t *rig, const char *body)
 {
@@ -696,7 +734,8 @@ TEST(endpoints_are_tried_in_turn_with_pauses_between_rounds)
     for (int round = 0; round < 8; round++) {
         for (size_t endpoint = 0; endpoint < 2; endpoint++) {
             expect(&rig, NATIVE_HELLO);
-            assert_string_equal(client_session_endpoint(rig.client), endpoint ? "tcp://b:1" : "tcp://a:1");
+            assert_string_equal(client_session_endpoint(rig.client),
+                                endpoint ? "tcp://b:1" : "tcp://a:1");
             rig.now_us += DIAL_US;
             client_session_step(rig.client, rig.now_us);
         }

@@ -439,10 +439,20 @@ TEST(a_new_watch_holds_only_later_writes)
 TEST(an_election_causes_no_failover_but_an_outage_does)
 {
     rig_t *rig = begin(0, 0);
-    rig->error = API_NO_LEADER;
+    rig->error = API_LEADER_CHANGED;
     run(rig, 2, true);
     assert_int_equal(rig->sessions, 1);
     run(rig, 4, true);
+    assert_true(rig->sessions > 1);
+    end(rig, GRPC_OK);
+}
+
+/* An election does not end a watch with this error, unless it lasts for several election timeouts. */
+TEST(a_member_that_is_behind_is_left_at_once)
+{
+    rig_t *rig = begin(0, 0);
+    rig->error = API_NO_LEADER;
+    run(rig, 1, true);
     assert_true(rig->sessions > 1);
     end(rig, GRPC_OK);
 }
