@@ -95,6 +95,7 @@ def generations(member):
 
 
 def installed(member):
+    member.await_queued_log()
     with open(member.log_path, "rb") as log:
         return log.read().count(b"installs a snapshot")
 

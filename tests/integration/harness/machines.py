@@ -141,6 +141,7 @@ class Machine(support.Server):
 
     def conflicts(self):
         """The log lines about its own conflicts and those of others, from all its starts."""
+        self.await_queued_log()
         return CONFLICT_LINE.findall(pathlib.Path(self.log_path).read_text(encoding="utf-8")) if self.starts else []
 
 
