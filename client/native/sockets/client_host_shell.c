@@ -5,13 +5,19 @@
 #include <limits.h>
 #include <net/if.h>
 #include <netdb.h>
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "base/xalloc.h"
+#include "client/native/client_thread_shell.h"
+#include "client/native/connection/client_lookup_shell.h"
 #include "client/native/sockets/client_address.h"
+
+/* A name that hangs must not hold up a worker whose session can use another member. */
+enum { LOOKUPS_US = 1000000 };
 
 /* Returns the address as text, or NULL if other hosts cannot use it. `family` is AF_INET or AF_UNSPEC. */
 static char *usable_text(const void *address, int family)
@@ -52,14 +58,14 @@ static struct sockaddr_storage source_toward(const struct sockaddr_storage *peer
 
 /* Sets *member if this host reaches one of the `peers` from a usable address. IPv4 is preferred, because ZeroMQ sockets
  * use only IPv4 by default. Returns whether any of them has a route. */
-static bool choose_member(const struct addrinfo *peers, struct sockaddr_storage *member)
+static bool choose_member(const struct addrinfo *peers, int family, struct sockaddr_storage *member)
 {
     bool has_route = false;
     for (; peers && member->ss_family != AF_INET; peers = peers->ai_next) {
         struct sockaddr_storage peer = {0};
         memcpy(&peer, peers->ai_addr, peers->ai_addrlen);
         struct sockaddr_storage source = source_toward(&peer);
-        char *text = usable_text(&source, AF_UNSPEC);
+        char *text = usable_text(&source, family);
         if (text && (!member->ss_family || peer.ss_family == AF_INET)) {
             *member = peer;
         }
@@ -69,21 +75,34 @@ static bool choose_member(const struct addrinfo *peers, struct sockaddr_storage 
     return has_route;
 }
 
+/* Returns the addresses, which the caller frees, or NULL if there are none in time. */
+static struct addrinfo *resolve(const char *url, uint64_t until_us)
+{
+    struct addrinfo *addresses = NULL;
+    client_lookup_t *lookup = client_lookup_url(url, &addresses);
+    if (!lookup) {
+        return addresses;
+    }
+    struct pollfd item = {.fd = client_lookup_fd(lookup), .events = POLLIN};
+    for (uint64_t now_us = client_now_us(); now_us < until_us && !client_lookup_is_done(lookup);
+         now_us = client_now_us()) {
+        poll(&item, 1, client_poll_ms(until_us, now_us));
+    }
+    addresses = client_lookup_is_done(lookup) ? client_lookup_take(lookup) : NULL;
+    client_lookup_destroy(&lookup);
+    return addresses;
+}
+
 client_host_hint_t client_host_hint(char *const *endpoints, size_t endpoints_n, int family)
 {
     client_host_hint_t hint = {0};
-    const struct addrinfo wanted = {
-        .ai_family = family, .ai_socktype = SOCK_DGRAM, .ai_flags = AI_NUMERICSERV};
+    uint64_t until_us = client_now_us() + LOOKUPS_US;
     for (size_t i = 0; i < endpoints_n && !hint.member.ss_family; i++) {
-        char *host = client_address_host(endpoints[i]);
-        struct addrinfo *peers = NULL;
-        if (host && getaddrinfo(host, strrchr(endpoints[i], ':') + 1, &wanted, &peers) == 0) {
-            hint.is_unknown |= !choose_member(peers, &hint.member);
-            freeaddrinfo(peers);
-        } else if (host) {
-            hint.is_unknown = true;
+        if (strncmp(endpoints[i], "tcp://", strlen("tcp://")) == 0) {
+            struct addrinfo *peers = resolve(endpoints[i], until_us);
+            hint.is_unknown |= !choose_member(peers, family, &hint.member);
+            free(peers);
         }
-        free(host);
     }
     hint.is_unknown = hint.is_unknown && !hint.member.ss_family;
     return hint;

@@ -14,7 +14,7 @@ typedef struct {
         is_unknown; /* there is no such member, but an endpoint that does not resolve or has no route yet */
 } client_host_hint_t;
 
-/* May block to resolve names. `family` is AF_INET, or AF_UNSPEC to allow IPv6. */
+/* Waits up to a second for names. `family` is AF_INET, or AF_UNSPEC to allow IPv6. */
 client_host_hint_t client_host_hint(char *const *endpoints, size_t endpoints_n, int family);
 
 /* Returns a numeric address, which the caller frees. It does not block. It uses the first of these that exists, is of

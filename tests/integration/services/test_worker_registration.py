@@ -85,8 +85,9 @@ def test_address_comes_from_the_session_and_follows_it(network, build, new_clust
     ip("link add name other type bridge", "address add 10.74.0.1/24 dev other", "link set other up",
        "route add default dev other")
     names, launcher = NameServer(directory, host="127.0.0.1"), Launcher(World(build, cluster))
+    names.addresses["hangs.test"] = None
     options = {"bind": "default", "credentials": cluster.credentials("root") if secret else "",
-               "endpoints": cluster.native.replace(node.address, "member.test")}
+               "endpoints": "hangs.test:2381," + cluster.native.replace(node.address, "member.test")}
     pairs = one_of_each(launcher, QUORAL_SECURE_WORKERS=str(secret).lower(), **options)
     fixed = [Service(launcher, kind, kind).worker(QUORAL_WORKER_ADDRESS="tcp://10.74.0.1:*", **options)
              for kind in LANGUAGES]

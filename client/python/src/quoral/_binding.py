@@ -130,8 +130,7 @@ class Binding:
             if host == "*":
                 self._is_ipv6 = ":" in public_host or bool(is_name(public_host) and has_only_ipv6(public_host))
         elif is_wildcard(host):
-            self._hint = find_hint(map(split, engine.session.endpoints),
-                                   socket.AF_INET if host == "0.0.0.0" else socket.AF_UNSPEC)
+            self._hint = find_hint(engine.session.endpoints, allows_ipv6=host != "0.0.0.0")
             if host == "*":  # the socket is bound only once, so it accepts both families if in doubt
                 self._is_ipv6 = self._hint.is_unknown or self._hint.family == socket.AF_INET6
 

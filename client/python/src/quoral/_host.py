@@ -6,9 +6,14 @@ import contextlib
 import ipaddress
 import re
 import socket
-from typing import Any, Iterable, NamedTuple, Optional, Tuple
+import threading
+import time
+from typing import Any, Iterable, List, NamedTuple, Optional, Tuple
+
+from ._lookup import Lookup
 
 LOOPBACK = "127.0.0.1"
+LOOKUPS = 1.0  # seconds; a name that hangs must not hold up a worker whose session can use another member
 SIOCGIFADDR, IFREQ_BYTES = 0x8915, 40  # netdevice(7)
 
 
@@ -50,18 +55,32 @@ def default_route_host() -> Optional[str]:
     return None
 
 
-def find_hint(members: Iterable[Tuple[str, str]], family: int) -> Hint:
-    """Takes hosts and ports, and may block to resolve them. IPv4 is preferred, as it is by ZeroMQ sockets."""
-    is_unknown = False
-    for host, port in members:
-        has_route = not host
-        with contextlib.suppress(OSError, UnicodeError):
-            routes = socket.getaddrinfo(host, port, family, socket.SOCK_DGRAM) if host else []
-            for route_family, _, _, _, member in sorted(routes, key=lambda route: route[0] != socket.AF_INET):
-                source = source_toward(route_family, member)
-                if usable(source):
-                    return Hint(route_family, member)
-                has_route = has_route or bool(source)
+def resolve(url: str, until: float) -> List[Tuple[int, Any]]:
+    """Returns the families and socket addresses of a TCP endpoint, IPv4 first, or nothing if that takes too long."""
+    done = threading.Event()
+    lookup = Lookup(url, done.set)
+    found: List[Tuple[int, Any]] = []
+    if lookup.is_done or done.wait(max(until - time.monotonic(), 0)):
+        for numeric in lookup.urls:
+            host, _, port = re.split("[/;]", numeric)[-1].rpartition(":")
+            with contextlib.suppress(OSError, UnicodeError):
+                family, *_, address = socket.getaddrinfo(host.strip("[]"), port, flags=socket.AI_NUMERICHOST)[0]
+                found.append((family, address))
+    return found
+
+
+def find_hint(endpoints: Iterable[str], allows_ipv6: bool) -> Hint:
+    """Waits up to a second for names."""
+    is_unknown, until = False, time.monotonic() + LOOKUPS
+    for url in endpoints:
+        if not url.startswith("tcp://"):
+            continue
+        has_route = False
+        for family, member in resolve(url, until):
+            source = source_toward(family, member)
+            if usable(source, allows_ipv6):
+                return Hint(family, member)
+            has_route = has_route or bool(source)
         is_unknown = is_unknown or not has_route
     return Hint(is_unknown=is_unknown)
 
