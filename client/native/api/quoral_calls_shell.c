@@ -140,9 +140,6 @@ static void set_login(quoral_client_t *client, const buf_t *request, client_logi
 {
     pthread_mutex_lock(&client->lock);
     client_session_login(client->session, buf_slice(request), outcome);
-    for (size_t i = 0; outcome == LOGIN_ACCEPTED && i < client->feeds.n; i++) {
-        client_feed_logged_in(client->feeds.feeds[i]);
-    }
     client_wake(client);
     pthread_mutex_unlock(&client->lock);
 }

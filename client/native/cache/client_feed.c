@@ -144,11 +144,6 @@ grpc_code_t client_feed_denial(const client_feed_t *self)
     return client_cache_loaded(self->cache) ? GRPC_OK : self->marks.denial;
 }
 
-void client_feed_logged_in(client_feed_t *self)
-{
-    self->marks.denial = GRPC_OK;
-}
-
 /* ---- questions ---- */
 
 static void on_kv(void *owner, const native_kv_t *kv)

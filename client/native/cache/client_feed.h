@@ -29,10 +29,8 @@ void client_feed_mark(client_feed_t *self, const native_mark_t *mark, uint64_t n
 void client_feed_fall_back(client_feed_t *self, uint64_t now_us);
 /* The error with which the member denies access, or an empty slice. */
 slice_t client_feed_refusal(const client_feed_t *self);
-/* The code of that error while it keeps the cache from loading for the first time, or GRPC_OK. */
+/* The code of the last denial until the cache has loaded for the first time, or GRPC_OK. */
 grpc_code_t client_feed_denial(const client_feed_t *self);
-/* Forgets the denial, which applied to the previous user. */
-void client_feed_logged_in(client_feed_t *self);
 /* Asks what the cache wants to know. `may_watch` is as for client_progress_step. */
 void client_feed_step(client_feed_t *self, client_session_t *session, bool may_watch,
                       uint64_t now_us);

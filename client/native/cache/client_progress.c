@@ -28,7 +28,7 @@ void client_progress_answered(client_progress_t *self, grpc_code_t code, slice_t
                      code == GRPC_INVALID_ARGUMENT;
     bool is_refused = is_denied || client_call_needs_voter(code, text);
     if (is_refused || code == GRPC_OK) {
-        self->denial = is_denied ? code : GRPC_OK;
+        self->denial = is_denied ? code : self->denial;
         self->is_poll_refused = false;
         buf_clear(&self->refusal);
         buf_append(&self->refusal, text.data, is_refused ? text.len : 0);

@@ -29,7 +29,7 @@ typedef struct {
     int64_t from;         /* the poll looks for changes after this revision */
     int64_t newest;       /* newest revision that the poll has found */
     buf_t refusal;        /* the server's error if it denies access, or empty */
-    grpc_code_t denial;   /* its code; OK if another member or a newer login may succeed */
+    grpc_code_t denial;   /* of the last denial; only a loaded cache disproves it */
     bool is_poll_refused; /* `refusal` is from the poll, so it lapses once publishing resumes */
 } client_progress_t;
 

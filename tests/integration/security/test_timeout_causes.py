@@ -1,5 +1,6 @@
 """A wait that times out reports its cause, in libquoral, the Python client and quoralctl."""
 
+import asyncio
 import contextlib
 import ctypes
 import os
@@ -40,9 +41,7 @@ class Library:
         self.objects = []
         client = self.new("client", ctypes.byref(ClientOptions(endpoint.encode(), 0, 0, 0, *keys)), None)
         if user:
-            self.library.quoral_client_login.restype = ctypes.c_void_p
-            result = ctypes.c_void_p(self.library.quoral_client_login(client, user.encode(), b"word"))
-            self.library.quoral_result_destroy(ctypes.byref(result))
+            self.login(user)
         self.waits = {
             "cache": self.waiter("cache", [client, Bytes(b"a/", 2), None], ctypes.c_int64(1)),
             "discovery": self.waiter("discovery", [client, b"web", None], ctypes.c_int64(1)),
@@ -50,6 +49,11 @@ class Library:
             "lock": self.waiter("lock", [client, b"job", None], LOCK_HELD),
             "service": self.waiter("service", [client, ctypes.byref(ServiceOptions(b"web", b"one", b"w:1"))],
                                    SERVICE_REGISTERED)}
+
+    def login(self, user):
+        self.library.quoral_client_login.restype = ctypes.c_void_p
+        result = ctypes.c_void_p(self.library.quoral_client_login(dict(self.objects)["client"], user.encode(), b"word"))
+        self.library.quoral_result_destroy(ctypes.byref(result))
 
     def new(self, kind, *arguments):
         function = getattr(self.library, "quoral_%s_new" % kind)
@@ -76,7 +80,7 @@ class Python:
     def __init__(self, build, endpoint, keys, user):
         sys.path.insert(0, os.path.join(support.ROOT, "client", "python", "src"))
         try:
-            import quoral
+            import quoral.aio
         finally:
             sys.path.pop(0)
         self.quoral = quoral
@@ -157,6 +161,12 @@ def test_a_denied_python_cache_raises_until_it_has_permission(build, secured):
 
         views = [client.prefix("a/"), client.key("a/eve"), client.discover("web")]
         support.wait_until("all reads raise", lambda: all(map(is_denied, views)))
+        client.login("nobody", "word")
+        assert all(map(is_denied, views))
+        secured.stop()
+        support.wait_until("the client notices", lambda: not client._engine.session.member)
+        assert all(map(is_denied, views))
+        secured.start()
         client._engine.timeout = 0
         with client.prefix("a/") as late:
             support.wait_until("the read in the block raises", lambda: is_denied(late))
@@ -165,6 +175,25 @@ def test_a_denied_python_cache_raises_until_it_has_permission(build, secured):
             with client.key("a/eve") as fresh:  # a denial is no outage, so it has not used up the timeout
                 assert len(fresh) == 1
         assert [len(list(view.wait())) for view in views] == [1, 1, 0]
+
+
+def test_denied_asyncio_objects_raise_until_a_login_gives_permission(build, secured):
+    async def main():
+        async with quoral.aio.Client(secured.native, support.PATIENCE_S) as client:
+            await client.login("nobody", "word")
+            cache, found, pool = client.prefix("a/"), client.discover("web"), client.pool("web")
+            end = time.monotonic() + support.PATIENCE_S
+            for wait in (cache.wait, found.wait, lambda timeout: pool.request(b"", timeout)):
+                while DENIED not in str(*await asyncio.gather(wait(timeout=WAIT_MS / 1000), return_exceptions=True)):
+                    assert time.monotonic() < end
+            for read in (cache.keys, lambda: "a/eve" in cache, found.choose):
+                assert pytest.raises(quoral.Error, read).value.code == quoral.Code.PERMISSION_DENIED
+            await client.login("root", "word")
+            assert (len(await cache.wait()), (await found.wait()).choose()) == (0, None)
+
+    with contextlib.closing(Python(build, secured.native, (), None)) as python:
+        quoral = python.quoral
+    asyncio.run(main())
 
 
 def test_a_denied_c_cache_fails_until_it_has_permission(build, secured):
@@ -178,6 +207,7 @@ def test_a_denied_c_cache_fails_until_it_has_permission(build, secured):
     with contextlib.closing(Library(build, secured.native, (), "nobody")) as client:
         library = client.library
         expect_cause(client, DENIED, without=["lease"])
+        client.login("nobody")
         assert read(library.quoral_cache_get) == read(library.quoral_cache_range) == PERMISSION_DENIED
         grant_reading(build, secured)
         support.wait_until("the cache loads", lambda: not client.waits["cache"]())

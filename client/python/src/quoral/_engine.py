@@ -421,11 +421,6 @@ class Engine:
         self.parts = sorted([*self.parts, part], key=lambda other: other.rank)  # other threads read the old list
         part._begin(now)
 
-    def login_ended(self, call: Call) -> None:
-        self.session.login_ended(call)
-        for feed in () if call.error else self.feeds.feeds:
-            feed.poller.denial = Code.OK
-
     def _take_result(self, call: Call) -> None:
         notify = self.open.pop(call, None)
         if notify is None:

@@ -100,7 +100,7 @@ class ProgressPoller:
         self.revision = 0  # revision of the last progress notification
         self.newest = self.since = 0
         self.refusal = ""  # the server's error message
-        self.denial = Code.OK  # its code, unless another member or a newer login may succeed
+        self.denial: Optional[Tuple[Code, str]] = None  # the last one; only a loaded cache disproves it
         self.is_poll_refused = False  # if so, the refusal is cleared once the member publishes notifications again
 
     def note_result(self, error: Optional[Error]) -> None:
@@ -114,7 +114,8 @@ class ProgressPoller:
         refusals = (Code.PERMISSION_DENIED, Code.UNAUTHENTICATED, Code.INVALID_ARGUMENT)
         if error is None or error.code in refusals or error.text == LEARNER_TEXT:
             self.refusal, self.is_poll_refused = explained(error.text) if error else "", False
-            self.denial = error.code if error and error.code in refusals else Code.OK
+        if error and error.code in refusals:
+            self.denial = error.code, self.refusal
 
     def _notify(self, revision: int, last: int, now: float) -> None:
         """Passes a progress notification to the cache, unless this member has already reported a later revision."""

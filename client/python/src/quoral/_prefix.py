@@ -79,7 +79,7 @@ class Prefix(Part, View):
 
     In a `with` block, the first read outside a callback waits for the load. If nothing arrives within the client's
     timeout, it logs a warning and finds an empty, stale cache, so that a program can start while the cluster is down.
-    Reads raise Error while the cluster denies the load.
+    If the cluster denies the load, reads raise Error until a retry succeeds.
     """
 
     rank = 0
@@ -221,7 +221,7 @@ class Prefix(Part, View):
     def _check_access(self) -> None:
         """Call it with the lock held. A cache that has loaded once stays readable, and becomes stale instead."""
         if not self._cache.is_loaded and self._feed.poller.denial:
-            raise Error(self._feed.poller.denial, self._feed.poller.refusal)
+            raise Error(*self._feed.poller.denial)
 
     def _log_late_start(self) -> None:
         if self._is_loading():

@@ -175,7 +175,7 @@ class Client(ProcessBound):
         body = (_wire.delimited(_pb.AUTHENTICATE_REQUEST_NAME, to_bytes(user))
                 + _wire.delimited(_pb.AUTHENTICATE_REQUEST_PASSWORD, to_bytes(password)))
         self._engine.run(operations.raw("etcdserverpb.Auth/Authenticate", body, is_read=True), None,
-                         self._engine.login_ended)
+                         self._engine.session.login_ended)
 
     # ---- objects that the client maintains in the background ----
 
