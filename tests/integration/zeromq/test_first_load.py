@@ -3,6 +3,7 @@
 import asyncio
 import os
 import queue
+import threading
 
 from harness.program import Program
 from harness.support import PATIENCE_S, wait_until
@@ -45,6 +46,30 @@ def test_the_first_callback_can_read_the_variables_of_its_with_statement(member,
         run(client.prefix, "/services/web/")
         run(client.key, "/services/web/a")
         run(client.discover, "web")
+
+
+def test_a_worker_registers_after_the_first_callbacks(member, quoral, monkeypatch):
+    def is_ready():
+        seen.append(len(changes))
+        stop.set()
+        return True
+
+    monkeypatch.setattr(quoral._prefix, "HOLD", 3600)
+    changes, seen, stop = [], [], threading.Event()
+    with quoral.Client(member.native, PATIENCE_S) as client:
+        client.put("setting", "x")
+        with client.key("setting", changes.append):
+            client.serve("configured", bytes, bind="tcp://127.0.0.1:*", drain=0, stop=stop, is_ready=is_ready)
+    assert seen[0] == 1
+
+
+def test_a_cache_that_never_loads_does_not_block_a_later_one(member, quoral, monkeypatch):
+    step, changes = quoral._feed.Feed.step, queue.SimpleQueue()
+    monkeypatch.setattr(quoral._feed.Feed, "step", lambda feed, *rest: feed.cache.key == b"stuck" or step(feed, *rest))
+    with quoral.Client(member.native, 0.1) as client:
+        client.put("later", "x", timeout=PATIENCE_S)
+        with client.key("stuck"), client.key("later", changes.put):
+            assert changes.get(timeout=PATIENCE_S).key == b"later"
 
 
 def test_a_cache_loads_even_if_its_block_does_not_read_it(member, quoral):

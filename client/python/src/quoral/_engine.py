@@ -140,6 +140,10 @@ class Part(ProcessBound):
         """Returns whether the object is ready for a `with` block."""
         return True
 
+    def _is_loading(self) -> bool:
+        """Returns whether a cache or discovery still expects its first contents."""
+        return False
+
     def _progress(self) -> int:
         """Returns a number that grows while a long start advances."""
         return 0
@@ -154,6 +158,11 @@ class Part(ProcessBound):
         is_down = (late is not None and late._start_verdicts == session.verdicts
                    and not (session.member and late._is_closed))
         self._start_by, self._start_verdicts = clock() + (0 if is_down else self._engine.timeout), session.verdicts
+
+    def _defer_start(self) -> None:
+        """Begins a `with` block at once, and leaves `_await_start` to its first read."""
+        self._expect_start()
+        self._engine.entered.parts = [weakref.ref(part) for part in (*self._engine.loading(), self)]
 
     def _start_time_left(self) -> Optional[float]:
         """Returns how much longer to wait for `_is_started`, or None at the end. Progress renews the timeout."""
@@ -205,6 +214,7 @@ class Engine:
         self.parts: List[Part] = []
         self.late_part: Optional[Part] = None  # the last one whose start has timed out
         self.creators: Set[int] = set()  # the threads that have not waited since they created a cache; see Prefix._hold
+        self.entered = threading.local()  # see `loading`
         self.watches: Set[Part] = set()  # those that the program has not closed
         self.sockets = Sockets(credentials.keys, self.wake)
         self.rotation = Rotation(credentials, self.session, self.sockets)
@@ -286,6 +296,17 @@ class Engine:
         self.check_open()
         self.post(lambda now: self.admit(part, now))
         return part
+
+    def loading(self) -> List[Part]:
+        """Returns the caches and discoveries of this thread's `with` blocks that have yet to load."""
+        parts = (reference() for reference in getattr(self.entered, "parts", ()))
+        return [part for part in parts if part is not None and part._is_loading()]
+
+    def await_loads(self) -> None:
+        """For a worker, whose handler may use what the first callbacks of this thread's caches have stored."""
+        self._end_holds()
+        for part in self.loading():
+            part._await_start()
 
     def _end_holds(self) -> None:
         if self.creators and threading.get_ident() in self.creators:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import abc
-import itertools
 import math
 import threading
 from types import TracebackType
@@ -108,17 +107,19 @@ class Prefix(Part, View):
         self._failures = Failures()
         # With asyncio: the revision up to which the program has processed its streams.
         self._taken: Callable[[], float] = lambda: math.inf
-        self._is_entered = False
+        self._outer: List[Part] = []  # those of enclosing `with` blocks that were still loading
         self._creator, self._held_until = 0, 0.0
 
     def _hold(self, *callbacks: object) -> None:
         """Delays the first load, because `callbacks` may use variables that the caller has yet to assign.
 
         Python does not report the assignment, so the delay ends when the calling thread next waits for the client, or
-        after HOLD. The callbacks may also read the caches of enclosing `with` blocks, so those load first.
+        after HOLD. The callbacks may also read the caches of enclosing `with` blocks, so it also waits for those, for
+        half of the client's timeout: one that never loads must not make a read of this cache time out.
         """
         if any(callback is not None for callback in callbacks):
             self._creator, self._held_until = threading.get_ident(), clock() + HOLD
+            self._outer = self._engine.loading()
             self._engine.creators.add(self._creator)
 
     # ---- called on the client's thread ----
@@ -130,9 +131,9 @@ class Prefix(Part, View):
         if self._creator and not self._cache.is_loaded and self._cache.incoming_revision:
             if now < self._held_until and self._creator in self._engine.creators:
                 return self._held_until
-            earlier = itertools.takewhile(lambda part: part is not self, self._engine.parts)
-            if any(isinstance(part, Prefix) and part._is_entered and part._is_loading() for part in earlier):
-                return math.inf
+            self._outer = [part for part in self._outer if part._is_loading()]
+            if self._outer and now < (end := self._held_until + self._engine.timeout / 2):
+                return end
         while not self._is_closed:
             changes = self._cache.advance(now)
             if changes is None:
@@ -185,8 +186,7 @@ class Prefix(Part, View):
         self._close()
 
     def __enter__(self) -> Prefix:
-        self._is_entered = True
-        self._expect_start()
+        self._defer_start()
         return self
 
     def __exit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
@@ -216,7 +216,7 @@ class Prefix(Part, View):
         return sum(len(feed.cache.incoming) for feed in self._engine.feeds.feeds)  # another load may delay this one
 
     def _is_loading(self) -> bool:
-        return not (self._cache.is_loaded or self._feed.poller.denial)
+        return not (self._cache.is_loaded or self._feed.poller.denial or self._has_ended)
 
     def _check_access(self) -> None:
         """Call it with the lock held. A cache that has loaded once stays readable, and becomes stale instead."""

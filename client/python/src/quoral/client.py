@@ -358,6 +358,7 @@ class Client(ProcessBound):
         server = Server(name, _checks.callback("the handler", handler), secret_key, allowed_keys, concurrency, stats)
         try:
             options["_extras"] = server.protect(self._engine, secure)
+            self._engine.await_loads()
             with self.bind(server.socket, name, secret_key=secret_key, **options) as worker:
                 with server.serving(worker, "drain" in options):
                     if concurrency == 1:

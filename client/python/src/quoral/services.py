@@ -486,6 +486,9 @@ class Discovery(Closing):
     def _is_started(self) -> bool:
         return self._prefix._is_started() and self._feed.is_complete
 
+    def _is_loading(self) -> bool:
+        return self._prefix._is_loading()
+
     def _progress(self) -> int:
         return self._prefix._progress()
 
@@ -500,8 +503,7 @@ class Discovery(Closing):
         self._prefix.close()
 
     def __enter__(self) -> Discovery:
-        self._prefix._is_entered = True
-        self._expect_start()
+        self._defer_start()
         return self
 
     def wait(self, revision: int = 1, timeout: Optional[float] = None) -> Discovery:
