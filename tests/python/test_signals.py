@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import os
 import signal
+import subprocess
 import sys
 import threading
 import time
@@ -14,25 +15,52 @@ import zmq
 import zmq.asyncio
 
 import quoral.aio
-from no_member import NoMemberTest
+from no_member import PATIENCE, NoMemberTest
 from quoral import _signals, _worker
 from quoral._serve import Server
 
 LOCAL = "tcp://127.0.0.1:*"
 SHORT = 0.02  # an exit_timeout
 SLOW = 5 * SHORT  # work that outlasts it
+STUCK = """
+import asyncio, signal, sys, time, quoral.aio
+quoral._signals.CLEANUP = 0.1
+
+async def ignore_cancellation():
+    while True:
+        try:
+            await asyncio.sleep(3600)
+        except asyncio.CancelledError:
+            pass
+
+async def main():
+    worker = asyncio.create_task(quoral.aio.Client(sys.argv[1]).serve("s", bytes, bind=%r, drain=0, exit_timeout=0.1))
+    while signal.getsignal(signal.SIGTERM) == signal.SIG_DFL:
+        await asyncio.sleep(0.001)
+    signal.raise_signal(signal.SIGTERM)
+    await worker
+    await eval(sys.argv[2])
+
+asyncio.run(main())
+""" % LOCAL
 
 
 class SignalTest(NoMemberTest):
     def setUp(self):
         super().setUp()
         for patch in (mock.patch.object(_signals, "TICK", SHORT / 5),
+                      mock.patch.object(_signals.ExitTimer, "_force_exit"),
                       mock.patch.dict(_worker.QUIET_MS, {zmq.ROUTER: 10})):
             patch.start()
             self.addCleanup(patch.stop)
         self.handle(signal.SIGINT, signal.default_int_handler)
         self.handle(signal.SIGTERM, signal.SIG_DFL)
         self.events = []
+
+    def tearDown(self):
+        for thread in threading.enumerate():
+            if thread.name == "quoral-exit-timer":  # it must not outlive the patch of _force_exit
+                self.assert_ends(thread)
 
     def handle(self, number, handler):
         self.addCleanup(signal.signal, number, signal.signal(number, handler))
@@ -91,7 +119,9 @@ class Asyncio(SignalTest):
 
     def test_code_after_serve_runs(self):
         self.options["exit_timeout"] = SHORT
-        self.assert_returns(self.serve_and_clean_up, "cleaned up")
+        with contextlib.suppress(SystemExit):  # asyncio.run's own shutdown can outlast so short a timeout
+            self.run_program(self.serve_and_clean_up)
+        self.assertEqual(self.events, ["cleaned up"])
 
     def test_code_after_serve_runs_after_ctrl_c(self):
         self.assert_returns(self.serve_and_clean_up, "cleaned up", number=signal.SIGINT)
@@ -183,15 +213,27 @@ class Asyncio(SignalTest):
         async def main():
             async with asyncio.TaskGroup() as group:
                 group.create_task(self.serve_and_clean_up())
-                group.create_task(lead())
+                for name in [None, "lead"] * 10:
+                    group.create_task(self.lead(), name=name)
+                group.create_task(nested())
 
-        async def lead():
-            try:
-                await asyncio.sleep(3600)
-            finally:  # as after any SystemExit, asyncio.run and the group both cancel it, so it cannot await here
-                self.events.append("resigned")
+        async def nested():
+            async with asyncio.TaskGroup() as group:
+                for _ in range(20):
+                    group.create_task(self.lead())
 
-        self.assert_exits(main, "cleaned up", "resigned")
+        self.assert_exits(main, "cleaned up", *["resigned"] * 40)
+
+    def test_stuck_program_ends(self):
+        environment = {**os.environ, "PYTHONPATH": os.path.dirname(quoral.__path__[0])}
+        programs = [subprocess.Popen([sys.executable, "-c", STUCK, self.endpoint, wait], env=environment,
+                                     stderr=subprocess.PIPE)
+                    for wait in ("ignore_cancellation()", "asyncio.to_thread(time.sleep, 3600)", "time.sleep(3600)")]
+        for program in programs:
+            self.addCleanup(program.kill)
+        for program in programs:
+            self.assertIn(b"exiting without cleanup", program.communicate(timeout=PATIENCE)[1])
+            self.assertEqual(program.returncode, 1)
 
     def test_busy_main_task_ends(self):
         async def main():

@@ -5,12 +5,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import inspect
-import math
 import os
 import signal
 import socket
 import struct
+import sys
 import threading
+import time
 import weakref
 from types import FrameType
 from typing import TYPE_CHECKING, Any, Callable, Dict, Iterator, List, Optional
@@ -23,6 +24,8 @@ if TYPE_CHECKING:
 SIGNALS = (signal.SIGTERM, signal.SIGINT)
 LOOP_MODULE = "asyncio.unix_events"  # of the placeholder that `add_signal_handler` installs
 TICK = 0.1  # how often ExitTimer checks the workers
+CLEANUP = 10.0  # seconds from ExitTimer's SystemExit until it ends the process by force
+OUTPUT = 10.0  # bounds the wait for its last log line
 CREDENTIALS = struct.Struct("iII")  # struct ucred in unix(7): the process, user and group IDs
 
 
@@ -46,30 +49,53 @@ def is_program_handler(handler: Any) -> bool:
 class ExitTimer:
     """Ends a program whose event loop still runs `exit_timeout` after its drained workers' tasks have finished.
 
-    It uses callbacks instead of a task, because a program may wait for all tasks or cancel them.
+    It runs on a thread, because the loop may be blocked, and because SystemExit alone does not end a program with a
+    task that ignores cancellation, or with a stuck thread.
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop, pass_on: Callable[[], None]):
         self.workers: List[Worker] = []
         self.is_cancelled = False
         self._loop, self._pass_on = loop, pass_on
-        loop.call_soon_threadsafe(self._start)
+        loop.call_soon_threadsafe(threading.Thread(target=self._run, name="quoral-exit-timer", daemon=True).start)
 
-    def _start(self) -> None:
-        timeout = max(worker._exit_timeout for worker in self.workers)
-        if not all(worker._has_finished() for worker in self.workers):
-            self._loop.call_later(TICK, self._start)
-        elif timeout < math.inf:
-            self._loop.call_later(timeout, self._expire, timeout)
+    def _run(self) -> None:
+        idle = 0.0  # the time since the workers finished
+        while idle <= (timeout := max(worker._exit_timeout for worker in self.workers)):
+            since = time.monotonic()
+            time.sleep(TICK)
+            if self.is_cancelled or self._loop.is_closed():
+                return
+            idle = idle + time.monotonic() - since if all(worker._has_finished() for worker in self.workers) else 0
+        if self._loop.is_running():
+            with contextlib.suppress(RuntimeError):  # the loop has just been closed
+                self._loop.call_soon_threadsafe(self._expire, timeout)
+                self._force_exit()
 
     def _expire(self, timeout: float) -> None:
-        if not all(worker._has_finished() for worker in self.workers):  # another task has since closed one
-            return self._start()
         self._pass_on()  # an unclosed worker has delayed the program's handler until now
-        if not self.is_cancelled:
-            logger.error("exiting: the event loop still runs %g s after a signal stopped the workers; end the other "
-                         "tasks when serve returns, or change exit_timeout", timeout)
-            raise SystemExit(1)
+        if self.is_cancelled:
+            return
+        logger.error("exiting: the event loop still runs %g s after a signal stopped the workers; end the other "
+                     "tasks when serve returns, or change exit_timeout", timeout)
+        # asyncio.run cancels tasks in no fixed order. A TaskGroup that resumes after its child cancels it again, in the
+        # middle of its cleanup. So parents go first, by the serial numbers in the default names.
+        for task in sorted(asyncio.all_tasks(self._loop), key=lambda task: (
+                not task.get_name().startswith("Task-"), len(task.get_name()), task.get_name())):
+            task.cancel()
+        raise SystemExit(1)
+
+    def _force_exit(self) -> None:
+        time.sleep(CLEANUP)
+        if self.is_cancelled:
+            return
+        try:
+            with contextlib.suppress(RuntimeError):  # Python 3.12 starts no thread during its shutdown
+                threading.Timer(OUTPUT, os._exit, [1]).start()  # the output may be what blocks the program
+            logger.error("exiting without cleanup: a task or thread still runs %g s after exit_timeout", CLEANUP)
+            sys.stdout.flush()
+        finally:
+            os._exit(1)
 
 
 class Signals:
