@@ -1,9 +1,10 @@
 #include "actors/gateway/web/services_query.h"
 
+#include <strings.h>
+
 #include "base/containers/hash.h"
 #include "base/text/digit.h"
 #include "messages/limits.h"
-#include "messages/services/instance_set.h"
 #include "net/http/http_target.h"
 
 enum { DEFAULT_LIMIT = 100, DIGITS_MAX = 9 };
@@ -118,4 +119,27 @@ size_t services_query_select(const services_query_t *query, const void **rows, s
     size_t count = left < query->limit ? left : query->limit;
     sort_page(rows, n, query->offset, query->offset + count, order);
     return count;
+}
+
+/* "zone=a" finds the entry zone, or one whose name ends so, if its value starts with a. */
+static bool pair_matches(const instance_metadata_t *pair, const char *search)
+{
+    const char *equals = strchr(search, '=');
+    size_t len = equals ? (size_t)(equals - search) : 0;
+    size_t name_len = equals ? strlen(pair->name) : 0;
+    return strcasestr(pair->name, search) || strcasestr(pair->value, search) ||
+           (equals && name_len >= len &&
+            strncasecmp(pair->name + name_len - len, search, len) == 0 &&
+            strncasecmp(pair->value, equals + 1, strlen(equals + 1)) == 0);
+}
+
+bool services_query_matches(const services_query_t *self, const service_instance_t *instance)
+{
+    const char *search = self->search;
+    bool matches = !search[0] || strcasestr(instance->value.address, search) ||
+                   strcasestr(instance->name, search);
+    for (size_t i = 0; !matches && i < instance->value.metadata_n; i++) {
+        matches = pair_matches(&instance->value.metadata[i], search);
+    }
+    return matches;
 }

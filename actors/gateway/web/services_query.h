@@ -2,6 +2,7 @@
 #pragma once
 
 #include "base/buf.h"
+#include "messages/services/instance_set.h"
 
 enum { SERVICES_QUERY_TEXT_MAX = 255, SERVICES_QUERY_ANY_STATE = -1 };
 
@@ -19,3 +20,5 @@ typedef int row_order_t(const void *a, const void *b);
 /* Moves the query's page to rows[query->offset], and returns its length. */
 size_t services_query_select(const services_query_t *query, const void **rows, size_t n,
                              row_order_t *order);
+/* Returns whether the instance's name, address or metadata matches the search. */
+bool services_query_matches(const services_query_t *self, const service_instance_t *instance);

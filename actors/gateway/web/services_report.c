@@ -3,8 +3,8 @@
 #include "actors/gateway/web/services_report.h"
 
 #include <stdlib.h>
-#include <strings.h>
 
+#include "actors/gateway/web/service_warnings.h"
 #include "actors/runtime/metrics_text.h"
 #include "base/text/json_writer.h"
 #include "base/xalloc.h"
@@ -38,7 +38,7 @@ typedef struct {
     const char *name;
     size_t from, to;                   /* its records */
     const directory_service_t *listed; /* NULL if it has no instances */
-    bool is_visible;
+    bool is_visible, has_failing;
     size_t states[INSTANCE_SET_SUSPECT + 1]; /* ready instances count only if they have a weight */
     size_t weight_zero, expired;
     const service_change_t *last;
@@ -85,13 +85,23 @@ static const service_instance_t *next_instance(services_report_t *self,
     return NULL;
 }
 
+static service_warnings_t find_warnings(services_report_t *self, const service_summary_t *service)
+{
+    service_warnings_t warnings = {0};
+    const service_instance_t *instance;
+    for (size_t at = 0; (instance = next_instance(self, service, &at));) {
+        service_warnings_add(&warnings, instance);
+    }
+    return warnings;
+}
+
 static reported_health_t health_of(const service_summary_t *service)
 {
     const size_t *states = service->states;
     bool has_trouble =
         states[INSTANCE_SET_UNREADY] || states[INSTANCE_SET_SUSPECT] || service->expired;
     if (states[INSTANCE_SET_READY]) {
-        return has_trouble ? HEALTH_DEGRADED : HEALTH_HEALTHY;
+        return has_trouble || service->has_failing ? HEALTH_DEGRADED : HEALTH_HEALTHY;
     }
     bool is_drained = states[INSTANCE_SET_DRAINING] || service->last->event == CHANGE_EVENT_DRAINED;
     return is_drained && !has_trouble && !service->weight_zero ? HEALTH_STOPPED : HEALTH_DOWN;
@@ -141,6 +151,7 @@ static service_summary_t summarize(services_report_t *self, size_t from)
         bool has_no_work = instance->state == INSTANCE_SET_READY && instance->value.weight == 0;
         service.weight_zero += has_no_work;
         service.states[instance->state] += !has_no_work;
+        service.has_failing |= instance->value.is_failing;
         service.is_visible = true;
     }
     service.health = health_of(&service);
@@ -163,34 +174,12 @@ static bool shows_skipped(const services_report_t *self, const char *key)
 
 /* ---- searching ---- */
 
-/* "zone=a" finds the entry zone, or one whose name ends so, if its value starts with a. */
-static bool pair_matches(const instance_metadata_t *pair, const char *search)
-{
-    const char *equals = strchr(search, '=');
-    size_t len = equals ? (size_t)(equals - search) : 0;
-    size_t name_len = equals ? strlen(pair->name) : 0;
-    return strcasestr(pair->name, search) || strcasestr(pair->value, search) ||
-           (equals && name_len >= len &&
-            strncasecmp(pair->name + name_len - len, search, len) == 0 &&
-            strncasecmp(pair->value, equals + 1, strlen(equals + 1)) == 0);
-}
-
-static bool instance_matches(const service_instance_t *instance, const char *search)
-{
-    bool matches = !search[0] || strcasestr(instance->value.address, search) ||
-                   strcasestr(instance->name, search);
-    for (size_t i = 0; !matches && i < instance->value.metadata_n; i++) {
-        matches = pair_matches(&instance->value.metadata[i], search);
-    }
-    return matches;
-}
-
 static bool service_matches(services_report_t *self, const service_summary_t *service)
 {
     bool matches = strcasestr(service->name, self->query->search) != NULL;
     const service_instance_t *instance;
     for (size_t at = 0; !matches && (instance = next_instance(self, service, &at));) {
-        matches = instance_matches(instance, self->query->search);
+        matches = services_query_matches(self->query, instance);
     }
     return matches;
 }
@@ -247,7 +236,8 @@ static bool has_layout(const services_report_t *self, const service_summary_t *s
 }
 
 static void write_service(services_report_t *self, const char *name,
-                          const service_summary_t *service, uint64_t changed_ms)
+                          const service_summary_t *service, const service_warnings_t *warnings,
+                          uint64_t changed_ms)
 {
     json_writer_t *json = &self->json;
     json_write_open(json, name, '{');
@@ -270,11 +260,12 @@ static void write_service(services_report_t *self, const char *name,
     json_write_u64(json, "weight_zero", service->weight_zero);
     json_write_u64(json, "expired", service->expired);
     write_change(json, "last_change", service->last, changed_ms);
+    service_warnings_write_summary(warnings, json);
     json_write_close(json, '}');
 }
 
 static void write_instance(json_writer_t *json, const char *service,
-                           const service_instance_t *instance)
+                           const service_instance_t *instance, const service_warnings_t *warnings)
 {
     json_write_open(json, NULL, '{');
     json_write_text(json, "name", instance->name);
@@ -299,6 +290,7 @@ static void write_instance(json_writer_t *json, const char *service,
     if (instance->state == INSTANCE_SET_SUSPECT) {
         json_write_u64(json, "until_ms", instance->until_ms);
     }
+    service_warnings_write_instance(warnings, instance, json);
     json_write_close(json, '}');
 }
 
@@ -344,7 +336,9 @@ static void write_services(services_report_t *self, const void *const *page, siz
     uint64_t *times_ms = times_of(self, changes, n);
     json_write_open(&self->json, "services", '[');
     for (size_t i = 0; i < n && self->json.out->len < self->end; i++) {
-        write_service(self, NULL, page[i], times_ms[i]);
+        service_warnings_t warnings = find_warnings(self, page[i]);
+        write_service(self, NULL, page[i], &warnings, times_ms[i]);
+        service_warnings_deinit(&warnings);
     }
     json_write_close(&self->json, ']');
     free(times_ms);
@@ -416,7 +410,8 @@ static size_t newest_changes(const services_report_t *self, const service_summar
     return n;
 }
 
-static void write_instances(services_report_t *self, const service_summary_t *service)
+static void write_instances(services_report_t *self, const service_summary_t *service,
+                            const service_warnings_t *warnings)
 {
     const services_query_t *query = self->query;
     const void **rows = xcalloc(
@@ -425,7 +420,7 @@ static void write_instances(services_report_t *self, const service_summary_t *se
     const service_instance_t *instance;
     for (size_t at = 0; (instance = next_instance(self, service, &at));) {
         if ((query->state == SERVICES_QUERY_ANY_STATE || query->state == (int)instance->state) &&
-            instance_matches(instance, query->search)) {
+            services_query_matches(query, instance)) {
             rows[n++] = instance;
         }
     }
@@ -433,7 +428,7 @@ static void write_instances(services_report_t *self, const service_summary_t *se
     size_t count = services_query_select(query, rows, n, by_address);
     json_write_open(&self->json, "instances", '[');
     for (size_t i = 0; i < count && self->json.out->len < self->end; i++) {
-        write_instance(&self->json, service->name, rows[query->offset + i]);
+        write_instance(&self->json, service->name, rows[query->offset + i], warnings);
     }
     json_write_close(&self->json, ']');
     free(rows);
@@ -455,13 +450,15 @@ static bool report_service(services_report_t *self)
     size_t n = newest_changes(self, &service, changes);
     uint64_t *times_ms = times_of(self, changes, n);
     begin_report(self);
-    write_service(self, "service", &service, times_ms[0]);
+    service_warnings_t warnings = find_warnings(self, &service);
+    write_service(self, "service", &service, &warnings, times_ms[0]);
     json_write_open(&self->json, "changes", '[');
     for (size_t i = 0; i < n; i++) {
         write_change(&self->json, NULL, changes[i], times_ms[i]);
     }
     json_write_close(&self->json, ']');
-    write_instances(self, &service);
+    write_instances(self, &service, &warnings);
+    service_warnings_deinit(&warnings);
     json_write_close(&self->json, '}');
     free(times_ms);
     return true;

@@ -56,13 +56,29 @@ def on_terminal(*command: str) -> str:
     return text[:-1].decode().replace("\r\n", "\n")
 
 
+def test_health_shows_failing_and_open_workers_and_shared_addresses(world):
+    world.members.members[0].wait_for_log("feature level has risen")
+    world.put("/services/api/a1", '{"address":"x"}')
+    world.put("/services/mail/m1", '{"address":"x","open":true}')
+    world.put("/services/mail/m2", '{"address":"x"}')
+    world.put("/services/web/w1", '{"address":"x","failing":true}')
+    done = world.ctl.run("service", "list", "--health")
+    assert [re.split("  +", line) for line in re.sub(r" \w+ ago", "", done.stdout).splitlines()] == [
+        ["NAME", "HEALTH", "READY", "OTHER INSTANCES", "LAST CHANGE", "WARNINGS"],
+        ["web", "degraded", "1/1", "-", "w1 registered", "failing: w1"],
+        ["api", "healthy", "1/1", "-", "a1 registered"],
+        ["mail", "healthy", "2/2", "-", "m2 registered", "shared address: m1 and 1 more; open: m1"]]
+    assert (done.returncode, done.stderr.count("Warning: ")) == (0, 3)
+    assert world.ctl("service", "list", "web", "--check") == world.ctl("service", "list", "api").replace("a1", "w1")
+
+
 def test_people_see_health_and_lost_services_and_scripts_see_names(world):
     member = world.members.members[0]
     assert world.ctl("service", "list", "--health") == on_terminal(*world.ctl.command, "service", "list") == ""
     member.wait_for_log("feature level has risen")
     world.put("/services/api/a1", '{"address":"x"}')
     world.put("/services/mail/m1", '{"address":"x"}')
-    world.put("/services/mail/m2", '{"address":"x","state":"unready"}')
+    world.put("/services/mail/m2", '{"address":"y","state":"unready"}')
     lost = world.service("register", "--name=web", "--instance=w1", "--addr=x", "--ttl=2")
     lost.expect("^w1 registered$")
     lost.process.kill()

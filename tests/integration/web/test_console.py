@@ -886,6 +886,21 @@ def first_cells(page):
     return page.run("return [...document.querySelectorAll('tbody td:first-child')].map((each) => each.innerText)")
 
 
+def test_failing_and_open_workers_and_shared_addresses_are_marked(page, server):
+    register(server, "mail/m1", "tcp://172.17.0.2:1", open=True)
+    register(server, "mail/m2", "tcp://172.17.0.2:1")
+    register(server, "mail/m3", "tcp://m3:1", failing=True)
+    page.open(server.url + "/#/services")
+    page.see("1 service is degraded", "3 of 3", "1 failing", "2 share an address", "1 open")
+    page.press("mail")
+    page.see("QUORAL_WORKER_ADDRESS", "QUORAL_SECURE_WORKERS")
+    states = page.run("return [...document.querySelectorAll('tbody td:nth-child(2)')].map((each) => each.innerText)")
+    assert [" ".join(each.split()) for each in states] == [
+        "ready shared address open", "ready shared address", "ready failing"]
+    register(server, "mail/m3", "tcp://m3:1")
+    page.gone("failing")
+
+
 def test_services_are_listed_worst_first_and_the_header_shows_trouble(page, server):
     register(server, "zebra/z1", "tcp://z1:1", lease := grant(server, 600))
     post(server, "lease/revoke", {"ID": lease})

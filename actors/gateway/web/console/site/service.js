@@ -152,6 +152,7 @@ function appliedOf(instance) {
 function stateOf(instance) {
     return [mark(STATE_MARKS[instance.state], t('is-' + instance.state)),
         instance.until_ms ? h('small', null, t('suspect-until', clock(instance.until_ms))) : '',
+        ...(instance.warnings || []).map((id) => h('div', null, mark('warn', t('warning-' + id)))),
         instance.health_error ? h('small', {class: 'health-error'}, safeText(instance.health_error)) : ''];
 }
 
@@ -224,6 +225,9 @@ function summary(service) {
     const parts = [t('count-ready', number(service.ready)), otherInstances(service).join(''),
         shards && (shards.owned < shards.count ? mark('warn', owned) : owned)];
     return [h('p', {class: 'hint'}, joined(parts.filter(Boolean))),
+        ...Object.entries(service.warnings || {}).map(([id, {count, first}]) => h('p', {class: 'hint'},
+            mark('warn', t('count-' + id, number(count))), ' (', safeText(first), count > 1 ? ', …): ' : '): ',
+            t('warning-' + id + '-says'))),
         service.suspect ? h('p', {class: 'hint'}, t('suspects-says')) : '',
         otherLayouts(service) ? h('p', {class: 'hint'}, t('layout-says', otherLayouts(service))) : ''];
 }

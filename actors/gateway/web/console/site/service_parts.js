@@ -105,6 +105,12 @@ export function otherInstances(service) {
         .map((id) => t('count-' + id, number(counts[id]))));
 }
 
+/** Renders one mark for each kind of warning that a service's instances have, such as "2 failing". */
+export function warningMarks({warnings = {}}) {
+    return Object.entries(warnings).map(([id, {count}]) => h('div', {title: t('warning-' + id + '-says')},
+        mark('warn', t('count-' + id, number(count)))));
+}
+
 /** Lists the keys that are not valid instances. */
 export function skippedSection({skipped, skipped_count: count}) {
     return !skipped ? '' : h('section', {key: 'skipped'},

@@ -81,6 +81,21 @@ export const SERVICE_TEXTS = {
     'drain-conflict': ['Not drained: the instance has changed or left. Check its state and try again.',
         '未排空：该实例已变更或已退出。请检查其状态后重试。'],
 
+    /* warnings */
+    'count-failing': ['{0} failing', '{0} 个持续失败'],
+    'count-shared_address': ['{0} share an address', '{0} 个地址重复'],
+    'count-open': ['{0} open', '{0} 个未启用认证'],
+    'warning-failing': ['failing', '持续失败'],
+    'warning-shared_address': ['shared address', '地址重复'],
+    'warning-open': ['open', '未启用认证'],
+    'warning-failing-says': ['The latest jobs ended in unexpected errors. Check the worker’s log.',
+        '最近的任务均因意外错误而失败。请检查该实例的日志。'],
+    'warning-shared_address-says': ['Callers reach only one instance at each address. Unless one has just restarted,'
+        + ' give each its own, for example with QUORAL_WORKER_ADDRESS.',
+    '调用方在每个地址上只能访问到一个实例。若非实例刚刚重启，请为各实例设置不同的地址，例如使用 QUORAL_WORKER_ADDRESS。'],
+    'warning-open-says': ['An open worker answers callers without credentials. Set QUORAL_SECURE_WORKERS=true to'
+        + ' secure it.', '此类实例会响应没有凭据的调用方。设置 QUORAL_SECURE_WORKERS=true 即可启用认证。'],
+
     /* changes */
     'recent-changes': ['Recent changes', '最近变更'],
     'newest-changes': ['the newest {0}', '最新 {0} 条'],

@@ -5,7 +5,7 @@ import {call} from './api.js';
 import {fromPath} from './bytes.js';
 import * as service from './service.js';
 import {changeText, HEALTH_MARKS, healthMark, instanceCount, isStale, layoutBadge, Listing, otherInstances,
-    skippedSection} from './service_parts.js';
+    skippedSection, warningMarks} from './service_parts.js';
 import {may, mayRead} from './session.js';
 import {t} from './texts.js';
 import {ago, failure, mark, notice, number, safeText, table, waiting} from './ui.js';
@@ -74,7 +74,7 @@ function row(each, now) {
     return {key: each.name, class: each.health, cells: [
         [h('a', {href: addressOf(each.name)}, safeText(each.name)), layoutBadge(each)],
         healthMark(each),
-        all ? t('some-of', number(each.ready), number(all)) : t('no-instances'),
+        [all ? t('some-of', number(each.ready), number(all)) : t('no-instances'), ...warningMarks(each)],
         otherInstances(each).join(''),
         lastChange(each.last_change, now),
     ]};

@@ -34,8 +34,10 @@ typedef struct {
 
 static native_kv_t kv_of(const stored_t *stored)
 {
-    return (native_kv_t){.key = slice_str(stored->key), .value = slice_str(stored->value ? stored->value : ""),
-                         .create_revision = stored->created, .mod_revision = stored->modified};
+    return (native_kv_t){.key = slice_str(stored->key),
+                         .value = slice_str(stored->value ? stored->value : ""),
+                         .create_revision = stored->created,
+                         .mod_revision = stored->modified};
 }
 
 /* Loads a new directory, as the first request after an idle time does. */
@@ -50,7 +52,8 @@ static void reload(rig_t *rig)
             directory_put(part, NULL, &kv, 0);
         }
     }
-    restore_removals(part, NULL, removed_instances_items(&rig->removed), rig->removed.n, rig->revision, rig->now_ms);
+    restore_removals(part, NULL, removed_instances_items(&rig->removed), rig->removed.n,
+                     rig->revision, rig->now_ms);
     directory_replace(rig->directory, NULL, &part, rig->now_ms);
     removed_instances_deinit(&rig->removed);
 }
@@ -109,10 +112,14 @@ static void put(rig_t *rig, const char *path, const char *address, const char *m
 static void erase(rig_t *rig, const char *path, removal_cause_t cause)
 {
     stored_t *each = stored(rig, path);
-    removed_instance_t removed = {.name = slice_str(each->key), .kv = kv_of(each), .revision = ++rig->revision,
-                                  .removal = {cause, 10}, .time_ms = ++rig->now_ms};
+    removed_instance_t removed = {.name = slice_str(each->key),
+                                  .kv = kv_of(each),
+                                  .revision = ++rig->revision,
+                                  .removal = {cause, 10},
+                                  .time_ms = ++rig->now_ms};
     removed_instances_add(&rig->removed, &removed);
-    directory_delete(rig->directory, NULL, &(native_kv_t){.key = removed.name, .mod_revision = rig->revision},
+    directory_delete(rig->directory, NULL,
+                     &(native_kv_t){.key = removed.name, .mod_revision = rig->revision},
                      removed.removal, rig->now_ms);
     directory_update(rig->directory, rig->now_ms);
     free(each->value);
@@ -140,8 +147,11 @@ static const char *get(rig_t *rig, const char *query)
     services_query_t read;
     assert_null(services_query_read(slice_str(query), &read));
     directory_update(rig->directory, rig->now_ms);
-    services_source_t source = {.directory = rig->directory, .now_ms = rig->now_ms, .context = rig,
-                                .may_read = may_read, .find_times = find_times};
+    services_source_t source = {.directory = rig->directory,
+                                .now_ms = rig->now_ms,
+                                .context = rig,
+                                .may_read = may_read,
+                                .find_times = find_times};
     buf_t out = {0};
     if (!services_report(&source, &read, &out)) {
         buf_text(&out, "404");
@@ -176,6 +186,36 @@ static const char *health(rig_t *rig)
 #define UNREADY  ",\"state\":\"unready\""
 #define DRAINING ",\"state\":\"draining\""
 
+TEST(a_failing_worker_degrades_its_service_but_stays_ready)
+{
+    rig_t *rig = *state;
+    put(rig, "a/1", "x", ",\"open\":true");
+    assert_string_equal(health(rig), "healthy ");
+    put(rig, "a/2", "y", ",\"failing\":true,\"open\":true");
+    assert_string_equal(health(rig), "degraded ");
+    assert_string_equal(values(rig, "", "services", "ready"), "2 ");
+    assert_non_null(strstr(get(rig, ""), "\"warnings\":{\"failing\":{\"count\":1,\"first\":\"2\"},"
+                                         "\"open\":{\"count\":2,\"first\":\"1\"}}"));
+    assert_non_null(strstr(get(rig, "name=a"), "a/2\",\"warnings\":[\"failing\",\"open\"]"));
+    put(rig, "a/2", "y", "");
+    assert_string_equal(health(rig), "healthy ");
+}
+
+TEST(only_live_instances_of_one_service_share_an_address)
+{
+    rig_t *rig = *state;
+    put(rig, "a/1", "x", DRAINING);
+    put(rig, "a/2", "x", "");
+    put(rig, "a/3", "y", "");
+    put(rig, "b/1", "x", "");
+    assert_null(strstr(get(rig, ""), "warnings"));
+    put(rig, "a/4", "x", UNREADY);
+    put(rig, "a/5", "x", "");
+    assert_non_null(strstr(get(rig, ""), "{\"shared_address\":{\"count\":3,\"first\":\"2\"}}"));
+    assert_non_null(strstr(get(rig, "name=a&search=5"), "[\"shared_address\"]"));
+    assert_null(strstr(get(rig, "name=a&state=draining"), "[\"shared_address\"]"));
+}
+
 TEST(services_are_listed_worst_first)
 {
     rig_t *rig = *state;
@@ -189,8 +229,9 @@ TEST(services_are_listed_worst_first)
     put(rig, "e/1", "x", ",\"weight\":0");
     assert_string_equal(values(rig, "", "services", "name"), "d e c b a9 a10 ");
     assert_string_equal(health(rig), "down down degraded stopped healthy healthy ");
-    assert_non_null(strstr(get(rig, "limit=0&search=a9"),
-                           "{\"down\":2,\"degraded\":1,\"stopped\":1,\"healthy\":2},\"matches\":1,\"services\":[]"));
+    assert_non_null(strstr(
+        get(rig, "limit=0&search=a9"),
+        "{\"down\":2,\"degraded\":1,\"stopped\":1,\"healthy\":2},\"matches\":1,\"services\":[]"));
 }
 
 TEST(a_lost_service_stays_listed_for_an_hour_also_after_a_reload)
@@ -332,7 +373,8 @@ TEST(the_history_is_bounded)
         }
     }
     assert_int_equal(service_history_size(history), 1 + LIMIT_SERVICES_LOST);
-    assert_string_equal(service_history_at(history, 0)->service, "00000"); /* it still has an instance */
+    assert_string_equal(service_history_at(history, 0)->service,
+                        "00000"); /* it still has an instance */
     assert_int_equal(atoi(service_history_at(history, 1)->service), LIMIT_SERVICES_LOST + 2);
     assert_int_equal(service_history_at(history, 1)->changes_n, 1);
     shared_unref(&shared);
@@ -352,8 +394,8 @@ TEST(lost_services_do_not_keep_the_memory_from_live_ones)
         snprintf(name, sizeof name, "%02d", i);
         service_folder_t folder = {.service = name, .folder = slice_str(name)};
         for (int j = 0; j < LIVE_CHANGES + (i == LOST); j++) {
-            service_history_add(history, &folder, j % 2 ? instance : NULL, j % 2 ? NULL : instance, j,
-                                (removal_t){0}, START_MS);
+            service_history_add(history, &folder, j % 2 ? instance : NULL, j % 2 ? NULL : instance,
+                                j, (removal_t){0}, START_MS);
         }
     }
     size_t changes = 0;
@@ -368,9 +410,9 @@ TEST(lost_services_do_not_keep_the_memory_from_live_ones)
 
 TEST(queries_are_read_back_or_rejected)
 {
-    static const char *const wrong[] = {"name=",     "name=a/b",  "name=a%00", "search=%00",       "state=ready",
-                                        "limit=1001", "limit=",   "offset=-1", "offset=1000000000", "name=a&state=up",
-                                        "sort=name"};
+    static const char *const wrong[] = {
+        "name=",  "name=a/b",  "name=a%00",         "search=%00",      "state=ready", "limit=1001",
+        "limit=", "offset=-1", "offset=1000000000", "name=a&state=up", "sort=name"};
     services_query_t query;
     for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++) {
         assert_non_null(services_query_read(slice_str(wrong[i]), &query));
@@ -417,7 +459,8 @@ static void put_many(rig_t *rig, int n, const char *instance, const char *value)
     for (int i = 0; i < n; i++) {
         char key[64];
         snprintf(key, sizeof key, "/services/a%05d/%s", i, instance);
-        directory_put(rig->directory, NULL, &(native_kv_t){.key = slice_str(key), .value = slice_str(value)}, 0);
+        directory_put(rig->directory, NULL,
+                      &(native_kv_t){.key = slice_str(key), .value = slice_str(value)}, 0);
         directory_update(rig->directory, rig->now_ms);
     }
 }
@@ -430,14 +473,18 @@ TEST(metrics_are_bounded_and_keep_the_services_that_are_down)
     put(rig, "typo/2", "", "");
     put(rig, "redeployed/1", "x", ",\"state\":\"draining\"");
     put(rig, "redeployed/2", "", "");
-    for (char name[] = "a"; name[0] <= 'a' + LIMIT_SKIPPED_KEYS / LIMIT_SERVICES_IN_METRICS; name[0]++) {
+    for (char name[] = "a"; name[0] <= 'a' + LIMIT_SKIPPED_KEYS / LIMIT_SERVICES_IN_METRICS;
+         name[0]++) {
         put_many(rig, LIMIT_SERVICES_IN_METRICS, name, "{}");
     }
     put(rig, "z\"\\/1", "x", "");
     erase(rig, "z\"\\/1", REMOVAL_EXPIRED);
     buf_t out = {0};
-    services_report_metrics(&(services_source_t){.directory = rig->directory, .now_ms = rig->now_ms, .context = rig,
-                                                 .may_read = may_read}, &out);
+    services_report_metrics(&(services_source_t){.directory = rig->directory,
+                                                 .now_ms = rig->now_ms,
+                                                 .context = rig,
+                                                 .may_read = may_read},
+                            &out);
     rig->text = buf_take_text(&out);
     assert_non_null(strstr(rig->text, "\nquoral_service_down{service=\"z\\\"\\\\\"} 1\n"));
     assert_non_null(strstr(rig->text, "{service=\"a00496\",state=\"ready\"} 1\n"));
