@@ -26,6 +26,9 @@ void service_print_instances(cli_t *cli, const service_rows_t *rows);
 void service_print_event(cli_t *cli, const service_event_t *event);
 void service_print_freshness(cli_t *cli, bool stale, int64_t revision);
 
+/* `service call`, in cmd_service_call.c. */
+extern const command_t command_service_call;
+
 /* `service shards`, in cmd_service_shards.c. */
 extern const command_t command_service_shards;
 

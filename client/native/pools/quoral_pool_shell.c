@@ -6,6 +6,8 @@
  * over when it stops, so that replies, retries and drains never wait for the application.
  *
  * The pool's lock is taken before the client's. */
+#include "client/native/pools/quoral_pool_shell.h"
+
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -44,6 +46,7 @@ enum {
 struct quoral_pool {
     quoral_client_t *client;
     char *name;
+    const char *only_instance; /* borrowed; NULL in an ordinary pool */
     client_filter_t filter;
     uint32_t timeout_ms;
     bool announces;
@@ -107,6 +110,10 @@ static void refresh(quoral_pool_t *self)
     const service_instance_t **instances = xcalloc(n + 1, sizeof(void *));
     for (size_t i = 0; i < n; i++) {
         instances[i] = client_listed_instance(list, i);
+    }
+    service_instance_t only;
+    if (self->only_instance) {
+        n = client_filter_keep_only(self->only_instance, instances, n, &only);
     }
     client_pool_workers_update(&self->core.workers, instances, n, quoral_instances_revision(list),
                                start_us);
@@ -518,8 +525,8 @@ static bool start(quoral_pool_t *self, quoral_client_t *client,
     return self->discovery && start_thread(self);
 }
 
-static quoral_pool_t *new_pool(quoral_client_t *client, const char *name,
-                               const quoral_pool_options_t *given)
+quoral_pool_t *client_pool_for_instance(quoral_client_t *client, const char *name,
+                                        const char *instance, const quoral_pool_options_t *given)
 {
     quoral_pool_options_t options;
     if (!client_check(client)) {
@@ -533,6 +540,7 @@ static quoral_pool_t *new_pool(quoral_client_t *client, const char *name,
     quoral_pool_t *self = xcalloc(1, sizeof *self);
     self->client = client;
     self->name = xstrdup(name ? name : "");
+    self->only_instance = instance;
     self->timeout_ms = client->timeout_ms;
     self->announces = !options.unannounced;
     pthread_mutex_init(&self->lock, NULL);
@@ -546,7 +554,7 @@ static quoral_pool_t *new_pool(quoral_client_t *client, const char *name,
 quoral_pool_t *quoral_pool_new(quoral_client_t *client, const char *name,
                                const quoral_pool_options_t *options)
 {
-    quoral_pool_t *self = new_pool(client, name, options);
+    quoral_pool_t *self = client_pool_for_instance(client, name, NULL, options);
     client_refusal_keep(CLIENT_MISSING_POOL);
     return self;
 }

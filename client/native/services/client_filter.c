@@ -102,3 +102,18 @@ client_rank_t client_filter_best(const client_filter_t *self, const instance_set
     }
     return best;
 }
+
+size_t client_filter_keep_only(const char *name, const service_instance_t **instances, size_t n,
+                               service_instance_t *copy)
+{
+    for (size_t i = 0; i < n; i++) {
+        if (strcmp(instances[i]->name, name) == 0) {
+            *copy = *instances[i];
+            copy->state = INSTANCE_SET_READY;
+            copy->value.weight = 1;
+            instances[0] = copy;
+            return 1;
+        }
+    }
+    return 0;
+}

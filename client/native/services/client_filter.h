@@ -36,3 +36,6 @@ bool client_filter_is_local(const client_filter_t *self, const instance_t *insta
 client_rank_t client_filter_rank(const client_filter_t *self, const service_instance_t *instance);
 /* Returns the best rank in the set, or CLIENT_RANK_NONE if it has no candidate. */
 client_rank_t client_filter_best(const client_filter_t *self, const instance_set_t *set);
+/* Reduces the list to `copy`, an eligible version of the instance with this name. Returns the new length. */
+size_t client_filter_keep_only(const char *name, const service_instance_t **instances, size_t n,
+                               service_instance_t *copy);

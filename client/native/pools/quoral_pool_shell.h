@@ -1,0 +1,9 @@
+/* quoral_pool_shell: what quoralctl needs from a pool beyond quoral/pool.h. */
+#pragma once
+
+#include "client/quoral.h"
+
+/* Like quoral_pool_new, but uses only the instance with this name, even if it is not ready or has weight 0. `instance`
+ * must outlive the pool. With NULL, the pool is an ordinary one. */
+quoral_pool_t *client_pool_for_instance(quoral_client_t *client, const char *name,
+                                        const char *instance, const quoral_pool_options_t *given);
