@@ -49,7 +49,8 @@ def guide_source():
             (r"zmq\.Context\(.*\)\n", "\\g<0>import os\nfrom follow import handle\n"
              "if path := os.environ.get('QUORAL_CREDENTIALS'): exec(%s)\n" % repr(curve).replace("\\", "\\\\")),
             (r"argv\[1:\]", "argv[2:]"),
-            (r"(?s)(in receive\(subscriber\):\n).*flush=True\)", r"\1            handle(topic, kind, revision, changes)")):
+            (r"(?s)(in receive\(subscriber\):\n).*flush=True\)",
+             r"\1            handle(topic, kind, revision, changes)")):
         source, count = re.subn(pattern, text, source)
         assert count == 1, pattern
     return source
