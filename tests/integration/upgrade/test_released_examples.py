@@ -17,11 +17,11 @@ from harness.support import wait_until
 ENDPOINT = "tcp://127.0.0.1:2381"
 # A program is named by its path, or by its page and its number among the page's C and Python blocks.
 EXAMPLES, RECIPES = "client/examples/", "client/examples/recipes/"
-SERVICES, SUBSCRIBE, COORDINATION = ("docs/guides/%s.md#" % page for page in ("services", "subscribe", "coordination"))
-TUTORIAL, REFERENCE = "docs/tutorial.md#", "docs/reference/"
+SERVICES, SUBSCRIBE, COORDINATION = ("docs/guides/%s.md:" % page for page in ("services", "subscribe", "coordination"))
+TUTORIAL, REFERENCE = "docs/tutorial.md:", "docs/reference/"
 NOT_RUN = {
-    "docs/internals/testing.md#1",  # a test
-    REFERENCE + "libquoral.md#2", SUBSCRIBE + "3",  # fragments
+    "docs/internals/testing.md:1",  # a test
+    REFERENCE + "libquoral.md:2", SUBSCRIBE + "3",  # fragments
     EXAMPLES + "native.py",  # uses no library, and test_upgrade_programs.py runs it
 }
 
@@ -42,7 +42,7 @@ class Release(manual.Newcomer):
             if page.name == "python.md":  # its blocks form one program
                 blocks = [("py", "\n".join(code for _, code in blocks))]
             for number, (language, code) in enumerate(blocks, 1):
-                program = "%s#%d" % (page, number)
+                program = "%s:%d" % (page, number)
                 manual.save(program, re.sub(r"\b1(238[12])\b", r"\1", code))  # the tutorial's first member
                 self.unused[program] = "." + language
 
@@ -65,14 +65,14 @@ def stop(program):
 
 
 def python_reference(old, client):
-    output = old.run(old.command(REFERENCE + "python.md#1"))
+    output = old.run(old.command(REFERENCE + "python.md:1"))
     for line in ("hello 2", "b'greeting' b'hello'", "changed: b'config/color'", "b'red' 1 ", "written while held: True",
                  "tcp://127.0.0.1:5555 {'zone': 'a'}", "{b'config/color': b'blue'}", "[b'MANY', b'AT', b'ONCE']"):
         assert line in output
 
 
 def keys(old, client):
-    assert old.run(old.command(REFERENCE + "libquoral.md#1")) == "greeting = hello\n"
+    assert old.run(old.command(REFERENCE + "libquoral.md:1")) == "greeting = hello\n"
     cache = old.launch(EXAMPLES + "cache.c", ENDPOINT, "basics/")
     cache.expect("^fresh")
     assert old.launch(EXAMPLES + "basics.c", ENDPOINT).wait() == 0
@@ -83,7 +83,7 @@ def keys(old, client):
 
 def subscribers(old, client):
     host, endpoint = ("127.0.0.1", "127.0.0.1:2379") if old.name == "0.16.1" else ["tcp://127.0.0.1:2382"] * 2
-    programs = [old.launch(name) for name in ("README.md#1", TUTORIAL + "1", SUBSCRIBE + "1")]
+    programs = [old.launch(name) for name in ("README.md:1", TUTORIAL + "1", SUBSCRIBE + "1")]
     programs += [old.launch(EXAMPLES + "follow/follow." + language, "/config/", endpoint) for language in ("c", "py")]
     for program in [*programs, old.launch(SUBSCRIBE + "2", host)]:
         wait_until(program.name + " has subscribed",
@@ -109,10 +109,10 @@ def applied_configuration(old, client):
 
 
 def first_workers(old, client):
-    old.launch("README.md#2")
+    old.launch("README.md:2")
     old.launch("client/python/examples/worker.py", ENDPOINT, "w1")
     wait_until("both workers have registered", lambda: client.range("/services/", prefix=True).count == 2)
-    assert "b'IMAGE 17'" in old.run(old.command("README.md#3"))
+    assert "b'IMAGE 17'" in old.run(old.command("README.md:3"))
     assert "w1: HELLO" in old.run(old.command("client/python/examples/ask.py") + " " + ENDPOINT, "hello\n")
 
 
@@ -123,7 +123,7 @@ def pools(old, client):
     for reply in replies:
         wait_until(reply, lambda: any(reply in caller.read() for caller in callers))
     address = "tcp://127.0.0.1:5551"
-    old.launch(REFERENCE + "pool_protocol.md#1", address, under="service run --name resize --addr " + address)
+    old.launch(REFERENCE + "pool_protocol.md:1", address, under="service run --name resize --addr " + address)
     for worker in workers:
         stop(worker)
     for caller in callers:
