@@ -1,5 +1,7 @@
 """The pool's threads, limits and arguments. No member responds, so requests stay in the queue."""
 
+import concurrent.futures
+import os
 import queue
 import signal
 import sys
@@ -57,6 +59,31 @@ class Arguments(NoMemberTest):
         pool._cancel(first)
         finished.get()
         pool.submit(b"12345678")
+
+
+class Futures(NoMemberTest):
+    def test_cancellation_reaches_the_pool_and_those_that_wait(self):
+        pool = self.client.pool("s")
+        future = pool.submit(b"", float("inf"))
+        self.assertTrue(future.cancel() and future.cancel())
+        self.assertEqual(concurrent.futures.wait([future], PATIENCE).done, {future})
+        self.assertRaises(concurrent.futures.CancelledError, future.result)
+        self.assertEqual(pool.stats.errors, 1)
+
+    def test_successful_request_makes_few_fork_checks(self):
+        pool, callers = self.client.pool("s"), []
+
+        def getpid(pid=os.getpid()):
+            callers.append(threading.get_ident())
+            return pid
+
+        def answer(request):
+            request.reply = [b"reply"]
+            request.on_done(request)
+
+        with mock.patch.object(pool, "_start", answer), mock.patch("os.getpid", getpid):
+            self.assertEqual(pool.submit(b"").result(), b"reply")
+        self.assertLessEqual(callers.count(threading.get_ident()), 4)  # `set_result` looks its lock up twice
 
 
 class Callbacks(NoMemberTest):

@@ -15,8 +15,8 @@ import queue
 import random
 import threading
 from collections import deque
-from concurrent.futures import Future
-from typing import Any, Callable, Deque, List, Optional, Tuple, TypeVar, Union, overload
+from concurrent.futures import Future, InvalidStateError
+from typing import Any, Callable, Deque, List, Optional, Tuple, Union, overload
 
 import zmq
 
@@ -34,7 +34,6 @@ from ._sockets import Keys
 from .errors import Code, Error
 from .services import Closing, Discovery
 
-T = TypeVar("T")
 Frame = Union[bytes, bytearray, memoryview, str, "array.array[Any]", zmq.Frame]  # or any other buffer
 Frames = Union[List[bytes], List[str], List[Frame], Tuple[Frame, ...]]
 Reply = Union[bytes, List[bytes]]
@@ -218,7 +217,6 @@ class Pool(Closing):
             self._post(functools.partial(self._core.cancel, request))
 
     def _check_wait(self) -> None:
-        self._engine.check()
         if threading.current_thread() in (self._thread, self._engine.thread):
             raise Error(Code.FAILED_PRECONDITION,
                         "quoral: a callback cannot wait for a pool's reply; use submit() or another thread")
@@ -298,11 +296,9 @@ class Pool(Closing):
         future stops waiting and retrying, but a request that was already sent may still run. Raises RESOURCE_EXHAUSTED
         if the pool is full.
         """
-        self._engine.check()
-        future: Future[Reply] = PendingReply(self)
-        request = self._start(
-            self._new_request(body, timeout, idempotent, functools.partial(complete, future, is_multipart(body))))
-        future.add_done_callback(lambda done: self._cancel(request) if done.cancelled() else None)
+        future = PendingReply(self, is_multipart(body))
+        future._request = request = self._new_request(body, timeout, idempotent, future._complete)
+        self._start(request)
         return future
 
     def close(self) -> None:
@@ -316,12 +312,42 @@ class Pool(Closing):
             self._engine.wait(lambda: self._has_stopped, _engine.CLOSE_TIMEOUT)
 
 
-class PendingReply(Pending[T]):
-    """A Future that refuses to block the thread that would complete it."""
+class PendingReply(Pending[Reply]):
+    """A Future that refuses to block the thread that would complete it.
 
-    def __init__(self, pool: Pool):
+    Each inherited method costs a system call to detect a fork, so a successful request calls as few as possible.
+    """
+
+    def __init__(self, pool: Pool, wants_frames: bool):
         super().__init__(pool._engine)
-        self._pool = pool
+        self._pool, self._wants_frames = pool, wants_frames
+        self._request: Optional[Request] = None  # until it is done; the cycle would burden the garbage collector
+        self._reply: Optional[Reply] = None
+
+    def result(self, timeout: Optional[float] = None) -> Reply:
+        if self._reply is None:
+            return super().result(timeout)
+        self._engine.check()
+        return self._reply
+
+    def cancel(self) -> bool:
+        is_cancelled = super().cancel()
+        if is_cancelled and (request := self._request):
+            self._pool._cancel(request)
+        return is_cancelled
+
+    def _complete(self, request: Request) -> None:
+        self._request = None
+        try:
+            try:
+                reply = reply_of(request, self._wants_frames)
+            except Error as error:
+                self.set_exception(error)
+            else:
+                self.set_result(reply)
+                self._reply = reply
+        except InvalidStateError:  # it was cancelled, which `concurrent.futures.wait` learns only from this call
+            self.set_running_or_notify_cancel()
 
     def _wait(self, timeout: Optional[float]) -> None:
         if timeout is None and not self.done():
@@ -371,14 +397,3 @@ def reply_of(request: Request, wants_frames: bool) -> Reply:
         raise Error(Code.FAILED_PRECONDITION, "quoral: the worker replied with %d frames; pass the body as a list to "
                     "receive a multipart reply" % len(reply), True)
     return reply[0]
-
-
-def complete(future: Future[Reply], wants_frames: bool, request: Request) -> None:
-    if not future.set_running_or_notify_cancel():
-        return
-    try:
-        reply = reply_of(request, wants_frames)
-    except Error as error:
-        future.set_exception(error)
-    else:
-        future.set_result(reply)
