@@ -17,7 +17,7 @@ import zmq
 from zmq.utils import z85
 
 from ._binding import is_name, join
-from ._frames import Wakeup, has_input, receive, send
+from ._frames import DONTWAIT, Wakeup, has_input, receive, send
 from ._lookup import Lookup
 from ._pool import BYTES_MAX, CLOSE, OPEN, PoolCore
 from ._pool_liveness import CHECKS_PER_TIMEOUT, LOST, PINGS_PER_TIMEOUT, PROBE, Liveness
@@ -317,11 +317,16 @@ class PoolSockets:
                 self.core.broken(worker, "it did not answer heartbeats", now)
 
     def _receive_replies(self, worker: Worker, dealer: zmq.Socket[bytes], most: float, now: float) -> None:
-        while has_input(dealer):
+        # `has_input` costs two system calls, while receiving a queued message costs none.
+        while worker.requests or has_input(dealer):
             if most <= 0:
                 self.unread.setdefault(worker, False)
                 return
-            self.core.message(worker, receive(dealer), now)
+            try:
+                frames = receive(dealer, DONTWAIT)
+            except zmq.Again:
+                return
+            self.core.message(worker, frames, now)
             most -= 1
 
     def _problem(self, worker: Worker, event: int) -> str:

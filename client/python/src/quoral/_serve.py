@@ -237,11 +237,17 @@ class Server:
             if job := self.start():
                 return job
 
+    def _receive(self, flags: int) -> Tuple[List[bytes], str]:
+        """Returns a message and its sender's key, or no frames if there is none."""
+        try:
+            return receive_with_key(self.socket, flags) if self._guard else (receive(self.socket, flags), "")
+        except zmq.Again:
+            return [], ""
+
     def _receive_first(self, flags: int) -> None:
         """Receives one message, so that its job starts sooner than after a whole `exchange`."""
-        try:
-            frames, key = receive_with_key(self.socket, flags) if self._guard else (receive(self.socket, flags), "")
-        except zmq.Again:
+        frames, key = self._receive(flags)
+        if not frames:
             self._begin_turn(True, clock())
             return
         self._active_at = now = clock()
@@ -255,11 +261,12 @@ class Server:
         core, socket, now = self.core, self.socket, clock()
         is_registered = self._begin_turn(has_waited, now)
         until = now
-        for _ in range(BURST):
+        for turn in range(BURST):
             if core.output:
                 self._send_output()
-            if has_input(socket):
-                frames, key = receive_with_key(socket) if self._guard else (receive(socket), "")
+            # `has_input` is cheaper than a failed receive, but in a burst it would add two system calls per message.
+            frames, key = self._receive(DONTWAIT) if turn > 1 or has_input(socket) else ([], "")
+            if frames:
                 core.receive(frames, self._empty_at, now, key)
                 self._active_at = now
                 continue
