@@ -82,7 +82,7 @@ def test_a_prefix_may_contain_a_star_and_a_percent_sign(member, client, name):
         client.put(key, "v")
     program = Program(*command_for(name, NEVER_S), "/a*%25", member.publish)
     program.expect("^revision 4\n")
-    assert program.text == "state\nput /a*%25 v\nrevision 4\n"
+    assert program.text == "state W/a%2A%2525*\nput /a*%25 v\nrevision 4\n"
 
 
 @pytest.mark.parametrize("name", NAMES)
