@@ -12,7 +12,7 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { INTERVAL_US = 100000, POLL_US = 5000, WAIT_MS = 60000 };
+enum { INTERVAL_US = 200000, POLL_US = 5000, WAIT_MS = 60000 };
 
 typedef enum { CONNECTING, ON_FIRST, ON_ANOTHER } placement_t;
 

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/zeromicro/go-zero/core/logx"
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
@@ -54,6 +55,7 @@ func countAttempts(ctx context.Context, method string, request, response any, co
 }
 
 func connectWithCertificate(endpoints, directory string) *clientv3.Client {
+	logx.DisableStat() // go-zero is in the same binary, and would print statistics every minute
 	files := transport.TLSInfo{
 		TrustedCAFile: directory + "/ca.crt", CertFile: directory + "/client.crt", KeyFile: directory + "/client.key",
 	}
@@ -72,7 +74,7 @@ func putAndGet(client *clientv3.Client, key string) {
 	if err == nil {
 		revision = written.Header.Revision
 	}
-	report("put", began, revision, fmt.Sprintf("%s %d %d %v", value, counts.sent, counts.refused, err))
+	report("put", began, revision, fmt.Sprintf("%s %d %d %q", value, counts.sent, counts.refused, fmt.Sprint(err)))
 	began = monotonic()
 	if found, err := client.Get(ctx, key); err == nil {
 		detail := ""

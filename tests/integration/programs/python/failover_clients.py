@@ -10,7 +10,7 @@ import time
 
 import quoral
 
-INTERVAL_S, WAIT_S = 0.1, 60
+INTERVAL_S, WAIT_S = 0.2, 60
 first, name, ttl = sys.argv[1:]
 
 
