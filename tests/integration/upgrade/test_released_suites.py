@@ -1,0 +1,131 @@
+"""The released versions' own tests of the public client interfaces pass with this version's libraries and programs.
+
+They run in a checkout of the release in which only the product is replaced. The harness, test programs, C headers,
+examples and manual are the release's.
+"""
+
+import functools
+import os
+import pathlib
+import re
+import shutil
+import subprocess
+import sys
+from xml.etree import ElementTree
+
+import pytest
+
+from harness import released, support
+
+pytestmark = pytest.mark.hunt
+
+# Version -> folder in tests/ -> the test files for the libraries, quoralctl and the manual's programs.
+SUITES = {
+    # Files that 0.19.4 has unchanged are omitted, except for pool and sockets, which use the older C structures.
+    "0.16.1": {
+        "python": "aio arguments binding engine pools sockets",
+        "integration/zeromq": "follow python_client watch_only",
+        "integration/services": "pool python_sockets recipes service_list service_run services_page sockets",
+        "integration/deployment": "readme",
+        "integration/cli": "overview",
+    },
+    "0.19.4": {
+        "python": "aio apis arguments binding engine fork pools sockets watch with",
+        "integration/zeromq": "first_load learned_endpoints libquoral other_history plain_changes processes "
+                              "python_client python_promises subscribe watch watch_only",
+        "integration/services": "applied pool pool_liveness pool_scenarios python_pool python_sockets recipes "
+                                "secured_workers service_layouts service_list service_render service_run services "
+                                "services_page services_suspect shards sockets task_discovery",
+        "integration/deployment": "readme",
+        "integration/cli": "ctl_history ctl_locks ctl_own ctl_tls ctl_top local_member lock_bound mirror overview "
+                           "quoralctl quoralctl_cluster restore",
+    },
+}
+FILES = [(name, "%s/test_%s.py" % (folder, stem)) for name in released.WITH_PROGRAMS
+         for folder, stems in SUITES[name].items() for stem in stems.split()]
+
+# These tests cannot run. Neither can python/test_signals.py of 0.19.4, which imports a deleted private module: an
+# asyncio program that keeps running after the drain now fails after `exit_timeout`, instead of being cancelled.
+LEFT_OUT = [
+    # These build the release's own product.
+    "library_builds_as_printed", "readme_compose_cluster", "planted",
+    # This test of 0.16.1 never returns, and 0.19.4 tests the opposite. sys.exit in a handler fails only its request,
+    # because the retries of one request could end every worker.
+    "handler_that_exits_ends_serve",
+]
+
+# The tests that must fail, as (versions, file, tests, reason). A corrected result or a private name is a reason. A
+# program that stops working is a bug in this version.
+DIFFERENCES = [
+    (["0.16.1"], "python/test_aio.py", ["test_dropped_items_are_unprocessed_until_the_overflow_is_reported"],
+     "One large load or revision no longer overflows a stream, because the reader had no chance to keep up."),
+    (["0.19.4"], "python/test_with.py", ["test_a_load_may_take_longer_than_the_timeout_while_it_advances"],
+     "It inspects a private field. The first read now waits for the load, instead of `with`."),
+]
+
+
+def replace_product(root, build):
+    """Gives the checkout this version's Python package, and a build directory with this version's programs."""
+    package = "client/python/src"
+    shutil.rmtree(root / package)
+    shutil.copytree(pathlib.Path(support.ROOT, package), root / package)
+    programs = root / "build/release"
+    for folder in ("client/examples", "tests/integration", "CMakeFiles/pkgRedirects"):
+        (programs / folder).mkdir(parents=True)
+    for name in ("quorald", "quoralctl", "quoralutl", "client/native", "CMakeCache.txt", "cmake_install.cmake"):
+        (programs / name).symlink_to(pathlib.Path(build.programs, name))
+    # The README's commands must start those programs without building any.
+    text, count = re.subn(r"^ *build release .*\n", "", (root / "dev").read_text("utf-8"), flags=re.M)
+    assert count
+    (root / "dev").write_text(text, "utf-8")
+    # The checkout has no git history from which to build earlier releases.
+    (root / "tests/released/build").write_text('#!/bin/sh\nexec "%s/build" "$@"\n' % released.HOME, "utf-8")
+
+
+def build_programs(root, build):
+    """Builds the release's users of libquoral. Its other test programs are tools, which this build provides."""
+    examples, tests = root / "build/release/client/examples", root / "build/release/tests/integration"
+    for source in [*root.glob("client/examples/*.c"), root / "client/examples/follow/follow.c"]:
+        released.link(source, examples / ("example_" + source.stem), root / "client", build.library)
+    for source in root.glob("tests/integration/programs/*.c"):
+        if re.search(r"#include .(quoral|pool_programs)\.h", source.read_text("utf-8")):
+            released.link(source, tests / source.stem, root / "client", build.library)
+    for tool in pathlib.Path(build.programs, "tests/integration").iterdir():
+        if not (tests / tool.name).exists():
+            (tests / tool.name).symlink_to(tool)
+
+
+@pytest.fixture(scope="module")
+def checkout(build):
+    support.need_programs("cc", "pkg-config")
+    directory = support.scratch("released")
+
+    @functools.cache
+    def prepare(name):
+        root = pathlib.Path(directory, name)
+        root.mkdir(exist_ok=True)
+        released.unpack(name, root)
+        replace_product(root, build)
+        build_programs(root, build)
+        return root
+
+    return prepare
+
+
+@pytest.mark.parametrize("name, file", FILES)
+def test_only_the_expected_differences_fail(checkout, directory, name, file):
+    root, report = checkout(name), os.path.join(directory, "report.xml")
+    if file.startswith("python/"):
+        os.environ["PYTHONPATH"] = str(root / "client/python/src")
+    command = [sys.executable, "-m", "pytest", "-q", "tests/" + file, "--junitxml=" + report,
+               "-k", "not (%s)" % " or ".join(LEFT_OUT)]
+    status = subprocess.run(support.dying_with_parent(command), cwd=root, check=False).returncode
+    assert status in (pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED)
+
+    results = ElementTree.parse(report)
+    every, failed, errors, skipped = ({case.get("name") for case in results.iterfind(".//testcase" + condition)}
+                                      for condition in ("", "[failure]", "[error]", "[skipped]"))
+    if every == skipped:
+        support.skip(results.find(".//skipped").get("message"))
+    expected = {test for names, path, tests, _ in DIFFERENCES if name in names and path == file for test in tests}
+    assert failed | errors == expected - skipped
