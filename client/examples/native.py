@@ -29,15 +29,12 @@ def change(cache, event):
 
 class Client:
     def __init__(self, endpoint):
-        self.ids = itertools.count(1)
-        self.endpoint = endpoint
-        self.requests = zmq.Context.instance().socket(zmq.DEALER)
-        self.events = zmq.Context.instance().socket(zmq.SUB)
-        for socket in self.requests, self.events:  # reconnect if a connection dies silently
-            socket.tcp_keepalive, socket.tcp_keepalive_idle, socket.tcp_keepalive_intvl = 1, 3, 3
+        self.ids, self.endpoint = itertools.count(1), endpoint
+        context = zmq.Context.instance()
+        context.tcp_keepalive, context.tcp_keepalive_idle, context.tcp_keepalive_intvl = 1, 3, 3  # detects a dead peer
+        self.requests, self.events = context.socket(zmq.DEALER), context.socket(zmq.SUB)
         self.requests.connect(endpoint)
-        welcome = self.greet()
-        self.events.connect("%s:%d" % (endpoint.rsplit(":", 1)[0], welcome.publish_port))
+        self.events.connect("%s:%d" % (endpoint.rsplit(":", 1)[0], self.greet().publish_port))
 
     def greet(self):  # begins a session; the server forgets one after a restart, and when its client was silent for long
         self.received = 0
@@ -102,8 +99,7 @@ class Client:
                 sys.exit(header[2:].decode() or "authentication is enabled: no events are published")
             if topic[:1] == b"M":  # all of this revision is published; the last event of ours was at `before`
                 revision, *before = MARK.unpack(header)[6:]
-                here = (revision, LAST)
-                is_last = True
+                here, is_last = (revision, LAST), True
             else:
                 _, _, omitted, _, sub, _, revision = EVENT.unpack(header[:EVENT.size])
                 here = (revision, sub)
