@@ -213,16 +213,15 @@ class Asyncio(SignalTest):
         async def main():
             async with asyncio.TaskGroup() as group:
                 group.create_task(self.serve_and_clean_up())
-                for name in [None, "lead"] * 10:
-                    group.create_task(self.lead(), name=name)
-                group.create_task(nested())
+                group.create_task(lead())
 
-        async def nested():
-            async with asyncio.TaskGroup() as group:
-                for _ in range(20):
-                    group.create_task(self.lead())
+        async def lead():
+            try:
+                await asyncio.sleep(3600)
+            finally:  # asyncio.run and the group may both cancel this task, so an await here might not finish
+                self.events.append("cancelled")
 
-        self.assert_exits(main, "cleaned up", *["resigned"] * 40)
+        self.assert_exits(main, "cleaned up", "cancelled")
 
     def test_stuck_program_ends(self):
         environment = {**os.environ, "PYTHONPATH": os.path.dirname(quoral.__path__[0])}

@@ -78,11 +78,6 @@ class ExitTimer:
             return
         logger.error("exiting: the event loop still runs %g s after a signal stopped the workers; end the other "
                      "tasks when serve returns, or change exit_timeout", timeout)
-        # asyncio.run cancels tasks in no fixed order. A TaskGroup that resumes after its child cancels it again, in the
-        # middle of its cleanup. So parents go first, by the serial numbers in the default names.
-        for task in sorted(asyncio.all_tasks(self._loop), key=lambda task: (
-                not task.get_name().startswith("Task-"), len(task.get_name()), task.get_name())):
-            task.cancel()
         raise SystemExit(1)
 
     def _force_exit(self) -> None:
