@@ -3,11 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import math
-from types import TracebackType
-from typing import (TYPE_CHECKING, Any, Callable, Iterator, List, Mapping, Optional, Sequence, Type, TypeVar, Union,
-                    overload)
+from typing import TYPE_CHECKING, Any, Callable, Iterator, List, Mapping, Optional, Sequence, TypeVar, Union, overload
 
 import zmq.asyncio
 
@@ -18,8 +15,8 @@ from ._fleet import Event, Instance
 from ._lock import LockState
 from ._prefix import Prefix as SyncPrefix
 from ._prefix import View
-from ._process import ProcessBound
 from ._registration import ServiceState
+from ._scoped import AsyncScoped, closed_on_error
 from ._streams import Stream, Streams
 from .model import Change, Snapshot, Text
 from .operations import Condition
@@ -35,17 +32,7 @@ async def in_thread(function: Callable[[], T]) -> T:
     return await asyncio.get_running_loop().run_in_executor(None, function)
 
 
-@contextlib.contextmanager
-def closed_on_error(close: Callable[[], None]) -> Iterator[None]:
-    """For a wait whose caller never gets the object if it fails or is cancelled, and so cannot close it."""
-    try:
-        yield
-    except BaseException:
-        close()
-        raise
-
-
-class Prefix(ProcessBound, View):
+class Prefix(AsyncScoped, View):
     """A watch cache of a prefix or a single key: a read-only mapping that equals the store at `revision`.
 
     Created by `Client.prefix` and `Client.key`. An `async with` block waits until it is loaded, and raises Error if
@@ -117,23 +104,12 @@ class Prefix(ProcessBound, View):
             await self._signal.wait_for_start(self._prefix)
             return await self.wait(timeout=0)
 
-    async def __aexit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
-                        trace: Optional[TracebackType]) -> None:
-        self.close()
 
-
-class Lease(services.Lease):
+class Lease(services.Lease, AsyncScoped):
     """A lease that has been granted, so that none of its methods blocks. Created by `Client.lease`."""
 
-    async def __aenter__(self) -> Lease:
-        return self
 
-    async def __aexit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
-                        trace: Optional[TracebackType]) -> None:
-        self.close()
-
-
-class Lock(ProcessBound):
+class Lock(AsyncScoped):
     """A distributed lock, created by `Client.lock`. An `async with` block waits until the lock is held."""
 
     def __init__(self, owner: Client, lock: locks.Lock):
@@ -168,20 +144,13 @@ class Lock(ProcessBound):
         self._lock.close()
 
     async def __aenter__(self) -> Lock:
-        try:
+        with closed_on_error(self.close):
             await self._signal.wait_for(self._lock._is_decided, self._lock._start_waiting())
             self._lock._check_acquired()
-        except BaseException:
-            self.close()
-            raise
         return self
 
-    async def __aexit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
-                        trace: Optional[TracebackType]) -> None:
-        self.close()
 
-
-class Service(ProcessBound):
+class Service(AsyncScoped):
     """A service instance that is kept registered, created by `Client.service`."""
 
     def __init__(self, owner: Client, service: services.Service, follows: Sequence[Prefix]):
@@ -242,12 +211,8 @@ class Service(ProcessBound):
                 await self._signal.wait_for(self._service._is_started, left)
         return self
 
-    async def __aexit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
-                        trace: Optional[TracebackType]) -> None:
-        await self.close()
 
-
-class Follower(ProcessBound):
+class Follower(AsyncScoped):
     """Keeps a socket connected to a service's instances, from the event loop. Created by `Client.connect`."""
 
     def __init__(self, follower: _follower.Follower):
@@ -272,15 +237,8 @@ class Follower(ProcessBound):
         self._loop.remove_reader(self._follower.fileno())
         self._follower.close()
 
-    async def __aenter__(self) -> Follower:
-        return self
 
-    async def __aexit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
-                        trace: Optional[TracebackType]) -> None:
-        self.close()
-
-
-class Worker(ProcessBound):
+class Worker(AsyncScoped):
     """A bound socket that is registered as a service instance, created by `Client.bind`. See quoral.Worker."""
 
     def __init__(self, socket: zmq.asyncio.Socket, service: Service, stop: Optional[_worker.Stop], exit_timeout: float):
@@ -306,15 +264,8 @@ class Worker(ProcessBound):
         finally:
             _worker.signals.remove(self._worker)
 
-    async def __aenter__(self) -> Worker:
-        return self
 
-    async def __aexit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
-                        trace: Optional[TracebackType]) -> None:
-        await self.close()
-
-
-class Discovery(ProcessBound):
+class Discovery(AsyncScoped):
     """A continuously updated view of a service's instances, created by `Client.discover`."""
 
     def __init__(self, owner: Client, name: str, announce: bool):
@@ -382,12 +333,8 @@ class Discovery(ProcessBound):
             await self._signal.wait_for_start(self._discovery)
             return await self.wait(timeout=0)
 
-    async def __aexit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
-                        trace: Optional[TracebackType]) -> None:
-        self.close()
 
-
-class Pool(ProcessBound):
+class Pool(AsyncScoped):
     """Sends requests to the instances of a service. Created by `Client.pool`."""
 
     def __init__(self, pool: pools.Pool):
@@ -418,10 +365,3 @@ class Pool(ProcessBound):
     async def close(self) -> None:
         """Fails unfinished requests with CANCELLED, disconnects from the workers and withdraws the announcement."""
         await in_thread(self._pool.close)
-
-    async def __aenter__(self) -> Pool:
-        return self
-
-    async def __aexit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
-                        trace: Optional[TracebackType]) -> None:
-        await self.close()

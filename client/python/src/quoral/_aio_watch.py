@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import math
-from types import TracebackType
-from typing import AsyncIterator, Optional, Type
+from typing import AsyncIterator, Optional
 
+from ._scoped import AsyncScoped, closed_on_error
 from ._streams import Signal
 from ._watch import BaseWatch, WatchPart
 from .errors import Code, Error
 from .model import Change
 
 
-class Watch(BaseWatch, AsyncIterator[Change]):
+class Watch(BaseWatch, AsyncScoped, AsyncIterator[Change]):
     """The asyncio version of quoral.Watch. Cancelling a task that waits for a change loses none."""
 
     def __init__(self, part: WatchPart, signal: Signal):
@@ -50,12 +50,5 @@ class Watch(BaseWatch, AsyncIterator[Change]):
         return change
 
     async def __aenter__(self) -> Watch:
-        try:
+        with closed_on_error(self.close):
             return await self.wait()
-        except BaseException:
-            self.close()
-            raise
-
-    async def __aexit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
-                        trace: Optional[TracebackType]) -> None:
-        self.close()

@@ -20,7 +20,8 @@ import time
 import weakref
 from collections import deque
 from concurrent.futures import Future
-from typing import Any, Callable, Deque, Dict, Iterator, List, Optional, Sequence, Set, TypeVar
+from types import TracebackType
+from typing import Any, Callable, Deque, Dict, Iterator, List, Optional, Sequence, Set, Type, TypeVar
 
 import zmq
 
@@ -31,6 +32,7 @@ from ._feed import Feeds
 from ._frames import Wakeup
 from ._process import ChildExit, ProcessBound, check_process
 from ._rotation import Rotation
+from ._scoped import closed_on_error
 from ._session import Session
 from ._sockets import Sockets
 from .errors import Code, Error
@@ -140,6 +142,10 @@ class Part(ProcessBound):
         """Returns whether the object is ready for a `with` block."""
         return True
 
+    def _is_settled(self) -> bool:
+        """Returns whether a wait for the start can end."""
+        return self._is_started() or self._has_ended
+
     def _is_loading(self) -> bool:
         """Returns whether a cache or discovery still expects its first contents."""
         return False
@@ -147,6 +153,11 @@ class Part(ProcessBound):
     def _progress(self) -> int:
         """Returns a number that grows while a long start advances."""
         return 0
+
+    def _has_advanced(self) -> bool:
+        """Returns whether `_progress` has grown since the last call."""
+        before, self._start_progress = self._start_progress, self._progress()
+        return self._start_progress > before
 
     def _log_late_start(self) -> None:
         """Called when the program continues although `_is_started` is false."""
@@ -166,11 +177,11 @@ class Part(ProcessBound):
 
     def _start_time_left(self) -> Optional[float]:
         """Returns how much longer to wait for `_is_started`, or None at the end. Progress renews the timeout."""
-        if self._start_by and not (self._is_started() or self._has_ended):
+        if self._start_by and not self._is_settled():
             if clock() < self._start_by:
                 return self._start_by - clock()
-            if self._progress() > self._start_progress:
-                self._start_by, self._start_progress = clock() + self._engine.timeout, self._progress()
+            if self._has_advanced():
+                self._start_by = clock() + self._engine.timeout
                 return self._engine.timeout
             self._engine.late_part = self
             self._log_late_start()
@@ -181,20 +192,28 @@ class Part(ProcessBound):
         """Completes the wait that `_expect_start` has begun, if any. A callback does not wait."""
         while self._start_by and not self._engine.is_own_thread():
             with self._engine.lock:
-                self._engine.wait(lambda: self._is_started() or self._has_ended, self._start_time_left() or 0)
-
-    def _enter(self, close: Callable[[], None]) -> None:
-        self._expect_start()
-        try:
-            self._await_start()
-        except BaseException:  # such as KeyboardInterrupt, after which Python does not call __exit__
-            close()
-            raise
+                self._engine.wait(self._is_settled, self._start_time_left() or 0)
 
     def _why_closed(self) -> Error:
         if self._engine.is_stopping or self._engine.is_over:
             return self._engine.why_over()
         return Error(Code.CANCELLED, "quoral: the %s is closed" % type(self).__name__.lower())
+
+    def close(self) -> None:
+        """Closes the object and releases what it holds in the cluster. No callback starts afterwards."""
+        self._close()
+
+    def __enter__(self: PartT) -> PartT:
+        self._expect_start()
+        with closed_on_error(self.close):
+            self._await_start()
+        return self
+
+    def __exit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
+                 trace: Optional[TracebackType]) -> None:
+        with contextlib.closing(self):
+            if kind is None:  # the first read of a cache or discovery may follow the block
+                self._await_start()
 
 
 class Engine:

@@ -17,14 +17,14 @@ import zmq
 
 from ._binding import KEEPALIVE, is_connectable
 from ._checks import refuse
-from ._engine import Engine, clock, logger
+from ._engine import Engine, Part, clock, logger
 from ._filter import Filter
 from ._fleet import Event, Instance
 from ._names import Names
 from ._peers import ADDRESSES_MAX, Peers
 from ._sockets import CONNECT_TIMEOUT_MS
 from .errors import Code, Error
-from .services import Closing, Discovery
+from .services import Discovery
 
 CHECK_INTERVAL = 0.25  # seconds between two checks of a socket that has peers to disconnect
 SMALL_HWM, REFILL_MS = 100, 10  # a receive queue this small is empty for a moment although its peer has a backlog
@@ -47,7 +47,7 @@ def check_followed(target: zmq.Socket[Any]) -> int:
     return kind
 
 
-class Follower(Closing):
+class Follower(Part):
     """Keeps a socket connected to a service's instances. Created by `Client.connect`.
 
     The connections change only inside `update`, which the socket's receive, send and poll methods call. Closing the

@@ -5,8 +5,7 @@ from __future__ import annotations
 import abc
 import math
 import threading
-from types import TracebackType
-from typing import Any, Callable, ItemsView, Iterator, KeysView, List, Mapping, Optional, Type, ValuesView, overload
+from typing import Any, Callable, ItemsView, Iterator, KeysView, List, Mapping, Optional, ValuesView, overload
 
 from . import _cache, _checks, _native
 from ._engine import Engine, Part, clock, logger
@@ -88,9 +87,7 @@ class Prefix(Part, View):
                  on_revision: Optional[Callable[[int], None]] = None,
                  on_stale: Optional[Callable[[bool], None]] = None):
         super().__init__(engine)
-        self.key, self.exact = to_bytes(key), exact
-        if len(self.key) > KEY_BYTES_MAX or (exact and not self.key):
-            raise _checks.refuse("a watched key must be 1 to 2000 bytes long, and a prefix at most 2000")
+        self.key, self.exact = check_key(key, exact), exact
         self._on_change = _checks.callback("on_change", on_change)
         self._on_revision = _checks.callback("on_revision", on_revision)
         self._on_stale = _checks.callback("on_stale", on_stale)
@@ -189,14 +186,6 @@ class Prefix(Part, View):
         self._defer_start()
         return self
 
-    def __exit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
-                 trace: Optional[TracebackType]) -> None:
-        try:
-            if kind is None:  # the first read may follow the block
-                self._await_start()
-        finally:
-            self.close()
-
     def wait(self, revision: int = 1, timeout: Optional[float] = None) -> Prefix:
         """Blocks until the cache has reached `revision`, and returns the cache. By default, waits for the initial load.
 
@@ -278,6 +267,14 @@ class Prefix(Part, View):
 
     def __repr__(self) -> str:
         return "<Prefix %r at revision %d>" % (self.key, self._cache.revision)
+
+
+def check_key(key: Text, exact: bool) -> bytes:
+    """Validates the key or prefix of a cache or watch, and returns it as bytes."""
+    key = to_bytes(key)
+    if len(key) > KEY_BYTES_MAX or (exact and not key):
+        raise _checks.refuse("a watched key must be 1 to 2000 bytes long, and a prefix at most 2000")
+    return key
 
 
 def change_of(item: _native.Change, changes: _cache.Changes) -> Change:

@@ -56,11 +56,9 @@ class Signal:
 
     async def wait_for_start(self, part: Part) -> None:
         """Waits until `part` has started, or the client's timeout passes without progress."""
-        progress = 0
-        while not await self.wait_for(lambda: part._is_started() or part._has_ended, None):
-            if part._progress() <= progress:
+        while not await self.wait_for(part._is_settled, None):
+            if not part._has_advanced():
                 return
-            progress = part._progress()
 
 
 class Backlog(Generic[T]):

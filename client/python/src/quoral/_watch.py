@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import math
 import weakref
-from types import TracebackType
-from typing import Iterator, Optional, Type
+from typing import Iterator, Optional
 
 from . import _checks
 from ._change_reader import ChangeReader
 from ._engine import Engine, Part
-from ._prefix import KEY_BYTES_MAX
+from ._prefix import check_key
 from ._process import ProcessBound
+from ._scoped import Scoped, closed_on_error
 from .errors import Code, Error
-from .model import Change, Text, to_bytes
+from .model import Change, Text
 
 WATCHES_MAX = 1000  # per client; each takes one of the session's call slots
 
@@ -23,9 +23,7 @@ class WatchPart(Part):
 
     def __init__(self, engine: Engine, key: Text, exact: bool, revision: int, previous: bool):
         super().__init__(engine)
-        key = to_bytes(key)
-        if len(key) > KEY_BYTES_MAX or (exact and not key):
-            raise _checks.refuse("a watched key must be 1 to 2000 bytes long, and a prefix at most 2000")
+        key = check_key(key, exact)
         self._reader = ChangeReader(engine.session, key, exact, _checks.whole("revision", revision, 0), bool(previous))
         with engine.lock:
             if len(engine.watches) >= WATCHES_MAX:
@@ -104,7 +102,7 @@ class BaseWatch(ProcessBound):
         return "<Watch %r>" % self._part._reader.key
 
 
-class Watch(BaseWatch, Iterator[Change]):
+class Watch(BaseWatch, Scoped, Iterator[Change]):
     """An iterator over the changes of a key or prefix, each once and in order. See `Client.watch`.
 
     The iteration ends when the watch or its client is closed. It raises Error if the watch cannot continue:
@@ -141,12 +139,5 @@ class Watch(BaseWatch, Iterator[Change]):
         return change
 
     def __enter__(self) -> Watch:
-        try:
+        with closed_on_error(self.close):
             return self.wait()
-        except BaseException:
-            self.close()
-            raise
-
-    def __exit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
-                 trace: Optional[TracebackType]) -> None:
-        self.close()

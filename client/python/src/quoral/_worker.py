@@ -5,15 +5,14 @@ from __future__ import annotations
 import asyncio
 import atexit
 import os
-from types import TracebackType
-from typing import Any, Dict, Optional, Protocol, Type
+from typing import Any, Dict, Optional, Protocol
 
 import zmq
 
 from ._checks import refuse
 from ._engine import clock, logger
-from ._process import ProcessBound
 from ._registration import ServiceState
+from ._scoped import Scoped
 from ._signals import Signals, is_main_thread
 from .errors import Code, Error
 from .services import Service
@@ -49,7 +48,7 @@ if hasattr(os, "register_at_fork"):
                         after_in_child=signals.after_fork_in_child)
 
 
-class Worker(ProcessBound):
+class Worker(Scoped):
     """A bound socket that is registered as a service instance, created by `Client.bind`.
 
     Use the socket for as long as `running` returns true. `address` is the registered address, and `service` the
@@ -140,10 +139,3 @@ class Worker(ProcessBound):
             self.service.close()
         finally:
             signals.remove(self)
-
-    def __enter__(self) -> Worker:
-        return self
-
-    def __exit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
-                 trace: Optional[TracebackType]) -> None:
-        self.close()

@@ -12,14 +12,13 @@ from __future__ import annotations
 import asyncio
 import math
 import os
-from types import TracebackType
-from typing import Any, Callable, Iterable, List, Mapping, Optional, Sequence, Type, TypeVar, Union
+from typing import Any, Callable, Iterable, List, Mapping, Optional, Sequence, TypeVar, Union
 
 import zmq.asyncio
 
 from . import _checks, _follower, _worker, client, operations
 from ._aio_futures import Opening, Pending
-from ._aio_parts import Discovery, Follower, Lease, Lock, Pool, Prefix, Service, Worker, closed_on_error, in_thread
+from ._aio_parts import Discovery, Follower, Lease, Lock, Pool, Prefix, Service, Worker, in_thread
 from ._aio_watch import Watch
 from ._binding import Binding, Key, with_zone
 from ._engine import Part
@@ -27,8 +26,8 @@ from ._filter import Filter
 from ._instance import Extras
 from ._lease import LeaseState
 from ._lock import LockState
-from ._process import ProcessBound
 from ._registration import ServiceState
+from ._scoped import AsyncScoped, closed_on_error
 from ._serve import Server
 from ._serve_loops import TaskLoop
 from ._stats import Stats
@@ -42,7 +41,7 @@ __all__ = ["Client", "Discovery", "Follower", "Lease", "Lock", "Pool", "Prefix",
            "Worker"]
 
 
-class Client(ProcessBound):
+class Client(AsyncScoped):
     """The asyncio version of quoral.Client, for use in one event loop. It takes the same arguments."""
 
     def __init__(self, endpoints: Union[str, Iterable[str], None] = None, timeout: float = 5.0, *,
@@ -59,13 +58,6 @@ class Client(ProcessBound):
     async def close(self) -> None:
         """Closes the client: revokes its leases, deregisters its services and cancels pending requests."""
         await in_thread(self._client.close)
-
-    async def __aenter__(self) -> Client:
-        return self
-
-    async def __aexit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
-                        trace: Optional[TracebackType]) -> None:
-        await self.close()
 
     @property
     def is_connected(self) -> bool:

@@ -6,8 +6,7 @@ import os
 import re
 import weakref
 from concurrent.futures import Future
-from types import TracebackType
-from typing import Any, Callable, Iterable, List, Mapping, Optional, Sequence, Type, TypeVar, Union
+from typing import Any, Callable, Iterable, List, Mapping, Optional, Sequence, TypeVar, Union
 
 import zmq
 import zmq.asyncio
@@ -24,8 +23,9 @@ from ._instance import Extras
 from ._lease import LeaseState
 from ._lock import LockState
 from ._prefix import Prefix
-from ._process import ProcessBound, check_idle_threads, check_threads
+from ._process import check_idle_threads, check_threads
 from ._registration import ServiceState
+from ._scoped import Scoped
 from ._serve import Server
 from ._serve_loops import InlineLoop, ThreadLoop
 from ._stats import Stats
@@ -40,7 +40,7 @@ ENDPOINTS_MAX = 64
 HEARTBEAT_MAX = 86400
 
 
-class Client(ProcessBound):
+class Client(Scoped):
     """A thread-safe client of one cluster. It connects to one member at a time, on its ZeroMQ port (client port + 2).
 
     `endpoints` is a list or a comma-separated string, such as "tcp://10.0.0.1:2381,tcp://10.0.0.2:2381". The
@@ -81,13 +81,6 @@ class Client(ProcessBound):
         It may be called from a signal handler. In a callback it returns without waiting for the shutdown.
         """
         self._engine.stop()
-
-    def __enter__(self) -> Client:
-        return self
-
-    def __exit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
-                 trace: Optional[TracebackType]) -> None:
-        self.close()
 
     @property
     def is_connected(self) -> bool:

@@ -7,19 +7,19 @@ import math
 from typing import Callable, Optional
 
 from . import _checks
-from ._engine import Engine, clock
+from ._engine import Engine, Part, clock
 from ._lease import TTL_MAX, LeaseState
 from ._lock import LockKeeper, LockState
+from ._scoped import closed_on_error
 from .errors import Error
 from .model import Text, to_bytes
 from .operations import Condition, key
-from .services import Closing
 
 NAME_MAX = 2000
 logger = logging.getLogger("quoral")
 
 
-class Lock(Closing):
+class Lock(Part):
     """A distributed lock, created by `Client.lock`. A `with` block waits until the lock is held.
 
     The lock keeps waiting across lease expiries, member failures and restores. It shares its wait queue with
@@ -107,13 +107,10 @@ class Lock(Closing):
         raise self._engine.why_late(self._refusal, self._description)
 
     def __enter__(self) -> Lock:
-        try:
+        with closed_on_error(self.close):
             self._engine.check_wait()
             self._engine.wait(self._is_decided, self._start_waiting())
             self._check_acquired()
-        except BaseException:
-            self.close()
-            raise
         return self
 
     @property

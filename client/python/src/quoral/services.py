@@ -5,8 +5,7 @@ from __future__ import annotations
 import math
 import random
 import secrets
-from types import TracebackType
-from typing import Callable, Dict, Iterator, List, Mapping, Optional, Sequence, Tuple, Type, TypeVar
+from typing import Callable, Dict, Iterator, List, Mapping, Optional, Sequence, Tuple
 
 from . import _cache, _checks, _instance
 from ._checks import refuse
@@ -24,31 +23,11 @@ LEAVE_TIMEOUT = 1.0
 FOLLOWS_MAX, FOLLOWS_BYTES_MAX = 16, 4000
 ADDRESS_MAX, METADATA_BYTES_MAX = 1023, 8191
 REFRESH_BYTES_MAX = 128  # a worker may add "failing", and an IPv6 host in "address" and "Addr"
-SelfT = TypeVar("SelfT", bound="Closing")
+Closing = Part  # earlier releases exposed it under this name
 FleetFeed = InstanceSetFeed  # earlier releases exposed it under this name
 
 
-class Closing(Part):
-    """Base class of objects that are closed at the end of a `with` block."""
-
-    def close(self) -> None:
-        """Closes the object and releases what it holds in the cluster. No callback starts afterwards."""
-        self._close()
-
-    def __enter__(self: SelfT) -> SelfT:
-        self._enter(self.close)
-        return self
-
-    def __exit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
-                 trace: Optional[TracebackType]) -> None:
-        try:
-            if kind is None:  # the first read of a discovery may follow the block
-                self._await_start()
-        finally:
-            self.close()
-
-
-class Lease(Closing):
+class Lease(Part):
     """A lease, created by `Client.lease`, that is renewed three times per TTL.
 
     Closing it revokes the lease, which deletes its keys. A `with` block waits up to the client's timeout for the grant.
@@ -117,7 +96,7 @@ class Lease(Closing):
             return self._state(clock())
 
 
-class Service(Closing):
+class Service(Part):
     """A service instance, created by `Client.service`.
 
     It registers again automatically if its lease expires, its key is deleted or the cluster is restored. A `with` block
@@ -375,7 +354,7 @@ def check_follows(engine: Engine, follows: Sequence[Prefix],
     return list(follows), keys
 
 
-class Discovery(Closing):
+class Discovery(Part):
     """A continuously updated view of a service's instances, created by `Client.discover`.
 
     It keeps the last known instances while the cluster is unreachable. With `announce`, a draining instance waits until
