@@ -214,6 +214,19 @@ def test_a_denied_c_cache_fails_until_it_has_permission(build, secured):
         assert read(library.quoral_cache_get) == read(library.quoral_cache_range) == 0
 
 
+def test_python_names_the_denied_caches(build, secured, caplog, monkeypatch):
+    python = Python(build, secured.native, (), "nobody")
+    with python.client as client:
+        monkeypatch.setattr(python.quoral._engine.logger, "filters", [])  # test_python_client.py hides this warning
+        monkeypatch.setattr(python.quoral._engine, "EVENTS_LOG_INTERVAL", 0)
+        with client._engine.lock:
+            client._engine.log_events_at = 0
+        blocked = client.prefix("blocked/")
+        support.wait_until("the denials are logged",
+                           lambda: "permission denied (for '/services/web/', 'a/', 'blocked/')" in caplog.text)
+        assert pytest.raises(python.quoral.Error, len, blocked).value.text.endswith("denied (for 'blocked/')")
+
+
 def test_python_logs_a_denied_lock(build, secured, caplog):
     python = Python(build, secured.native, (), "nobody")
     with python.client:

@@ -598,7 +598,8 @@ class Engine:
             return
         self.log_events_at = now + EVENTS_LOG_INTERVAL
         if refusal:
-            logger.warning("cannot watch keys: %s", refusal)
+            keys = {feed.cache.key.decode(errors="replace") for feed in self.feeds.feeds if feed.poller.refusal}
+            logger.warning("cannot watch keys: %s (for %.1000s)", refusal, ", ".join(map(repr, sorted(keys))))
         else:
             logger.warning("cannot receive watch events: the member has no leader, lags behind or fails requests")
 

@@ -210,7 +210,8 @@ class Prefix(Part, View):
     def _check_access(self) -> None:
         """Call it with the lock held. A cache that has loaded once stays readable, and becomes stale instead."""
         if not self._cache.is_loaded and self._feed.poller.denial:
-            raise Error(*self._feed.poller.denial)
+            code, text = self._feed.poller.denial
+            raise Error(code, "%s (for %r)" % (text, self.key.decode(errors="replace")))
 
     def _log_late_start(self) -> None:
         if self._is_loading():
