@@ -99,7 +99,9 @@ uint64_t replicator_successor_rank(const replicator_t *self, const progress_t *f
         return 0;
     }
     uint64_t rank = leader_priority_value(condition->priority) + 1;
-    return is_unsuitable(self, follower) ? rank : rank + LEADER_PRIORITY_MAX + 1;
+    /* A member that is behind can have the whole log, and yet apply none of it. */
+    bool is_last_resort = condition->is_suspect || is_unsuitable(self, follower);
+    return is_last_resort ? rank : rank + LEADER_PRIORITY_MAX + 1;
 }
 
 /* Returns the standings of all members. The caller frees `items`. */

@@ -295,11 +295,12 @@ TEST(a_manually_chosen_leader_stays_for_600_timeouts_or_its_term)
 
 TEST(a_stopping_leader_prefers_a_higher_priority_unless_that_member_lags_or_is_slow)
 {
-    for (unsigned fault = 0; fault < 3; fault++) {
+    for (unsigned fault = 0; fault < 4; fault++) {
         scene_t scene = scene_of(5, 0, 2);
         tick(&scene);
         scene.played[3].is_stuck = fault == 1;
         scene.played[3].condition.is_slow = fault == 2;
+        scene.played[3].condition.is_suspect = fault == 3; /* as when it is behind */
         repl_propose(scene.repl, 1, "a");
         for (unsigned i = 0; i < 4; i++) {
             tick(&scene);
