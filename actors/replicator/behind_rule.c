@@ -7,6 +7,37 @@ void behind_rule_reset(behind_rule_t *self)
     *self = (behind_rule_t){.election_timeout_us = self->election_timeout_us};
 }
 
+/* This is below the limit, so that a member near the limit does not change its state with every heartbeat. */
+static uint64_t prompt_us(const behind_rule_t *self)
+{
+    return BEHIND_TIMEOUTS * self->election_timeout_us * 3 / 4;
+}
+
+static uint64_t echo_age_us(const behind_rule_t *self)
+{
+    uint64_t echo_us = self->majority.echo_us;
+    return echo_us != 0 && echo_us <= self->heard_us ? self->heard_us - echo_us : UINT64_MAX;
+}
+
+static void count_wait(behind_rule_t *self, uint64_t term, uint64_t now_us)
+{
+    if (term == self->term) {
+        /* After a pause or a partition, the member still has the time for a round trip. */
+        self->waited_us += earlier(now_us - self->heard_us, self->election_timeout_us);
+    }
+    self->term = term;
+    self->heard_us = now_us;
+    self->is_unanswered = echo_age_us(self) >= prompt_us(self);
+}
+
+static void check_limits(behind_rule_t *self)
+{
+    uint64_t excess_us = self->waited_us - earlier(self->waited_us, self->majority.allowance_us);
+    self->is_behind |= excess_us >= BEHIND_TIMEOUTS * self->election_timeout_us;
+    self->is_sustained |= excess_us >= BEHIND_SUSTAINED_TIMEOUTS * self->election_timeout_us;
+    self->is_sustained &= self->is_behind;
+}
+
 void behind_rule_hear(behind_rule_t *self, uint64_t term, peer_majority_t majority,
                       uint64_t applied, uint64_t now_us)
 {
@@ -14,28 +45,24 @@ void behind_rule_hear(behind_rule_t *self, uint64_t term, peer_majority_t majori
         behind_rule_reset(self);
         return;
     }
-    uint64_t timeout_us = self->election_timeout_us;
-    /* After a pause or a partition, the member still has the time for a round trip. */
-    self->waited_us += term == self->term ? earlier(now_us - self->heartbeat_us, timeout_us) : 0;
-    self->term = term;
-    self->heartbeat_us = now_us;
-
-    /* This is below the limit, so that a member near the limit does not change its state with every heartbeat. */
-    uint64_t prompt_us = BEHIND_TIMEOUTS * timeout_us * 3 / 4;
-    bool has_echo = majority.echo_us != 0 && majority.echo_us <= now_us;
-    uint64_t echo_age_us = has_echo ? now_us - majority.echo_us : UINT64_MAX;
-    self->is_unanswered = echo_age_us >= prompt_us;
-
-    bool has_all = majority.applied != 0 && applied >= majority.applied;
-    if (has_all || applied >= self->goal) {
-        self->is_behind &= self->is_unanswered || !(has_all || self->waited_us < prompt_us);
+    self->majority = majority;
+    count_wait(self, term, now_us);
+    /* The goal stands even if a new leader names a lower index, because it has not heard from all voters. */
+    if (applied >= self->goal) {
+        bool has_all = majority.applied != 0 && applied >= majority.applied;
+        self->is_behind &= self->is_unanswered || !(has_all || self->waited_us < prompt_us(self));
         self->goal = majority.applied;
-        self->waited_us = earlier(self->waited_us, echo_age_us);
+        self->waited_us = earlier(self->waited_us, echo_age_us(self));
     }
-    uint64_t excess_us = self->waited_us - earlier(self->waited_us, majority.allowance_us);
-    self->is_behind |= excess_us >= BEHIND_TIMEOUTS * timeout_us;
-    self->is_sustained |= excess_us >= BEHIND_SUSTAINED_TIMEOUTS * timeout_us;
-    self->is_sustained &= self->is_behind;
+    check_limits(self);
+}
+
+void behind_rule_wait(behind_rule_t *self, uint64_t term, uint64_t now_us)
+{
+    if (term == self->term && self->majority.allowance_us != 0) {
+        count_wait(self, term, now_us);
+        check_limits(self);
+    }
 }
 
 uint64_t majority_timer_step(majority_timer_t *self, uint64_t last_index, uint64_t majority_applied,
@@ -46,8 +73,8 @@ uint64_t majority_timer_step(majority_timer_t *self, uint64_t last_index, uint64
     if (now_us >= self->expires_us) {
         self->allowance_us = 0;
     }
-    /* An allowance lasts until the members that it excuses have run out of time. Slow entries that follow extend it, but
-     * fast ones must not, or it would never end. */
+    /* An allowance lasts until the members that it excuses have run out of time. Slow entries that follow extend it,
+     * but fast ones must not, or it would never end. */
     if (2 * taken_us >= self->allowance_us) {
         self->allowance_us = taken_us > self->allowance_us ? taken_us : self->allowance_us;
         self->expires_us = now_us + self->allowance_us + BEHIND_TIMEOUTS * election_timeout_us;

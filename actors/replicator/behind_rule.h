@@ -13,15 +13,18 @@ enum { BEHIND_TIMEOUTS = 2, BEHIND_SUSTAINED_TIMEOUTS = 3, BEHIND_ALLOWANCE_TIME
 
 typedef struct {
     uint64_t election_timeout_us;
-    uint64_t term, heartbeat_us; /* of the last heartbeat */
+    uint64_t term, heard_us;  /* of the last heartbeat or append */
+    peer_majority_t majority; /* from the last heartbeat */
     uint64_t goal;
-    uint64_t waited_us; /* grows only with heartbeats, so time without a leader does not count */
+    uint64_t waited_us; /* grows only while a leader is heard */
     bool is_behind, is_sustained, is_unanswered;
 } behind_rule_t;
 
 /* Takes the evidence of a heartbeat in `term`. `applied` is this member's applied index. */
 void behind_rule_hear(behind_rule_t *self, uint64_t term, peer_majority_t majority,
                       uint64_t applied, uint64_t now_us);
+/* Counts the time up to an append in `term`. On a slow link, appends can delay the next heartbeat for a long time. */
+void behind_rule_wait(behind_rule_t *self, uint64_t term, uint64_t now_us);
 void behind_rule_reset(behind_rule_t *self);
 
 /* A leader's measurement of how long the majority needs from an append to its application. Members get that much more

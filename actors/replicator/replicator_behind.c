@@ -36,7 +36,13 @@ peer_majority_t replicator_majority(const replicator_t *self, uint64_t echo_us)
 /* A member whose disk hangs cannot open a new term, but that term's heartbeats still show that the others serve. */
 void replicator_hear_majority(replicator_t *self, const peer_msg_t *content)
 {
-    if (content->kind != PEER_HEARTBEAT || content->term < self->fence || self->lead) {
+    if (content->term < self->fence || self->lead) {
+        return;
+    }
+    if (content->kind == PEER_APPEND) {
+        behind_rule_wait(&self->behind.rule, content->term, self->now_us);
+    }
+    if (content->kind != PEER_HEARTBEAT) {
         return;
     }
     const peer_heartbeat_t *heartbeat = &content->u.heartbeat;
@@ -51,9 +57,7 @@ void replicator_hear_majority(replicator_t *self, const peer_msg_t *content)
 
 static uint64_t others_serve_until_us(const replicator_t *self)
 {
-    uint64_t heartbeat_us = self->behind.rule.heartbeat_us;
-    uint64_t heard_us = heartbeat_us > self->heard_us ? heartbeat_us : self->heard_us;
-    return heard_us + BEHIND_TIMEOUTS * self->cfg.election_timeout_us;
+    return self->behind.rule.heard_us + BEHIND_TIMEOUTS * self->cfg.election_timeout_us;
 }
 
 static behind_cause_t find_cause(const replicator_t *self, bool is_disk_stalled)

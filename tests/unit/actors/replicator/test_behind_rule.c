@@ -64,6 +64,18 @@ TEST(a_member_that_lacks_an_entry_is_behind_until_it_has_caught_up)
     assert_false(tick(&world) || world.rule.is_sustained);
 }
 
+TEST(a_member_stays_behind_when_a_new_leader_counts_it_in_the_majority)
+{
+    world_t world = new_world();
+    world.majority = ++world.last;
+    assert_int_not_equal(run(&world, 100), NEVER);
+    world.term++;
+    world.majority = world.applied; /* the old leader is down, so its index is unknown */
+    assert_true(tick(&world));
+    world.majority = ++world.applied;
+    assert_false(tick(&world));
+}
+
 TEST(heartbeats_that_answer_nothing_or_come_late_are_no_evidence)
 {
     world_t world = new_world();
@@ -168,6 +180,27 @@ TEST(the_rule_is_off_under_a_leader_of_an_older_version)
     hear_heartbeats(repl, 2, 0);
     assert_int_equal(last_report(repl).cause, BEHIND_NONE);
     repl_destroy(&repl);
+}
+
+TEST(a_member_is_behind_when_appends_delay_the_heartbeats)
+{
+    for (uint64_t allowance_us = 0; allowance_us <= 1; allowance_us++) { /* 0: an older leader */
+        repl_t *repl = repl_new(3, 1, NULL, 0);
+        peer_msg_t *content = peer_msg_new(PEER_HEARTBEAT, 1);
+        content->u.heartbeat.majority.allowance_us = allowance_us;
+        repl_hear(repl, 2, &content);
+        for (unsigned i = 0; i < 7; i++) {
+            repl_advance(repl, TIMEOUT_US / 2);
+            content = peer_msg_new(PEER_APPEND, 1);
+            repl_hear(repl, 2, &content);
+        }
+        if (allowance_us) {
+            behind_t behind = last_report(repl);
+            assert_true(behind.others_serve && behind.is_sustained && behind.is_unanswered);
+        }
+        assert_null(repl_take(repl, ACTOR_GRPC_GATEWAY, MSG_BEHIND));
+        repl_destroy(&repl);
+    }
 }
 
 TEST(a_member_that_cannot_store_a_new_term_knows_whether_the_others_serve)
