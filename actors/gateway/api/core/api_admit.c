@@ -514,7 +514,7 @@ void api_call_message(api_t *self, uint64_t id, bytes_t **message_p, uint64_t no
             call->started_us = now_us;
             start_timeout(self, call);
         }
-        if (!api_turn_away_unanswered(self, call) && !hold_until_joined(self, call, &message)) {
+        if (!hold_until_joined(self, call, &message)) {
             dispatch(self, call, &message);
         }
     }

@@ -27,10 +27,10 @@ bool api_turn_away(api_t *self, call_t *call)
     return true;
 }
 
-/* A keepalive needs only the leader's answer. Refusing one that works would cost a client with one endpoint its lease. */
-bool api_turn_away_unanswered(api_t *self, call_t *call)
+/* A keepalive needs only the leader's answer. Refusing it would cost a client with one endpoint its lease. */
+bool api_is_unanswered(const api_t *self, const call_t *call)
 {
-    return call->ops->asks_leader && self->behind.is_unanswered && api_turn_away(self, call);
+    return call->ops->asks_leader && self->behind.is_unanswered && sheds(self, call);
 }
 
 /* The other calls of etcd's clients are left to api_turn_away, whether they require a leader or not. */
@@ -79,7 +79,7 @@ static bool end_if_stuck(api_t *self, call_t *call)
     }
     bool is_read =
         api_waits_for_read_index(self, call) || call->list == &self->core->reads_applying;
-    return is_read ? api_turn_away(self, call) : api_turn_away_unanswered(self, call);
+    return (is_read || api_is_unanswered(self, call)) && api_turn_away(self, call);
 }
 
 void api_on_behind(api_t *self, behind_t behind)

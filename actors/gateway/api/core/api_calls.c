@@ -230,7 +230,9 @@ void api_call_sent(api_t *self, uint64_t id, size_t bytes)
 
 void api_set_timeout(api_t *self, call_t *call, uint64_t since_us)
 {
-    uint64_t due_us = since_us + self->cfg.request_timeout_us;
+    /* An unanswered call is not turned away at once, because clientv3's KeepAliveOnce retries without a pause. */
+    uint64_t due_us = since_us + (api_is_unanswered(self, call) ? API_LEADER_RETRY_US
+                                                                : self->cfg.request_timeout_us);
     call_heap_set(&self->core->heap, call, earlier(call->client_due_us, due_us));
 }
 

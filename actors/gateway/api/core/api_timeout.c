@@ -56,6 +56,9 @@ void api_expire_calls(api_t *self)
             api_set_timeout(self, call, self->now_us);
             continue;
         }
+        if (api_is_unanswered(self, call) && api_turn_away(self, call)) {
+            continue;
+        }
         if (api_poll_health_check(self, call)) {
             continue;
         }

@@ -304,11 +304,9 @@ void api_note_alarms(api_t *self, uint64_t level, alarm_types_t alarms);
 
 /* ---- api_behind.c ---- */
 void api_on_behind(api_t *self, behind_t behind);
-/* Ends a call that is about to wait for the cluster, and returns true, if another member should serve it. */
-bool api_turn_away(api_t *self, call_t *call);
-/* Does so if the call would wait for a leader that does not answer. */
-bool api_turn_away_unanswered(api_t *self, call_t *call);
-/* Does so with the calls that have begun to wait for a read index or for their user. */
+/* Returns true if the call needs a leader that does not answer, and another member should serve it. */
+bool api_is_unanswered(const api_t *self, const call_t *call);
+/* Applies api_turn_away to the calls that have begun to wait for a read index or for their user. */
 void api_turn_away_waiting(api_t *self);
 /* Returns true if such a call is refused because it requires a leader, although one may be known. */
 bool api_is_refused_as_behind(const api_t *self, const api_method_t *method, unsigned flags);

@@ -93,6 +93,10 @@ static api_error_t find_caller(api_t *api, call_t *call, caller_t **out)
 void *composite_new(api_t *api, call_t *call, size_t size)
 {
     assert(size >= sizeof(composite_t));
+    /* Steps are never turned away, because an earlier one may have had an effect. */
+    if (api_turn_away(api, call)) {
+        return NULL;
+    }
     locks_service_t *service = call->service;
     /* A composite that cleans up after its call belongs to no client. Those that must retry are paused. */
     enum { BUDGET_PER_PAUSED_BYTES = 16 << 10 };

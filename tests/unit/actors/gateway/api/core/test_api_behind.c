@@ -137,5 +137,36 @@ TEST(keepalives_continue_while_the_leader_answers)
     behind.is_unanswered = true;
     api_rig_behind(rig, behind);
     api_rig_expect_error(rig, call, API_RETRY_ELSEWHERE);
-    api_rig_expect_error(rig, keep_alive(rig, CALL_FAILS_OVER), API_NO_LEADER);
+}
+
+TEST(a_new_keepalive_is_turned_away_only_after_a_pause)
+{
+    api_rig_t *rig = *state;
+    behind_t behind = SUSTAINED;
+    behind.is_unanswered = true;
+    api_rig_behind(rig, behind);
+    uint64_t grpc_call = keep_alive(rig, 0);
+    uint64_t zeromq_call = keep_alive(rig, CALL_FAILS_OVER);
+    api_rig_expect_open(rig, grpc_call);
+    rig->core.now_us += 50000;
+    api_rig_turn(rig);
+    api_rig_expect_error(rig, grpc_call, API_RETRY_ELSEWHERE);
+    api_rig_expect_error(rig, zeromq_call, API_NO_LEADER);
+}
+
+TEST(lock_and_election_calls_are_turned_away_only_before_their_first_step)
+{
+    api_rig_t *rig = *state;
+    const method_t methods[] = {METHOD_LOCK, METHOD_UNLOCK, METHOD_CAMPAIGN, METHOD_LEADER};
+    /* All these requests begin with a name or key, as a RangeRequest does. */
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    request.key = rig_text("k");
+    rig->last_call = 100; /* lower IDs are for the steps of locks */
+    uint64_t begun = begin(rig, METHOD_UNLOCK, 0, &request);
+    api_rig_behind(rig, SUSTAINED);
+    for (size_t i = 0; i < sizeof methods / sizeof *methods; i++) {
+        api_rig_expect_error(rig, begin(rig, methods[i], 0, &request), API_RETRY_ELSEWHERE);
+        api_rig_expect_error(rig, begin(rig, methods[i], CALL_FAILS_OVER, &request), API_NO_LEADER);
+    }
+    api_rig_expect_open(rig, begun);
 }
