@@ -27,6 +27,7 @@ extern const command_t command_restore;
 extern const command_t command_log;
 extern const command_t command_undo;
 extern const command_t command_top;
+extern const command_t command_console;
 extern const command_t command_snapshot;
 extern const command_t command_credentials;
 extern const command_t command_keygen;

@@ -1,5 +1,5 @@
 /* grpc_dial: connects a socket to an endpoint without blocking.
- * Touches sockets. Embedded in its owner; internal to client/. */
+ * Touches sockets. Embedded in its owner. */
 #pragma once
 
 #include <netdb.h>

@@ -81,7 +81,7 @@ MAY_INCLUDE = {
     "cli": CLI - {"cli"} | {"net/zmtp"},
     "cli/service/render": FLOOR | {"client"},
     "cli/service": CLI | {"cli/service/render", "net/http"},
-    "cli/commands": CLI | {ETCD, "cli/service", "net/zmtp"},
+    "cli/commands": CLI | {ETCD, "cli/service", "net/http", "net/zmtp"},
     # `quoralutl salvage` replays the log with the applier.
     "cli/utl": CLI | {IO, WAL, KV, MVCC, MIGRATE, DATA_DIR, ETCD, "net/zmtp", "actors/applier"},
     "cli/utl/man": CLI | {"cli/commands", "cli/utl"},
@@ -147,6 +147,7 @@ MAY_INCLUDE_WITHIN = {
         "history": {".", "keys"},
         "leases": {"."},
         "cluster": {"."},
+        "console": {"."},
         "migrate": {"."},
         "auth": {".", "cluster"},
         "performance": {".", "leases"},

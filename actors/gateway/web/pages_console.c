@@ -13,7 +13,7 @@
 /* The Content-Security-Policy allows only the embedded files, and prevents text from being interpreted as markup. The
  * hash allows the inline script in index.html, which has to run even if the other scripts fail to load. */
 static const char policy[] =
-    "default-src 'none'; script-src 'self' 'sha256-MpwVaM9DgfRXBpKUR1EWYyvHapVyOmMDytrpSNvt08s='; "
+    "default-src 'none'; script-src 'self' 'sha256-ac+zH1efJSSjkf8vYybmhEjaPZ1GX+6sKw0zwrRLB7k='; "
     "style-src 'self'; img-src 'self'; connect-src 'self'; "
     "base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "
     "require-trusted-types-for 'script'; trusted-types 'none'";
@@ -154,6 +154,7 @@ static void describe_session(exchange_t *x, slice_t token)
     json_write_bool(&json, "root", is_root);
     json_write_bool(&json, "writes", writes);
     json_write_bool(&json, "cookie", find_cookie(x).len > 0);
+    json_write_bool(&json, "relative_urls", true); /* `quoralctl console` skips older members */
     api_status_t status = api_status(api);
     json_write_bool(&json, "leader", status.leader != 0 && !status.conflict);
     if (status.conflict) { /* nobody can log in to see it in the overview */

@@ -10,7 +10,7 @@ from harness.browser import Browser
 
 
 def import_certificates(credentials):
-    """Gives the next browser a home directory with the CA and a client certificate (docs/guides/monitoring.md)."""
+    """Gives the next browser a home directory with the CA and a client certificate."""
     support.need_programs("openssl", "certutil", "pk12util")  # Debian has the last two in libnss3-tools
     home = os.environ["HOME"] = support.scratch("home", in_memory=True)
     database, bundle = os.path.join(home, ".pki", "nssdb"), os.path.join(home, "client.p12")

@@ -645,7 +645,7 @@ import('/console/session.js').then(async ({may, refresh}) => {
     window.fetch = async (path, ...rest) => {
         const response = await before(path, ...rest);
         if (/session|auth/.test(path)) paths.push(path);
-        return path === '/console/session' ? Response.json({...await response.json(), leader: false}) : response;
+        return path === './console/session' ? Response.json({...await response.json(), leader: false}) : response;
     };
     await refresh();
     window.fetch = before;
@@ -686,7 +686,7 @@ def test_page_is_read_only_until_a_user_logs_in(page, new_member):
     page.press("Save")
     page.see("Saved.", "alice")
     assert page.fetch("/v3/kv/range", {"key": "L290aGVy"})[0] == 403, "she reads what is not hers"
-    assert page.driver.execute_async_script(WITHOUT_LEADER) == ["alice", ["/console/session"]]
+    assert page.driver.execute_async_script(WITHOUT_LEADER) == ["alice", ["./console/session"]]
     page.press("Access")
     page.see("You need the root role to view users and roles.")
     assert "Load" not in page.text()

@@ -12,7 +12,7 @@ from web.gateway import fetch, get, put, to64
 def test_console_is_served_and_is_read_only_by_default(member):
     status, headers, text = fetch(member, "/")
     assert status == 200 and "<title>Quoral</title>" in text and headers["Content-Security-Policy"]
-    wanted, served = set(re.findall(r'"/console/([\w.]+)"', text)), set()
+    wanted, served = set(re.findall(r'"console/([\w.]+)"', text)), set()
     while wanted - served:
         name = min(wanted - served)
         status, headers, text = fetch(member, "/console/" + name)

@@ -103,7 +103,7 @@ static const struct {
     {"init", 1, "Error: unknown command \"init\" for \"quoralctl\"; to create a cluster secret"},
     {"c", 1,
      "Error: unknown command \"c\" for \"quoralctl\"\n\nDid you mean this?\n\tcompaction\n"
-     "\tcheck\n\tcompletion\n\tcredentials\n\nRun"},
+     "\tcheck\n\tcompletion\n\tcredentials\n\tconsole\n\nRun"},
     {"snapshot save", 128, "Error: snapshot save expects one argument\n"},
     {"member add", 128, "Error: member name not provided\n"},
     {"member add x", 128, "Error: member peer urls not provided\n"},

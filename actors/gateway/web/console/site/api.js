@@ -57,7 +57,8 @@ async function request(path, body, signal, more = {}) {
     const silent = setTimeout(markLost, SILENT_MS, began);
     link.waiting.add(began);
     try {
-        const answer = await fetch(path, {
+        /* All URLs are relative, because `quoralctl console` serves the page under a secret path. */
+        const answer = await fetch('.' + path, {
             method: body === undefined ? 'GET' : 'POST',
             headers: body === undefined ? {} : {'Content-Type': 'application/json'},
             body: body === undefined ? undefined : JSON.stringify(body),

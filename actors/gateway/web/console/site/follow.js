@@ -26,7 +26,7 @@ export function contains(change, text) {
  * this stream has ended. If the start is no longer available, the server sends the full state first; with changesOnly,
  * this stream ends instead, so that the next one starts after that state. */
 function listen(prefix, place, changesOnly, to, passed) {
-    const source = new EventSource('/v3/events?prefix=' + toPath(prefix).replaceAll('/', '%2f') + place);
+    const source = new EventSource('v3/events?prefix=' + toPath(prefix).replaceAll('/', '%2f') + place);
     let isState = false;
     source.onopen = () => to.onlink('open');
     source.onerror = () => {

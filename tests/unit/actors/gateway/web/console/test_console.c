@@ -161,7 +161,7 @@ TEST(a_cookie_identifies_the_user)
     static const char session[] = "GET /console/session";
     assert_says(ask(rig, CONSOLE_READ, session, ""),
                 "{\"mode\":\"read\",\"users\":false,\"user\":\"\",\"root\":false,\"writes\":false,"
-                "\"cookie\":false,\"leader\":false}");
+                "\"cookie\":false,\"relative_urls\":true,\"leader\":false}");
     rig->api.status.leader = 1;
     assert_says(ask(rig, CONSOLE_READ, session, ""), "\"leader\":true}");
     rig->api.status.conflict = CONFLICT_RIVAL;
