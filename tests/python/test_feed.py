@@ -124,6 +124,15 @@ class FeedTest(unittest.TestCase):
                 rig.turn()
             self.assertEqual((rig.sessions, rig.cache.is_stale(rig.now), rig.cache.counts.snapshots), (2, False, 1))
 
+    def test_second_leaderless_notification_in_a_row_starts_a_failover(self):
+        rig = Rig(2)
+        for leaderless in (False, True, False, True, True):
+            self.assertEqual(rig.sessions, 1)
+            rig.publish(leaderless=leaderless)
+            for _ in range(7):
+                rig.turn()
+        self.assertEqual(rig.sessions, 2)
+
     def test_cluster_that_cannot_serve_causes_no_reconnect_storm(self):
         for error in ("etcdserver: no leader", _feed.UNHEALTHY_TEXT):
             rig = Rig(2)

@@ -37,6 +37,7 @@ struct client_cache {
     uint64_t interval_us;
     uint64_t heard_us;     /* the last mark with a leader, or the link's beginning */
     uint64_t confirmed_us; /* the last mark or snapshot that the map has caught up with */
+    bool stays_leaderless; /* the member has reported for two intervals that it is not current */
     bool behind;           /* the member's marks are below our revision */
     uint64_t behind_us;    /* since when */
     uint64_t check_us;     /* when to look into it, by a linearizable read */
@@ -134,6 +135,7 @@ void client_cache_linked(client_cache_t *self, uint64_t now_us, uint64_t cluster
     self->member_cluster_id = cluster_id;
     self->interval_us = interval_us;
     self->heard_us = now_us;
+    self->stays_leaderless = false;
     self->behind = false;
     self->lagging = false;
     self->failures = 0;
@@ -226,6 +228,8 @@ void client_cache_mark(client_cache_t *self, uint64_t now_us, const native_mark_
         return;
     }
     self->heard_us = mark->is_leaderless ? self->heard_us : now_us;
+    /* One such mark may fall into an election. Half an interval allows for jitter. */
+    self->stays_leaderless = now_us > self->heard_us + self->interval_us * 3 / 2;
     client_cache_entry_t entry = {.kind = CLIENT_CACHE_ENTRY_MARK,
                                   .position = mark->last,
                                   .revision = mark->revision,
@@ -529,7 +533,7 @@ bool client_cache_want(client_cache_t *self, uint64_t now_us, client_cache_want_
 
 bool client_cache_restless(const client_cache_t *self, uint64_t now_us)
 {
-    bool silent = now_us >= self->heard_us + silence_us(self);
+    bool silent = self->stays_leaderless || now_us >= self->heard_us + silence_us(self);
     bool slow = self->lagging && now_us >= self->behind_us + silence_us(self);
     return self->linked && (silent || slow || self->failures >= FAILURES_RESTLESS);
 }

@@ -122,6 +122,7 @@ class Cache:
         self.member_cluster_id = 0
         self.interval = 1.0
         self.progress_at = 0.0  # time of the last progress notification with a leader, or of the link's start
+        self.stays_leaderless = False  # the member has reported for two intervals that it is not current
         self.confirmed = -math.inf  # time of the last progress notification or snapshot that the map caught up with
         self.behind_since: Optional[float] = None  # since when the member has reported revisions below ours
         self.check_at = 0.0  # when to check by a linearizable read whether history was rewound
@@ -167,6 +168,7 @@ class Cache:
         self._forget_request()
         self._forget_events()
         self.is_linked, self.member_cluster_id, self.interval, self.progress_at = True, cluster_id, interval, now
+        self.stays_leaderless = False
         self.behind_since, self.is_lagging, self.failures, self.retry_at = None, False, 0, 0.0
 
     def unlinked(self) -> None:
@@ -204,6 +206,8 @@ class Cache:
         if self._is_member(progress.cluster_id) and progress.last[0] <= progress.revision:
             if not progress.is_leaderless:
                 self.progress_at = now
+            # One such notification may fall into an election. Half an interval allows for jitter.
+            self.stays_leaderless = now > self.progress_at + 1.5 * self.interval
             self._push(Entry(IS_PROGRESS, progress.last, revision=progress.revision, arrived=now,
                              is_leaderless=progress.is_leaderless))
 
@@ -400,7 +404,7 @@ class Cache:
     def should_fail_over(self, now: float) -> bool:
         """Returns whether to try another member, because this one is silent, has no leader, lags or fails requests."""
         is_slow = self.is_lagging and now >= (self.behind_since or 0.0) + self.silence
-        return self.is_linked and (now >= self.progress_at + self.silence or is_slow
+        return self.is_linked and (now >= self.progress_at + self.silence or self.stays_leaderless or is_slow
                                    or self.failures >= FAILOVER_FAILURES)
 
     def has_reached(self, revision: int) -> bool:

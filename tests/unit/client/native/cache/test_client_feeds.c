@@ -216,6 +216,24 @@ TEST(the_watch_is_open_only_while_the_member_publishes_nothing)
     end(&rig);
 }
 
+TEST(the_second_leaderless_mark_in_a_row_starts_a_failover)
+{
+    const bool is_leaderless[] = {false, true, false, true, true};
+    native_mark_t mark = own_mark;
+    rig_t rig = begin(2);
+    for (size_t i = 0; i < sizeof is_leaderless / sizeof *is_leaderless; i++) {
+        assert_int_equal(rig.sessions, 1);
+        uint64_t next_us = rig.now_us + 800000;
+        mark.is_leaderless = is_leaderless[i];
+        publish(&rig, MARKS, &mark);
+        while (rig.now_us < next_us) {
+            turn(&rig);
+        }
+    }
+    assert_int_equal(rig.sessions, 2);
+    end(&rig);
+}
+
 TEST(a_member_without_a_leader_is_left_even_if_it_is_behind_the_only_endpoint)
 {
     native_mark_t mark = own_mark;
