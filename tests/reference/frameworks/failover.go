@@ -66,17 +66,17 @@ func connectWithCertificate(endpoints, directory string) *clientv3.Client {
 }
 
 // putAndGet writes a unique value, and then reads the key.
-func putAndGet(client *clientv3.Client, key string) {
+func putAndGet(writer, reader *clientv3.Client, key string) {
 	value, counts, began, revision := rand.Text(), new(attempts), monotonic(), int64(0)
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
-	written, err := client.Put(context.WithValue(ctx, attemptsKey{}, counts), key, value)
+	written, err := writer.Put(context.WithValue(ctx, attemptsKey{}, counts), key, value)
 	if err == nil {
 		revision = written.Header.Revision
 	}
 	report("put", began, revision, fmt.Sprintf("%s %d %d %q", value, counts.sent, counts.refused, fmt.Sprint(err)))
 	began = monotonic()
-	if found, err := client.Get(ctx, key); err == nil {
+	if found, err := reader.Get(ctx, key); err == nil {
 		detail := ""
 		for _, kv := range found.Kvs {
 			detail = fmt.Sprintf("%s %d", kv.Value, kv.ModRevision)
@@ -85,11 +85,12 @@ func putAndGet(client *clientv3.Client, key string) {
 	}
 }
 
-// requests keeps its rate even while some requests hang.
+// requests keeps its rate even while some requests hang. The gets have their own client, because they would otherwise
+// take turns in the rotation, and change the share of puts that each member receives.
 func requests(endpoints, directory, key, rate string) {
-	client := connectWithCertificate(endpoints, directory)
+	writer, reader := connectWithCertificate(endpoints, directory), connectWithCertificate(endpoints, directory)
 	for range time.Tick(time.Second / time.Duration(must(strconv.Atoi(rate)))) {
-		go putAndGet(client, key)
+		go putAndGet(writer, reader, key)
 	}
 }
 

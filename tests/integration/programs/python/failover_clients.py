@@ -25,18 +25,19 @@ class Log(logging.Handler):
     placed_threads = set()
 
     def emit(self, record):
-        line = record.getMessage()
-        if record.thread in self.placed_threads:
+        line, thread = record.getMessage(), threading.current_thread()
+        if thread in self.placed_threads:
             report("log", time.monotonic(), 0, line)
         elif line.startswith("connected to "):
             if first in line:
-                self.placed_threads.add(record.thread)
+                self.placed_threads.add(thread)
             self.placements.put(first in line)
 
 
 def connect_to_first():
     """A client starts on a random endpoint, so this tries until it is the right one."""
     while True:
+        Log.placements = queue.SimpleQueue()  # a discarded client may have connected twice
         client = quoral.Client()
         if Log.placements.get():
             return client
