@@ -45,6 +45,9 @@ void behind_rule_hear(behind_rule_t *self, uint64_t term, peer_majority_t majori
         behind_rule_reset(self);
         return;
     }
+    if (term != self->term) { /* a new leader does not know what the previous one has excused */
+        self->waited_us -= earlier(self->waited_us, self->majority.allowance_us);
+    }
     self->majority = majority;
     count_wait(self, term, now_us);
     /* The goal stands even if a new leader names a lower index, because it has not heard from all voters. */

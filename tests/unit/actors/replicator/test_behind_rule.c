@@ -114,6 +114,18 @@ TEST(a_member_gets_as_much_more_time_as_the_majority_has_needed)
     assert_int_equal(run(&world, 100), 21);
 }
 
+TEST(time_that_was_allowed_does_not_count_under_the_next_leader)
+{
+    world_t world = new_world();
+    world.last++;
+    assert_int_equal(run(&world, 200), NEVER);
+    world.majority++;
+    assert_int_equal(run(&world, 100), NEVER);
+    world.term++;
+    world.timer = (majority_timer_t){0};
+    assert_int_equal(run(&world, 100), 22);
+}
+
 TEST(the_allowance_is_limited)
 {
     world_t world = new_world();
