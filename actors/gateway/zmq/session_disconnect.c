@@ -43,3 +43,10 @@ void sessions_drop(sessions_t *self, slice_t route)
         session_end(self, session);
     }
 }
+
+void sessions_disconnect_all(const sessions_t *self)
+{
+    for (size_t i = 0; self->transport.close && i < self->count; i++) {
+        self->transport.close(self->transport.context, bytes_slice(self->list[i]->route));
+    }
+}

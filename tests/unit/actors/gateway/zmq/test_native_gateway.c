@@ -359,3 +359,32 @@ TEST(sessions_end_with_the_process)
     greet(rig);
     expect_stored(rig, 1, "a", "kept");
 }
+
+static void count_close(void *context, slice_t route)
+{
+    assert_true(slice_equal(route, slice_str("client")));
+    ++*(size_t *)context;
+}
+
+TEST(a_member_that_stays_behind_disconnects_its_clients_once)
+{
+    static const struct {
+        bool is_sustained;
+        size_t closes;
+    } steps[] = {{false, 0}, {true, 1}, {true, 1}, {false, 1}, {true, 2}};
+    rig_t *rig = *state;
+    zmq_gateway_t *gateway = virtual_node_native(rig->node);
+    size_t closes = 0;
+    greet(rig);
+    sessions_set_transport(zmq_gateway_sessions(gateway),
+                           &(sessions_transport_t){.close = count_close, .context = &closes});
+    for (size_t i = 0; i < sizeof steps / sizeof *steps; i++) {
+        msg_t *msg = msg_new(MSG_BEHIND);
+        msg->u.behind = (behind_t){
+            .cause = BEHIND_DISK, .others_serve = true, .is_sustained = steps[i].is_sustained};
+        zmq_gateway_ops.step(
+            gateway, &(step_in_t){.msg = msg, .now_us = virtual_node_now_us(rig->node)}, NULL);
+        msg_free(&msg);
+        assert_int_equal(closes, steps[i].closes);
+    }
+}
