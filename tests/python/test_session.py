@@ -52,6 +52,29 @@ class Member:
         return said
 
 
+def two_members():
+    """Returns a session, the error of each write that has ended, and functions that drive the session."""
+    session, member, errors = Session(["tcp://a:1", "tcp://b:1"]), Member(None), {}
+
+    def write(body):
+        session.call(Call("a.B/C", body, lambda call, now: errors.update({body: call.error}), yields=True), 0)
+
+    def sent():
+        session.step(0)
+        found = {}
+        for frames in iter(lambda: session.output(0), None):
+            if frames[0][3] == _native.HELLO:
+                session.message(session.link.number, member.receive(frames, {})[0], 0)
+            else:
+                found[frames[2]] = _native.HEADER.unpack(frames[0])[5]
+        return found
+
+    def answer(number, text, code=Code.UNAVAILABLE):
+        session.message(session.link.number, member.answer(_native.DONE, number, code, text), 0)
+
+    return session, errors, write, sent, answer
+
+
 class SessionTest(unittest.TestCase):
     def story(self, seed):
         rng, now, done, results = random.Random(seed), 100.0, {}, {}
@@ -113,24 +136,7 @@ class SessionTest(unittest.TestCase):
         self.assertEqual(answered, calls)
 
     def test_a_member_that_is_behind_is_left_at_once_and_only_refused_writes_are_resent(self):
-        session, member, errors = Session(["tcp://a:1", "tcp://b:1"]), Member(None), {}
-
-        def write(body):
-            session.call(Call("a.B/C", body, lambda call, now: errors.update({body: call.error}), yields=True), 0)
-
-        def sent():
-            session.step(0)
-            found = {}
-            for frames in iter(lambda: session.output(0), None):
-                if frames[0][3] == _native.HELLO:
-                    session.message(session.link.number, member.receive(frames, {})[0], 0)
-                else:
-                    found[frames[2]] = _native.HEADER.unpack(frames[0])[5]
-            return found
-
-        def fail(number, text):
-            session.message(session.link.number, member.answer(_native.DONE, number, Code.UNAVAILABLE, text), 0)
-
+        session, errors, write, sent, fail = two_members()
         write(b"begun")
         write(b"refused")
         first = sent()
@@ -144,6 +150,27 @@ class SessionTest(unittest.TestCase):
         self.assertIsNone(session.moving_until)
         self.assertEqual({body: error.may_have_happened for body, error in errors.items()},
                          {b"begun": True, b"later": False})
+
+    def test_a_refused_write_is_not_resent_after_a_later_one_has_succeeded(self):
+        for step in (1, -1):
+            _, errors, write, sent, answer = two_members()
+            for body in (b"1", b"2", b"3"):
+                write(body)
+            ids = sent()
+            for response in [(ids[b"1"], b"etcdserver: no leader"), (ids[b"2"], b"", Code.OK),
+                             (ids[b"3"], b"etcdserver: no leader")][::step]:
+                answer(*response)
+            self.assertEqual(list(sent()), [b"3"])
+            self.assertEqual((errors[b"1"].code, errors[b"1"].may_have_happened), (Code.UNAVAILABLE, False))
+
+    def test_a_refused_write_keeps_its_place_if_the_connection_breaks(self):
+        session, _, write, sent, fail = two_members()
+        write(b"1")
+        ids = sent()
+        write(b"2")
+        fail(ids[b"1"], b"etcdserver: no leader")
+        session.broken(session.link.number, "closed", 0)
+        self.assertEqual(list(sent()), [b"1", b"2"])
 
     def test_a_new_credential_loses_no_write_and_delays_no_renewal(self):
         session, ended, member = Session(["tcp://a:1", "tcp://b:1"]), [], Member(None)

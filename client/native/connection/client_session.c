@@ -130,6 +130,7 @@ static void give_up(client_session_t *self, const char *reason, client_loss_t lo
                     uint64_t now_us)
 {
     bool was_up = self->phase == UP;
+    bool was_failing_over = self->is_failing_over;
     /* Users need to know why their own endpoints fail. Learned ones may never be reachable from here. */
     if (was_up || !self->link.is_learned) {
         tell_reason(self, reason, self->reason);
@@ -147,6 +148,10 @@ static void give_up(client_session_t *self, const char *reason, client_loss_t lo
     drop_call(self, &self->endpoints_call);
     drop_call(self, &self->status_call);
     abandon_flight(self, now_us);
+    client_call_t *call = NULL;
+    while (was_failing_over && (call = client_session_take_overtaken(self))) {
+        finish(call, GRPC_UNAVAILABLE, slice_str(api_error_text(API_NO_LEADER)), false, now_us);
+    }
 }
 
 static void lose(client_session_t *self, const char *reason, bool stay, uint64_t now_us)
@@ -250,6 +255,9 @@ static void on_done(client_session_t *self, const native_message_t *message, uin
         self->counts.repeated++;
         client_calls_wait(&self->calls, call, false);
     } else if (code == GRPC_OK) {
+        if (call->yields && !call->is_repeatable && call->number > self->newest_write) {
+            self->newest_write = call->number;
+        }
         self->accepted_in = self->history_changes;
         call->code = code;
         call->text = slice(NULL, 0);

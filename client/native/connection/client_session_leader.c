@@ -57,6 +57,18 @@ bool client_session_move_if_refused(client_session_t *self, const client_call_t 
         client_session_move(self, now_us);
     }
     self->refusal_moves_us = now_us + REFUSAL_QUIET_US;
-    /* No write is sent during a failover, so none overtakes this one. The owner of a stream resumes it. */
+    /* No further write is sent during a failover. The owner of a stream resumes it. */
     return self->is_failing_over && !call->is_repeatable && !call->on_message && !call->is_bare;
+}
+
+client_call_t *client_session_take_overtaken(client_session_t *self)
+{
+    for (client_call_t *call = TAILQ_FIRST(&self->calls.waiting); call;
+         call = TAILQ_NEXT(call, link)) {
+        if (call->yields && !call->is_repeatable && call->number < self->newest_write) {
+            client_calls_remove(&self->calls, call);
+            return call;
+        }
+    }
+    return NULL;
 }

@@ -51,6 +51,7 @@ struct client_session {
     bool is_failing_over;
     uint64_t failover_until_us;
     uint64_t refusal_moves_us; /* from this time on, a single "no leader" starts a failover */
+    uint64_t newest_write;     /* the highest number among the program's successful writes */
     client_session_rotation_t rotation;
     uint64_t rotation_until_us; /* when ROTATION_WAITING ends at the latest */
     bool is_learner;            /* the member has rejected a call because it is a learner */
@@ -83,6 +84,9 @@ void client_session_check_leader(client_session_t *self, const client_call_t *ti
  * should be sent to the next member. */
 bool client_session_move_if_refused(client_session_t *self, const client_call_t *call,
                                     grpc_code_t code, slice_t text, uint64_t now_us);
+/* Removes and returns a refused write that a later one has overtaken, or returns NULL. That happens if the member
+ * recovers between the two. A resend could undo the later write. */
+client_call_t *client_session_take_overtaken(client_session_t *self);
 /* Ends ROTATION_WAITING if that is due. */
 void client_session_step_rotation(client_session_t *self, uint64_t now_us);
 /* Called when a call has ended. Returns true if its credential was refused, and the next link will have a new one. */

@@ -70,6 +70,7 @@ class Session:
         self.received = self.acknowledged = 0
         self.refusals = 0  # consecutive
         self.refusal_moves_at = 0.0  # from this time on, a single "no leader" starts a failover
+        self.newest_write = 0  # the highest number among the program's writes that have succeeded
         self.moving_until: Optional[float] = None
         # Asked when the member refuses the link's credential. If the next link will have another, the refused call
         # waits for that link.
@@ -103,7 +104,9 @@ class Session:
 
     def _lose(self, reason: str, now: float, stay: bool = False, loss: Loss = Loss.BROKEN) -> None:
         """Drops the link. With `stay`, redials the same endpoint at once, because it did respond."""
-        was_up = self.phase == UP
+        was_up, was_moving = self.phase == UP, self.moving_until is not None
+        if was_moving:
+            self.calls.sort()
         # Users need to know why their own endpoints fail. Learned ones may never be reachable from here.
         if was_up or not self.link.is_learned:
             self.reason = "%s: %s" % (self.link.endpoint, reason)
@@ -120,6 +123,8 @@ class Session:
                 self.calls.remove(call)
         self.endpoints_call, self.status_call, self.ask_endpoints_at = None, None, 0.0
         self._abandon_flight(now)
+        if was_moving:
+            self._fail_overtaken(now)
 
     def _abandon_flight(self, now: float) -> None:
         """Requeues the reads in flight for the next session, and fails the writes, whose outcome is unknown."""
@@ -283,6 +288,8 @@ class Session:
         if code == Code.DEADLINE_EXCEEDED:
             self._check_leader(now)
         if code == Code.OK:
+            if call.yields and not call.is_repeatable:
+                self.newest_write = max(self.newest_write, call.number)
             call.answer, self.accepted_in = answer.body, self.history_changes
             call.on_done(call, now)
         elif text.startswith(CREDENTIAL_TEXT) and self.has_new_credential():  # the lock service sends it as UNKNOWN
@@ -334,8 +341,15 @@ class Session:
         if now >= self.refusal_moves_at:
             self.move(now)
         self.refusal_moves_at = now + REFUSAL_QUIET
-        # No write is sent during a failover, so none overtakes this one. The owner of a stream resumes it.
+        # No further write is sent during a failover. The owner of a stream resumes it.
         return self.moving_until is not None and not call.is_repeatable and not call.on_message
+
+    def _fail_overtaken(self, now: float) -> None:
+        """A member that recovers may accept a later write than one that it refused. A resend could then undo that."""
+        for call in list(self.calls.others):
+            if not call.is_repeatable and call.number < self.newest_write and self.calls.has(call):
+                self.calls.remove(call)
+                self._fail(call, Code.UNAVAILABLE, "etcdserver: no leader", False, now)
 
     def _check_leader(self, now: float) -> None:
         """Called when a call that was sent has timed out. Fails over if the member has no leader.
@@ -489,7 +503,6 @@ class Session:
         if now > self.received_at + SILENT_INTERVALS * interval:
             self._lose("the server has been silent for three heartbeats", now)
         elif self.moving_until is not None and (not self.calls.flight_writes or now >= self.moving_until):
-            self.calls.sort()
             if self.is_rotation_due:
                 self._lose(ROTATION_REASON, now, stay=True)
             else:

@@ -627,6 +627,33 @@ TEST(a_member_that_is_behind_is_left_at_once_and_only_refused_writes_are_resent)
     end(&rig);
 }
 
+TEST(a_refused_write_is_not_resent_after_a_later_one_has_succeeded)
+{
+    static const char *const bodies[] = {"1", "2", "3"};
+    slice_t no_leader = slice_str(api_error_text(API_NO_LEADER));
+    for (size_t first = 0; first <= 2; first += 2) {
+        rig_t rig = new_rig(2);
+        probe_t *writes[3];
+        uint64_t ids[3];
+        bring_up(&rig);
+        for (size_t i = 0; i < 3; i++) {
+            writes[i] = unary_write(&rig, bodies[i]);
+            writes[i]->call.yields = true;
+            ids[i] = expect_body(&rig, bodies[i]);
+        }
+        say(&rig, NATIVE_DONE, ids[first], GRPC_UNAVAILABLE, no_leader);
+        say(&rig, NATIVE_DONE, ids[1], GRPC_OK, slice_str("ok"));
+        say(&rig, NATIVE_DONE, ids[2 - first], GRPC_UNAVAILABLE, no_leader);
+        bring_up(&rig);
+        assert_true(writes[0]->call.code == GRPC_UNAVAILABLE && !writes[0]->call.may_have_happened);
+        say(&rig, NATIVE_DONE, expect_body(&rig, "3"), GRPC_OK, slice_str("ok"));
+        for (size_t i = 0; i < 3; i++) {
+            free_probe(&writes[i]);
+        }
+        end(&rig);
+    }
+}
+
 /* The next call has this body, and its answer is that of a learner. */
 static void refuse_as_learner(rig_t *rig, const char *body)
 {
