@@ -3,7 +3,8 @@
  * See client/examples/sockets for programs. A followed socket has one connection for each tcp:// or ipc:// address.
  * PUSH ignores weights above 0, and disconnects as soon as an instance may get no work. SUB and PULL stay connected
  * until the instance is removed or filtered out, and the socket has then been empty for a second. A drain is confirmed
- * only when the socket is updated.
+ * only when the socket is updated. If an instance's IP address changes, SUB replaces the connection at once, so it may
+ * miss messages instead of receiving them twice.
  *
  * Host names are resolved in the background every 5 s, and the socket connects to the IP address. Unless you have set
  * ZMQ_TCP_KEEPALIVE, an idle connection to a vanished host is replaced after 25 s.

@@ -41,6 +41,16 @@ class Connections(unittest.TestCase):
             peers.update([at("b")])  # other changes do not restart the count
         self.assertEqual(peers.checked(True), ["a"])
 
+    def test_a_subscriber_never_has_two_connections_to_a_publisher_that_moves(self):
+        moved = at("b:1")
+        for is_subscriber, instance, removed in (
+                (True, moved, ["a:1"]), (False, moved, []), (True, at("b:2"), []),
+                (True, moved._replace(name="other"), []), (True, moved._replace(create_revision=2), [])):
+            peers = Peers(Filter(), is_receiver=True, is_subscriber=is_subscriber)
+            peers.update([at("a:1")])
+            self.assertEqual(peers.update([instance]), ([instance.address], removed))
+            self.assertEqual(removed + check_until_quiet(peers), ["a:1"])
+
     def test_an_address_that_returns_keeps_its_connection(self):
         peers = Peers(Filter(), is_receiver=True)
         peers.update([at("a")])

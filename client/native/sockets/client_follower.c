@@ -3,8 +3,14 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/containers/table.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
+
+typedef struct {
+    const char *address; /* first, for compare_addresses */
+    uint64_t publisher;
+} follower_missing_t;
 
 void client_follower_init(client_follower_t *self, bool is_receiver, client_follower_io_t io)
 {
@@ -63,22 +69,23 @@ static void sweep(client_follower_t *self, uint64_t now_us)
 }
 
 /* Connects each of the addresses once, although several instances may share one. Returns how many did not fit. */
-static size_t add(client_follower_t *self, const char **addresses, size_t addresses_n)
+static size_t add(client_follower_t *self, follower_missing_t *addresses, size_t addresses_n)
 {
     size_t left_out = 0;
     qsort(addresses, addresses_n, sizeof *addresses, compare_addresses);
     self->items = xrealloc(self->items, (self->items_n + addresses_n + 1) * sizeof *self->items);
     for (size_t i = 0; i < addresses_n; i++) {
-        if (i > 0 && strcmp(addresses[i], addresses[i - 1]) == 0) {
+        if (i > 0 && strcmp(addresses[i].address, addresses[i - 1].address) == 0) {
             continue;
         }
         if (self->items_n == LIMIT_FOLLOWED_ADDRESSES) {
             left_out++;
             continue;
         }
-        self->items[self->items_n++] =
-            (client_followed_t){.address = xstrdup(addresses[i]),
-                                .is_connected = self->io.connect(self->io.arg, addresses[i])};
+        self->items[self->items_n++] = (client_followed_t){
+            .address = xstrdup(addresses[i].address),
+            .publisher = addresses[i].publisher,
+            .is_connected = self->io.connect(self->io.arg, addresses[i].address)};
     }
     qsort(self->items, self->items_n, sizeof *self->items, compare_addresses);
     return left_out;
@@ -90,6 +97,24 @@ static bool may_still_send(const client_filter_t *filter, const service_instance
 {
     return client_filter_matches(filter, &instance->value) &&
            client_filter_rank(filter, instance) != CLIENT_RANK_READY_REMOTE;
+}
+
+/* Identifies the socket behind an address, whichever IP address leads to it. */
+static uint64_t publisher_of(const service_instance_t *instance)
+{
+    const char *port = strrchr(instance->value.address, ':');
+    return hash_u64(hash_slice(slice_str(instance->name)) + (uint64_t)instance->create_revision) ^
+           hash_slice(slice_str(port ? port : instance->value.address));
+}
+
+/* Lets the next sweep disconnect the publisher's earlier address, unless another instance has it. */
+static void skip_checks(client_follower_t *self, uint64_t publisher)
+{
+    for (size_t i = 0; self->is_subscriber && i < self->items_n; i++) {
+        if (self->items[i].publisher == publisher) {
+            self->items[i].empty_checks = CLIENT_FOLLOWER_CHECKS;
+        }
+    }
 }
 
 size_t client_follower_set(client_follower_t *self, const client_filter_t *filter,
@@ -104,7 +129,7 @@ size_t client_follower_set(client_follower_t *self, const client_filter_t *filte
     for (size_t i = 0; i < self->items_n; i++) {
         self->items[i].is_leaving = true;
     }
-    const char **missing = xcalloc(instances_n + 1, sizeof *missing);
+    follower_missing_t *missing = xcalloc(instances_n + 1, sizeof *missing);
     size_t missing_n = 0;
     for (size_t i = 0; i < instances_n; i++) {
         const service_instance_t *instance = instances[i];
@@ -116,10 +141,13 @@ size_t client_follower_set(client_follower_t *self, const client_filter_t *filte
         const char *address =
             self->io.resolve ? self->io.resolve(self->io.arg, instance) : instance->value.address;
         client_followed_t *item = address ? find(self, address) : NULL;
+        uint64_t publisher = address && self->is_subscriber ? publisher_of(instance) : 0;
         if (item) {
+            item->publisher = publisher;
             item->is_leaving = false;
         } else if (address && is_candidate) {
-            missing[missing_n++] = address;
+            missing[missing_n++] = (follower_missing_t){address, publisher};
+            skip_checks(self, publisher);
         }
     }
     sweep(self, now_us);

@@ -3,7 +3,8 @@
  *
  * zmq_disconnect discards the unread messages of a peer, and libzmq does not reveal which peer a queued message came
  * from. A receiving socket therefore keeps an address that it no longer wants until several consecutive checks have
- * found the whole socket empty. A sending socket disconnects at once.
+ * found the whole socket empty. A sending socket disconnects at once. So does a subscriber whose publisher has moved to
+ * another IP address, because the old one may still work, and both connections would deliver every message.
  *
  * This folder is about sockets between applications, whose messages do not pass through the cluster. Workers and pools
  * share its helpers for addresses and contexts. */
@@ -27,6 +28,7 @@ typedef struct {
 
 typedef struct {
     char *address;
+    uint64_t publisher; /* identifies the socket behind the address, for a subscriber */
     bool is_connected;
     bool is_leaving;
     unsigned empty_checks; /* consecutive, since it began to leave */
@@ -35,6 +37,7 @@ typedef struct {
 typedef struct {
     client_follower_io_t io;
     bool is_receiver;
+    bool is_subscriber;       /* set by the owner for a SUB socket */
     client_followed_t *items; /* sorted by address */
     size_t items_n;
     uint64_t check_us; /* when to call client_follower_check, or UINT64_MAX */

@@ -364,6 +364,7 @@ static quoral_follower_t *new_follower(quoral_client_t *client, void *socket, co
     client_follower_init(
         &self->core, type != ZMQ_PUSH,
         (client_follower_io_t){connect_address, disconnect_address, self, resolve_address});
+    self->core.is_subscriber = type == ZMQ_SUB;
     quoral_discovery_options_t callbacks = {
         .on_event = on_event, .on_revision = on_revision, .arg = self};
     self->discovery = quoral_discovery_new(client, name, &callbacks);

@@ -58,8 +58,9 @@ class Follower(Part):
 
     def __init__(self, engine: Engine, target: zmq.Socket[Any], name: str, choice: Filter, announce: bool):
         super().__init__(engine)
-        self._socket, self._is_sender = target, check_followed(target) == zmq.PUSH
-        self._filter, self._peers = choice, Peers(choice, not self._is_sender)
+        kind = check_followed(target)
+        self._socket, self._is_sender = target, kind == zmq.PUSH
+        self._filter, self._peers = choice, Peers(choice, not self._is_sender, kind == zmq.SUB)
         self._discovery = Discovery(engine, name, on_event=self._on_event)
         self.name, self._announces = name, announce
         if announce:

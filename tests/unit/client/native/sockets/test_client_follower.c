@@ -128,6 +128,27 @@ TEST(a_receiver_disconnects_only_after_consecutive_empty_checks)
     assert_true(follower.check_us == UINT64_MAX);
 }
 
+TEST(a_subscriber_never_has_two_connections_to_a_publisher_that_moves)
+{
+    start(true, NULL);
+    follower.is_subscriber = true;
+    service_instance_t *publisher = AT("a:1", READY);
+    publisher->name = "p";
+    SET("+a:1", publisher);
+    publisher->value.address = "b:1";
+    SET("-a:1+b:1", publisher);
+
+    /* Each of these is another socket, so the last messages of the previous one are still wanted. */
+    publisher->value.address = "b:2";
+    SET("+b:2", publisher);
+    publisher->value.address = "c:2";
+    publisher->create_revision++;
+    SET("+c:2", publisher);
+    publisher->value.address = "d:2";
+    publisher->name = "q";
+    SET("+d:2", publisher);
+}
+
 TEST(an_address_that_returns_keeps_its_connection)
 {
     start(true, NULL);
