@@ -96,8 +96,9 @@ class Trial:
                     values[name + ": s of stale " + kind] = max(self.seconds_stale(each, kind) for each in group)
             values[name + ": workers lost"] = sum(client.name in lost for client in group)
         if self.is_quoral:
-            last = max([self.began, *(each.ended for each in self.subscriber.records("progress"))])
-            values["s until progress stops"] = min(last - self.began, WINDOW_S)
+            last = max([self.began, *(each.ended for each in self.subscriber.records("progress")
+                                      if each.ended < self.ended)])
+            values["s until progress stops"] = last - self.began
         return values
 
 
@@ -119,8 +120,8 @@ def measure(bench, rows):
         for trial in trials:
             trial.inject(stack)
         time.sleep(WINDOW_S + 0.5)
-        for trial in trials:
-            bench.record(trial.row, **trial.measures())
+    for trial in trials:
+        bench.record(trial.row, **trial.measures())
 
 
 def run(bench):
