@@ -236,8 +236,9 @@ static const command_t command_revoke = {
     .run = run_revoke,
 };
 
-static const command_t *const commands[] = {&credentials_create, &credentials_export, &command_list,
-                                            &command_revoke, NULL};
+static const command_t *const commands[] = {&credentials_apply,  &credentials_create,
+                                            &credentials_export, &command_list,
+                                            &command_revoke,     NULL};
 
 const command_t command_credentials = {
     .name = "credentials",

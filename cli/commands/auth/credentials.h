@@ -5,10 +5,14 @@
  * keys locally, so the cluster sees only their public halves. */
 #pragma once
 
+#include <sys/types.h>
+
 #include "cli/cli.h"
+#include "cli/commands/auth/program_list.h"
 #include "etcd/auth.pb-c.h"
 #include "native.pb-c.h"
 
+extern const command_t credentials_apply;
 extern const command_t credentials_create;
 extern const command_t credentials_export;
 
@@ -22,12 +26,18 @@ int credentials_revoke(cli_t *cli, const char *user, const char *id,
 void credentials_print(const cli_t *cli, FILE *out, const char *verb,
                        const Quoral__Credential *credential);
 
+/* ---- credentials_create.c ---- */
+
+/* Issues a credential for an existing user, and writes it atomically. `mode` applies only if the file is new. */
+int credentials_issue_file(cli_t *cli, const program_entry_t *program,
+                           const credentials_file_t *endpoints, const char *path, mode_t mode);
+
 /* ---- credentials_user.c ---- */
 
-typedef struct {
-    strings_t read, readwrite; /* prefixes; one that is in both is writable */
-} credentials_grants_t;
-
+/* These call a method of the Auth service, and discard its response. */
+int credentials_change(cli_t *cli, const char *method, const ProtobufCMessage *request);
+int credentials_change_named(cli_t *cli, const char *method, const char *name, const char *second);
+int credentials_add_user(cli_t *cli, const char *name);
 /* Ensures that the user exists and has the grants, through the role of the same name. Never removes a permission. */
 int credentials_ensure_user(cli_t *cli, const char *name, const credentials_grants_t *grants);
 /* Describes everything that the user may do. */

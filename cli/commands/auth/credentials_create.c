@@ -44,66 +44,6 @@ typedef struct {
 
 /* ---- arguments ---- */
 
-/* docs/internals/design.md#workers explains these permissions. */
-static const struct {
-    const char *flag;
-    const char *parent; /* of the service's prefix; NULL if the flag's value is the prefix */
-    bool writes;
-} rights[] = {
-    {"read", NULL, false},
-    {"readwrite", NULL, true},
-    {"serve", "/services/", true},
-    {"serve", "/shards/", true},
-    {"serve", "/subscribers/", false},
-    {"call", "/services/", false},
-    {"call", "/subscribers/", true},
-};
-
-/* Permissions are printed with a final *, and --serve takes a list, so people type both here. */
-static int check_prefix(cli_t *cli, const char *flag, const char *prefix)
-{
-    const char *star = strrchr(prefix, '*');
-    if ((star && !star[1]) || strstr(prefix, ",/")) {
-        return cli_fail(
-            cli, EXIT_BAD_ARGS,
-            "--%s takes one prefix without a *, such as /app/; repeat the flag for more. "
-            "To grant this exact text, use `role grant-permission`",
-            flag);
-    }
-    return EXIT_DONE;
-}
-
-static int read_grants(cli_t *cli, credentials_grants_t *grants)
-{
-    int code = EXIT_DONE;
-    for (size_t r = 0; r < sizeof rights / sizeof *rights && !code; r++) {
-        const cli_flag_t *flag = flags_find(&cli->flags, rights[r].flag, strlen(rights[r].flag));
-        bool has_empty = flag->changed && flag->strings.n == 0;
-        for (size_t i = 0; i < flag->strings.n && !code; i++) {
-            const char *value = flag->strings.items[i];
-            char *prefix =
-                rights[r].parent ? xasprintf("%s%s/", rights[r].parent, value) : xstrdup(value);
-            strings_add(rights[r].writes ? &grants->readwrite : &grants->read, prefix);
-            free(prefix);
-            has_empty |= !value[0];
-            code = rights[r].parent ? service_check_name(cli, "service name", value)
-                                    : check_prefix(cli, rights[r].flag, value);
-        }
-        if (has_empty && !code) { /* an unset shell variable must not grant all keys */
-            code = cli_fail(cli, EXIT_BAD_ARGS, "--%s must not be empty%s", rights[r].flag,
-                            rights[r].parent ? ""
-                                             : "; for all keys, use --read-all or --readwrite-all");
-        }
-    }
-    if (flags_bool(&cli->flags, "read-all")) {
-        strings_add(&grants->read, "");
-    }
-    if (flags_bool(&cli->flags, "readwrite-all")) {
-        strings_add(&grants->readwrite, "");
-    }
-    return code;
-}
-
 /* The file records the lifetime, because the certificate is valid from 1970, and the cluster forgets a credential when
  * it is revoked or the secret is replaced. */
 static char *read_lifetime(const cli_t *cli, credentials_job_t *self)
@@ -260,13 +200,14 @@ static char *write_to(FILE *out, const credentials_file_t *file)
 }
 
 /* Running programs read the file at any time, so they must see either the old content or the new. */
-static char *replace_file(const cli_t *cli, const char *path, const credentials_file_t *file)
+static char *replace_file(const cli_t *cli, const char *path, const credentials_file_t *file,
+                          mode_t mode)
 {
     buf_t text = {0};
     atomic_file_t target;
     credentials_file_print(file, &text);
     char *error = atomic_file_init(&target, path);
-    target.mode = S_IRUSR | S_IWUSR;
+    target.mode = mode;
     error = error ? error : atomic_file_write(&target, buf_slice(&text));
     error = error ? error : atomic_file_commit(&target);
     if (error &&
@@ -280,16 +221,39 @@ static char *replace_file(const cli_t *cli, const char *path, const credentials_
     return error;
 }
 
+static void revoke_undelivered(cli_t *cli, const credentials_job_t *self)
+{
+    Quoral__CredentialListResponse *revoked = NULL;
+    (void)credentials_revoke(cli, self->file.user, self->response->credential->id, &revoked);
+    quoral__credential_list_response__free_unpacked(revoked, NULL);
+}
+
+int credentials_issue_file(cli_t *cli, const program_entry_t *program,
+                           const credentials_file_t *endpoints, const char *path, mode_t mode)
+{
+    credentials_job_t self = {.lifetime_s = program->lifetime_s};
+    self.file.user = xstrdup(program->user);
+    self.file.lifetime = xstrdup(program->lifetime);
+    self.file.endpoints = endpoints->endpoints ? xstrdup(endpoints->endpoints) : NULL;
+    self.file.native_endpoints =
+        endpoints->native_endpoints ? xstrdup(endpoints->native_endpoints) : NULL;
+    char *error = issue(cli, &self);
+    if (!error && self.response && (error = replace_file(cli, path, &self.file, mode))) {
+        revoke_undelivered(cli, &self);
+    }
+    quoral__credential_create_response__free_unpacked(self.response, NULL);
+    credentials_file_deinit(&self.file);
+    return cli_report(cli, EXIT_ERROR, error);
+}
+
 static int deliver(cli_t *cli, const credentials_job_t *self, slice_t permissions)
 {
     const credentials_file_t *file = &self->file;
-    char *error = self->old.user ? replace_file(cli, self->path, file)
+    char *error = self->old.user ? replace_file(cli, self->path, file, S_IRUSR | S_IWUSR)
                   : self->path   ? credentials_file_create(self->path, file)
                                  : write_to(cli->out, file);
     if (error) {
-        Quoral__CredentialListResponse *revoked = NULL;
-        (void)credentials_revoke(cli, file->user, self->response->credential->id, &revoked);
-        quoral__credential_list_response__free_unpacked(revoked, NULL);
+        revoke_undelivered(cli, self);
         return cli_report(cli, EXIT_ERROR, error);
     }
     FILE *out = self->path ? cli->out : cli->err;
@@ -309,7 +273,9 @@ static int run(cli_t *cli, const strings_t *args)
     credentials_job_t self = {0};
     buf_t permissions = {0};
     int code = cli_report(cli, EXIT_BAD_ARGS, read_arguments(cli, args, &self));
-    code = code ? code : read_grants(cli, &self.grants);
+    code = code
+               ? code
+               : cli_report(cli, EXIT_BAD_ARGS, credentials_grants_read(&cli->flags, &self.grants));
     code = code ? code : cli_connect(cli);
     code = code ? code : service_check_format(cli);
     code = code ? code : check_cluster(cli);
@@ -325,8 +291,7 @@ static int run(cli_t *cli, const strings_t *args)
     quoral__credential_create_response__free_unpacked(self.response, NULL);
     credentials_file_deinit(&self.file);
     credentials_file_deinit(&self.old);
-    strings_deinit(&self.grants.read);
-    strings_deinit(&self.grants.readwrite);
+    credentials_grants_deinit(&self.grants);
     free(self.path);
     return code;
 }

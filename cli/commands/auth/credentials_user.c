@@ -19,7 +19,7 @@ static int find(cli_t *cli, const char *method, const char *argument, const char
     return code;
 }
 
-static int change(cli_t *cli, const char *method, const ProtobufCMessage *request)
+int credentials_change(cli_t *cli, const char *method, const ProtobufCMessage *request)
 {
     ProtobufCMessage *response = NULL;
     int code = auth_ask(cli, method, request, &etcdserverpb__auth_response__descriptor, &response);
@@ -27,22 +27,22 @@ static int change(cli_t *cli, const char *method, const ProtobufCMessage *reques
     return code;
 }
 
-static int change_named(cli_t *cli, const char *method, const char *name, const char *second)
+int credentials_change_named(cli_t *cli, const char *method, const char *name, const char *second)
 {
     Etcdserverpb__AuthRequest request = ETCDSERVERPB__AUTH_REQUEST__INIT;
     request.name = (char *)(uintptr_t)name;
     request.second = (char *)(uintptr_t)second;
-    return change(cli, method, &request.base);
+    return credentials_change(cli, method, &request.base);
 }
 
-static int add_user(cli_t *cli, const char *name)
+int credentials_add_user(cli_t *cli, const char *name)
 {
     Etcdserverpb__AuthUserAddRequest request = ETCDSERVERPB__AUTH_USER_ADD_REQUEST__INIT;
     Etcdserverpb__AuthUserAddOptions options = ETCDSERVERPB__AUTH_USER_ADD_OPTIONS__INIT;
     options.no_password = true;
     request.name = (char *)(uintptr_t)name;
     request.options = &options;
-    return change(cli, "UserAdd", &request.base);
+    return credentials_change(cli, "UserAdd", &request.base);
 }
 
 static bool is_same(ProtobufCBinaryData a, ProtobufCBinaryData b)
@@ -72,7 +72,8 @@ static int grant(cli_t *cli, const char *name, const Etcdserverpb__AuthRoleGetRe
     request.name = (char *)(uintptr_t)name;
     request.perm = &wanted;
     bool is_granted = present && present->permtype == wanted.permtype;
-    int code = is_granted ? EXIT_DONE : change(cli, "RoleGrantPermission", &request.base);
+    int code =
+        is_granted ? EXIT_DONE : credentials_change(cli, "RoleGrantPermission", &request.base);
     free(wanted.key.data);
     free(wanted.range_end.data);
     return code;
@@ -121,9 +122,9 @@ static int ensure_grants(cli_t *cli, const char *name, const credentials_grants_
     if (!code && (role || has_role)) {
         code = check_role(cli, name, !has_role && role->n_perm > 0, users);
     }
-    code = code || user_exists ? code : add_user(cli, name);
-    code = code || role_exists ? code : change_named(cli, "RoleAdd", name, "");
-    code = code || has_role ? code : change_named(cli, "UserGrantRole", name, name);
+    code = code || user_exists ? code : credentials_add_user(cli, name);
+    code = code || role_exists ? code : credentials_change_named(cli, "RoleAdd", name, "");
+    code = code || has_role ? code : credentials_change_named(cli, "UserGrantRole", name, name);
     for (size_t i = 0; i < grants->read.n && !code; i++) {
         code = grant(cli, name, role, grants->read.items[i], false);
     }
@@ -143,7 +144,7 @@ int credentials_ensure_user(cli_t *cli, const char *name, const credentials_gran
     }
     const bool exists = strings_contain(users->names, users->n_names, name);
     if (grants->read.n + grants->readwrite.n == 0) {
-        code = exists ? EXIT_DONE : add_user(cli, name);
+        code = exists ? EXIT_DONE : credentials_add_user(cli, name);
     } else if (!(code = ensure_grants(cli, name, grants, users)) && exists) {
         (void)fprintf(cli->err,
                       "Warning: the user \"%s\" already existed; it keeps its earlier permissions, "

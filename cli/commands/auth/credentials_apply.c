@@ -1,0 +1,343 @@
+/* credentials apply: makes users, permissions and credentials files match a list of programs. The list, the files and
+ * the users are checked before the first change. Those errors exit with EXIT_BAD_ARGS, so that docker/credentials can
+ * tell them from errors that a retry may resolve. */
+#include <errno.h>
+#include <stdlib.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "base/xalloc.h"
+#include "cli/atomic_file.h"
+#include "cli/commands/auth/managed_users.h"
+#include "cli/pki_files.h"
+#include "net/credentials_file_shell.h"
+
+/* Renewal starts in the last third of the lifetime, before members warn about it in the last fifth. */
+enum { RENEWAL_FRACTION = 3 };
+
+static const flag_def_t apply_flags[] = {
+    {"dry-run", 0, FLAG_BOOL, "false", "print the changes without making them"},
+    {"dir", 0, FLAG_STRING, ".",
+     "directory with a subdirectory for each program that has no --output"},
+    {"world-readable", 0, FLAG_BOOL, "false",
+     "let every user ID read the files; only for directories that are private to each program"},
+    {"name", 0, FLAG_STRING, "default", "name of the list; each list on a cluster needs its own"},
+    {"advertise-endpoints", 0, FLAG_STRING, "",
+     "client addresses to store in the files, instead of those that the members advertise"},
+    {"advertise-native-endpoints", 0, FLAG_STRING, "",
+     "ZeroMQ addresses to store in the files, instead of those that the members advertise"},
+    {0},
+};
+
+typedef struct {
+    char *path;
+    char *identity; /* equal for two paths to one file, as when a volume is mounted twice */
+    bool exists;
+    mode_t mode;
+    credentials_file_t old; /* empty if the file is missing or damaged */
+} program_file_t;
+
+typedef struct {
+    cli_t *cli;
+    program_list_t list;
+    program_file_t *files; /* one for each program */
+    managed_users_t users;
+    credentials_file_t endpoints; /* has no other fields */
+} apply_job_t;
+
+/* ---- checks ---- */
+
+static char *read_list(apply_job_t *self, const char *path)
+{
+    const bool is_stdin = strcmp(path, "-") == 0;
+    FILE *in = is_stdin ? self->cli->in : fopen(path, "re");
+    if (!in) {
+        return xasprintf("%s: %s", path, strerror(is_stdin ? EBADF : errno));
+    }
+    char *content = xmalloc(PROGRAM_LIST_BYTES_MAX + 1);
+    size_t len = fread(content, 1, PROGRAM_LIST_BYTES_MAX + 1, in);
+    char *error = ferror(in) ? xasprintf("%s: %s", path, strerror(errno))
+                             : program_list_parse(slice(content, len), &self->list);
+    free(content);
+    if (!is_stdin) {
+        (void)fclose(in);
+    }
+    return error;
+}
+
+/* A missing directory is not created, because in a container it means that the program's volume is not mounted. */
+static char *locate_file(program_file_t *file, const char *user)
+{
+    atomic_file_t target;
+    char *error = atomic_file_init(&target, file->path);
+    const char *slash = strrchr(target.path, '/');
+    const char *name = slash ? slash + 1 : target.path;
+    char *parent = xasprintf("%.*s.", (int)(name - target.path), target.path);
+    struct stat info = {0};
+    if (stat(parent, &info) != 0 && errno == ENOENT) {
+        free(error);
+        error = xasprintf(
+            "the directory of %s does not exist: create it, or mount the volume of \"%s\" there",
+            file->path, user);
+    }
+    file->identity = xasprintf("%ju/%ju/%s", (uintmax_t)info.st_dev, (uintmax_t)info.st_ino, name);
+    free(parent);
+    atomic_file_deinit(&target);
+    return error;
+}
+
+static char *read_file(program_file_t *file, const program_entry_t *program)
+{
+    struct stat info;
+    file->exists = stat(file->path, &info) == 0;
+    if (!file->exists) {
+        return NULL;
+    }
+    file->mode = info.st_mode & ALLPERMS;
+    char *error = credentials_file_read(file->path, &file->old);
+    /* A mistyped --output must not destroy an unrelated file. */
+    if (error && ((program->output && info.st_size > 0) || access(file->path, R_OK) != 0)) {
+        return error;
+    }
+    free(error);
+    return file->old.cluster.ca_key
+               ? xasprintf("%s is a cluster secret, which is never overwritten", file->path)
+               : NULL;
+}
+
+static char *read_files(apply_job_t *self)
+{
+    char *error = NULL;
+    self->files = xcalloc(self->list.count, sizeof *self->files);
+    for (size_t i = 0; i < self->list.count && !error; i++) {
+        const program_entry_t *program = &self->list.items[i];
+        program_file_t *file = &self->files[i];
+        file->path = program->output
+                         ? xstrdup(program->output)
+                         : xasprintf("%s/%s/quoral.creds", flags_string(&self->cli->flags, "dir"),
+                                     program->user);
+        error = locate_file(file, program->user);
+        error = error ? error : read_file(file, program);
+        for (size_t k = 0; k < i && !error; k++) {
+            if (strcmp(self->files[k].identity, file->identity) == 0) {
+                error = xasprintf("\"%s\" and \"%s\" would share the file %s",
+                                  self->list.items[k].user, program->user, file->path);
+            }
+        }
+    }
+    return error;
+}
+
+static char *read_arguments(apply_job_t *self, const strings_t *args)
+{
+    const char *name = flags_string(&self->cli->flags, "name");
+    if (args->n != 1) {
+        return xstrdup("credentials apply takes one file, or - for standard input");
+    }
+    if (!name[0] || strchr(name, '/')) {
+        return xstrdup("--name must not be empty or contain a slash");
+    }
+    if (!flags_string(&self->cli->flags, "dir")[0]) {
+        return xstrdup("--dir must not be empty");
+    }
+    char *error = read_list(self, args->items[0]);
+    return error ? error : read_files(self);
+}
+
+/* Runs only when needed, because it waits for members that have not joined. */
+static int find_endpoints(apply_job_t *self)
+{
+    return self->endpoints.endpoints ? EXIT_DONE
+                                     : credentials_find_endpoints(self->cli, &self->endpoints);
+}
+
+static int read_cluster(apply_job_t *self)
+{
+    cli_t *cli = self->cli;
+    if (cli->printer.ops != &printer_simple) {
+        return cli_fail(cli, EXIT_BAD_FEATURE, "credentials apply supports only -w simple");
+    }
+    if (!cli->credentials.user) {
+        return cli_fail(
+            cli, EXIT_BAD_ARGS,
+            "credentials apply needs a cluster that runs with --secret, and its root.creds or "
+            "cluster.secret in --credentials or QUORAL_CREDENTIALS");
+    }
+    int code = managed_users_init(&self->users, cli, flags_string(&cli->flags, "name"),
+                                  flags_bool(&cli->flags, "dry-run"));
+    bool must_compare = flags_changed(&cli->flags, "advertise-endpoints") ||
+                        flags_changed(&cli->flags, "advertise-native-endpoints");
+    return code || !must_compare ? code : find_endpoints(self);
+}
+
+static int check_ownership(apply_job_t *self, const char *user, const program_file_t *file)
+{
+    bool is_foreign = false;
+    int code = managed_users_is_foreign(&self->users, user, &is_foreign);
+    if (!code && is_foreign) {
+        return cli_fail(
+            self->cli, EXIT_BAD_ARGS,
+            "the user \"%s\" exists, but this list did not create it: choose another name, "
+            "or remove the user with `user delete`",
+            user);
+    }
+    if (!code && file->old.user && strcmp(file->old.user, user) != 0) {
+        code = managed_users_is_foreign(&self->users, file->old.user, &is_foreign);
+    }
+    return code || !is_foreign ? code
+                               : cli_fail(self->cli, EXIT_BAD_ARGS,
+                                          "%s belongs to a user that this list did not create: "
+                                          "move it, or choose another file",
+                                          file->path);
+}
+
+/* ---- files ---- */
+
+static const Quoral__Credential *find_credential(const apply_job_t *self, const char *user,
+                                                 const credentials_file_t *file)
+{
+    uint8_t key[CURVE_KEY_BYTES];
+    (void)curve_key_decode(slice_str(file->curve_public_key), key);
+    for (size_t i = 0; i < self->users.credentials->n_credentials; i++) {
+        const Quoral__Credential *credential = self->users.credentials->credentials[i];
+        if (strcmp(credential->user, user) == 0 &&
+            slice_equal(slice(credential->curve_key.data, credential->curve_key.len),
+                        slice(key, sizeof key))) {
+            return credential;
+        }
+    }
+    return NULL;
+}
+
+static bool differs(const char *a, const char *b)
+{
+    return strcmp(a ? a : "", b ? b : "") != 0;
+}
+
+/* Returns how to announce the writing of the file, or NULL if the file can stay. */
+static const char *choose_action(const apply_job_t *self, const program_entry_t *program,
+                                 const program_file_t *file)
+{
+    const credentials_file_t *old = &file->old;
+    const flags_t *flags = &self->cli->flags;
+    if (!old->user) {
+        return file->exists ? "replace the damaged file" : "create the file";
+    }
+    const Quoral__Credential *credential = find_credential(self, program->user, old);
+    if (!credential || differs(old->ca, self->cli->credentials.ca)) {
+        return "replace the invalid file";
+    }
+    if (differs(old->lifetime, program->lifetime) ||
+        (flags_changed(flags, "advertise-endpoints") &&
+         differs(old->endpoints, self->endpoints.endpoints)) ||
+        (flags_changed(flags, "advertise-native-endpoints") &&
+         differs(old->native_endpoints, self->endpoints.native_endpoints))) {
+        return "replace the outdated file";
+    }
+    bool is_due =
+        credential->expires_s <= (uint64_t)time(NULL) + program->lifetime_s / RENEWAL_FRACTION;
+    return is_due ? "renew the file" : NULL;
+}
+
+static int update_file(apply_job_t *self, const program_entry_t *program,
+                       const program_file_t *file)
+{
+    const mode_t shared = flags_bool(&self->cli->flags, "world-readable") ? S_IRGRP | S_IROTH : 0;
+    const char *action = choose_action(self, program, file);
+    int code = action ? find_endpoints(self) : EXIT_DONE;
+    if (!code && action &&
+        managed_users_announce(&self->users, program->user, action, file->path)) {
+        code = credentials_issue_file(self->cli, program, &self->endpoints, file->path,
+                                      S_IRUSR | S_IWUSR | shared);
+    }
+    if (!code && file->exists && (file->mode & shared) != shared &&
+        managed_users_announce(&self->users, program->user, "let all users read", file->path) &&
+        chmod(file->path, file->mode | shared) != 0) {
+        return cli_fail(self->cli, EXIT_ERROR, "%s: %s", file->path, strerror(errno));
+    }
+    return code;
+}
+
+/* A replaced credential may still be in use, so it stays until it expires. Removing it then keeps regular renewals from
+ * reaching LIMIT_CREDENTIALS. */
+static int remove_expired(apply_job_t *self, uint64_t now_s)
+{
+    int code = EXIT_DONE;
+    for (size_t i = 0; !code && i < self->users.credentials->n_credentials; i++) {
+        const Quoral__Credential *old = self->users.credentials->credentials[i];
+        Quoral__CredentialListResponse *revoked = NULL;
+        if (old->expires_s <= now_s && program_list_has(&self->list, old->user) &&
+            managed_users_announce(&self->users, old->user, "remove the expired credential",
+                                   old->id)) {
+            code = credentials_revoke(self->cli, old->user, old->id, &revoked);
+        }
+        quoral__credential_list_response__free_unpacked(revoked, NULL);
+    }
+    return code;
+}
+
+/* ---- the command ---- */
+
+static int apply(apply_job_t *self)
+{
+    const uint64_t now_s = (uint64_t)time(NULL);
+    int code = EXIT_DONE;
+    for (size_t i = 0; !code && i < self->list.count; i++) {
+        code = check_ownership(self, self->list.items[i].user, &self->files[i]);
+    }
+    for (size_t i = 0; !code && i < self->list.count; i++) {
+        code = managed_users_update(&self->users, &self->list.items[i]);
+        code = code ? code : update_file(self, &self->list.items[i], &self->files[i]);
+    }
+    code = code ? code : managed_users_prune(&self->users, &self->list);
+    code = code ? code : remove_expired(self, now_s);
+    if (code) {
+        return code;
+    }
+    const size_t count = self->users.changes;
+    if (count == 0) {
+        (void)fputs("No changes\n", self->cli->out);
+    } else {
+        (void)fprintf(self->cli->out, "%s %zu change%s\n",
+                      self->users.is_dry_run ? "Would make" : "Made", count, count == 1 ? "" : "s");
+    }
+    return printer_flush(&self->cli->printer);
+}
+
+static int run(cli_t *cli, const strings_t *args)
+{
+    apply_job_t self = {.cli = cli};
+    int code = cli_report(cli, EXIT_BAD_ARGS, read_arguments(&self, args));
+    code = code ? code : cli_connect(cli);
+    code = code ? code : read_cluster(&self);
+    if (!code && self.files && self.users.credentials) {
+        code = apply(&self);
+    }
+    for (size_t i = 0; self.files && i < self.list.count; i++) {
+        free(self.files[i].path);
+        free(self.files[i].identity);
+        credentials_file_deinit(&self.files[i].old);
+    }
+    free(self.files);
+    credentials_file_deinit(&self.endpoints);
+    managed_users_deinit(&self.users);
+    program_list_deinit(&self.list);
+    return code;
+}
+
+const command_t credentials_apply = {
+    .name = "apply",
+    .arguments = "<file>",
+    .summary = "Makes users, permissions and credentials files match a list of programs",
+    .text =
+        "Makes users, permissions and credentials files match a list of programs. Each line of\n"
+        "the file (- for standard input) has the arguments of one \"credentials create\":\n\n"
+        "  worker --serve resize --read /config/\n"
+        "  shop --call resize --expires 90d --output /etc/shop/quoral.creds\n\n"
+        "A program's file defaults to NAME/quoral.creds, and its directory must exist. It is\n"
+        "replaced if it is invalid or in the last third of its lifetime. Permissions and\n"
+        "programs that are no longer listed are removed, but users that the list did not create\n"
+        "are left alone. An empty or malformed list changes nothing.",
+    .flags = apply_flags,
+    .run = run,
+};

@@ -1,0 +1,235 @@
+#include "cli/commands/auth/managed_users.h"
+
+#include <stdlib.h>
+
+#include "base/xalloc.h"
+#include "cli/commands/auth/role_text.h"
+#include "cli/kv_requests.h"
+#include "cli/print/screen_text.h"
+
+typedef Etcdserverpb__AuthPermission permission_message_t;
+typedef Etcdserverpb__AuthRoleGetResponse role_message_t;
+
+int managed_users_init(managed_users_t *self, cli_t *cli, const char *list_name, bool is_dry_run)
+{
+    *self = (managed_users_t){
+        .cli = cli, .is_dry_run = is_dry_run, .role_prefix = xasprintf("apply/%s/", list_name)};
+    int code = credentials_fetch(cli, &self->credentials);
+    code = code ? code : auth_names(cli, "UserList", NULL, &self->users);
+    return code ? code : auth_names(cli, "RoleList", NULL, &self->roles);
+}
+
+void managed_users_deinit(managed_users_t *self)
+{
+    quoral__credential_list_response__free_unpacked(self->credentials, NULL);
+    etcdserverpb__auth_response__free_unpacked(self->users, NULL);
+    etcdserverpb__auth_response__free_unpacked(self->roles, NULL);
+    free(self->role_prefix);
+}
+
+static bool announce_escaped(managed_users_t *self, const char *user, const char *verb,
+                             slice_t object)
+{
+    buf_t line = {0};
+    screen_escape(&line, slice_str(user), "", (locale_t)0);
+    buf_printf(&line, ": %s ", verb);
+    buf_append(&line, object.data, object.len);
+    (void)fprintf(self->cli->out, "%.*s\n", (int)line.len, (const char *)line.data);
+    (void)fflush(self->cli->out); /* an error on stderr must follow the change that failed */
+    buf_deinit(&line);
+    self->changes++;
+    return !self->is_dry_run;
+}
+
+bool managed_users_announce(managed_users_t *self, const char *user, const char *verb,
+                            const char *object)
+{
+    buf_t escaped = {0};
+    screen_escape(&escaped, slice_str(object), "", (locale_t)0);
+    bool proceeds = announce_escaped(self, user, verb, buf_slice(&escaped));
+    buf_deinit(&escaped);
+    return proceeds;
+}
+
+/* ---- ownership ---- */
+
+static bool has_name(const Etcdserverpb__AuthResponse *list, const char *name)
+{
+    return list && strings_contain(list->names, list->n_names, name);
+}
+
+static bool has_credentials(const managed_users_t *self, const char *user)
+{
+    for (size_t i = 0; i < self->credentials->n_credentials; i++) {
+        if (strcmp(self->credentials->credentials[i]->user, user) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+int managed_users_is_foreign(managed_users_t *self, const char *user, bool *is_foreign_p)
+{
+    char *role = xasprintf("%s%s", self->role_prefix, user);
+    Etcdserverpb__AuthResponse *held = NULL;
+    int code = EXIT_DONE;
+    *is_foreign_p = has_name(self->users, user);
+    if (*is_foreign_p && has_name(self->roles, role) &&
+        !(code = auth_names(self->cli, "UserGet", user, &held))) {
+        /* The role alone is no proof, because someone may have deleted the user and reused its name. */
+        bool is_unfinished = held->n_names == 0 && !has_credentials(self, user);
+        *is_foreign_p = !has_name(held, role) && !is_unfinished;
+    }
+    etcdserverpb__auth_response__free_unpacked(held, NULL);
+    free(role);
+    return code;
+}
+
+/* ---- permissions ---- */
+
+static bool is_same(ProtobufCBinaryData a, ProtobufCBinaryData b)
+{
+    return slice_equal(slice(a.data, a.len), slice(b.data, b.len));
+}
+
+static const permission_message_t *find_range(const role_message_t *role,
+                                              const permission_message_t *range)
+{
+    for (size_t i = 0; role && i < role->n_perm; i++) {
+        if (is_same(role->perm[i]->key, range->key) &&
+            is_same(role->perm[i]->range_end, range->range_end)) {
+            return role->perm[i];
+        }
+    }
+    return NULL;
+}
+
+/* Skips prefixes that the role already has. */
+static void add_prefixes(role_message_t *role, const strings_t *prefixes,
+                         Etcdserverpb__AuthPermission__Type type)
+{
+    for (size_t i = 0; i < prefixes->n; i++) {
+        const char *prefix = prefixes->items[i];
+        permission_message_t *permission = xmalloc(sizeof *permission);
+        etcdserverpb__auth_permission__init(permission);
+        permission->permtype = type;
+        permission->key =
+            kv_bytes(prefix, prefix[0] ? strlen(prefix) : 1); /* the first key is one NUL */
+        permission->range_end = kv_prefix_end(prefix);
+        if (find_range(role, permission)) {
+            protobuf_c_message_free_unpacked(&permission->base, NULL);
+        } else {
+            role->perm[role->n_perm++] = permission;
+        }
+    }
+}
+
+static role_message_t *new_role(const credentials_grants_t *grants)
+{
+    role_message_t *role = xmalloc(sizeof *role);
+    etcdserverpb__auth_role_get_response__init(role);
+    role->perm = xcalloc(grants->read.n + grants->readwrite.n, sizeof(permission_message_t *));
+    add_prefixes(role, &grants->readwrite, ETCDSERVERPB__AUTH_PERMISSION__TYPE__READWRITE);
+    add_prefixes(role, &grants->read, ETCDSERVERPB__AUTH_PERMISSION__TYPE__READ);
+    return role;
+}
+
+static bool announce_permission(managed_users_t *self, const char *user, const char *verb,
+                                permission_message_t *permission)
+{
+    enum { INDENT = 2 };
+    buf_t line = {0};
+    role_summarize(&(role_message_t){.perm = &permission, .n_perm = 1}, &line);
+    bool proceeds =
+        announce_escaped(self, user, verb, slice(line.data + INDENT, line.len - INDENT - 1));
+    buf_deinit(&line);
+    return proceeds;
+}
+
+/* Grants come first, so that a running program never loses a key that both versions of the list allow. */
+static int update_permissions(managed_users_t *self, const program_entry_t *program, char *role)
+{
+    role_message_t *present = NULL;
+    role_message_t *wanted = new_role(&program->grants);
+    int code = has_name(self->roles, role) ? role_fetch(self->cli, role, &present) : EXIT_DONE;
+    for (size_t i = 0; !code && i < wanted->n_perm; i++) {
+        Etcdserverpb__AuthRoleGrantPermissionRequest request =
+            ETCDSERVERPB__AUTH_ROLE_GRANT_PERMISSION_REQUEST__INIT;
+        request.name = role;
+        request.perm = wanted->perm[i];
+        const permission_message_t *old = find_range(present, request.perm);
+        if ((!old || old->permtype != request.perm->permtype) &&
+            announce_permission(self, program->user, old ? "change to" : "grant", request.perm)) {
+            code = credentials_change(self->cli, "RoleGrantPermission", &request.base);
+        }
+    }
+    for (size_t i = 0; !code && present && i < present->n_perm; i++) {
+        Etcdserverpb__AuthRoleRevokePermissionRequest request =
+            ETCDSERVERPB__AUTH_ROLE_REVOKE_PERMISSION_REQUEST__INIT;
+        request.role = role;
+        request.key = present->perm[i]->key;
+        request.range_end = present->perm[i]->range_end;
+        if (!find_range(wanted, present->perm[i]) &&
+            announce_permission(self, program->user, "revoke", present->perm[i])) {
+            code = credentials_change(self->cli, "RoleRevokePermission", &request.base);
+        }
+    }
+    etcdserverpb__auth_role_get_response__free_unpacked(present, NULL);
+    etcdserverpb__auth_role_get_response__free_unpacked(wanted, NULL);
+    return code;
+}
+
+/* ---- users ---- */
+
+int managed_users_update(managed_users_t *self, const program_entry_t *program)
+{
+    cli_t *cli = self->cli;
+    const char *user = program->user;
+    char *role = xasprintf("%s%s", self->role_prefix, user);
+    Etcdserverpb__AuthResponse *held = NULL;
+    int code = has_name(self->users, user) ? auth_names(cli, "UserGet", user, &held) : EXIT_DONE;
+    if (!code && !has_name(held, role) &&
+        managed_users_announce(self, user, "create", "the user")) {
+        code =
+            has_name(self->roles, role) ? code : credentials_change_named(cli, "RoleAdd", role, "");
+        code = code || held ? code : credentials_add_user(cli, user);
+        code = code ? code : credentials_change_named(cli, "UserGrantRole", user, role);
+    }
+    code = code ? code : update_permissions(self, program, role);
+    for (size_t i = 0; !code && held && i < held->n_names; i++) {
+        if (strcmp(held->names[i], role) != 0 &&
+            managed_users_announce(self, user, "revoke the role", held->names[i])) {
+            code = credentials_change_named(cli, "UserRevokeRole", user, held->names[i]);
+        }
+    }
+    etcdserverpb__auth_response__free_unpacked(held, NULL);
+    free(role);
+    return code;
+}
+
+static int delete_program(managed_users_t *self, const char *user, const char *role)
+{
+    bool is_foreign = false;
+    int code = managed_users_is_foreign(self, user, &is_foreign);
+    if (!code && !is_foreign && has_name(self->users, user) &&
+        managed_users_announce(self, user, "delete", "the user and its credentials")) {
+        code = credentials_change_named(self->cli, "UserDelete", user, "");
+    }
+    if (!code && managed_users_announce(self, user, "delete the role", role)) {
+        code = credentials_change_named(self->cli, "RoleDelete", role, "");
+    }
+    return code;
+}
+
+int managed_users_prune(managed_users_t *self, const program_list_t *list)
+{
+    const size_t len = strlen(self->role_prefix);
+    int code = EXIT_DONE;
+    for (size_t i = 0; !code && i < self->roles->n_names; i++) {
+        const char *role = self->roles->names[i];
+        if (strncmp(role, self->role_prefix, len) == 0 && !program_list_has(list, role + len)) {
+            code = delete_program(self, role + len, role);
+        }
+    }
+    return code;
+}

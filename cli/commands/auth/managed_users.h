@@ -1,0 +1,31 @@
+/* managed_users: the users and roles of `credentials apply`. Functions that return an int return 0, or an exit code
+ * after printing the error.
+ *
+ * A managed user has one role, apply/LIST/USER, which holds its permissions and records which list owns it. The role is
+ * created before the user and deleted after it, so the next run can finish an interrupted one. */
+#pragma once
+
+#include "cli/commands/auth/credentials.h"
+
+typedef struct {
+    cli_t *cli;
+    bool is_dry_run;
+    size_t changes;
+    char *role_prefix;
+    /* The cluster's state before this run. */
+    Etcdserverpb__AuthResponse *users, *roles;
+    Quoral__CredentialListResponse *credentials;
+} managed_users_t;
+
+/* Reads the cluster's state. Call managed_users_deinit even after an error. */
+int managed_users_init(managed_users_t *self, cli_t *cli, const char *list_name, bool is_dry_run);
+void managed_users_deinit(managed_users_t *self);
+/* Prints a change. Returns whether to make it, which is false in a dry run. */
+bool managed_users_announce(managed_users_t *self, const char *user, const char *verb,
+                            const char *object);
+/* Finds out whether a user of this name exists that the list did not create. */
+int managed_users_is_foreign(managed_users_t *self, const char *user, bool *is_foreign_p);
+/* Ensures that the program's user, which must not be foreign, exists and has exactly its permissions. */
+int managed_users_update(managed_users_t *self, const program_entry_t *program);
+/* Deletes the managed users that are no longer listed, with their credentials. */
+int managed_users_prune(managed_users_t *self, const program_list_t *list);

@@ -1,0 +1,127 @@
+"""`quoralctl credentials apply` makes a cluster match a list of programs, and touches nothing else."""
+
+import itertools
+import json
+import pathlib
+import shutil
+
+import pytest
+
+from harness.secret_cluster import read_credentials
+from harness.support import wait_until
+
+NUMBERS = itertools.count()
+UNCHANGED = "No changes\n"
+
+
+@pytest.fixture(scope="module")
+def cluster(new_cluster):
+    return new_cluster(size=1, secret=True)
+
+
+class Site:
+    """A list with its own name, and directories for two programs, which it writes as {a} and {b}."""
+
+    def __init__(self, cluster):
+        self.cluster = cluster
+        self.name = "list%d" % next(NUMBERS)
+        self.a, self.b = self.name + "a", self.name + "b"
+        for user in (self.a, self.b):
+            self.file(user).parent.mkdir()
+
+    def file(self, user):
+        return pathlib.Path(self.cluster.keys, user, "quoral.creds")
+
+    def apply(self, text, *flags, code=0):
+        path = pathlib.Path(self.cluster.keys, self.name)
+        path.write_text(text.format(a=self.a, b=self.b, keys=self.cluster.keys), "utf-8")
+        result = self.cluster.ctl("credentials", "apply", path, "--dir", self.cluster.keys, "--name", self.name, *flags)
+        assert result[0] == code, result[1]
+        return result[1]
+
+    def may(self, user, *words):
+        return self.cluster.ctl(*words, user=user + "/quoral")[0] == 0
+
+    def state(self):
+        files = {path: path.read_bytes() for path in pathlib.Path(self.cluster.keys).glob("**/*.*")}
+        return self.cluster.ctl("auth", "status"), files  # the status includes the auth revision
+
+
+@pytest.fixture
+def site(cluster):
+    return Site(cluster)
+
+
+def test_programs_are_added_narrowed_and_removed(site):
+    other = Site(site.cluster)
+    other.apply("{a} --read-all")
+    site.cluster.create("bystander", "--read-all")
+    for text in ("{a} --readwrite /x/ --read /x/ --read-all\n{b} --serve s --call s", "{a} --read /x/"):
+        before = site.state()
+        preview = site.apply(text, "--dry-run")
+        assert site.state() == before
+        assert site.apply(text) == preview.replace("Would make", "Made")
+        after = site.state()
+        assert site.apply(text) == UNCHANGED and site.state() == after != before
+        assert before[1].items() <= after[1].items()
+        assert site.may(site.a, "get", "/x/1")
+        assert [site.may(site.a, "put", "/x/1", "v"), site.may(site.a, "get", "/y"),
+                site.may(site.b, "get", "/services/s/1")] == ["{b}" in text] * 3
+    assert other.may(other.a, "get", "k") and site.cluster.ctl("get", "k", user="bystander")[0] == 0
+
+    site.cluster.administer("user", "grant-role", site.a, "root")
+    site.apply("{a} --read /x/")
+    assert not site.may(site.a, "get", "/y")
+
+
+@pytest.mark.parametrize("line, message", [
+    (None, "the list is empty"),
+    ("{b} --reed /x/", "line 2: unknown flag"),
+    ("unmounted --read /x/", "mount the volume"),
+    ("root --read /x/ -o {keys}/new.creds", "did not create it"),
+    ("{b} --read /x/ -o {keys}/root.creds", "belongs to a user"),
+    ("{b} --read /x/ -o {keys}/cluster.secret", "never overwritten"),
+    ("{b} --read /x/ -o {keys}/notes.txt", "not a Quoral credentials file"),
+    ("{b} --read /x/ -o {keys}/{b}/../{a}/quoral.creds", "would share"),
+])
+def test_mistake_changes_nothing(site, line, message):
+    pathlib.Path(site.cluster.keys, "notes.txt").write_text("keep", "utf-8")
+    site.apply("{a} --read /x/")
+    before = site.state()
+    assert message in site.apply("{a} --read /y/\n" + line if line else "# nothing\n", code=128)
+    assert site.state() == before
+
+
+def test_unusable_files_are_replaced(site):
+    text, file = "{a} --read /a/\n{b} --read /b/", site.file(site.a)
+    site.apply(text)
+    for damage in (file.unlink, lambda: file.write_bytes(file.read_bytes()[:500]),
+                   lambda: shutil.copy(site.file(site.b), file),
+                   lambda: site.cluster.administer("credentials", "revoke", site.a)):
+        damage()
+        assert site.apply(text).endswith("Made 1 change\n")
+        assert site.may(site.a, "get", "/a/1") and file.stat().st_mode & 0o777 == 0o600
+    flags = ["--world-readable", "--advertise-endpoints=localhost:1", "--advertise-native-endpoints=localhost:2"]
+    site.apply(text, *flags)
+    assert file.stat().st_mode & 0o777 == 0o644 and read_credentials(file)["endpoints"] == ["localhost:1"]
+    assert site.apply(text, *flags) == UNCHANGED
+
+
+def test_files_are_renewed_before_they_expire(site):
+    file = site.file(site.a)
+    site.apply("{a} --read /a/ --expires 1h")
+    for lifetime, expected in (("2h", UNCHANGED), ("4h", "renew")):  # as if only one hour of these were left
+        file.write_text(json.dumps(dict(read_credentials(file), lifetime=lifetime)), "utf-8")
+        assert expected in site.apply("{a} --read /a/ --expires " + lifetime)
+    assert "outdated" in site.apply("{a} --read /a/ --expires 2s")
+    wait_until("the expired credential is removed", lambda: "expired" in site.apply("{a} --read /a/"), interval=0.5)
+    assert site.may(site.a, "get", "/a/1")
+
+
+def test_interrupted_run_is_finished_but_a_reused_name_is_left_alone(site):
+    for user in (site.a, site.b):
+        site.cluster.administer("role", "add", "apply/%s/%s" % (site.name, user))
+    site.cluster.administer("user", "add", site.a, "--no-password")
+    site.cluster.create(site.b, "--read-all")
+    site.apply("{a} --read /a/")
+    assert site.may(site.a, "get", "/a/1") and site.cluster.ctl("get", "k", user=site.b)[0] == 0
