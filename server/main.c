@@ -9,6 +9,7 @@
 #include "messages/limits.h"
 #include "messages/version.h"
 #include "base/containers/hash_shell.h"
+#include "server/joining/own_address_shell.h"
 #include "server/log/fatal_shell.h"
 #include "server/process/damage_restart_shell.h"
 #include "server/storage/dir_permissions_shell.h"
@@ -72,6 +73,7 @@ static int serve(char **argv, options_t *options, log_t *log)
     memory_shell_configure(options->budget_bytes);
     zsys_set_io_threads(LIMIT_PEER_IO_THREADS); /* before the first socket */
     raise_descriptor_limit();
+    own_address_name_container(options);
     say_what_starts(options, log);
     dir_permissions_check("data-dir", options->data_dir, log);
     if (options->wal_dir) {

@@ -2,6 +2,7 @@
 
 #include <poll.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "actors/support/curve/keys_dir_shell.h"
 #include "actors/support/peer/peer_join_shell.h"
@@ -16,6 +17,7 @@
 #include "net/tls/tls_files_shell.h"
 #include "server/joining/joiner_shell.h"
 #include "server/joining/own_address.h"
+#include "server/joining/own_name.h"
 
 enum {
     RETRY_MS = 500,
@@ -205,6 +207,30 @@ char *own_address_apply(const own_address_cfg_t *cfg, options_t *options)
     urls_deinit(&facts.key_urls);
     urls_deinit(&facts.last_urls);
     return error;
+}
+
+/* Docker and Podman create these files, and use the short ID as the default host name. */
+static bool is_container_id(const char *name)
+{
+    enum { DIGITS = 12 };
+    return strlen(name) == DIGITS && strspn(name, "0123456789abcdef") == DIGITS &&
+           (access("/.dockerenv", F_OK) == 0 || access("/run/.containerenv", F_OK) == 0);
+}
+
+void own_address_name_container(options_t *options)
+{
+    if (options->join.founders.count == 0 || strcmp(options->name, options->host_name) != 0 ||
+        !is_container_id(options->name)) {
+        return;
+    }
+    resolver_t *resolver = resolver_new(NULL, NULL);
+    const own_facts_t facts = {.names = resolver_names(resolver), .is_local = is_local};
+    const char *name = own_name_find(options, &facts);
+    if (name) {
+        free(options->name);
+        options->name = xstrdup(name);
+    }
+    resolver_destroy(&resolver);
 }
 
 char *own_address_check_founder(const options_t *options)

@@ -22,6 +22,9 @@ typedef struct {
 /* Sets the advertised URLs, join.is_founder and join.other_hosts. Returns NULL, or an error that the caller frees. */
 char *own_address_apply(const own_address_cfg_t *cfg, options_t *options)
     __attribute__((warn_unused_result));
+/* Names a founder after its entry in --join, if its name would be a container's ID. That ID changes whenever the
+ * container is recreated, and a member that has lost its data can replace its former self only under the same name. */
+void own_address_name_container(options_t *options);
 /* Runs own_address_check_unique on the present DNS records. */
 char *own_address_check_founder(const options_t *options) __attribute__((warn_unused_result));
 /* Returns false only if this member is certainly not a founder. Does not wait for DNS records to appear. */

@@ -1,4 +1,5 @@
 /* The flag --secret, the flags that need it, and the defaults that a secret changes. */
+#include <errno.h>
 #include <stdlib.h>
 
 #include "base/memory/secret.h"
@@ -24,7 +25,11 @@ static char *read_secret(const char *path, options_read_t read_file, credentials
         why = xstrdup("the file has a client's credentials, but a member needs the cluster.secret "
                       "that `quoralutl init` created");
     }
-    char *error = why ? xasprintf("--secret: %s: %s", path, why) : NULL;
+    const char *remedy =
+        why && strstr(why, strerror(EACCES))
+            ? "; give the file to the server's user, in the container image with `chown 2379`"
+            : "";
+    char *error = why ? xasprintf("--secret: %s: %s%s", path, why, remedy) : NULL;
     free(why);
     return error;
 }
