@@ -34,24 +34,13 @@ x-client: &client
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
 
-# Creates a program's credentials once, in a volume that only that program shares, and exits.
-x-credentials: &credentials
-  <<: *client
-  image: ${QUORAL_IMAGE:-quoral}
-  depends_on:
-    quoral1: {condition: service_healthy}
-    quoral2: {condition: service_healthy}
-    quoral3: {condition: service_healthy}
-  environment:
-    QUORAL_CREDENTIALS: /var/lib/quoral-secret/cluster.secret
-    QUORAL_ENDPOINTS: quoral1:2379,quoral2:2379,quoral3:2379
-  entrypoint: [sh, -c, '[ -e app.creds ] || quoralctl credentials create -o app.creds --command-timeout 1m "$$@"', sh]
-
 x-tasks: &tasks
   <<: *client
   image: ${QUORAL_TASKS_IMAGE:-quoral-tasks}
   environment:
-    QUORAL_CREDENTIALS: /var/lib/quoral/app.creds
+    QUORAL_CREDENTIALS: /var/lib/quoral/quoral.creds
+  depends_on:
+    credentials: {condition: service_completed_successfully}
   restart: on-failure # a drained worker exits with code 0
   stop_grace_period: 20s # for a worker to drain, and for the dispatcher to receive the last responses
 
@@ -78,41 +67,39 @@ services:
       - demo-backups:/var/lib/quoral-backups
       - demo-secret:/var/lib/quoral-secret
 
-  worker-credentials:
-    <<: *credentials
-    command: worker --serve tasks
-    volumes: ["demo-worker:/var/lib/quoral", "demo-secret:/var/lib/quoral-secret:ro"]
+  credentials:
+    <<: *client
+    image: ${QUORAL_IMAGE:-quoral}
+    entrypoint: quoral-credentials
+    depends_on: [quoral1, quoral2, quoral3]
+    user: root # new volumes belong to root
+    cap_add: [DAC_OVERRIDE] # the secret belongs to the members' user
+    environment:
+      QUORAL_ENDPOINTS: quoral1:2379,quoral2:2379,quoral3:2379
+      QUORAL_PROGRAMS: |
+        demo-worker --serve tasks
+        demo-dispatcher --call tasks
+        demo-reporter --serve reports --read /config/reports/ --readwrite /reports/
+    volumes:
+      - demo-secret:/var/lib/quoral-secret:ro
+      - demo-worker:/credentials/demo-worker
+      - demo-dispatcher:/credentials/demo-dispatcher
+      - demo-reporter:/credentials/demo-reporter
 
   worker:
     <<: *tasks
-    depends_on:
-      worker-credentials: {condition: service_completed_successfully}
     volumes: ["demo-worker:/var/lib/quoral:ro"]
     build: {context: .., dockerfile: docker/Dockerfile, target: tasks}
     scale: 4
     command: sh -c 'exec example_task_worker quoral1:2381,quoral2:2381,quoral3:2381 tasks $$HOSTNAME tcp://0.0.0.0:5555'
 
-  dispatcher-credentials:
-    <<: *credentials
-    command: dispatcher --call tasks
-    volumes: ["demo-dispatcher:/var/lib/quoral", "demo-secret:/var/lib/quoral-secret:ro"]
-
   dispatcher:
     <<: *tasks
-    depends_on:
-      dispatcher-credentials: {condition: service_completed_successfully}
     volumes: ["demo-dispatcher:/var/lib/quoral:ro"]
     command: example_task_dispatcher quoral1:2381,quoral2:2381,quoral3:2381 tasks ${RATE:-100} ${TIMEOUT_MS:-15000}
 
-  reporter-credentials:
-    <<: *credentials
-    command: reporter --serve reports --read /config/reports/ --readwrite /reports/
-    volumes: ["demo-reporter:/var/lib/quoral", "demo-secret:/var/lib/quoral-secret:ro"]
-
   reporter:
     <<: *tasks
-    depends_on:
-      reporter-credentials: {condition: service_completed_successfully}
     volumes: ["demo-reporter:/var/lib/quoral:ro"]
     scale: 3
     command: sh -c 'exec example_task_reports quoral1:2381,quoral2:2381,quoral3:2381 reports $$HOSTNAME'

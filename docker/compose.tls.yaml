@@ -29,14 +29,10 @@ x-environment: &environment
   QUORALCTL_CERT: /certificates/member.crt
   QUORALCTL_KEY: /certificates/member.key
 
-x-founder: &founder
-  <<: *environment
-  QUORAL_INITIAL_CLUSTER: quoral1=https://quoral1:2380,quoral2=https://quoral2:2380,quoral3=https://quoral3:2380
-
 services:
   quoral1:
     environment:
-      <<: *founder
+      <<: *environment
       QUORAL_INITIAL_ADVERTISE_PEER_URLS: https://quoral1:2380
       QUORAL_ADVERTISE_CLIENT_URLS: https://quoral1:2379
     volumes:
@@ -44,7 +40,7 @@ services:
 
   quoral2:
     environment:
-      <<: *founder
+      <<: *environment
       QUORAL_INITIAL_ADVERTISE_PEER_URLS: https://quoral2:2380
       QUORAL_ADVERTISE_CLIENT_URLS: https://quoral2:2379
     volumes:
@@ -52,7 +48,7 @@ services:
 
   quoral3:
     environment:
-      <<: *founder
+      <<: *environment
       QUORAL_INITIAL_ADVERTISE_PEER_URLS: https://quoral3:2380
       QUORAL_ADVERTISE_CLIENT_URLS: https://quoral3:2379
     volumes:

@@ -4,6 +4,7 @@
 
 x-member: &member
   image: ${QUORAL_IMAGE:-quoral}
+  command: --replica=false # fails in images before 0.10.0, which would ignore QUORAL_JOIN
   restart: unless-stopped
   networks: [cluster]
   read_only: true
@@ -17,10 +18,6 @@ x-join: &join
 x-founder: &founder
   <<: *join
   QUORAL_BACKUP_DIR: /var/lib/quoral-backups # one backup a day, kept for a week
-  # Images before 0.10.0 ignore QUORAL_JOIN, and would start three clusters without these.
-  QUORAL_INITIAL_CLUSTER: quoral1=http://quoral1:2380,quoral2=http://quoral2:2380,quoral3=http://quoral3:2380
-  QUORAL_INITIAL_CLUSTER_TOKEN: quoral-compose
-  QUORAL_INITIAL_CLUSTER_STATE: ${QUORAL_INITIAL_CLUSTER_STATE:-new}
 
 services:
   quoral1:
@@ -29,8 +26,7 @@ services:
     environment:
       <<: *founder
       QUORAL_NAME: quoral1
-      QUORAL_INITIAL_ADVERTISE_PEER_URLS: http://quoral1:2380
-      QUORAL_LISTEN_PUBLISH_URLS: tcp://0.0.0.0:${QUORAL_PUBLISH_PORT1:-12382}
+      QUORAL_LISTEN_PUBLISH_URLS: tcp://0.0.0.0:${QUORAL_PUBLISH_PORT1:-12382},tcp://0.0.0.0:2382
     ports:
       - 127.0.0.1:${QUORAL_PORT1:-12379}:2379 # gRPC and HTTP
       - 127.0.0.1:${QUORAL_NATIVE_PORT1:-12381}:2381 # ZeroMQ requests: all that the C and Python libraries need
@@ -44,8 +40,7 @@ services:
     environment:
       <<: *founder
       QUORAL_NAME: quoral2
-      QUORAL_INITIAL_ADVERTISE_PEER_URLS: http://quoral2:2380
-      QUORAL_LISTEN_PUBLISH_URLS: tcp://0.0.0.0:${QUORAL_PUBLISH_PORT2:-22382}
+      QUORAL_LISTEN_PUBLISH_URLS: tcp://0.0.0.0:${QUORAL_PUBLISH_PORT2:-22382},tcp://0.0.0.0:2382
     ports:
       - 127.0.0.1:${QUORAL_PORT2:-22379}:2379
       - 127.0.0.1:${QUORAL_NATIVE_PORT2:-22381}:2381
@@ -59,8 +54,7 @@ services:
     environment:
       <<: *founder
       QUORAL_NAME: quoral3
-      QUORAL_INITIAL_ADVERTISE_PEER_URLS: http://quoral3:2380
-      QUORAL_LISTEN_PUBLISH_URLS: tcp://0.0.0.0:${QUORAL_PUBLISH_PORT3:-32382}
+      QUORAL_LISTEN_PUBLISH_URLS: tcp://0.0.0.0:${QUORAL_PUBLISH_PORT3:-32382},tcp://0.0.0.0:2382
     ports:
       - 127.0.0.1:${QUORAL_PORT3:-32379}:2379
       - 127.0.0.1:${QUORAL_NATIVE_PORT3:-32381}:2381

@@ -24,6 +24,10 @@ MACHINE = "-machine"  # the same: that of whole machines
 # What stands in for a member when the image is made of programs of this machine. The reference does not know our
 # variables.
 REFERENCE = """#!/bin/sh
+if [ "$1" = --replica=false ]; then # a founder in compose.yaml
+    set -- --listen-peer-urls=http://0.0.0.0:2380 --initial-advertise-peer-urls="http://$QUORAL_NAME:2380" \\
+        --initial-cluster=quoral1=http://quoral1:2380,quoral2=http://quoral2:2380,quoral3=http://quoral3:2380
+fi
 for pair in $(env | grep ^QUORAL_); do
     export "ETCD_${pair#QUORAL_}"
 done
@@ -188,7 +192,6 @@ class Project:
         self.ports = self.choose_ports("QUORAL_PORT")
         self.native_ports = self.choose_ports("QUORAL_NATIVE_PORT")
         self.publish_ports = self.choose_ports("QUORAL_PUBLISH_PORT")
-        self.environment.pop("QUORAL_INITIAL_CLUSTER_STATE", None)
 
     def choose_ports(self, variable):
         """A port of this machine for each member: service -> port."""

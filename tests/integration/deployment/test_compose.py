@@ -269,6 +269,8 @@ def test_zeromq_clients_reach_every_member(build, containers):
     if os.path.basename(build.server) != "quorald":
         support.skip("only quorald has ZeroMQ ports")
     check_native(containers.project, containers.agreement)
+    for service in containers.project.SERVICES:  # inside the network, pub/sub also has its usual port
+        docker("exec", containers.project.container("quoral1"), "nc", service, "2382", "-e", "true")
 
 
 def test_cluster_survives_a_disconnected_leader(containers):

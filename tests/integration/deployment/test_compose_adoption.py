@@ -60,10 +60,10 @@ def replace_with_authentication(folder):
     waiting = folder.say("ps", "-q", "quoral3").strip()
     wait_until("quoral3 is refused", lambda: "authentication" in docker("logs", waiting), interval=0.5)
     with open(PAGE, encoding="utf-8") as file:
-        commands = re.findall(r"(?m)^quoralctl (--user .* member .*)$", file.read())
+        commands = re.findall(r"`quoralctl (member [^`]*)`", file.read())
     assert commands
     for command in commands:
-        words = command.replace("PASSWORD", "secret").replace("ID", former[0]).split()
+        words = ["--user=root:secret", *command.replace("ID", former[0]).split()]
         # A membership change is refused for a few seconds after a member has disconnected.
         wait_until(command, lambda w=words: succeeds(folder, *w), interval=1)
     folder.wait_until_healthy()
@@ -71,7 +71,7 @@ def replace_with_authentication(folder):
 
 
 @pytest.mark.parametrize("release", [BEFORE_JOIN, BEFORE_SECRET])
-def test_released_image_forms_one_cluster_with_the_current_files(build, directory, release):
+def test_released_image_forms_one_cluster_or_fails_with_the_current_files(build, directory, release):
     """After `git pull`, Compose keeps using an image that was built earlier, and may not know QUORAL_JOIN."""
     released.version(release)  # skips the test if it cannot be built
     folder = Folder(docker_engine.usable_compose("an earlier image"), directory, build.programs, release)
@@ -83,6 +83,10 @@ def test_released_image_forms_one_cluster_with_the_current_files(build, director
     assert code != 0 and "quoral-secure-entrypoint" in output, "the image would ignore the secret"
     folder.say("down")
     folder.say("up", "-d")
+    if release == BEFORE_JOIN:
+        for container in folder.containers():
+            wait_until("the member fails", lambda c=container: "not defined: -replica" in docker("logs", c), interval=1)
+        return
     folder.wait_until_healthy(replicas)
     assert ctl(folder, "quoral1", "member", "list").count(", started, ") == 3 + replicas
 

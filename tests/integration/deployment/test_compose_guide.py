@@ -64,18 +64,17 @@ def reader(build, compose, directory):
 
 def test_guide_secures_restores_and_upgrades_a_cluster(reader):
     folder = reader.folder
-    reader.follow(commands("Run three members with Compose"))
+    reader.follow(commands("Run a standalone cluster"))
     reader.type("quoralctl put open kept && quoralctl service list")
     reader.follow(commands("Secure the cluster"))
     assert "kept" in reader.type("docker compose exec quoral2 quoralctl get open")
     assert "permission denied" in reader.type("! quoralctl --credentials app.creds get open")
+    reader.type("docker compose exec quoral1 quoralctl role grant-permission app read /services/resize/ --prefix")
     reader.type("quoralctl --credentials app.creds service list resize")
     reader.type("! ETCDCTL_COMMAND_TIMEOUT=2s quoralctl get open")
     reader.replicas = 2
-    reader.follow(commands("Add read replicas"))
-
-    *backup, restore = commands("Back up and restore")
-    reader.follow(backup)
+    *scale_and_back_up, restore, upgrade = commands("Operate the cluster")
+    reader.follow(scale_and_back_up)
     for _ in range(2):  # `quorald restore` alone refuses the same file the second time
         reader.type("quoralctl --credentials app.creds put /app/greeting lost")
         reader.follow([restore])
@@ -84,7 +83,7 @@ def test_guide_secures_restores_and_upgrades_a_cluster(reader):
     newer = folder.name + ":newer"
     docker_engine.extend_image(newer, folder.new, "LABEL quoral.test=newer\n")
     docker("save", "-o", os.path.join(folder.path, "newer.tar.gz"), newer)
-    reader.follow(commands("Upgrade"))
+    reader.follow([upgrade])
     assert docker("inspect", "-f", "{{.Config.Image}}", *folder.containers()).split() == [newer] * (MEMBERS + 2)
     assert reader.type(GET) == "hello\n"
 
@@ -92,7 +91,7 @@ def test_guide_secures_restores_and_upgrades_a_cluster(reader):
 def test_mistakes_neither_replace_the_secret_nor_open_the_cluster(reader):
     folder = reader.folder
     save, put_back, *replace = commands(SECRET)
-    reader.follow(line for line in commands("Run three members with Compose") if line.startswith("export"))
+    reader.follow(line for line in commands("Run a standalone cluster") if line.startswith("export"))
     reader.follow([*commands("Secure the cluster"), save])
     folder.wipe("quoral1")
     reader.follow(["docker compose up -d"])

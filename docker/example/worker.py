@@ -1,0 +1,12 @@
+# worker.py
+import os
+
+import quoral
+
+
+def handle(job):
+    return f"worker {os.getpid()} finished {job.decode()}"
+
+
+with quoral.Client() as client:
+    client.serve("resize", handle)

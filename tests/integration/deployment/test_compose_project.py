@@ -1,0 +1,175 @@
+"""Runs the Compose file of docs/guides/containers.md in an empty directory, and that guide's three hosts."""
+
+import os
+import pathlib
+import random
+import re
+import uuid
+
+import pytest
+
+from deployment import docker_engine
+from deployment.docker_engine import docker, run
+from deployment.test_compose_folder import HEALTHY_S, PAGE
+from deployment.test_compose_guide import SECRET, commands
+from deployment.test_readme import steps
+from harness import support
+
+pytestmark = pytest.mark.xdist_group("docker")
+
+EXAMPLE = pathlib.Path(docker_engine.DOCKER_DIR, "example")
+MEMBERS = docker_engine.Project.SERVICES
+PROGRAMS = ["worker", "caller", "subscriber"]
+
+
+def guide_file():
+    return next(code for _, _, language, code in steps(PAGE) if language == "yaml")
+
+
+def until(what, condition):
+    support.wait_until(what, condition, HEALTHY_S, interval=1)
+
+
+def ctl(container, *words):
+    return run("docker", "exec", container, "quoralctl", "--command-timeout=30s", *words, check=False)[1]
+
+
+def wait_for_members(container, names):
+    until("the members are %s, and all vote" % names, lambda: sorted(re.findall(
+        r"(?m)^\w+, \w+, ([^,]*),.* (\w+)$", ctl(container, "member", "list"))) == [(name, "false") for name in names])
+
+
+class OwnProject(docker_engine.Project):
+    def __init__(self, build, compose, directory):
+        super().__init__(compose, os.path.join(directory, "compose.yaml"))
+        self.directory = directory
+        self.environment["COMPOSE_PROJECT_NAME"] = self.name
+        docker_engine.ensure_base_image()
+        docker_engine.image_of_programs(self.name, build.programs)
+        # This tag outlives the test, so that the next one finds Python in the build cache.
+        docker_engine.build_image("quoral-example", "-f", str(EXAMPLE / "Dockerfile"), support.ROOT)
+        pathlib.Path(self.file).write_text(guide_file(), "utf-8")
+        self.edit("image: quoral", "image: " + self.name)
+        self.edit("build: .", "image: quoral-example")
+
+    def edit(self, old, new):
+        file = pathlib.Path(self.file)
+        assert old in file.read_text("utf-8")
+        file.write_text(file.read_text("utf-8").replace(old, new), "utf-8")
+
+    def type(self, command):
+        command = re.sub(r"compose (exec|run --rm) (?!-T)", r"compose \1 -T ", command)  # there is no terminal
+        command = command.replace("docker compose", " ".join(self.compose))
+        return run("bash", "-ec", command, cwd=self.directory, env=self.environment)[1]
+
+    def files(self):
+        return [docker("exec", self.container(name), "sha256sum", "/credentials/quoral.creds") for name in PROGRAMS]
+
+    def read_as_subscriber(self, key):
+        return run("docker", "exec", self.container("subscriber"), "python3", "-c",
+                   "import quoral; quoral.Client(timeout=60).get(%r); print('allowed')" % key, check=False)[1]
+
+    def check_programs(self):
+        member, caller, subscriber = map(self.container, ["quoral1", "caller", "subscriber"])
+        key = "/config/" + uuid.uuid4().hex
+        until("the change arrives", lambda: ctl(member, "put", key, "v") and key in docker("logs", subscriber))
+        until("a secured worker is registered", lambda: "curve_key" in ctl(member, "get", "--prefix", "/services/"))
+        done = docker("logs", caller).count("finished job")
+        until("the caller gets replies", lambda: docker("logs", caller).count("finished job") > done)
+
+
+@pytest.fixture
+def project(build, compose, directory):
+    started = OwnProject(build, compose, directory)
+    started.type("docker compose up -d")
+    started.check_programs()
+    return started
+
+
+@pytest.mark.smoke
+def test_example_is_what_the_guides_show():
+    assert (EXAMPLE / "compose.yaml").read_text("utf-8") == guide_file()
+    assert len(guide_file().splitlines()) <= 45
+    blocks = [code for *_, code in steps(os.path.join(os.path.dirname(PAGE), "services.md"))]
+    for name in ("worker.py", "caller.py"):
+        assert (EXAMPLE / name).read_text("utf-8") in blocks
+
+
+@pytest.mark.long
+def test_project_survives_an_edit_lost_volumes_and_a_reboot(project):
+    assert docker("exec", project.container("worker"), "id", "-u") == "1000"
+    files = project.files()
+    project.edit(" --read /flags/", " --reed /flags/")
+    project.type("! docker compose up -d")
+    assert "line 3: unknown flag" in project.type("docker compose logs credentials")
+    project.edit(" --reed /flags/", " --read /other/")
+    assert re.search("subscriber: revoke read +/flags/", project.type("docker compose run --rm credentials --dry-run"))
+    project.type("docker compose up -d")
+    assert "permission denied" in project.read_as_subscriber("/flags/a")
+    assert "allowed\n" in project.read_as_subscriber("/other/a")
+    assert project.files() == files
+
+    lost = random.choice(MEMBERS)
+    docker("rm", "-f", "-v", *map(project.container, [lost, "worker", "credentials"]))
+    docker("volume", "rm", project.name + "_" + lost, project.name + "_worker")
+    project.type("docker compose up -d")
+    wait_for_members(project.container(lost), MEMBERS)
+    project.check_programs()
+    assert [new == old for new, old in zip(project.files(), files)] == [False, True, True]
+
+    order = random.sample([*MEMBERS, *PROGRAMS, "credentials"], 7)
+    print("lost", lost, "and starting in the order", order)
+    docker("stop", "-t", "0", *map(project.container, order))
+    for service in order:
+        docker("start", project.container(service))
+    project.check_programs()
+    assert docker("wait", project.container("credentials")) == "0"
+    assert docker("logs", project.container("credentials")).endswith("No changes")
+
+
+@pytest.mark.long
+def test_running_programs_get_new_files_after_a_restore_and_a_new_secret(project):
+    project.type("docker compose exec quoral1 sh -ec 'quoralctl credentials revoke caller; quoralctl snapshot save db'")
+    project.type("docker compose up -d")
+    files = project.files()
+    started = project.inspect("caller")["State"]["StartedAt"]
+    project.say("stop", *MEMBERS)
+    for member, action in zip(MEMBERS, ["restore db", "reset", "reset"]):
+        project.type("docker compose run --rm %s quorald %s" % (member, action))
+    project.type("docker compose up -d")
+    project.check_programs()
+    assert [new == old for new, old in zip(project.files(), files)] == [True, False, True]
+
+    project.say("stop", *MEMBERS)
+    for command in commands(SECRET)[-2:]:
+        project.type(command)
+    project.check_programs()
+    assert not set(project.files()) & set(files)
+    assert project.inspect("caller")["State"]["StartedAt"] == started
+    wait_for_members(project.container("quoral1"), MEMBERS)
+
+
+@pytest.mark.hunt
+@pytest.mark.long
+def test_one_container_on_each_of_three_hosts(build, directory):
+    """Each host is an address on a private network."""
+    docker_engine.need_engine("three hosts")
+    support.need_root("changing the owner of the secret")
+    name = docker_engine.new_project()
+    label = "--label=com.docker.compose.project=" + name
+    docker_engine.image_of_programs(name, build.programs)
+    docker("network", "create", "--internal", label, name)
+    init, install, start = (re.sub(r" quoral (?=quoralutl|--join)", " %s " % name, command)
+                            .replace("sudo ", "").replace("/etc/quoral", directory + "/etc")
+                            for command in commands("Run on three hosts"))
+    run("bash", "-ec", init + "\n" + install, cwd=directory)
+    refusal = docker("run", "--rm", "--network=none", "-v", directory + "/cluster.secret:/secret", name,
+                     "--secret=/secret", check=False)
+    assert "chown 2379" in refusal
+    hosts = ["host1", "host2", "host3"]
+    for host in hosts:
+        place = "%s --network %s --network-alias %s --hostname %s" % (label, name, host, host)
+        container = run("bash", "-ec", start.replace("--network host", place).replace("-v quoral:", "-v "))[1].strip()
+    until("a member is healthy", lambda: docker_engine.answers("docker", "exec", container, "quorald", "--health"))
+    docker("run", "--rm", "--user=0", "--network", name, "-v", directory + "/root.creds:/root.creds", name,
+           "quoralctl", "--credentials=/root.creds", "--command-timeout=60s", "endpoint", "health")
