@@ -52,6 +52,8 @@ LEFT_OUT = [
     # This test of 0.16.1 never returns, and 0.19.4 tests the opposite. sys.exit in a handler fails only its request,
     # because the retries of one request could end every worker.
     "handler_that_exits_ends_serve",
+    # A worker now starts even if the members' names do not resolve yet. The test would leave it open for later tests.
+    "a_name_that_does_not_resolve_is_an_error",
 ]
 
 # The tests that must fail, as (versions, file, tests, reason). A corrected result or a private name is a reason. A
@@ -61,6 +63,11 @@ DIFFERENCES = [
      "One large load or revision no longer overflows a stream, because the reader had no chance to keep up."),
     (["0.19.4"], "python/test_with.py", ["test_a_load_may_take_longer_than_the_timeout_while_it_advances"],
      "It inspects a private field. The first read now waits for the load, instead of `with`."),
+    (["0.16.1", "0.19.4"], "integration/services/test_python_sockets.py",
+     ["test_ipv6_is_enabled_only_for_names_without_an_ipv4_address"],
+     "It patches a deleted private module. The library now resolves names itself, so that libzmq never waits for DNS."),
+    (["0.16.1", "0.19.4"], "python/test_binding.py", ["test_registered_address"],
+     "It patches a private function that has moved."),
 ]
 
 
