@@ -28,7 +28,8 @@ void credentials_print(const cli_t *cli, FILE *out, const char *verb,
 
 /* ---- credentials_create.c ---- */
 
-/* Issues a credential for an existing user, and writes it atomically. `mode` applies only if the file is new. */
+/* Issues a credential for an existing user, and writes it atomically. `mode` applies only if the file is new.
+ * Fails if `path` is a symbolic link. */
 int credentials_issue_file(cli_t *cli, const program_entry_t *program,
                            const credentials_file_t *endpoints, const char *path, mode_t mode);
 

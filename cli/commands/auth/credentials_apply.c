@@ -2,6 +2,7 @@
  * the users are checked before the first change. Those errors exit with EXIT_BAD_ARGS, so that docker/credentials can
  * tell them from errors that a retry may resolve. */
 #include <errno.h>
+#include <fcntl.h>
 #include <stdlib.h>
 #include <time.h>
 #include <unistd.h>
@@ -68,12 +69,17 @@ static char *read_list(apply_job_t *self, const char *path)
 /* A missing directory is not created, because in a container it means that the program's volume is not mounted. */
 static char *locate_file(program_file_t *file, const char *user)
 {
+    struct stat info = {0};
+    /* A program that can write to its directory must not redirect this command, which often runs as root. */
+    if (lstat(file->path, &info) == 0 && S_ISLNK(info.st_mode)) {
+        return xasprintf("%s is a symbolic link: remove it, or name its target with --output",
+                         file->path);
+    }
     atomic_file_t target;
     char *error = atomic_file_init(&target, file->path);
     const char *slash = strrchr(target.path, '/');
     const char *name = slash ? slash + 1 : target.path;
     char *parent = xasprintf("%.*s.", (int)(name - target.path), target.path);
-    struct stat info = {0};
     if (stat(parent, &info) != 0 && errno == ENOENT) {
         free(error);
         error = xasprintf(
@@ -89,7 +95,7 @@ static char *locate_file(program_file_t *file, const char *user)
 static char *read_file(program_file_t *file, const program_entry_t *program)
 {
     struct stat info;
-    file->exists = stat(file->path, &info) == 0;
+    file->exists = lstat(file->path, &info) == 0;
     if (!file->exists) {
         return NULL;
     }
@@ -191,6 +197,27 @@ static int check_ownership(apply_job_t *self, const char *user, const program_fi
                                           file->path);
 }
 
+/* Two lists without --name would delete each other's users. An edited list keeps at least one program or file. */
+static int check_same_list(apply_job_t *self)
+{
+    const managed_users_t *users = &self->users;
+    bool is_same = flags_changed(&self->cli->flags, "name");
+    for (size_t i = 0; i < self->list.count; i++) {
+        const char *previous = self->files[i].old.user;
+        is_same |= managed_users_was_listed(users, self->list.items[i].user) ||
+                   (previous && managed_users_was_listed(users, previous));
+    }
+    for (size_t i = 0; !is_same && i < users->users->n_names; i++) {
+        if (managed_users_was_listed(users, users->users->names[i])) {
+            return cli_fail(self->cli, EXIT_BAD_ARGS,
+                            "this would delete every program of the list that was applied before: "
+                            "give a second list its own --name, or pass --name=default to replace "
+                            "the first");
+        }
+    }
+    return EXIT_DONE;
+}
+
 /* ---- files ---- */
 
 static const Quoral__Credential *find_credential(const apply_job_t *self, const char *user,
@@ -252,7 +279,7 @@ static int update_file(apply_job_t *self, const program_entry_t *program,
     }
     if (!code && file->exists && (file->mode & shared) != shared &&
         managed_users_announce(&self->users, program->user, "let all users read", file->path) &&
-        chmod(file->path, file->mode | shared) != 0) {
+        fchmodat(AT_FDCWD, file->path, file->mode | shared, AT_SYMLINK_NOFOLLOW) != 0) {
         return cli_fail(self->cli, EXIT_ERROR, "%s: %s", file->path, strerror(errno));
     }
     return code;
@@ -281,7 +308,7 @@ static int remove_expired(apply_job_t *self, uint64_t now_s)
 static int apply(apply_job_t *self)
 {
     const uint64_t now_s = (uint64_t)time(NULL);
-    int code = EXIT_DONE;
+    int code = check_same_list(self);
     for (size_t i = 0; !code && i < self->list.count; i++) {
         code = check_ownership(self, self->list.items[i].user, &self->files[i]);
     }

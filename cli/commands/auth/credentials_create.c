@@ -201,12 +201,15 @@ static char *write_to(FILE *out, const credentials_file_t *file)
 
 /* Running programs read the file at any time, so they must see either the old content or the new. */
 static char *replace_file(const cli_t *cli, const char *path, const credentials_file_t *file,
-                          mode_t mode)
+                          mode_t mode, bool follows_link)
 {
     buf_t text = {0};
     atomic_file_t target;
     credentials_file_print(file, &text);
     char *error = atomic_file_init(&target, path);
+    if (!error && !follows_link && strcmp(target.path, path) != 0) {
+        error = xasprintf("%s is a symbolic link", path);
+    }
     target.mode = mode;
     error = error ? error : atomic_file_write(&target, buf_slice(&text));
     error = error ? error : atomic_file_commit(&target);
@@ -238,7 +241,7 @@ int credentials_issue_file(cli_t *cli, const program_entry_t *program,
     self.file.native_endpoints =
         endpoints->native_endpoints ? xstrdup(endpoints->native_endpoints) : NULL;
     char *error = issue(cli, &self);
-    if (!error && self.response && (error = replace_file(cli, path, &self.file, mode))) {
+    if (!error && self.response && (error = replace_file(cli, path, &self.file, mode, false))) {
         revoke_undelivered(cli, &self);
     }
     quoral__credential_create_response__free_unpacked(self.response, NULL);
@@ -249,7 +252,7 @@ int credentials_issue_file(cli_t *cli, const program_entry_t *program,
 static int deliver(cli_t *cli, const credentials_job_t *self, slice_t permissions)
 {
     const credentials_file_t *file = &self->file;
-    char *error = self->old.user ? replace_file(cli, self->path, file, S_IRUSR | S_IWUSR)
+    char *error = self->old.user ? replace_file(cli, self->path, file, S_IRUSR | S_IWUSR, true)
                   : self->path   ? credentials_file_create(self->path, file)
                                  : write_to(cli->out, file);
     if (error) {

@@ -68,18 +68,31 @@ static bool has_credentials(const managed_users_t *self, const char *user)
     return false;
 }
 
+bool managed_users_was_listed(const managed_users_t *self, const char *user)
+{
+    char *role = xasprintf("%s%s", self->role_prefix, user);
+    bool exists = has_name(self->roles, role);
+    free(role);
+    return exists;
+}
+
 int managed_users_is_foreign(managed_users_t *self, const char *user, bool *is_foreign_p)
 {
     char *role = xasprintf("%s%s", self->role_prefix, user);
     Etcdserverpb__AuthResponse *held = NULL;
+    role_message_t *content = NULL;
     int code = EXIT_DONE;
     *is_foreign_p = has_name(self->users, user);
     if (*is_foreign_p && has_name(self->roles, role) &&
+        !(code = role_fetch(self->cli, role, &content)) &&
         !(code = auth_names(self->cli, "UserGet", user, &held))) {
-        /* The role alone is no proof, because someone may have deleted the user and reused its name. */
-        bool is_unfinished = held->n_names == 0 && !has_credentials(self, user);
+        /* The role alone is no proof, because someone may have deleted the user and reused its name. A run that
+         * stopped before it granted the role has also left the role empty. */
+        bool is_unfinished =
+            content->n_perm == 0 && held->n_names == 0 && !has_credentials(self, user);
         *is_foreign_p = !has_name(held, role) && !is_unfinished;
     }
+    etcdserverpb__auth_role_get_response__free_unpacked(content, NULL);
     etcdserverpb__auth_response__free_unpacked(held, NULL);
     free(role);
     return code;

@@ -23,6 +23,8 @@ void managed_users_deinit(managed_users_t *self);
 /* Prints a change. Returns whether to make it, which is false in a dry run. */
 bool managed_users_announce(managed_users_t *self, const char *user, const char *verb,
                             const char *object);
+/* Returns whether an earlier run of this list had the program. */
+bool managed_users_was_listed(const managed_users_t *self, const char *user);
 /* Finds out whether a user of this name exists that the list did not create. */
 int managed_users_is_foreign(managed_users_t *self, const char *user, bool *is_foreign_p);
 /* Ensures that the program's user, which must not be foreign, exists and has exactly its permissions. */

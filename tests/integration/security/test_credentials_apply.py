@@ -25,6 +25,7 @@ class Site:
     def __init__(self, cluster):
         self.cluster = cluster
         self.name = "list%d" % next(NUMBERS)
+        self.naming = ["--name", self.name]
         self.a, self.b = self.name + "a", self.name + "b"
         for user in (self.a, self.b):
             self.file(user).parent.mkdir()
@@ -35,7 +36,7 @@ class Site:
     def apply(self, text, *flags, code=0):
         path = pathlib.Path(self.cluster.keys, self.name)
         path.write_text(text.format(a=self.a, b=self.b, keys=self.cluster.keys), "utf-8")
-        result = self.cluster.ctl("credentials", "apply", path, "--dir", self.cluster.keys, "--name", self.name, *flags)
+        result = self.cluster.ctl("credentials", "apply", path, "--dir", self.cluster.keys, *self.naming, *flags)
         assert result[0] == code, result[1]
         return result[1]
 
@@ -125,3 +126,39 @@ def test_interrupted_run_is_finished_but_a_reused_name_is_left_alone(site):
     site.cluster.create(site.b, "--read-all")
     site.apply("{a} --read /a/")
     assert site.may(site.a, "get", "/a/1") and site.cluster.ctl("get", "k", user=site.b)[0] == 0
+
+
+def test_link_in_a_programs_directory_is_not_followed(site):
+    notes = pathlib.Path(site.cluster.keys, site.name + ".txt")
+    notes.write_text("keep", "utf-8")
+    site.file(site.a).symlink_to(notes)
+    before = site.state()
+    assert "symbolic link" in site.apply("{a} --read /a/", "--world-readable", code=128)
+    assert site.state() == before
+
+
+def test_second_unnamed_list_does_not_delete_the_first(cluster):
+    first, second = Site(cluster), Site(cluster)
+    first.naming = second.naming = []
+    first.apply("{a} --read /a/")
+    assert "--name" in second.apply("{a} --read /a/", code=128)
+    assert first.may(first.a, "get", "/a/1")
+    assert "delete the user" in first.apply("{b} --read /a/ -o {keys}/{a}/quoral.creds")  # a rename
+    assert "delete the user" in second.apply("{a} --read /a/", "--name=default")
+    second.file(second.a).unlink()
+    second.apply("{a} --read /a/\n{b} --read /b/")
+    for user in (second.a, second.b):
+        cluster.administer("user", "delete", user)
+    first.apply("{a} --read /a/")
+
+
+def test_password_user_with_a_deleted_programs_name_is_left_alone(site):
+    text = "{a} --read /a/\n{b} --read /b/"
+    site.apply(text)
+    for user in (site.a, site.b):
+        site.cluster.administer("user", "delete", user)
+    site.cluster.administer("user", "add", site.b + ":password")
+    assert "did not create it" in site.apply(text, code=128)
+    preview = site.apply("{a} --read /a/", "--dry-run")
+    assert site.apply("{a} --read /a/") == preview.replace("Would make", "Made")
+    assert site.may(site.a, "get", "/a/1") and site.cluster.ctl("user", "get", site.b)[0] == 0
