@@ -156,6 +156,7 @@ static void describe_session(exchange_t *x, slice_t token)
     json_write_bool(&json, "cookie", find_cookie(x).len > 0);
     json_write_bool(&json, "relative_urls", true); /* `quoralctl console` skips older members */
     api_status_t status = api_status(api);
+    json_write_bool(&json, "current", status.is_current && !status.conflict);
     json_write_bool(&json, "leader", status.leader != 0 && !status.conflict);
     if (status.conflict) { /* nobody can log in to see it in the overview */
         json_write_text(&json, "conflict", conflict_explain(status.conflict));

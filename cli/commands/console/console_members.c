@@ -102,7 +102,7 @@ static void evaluate(console_member_t *member, const char *wanted_user)
     const char *user = json_string_value(json_object_get(session, "user"));
     bool is_logged_in = user && user[0] && (!wanted_user || strcmp(user, wanted_user) == 0);
     member->has_console = json_is_true(json_object_get(session, "relative_urls"));
-    member->has_leader = member->has_console && json_is_true(json_object_get(session, "leader"));
+    member->is_current = member->has_console && json_is_true(json_object_get(session, "current"));
     member->accepts_user =
         member->has_console && (is_logged_in || json_is_false(json_object_get(session, "users")));
     json_decref(session);
@@ -140,10 +140,10 @@ static int log_in(console_members_t *self, size_t i)
 
 /* ---- choosing ---- */
 
-/* A member without a leader still counts, because the console is needed most during an outage. */
+/* A member that is behind or has no leader still counts, because the console is needed most during an outage. */
 static int rank(const console_member_t *member)
 {
-    return member->has_console + member->has_leader + 2 * member->accepts_user;
+    return member->has_console + member->is_current + 2 * member->accepts_user;
 }
 
 int console_members_tick(console_members_t *self)
@@ -159,7 +159,7 @@ int console_members_tick(console_members_t *self)
         grpc_trouble_t trouble;
         if (grpc_client_trouble(self->clients[i], 0, &trouble) && trouble.is_refused) {
             /* Fail over now, because the probe keeps redialing until its timeout. */
-            member->has_console = member->has_leader = member->accepts_user = false;
+            member->has_console = member->is_current = member->accepts_user = false;
         }
         if (rank(member) > rank(self->current)) {
             self->current = member;

@@ -16,7 +16,8 @@ typedef struct {
     grpc_status_t status;
     bool has_response; /* `response` and `status` have not been evaluated yet */
     /* The result of the last probe. */
-    bool has_console, has_leader;
+    bool has_console;
+    bool is_current; /* it has a leader, and is not behind */
     bool accepts_user;
     char *problem; /* NULL if it accepts the user, or has not been probed yet */
 } console_member_t;

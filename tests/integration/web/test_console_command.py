@@ -20,6 +20,8 @@ from harness.browser import Browser
 from harness.cluster import BRISK
 from harness.program import Program
 from harness.secret_cluster import SecretCluster
+from partial import faults
+from partial.members import Members
 from web.gateway import fetch, get, put, to64
 
 
@@ -196,6 +198,24 @@ def test_an_event_stream_leaves_a_member_that_hangs(build: Any, directory: str) 
         with pytest.raises(http.client.IncompleteRead):
             stream.read()
     assert proxy.user() == "root"
+
+
+@pytest.mark.hunt
+def test_it_leaves_a_member_that_is_behind(network: Any, build: Any) -> None:
+    members = Members(network, build.server, build.programs)
+    faults.own_disks(members)
+    victim = members.start().wait_ready().in_role("follower")
+    leader = members.in_role("leader")
+    spare = next(member for member in members.others(victim) if member is not leader)
+    spare.terminate()  # so that the command starts with the victim
+    proxy = Proxy(*command(build, [victim, spare], "--credentials=%s" % members.credentials))
+    spare.start(wait=False)
+    members.wait_ready()
+    with faults.frozen(victim.disk):
+        members.insist(leader, "put", "key", "value")
+        support.wait_until("the member is behind", victim.is_behind, interval=0.2)
+        support.wait_until("a read succeeds", interval=0.2, condition=lambda: fetch(
+            proxy, "/v3/kv/range", json.dumps({"key": to64("key")}).encode())[0] == 200)
 
 
 @pytest.mark.hunt

@@ -161,9 +161,11 @@ TEST(a_cookie_identifies_the_user)
     static const char session[] = "GET /console/session";
     assert_says(ask(rig, CONSOLE_READ, session, ""),
                 "{\"mode\":\"read\",\"users\":false,\"user\":\"\",\"root\":false,\"writes\":false,"
-                "\"cookie\":false,\"relative_urls\":true,\"leader\":false}");
+                "\"cookie\":false,\"relative_urls\":true,\"current\":false,\"leader\":false}");
     rig->api.status.leader = 1;
-    assert_says(ask(rig, CONSOLE_READ, session, ""), "\"leader\":true}");
+    assert_says(ask(rig, CONSOLE_READ, session, ""), "\"current\":false,\"leader\":true}");
+    rig->api.status.is_current = true;
+    assert_says(ask(rig, CONSOLE_READ, session, ""), "\"current\":true");
     rig->api.status.conflict = CONFLICT_RIVAL;
     assert_says(ask(rig, CONSOLE_READ, session, ""), "\"leader\":false,\"conflict\":\"this member belongs");
     rig->api.status.conflict = CONFLICT_NONE;
