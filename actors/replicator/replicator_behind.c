@@ -39,7 +39,8 @@ void replicator_hear_majority(replicator_t *self, const peer_msg_t *content)
     if (content->term < self->fence || self->lead) {
         return;
     }
-    if (content->kind == PEER_APPEND) {
+    /* If nothing was committed meanwhile, the delay may be the same for all followers, as after a burst. */
+    if (content->kind == PEER_APPEND && content->u.append.commit > self->commit) {
         behind_rule_wait(&self->behind.rule, content->term, self->now_us);
     }
     if (content->kind != PEER_HEARTBEAT) {
@@ -57,7 +58,9 @@ void replicator_hear_majority(replicator_t *self, const peer_msg_t *content)
 
 static uint64_t others_serve_until_us(const replicator_t *self)
 {
-    return self->behind.rule.heard_us + BEHIND_TIMEOUTS * self->cfg.election_timeout_us;
+    uint64_t counted_us = self->behind.rule.heard_us;
+    uint64_t heard_us = counted_us > self->heard_us ? counted_us : self->heard_us;
+    return heard_us + BEHIND_TIMEOUTS * self->cfg.election_timeout_us;
 }
 
 static behind_cause_t find_cause(const replicator_t *self, bool is_disk_stalled)

@@ -194,9 +194,11 @@ TEST(the_rule_is_off_under_a_leader_of_an_older_version)
     repl_destroy(&repl);
 }
 
-TEST(a_member_is_behind_when_appends_delay_the_heartbeats)
+TEST(a_member_is_behind_when_appends_delay_the_heartbeats_and_the_others_commit)
 {
-    for (uint64_t allowance_us = 0; allowance_us <= 1; allowance_us++) { /* 0: an older leader */
+    for (uint64_t variant = 0; variant < 4; variant++) {
+        uint64_t allowance_us = variant % 2; /* 0: an older leader */
+        uint64_t commit = variant / 2;
         repl_t *repl = repl_new(3, 1, NULL, 0);
         peer_msg_t *content = peer_msg_new(PEER_HEARTBEAT, 1);
         content->u.heartbeat.majority.allowance_us = allowance_us;
@@ -204,9 +206,10 @@ TEST(a_member_is_behind_when_appends_delay_the_heartbeats)
         for (unsigned i = 0; i < 7; i++) {
             repl_advance(repl, TIMEOUT_US / 2);
             content = peer_msg_new(PEER_APPEND, 1);
+            content->u.append.commit = commit;
             repl_hear(repl, 2, &content);
         }
-        if (allowance_us) {
+        if (allowance_us && commit) {
             behind_t behind = last_report(repl);
             assert_true(behind.others_serve && behind.is_sustained && behind.is_unanswered);
         }
