@@ -7,8 +7,8 @@
 typedef struct {
     behind_rule_t rule;
     behind_t reported;
-    uint64_t
-        term_due_us; /* when a new term that is not yet on disk shows a stall, or DEADLINE_NONE */
+    /* When a new term that is not yet on disk shows a stall, or DEADLINE_NONE. */
+    uint64_t term_due_us;
     /* As a leader. */
     majority_timer_t timer;
     peer_majority_t majority;

@@ -11,8 +11,8 @@ typedef struct grpc_dial {
     int fd;                          /* -1: none */
     const grpc_endpoint_t *endpoint; /* borrowed */
     uint64_t started_us;
-    uint64_t
-        check_us; /* while the name is being resolved, when to look for the answer; otherwise 0 */
+    /* While the name is being resolved, when to look for the answer; otherwise 0. */
+    uint64_t check_us;
     name_answer_t addresses;
     size_t next; /* to be tried when this one fails */
 } grpc_dial_t;

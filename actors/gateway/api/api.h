@@ -116,8 +116,8 @@ enum {
     CALL_REQUIRE_LEADER = 1, /* metadata hasleader: true */
     /* The protocol limits the wait for the call's only request, so the request timeout starts when that arrives. */
     CALL_TIMES_UPLOAD = 2,
-    CALL_HEALTH_CHECK =
-        4,              /* a read whose result is discarded: it need not wait for a large entry */
+    /* A read whose result is discarded: it need not wait for a large entry. */
+    CALL_HEALTH_CHECK = 4,
     CALL_FAILS_OVER = 8 /* a ZeroMQ client's, which leaves a member that has no leader */
 };
 typedef struct {

@@ -33,8 +33,7 @@ static void add_family(dns_addresses_t *addresses, const struct addrinfo *found,
                                                      sizeof text, NULL, 0, NI_NUMERICHOST) == 0) {
             address_t address = address_read(text);
             address.host = (slice_t){0};
-            if (address.kind !=
-                ADDRESS_UNUSABLE) { /* such as a link-local address, which has a scope */
+            if (address.kind != ADDRESS_UNUSABLE) { /* a link-local address has a scope */
                 addresses->items[addresses->count++] = address;
             }
         }

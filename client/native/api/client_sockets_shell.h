@@ -21,8 +21,8 @@ typedef struct {
     char url[CLIENT_FEEDS_URL_BYTES];
     struct sockaddr_storage source; /* the local address of the request connection, or zeros */
     client_target_t target;
-    bool
-        is_tentative; /* another address of the name may replace the socket, so nothing is queued on it yet */
+    /* Another address of the name may replace the socket, so nothing is queued on it yet. */
+    bool is_tentative;
 } client_socket_t;
 
 /* A link that gives no session is looked at before it is given up, on a connection of its own: what ZeroMQ says of a

@@ -8,10 +8,10 @@
 
 /* What the configured endpoints reveal before there is a session. */
 typedef struct {
-    struct sockaddr_storage
-        member; /* the first that this host reaches from a usable address, or zeros */
-    bool
-        is_unknown; /* there is no such member, but an endpoint that does not resolve or has no route yet */
+    /* The first that this host reaches from a usable address, or zeros. */
+    struct sockaddr_storage member;
+    /* There is no such member, but an endpoint that does not resolve or has no route yet. */
+    bool is_unknown;
 } client_host_hint_t;
 
 /* Waits up to a second for names. `family` is AF_INET, or AF_UNSPEC to allow IPv6. */

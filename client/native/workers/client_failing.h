@@ -7,10 +7,10 @@
 #include "client/quoral.h"
 
 enum {
-    CLIENT_FAILING_STREAK =
-        4, /* a pool avoids the worker after this many, so more would come only slowly */
-    CLIENT_FAILING_GAP_US =
-        10000000, /* between two changes, because each is a write that all callers receive */
+    /* A pool avoids the worker after this many, so more would come only slowly. */
+    CLIENT_FAILING_STREAK = 4,
+    /* Between two changes, because each is a write that all callers receive. */
+    CLIENT_FAILING_GAP_US = 10000000,
 };
 
 /* Starts zeroed. */
