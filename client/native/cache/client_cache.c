@@ -37,7 +37,7 @@ struct client_cache {
     uint64_t interval_us;
     uint64_t heard_us;     /* the last mark with a leader, or the link's beginning */
     uint64_t confirmed_us; /* the last mark or snapshot that the map has caught up with */
-    bool stays_leaderless; /* the member has reported for two intervals that it is not current */
+    bool stays_leaderless; /* for two marks in a row; one may fall into an election */
     bool behind;           /* the member's marks are below our revision */
     uint64_t behind_us;    /* since when */
     uint64_t check_us;     /* when to look into it, by a linearizable read */
@@ -228,7 +228,6 @@ void client_cache_mark(client_cache_t *self, uint64_t now_us, const native_mark_
         return;
     }
     self->heard_us = mark->is_leaderless ? self->heard_us : now_us;
-    /* One such mark may fall into an election. Half an interval allows for jitter. */
     self->stays_leaderless = now_us > self->heard_us + self->interval_us * 3 / 2;
     client_cache_entry_t entry = {.kind = CLIENT_CACHE_ENTRY_MARK,
                                   .position = mark->last,
