@@ -39,6 +39,7 @@ generations_t *node_store_new(data_dir_t *dir, log_t *log, metrics_t *applier_me
                                      .open_tables = node_descriptors_tables(),
                                      .memory_bytes = cacheable_bytes(),
                                      .memory = exhaustion_budget(),
+                                     .discards_diagnostics = true,
                                      .migration = {.log = report_migration, .context = log}};
     return generations_leveldb_new(&cfg);
 }

@@ -77,6 +77,7 @@ typedef struct {
     uint64_t memory_bytes;      /* the same */
     migration_cfg_t migration;  /* for a store that has to be migrated at the start */
     memory_budget_t *memory;
+    bool discards_diagnostics; /* see kv_leveldb_discard_diagnostics */
 } generations_leveldb_cfg_t;
 generations_t *generations_leveldb_new(const generations_leveldb_cfg_t *cfg);
 /* Verifies the store that generations_open is going to open, without changing the data directory. *store_p: that store,

@@ -103,6 +103,9 @@ static int open_inspected(disk_t *self, shared_t **store_p, char **error)
 static void observe(const disk_t *self, shared_t *store)
 {
     kv_leveldb_on_write(shared_object(store), self->cfg.on_write, self->cfg.on_write_context);
+    if (self->cfg.discards_diagnostics) {
+        kv_leveldb_discard_diagnostics(shared_object(store));
+    }
 }
 
 static int disk_open(generations_t *base, uint64_t marked, shared_t **store_p, char **error)

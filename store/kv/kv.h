@@ -149,6 +149,9 @@ typedef struct {
 int kv_leveldb_open(kv_t **kv_p, const kv_leveldb_cfg_t *cfg, char **error_p);
 /* Sets cfg's on_write later: by the next writer's thread, before it writes. */
 void kv_leveldb_on_write(kv_t *kv, void (*on_write)(void *context, uint64_t micros), void *context);
+/* Stops LevelDB from writing to its LOG file, if possible. It writes there while it holds the mutex that every read
+ * needs, and reads alone can start a compaction, so a hung disk would block all threads that use the store. */
+void kv_leveldb_discard_diagnostics(kv_t *kv);
 
 kv_t *kv_memory_new(void);
 /* The next `count` flushes do nothing and say KV_LATER. */

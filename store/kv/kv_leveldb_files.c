@@ -171,3 +171,37 @@ int store_dir_list(const char *path, store_files_t *files, char **error_p)
     (void)closedir(dir);
     return reason == 0 ? 0 : listing_failed(path, reason, error_p);
 }
+
+/* Returns this process's descriptor for a file, or -1. */
+static int find_descriptor(const struct stat *file)
+{
+    DIR *dir = opendir("/proc/self/fd");
+    if (!dir) {
+        return -1;
+    }
+    int found = -1;
+    for (struct dirent *item = readdir(dir); item && found < 0; item = readdir(dir)) {
+        int fd = item->d_name[0] == '.' ? -1 : (int)strtol(item->d_name, NULL, 10);
+        struct stat info;
+        if (fd >= 0 && fstat(fd, &info) == 0 && info.st_dev == file->st_dev &&
+            info.st_ino == file->st_ino) {
+            found = fd;
+        }
+    }
+    closedir(dir);
+    return found;
+}
+
+/* LevelDB's C API cannot create a logger, so this redirects the descriptor of the default one. */
+void kv_leveldb_discard_diagnostics(kv_t *kv)
+{
+    char *path = xasprintf("%s/LOG", ((store_t *)kv)->path);
+    struct stat file;
+    int log_fd = stat(path, &file) == 0 ? find_descriptor(&file) : -1;
+    int null_fd = log_fd >= 0 ? open("/dev/null", O_WRONLY | O_CLOEXEC) : -1;
+    if (null_fd >= 0) {
+        (void)dup3(null_fd, log_fd, O_CLOEXEC);
+        close(null_fd);
+    }
+    free(path);
+}
