@@ -494,3 +494,19 @@ def test_event_loop_keeps_a_socket_connected(quoral, member):
                     assert follower.addresses == []
 
     asyncio.run(asyncio.wait_for(main(), PATIENCE_S))
+
+
+def test_assigning_a_workers_address_leaves_the_registration_unchanged(quoral, member, client):
+    with client.bind(new_socket(zmq.PULL), "sink", bind=LOCAL) as worker:
+        registered, worker.address = worker.address, "mine"
+        assert worker.address == "mine"
+        assert [registered.encode() in kv.value for kv in client.get_all("/services/sink/")] == [True]
+
+    async def main():
+        async with quoral.aio.Client(member.native, PATIENCE_S) as aio_client:
+            with zmq.asyncio.Context() as context, context.socket(zmq.PULL) as socket:
+                async with await aio_client.bind(socket, "sink", bind=LOCAL) as worker:
+                    worker.address = "mine"
+                    assert worker.address == "mine"
+
+    asyncio.run(main())

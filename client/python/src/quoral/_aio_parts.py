@@ -251,6 +251,10 @@ class Worker(AsyncScoped):
         """The registered address. See quoral.Worker.address."""
         return self._worker.address
 
+    @address.setter
+    def address(self, address: str) -> None:
+        self._worker.address = address
+
     async def running(self) -> bool:
         """Returns false once the instance has deregistered and the socket has no more input."""
         worker = self._worker

@@ -63,6 +63,7 @@ class Worker(Scoped):
         self._quiet_ms = QUIET_MS[int(socket.getsockopt(zmq.TYPE))]
         self._window = service._registration.drain_window
         self._signals = 0
+        self._assigned_address: Optional[str] = None
         self._give_up_at: Optional[float] = None
         self._loop, self._exit_timeout = loop, exit_timeout
         self._task: Optional[asyncio.Task[Any]] = None  # the last one that called `serve`, `running` or `close`
@@ -77,8 +78,13 @@ class Worker(Scoped):
 
     @property
     def address(self) -> str:
-        """The registered address. Unless you have set it, it follows this host's, and is a guess until registered."""
-        return self.service._value.address
+        """The registered address. By default, it follows this host's, and is a guess until registered."""
+        return self.service._value.address if self._assigned_address is None else self._assigned_address
+
+    @address.setter
+    def address(self, address: str) -> None:
+        """Changes only this attribute, not the registration."""
+        self._assigned_address = address
 
     def _on_signal(self) -> bool:
         """Returns false if the signal is not for this worker, as in a child that C code has forked."""
@@ -98,7 +104,7 @@ class Worker(Scoped):
 
     def _has_name(self, name: bytes) -> bool:
         """Whether the client has registered this worker's first or current address for that service."""
-        addresses = self.service._first_address, self.address
+        addresses = self.service._first_address, self.service._value.address
         return any(isinstance(part, Service) and part.name.encode() == name and part._value.address in addresses
                    for part in self.service._engine.parts)
 
