@@ -217,8 +217,8 @@ static int run_list(cli_t *cli, const strings_t *args)
     if (flags_bool(&cli->flags, "health")) {
         return args->n == 0 ? list_health(cli)
                             : cli_fail(cli, EXIT_BAD_ARGS,
-                                       "service list --health takes no argument; use --check to "
-                                       "test one service");
+                                       "service list --health takes no argument; omit --health to "
+                                       "list a service's instances, or use --check to test them");
     }
     int code = args->n == 1 ? service_check_name(cli, "service", args->items[0]) : EXIT_DONE;
     quoral_client_t *client = code == EXIT_DONE ? native_connect(cli, NATIVE_QUIET, &code) : NULL;

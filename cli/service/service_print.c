@@ -37,6 +37,7 @@ typedef struct {
     const char *layout;       /* "" under /services/ */
     const char *curve_key;    /* or NULL */
     const char *health_error; /* or NULL */
+    bool is_failing;
     bool is_removed;
 } instance_line_t;
 
@@ -101,6 +102,9 @@ static void put_instance(json_writer_t *json, const instance_line_t *line)
     json_write_close(json, '}');
     json_omitempty_text(json, "curve_key", line->curve_key ? line->curve_key : "");
     json_omitempty_text(json, "health_error", line->health_error ? line->health_error : "");
+    if (line->is_failing) {
+        json_write_bool(json, "failing", true);
+    }
     json_omitempty_text(json, "layout", line->layout);
     json_omitempty_text(json, "reason", line->reason);
     json_omitempty_u64(json, "time_ms", line->time_ms);
@@ -127,6 +131,9 @@ static void print_line(cli_t *cli, const instance_line_t *line)
     if (line->health_error) {
         print_stored(cli, " health_error=", line->health_error);
     }
+    if (line->is_failing) {
+        fputs(" failing=true", cli->out);
+    }
     if (line->reason[0]) {
         fprintf(cli->out, " (%s)", line->reason);
     }
@@ -145,7 +152,8 @@ void service_print_instances(cli_t *cli, const service_rows_t *rows)
                                 .reason = "",
                                 .layout = rows->items[i].layout,
                                 .curve_key = rows->items[i].curve_key,
-                                .health_error = rows->items[i].health_error};
+                                .health_error = rows->items[i].health_error,
+                                .is_failing = rows->items[i].is_failing};
         if (json) {
             put_instance(json, &line);
         } else {

@@ -74,7 +74,8 @@ static service_row_t discovered_row(const quoral_instance_t *instance, bool is_s
     service_row_t row = {.instance = *instance,
                          .layout = "",
                          .curve_key = value->curve_key,
-                         .health_error = value->health_error};
+                         .health_error = value->health_error,
+                         .is_failing = value->is_failing};
     if (is_suspect) {
         row.instance.state = (quoral_instance_state_t)INSTANCE_SET_SUSPECT;
     }

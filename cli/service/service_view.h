@@ -18,6 +18,7 @@ typedef struct {
     const char *layout;    /* "" under /services/ */
     const char *curve_key; /* NULL unless it is a secured worker */
     const char *health_error; /* why it is unready, or NULL */
+    bool is_failing;
 } service_row_t;
 
 typedef struct {

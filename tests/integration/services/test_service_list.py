@@ -69,7 +69,8 @@ def test_health_shows_failing_and_open_workers_and_shared_addresses(world):
         ["api", "healthy", "1/1", "-", "a1 registered"],
         ["mail", "healthy", "2/2", "-", "m2 registered", "shared address: m1 and 1 more; open: m1"]]
     assert (done.returncode, done.stderr.count("Warning: ")) == (0, 3)
-    assert world.ctl("service", "list", "web", "--check") == world.ctl("service", "list", "api").replace("a1", "w1")
+    assert world.ctl("service", "list", "web", "--check") == "w1 x ready weight=1 failing=true\n"
+    assert json.loads(world.ctl("service", "list", "web", "-w", "json"))[0]["failing"] is True
 
 
 def test_people_see_health_and_lost_services_and_scripts_see_names(world):
