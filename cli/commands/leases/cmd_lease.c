@@ -227,6 +227,9 @@ static int run_keep_alive(cli_t *cli, const strings_t *args)
     keep_until_gone(&self);
     if (!self.answered && !self.renewer.gone) {
         diagnosis_check_leaders(cli, cli->client);
+    } else if (!self.once && !self.renewer.gone && !self.failed && self.code == 0) {
+        fputs("Warning: no renewal was confirmed within the TTL; the lease may still exist\n",
+              cli->err);
     }
     if (self.code != 0) {
         code = self.code;

@@ -354,3 +354,14 @@ def test_service_commands_fall_back_to_the_default_port(build, endpoint):
     printed = Quoralctl(*unshare, build.ctl).times_out("service", "list", variables={"ETCDCTL_ENDPOINTS": endpoint},
                                                        err=expected)
     assert printed.startswith(expected)
+
+
+def test_keep_alive_warns_that_an_unconfirmed_lease_may_still_exist(quoralctl, new_cluster):
+    member = new_cluster(size=1).members[0]
+    lease = quoralctl.expect("--endpoints", member.target, "lease", "grant", "8").split()[1]
+    command = [*quoralctl.command, "--endpoints", member.target, "lease", "keep-alive", lease]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
+        first = process.stdout.readline()
+        member.kill()
+        assert "keepalived" in first
+        assert "the lease may still exist" in process.communicate(timeout=PATIENCE_S)[1]
