@@ -83,8 +83,7 @@ static slice_t why_missing(const api_t *self, const Quoral__ConfigurationMember 
         return slice_str("it has never been started");
     }
     return slice_str(api_reaches(self, member->id, UINT64_MAX)
-                         ? "it did not respond within two seconds (versions before 0.6.0 do not "
-                           "support this request)"
+                         ? "it did not respond within two seconds; check its log, disk and CPU"
                          : "it cannot be reached");
 }
 
