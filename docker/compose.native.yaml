@@ -9,17 +9,17 @@ services:
   quoral1:
     environment:
       <<: *environment
-      QUORAL_LISTEN_PUBLISH_URLS: tcp://0.0.0.0:${QUORAL_PUBLISH_PORT1:-12382},tcp://0.0.0.0:2382
+      QUORAL_LISTEN_PUBLISH_URLS: tcp://0.0.0.0:${QUORAL_PUBLISH_PORT1:-12382},tcp://[::]:2382
 
   quoral2:
     environment:
       <<: *environment
-      QUORAL_LISTEN_PUBLISH_URLS: tcp://0.0.0.0:${QUORAL_PUBLISH_PORT2:-22382},tcp://0.0.0.0:2382
+      QUORAL_LISTEN_PUBLISH_URLS: tcp://0.0.0.0:${QUORAL_PUBLISH_PORT2:-22382},tcp://[::]:2382
 
   quoral3:
     environment:
       <<: *environment
-      QUORAL_LISTEN_PUBLISH_URLS: tcp://0.0.0.0:${QUORAL_PUBLISH_PORT3:-32382},tcp://0.0.0.0:2382
+      QUORAL_LISTEN_PUBLISH_URLS: tcp://0.0.0.0:${QUORAL_PUBLISH_PORT3:-32382},tcp://[::]:2382
 
   replica:
     environment:

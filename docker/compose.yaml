@@ -26,7 +26,8 @@ services:
     environment:
       <<: *founder
       QUORAL_NAME: quoral1
-      QUORAL_LISTEN_PUBLISH_URLS: tcp://0.0.0.0:${QUORAL_PUBLISH_PORT1:-12382},tcp://0.0.0.0:2382
+      # Clients are told the port of the URL that sorts first. [::] also means all addresses, and needs no IPv6.
+      QUORAL_LISTEN_PUBLISH_URLS: tcp://0.0.0.0:${QUORAL_PUBLISH_PORT1:-12382},tcp://[::]:2382
     ports:
       - 127.0.0.1:${QUORAL_PORT1:-12379}:2379 # gRPC and HTTP
       - 127.0.0.1:${QUORAL_NATIVE_PORT1:-12381}:2381 # ZeroMQ requests: all that the C and Python libraries need
@@ -40,7 +41,7 @@ services:
     environment:
       <<: *founder
       QUORAL_NAME: quoral2
-      QUORAL_LISTEN_PUBLISH_URLS: tcp://0.0.0.0:${QUORAL_PUBLISH_PORT2:-22382},tcp://0.0.0.0:2382
+      QUORAL_LISTEN_PUBLISH_URLS: tcp://0.0.0.0:${QUORAL_PUBLISH_PORT2:-22382},tcp://[::]:2382
     ports:
       - 127.0.0.1:${QUORAL_PORT2:-22379}:2379
       - 127.0.0.1:${QUORAL_NATIVE_PORT2:-22381}:2381
@@ -54,7 +55,7 @@ services:
     environment:
       <<: *founder
       QUORAL_NAME: quoral3
-      QUORAL_LISTEN_PUBLISH_URLS: tcp://0.0.0.0:${QUORAL_PUBLISH_PORT3:-32382},tcp://0.0.0.0:2382
+      QUORAL_LISTEN_PUBLISH_URLS: tcp://0.0.0.0:${QUORAL_PUBLISH_PORT3:-32382},tcp://[::]:2382
     ports:
       - 127.0.0.1:${QUORAL_PORT3:-32379}:2379
       - 127.0.0.1:${QUORAL_NATIVE_PORT3:-32381}:2381

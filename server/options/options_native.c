@@ -55,23 +55,6 @@ static char *explain(flag_t flag, char *error)
     return text;
 }
 
-/* Parsing sorts the URLs, but clients are told the first one's port, which the operator must be able to choose. */
-static void restore_first(urls_t *urls, const char *list)
-{
-    char *text = xstrndup(list, strcspn(list, ","));
-    urls_t first = {0};
-    free(urls_parse(&first, text));
-    for (size_t i = 1; first.count == 1 && i < urls->count; i++) {
-        const url_t url = urls->items[i];
-        if (strcmp(url.text, first.items[0].text) == 0) {
-            memmove(&urls->items[1], &urls->items[0], i * sizeof url);
-            urls->items[0] = url;
-        }
-    }
-    urls_deinit(&first);
-    free(text);
-}
-
 static char *parse(flag_t flag, const char *text, urls_t *out)
 {
     buf_t mapped = {0};
@@ -86,9 +69,6 @@ static char *parse(flag_t flag, const char *text, urls_t *out)
     }
     buf_byte(&mapped, '\0');
     char *error = urls_parse(out, (const char *)mapped.data);
-    if (!error && flag == FLAG_LISTEN_PUBLISH) {
-        restore_first(out, (const char *)mapped.data);
-    }
     buf_deinit(&mapped);
     for (size_t i = 0; i < out->count && !error; i++) {
         if (url_is_encrypted(&out->items[i])) {
