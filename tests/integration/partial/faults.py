@@ -5,6 +5,7 @@ import contextlib
 import dataclasses
 import os
 import signal
+import socket
 import subprocess
 import threading
 from collections.abc import Callable
@@ -185,16 +186,16 @@ def log_pipes(members):
 
 
 @contextlib.contextmanager
-def block_log(clients, victim):
-    """Fills the pipe, and then gives the victim reasons to log: failed TLS handshakes, and a change of users."""
+def block_log(_clients, victim):
+    """Fills the pipe, and then gives the victim a reason to log: plain HTTP on its TLS port."""
     victim.log_reader.send_signal(signal.SIGSTOP)
     support.wait_until("the log's reader stops", lambda: support.thread_states(victim.log_reader.pid) == {"T"})
     with open(os.open(victim.directory / "log-pipe", os.O_WRONLY | os.O_NONBLOCK), "wb", buffering=0) as pipe:
         while pipe.write(b"\n"):
             pass
-    clients.members.ctl(victim, "--cert=", "--key=", "get", "key")
-    clients.members.ctl(clients.members.others(victim)[0], "user", "add", "--no-password", "somebody")
-    yield
+    with socket.create_connection((victim.host, victim.client_port)) as connection:
+        connection.sendall(b"GET /health HTTP/1.0\r\n\r\n")
+        yield
     victim.log_reader.send_signal(signal.SIGCONT)
 
 
