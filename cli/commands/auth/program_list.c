@@ -115,6 +115,10 @@ static char *parse_words(program_list_t *self, const strings_t *words)
         error = pki_check_client_name(names.items[0]);
         error = error ? error : check_flags(&flags);
         error = error ? error : add_entry(self, names.items[0], &flags);
+    } else if (!error && names.n > 1) {
+        error = xasprintf("expected one name, but found \"%s\" and \"%s\": put each program on its "
+                          "own line, and a flag before each prefix or service",
+                          names.items[0], names.items[1]);
     } else if (!error) {
         error = xstrdup("expected one name and its permissions, such as `worker --serve resize`");
     }
