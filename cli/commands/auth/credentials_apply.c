@@ -118,6 +118,13 @@ static char *read_files(apply_job_t *self)
     for (size_t i = 0; i < self->list.count && !error; i++) {
         const program_entry_t *program = &self->list.items[i];
         program_file_t *file = &self->files[i];
+        /* In a container, such a file would be written outside the program's volume. */
+        if (program->output && program->output[0] != '/' &&
+            flags_changed(&self->cli->flags, "dir")) {
+            return xasprintf("--output %s would not be relative to %s: remove the flag, or use an "
+                             "absolute path",
+                             program->output, flags_string(&self->cli->flags, "dir"));
+        }
         file->path = program->output
                          ? xstrdup(program->output)
                          : xasprintf("%s/%s/quoral.creds", flags_string(&self->cli->flags, "dir"),

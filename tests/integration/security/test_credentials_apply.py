@@ -79,6 +79,7 @@ def test_programs_are_added_narrowed_and_removed(site):
     (None, "the list is empty"),
     ("{b} --reed /x/", "line 2: unknown flag"),
     ("unmounted --read /x/", "mount the volume"),
+    ("{b} --read /x/ -o b.creds", "absolute path"),
     ("root --read /x/ -o {keys}/new.creds", "did not create it"),
     ("{b} --read /x/ -o {keys}/root.creds", "belongs to a user"),
     ("{b} --read /x/ -o {keys}/cluster.secret", "never overwritten"),
