@@ -1,5 +1,6 @@
 """Runs the Compose file of docs/guides/containers.md in an empty directory, and that guide's three hosts."""
 
+import http.client
 import os
 import pathlib
 import random
@@ -147,6 +148,40 @@ def test_running_programs_get_new_files_after_a_restore_and_a_new_secret(project
     assert not set(project.files()) & set(files)
     assert project.inspect("caller")["State"]["StartedAt"] == started
     wait_for_members(project.container("quoral1"), MEMBERS)
+
+
+@pytest.mark.long
+def test_console_opens_from_the_project(build, compose, directory):
+    project = OwnProject(build, compose, directory)
+    project.type("docker compose up -d credentials")
+    assert docker("wait", project.container("credentials")) == "0"
+    *_, preview, put, console = commands("Add a secured cluster to your project")
+    assert "No changes" in project.type(preview)
+    project.type(put)
+    name = project.name + "-console"
+    project.type(console.replace("--rm", "-d --name " + name).replace(":2390:", "::"))
+    until("the link is printed", lambda: "http://" in docker("logs", name))
+    path = re.search(r"http://127.0.0.1:2390(/\S+)", docker("logs", name))[1]
+    browser = http.client.HTTPConnection(docker("port", name, "2390"), timeout=HEALTHY_S)
+    browser.request("POST", path + "v3/auth/user/list", "{}")
+    assert b'"subscriber"' in browser.getresponse().read()
+    browser.close()
+
+
+@pytest.mark.hunt
+@pytest.mark.long
+def test_credentials_service_does_not_wait_after_a_bad_flag_or_a_stop(build):
+    docker_engine.need_engine("the credentials service")
+    name = docker_engine.new_project()
+    docker_engine.image_of_programs(name, build.programs)
+    start = ["run", "--label=com.docker.compose.project=" + name, "--network=none", "--user=0",
+             "--tmpfs=/credentials/a", "-e", "QUORAL_PROGRAMS=a --read /a/", "-e", "QUORAL_CREDENTIALS=cluster.secret"]
+    script = "quoralutl init && exec quoral-credentials "
+    assert docker(*start, "--rm", name, "sh", "-c", script + "--dryrun", check=False).count("unknown flag") == 1
+    container = docker(*start, "-d", name, "sh", "-c", script + "--dial-timeout=1h --command-timeout=1h")
+    until("quoralctl waits for a member", lambda: "--world-readable" in docker("top", container))
+    docker("stop", "-t", "60", container)
+    assert docker("wait", container) == "143"
 
 
 @pytest.mark.hunt
