@@ -30,11 +30,20 @@ static void count_wait(behind_rule_t *self, uint64_t term, uint64_t now_us)
     self->is_unanswered = echo_age_us(self) >= prompt_us(self);
 }
 
+static bool exceeds(const behind_rule_t *self, uint64_t wait_us, unsigned timeouts)
+{
+    return wait_us - earlier(wait_us, self->majority.allowance_us) >=
+           timeouts * self->election_timeout_us;
+}
+
 static void check_limits(behind_rule_t *self)
 {
-    uint64_t excess_us = self->waited_us - earlier(self->waited_us, self->majority.allowance_us);
-    self->is_behind |= excess_us >= BEHIND_TIMEOUTS * self->election_timeout_us;
-    self->is_sustained |= excess_us >= BEHIND_SUSTAINED_TIMEOUTS * self->election_timeout_us;
+    self->is_behind |= exceeds(self, self->waited_us, BEHIND_TIMEOUTS);
+    /* The echo's age includes the gaps that count_wait excuses, which are common on a congested link. */
+    uint64_t age_us = echo_age_us(self);
+    self->is_sustained |=
+        exceeds(self, self->waited_us, BEHIND_SUSTAINED_TIMEOUTS) ||
+        (age_us != UINT64_MAX && exceeds(self, age_us, BEHIND_SUSTAINED_TIMEOUTS));
     self->is_sustained &= self->is_behind;
 }
 

@@ -251,3 +251,13 @@ TEST(a_leader_hands_over_only_if_a_majority_has_applied_what_it_lacks)
         repl_destroy(&repl);
     }
 }
+
+TEST(gaps_between_messages_count_in_full_once_the_member_is_behind)
+{
+    world_t world = new_world();
+    assert_int_equal(run(&world, 10), NEVER);
+    behind_rule_wait(&world.rule, world.term, (world.tick + 20) * TICK_US);
+    assert_false(world.rule.is_behind);
+    behind_rule_wait(&world.rule, world.term, (world.tick + 35) * TICK_US);
+    assert_true(world.rule.is_behind && world.rule.is_sustained);
+}
