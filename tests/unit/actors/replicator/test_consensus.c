@@ -316,6 +316,10 @@ TEST(a_stuck_disk_is_reported_once_and_its_return_too)
     core_test_flush(&test);
     msg_t *stall = core_test_expect(&test, ACTOR_ELECTION, MSG_DISK_STALL);
     msg_free(&stall);
+    actor_id_t to;
+    for (msg_t *report; (report = core_test_take(&test, &to)); msg_free(&report)) {
+        assert_true(report->kind == MSG_BEHIND && report->u.behind.is_disk_stalled);
+    }
     core_test_flush(&test);
     core_test_expect_nothing(&test);
     durable(&test, append->u.append_log.lsn);

@@ -11,7 +11,7 @@ FIXTURE(setup, teardown)
 TEST(welcome_says_what_counts)
 {
     rig_t *rig = rig_of(state);
-    rig->api->status.leader = 88;
+    rig->api->status.is_current = true;
     say(rig, "a", NATIVE_HELLO, 9);
     const native_message_t *message = hear(rig, "a", NATIVE_WELCOME);
     assert_true(message->header.call == 9 && message->header.octets == 0);
@@ -146,7 +146,7 @@ TEST(a_call_is_answered_with_its_id)
     slice_t parts[2] = {slice_str("etcdserverpb.KV/Put"), slice_str("hello")};
     say_parts(rig, "a", &header, parts, 2);
     assert_int_equal(last_call(rig)->info.method, METHOD_PUT);
-    assert_int_equal(last_call(rig)->info.flags, CALL_REQUIRE_LEADER);
+    assert_int_equal(last_call(rig)->info.flags, CALL_REQUIRE_LEADER | CALL_FAILS_OVER);
     assert_true(last_call(rig)->info.deadline_us == rig->now_us + 1500000);
     hear_done(rig, "a", 0xffffffffffffffff, "hello");
     put(rig, "a", 2, "");
