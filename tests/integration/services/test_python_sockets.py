@@ -499,6 +499,7 @@ def test_event_loop_keeps_a_socket_connected(quoral, member):
 def test_assigning_a_workers_address_leaves_the_registration_unchanged(quoral, member, client):
     with client.bind(new_socket(zmq.PULL), "sink", bind=LOCAL) as worker:
         registered, worker.address = worker.address, "mine"
+        assert worker.service.wait()
         assert worker.address == "mine"
         assert [registered.encode() in kv.value for kv in client.get_all("/services/sink/")] == [True]
 
