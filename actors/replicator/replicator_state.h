@@ -229,8 +229,8 @@ struct replicator {
     uint64_t level;          /* the feature level in force, as the store says */
     bool is_in_repair; /* the store differs, and is to be replaced by one above the commit index */
     bool is_to_hand_over; /* this leader is behind, or cannot repair a diverged member */
-    uint64_t latest_ms;  /* no entry has had a later time */
-    uint64_t epoch_ms;   /* the cluster's time, as replicator_time.c keeps it; 0 = not known */
+    uint64_t latest_ms;   /* no entry has had a later time */
+    uint64_t epoch_ms;    /* the cluster's time, as replicator_time.c keeps it; 0 = not known */
 
     /* Who waits. */
     pending_queue_t pending;   /* in this log */
