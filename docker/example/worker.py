@@ -4,7 +4,7 @@ import os
 import quoral
 
 
-def handle(job):
+def handle(job: bytes) -> str:
     return f"worker {os.getpid()} finished {job.decode()}"
 
 

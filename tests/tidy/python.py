@@ -22,8 +22,11 @@ def main() -> int:
     if files:
         failures |= subprocess.run(["flake8", "--max-line-length", "120", *files], cwd=ROOT, check=False).returncode
     if set(source) & set(files):
-        command = ["mypy", "--strict", "--scripts-are-modules", "--cache-dir", "/dev/null", *source]
-        failures |= subprocess.run(command, cwd=ROOT, check=False).returncode
+        # Both directories have a worker.py, and one run of mypy takes each module name only once.
+        for skipped in ("docker/example/", "client/python/examples/"):
+            command = ["mypy", "--strict", "--scripts-are-modules", "--cache-dir", "/dev/null",
+                       *(name for name in source if not name.startswith(skipped))]
+            failures |= subprocess.run(command, cwd=ROOT, check=False).returncode
     print(f"{len(files)} files, {len(set(source) & set(files))} of them with types")
     return 1 if failures else 0
 
