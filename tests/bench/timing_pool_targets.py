@@ -98,7 +98,7 @@ def measure_pool_grpcio(build):
     """the Python pool and grpcio, each with one echo worker that has one handler thread"""
     address, rows = Program(*PYTHON, "grpc-serve").expect(r"^(.+)\n")[1], {}
     with service(build, PYTHON, 1) as endpoint:
-        for in_flight, goal in ((1, 1.5), (32, 2.5)):
+        for in_flight, goal in ((1, 1.5), (32, 3)):
             rows.update(compare("Python", goal, in_flight,
                                 {"pool": [*PYTHON, "pool", endpoint], "grpcio": [*PYTHON, "grpc", address]}))
     return rows
