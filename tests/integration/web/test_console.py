@@ -119,6 +119,25 @@ def test_leadership_is_transferred_and_bad_writes_are_undone_while_a_member_is_d
     assert get(leader, "/app/flags/00") and get(leader, "/app/flags/19")
 
 
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root has a network namespace in which to drop packets")
+def test_history_includes_a_write_that_the_member_has_yet_to_apply(page, build):
+    members = start_cluster(build, CALM)
+    leader = members.leader()
+    follower = next(m for m in members.members if m is not leader)
+    put(leader, "/app/limits", "first")
+    page.open(follower.url + "/#/keys")
+    page.see("/app/")
+    rule = ["INPUT", "-p", "tcp", "--dport", str(follower.peer_port), "-j", "DROP"]
+    netns.Node.run_here("iptables", "-w", "-I", *rule)
+    try:
+        put(leader, "/app/limits", "acknowledged")
+        page.press("/app/")
+        page.see("Changes in this folder")
+    finally:
+        netns.Node.run_here("iptables", "-w", "-D", *rule)
+    page.see("acknowledged")
+
+
 def test_lost_quorum_and_unreachable_member_are_emergencies(page, build):
     members = start_cluster(build)
     looked_at, *others = members.members

@@ -253,6 +253,8 @@ async function newest(prefix, isKey, matches, signal) {
  * @returns {Promise<{changes: Array<Change>, isCut: boolean}>}
  */
 export async function history(prefix, isKey, sinceMs, matches = null, signal = undefined) {
+    /* Events come from the member's own copy. A linearizable read first makes it apply every acknowledged write. */
+    await get(prefix || '\0', {count_only: true}).catch(() => {});
     const found = [];
     let read = 0;
     const since = {since_ms: String(Math.max(1, Math.round(sinceMs)))};
