@@ -12,6 +12,7 @@
 #include "server/joining/own_address_shell.h"
 #include "server/log/fatal_shell.h"
 #include "server/process/damage_restart_shell.h"
+#include "server/storage/backup_io_shell.h"
 #include "server/storage/dir_permissions_shell.h"
 #include "server/process/bus_error_shell.h"
 #include "actors/runtime/libc/exhaustion_shell.h"
@@ -101,6 +102,9 @@ static int serve(char **argv, options_t *options, log_t *log)
 int main(int argc, char **argv)
 {
     exhaustion_init();
+    if (argc == 1 && strcmp(argv[0], BACKUP_IO_NAME) == 0) {
+        return backup_io_main();
+    }
     hash_set_random_key();
     options_t options = {0};
     log_t *log = NULL;

@@ -51,7 +51,8 @@ struct node {
     node_listeners_t *listeners;
     log_listeners_t listeners_log;
     data_dir_t *dir;
-    data_disks_t data_disks, backup_disks;
+    data_disks_t data_disks;
+    backup_disk_t *backup_disk; /* NULL without --backup-dir */
     disk_watch_t *disk_watch;
     node_data_t data;
     metrics_t metrics[ACTORS_MAX]; /* ACTOR_NONE holds those that belong to no actor */
@@ -175,9 +176,6 @@ static char *make_cores(node_t *self, cores_t *cores)
     self->data_disks =
         (data_disks_t){.store = self->options->data_dir, .wal = data_dir_wal(self->dir)};
     self->disk_watch = disk_watch_new(data_disks_measure, &self->data_disks);
-    self->backup_disks =
-        (data_disks_t){.store = self->options->backup_dir, .wal = self->options->backup_dir};
-    backup_disk_warn(&self->data_disks, self->options->backup_dir, self->log);
     cores_cfg_t cfg = {
         .options = self->options,
         .log = &self->data.recovered,
@@ -187,8 +185,8 @@ static char *make_cores(node_t *self, cores_t *cores)
         .has_force_flag = self->data.force.is_given,
         .level = FEATURE_LEVEL,
         .incarnation = now_us,
-        .backup_disk = data_disks_measure,
-        .backup_disk_context = &self->backup_disks,
+        .backup_io = self->backup_disk ? backup_disk_io(self->backup_disk) : NULL,
+        .backup_disk = backup_disk_measure,
         .clock = {.read_ms = read_clock_ms},
         .quota = {.has_default = data_dir_is_limited(self->dir),
                   .disk = disk_watch_latest,
@@ -514,6 +512,7 @@ char *node_start(options_t *options, log_t *log, node_t **node_p)
     self->options = options;
     self->log = log;
     self->actor_count = ACTOR_COUNT + (int)options->gateways - 1;
+    self->backup_disk = backup_disk_new(options, &self->data_disks, log);
     self->listeners = node_listeners_new(options, log);
     for (int id = 1; id < self->actor_count; id++) {
         self->metrics[id].clock_us = clock_monotonic_us;
@@ -570,6 +569,7 @@ void node_stop(node_t **node_p)
     damage_restart_disable();
     registration_destroy(&self->registration);
     certificate_watch_destroy(&self->certificates);
+    backup_disk_begin_stop(self->backup_disk);
     stop_by_stage(self);
     periodic_task_destroy(&self->start_timeout); /* after the gateway, which may also destroy it */
     periodic_task_destroy(&self->budget_saver);
@@ -593,6 +593,7 @@ void node_stop(node_t **node_p)
     node_gateways_deinit(&self->gateways);
     node_secret_deinit(&self->secret);
     node_data_deinit(&self->data);
+    backup_disk_destroy(&self->backup_disk);
     disk_watch_destroy(&self->disk_watch);
     data_dir_close(&self->dir);
     free(self);

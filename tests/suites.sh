@@ -9,7 +9,7 @@ lint_packages=(git clang-format clang-tidy flake8 mypy eslint shellcheck)
 extended_packages=("${lint_packages[@]}" g++ clang libclang-rt-dev spin python3-pip python3-venv
     python3-wheel python3-wsproto nodejs nghttp2-client etcd-client e2fsprogs xfsprogs btrfs-progs ruby-foreman iptables
     jq chromium chromium-driver python3-selenium libnss3-tools fonts-wqy-microhei haproxy nginx-light dnsmasq-base
-    python3-websocket unbound prometheus)
+    python3-websocket unbound prometheus rclone fuse3)
 hunt_packages=(uwsgi-plugin-python3 valgrind patroni python3-etcd python3-cryptography postgresql debootstrap rsync
     runsc)
 arm64_packages=(gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user)

@@ -164,7 +164,9 @@ const wiring_edge_t wiring_edges[] = {
     {KEEPER,     REPLICATOR, MAILBOX_CONTROL, {MSG_SNAP_DONE, MSG_SNAP_RECEIVED},
      EDGE_FREE, 0, 0, "one per transfer"},
 
-    /* Only members with several gRPC gateways have this edge. It comes last, so that the simulator can skip it. */
+    /* These edges need scheduled backups or several gRPC gateways. They come last, so the simulator can skip them. */
+    {BACKUP,     REPLICATOR, MAILBOX_DATA,    {MSG_READ}, EDGE_FREE, 0, 0, "one outstanding"},
+    {REPLICATOR, BACKUP,     MAILBOX_DATA,    {MSG_READ_AT, MSG_READ_FAIL}, EDGE_FREE, 0, 0, "answers"},
     {GATEWAY,    GATEWAY,    MAILBOX_DATA,    {MSG_HANDOVER}, EDGE_FREE, 0, 0, "at most one per open client connection"},
 };
 /* clang-format on */

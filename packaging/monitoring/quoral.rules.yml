@@ -3,7 +3,7 @@
 groups:
   - name: quoral-data
     rules:
-      # A failed backup is retried after five minutes.
+      # A backup also fails if its directory hangs or its member has no quorum. It is retried after five minutes.
       - alert: QuoralBackupFails
         expr: quoral_backup_result == 0
         for: 10m

@@ -308,7 +308,7 @@ static lease_t *new_lease(const cores_cfg_t *cfg, uint64_t first_forward)
 
 static backup_t *new_backup(const cores_cfg_t *cfg)
 {
-    backup_cfg_t backup = {.io = io_posix(),
+    backup_cfg_t backup = {.io = cfg->backup_io,
                            .directory = cfg->options->backup_dir,
                            .member_id = cfg->log->identity.member_id,
                            .interval_us = cfg->options->backup_interval_us,
@@ -316,7 +316,7 @@ static backup_t *new_backup(const cores_cfg_t *cfg)
                            .clock = cfg->clock,
                            .maintenance = &cfg->metrics[ACTOR_MAINTENANCE],
                            .disk = cfg->backup_disk,
-                           .context = cfg->backup_disk_context};
+                           .context = cfg->backup_io};
     return backup_new(&backup, &cfg->metrics[ACTOR_BACKUP]);
 }
 

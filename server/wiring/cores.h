@@ -24,8 +24,8 @@ typedef struct {
     conflict_t conflict;  /* as recorded in the data directory */
     uint64_t level;       /* FEATURE_LEVEL; the simulator also runs earlier levels */
     uint64_t incarnation; /* must be higher than at the previous start */
-    disk_capacity_t (*backup_disk)(void *context); /* see backup_cfg_t */
-    void *backup_disk_context;
+    io_t *backup_io;      /* NULL without --backup-dir */
+    disk_capacity_t (*backup_disk)(void *context); /* its context is backup_io */
     wall_clock_t clock;
     capacity_cfg_t quota; /* its quota is taken from the options */
     uint64_t seed;        /* must differ at each start */

@@ -325,8 +325,8 @@ static void choose_slow_edge(member_t *self)
 {
     sim_t *sim = self->sim;
     bool any = sim_chance(sim, 500);
-    size_t count = wiring_edge_count - 1; /* a simulated member has only one gRPC gateway */
-    assert(wiring_carries(&wiring_edges[count], MSG_HANDOVER));
+    size_t count = wiring_edge_count - 3; /* a simulated member has no backups or extra gateways */
+    assert(wiring_edges[count].from == ACTOR_BACKUP);
     const wiring_edge_t *edge = &wiring_edges[sim_below(sim, count)];
     self->slow_from = any ? edge->from : ACTOR_WAL_WRITER;
     self->slow_to = any ? edge->to : ACTOR_REPLICATOR;

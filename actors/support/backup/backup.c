@@ -3,10 +3,12 @@
 #include <assert.h>
 #include <errno.h>
 #include <inttypes.h>
+#include <membership.pb-c.h>
 #include <openssl/evp.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "actors/support/backup/backup_files.h"
 #include "actors/support/backup/backup_names.h"
 #include "base/time/deadline.h"
 #include "base/xalloc.h"
@@ -19,30 +21,41 @@
 enum {
     PIECE_BYTES = 1 << 20,
     RETRY_S = 300,
+    TIMEOUT_MIN_S = 10, /* an election or a busy disk must not fail a backup */
+    HISTORY_WAIT_S = 5,
+    POLL_US = 50000,
     CLOCK_CHECK_S = 10,
     CLOCK_STEP_S = 60, /* smaller corrections do not change the schedule */
 };
 
-typedef enum { WAITING, WRITING, CHECKING } backup_state_t;
+typedef enum { WAITING, CATCHING_UP, WRITING, CHECKING } backup_state_t;
 
 struct backup {
     backup_cfg_t cfg;
     char *directory;
+    backup_files_t files;
     metrics_t *metrics;
+    bool is_stopped;
     shared_t *store; /* NULL until the first RESTORED */
     backup_state_t state;
-    uint64_t due_us; /* WAITING */
+    uint64_t due_us; /* WAITING and CATCHING_UP */
     uint64_t began_us;
     bool has_completed;
     uint64_t completed_began_us; /* of the last backup that this process has completed */
     uint64_t clock_check_us;     /* when to look for a step of the wall clock */
     uint64_t clock_offset_us;    /* the clock's setting on which the schedule is based */
+    uint64_t attempt; /* counts the backups that have begun, and is the ID of their READs */
+    bool is_asking;   /* a READ is unanswered, possibly that of an earlier attempt */
+    /* CATCHING_UP */
+    bool has_read_index;
+    uint64_t read_index;
     /* WRITING */
     shared_t *source; /* the store that is being exported */
     kv_snapshot_t *snapshot;
     etcd_export_t *export;
     int64_t revision;
     /* WRITING and CHECKING */
+    uint64_t history_id;
     char *temp_path;
     io_file_t *file;
     uint64_t written;
@@ -55,6 +68,8 @@ backup_t *backup_new(const backup_cfg_t *cfg, metrics_t *metrics)
     backup_t *self = xcalloc(1, sizeof *self);
     self->cfg = *cfg;
     self->directory = cfg->directory ? xstrdup(cfg->directory) : NULL;
+    self->files =
+        (backup_files_t){.io = cfg->io, .directory = self->directory, .member_id = cfg->member_id};
     self->metrics = metrics;
     return self;
 }
@@ -90,114 +105,34 @@ static void reset(backup_t *self)
 
 static uint64_t retry_delay_us(const backup_t *self)
 {
-    uint64_t retry_us = (uint64_t)RETRY_S * US_PER_S;
-    return retry_us < self->cfg.interval_us ? retry_us : self->cfg.interval_us;
+    return earlier((uint64_t)RETRY_S * US_PER_S, self->cfg.interval_us);
+}
+
+uint64_t backup_timeout_us(uint64_t interval_us)
+{
+    uint64_t min_us = (uint64_t)TIMEOUT_MIN_S * US_PER_S;
+    return interval_us < min_us ? min_us : earlier((uint64_t)RETRY_S * US_PER_S, interval_us);
+}
+
+static const char *error_text(int rc)
+{
+    switch (-rc) {
+    case ETIMEDOUT: return "the directory does not respond";
+    case ECHILD: return "the quoral-backup process is not running; restart this member";
+    default: return strerror(-rc);
+    }
 }
 
 /* Logs the failure and schedules a retry. `rc` is a negative errno, or 0 if `what` is the whole reason. */
 static void fail(backup_t *self, const char *what, int rc, uint64_t now_us, outbox_t *out)
 {
     reset(self);
-    char *text = rc ? xasprintf("%s: %s", what, strerror(-rc)) : xstrdup(what);
+    char *text = rc ? xasprintf("%s: %s", what, error_text(rc)) : xstrdup(what);
     outbox_log(out, LEVEL_WARN, "scheduled backup failed; will retry",
                LOG_FIELDS(log_text("directory", self->directory), log_text("error", text)));
     free(text);
     self->due_us = now_us + retry_delay_us(self);
     metrics_set(self->metrics, METRIC_BACKUP_RESULT, METRIC_FAILED);
-}
-
-/* ---- existing backups ---- */
-
-typedef struct {
-    size_t keep, kept; /* backups to keep (0 = all), and backups present */
-    uint64_t newest_s; /* Unix time of the newest backup; 0 = none */
-    bool has_future;   /* a backup is dated in the future, and does not count as the newest */
-} backup_files_t;
-
-/* Visits this member's backups from newest to oldest: those dated after `now_s` if `in_future` is set, else the others.
- * Deletes those that exceed files->keep. Returns 0 or < 0. */
-static int scan_names(const backup_t *self, char *const *names, size_t count, uint64_t now_s,
-                      bool in_future, backup_files_t *files)
-{
-    int rc = 0;
-    for (size_t i = count; rc == 0 && i > 0; i--) { /* the names are sorted by time */
-        uint64_t from_s = 0;
-        if (!backup_name_parse(names[i - 1], self->cfg.member_id, &from_s) ||
-            (from_s > now_s) != in_future) {
-            continue;
-        }
-        files->newest_s = files->newest_s || in_future ? files->newest_s : from_s;
-        files->has_future |= in_future;
-        if (files->keep && ++files->kept > files->keep) {
-            char *path = xasprintf("%s/%s", self->directory, names[i - 1]);
-            rc = io_remove(self->cfg.io, path);
-            free(path);
-        }
-    }
-    return rc;
-}
-
-/* Deletes all but the newest files->keep backups, and fills in the rest of *files. Returns 0 or < 0.
- *
- * Backups that are dated in the future and could not be renamed count as the oldest; otherwise each new backup would be
- * deleted at once. */
-static int scan_directory(const backup_t *self, uint64_t now_s, backup_files_t *files)
-{
-    char **names = NULL;
-    size_t count = 0;
-    int rc = io_list(self->cfg.io, self->directory, &names, &count);
-    rc = rc ? rc : scan_names(self, names, count, now_s, false, files);
-    rc = rc ? rc : scan_names(self, names, count, now_s, true, files);
-    io_names_free(&names, count);
-    return rc;
-}
-
-static int rename_backup(const backup_t *self, const char *name, uint64_t to_s, outbox_t *out)
-{
-    char new_name[BACKUP_NAME_BYTES];
-    backup_name(new_name, self->cfg.member_id, to_s);
-    char *from = xasprintf("%s/%s", self->directory, name);
-    char *to = xasprintf("%s/%s", self->directory, new_name);
-    int rc = io_rename(self->cfg.io, from, to);
-    outbox_log(out, LEVEL_WARN,
-               rc ? "cannot rename a backup that is dated in the future; it is not the newest"
-                  : "renamed a backup that was dated in the future; check this machine's clock",
-               LOG_FIELDS(log_text("file", name), log_text("new-name", new_name),
-                          log_if(rc != 0, log_text("error", strerror(-rc)))));
-    free(from);
-    free(to);
-    return rc;
-}
-
-/* People and scripts restore the file with the latest name. After the clock has gone back, older backups therefore move
- * to the seconds before the new one at `new_s`, in their order. Naming the new backup after them instead would keep all
- * names wrong until the clock has caught up, which may take years. */
-static void rename_future_backups(const backup_t *self, uint64_t new_s, outbox_t *out)
-{
-    char **names = NULL;
-    size_t count = 0;
-    if (io_list(self->cfg.io, self->directory, &names, &count) != 0) {
-        return; /* deleting the old backups fails too, which is logged */
-    }
-    size_t first = count;
-    uint64_t to_s = new_s;
-    uint64_t from_s = 0;
-    for (size_t i = count; i > 0 && to_s > 0; i--) {
-        /* The new backup replaces a newest one of the same second. */
-        if (backup_name_parse(names[i - 1], self->cfg.member_id, &from_s) &&
-            from_s >= (first == count ? to_s + 1 : to_s)) {
-            first = i - 1;
-            to_s--;
-        }
-    }
-    /* Oldest first, so that each new name is free, and a failure or crash leaves the order intact. */
-    int rc = 0;
-    for (size_t i = first; rc == 0 && to_s > 0 && i < count; i++) {
-        if (backup_name_parse(names[i], self->cfg.member_id, &from_s)) {
-            rc = rename_backup(self, names[i], to_s++, out);
-        }
-    }
-    io_names_free(&names, count);
 }
 
 /* ---- the schedule ---- */
@@ -206,21 +141,21 @@ static void rename_future_backups(const backup_t *self, uint64_t new_s, outbox_t
  * affect the schedule. */
 static uint64_t read_schedule(backup_t *self, uint64_t now_us)
 {
-    backup_files_t files = {0};
+    uint64_t newest_s = 0;
+    bool has_future = false;
     uint64_t now_s = unix_s(self, now_us, now_us);
     uint64_t interval_s = self->cfg.interval_us / US_PER_S;
     self->clock_offset_us = wall_clock_offset_us(&self->cfg.clock, now_us);
-    if (scan_directory(self, now_s, &files) != 0) {
+    if (backup_files_newest(&self->files, now_s, &newest_s, &has_future) != 0) {
         return now_us;
     }
     metrics_set(self->metrics, METRIC_BACKUP_LAST,
-                self->has_completed ? unix_s(self, self->completed_began_us, now_us)
-                                    : files.newest_s);
-    if (files.has_future) { /* a machine that has just booted may not have set its clock yet */
+                self->has_completed ? unix_s(self, self->completed_began_us, now_us) : newest_s);
+    if (has_future) { /* a machine that has just booted may not have set its clock yet */
         return now_us + retry_delay_us(self);
     }
-    uint64_t age_s = now_s - files.newest_s;
-    return now_us + (files.newest_s && age_s < interval_s ? (interval_s - age_s) * US_PER_S : 0);
+    uint64_t age_s = now_s - newest_s;
+    return now_us + (newest_s && age_s < interval_s ? (interval_s - age_s) * US_PER_S : 0);
 }
 
 /* After a step of the clock, the newest backup has a wrong date, or the machine was suspended. A step never postpones
@@ -236,32 +171,24 @@ static void check_clock(backup_t *self, uint64_t now_us)
 
 /* ---- writing ---- */
 
-static void begin(backup_t *self, uint64_t now_us, outbox_t *out)
+/* Begins to export self->snapshot, whose head is given. */
+static void begin_writing(backup_t *self, const mvcc_head_t *head, uint64_t now_us, outbox_t *out)
 {
-    self->began_us = now_us;
-    self->source = shared_ref(self->store);
-    self->snapshot = kv_snapshot_new(shared_object(self->source));
     const kv_reader_t *reader = kv_snapshot_reader(self->snapshot);
-    mvcc_head_t head;
-    bool differs = false;
     live_move_t move;
-    if (mvcc_head(reader, &head) || repairs_is_diverged(reader, &differs) ||
-        live_move_read(reader, &move)) {
+    if (live_move_read(reader, &move)) {
         fail(self, "the store cannot be read", 0, now_us, out);
         return;
     }
-    if (differs) {
-        fail(self, "this member's store has diverged from the majority", 0, now_us, out);
-        return;
-    }
     /* No key has ever been written, or a restore would turn an unfinished copy of etcd into a writable cluster. */
-    if (head.revision == 1 || live_move_is_copying(&move)) {
+    if (head->revision == 1 || live_move_is_copying(&move)) {
         reset(self);
+        metrics_set(self->metrics, METRIC_BACKUP_RESULT, 0); /* no backup has been missed */
         self->due_us = now_us + retry_delay_us(self);
         return;
     }
-    self->revision = head.revision;
-    self->export = etcd_export_new(reader, &head);
+    self->revision = head->revision;
+    self->export = etcd_export_new(reader, head);
     self->temp_path = xasprintf("%s/%" PRIx64 ".part", self->directory, self->cfg.member_id);
     self->written = 0;
     int rc = io_open(self->cfg.io, self->temp_path, IO_WRITE | IO_CREATE | IO_EMPTY, &self->file);
@@ -281,9 +208,17 @@ static bool has_disk_space(const backup_t *self)
     return rest == 0 || !self->cfg.disk || self->cfg.disk(self->cfg.context).left > rest;
 }
 
-static void begin_verification(backup_t *self)
+/* The file is opened again, because some shares store it only when it is closed, and cannot read it before. */
+static void begin_verification(backup_t *self, uint64_t now_us, outbox_t *out)
 {
     stop_reading(self);
+    int rc = io_sync(self->cfg.io, self->file);
+    rc = rc ? rc : io_close(self->cfg.io, &self->file);
+    rc = rc ? rc : io_open(self->cfg.io, self->temp_path, 0, &self->file);
+    if (rc) {
+        fail(self, "cannot write the file", rc, now_us, out);
+        return;
+    }
     self->checked = 0;
     self->digest = EVP_MD_CTX_new();
     int ok = self->digest && EVP_DigestInit_ex(self->digest, EVP_sha256(), NULL);
@@ -312,13 +247,10 @@ static void write_piece(backup_t *self, uint64_t now_us, outbox_t *out)
     }
     self->written += piece->len;
     buf_clear(piece);
-    if (rc == 0 && done == 0) {
-        rc = io_sync(self->cfg.io, self->file);
-    }
     if (rc) {
         fail(self, "cannot write the file", rc, now_us, out);
     } else if (done == 0) {
-        begin_verification(self);
+        begin_verification(self, now_us, out);
     }
 }
 
@@ -329,12 +261,8 @@ static void finish(backup_t *self, uint64_t now_us, outbox_t *out)
     char name[BACKUP_NAME_BYTES];
     uint64_t from_s = unix_s(self, self->began_us, now_us);
     backup_name(name, self->cfg.member_id, from_s);
-    rename_future_backups(self, from_s, out);
-    char *path = xasprintf("%s/%s", self->directory, name);
     int rc = io_close(self->cfg.io, &self->file);
-    rc = rc ? rc : io_rename(self->cfg.io, self->temp_path, path);
-    rc = rc ? rc : io_sync_dir(self->cfg.io, self->directory);
-    free(path);
+    rc = rc ? rc : backup_files_add(&self->files, self->temp_path, from_s, self->history_id, out);
     if (rc) {
         fail(self, "cannot rename the file to its final name", rc, now_us, out);
         return;
@@ -352,10 +280,10 @@ static void finish(backup_t *self, uint64_t now_us, outbox_t *out)
                           log_i64("revision", self->revision),
                           log_u64("took-ms", metrics_elapsed_us(self->began_us, now_us) / 1000)));
     self->due_us = self->began_us + self->cfg.interval_us;
-    rc = scan_directory(self, from_s, &(backup_files_t){.keep = self->cfg.keep});
+    rc = backup_files_prune(&self->files, self->cfg.keep, from_s, out);
     if (rc) {
         outbox_log(out, LEVEL_WARN, "old backups cannot be removed",
-                   LOG_FIELDS(log_text("error", strerror(-rc))));
+                   LOG_FIELDS(log_text("error", error_text(rc))));
     }
 }
 
@@ -376,23 +304,117 @@ static void check_piece(backup_t *self, uint64_t now_us, outbox_t *out)
         is_good = memcmp(hash, piece, sizeof hash) == 0;
     }
     free(piece);
-    if (!is_good) {
-        fail(self, "verification failed: the file on disk does not match what was written", rc,
+    if (rc) {
+        fail(self, "verification failed: cannot read the file", rc, now_us, out);
+    } else if (!is_good) {
+        fail(self, "verification failed: the file on disk does not match what was written", 0,
              now_us, out);
     } else if (left == 0) {
         finish(self, now_us, out);
     }
 }
 
+/* ---- catching up with the cluster ---- */
+
+/* Sets *id to 0 if the cluster has not drawn one. Returns 0 or < 0. */
+static int read_history_id(const kv_reader_t *reader, uint64_t *id)
+{
+    kv_value_t row = {0};
+    int rc = mvcc_meta_get(reader, MVCC_META_MEMBERS, &row);
+    if (rc < 0) {
+        return rc;
+    }
+    Quoral__Configuration *members = quoral__configuration__unpack(NULL, row.len, row.data);
+    kv_value_deinit(&row);
+    if (!members) {
+        return KV_ECORRUPT;
+    }
+    *id = members->n_history ? members->history[members->n_history - 1] : 0;
+    quoral__configuration__free_unpacked(members, NULL);
+    return 0;
+}
+
+static void ask_for_read_index(backup_t *self, outbox_t *out)
+{
+    if (!self->has_read_index && !self->is_asking) {
+        msg_t *msg = msg_new(MSG_READ);
+        msg->u.read.read_id = self->attempt;
+        outbox_put(out, ACTOR_REPLICATOR, &msg);
+        self->is_asking = true;
+    }
+}
+
+static void on_read_answer(backup_t *self, const msg_t *msg, uint64_t now_us)
+{
+    self->is_asking = false;
+    if (msg->kind == MSG_READ_AT && self->state == CATCHING_UP &&
+        msg->u.read.read_id == self->attempt) {
+        self->has_read_index = true;
+        self->read_index = msg->u.read.index;
+        self->due_us = now_us;
+    }
+}
+
+static void catch_up(backup_t *self, uint64_t now_us, outbox_t *out)
+{
+    self->source = shared_ref(self->store);
+    self->snapshot = kv_snapshot_new(shared_object(self->source));
+    const kv_reader_t *reader = kv_snapshot_reader(self->snapshot);
+    mvcc_head_t head;
+    bool differs = false;
+    if (mvcc_head(reader, &head) || repairs_is_diverged(reader, &differs) ||
+        read_history_id(reader, &self->history_id)) {
+        fail(self, "the store cannot be read", 0, now_us, out);
+        return;
+    }
+    uint64_t waited_us = now_us - self->began_us;
+    bool is_current = self->has_read_index && head.applied_index >= self->read_index;
+    /* A new cluster draws its ID just after the election, and an earlier backup would be kept forever as that of
+     * another history. A cluster with members of an old release draws none. */
+    bool awaits_history = self->history_id == 0 && waited_us / US_PER_S < HISTORY_WAIT_S;
+    if (differs) {
+        fail(self, "this member's store has diverged from the majority", 0, now_us, out);
+    } else if (is_current && !awaits_history) {
+        begin_writing(self, &head, now_us, out);
+    } else if (waited_us >= backup_timeout_us(self->cfg.interval_us)) {
+        fail(self,
+             self->has_read_index ? "this member has not caught up with the leader"
+                                  : "this member cannot reach a quorum, so its data may be stale",
+             0, now_us, out);
+    } else {
+        stop_reading(self);
+        ask_for_read_index(self, out);
+        self->due_us = now_us + POLL_US;
+    }
+}
+
+static void begin(backup_t *self, uint64_t now_us)
+{
+    self->began_us = now_us;
+    self->attempt++;
+    self->has_read_index = false;
+    self->state = CATCHING_UP;
+}
+
 /* ---- the core ---- */
+
+static bool is_enabled(const backup_t *self)
+{
+    return self->directory && self->store && !self->is_stopped;
+}
+
+static uint64_t next_step_us(const backup_t *self)
+{
+    return self->state == WAITING || self->state == CATCHING_UP ? self->due_us : 0;
+}
 
 static void advance(backup_t *self, uint64_t now_us, outbox_t *out)
 {
-    if (!self->directory || !self->store) {
+    if (!is_enabled(self)) {
         return;
     }
     check_clock(self, now_us);
-    if (self->state == WAITING && now_us < self->due_us) {
+    if (now_us < next_step_us(self)) {
         return;
     }
     /* Its backups would pass for the cluster's newest, and displace the good ones that have the same member ID. */
@@ -402,7 +424,8 @@ static void advance(backup_t *self, uint64_t now_us, outbox_t *out)
         return;
     }
     switch (self->state) {
-    case WAITING: begin(self, now_us, out); break;
+    case WAITING: begin(self, now_us); break;
+    case CATCHING_UP: catch_up(self, now_us, out); break;
     case WRITING: write_piece(self, now_us, out); break;
     case CHECKING: check_piece(self, now_us, out); break;
     }
@@ -425,7 +448,12 @@ static void backup_step(void *context, const step_in_t *in, outbox_t *out)
         self->store = in->msg->u.restored.store;
         in->msg->u.restored.store = NULL;
         break;
-    case MSG_STOP: outbox_stopped(out); break;
+    case MSG_READ_AT:
+    case MSG_READ_FAIL: on_read_answer(self, in->msg, in->now_us); break;
+    case MSG_STOP:
+        self->is_stopped = true;
+        outbox_stopped(out);
+        break;
     default: assert(!"a message that the wiring table does not send to backup");
     }
 }
@@ -433,10 +461,10 @@ static void backup_step(void *context, const step_in_t *in, outbox_t *out)
 static uint64_t backup_deadline(const void *context)
 {
     const backup_t *self = context;
-    if (!self->directory || !self->store) {
+    if (!is_enabled(self)) {
         return DEADLINE_NONE;
     }
-    return self->state == WAITING ? earlier(self->due_us, self->clock_check_us) : 0;
+    return earlier(next_step_us(self), self->clock_check_us);
 }
 
 static void backup_destroy(void **self_p)

@@ -181,7 +181,8 @@ static void put_own_problems(const maintenance_t *self, buf_t *out)
     if (sum(self, METRIC_BACKUP_RESULT) == METRIC_FAILED) {
         put_problem(
             out, slice_str("the last backup has failed"),
-            "See the member's log for the reason. Usually --backup-dir is full or not writable.");
+            "See the member's log for the reason. Usually --backup-dir is full, not writable "
+            "or not responding, or the member cannot reach a quorum.");
     }
 }
 

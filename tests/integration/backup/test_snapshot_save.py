@@ -187,7 +187,7 @@ def scheduled(new_member, directory):
 @pytest.mark.smoke
 def test_scheduled_backups_are_rotated(build, scheduled):
     member, backups = scheduled
-    assert member.log_entries("--backup-dir is on the same disk as the data")
+    member.wait_for_log("--backup-dir is on the same disk as the data")
     Client(member).put("key", "value")
     seen = set()
     wait_until("four backups were made", lambda: seen.update(backups_in(backups)) or len(seen) >= 4)

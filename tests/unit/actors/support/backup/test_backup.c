@@ -6,6 +6,7 @@
 
 #include "actors/support/backup/backup.h"
 #include "actors/support/backup/backup_names.h"
+#include "base/prng.h"
 #include "base/xalloc.h"
 #include "store/mvcc/meta/repairs.h"
 #include "store/mvcc/write/mvcc_write.h"
@@ -15,9 +16,9 @@
 #include "tests/support/test.h"
 
 enum { MEMBER = 0xabc, HOUR_S = 3600, YEAR_S = 365 * 24 * HOUR_S, KEYS = 3000 };
-#define START_S 1800000000u
+#define START_S   1800000000u
 #define SECOND_US UINT64_C(1000000)
-#define HOUR_US ((uint64_t)HOUR_S * 1000000)
+#define HOUR_US   ((uint64_t)HOUR_S * 1000000)
 
 typedef struct {
     fault_io_t *disk;
@@ -28,6 +29,8 @@ typedef struct {
     unsigned checks_until_full; /* 0 = never */
     int64_t clock_error_s;
     size_t keep;
+    uint64_t read_index;
+    bool has_no_leader;
 } rig_t;
 
 static uint64_t read_clock_ms(void *context)
@@ -75,20 +78,47 @@ static void start(rig_t *self)
     restored(self);
 }
 
+static uint64_t next_index(kv_t *kv)
+{
+    mvcc_head_t head;
+    kv_snapshot_t *snapshot = kv_snapshot_new(kv);
+    assert_int_equal(mvcc_head(kv_snapshot_reader(snapshot), &head), 0);
+    kv_snapshot_destroy(&snapshot);
+    return head.applied_index + 1;
+}
+
 static void put_keys(kv_t *kv, int count)
 {
     mvcc_t *mvcc = NULL;
     char *error = NULL;
     bool existed = false;
     assert_int_equal(mvcc_new(&mvcc, kv, &error), 0);
+    uint64_t index = next_index(kv);
     for (int i = 0; i < count; i++) {
         char key[20];
         size_t len = (size_t)snprintf(key, sizeof key, "%d", i);
-        mvcc_entry_begin(mvcc, (uint64_t)i + 1, 1, 0);
+        mvcc_entry_begin(mvcc, index++, 1, 0);
         mvcc_put_t put = {.key = slice(key, len), .value = slice_str("value")};
         assert_int_equal(mvcc_put(mvcc, &put, NULL, &existed), 0);
         mvcc_entry_end(mvcc);
     }
+    assert_int_equal(mvcc_commit(mvcc), 0);
+    mvcc_destroy(&mvcc);
+}
+
+static void set_history(kv_t *kv, uint64_t id)
+{
+    Quoral__Configuration members = QUORAL__CONFIGURATION__INIT;
+    members.history = &id;
+    members.n_history = id != 0;
+    uint8_t row[32];
+    size_t len = quoral__configuration__pack(&members, row);
+    mvcc_t *mvcc = NULL;
+    char *error = NULL;
+    assert_int_equal(mvcc_new(&mvcc, kv, &error), 0);
+    mvcc_entry_begin(mvcc, next_index(kv), 1, 0);
+    assert_int_equal(mvcc_meta_put(mvcc, MVCC_META_MEMBERS, slice(row, len)), 0);
+    mvcc_entry_end(mvcc);
     assert_int_equal(mvcc_commit(mvcc), 0);
     mvcc_destroy(&mvcc);
 }
@@ -101,7 +131,8 @@ static int setup(void **state)
     self->left = UINT64_MAX;
     self->keep = 2;
     assert_int_equal(io_make_dir(fault_io(self->disk), "d"), 0);
-    put_keys(kv, KEYS);
+    put_keys(kv, KEYS - 1);
+    set_history(kv, 1);
     self->store = shared_new(kv, close_store);
     start(self);
     *state = self;
@@ -118,10 +149,28 @@ static int teardown(void **state)
     return 0;
 }
 
+static void answer(rig_t *self, msg_t **read_p)
+{
+    (*read_p)->kind = self->has_no_leader ? MSG_READ_FAIL : MSG_READ_AT;
+    (*read_p)->u.read.index = self->read_index;
+    core_test_send(&self->test, ACTOR_REPLICATOR, read_p);
+}
+
+static void step(rig_t *self)
+{
+    actor_id_t to;
+    core_test_flush(&self->test);
+    msg_t *read = core_test_take(&self->test, &to);
+    if (read) {
+        assert_int_equal(read->kind, MSG_READ);
+        answer(self, &read);
+    }
+}
+
 static void run(rig_t *self)
 {
     while (self->test.ops->deadline(self->test.core) <= self->test.now_us) {
-        core_test_flush(&self->test);
+        step(self);
     }
 }
 
@@ -144,7 +193,9 @@ static void expect_files(rig_t *self, const char *expected)
     buf_t all = {0};
     assert_int_equal(io_list(fault_io(self->disk), "d", &names, &count), 0);
     for (size_t i = 0; i < count; i++) {
-        buf_printf(&all, "%s ", names[i]);
+        if (names[i][0] != '.') {
+            buf_printf(&all, "%s ", names[i]);
+        }
     }
     buf_byte(&all, 0);
     assert_string_equal((const char *)all.data, expected);
@@ -157,7 +208,9 @@ FIXTURE(setup, teardown)
 TEST(a_member_in_conflict_finishes_no_backup)
 {
     rig_t *self = *state;
-    core_test_flush(&self->test);
+    for (int i = 0; i < 3; i++) {
+        step(self);
+    }
     expect_files(self, "abc.part ");
     metrics_set(&self->metrics, METRIC_IN_CONFLICT, 1);
     for (int hour = 0; hour < 2; hour++) {
@@ -194,6 +247,7 @@ TEST(the_first_backup_comes_soon_after_the_first_key)
     rig_t *self = *state;
     kv_t *kv = kv_memory_new();
     put_keys(kv, 0);
+    set_history(kv, 1);
     core_test_end(&self->test);
     shared_unref(&self->store);
     self->store = shared_new(kv, close_store);
@@ -256,6 +310,8 @@ TEST(backups_from_the_future_that_cannot_be_renamed_are_deleted_first)
     io->ops = &ops;
     add_file(self, "d/abc-20400101T000000Z.db");
     add_file(self, "d/abc-20400102T000000Z.db");
+    add_file(self, "d/.abc-20400101T000000Z.history-1");
+    add_file(self, "d/.abc-20400102T000000Z.history-1");
     run(self);
     expect_files(self, "abc-20270115T080000Z.db abc-20400102T000000Z.db ");
     await_backup_us(self);
@@ -350,7 +406,7 @@ TEST(a_failure_at_any_point_leaves_no_file)
     char **names = NULL;
     size_t count = 0;
     assert_int_equal(io_list(fault_io(self->disk), "d", &names, &count), 0);
-    assert_int_equal(count, 2);
+    assert_int_equal(count, 4); /* two backups and their labels */
     io_names_free(&names, count);
 }
 
@@ -414,4 +470,100 @@ TEST(only_the_names_of_this_members_backups_are_recognized)
     for (size_t i = 0; i < sizeof others / sizeof *others; i++) {
         assert_false(backup_name_parse(others[i], MEMBER, &at_s));
     }
+}
+
+TEST(labels_round_trip_and_never_pass_for_backups)
+{
+    prng_t prng = {.state = 1};
+    for (int i = 0; i < 1000; i++) {
+        uint64_t member = prng_next(&prng) >> i % 64;
+        uint64_t history = prng_next(&prng) >> i % 61;
+        uint64_t at_s = prng_next(&prng) >> 30;
+        uint64_t parsed_s = 0;
+        uint64_t parsed_history = 0;
+        char name[BACKUP_LABEL_BYTES];
+        backup_label(name, member, at_s, history);
+        assert_true(backup_label_parse(name, member, &parsed_s, &parsed_history));
+        assert_true(parsed_s == at_s && parsed_history == history);
+        assert_false(backup_label_parse(name, member + 1, &parsed_s, &parsed_history));
+        assert_false(backup_name_parse(name, member, &parsed_s));
+    }
+}
+
+TEST(a_member_without_a_leader_reports_a_failure_and_writes_nothing)
+{
+    rig_t *self = *state;
+    run(self);
+    self->has_no_leader = true;
+    assert_int_equal(await_backup_us(self), HOUR_US + HOUR_US / 12);
+    assert_int_equal(metrics_get(&self->metrics, METRIC_BACKUP_RESULT), METRIC_FAILED);
+    expect_files(self, "abc-20270115T080000Z.db ");
+}
+
+TEST(a_backup_waits_for_an_election_and_for_the_read_index)
+{
+    rig_t *self = *state;
+    self->has_no_leader = true;
+    run(self);
+    self->has_no_leader = false;
+    self->read_index = KEYS + 1;
+    self->test.now_us += 60 * SECOND_US;
+    run(self);
+    expect_files(self, "");
+    put_keys(shared_object(self->store), 1);
+    assert_true(await_backup_us(self) < SECOND_US);
+    expect_files(self, "abc-20270115T080000Z.db ");
+}
+
+TEST(the_read_index_of_an_earlier_attempt_is_ignored)
+{
+    rig_t *self = *state;
+    core_test_flush(&self->test);
+    core_test_flush(&self->test);
+    msg_t *read = core_test_expect(&self->test, ACTOR_REPLICATOR, MSG_READ);
+    await_backup_us(self);
+    self->test.now_us += HOUR_US;
+    run(self);
+    answer(self, &read);
+    self->read_index = KEYS + 1;
+    await_backup_us(self);
+    expect_files(self, "");
+}
+
+TEST(the_newest_backup_of_each_history_is_kept)
+{
+    rig_t *self = *state;
+    add_file(self, "d/abc-20260101T000000Z.db"); /* released versions write no labels */
+    add_file(self, "d/abc-20260102T000000Z.db");
+    for (uint64_t hour = 0; hour < 9; hour++) {
+        set_history(shared_object(self->store), 1 + hour / 3);
+        await_backup_us(self);
+        core_test_end(&self->test);
+        start(self);
+    }
+    expect_files(self, "abc-20260102T000000Z.db abc-20270115T100000Z.db abc-20270115T130000Z.db "
+                       "abc-20270115T150000Z.db abc-20270115T160000Z.db ");
+}
+
+TEST(another_historys_backup_of_the_same_second_is_renamed_with_its_label)
+{
+    rig_t *self = *state;
+    add_file(self, "d/abc-20260101T000000Z.db");
+    add_file(self, "d/abc-20270115T080000Z.db");
+    add_file(self, "d/.abc-20270115T080000Z.history-2");
+    for (int hour = 0; hour < 3; hour++) {
+        await_backup_us(self);
+    }
+    expect_files(self, "abc-20260101T000000Z.db abc-20270115T075959Z.db abc-20270115T090000Z.db "
+                       "abc-20270115T100000Z.db ");
+}
+
+TEST(a_cluster_without_a_history_id_is_backed_up_and_pruned)
+{
+    rig_t *self = *state;
+    set_history(shared_object(self->store), 0);
+    assert_int_equal(await_backup_us(self), 5 * SECOND_US);
+    await_backup_us(self);
+    await_backup_us(self);
+    expect_files(self, "abc-20270115T090000Z.db abc-20270115T100000Z.db ");
 }
