@@ -1,5 +1,6 @@
 /* quorald: the server. Options, signals, and nothing else: node_shell.c puts the member together. */
 #include <czmq.h>
+#include <signal.h>
 #include <stdlib.h>
 #include <sys/resource.h>
 #include <sys/un.h>
@@ -20,6 +21,7 @@
 #include "server/process/memory_shell.h"
 #include "server/node_shell.h"
 #include "server/options/options_shell.h"
+#include "server/storage/recover_shell.h"
 #include "server/storage/restore_shell.h"
 #include "server/process/signals_shell.h"
 
@@ -99,6 +101,18 @@ static int serve(char **argv, options_t *options, log_t *log)
     return 0;
 }
 
+static int recover(options_t *options)
+{
+    zsys_handler_set(NULL); /* CZMQ's handler would let the command continue after Ctrl-C */
+    signal(SIGPIPE, SIG_IGN);
+    zsys_set_io_threads(LIMIT_PEER_IO_THREADS);
+    memory_shell_configure(options_memory_limit(options, options_read_file).budget_bytes);
+    raise_descriptor_limit();
+    int code = recover_shell_run(options);
+    zsys_shutdown();
+    return code;
+}
+
 int main(int argc, char **argv)
 {
     exhaustion_init();
@@ -116,6 +130,8 @@ int main(int argc, char **argv)
         code = health_socket_query(stdout);
     } else if (code < 0 && (options.action == OPTIONS_RESTORE || options.action == OPTIONS_RESET)) {
         code = restore_shell_run(&options);
+    } else if (code < 0 && options.action == OPTIONS_RECOVER) {
+        code = recover(&options);
     } else if (code < 0) {
         code = serve(argv, &options, log);
     }

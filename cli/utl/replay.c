@@ -3,8 +3,8 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "actors/applier/applier.h"
 #include "actors/applier/envelope.h"
+#include "actors/applier/offline_applier.h"
 #include "base/xalloc.h"
 #include "cli/utl/loss_text.h"
 #include "messages/raft_log/restore_request.h"
@@ -13,86 +13,21 @@
 typedef struct {
     salvage_replay_t *replay;
     shared_t *store;
-    metrics_t metrics;
-    void *applier;
-    outbox_t *outbox;
+    offline_applier_t offline;
     buf_t text;
 } replay_run_t;
-
-/* ---- the applier, without the other actors ---- */
 
 static void leave_open(void *kv)
 {
     (void)kv;
 }
 
-/* Passes a message to the applier and frees it; NULL ends a batch. The clock is fixed, and all output is dropped. */
-static void step(replay_run_t *self, msg_t *msg)
-{
-    applier_ops.step(self->applier, &(step_in_t){.now_us = 1, .msg = msg}, self->outbox);
-    msg_free(&msg);
-    actor_id_t to;
-    while ((msg = outbox_take(self->outbox, &to))) {
-        msg_free(&msg);
-    }
-    while (outbox_next_line(self->outbox)) {
-    }
-}
-
-static void stop_applier(replay_run_t *self)
-{
-    applier_ops.destroy(&self->applier);
-    outbox_destroy(&self->outbox);
-}
-
 static char *start_applier(replay_run_t *self)
 {
     const wal_recovered_t *log = &self->replay->member->log;
-    const applier_cfg_t cfg = {
-        .store = self->store,
-        .origins = {1},
-        .member_id = log->identity.member_id,
-        .start_commit = UINT64_MAX, /* stays in replay mode, so it builds no responses */
-        .flush_entries = UINT64_MAX,
-        .compaction_rows = 1,
-        .compaction_sleep_us = 1,
-        .configuration = log->base_configuration,
-    };
-    outbox_edge_t edges[ACTOR_COUNT];
-    size_t count = 0;
-    for (int to = ACTOR_NONE + 1; to < ACTOR_COUNT; to++) {
-        edges[count++] = (outbox_edge_t){.to = (actor_id_t)to, .policy = EDGE_FREE};
-    }
-    char *error = NULL;
-    self->outbox = outbox_new(ACTOR_APPLIER, edges, count);
-    self->applier = applier_new(&cfg, &self->metrics, &error);
-    if (self->applier) {
-        step(self, msg_new(MSG_SUBSCRIBE_EVENTS)); /* no watchers, so old values are not loaded */
-    }
-    return error;
+    return offline_applier_init(&self->offline, self->store, log->identity.member_id,
+                                log->base_configuration);
 }
-
-/* Each entry is a batch of its own, so that a failure leaves all earlier ones in the store. */
-static bool apply(replay_run_t *self, const entry_t *entry)
-{
-    msg_t *msg = msg_new(MSG_COMMITTED);
-    msg->u.committed.commit = entry->index;
-    entries_append(&msg->u.committed.entries, entry);
-    step(self, msg);
-    do {
-        step(self, NULL);
-    } while (applier_ops.deadline(self->applier) == 0);
-    return !outbox_fatal_text(self->outbox) && applier_applied_index(self->applier) == entry->index;
-}
-
-static char *failure(const replay_run_t *self, const entry_t *entry)
-{
-    const char *text = outbox_fatal_text(self->outbox);
-    return xasprintf("cannot apply entry %" PRIu64 ": %s", entry->index,
-                     text ? text : "this member has diverged from the other members");
-}
-
-/* ---- entries ---- */
 
 /* A restore is refused if its keys have changed since a revision. The applier cannot notice that events are missing. */
 static bool reads_lost_events(const salvage_replay_t *replay, const envelope_t *envelope)
@@ -129,7 +64,9 @@ static char *skip(replay_run_t *self, const entry_t *entry)
     }
     print_entry(self, "not applied", entry);
     const entry_t empty = {.index = entry->index, .term = entry->term, .time_ms = entry->time_ms};
-    return apply(self, &empty) ? NULL : failure(self, entry);
+    return offline_applier_apply(&self->offline, &empty)
+               ? NULL
+               : offline_applier_failure(&self->offline, entry);
 }
 
 static char *replay_entry(replay_run_t *self, const entry_t *entry)
@@ -145,7 +82,7 @@ static char *replay_entry(replay_run_t *self, const entry_t *entry)
     if (is_about_keys && replay->skip_reason) {
         return skip(self, entry);
     }
-    if (apply(self, entry)) {
+    if (offline_applier_apply(&self->offline, entry)) {
         if (entry->index > replay->member->commit) {
             print_entry(self, "not known to be committed", entry);
         }
@@ -153,11 +90,11 @@ static char *replay_entry(replay_run_t *self, const entry_t *entry)
     }
     bool has_copy_failed = kv_error_or(replay->copy, NULL) != NULL;
     if (!is_about_keys || !replay->has_lost_values || has_copy_failed ||
-        !outbox_fatal_text(self->outbox)) {
-        return failure(self, entry);
+        !outbox_fatal_text(self->offline.outbox)) {
+        return offline_applier_failure(&self->offline, entry);
     }
     replay->skip_reason = "the next change needs a lost value";
-    stop_applier(self);
+    offline_applier_deinit(&self->offline);
     char *error = start_applier(self);
     return error ? error : skip(self, entry);
 }
@@ -170,9 +107,9 @@ char *replay_run(salvage_replay_t *self)
     run->store = shared_new(self->copy, leave_open);
     wal_reader_t *reader = wal_reader_new(io_posix(), member->wal_dir, &member->log);
     char *error = start_applier(run);
-    while (!error && applier_applied_index(run->applier) < member->last_index) {
+    while (!error && applier_applied_index(run->offline.applier) < member->last_index) {
         entries_t entries = {0};
-        uint64_t next = applier_applied_index(run->applier) + 1;
+        uint64_t next = applier_applied_index(run->offline.applier) + 1;
         if (wal_reader_read(reader, next, member->last_index, &entries, &error) == 0) {
             for (size_t i = 0; !error && i < entries.count; i++) {
                 error = replay_entry(run, &entries.items[i]);
@@ -181,7 +118,7 @@ char *replay_run(salvage_replay_t *self)
         entries_deinit(&entries);
     }
     wal_reader_destroy(&reader);
-    stop_applier(run);
+    offline_applier_deinit(&run->offline);
     shared_unref(&run->store);
     buf_deinit(&run->text);
     free(run);

@@ -282,9 +282,9 @@ static void wait_for_leader(joiner_t *self, const joiner_contact_t *view)
         joiner_wait(self,
                     xasprintf("cluster %" PRIx64 " has lost its quorum, with %zu of %zu voters "
                               "running without their data; check their --data-dir and "
-                              "volumes. If that data is gone, restart one member that still "
-                              "has data, such as %s, with --force-new-cluster: see \"Recover "
-                              "from quorum loss\" in the recovery guide",
+                              "volumes. If that data is gone, run `quorald recover` on one member "
+                              "that still has data, such as %s: see \"Recover from quorum loss\" "
+                              "in the recovery guide",
                               view->reply->cluster_id, lost, voters, view->url));
         return;
     }

@@ -43,6 +43,7 @@ void flags_print_synopsis(buf_t *out)
                   "  quorald [flags]                   Start a member of a Quoral cluster\n"
                   "  quorald restore FILE [flags]      Restore a backup on one stopped founder\n"
                   "  quorald reset [flags]             Empty a stopped member\n"
+"  quorald recover [flags]           Recover from quorum loss on one survivor\n"
                   "  quorald --help | --help-all       Show the common flags, or all flags\n");
 }
 
@@ -82,6 +83,10 @@ void flags_print_usage(buf_t *out)
         "  quorald reset [flags]\n"
         "    Empty a stopped member, and exit. Both commands keep the previous data in the data\n"
         "    directory. Without flags or variables, they read /etc/quoral/quorald.yaml.\n"
+        "\n"
+        "  quorald recover [flags]\n"
+        "    After quorum loss, make one stopped survivor the only member, end all locks, and exit.\n"
+        "    It refuses while another member answers, and finds its settings as reset does.\n"
         "\n"
         "  quorald --version\n"
         "    Show the version.\n"

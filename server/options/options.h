@@ -24,6 +24,7 @@ typedef enum {
     OPTIONS_HEALTH,
     OPTIONS_RESTORE,
     OPTIONS_RESET,
+    OPTIONS_RECOVER,
 } options_action_t;
 
 /* A log line to be written once the log is open. */

@@ -1,5 +1,5 @@
-/* The commands `restore FILE` and `reset`. They exist only on the command line, so that no setting can repeat them at a
- * later start. */
+/* The commands `restore FILE`, `reset` and `recover`. They exist only on the command line, so that no setting can
+ * repeat them at a later start. */
 #include <string.h>
 
 #include "base/xalloc.h"
@@ -8,9 +8,10 @@
 bool options_take_command_word(options_t *self, const char *word)
 {
     if (self->action == OPTIONS_RUN) {
-        self->action = strcmp(word, "restore") == 0 ? OPTIONS_RESTORE
-                       : strcmp(word, "reset") == 0 ? OPTIONS_RESET
-                                                    : OPTIONS_RUN;
+        self->action = strcmp(word, "restore") == 0   ? OPTIONS_RESTORE
+                       : strcmp(word, "reset") == 0   ? OPTIONS_RESET
+                       : strcmp(word, "recover") == 0 ? OPTIONS_RECOVER
+                                                      : OPTIONS_RUN;
         return self->action != OPTIONS_RUN;
     }
     if (self->action == OPTIONS_RESTORE && strcmp(word, "--keep-revision") == 0) {

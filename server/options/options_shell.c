@@ -169,6 +169,7 @@ int options_load(int argc, char *const *argv, char *const *environment, options_
     case OPTIONS_VERSION: print_version(); return 0;
     case OPTIONS_RESTORE: /* root must not create the member's log files */
     case OPTIONS_RESET:
+    case OPTIONS_RECOVER:
     case OPTIONS_PRINT_WIRING:
     case OPTIONS_HEALTH: return -1;
     case OPTIONS_RUN: break;

@@ -53,3 +53,12 @@ force_decision_t force_decide(const force_facts_t *facts)
     quoral__configuration__free_unpacked(configuration, NULL);
     return decision;
 }
+
+bool force_awaits_others(slice_t configuration, uint64_t member_id)
+{
+    Quoral__Configuration *known = join_configuration_decode(configuration);
+    bool awaits = known && known->n_history > 1 && known->voters > 1 && known->n_members == 1 &&
+                  known->members[0]->id == member_id;
+    quoral__configuration__free_unpacked(known, NULL);
+    return awaits;
+}

@@ -29,3 +29,5 @@ typedef enum {
 } force_decision_t;
 
 force_decision_t force_decide(const force_facts_t *facts);
+/* Returns true if this member has been forced already, and still waits for the first other member to rejoin. */
+bool force_awaits_others(slice_t configuration, uint64_t member_id);

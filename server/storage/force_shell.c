@@ -40,16 +40,14 @@ char *force_flag_init(force_flag_t *self, const node_join_cfg_t *cfg)
     return error;
 }
 
-/* This member is not listening yet, so only its original can answer at its own URL. A member that is already alone has
- * nothing to force. */
-static size_t ask_members(const node_join_cfg_t *cfg, uint64_t cluster_id, slice_t encoded,
-                          uint64_t ids[LIMIT_JOIN_URLS])
+/* Returns a question for the addresses in --join and those of the first `members` members. This member is not listening
+ * yet, so only its original can answer at its own URL. */
+static join_question_t question_for(const node_join_cfg_t *cfg,
+                                    const Quoral__Configuration *configuration, size_t members,
+                                    const char *urls[LIMIT_JOIN_URLS])
 {
-    Quoral__Configuration *configuration = join_configuration_decode(encoded);
-    size_t members = configuration && configuration->n_members > 1 ? configuration->n_members : 0;
     const join_options_t *join = &cfg->options->join;
     const urls_t *founders = join->expected ? &join->other_hosts : &join->founders;
-    const char *urls[LIMIT_JOIN_URLS];
     size_t count = 0;
     for (size_t i = 0; members > 0 && i < founders->count && count < LIMIT_JOIN_URLS; i++) {
         urls[count++] = founders->items[i].text;
@@ -60,20 +58,55 @@ static size_t ask_members(const node_join_cfg_t *cfg, uint64_t cluster_id, slice
             urls[count++] = member->peer_urls[k];
         }
     }
-    const join_question_t question = {.urls = urls,
-                                      .count = count,
-                                      .curve = cfg->curve,
-                                      .relay = cfg->relay,
-                                      .timeout_us = ASK_US,
-                                      .is_hasty = true};
+    return (join_question_t){.urls = urls,
+                             .count = count,
+                             .curve = cfg->curve,
+                             .relay = cfg->relay,
+                             .timeout_us = ASK_US};
+}
+
+/* A member that is already alone has nothing to force. */
+static size_t ask_members(const node_join_cfg_t *cfg, uint64_t cluster_id, slice_t encoded,
+                          uint64_t ids[LIMIT_JOIN_URLS])
+{
+    Quoral__Configuration *configuration = join_configuration_decode(encoded);
+    size_t members = configuration && configuration->n_members > 1 ? configuration->n_members : 0;
+    const char *urls[LIMIT_JOIN_URLS];
+    join_question_t question = question_for(cfg, configuration, members, urls);
+    question.is_hasty = true;
     join_found_t found[LIMIT_JOIN_URLS];
     peer_join_look(&question, found);
-    for (size_t i = 0; i < count; i++) {
+    for (size_t i = 0; i < question.count; i++) {
         ids[i] = found[i].cluster_id == cluster_id ? found[i].member_id : 0;
         free(found[i].why);
     }
     quoral__configuration__free_unpacked(configuration, NULL);
-    return count;
+    return question.count;
+}
+
+/* Even a single member that answers may be serving, for example because it has been recovered already. */
+char *force_check_others_stopped(const node_join_cfg_t *cfg, const wal_recovered_t *log)
+{
+    uint64_t index = 0;
+    Quoral__Configuration *known =
+        join_configuration_decode(bytes_slice(wal_recovered_configuration(log, &index)));
+    const char *urls[LIMIT_JOIN_URLS];
+    const join_question_t question = question_for(cfg, known, known ? known->n_members : 0, urls);
+    join_found_t found[LIMIT_JOIN_URLS];
+    peer_join_look(&question, found);
+    char *error = NULL;
+    for (size_t i = 0; i < question.count; i++) {
+        if (!error && found[i].member_id && found[i].cluster_id == log->identity.cluster_id) {
+            error = xasprintf(
+                "a member of this cluster is running at %s, so nothing was changed. If a majority "
+                "still has its data, start this member as usual. Otherwise, stop all members, and "
+                "recover only one",
+                urls[i]);
+        }
+        free(found[i].why);
+    }
+    quoral__configuration__free_unpacked(known, NULL);
+    return error;
 }
 
 /* A member that is the last to be shut down sees the quorum lost too. If the flag may be left over, the others

@@ -6,6 +6,7 @@
 #include "messages/limits.h"
 #include "messages/remedies.h"
 #include "server/process/node_descriptors_shell.h"
+#include "server/storage/force_policy.h"
 #include "server/storage/node_store_shell.h"
 #include "server/storage/node_wal_shell.h"
 #include "server/storage/replacement_shell.h"
@@ -187,21 +188,89 @@ static char *make_writable(const opening_t *self, bool is_new)
     return NULL;
 }
 
+static void opening_init(opening_t *self, node_data_t *data, const node_join_cfg_t *cfg,
+                         metrics_t *metrics)
+{
+    *self = (opening_t){.data = data,
+                        .wal = {.options = cfg->options,
+                                .join = cfg,
+                                .log = cfg->log,
+                                .curve = cfg->curve,
+                                .relay = cfg->relay,
+                                .dir = data_dir_wal(cfg->dir),
+                                .before_new = prepare_new,
+                                .context = self},
+                        .metrics = metrics};
+}
+
+static char *refuse_if_noted(const data_dir_t *dir, data_dir_note_t which, const char *refusal)
+{
+    bytes_t *note = NULL;
+    char *error = NULL;
+    if (data_dir_read_note(dir, which, &note, &error) == 0 && note) {
+        error = xstrdup(refusal);
+    }
+    bytes_unref(&note);
+    return error;
+}
+
+/* Decides whether `quorald recover` may use this member, without changing its data. */
+static char *check_survivor(opening_t *self)
+{
+    const node_join_cfg_t *cfg = self->wal.join;
+    wal_recovered_t *wal = &self->data->recovered;
+    char *error = data_dir_check_reset(cfg->dir);
+    error = error ? error : replacement_begin(cfg->options, cfg->dir, &self->mark);
+    error = error ? error : check_existing(self);
+    if (!error && !self->has_log) {
+        return xasprintf(
+            "the member in %s is empty: run this command on a member that has its data",
+            cfg->options->data_dir);
+    }
+    error = error ? error : restore_check_leftovers(cfg->dir, wal, NULL);
+    error = error ? error
+                  : refuse_if_noted(
+                        cfg->dir, NOTE_UNCONFIRMED,
+                        "this member has just been restored, and needs no recovery: start it");
+    error = error ? error
+                  : refuse_if_noted(
+                        cfg->dir, NOTE_CONFLICT,
+                        "this member is in conflict; to keep its data and give up the cluster's, "
+                        "stop the other members and run `quoralutl clear-conflict` first");
+    error = error ? error : node_wal_resume(&self->wal, wal);
+    return error ? error : force_check_others_stopped(cfg, wal);
+}
+
+char *node_data_open_survivor(node_data_t *self, const node_join_cfg_t *cfg,
+                              metrics_t metrics[ACTOR_COUNT])
+{
+    opening_t opening;
+    opening_init(&opening, self, cfg, metrics);
+    cfg->options->force_new_cluster = true; /* the checks accept the same data as for the flag */
+    char *error = check_survivor(&opening);
+    if (error || data_dir_save_note(cfg->dir, NOTE_RECOVERING, slice_str(""), &error) != 0) {
+        return error;
+    }
+    uint64_t index = 0;
+    slice_t newest = bytes_slice(wal_recovered_configuration(&self->recovered, &index));
+    cfg->options->force_new_cluster =
+        !force_awaits_others(newest, self->recovered.identity.member_id);
+    error = make_writable(&opening, false);
+    wal_disk_destroy(&self->disk); /* the command appends through node_wal_shell.h */
+    return error;
+}
+
 char *node_data_open(node_data_t *self, const node_join_cfg_t *cfg, metrics_t metrics[ACTOR_COUNT])
 {
-    opening_t opening = {.data = self,
-                         .wal = {.options = cfg->options,
-                                 .join = cfg,
-                                 .log = cfg->log,
-                                 .curve = cfg->curve,
-                                 .relay = cfg->relay,
-                                 .dir = data_dir_wal(cfg->dir),
-                                 .before_new = prepare_new,
-                                 .context = &opening},
-                         .metrics = metrics};
+    opening_t opening;
+    opening_init(&opening, self, cfg, metrics);
     bool is_new = false;
     char *error = force_flag_init(&self->force, cfg);
     error = error ? error : data_dir_check_reset(cfg->dir);
+    error = error ? error
+                  : refuse_if_noted(cfg->dir, NOTE_RECOVERING,
+                                    "`quorald recover` was interrupted: run it again, or run "
+                                    "`quorald reset` if the other members are serving");
     error = error ? error : leave_empty_cluster(cfg);
     error = error ? error : replacement_begin(cfg->options, cfg->dir, &opening.mark);
     error = error ? error : find_or_create(&opening, &is_new);

@@ -27,4 +27,8 @@ typedef struct {
  * frees. Call node_data_deinit in either case. */
 char *node_data_open(node_data_t *self, const node_join_cfg_t *cfg, metrics_t metrics[ACTOR_COUNT])
     __attribute__((warn_unused_result));
+/* Replaces node_data_open for `quorald recover`. It never creates or replaces data. Once all checks have passed, it
+ * saves NOTE_RECOVERING, and removes the other members as --force-new-cluster does. */
+char *node_data_open_survivor(node_data_t *self, const node_join_cfg_t *cfg,
+                              metrics_t metrics[ACTOR_COUNT]) __attribute__((warn_unused_result));
 void node_data_deinit(node_data_t *self);

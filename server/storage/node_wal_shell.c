@@ -336,10 +336,10 @@ static char *run_writer(const core_ops_t *ops, void *writer, outbox_t *out, wal_
     return error;
 }
 
-/* Starts a new term with a vote for this member, and appends the configuration as an entry of that term. The new term
- * distinguishes it from any entry that the previous leader wrote. */
-static char *append_in_new_term(const wal_recovered_t *log, const char *dir,
-                                const bytes_t *configuration)
+/* Starts a new term with a vote for this member, and appends the entries in that term. The new term distinguishes them
+ * from any entry that the previous leader wrote. */
+static char *append_entries(const wal_recovered_t *log, const char *dir, const entries_t *entries,
+                            bool are_committed)
 {
     char *error = NULL;
     wal_disk_t *disk = NULL;
@@ -352,28 +352,39 @@ static char *append_in_new_term(const wal_recovered_t *log, const char *dir,
     msg_t *hardstate = msg_new(MSG_HARDSTATE);
     hardstate->u.hardstate =
         (msg_hardstate_t){.seq = 1, .term = log->term + 1, .vote = log->identity.member_id};
-    msg_t *append = msg_new(MSG_APPEND_LOG);
-    const entry_t entry = {.index = wal_recovered_last_index(log) + 1,
-                           .term = log->term + 1,
-                           .type = ENTRY_CONFIGURATION,
-                           .payload = bytes_ref(configuration)};
-    append->u.append_log.lsn = log->lsn + 1;
-    append->u.append_log.first = entry.index;
-    append->u.append_log.commit = log->commit;
-    entries_append(&append->u.append_log.entries, &entry);
-    step_in_t in = {.msg = hardstate};
-    wal_writer_ops.step(writer, &in, out);
-    in.msg = append;
-    wal_writer_ops.step(writer, &in, out);
-    error = run_writer(&wal_writer_ops, writer, out, disk);
-    bytes_t *payload = entry.payload;
-    bytes_unref(&payload);
+    wal_writer_ops.step(writer, &(step_in_t){.msg = hardstate}, out);
     msg_free(&hardstate);
-    msg_free(&append);
+    for (size_t i = 0; i < entries->count;
+         i++) { /* the writer never splits a message into batches */
+        entry_t entry = entries->items[i];
+        entry.index = wal_recovered_last_index(log) + 1 + i;
+        entry.term = log->term + 1;
+        msg_t *append = msg_new(MSG_APPEND_LOG);
+        append->u.append_log.lsn = log->lsn + 1 + i;
+        append->u.append_log.first = entry.index;
+        append->u.append_log.commit = are_committed ? entry.index : log->commit;
+        entries_append(&append->u.append_log.entries, &entry);
+        wal_writer_ops.step(writer, &(step_in_t){.msg = append}, out);
+        msg_free(&append);
+    }
+    error = run_writer(&wal_writer_ops, writer, out, disk);
     wal_writer_ops.destroy(&writer);
     outbox_destroy(&out);
     wal_disk_destroy(&disk);
     return error;
+}
+
+static char *append_in_new_term(const wal_recovered_t *log, const char *dir, bytes_t *configuration)
+{
+    entry_t entry = {.type = ENTRY_CONFIGURATION, .payload = configuration};
+    return append_entries(log, dir, &(entries_t){.items = &entry, .count = 1}, false);
+}
+
+char *node_wal_append_committed(const node_wal_cfg_t *cfg, wal_recovered_t *recovered,
+                                const entries_t *entries)
+{
+    char *error = append_entries(recovered, cfg->dir, entries, true);
+    return error || node_wal_read(cfg, recovered, &error) != 0 ? error : NULL;
 }
 
 static char *force_new_cluster(const node_wal_cfg_t *cfg, wal_recovered_t *recovered)

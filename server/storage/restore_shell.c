@@ -96,7 +96,7 @@ static char *read_backup(restore_command_t *self)
 
 /* Root becomes the owner of the member's directory, or of its nearest parent that exists. Unlike a chown afterwards,
  * this leaves no file of root's after a crash, and follows no link with root's rights. */
-static char *become_owner(const char *data_dir)
+char *restore_shell_become_owner(const char *data_dir)
 {
     char *member = xasprintf("%s/member", data_dir);
     struct stat info = {0};
@@ -134,16 +134,22 @@ char *restore_shell_reset(const data_dir_t *dir, data_dir_reset_cfg_t cfg, char 
     return data_dir_reset(dir, &cfg, aside_p);
 }
 
-static char *replace_data(const options_t *options, data_dir_reset_cfg_t cfg)
+char *restore_shell_lock(const options_t *options, data_dir_t **dir_p)
 {
     const data_dir_cfg_t paths = {.path = options->data_dir, .wal_path = options->wal_dir};
-    data_dir_t *dir = NULL;
     char *error = NULL;
-    if (data_dir_lock(&dir, io_posix(), &paths, &error) == DATA_DIR_LOCKED) {
+    if (data_dir_lock(dir_p, io_posix(), &paths, &error) == DATA_DIR_LOCKED) {
         char *text = xasprintf("%s; stop the member first", error);
         free(error);
         return text;
     }
+    return error;
+}
+
+static char *replace_data(const options_t *options, data_dir_reset_cfg_t cfg)
+{
+    data_dir_t *dir = NULL;
+    char *error = restore_shell_lock(options, &dir);
     char *aside = NULL;
     error = error || !cfg.restore ? error : node_secret_guard_data(options, dir);
     error = error ? error : restore_shell_reset(dir, cfg, &aside);
@@ -224,7 +230,7 @@ static char *run_restore(const options_t *options)
     if (error || snapshot_file_open(&self.file, io_posix(), options->restore_file, &error) != 0) {
         return error;
     }
-    error = become_owner(options->data_dir);
+    error = restore_shell_become_owner(options->data_dir);
     error = error ? error : node_secret_init(&self.secret, options);
     error = error ? error : read_backup(&self);
     error = error ? error : create_member(&self);
@@ -244,7 +250,7 @@ static char *run_reset(const options_t *options)
         printf("%s does not exist, so nothing was changed.\n", options->data_dir);
         return NULL;
     }
-    char *error = become_owner(options->data_dir);
+    char *error = restore_shell_become_owner(options->data_dir);
     error = error ? error : replace_data(options, (data_dir_reset_cfg_t){0});
     if (!error) {
         printf("The member in %s is empty.\n", options->data_dir);

@@ -10,6 +10,11 @@ int restore_shell_run(const options_t *options);
 /* For a member without --join: returns an error, which the caller frees, if it is configured to have peers. They would
  * form an empty cluster beside it. Its first start checks this again, because the command may have had fewer flags. */
 char *restore_shell_check_alone(const options_t *options) __attribute__((warn_unused_result));
+/* Switches from root to the user that owns the member's files. Returns NULL, or an error that the caller frees. */
+char *restore_shell_become_owner(const char *data_dir) __attribute__((warn_unused_result));
+/* Locks a stopped member's directory. Returns NULL, or an error that the caller frees. */
+char *restore_shell_lock(const options_t *options, data_dir_t **dir_p)
+    __attribute__((warn_unused_result));
 /* Calls data_dir_reset with the name before-TIME. */
 char *restore_shell_reset(const data_dir_t *dir, data_dir_reset_cfg_t cfg, char **aside_p)
     __attribute__((warn_unused_result));

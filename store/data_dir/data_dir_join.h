@@ -26,6 +26,7 @@ typedef enum {
     NOTE_RESTORED,        /* the checksum of the backup that `quorald restore` has loaded */
     NOTE_UNCONFIRMED,     /* it has not run since; not empty if authentication is enabled */
     NOTE_RESETTING,       /* store/data_dir/data_dir_reset.h */
+    NOTE_RECOVERING,      /* server/storage/recover_shell.h */
     NOTE_SECURED,         /* it has been used with --secret */
     NOTE_PUBLIC_URL,      /* the entry of --join that leads to this member through NAT */
     NOTE_COUNT

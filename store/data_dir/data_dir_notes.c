@@ -13,6 +13,7 @@ static const char *const files[NOTE_COUNT] = {[NOTE_PROMISE] = "PROMISE",
                                               [NOTE_RESTORED] = "RESTORED",
                                               [NOTE_UNCONFIRMED] = "UNCONFIRMED",
                                               [NOTE_RESETTING] = "RESETTING",
+                                              [NOTE_RECOVERING] = "RECOVERING",
                                               [NOTE_SECURED] = "SECURED",
                                               [NOTE_PUBLIC_URL] = "PUBLIC_URL"};
 

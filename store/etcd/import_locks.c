@@ -4,12 +4,11 @@
 #include <stdio.h>
 
 typedef struct {
-    mvcc_t *mvcc;
-    const kv_reader_t *reader; /* does not see the deletions */
-    mvcc_load_change_t deletion;
+    const kv_reader_t *reader;
+    const lock_visitor_t *visitor;
     slice_t suffix; /* of the current lease's lock keys */
-    bool has_data;  /* the current lease has other keys too */
-    imported_t *out;
+    bool has_locks;
+    bool has_data; /* the current lease has other keys too */
 } lock_scan_t;
 
 static int visit_key(void *context, slice_t key)
@@ -20,10 +19,8 @@ static int visit_key(void *context, slice_t key)
         self->has_data = true;
         return 0;
     }
-    self->deletion.key = key;
-    int rc = mvcc_load_change(self->mvcc, &self->deletion);
-    self->deletion.sub++;
-    return rc;
+    self->has_locks = true;
+    return self->visitor->on_key(self->visitor->context, key);
 }
 
 /* A lock's key is its name, a slash and its lease ID as Go's %x prints it. A lease that held only locks is revoked too,
@@ -36,13 +33,40 @@ static int visit_lease(void *context, const mvcc_lease_t *lease)
     snprintf(suffix, sizeof suffix, "/%s%" PRIx64, lease->id < 0 ? "-" : "", magnitude);
     self->suffix = slice_str(suffix);
     self->has_data = false;
-    int64_t before = self->deletion.sub;
+    self->has_locks = false;
     int rc = mvcc_lease_keys(self->reader, lease->id, slice(NULL, 0), visit_key, self);
-    if (rc == 0 && self->deletion.sub > before && !self->has_data) {
-        mvcc_load_drop_lease(self->mvcc, lease->id);
-        self->out->leases--;
+    if (rc == 0 && self->has_locks && !self->has_data) {
+        self->visitor->on_lease(self->visitor->context, lease->id);
     }
     return rc;
+}
+
+int import_locks_visit(const kv_reader_t *reader, const lock_visitor_t *visitor)
+{
+    return mvcc_leases(reader, 0, visit_lease,
+                       &(lock_scan_t){.reader = reader, .visitor = visitor});
+}
+
+typedef struct {
+    mvcc_t *mvcc;
+    mvcc_load_change_t deletion;
+    imported_t *out;
+} lock_removal_t;
+
+static int load_deletion(void *context, slice_t key)
+{
+    lock_removal_t *self = context;
+    self->deletion.key = key;
+    int rc = mvcc_load_change(self->mvcc, &self->deletion);
+    self->deletion.sub++;
+    return rc;
+}
+
+static void drop_lease(void *context, int64_t id)
+{
+    lock_removal_t *self = context;
+    mvcc_load_drop_lease(self->mvcc, id);
+    self->out->leases--;
 }
 
 int import_end_locks(mvcc_t *mvcc, kv_t *kv, int64_t revision, imported_t *out)
@@ -51,12 +75,14 @@ int import_end_locks(mvcc_t *mvcc, kv_t *kv, int64_t revision, imported_t *out)
     if (rc) {
         return rc;
     }
-    kv_snapshot_t *snapshot = kv_snapshot_new(kv);
-    lock_scan_t self = {.mvcc = mvcc,
-                        .reader = kv_snapshot_reader(snapshot),
-                        .deletion = {.main = revision, .is_delete = true},
-                        .out = out};
-    rc = mvcc_leases(self.reader, 0, visit_lease, &self);
+    kv_snapshot_t *snapshot = kv_snapshot_new(kv); /* does not see the deletions */
+    lock_removal_t self = {.mvcc = mvcc,
+
+                           .deletion = {.main = revision, .is_delete = true},
+                           .out = out};
+    const lock_visitor_t visitor = {
+        .on_key = load_deletion, .on_lease = drop_lease, .context = &self};
+    rc = import_locks_visit(kv_snapshot_reader(snapshot), &visitor);
     kv_snapshot_destroy(&snapshot);
     out->lock_keys = (uint64_t)self.deletion.sub;
     return rc;

@@ -125,7 +125,7 @@ def test_an_empty_founder_remembers_a_cluster_until_that_is_cleared(new_cluster,
     first, second = cluster.members
     cluster_id = cluster.status(first).header.cluster_id
     cluster.wipe(first)
-    waits_for(first.start(wait=False), "--force-new-cluster")
+    waits_for(first.start(wait=False), "`quorald recover`")
     cluster.wipe(second)
     first.kill()
     second.start(wait=False)

@@ -592,7 +592,7 @@ TEST(recovery_is_advised_only_if_a_majority_runs_without_its_data)
     expect_waiting("a majority of its voters must be running");
     t.replies[1].member_id = 0xbb;
     expect_waiting("2 of 3 voters running without their data");
-    expect_waiting("such as http://c:1, with --force-new-cluster");
+    expect_waiting("`quorald recover` on one member that still has data, such as http://c:1");
     set_state(1, STATE(PROMISED), CLUSTER);
     expect_waiting("a majority of its voters must be running");
 }

@@ -1,0 +1,148 @@
+"""`quorald recover` on one survivor ends a quorum loss, and with it all locks."""
+
+import itertools
+import pathlib
+import shutil
+import subprocess
+
+import grpc
+import pytest
+
+from backup.test_quorald_restore import run
+from harness import membership, released, support
+from harness.client import rpc
+from harness.cluster import BRISK
+
+LOCK_LEASE, SHARED_LEASE, DATA_LEASE = 0xa, 0xb, 0xc
+KEYS = {b"lock/a": LOCK_LEASE, b"instance": SHARED_LEASE, b"other/a": DATA_LEASE, b"plain/0": 0,
+        b"lock/b": SHARED_LEASE}
+
+
+def take_locks(cluster):
+    leader = cluster.leader()
+    for lease in (LOCK_LEASE, SHARED_LEASE, DATA_LEASE):
+        assert cluster.call(leader, "Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=lease, TTL=3600))
+    for key, lease in KEYS.items():
+        assert cluster.call(leader, "KV/Put", rpc.PutRequest(key=key, lease=lease))
+    return leader
+
+
+def check_only_locks_have_ended(cluster, member):
+    def read():
+        try:
+            return cluster.call(member, "KV/Range", rpc.RangeRequest(key=b"a", range_end=b"z"))
+        except grpc.RpcError:
+            return None
+
+    kvs = rpc.RangeResponse.FromString(support.wait_until("the member serves", read)).kvs
+    assert [kv.key for kv in kvs] == [b"instance", b"other/a", b"plain/0"]
+    answer = rpc.LeaseLeasesResponse.FromString(cluster.call(member, "Lease/LeaseLeases", rpc.LeaseLeasesRequest()))
+    assert {lease.ID for lease in answer.leases} == {SHARED_LEASE, DATA_LEASE}
+
+
+def log_of(member):
+    return [path.read_bytes() for path in sorted(pathlib.Path(member.data_dir).glob("member/wal/*.wal"))]
+
+
+def test_recovery_ends_locks_once_and_only_while_all_members_are_stopped(new_cluster):
+    cluster = new_cluster(secret=True, join=True, timing=BRISK)
+    survivor = take_locks(cluster)
+    others = [member for member in cluster.members if member is not survivor]
+    assert "stop the member first" in run(survivor, "recover", code=1)
+    membership.kill(cluster, survivor)  # its log does not yet say that the last lock is committed
+    before = log_of(survivor)
+    assert "is running at" in run(survivor, "recover", code=1)
+    assert log_of(survivor) == before
+
+    membership.kill(cluster, *others)
+    assert "holders and waiters: 2)" in run(survivor, "recover")
+    before = log_of(survivor)
+    assert "holders" not in run(survivor, "recover")
+    assert log_of(survivor) == before
+    survivor.start()
+    assert "is running at" in run(others[0], "recover", code=1)
+    for member in others:
+        run(member, "reset")
+        assert "is empty" in run(member, "recover", code=1)
+        member.start()
+    cluster.wait_for_voters("m0", "m1", "m2")
+    for member in cluster.members:
+        check_only_locks_have_ended(cluster, member)
+
+
+def test_recovery_refuses_a_conflict_a_leftover_flag_and_a_missing_directory(member):
+    member.terminate()
+    assert "remove --force-new-cluster" in run(member, "recover", "--force-new-cluster", code=1)
+    pathlib.Path(member.data_dir, "member/CONFLICT").write_text("rival", encoding="ascii")
+    assert "clear-conflict" in run(member, "recover", code=1)
+    shutil.rmtree(member.data_dir)
+    assert "does not exist" in run(member, "recover", code=1)
+
+
+@pytest.mark.hunt
+def test_a_read_replica_can_be_the_survivor_while_empty_founders_wait(new_cluster):
+    cluster = new_cluster(secret=True, join=True, timing=BRISK)
+    founders = list(cluster.members)
+    take_locks(cluster)
+    replica = cluster.add("replica", "--replica")
+    membership.kill(cluster, *founders)
+    for member in founders:
+        run(member, "reset")
+        member.start(wait=False)
+    membership.kill(cluster, replica)
+    run(replica, "recover")
+    replica.start()
+    for member in founders:
+        check_only_locks_have_ended(cluster, member)
+
+
+@pytest.mark.hunt
+def test_the_deletions_may_fill_more_than_a_log_segment(new_cluster):
+    cluster = new_cluster(size=1, timing=BRISK)
+    member = take_locks(cluster)
+    for number in range(200):
+        cluster.call(member, "KV/Put", rpc.PutRequest(key=b"lock%100000d/a" % number, lease=LOCK_LEASE))
+    membership.kill(cluster, member)
+    assert "holders and waiters: 202)" in run(member, "recover")
+    check_only_locks_have_ended(cluster, member.start())
+
+
+@pytest.fixture(scope="session")
+def before_recover():
+    return released.version("0.19.4")
+
+
+@pytest.mark.hunt
+def test_an_older_version_replays_the_recovery(before_recover, new_cluster):
+    cluster = new_cluster(secret=True, join=True, timing=BRISK)
+    survivor = take_locks(cluster)
+    membership.kill(cluster, *cluster.members)
+    for member in cluster.members:
+        run(member, "recover" if member is survivor else "reset")
+        member.binary = before_recover.server
+    cluster.start()
+    for member in cluster.members:
+        check_only_locks_have_ended(cluster, member)
+
+
+@pytest.mark.hunt
+@pytest.mark.long
+@pytest.mark.parametrize("call", ["fsync", "fdatasync"])
+def test_a_recovery_that_is_killed_at_any_sync_can_be_repeated(new_cluster, directory, call):
+    support.need_programs("strace")
+    cluster = new_cluster(timing=BRISK)
+    survivor = take_locks(cluster)
+    membership.kill(cluster, *cluster.members)
+    original = shutil.copytree(survivor.data_dir, directory + "/original")
+    for count in itertools.count(1):
+        done = subprocess.run(["strace", "-e", "trace=" + call, "-e", "inject=%s:signal=KILL:when=%d" % (call, count),
+                               *survivor.command(), "recover"], capture_output=True, text=True, check=False)
+        if "killed by SIGKILL" not in done.stderr:
+            assert "only member" in done.stdout and count > 2, done.stderr
+            break
+        if pathlib.Path(survivor.data_dir, "member/RECOVERING").exists():
+            assert "`quorald recover` was interrupted" in run(survivor, code=1)
+        run(survivor, "recover")
+        check_only_locks_have_ended(cluster, survivor.start())
+        cluster.wipe(survivor)
+        shutil.copytree(original, survivor.data_dir)
