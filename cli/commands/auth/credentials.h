@@ -48,3 +48,6 @@ int credentials_describe_user(cli_t *cli, const char *name, buf_t *out);
 
 /* Sets the file's two lists of endpoints: from the --advertise flags, or else as the voters advertise them. */
 int credentials_find_endpoints(cli_t *cli, credentials_file_t *file);
+/* Like credentials_find_endpoints, but keeps the lists of `old` unless they are out of date. */
+int credentials_renew_endpoints(cli_t *cli, const credentials_file_t *old,
+                                credentials_file_t *file);

@@ -24,8 +24,8 @@ static const flag_def_t create_flags[] = {
     {"output", 'o', FLAG_STRING, "",
      "file to create, or - for standard output (default <user>.creds)"},
     {"replace", 0, FLAG_BOOL, "false",
-     "atomically replace the user's existing file, and keep its owner, mode, endpoints and "
-     "lifetime"},
+     "atomically replace the user's existing file, and keep its owner, mode, lifetime and custom "
+     "endpoints"},
     {"advertise-endpoints", 0, FLAG_STRING, "",
      "client addresses to store in the file, instead of those that the members advertise"},
     {"advertise-native-endpoints", 0, FLAG_STRING, "",
@@ -142,17 +142,6 @@ static int check_cluster(cli_t *cli)
     int code = credentials_fetch(cli, &all);
     quoral__credential_list_response__free_unpacked(all, NULL);
     return code;
-}
-
-/* They may be a load balancer's, or edited by hand. */
-static void keep_endpoints(const cli_t *cli, credentials_job_t *self)
-{
-    if (self->old.endpoints && !flags_changed(&cli->flags, "advertise-endpoints")) {
-        self->file.endpoints = xstrdup(self->old.endpoints);
-    }
-    if (self->old.native_endpoints && !flags_changed(&cli->flags, "advertise-native-endpoints")) {
-        self->file.native_endpoints = xstrdup(self->old.native_endpoints);
-    }
 }
 
 static char *issue(cli_t *cli, credentials_job_t *self)
@@ -282,8 +271,7 @@ static int run(cli_t *cli, const strings_t *args)
     code = code ? code : cli_connect(cli);
     code = code ? code : service_check_format(cli);
     code = code ? code : check_cluster(cli);
-    keep_endpoints(cli, &self);
-    code = code ? code : credentials_find_endpoints(cli, &self.file);
+    code = code ? code : credentials_renew_endpoints(cli, &self.old, &self.file);
     code = code ? code : credentials_ensure_user(cli, self.file.user, &self.grants);
     code = code ? code : credentials_describe_user(cli, self.file.user, &permissions);
     code = code ? code : cli_report(cli, EXIT_ERROR, issue(cli, &self));

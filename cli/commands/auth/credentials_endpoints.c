@@ -11,6 +11,7 @@
 #include "cli/streams.h"
 #include "client/grpc/grpc_endpoint.h"
 #include "client/native/connection/client_endpoints.h"
+#include "messages/endpoint_list.h"
 
 static char *join(char *const *items, size_t count)
 {
@@ -193,4 +194,62 @@ int credentials_find_endpoints(cli_t *cli, credentials_file_t *file)
         etcdserverpb__member_list_response__free_unpacked(members, NULL);
     }
     return cli_report(cli, EXIT_ERROR, error);
+}
+
+/* ---- from the file that is replaced ---- */
+
+static slice_t without_scheme(slice_t endpoint)
+{
+    const uint8_t *slash = memrchr(endpoint.data, '/', endpoint.len);
+    return slash ? slice_skip(endpoint, (size_t)(slash + 1 - endpoint.data)) : endpoint;
+}
+
+static bool is_listed(const char *list, slice_t endpoint)
+{
+    slice_t entry;
+    while (endpoint_list_next(&list, &entry)) {
+        if (slice_equal(without_scheme(entry), without_scheme(endpoint))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A list of both members and other addresses is out of date. Any other list may have been chosen: some of the members,
+ * or a load balancer. */
+static void renew_list(const cli_t *cli, const char *flag, const char *old, char **current_p)
+{
+    if (!old || flags_changed(&cli->flags, flag)) {
+        return;
+    }
+    bool has_members = false;
+    bool has_others = false;
+    slice_t entry;
+    for (const char *rest = old; *current_p && endpoint_list_next(&rest, &entry);) {
+        *(is_listed(*current_p, entry) ? &has_members : &has_others) = true;
+    }
+    if (has_members && has_others) {
+        (void)fprintf(cli->err, "Replacing the outdated addresses %s; --%s overrides this\n", old,
+                      flag);
+        return;
+    }
+    if (has_others) {
+        (void)fprintf(cli->err,
+                      "Warning: the file keeps %s, which no member advertises; if the members have "
+                      "moved, add --%s=%s\n",
+                      old, flag, *current_p);
+    }
+    free(*current_p);
+    *current_p = xstrdup(old);
+}
+
+int credentials_renew_endpoints(cli_t *cli, const credentials_file_t *old, credentials_file_t *file)
+{
+    int code = credentials_find_endpoints(cli, file);
+    if (code == EXIT_DONE) {
+        renew_list(cli, "advertise-endpoints", old->endpoints, &file->endpoints);
+        renew_list(cli, "advertise-native-endpoints", old->native_endpoints,
+                   &file->native_endpoints);
+    }
+    return code;
 }

@@ -195,6 +195,16 @@ def test_command_waits_for_a_usable_file_and_needs_no_refusal(world):
     watcher.expect("permission denied")
 
 
+def test_replace_drops_the_address_of_a_former_member(world):
+    cluster = world.members
+    current = read_credentials(cluster.create("moved"))
+    path = cluster.create("moved", "--replace", "--advertise-endpoints=gone:1," + current["endpoints"][0],
+                          "--advertise-native-endpoints=gone:2")
+    code, text = cluster.ctl("credentials", "create", "moved", "--replace", "--output=%s" % path)
+    assert code == 0 and read_credentials(path)["endpoints"] == current["endpoints"]
+    assert "add --advertise-native-endpoints=" + ",".join(current["native_endpoints"]) in text
+
+
 def test_replace_keeps_what_belongs_to_the_file(world, directory):
     cluster = world.members
     path = cluster.create("kept", "--advertise-endpoints=lb:1", "--advertise-native-endpoints=lb:2", "--replace")
