@@ -1,4 +1,7 @@
 /* snapshot status: summarises a snapshot. `snapshot restore` is in cmd_restore.c. */
+#include <stdlib.h>
+
+#include "base/xalloc.h"
 #include "cli/utl/utl.h"
 #include "store/etcd/file_status.h"
 
@@ -19,6 +22,14 @@ static int run_status(cli_t *cli, const strings_t *args)
     if (snapshot_file_database(&file, &bolt, &error) == 0) {
         error = file_status(&bolt, &status);
     }
+    bool has_hash = file.hash.len || snapshot_file_has_partial_hash(&file);
+    if (!error && has_hash && snapshot_file_check_hash(&file, &error) == SNAPSHOT_FILE_REFUSED) {
+        free(error);
+        error =
+            xasprintf("%s does not match its checksum, so it cannot be restored: it is damaged, "
+                      "or was modified, for example by \"etcdutl hashkv\"",
+                      args->items[0]);
+    }
     snapshot_file_close(&file);
     return error ? cli_report(cli, EXIT_ERROR, error)
                  : PRINT(&cli->printer, file_summary,
@@ -34,7 +45,7 @@ static const command_t command_status = {
     .arguments = "<snapshot file or etcd data directory>",
     .summary = "Shows the hash, revision, key count, size and version of a snapshot file",
     .text =
-        "Checks that a snapshot file is complete, and shows its hash, revision, key count, size "
+        "Checks that a snapshot file is intact, and shows its hash, revision, key count, size "
         "and\n"
         "storage version. It also accepts the data directory of a stopped etcd. The input is not\n"
         "modified.",

@@ -56,5 +56,13 @@ def test_cause_is_named(build, member, directory, source):
     assert not os.path.exists(directory + "/restored")
 
     path.write_bytes(content[:-1])
-    for command, code in [(reader, 0) for reader in readers] + [(restore, 1)]:
+    for command, code in [(reader, 0) for reader in readers[1:]] + [(readers[0], 1), (restore, 1)]:
         assert "truncated inside its checksum" in stores.run(*command, str(path), code=code).stderr
+
+
+def test_status_finds_a_flipped_bit_in_a_value(build, member, client, directory):
+    client.put("key", "precious")
+    path = Path(stores.save(member, directory + "/backup.db"))
+    path.write_bytes(path.read_bytes().replace(b"precious", b"qrecious"))
+    done = stores.run(build.utl, "snapshot", "status", str(path), code=1)
+    assert "does not match its checksum" in done.stderr and not done.stdout
