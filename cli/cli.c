@@ -159,10 +159,10 @@ int cli_configure(cli_t *self)
     code = code != 0 ? code : tls_flags_apply_credentials(self);
     code = code != 0 ? code : refuse_missing_features(self);
     code = code != 0 ? code : tls_flags_read(self, "", &self->tls);
+    code = code != 0 ? code : endpoints_apply_defaults(self);
     if (code != 0) {
         return code;
     }
-    endpoints_apply_defaults(self);
     if (flags_bool(&self->flags, "debug")) {
         print_settings(self);
     }

@@ -76,11 +76,12 @@ static void apply_native_default(cli_t *cli, bool has_flag, bool overrides_file)
     }
 }
 
-void endpoints_apply_defaults(cli_t *cli)
+int endpoints_apply_defaults(cli_t *cli)
 {
     cli_flag_t *flag = flags_find(&cli->flags, "endpoints", strlen("endpoints"));
     const char *variable = environment_get(cli->env, "QUORAL_ENDPOINTS");
-    char *local = flag->changed || variable ? NULL : local_member_endpoints(cli);
+    char *local = NULL;
+    int code = flag->changed || variable ? EXIT_DONE : local_member_endpoints(cli, &local);
     const char *value = variable ? variable : local ? local : cli->credentials.endpoints;
     bool has_ctl_variable = environment_value(cli->env, "ENDPOINTS")[0] != '\0';
     if (has_ctl_variable && variable && !flags_is(flag, variable)) {
@@ -99,4 +100,5 @@ void endpoints_apply_defaults(cli_t *cli)
     }
     endpoints_normalize(&flag->strings);
     free(local);
+    return code;
 }

@@ -13,5 +13,5 @@ bool endpoints_is_local(const char *url);
 const char *endpoints_choose_url(const Etcdserverpb__Member *member);
 /* Fills in --endpoints and --native-endpoints, where they were not given: from QUORAL_ENDPOINTS and
  * QUORAL_NATIVE_ENDPOINTS, from the member on this machine (cli/local_member.h), or else from the credentials file.
- * Also normalizes --endpoints. */
-void endpoints_apply_defaults(cli_t *cli);
+ * Also normalizes --endpoints. Returns 0, or prints the error and returns an exit code. */
+int endpoints_apply_defaults(cli_t *cli);

@@ -10,7 +10,23 @@
 #include "base/xalloc.h"
 #include "cli/endpoints.h"
 #include "cli/leader.h"
+#include "cli/environment.h"
 #include "cli/product.h"
+#include "client/grpc/grpc_endpoint.h"
+#include "client/native/connection/client_lookup_shell.h"
+#include "net/local_address_shell.h"
+#include "net/wait_reason_shell.h"
+
+typedef struct {
+    cli_t *cli;
+    int64_t timeout_ms;
+    strings_t stored, ports; /* of the credentials file */
+    grpc_client_t *client;   /* of the local member, if it answers */
+    char *endpoint;          /* likewise */
+    bool knows_members;
+} local_search_t;
+
+/* ---- the member on this machine ---- */
 
 static void add_candidates(strings_t *list, const char *host, const strings_t *ports)
 {
@@ -46,78 +62,225 @@ static void list_candidates(const strings_t *ports, strings_t *list)
     freeifaddrs(interfaces);
 }
 
-/* Appends an endpoint for each other voter. Returns false if the member does not list them. The list needs no
- * quorum. */
-static bool append_voters(grpc_client_t *client, int64_t timeout_ms, buf_t *out)
+/* The TLS handshake proves that the server has this secret. */
+static void find_member(local_search_t *self)
+{
+    strings_t candidates = {0};
+    list_candidates(&self->ports, &candidates);
+    /* Only a process that accepts connections and does not answer uses up this time. */
+    int64_t left_ms = self->timeout_ms;
+    int64_t end_ms = cli_now_ms() + left_ms;
+    for (size_t i = 0; i < candidates.n && !self->client && left_ms > 0; i++) {
+        leader_state_t state = {0};
+        grpc_status_t status = {0};
+        grpc_trouble_t trouble;
+        self->client = product_connect(&self->cli->tls, candidates.items[i], left_ms);
+        self->knows_members = self->client &&
+                              leader_query(self->client, left_ms, &state, &status) == 0 &&
+                              !state.is_joining;
+        if (self->client && !grpc_client_trouble(self->client, 0, &trouble)) {
+            self->endpoint = xstrdup(candidates.items[i]);
+        } else {
+            grpc_client_destroy(&self->client);
+        }
+        grpc_status_deinit(&status);
+        left_ms = end_ms - cli_now_ms();
+    }
+    strings_deinit(&candidates);
+}
+
+static void note_waiting(void *is_waiting, slice_t reason)
+{
+    (void)reason;
+    *(bool *)is_waiting = true;
+}
+
+static bool has_waiting_member(const local_search_t *self)
+{
+    bool is_waiting = false;
+    for (size_t i = 0; i < self->ports.n; i++) {
+        wait_reason_query(self->ports.items[i], note_waiting, &is_waiting);
+    }
+    return is_waiting;
+}
+
+/* The package's standalone member has no secret, and does not count. */
+static bool has_configured_member(const cli_t *cli)
+{
+    const char *path = environment_get(cli->env, "QUORAL_CONFIG_FILE");
+    FILE *file = fopen(path ? path : "/etc/quoral/quorald.yaml", "re");
+    bool has_secret = environment_get(cli->env, "QUORAL_SECRET") != NULL;
+    char line[256];
+    while (file && !has_secret && fgets(line, sizeof line, file)) {
+        has_secret = slice_starts_with(slice_str(line), slice_str("secret:"));
+    }
+    if (file) {
+        (void)fclose(file); /* nothing was written */
+    }
+    return has_secret;
+}
+
+/* ---- what a member knows, also without a quorum ---- */
+
+/* Returns the response, or NULL. */
+static void *query(const local_search_t *self, grpc_client_t *client, const char *path,
+                   const ProtobufCMessage *request, const ProtobufCMessageDescriptor *type)
+{
+    ProtobufCMessage *response = NULL;
+    grpc_status_t status = {0};
+    grpc_client_stay(client);
+    int rc = grpc_client_call(client, path, request, type, self->timeout_ms, &response, &status);
+    grpc_status_deinit(&status);
+    return rc ? NULL : response;
+}
+
+static Etcdserverpb__MemberListResponse *list_members(const local_search_t *self,
+                                                      grpc_client_t *client)
 {
     Etcdserverpb__MemberListRequest request = ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
-    ProtobufCMessage *answer = NULL;
-    grpc_status_t status = {0};
-    if (grpc_client_call(client, "/etcdserverpb.Cluster/MemberList", &request.base,
-                         &etcdserverpb__member_list_response__descriptor, timeout_ms, &answer,
-                         &status) != 0) {
-        grpc_status_deinit(&status);
-        return false;
+    return query(self, client, "/etcdserverpb.Cluster/MemberList", &request.base,
+                 &etcdserverpb__member_list_response__descriptor);
+}
+
+/* Returns the cluster and history IDs as text, or NULL. A forced copy differs only in the latter. */
+static char *identify(const local_search_t *self, grpc_client_t *client)
+{
+    Quoral__OverviewRequest request = QUORAL__OVERVIEW_REQUEST__INIT;
+    request.only_this_member = true;
+    Quoral__OverviewResponse *response =
+        query(self, client, "/quoral.Native/Overview", &request.base,
+              &quoral__overview_response__descriptor);
+    buf_t text = {0};
+    for (size_t i = 0; response && response->header && i < response->n_members; i++) {
+        if (response->members[i]->id == response->header->member_id) {
+            buf_number(&text, response->header->cluster_id);
+            buf_printf(&text, " %s", response->members[i]->history);
+        }
     }
-    const Etcdserverpb__MemberListResponse *list = (const void *)answer;
+    quoral__overview_response__free_unpacked(response, NULL);
+    return text.len ? buf_take_text(&text) : NULL;
+}
+
+/* Returns the endpoints of the local member and the other voters, or NULL if it does not list them. */
+static char *list_voters(const local_search_t *self)
+{
+    Etcdserverpb__MemberListResponse *list =
+        self->knows_members ? list_members(self, self->client) : NULL;
+    if (!list) {
+        return NULL;
+    }
+    buf_t out = {0};
+    buf_text(&out, self->endpoint);
     for (size_t i = 0; list->header && i < list->n_members; i++) {
         const Etcdserverpb__Member *member = list->members[i];
         const char *url = endpoints_choose_url(member);
         if (url && !member->islearner && member->id != list->header->member_id) {
-            buf_printf(out, ",%s", url);
+            buf_printf(&out, ",%s", url);
         }
     }
-    protobuf_c_message_free_unpacked(answer, NULL);
-    return true;
+    etcdserverpb__member_list_response__free_unpacked(list, NULL);
+    return buf_take_text(&out);
 }
 
-/* The TLS handshake proves that the server has this secret. */
-static char *ask(cli_t *cli, const char *endpoint, int64_t timeout_ms)
+/* ---- the cluster at the file's addresses ---- */
+
+/* Returns whether a URL leads to this machine. It resolves names until `end_ms`. */
+static bool has_own_address(char *const *urls, size_t count, int64_t end_ms)
 {
-    grpc_client_t *client = product_connect(&cli->tls, endpoint, timeout_ms);
-    if (!client) {
-        return NULL;
-    }
-    leader_state_t state = {0};
-    grpc_status_t status = {0};
-    grpc_trouble_t trouble;
-    buf_t list = {0};
-    bool knows_members =
-        leader_query(client, timeout_ms, &state, &status) == 0 && !state.is_joining;
-    if (!grpc_client_trouble(client, 0, &trouble)) {
-        buf_text(&list, endpoint);
-        if (!knows_members || !append_voters(client, timeout_ms, &list)) {
-            buf_printf(&list, ",%s", cli->credentials.endpoints);
+    bool is_own = false;
+    for (size_t i = 0; i < count && !is_own; i++) {
+        grpc_endpoint_t parsed;
+        struct addrinfo *found = NULL;
+        client_lookup_t *lookup = grpc_endpoint_parse(urls[i], &parsed) == 0 && parsed.port
+                                      ? client_lookup_new(parsed.host, parsed.port, &found)
+                                      : NULL;
+        struct pollfd done = {.fd = lookup ? client_lookup_fd(lookup) : -1, .events = POLLIN};
+        int64_t left_ms = end_ms - cli_now_ms();
+        if (lookup && left_ms > 0 && poll(&done, 1, (int)left_ms) > 0) {
+            found = client_lookup_take(lookup);
         }
+        for (const struct addrinfo *item = found; item && !is_own; item = item->ai_next) {
+            struct in6_addr address;
+            is_own = local_address_read(item->ai_addr, &address) && local_address_is_own(&address);
+        }
+        free(found);
+        client_lookup_destroy(&lookup);
+        grpc_endpoint_deinit(&parsed);
     }
-    grpc_status_deinit(&status);
+    return is_own;
+}
+
+/* Needs evidence: the cluster answers, is not that of the local member, and has no member at an address of this machine. */
+static bool is_other_cluster(const local_search_t *self)
+{
+    grpc_client_t *client = product_connect_any(
+        &self->cli->tls, (const char *const *)self->stored.items, self->stored.n, self->timeout_ms);
+    char *theirs = client ? identify(self, client) : NULL;
+    char *ours = theirs && self->client ? identify(self, self->client) : NULL;
+    Etcdserverpb__MemberListResponse *list =
+        theirs && !(ours && strcmp(ours, theirs) == 0) ? list_members(self, client) : NULL;
+    int64_t end_ms = cli_now_ms() + self->timeout_ms;
+    bool is_other = list != NULL;
+    for (size_t i = 0; is_other && i < list->n_members; i++) {
+        is_other =
+            !has_own_address(list->members[i]->peerurls, list->members[i]->n_peerurls, end_ms);
+    }
+    etcdserverpb__member_list_response__free_unpacked(list, NULL);
+    free(ours);
+    free(theirs);
     grpc_client_destroy(&client);
-    return list.len ? buf_take_text(&list) : NULL;
+    return is_other;
 }
 
-char *local_member_endpoints(cli_t *cli)
+/* A stopped member may have been retired, so it causes only a warning. */
+static int check_stored(const local_search_t *self)
 {
+    cli_t *cli = self->cli;
+    bool is_running = self->client || has_waiting_member(self);
+    if (!(is_running || has_configured_member(cli)) || !is_other_cluster(self)) {
+        return EXIT_DONE;
+    }
+    if (is_running) {
+        return cli_fail(cli, EXIT_BAD_CONNECTION,
+                        "the credentials file leads to a cluster that this machine's member does "
+                        "not belong to, so nothing was done. Choose this member with "
+                        "--endpoints=%s%s, or that cluster with --endpoints=%s",
+                        self->client ? self->endpoint : "localhost:",
+                        self->client ? "" : self->ports.items[0], cli->credentials.endpoints);
+    }
+    (void)fprintf(cli->err,
+                  "Warning: this command goes to the cluster at %s, which has no member on this "
+                  "machine; the member that is configured here does not answer\n",
+                  cli->credentials.endpoints);
+    return EXIT_DONE;
+}
+
+int local_member_endpoints(cli_t *cli, char **endpoints_p)
+{
+    const credentials_file_t *file = &cli->credentials;
     bool verifies_secret = cli->tls.name && !flags_bool(&cli->flags, "insecure-skip-tls-verify");
-    if (!cli->credentials.cluster.ca_key || !cli->credentials.endpoints || !verifies_secret) {
-        return NULL;
+    bool is_secret = file->cluster.ca_key != NULL;
+    *endpoints_p = NULL;
+    if (!file->endpoints || !verifies_secret || strcmp(file->user, "root") != 0) {
+        return EXIT_DONE;
     }
-    strings_t stored = {0};
-    strings_t ports = {0};
-    strings_t candidates = {0};
-    strings_add(&stored, cli->credentials.endpoints);
-    endpoints_normalize(&stored);
-    endpoints_list_ports(&stored, &ports);
-    list_candidates(&ports, &candidates);
-    char *found = NULL;
-    /* Only a process that accepts connections and does not answer uses up this time. */
-    int64_t left_ms = flags_duration_ns(&cli->flags, "dial-timeout") / NS_PER_MS;
-    int64_t end_ms = cli_now_ms() + left_ms;
-    for (size_t i = 0; i < candidates.n && !found && left_ms > 0; i++) {
-        found = ask(cli, candidates.items[i], left_ms);
-        left_ms = end_ms - cli_now_ms();
+    local_search_t self = {
+        .cli = cli, .timeout_ms = flags_duration_ns(&cli->flags, "dial-timeout") / NS_PER_MS};
+    strings_add(&self.stored, file->endpoints);
+    endpoints_normalize(&self.stored);
+    endpoints_list_ports(&self.stored, &self.ports);
+    bool lists_this_machine = has_own_address(self.stored.items, self.stored.n, 0);
+    if (is_secret || !lists_this_machine) {
+        find_member(&self);
     }
-    strings_deinit(&candidates);
-    strings_deinit(&ports);
-    strings_deinit(&stored);
-    return found;
+    *endpoints_p = is_secret && self.client ? list_voters(&self) : NULL;
+    int code = *endpoints_p || lists_this_machine ? EXIT_DONE : check_stored(&self);
+    if (is_secret && self.client && !*endpoints_p) {
+        *endpoints_p = xasprintf("%s,%s", self.endpoint, file->endpoints);
+    }
+    grpc_client_destroy(&self.client);
+    free(self.endpoint);
+    strings_deinit(&self.ports);
+    strings_deinit(&self.stored);
+    return code;
 }

@@ -7,9 +7,15 @@
 
 grpc_client_t *product_connect(grpc_tls_t *tls, const char *endpoint, int64_t dial_timeout_ms)
 {
+    return product_connect_any(tls, &endpoint, 1, dial_timeout_ms);
+}
+
+grpc_client_t *product_connect_any(grpc_tls_t *tls, const char *const *endpoints, size_t count,
+                                   int64_t dial_timeout_ms)
+{
     char *error = NULL;
-    grpc_client_t *client = grpc_client_new(&(grpc_client_cfg_t){.endpoints = &endpoint,
-                                                                 .endpoints_n = 1,
+    grpc_client_t *client = grpc_client_new(&(grpc_client_cfg_t){.endpoints = endpoints,
+                                                                 .endpoints_n = count,
                                                                  .tls = tls,
                                                                  .dial_timeout_ms = dial_timeout_ms,
                                                                  .refused_ms = 1,

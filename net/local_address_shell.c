@@ -13,8 +13,7 @@ typedef union {
     struct sockaddr_in6 v6;
 } ip_socket_address_t;
 
-/* Returns false unless it is an IP address. Accepts NULL. */
-static bool read_address(const struct sockaddr *from, struct in6_addr *address)
+bool local_address_read(const struct sockaddr *from, struct in6_addr *address)
 {
     if (from && from->sa_family == AF_INET) {
         const struct sockaddr_in *v4 = (const void *)from;
@@ -52,7 +51,8 @@ bool local_address_toward(const struct in6_addr *target, struct in6_addr *source
         return false;
     }
     bool is_found = connect(fd, &address.any, len) == 0 &&
-                    getsockname(fd, &address.any, &len) == 0 && read_address(&address.any, source);
+                    getsockname(fd, &address.any, &len) == 0 &&
+                    local_address_read(&address.any, source);
     close(fd);
     return is_found;
 }
@@ -68,7 +68,7 @@ bool local_address_is_own(const struct in6_addr *address)
         return is_own;
     }
     for (const struct ifaddrs *item = interfaces; item && !is_own; item = item->ifa_next) {
-        is_own = read_address(item->ifa_addr, &own) && IN6_ARE_ADDR_EQUAL(&own, address);
+        is_own = local_address_read(item->ifa_addr, &own) && IN6_ARE_ADDR_EQUAL(&own, address);
     }
     freeifaddrs(interfaces);
     return is_own;
@@ -78,7 +78,8 @@ static bool is_in_subnet(const struct in6_addr *address, const struct ifaddrs *i
 {
     struct in6_addr own;
     struct in6_addr mask;
-    if (!read_address(interface->ifa_addr, &own) || !read_address(interface->ifa_netmask, &mask) ||
+    if (!local_address_read(interface->ifa_addr, &own) ||
+        !local_address_read(interface->ifa_netmask, &mask) ||
         !IN6_IS_ADDR_V4MAPPED(&own) != !IN6_IS_ADDR_V4MAPPED(address)) {
         return false;
     }
@@ -113,7 +114,7 @@ bool local_address_find_only(struct in6_addr *address)
     size_t counts[2] = {0};
     for (const struct ifaddrs *item = interfaces; item; item = item->ifa_next) {
         struct in6_addr own;
-        if ((item->ifa_flags & IFF_UP) && read_address(item->ifa_addr, &own) &&
+        if ((item->ifa_flags & IFF_UP) && local_address_read(item->ifa_addr, &own) &&
             !is_loopback(&own) && !IN6_IS_ADDR_LINKLOCAL(&own)) {
             found[IN6_IS_ADDR_V4MAPPED(&own) != 0] = own;
             counts[IN6_IS_ADDR_V4MAPPED(&own) != 0]++;

@@ -5,6 +5,8 @@
 #include <netinet/in.h>
 #include <stdbool.h>
 
+/* Returns false if `from` is NULL, or not an IP address. */
+bool local_address_read(const struct sockaddr *from, struct in6_addr *address);
 bool local_address_is_own(const struct in6_addr *address);
 /* Returns whether the address is in the subnet of an interface, so that no router is on the way to it. */
 bool local_address_is_on_link(const struct in6_addr *address);

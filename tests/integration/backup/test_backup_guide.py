@@ -22,10 +22,10 @@ def blocks(heading):
 class Machine:
     """Has its own network namespace and configuration file."""
 
-    def __init__(self, reader, node, name):
+    def __init__(self, reader, node, name, founders=FOUNDERS):
         self.reader, self.name = reader, name
         self.enter = "nsenter --net=/proc/%d/fd/%d" % (os.getpid(), node.namespace)
-        flags = ["--name=" + name, "--data-dir=" + name, "--join=" + FOUNDERS, "--secret=cluster.secret", *TIMING]
+        flags = ["--name=" + name, "--data-dir=" + name, "--join=" + founders, "--secret=cluster.secret", *TIMING]
         settings = "".join(flag[2:].replace("=", ": ") + "\n" for flag in flags)
         settings += blocks("Schedule backups")[0].replace("/var/backups/quoral", ".")
         pathlib.Path(name + ".yaml").write_text(settings, encoding="utf-8")
@@ -73,6 +73,8 @@ def test_changes_are_undone_and_a_secured_cluster_is_restored(network, build, di
         assert value() == "saved"
 
     put("later")
+    assert reader.run(*blocks("Rehearse a restore")).split()[-2:] == ["/app/key", "saved"]
+    assert not os.path.exists("drill") and value() == "later"
     *steps, check = blocks("Restore a cluster from a backup")
     for step, chosen in zip(steps, (machines, machines[:1], machines[1:], machines), strict=True):
         for machine in chosen:
@@ -81,3 +83,32 @@ def test_changes_are_undone_and_a_secured_cluster_is_restored(network, build, di
     check = machines[0].enter + " " + check.strip()
     support.wait_until("all founders vote", lambda: reader.run(check).count(" follower ") == 2, interval=0.3)
     assert value() == "saved"
+
+
+def test_commands_on_a_spare_machine_do_not_reach_production(network, build, directory):
+    def put(machine, credentials):
+        return reader.run("%s env QUORAL_CONFIG_FILE=%s.yaml quoralctl "
+                          "--credentials=%s put k %s 2>&1 || true"
+                          % (machine.enter, machine.name, credentials, machine.name))
+
+    support.need_programs("nsenter")
+    os.chdir(directory)
+    reader = manual.Newcomer(build.programs)
+    reader.run("quoralutl init %s1" % netns.PREFIX)
+    Machine(reader, network.add_node(), "first", netns.PREFIX + "1").member.expect(manual.SERVING)
+    added = Machine(reader, network.add_node(), "added", netns.PREFIX + "1")
+    added.member.expect(manual.SERVING)
+    assert put(added, "root.creds").strip() == "OK"
+    added.run("systemctl stop quorald")
+    assert put(added, "cluster.secret").strip() == "OK"
+
+    serving = Machine(reader, network.add_node(), "serving", netns.PREFIX + "3")
+    waiting = Machine(reader, network.add_node(), "waiting", ",".join(netns.PREFIX + number for number in "456"))
+    serving.member.expect(manual.SERVING)
+    waiting.member.expect("waiting to form")
+    for machine, credentials in (serving, "root.creds"), (waiting, "root.creds"), (waiting, "cluster.secret"):
+        assert "so nothing was done" in put(machine, credentials)
+    assert put(serving, "cluster.secret").strip() == "OK"
+    assert reader.run("quoralctl --credentials=root.creds get k").split() == ["k", "added"]
+    serving.run("systemctl stop quorald")
+    assert "which has no member on this machine" in put(serving, "cluster.secret")
