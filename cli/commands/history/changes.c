@@ -1,5 +1,6 @@
 #include "cli/commands/history/changes.h"
 
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -11,7 +12,7 @@ typedef struct {
     const changes_query_t *wanted;
     Quoral__EventsRequest request;
     Quoral__Position after; /* last position delivered; a retry resumes after it */
-    int64_t complete;
+    int64_t complete, compacted;
 } changes_reader_t;
 
 static bool on_message(void *arg, const uint8_t *message, size_t size)
@@ -29,6 +30,7 @@ static bool on_message(void *arg, const uint8_t *message, size_t size)
     }
     if (page && page->complete) {
         self->complete = page->complete->revision;
+        self->compacted = page->compacted;
     }
     quoral__events_response__free_unpacked(page, NULL);
     return true;
@@ -68,6 +70,14 @@ int changes_read(cli_t *cli, const changes_query_t *wanted, int64_t *complete_p)
         code = cli_fail(cli, EXIT_ERROR, "%s%s", error,
                         is_unknown ? " (this command needs a Quoral server)" : "");
         free(error);
+    }
+    if (self.compacted && wanted->since_ms > CHANGES_ALL_TIME) {
+        (void)fflush(cli->out);
+        (void)fprintf(
+            cli->err,
+            "Warning: changes may be missing, because the history before revision %" PRId64
+            " has been compacted\n",
+            self.compacted);
     }
     buf_deinit(&subscription);
     if (complete_p) {

@@ -7,6 +7,8 @@
 #include "cli/cli.h"
 #include "native.pb-c.h"
 
+enum { CHANGES_ALL_TIME = 1 }; /* a since_ms that asks for whatever history there is */
+
 typedef struct changes {
     const char *prefix; /* a key prefix, or the exact key if `is_key` is set */
     bool is_key;

@@ -162,7 +162,7 @@ static int run_log(cli_t *cli, const strings_t *args)
                                   has_prefix ? flags_string(&cli->flags, "prefix") : args->items[0],
                               .is_key = !has_prefix,
                               .with_previous = true,
-                              .since_ms = self.since_ms ? self.since_ms : 1,
+                              .since_ms = self.since_ms ? self.since_ms : CHANGES_ALL_TIME,
                               .on_change = on_change,
                               .context = &self};
     code = changes_read(cli, &wanted, NULL);

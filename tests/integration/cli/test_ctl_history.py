@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from harness import support
 from harness.client import rpc
 
 
@@ -61,6 +62,16 @@ def test_log_shows_each_change(client, ctl):
     found = [json.loads(line) for line in ctl("log", "--prefix=/a/", "-w", "json").splitlines()]
     assert begin_ms - 1000 < found[0].pop("time_ms") < time.time() * 1000 + 1000
     assert found[0] == {"revision": first, "type": "PUT", "key": base64.b64encode(b"/a/x").decode(), "bytes_after": 5}
+
+
+def test_log_warns_if_its_period_has_been_compacted(client, ctl):
+    _, last = write_changes(client)
+    assert ctl.run("log", "--prefix=/a/", "--since=72h").stderr == ""
+    ctl("compaction", "--physical", str(last))
+    assert "before revision %d has been compacted" % last in error_of(ctl, "log", "/a/x", "--since=72h", code=0)
+    assert ctl.run("log", "/a/x").stderr == ""
+    support.wait_until("the period begins after the compacted revision",
+                       lambda: ctl.run("log", "/a/x", "--since=1ms").stderr == "")
 
 
 def test_wrong_arguments_are_rejected(ctl):

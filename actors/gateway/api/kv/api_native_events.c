@@ -15,6 +15,7 @@ typedef struct {
     mvcc_place_t next; /* first place that has not been read */
     uint64_t since_ms; /* the first place is that of this time; 0 = it is known */
     int64_t to;        /* last revision that is told; -1 = not known yet: what the store has then */
+    int64_t compacted; /* if the time that was asked for may include compacted revisions */
     bool want_previous;
     uint64_t removed_ms; /* deletions of so long alone; 0 = everything */
     uint64_t time_ms;    /* for them: what time it is */
@@ -91,6 +92,7 @@ static void send_page(api_t *self, call_t *call, bool more)
         native_position_write(out, PB_NATIVE_EVENTS_RESPONSE_COMPLETE,
                               (native_position_t){.revision = job->to, .sub = NATIVE_SUB_MAX});
         buf_field_u64(out, PB_NATIVE_EVENTS_RESPONSE_TIME_MS, job->time_ms);
+        buf_field_u64(out, PB_NATIVE_EVENTS_RESPONSE_COMPACTED, (uint64_t)job->compacted);
     }
     bytes_t *message = buf_take_bytes(out);
     api_stream_send(self, call, &message);
@@ -165,6 +167,11 @@ static int find_time(const view_t *view, events_job_t *job, uint64_t now_ms)
     int rc = mvcc_revision_at(view->reader, &view->head, job->since_ms - 1, now_ms, &before);
     int64_t oldest = view->head.compacted > 0 ? view->head.compacted : 0;
     job->next = (mvcc_place_t){.revision = before ? before + 1 : oldest};
+    if (rc == 0 && !before && oldest > 1 && !job->removed_ms) {
+        uint64_t oldest_ms = 0;
+        rc = mvcc_time_of(view->reader, oldest, &oldest_ms);
+        job->compacted = oldest_ms && oldest_ms < job->since_ms ? 0 : oldest;
+    }
     job->since_ms = 0;
     return rc;
 }
