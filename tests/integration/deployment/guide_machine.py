@@ -65,8 +65,8 @@ class Machine:
             self.stop()
         elif command.startswith("export "):
             self.exports.append(command)
-        elif command == "quorald reset":
-            return self.type("cd /etc/quoral && quorald reset --config-file quorald.yaml")
+        elif command in ("quorald reset", "quorald recover"):
+            return self.type("cd /etc/quoral && %s --config-file quorald.yaml" % command)
         elif not command.startswith("apt-get install "):
             return self.reader.run(self.shell(command))
         return ""

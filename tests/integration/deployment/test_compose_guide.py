@@ -88,6 +88,21 @@ def test_guide_secures_restores_and_upgrades_a_cluster(reader):
     assert reader.type(GET) == "hello\n"
 
 
+def test_script_recovers_only_after_quorum_loss_and_only_from_a_survivor(reader):
+    reader.follow(line for line in commands("Run a standalone cluster") if line.startswith("export"))
+    reader.follow(commands("Secure the cluster"))
+    reader.replicas = 1
+    reader.follow(["docker compose up -d --scale replica=1"])
+    assert "has a quorum" in reader.type("! ./quoral-compose recover quoral2")
+    reader.folder.wipe("quoral1")
+    reader.type("docker compose stop quoral3")
+    assert "is not one of" in reader.type("! ./quoral-compose recover quoral4")
+    assert "is empty" in reader.type("! ./quoral-compose recover quoral1")
+    assert "Moved the previous data" in reader.type("./quoral-compose recover quoral2")
+    reader.folder.wait_until_healthy(reader.replicas)
+    assert reader.type(GET) == "hello\n"
+
+
 def test_mistakes_neither_replace_the_secret_nor_open_the_cluster(reader):
     folder = reader.folder
     save, put_back, *replace = commands(SECRET)

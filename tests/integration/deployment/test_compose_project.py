@@ -151,6 +151,26 @@ def test_running_programs_get_new_files_after_a_restore_and_a_new_secret(project
 
 
 @pytest.mark.long
+def test_project_recovers_from_quorum_loss(project):
+    recover = "\n".join(commands("Recover from quorum loss"))
+    project.type("docker compose exec quoral1 quoralctl put kept hello")
+    output = project.type(recover)
+    assert "is running at" in output and "Moved" not in output
+    project.check_programs()
+    files = project.files()
+    for lost in MEMBERS[1:]:
+        docker("rm", "-f", "-v", project.container(lost))
+        docker("volume", "rm", project.name + "_" + lost)
+    project.say("up", "-d", *MEMBERS)
+    until("the log has the remedy", lambda: "quorald recover" in docker("logs", project.container("quoral2")))
+    project.type(recover)
+    wait_for_members(project.container("quoral3"), MEMBERS)
+    assert "hello" in ctl(project.container("quoral3"), "get", "kept")
+    project.check_programs()
+    assert project.files() == files
+
+
+@pytest.mark.long
 def test_console_opens_from_the_project(build, compose, directory):
     project = OwnProject(build, compose, directory)
     project.type("docker compose up -d credentials")

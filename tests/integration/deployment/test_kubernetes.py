@@ -9,6 +9,7 @@ import json
 import os
 import pathlib
 import re
+import shlex
 import shutil
 import subprocess
 from typing import Any, Callable, Dict, List, Optional
@@ -16,7 +17,7 @@ from typing import Any, Callable, Dict, List, Optional
 import pytest
 import yaml
 
-from harness import netns, resources, support
+from harness import manual, netns, resources, support
 from harness.certificates import Authority
 from harness.support import wait_until
 
@@ -229,7 +230,10 @@ class StatefulSet:
         return "{0}.{1} {0}.{1}.default.svc.cluster.local".format(name, self.objects["Service"]["metadata"]["name"])
 
     def start(self, number: int) -> None:
-        """Starts a pod, which gets a new address each time."""
+        self.create(number).start()
+
+    def create(self, number: int) -> Pod:
+        """Creates a pod, which gets a new address each time."""
         name, node, container = self.name(number), self.network.add_node(), self.template["spec"]["containers"][0]
         variables = dict(self.objects["ConfigMap"]["data"])
         fields = {"metadata.name": name, "metadata.namespace": "default"}
@@ -248,7 +252,7 @@ class StatefulSet:
                               {key: expand(value) for key, value in variables.items()}, self.directory)
         self.addresses[self.host(name)] = node.address
         hosts(self.directory, self.addresses)
-        self.pods[name].start()
+        return self.pods[name]
 
     def delete(self, number: int) -> None:
         """Deletes a pod and its DNS name, and retains its volume claim."""
@@ -343,6 +347,43 @@ def repair_and_scale(pods: StatefulSet, manifest: Callable[[int], str]) -> None:
 @pytest.mark.hunt
 def test_statefulset_repairs_and_scales_without_quoralctl(network, build):
     repair_and_scale(StatefulSet(build, network, "root"), plain_manifest)
+
+
+def exec_in_stopped(pod: Pod) -> str:
+    """Returns the prefix of a command that runs in the pod. With stopped=true, the chart turns flags into variables."""
+    variables = dict(pod.variables)
+    for flag in pod.command[1:]:
+        name, _, value = flag[2:].partition("=")
+        variables["QUORAL_" + name.upper().replace("-", "_")] = value or "true"
+    return shlex.join(["nsenter", "--net=/proc/%d/fd/%d" % (os.getpid(), pod.node.namespace), "env",
+                       *("%s=%s" % item for item in variables.items())])
+
+
+@pytest.mark.hunt
+@pytest.mark.parametrize("manifest", [SECURED, MANIFEST], ids=["secret", "files"])
+def test_one_pod_recovers_the_cluster_after_two_volumes_are_lost(network, build, manifest):
+    pods = StatefulSet(build, network, "root")
+    subprocess.run([build.utl, "init"], cwd=pods.directory, check=True, stdout=subprocess.DEVNULL)
+    pods.apply(pathlib.Path(manifest).read_text("utf-8"))
+    pods.client(1)("put", "greeting", "kept")
+    shell = manual.Newcomer(build.programs)
+    pods.delete(1)
+    assert "is running at" in shell.run("! %s quorald recover" % exec_in_stopped(pods.create(1)))
+    for number in (0, 2):
+        pods.delete(number)
+        shutil.rmtree(os.path.join(pods.directory, pods.name(number)))
+        pods.create(number)
+
+    cases = "".join('%s) %s "${@:4}";; ' % (name, exec_in_stopped(pod)) for name, pod in pods.pods.items())
+    (_, _, recover), = dict(manual.sections(PAGE))["Recover from quorum loss"]
+    shell.run("kubectl() { case $2 in %s esac; }; %s" % (cases, recover.strip()))
+    for number in range(3):
+        pods.delete(number)
+        pods.start(number)
+    pods.ready()
+    assert len(pods.voters()) == 3
+    for number in range(3):
+        assert pods.client(number)("get", "greeting", "--print-value-only") == "kept\n"
 
 
 @pytest.mark.smoke
