@@ -35,6 +35,7 @@ static int read_marks(applier_t *self, char **error_p)
     rc = rc ? rc : repairs_is_diverged(kv_latest(self->kv), &self->is_in_repair);
     rc = rc ? rc : mvcc_alarm_types(kv_latest(self->kv), &self->alarms);
     rc = rc ? rc : live_move_read(kv_latest(self->kv), &self->move);
+    rc = rc ? rc : client_writes_load(self);
     rc =
         rc ? rc
            : users_read(&self->users, kv_latest(self->kv), mvcc_current(self->mvcc)->applied_index);
@@ -472,6 +473,10 @@ static void apply_install(applier_t *self, outbox_t *out)
 {
     install_snapshot(self, next_install(self), out);
     drop_burst(self);
+    int rc = self->failed ? 0 : client_writes_load(self);
+    if (rc) {
+        applier_fail(self, out, rc);
+    }
     if (!self->failed) {
         tell_level(self, out);
         update_metrics(self);
@@ -512,6 +517,7 @@ static void pump(applier_t *self, uint64_t now_us, outbox_t *out)
     if (!self->failed) {
         (void)repair_withholds_store(self, out);
         verdicts_step(self, out);
+        client_writes_report(self, out);
     }
     if (!self->failed) {
         compaction_step(self, now_us, out);

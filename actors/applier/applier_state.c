@@ -49,6 +49,9 @@ msg_applied_t applier_position(const applier_t *self)
         .is_in_repair = self->is_in_repair,
         .has_auth = self->users.state.is_enabled,
         .is_empty = self->is_empty,
+        .is_replaying = !restore_is_replayed(self),
+        .is_catching_up = !self->writes.has_caught_up,
+        .use = self->writes.use,
         .is_copying = live_move_is_copying(&self->move),
         .alarms = self->alarms,
     };
@@ -59,6 +62,13 @@ void applier_send_position(const applier_t *self, actor_id_t to, outbox_t *out)
     msg_t *msg = msg_new(MSG_APPLIED);
     msg->u.applied = applier_position(self);
     outbox_put(out, to, &msg);
+}
+
+/* A store that has applied nothing new since the start may lack committed entries. */
+bool applier_has_caught_up(const applier_t *self)
+{
+    uint64_t index = mvcc_current(self->mvcc)->applied_index;
+    return index > self->cfg.start_commit && index >= self->commit;
 }
 
 /* Terms never fall along a log: behind an entry of a later term there is none of an earlier one. */

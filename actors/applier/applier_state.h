@@ -27,6 +27,13 @@ typedef struct {
     size_t announced; /* how many of the receivers have RESTORED */
 } restore_t;
 
+typedef struct {
+    uint64_t history_id; /* of the applied configuration */
+    history_use_t use;   /* as in the store, the open span included */
+    bool has_caught_up;  /* at any time since startup */
+    bool is_due;         /* peer has not been sent the latest state */
+} client_writes_t;
+
 /* What an operation's client is told. Not built when nobody of ours waits. */
 typedef struct {
     bool wanted;
@@ -126,6 +133,7 @@ struct applier {
     uint64_t latest_ms;         /* as the store has it: store/mvcc/meta/time_bound.h */
     alarm_types_t alarms;       /* in force, the open span included */
     users_t users;
+    client_writes_t writes;
     live_move_t move;                     /* the open span included */
     bool has_switched, has_finished_move; /* in the open span */
     bool is_empty,
@@ -309,6 +317,18 @@ int apply_first_members(applier_t *self);
 void members_tell(applier_t *self, outbox_t *out);
 /* Tells peer whether no client has written to the cluster, in which case a founder may give it up. */
 void members_tell_emptiness(applier_t *self, outbox_t *out);
+/* Sets *id to the applied configuration's history ID, or to 0. Returns 0 or < 0. */
+int members_read_history_id(applier_t *self, uint64_t *id) __attribute__((warn_unused_result));
+/* Returns whether the store has all entries that were committed before startup, and all known ones since. */
+bool applier_has_caught_up(const applier_t *self);
+
+/* Reads `writes` from a newly opened store. Returns 0 or < 0. */
+int client_writes_load(applier_t *self) __attribute__((warn_unused_result));
+/* Updates `writes` once the open entry's operation has been applied. Returns 0 or < 0. */
+int client_writes_note(applier_t *self, const entry_t *entry, const envelope_t *envelope)
+    __attribute__((warn_unused_result));
+/* Sends APPLIED to peer if `writes` has changed. */
+void client_writes_report(applier_t *self, outbox_t *out);
 
 /* One entry, with its begin and end; its answer, if anybody waits, joins the span's results.
  * False: fatal, said to the outbox. */

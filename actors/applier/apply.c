@@ -160,6 +160,7 @@ static int apply_change_of_members(applier_t *self, const entry_t *entry)
 {
     envelope_t asked = {0};
     int rc = apply_configuration(self, bytes_slice(entry->payload), &asked);
+    rc = rc ? rc : client_writes_note(self, entry, &asked);
     if (rc) {
         return rc;
     }
@@ -175,8 +176,9 @@ static int apply_normal(applier_t *self, const entry_t *entry, outbox_t *out)
 {
     slice_t payload = bytes_slice(entry->payload);
     if (payload.len == 0) { /* a leader's first entry */
+        int rc = client_writes_note(self, entry, &(envelope_t){0});
         mvcc_entry_end(self->mvcc);
-        return 0;
+        return rc;
     }
     envelope_t envelope;
     if (envelope_decode(payload, &envelope)) {
@@ -188,6 +190,7 @@ static int apply_normal(applier_t *self, const entry_t *entry, outbox_t *out)
                           memory_order_relaxed);
     users_begin_entry(self, &envelope);
     int rc = apply_operation(self, &envelope, answer, out);
+    rc = rc ? rc : client_writes_note(self, entry, &envelope);
     if (rc) {
         return rc;
     }

@@ -17,6 +17,11 @@
 
 static const scan_limits_t limits = {.depth = LIMIT_MESSAGE_DEPTH, .fields = LIMIT_MESSAGE_FIELDS};
 
+static uint64_t history_id_of(const Quoral__Configuration *members)
+{
+    return members && members->n_history ? members->history[members->n_history - 1] : 0;
+}
+
 static int store(applier_t *self, const Quoral__Configuration *members)
 {
     self->members_index = mvcc_current(self->mvcc)->applied_index + 1; /* of the open entry */
@@ -27,6 +32,7 @@ static int store(applier_t *self, const Quoral__Configuration *members)
     }
     int rc = mvcc_meta_put(self->mvcc, MVCC_META_MEMBERS, buf_slice(&encoded));
     self->members_changed = true;
+    self->writes.history_id = history_id_of(members);
     buf_deinit(&encoded);
     return rc;
 }
@@ -49,6 +55,15 @@ int members_may_have(applier_t *self, uint64_t id, bool *yes)
     Quoral__Configuration *members = NULL;
     int rc = load(self, &members);
     *yes = rc == KV_ABSENT || (rc == 0 && configuration_member(members, id));
+    quoral__configuration__free_unpacked(members, NULL);
+    return rc < 0 ? rc : 0;
+}
+
+int members_read_history_id(applier_t *self, uint64_t *id)
+{
+    Quoral__Configuration *members = NULL;
+    int rc = load(self, &members);
+    *id = history_id_of(members);
     quoral__configuration__free_unpacked(members, NULL);
     return rc < 0 ? rc : 0;
 }
@@ -254,22 +269,18 @@ void members_tell(applier_t *self, outbox_t *out)
     self->published = ids;
 }
 
-/* A store that has applied nothing new since the start may lack committed entries. */
 void members_tell_emptiness(applier_t *self, outbox_t *out)
 {
     enum { SECURED_AUTH_REVISION = 2 };
     if (!self->cfg.uses_join || self->has_client_data) {
         return;
     }
-    const mvcc_head_t *head = mvcc_current(self->mvcc);
     const auth_state_t *auth = &self->users.state;
     bool is_unused = false;
     self->has_client_data = self->move.phase != MOVE_NEVER ||
                             auth->revision != (auth->is_enabled ? SECURED_AUTH_REVISION : 0) ||
                             applier_is_unused(self, &is_unused) != 0 || !is_unused;
-    bool has_caught_up =
-        head->applied_index > self->cfg.start_commit && head->applied_index >= self->commit;
-    bool is_empty = !self->has_client_data && (self->is_empty || has_caught_up);
+    bool is_empty = !self->has_client_data && (self->is_empty || applier_has_caught_up(self));
     if (is_empty != self->is_empty) {
         self->is_empty = is_empty;
         applier_send_position(self, ACTOR_PEER, out);

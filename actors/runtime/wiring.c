@@ -154,7 +154,7 @@ const wiring_edge_t wiring_edges[] = {
     {PEER,       KEEPER,     MAILBOX_DATA,    {MSG_PEER},
      EDGE_DROP, 64, MB(32), "chunks are sent again"},
     {APPLIER,    PEER,       MAILBOX_DATA,    {MSG_PUBLISHED, MSG_APPLIED},
-     EDGE_FREE, 0, 0, "one per change of a member's attributes or of the feature level, and two for an empty store"},
+     EDGE_FREE, 0, 0, "one per change of a member's attributes or of the feature level, and about ten a second"},
     {PEER,       GATEWAY,    MAILBOX_DATA,    {MSG_PEER_STATUS, MSG_PEERS_LEVEL, MSG_CONFLICT},
      EDGE_FREE, 0, 0, "one per change of a member"},
     {PEER,       ZMQ,        MAILBOX_DATA,    {MSG_PEER_STATUS, MSG_PEERS_LEVEL, MSG_CONFLICT},

@@ -16,6 +16,7 @@
 #include "messages/peer/conflict.h"
 #include "messages/peer/peer_msg.h"
 #include "messages/raft_log/alarm.h"
+#include "messages/raft_log/history.h"
 #include "messages/removal.h"
 
 typedef enum {
@@ -105,20 +106,19 @@ typedef struct {
 typedef struct {
     uint64_t index, term;
     int64_t revision;
-    uint64_t commit; /* highest commit index the applier has heard of */
-    uint64_t
-        members_index; /* APPLIED: of the last entry that changed what the store knows of members */
-    uint64_t
-        users_index; /* APPLIED: the same of users, roles and whether they count; 0: there are none */
-    uint64_t bytes; /* APPLIED: of the payloads of all entries applied since the start */
-    uint64_t level; /* APPLIED: the feature level in force */
-    bool
-        is_in_repair; /* APPLIED: the store differs from what most members have: it is read by nobody */
-    bool has_auth;        /* APPLIED: authentication is enabled */
-    bool is_empty;        /* APPLIED: the store has caught up, and no client has written to it */
-    bool is_copying;      /* APPLIED: the store is an unfinished copy of etcd */
-    alarm_types_t alarms; /* APPLIED: those in force */
-} msg_applied_t;          /* APPLIED, FLUSH and FLUSHED (index only) */
+    uint64_t commit;        /* highest commit index the applier has heard of */
+    uint64_t members_index; /* APPLIED: of the last entry that changed the members */
+    uint64_t users_index;   /* APPLIED: the same for users, roles and authentication; or 0 */
+    uint64_t bytes;         /* APPLIED: of the payloads of all entries applied since the start */
+    uint64_t level;         /* APPLIED: the feature level in force */
+    bool is_in_repair;      /* APPLIED: the store has diverged, and must not be read */
+    bool has_auth;          /* APPLIED: authentication is enabled */
+    bool is_empty;          /* APPLIED: the store has caught up, and no client has written to it */
+    bool is_copying;        /* APPLIED: the store is an unfinished copy of etcd */
+    bool is_replaying, is_catching_up; /* APPLIED: it lacks, or may lack, pre-startup commits */
+    alarm_types_t alarms;              /* APPLIED: those in force */
+    history_use_t use;                 /* APPLIED */
+} msg_applied_t;                       /* APPLIED, FLUSH and FLUSHED (index only) */
 /* SUBSCRIBE_APPLIED, from the ZeroMQ gateway or one of several gRPC gateways: whether it wants an APPLIED for
  * every span; one that subscribes again is told the position at once. */
 typedef struct {

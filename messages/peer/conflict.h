@@ -18,6 +18,7 @@ typedef enum {
 typedef struct {
     conflict_t own;
     bool is_restoring; /* from peer: the cluster does not serve yet, as in quoral.Configuration */
+    bool is_contested; /* from peer: a cluster with a common ancestor is serving too */
     /* From peer: one line for each other process that is in conflict with this member's cluster, or NULL. The lines
      * are printable ASCII, but quote names and URLs from the network. */
     bytes_t *others;

@@ -12,6 +12,13 @@ typedef struct {
     size_t count;                    /* 0 until the cluster has drawn an ID */
 } history_t;
 
+/* When a history began, and when a client last wrote. The times are those of entries (entry_time.h). */
+typedef struct {
+    uint64_t id, began_ms;
+    uint64_t written_in, written_ms; /* the history of that write, which may be an ancestor; or 0 */
+    uint64_t bound_ms;               /* the store's time bound when this was last updated */
+} history_use_t;
+
 /* Copies the newest IDs of a list that may have any length. */
 history_t history_of(const uint64_t *ids, size_t count);
 /* Returns the history with this ID whose parent is `parent`. */

@@ -395,6 +395,7 @@ static peer_cfg_t peer_cfg(const cores_cfg_t *cfg, const bytes_t *urls, const by
                         .are_urls_given = cfg->options->advertise_peer_is_given,
                         .name = cfg->options->name,
                         .named_urls = named_urls,
+                        .clock = cfg->clock,
                         .conflict = cfg->conflict,
                         .has_run = cfg->log->term > 1,
                         .uses_join = uses_join(cfg->options),

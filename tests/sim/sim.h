@@ -521,6 +521,7 @@ struct sim {
     occurrence_t *heap;
     size_t heap_count, heap_capacity;
     member_t members[SIM_MEMBERS_MAX];
+    bool has_steady_clocks; /* no clock jumps */
     uint64_t excused_ids[SIM_MEMBERS_MAX]; /* by slot: removed members that were allowed to report a conflict */
     size_t member_count;
     network_t *network;

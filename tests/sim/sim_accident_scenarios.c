@@ -298,18 +298,77 @@ static void remedy(sim_t *sim)
     await_rightful(sim);
 }
 
-/* All founders but one fail, and that one is forced. */
-static void recover(member_t *survivor)
+/* All other founders fail, or are only partitioned. The survivor may lack their latest writes. */
+static void lose_quorum(member_t *survivor, bool is_power_failure)
 {
     sim_t *sim = survivor->sim;
-    accident_check_answers(survivor); /* a recovery may lose the latest writes */
-    sim->accident->rightful = set_of(survivor);
-    for_each(sim, founders(sim) & ~set_of(survivor), machine_stop);
-    accident_run_for(sim, A_WHILE_US);
-    accident_machine(survivor)->has_force_flag = true;
-    restart(sim, set_of(survivor));
-    await_rightful(sim);
+    unsigned lost = founders(sim) & ~set_of(survivor);
+    isolate(sim, sim_chance(sim, 500) ? lost : 0);
     run_up_to(sim, A_WHILE_US);
+    accident_check_answers(one_of(sim, lost));
+    sim->accident->rightful = set_of(survivor);
+    for_each(sim, is_power_failure ? lost : 0, machine_stop);
+    sim->accident->unused |= is_power_failure ? 0 : lost;
+    isolate(sim, is_power_failure ? 0 : lost);
+    accident_run_for(sim, A_WHILE_US);
+}
+
+static void force(member_t *survivor)
+{
+    accident_machine(survivor)->has_force_flag = true;
+    restart(survivor->sim, set_of(survivor));
+}
+
+static void recover(member_t *survivor)
+{
+    lose_quorum(survivor, true);
+    force(survivor);
+    await_rightful(survivor->sim);
+    run_up_to(survivor->sim, A_WHILE_US);
+}
+
+static void expect_stopped(sim_t *sim, unsigned machines)
+{
+    accident_run_for(sim, 2 * A_WHILE_US);
+    if (find_stopped(sim) != machines) {
+        sim_fail(sim, "%03x have stopped instead of %03x", find_stopped(sim), machines);
+    }
+}
+
+/* The partition heals. Both clusters must keep serving and report each other, whichever machines restart. */
+static void expect_standoff(sim_t *sim, unsigned one, unsigned other)
+{
+    isolate(sim, 0);
+    while (sim_chance(sim, 600)) {
+        run_up_to(sim, A_WHILE_US);
+        restart(sim, (unsigned)prng_next(&sim->prng) & (one | other));
+    }
+    accident_run_for(sim, A_WHILE_US);
+    expect_stopped(sim, find_stopped(sim) & ~one & ~other);
+    if (!(find_reporting(sim) & one) || !(find_reporting(sim) & other)) {
+        sim_fail(sim, "two clusters serve, and do not report each other");
+    }
+}
+
+/* The operator ends a standoff by resetting these machines. */
+static void discard(sim_t *sim, unsigned machines)
+{
+    for_each(sim, machines, move_data_aside);
+    sim->accident->unused = 0;
+    sim->accident->split_until_us = 0;
+    accident_run_for(sim, A_WHILE_US);
+    form(sim, founders(sim));
+}
+
+/* Starts machines behind a partition, and gives them time to elect a leader. */
+static void boot_before_uplink(sim_t *sim, unsigned machines)
+{
+    sim->accident->split_until_us = DEADLINE_NONE;
+    isolate(sim, machines);
+    start(sim, machines);
+    accident_run_for(sim, A_WHILE_US);
+    accident_await_writes(sim, machines & ~sim->accident->unused, ACCIDENT_PATIENCE_US);
+    accident_run_for(sim, 2 * ELECTION_US);
 }
 
 static void copy_to_spare(member_t *original)
@@ -323,29 +382,63 @@ static void copy_to_spare(member_t *original)
 
 /* ---- the accidents ---- */
 
-/* A recovery drill on the spare machine. The original returns before or after it. */
+/* A recovery drill on the spare machine, while the original is running. */
 static void forced_copy(sim_t *sim, member_t *victim)
 {
     machine_stop(victim);
     copy_to_spare(victim);
     accident_machine(spare(sim))->has_force_flag = true;
-    if (sim_chance(sim, 500)) {
-        start(sim, set_of(victim));
-    } else {
-        sim->accident->rightful &= ~set_of(victim);
-    }
-    start_strays(sim, set_of(spare(sim)), sim_chance(sim, 700));
-    sim->accident->rightful = founders(sim);
     start(sim, set_of(victim));
+    start_strays(sim, set_of(spare(sim)), sim_chance(sim, 700));
 }
 
-/* The operator wrongly believes that the other members are gone. If they answer, the member must simply rejoin. */
+/* Only the drill has clients. It cannot know that it is one until the original returns. */
+static void drill_beside_idle_cluster(sim_t *sim, member_t *victim)
+{
+    unsigned drill = set_of(spare(sim));
+    sim->accident->unused = founders(sim);
+    sim->accident->rightful = 0; /* a member without a quorum may refuse clients */
+    accident_run_for(sim, A_WHILE_US);
+    machine_stop(victim);
+    copy_to_spare(victim);
+    accident_machine(spare(sim))->has_force_flag = true;
+    boot_before_uplink(sim, drill);
+    expect_standoff(sim, founders(sim) & ~set_of(victim), drill);
+    sim->accident->rightful = founders(sim);
+    start(sim, set_of(victim));
+    expect_stopped(sim, drill);
+    sim->accident->unused = 0;
+}
+
+/* A copy is forced in a separate network, and later takes over its original's address in the idle cluster's. */
+static void drill_takes_address(sim_t *sim, member_t *victim)
+{
+    unsigned drill = set_of(spare(sim));
+    sim->accident->unused = founders(sim);
+    accident_run_for(sim, A_WHILE_US);
+    copy_to_spare(victim);
+    accident_machine(spare(sim))->has_force_flag = true;
+    boot_before_uplink(sim, drill);
+    sim->accident->rightful &= ~set_of(victim);
+    pass_address(victim, spare(sim));
+    isolate(sim, 0);
+    start(sim, drill);
+    expect_stopped(sim, set_of(victim));
+    pass_address(spare(sim), victim);
+    discard(sim, drill);
+}
+
+/* The operator wrongly believes that the other members are gone. If they answer, the member must simply rejoin.
+ * Otherwise, it must yield, because no client has used it. */
 static void forced_member(sim_t *sim, member_t *victim)
 {
     machine_stop(victim);
     accident_machine(victim)->has_force_flag = true;
     if (sim_chance(sim, 700)) {
+        sim->accident->unused = set_of(victim);
         start_strays(sim, set_of(victim), true);
+        expect_stopped(sim, set_of(victim));
+        sim->accident->unused = 0;
     } else {
         form(sim, founders(sim));
     }
@@ -357,10 +450,66 @@ static void old_members_return(sim_t *sim, member_t *victim)
     start_strays(sim, founders(sim) & ~set_of(victim), false);
 }
 
+/* The old majority has a leader when it meets the recovery, but no clients. The recovery may have grown. */
+static void old_members_boot_first(sim_t *sim, member_t *survivor)
+{
+    unsigned old = founders(sim) & ~set_of(survivor);
+    lose_quorum(survivor, sim_chance(sim, 700));
+    force(survivor);
+    form(sim, set_of(survivor) | (sim_chance(sim, 300) ? set_of(spare(sim)) : 0));
+    sim->accident->unused = old;
+    boot_before_uplink(sim, old);
+    isolate(sim, 0);
+    while (sim_chance(sim, 500)) {
+        restart(sim, (unsigned)prng_next(&sim->prng) & (old | set_of(survivor)));
+        run_up_to(sim, ACCIDENT_GRACE_US);
+    }
+    expect_stopped(sim, old);
+    sim->accident->unused = 0;
+    sim->accident->split_until_us = 0;
+}
+
+/* A sole voter boots after its replica was forced. */
+static void standby_takes_over(sim_t *sim, member_t *voter)
+{
+    form(sim, everyone(sim));
+    old_members_boot_first(sim, spare(sim));
+    discard(sim, set_of(voter));
+    sim->accident->rightful = everyone(sim);
+}
+
+/* Clients write to both sides, in either order, and may then fall silent. */
 static void contested_recovery(sim_t *sim, member_t *victim)
 {
+    unsigned old = founders(sim) & ~set_of(victim);
+    lose_quorum(victim, sim_chance(sim, 700));
+    sim->accident->split_until_us = DEADLINE_NONE;
+    sim->accident->unused = sim_chance(sim, 500) ? set_of(victim) : 0;
+    force(victim);
+    boot_before_uplink(sim, old);
+    sim->accident->unused = old;
+    accident_run_for(sim, A_WHILE_US);
+    form(sim, set_of(victim));
+    sim->accident->unused = sim_chance(sim, 500) ? founders(sim) : 0;
+    expect_standoff(sim, set_of(victim), old);
+    discard(sim, old);
+}
+
+/* A second survivor is forced behind a partition. It yields only if no client has used it. */
+static void two_survivors_forced(sim_t *sim, member_t *victim)
+{
+    member_t *second = one_of(sim, founders(sim) & ~set_of(victim));
     recover(victim);
-    start_contest(sim, founders(sim) & ~set_of(victim));
+    accident_machine(second)->has_force_flag = true;
+    sim->accident->unused = sim_chance(sim, 500) ? set_of(second) : 0;
+    boot_before_uplink(sim, set_of(second));
+    if (sim->accident->unused) {
+        isolate(sim, 0);
+        expect_stopped(sim, founders(sim) & ~set_of(victim));
+    } else {
+        expect_standoff(sim, set_of(victim), set_of(second));
+    }
+    discard(sim, founders(sim) & ~set_of(victim));
 }
 
 /* The flag stays after a recovery. It must do nothing until the quorum is lost again. */
@@ -685,8 +834,7 @@ static void restored_member_dies(sim_t *sim, member_t *victim)
     if (!join_leader(sim)) {
         member_t *survivor = one_of(sim, voters);
         for_each(sim, others & ~set_of(survivor), move_data_aside);
-        accident_machine(survivor)->has_force_flag = true;
-        restart(sim, set_of(survivor));
+        force(survivor);
     }
     form(sim, founders(sim));
 }
@@ -697,12 +845,22 @@ static void restored_member_dies(sim_t *sim, member_t *victim)
 #define SCENARIO(name, founders, spares) {#name, name, founders, spares}
 /* clang-format on */
 static const accident_scenario_t accidents[] = {
-    SCENARIO(forced_copy, 0, 1),         SCENARIO(forced_member, 0, 1),
-    SCENARIO(old_members_return, 0, 1),  SCENARIO(contested_recovery, 0, 1),
-    SCENARIO(forgotten_flag, 0, 1),      SCENARIO(restored_founder, 0, 1),
-    SCENARIO(contested_restore, 0, 1),   SCENARIO(missed_restore, 0, 1),
-    SCENARIO(cloned_machine, 0, 1),      SCENARIO(empty_founders, 0, 1),
+    SCENARIO(forced_copy, 0, 1),
+    SCENARIO(forced_member, 0, 1),
+    SCENARIO(old_members_return, 0, 1),
+    SCENARIO(contested_recovery, 0, 1),
+    SCENARIO(forgotten_flag, 0, 1),
+    SCENARIO(restored_founder, 0, 1),
+    SCENARIO(contested_restore, 0, 1),
+    SCENARIO(missed_restore, 0, 1),
+    SCENARIO(cloned_machine, 0, 1),
+    SCENARIO(empty_founders, 0, 1),
     SCENARIO(founder_starts_over, 1, 2),
+    SCENARIO(old_members_boot_first, 0, 1),
+    SCENARIO(standby_takes_over, 1, 1),
+    SCENARIO(two_survivors_forced, 0, 1),
+    SCENARIO(drill_beside_idle_cluster, 0, 1),
+    SCENARIO(drill_takes_address, 0, 1),
 };
 
 static const accident_scenario_t operations[] = {
@@ -740,6 +898,10 @@ void accident_begin(sim_t *sim, const char *name, bool is_legitimate)
     }
     world->has_aliases = sim_chance(sim, 500) || world->neighbor_slot != 0 ||
                          scenario->run == names_and_addresses_reused;
+    /* A wrong clock may turn these into a standoff. In the others, it must not change the outcome. */
+    sim->has_steady_clocks =
+        scenario->run == old_members_return || scenario->run == forgotten_flag ||
+        scenario->run == old_members_boot_first || scenario->run == standby_takes_over;
     sim->options.old_permille = 0;
     /* With slower hops or disks and a tiny append window, a follower may never keep up with the constant load. */
     sim->options.slow_hop_us = 5000;

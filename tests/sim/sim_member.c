@@ -43,7 +43,7 @@ static uint64_t read_clock_ms(void *context)
     const member_t *self = context;
     const sim_t *sim = self->sim;
     uint64_t now_ms = SIM_BEGAN_MS + sim->now_us / 1000 + self->slot * APART_MS;
-    if (self->slot != sim->seed % 4) {
+    if (self->slot != sim->seed % 4 || sim->has_steady_clocks) {
         return now_ms;
     }
     int64_t back_ms = sim->options.is_unattended ? BACK_UNATTENDED_MS : BACK_MS;

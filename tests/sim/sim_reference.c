@@ -30,6 +30,7 @@ typedef struct {
 } append_time_t;
 
 struct reference {
+    uint64_t level;
     sim_t *sim;
     kv_t *kv;
     shared_t *store;
@@ -276,7 +277,8 @@ static void take_all(reference_t *self)
     bool has_leases = false;
     while ((msg = core_test_take(&self->applier, &to))) {
         if (msg->kind == MSG_APPLIED && to == ACTOR_PEER) {
-            self->sim->counts[COUNT_LEVELS_RISEN]++;
+            self->sim->counts[COUNT_LEVELS_RISEN] += msg->u.applied.level > self->level;
+            self->level = msg->u.applied.level;
         } else if (msg->kind == MSG_EVENTS) {
             for (size_t i = 0; i < msg->u.events.count; i++) {
                 note_change(self, &msg->u.events.items[i]);

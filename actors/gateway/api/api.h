@@ -184,7 +184,8 @@ typedef struct {
     int64_t compacted;
     alarm_types_t alarms; /* in force */
     conflict_t conflict;
-    bool is_copying; /* the store is an unfinished copy of etcd */
+    bool is_contested; /* as in msg_conflict_t */
+    bool is_copying;   /* the store is an unfinished copy of etcd */
 } api_status_t;
 api_status_t api_status(const api_t *self);
 /* Returns the ID of the history that this member serves, or 0 if the cluster has none yet. */

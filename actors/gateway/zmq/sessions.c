@@ -246,7 +246,8 @@ static void welcome(sessions_t *self, session_t *session)
     session->awaits_history &= api_history_id(self->api) == 0;
     buf_field_u64(&body, PB_NATIVE_WELCOME_CLUSTER_ID, self->cfg.cluster_id);
     buf_field_u64(&body, PB_NATIVE_WELCOME_HISTORY_ID, api_history_id(self->api));
-    buf_field_u64(&body, PB_NATIVE_WELCOME_IS_UNAVAILABLE, !status.is_current || status.conflict);
+    buf_field_u64(&body, PB_NATIVE_WELCOME_IS_UNAVAILABLE,
+                  !status.is_current || status.conflict || status.is_contested);
     buf_field_u64(&body, PB_NATIVE_WELCOME_MEMBER_ID, self->cfg.member_id);
     buf_field_bytes(&body, PB_NATIVE_WELCOME_VERSION, slice_str(QUORAL_VERSION));
     buf_field_u64(&body, PB_NATIVE_WELCOME_HEARTBEAT_MS, session->heartbeat_us / 1000);

@@ -47,6 +47,7 @@ peer_t *peer_new(const peer_cfg_t *cfg, metrics_t *metrics, peer_metrics_t *by_m
         peer_adopt_history(self);
         self->was_restoring = self->committed.is_restoring;
     }
+    self->conflicts.is_replaying = cfg->has_run;
     self->cfg.name = NULL;
     self->cfg.urls = self->cfg.named_urls = self->cfg.committed = NULL;
     return self;
@@ -469,6 +470,7 @@ static void peer_step(void *context, const step_in_t *in, outbox_t *out)
     case MSG_APPLIED:
         self->level = in->msg->u.applied.level;
         self->conflicts.is_empty = in->msg->u.applied.is_empty;
+        forks_on_applied(&self->conflicts, &in->msg->u.applied);
         break;
     case MSG_PEER: on_send(self, &in->msg->u.peer, in->now_us, out); break;
     case MSG_FRAME: peer_on_frame(self, &in->msg->u.frame, in->now_us, out); break;

@@ -21,6 +21,7 @@
 
 #include "actors/runtime/metrics.h"
 #include "actors/runtime/step.h"
+#include "actors/runtime/wall_clock.h"
 #include "actors/support/peer/peer_metrics.h"
 
 typedef struct peer peer_t;
@@ -46,6 +47,7 @@ typedef struct {
     const bytes_t *named_urls; /* of the others in --join or --initial-cluster; borrowed, or NULL */
     conflict_t conflict;       /* as recorded in the data directory */
     bool has_run;              /* an earlier process of this member has seen an election */
+    wall_clock_t clock;
     uint64_t heartbeat_us, election_timeout_us;
 } peer_cfg_t;
 

@@ -45,6 +45,7 @@ static peer_claim_t own_claim(peer_t *self, bool is_named)
     claim.route = is_named ? QUORAL__PEER_CLAIM__ROUTE__NAMED : QUORAL__PEER_CLAIM__ROUTE__OTHER;
     claim.is_serving = state->serves && state->own == CONFLICT_NONE;
     claim.is_empty = state->is_empty;
+    forks_fill_claim(self, &claim);
     return claim;
 }
 
@@ -155,6 +156,9 @@ static void note_rival(peer_t *self, peer_stray_t *stray, const ping_t *ping, ki
                             ping->has_same_founders && !self->cfg.joins_by_one_name;
     stray->is_proven =
         kin != KIN_SUSPECT && history_differs(&self->history, history_id(&ping->history));
+    if (stray->is_proven) {
+        forks_note_claim(self, stray, claim, now_us);
+    }
     stray->has_replied |= claim->reply_to != 0;
     bool is_serving = ping->is_legacy ? claim->serving_us > 0 : claim->is_serving;
     if (!is_serving || now_us - stray->claimed_us > self->silent_us) {
@@ -163,6 +167,10 @@ static void note_rival(peer_t *self, peer_stray_t *stray, const ping_t *ping, ki
     stray->claimed_us = is_serving ? now_us : 0;
     if (is_serving || claim->conflict) {
         stray->serving_until_us = is_serving ? now_us + CONFLICT_LEADERLESS * self->silent_us : 0;
+    }
+    if (stray->is_proven && (is_serving || claim->conflict)) {
+        self->conflicts.contested_until_us =
+            is_serving ? now_us + CONFLICT_CONTESTED * self->silent_us : 0;
     }
 }
 
@@ -238,6 +246,10 @@ static void examine(peer_t *self, const ping_t *ping, uint64_t now_us, outbox_t 
     kin = kin == KIN_NONE && is_suspect(self, ping) ? KIN_SUSPECT : kin;
     if (kin == KIN_NONE && (!has_same_id || history_differs(&self->history, header->history_id))) {
         return;
+    }
+    /* A member that lags must not yield for lack of its cluster's latest writes. */
+    if (kin == KIN_NONE && header->history_id == history_id(&self->history)) {
+        forks_note_write(&self->conflicts, claim->written_in, claim->written_ms);
     }
     peer_claim_t reply = own_claim(self, ping->is_named);
     reply.is_rival = is_dropped;

@@ -74,11 +74,14 @@ bool conflicts_is_premature_campaign(const peer_t *self, peer_kind_t kind, uint6
 }
 
 /* Returns the reason for which this member yields to the process, and records since when it does. */
-static conflict_t judge(peer_stray_t *stray, const own_state_t *own, uint64_t now_us)
+static conflict_t judge(const peer_t *self, peer_stray_t *stray, own_state_t own, uint64_t now_us)
 {
-    conflict_t verdict =
-        now_us < stray->serving_until_us ? rivals_judge(own, &stray->rival) : CONFLICT_NONE;
-    if (verdict == CONFLICT_NONE) {
+    const conflicts_t *state = &self->conflicts;
+    own.has_writes = stray->is_proven && forks_has_own_writes(self, stray);
+    bool can_judge = now_us < stray->serving_until_us && !(stray->is_proven && state->is_replaying);
+    conflict_t verdict = can_judge ? rivals_judge(&own, &stray->rival) : CONFLICT_NONE;
+    /* A sole voter may yet find a client's write at the end of its log. */
+    if (verdict == CONFLICT_NONE || (stray->is_proven && own.is_alone && state->is_catching_up)) {
         stray->prevails_since_us = 0;
     } else if (stray->prevails_since_us == 0) {
         stray->prevails_since_us = stray->claimed_us ? now_us : 0;
@@ -101,6 +104,13 @@ static bool is_unused_restore(const peer_t *self)
     return self->was_restoring && !self->cfg.uses_join && self->conflicts.serving_until_us == 0;
 }
 
+/* A member without a quorum refuses clients if a recovery may have replaced its cluster. It still votes. */
+static bool may_be_superseded(const peer_stray_t *stray, const own_state_t *own, uint64_t now_us)
+{
+    return stray->is_proven && stray->rival.kin != KIN_ANCESTOR &&
+           now_us < stray->serving_until_us && !own->is_serving && !own->has_majority;
+}
+
 static void follow_rivals(peer_t *self, uint64_t now_us, outbox_t *out)
 {
     conflicts_t *state = &self->conflicts;
@@ -109,7 +119,7 @@ static void follow_rivals(peer_t *self, uint64_t now_us, outbox_t *out)
     state->is_muted = false;
     for (size_t i = 0; i < state->stray_count; i++) {
         peer_stray_t *stray = &state->strays[i];
-        conflict_t verdict = judge(stray, &own, now_us);
+        conflict_t verdict = judge(self, stray, own, now_us);
         bool is_relative = stray->rival.kin != KIN_SUSPECT;
         bool is_confirmed =
             stray->prevails_since_us != 0 &&
@@ -125,6 +135,8 @@ static void follow_rivals(peer_t *self, uint64_t now_us, outbox_t *out)
             found = verdict > found ? verdict : found;
             state->is_muted |= is_relative;
             peer_wake_by(self, stray->serving_until_us);
+        } else if (found == CONFLICT_NONE && may_be_superseded(stray, &own, now_us)) {
+            found = CONFLICT_RIVAL;
         }
     }
     /* A member that has just started may be about to hear its own leader. */

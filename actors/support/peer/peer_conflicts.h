@@ -6,6 +6,7 @@
 #include "actors/support/peer/rivals.h"
 #include "actors/support/peer/roster.h"
 #include "messages/limits.h"
+#include "messages/peer/join_messages.h"
 #include "messages/peer/peer_codec.h"
 
 /* In units of peer_t.silent_us, which is the election timeout unless that is very short. */
@@ -13,8 +14,19 @@ enum {
     /* A cluster that has had no leader for this long has stopped serving. An ordinary election is shorter. */
     CONFLICT_LEADERLESS = 5,
     /* A claim that is repeated for this long is current. A member without a quorum loses its leader sooner. */
-    CONFLICT_CONFIRM = 3
+    CONFLICT_CONFIRM = 3,
+    /* A relative that falls silent may be rebooting, so its clients are turned away for this long. */
+    CONFLICT_CONTESTED = 60
 };
+
+/* What is known about a process whose history has an ancestor in common with this member's. */
+typedef struct {
+    history_t history;
+    uint64_t began_ms;          /* when that history began, by its own timestamps; 0 if unknown */
+    uint64_t local_began_ms;    /* the same by this member's clock */
+    bool has_answered_in_place; /* at a member's address, or one in this member's flags */
+    bool is_copy;               /* its original was still running after that history began */
+} peer_fork_t;
 
 /* Another process that is, or may be, in conflict with this member's cluster. */
 typedef struct {
@@ -22,6 +34,7 @@ typedef struct {
     uint64_t first_heard_us, heard_us;
     rival_t rival;    /* its `kin` is KIN_NONE for a process of this member's cluster */
     bool is_proven;   /* the two histories have an ancestor in common */
+    peer_fork_t fork; /* if it is proven */
     bool has_replied; /* it has answered this process, so it was running after this one started */
     uint64_t serving_until_us;  /* its cluster counts as serving until then */
     uint64_t claimed_us;        /* its latest claim, if that said that it serves; otherwise 0 */
@@ -41,6 +54,10 @@ typedef struct {
     uint64_t serving_until_us;  /* if it no longer does, its cluster counts as serving until then */
     uint64_t stranded_until_us; /* it has had no majority, and waits for all voters until then */
     uint64_t waited_us;         /* how much of that wait it has spent since it last served */
+    history_use_t use; /* includes writes that only other members of this cluster have applied */
+    bool is_replaying, is_catching_up; /* as in msg_applied_t */
+    uint64_t contested_until_us;       /* a relative counts as serving its clients until then */
+    bool is_contested;                 /* as last reported */
     peer_stray_t strays[LIMIT_PEER_GUESTS];
     size_t stray_count;
     bool is_gateways_due, is_maintenance_due; /* they have not been sent the latest state */
@@ -65,6 +82,18 @@ bytes_t *claims_encode(peer_t *self, const peer_link_t *link);
  * needs no further handling. */
 bool claims_on_ping(peer_t *self, const peer_frame_t *frame, uint64_t now_us, outbox_t *out);
 
+/* ---- peer_forks.c ---- */
+
+void forks_on_applied(conflicts_t *self, const msg_applied_t *applied);
+/* Records a client write to this member's cluster, unless a later one is known. */
+void forks_note_write(conflicts_t *self, uint64_t written_in, uint64_t written_ms);
+void forks_fill_claim(const peer_t *self, Quoral__PeerClaim *claim);
+/* Records the claim of a proven relative. */
+void forks_note_claim(const peer_t *self, peer_stray_t *stray, const Quoral__PeerClaim *claim,
+                      uint64_t now_us);
+/* Returns whether clients have written to this member's cluster since it and the proven relative forked. */
+bool forks_has_own_writes(const peer_t *self, const peer_stray_t *stray);
+
 /* ---- peer_strays.c ---- */
 
 void conflicts_deinit(conflicts_t *self);
@@ -80,6 +109,8 @@ void strays_report(peer_t *self, uint64_t now_us, outbox_t *out);
 
 /* ---- peer_contacts.c ---- */
 
+/* Returns whether two lists of URLs have an address in common. */
+bool contacts_share_url(slice_t a, slice_t b);
 /* Returns a link to these URLs, whoever listens there, and keeps it for a while. Returns NULL if there are too many. It
  * invalidates pointers to other links. */
 peer_link_t *contacts_open(peer_t *self, slice_t urls, uint64_t now_us, outbox_t *out);

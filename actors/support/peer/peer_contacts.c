@@ -12,7 +12,7 @@ static slice_t cut_address(slice_t *urls)
     return url;
 }
 
-static bool share_url(slice_t a, slice_t b)
+bool contacts_share_url(slice_t a, slice_t b)
 {
     while (a.len > 0) {
         slice_t url = cut_address(&a);
@@ -46,7 +46,7 @@ static bool is_member_at(const peer_t *self, slice_t url)
 {
     for (size_t i = 0; i < self->links.count; i++) {
         const peer_link_t *link = &self->links.items[i];
-        if (link->is_member && share_url(url, bytes_slice(link->urls))) {
+        if (link->is_member && contacts_share_url(url, bytes_slice(link->urls))) {
             return true;
         }
     }
@@ -87,11 +87,12 @@ bool contacts_is_expected_at(const peer_t *self, slice_t urls)
 {
     for (size_t i = 0; i < self->links.count; i++) {
         const peer_link_t *link = &self->links.items[i];
-        if (link->is_member && !link->is_managed && share_url(urls, bytes_slice(link->urls))) {
+        if (link->is_member && !link->is_managed &&
+            contacts_share_url(urls, bytes_slice(link->urls))) {
             return true;
         }
     }
-    return share_url(urls, bytes_slice(self->named_urls));
+    return contacts_share_url(urls, bytes_slice(self->named_urls));
 }
 
 bool peer_needs_link(const peer_t *self, uint64_t member)

@@ -88,9 +88,25 @@ static void send_state(const conflicts_t *self, actor_id_t to, outbox_t *out)
     msg_t *msg = msg_new(MSG_CONFLICT);
     msg->u.conflict = (msg_conflict_t){.own = self->own,
                                        .is_restoring = self->is_restoring,
+                                       .is_contested = self->is_contested,
                                        .others = lines.len ? buf_bytes(&lines) : NULL};
     outbox_put(out, to, &msg);
     buf_deinit(&lines);
+}
+
+/* One stopped member of a relative clears `contested_until_us`, but others may still be serving. */
+static void update_contested(peer_t *self, uint64_t now_us)
+{
+    conflicts_t *state = &self->conflicts;
+    bool is_contested = now_us < state->contested_until_us;
+    if (is_contested) {
+        peer_wake_by(self, state->contested_until_us);
+    }
+    for (size_t i = 0; i < state->stray_count; i++) {
+        is_contested |= state->strays[i].is_proven && now_us < state->strays[i].serving_until_us;
+    }
+    state->is_gateways_due |= is_contested != state->is_contested;
+    state->is_contested = is_contested;
 }
 
 void strays_report(peer_t *self, uint64_t now_us, outbox_t *out)
@@ -113,6 +129,7 @@ void strays_report(peer_t *self, uint64_t now_us, outbox_t *out)
         free(stray->line);
         *stray = state->strays[--state->stray_count];
     }
+    update_contested(self, now_us);
     for (unsigned i = 0; state->is_gateways_due && i < outbox_gateway_count(out); i++) {
         send_state(state, gateway_at(i), out);
     }

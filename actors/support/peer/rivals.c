@@ -21,21 +21,26 @@ kin_t rivals_compare_histories(const history_t *own, const history_t *other)
     return KIN_NONE;
 }
 
-/* Of two clusters that both serve, at most one gets `true`. A recovery counts as complete once it has several voters
- * again. Until then it may be a drill or a mistake. */
+/* Of two clusters that both serve, at most one gets `true`. If neither does, the operator decides. */
 static bool yields_to_relative(const own_state_t *own, const rival_t *rival)
 {
-    if (own->has_several && rival->kin == KIN_ANCESTOR) {
+    if (rival->kin == KIN_ANCESTOR) {
+        /* A forced member whose original is serving is a drill, whatever clients have written to it. */
+        bool is_recovery = own->has_several || (own->has_writes && !rival->is_original);
+        return !is_recovery && (own->is_alone || !own->is_serving);
+    }
+    if (own->has_writes || rival->may_be_drill) {
         return false;
     }
     if (!own->is_serving) {
         return true;
     }
-    if (own->has_several) {
-        return rival->kin == KIN_DESCENDANT && rival->has_several && rival->was_member;
+    if (own->is_alone) {
+        return rival->has_writes || rival->has_several ||
+               (rival->kin == KIN_SIBLING && rival->is_first);
     }
-    return own->is_alone && (rival->has_several || rival->kin == KIN_ANCESTOR ||
-                             (rival->kin == KIN_SIBLING && rival->is_first));
+    return rival->kin == KIN_DESCENDANT &&
+           (rival->has_writes || (own->has_several && rival->has_several && rival->was_member));
 }
 
 /* The rival may be an unrelated deployment, or founders that have lost their disks. Neither may keep a majority that

@@ -22,6 +22,7 @@ typedef struct {
     bool is_alone;     /* it is the only voter */
     bool is_founder;   /* or its cluster does not use --join */
     bool is_empty;     /* no client has written to its cluster */
+    bool has_writes;   /* a client has written to it since it and the rival forked */
 } own_state_t;
 
 /* What it knows about a process of another cluster that is serving. */
@@ -30,6 +31,9 @@ typedef struct {
     bool has_several, is_empty;
     bool is_first;      /* it wins a tie; the two sides agree on this order */
     bool was_member;    /* it has answered under the ID of a member of this cluster */
+    bool has_writes;    /* a client has written to it in a history that this member lacks */
+    bool is_original;   /* it answers under this member's ID at another address in the flags */
+    bool may_be_drill;  /* it has not taken the place of a member of this cluster */
     bool wants_founder; /* it has the same --join, and has reached this member through it */
 } rival_t;
 

@@ -9,6 +9,7 @@
 
 #include "messages/field_numbers.h"
 #include "messages/version.h"
+#include "store/mvcc/meta/history_use.h"
 
 enum { REFUSED_RETRY_US = 200 * 1000 };
 
@@ -220,12 +221,25 @@ static void secure(api_t *self, publish_t *publish)
     }
 }
 
+/* A forced history is dated by its first entry with a timestamp, which must not wait for a client. The leader therefore
+ * sets the version again. Returns 0 or < 0. */
+static int history_is_dated(const api_t *self, bool *is_dated)
+{
+    history_use_t use;
+    int rc = history_use_read(self->view->reader, &use);
+    *is_dated = self->cfg.history.count < 2 || use.id == api_history_id(self);
+    return rc;
+}
+
 static void look(api_t *self, publish_t *publish)
 {
     bool version_set = false;
     int rc = api_refresh_view(self);
     if (rc == 0) {
         rc = version_is_set(self->view->reader, &version_set);
+    }
+    if (rc == 0 && version_set) {
+        rc = history_is_dated(self, &version_set);
     }
     if (rc < 0) {
         api_broken(self, rc);

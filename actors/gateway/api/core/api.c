@@ -100,6 +100,7 @@ api_status_t api_status(const api_t *self)
         .compacted = self->core->compacted,
         .alarms = self->core->alarms,
         .conflict = self->conflict,
+        .is_contested = self->is_contested,
         .is_copying = self->is_copying,
     };
 }
@@ -212,10 +213,11 @@ static void fence(api_t *self)
     }
 }
 
-static void on_conflict(api_t *self, conflict_t own)
+static void on_conflict(api_t *self, const msg_conflict_t *state)
 {
-    self->conflict = own;
-    if (own) {
+    self->conflict = state->own;
+    self->is_contested = state->is_contested;
+    if (state->own) {
         fence(self);
     }
 }
@@ -263,7 +265,7 @@ static void on_message(api_t *self, msg_t *msg)
     case MSG_BEHIND: api_on_behind(self, msg->u.behind); break;
     case MSG_RESTORED: on_restored(self, &msg->u.restored); break;
     case MSG_APPLIED: on_applied(self, &msg->u.applied); break;
-    case MSG_CONFLICT: on_conflict(self, msg->u.conflict.own); break;
+    case MSG_CONFLICT: on_conflict(self, &msg->u.conflict); break;
     case MSG_RESULT: api_on_result(self, &msg->u.result); break;
     case MSG_REJECTED:
     case MSG_OUTCOME_UNKNOWN: api_on_refusal(self, msg->kind, &msg->u.refusal); break;

@@ -41,6 +41,7 @@ struct api {
     bool has_joined;      /* the store has caught up once; never reset */
     bool is_in_repair;    /* the store has diverged and must not be read */
     conflict_t conflict;  /* unless CONFLICT_NONE, clients must not use the store */
+    bool is_contested;    /* as in msg_conflict_t */
     bool is_copying;      /* the newest view is an unfinished copy of etcd */
     bool is_stopping;
     Quoral__Configuration *members; /* as applied; NULL = not known yet */

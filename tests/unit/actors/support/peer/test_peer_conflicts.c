@@ -222,21 +222,76 @@ TEST(two_serving_relatives_never_both_yield)
                               [KIN_DESCENDANT] = KIN_ANCESTOR,
                               [KIN_SIBLING] = KIN_SIBLING};
     for (kin_t kin = KIN_ANCESTOR; kin <= KIN_SIBLING; kin++) {
-        for (unsigned bits = 0; bits < 8; bits++) {
+        for (unsigned bits = 0; bits < 64; bits++) {
             bool several[] = {bits & 1, bits & 2};
+            bool written[] = {bits & 8, bits & 16};
+            bool is_copy = bits & 32;
             unsigned yielding = 0;
             for (int side = 0; side < 2; side++) {
-                const own_state_t own = {
-                    .is_serving = true, .has_several = several[side], .is_alone = !several[side]};
+                const own_state_t own = {.is_serving = true,
+                                         .has_several = several[side],
+                                         .is_alone = !several[side],
+                                         .has_writes = written[side]};
                 const rival_t rival = {.kin = side ? opposite[kin] : kin,
                                        .has_several = several[!side],
                                        .is_first = side == !(bits & 4),
-                                       .was_member = true};
-                yielding += rivals_judge(&own, &rival) != CONFLICT_NONE;
+                                       .was_member = true,
+                                       .has_writes = written[!side],
+                                       .is_original = is_copy,
+                                       .may_be_drill = is_copy};
+                bool yields = rivals_judge(&own, &rival) != CONFLICT_NONE;
+                assert_false(yields && (is_copy ? rival.kin != KIN_ANCESTOR : written[side]));
+                yielding += yields;
             }
-            assert_int_equal(yielding, kin == KIN_SIBLING && several[0] && several[1] ? 0 : 1);
+            bool must_decide = bits < 8 && !(kin == KIN_SIBLING && several[0] && several[1]);
+            assert_in_range(yielding, must_decide, 1);
         }
     }
+}
+
+static uint64_t read_clock_ms(void *context)
+{
+    return *(const uint64_t *)context;
+}
+
+TEST(an_ancestor_keeps_a_write_since_the_fork_although_one_clock_is_ahead)
+{
+    enum { FORK_MS = 100000000, AGE_MS = 60000, AHEAD_MS = 3600000 };
+    for (unsigned bits = 0; bits < 6; bits++) {
+        bool is_later = bits & 1;
+        uint64_t now_ms = FORK_MS + AGE_MS + (bits & 2 ? AHEAD_MS : 0);
+        core_test_t test = start("123", "", ROOT, 0);
+        ((peer_t *)test.core)->cfg.clock =
+            (wall_clock_t){.read_ms = read_clock_ms, .context = &now_ms};
+        sender_t colleague = sender("213", ROOT); /* this member has not applied the write */
+        colleague.claim.written_in = ROOT;
+        colleague.claim.written_ms = is_later ? FORK_MS + 1000 : FORK_MS - 1000;
+        hear(&test, colleague, 1);
+        sender_t survivor = sender("3", CHILD);
+        survivor.claim.route = QUORAL__PEER_CLAIM__ROUTE__NAMED;
+        survivor.claim.tracks_writes = true;
+        survivor.claim.written_in = CHILD;
+        survivor.claim.began_ms = FORK_MS + (bits & 4 ? AHEAD_MS : 0);
+        survivor.claim.age_ms = AGE_MS;
+        hear(&test, survivor, 5);
+        assert_int_equal(seen.stored, is_later ? CONFLICT_NONE : CONFLICT_REMOVED);
+        core_test_end(&test);
+    }
+}
+
+TEST(a_used_copy_yields_only_to_an_original_that_still_has_its_address)
+{
+    core_test_t test = start("1", "", CHILD, ME);
+    msg_t *msg = msg_new(MSG_APPLIED);
+    msg->u.applied.use = (history_use_t){.id = CHILD, .written_in = CHILD, .written_ms = 1};
+    core_test_send(&test, ACTOR_APPLIER, &msg);
+    sender_t original = sender("123", ROOT);
+    hear(&test, original, 5);
+    assert_int_equal(seen.own, CONFLICT_NONE);
+    original.claim.route = QUORAL__PEER_CLAIM__ROUTE__NAMED;
+    hear(&test, original, 5);
+    assert_int_equal(seen.stored, CONFLICT_RIVAL);
+    core_test_end(&test);
 }
 
 TEST(a_member_that_yields_to_a_relative_does_not_campaign_until_that_has_gone)

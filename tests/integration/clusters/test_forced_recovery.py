@@ -1,0 +1,154 @@
+"""The old majority never undoes a forced recovery, and a drill never stops production. The simulator has more cases."""
+
+import signal
+
+import pytest
+
+from clusters.application import native_endpoints
+from clusters.test_conflicts_mixed import IN_CONFLICT, copy_of
+from harness import membership, netns, released, support
+from harness.client import rpc
+from harness.machines import CONFLICT_TIMEOUTS, FORCE, MachineCluster
+from harness.program import Program, python_program
+
+
+@pytest.fixture(autouse=True)
+def open_zeromq_ports(monkeypatch):
+    for name in support.NATIVE_OFF:
+        monkeypatch.delenv(name, raising=False)
+
+
+def found(cluster):
+    cluster.start().check()
+    support.wait_until("the cluster has a history ID", lambda: any(
+        membership.log_has(machine, "starting the cluster's history") for machine in cluster.machines))
+    return cluster.check()
+
+
+def heal(*machines):
+    for machine in machines:
+        machine.node.heal()
+
+
+def recover(cluster, survivor, old):
+    """The old machines lose power, and the survivor lacks their last write."""
+    netns.cut([survivor.node], [machine.node for machine in old])
+    old[0].put(b"/lost")
+    for machine in cluster.machines:
+        machine.power_off()
+    survivor.extra.append(FORCE)
+    cluster.wait_for_write(survivor.start())
+    survivor.extra.remove(FORCE)
+
+
+def start_clients(cluster):
+    """Starts a C and a Python client, which know all machines."""
+    paths = {"c": cluster.site.build.test_program("learning_client"), "python": python_program("learning_client")}
+    clients = [Program(path, ",".join(native_endpoints(cluster)), name,
+                       QUORAL_CREDENTIALS=str(cluster.keys / "root.creds")) for name, path in paths.items()]
+    for client in clients:
+        client.expect("^ready")
+    return clients
+
+
+def count(machine, prefix):
+    return machine.insist("KV/Range", rpc.RangeRequest(key=prefix, range_end=prefix + b"\xff")).count
+
+
+@pytest.mark.parametrize("voters", [3, pytest.param(1, marks=pytest.mark.hunt)])
+def test_old_machines_that_boot_before_their_uplink_yield(site, voters):
+    cluster = MachineCluster(site, "a", voters, site.new_secret())
+    if voters == 1:
+        cluster.add("standby")
+    *old, survivor = found(cluster).machines
+    lease = old[0].insist("Lease/LeaseGrant", rpc.LeaseGrantRequest(TTL=5)).ID
+    old[0].call("KV/Put", rpc.PutRequest(key=b"/leased", lease=lease))
+    recover(cluster, survivor, old)
+    survivor.power_off()
+    cluster.start()
+    support.wait_until("the lease expires, which is no client write", lambda: count(old[0], b"/leased") == 0,
+                       interval=0.2)
+    heal(*cluster.machines)
+    for machine in old:
+        membership.ends(machine, membership.REMOVED)
+    cluster.check_data([survivor])
+
+
+@pytest.mark.hunt
+def test_both_sides_keep_their_writes_and_their_clients(site):
+    cluster = found(MachineCluster(site, "a", 3, site.new_secret()))
+    *old, survivor = cluster.machines
+    recover(cluster, survivor, old)
+    clients = start_clients(cluster)
+    for client in clients:  # until the two sides have met, nothing keeps a client from failing over
+        client.signal(signal.SIGSTOP)
+    cluster.start()
+    old[0].put(b"/later")
+    heal(*cluster.machines)
+    survivor.wait_for_report_of(*old)
+    for machine in old:
+        machine.wait_for_report_of(survivor)
+    for client in clients:
+        client.signal(signal.SIGCONT)
+
+    survivor.shut_down()
+    cluster.write_for(CONFLICT_TIMEOUTS, [])
+    cluster.check_data([survivor.start()])
+    for machine in old:
+        machine.shut_down()
+    cluster.start().write_for(CONFLICT_TIMEOUTS, [survivor])
+    survivor.put(b"/app/after")
+    for client in clients:
+        client.expect(r"^change \d+ /app/after\n")
+        assert "restored or replaced" not in client.read()
+    assert all(count(machine, b"/later") == 1 for machine in old)
+
+    for machine in old:
+        machine.shut_down()
+        machine.run("reset")
+    cluster.start().check(allow_conflicts=True)
+
+
+@pytest.mark.hunt
+@pytest.mark.parametrize("earlier", ["old machines", "recovery"])
+def test_recovery_outlasts_the_previous_version(site, earlier):
+    """Either the old machines run 0.19.4, or the survivor did while clients wrote to it."""
+    cluster = MachineCluster(site, "a", 3, site.new_secret())
+    *old, survivor = cluster.machines
+    for machine in old if earlier == "old machines" else [survivor]:
+        machine.binary = released.version("0.19.4").server
+    recover(found(cluster), survivor, old)
+    survivor.shut_down()
+    survivor.binary = site.build.server
+    cluster.start()
+    old[0].keys()
+    heal(*cluster.machines)
+    if earlier == "recovery":
+        membership.ends(old[0], membership.REMOVED)
+    else:
+        survivor.wait_for_report_of(*old)
+        cluster.write_for(CONFLICT_TIMEOUTS, [])
+    cluster.check_data([survivor])
+
+
+@pytest.mark.hunt
+def test_drill_does_not_stop_an_idle_cluster_that_restarts(site):
+    cluster = found(MachineCluster(site, "a", 3, site.new_secret()))
+    *majority, original = cluster.machines
+    cluster.shut_down()
+    drill = copy_of(cluster, original, FORCE)
+    drill.start().put(b"drill")
+    for machine in majority:
+        machine.start()
+    for machine in majority:
+        machine.wait_for_report_of(drill)
+    cluster.write_for(CONFLICT_TIMEOUTS, [])
+    clients = start_clients(cluster)
+    for machine in majority:  # the clients must be able to reconnect, too
+        machine.shut_down()
+        machine.start().wait_for_report_of(drill)
+    majority[0].put(b"/app/after")
+    for client in clients:
+        client.expect(r"^change \d+ /app/after\n")
+    cluster.start().check(allow_conflicts=True)
+    drill.wait_for_log(IN_CONFLICT)
