@@ -47,6 +47,7 @@ typedef struct {
     const bytes_t *named_urls; /* of the others in --join or --initial-cluster; borrowed, or NULL */
     conflict_t conflict;       /* as recorded in the data directory */
     bool has_run;              /* an earlier process of this member has seen an election */
+    uint64_t unsettled_ms;     /* the latest timestamp beyond the log's commit index, or 0 */
     wall_clock_t clock;
     uint64_t heartbeat_us, election_timeout_us;
 } peer_cfg_t;

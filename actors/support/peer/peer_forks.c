@@ -108,7 +108,9 @@ bool forks_has_own_writes(const peer_t *self, const peer_stray_t *stray)
     if (stray->rival.kin != KIN_DESCENDANT) {
         return is_only_in(use->written_in, &self->history, &fork->history);
     }
-    return (fork->began_ms != 0 && use->written_ms > fork->began_ms) ||
-           (fork->local_began_ms != 0 &&
-            entry_time_unix_ms(use->written_ms) > fork->local_began_ms);
+    /* The log may end with an acknowledged write whose commit it has not recorded. Only an election can tell. */
+    uint64_t unsettled_ms = self->conflicts.is_catching_up ? self->cfg.unsettled_ms : 0;
+    uint64_t written_ms = unsettled_ms > use->written_ms ? unsettled_ms : use->written_ms;
+    return (fork->began_ms != 0 && written_ms > fork->began_ms) ||
+           (fork->local_began_ms != 0 && entry_time_unix_ms(written_ms) > fork->local_began_ms);
 }
