@@ -210,7 +210,7 @@ static bool has_own_address(char *const *urls, size_t count, int64_t end_ms)
     return is_own;
 }
 
-/* Needs evidence: the cluster answers, is not that of the local member, and has no member at an address of this machine. */
+/* Needs evidence: the cluster answers, is not the local member's, and has no member on this machine. */
 static bool is_other_cluster(const local_search_t *self)
 {
     grpc_client_t *client = product_connect_any(

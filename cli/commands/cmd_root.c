@@ -38,6 +38,7 @@ static const command_t *const commands[] = {
     &command_lease,
     &command_member,
     &command_snapshot,
+    &command_backup,
     &command_make_mirror,
     &command_lock,
     &command_elect,

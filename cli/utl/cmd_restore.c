@@ -9,6 +9,7 @@
 #include "messages/limits.h"
 #include "net/bootstrap.h"
 #include "net/resolver_shell.h"
+#include "store/etcd/backup_reader.h"
 #include "store/etcd/etcd_wal.h"
 #include "store/etcd/file_status.h"
 #include "store/etcd/history.h"
@@ -18,6 +19,8 @@
 #define DEFAULT_CLUSTER "default=http://localhost:2380"
 
 static const flag_def_t restore_flags[] = {
+    {"at", 0, FLAG_STRING, "",
+     "restore the keys as they were at this time, such as 2027-01-05T14:03:00Z"},
     {"bump-revision", 0, FLAG_INT, "0",
      "raise the revision by this amount above the snapshot's; requires --mark-compacted"},
     {"data-dir", 0, FLAG_STRING, "", "data directory to create; defaults to NAME.etcd"},
@@ -50,7 +53,7 @@ typedef struct {
     const char *path;
     char *database; /* the database inside `path` if that is a directory, or NULL */
     snapshot_file_t file;
-    bolt_t bolt;
+    backup_reader_t backup;
     urls_t peer_urls;
     bootstrap_t bootstrap;
     import_cfg_t import;
@@ -121,7 +124,7 @@ static char *check_log(const restore_job_t *self)
 {
     uint64_t applied = 0;
     etcd_wal_t log;
-    char *error = etcd_applied(&self->bolt, &applied);
+    char *error = etcd_applied(&self->backup.chain.bolt, &applied);
     if (error) {
         return error;
     }
@@ -150,12 +153,39 @@ static char *check_file(restore_job_t *self)
         }
         return error;
     }
-    if (snapshot_file_database(&self->file, &self->bolt, &error)) {
+    if (snapshot_file_database(&self->file, &self->backup.chain.bolt, &error)) {
         return error;
     }
     error = self->database ? check_log(self) : NULL;
-    error = error ? error : file_check(&self->bolt);
+    error = error ? error : file_check(&self->backup.chain.bolt);
     return error;
+}
+
+/* Other directories are taken for etcd's data directories. */
+static bool has_chains(const char *path)
+{
+    catalog_t catalog;
+    free(catalog_read(&catalog, path));
+    bool has_any = catalog.count > 0;
+    catalog_deinit(&catalog);
+    return has_any;
+}
+
+static char *open_moment(restore_job_t *self)
+{
+    const flags_t *flags = &self->cli->flags;
+    moment_t at = {.revision = self->import.revision};
+    bool has_at = flags_changed(flags, "at");
+    if (flags_bool(flags, "skip-hash-check") || (has_at && at.revision)) {
+        return xstrdup("--at excludes --revision and --skip-hash-check; a continuous backup is "
+                       "always verified");
+    }
+    self->backup = (backup_reader_t){.needs_hash = true, .chain.progress = self->cli->err};
+    char *error = has_at ? moment_parse(flags_string(flags, "at"), &at) : NULL;
+    error = error ? error : backup_reader_open(&self->backup, self->path, at);
+    self->import.revision = self->backup.revision;
+    self->import.newest = self->backup.newest;
+    return error ? error : file_check(&self->backup.chain.bolt);
 }
 
 /* ---- restoring ---- */
@@ -163,7 +193,7 @@ static char *check_file(restore_job_t *self)
 static char *fill(void *context, kv_t *kv)
 {
     restore_job_t *self = context;
-    return import_database(&self->bolt, &self->import, kv, &self->imported);
+    return import_chain(&self->backup.chain, &self->import, kv, &self->imported);
 }
 
 static void print_summary(const restore_job_t *self, const char *data_dir)
@@ -228,15 +258,16 @@ static int run_restore(cli_t *cli, const strings_t *args)
                                      .bump = (uint64_t)flags_int(flags, "bump-revision"),
                                      .disables_auth = flags_bool(flags, "disable-auth")}};
     char *error = read_members(&self);
-    if (!error) {
+    if (!error && (flags_changed(flags, "at") || has_chains(self.path))) {
+        error = open_moment(&self);
+    } else if (!error) {
         self.database = utl_database_in(self.path);
         code = utl_open(cli, self.path, &self.file);
+        error = code ? NULL : check_file(&self);
     }
-    if (!error && code == EXIT_DONE) {
-        error = check_file(&self);
-        error = error ? error : restore(&self);
-        snapshot_file_close(&self.file);
-    }
+    error = error || code ? error : restore(&self);
+    backup_chain_close(&self.backup.chain);
+    snapshot_file_close(&self.file);
     free(self.database);
     bootstrap_deinit(&self.bootstrap);
     urls_deinit(&self.peer_urls);
@@ -245,7 +276,7 @@ static int run_restore(cli_t *cli, const strings_t *args)
 
 const command_t command_restore_dir = {
     .name = "restore",
-    .arguments = "<snapshot file or etcd data directory>",
+    .arguments = "<snapshot file, continuous backup or etcd data directory>",
     .summary = "Creates a data directory for a new cluster from a snapshot file",
     .text =
         "Creates the data directory for one member of a new cluster, from a snapshot file\n"

@@ -22,19 +22,13 @@ static const command_t command_completion = COMMAND_COMPLETION("quoralutl");
 
 /* In etcdutl's order, which determines the order of suggestions. */
 static const command_t *const commands[] = {
-    &command_defrag_dir,
-    &command_snapshot_file,
-    &command_hashkv,
-    &command_verify,
-    &command_salvage,
-    &command_clear_conflict,
-    &command_init,
-    &command_certificates,
-    &command_version,
-    &command_completion,
-    &command_options,
-    &command_help,
-    NULL,
+    &command_defrag_dir,     &command_snapshot_file,
+    &command_hashkv,         &command_backup_files,
+    &command_verify,         &command_salvage,
+    &command_clear_conflict, &command_init,
+    &command_certificates,   &command_version,
+    &command_completion,     &command_options,
+    &command_help,           NULL,
 };
 
 static const command_t root = {

@@ -20,6 +20,7 @@ char *utl_refuse_backup(const char *path);
 
 extern const command_t command_defrag_dir;
 extern const command_t command_snapshot_file;
+extern const command_t command_backup_files;
 extern const command_t command_restore_dir; /* snapshot restore */
 extern const command_t command_hashkv;
 extern const command_t command_verify;

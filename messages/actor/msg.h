@@ -10,6 +10,7 @@
 #include "messages/actor/actor_id.h"
 #include "messages/actor/application.h"
 #include "messages/actor/kinds.h"
+#include "messages/actor/msg_export.h"
 #include "messages/actor/lease_change.h"
 #include "messages/behind.h"
 #include "messages/errors.h"
@@ -204,15 +205,6 @@ typedef struct {
 typedef struct {
     shared_t *changes; /* a key_usage_t (messages/peer/key_usage.h) */
 } msg_key_usage_t;
-/* The store as etcd's file, in pieces. The first EXPORT of an id chooses what is in it: all that is applied then. Each
- * asks for a piece, until one was the last. */
-typedef struct {
-    uint64_t id;      /* of the export, chosen by who asks; grows */
-    bool is_over;     /* EXPORT: nothing more is wanted; EXPORTED: this is the end */
-    bytes_t *bytes;   /* EXPORTED: whole blocks of LIMIT_EXPORT_BLOCK_BYTES, but at the end */
-    uint64_t total;   /* EXPORTED: bytes of the file without its hash, which follows it */
-    int64_t revision; /* EXPORTED: of the store */
-} msg_export_t;
 /* What the hashes of all members say about their stores. */
 typedef enum {
     AGREEMENT_OPEN,       /* too little is known, or a repair is not over: ask again */

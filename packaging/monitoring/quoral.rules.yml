@@ -18,6 +18,14 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: the newest backup is {{ $value | humanizeDuration }} old"
 
+      # Members forget the last report when they restart, so the rule remembers it for a day.
+      - alert: QuoralBackupNotCopied
+        expr: time() - max by (job, cluster) (max_over_time(quoral_backup_copied_seconds[1d]) > 0) > 300
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }}: the last copy of the continuous backup is {{ if gt $value 1e9 }}missing{{ else }}{{ $value | humanizeDuration }} old{{ end }}"
+
       - alert: QuoralInConflict
         expr: quoral_in_conflict == 1
         for: 1m

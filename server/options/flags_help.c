@@ -76,7 +76,7 @@ void flags_print_usage(buf_t *out)
         "  quorald [flags]\n"
         "    Start a server.\n"
         "\n"
-        "  quorald restore <snapshot file> [--keep-revision] [flags]\n"
+        "  quorald restore <snapshot file or directory> [--at <time or revision>] [--keep-revision] [flags]\n"
         "    Restore a cluster on one stopped founder, and exit. The revision is raised, so that\n"
         "    watchers reload, unless you pass --keep-revision.\n"
         "\n"

@@ -28,6 +28,7 @@ void options_deinit(options_t *self)
     free(self->notes);
     free(self->file);
     free(self->restore_file);
+    free(self->restore_at);
     free(self->refuses_new);
     for (size_t i = 0; i < self->log.output_count; i++) {
         free(self->log.outputs[i]);

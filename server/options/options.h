@@ -87,6 +87,7 @@ typedef struct {
 typedef struct {
     options_action_t action;
     char *restore_file;   /* for OPTIONS_RESTORE */
+    char *restore_at;     /* likewise; NULL for the latest moment */
     bool keeps_revision;  /* likewise */
     char host_name[256];  /* an input of options_parse: with --join, the default of --name */
     option_note_t *notes; /* in order; with exit code 1, the last one is the error */

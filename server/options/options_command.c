@@ -1,5 +1,6 @@
 /* The commands `restore FILE`, `reset` and `recover`. They exist only on the command line, so that no setting can
  * repeat them at a later start. */
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/xalloc.h"
@@ -16,6 +17,14 @@ bool options_take_command_word(options_t *self, const char *word)
     }
     if (self->action == OPTIONS_RESTORE && strcmp(word, "--keep-revision") == 0) {
         self->keeps_revision = true;
+        return true;
+    }
+    /* The value of --at is empty until the next word has been taken. */
+    bool is_value = self->restore_at && !*self->restore_at && word[0] != '-';
+    bool has_value = strncmp(word, "--at=", strlen("--at=")) == 0;
+    if (self->action == OPTIONS_RESTORE && (is_value || has_value || strcmp(word, "--at") == 0)) {
+        free(self->restore_at);
+        self->restore_at = xstrdup(is_value ? word : word + strlen("--at") + has_value);
         return true;
     }
     if (self->action == OPTIONS_RESTORE && !self->restore_file && word[0] != '-') {

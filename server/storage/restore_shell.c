@@ -11,6 +11,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/big_endian.h"
 #include "base/time/clock_shell.h"
 #include "base/xalloc.h"
 #include "messages/version.h"
@@ -18,9 +19,9 @@
 #include "server/security/node_secret_shell.h"
 #include "server/storage/restore_report.h"
 #include "store/data_dir/data_dir_reset.h"
+#include "store/etcd/backup_reader.h"
 #include "store/etcd/file_status.h"
 #include "store/etcd/import.h"
-#include "store/etcd/snapshot_file.h"
 #include "store/io/dir.h"
 
 /* The new revision must exceed all that clients have seen, including those after an earlier restore of the same backup.
@@ -31,8 +32,8 @@ enum { US_PER_REVISION = 10 };
 
 typedef struct {
     const options_t *options;
-    snapshot_file_t file;
-    bolt_t bolt;
+    backup_reader_t backup;
+    uint8_t identity[BACKUP_HASH_BYTES]; /* equal when the same command is repeated */
     import_cfg_t import;
     imported_t imported;
     node_secret_t secret;
@@ -76,20 +77,26 @@ static char *check_member(const options_t *options)
 
 static char *read_backup(restore_command_t *self)
 {
-    char *error = NULL;
-    if (snapshot_file_check_hash(&self->file, &error) != 0 ||
-        snapshot_file_database(&self->file, &self->bolt, &error) != 0) {
-        char *text = xasprintf(
-            "%s is not an intact snapshot, so nothing was changed: %s", self->options->restore_file,
-            self->file.hash.len ? error : "it lacks the checksum that `snapshot save` appends");
+    const options_t *options = self->options;
+    moment_t at = {0};
+    char *error = options->restore_at ? moment_parse(options->restore_at, &at) : NULL;
+    error = error ? error : backup_reader_open(&self->backup, options->restore_file, at);
+    if (error) {
+        char *text = xasprintf("nothing was changed: %s", error);
         free(error);
         return text;
+    }
+    self->import.revision = self->backup.revision;
+    self->import.newest = self->backup.newest;
+    memcpy(self->identity, self->backup.chain.hash.data, sizeof self->identity);
+    if (options->restore_at) {
+        write_be(self->identity, at.time_ms | (uint64_t)at.revision, sizeof(uint64_t));
     }
     int64_t revision = ((int64_t)clock_unix_us() - REVISION_EPOCH_US) / US_PER_REVISION;
     if (!self->options->keeps_revision) {
         self->import.clock_revision = revision > 1 ? revision : 1;
     }
-    return file_check(&self->bolt);
+    return file_check(&self->backup.chain.bolt);
 }
 
 /* ---- the data directory ---- */
@@ -170,7 +177,7 @@ static char *replace_data(const options_t *options, data_dir_reset_cfg_t cfg)
 static char *fill(void *context, kv_t *kv)
 {
     restore_command_t *self = context;
-    char *error = import_database(&self->bolt, &self->import, kv, &self->imported);
+    char *error = import_chain(&self->backup.chain, &self->import, kv, &self->imported);
     if (!error && restore_report_credentials(kv_latest(kv), self->secret.shared,
                                              (uint64_t)time(NULL), &self->credentials) != 0) {
         error = xstrdup("the users in the backup cannot be read; use another backup");
@@ -192,10 +199,10 @@ static char *create_member(restore_command_t *self)
         .configuration = configuration,
         .fill = fill,
         .context = self};
-    char *error =
-        replace_data(options, (data_dir_reset_cfg_t){.restore = &restore,
-                                                     .backup = self->file.hash,
-                                                     .has_auth = &self->imported.has_auth});
+    char *error = replace_data(
+        options, (data_dir_reset_cfg_t){.restore = &restore,
+                                        .backup = slice(self->identity, sizeof self->identity),
+                                        .has_auth = &self->imported.has_auth});
     bytes_unref(&configuration);
     return error;
 }
@@ -222,24 +229,22 @@ static void print_summary(const restore_command_t *self)
              : "Start the member as usual.");
 }
 
-/* The file is opened first, because it may be readable only by root. */
+/* The backup is opened first, because it may be readable only by root. */
 static char *run_restore(const options_t *options)
 {
-    restore_command_t self = {.options = options};
+    restore_command_t self = {.options = options,
+                              .backup = {.needs_hash = true, .chain.progress = stderr}};
     char *error = check_member(options);
-    if (error || snapshot_file_open(&self.file, io_posix(), options->restore_file, &error) != 0) {
-        return error;
-    }
-    error = restore_shell_become_owner(options->data_dir);
-    error = error ? error : node_secret_init(&self.secret, options);
     error = error ? error : read_backup(&self);
+    error = error ? error : restore_shell_become_owner(options->data_dir);
+    error = error ? error : node_secret_init(&self.secret, options);
     error = error ? error : create_member(&self);
     if (!error) {
         print_summary(&self);
     }
     buf_deinit(&self.credentials);
     node_secret_deinit(&self.secret);
-    snapshot_file_close(&self.file);
+    backup_chain_close(&self.backup.chain);
     return error;
 }
 

@@ -1,1 +1,1 @@
-quoral_library(etcd_files mvcc PkgConfig::CRYPTO)
+quoral_library(etcd_files mvcc PkgConfig::CRYPTO PkgConfig::LZ4)

@@ -13,6 +13,9 @@ typedef struct etcd_export etcd_export_t;
 
 /* `reader` must belong to a snapshot that outlives the export, and `head` must be that snapshot's. */
 etcd_export_t *etcd_export_new(const kv_reader_t *reader, const mvcc_head_t *head);
+/* Makes the file a response of Native/Backup, whose request arrived at `time_ms`. Call it before the first step. */
+void etcd_export_for_follower(etcd_export_t *self, int64_t after, uint64_t leases_digest,
+                              uint64_t time_ms);
 void etcd_export_destroy(etcd_export_t **self_p);
 typedef struct {
     size_t rows;  /* approximate limit on rows read per step */
@@ -25,3 +28,6 @@ int etcd_export_step(etcd_export_t *self, export_budget_t budget)
 buf_t *etcd_export_out(etcd_export_t *self);
 /* Returns the file's size without the hash, or 0 during the first pass. */
 uint64_t etcd_export_bytes(const etcd_export_t *self);
+/* Sets *id to the store's history ID, or to 0 if it has none yet. Returns 0 or < 0. */
+int etcd_export_history_id(const kv_reader_t *reader, uint64_t *id)
+    __attribute__((warn_unused_result));

@@ -23,8 +23,12 @@
 enum { REVISION_MAX_BITS = 62 };
 #define REVISION_MAX ((int64_t)1 << REVISION_MAX_BITS)
 
-typedef struct {
-    const bolt_t *file;
+typedef struct etcd_import etcd_import_t;
+typedef char *(*take_fn)(etcd_import_t *self, const backup_row_t *row);
+
+struct etcd_import {
+    const backup_chain_t *chain;
+    take_fn take;
     const import_cfg_t *cfg;
     kv_t *kv;
     mvcc_t *mvcc;
@@ -32,7 +36,7 @@ typedef struct {
     int64_t compacted;
     uint32_t checksum; /* of everything loaded so far */
     imported_t *out;
-} etcd_import_t;
+};
 
 static char *store_error(const etcd_import_t *self, int rc)
 {
@@ -54,7 +58,7 @@ static void sum_number(etcd_import_t *self, uint64_t number)
     self->checksum = crc32c(self->checksum, bytes, sizeof bytes);
 }
 
-static void sum_row(etcd_import_t *self, const bolt_row_t *row)
+static void sum_row(etcd_import_t *self, const backup_row_t *row)
 {
     sum_number(self, row->key.len);
     sum_number(self, row->value.len);
@@ -72,21 +76,16 @@ static int write_restore_id(etcd_import_t *self)
 
 /* ---- rows of a bucket ---- */
 
-typedef char *(*take_fn)(etcd_import_t *self, const bolt_row_t *row);
+static char *visit_row(void *context, const backup_row_t *row)
+{
+    etcd_import_t *self = context;
+    return self->take(self, row);
+}
 
-/* Calls `take` for each row. A missing bucket is treated as empty. */
 static char *each_row(etcd_import_t *self, const char *bucket, take_fn take)
 {
-    bolt_cursor_t cursor;
-    bolt_row_t row;
-    int rc = bolt_find(self->file, bucket, &cursor);
-    while (rc == 0 && (rc = bolt_next(&cursor, &row)) == 0) {
-        char *error = row.is_bucket ? xstrdup(BOLT_DAMAGED) : take(self, &row);
-        if (error) {
-            return error;
-        }
-    }
-    return rc == BOLT_END ? NULL : xstrdup(BOLT_DAMAGED);
+    self->take = take;
+    return backup_chain_rows(self->chain, bucket, visit_row, self);
 }
 
 static char *row_error(const char *bucket, slice_t key, const char *what)
@@ -114,7 +113,24 @@ static bool parse_change(slice_t wire, mvcc_load_change_t *change)
                                  kv.mod_revision == change->main && kv.version >= 1);
 }
 
-static char *take_change(etcd_import_t *self, const bolt_row_t *row)
+/* A key's lease may have ended between the wanted revision and the backup. The key then has a later change, unlike one
+ * that had lost its lease before. The lease is granted again, so that the key expires instead of becoming permanent. */
+static char *revive_lease(etcd_import_t *self, slice_t later_change)
+{
+    enum { TTL_S = 1 };
+    slice_t key = {0};
+    int64_t granted = 0;
+    int rc = etcd_key_of(later_change, &key) && key.len
+                 ? mvcc_load_attach(self->mvcc, key, TTL_S, &granted)
+                 : 0;
+    if (granted) {
+        self->out->leases++;
+        sum_number(self, (uint64_t)granted);
+    }
+    return rc ? store_error(self, rc) : NULL;
+}
+
+static char *take_change(etcd_import_t *self, const backup_row_t *row)
 {
     etcd_revision_t place;
     char *error = etcd_revision_check(row->key, &place);
@@ -125,8 +141,10 @@ static char *take_change(etcd_import_t *self, const bolt_row_t *row)
     bool is_duplicate = place.main == self->latest && place.sub == self->latest_sub;
     self->latest = place.main;
     self->latest_sub = place.sub;
-    bool is_later = self->cfg->revision && place.main > self->cfg->revision;
-    if (is_later || row->value.len == 0) { /* --bump-revision leaves an empty row */
+    if (self->cfg->revision && place.main > self->cfg->revision) {
+        return revive_lease(self, row->value);
+    }
+    if (row->value.len == 0) { /* --bump-revision leaves an empty row */
         return NULL;
     }
     mvcc_load_change_t change = {
@@ -156,7 +174,7 @@ static int take_checkpoint(etcd_import_t *self, int64_t id, int64_t remaining_s)
     return mvcc_lease_checkpoint(self->mvcc, id, LOAD_INDEX, &remaining_s);
 }
 
-static char *take_lease(etcd_import_t *self, const bolt_row_t *row)
+static char *take_lease(etcd_import_t *self, const backup_row_t *row)
 {
     wire_field_t field;
     slice_t rest = row->value;
@@ -185,49 +203,49 @@ static char *take_lease(etcd_import_t *self, const bolt_row_t *row)
     return written(self, rc);
 }
 
-static char *take_user(etcd_import_t *self, const bolt_row_t *row)
+static char *take_user(etcd_import_t *self, const backup_row_t *row)
 {
     sum_row(self, row);
     return written(self, mvcc_auth_put(self->mvcc, AUTH_USER, row->key, row->value));
 }
 
-static char *take_role(etcd_import_t *self, const bolt_row_t *row)
+static char *take_role(etcd_import_t *self, const backup_row_t *row)
 {
     sum_row(self, row);
     return written(self, mvcc_auth_put(self->mvcc, AUTH_ROLE, row->key, row->value));
 }
 
-static int read_auth(const bolt_t *file, auth_state_t *state)
+static char *read_auth(void *context, const backup_row_t *row)
 {
-    slice_t value = {0};
-    *state = (auth_state_t){0};
-    int rc = bolt_get(file, ETCD_AUTH, slice_str("authEnabled"), &value);
-    state->is_enabled = rc == 0 && value.len == 1 && value.data[0] == 1;
-    rc = rc == BOLT_MALFORMED ? rc : bolt_get(file, ETCD_AUTH, slice_str("authRevision"), &value);
-    if (rc == 0 && value.len == sizeof state->revision) {
-        state->revision = read_be(value.data, sizeof state->revision);
+    auth_state_t *state = context;
+    if (slice_equal(row->key, slice_str("authEnabled"))) {
+        state->is_enabled = row->value.len == 1 && row->value.data[0] == 1;
+    } else if (slice_equal(row->key, slice_str("authRevision")) &&
+               row->value.len == sizeof state->revision) {
+        state->revision = read_be(row->value.data, sizeof state->revision);
     }
-    return rc == BOLT_MALFORMED ? rc : 0;
+    return NULL;
 }
 
 static char *take_auth(etcd_import_t *self)
 {
-    auth_state_t state;
-    if (read_auth(self->file, &state)) {
-        return xstrdup(BOLT_DAMAGED);
+    auth_state_t state = {0};
+    char *error = backup_chain_rows(self->chain, ETCD_AUTH, read_auth, &state);
+    if (error) {
+        return error;
     }
     state.is_enabled = state.is_enabled && !self->cfg->disables_auth;
     self->out->has_auth = state.is_enabled;
     sum_number(self, state.is_enabled);
     sum_number(self, state.revision);
-    char *error = written(self, mvcc_auth_set_state(self->mvcc, &state));
+    error = written(self, mvcc_auth_set_state(self->mvcc, &state));
     error = error ? error : each_row(self, ETCD_AUTH_USERS, take_user);
     return error ? error : each_row(self, ETCD_AUTH_ROLES, take_role);
 }
 
 /* NOSPACE alarms are dropped, because the new members check their own disks. Other alarms concern the data, so they
  * stay until an operator clears them. */
-static char *take_alarm(etcd_import_t *self, const bolt_row_t *row)
+static char *take_alarm(etcd_import_t *self, const backup_row_t *row)
 {
     alarm_t alarm;
     if (alarm_parse(row->key, &alarm)) {
@@ -249,7 +267,8 @@ static char *take_alarm(etcd_import_t *self, const bolt_row_t *row)
 static char *read_compacted(etcd_import_t *self)
 {
     int64_t wanted = self->cfg->revision;
-    char *error = etcd_compacted(self->file, &self->compacted);
+    char *error = etcd_compacted(&self->chain->bolt, &self->compacted);
+    self->compacted = self->chain->compacted ? self->chain->compacted : self->compacted;
     if (!error && wanted && wanted < self->compacted) {
         error = xasprintf("revision %" PRId64
                           " has been compacted: the file's history begins at %" PRId64,
@@ -268,10 +287,11 @@ static char *set_revisions(etcd_import_t *self)
                          " is a future revision: the file's history ends at %" PRId64,
                          self->cfg->revision, latest);
     }
+    out->revision = self->cfg->revision ? self->cfg->revision : latest;
+    latest = self->cfg->newest > latest ? self->cfg->newest : latest;
     if (latest > REVISION_MAX || self->cfg->bump > (uint64_t)(REVISION_MAX - latest)) {
         return xasprintf("the new revision would exceed %" PRId64, REVISION_MAX);
     }
-    out->revision = self->cfg->revision ? self->cfg->revision : latest;
     out->compacted = self->compacted;
     if (self->cfg->bump) {
         out->revision = out->compacted = latest + (int64_t)self->cfg->bump;
@@ -314,7 +334,12 @@ static char *end(etcd_import_t *self)
 
 char *import_database(const bolt_t *file, const import_cfg_t *cfg, kv_t *kv, imported_t *out)
 {
-    etcd_import_t self = {.file = file, .cfg = cfg, .kv = kv, .out = out};
+    return import_chain(&(backup_chain_t){.bolt = *file}, cfg, kv, out);
+}
+
+char *import_chain(const backup_chain_t *chain, const import_cfg_t *cfg, kv_t *kv, imported_t *out)
+{
+    etcd_import_t self = {.chain = chain, .cfg = cfg, .kv = kv, .out = out};
     *out = (imported_t){0};
     char *error = read_compacted(&self);
     if (error || mvcc_new(&self.mvcc, kv, &error)) {

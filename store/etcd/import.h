@@ -2,11 +2,12 @@
  * batches, so memory use does not depend on the file's size. Pure apart from writing the store. */
 #pragma once
 
-#include "store/etcd/bolt_read.h"
+#include "store/etcd/backup_chain.h"
 #include "store/mvcc/mvcc.h"
 
 typedef struct {
     int64_t revision; /* import the history only up to this revision; 0 for all */
+    int64_t newest;   /* clients may have seen this revision, so a raised one must exceed it too */
     uint64_t bump;    /* if positive, add this to the revision and mark it as compacted */
     int64_t
         clock_revision; /* if positive, raise the revision to this, compact, and end all locks */
@@ -25,4 +26,7 @@ typedef struct {
 
 /* Returns NULL, or an error message that the caller frees. After an error, the store must be discarded. */
 char *import_database(const bolt_t *file, const import_cfg_t *cfg, kv_t *kv, imported_t *out)
+    __attribute__((warn_unused_result));
+/* Like import_database, with the increments that follow it. */
+char *import_chain(const backup_chain_t *chain, const import_cfg_t *cfg, kv_t *kv, imported_t *out)
     __attribute__((warn_unused_result));

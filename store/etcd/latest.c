@@ -3,80 +3,62 @@
 #include <stdlib.h>
 
 #include "base/xalloc.h"
-#include "store/etcd/rows.h"
-
-/* One change of a key under the prefix. */
-typedef struct {
-    native_kv_t kv;
-    etcd_revision_t place;
-} key_change_t;
 
 typedef struct {
-    key_change_t *items;
-    size_t count, capacity;
-} key_changes_t;
+    slice_t prefix;
+    int64_t revision;
+    row_map_t *rows;
+} latest_reader_t;
 
 void etcd_latest_deinit(etcd_latest_t *self)
 {
     free(self->items);
+    row_map_deinit(&self->rows);
     *self = (etcd_latest_t){0};
 }
 
-static int take(key_changes_t *self, slice_t prefix, const bolt_row_t *row)
+char *etcd_change_read(const backup_row_t *row, etcd_revision_t *place, native_kv_t *kv)
 {
-    key_change_t change;
-    if (row->is_bucket || !etcd_revision_parse(row->key, &change.place)) {
-        return BOLT_MALFORMED;
-    }
-    if (row->value.len == 0) { /* --bump-revision leaves an empty row */
-        return 0;
-    }
-    if (native_kv_read(row->value, &change.kv) || change.kv.key.len == 0) {
-        return BOLT_MALFORMED;
-    }
-    if (slice_starts_with(change.kv.key, prefix)) {
-        self->items = xgrow(self->items, &self->capacity, self->count + 1, sizeof *self->items);
-        self->items[self->count++] = change;
-    }
-    return 0;
+    *kv = (native_kv_t){0};
+    bool is_valid = etcd_revision_parse(row->key, place) &&
+                    (row->value.len == 0 || (native_kv_read(row->value, kv) == 0 && kv->key.len));
+    return is_valid ? NULL : xstrdup(BOLT_DAMAGED);
 }
 
-static int compare_numbers(int64_t a, int64_t b)
+static char *take(void *context, const backup_row_t *row)
 {
-    return a < b ? -1 : a > b;
+    const latest_reader_t *self = context;
+    etcd_revision_t place = {0};
+    native_kv_t kv;
+    char *error = etcd_change_read(row, &place, &kv);
+    if (error || !kv.key.len || place.main > self->revision ||
+        !slice_starts_with(kv.key, self->prefix)) {
+        return error;
+    }
+    if (place.is_delete) {
+        row_map_remove(self->rows, kv.key);
+    } else {
+        row_map_put(self->rows, kv.key, row->value);
+    }
+    return NULL;
 }
 
-static int compare(const void *a, const void *b)
-{
-    const key_change_t *left = a;
-    const key_change_t *right = b;
-    int order = slice_compare(left->kv.key, right->kv.key);
-    order = order ? order : compare_numbers(left->place.main, right->place.main);
-    return order ? order : compare_numbers(left->place.sub, right->place.sub);
-}
-
-char *etcd_latest_read(const bolt_t *file, slice_t prefix, etcd_latest_t *out)
+char *etcd_latest_read(const backup_chain_t *chain, slice_t prefix, int64_t revision,
+                       etcd_latest_t *out)
 {
     *out = (etcd_latest_t){0};
-    key_changes_t history = {0};
-    bolt_cursor_t cursor;
-    bolt_row_t row;
-    int rc = bolt_find(file, ETCD_KEY, &cursor);
-    while (rc == 0 && (rc = bolt_next(&cursor, &row)) == 0) {
-        rc = take(&history, prefix, &row);
+    char *error =
+        backup_chain_rows(chain, ETCD_KEY, take, &(latest_reader_t){prefix, revision, &out->rows});
+    if (error) {
+        etcd_latest_deinit(out);
+        return error;
     }
-    if (rc == BOLT_END && history.count) {
-        qsort(history.items, history.count, sizeof *history.items, compare);
-        out->items = xcalloc(history.count, sizeof *out->items);
+    size_t count = 0;
+    map_row_t *rows = row_map_sorted(&out->rows, prefix, &count);
+    out->items = xcalloc(count + 1, sizeof *out->items);
+    for (size_t i = 0; i < count; i++) {
+        out->count += native_kv_read(rows[i].value, &out->items[out->count]) == 0;
     }
-    for (size_t i = 0; rc == BOLT_END && i < history.count; i++) {
-        const key_change_t *change = &history.items[i];
-        bool is_last =
-            i + 1 == history.count || !slice_equal(change->kv.key, history.items[i + 1].kv.key);
-        if (is_last && !change->place.is_delete) {
-            out->items[out->count++] = change->kv;
-        }
-    }
-    free(history.items);
-    return rc == BOLT_END ? NULL : xstrdup(BOLT_DAMAGED);
+    free(rows);
+    return NULL;
 }

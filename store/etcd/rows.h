@@ -13,3 +13,6 @@
 #define ETCD_MEMBERS         "members"
 #define ETCD_MEMBERS_REMOVED "members_removed"
 #define ETCD_META            "meta"
+/* Quoral's own buckets, which etcd ignores (docs/internals/backups.md). */
+#define QUORAL_BUCKET  "quoral"
+#define QUORAL_DETAILS "quoral_details"

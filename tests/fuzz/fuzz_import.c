@@ -99,7 +99,8 @@ static void compare_latest(const kv_reader_t *reader, const bolt_t *file)
     mvcc_head_t head;
     etcd_latest_t latest;
     int rc = mvcc_head(reader, &head);
-    char *error = etcd_latest_read(file, slice(NULL, 0), &latest);
+    char *error =
+        etcd_latest_read(&(backup_chain_t){.bolt = *file}, slice(NULL, 0), INT64_MAX, &latest);
     assert(rc == 0 && !error);
     mvcc_range_t range = {.interval = {slice("", 1), slice("", 1)}};
     buf_t out = {0};

@@ -81,7 +81,7 @@ MAY_INCLUDE = {
     "cli": CLI - {"cli"} | {"net/zmtp"},
     "cli/service/render": FLOOR | {"client"},
     "cli/service": CLI | {"cli/service/render", "net/http"},
-    "cli/commands": CLI | {ETCD, "cli/service", "net/http", "net/zmtp"},
+    "cli/commands": CLI | {IO, ETCD, "cli/service", "net/http", "net/zmtp"},
     # `quoralutl salvage` replays the log with the applier.
     "cli/utl": CLI | {IO, WAL, KV, MVCC, MIGRATE, DATA_DIR, ETCD, "net/zmtp", "actors/applier"},
     "cli/utl/man": CLI | {"cli/commands", "cli/utl"},
@@ -150,6 +150,7 @@ MAY_INCLUDE_WITHIN = {
         "console": {"."},
         "migrate": {"."},
         "auth": {".", "cluster"},
+        "backup": {".", "cluster"},
         "performance": {".", "leases"},
     },
 }

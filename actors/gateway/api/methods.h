@@ -194,6 +194,11 @@ typedef enum {
       AUTH, api_on_callers, .check_read = api_callers_check_read, .read = api_callers_read) \
     X(NATIVE_MIGRATE, "quoral.Native", "Migrate", RPC_UNARY, NEEDS_ROOT, decode_empty, \
       KV, api_on_migrate, .read = api_migrate_read) \
+    X(NATIVE_BACKUP, "quoral.Native", "Backup", RPC_SERVER_STREAM, NEEDS_ROOT, decode_empty, \
+      MAINTENANCE, api_on_backup, .read = api_backup_read, .sent = api_snapshot_sent, \
+      .destroy = api_snapshot_destroy) \
+    X(NATIVE_BACKUP_COPIED, "quoral.Native", "BackupCopied", RPC_UNARY, NEEDS_ROOT, decode_empty, \
+      MAINTENANCE, api_on_backup_copied) \
     X(NATIVE_MEMBER, "quoral.Native", "Member", RPC_UNARY, NEEDS_USER, decode_empty, \
       STATUS, api_on_native_member, .for_learners = true, .while_joining = true, .in_repair = true, .in_conflict = true)
 /* clang-format on */

@@ -3,7 +3,6 @@
 #include <assert.h>
 #include <errno.h>
 #include <inttypes.h>
-#include <membership.pb-c.h>
 #include <openssl/evp.h>
 #include <stdlib.h>
 #include <string.h>
@@ -316,24 +315,6 @@ static void check_piece(backup_t *self, uint64_t now_us, outbox_t *out)
 
 /* ---- catching up with the cluster ---- */
 
-/* Sets *id to 0 if the cluster has not drawn one. Returns 0 or < 0. */
-static int read_history_id(const kv_reader_t *reader, uint64_t *id)
-{
-    kv_value_t row = {0};
-    int rc = mvcc_meta_get(reader, MVCC_META_MEMBERS, &row);
-    if (rc < 0) {
-        return rc;
-    }
-    Quoral__Configuration *members = quoral__configuration__unpack(NULL, row.len, row.data);
-    kv_value_deinit(&row);
-    if (!members) {
-        return KV_ECORRUPT;
-    }
-    *id = members->n_history ? members->history[members->n_history - 1] : 0;
-    quoral__configuration__free_unpacked(members, NULL);
-    return 0;
-}
-
 static void ask_for_read_index(backup_t *self, outbox_t *out)
 {
     if (!self->has_read_index && !self->is_asking) {
@@ -363,7 +344,7 @@ static void catch_up(backup_t *self, uint64_t now_us, outbox_t *out)
     mvcc_head_t head;
     bool differs = false;
     if (mvcc_head(reader, &head) || repairs_is_diverged(reader, &differs) ||
-        read_history_id(reader, &self->history_id)) {
+        etcd_export_history_id(reader, &self->history_id)) {
         fail(self, "the store cannot be read", 0, now_us, out);
         return;
     }

@@ -34,7 +34,7 @@ void export_on_request(keeper_t *self, const msg_t *msg)
     if (!export) {
         export = find(self, msg->from, 0);
         assert(export); /* each gateway opens at most LIMIT_EXPORTS */
-        *export = (export_t){.from = msg->from, .id = request->id};
+        *export = (export_t){.from = msg->from, .id = request->id, .increment = request->increment};
         export->piece_bytes =
             memory_fraction(self->cfg.memory, KEEPER_PIECE_PARTS, LIMIT_EXPORT_PIECE_BYTES);
     }
@@ -83,6 +83,11 @@ static int read_rows(export_t *export, shared_t *store)
     int rc = export->file ? 0 : view_open(&export->view, store);
     if (rc == 0 && !export->file) {
         export->file = etcd_export_new(export->view.reader, &export->view.head);
+        const msg_increment_t *increment = &export->increment;
+        if (increment->time_ms) {
+            etcd_export_for_follower(export->file, increment->after, increment->leases_digest,
+                                     increment->time_ms);
+        }
     }
     export_budget_t budget = {.rows = LIMIT_HASH_SLICE_ROWS, .bytes = export->piece_bytes};
     rc = rc ? rc : etcd_export_step(export->file, budget);

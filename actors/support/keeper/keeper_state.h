@@ -129,6 +129,7 @@ typedef struct {
     keeper_view_t view;
     etcd_export_t *file; /* NULL: not begun */
     size_t piece_bytes;
+    msg_increment_t increment;
 } export_t;
 /* The gRPC gateways share LIMIT_EXPORTS, but the end of one's export may arrive after the start of another's. */
 enum { EXPORTS = GATEWAYS_MAX * LIMIT_EXPORTS };

@@ -249,6 +249,18 @@ static void put_backup(const maintenance_t *self, buf_t *out)
     buf_deinit(&backup);
 }
 
+/* Each gateway keeps the last report that it has received. */
+static void put_copied(const maintenance_t *self, buf_t *out)
+{
+    const metrics_t *blocks = self->overview.stats.blocks;
+    uint64_t latest_s = 0;
+    for (size_t i = 0; blocks && i < ACTOR_COUNT + self->overview.stats.extra_gateways; i++) {
+        uint64_t copied_s = metrics_get(&blocks[i], METRIC_BACKUP_COPIED);
+        latest_s = copied_s > latest_s ? copied_s : latest_s;
+    }
+    buf_field_u64(out, PB_NATIVE_MEMBER_OVERVIEW_COPIED_MS, latest_s * MS_PER_S);
+}
+
 /* The ID is a string, because JSON readers round 64-bit numbers. */
 static void put_history(const Quoral__Configuration *members, buf_t *out)
 {
@@ -333,6 +345,7 @@ bytes_t *maintenance_own_overview(const maintenance_t *self, uint64_t now_us)
     if (self->cfg.makes_backups) {
         put_backup(self, &out);
     }
+    put_copied(self, &out);
     put_own_problems(self, &out);
     put_certificates(self, now_us + unix_offset_us, &out);
     put_credentials(self, now_us + unix_offset_us, &out);

@@ -244,6 +244,22 @@ static void print_missing_voters(FILE *out, const Quoral__OverviewResponse *answ
     }
 }
 
+static void print_copied(FILE *out, const Quoral__OverviewResponse *answer)
+{
+    const Quoral__MemberOverview *latest = NULL;
+    for (size_t i = 0; i < answer->n_members; i++) {
+        if (answer->members[i]->copied_ms > (latest ? latest->copied_ms : 1000)) {
+            latest = answer->members[i];
+        }
+    }
+    if (latest && latest->copied_ms <= latest->now_ms) {
+        char age[GO_DURATION_BYTES];
+        go_format_duration((int64_t)((latest->now_ms - latest->copied_ms) / 1000) * 1000000000,
+                           age);
+        (void)fprintf(out, "The last copy of the continuous backup is %s old.\n", age);
+    }
+}
+
 static void print(cli_t *cli, const Quoral__OverviewResponse *answer)
 {
     static const row_t titles = {"NAME",    "ROLE",     "VERSION",   "LAG",      "SIZE",
@@ -263,6 +279,7 @@ static void print(cli_t *cli, const Quoral__OverviewResponse *answer)
         print_problems(cli->out, answer, i);
     }
     print_missing_voters(cli->out, answer);
+    print_copied(cli->out, answer);
     free(rows);
 }
 

@@ -23,40 +23,21 @@ static void fill_page(backup_keys_t *self)
     }
 }
 
-/* The hash is optional, because a copy of snap/db has none. */
-static char *read_file(backup_keys_t *self, FILE *err, const char *path, slice_t prefix)
-{
-    char *error = NULL;
-    bolt_t bolt;
-    if (snapshot_file_open(&self->file, io_posix(), path, &error)) {
-        return error;
-    }
-    if (snapshot_file_has_partial_hash(&self->file)) {
-        hint_partial_hash(err, path);
-    }
-    if (self->file.hash.len && snapshot_file_check_hash(&self->file, &error)) {
-        hint_changed_file(err, path);
-        return error;
-    }
-    if (snapshot_file_database(&self->file, &bolt, &error)) {
-        return error;
-    }
-    return etcd_latest_read(&bolt, prefix, &self->latest);
-}
-
-int backup_keys_read(backup_keys_t *self, cli_t *cli, const char *path, const char *prefix)
+int backup_keys_read(backup_keys_t *self, cli_t *cli, const char *path, const char *prefix,
+                     moment_t at)
 {
     *self = (backup_keys_t){.page = ETCDSERVERPB__RANGE_RESPONSE__INIT};
-    char *error = read_file(self, cli->err, path, slice_str(prefix));
-    if (error) {
-        bool names_it = strstr(error, path) != NULL;
-        int code =
-            cli_fail(cli, EXIT_ERROR, "%s%s%s", names_it ? "" : path, names_it ? "" : ": ", error);
-        free(error);
-        return code;
+    backup_reader_t backup = {.chain.progress = cli->err};
+    char *error = backup_reader_open(&backup, path, at);
+    if (!error && snapshot_file_has_partial_hash(&backup.chain.full)) {
+        hint_partial_hash(cli->err, path);
     }
+    error =
+        error ? error
+              : etcd_latest_read(&backup.chain, slice_str(prefix), backup.revision, &self->latest);
+    backup_chain_close(&backup.chain);
     fill_page(self);
-    return EXIT_DONE;
+    return cli_report(cli, EXIT_ERROR, error);
 }
 
 void backup_keys_end(backup_keys_t *self)
@@ -64,5 +45,4 @@ void backup_keys_end(backup_keys_t *self)
     free(self->page.kvs);
     free(self->kvs);
     etcd_latest_deinit(&self->latest);
-    snapshot_file_close(&self->file);
 }

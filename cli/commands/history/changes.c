@@ -76,7 +76,7 @@ int changes_read(cli_t *cli, const changes_query_t *wanted, int64_t *complete_p)
         (void)fprintf(
             cli->err,
             "Warning: changes may be missing, because the history before revision %" PRId64
-            " has been compacted\n",
+            " has been compacted; --from reads a backup\n",
             self.compacted);
     }
     buf_deinit(&subscription);

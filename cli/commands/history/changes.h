@@ -24,3 +24,7 @@ typedef struct changes {
  * revision up to which the history is complete. Returns 0, or prints the error and returns an exit code. */
 int changes_read(cli_t *cli, const changes_query_t *wanted, int64_t *complete_p)
     __attribute__((warn_unused_result));
+/* Like changes_read, from a backup. With `through`, it reads only that revision. Without it, previous values have only
+ * their length, so that they need not be kept in memory. */
+int changes_read_backup(cli_t *cli, const changes_query_t *wanted, const char *path)
+    __attribute__((warn_unused_result));

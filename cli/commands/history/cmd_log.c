@@ -2,7 +2,6 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 #include "base/time/clock_shell.h"
 #include "base/text/go_quote.h"
@@ -11,12 +10,15 @@
 #include "cli/commands/commands.h"
 #include "cli/print/json.h"
 #include "base/time/time_units.h"
+#include "store/etcd/backup_catalog.h"
 
 static const flag_def_t log_flags[] = {
     {"prefix", 0, FLAG_STRING, "",
      "show all keys with this prefix instead of one key; \"\" means all keys"},
     {"since", 0, FLAG_DURATION, "0s",
      "show only changes newer than this; 0s shows the whole history"},
+    {"from", 0, FLAG_STRING, "",
+     "read this snapshot file or continuous backup instead of the cluster"},
     {0},
 };
 
@@ -65,19 +67,6 @@ static void print_json(const log_printer_t *self, const Quoral__PositionedEvent 
 
 /* ---- text output ---- */
 
-static void print_time(FILE *out, uint64_t time_ms)
-{
-    time_t seconds = (time_t)(time_ms / MS_PER_S);
-    struct tm parts;
-    char text[32];
-    if (time_ms == 0 || !gmtime_r(&seconds, &parts) ||
-        strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%S", &parts) == 0) {
-        fputs("-", out);
-    } else {
-        fprintf(out, "%s.%03uZ", text, (unsigned)(time_ms % MS_PER_S));
-    }
-}
-
 /* Prints an untrusted name. It is quoted if it could be mistaken for several columns or lines. */
 static void print_name(FILE *out, const char *name)
 {
@@ -105,7 +94,7 @@ static void print_line(const log_printer_t *self, const Quoral__PositionedEvent 
     const Mvccpb__Event *event = change->event;
     const Quoral__Details *details = change->details;
     char *key = go_quoted(event->kv->key.data, event->kv->key.len);
-    print_time(out, details ? details->time_ms : 0);
+    fputs(moment_time(details ? details->time_ms : 0).text, out);
     fprintf(out, " %" PRId64 " ", change->position->revision);
     print_name(out, details ? details->user : "");
     fputc(' ', out);
@@ -148,7 +137,8 @@ static int run_log(cli_t *cli, const strings_t *args)
     if (args->n + has_prefix != 1 || since_ns < 0) {
         return cli_fail(cli, EXIT_BAD_ARGS, "log requires either a key or --prefix");
     }
-    int code = cli_connect(cli);
+    bool has_backup = flags_changed(&cli->flags, "from");
+    int code = has_backup ? cli_choose_printer(cli, false) : cli_connect(cli);
     if (code != EXIT_DONE) {
         return code;
     }
@@ -165,7 +155,8 @@ static int run_log(cli_t *cli, const strings_t *args)
                               .since_ms = self.since_ms ? self.since_ms : CHANGES_ALL_TIME,
                               .on_change = on_change,
                               .context = &self};
-    code = changes_read(cli, &wanted, NULL);
+    code = has_backup ? changes_read_backup(cli, &wanted, flags_string(&cli->flags, "from"))
+                      : changes_read(cli, &wanted, NULL);
     return code ? code : printer_flush(&cli->printer);
 }
 

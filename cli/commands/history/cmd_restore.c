@@ -14,7 +14,8 @@
 static const flag_def_t restore_flags[] = {
     {"prefix", 0, FLAG_STRING, "", "restore the keys with this prefix; \"\" means all keys"},
     {"rev", 0, FLAG_INT, "0", "restore the keys to their state at this revision"},
-    {"from", 0, FLAG_STRING, "", "restore the keys from this snapshot file"},
+    {"from", 0, FLAG_STRING, "", "restore the keys from this snapshot file or continuous backup"},
+    {"at", 0, FLAG_STRING, "", "with --from: restore the keys to their state at this time"},
     {"dry-run", 0, FLAG_BOOL, "false", "show the changes without making them"},
     {0},
 };
@@ -158,10 +159,10 @@ static int plan_from_revision(key_restore_t *self, const char *prefix, int64_t r
     return plan(self, prefix, &then);
 }
 
-static int plan_from_backup(key_restore_t *self, const char *prefix, const char *path)
+static int plan_from_backup(key_restore_t *self, const char *prefix, const char *path, moment_t at)
 {
     backup_keys_t backup;
-    int code = backup_keys_read(&backup, self->cli, path, prefix);
+    int code = backup_keys_read(&backup, self->cli, path, prefix, at);
     if (code == EXIT_DONE) {
         key_pages_t then;
         key_pages_borrow(&then, &backup.page);
@@ -179,18 +180,22 @@ static int run_restore(cli_t *cli, const strings_t *args)
     const char *backup = flags_string(&cli->flags, "from");
     int64_t revision = flags_int(&cli->flags, "rev");
     if (args->n != 0 || !flags_changed(&cli->flags, "prefix") || revision < 0 ||
-        (revision != 0) == (backup[0] != 0)) {
+        (revision == 0 && backup[0] == 0)) {
         return cli_fail(
             cli, EXIT_BAD_ARGS,
             "restore requires --prefix and either --rev or --from, and takes no arguments");
     }
-    int code = restore_call_connect(cli);
+    moment_t at = {.revision = revision};
+    char *error = !flags_changed(&cli->flags, "at") ? NULL
+                  : revision                        ? xstrdup("--at and --rev exclude each other")
+                             : moment_parse(flags_string(&cli->flags, "at"), &at);
+    int code = error ? cli_report(cli, EXIT_BAD_ARGS, error) : restore_call_connect(cli);
     if (code != EXIT_DONE) {
         return code;
     }
     key_restore_t run = {.cli = cli, .request = QUORAL__RESTORE_REQUEST__INIT};
-    code = revision ? plan_from_revision(&run, prefix, revision)
-                    : plan_from_backup(&run, prefix, backup);
+    code = *backup ? plan_from_backup(&run, prefix, backup, at)
+                   : plan_from_revision(&run, prefix, revision);
     if (code == EXIT_DONE && run.bytes > LIMIT_RESTORE_BYTES) {
         code = cli_fail(cli, EXIT_ERROR,
                         "the changes total %zu MiB, but one restore is limited to %d MiB: restore "
@@ -214,7 +219,8 @@ const command_t command_restore = {
         "prefix in the meantime.\n\n"
         "To restore a whole cluster, use \"quoralutl snapshot restore\".\n\n"
         "  restore --prefix /app/ --rev 4711 --dry-run\n"
-        "  restore --prefix /app/ --from backup.db",
+        "  restore --prefix /app/ --from backup.db\n"
+        "  restore --prefix /app/ --from backups --at 2027-01-05T14:03:00Z",
     .group = GROUP_KV,
     .is_own = true,
     .flags = restore_flags,

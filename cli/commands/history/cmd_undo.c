@@ -6,7 +6,7 @@
 
 #include "base/text/go_quote.h"
 #include "base/text/go_value.h"
-#include "base/containers/table.h"
+#include "base/containers/row_map.h"
 #include "base/xalloc.h"
 #include "cli/commands/history/changes.h"
 #include "cli/commands/commands.h"
@@ -16,6 +16,7 @@
 
 static const flag_def_t undo_flags[] = {
     {"prefix", 0, FLAG_STRING, "", "undo only the changes to keys with this prefix"},
+    {"from", 0, FLAG_STRING, "", "read the revision from this snapshot file or continuous backup"},
     {"dry-run", 0, FLAG_BOOL, "false", "show the changes without making them"},
     {0},
 };
@@ -29,6 +30,8 @@ typedef struct {
     bool has_unknown;   /* a key's previous value has been compacted */
     char *changed;      /* first key that has changed since, quoted; or NULL */
     int64_t changed_in; /* revision of that change */
+    const char *backup; /* NULL if the cluster has the revision */
+    row_map_t written;  /* with a backup: the values that the revision left */
 } undo_t;
 
 static Quoral__RestoredKey *find(const undo_t *self, slice_t key)
@@ -48,6 +51,11 @@ static void on_undone(void *context, const Quoral__PositionedEvent *change)
     undo_t *self = context;
     const Mvccpb__KeyValue *key = change->event->kv;
     const Mvccpb__KeyValue *before = change->event->prev_kv;
+    if (self->backup && change->event->type == MVCCPB__EVENT__EVENT_TYPE__PUT) {
+        row_map_put(&self->written, kv_slice(key->key), kv_slice(key->value));
+    } else if (self->backup) {
+        row_map_remove(&self->written, kv_slice(key->key));
+    }
     if (change->position->revision != self->revision || find(self, kv_slice(key->key))) {
         return;
     }
@@ -114,7 +122,9 @@ static int read_revision(undo_t *self)
                               .on_change = on_undone,
                               .context = self};
     int code = check_revision(self);
-    code = code ? code : changes_read(self->cli, &wanted, NULL);
+    code = code           ? code
+           : self->backup ? changes_read_backup(self->cli, &wanted, self->backup)
+                          : changes_read(self->cli, &wanted, NULL);
     if (code == EXIT_DONE && self->request.n_changes == 0) {
         code = cli_fail(self->cli, EXIT_ERROR,
                         "revision %" PRId64 " did not change any matching key", self->revision);
@@ -151,6 +161,34 @@ static int check_later_changes(undo_t *self, const char *prefix)
     return code;
 }
 
+/* The cluster may have compacted the later changes, so each key must still be as the revision left it. Comparing the
+ * values also detects the backup of another cluster. */
+static int check_current_keys(undo_t *self, const char *prefix)
+{
+    key_pages_t now;
+    key_pages_begin(&now, self->cli, prefix, 0);
+    for (size_t i = 0; i < self->request.n_changes && !now.code && !self->changed; i++) {
+        slice_t key = kv_slice(self->request.changes[i]->key);
+        const map_row_t *left = row_map_find(&self->written, key);
+        const Mvccpb__KeyValue *kv = NULL;
+        while ((kv = key_pages_key(&now)) && slice_compare(kv_slice(kv->key), key) < 0) {
+            key_pages_advance(&now);
+        }
+        kv = kv && slice_equal(kv_slice(kv->key), key) ? kv : NULL;
+        bool is_same = kv && left ? kv->mod_revision == self->revision &&
+                                        slice_equal(kv_slice(kv->value), left->value)
+                                  : !kv && !left;
+        self->changed = is_same ? NULL : go_quoted(key.data, key.len);
+    }
+    int code = now.code;
+    self->request.unchanged_since = now.range.revision;
+    key_pages_end(&now);
+    return code || !self->changed
+               ? code
+               : cli_fail(self->cli, EXIT_ERROR, "%s has changed since, so nothing was undone",
+                          self->changed);
+}
+
 static int check_size(const undo_t *self)
 {
     enum {
@@ -168,7 +206,7 @@ static int check_size(const undo_t *self)
 
 static int revert(undo_t *self, const char *prefix)
 {
-    int code = check_later_changes(self, prefix);
+    int code = self->backup ? check_current_keys(self, prefix) : check_later_changes(self, prefix);
     code = code ? code : check_size(self);
     if (code != EXIT_DONE || flags_bool(&self->cli->flags, "dry-run")) {
         return code;
@@ -204,7 +242,9 @@ static int run_undo(cli_t *cli, const strings_t *args)
         return code;
     }
     undo_t self = {.cli = cli, .revision = revision, .request = QUORAL__RESTORE_REQUEST__INIT};
+    self.backup = flags_changed(&cli->flags, "from") ? flags_string(&cli->flags, "from") : NULL;
     code = undo(&self);
+    row_map_deinit(&self.written);
     restore_call_deinit(&self.request);
     free(self.changed);
     table_deinit(&self.keys);

@@ -59,6 +59,15 @@ void mvcc_rows_lengths_only(mvcc_rows_t *self)
     self->lengths_only = true;
 }
 
+void mvcc_rows_start_at(mvcc_rows_t *self, int64_t revision)
+{
+    self->is_started = self->is_complete = true;
+    self->log = kv_iter_new(self->reader);
+    mvcc_key_log(&self->key, (mvcc_position_t){.main = revision});
+    self->log->ops->seek(self->log, buf_slice(&self->key));
+    kv_iter_scan(self->log);
+}
+
 static int begin(mvcc_rows_t *self)
 {
     int rc = mvcc_compaction_passed(self->reader, &self->passed);
@@ -192,7 +201,9 @@ static int take_logged(mvcc_rows_t *self, mvcc_position_t at, size_t *rows_left,
                         .key = logged.key,
                         .kv = logged.kv,
                         .has_superseded = logged.has_superseded,
-                        .superseded = place_of(logged.superseded)};
+                        .superseded = place_of(logged.superseded),
+                        .time_ms = logged.time_ms,
+                        .author = logged.author};
     if (logged.is_delete) {
         buf_clear(&self->kv);
         buf_field_bytes(&self->kv, PB_KEY_VALUE_KEY, logged.key);

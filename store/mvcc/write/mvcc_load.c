@@ -92,6 +92,24 @@ int mvcc_load_change(mvcc_t *self, const mvcc_load_change_t *change)
     return rc ? rc : write_change(self, change, is_attached);
 }
 
+int mvcc_load_attach(mvcc_t *self, slice_t key, int64_t ttl_s, int64_t *granted)
+{
+    kv_value_t value = {0};
+    mvcc_record_t record = {0};
+    int rc = self->has_unattached
+                 ? mvcc_get_revisions(overlay_reader(self->overlay), key, &value, &record)
+                 : KV_ABSENT;
+    kv_value_deinit(&value);
+    if (rc || record.lease == 0) {
+        return rc < 0 ? rc : 0;
+    }
+    rc = mvcc_lease_grant(self, record.lease, ttl_s);
+    *granted = rc == 0 ? record.lease : 0;
+    mvcc_key_attached(&self->key, record.lease, key);
+    overlay_put(self->overlay, buf_slice(&self->key), slice(NULL, 0));
+    return rc < 0 ? rc : mvcc_load_write(self);
+}
+
 void mvcc_load_drop_lease(mvcc_t *self, int64_t id)
 {
     mvcc_key_lease(&self->key, id);

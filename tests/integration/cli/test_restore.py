@@ -111,5 +111,5 @@ def test_keys_are_restored_from_a_snapshot_of_etcd(client, ctl, seed, directory)
         file.seek(10000)
         file.write(b"damage")
     done = ctl.run("restore", "--prefix=/a/", "--from=" + path)
-    assert done.returncode == 1 and "backup.db: " in done.stderr
+    assert done.returncode == 1 and "backup.db is not an intact snapshot" in done.stderr
     assert client.status().header.revision == revision

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "actors/gateway/api/maintenance/maintenance_private.h"
+#include "base/wire.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
 #include "messages/remedies.h"
@@ -98,19 +99,24 @@ static const char *remedy_of(const alarm_t *alarm, bool has_member)
                : "Writes are refused. Only `quoralctl alarm disarm` clears this alarm.";
 }
 
+static void append_problem(slice_t what, const char *remedy, buf_t *fields)
+{
+    buf_t problem = {0};
+    buf_field_bytes(&problem, PB_NATIVE_PROBLEM_WHAT, what);
+    buf_field_bytes(&problem, PB_NATIVE_PROBLEM_REMEDY, slice_str(remedy));
+    buf_field_bytes(fields, PB_NATIVE_MEMBER_OVERVIEW_PROBLEMS, buf_slice(&problem));
+    buf_deinit(&problem);
+}
+
 static void append_alarm(const alarm_t *alarm, bool has_member, buf_t *fields)
 {
     buf_t what = {0};
-    buf_t problem = {0};
     alarm_describe(&what, alarm);
     if (!has_member) {
         buf_printf(&what, " (for member %" PRIx64 ", which is not in the cluster)",
                    alarm->member_id);
     }
-    buf_field_bytes(&problem, PB_NATIVE_PROBLEM_WHAT, buf_slice(&what));
-    buf_field_bytes(&problem, PB_NATIVE_PROBLEM_REMEDY, slice_str(remedy_of(alarm, has_member)));
-    buf_field_bytes(fields, PB_NATIVE_MEMBER_OVERVIEW_PROBLEMS, buf_slice(&problem));
-    buf_deinit(&problem);
+    append_problem(buf_slice(&what), remedy_of(alarm, has_member), fields);
     buf_deinit(&what);
 }
 
@@ -134,6 +140,24 @@ static void append_unreported_alarms(api_t *self, uint64_t member_id, bool is_mi
         }
     }
     alarms_deinit(&alarms);
+}
+
+/* The follower may report to only some of the members, so the latest report counts. */
+static void append_outdated_copy(const api_t *self, const msg_overview_t *overview, buf_t *fields)
+{
+    enum { AGE_MAX_MS = 300000 };
+    uint64_t latest_ms = 0;
+    for (size_t i = 0; i < overview->count; i++) {
+        uint64_t copied_ms =
+            wire_get_u64(bytes_slice(overview->items[i].text), PB_NATIVE_MEMBER_OVERVIEW_COPIED_MS);
+        latest_ms = copied_ms > latest_ms ? copied_ms : latest_ms;
+    }
+    if (latest_ms && latest_ms + AGE_MAX_MS < wall_clock_ms(&self->cfg.tokens.clock)) {
+        append_problem(slice_str("the continuous backup has no copy from the last five minutes"),
+                       "Read the output of `quoralctl backup follow`. If you have retired it, "
+                       "restart the members one at a time.",
+                       fields);
+    }
 }
 
 static void append_overview_fields(api_t *self, const Quoral__ConfigurationMember *member,
@@ -179,6 +203,9 @@ static void append_member(api_t *self, const Quoral__ConfigurationMember *member
         buf_field_bytes(out, PB_NATIVE_TOP_RESPONSE_MEMBERS, buf_slice(&fields));
     } else {
         append_overview_fields(self, member, &item, &fields);
+        if (member->id == self->cfg.member_id) {
+            append_outdated_copy(self, overview, &fields);
+        }
         buf_field_bytes(out, PB_NATIVE_OVERVIEW_RESPONSE_MEMBERS, buf_slice(&fields));
     }
     buf_deinit(&fields);

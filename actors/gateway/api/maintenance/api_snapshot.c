@@ -2,6 +2,8 @@
  * only requested when the client has read most of the previous ones, so a slow client uses little memory. As in etcd,
  * it does keep a view of the store open. */
 #include "actors/gateway/api/maintenance/maintenance_private.h"
+#include "base/time/time_units.h"
+#include "base/wire.h"
 #include "messages/field_numbers.h"
 #include "messages/version.h"
 
@@ -26,16 +28,15 @@ static void release_export(const api_t *self)
     }
 }
 
-/* As in etcd, only the client's own deadline limits the call. */
-void api_on_snapshot(api_t *self, call_t *call, request_t *request)
+/* Fails the call and returns NULL if the member cannot send a snapshot. */
+static api_export_t *begin_export(api_t *self, call_t *call)
 {
-    (void)request;
     if (self->is_copying) { /* a cluster restored from it would accept writes */
         api_fail(self, call, API_COPYING);
-        return;
+        return NULL;
     }
     if (!api_may_keep(self, call, LIMIT_EXPORT_PIECE_BYTES + LIMIT_EXPORT_UNSENT_BYTES)) {
-        return;
+        return NULL;
     }
     maintenance_service_t *service = call->service;
     for (size_t i = 0; i < LIMIT_EXPORTS; i++) {
@@ -43,11 +44,60 @@ void api_on_snapshot(api_t *self, call_t *call, request_t *request)
         if (export->id == 0 && reserve_export(self)) {
             *export = (api_export_t){.id = ++service->last_export_id, .call = call};
             call->state = export;
-            api_clear_timeout(self, call);
-            return;
+            return export;
         }
     }
     api_finish(self, call, GRPC_RESOURCE_EXHAUSTED, too_many);
+    return NULL;
+}
+
+/* As in etcd, only the client's own deadline limits the call. */
+void api_on_snapshot(api_t *self, call_t *call, request_t *request)
+{
+    (void)request;
+    if (begin_export(self, call)) {
+        api_clear_timeout(self, call);
+    }
+}
+
+void api_on_backup(api_t *self, call_t *call, request_t *request)
+{
+    api_export_t *export = begin_export(self, call);
+    if (export) {
+        slice_t fields = bytes_slice(request->message);
+        uint64_t now_ms = wall_clock_ms(&self->cfg.tokens.clock);
+        export->state = EXPORT_READING;
+        export->increment = (msg_increment_t){
+            .after = (int64_t)wire_get_u64(fields, PB_NATIVE_BACKUP_REQUEST_AFTER),
+            .leases_digest = wire_get_u64(fields, PB_NATIVE_BACKUP_REQUEST_LEASES_DIGEST),
+            .time_ms = now_ms ? now_ms : 1};
+        api_read_soon(self, call, false);
+    }
+}
+
+/* The keeper opens its view after this read, so the file has every write that was acknowledged before the request. */
+void api_backup_read(api_t *self, call_t *call)
+{
+    api_export_t *export = call->state;
+    if (self->is_copying) {
+        api_fail(self, call, API_COPYING);
+        return;
+    }
+    export->state = EXPORT_NEW;
+    api_clear_timeout(self, call);
+    api_flush_snapshots(self, call->service);
+}
+
+/* A time in the future would hide a later failure of the follower. */
+void api_on_backup_copied(api_t *self, call_t *call, request_t *request)
+{
+    uint64_t now_ms = wall_clock_ms(&self->cfg.tokens.clock);
+    uint64_t time_ms =
+        wire_get_u64(bytes_slice(request->message), PB_NATIVE_BACKUP_COPIED_REQUEST_TIME_MS);
+    uint64_t time_s = (time_ms < now_ms ? time_ms : now_ms) / MS_PER_S;
+    metrics_set(self->metrics, METRIC_BACKUP_COPIED, time_s ? time_s : 1);
+    bytes_t *response = bytes_new(NULL, 0);
+    api_answer(self, call, &response);
 }
 
 void api_snapshot_destroy(api_t *self, call_t *call)
@@ -56,13 +106,15 @@ void api_snapshot_destroy(api_t *self, call_t *call)
     if (export) {
         release_export(self);
         export->call = NULL;
+        export->state = export->state == EXPORT_READING ? EXPORT_NEW : export->state;
     }
 }
 
 static void ask(api_t *self, api_export_t *export)
 {
     msg_t *msg = msg_new(MSG_EXPORT);
-    msg->u.exported = (msg_export_t){.id = export->id, .is_over = export->call == NULL};
+    msg->u.exported = (msg_export_t){
+        .id = export->id, .is_over = export->call == NULL, .increment = export->increment};
     outbox_put(self->out, ACTOR_KEEPER, &msg);
     export->state = EXPORT_REQUESTED;
 }
@@ -124,15 +176,16 @@ void api_on_exported(api_t *self, maintenance_service_t *service, const msg_expo
     if (!export) {
         return; /* the call was cancelled */
     }
+    log_level_t level = export->increment.after ? LEVEL_DEBUG : LEVEL_INFO;
     if (export->sent == 0) {
         outbox_log(
-            self->out, LEVEL_INFO, "sending database snapshot to client",
+            self->out, level, "sending database snapshot to client",
             LOG_FIELDS(log_u64("total-bytes", piece->total), log_i64("revision", piece->revision)));
     }
     send_piece(self, export, bytes_slice(piece->bytes), piece->total);
     call_t *call = export->call;
     if (piece->is_over) {
-        outbox_log(self->out, LEVEL_INFO, "successfully sent database snapshot to client",
+        outbox_log(self->out, level, "successfully sent database snapshot to client",
                    LOG_FIELDS(log_u64("total-bytes", piece->total)));
         release_export(self);
         call->state = NULL;

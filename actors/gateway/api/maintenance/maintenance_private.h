@@ -16,11 +16,13 @@ typedef struct {
     call_t *call; /* NULL = the call has ended, and the keeper has not been notified yet */
     enum {
         EXPORT_NEW,
+        EXPORT_READING,   /* it becomes new after a linearizable read */
         EXPORT_REQUESTED, /* the keeper is producing the next piece */
         EXPORT_WAITING,   /* the client has too much unread data */
         EXPORT_DUE        /* the next piece must be requested */
     } state;
     uint64_t sent; /* bytes of the file that have been sent */
+    msg_increment_t increment;
 } api_export_t;
 
 typedef struct {

@@ -50,7 +50,8 @@ static void expect(const row_t *rows, size_t count, const char *prefix, const ch
     write_rows(rows, count, NULL, &layout, &file);
     write_rows(rows, count, &layout, &again, &file);
     assert_int_equal(bolt_open(&bolt, buf_slice(&file), &why), 0);
-    char *error = etcd_latest_read(&bolt, slice_str(prefix), &latest);
+    char *error =
+        etcd_latest_read(&(backup_chain_t){.bolt = bolt}, slice_str(prefix), INT64_MAX, &latest);
     buf_text(&found, error ? error : "");
     for (size_t i = 0; i < latest.count; i++) {
         const native_kv_t *kv = &latest.items[i];

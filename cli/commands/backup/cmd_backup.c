@@ -1,0 +1,199 @@
+/* backup follow: keeps a directory of incremental backups current (docs/internals/backups.md).
+ *
+ * A full snapshot can take minutes to download and upload. A second copier therefore starts each new chain, and the
+ * first continues the old chain until the new one has caught up at the destination. */
+#include <signal.h>
+#include <stdlib.h>
+
+#include "base/time/clock_shell.h"
+#include "base/time/time_units.h"
+#include "base/xalloc.h"
+#include "cli/commands/backup/copier.h"
+#include "cli/commands/commands.h"
+#include "cli/login.h"
+#include "cli/streams.h"
+#include "native.pb-c.h"
+
+static const flag_def_t follow_flags[] = {
+    {"upload", 0, FLAG_STRING, "",
+     "shell command that copies $FILE to $NAME at the destination; it is retried until it "
+     "succeeds"},
+    {"interval", 0, FLAG_DURATION, "5s", "how often to copy the changes; at most 1m"},
+    {"full-interval", 0, FLAG_DURATION, "24h0m0s", "how often to take a full snapshot"},
+    {"keep", 0, FLAG_DURATION, "168h0m0s", "how far back the directory must reach"},
+    {0},
+};
+
+/* The overview and the alert warn of a copy that is five minutes old. */
+enum { TICK_MS = 50, INTERVAL_MAX_MS = 60000, CLIENTS = 3 };
+
+typedef struct {
+    archive_t archive;
+    grpc_client_t *clients[CLIENTS]; /* of the two copiers, and for reports */
+    copier_t copiers[2], *newer, *older;
+    int64_t interval_ms, full_interval_ms, keep_ms;
+    uint64_t copied_ms;
+    int64_t report_due_ms;
+    grpc_status_t report_status;
+} follower_t;
+
+static volatile sig_atomic_t is_stopped;
+
+static void on_signal(int number)
+{
+    (void)number;
+    is_stopped = 1;
+}
+
+static void on_reported(void *arg, const grpc_status_t *status)
+{
+    follower_t *self = arg;
+    if (status->code != GRPC_OK && !self->report_status.message) {
+        grpc_status_set(&self->report_status, status->code, status->message);
+    }
+}
+
+/* The reports go to the members in turn, so that restarting one of them does not hide a follower that has died. */
+static void report(follower_t *self)
+{
+    grpc_client_t *client = self->clients[2];
+    if (self->report_status.message) {
+        (void)login_again(self->archive.cli, client, &self->report_status);
+        grpc_status_deinit(&self->report_status);
+        self->report_status = (grpc_status_t){0};
+    }
+    Quoral__BackupCopiedRequest request = QUORAL__BACKUP_COPIED_REQUEST__INIT;
+    request.time_ms = self->copied_ms;
+    grpc_client_move_on(client);
+    streams_start(client, &request.base,
+                  (grpc_stream_cfg_t){.path = "/quoral.Native/BackupCopied",
+                                      .timeout_ms = cli_command_timeout_ms(self->archive.cli),
+                                      .on_done = on_reported,
+                                      .arg = self});
+    self->report_due_ms = cli_now_ms() + self->interval_ms;
+}
+
+/* Even an idle cluster gets new chains, because the bucket's rules delete old files. */
+static void rotate(follower_t *self)
+{
+    copier_t *newer = self->newer;
+    copier_t *older = self->older;
+    if (older->chain && ((newer->chain && copier_copied_ms(newer) > copier_copied_ms(older)) ||
+                         older->chain->listed.count >= CHAIN_FILES_MAX)) {
+        copier_stop(older);
+    }
+    if (newer->chain &&
+        ((!older->chain && newer->last.time_ms >= newer->chain->listed.files->end.time_ms +
+                                                      (uint64_t)self->full_interval_ms) ||
+         newer->chain->listed.count >= CHAIN_FILES_MAX / 2)) {
+        copier_stop(older);
+        older->last = newer->last;
+        self->newer = older;
+        self->older = newer;
+    }
+}
+
+static int step(follower_t *self)
+{
+    int code = copier_step(self->newer);
+    code = code || !self->older->chain ? code : copier_step(self->older);
+    archive_upload(&self->archive);
+    uint64_t newer_ms = copier_copied_ms(self->newer);
+    uint64_t older_ms = copier_copied_ms(self->older);
+    uint64_t copied_ms = newer_ms > older_ms ? newer_ms : older_ms;
+    if ((copied_ms && copied_ms != self->copied_ms) || cli_now_ms() >= self->report_due_ms) {
+        self->copied_ms = copied_ms ? copied_ms : self->copied_ms;
+        report(self);
+    }
+    rotate(self);
+    int64_t oldest_ms = (int64_t)(clock_unix_us() / US_PER_MS) - self->keep_ms;
+    archive_prune(&self->archive, oldest_ms > 0 ? (uint64_t)oldest_ms : 0);
+    return code;
+}
+
+static int follow(follower_t *self)
+{
+    for (size_t i = 0; i < 2; i++) {
+        self->copiers[i] =
+            (copier_t){.archive = &self->archive,
+                       .client = self->clients[i],
+                       .download = xasprintf("%s/.download%zu", self->archive.path, i),
+                       .interval_ms = self->interval_ms};
+        copier_stop(&self->copiers[i]); /* deletes what a crash has left */
+    }
+    self->newer = &self->copiers[0];
+    self->older = &self->copiers[1];
+    copier_resume(self->newer);
+    self->report_due_ms = cli_now_ms() + self->interval_ms;
+    (void)signal(SIGINT, on_signal);
+    (void)signal(SIGTERM, on_signal);
+    (void)signal(SIGCHLD, SIG_DFL); /* an ignored one would discard the exit status of uploads */
+    int code = EXIT_DONE;
+    while (!is_stopped && (code = step(self)) == EXIT_DONE) {
+        streams_poll(self->clients, CLIENTS, NULL, 0, TICK_MS);
+    }
+    for (size_t i = 0; i < 2; i++) {
+        copier_stop(&self->copiers[i]);
+        free(self->copiers[i].download);
+    }
+    return code;
+}
+
+static int run_follow(cli_t *cli, const strings_t *args)
+{
+    const char *command = flags_string(&cli->flags, "upload");
+    follower_t self = {.interval_ms = flags_duration_ns(&cli->flags, "interval") / NS_PER_MS,
+                       .full_interval_ms =
+                           flags_duration_ns(&cli->flags, "full-interval") / NS_PER_MS,
+                       .keep_ms = flags_duration_ns(&cli->flags, "keep") / NS_PER_MS};
+    if (args->n != 1 || !*args->items[0]) {
+        return cli_fail(cli, EXIT_BAD_ARGS, "backup follow takes one directory");
+    }
+    if (self.interval_ms < 1 || self.interval_ms > INTERVAL_MAX_MS || self.full_interval_ms < 1 ||
+        self.keep_ms < 1) {
+        return cli_fail(
+            cli, EXIT_BAD_ARGS,
+            "--interval, --full-interval and --keep must be positive, and --interval at most 1m");
+    }
+    self.archive =
+        (archive_t){.cli = cli, .path = args->items[0], .command = *command ? command : NULL};
+    int code = cli_configure(cli);
+    const strings_t *endpoints = flags_strings(&cli->flags, "endpoints");
+    for (size_t i = 0; i < CLIENTS && code == EXIT_DONE; i++) {
+        self.clients[i] = cli_new_client(cli, endpoints->items, endpoints->n, &code);
+    }
+    code = code ? code : cli_report(cli, EXIT_ERROR, archive_open(&self.archive));
+    if (code == EXIT_DONE && !*command) {
+        archive_log(&self.archive, "without --upload, the only copy is in %s", self.archive.path);
+    }
+    code = code ? code : follow(&self);
+    archive_close(&self.archive);
+    for (size_t i = 0; i < CLIENTS; i++) {
+        grpc_client_destroy(&self.clients[i]);
+    }
+    grpc_status_deinit(&self.report_status);
+    return code;
+}
+
+static const command_t command_follow = {
+    .name = "follow",
+    .arguments = "DIRECTORY",
+    .summary = "Keeps a directory of incremental backups current, and uploads them",
+    .text =
+        "Copies every change to a directory until it is stopped, and runs the upload command for\n"
+        "each new file, in order. A changed command uploads all files again. Run it on another\n"
+        "machine than the members, with the role root.\n\n"
+        "  backup follow backups --upload 'rclone copyto \"$FILE\" \"safe:$NAME\"'",
+    .flags = follow_flags,
+    .run = run_follow,
+};
+
+static const command_t *const commands[] = {&command_follow, NULL};
+
+const command_t command_backup = {
+    .name = "backup",
+    .summary = "Backs up continuously; use quoralutl to verify the backups",
+    .group = GROUP_CLUSTER,
+    .is_own = true,
+    .children = commands,
+};

@@ -1,0 +1,38 @@
+/* copier: keeps one chain of the archive current. Without a chain, it first downloads a full snapshot. It never waits
+ * for the network. Uses sockets and files; one owner. */
+#pragma once
+
+#include "cli/commands/backup/archive.h"
+#include "cli/commands/cluster/save.h"
+
+typedef struct {
+    archive_t *archive;
+    grpc_client_t *client;
+    char *download; /* the path of the temporary file */
+    int64_t interval_ms;
+
+    archive_chain_t *chain;
+    /* Of the last response, also if it brought nothing new. Without a chain, it describes the history that the next
+     * one is expected to continue, or is zero. */
+    description_t last;
+    uint8_t hash[BACKUP_HASH_BYTES]; /* of the chain's last file */
+    row_map_t state;                 /* likewise */
+
+    bool is_calling;
+    grpc_stream_t *stream; /* NULL once the call has ended with `status` */
+    grpc_status_t status;
+    save_t save;
+    int64_t began_ms, heard_ms, due_ms, full_due_ms;
+    int failures, aborted; /* in a row: all failed calls, and those that had received data */
+    char *warning;         /* the last one that was printed */
+} copier_t;
+
+/* Continues the archive's newest chain, if that is intact. */
+void copier_resume(copier_t *self);
+/* Starts or completes a call. Closes the chain if the cluster cannot continue it. Returns 0, or prints an error that
+ * retrying cannot mend and returns an exit code. */
+int copier_step(copier_t *self);
+/* Cancels the call and closes the chain. The copier can be used again. */
+void copier_stop(copier_t *self);
+/* Returns the time before which all writes have reached the destination through this chain, or 0. */
+uint64_t copier_copied_ms(const copier_t *self);

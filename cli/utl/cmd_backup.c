@@ -1,0 +1,108 @@
+/* backup list: verifies a directory of `quoralctl backup follow`, and shows what it can restore. */
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "base/xalloc.h"
+#include "cli/utl/utl.h"
+#include "store/etcd/backup_reader.h"
+
+/* *copied_p is the last usable revision of the history's earlier chains. Returns whether the chain is intact. */
+static bool list_chain(const cli_t *cli, const catalog_chain_t *listed, int64_t *copied_p)
+{
+    backup_chain_t chain = {.progress = cli->err};
+    description_t first = {0};
+    char *error = backup_load_chain(&chain, listed, (moment_t){0});
+    if (chain.last.revision && description_read(&chain.bolt, &first)) {
+        if (*copied_p && first.compacted > *copied_p + 1) {
+            (void)fprintf(cli->out, "  gap: revisions %" PRId64 " to %" PRId64 "\n", *copied_p + 1,
+                          first.compacted - 1);
+        }
+        (void)fprintf(cli->out, "  %s to %s, revisions %" PRId64 " to %" PRId64 ", files: %zu\n",
+                      moment_time(first.time_ms).text, moment_time(chain.last.time_ms).text,
+                      first.revision, chain.last.revision, chain.count + 1);
+        *copied_p = chain.last.revision > *copied_p ? chain.last.revision : *copied_p;
+    }
+    bool is_intact = error == NULL;
+    if (error) {
+        (void)fprintf(cli->out, "  unusable: %s\n", error);
+    }
+    free(error);
+    backup_chain_close(&chain);
+    return is_intact;
+}
+
+static char *list_all(const cli_t *cli, const char *path)
+{
+    catalog_t catalog;
+    int64_t copied = 0;
+    bool is_intact = true;
+    char *error = catalog_read(&catalog, path);
+    for (size_t i = 0; !error && i < catalog.count; i++) {
+        if (i == 0 || !catalog_successor(&catalog, i - 1)) {
+            (void)fprintf(cli->out, "%s\n", catalog.chains[i].history);
+            copied = 0;
+        }
+        if (catalog_is_expired(&catalog, i)) {
+            (void)fprintf(cli->out, "  expired: %s has no full snapshot\n", catalog.chains[i].path);
+        } else {
+            is_intact &= list_chain(cli, &catalog.chains[i], &copied);
+        }
+    }
+    if (!error && (catalog.count == 0 || !is_intact)) {
+        error = xasprintf("%s %s", path,
+                          is_intact
+                              ? "has no files of `quoralctl backup follow`"
+                              : "has missing or damaged files; --at can restore the listed times");
+    }
+    catalog_deinit(&catalog);
+    return error;
+}
+
+static char *check_moment(const cli_t *cli, const char *path, const char *text)
+{
+    backup_reader_t backup = {.needs_hash = true, .chain.progress = cli->out};
+    moment_t at = {0};
+    char *error = moment_parse(text, &at);
+    error = error ? error : backup_reader_open(&backup, path, at);
+    backup_chain_close(&backup.chain);
+    return error;
+}
+
+static int run_list(cli_t *cli, const strings_t *args)
+{
+    if (args->n != 1 || strcmp(flags_string(&cli->flags, "write-out"), "simple") != 0) {
+        return cli_fail(cli, EXIT_BAD_ARGS,
+                        "backup list takes one directory, and has only the simple format");
+    }
+    char *error = flags_changed(&cli->flags, "at")
+                      ? check_moment(cli, args->items[0], flags_string(&cli->flags, "at"))
+                      : list_all(cli, args->items[0]);
+    (void)fflush(cli->out);
+    return cli_report(cli, EXIT_ERROR, error);
+}
+
+static const flag_def_t list_flags[] = {
+    {"at", 0, FLAG_STRING, "",
+     "verify only what a restore needs for this time, revision or \"latest\""},
+    {0},
+};
+
+static const command_t command_list = {
+    .name = "list",
+    .arguments = "<directory>",
+    .summary = "Verifies a continuous backup, and lists its usable times",
+    .text =
+        "Verifies the files of \"quoralctl backup follow\", and lists the usable times of each\n"
+        "history. It exits with 1 if a file is missing or damaged.",
+    .flags = list_flags,
+    .run = run_list,
+};
+
+static const command_t *const children[] = {&command_list, NULL};
+
+const command_t command_backup_files = {
+    .name = "backup",
+    .summary = "Inspects continuous backups",
+    .group = GROUP_FILES,
+    .children = children,
+};

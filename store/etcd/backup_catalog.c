@@ -1,0 +1,186 @@
+#include "store/etcd/backup_catalog.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <time.h>
+
+#include "base/text/go_value.h"
+#include "base/time/time_units.h"
+#include "base/xalloc.h"
+#include "store/io/io.h"
+
+#define PEOPLE_FORMAT "%Y-%m-%dT%H:%M:%S"
+#define NAME_FORMAT   "%Y%m%dT%H%M%S"
+
+/* ---- times ---- */
+
+static time_text_t format_time(uint64_t time_ms, bool is_name)
+{
+    time_text_t out = {"-"};
+    time_t seconds = (time_t)(time_ms / MS_PER_S);
+    struct tm parts;
+    if (time_ms && gmtime_r(&seconds, &parts)) {
+        size_t len =
+            strftime(out.text, sizeof out.text, is_name ? NAME_FORMAT : PEOPLE_FORMAT, &parts);
+        (void)snprintf(out.text + len, sizeof out.text - len, ".%03uZ",
+                       (unsigned)(time_ms % MS_PER_S));
+    }
+    return out;
+}
+
+time_text_t moment_time(uint64_t time_ms)
+{
+    return format_time(time_ms, false);
+}
+
+/* Returns the text after the time, or NULL. The zone is required, because a guess could be hours off. */
+static const char *parse_time(const char *text, const char *format, uint64_t *time_ms)
+{
+    struct tm parts = {0};
+    struct tm zone = {0};
+    uint64_t ms = 0;
+    text = strptime(text, format, &parts);
+    if (text && *text == '.') {
+        for (uint64_t scale = 100; *++text >= '0' && *text <= '9'; scale /= 10) {
+            ms += scale * (uint64_t)(*text - '0');
+        }
+    }
+    text = text ? strptime(text, "%z", &zone) : NULL;
+    int day = parts.tm_mday; /* timegm turns February 30 into a day in March */
+    time_t seconds = timegm(&parts) - zone.tm_gmtoff;
+    *time_ms = (uint64_t)seconds * MS_PER_S + ms;
+    return seconds > 0 && day == parts.tm_mday ? text : NULL;
+}
+
+char *moment_parse(const char *text, moment_t *out)
+{
+    *out = (moment_t){0};
+    bool is_number = go_parse_int(text, 10, &out->revision) == NULL;
+    const char *rest = is_number ? NULL : parse_time(text, PEOPLE_FORMAT, &out->time_ms);
+    return out->revision > 0 || (rest && !*rest) || strcmp(text, "latest") == 0
+               ? NULL
+               : xstrdup("--at takes a revision, or a time with its zone, such as "
+                         "2027-01-05T14:03:00Z or 2027-01-05T15:03:00+01:00");
+}
+
+/* ---- names ---- */
+
+char *catalog_file_path(const char *folder, const catalog_file_t *file)
+{
+    return xasprintf("%s/%05zu-%" PRId64 "-%s.%s", folder, file->number, file->end.revision,
+                     format_time(file->end.time_ms, true).text, file->number ? "inc" : "db");
+}
+
+bool catalog_file_parse(const char *name, catalog_file_t *out)
+{
+    char *rest = NULL;
+    out->number = strtoul(name, &rest, 10);
+    out->end.revision = *rest == '-' ? strtoll(rest + 1, &rest, 10) : 0;
+    if (out->end.revision < 1 || *rest != '-' ||
+        !parse_time(rest + 1, NAME_FORMAT, &out->end.time_ms)) {
+        return false;
+    }
+    char *path = catalog_file_path("", out);
+    bool is_exact = strcmp(path + 1, name) == 0;
+    free(path);
+    return is_exact;
+}
+
+/* ---- folders ---- */
+
+void catalog_chain_add(catalog_chain_t *self, catalog_file_t file)
+{
+    self->files = xgrow(self->files, &self->capacity, self->count + 1, sizeof file);
+    self->files[self->count++] = file;
+}
+
+void catalog_chain_deinit(catalog_chain_t *self)
+{
+    free(self->history);
+    free(self->path);
+    free(self->files);
+    *self = (catalog_chain_t){0};
+}
+
+static bool is_folder(const char *name, const char *prefix)
+{
+    uint64_t time_ms = 0;
+    const char *rest = slice_starts_with(slice_str(name), slice_str(prefix))
+                           ? parse_time(name + strlen(prefix), NAME_FORMAT, &time_ms)
+                           : NULL;
+    return rest && !*rest;
+}
+
+time_text_t catalog_next_folder(const catalog_chain_t *newest, uint64_t now_ms)
+{
+    const char *dash = newest ? strrchr(newest->path, '-') : NULL;
+    uint64_t last_ms = 0;
+    bool is_behind = dash && parse_time(dash + 1, NAME_FORMAT, &last_ms) && now_ms <= last_ms;
+    return format_time(is_behind ? last_ms + 1 : now_ms, true);
+}
+
+// NOLINTNEXTLINE(misc-no-recursion): the depth is at most 2
+static char *read_folder(catalog_t *self, const char *parent, const char *path, int depth)
+{
+    char **names = NULL;
+    size_t count = 0;
+    char *error = NULL;
+    int rc = io_list(io_posix(), path, &names, &count);
+    if (rc) {
+        (void)io_error(&error, rc, "cannot list %s", path);
+        return error;
+    }
+    catalog_chain_t chain = {0};
+    for (size_t i = 0; !error && i < count; i++) {
+        catalog_file_t file;
+        if (catalog_file_parse(names[i], &file)) {
+            catalog_chain_add(&chain, file);
+        } else if (depth < 2 &&
+                   (is_folder(names[i], "history-") || is_folder(names[i], "chain-"))) {
+            char *inner = xasprintf("%s/%s", path, names[i]);
+            error = read_folder(self, path, inner, depth + 1);
+            free(inner);
+        }
+    }
+    if (chain.count) {
+        chain.history = xstrdup(parent);
+        chain.path = xstrdup(path);
+        self->chains = xgrow(self->chains, &self->capacity, self->count + 1, sizeof chain);
+        self->chains[self->count++] = chain;
+    }
+    io_names_free(&names, count);
+    return error;
+}
+
+char *catalog_read(catalog_t *self, const char *path)
+{
+    *self = (catalog_t){0};
+    return read_folder(self, path, path, 0);
+}
+
+void catalog_deinit(catalog_t *self)
+{
+    for (size_t i = 0; i < self->count; i++) {
+        catalog_chain_deinit(&self->chains[i]);
+    }
+    free(self->chains);
+    *self = (catalog_t){0};
+}
+
+const catalog_chain_t *catalog_successor(const catalog_t *self, size_t index)
+{
+    const catalog_chain_t *chain = &self->chains[index];
+    return index + 1 < self->count && strcmp(chain[0].history, chain[1].history) == 0 ? &chain[1]
+                                                                                      : NULL;
+}
+
+bool catalog_is_expired(const catalog_t *self, size_t index)
+{
+    for (size_t i = 0; i <= index; i++) {
+        if (self->chains[i].files->number == 0) {
+            return false;
+        }
+    }
+    return index + 1 < self->count;
+}

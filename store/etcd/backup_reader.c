@@ -1,0 +1,216 @@
+#include "store/etcd/backup_reader.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+
+#include "base/xalloc.h"
+#include "messages/field_numbers.h"
+#include "messages/zmq/native_event.h"
+#include "store/etcd/history.h"
+
+/* Returns whether a file ends before (< 0), at or after (> 0) the moment. Every file ends before the latest. */
+static int compare(moment_t end, moment_t at)
+{
+    return at.revision  ? (end.revision > at.revision) - (end.revision < at.revision)
+           : at.time_ms ? (end.time_ms > at.time_ms) - (end.time_ms < at.time_ms)
+                        : -1;
+}
+
+static moment_t end_of(const catalog_chain_t *chain)
+{
+    return chain->files[chain->count - 1].end;
+}
+
+bool backup_is_directory(const char *path)
+{
+    struct stat info;
+    return stat(path, &info) == 0 && S_ISDIR(info.st_mode);
+}
+
+char *backup_list_history(catalog_t *catalog, const char *path)
+{
+    char *error = catalog_read(catalog, path);
+    if (error || catalog->count == 0) {
+        return error ? error
+                     : xasprintf(
+                           "%s is not a regular file, nor a directory of `quoralctl backup follow`",
+                           path);
+    }
+    if (strcmp(catalog->chains[0].history, catalog->chains[catalog->count - 1].history) == 0) {
+        return NULL;
+    }
+    buf_t text = {0};
+    buf_printf(
+        &text,
+        "%s has several histories, as after a restore or recovery. Pass one of them instead:",
+        path);
+    for (size_t i = 0; i < catalog->count; i++) {
+        moment_t end = end_of(&catalog->chains[i]);
+        if (!catalog_successor(catalog, i)) {
+            buf_printf(&text, "\n  %s (until %s, revision %" PRId64 ")", catalog->chains[i].history,
+                       moment_time(end.time_ms).text, end.revision);
+        }
+    }
+    return buf_take_text(&text);
+}
+
+char *backup_load_chain(backup_chain_t *chain, const catalog_chain_t *listed, moment_t at)
+{
+    char *error = NULL;
+    for (size_t i = 0; !error && i < listed->count; i++) {
+        const catalog_file_t *file = &listed->files[i];
+        char *path = catalog_file_path(listed->path, file);
+        error = file->number > i ? xasprintf("the file %s/%05zu-* is missing", listed->path, i)
+                : i == 0         ? backup_chain_open(chain, path, true)
+                                 : backup_chain_add(chain, path, compare(file->end, at) > 0);
+        if (!error && (chain->last.revision != file->end.revision ||
+                       chain->last.time_ms != file->end.time_ms)) {
+            error = xasprintf("%s does not contain what its name says", path);
+        }
+        free(path);
+        backup_chain_progress(chain, "Checked", i + 1, listed->count);
+        if (compare(file->end, at) >= 0) {
+            break;
+        }
+    }
+    return error;
+}
+
+/* ---- the revision of a moment ---- */
+
+typedef struct {
+    uint64_t time_ms;
+    int64_t last, first_later;
+    uint64_t oldest_ms;
+} revision_search_t;
+
+static char *visit_change(void *context, const backup_row_t *row)
+{
+    revision_search_t *self = context;
+    etcd_revision_t place = {0};
+    char *error = etcd_revision_check(row->key, &place);
+    uint64_t time_ms = native_details_read(row->note, NULL);
+    self->last = place.main;
+    self->oldest_ms = self->oldest_ms ? self->oldest_ms : time_ms;
+    if (time_ms && time_ms <= self->time_ms) {
+        self->first_later = 0; /* if there was one, its clock was ahead */
+    } else if (time_ms && !self->first_later) {
+        self->first_later = place.main;
+    }
+    return error;
+}
+
+/* Only the chain's last file can have changes after the moment. */
+static char *find_revision(backup_reader_t *self, moment_t at)
+{
+    const backup_chain_t *chain = &self->chain;
+    revision_search_t search = {.time_ms = at.time_ms,
+                                .last = chain->count ? chain->last.revision : 1};
+    char *error = etcd_compacted(&chain->bolt, &self->compacted);
+    error = error          ? error
+            : chain->count ? increment_rows(chain->increments[chain->count - 1],
+                                            PB_INCREMENT_CHANGES, visit_change, &search)
+                           : backup_chain_rows(chain, ETCD_KEY, visit_change, &search);
+    if (error) {
+        return error;
+    }
+    int64_t last = search.last > self->compacted ? search.last : self->compacted;
+    self->newest = last > self->newest ? last : self->newest;
+    self->revision = at.revision ? at.revision : last;
+    if (self->revision > last || self->revision < self->compacted) {
+        bool is_late = self->revision > last;
+        return xasprintf("the backup does not have revision %" PRId64 ": %s %" PRId64, at.revision,
+                         is_late ? "it ends at" : "it was compacted, and the next one is",
+                         is_late ? last : self->compacted);
+    }
+    if (!at.time_ms) {
+        return NULL;
+    }
+    uint64_t oldest_ms = search.oldest_ms ? search.oldest_ms : chain->last.time_ms;
+    if (!oldest_ms || chain->last.revision < last) {
+        return xstrdup("the snapshot does not record times, so choose a revision instead");
+    }
+    if (chain->count == 0 && at.time_ms < oldest_ms) {
+        return xasprintf("the backup does not cover %s; the next usable time is %s",
+                         moment_time(at.time_ms).text, moment_time(oldest_ms).text);
+    }
+    self->revision = search.first_later ? search.first_later - 1 : last;
+    return NULL;
+}
+
+/* ---- the chain of a moment ---- */
+
+/* Chains overlap, and an older one is ahead until the uploads of its successor have caught up. */
+static size_t find_furthest(const catalog_t *catalog, size_t count)
+{
+    size_t best = 0;
+    for (size_t i = 1; i < count; i++) {
+        moment_t end = end_of(&catalog->chains[i]);
+        moment_t known = end_of(&catalog->chains[best]);
+        if (end.revision > known.revision ||
+            (end.revision == known.revision && end.time_ms >= known.time_ms)) {
+            best = i;
+        }
+    }
+    return best;
+}
+
+/* Between two chains, the later one's snapshot may still have the history, unless no key has changed anyway. */
+static size_t choose_chain(const catalog_t *catalog, moment_t at)
+{
+    size_t begun = catalog->count;
+    while (begun > 0 && compare(catalog->chains[begun - 1].files->end, at) > 0) {
+        begun--;
+    }
+    size_t best = find_furthest(catalog, begun);
+    moment_t end = end_of(&catalog->chains[best]);
+    bool is_between = begun < catalog->count && compare(end, at) < 0 &&
+                      end.revision < catalog->chains[begun].files->end.revision;
+    return is_between ? begun : best;
+}
+
+static char *open_chain(backup_reader_t *self, const catalog_t *catalog, moment_t at)
+{
+    size_t index = choose_chain(catalog, at);
+    char *error = backup_load_chain(&self->chain, &catalog->chains[index], at);
+    uint64_t usable_ms = self->chain.last.time_ms;
+    /* An earlier chain may reach the moment too, or come closer to it. */
+    while (error && index-- > 0 && end_of(&catalog->chains[index]).time_ms > usable_ms) {
+        backup_chain_close(&self->chain);
+        char *other = backup_load_chain(&self->chain, &catalog->chains[index], at);
+        if (!other && compare(end_of(&catalog->chains[index]), at) >= 0) {
+            free(error);
+            return NULL;
+        }
+        free(other);
+        usable_ms = self->chain.last.time_ms > usable_ms ? self->chain.last.time_ms : usable_ms;
+    }
+    if (error && usable_ms) {
+        char *cause = error;
+        error = xasprintf("%s. The last usable time before it is --at %s", cause,
+                          moment_time(usable_ms).text);
+        free(cause);
+    }
+    return error;
+}
+
+char *backup_reader_open(backup_reader_t *self, const char *path, moment_t at)
+{
+    catalog_t catalog = {0};
+    bool is_directory = backup_is_directory(path);
+    char *error = is_directory ? backup_list_history(&catalog, path)
+                               : backup_chain_open(&self->chain, path, self->needs_hash);
+    if (!error && catalog.count) {
+        self->newest = end_of(&catalog.chains[find_furthest(&catalog, catalog.count)]).revision;
+        error = open_chain(self, &catalog, at);
+    }
+    catalog_deinit(&catalog);
+    error = error ? error : find_revision(self, at);
+    if (!error && self->chain.progress && (is_directory || at.time_ms)) {
+        (void)fprintf(self->chain.progress,
+                      "Using the backup up to revision %" PRId64 ", which was copied at %s.\n",
+                      self->revision, moment_time(self->chain.last.time_ms).text);
+    }
+    return error;
+}
