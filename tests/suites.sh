@@ -36,6 +36,14 @@ unpack_debian_etcd() {
     mkdir -p build/debian-etcd && cd build/debian-etcd && apt-get download etcd-server && dpkg -x etcd-server_*.deb .
 }
 
+# A test would run into its time limit if it had to build these. Without Go (exit code 77), the tests are skipped.
+build_older_etcds() {
+    local series
+    for series in 3.5 3.6; do
+        tests/reference/older/build "$series" || (( $? == 77 )) || return
+    done
+}
+
 # The container tests are skipped without a Docker engine.
 need_docker_tools() {
     if docker info >/dev/null 2>&1; then
@@ -278,6 +286,7 @@ cmd_hunt() {
     [[ $(uname -m) != x86_64 ]] || need "${arm64_packages[@]}"
     need_docker_tools
     need_reference
+    run_logged "etcd 3.5 and 3.6" build/older-etcd.log build_older_etcds
     (unpack_debian_etcd) || echo "cannot download etcd-server, so the tests with etcd 3.4 are skipped" >&2
     {
         flock 9

@@ -242,6 +242,17 @@ def debian_etcd():
     return skip("needs Debian's etcd-server")
 
 
+@functools.cache
+def older_etcd(series: str) -> str:
+    """Builds etcd "3.5" or "3.6" once, and returns its path. Its etcdutl is in the same directory."""
+    done = subprocess.run([os.path.join(ROOT, "tests", "reference", "older", "build"), series],
+                          capture_output=True, text=True, check=False)
+    if done.returncode == SKIPPED:
+        skip(done.stderr.splitlines()[-1])
+    assert done.returncode == 0, done.stderr
+    return os.path.join(done.stdout.strip(), "etcd")
+
+
 def need_current_reference():
     """Skips a test whose comparisons do not hold for Debian's etcd 3.4, the reference on machines without Go."""
     if reference()[0].startswith("3.4"):

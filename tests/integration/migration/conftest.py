@@ -1,4 +1,4 @@
-"""An etcd and an empty Quoral member. The hunt repeats the tests with Debian's etcd 3.4."""
+"""An etcd and an empty Quoral member. The hunt repeats the tests with etcd 3.4, 3.5 and 3.6."""
 
 from typing import Any
 
@@ -8,11 +8,11 @@ from harness import support
 from migration.runs import ONE_MEMBER, Move, NewServer
 
 
-@pytest.fixture(params=["reference", pytest.param("3.4", marks=pytest.mark.hunt)])
+@pytest.fixture(params=["reference", *(pytest.param(old, marks=pytest.mark.hunt) for old in ("3.4", "3.5", "3.6"))])
 def etcd_program(request: pytest.FixtureRequest) -> str:
     if request.param == "reference":
         return support.reference()[1]
-    return support.debian_etcd()
+    return support.debian_etcd() if request.param == "3.4" else support.older_etcd(request.param)
 
 
 @pytest.fixture
