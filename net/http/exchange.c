@@ -110,8 +110,10 @@ static void refuse_method(exchange_t *x, uint32_t methods)
     exchange_respond_text(x, 405, "Method Not Allowed");
 }
 
-void exchange_request(exchange_t *x, slice_t method, slice_t target, uint64_t body_bytes)
+void exchange_request(exchange_t *x, slice_t method, slice_t target, uint64_t body_bytes,
+                      uint64_t now_us)
 {
+    x->now_us = now_us;
     buf_append(&x->line, method.data, method.len);
     buf_append(&x->line, target.data, target.len);
     x->method = slice(x->line.data, method.len);
@@ -142,8 +144,9 @@ void exchange_request(exchange_t *x, slice_t method, slice_t target, uint64_t bo
     }
 }
 
-void exchange_reject(exchange_t *x, int status, const char *text)
+void exchange_reject(exchange_t *x, int status, const char *text, uint64_t now_us)
 {
+    x->now_us = now_us;
     x->site->filter(x);
     if (!x->status) {
         exchange_respond_text(x, status, text);

@@ -6,9 +6,10 @@
 /* `on_wake` asks the connection to call exchange_run() soon. */
 void exchange_init(exchange_t *x, const http_site_t *site, void (*on_wake)(exchange_t *x));
 /* Routes a request whose headers are already in x->fields. `body_bytes` is the declared length, or 0. */
-void exchange_request(exchange_t *x, slice_t method, slice_t target, uint64_t body_bytes);
+void exchange_request(exchange_t *x, slice_t method, slice_t target, uint64_t body_bytes,
+                      uint64_t now_us);
 /* Responds to input that is not a valid request. */
-void exchange_reject(exchange_t *x, int status, const char *text);
+void exchange_reject(exchange_t *x, int status, const char *text, uint64_t now_us);
 /* Fails the request with this status, or aborts the response if it has already started. */
 void exchange_fail(exchange_t *x, int status, const char *text);
 /* Returns true if the route wants more of the request body. */

@@ -305,7 +305,7 @@ void h2_exchange_begin(h2_conn_t *conn, h2_stream_t *stream, bool ended)
     x->connection = &conn->conn;
     x->is_secure = conn->conn.is_secure;
     exchange_request(x, h2_text(conn->headers.method), h2_text(conn->headers.path),
-                     announced_length(x));
+                     announced_length(x), conn->now_us);
     if (ended) {
         exchange_feed_end(x);
     } else if (exchange_wants_body(x)) {

@@ -49,7 +49,8 @@ static void on_request(http1_conn_t *self, const http1_request_t *request)
     self->exchange.is_websocket = request->minor && self->body.kind == BODY_NONE &&
                                   slice_equal(request->method, slice_str("GET")) &&
                                   websocket_is_upgrade(&self->exchange.fields);
-    exchange_request(&self->exchange, request->method, request->target, request->body_bytes);
+    exchange_request(&self->exchange, request->method, request->target, request->body_bytes,
+                     self->now_us);
     if (self->exchange.is_websocket && self->exchange.route) {
         http1_open_websocket(self);
     }
@@ -64,14 +65,14 @@ static void on_malformed(http1_conn_t *self, int status)
     self->minor = true;
     self->keep_alive = false;
     metrics_add(self->env->metrics, METRIC_PROTOCOL_ERRORS, 1);
+    const char *text = "400 Bad Request";
     switch (status) {
-    case 431: exchange_reject(&self->exchange, 431, "431 Request Header Fields Too Large"); break;
-    case 501:
-        exchange_reject(&self->exchange, 501, "501 Not Implemented: unsupported transfer encoding");
-        break;
-    case 505: exchange_reject(&self->exchange, 505, "505 HTTP Version Not Supported"); break;
-    default: exchange_reject(&self->exchange, 400, "400 Bad Request"); break;
+    case 431: text = "431 Request Header Fields Too Large"; break;
+    case 501: text = "501 Not Implemented: unsupported transfer encoding"; break;
+    case 505: text = "505 HTTP Version Not Supported"; break;
+    default: status = 400; break;
     }
+    exchange_reject(&self->exchange, status, text, self->now_us);
 }
 
 bool http1_take_request(http1_conn_t *self)

@@ -67,7 +67,8 @@ static void rig_destroy(rig_t *rig)
 {
     rig->conn->ops->destroy(&rig->conn);
     assert_int_equal(fake_forgotten_calls(&rig->api), 0);
-    assert_true(intake_charged_bytes(calls_intake(rig->env.calls)) == 0); /* everything was refunded */
+    assert_true(intake_charged_bytes(calls_intake(rig->env.calls)) ==
+                0); /* everything was refunded */
     assert_int_equal(calls_dirty(rig->env.calls), 0);
     if (rig->peer) {
         h2_peer_destroy(&rig->peer);
@@ -324,6 +325,36 @@ TEST(a_route_sees_the_same_request)
 }
 
 /* This holds with and without a declared length. */
+static uint64_t filtered_us;
+
+static void note_time(exchange_t *x)
+{
+    filtered_us = x->now_us;
+}
+
+/* The filter checks tokens, whose expiry depends on the time. */
+TEST(the_filter_knows_the_time_of_each_request)
+{
+    (void)state;
+    rig_t *rig = rig_new(false, 0);
+    rig->pages.site.filter = note_time;
+    const char *const requests[] = {"GET /version HTTP/1.1\r\nHost: h\r\n\r\n",
+                                    "malformed\r\n\r\n"};
+    for (size_t i = 0; i < 2; i++) {
+        rig->now_us += 1000;
+        feed(rig, requests[i]);
+        assert_int_equal(filtered_us, rig->now_us);
+    }
+    rig_destroy(rig);
+
+    rig = rig_new(true, 0);
+    rig->pages.site.filter = note_time;
+    rig->peer->now_us += 5000;
+    (void)begin_http2(rig, &(request_t){"GET", "/version", "x", "y", slice("", 0), false});
+    assert_int_equal(filtered_us, rig->peer->now_us);
+    rig_destroy(rig);
+}
+
 TEST(large_bodies_are_refused)
 {
     (void)state;
