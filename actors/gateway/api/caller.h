@@ -12,10 +12,11 @@ typedef struct {
     uint64_t revision;      /* the auth revision at which the user was identified */
     bytes_t *header_fields; /* cached fields of OP_HEADER; NULL = not built yet */
     bytes_t *address;       /* of the client; NULL = unknown */
-    bool is_member_current; /* a read index has been applied since the token was presented */
     bytes_t *name;          /* the common_name of api_call_t, or NULL */
     bool is_user_fixed;     /* `user` is not replaced by the user of the key */
     bool is_logged_in;      /* it has no key, and its token was valid (api_logins.c) */
+    /* The applied index that a linearizable read saw after the token or key was presented; 0 = no read yet. */
+    uint64_t confirmed_index;
     /* With --secret: the generation of the rights in which the key was last found, and its credential. */
     uint64_t key_generation, key_expires_s;
     char credential_id[CREDENTIAL_ID_TEXT + 1];

@@ -10,6 +10,7 @@ import socket
 import ssl
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from types import SimpleNamespace
 from typing import Any
@@ -237,6 +238,35 @@ def test_grpc_proxy(single: Passwords, etcdctl: str, directory: str, serves_tls:
 
 
 # ---- the end of a login ----
+
+def test_a_token_from_etcd_is_refused_and_a_new_login_works(single: Passwords) -> None:
+    client = single.client()
+    client.token = "etcdetcdetcdetcd.999999999"
+    assert refusal(client.put, "/app/k") == BAD_TOKEN
+    assert BAD_TOKEN in next(watch(client)).cancel_reason
+    client.token = log_in(client, "alice", "a")
+    client.put("/app/k")
+
+
+def test_pages_keep_a_token_valid_on_a_machine_with_a_long_uptime(new_cluster: Any, monkeypatch: Any) -> None:
+    wrapper = "unshare --time --monotonic=8640000"
+    if subprocess.run([*wrapper.split(), "true"], capture_output=True, check=False).returncode:
+        support.skip("needs a time namespace")
+    monkeypatch.setenv("QUORAL_WRAP", wrapper)
+    passwords = Passwords(new_cluster(FLAG, "--bcrypt-cost=4", "--gateways=1", size=1, secret=True))
+    client = passwords.client("alice")
+    for page in "/version", "/metrics", "/v3/services", "/v3/targets", "/console/session", "/missing":
+        assert passwords.request(page, Authorization=client.token)[0] != 401
+        client.put("/app/k")
+
+
+def test_pages_refuse_an_expired_token(new_cluster: Any) -> None:
+    passwords = Passwords(new_cluster(FLAG, "--bcrypt-cost=4", "--gateways=1", "--auth-token-ttl=1", size=1,
+                                      secret=True))
+    token = passwords.client("alice").token
+    time.sleep(1)  # polling would renew the token
+    assert passwords.request("/metrics", Authorization=token)[0] == 401
+
 
 @pytest.mark.parametrize("tokens", ["simple", "jwt"])
 def test_access_ends_on_every_member(new_cluster: Any, directory: str, tokens: str) -> None:

@@ -5,9 +5,10 @@
  * A request also waits while its user is unknown: its token comes from a login that this member has not
  * applied, or the store is not open and no later check would catch the request.
  *
- * A JWT with an auth revision that this member has not reached may come from a member that is further ahead, or from
- * another history, such as the cluster before a restore. A read index tells the two apart: the request is held until
- * the member reaches the token's revision or has applied that index, and in the second case it is refused. */
+ * A token may name a log index or, as a JWT, an auth revision that this member has not reached. It then comes from a
+ * member that is further ahead, or from another history, such as etcd before a migration or the cluster before a
+ * restore. One linearizable read tells the two apart. A token that is still ahead after it is refused, so that its
+ * client logs in again before its deadline. */
 #include <stdlib.h>
 
 #include "actors/gateway/api/core/core_private.h"
@@ -287,11 +288,17 @@ static bool depends_on_user(const api_t *self, const call_t *call)
            (api_needs_login(self, call) && !method->is_public && !method->is_login);
 }
 
-static bool is_ahead(const api_t *self, const call_t *call)
+/* Returns true if the call has a simple token whose login may still reach this gateway. A sole voter reads without a
+ * read index, so the read may have seen a login in the store that the applier has not announced here yet. */
+static bool awaits_login(const api_t *self, const call_t *call)
 {
-    const bytes_t *token = call->caller ? call->caller->token : NULL;
-    return self->rights && token &&
-           tokens_index(self->core->users.tokens, bytes_slice(token)) > self->applied_index;
+    const caller_t *caller = call->caller;
+    if (!self->rights || !caller || !caller->token) {
+        return false;
+    }
+    uint64_t index = tokens_index(self->core->users.tokens, bytes_slice(caller->token));
+    return index > self->applied_index &&
+           (!caller->confirmed_index || index <= caller->confirmed_index);
 }
 
 /* A stream that has already started cannot wait for a read index, because it uses the call lists itself. Its token was
@@ -299,15 +306,16 @@ static bool is_ahead(const api_t *self, const call_t *call)
 static bool needs_read_index(const api_t *self, const call_t *call)
 {
     const caller_t *caller = call->caller;
-    if (!self->rights || !caller || caller->is_member_current || call->state) {
+    if (!self->rights || !caller || caller->confirmed_index || call->state) {
         return false;
     }
     if (caller->name && api_resolve_key(self, call) == API_CREDENTIAL_REFUSED) {
         return !call->has_taken_request; /* another member may just have created the credential */
     }
     return caller->token && depends_on_user(self, call) &&
-           tokens_revision(self->core->users.tokens, bytes_slice(caller->token)) >
-               rights_revision(shared_object(self->rights));
+           (awaits_login(self, call) ||
+            tokens_revision(self->core->users.tokens, bytes_slice(caller->token)) >
+                rights_revision(shared_object(self->rights)));
 }
 
 /* Anonymous reads and writes need not be held. They wait for the store anyway, and are checked then. */
@@ -332,7 +340,7 @@ static bool must_wait(api_t *self, call_t *call)
                !call->ops->while_joining; /* status requests get the reason at once */
     }
     return api_awaits_level(self, call) ||
-           (depends_on_user(self, call) && (needs_store(self, call) || is_ahead(self, call)));
+           (depends_on_user(self, call) && (needs_store(self, call) || awaits_login(self, call)));
 }
 
 static void hold(api_t *self, call_t *call, bytes_t **message_p, size_t bytes)

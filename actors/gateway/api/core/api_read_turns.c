@@ -63,7 +63,8 @@ static size_t start_read(api_t *self, call_list_t *list, bool *has_held_calls)
     assert(self->view->head.applied_index >= call->read_index);
     api_load_resume(self, call);
     if (call->held.count) { /* it only waited to have its token checked */
-        call->caller->is_member_current = *has_held_calls = true;
+        call->caller->confirmed_index = self->view->head.applied_index;
+        *has_held_calls = true;
     } else if (api_is_refused_as_copying(self, call->ops) && !may_read_copy(call)) {
         api_fail(self, call, API_COPYING);
     } else if (call->held_op) {

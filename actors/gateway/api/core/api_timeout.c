@@ -28,7 +28,7 @@ static api_error_t timeout_error(const api_t *self, const call_t *call)
     if (!call->proposal && api_resolve_key(self, call) == API_NOT_SECURED) {
         return API_NOT_SECURED;
     }
-    /* A held call that is in a list has a JWT and waits for a read index, so its token may be valid. */
+    /* A held call that is in a list waits for a read index, so its token may be valid. */
     if (call->held.count && self->store && !call->list) {
         return API_INVALID_AUTH_TOKEN; /* its login is not in this cluster's log */
     }

@@ -290,6 +290,52 @@ TEST(an_entry_names_its_user)
 
 /* ---- tokens ---- */
 
+static void answer_read(api_rig_t *rig, msg_read_t read)
+{
+    api_rig_turn(rig);
+    msg_t *msg = core_test_expect(&rig->core, ACTOR_REPLICATOR, MSG_READ);
+    read.read_id = msg->u.read.read_id;
+    msg_free(&msg);
+    msg = msg_new(MSG_READ_AT);
+    msg->u.read = read;
+    core_test_send(&rig->core, ACTOR_REPLICATOR, &msg);
+}
+
+TEST(a_token_of_another_log_is_refused_like_an_expired_one_without_a_timeout)
+{
+    const caller_sample_t migrated = {"etcdetcdetcdetcd.999999", NULL};
+    const method_t methods[] = {
+        METHOD_PUT,  METHOD_RANGE,  METHOD_TXN,         METHOD_WATCH,
+        METHOD_LOCK, METHOD_STATUS, METHOD_LEASE_GRANT, METHOD_LEASE_KEEP_ALIVE};
+    for (size_t i = 0; i < sizeof methods / sizeof *methods; i++) {
+        assert_int_equal(ask(*state, methods[i], &migrated, false), TK);
+    }
+}
+
+/* A sole voter needs no read index, and another gateway may already have answered the login. */
+TEST(a_login_that_is_stored_but_not_announced_yet_is_waited_for)
+{
+    api_rig_t *rig = *state;
+    uint64_t call = api_rig_begin_as(rig, METHOD_STATUS, "etcdetcdetcdetcd.999999", NULL);
+    api_rig_send_bytes(rig, call, NULL, 0);
+    answer_read(rig, (msg_read_t){.index = rig->index, .is_free = true});
+    serve(rig);
+    api_rig_expect_error(rig, call, API_INVALID_AUTH_TOKEN);
+
+    begin(rig);
+    commit_silently(rig, 9);
+    char token[40];
+    snprintf(token, sizeof token, "latelatelatelate.%d", (int)rig->index);
+    call = api_rig_begin_as(rig, METHOD_STATUS, token, NULL);
+    api_rig_send_bytes(rig, call, NULL, 0);
+    serve(rig);
+    api_rig_expect_open(rig, call);
+    log_in(rig, "reader", "latelatelatelate", rig->index);
+    api_rig_applied(rig);
+    serve(rig);
+    assert_int_equal(api_rig_call(rig, call)->count, 1);
+}
+
 TEST(a_token_of_a_login_that_is_not_applied_here_yet_is_waited_for)
 {
     api_rig_t *rig = *state;
@@ -298,6 +344,7 @@ TEST(a_token_of_a_login_that_is_not_applied_here_yet_is_waited_for)
     snprintf(token, sizeof token, "latelatelatelate.%d", (int)index);
     uint64_t call = api_rig_begin_as(rig, METHOD_STATUS, token, NULL);
     api_rig_send_bytes(rig, call, NULL, 0);
+    answer_read(rig, (msg_read_t){.index = index});
     serve(rig);
     api_rig_expect_open(rig, call);
     log_in(rig, "reader", "latelatelatelate", index);
@@ -603,6 +650,7 @@ TEST(an_early_client_is_identified_once_the_store_is_open)
     assert_non_null(memmem(payload.data, payload.len, "root", 4));
     msg_free(&msg);
     assert_int_equal(api_rig_call(rig, stream)->count, 0);
+    answer_read(rig, (msg_read_t){.index = index});
     log_in(rig, "root", "latelatelatelate", index);
     api_rig_put(rig, "b", "v");
     api_rig_turn(rig);
