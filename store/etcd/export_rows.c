@@ -8,9 +8,12 @@
 #include "base/text/json_writer.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
-#include "messages/version.h"
 #include "store/mvcc/auth/mvcc_auth.h"
 #include "store/mvcc/meta/mvcc_alarm.h"
+
+/* The file's cluster and storage version. etcd 3.6 refuses a newer one, and the file uses nothing that 3.7 added. With
+ * this version, etcd 3.5, 3.6 and 3.7 all start from any snapshot or backup. */
+#define FILE_VERSION "3.6.0"
 
 /* ---- alarms, users and roles, the version ---- */
 
@@ -67,7 +70,7 @@ static int add_cluster_version(bolt_writer_t *writer, const kv_reader_t *reader)
     kv_value_t version = {0};
     int rc = mvcc_meta_get(reader, MVCC_META_CLUSTER_VERSION, &version);
     if (rc == 0) {
-        bolt_writer_add(writer, slice_str("clusterVersion"), kv_value_slice(&version));
+        bolt_writer_add(writer, slice_str("clusterVersion"), slice_str(FILE_VERSION));
     }
     kv_value_deinit(&version);
     return rc == KV_ABSENT ? 0 : rc;
@@ -245,7 +248,7 @@ static int add_meta(bolt_writer_t *writer, const kv_reader_t *reader, const mvcc
     add_number(writer, "consistent_index", head->applied_index);
     add_revision(writer, "finishedCompactRev", is_compacted ? head->compacted : 0);
     add_revision(writer, "scheduledCompactRev", head->compacted);
-    bolt_writer_add(writer, slice_str("storageVersion"), slice_str(API_STORAGE_VERSION));
+    bolt_writer_add(writer, slice_str("storageVersion"), slice_str(FILE_VERSION));
     add_number(writer, "term", head->term);
     return rc;
 }

@@ -29,7 +29,7 @@ def assert_etcd_gets_the_history(build, server, history, directory):
     path = os.path.join(directory, "quoral.db")
     Ctl(build.ctl, server)("snapshot", "save", path)
     status = status_of(path)
-    assert (status["revision"], status["version"]) == (history.revision, "3.7.0")
+    assert (status["revision"], status["version"]) == (history.revision, "3.6.0")
     etcd = stores.etcd_from(path, directory)
     both = Both(etcd, server)
     both.ranges(history.readable)

@@ -196,7 +196,7 @@ TEST(all_that_etcd_keeps_is_in_it)
     expect_row(&bolt, ETCD_AUTH_USERS, slice_str("eve"), slice_str("user"));
     expect_row(&bolt, ETCD_AUTH_ROLES, slice_str("root"), slice_str("role"));
     expect_row(&bolt, ETCD_META, slice_str("term"), slice("\0\0\0\0\0\0\0\7", 8));
-    expect_row(&bolt, ETCD_META, slice_str("storageVersion"), slice_str("3.7.0"));
+    expect_row(&bolt, ETCD_META, slice_str("storageVersion"), slice_str("3.6.0"));
     slice_t revision = slice("\0\0\0\0\0\0\0\x28_\0\0\0\0\0\0\0\0", 17);
     expect_row(&bolt, ETCD_META, slice_str("scheduledCompactRev"), revision);
     slice_t value;
@@ -214,7 +214,7 @@ TEST(all_that_etcd_keeps_is_in_it)
                slice_str("{\"id\":160,\"peerURLs\":[\"http://a\\u0026b:1\"],\"isLearner\":true}"));
     expect_row(&bolt, ETCD_MEMBERS_REMOVED, slice_str("1000"), slice_str("removed"));
     expect_row(&bolt, ETCD_MEMBERS_REMOVED, slice_str("ff"), slice_str("removed"));
-    expect_row(&bolt, ETCD_CLUSTER, slice_str("clusterVersion"), slice_str("3.7.0"));
+    expect_row(&bolt, ETCD_CLUSTER, slice_str("clusterVersion"), slice_str("3.6.0"));
     expect_row(&bolt, ETCD_META, slice_str("confState"),
                slice_str("{\"voters\":[11],\"learners\":[160],\"auto_leave\":false}"));
     buf_deinit(&file);
