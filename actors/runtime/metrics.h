@@ -99,6 +99,7 @@
     X(OVER_SHARE,          COUNTER, "quoral_client_requests_refused_total", "", "Requests refused because their client exceeded its share of a limit.") \
     X(WRITE_WINDOW,        GAUGE,   "quoral_write_window_bytes", "", "Bytes of writes that this member currently allows between proposal and result.") \
     X(LEASES,              GAUGE,   "quoral_leases", "", "Leases that currently exist.") \
+    X(LEASES_FROZEN,       GAUGE,   "quoral_migration_leases_frozen", "", "1 while leases cannot expire. Stop etcd, then run quoralctl migrate --from ETCD --etcd-is-stopped.") \
     X(MEMORY_REQUESTS,     GAUGE,   "quoral_memory_bytes", "use=\"requests\"", "Estimated memory by use. The rest of quoral_memory_used_bytes belongs to connections, leases and libraries.") \
     X(MEMORY_RESPONSES,    GAUGE,   "quoral_memory_bytes", "use=\"responses\"", "Estimated memory by use. The rest of quoral_memory_used_bytes belongs to connections, leases and libraries.") \
     X(MEMORY_WATCHES,      GAUGE,   "quoral_memory_bytes", "use=\"watches\"", "Estimated memory by use. The rest of quoral_memory_used_bytes belongs to connections, leases and libraries.") \

@@ -113,6 +113,14 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: --join is out of date on {{ $value }} of its members; quoralctl endpoint overview shows the list to use"
 
+      # The delay leaves time to stop etcd. Only the leader counts, because a lagging member has an old state.
+      - alert: QuoralLeasesFrozen
+        expr: max by (job, cluster) (quoral_migration_leases_frozen and etcd_server_is_leader == 1) > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }}: leases and locks do not expire until the migration finishes; stop and disable every etcd member, then run quoralctl migrate --from ETCD --etcd-is-stopped"
+
       - alert: QuoralUpgradeUnfinished
         expr: quoral_feature_level{of="process"} > ignoring (of) quoral_feature_level{of="cluster"}
         for: 1d

@@ -117,6 +117,22 @@ tests:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 45m
         exp_samples: []
+  - name: a migration is finished late, and a lagging member does not learn of it
+    interval: 1m
+    input_series:
+      - {series: 'etcd_server_is_leader{job="etcd", cluster="c", instance="m1"}', values: '1+0x20'}
+      - {series: 'quoral_migration_leases_frozen{job="etcd", cluster="c", instance="m1"}', values: '1+0x15 0+0x4'}
+      - {series: 'quoral_migration_leases_frozen{job="etcd", cluster="c", instance="m2"}', values: '1+0x20'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples: []
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="QuoralLeasesFrozen"}', value: 1}]
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: []
   - name: only a lagging member believes that a voter is missing
     interval: 1m
     input_series:

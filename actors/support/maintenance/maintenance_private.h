@@ -124,6 +124,7 @@ struct maintenance {
     steady_time_t time;
     fullness_t fullness;
     future_time_t future_time;
+    uint64_t lease_warning_us; /* when to warn of frozen leases; 0 = they have not been frozen */
     check_schedule_t checks;
     space_alarm_t space;
     overview_t overview;
@@ -208,6 +209,10 @@ void maintenance_measure_join(maintenance_t *self, outbox_t *out);
 /* Appends a problem to this member's quoral.MemberOverview if its --join is stale. `members` may be NULL. */
 void maintenance_put_join(const maintenance_t *self, const Quoral__Configuration *members,
                           buf_t *out);
+
+/* ---- frozen_leases.c ---- */
+/* Updates the metric for leases that an unfinished migration keeps alive, and logs a warning if one is due. */
+void maintenance_report_frozen_leases(maintenance_t *self, uint64_t now_us, outbox_t *out);
 
 /* ---- top.c ---- */
 void top_deinit(top_t *self);

@@ -219,6 +219,7 @@ void maintenance_overview_step(maintenance_t *self, uint64_t now_us, outbox_t *o
     size_t left = 0;
     overview->began_us = overview->began_us ? overview->began_us : now_us;
     if (now_us >= stats_history_deadline(&overview->stats)) {
+        maintenance_report_frozen_leases(self, now_us, out);
         maintenance_measure_join(self, out);
     }
     stats_history_step(&overview->stats, now_us);
