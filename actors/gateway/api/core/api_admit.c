@@ -147,7 +147,7 @@ static api_error_t check_begin(const api_t *self, const api_call_t *info)
 {
     const api_method_t *method = &self->core->methods[info->method];
     if (self->is_stopping) {
-        return API_STOPPED;
+        return api_error_for_client(method, info->flags, API_STOPPED);
     }
     if (!info->local && is_refused_as_learner(self, method)) {
         return API_NOT_SUPPORTED_FOR_LEARNER;

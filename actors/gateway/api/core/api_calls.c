@@ -122,9 +122,18 @@ void api_finish(api_t *self, call_t *call, grpc_code_t code, const char *text)
     api_send_status(self, id, local, code, text);
 }
 
+api_error_t api_error_for_client(const api_method_t *method, unsigned flags, api_error_t error)
+{
+    bool is_failover =
+        error == API_STOPPED || error == API_LEADER_CHANGED || error == API_TIMEOUT_LEADER_FAIL;
+    return is_failover && method->is_login && !(flags & CALL_FAILS_OVER) ? API_RETRY_ELSEWHERE
+                                                                         : error;
+}
+
 void api_fail(api_t *self, call_t *call, api_error_t error)
 {
     assert(error != API_NONE);
+    error = api_error_for_client(call->ops, call->flags, error);
     api_finish(self, call, api_error_code(error), api_error_text(error));
 }
 

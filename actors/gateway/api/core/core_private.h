@@ -370,3 +370,7 @@ void api_run_reads(api_t *self);
 /* ---- api_timeout.c ---- */
 /* Ends the calls whose deadline has passed. */
 void api_expire_calls(api_t *self);
+
+/* Returns the error to report for a call. clientv3 logs in before it reopens a watch, and abandons the watch if that
+ * login fails with one of etcd's errors. Repeating a login is harmless, so a failover gives it one that is retried. */
+api_error_t api_error_for_client(const api_method_t *method, unsigned flags, api_error_t error);

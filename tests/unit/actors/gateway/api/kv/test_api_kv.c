@@ -306,6 +306,20 @@ TEST(the_timeout_starts_when_a_withheld_request_has_arrived)
     assert_int_equal(api_ops.deadline(rig->api), rig->core.now_us + 7000000);
 }
 
+TEST(a_shutdown_invites_a_retry_of_a_login_but_not_of_a_write)
+{
+    api_rig_t *rig = *state;
+    uint64_t login = api_rig_begin(rig, METHOD_AUTHENTICATE);
+    uint64_t write = api_rig_begin(rig, METHOD_PUT);
+    msg_t *stop = msg_new(MSG_STOP);
+    core_test_send(&rig->core, ACTOR_NONE, &stop);
+    api_rig_expect_error(rig, api_rig_begin(rig, METHOD_AUTHENTICATE), API_RETRY_ELSEWHERE);
+    rig->core.now_us += 1000000;
+    api_rig_turn(rig);
+    api_rig_expect_error(rig, login, API_RETRY_ELSEWHERE);
+    api_rig_expect_error(rig, write, API_STOPPED);
+}
+
 TEST(a_timeout_names_a_leader_lost_meanwhile)
 {
     api_rig_t *rig = *state;
