@@ -1,5 +1,5 @@
 /* service_probe: the built-in HTTP and TCP health checks of `service run`. Each check runs on a thread of its own,
- * which never blocks beyond the check's timeout. One owner, which must have SIGCHLD blocked. */
+ * which never blocks beyond the check's timeout. One owner, which must block or ignore SIGCHLD. */
 #pragma once
 
 #include "net/http/http_probe.h"

@@ -111,8 +111,9 @@ typedef struct grpc_trouble {
     bool is_zmtp;         /* it is a port of another protocol of Quoral's, most likely */
     bool is_refused;      /* the port is closed, or a retry cannot succeed */
     bool is_hopeless;     /* trying again changes nothing */
+    bool has_goaway;      /* the server announced the end of the latest connection */
 } grpc_trouble_t;
-/* Why an endpoint cannot be reached. False: it can, or was never tried; its name is there all the same. */
+/* Why an endpoint cannot be reached. False: it can, or was never tried; *trouble is filled in either way. */
 bool grpc_client_trouble(const grpc_client_t *self, size_t i, grpc_trouble_t *trouble);
 
 /* One turn: waits at most timeout_ms (< 0: until something happens), then handles what came. */

@@ -5,7 +5,6 @@
 #include "client/grpc/grpc_client.h"
 
 #include <assert.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -226,6 +225,7 @@ bool grpc_client_trouble(const grpc_client_t *self, size_t i, grpc_trouble_t *tr
         .is_zmtp = connection->stranger == GRPC_PROTOCOL_ZMTP,
         .is_refused = connection->is_refused,
         .is_hopeless = connection->is_hopeless,
+        .has_goaway = connection->has_goaway,
     };
     return trouble->reason != NULL;
 }

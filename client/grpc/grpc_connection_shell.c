@@ -279,6 +279,7 @@ static bool take_text(grpc_connection_t *self, slice_t text)
         lose(self, reason);
         return false;
     }
+    self->has_goaway = grpc_session_draining(self->session);
     if (self->state == GRPC_HANDSHAKE && grpc_session_ready(self->session)) {
         self->state = GRPC_CONNECTED;
         self->failures = 0;

@@ -51,6 +51,7 @@ struct grpc_connection {
     bool is_hopeless; /* trying again changes nothing */
     grpc_protocol_t stranger; /* who it was that answered */
     bool is_mute;             /* it closed the last connection without a word */
+    bool has_goaway;          /* the server announced the end of the latest connection */
     tls_session_t *tls;       /* NULL: plain text */
     uint64_t credential;      /* its number in grpc_tls_t */
     bool is_denied;           /* the server has refused it, and there is a newer one */

@@ -6,6 +6,7 @@
 #include "cli/commands/commands.h"
 #include "cli/commands/migrate/migrator.h"
 #include "cli/endpoints.h"
+#include "cli/environment.h"
 #include "cli/login.h"
 #include "cli/product.h"
 #include "cli/tls_flags.h"
@@ -70,23 +71,34 @@ static void side_deinit(side_t *self)
     grpc_status_deinit(&self->status);
 }
 
-/* A member with --allow-password-login completes a handshake without a certificate. The probe reveals nothing, so it
- * does not verify the member. */
-static bool accepts_passwords(cli_t *cli)
+/* An etcd operator's shell often has etcdctl's variables, which this command applies to the other cluster. */
+static void explain_variables(const cli_t *cli)
 {
-    char *error = NULL;
-    const char *refusal = NULL;
-    side_t probe = {0};
-    grpc_tls_t tls = {.is_wanted = true,
-                      .files = tls_files_new(&(tls_paths_t){0}, &(tls_cfg_t){0}, &error)};
-    if (tls.files && connect_side(cli, &probe, &tls, "endpoints") == EXIT_DONE) {
-        quoral__member_response__free_unpacked(
-            product_ask_as(probe.client, cli_command_timeout_ms(cli), &refusal), NULL);
+    static const struct {
+        const char *flag, *for_etcd;
+    } settings[] = {
+        {"endpoints", "from"},
+        {"cacert", "from-cacert"},
+        {"cert", "from-cert"},
+        {"key", "from-key"},
+        {"user", "from-user"},
+        {"password", "from-password"},
+        {"auth-jwt-token", "from-user"},
+        {"insecure-transport", "from-insecure-transport"},
+        {"insecure-skip-tls-verify", "from-cacert"},
+        {"discovery-srv", "from"},
+        {"discovery-srv-name", "from"},
+    };
+    for (size_t i = 0; i < sizeof settings / sizeof *settings; i++) {
+        char *name = environment_name("ETCDCTL_", settings[i].flag);
+        if (environment_get(cli->env, name)) {
+            fprintf(
+                cli->err,
+                "Warning: %s applies to Quoral. If it is meant for etcd, unset it and use --%s.\n",
+                name, settings[i].for_etcd);
+        }
+        free(name);
     }
-    side_deinit(&probe);
-    grpc_tls_deinit(&tls);
-    free(error);
-    return refusal != NULL;
 }
 
 /* ---- the phases ---- */
@@ -127,32 +139,10 @@ static bool start(migrator_t *self)
     return true;
 }
 
-static void warn_about_auth(migrator_t *self)
-{
-    Etcdserverpb__AuthRequest empty = ETCDSERVERPB__AUTH_REQUEST__INIT;
-    const Etcdserverpb__AuthStatusResponse *quoral =
-        ASK(self, quoral, "Auth/AuthStatus", empty, auth_status);
-    if (quoral && !quoral->enabled) {
-        migrator_say(self, "Warning: Quoral enables authentication only at the switch. Until "
-                           "then, anyone who can reach it can read the copy and add users.");
-    } else if (self->cli->credentials.user && self->cli->login_there.user &&
-               !accepts_passwords(self->cli)) {
-        migrator_say(
-            self,
-            "Warning: Quoral refuses clients without a certificate. If etcd's clients log in with "
-            "a password, restart the members with --allow-password-login before you switch.");
-    }
-}
-
 static bool begin(migrator_t *self)
 {
-    if (!check_source(self) || !start(self) || !migrator_read_auth(self)) {
-        return false;
-    }
-    if (self->auth.is_enabled) {
-        warn_about_auth(self);
-    }
-    return true;
+    return check_source(self) && start(self) && migrator_read_auth(self) &&
+           migrator_preflight(self);
 }
 
 static bool follow(migrator_t *self)
@@ -234,6 +224,10 @@ static int run_migrate(cli_t *cli, const strings_t *args)
                    ? EXIT_DONE
                    : cli_fail(cli, EXIT_ERROR, "%s\n%s", self.error, self.etcd_condition);
     }
+    if (code != EXIT_DONE) {
+        explain_variables(cli);
+    }
+    source_destroy(&self.source);
     side_deinit(&self.etcd);
     side_deinit(&self.quoral);
     grpc_tls_deinit(&self.etcd_tls);
@@ -251,13 +245,16 @@ const command_t command_migrate = {
     .summary = "Moves a running etcd here, with its revisions, leases and users",
     .text =
         "Copies the etcd cluster at --from into the new, empty Quoral cluster at --endpoints, and\n"
-        "follows its changes. etcd is only read, and Quoral refuses other clients.\n\n"
+        "follows its changes. etcd is only read, and Quoral refuses other clients. The command\n"
+        "first warns about anything that the switch would break.\n\n"
         "With --switch, it then verifies the copy, stops writes on etcd, opens Quoral, and waits\n"
         "until you have stopped etcd. If writes pause for longer than --command-timeout, it "
         "cancels\n"
-        "the switch and reopens etcd.\n\n"
+        "the switch and reopens etcd. After a warning, it first asks for confirmation at a\n"
+        "terminal, and continues if it gets no answer for a minute.\n\n"
         "You can stop the command at any point and run it again. It needs the root role on both\n"
-        "sides, and space for a snapshot in TMPDIR (default /var/tmp).\n\n"
+        "sides, and space for a snapshot in TMPDIR (by default, the first writable one of\n"
+        "/var/tmp, /tmp and the working directory).\n\n"
         "  migrate --from 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379\n"
         "  migrate --from 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 --switch",
     .group = GROUP_CLUSTER,

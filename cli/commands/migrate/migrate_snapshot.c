@@ -54,14 +54,24 @@ static bool on_blob(void *arg, const uint8_t *message, size_t size)
     return is_written;
 }
 
-/* The file has no name, so that its password hashes and its disk space are gone when the process is killed. /tmp is
- * only the last choice, because it is often in memory. */
+/* /tmp comes second, because it is often in memory. In a read-only container, only the working directory is writable,
+ * because it is the data volume. */
+static const char *choose_directory(const cli_t *cli)
+{
+    static const char *const defaults[] = {"/var/tmp", "/tmp", "."};
+    const char *directory = environment_get(cli->env, "TMPDIR");
+    for (size_t i = 0; !directory && i < sizeof defaults / sizeof *defaults; i++) {
+        directory = access(defaults[i], W_OK) == 0 ? defaults[i] : NULL;
+    }
+    return directory ? directory : defaults[0];
+}
+
+/* The file has no name, so that its password hashes and its disk space are gone when the process is killed. */
 static bool receive(snapshot_t *self)
 {
     migrator_t *migrator = self->migrator;
     Etcdserverpb__SnapshotRequest request = ETCDSERVERPB__SNAPSHOT_REQUEST__INIT;
-    const char *directory = environment_get(migrator->cli->env, "TMPDIR");
-    directory = directory ? directory : access("/var/tmp", W_OK) == 0 ? "/var/tmp" : "/tmp";
+    const char *directory = choose_directory(migrator->cli);
     char *path = xasprintf("%s/quoralctl-XXXXXX", directory);
     int fd = mkstemp(path);
     self->download = fd >= 0 && unlink(path) == 0 ? fdopen(fd, "w") : NULL;

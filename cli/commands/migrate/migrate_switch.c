@@ -8,19 +8,9 @@
 
 #include "base/xalloc.h"
 #include "cli/commands/migrate/migrator.h"
-#include "cli/endpoints.h"
 #include "cli/kv_requests.h"
-#include "cli/leader.h"
-#include "cli/product.h"
 
-enum {
-    REHEARSALS_MAX = 10,
-    PROBE_MS = 1000,
-    PROBE_PAUSE_MS = 250,
-    /* A stopping etcd closes its port, but renews leases on open streams for five seconds plus two election timeouts,
-     * for each address that it listens on. With the default timeout, that is seven seconds each. */
-    DRAIN_MS = 30000
-};
+enum { REHEARSALS_MAX = 10 };
 
 /* ---- the fence ---- */
 
@@ -132,25 +122,6 @@ static bool rehearse(migrator_t *self)
     return true;
 }
 
-/* Lists where etcd listens. Its advertised URLs may be unreachable from here, so they only complete a short --from. */
-static bool list_addresses(migrator_t *self, strings_t *addresses)
-{
-    Etcdserverpb__MemberListRequest request = ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
-    const Etcdserverpb__MemberListResponse *list =
-        ASK(self, etcd, "Cluster/MemberList", request, member_list);
-    const strings_t *from = flags_strings(&self->cli->flags, "from");
-    for (size_t i = 0; i < from->n; i++) {
-        strings_add(addresses, from->items[i]);
-    }
-    for (size_t i = 0; list && list->n_members > from->n && i < list->n_members; i++) {
-        const char *url = endpoints_choose_url(list->members[i]);
-        if (url && !strings_contain(addresses->items, addresses->n, url)) {
-            strings_add(addresses, url);
-        }
-    }
-    return list != NULL;
-}
-
 static bool fence_and_open(migrator_t *self, Quoral__MigrateRequest *prepare)
 {
     Quoral__MigrateRequest request = QUORAL__MIGRATE_REQUEST__INIT;
@@ -214,77 +185,14 @@ bool migrator_switch(migrator_t *self)
                      "Warning: etcd 3.4 does not reveal password changes. A password that is "
                      "changed between this run's snapshot and the switch keeps its old value.");
     }
-    bool is_done = check_login(self) && clear_fences(self, 0, true) &&
-                   migrator_compare_hashes(self) && migrator_catch_up(self) &&
-                   list_addresses(self, &addresses) && rehearse(self) &&
-                   pause_writes(self, &addresses);
+    bool is_done = check_login(self) && clear_fences(self, 0, true) && migrator_confirm(self) &&
+                   migrator_compare_hashes(self) && migrator_find_members(self, &addresses) &&
+                   migrator_catch_up(self) && rehearse(self) && pause_writes(self, &addresses);
     strings_deinit(&addresses);
     return is_done;
 }
 
-/* ---- waiting for etcd to stop ---- */
-
-typedef enum { ETCD_GONE, ETCD_UNKNOWN, ETCD_RUNNING } presence_t;
-
-/* Only a closed port or another server proves that etcd is gone. *reason, if set, is the caller's to free. */
-static presence_t probe_address(const migrator_t *self, grpc_tls_t *tls, const char *address,
-                                char **reason)
-{
-    grpc_client_t *client = product_connect(tls, address, PROBE_MS);
-    if (!client) {
-        return ETCD_UNKNOWN;
-    }
-    grpc_status_t status = {0};
-    leader_state_t member = {0};
-    grpc_trouble_t trouble;
-    const char *refusal = NULL;
-    presence_t presence = ETCD_UNKNOWN;
-    bool has_status = leader_query(client, PROBE_MS, &member, &status) == 0;
-    if (grpc_client_trouble(client, 0, &trouble)) {
-        presence = trouble.is_refused && !trouble.is_hopeless ? ETCD_GONE : ETCD_UNKNOWN;
-        *reason = *reason ? *reason : xstrdup(trouble.reason);
-    } else if (status.code != GRPC_DEADLINE_EXCEEDED && status.code != GRPC_UNAVAILABLE) {
-        /* Status may need a login, and Quoral may have etcd's cluster ID, but only Quoral has this service. */
-        Quoral__MemberResponse *quoral = product_ask_as(client, PROBE_MS, &refusal);
-        bool is_other =
-            quoral || refusal || (has_status && member.cluster_id != self->state->source);
-        presence = is_other ? ETCD_GONE : ETCD_RUNNING;
-        quoral__member_response__free_unpacked(quoral, NULL);
-    }
-    grpc_status_deinit(&status);
-    grpc_client_destroy(&client);
-    return presence;
-}
-
-/* Describes each address at which etcd may still run, and returns the worst finding. */
-static presence_t probe_addresses(migrator_t *self, buf_t *report)
-{
-    presence_t worst = ETCD_GONE;
-    for (size_t i = 0; i < self->state->n_source_urls; i++) {
-        const char *url = self->state->source_urls[i];
-        const char *scheme_end = strstr(url, "://");
-        char *reason = NULL;
-        presence_t presence = probe_address(self, &self->etcd_tls, url, &reason);
-        /* Quoral may have taken over the port, with other TLS settings. */
-        if (presence == ETCD_UNKNOWN && strncmp(url, "unix", 4) != 0) {
-            presence =
-                probe_address(self, &self->cli->tls, scheme_end ? scheme_end + 3 : url, &reason);
-        }
-        if (presence == ETCD_RUNNING) {
-            buf_printf(report, "\n  %s: is still running", url);
-        } else if (presence == ETCD_UNKNOWN) {
-            buf_printf(report,
-                       "\n  %s: %s; if etcd has stopped there, run this command again with "
-                       "--etcd-is-stopped",
-                       url, reason ? reason : "does not respond");
-        }
-        worst = presence > worst ? presence : worst;
-        free(reason);
-    }
-    return worst;
-}
-
-static void warn_if_unfenced(migrator_t *self)
+void migrator_warn_if_unfenced(migrator_t *self)
 {
     bool is_fenced = false;
     self->is_impatient = true;
@@ -296,57 +204,4 @@ static void warn_if_unfenced(migrator_t *self)
                      self->etcd_revision - self->state->revision);
     }
     self->is_impatient = false;
-}
-
-static void wait_for_etcd(migrator_t *self)
-{
-    bool is_confirmed = flags_bool(&self->cli->flags, "etcd-is-stopped");
-    self->progress_at_ms = 0;
-    for (int64_t end_ms = INT64_MAX; cli_now_ms() < end_ms; (void)poll(NULL, 0, PROBE_PAUSE_MS)) {
-        buf_t report = {0};
-        presence_t presence = probe_addresses(self, &report);
-        if (presence > (is_confirmed ? ETCD_UNKNOWN : ETCD_GONE)) {
-            end_ms = INT64_MAX;
-        } else if (end_ms == INT64_MAX) {
-            end_ms = cli_now_ms() + (is_confirmed ? 0 : DRAIN_MS);
-            migrator_say(self, "etcd accepts no connections.%s",
-                         is_confirmed ? "" : " Waiting 30 seconds for its open ones to end.");
-        }
-        if (end_ms == INT64_MAX && migrator_is_progress_due(self)) {
-            migrator_say(self, "Waiting for etcd to stop:%.*s", (int)report.len,
-                         (const char *)report.data);
-            if (presence == ETCD_RUNNING) {
-                warn_if_unfenced(self);
-            }
-        }
-        buf_deinit(&report);
-    }
-}
-
-bool migrator_finish(migrator_t *self)
-{
-    Quoral__MigrateRequest request = QUORAL__MIGRATE_REQUEST__INIT;
-    self->etcd_condition = "Quoral accepts writes, so leave etcd's alarm in place. No lease "
-                           "expires until this command has finished.";
-    fprintf(
-        self->cli->out,
-        "Switched at revision %" PRId64 ". Quoral accepts writes.\n"
-        "Point your clients to Quoral, and stop and disable etcd on every machine:\n"
-        "  systemctl disable --now etcd\n"
-        "etcd still serves old data and renews leases, so no lease expires until this command has\n"
-        "seen it stop. If you interrupt the command, run it again.\n",
-        self->state->revision);
-    fflush(self->cli->out);
-    wait_for_etcd(self);
-    if (!migrator_step(self, QUORAL__MIGRATION_STEP__FINISH, &request)) {
-        return false;
-    }
-    self->etcd_condition = "Otherwise the migration is complete. Keep etcd disabled.";
-    return self->etcd_revision <= self->state->revision ||
-           migrator_fail(self,
-                         "Quoral lacks at least %" PRId64
-                         " of etcd's writes, because its alarm was lifted\n"
-                         "To see them, start etcd where no client reaches it, and run `etcdctl "
-                         "watch --prefix '' --rev %" PRId64 "`.",
-                         self->etcd_revision - self->state->revision, self->state->revision + 1);
 }

@@ -66,8 +66,7 @@ static const char *remedy(const side_t *side, bool is_etcd)
                          "they are copied, etcd's passwords replace Quoral's.";
     }
     if (!is_etcd && (status->code == GRPC_UNIMPLEMENTED || cli_is_error(status, API_NOT_CAPABLE))) {
-        return "--endpoints must name Quoral 0.19 or later, and --from must name etcd. "
-               "ETCDCTL_ENDPOINTS and the other ETCDCTL_ variables apply to Quoral.";
+        return "--endpoints must name Quoral 0.19 or later, and --from must name etcd.";
     }
     if (!is_etcd && cli_is_error(status, API_NO_SPACE)) {
         return "Give Quoral more disk space or a higher quota, run `quoralctl alarm disarm` "
@@ -132,6 +131,12 @@ bool migrator_check_pause(migrator_t *self)
 }
 
 /* ---- calls ---- */
+
+const char *migrator_without_scheme(const char *endpoint)
+{
+    const char *end = strstr(endpoint, "://");
+    return end && strncmp(endpoint, "unix", 4) != 0 ? end + 3 : endpoint;
+}
 
 /* etcd reports dropped proposals and some timeouts as Unknown. */
 static bool is_transient(const grpc_status_t *status)

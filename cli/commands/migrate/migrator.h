@@ -20,7 +20,12 @@ enum { AUTH_DIGEST_BYTES = 32, PROGRESS_MS = 5000 };
     "stop its members for good, and run `etcdctl alarm disarm`."
 
 /* Members that were reset would wait for a cluster instead of founding one. */
-#define MIGRATOR_START_OVER "restart every Quoral member with a new, empty --data-dir."
+#define MIGRATOR_START_OVER                                                                        \
+    "stop ALL Quoral members, and only then start each with a new, empty --data-dir or "           \
+    "volume. A member that keeps running would give the old data back to the others."
+
+/* etcd's members, and the connections that are held to them. */
+typedef struct source source_t;
 
 /* One of the two clusters. */
 typedef struct {
@@ -55,6 +60,8 @@ typedef struct {
     } auth;                   /* etcd's, as of the last migrator_read_auth */
     int64_t *leases;          /* sorted; this run has copied their TTLs */
     size_t lease_count;
+    bool has_warnings; /* migrator_preflight has found a reason to ask before the switch */
+    source_t *source;  /* NULL until just before the switch */
     char *error;
     const char *etcd_condition; /* follows the error, and says whether etcd accepts writes */
 } migrator_t;
@@ -72,6 +79,9 @@ bool migrator_is_progress_due(migrator_t *self);
 /* During the pause, calls fail after --command-timeout or a signal, so that the switch is canceled. */
 void migrator_set_paused(migrator_t *self, bool is_paused);
 bool migrator_check_pause(migrator_t *self);
+
+/* Returns the part of an endpoint after http:// or https://, or else all of it. */
+const char *migrator_without_scheme(const char *endpoint);
 
 bool migrator_log_in(migrator_t *self, side_t *side);
 /* Makes an idempotent call, with retries, failover and token renewal. The response is valid until the next one from
@@ -117,10 +127,25 @@ bool migrator_has_auth(const migrator_t *self);
 /* Copies a new snapshot, and then compares the whole copy with it. */
 bool migrator_compare_hashes(migrator_t *self);
 
+/* ---- migrate_preflight.c ---- */
+
+/* Warns about everything that the switch would break. Call migrator_read_auth first. */
+bool migrator_preflight(migrator_t *self);
+/* Asks whether to switch despite those warnings, if the command runs at a terminal. */
+bool migrator_confirm(migrator_t *self);
+
 /* ---- migrate_switch.c ---- */
 
 /* Cancels an unfinished switch, and removes the alarms of canceled ones from etcd. */
 bool migrator_recover(migrator_t *self);
 bool migrator_switch(migrator_t *self);
+/* Warns if etcd accepts writes after the switch. */
+void migrator_warn_if_unfenced(migrator_t *self);
+
+/* ---- migrate_finish.c ---- */
+
+/* Lists the addresses of etcd's members, and connects to them, so that migrator_finish can see them stop. */
+bool migrator_find_members(migrator_t *self, strings_t *addresses);
+void source_destroy(source_t **self_p);
 /* Waits until etcd has stopped, and then lets leases expire. Also fails if etcd was seen to accept writes. */
 bool migrator_finish(migrator_t *self);

@@ -44,9 +44,27 @@ class Run(Program):
         self.kill()
         self.again("--etcd-is-stopped").completes()
 
+    def needs_confirmation(self) -> None:
+        self.expect("cannot tell .* run this command again with --etcd-is-stopped")
+        self.kill()
+        assert "etcd accepts no connections" not in self.text
+        self.again("--etcd-is-stopped").completes()
+
     def completes(self) -> None:
         assert self.wait() == 0, self.text
         assert self.text.endswith("The migration is complete. Keep etcd disabled.\n")
+
+
+class TlsServer(support.Server):
+    """Serves clients over TLS, and peers without."""
+
+    @property
+    def url(self) -> str:
+        return "https://" + self.target
+
+    def wait_ready(self, timeout: float) -> None:
+        """With TLS, etcd 3.4 logs none of the lines in support.READY."""
+        support.wait_until(self.label + " is ready", lambda: self.log_entries("serving client traffic"), timeout)
 
 
 class Gate:

@@ -16,8 +16,8 @@ from harness.certificates import Authority
 from harness.client import Client, Ctl
 from harness.cluster import BRISK, CALM
 from harness.secret_cluster import CredentialCalls
-from migration.runs import (ONE_MEMBER, Gate, Move, NewServer, Run, accepts_writes, alarms, contents, disarm,
-                            enable_authentication, native, put_many, rpc, step, write_history)
+from migration.runs import (ONE_MEMBER, Gate, Move, NewServer, Run, TlsServer, accepts_writes, alarms, contents,
+                            disarm, enable_authentication, native, put_many, rpc, step, write_history)
 
 UNCHANGED = "This run has not changed etcd."
 CANCELED = "The switch is canceled"
@@ -55,7 +55,7 @@ def test_following_frees_history_and_ends_after_another_run_switches(move: Move)
     assert not move.new.call("Lease/LeaseLeases", rpc.LeaseLeasesRequest()).leases
     run.expect("^Following etcd at revision %d, 0 behind" % revision)
     move.switch().kill()
-    run.expect("^Switched at revision")
+    run.expect("is still running")
     move.etcd.kill()
     run.sees_etcd_stop()
 
@@ -234,6 +234,17 @@ def test_wrong_arguments_are_refused_with_the_remedy(move: Move, new_member: New
     Run(move.program, other.url, member).fails("this migration involves the etcd cluster", UNCHANGED)
 
 
+@pytest.mark.parametrize("etcd_program", ["reference"], indirect=True)
+def test_an_error_names_the_etcdctl_variables(move: Move) -> None:
+    for name, value, flag in [("ENDPOINTS", move.etcd.url, "from"), ("CACERT", "/missing", "from-cacert"),
+                              ("INSECURE_TRANSPORT", "false", "from-insecure-transport")]:
+        done = subprocess.run([move.program, "migrate", "--from=" + move.etcd.url], capture_output=True, text=True,
+                              env={**os.environ, "QUORAL_ENDPOINTS": move.member.target, "ETCDCTL_" + name: value},
+                              timeout=support.PATIENCE_S, check=False)
+        assert done.returncode != 0
+        assert "ETCDCTL_%s applies to Quoral" % name in done.stderr and "use --%s." % flag in done.stderr
+
+
 def test_a_second_destination_is_refused(move: Move, new_member: NewServer) -> None:
     write_history(move.old, "a")
     second = Move(move.program, move.etcd, new_member("--initial-cluster-token=second"))
@@ -262,7 +273,7 @@ def test_a_killed_run_is_resumed(move: Move, name: str, is_applied: bool) -> Non
         write_history(move.old, "b")
     move.switch().kill()
     move.etcd.kill()
-    move.run().sees_etcd_stop()
+    move.run().needs_confirmation()
 
 
 @pytest.mark.hunt
@@ -497,7 +508,7 @@ def test_an_open_cluster_takes_over_users_as_they_are_at_the_switch(move: Move) 
         assert ctl.run(*user, "get", "/app/key").returncode != 0
     run.kill()
     move.etcd.kill()
-    move.run("--from-user=root:old").sees_etcd_stop()
+    move.run("--from-user=root:old").needs_confirmation()
 
 
 @pytest.mark.parametrize("flags", [[], ["--allow-password-login"]])
@@ -509,14 +520,7 @@ def test_a_cluster_that_would_refuse_password_clients_is_noticed(move: Move, new
     run = Run(move.program, move.etcd.url, new.members[0].url, "--from-user=root:old", **new.environment())
     run.expect("^The copy has caught up")
     assert ("--allow-password-login" in run.text) == (not flags)
-
-
-class TlsServer(support.Server):
-    """Serves clients over TLS, and peers without."""
-
-    @property
-    def url(self) -> str:
-        return "https://" + self.target
+    assert "clients that connect to etcd without TLS cannot connect to Quoral" in run.text
 
 
 def test_tls_and_passwords_work_on_both_sides(build: Any, new_member: NewServer, etcd_program: str,

@@ -1,14 +1,18 @@
 """After the switch, `quoralctl migrate` waits until etcd has stopped."""
 
 import queue
+import signal
+import sys
 from typing import Any
 
 import grpc
 import pytest
 
-from harness import support
+from harness import netns, support
+from harness.client import Ctl
 from harness.cluster import BRISK
-from migration.runs import Move, NewServer, Run, disarm, native, rpc
+from harness.program import Program
+from migration.runs import ONE_MEMBER, Move, NewServer, Run, disarm, enable_authentication, native, rpc, step
 
 
 def test_a_silent_etcd_counts_as_stopped_only_on_the_operators_word(move: Move) -> None:
@@ -55,10 +59,9 @@ def test_members_that_are_not_in_from_are_awaited(build: Any, new_cluster: NewSe
     old = new_cluster(binary=support.reference()[1], timing=BRISK, size=2)
     first, second = old.members
     move = Move(build.ctl, first, new_member())
-    move.switch().kill()
+    run = move.switch()
     first.kill()
-    run = move.run()
-    run.expect(second.url + ": is still running")
+    run.expect("to stop:\n  %s: is still running" % second.url)
     second.kill()
     run.sees_etcd_stop()
 
@@ -68,9 +71,67 @@ def test_quoral_may_take_over_the_port_of_etcd(move: Move, new_cluster: NewServe
     member = new.members[0]
     run = Run(move.program, move.etcd.url, member.url, "--switch", **new.environment())
     run.expect("^Switched at revision")
-    run.kill()
+    run.signal(signal.SIGSTOP)  # so that it never finds the port closed
     move.etcd.kill()
     member.kill()
     member.extra.append("--listen-client-urls=%s,https://%s" % (member.url, move.etcd.target))
     member.start()
-    Run(move.program, move.etcd.url, member.url, **new.environment()).sees_etcd_stop()
+    run.signal(signal.SIGCONT)
+    run.sees_etcd_stop()
+
+
+def refuse_new_connections(server: support.Server) -> None:
+    """Acts like a Kubernetes Service without ready pods. The test must use the fixture `network`."""
+    support.need_programs("iptables")
+    netns.Node.run_here("iptables", "-w", "-A", "OUTPUT", "-p", "tcp", "--syn", "--dport", str(server.client_port),
+                        "-j", "REJECT", "--reject-with", "tcp-reset")
+
+
+@pytest.mark.hunt
+@pytest.mark.usefixtures("etcd_program", "network")
+def test_a_restart_before_the_switch_does_not_count_as_a_stop(move: Move) -> None:
+    run, gate = move.run_until(step("SWITCH"), "--switch")
+    move.etcd.terminate()
+    move.etcd.start()
+    refuse_new_connections(move.etcd)
+    gate.release()
+    run.needs_confirmation()
+
+
+@pytest.mark.usefixtures("etcd_program", "network")
+def test_a_service_that_refuses_new_connections_does_not_count_as_a_stop(move: Move) -> None:
+    enable_authentication(Ctl(move.program, move.etcd))
+    run = move.run("--switch", "--from-user=root:old")
+    run.expect("^Switched at revision")
+    refuse_new_connections(move.etcd)
+    run.expect("has not closed an existing one")
+    assert "etcd accepts no connections" not in run.text
+    move.etcd.kill()
+    run.sees_etcd_stop()
+
+
+@pytest.mark.parametrize("case", [
+    "reachable", *(pytest.param(case, marks=pytest.mark.hunt) for case in ("unreachable", "shutdown"))])
+def test_the_end_of_a_tunnel_does_not_count_as_a_stop(etcd_program: str, network: Any, build: Any,
+                                                      new_member: NewServer, case: str) -> None:
+    own = "http://10.0.0.1:2379"
+    etcd = new_member(*ONE_MEMBER, "--advertise-client-urls=" + own, binary=etcd_program, start=False)
+    if case == "reachable":
+        network.add_addresses("10.0.0.1/32")
+        etcd.extra.append("--listen-client-urls=%s,%s" % (etcd.url, own))
+    etcd.start()
+    port, = support.free_ports(1)
+    tunnel = Program(sys.executable, "-m", "harness.relay", "%d=%s" % (port, etcd.target), PYTHONPATH=support.HERE)
+    tunnel.expect("ready")
+    run = Run(build.ctl, "127.0.0.1:%d" % port, new_member().url, "--switch")
+    run.expect("^Switched at revision")
+    if case == "shutdown":  # as with a container's published port
+        etcd.terminate()
+    tunnel.process.kill()
+    if case == "reachable":
+        run.expect("to stop:\n  %s: is still running" % own)
+        etcd.kill()
+    if case == "unreachable":
+        run.needs_confirmation()
+    else:
+        run.sees_etcd_stop()
