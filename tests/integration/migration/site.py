@@ -15,6 +15,7 @@ from harness.program import Program
 
 PAGE = os.path.join(support.ROOT, "docs", "guides", "migrating.md")
 EVERY = "# on every machine\n"
+SSH_LOOP = "for m in 10.0.0.1 10.0.0.2 10.0.0.3; do ssh root@$m"
 PASSWORD = "word"
 MEMBERS = ",".join("m%d=http://%s%d:2380" % (i, netns.PREFIX, i) for i in (1, 2, 3))
 
@@ -61,7 +62,7 @@ class Machine:
         tls = ["--cert-file=%s.crt" % own, "--key-file=%s.key" % own] if site.has_tls else []
         self.etcd = Unit(self, site.etcd, "etcd", [
             "--name=" + self.name, "--data-dir=" + self.here("/var/lib/etcd"), "--initial-cluster=" + MEMBERS,
-            "--listen-client-urls=" + url, "--advertise-client-urls=" + url, "--bcrypt-cost=4",
+            "--listen-client-urls=" + url, "--advertise-client-urls=" + url, "--bcrypt-cost=%d" % site.bcrypt_cost,
             "--listen-peer-urls=http://%s:2380" % self.address, "--election-timeout=3000",
             "--initial-advertise-peer-urls=http://%s:2380" % self.address, *tls])
         self.quorald = Unit(self, site.build.server, "quoral", ["--config-file", self.here("/etc/quoral/quorald.yaml")])
@@ -95,7 +96,9 @@ class Machine:
 
     def shell(self, script):
         """The reader types the password if a command asks for it."""
-        script = script.replace("scp root@%s1:" % netns.PREFIX, "cp %s/" % self.site.first.here("/root"))
+        script = re.sub(r"scp (\S+) root@\$m:" + re.escape(str(self.directory)),
+                        r"cp \1 %s/m${m##*.}" % self.site.directory, script)
+        script = re.sub(r"(?m)^\w+ctl (--user root |user add root$).*", r"yes %s | \g<0>" % PASSWORD, script)
         script = script.replace("chown -R etcd:", "chown -R root:")
         for name, value in re.findall(r"^export (\w+)=(\S+)", script, re.M):
             self.environment[name] = value
@@ -106,11 +109,12 @@ class Machine:
 
     def type(self, block):
         block = re.sub(r"--name m1 (\S+) http://10.0.0.1", r"--name %s \1 http://%s" % (self.name, self.address), block)
+        block = block.replace("\nEND\n", "\nbcrypt-cost: %d\nEND\n" % self.site.bcrypt_cost)
         printed = ""
         for part in re.split(r"^(systemctl .*)\n", self.here(block), flags=re.M):
             if part.startswith("systemctl "):
                 self.systemctl(*part.removeprefix("systemctl ").rsplit(" ", 1))
-            else:
+            elif part:
                 printed += self.shell(part)
         return printed
 
@@ -124,11 +128,13 @@ class Machine:
 class Site:
     """With `has_tls`, etcd's certificates are in the directory of the file `ca`."""
 
-    def __init__(self, network, build, directory, etcd=None, has_tls=False):
+    def __init__(self, network, build, directory, etcd=None, has_tls=False, bcrypt_cost=4):
+        self.bcrypt_cost = bcrypt_cost
         self.network, self.build, self.directory = network, build, pathlib.Path(directory)
         self.etcd, self.has_tls = etcd or support.reference()[1], has_tls
         # etcd's tools come first, because the build has programs of the same names.
-        path = ":".join([os.path.dirname(support.reference()[1]), build.programs, os.environ["PATH"]])
+        tools = [os.path.dirname(etcd) for etcd in (self.etcd, support.reference()[1]) if not etcd.startswith("/usr/")]
+        path = ":".join([*tools, build.programs, os.environ["PATH"]])
         patience = "%ds" % support.PATIENCE_S
         self.environment = dict(os.environ, PATH=path, ETCDCTL_COMMAND_TIMEOUT=patience, ETCDCTL_DIAL_TIMEOUT=patience)
         self.ca = self.directory / "certificates" / "ca.crt"
@@ -146,9 +152,11 @@ class Site:
             self.type("etcdctl " + words)
 
     def type(self, block):
-        loop = re.fullmatch(r"for m in 10.0.0.1 10.0.0.2 10.0.0.3; do ssh root@\$m '\n(.*)'\ndone\n", block, re.S)
-        if loop:
-            return self.type_in_turn(textwrap.dedent(loop[1]) + "\n")
+        loops = re.fullmatch(r"{0} (.*?); done\n{0} '\n(.*)'\ndone\n".format(re.escape(SSH_LOOP)), block, re.S)
+        if loops:
+            for machine in self.machines:
+                machine.type(loops[1] + "\n")
+            return self.type_in_turn(textwrap.dedent(loops[2]) + "\n")
         printed = "".join(machine.type(block) for machine in (self.machines if EVERY in block else [self.first]))
         self.wait_ready()
         return printed

@@ -21,6 +21,7 @@ COPY_S = 800
 FOLLOWING, STOP_ETCD = "The copy has caught up", "systemctl disable --now etcd"
 CERTIFICATES = "../../certificates/"  # from a machine's /root
 FROM_TLS = " --from-cacert %sca.crt" % CERTIFICATES
+AS_ROOT = " --user root:" + PASSWORD
 BALANCER = """
 defaults
     mode tcp
@@ -41,9 +42,16 @@ def kubernetes():
     return test_kube_apiserver.built("kube-apiserver", "kubectl")
 
 
-def start_quoral(site, edit=lambda block: block):
+def start_quoral(site):
     for block in blocks("Start an empty cluster"):
-        site.type(edit(block))
+        site.type(block)
+
+
+def start_quoral_with_secret(site: Site) -> None:
+    site.type("quoralutl init 10.0.0.1:3379,10.0.0.2:3379,10.0.0.3:3379\nexport QUORAL_CREDENTIALS=/root/root.creds")
+    settings = "secret: ../../m1/root/cluster.secret\nallow-password-login: true\nextra-names: " + netns.HUB
+    block = blocks("Start an empty cluster")[1].replace("http:", "https:")
+    site.type(re.sub(r"peer-transport-security:[^}]*}", settings, block))
 
 
 def migrate(site, edit=lambda command: command, while_following=lambda: None, takes_port=True):
@@ -56,41 +64,77 @@ def migrate(site, edit=lambda command: command, while_following=lambda: None, ta
     command.wait()
     command = site.first.start(edit(switch.strip()))
     command.expect(STOP_ETCD, COPY_S)
-    site.type(same_machines if takes_port else new_machines)
+    site.type((same_machines if takes_port else new_machines).replace("http:", "https:" if site.has_tls else "http:"))
     assert command.wait(COPY_S) == 0, command.text
-    support.count(command.text)
+    return command.text
+
+
+def start_application(go: str, site: Site) -> Program:
+    application = Program(go, "application", ",".join(m.address + ":2379" for m in site.machines), "", "100")
+    application.expect("running")
+    return application
+
+
+def stop_writers(application: Program, site: Site, tool: str) -> float:
+    """Waits until the application writes to the tool's cluster, and returns its longest pause in seconds."""
+    def revision():
+        return json.loads(site.type(tool + " get /app/ -w json"))["header"]["revision"]
+
+    before = revision()
+    support.wait_until("the application writes", lambda: revision() > before + 100, interval=0.5)
+    application.say("\n")
+    return float(application.expect(r"longest pause (\S+) s")[1])
 
 
 def hashes(printed):
-    """The distinct pairs of hash and revision."""
-    return set(re.findall(r"^\S+, (\d+), (\d+)$", printed, re.M))
+    """The hashes that `endpoint hashkv` has printed."""
+    return re.findall(r":[23]379, (\d+), \d+$", printed, re.M)
 
 
-def test_from_etcd_to_quoral_and_back_with_reboots(network, build, directory, seed):
+@pytest.mark.parametrize("etcd_program", [
+    "reference", *(pytest.param(version, marks=pytest.mark.hunt) for version in ("3.5", "3.6"))], indirect=True)
+def test_an_unchanged_client_moves_to_quoral_and_back(go, etcd_program, network, build, directory, seed):
     support.reference_etcdutl()
-    site = Site(network, build, directory)
+    site = Site(network, build, directory, etcd_program)
     site.first.etcd.host, site.first.etcd.client_port = site.first.address, 2379
     History(site.first.etcd, seed).write(200)
     site.enable_auth()
-    before = hashes(site.type("etcdctl --user root:%s endpoint hashkv" % PASSWORD))
-    assert len(before) == 1
+    application = start_application(go, site)
 
     start_quoral(site)
-    migrate(site)
-    site.reboot()
-    assert site.running() == [machine.quorald for machine in site.machines]
-    assert hashes(site.type("quoralctl endpoint hashkv --cluster")) == before
-    site.type("quoralctl credentials export root.creds root")
-    alice = "ENDPOINTS=https://10.0.0.2:2379 etcdctl --cacert root/ca.crt --user alice:wonderland "
+    printed = migrate(site)
+    assert not re.search("Warning: (clients|Quoral|etcd requires|etcd appears)", printed)
+    support.count("longest pause %.2f s" % stop_writers(application, site, "quoralctl" + AS_ROOT))
+    alice = "etcdctl --user alice:wonderland "
     assert site.type(alice + "put /app/greeting hello") == "OK\n"
     assert "permission denied" in site.type("! " + alice + "put /other hello")
 
-    site.type("quoralctl user passwd root --interactive=false")
-    after = hashes("".join(map(site.type, blocks("Migrate back to etcd"))))
-    assert len(after) == 1 and after != before
+    found = hashes("".join(map(site.type, blocks("Migrate back to etcd"))))
+    assert len(found) == 4 and len(set(found)) == 1
+    application.say("\n")
+    application.expect("running")
+    stop_writers(application, site, "etcdctl" + AS_ROOT)
+    assert application.end() == 0, application.text
     site.reboot()
     assert site.running() == [machine.etcd for machine in site.machines]
-    assert "hello" in site.type("etcdctl --user alice:wonderland get /app/greeting")
+    assert "hello" in site.type(alice + "get /app/greeting")
+
+
+@pytest.mark.hunt
+def test_the_cluster_repairs_itself_and_can_start_over_after_a_test_write(network, build, directory):
+    site = Site(network, build, directory)
+    site.enable_auth()
+    start_quoral(site)
+    site.type("quoralctl%s put test written" % AS_ROOT)
+    empty = "sed -i '/^data-dir/s/$/.new/' /etc/quoral/quorald.yaml\nsystemctl restart quorald\n"
+    site.type(empty)
+    assert "written" in site.type("quoralctl%s --endpoints 10.0.0.1:3379 get test" % AS_ROOT)
+
+    copy = blocks("Copy and switch")[0].strip()
+    assert "stop ALL Quoral members, and only then start each" in site.type("! " + copy)
+    site.type(EVERY + "systemctl stop quorald\n")
+    site.type(EVERY + empty)
+    site.first.start(copy).expect(FOLLOWING)
 
 
 @pytest.mark.hunt
@@ -104,9 +148,9 @@ def test_etcd_stays_read_only_if_the_machines_reboot_before_it_is_disabled(netwo
     command.process.kill()
     site.reboot()
     assert "corrupt" in site.type("! etcdctl --user alice:wonderland put /app/greeting stale")
-    site.type("quoralctl put /app/greeting hello")
+    site.type("quoralctl%s put /app/greeting hello" % AS_ROOT)
     command = site.first.start(switch.strip())
-    command.expect(STOP_ETCD)
+    command.expect("(is still running[^W]*){3}")
     site.type(stop_etcd)
     assert command.wait() == 0, command.text
 
@@ -133,10 +177,10 @@ def restart_leaders(site):
 @pytest.mark.parametrize("route, etcd", [
     ("same port", None), pytest.param("balancer", None, marks=HEAVY),
     pytest.param("balancer", support.debian_etcd, marks=HEAVY)], ids=["same_port", "balancer", "debian"])
-def test_clientv3_keeps_its_writes_watch_and_lock(go, network, build, directory, scale, route, etcd):
+def test_clientv3_moves_to_a_cluster_with_a_secret(go, network, build, directory, scale, route, etcd):
     site = Site(network, build, directory, etcd and etcd(), has_tls=True)
     site.enable_auth()
-    start_quoral(site, lambda block: block.replace("data-dir:", "extra-names: %s\ndata-dir:" % netns.HUB))
+    start_quoral_with_secret(site)
     site.type("quoralctl credentials export root.creds root")
     trusted = site.directory / "both.crt"
     trusted.write_bytes(site.ca.read_bytes() + (site.first.directory / "root/root/ca.crt").read_bytes())
@@ -155,13 +199,10 @@ def test_clientv3_keeps_its_writes_watch_and_lock(go, network, build, directory,
     migrate(site, lambda command: command + FROM_TLS, takes_port=route == "same port",
             while_following=lambda: route == "balancer" or restart_leaders(site))
 
-    def revision():
-        return json.loads(site.type("quoralctl get /app/ -w json"))["header"]["revision"]
-
-    switched = revision()
-    support.wait_until("the application writes to Quoral", lambda: revision() > switched + 100, interval=0.2)
+    support.count("%d MB: longest pause %.2f s" % (megabytes, stop_writers(application, site, "quoralctl")))
     assert application.end() == 0, application.text
-    support.count("%d MB: %s" % (megabytes, application.text.splitlines()[-1]))
+    site.reboot()
+    assert site.running() == [machine.quorald for machine in site.machines]
 
 
 @pytest.mark.hunt
@@ -184,12 +225,12 @@ def test_kube_apiserver_moves_without_a_restart(kubernetes, network, build, dire
 
     create()
     for machine in site.machines:
-        machine.type("cd /etc/quoral; c=%s; cp $c/ca.crt .; for f in {server,peer}.{crt,key}; do "
+        machine.type("cd /etc/quoral; c=%s; cp $c/ca.crt etcd-ca.crt; for f in server.{crt,key}; do "
                      "cp $c/%s/member.${f#*.} $f; done" % ("../" + CERTIFICATES.rstrip("/"), machine.name))
-    security, = blocks("Leave the clients unchanged")
-    site.type(re.sub(r"scp .*\n", "", re.sub(r"secret: .*\nallow-password-login: .*\n", security,
-                                             blocks("Start an empty cluster")[1])))
-    flags = "--endpoints 10.0.0.1:3379 --cacert {0}ca.crt --cert {0}root/client.crt --key {0}root/client.key"
+    (certificates, members, _), (security,) = blocks("Start an empty cluster"), blocks("If etcd uses TLS")
+    site.type(certificates)
+    site.type(members.replace("http:", "https:").replace("data-dir:", security + "data-dir:"))
+    flags = "--cacert {0}ca.crt --cert {0}root/client.crt --key {0}root/client.key"
     flags = flags.format(CERTIFICATES) + FROM_TLS
     migrate(site, lambda command: command.replace("--from-user root", flags), while_following=create)
     create()

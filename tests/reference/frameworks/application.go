@@ -1,14 +1,15 @@
 package main
 
 import (
+	"bufio"
 	"context"
 	"crypto/rand"
 	"fmt"
-	"io"
 	"log"
 	mathrand "math/rand/v2"
 	"os"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,7 +24,8 @@ import (
 
 const (
 	writers    = 50
-	sessionTTL = 60
+	sessionTTL = 300
+	deadline   = 2 * time.Second
 )
 
 // ledger records the acknowledged writes, and the events of the watch.
@@ -35,11 +37,15 @@ type ledger struct {
 	watchedRevision  atomic.Int64
 }
 
-func connect(endpoint, caFile string) *clientv3.Client {
-	return must(clientv3.New(clientv3.Config{
-		Endpoints: []string{endpoint}, Username: "root", Password: "word", Logger: zap.NewNop(),
-		TLS: must(transport.TLSInfo{TrustedCAFile: caFile}.ClientConfig()),
-	}))
+// connect logs in with a password. Without a CA file, it does not use TLS.
+func connect(endpoints, caFile string) *clientv3.Client {
+	config := clientv3.Config{
+		Endpoints: strings.Split(endpoints, ","), Username: "root", Password: "word", Logger: zap.NewNop(),
+	}
+	if caFile != "" {
+		config.TLS = must(transport.TLSInfo{TrustedCAFile: caFile}.ClientConfig())
+	}
+	return must(clientv3.New(config))
 }
 
 // insist repeats a call whose connection a load balancer may close.
@@ -85,7 +91,9 @@ func (l *ledger) write(running context.Context, client *clientv3.Client, ticks <
 			return
 		}
 		key, value := fmt.Sprint("/app/", mathrand.N(1000)), rand.Text()
-		response, err := client.Put(running, key, value)
+		ctx, cancel := context.WithTimeout(context.Background(), deadline)
+		response, err := client.Put(ctx, key, value)
+		cancel()
 		if err != nil {
 			continue
 		}
@@ -115,30 +123,42 @@ func (l *ledger) watch(responses clientv3.WatchChan) {
 	log.Fatal("the watch has ended")
 }
 
-// application writes, watches, holds a lock and waits for the same lock. When its input ends, it checks that none of
-// them was harmed, and prints the longest time without an acknowledged write.
+// writeUntilInput writes until the next line or the end of the input, and prints the longest time without an
+// acknowledged write. It needs a client without streams, because clientv3 also logs in whenever it reopens one.
+func (l *ledger) writeUntilInput(input *bufio.Scanner, client *clientv3.Client, perSecond int) {
+	defer client.Close()
+	running, stop := context.WithCancel(context.Background())
+	ticks := schedule(time.Second / time.Duration(perSecond))
+	var group sync.WaitGroup
+	l.lastWrite, l.longestPause = time.Now(), 0
+	for range writers {
+		group.Go(func() { l.write(running, client, ticks) })
+	}
+	fmt.Println("running")
+	input.Scan()
+	stop()
+	group.Wait()
+	fmt.Printf("%d writes, longest pause %.2f s\n", len(l.written), l.longestPause.Seconds())
+}
+
+// application writes, watches, holds a lock and waits for the same lock. Each line of input stops or restarts the
+// writers. When the input ends, it checks that the watch has every write and that the lock has kept its holder.
 func application(endpoint, caFile, writesPerSecond string) {
-	client, background := connect(endpoint, caFile), context.Background()
-	holder := concurrency.NewMutex(must(concurrency.NewSession(client, concurrency.WithTTL(sessionTTL))), "/lock")
+	// The streams use one member, because an etcd member that lags can reject a new token, which ends a watch.
+	first, _, _ := strings.Cut(endpoint, ",")
+	client, background := connect(first, caFile), context.Background()
+	session := must(concurrency.NewSession(client, concurrency.WithTTL(sessionTTL)))
+	holder := concurrency.NewMutex(session, "/lock")
 	waiter := concurrency.NewMutex(must(concurrency.NewSession(client, concurrency.WithTTL(sessionTTL))), "/lock")
 	check(holder.Lock(background))
 	waited := make(chan error, 1)
 	go func() { waited <- waiter.Lock(background) }()
 
-	l := ledger{written: map[int64]string{}, watched: map[int64]string{}, lastWrite: time.Now()}
+	l := ledger{written: map[int64]string{}, watched: map[int64]string{}}
 	go l.watch(client.Watch(background, "/app/", clientv3.WithPrefix(), clientv3.WithRev(holder.Header().Revision)))
-	running, stop := context.WithCancel(background)
-	ticks := schedule(time.Second / time.Duration(must(strconv.Atoi(writesPerSecond))))
-	var group sync.WaitGroup
-	began := time.Now()
-	for range writers {
-		group.Go(func() { l.write(running, client, ticks) })
+	for input, more := bufio.NewScanner(os.Stdin), true; more; more = input.Scan() {
+		l.writeUntilInput(input, connect(endpoint, caFile), must(strconv.Atoi(writesPerSecond)))
 	}
-	fmt.Println("running")
-	must(io.Copy(io.Discard, os.Stdin))
-	stop()
-	group.Wait()
-	rate := float64(len(l.written)) / time.Since(began).Seconds()
 
 	last := insist(func() (*clientv3.PutResponse, error) { return client.Put(background, "/app/last", "") })
 	for l.watchedRevision.Load() < last.Header.Revision {
@@ -149,10 +169,11 @@ func application(endpoint, caFile, writesPerSecond string) {
 			log.Fatal("the watch has missed revision ", revision)
 		}
 	}
+	check(session.Ctx().Err())
+	must(client.KeepAliveOnce(background, session.Lease()))
 	if len(waited) > 0 || !insist(client.Txn(background).If(holder.IsOwner()).Commit).Succeeded {
 		log.Fatal("the lock has not stayed with its holder")
 	}
 	insist(func() (*clientv3.DeleteResponse, error) { return client.Delete(background, holder.Key()) })
 	check(<-waited)
-	fmt.Printf("%d writes, %.0f a second, longest pause %.2f s\n", len(l.written), rate, l.longestPause.Seconds())
 }
