@@ -13,7 +13,8 @@ typedef struct {
     uint64_t free_bytes, reserve_bytes;
 } disk_space_t;
 
-/* Returns 0 or a negative errno. On failure the space is reported as unlimited: the next write will show the cause. */
+/* Returns 0 or a negative errno. On failure the space is reported as unlimited: the next write will show the cause.
+ * A file system that reports no size is unlimited too. The quota of a btrfs subvolume counts as its disk. */
 int disk_space_measure(const char *path, disk_space_t *space);
 /* Like disk_space_measure, for callers that ignore the error. */
 disk_space_t disk_space_of(const char *path);

@@ -19,6 +19,7 @@
 #include <unistd.h>
 
 #include "base/xalloc.h"
+#include "store/io/disk_space.h"
 #include "store/io/io.h"
 #include "store/kv/kv_leveldb_verify.h"
 
@@ -75,7 +76,7 @@ static int block_compactions(int dir, const leveldb_manifest_t *manifest)
 
 /* LevelDB will add a few small files and a MANIFEST that is no larger than the old one. On a full disk that must not
  * refuse the start, which is about to free space by removing LevelDB's logs and unused generations. */
-static int check_space(int dir)
+static int check_space(int dir, const char *path)
 {
     enum { FILES = 16, MARGIN_BYTES = 1 << 20 };
     struct stat manifest;
@@ -83,9 +84,8 @@ static int check_space(int dir)
     if (fstatat(dir, "MANIFEST-0", &manifest, 0) != 0 || fstatvfs(dir, &disk) != 0) {
         return -errno;
     }
+    bool lacks_bytes = disk_space_of(path).free_bytes < (uint64_t)manifest.st_size + MARGIN_BYTES;
     /* A file system without a fixed limit reports a total of 0. */
-    bool lacks_bytes = disk.f_blocks > 0 && (uint64_t)disk.f_bavail * disk.f_frsize <
-                                                (uint64_t)manifest.st_size + MARGIN_BYTES;
     bool lacks_inodes = disk.f_files > 0 && disk.f_favail < FILES;
     return lacks_bytes || lacks_inodes ? -ENOSPC : 0;
 }
@@ -115,7 +115,7 @@ static int fill(const char *mirror, const store_inventory_t *inventory, const ch
         rc =
             manifest->tables[i].number < manifest->next_file ? link_file(dir, name, name) : -EINVAL;
     }
-    rc = rc ? rc : check_space(dir);
+    rc = rc ? rc : check_space(dir, mirror);
     (void)close(dir);
     return rc;
 }

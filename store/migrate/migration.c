@@ -6,10 +6,10 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
 
 #include "base/time/clock_shell.h"
 #include "base/xalloc.h"
+#include "store/io/disk_space.h"
 #include "store/kv/kv_copy.h"
 #include "store/kv/kv_read_only.h"
 #include "store/migrate/legacy_repair.h"
@@ -61,18 +61,18 @@ static int check_disk_space(migration_t *self, const char *from, const char *to,
     self->bytes = dir_bytes(from);
     uint64_t copied = dir_bytes(to);
     uint64_t needed = SPARE_BYTES + (copied < self->bytes ? self->bytes - copied : 0);
-    struct statvfs disk;
-    if (statvfs(to, &disk) != 0) {
-        return io_error(error, -errno, "cannot determine the free disk space for %s", to);
+    disk_space_t space;
+    int rc = disk_space_measure(to, &space);
+    if (rc < 0) {
+        return io_error(error, rc, "cannot determine the free disk space for %s", to);
     }
-    uint64_t free_bytes = (uint64_t)disk.f_bavail * disk.f_frsize;
-    if (free_bytes >= needed) {
+    if (space.free_bytes >= needed) {
         return 0;
     }
     *error = xasprintf(
         "%s: this version migrates the store by copying it at first startup, which needs %" PRIu64
         " MiB of free disk space; only %" PRIu64 " MiB are available",
-        from, needed / MIB + 1, free_bytes / MIB);
+        from, needed / MIB + 1, space.free_bytes / MIB);
     return -ENOSPC;
 }
 

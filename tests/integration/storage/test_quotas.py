@@ -11,7 +11,7 @@ import types
 import grpc
 import pytest
 
-from harness import disks, membership, released
+from harness import disks, membership, released, resources
 from harness.client import Client, Ctl, rpc
 from harness.cluster import CALM
 from harness.disks import MIB
@@ -176,4 +176,38 @@ def test_member_refuses_writes_on_a_full_disk_until_there_is_space(hasty, direct
         ledger.tidy(server.target)
         os.unlink(ballast)
         wait_until_writable([Client(server)], ledger)
+    assert not server.log_fatal()
+
+
+@pytest.mark.isolated
+def test_file_system_without_a_size_is_not_full(build, directory):
+    disks.need_mounts()
+    mount_point = directory + "/ramfs"
+    os.mkdir(mount_point)
+    disks.run("mount", "-t", "ramfs", "ramfs", mount_point)
+    resources.defer(disks.run, "umount", "--lazy", mount_point)
+    server = disks.server_on(mount_point, directory, build.server)
+    server.data_dir = released.sample(released.OLDEST, mount_point).data_dir  # its migration needs space too
+    assert put_error(Client(server.start())) is None
+
+
+@pytest.mark.isolated
+@pytest.mark.parametrize("kind", [pytest.param([], id="referenced"),
+                                  pytest.param(["-e"], id="exclusive", marks=pytest.mark.hunt)])
+def test_btrfs_quota_counts_as_a_full_disk(hasty, directory, kind):
+    disk = disks.Disk(directory, "btrfs")
+    disk.mount()
+    subvolume = disk.mount_point + "/limited"
+    disks.run("btrfs", "quota", "enable", disk.mount_point)
+    disks.run("btrfs", "subvolume", "create", subvolume)
+    disks.run("btrfs", "qgroup", "limit", *kind, "300M", subvolume)
+    disks.run("fallocate", "--length=150M", subvolume + "/ballast")
+    server = disks.server_on(subvolume, directory, hasty, ["--quota-backend-bytes=-1"])
+    server.command = lambda words=server.command(): ["setpriv", "--bounding-set=-all", *words]  # no capabilities
+    written, ledger = write_until_refused([server.start()], 0), Ledger()
+    wait_until("the alarm gives the reason", lambda: b"a disk was full" in server.log_since_start())
+    assert len(written.writers[0].acked) > 1000
+    ledger.check(server.target, written)
+    disks.run("btrfs", "qgroup", "limit", *kind, "1G", subvolume)
+    wait_until_writable([Client(server)], ledger)
     assert not server.log_fatal()
