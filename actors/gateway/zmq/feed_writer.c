@@ -204,8 +204,9 @@ void feed_writer_add(feed_writer_t *self, const feed_change_t *change)
 {
     buf_t *pending = &self->pending;
     bool is_new_revision = self->cursor.at && change->position.revision != self->last.revision;
-    if (self->pending_count &&
-        (is_new_revision || pending->len + change->key.len + change->value.len > FEED_PART_BYTES)) {
+    bool is_full = self->pending_count == FEED_PART_CHANGES ||
+                   pending->len + change->key.len + change->value.len > FEED_PART_BYTES;
+    if (self->pending_count && (is_new_revision || is_full)) {
         write_part(self, is_new_revision);
     }
     zmtp_write_frame(pending, ZMTP_MORE, slice_str(change->is_delete ? "delete" : "put"));

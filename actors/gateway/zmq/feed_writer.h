@@ -7,7 +7,13 @@
 
 #include "messages/zmq/native_event.h"
 
-enum { FEED_PART_BYTES = 64 << 10 }; /* of the changes in a message, unless it has only one */
+enum {
+    FEED_PART_BYTES = 64 << 10, /* of the changes in a message, unless it has only one */
+    /* Each change takes three frames. The Rust crate zeromq decodes frames recursively, and a debug build overflows
+     * its stack at about 600. A transaction of as many puts as --max-txn-ops allows by default is not split. Members
+     * need not agree on either limit, because links count changes and not parts. */
+    FEED_PART_CHANGES = 128
+};
 
 /* Describes what a subscriber has been sent. Zero-initialized is nothing. */
 typedef struct {

@@ -2,6 +2,7 @@
 cover slow subscribers and compactions."""
 
 import os
+import random
 import signal
 import time
 
@@ -10,7 +11,7 @@ import zmq
 
 from conditions import tight_memory
 from harness import native_client as nc
-from harness import support, zmtp
+from harness import released, support, zmtp
 from harness.secret_cluster import curve_keys
 from security.test_publish_rights import Site
 from zeromq import crowd
@@ -75,6 +76,47 @@ def test_a_state_and_then_changes_of_any_size(setup):
     while (frames := reader.socket.recv_multipart())[2] != b"%d" % revision:
         assert frames[1] == b"progress"
     assert frames[1] == b"progress" and len(frames) == 4
+
+
+def filtered(streams, rng):
+    """Interleaves the members' messages at random. Yields those that the reference's filter accepts."""
+    at, turns = b"0", [each for stream in streams for each in [iter(stream)] * len(stream)]
+    rng.shuffle(turns)
+    for _, kind, revision, link, *changes in map(next, turns):
+        low, high, after = link.split()
+        if low <= at <= high or (kind, at) == (b"state", b"0"):
+            at = after
+            yield revision, changes
+
+
+def test_parts_have_at_most_128_changes_and_mix_with_the_larger_parts_of_a_release(build, new_cluster, seed):
+    cluster = new_cluster(binary=released.version("0.19.4").server, zeromq=True, start=False)
+    cluster.members[0].binary = build.server
+    cluster.start().leader()
+    # The release puts 256 of these deletions in a part, so a subscriber can switch members within the revision.
+    store, keys = Store(cluster.members[0]), [b"/a/%0241d" % i for i in range(700)]
+    for first in range(0, len(keys), 100):
+        state = store.txn(*((key, b"v") for key in keys[first:first + 100]))
+    readers, streams = [Reader(member, b"W/a/*") for member in cluster.members[:2]], [[], []]
+
+    def read_through(revision):
+        for reader, stream in zip(readers, streams):
+            while not stream or stream[-1][2] != b"%d" % revision:
+                stream.append(reader.socket.recv_multipart())
+
+    read_through(state)
+    read_through(store.delete(b"/a/", prefix=True))
+    read_through(store.put(b"/a/last", b"v"))
+    new, old = (max(len(message[4:]) // 3 for message in stream) for stream in streams)
+    assert new == 128 < old
+    expected = [x for kind, value in ((b"put", b"v"), (b"delete", b"")) for key in keys for x in (kind, key, value)]
+    rng = random.Random(seed)
+    for _ in range(200):
+        received = []
+        for revision, changes in filtered(streams, rng):
+            received += changes
+            assert not revision or len(received) // 3 == (700, 1400, 1401)[int(revision) - state]
+        assert received == [*expected, b"put", b"/a/last", b"v"]
 
 
 def test_a_revision_that_is_too_large_for_a_watcher_arrives(new_member):
