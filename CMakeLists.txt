@@ -1,5 +1,5 @@
 # Quoral: a replicated, durable key-value store made of CZMQ actors.
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 3.22...3.25)
 project(quoral VERSION 0.20.0 LANGUAGES C)
 
 # A project that has this one as a part (FetchContent, add_subdirectory) wants the library for its programs.
@@ -12,6 +12,14 @@ if(QUORAL_CLIENT_ONLY)
     add_subdirectory(client/native)
     return()
 endif()
+
+# A build without a preset is optimized, and every build type keeps the assertions.
+if(PROJECT_IS_TOP_LEVEL AND NOT CMAKE_BUILD_TYPE AND NOT CMAKE_CONFIGURATION_TYPES)
+    set(CMAKE_BUILD_TYPE Release CACHE STRING "The build type" FORCE)
+endif()
+foreach(type RELEASE RELWITHDEBINFO MINSIZEREL)
+    string(REPLACE "-DNDEBUG" "" CMAKE_C_FLAGS_${type} "${CMAKE_C_FLAGS_${type}}")
+endforeach()
 
 set(CMAKE_C_STANDARD 11)
 set(CMAKE_C_EXTENSIONS ON)

@@ -1,14 +1,19 @@
-# Finds the libraries and tools that the build needs, and names the Debian package of each one that is missing.
+# Finds the libraries and tools that the build needs, and names each one that is missing, with its Debian package.
 include(CheckCSourceCompiles)
 include(CheckSymbolExists)
 
 check_symbol_exists(__GLIBC__ features.h QUORAL_HAS_GLIBC)
 if(NOT CMAKE_SYSTEM_NAME STREQUAL "Linux" OR NOT QUORAL_HAS_GLIBC)
-    message(FATAL_ERROR "Quoral needs Linux with glibc 2.36 or later. Other C libraries, such as musl, are not supported.")
+    message(FATAL_ERROR "Building Quoral needs Linux with glibc 2.34 or later. With another C library, such as musl, "
+                        "use the archive (docs/guides/production.md#install-from-the-archive).")
 endif()
 
 find_package(PkgConfig QUIET)
-set(missing "")
+
+function(report_missing name package)
+    set_property(GLOBAL APPEND_STRING PROPERTY missing_names "\n  ${name}")
+    set_property(GLOBAL APPEND_STRING PROPERTY missing_packages " ${package}")
+endfunction()
 
 function(need_pkg var module package)
     if(PkgConfig_FOUND)
@@ -18,20 +23,19 @@ function(need_pkg var module package)
         pkg_check_modules(${var} QUIET IMPORTED_TARGET GLOBAL ${module})
     endif()
     if(NOT ${var}_FOUND)
-        message(STATUS "Not found: ${module}")
-        set(missing "${missing} ${package}" PARENT_SCOPE)
+        report_missing(${module} ${package})
     endif()
 endfunction()
 
 if(NOT PkgConfig_FOUND)
-    set(missing "${missing} pkg-config")
+    report_missing(pkg-config pkg-config)
 endif()
 need_pkg(CZMQ "libczmq>=4.2" libczmq-dev)
 need_pkg(ZMQ "libzmq>=4.3.4" libzmq3-dev)
-need_pkg(NGHTTP2 "libnghttp2>=1.52" libnghttp2-dev)
+need_pkg(NGHTTP2 "libnghttp2>=1.43" libnghttp2-dev)
 need_pkg(ZLIB "zlib>=1.2.11" zlib1g-dev)
 need_pkg(LZ4 "liblz4>=1.9.2" liblz4-dev) # earlier versions have bugs in bounded compression and partial decoding
-need_pkg(PROTOBUF_C "libprotobuf-c>=1.4" libprotobuf-c-dev)
+need_pkg(PROTOBUF_C "libprotobuf-c>=1.3.3" libprotobuf-c-dev)
 need_pkg(LIBMD "libmd>=1.0" libmd-dev)
 need_pkg(CRYPTO "libcrypto>=3.0" libssl-dev)
 need_pkg(SSL "libssl>=3.0" libssl-dev)
@@ -39,7 +43,7 @@ need_pkg(CRYPT "libcrypt>=4.4" libcrypt-dev)
 need_pkg(SODIUM "libsodium>=1.0.18" libsodium-dev)
 need_pkg(YAML "yaml-0.1>=0.2" libyaml-dev)
 need_pkg(JANSSON "jansson>=2.13" libjansson-dev)
-need_pkg(LDNS "ldns>=1.8" libldns-dev)
+need_pkg(LDNS "ldns>=1.7.1" libldns-dev)
 if(QUORAL_TESTS)
     need_pkg(CMOCKA "cmocka>=1.1" libcmocka-dev)
 endif()
@@ -48,19 +52,18 @@ find_package(Threads REQUIRED)
 find_library(LEVELDB_LIBRARY leveldb)
 find_path(LEVELDB_INCLUDE leveldb/c.h)
 if(NOT LEVELDB_LIBRARY OR NOT LEVELDB_INCLUDE)
-    set(missing "${missing} libleveldb-dev")
+    report_missing(leveldb libleveldb-dev)
 endif()
 find_program(PROTOC_C protoc-c)
 if(NOT PROTOC_C)
-    set(missing "${missing} protobuf-c-compiler")
-endif()
-set(JSDIFF /usr/share/nodejs/diff) # embedded in the web console
-if(NOT EXISTS ${JSDIFF}/package.json)
-    set(missing "${missing} node-diff")
+    report_missing(protoc-c protobuf-c-compiler)
 endif()
 
-if(missing)
-    message(FATAL_ERROR "Missing packages. On Debian 12 or 13: apt-get install${missing}")
+get_property(missing_names GLOBAL PROPERTY missing_names)
+get_property(missing_packages GLOBAL PROPERTY missing_packages)
+if(missing_names)
+    message(FATAL_ERROR "Install these tools and libraries, with their headers:${missing_names}\n"
+                        "On Debian or Ubuntu:\n  apt-get install${missing_packages}")
 endif()
 
 # LevelDB has no pkg-config file in Debian.
@@ -110,16 +113,15 @@ endfunction()
 # A version number is not enough: distributions backport some functions and configure others out. These are the newest
 # and the optional functions that we call in each library.
 set(lacking "")
-need_functions(glibc "Version 2.36 or later is required."
+need_functions(glibc "Version 2.34 or later is required."
     HEADERS dlfcn.h fcntl.h link.h malloc.h pthread.h stdio.h string.h sys/random.h unistd.h LINK Threads::Threads
     FUNCTIONS closefrom dl_iterate_phdr dlsym explicit_bzero getrandom gettid malloc_trim mallopt
         renameat2 sigabbrev_np sigdescr_np strerrordesc_np
         sync_file_range)
-need_functions(glibc "Version 2.36 or later is required."
-    HEADERS sys/pidfd.h FUNCTIONS pidfd_open pidfd_send_signal)
-need_functions(libnghttp2 "Install version 1.57 or later, or one with the fix for CVE-2023-44487, such as Debian 12's."
+need_functions(libnghttp2 "Install version 1.61 or later, or one with the fixes for CVE-2023-44487 and CVE-2024-28182."
     HEADERS nghttp2/nghttp2.h LINK PkgConfig::NGHTTP2
-    FUNCTIONS nghttp2_option_set_stream_reset_rate_limit nghttp2_option_set_max_outbound_ack)
+    FUNCTIONS nghttp2_option_set_stream_reset_rate_limit nghttp2_option_set_max_outbound_ack
+        nghttp2_option_set_max_continuations)
 need_functions(OpenSSL "Install OpenSSL 3.0 or later; LibreSSL and BoringSSL are not supported."
     HEADERS openssl/evp.h openssl/ssl.h LINK PkgConfig::SSL PkgConfig::CRYPTO
     FUNCTIONS BIO_s_secmem EVP_PKEY_Q_keygen EVP_PKEY_get_group_name OPENSSL_cipher_name SSL_get0_peer_certificate)

@@ -14,7 +14,7 @@ RUN apt-get update -qq \
     && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \
         gcc libc6-dev cmake ninja-build pkg-config libczmq-dev libzmq3-dev libnghttp2-dev libprotobuf-c-dev \
         protobuf-c-compiler protobuf-compiler libmd-dev libssl-dev libcrypt-dev libyaml-dev libjansson-dev libldns-dev libleveldb-dev liblz4-dev zlib1g-dev \
-        libsodium-dev node-diff busybox ca-certificates \
+        libsodium-dev busybox ca-certificates \
     && apt-get clean
 WORKDIR /quoral
 COPY CMakeLists.txt CMakePresets.json ./

@@ -6,8 +6,8 @@
 #include <poll.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/pidfd.h>
 #include <sys/prctl.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -51,7 +51,7 @@ static void run_watchdog(int parent, int program, int64_t grace_ms)
         rc = poll(&ends[PROGRAM], 1, (int)grace_ms); /* SIGCONT can interrupt the poll */
     }
     if (rc == 0) {
-        pidfd_send_signal(PROGRAM, SIGKILL, NULL, 0);
+        syscall(SYS_pidfd_send_signal, PROGRAM, SIGKILL, NULL, 0);
     }
     _exit(0);
 }
@@ -60,7 +60,7 @@ static void run_watchdog(int parent, int program, int64_t grace_ms)
 static void start_watchdog(pid_t program, int64_t grace_ms)
 {
     int pipe_fds[2];
-    int fd = pidfd_open(program, 0);
+    int fd = (int)syscall(SYS_pidfd_open, program, 0); /* glibc has no wrapper before 2.36 */
     if (fd < 0 || pipe2(pipe_fds, O_CLOEXEC) != 0) {
         (void)(fd < 0 || close(fd));
         return;

@@ -343,6 +343,10 @@ static nghttp2_session *session_new(h2_conn_t *conn)
     rc = nghttp2_option_new(&option);
     assert(rc == 0);
     nghttp2_option_set_no_auto_window_update(option, 1);
+#if NGHTTP2_VERSION_NUM < 0x013100
+    /* Before 1.49, the priority tree cannot be disabled, and it would keep closed streams. */
+    nghttp2_option_set_no_closed_streams(option, 1);
+#endif
     nghttp2_option_set_max_outbound_ack(option, LIMIT_OUTBOUND_ACKS);
     /* Counted here instead, by what a reset costs us and with the caller's clock. */
     nghttp2_option_set_stream_reset_rate_limit(option, UINT32_MAX, UINT32_MAX);
@@ -368,7 +372,9 @@ static void announce_settings(h2_conn_t *conn)
         {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, conn->env->max_concurrent_streams},
         {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, conn->upload.window_bytes},
         {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, LIMIT_HEADER_LIST_BYTES},
+#if NGHTTP2_VERSION_NUM >= 0x013100
         {NGHTTP2_SETTINGS_NO_RFC7540_PRIORITIES, 1}, /* no priority tree to maintain */
+#endif
     };
     int rc = nghttp2_submit_settings(conn->session, NGHTTP2_FLAG_NONE, settings,
                                      sizeof settings / sizeof settings[0]);

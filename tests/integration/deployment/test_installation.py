@@ -5,6 +5,8 @@ import glob
 import os
 import subprocess
 
+import pytest
+
 from deployment import test_manual
 from harness import manual, support
 
@@ -41,3 +43,16 @@ def test_copy_of_the_manual_is_complete(directory):
     subprocess.run([os.path.join(support.ROOT, "packaging", "copy-manual"), directory], check=True)
     check_manual(directory)
     assert filecmp.cmp(PAGE, os.path.join(directory, "docs", "guides", "production.md"), shallow=False)
+
+
+@pytest.mark.hunt
+@manual.sandboxed
+@pytest.mark.parametrize("options", [[], ["-DCMAKE_BUILD_TYPE=Release"]], ids=["default", "release"])
+def test_plain_cmake_needs_no_debian_paths_and_keeps_assertions(options):
+    manual.enter_sandbox()
+    for hidden in filter(os.path.isdir, ["/usr/share/nodejs", "/usr/share/doc"]):
+        subprocess.run(["mount", "-t", "tmpfs", "empty", hidden], check=True)
+    subprocess.run(["cmake", "-S", support.ROOT, "-G", "Ninja", *options], check=True)
+    subprocess.run(["ninja", "console"], check=True)
+    commands = subprocess.check_output(["ninja", "-t", "commands", "quorald"], text=True)
+    assert " -O" in commands and "NDEBUG" not in commands

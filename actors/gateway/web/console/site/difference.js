@@ -1,4 +1,4 @@
-/* difference: shows the diff between two values. It uses jsdiff, from Debian's package node-diff. */
+/* difference: shows the diff between two values. */
 
 import {hex, toText} from './bytes.js';
 import {indented, isJson} from './json.js';
@@ -10,12 +10,11 @@ const CONTEXT_LINES = 2;
 const COMPARED_BYTES = 256 * 1024;
 const COMPARED_LINES = 20; /* the most lines to compare word by word */
 
-let jsdiff = null;
+let diff = null;
 
-/** Loads jsdiff. Await it before calling difference(). It is loaded on demand, because most visits need no diff. */
+/** Loads diff.js. Await it before calling difference(). It is loaded on demand, because most visits need no diff. */
 export async function prepare() {
-    // @ts-ignore: embed.cmake adds this file
-    jsdiff = jsdiff || await import('./diff.js');
+    diff = diff || await import('./diff.js');
 }
 
 /* Prepares values for a line diff: JSON is indented, other text is unchanged, and binary data becomes hexadecimal. */
@@ -42,7 +41,7 @@ function folded(text, isFirst, isLast) {
 /* Shows a replacement that keeps the number of lines, as a word diff of each line. */
 function changed(before, after) {
     const pairs = withoutEnd(before).split('\n').map((line, i) =>
-        jsdiff.diffWordsWithSpace(line, withoutEnd(after).split('\n')[i]));
+        diff.diffWords(line, withoutEnd(after).split('\n')[i]));
     const show = (part) => (part.added || part.removed ? h('mark', null, textLines(part.value))
         : textLines(part.value));
     const side = (other) => pairs.map((parts, i) => [i ? '\n' : '', parts.filter((part) => !part[other]).map(show)]);
@@ -62,7 +61,7 @@ export function difference(before, after) {
     if (before.length + after.length > COMPARED_BYTES) {
         return h('p', {class: 'hint'}, t('too-long'));
     }
-    const parts = jsdiff.diffLines(...comparable(before, after));
+    const parts = diff.diffLines(...comparable(before, after));
     return h('pre', {class: 'diff', tabIndex: 0}, parts.map((part, i) => {
         if (replaces(parts[i + 1], part)) {
             return changed(part.value, parts[i + 1].value);
