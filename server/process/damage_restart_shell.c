@@ -15,13 +15,14 @@
 
 #include "base/xalloc.h"
 #include "server/log/fatal_shell.h"
+#include "server/process/own_program_shell.h"
 
 /* The value is one digit for the damage_t, followed by the data directory. */
 #define VARIABLE "QUORALD_FOUND_DAMAGE"
 
 /* Everything is prepared in advance, because a signal handler cannot allocate. */
 static struct {
-    char program[PATH_MAX]; /* executing /proc/self/exe itself would rename the process to "exe" */
+    char program[PATH_MAX];
     char **argv;
     char **environment; /* the first item is `variable` */
     char variable[sizeof VARIABLE + 1 + PATH_MAX];
@@ -40,9 +41,7 @@ static char found_in[PATH_MAX];
 void damage_restart_init(char **argv)
 {
     next.argv = argv;
-    if (readlink("/proc/self/exe", next.program, sizeof next.program - 1) < 0) {
-        (void)snprintf(next.program, sizeof next.program, "%s", argv[0]);
-    }
+    own_program_path(next.program);
     pthread_sigmask(SIG_BLOCK, NULL, &next.signal_mask);
     next.has_cpus = sched_getaffinity(0, sizeof next.cpus, &next.cpus) == 0;
     next.niceness = getpriority(PRIO_PROCESS, 0);

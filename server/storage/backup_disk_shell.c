@@ -18,6 +18,7 @@
 #include "base/time/clock_shell.h"
 #include "base/time/time_units.h"
 #include "base/xalloc.h"
+#include "server/process/own_program_shell.h"
 #include "server/storage/backup_io_shell.h"
 #include "store/io/disk_space.h"
 
@@ -245,11 +246,9 @@ static const io_ops_t ops = {
  * output, whose reader would otherwise wait for a hung child. Returns 0 or an errno. */
 static int start_child(backup_disk_t *self)
 {
-    char program[PATH_MAX] = "";
+    char program[PATH_MAX];
+    own_program_path(program);
     int ends[2];
-    if (readlink("/proc/self/exe", program, sizeof program - 1) < 0) {
-        (void)snprintf(program, sizeof program, "%s", program_invocation_name);
-    }
     if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) {
         return errno;
     }

@@ -1,4 +1,4 @@
-"""Tests the progress display of ./dev, with a script in place of CMake."""
+"""Tests the progress display of ./dev, with a script in place of CMake, and its messages on a system without dpkg."""
 
 import os
 import pty
@@ -61,3 +61,29 @@ def test_pipe_gets_plain_lines(directory):
     assert code == 0
     assert " s: [2/2] second step\n" in output
     assert "\r" not in output
+
+
+def run_without_dpkg(directory, command, *hidden):
+    """Runs ./dev in a copy of the build files, with this machine's programs but none of its libraries."""
+    for name in ("dev", "CMakeLists.txt", "CMakePresets.json"):
+        shutil.copy(os.path.join(support.ROOT, name), directory)
+    shutil.copytree(os.path.join(support.ROOT, "cmake"), directory + "/cmake")
+    os.mkdir(directory + "/bin")
+    for name in set(os.listdir("/usr/bin")) - {"dpkg", "dpkg-query", "apt-get", *hidden}:
+        os.symlink("/usr/bin/" + name, directory + "/bin/" + name)
+    done = subprocess.run([directory + "/dev", command], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+                          env={"PATH": directory + "/bin", "PKG_CONFIG_LIBDIR": directory}, check=False)
+    assert done.returncode == 1, done.stdout
+    return done.stdout
+
+
+def test_without_dpkg_missing_tools_are_named(directory):
+    assert run_without_dpkg(directory, "run", "ninja", "cmake").endswith("Install:  cmake ninja\n")
+
+
+def test_without_dpkg_the_build_names_missing_libraries(directory):
+    assert {"libczmq>=4.2", "libsodium>=1.0.18"} <= set(run_without_dpkg(directory, "run").split())
+
+
+def test_without_dpkg_packaging_is_refused(directory):
+    assert "Run it on Debian" in run_without_dpkg(directory, "package")

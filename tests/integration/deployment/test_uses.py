@@ -1,7 +1,7 @@
 """Runs the README's three uses on a secured cluster from each release artifact: the packages, the image and the chart.
 
 The uses are a replicated cluster, a ZeroMQ subscriber, and a pool of workers. The programs are the README's, with the
-changes that the guides prescribe for credentials.
+changes that the guides prescribe for credentials. test_archive.py runs them from the archive.
 """
 
 import os
