@@ -180,8 +180,40 @@ int wal_create(io_t *io, const char *dir, const wal_initial_t *initial, char **e
 
 /* ---- reading one ---- */
 
+/* Reads a file into new zeroed memory, without touching the pages that stay zero. The page faults for an almost empty
+ * segment would take a third of the CPU time of a member's start. */
+static int read_sparse(io_t *io, io_file_t *file, size_t size, uint8_t **data_p, size_t *len,
+                       size_t *zero_tail_bytes)
+{
+    enum { PIECE_BYTES = 65536 };
+    free(*data_p);
+    *data_p = xcalloc(size + 1, 1);
+    uint8_t *piece = xmalloc(PIECE_BYTES);
+    size_t got = 0;
+    size_t used = 0;
+    int rc = 0;
+    for (*len = 0; *len < size; *len += got) {
+        rc = io_read(io, file, piece, size - *len < PIECE_BYTES ? size - *len : PIECE_BYTES, *len,
+                     &got);
+        if (rc < 0 || got == 0) {
+            break;
+        }
+        if (piece[0] != 0 || memcmp(piece, piece + 1, got - 1) != 0) {
+            memcpy(*data_p + *len, piece, got);
+            used = *len + got;
+        }
+    }
+    free(piece);
+    while (used > 0 && (*data_p)[used - 1] == 0) {
+        used--;
+    }
+    *zero_tail_bytes = *len - used;
+    return rc;
+}
+
+/* `zero_tail_bytes` is NULL for a segment that is expected to be full. */
 static int read_file(io_t *io, io_file_t *file, const char *path, uint8_t **data_p, size_t *len,
-                     char **error)
+                     size_t *zero_tail_bytes, char **error)
 {
     uint64_t size;
     int rc = io_size(io, file, &size);
@@ -193,19 +225,24 @@ static int read_file(io_t *io, io_file_t *file, const char *path, uint8_t **data
                            size);
         return WAL_CORRUPT;
     }
-    *data_p = xrealloc(*data_p, (size_t)size + 1);
-    rc = io_read(io, file, *data_p, (size_t)size, 0, len);
+    if (zero_tail_bytes) {
+        rc = read_sparse(io, file, (size_t)size, data_p, len, zero_tail_bytes);
+    } else {
+        *data_p = xrealloc(*data_p, (size_t)size + 1);
+        rc = io_read(io, file, *data_p, (size_t)size, 0, len);
+    }
     return rc < 0 ? io_error(error, rc, "reading %s", path) : 0;
 }
 
-static int load_segment(io_t *io, const char *path, uint8_t **data_p, size_t *len, char **error)
+static int load_segment(io_t *io, const char *path, uint8_t **data_p, size_t *len,
+                        size_t *zero_tail_bytes, char **error)
 {
     io_file_t *file = NULL;
     int rc = io_open(io, path, 0, &file);
     if (rc < 0) {
         return io_error(error, rc, "opening %s", path);
     }
-    rc = read_file(io, file, path, data_p, len, error);
+    rc = read_file(io, file, path, data_p, len, zero_tail_bytes, error);
     int closed = io_close(io, &file);
     return rc == 0 && closed < 0 ? io_error(error, closed, "closing %s", path) : rc;
 }
@@ -224,11 +261,7 @@ static void note_end(wal_recovered_t *recovered, slice_t content)
     size_t from = (size_t)recovered->last_batch;
     size_t to = (size_t)recovered->position;
     recovered->last_batch_bytes = bytes_new(content.data + from, to - from);
-    size_t end = recovered->is_torn ? content.len : to;
-    while (end > to && content.data[end - 1] == 0) {
-        end--;
-    }
-    recovered->torn_end = end;
+    recovered->torn_end = recovered->is_torn ? content.len - recovered->zero_tail_bytes : to;
 }
 
 /* *buffer_p is reused from one segment to the next. */
@@ -238,7 +271,9 @@ static int read_segment(io_t *io, const char *dir, uint64_t sequence, bool is_ne
     char *path = wal_segment_path(dir, sequence);
     size_t len = 0;
     wal_fault_t fault;
-    int rc = load_segment(io, path, buffer_p, &len, error);
+    recovered->zero_tail_bytes = 0;
+    int rc = load_segment(io, path, buffer_p, &len, is_newest ? &recovered->zero_tail_bytes : NULL,
+                          error);
     if (rc == 0 &&
         wal_recover_segment(recovered, slice(*buffer_p, len), sequence, is_newest, &fault)) {
         recovered->may_be_newer = wal_may_be_newer(fault.reason);

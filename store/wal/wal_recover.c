@@ -354,7 +354,7 @@ static const char *take_batch(wal_recovered_t *self, const wal_batch_t *batch, s
 
 static int take_batches(wal_recovered_t *self, slice_t file, bool is_newest, wal_fault_t *fault)
 {
-    for (;;) {
+    while (self->position + self->zero_tail_bytes < file.len) {
         wal_batch_t batch;
         slice_t records;
         const char *reason = NULL;
@@ -382,6 +382,7 @@ static int take_batches(wal_recovered_t *self, slice_t file, bool is_newest, wal
         self->last_batch = self->position;
         self->position += wal_batch_size(batch.records_len);
     }
+    return 0;
 }
 
 static int finish(wal_recovered_t *self, wal_fault_t *fault)

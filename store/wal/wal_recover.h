@@ -32,6 +32,8 @@ typedef struct {
     /* Set by the caller before the first segment. Above this much memory the oldest committed entries are evicted
      * from `entries`; wal_reader.h reads them back. Uncommitted entries always stay. 0 = no limit. */
     size_t memory_bytes_max;
+    /* May be set by the caller before a segment: the number of bytes at its end that are known to be zero. */
+    size_t zero_tail_bytes;
 
     wal_identity_t identity;
     uint64_t term, vote;
