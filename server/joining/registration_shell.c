@@ -21,6 +21,7 @@ struct join_registration {
     joiner_cfg_t joiner;
     bytes_t *configuration; /* as it was at the start */
     const metrics_t *election;
+    bool is_new; /* the member has founded or joined its cluster, and has never had a leader */
     pthread_t thread;
     char *refusal; /* the last one that was logged, or NULL */
 };
@@ -35,6 +36,22 @@ static bool wait_for_timeouts(const join_registration_t *self, unsigned count, b
             return false;
         }
         passed = is_leaderless && metrics_get(self->election, METRIC_HAS_LEADER) ? 0 : passed + 1;
+    }
+    return true;
+}
+
+/* A new member's entry is up to date, and the TLS handshakes for registering would compete for CPU time with those that
+ * its first leader needs. Returns false if the thread has to stop. */
+static bool wait_for_first_leader(const join_registration_t *self)
+{
+    enum { CHECK_MS = 500 };
+    struct pollfd stop = {.fd = self->shell.stop_fd, .events = POLLIN};
+    uint64_t limit_ms = (uint64_t)LEADERLESS_TIMEOUTS * self->shell.options->election_ms;
+    for (uint64_t ms = 0; ms < limit_ms && !metrics_get(self->election, METRIC_HAS_LEADER);
+         ms += CHECK_MS) {
+        if (poll(&stop, 1, CHECK_MS) > 0) {
+            return false;
+        }
     }
     return true;
 }
@@ -58,7 +75,7 @@ static void log_outcome(join_registration_t *self, const joiner_action_t *action
 static void *run_registration(void *context)
 {
     join_registration_t *self = context;
-    for (bool is_running = true; is_running;) {
+    for (bool is_running = !self->is_new || wait_for_first_leader(self); is_running;) {
         joiner_shell_t *shell = joiner_shell_new(&self->shell, self->joiner);
         joiner_action_t action;
         is_running = joiner_shell_next(shell, &action);
@@ -95,7 +112,8 @@ char *registration_start(const node_join_cfg_t *cfg, const wal_recovered_t *reco
                                              .member_id = recovered->identity.member_id,
                                              .configuration = bytes_slice(configuration)},
                                   .configuration = configuration,
-                                  .election = election};
+                                  .election = election,
+                                  .is_new = recovered->term <= 1 && recovered->base_index == 0};
     self->thread = thread_start("registration", run_registration, self);
     *self_p = self;
     return NULL;
