@@ -42,6 +42,39 @@ void dial_set_socket_options(int fd)
     set(fd, SOL_SOCKET, SO_KEEPALIVE, 1);
 }
 
+bool dial_may_be_losing_packets(int fd)
+{
+    struct tcp_info info = {0};
+    socklen_t len = sizeof info;
+    return getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &len) < 0 || info.tcpi_retransmits > 0 ||
+           info.tcpi_probes > 0;
+}
+
+static int send_buffer_bytes(int fd)
+{
+    int bytes = 0;
+    socklen_t len = sizeof bytes;
+    return getsockopt(fd, SOL_SOCKET, SO_SNDBUF, &bytes, &len) == 0 ? bytes : 0;
+}
+
+void dial_grow_send_buffer(int fd)
+{
+    enum { AUTOTUNED_BYTES = 4 << 20 };
+    if (send_buffer_bytes(fd) != AUTOTUNED_BYTES) {
+        return;
+    }
+    /* Linux caps the request silently, and then doubles it. A smaller result could not be undone, so another socket
+     * tries first. */
+    int trial = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    if (trial >= 0) {
+        set(trial, SOL_SOCKET, SO_SNDBUF, AUTOTUNED_BYTES);
+        if (send_buffer_bytes(trial) > AUTOTUNED_BYTES) {
+            set(fd, SOL_SOCKET, SO_SNDBUF, AUTOTUNED_BYTES);
+        }
+        close(trial);
+    }
+}
+
 /* ---- connecting ---- */
 
 /* Returns 0 once the socket is connected, or else an errno value. */

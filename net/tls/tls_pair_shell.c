@@ -5,6 +5,8 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "net/dial_shell.h"
+
 enum { TEXT_BYTES = 65536 };
 
 static bool is_transient(ssize_t len)
@@ -77,6 +79,9 @@ static bool forward_inward(tls_pair_t *self, tls_pair_scratch_t *scratch)
 static bool record_result(tls_pair_t *self, stream_result_t result)
 {
     self->is_outer_blocked = result == STREAM_BLOCKED;
+    if (self->is_outer_blocked) {
+        dial_grow_send_buffer(self->outer.fd);
+    }
     return result != STREAM_BROKEN;
 }
 

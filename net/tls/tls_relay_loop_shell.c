@@ -83,6 +83,23 @@ static bool is_delayed(const tls_relay_t *self, const relay_target_t *retry)
     return target != NULL;
 }
 
+/* If a silent member's kernel answers, the member is only slow, and another handshake would slow it further. A proxy
+ * may answer in its place, so an unfinished handshake counts only for a while. */
+static bool is_path_healthy(const tls_relay_t *self, const relay_target_t *spare)
+{
+    size_t others = 0;
+    size_t healthy = 0;
+    for (const relay_target_t *target = self->targets; target; target = target->next) {
+        if (!target->is_spare && !target->is_closed && has_same_destination(target, spare)) {
+            others++;
+            healthy += target->link ? !dial_may_be_losing_packets(target->link->pair.outer.fd)
+                                    : is_handshaking(target) &&
+                                          self->now_us - target->since_us < DIAL_TIMEOUT_US;
+        }
+    }
+    return others > 0 && healthy == others;
+}
+
 /* A dial cannot be interrupted. It holds a thread and a descriptor until TCP gives up. */
 static size_t count_abandoned_dials(const tls_relay_t *self, const relay_target_t *like)
 {
@@ -96,10 +113,12 @@ static size_t count_abandoned_dials(const tls_relay_t *self, const relay_target_
 
 static void begin_dial(tls_relay_t *self, relay_target_t *target)
 {
-    if (count_abandoned_dials(self, target) >= ABANDONED_DIALS_MAX || is_delayed(self, target)) {
+    if (count_abandoned_dials(self, target) >= ABANDONED_DIALS_MAX || is_delayed(self, target) ||
+        (target->is_spare && is_path_healthy(self, target))) {
         target->due_us = self->now_us + BACKOFF_US;
         return;
     }
+    target->is_spare = false;
     target->state = TARGET_DIALING;
     target->since_us = self->now_us;
     target->alone_until_us = 0;

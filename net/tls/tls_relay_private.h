@@ -39,6 +39,7 @@ typedef struct relay_link relay_link_t;
 /* A URL that the relay keeps connecting to, on behalf of one libzmq socket. */
 typedef struct relay_target {
     bool is_closed; /* libzmq has closed the local listener */
+    bool is_spare;  /* see tls_relay_connect; cleared by its first dial */
     char *url, *address, *host, *port;
     private_socket_t local; /* libzmq listens on it */
     relay_state_t state;

@@ -105,7 +105,7 @@ bool tls_relay_is_required(const tls_relay_t *self)
     return self && self->cfg.has_secret;
 }
 
-int tls_relay_connect(tls_relay_t *self, const char *url, const char *address)
+int tls_relay_connect(tls_relay_t *self, const char *url, const char *address, bool is_spare)
 {
     urls_t urls = {0};
     private_socket_t local = {.fd = -1};
@@ -115,6 +115,7 @@ int tls_relay_connect(tls_relay_t *self, const char *url, const char *address)
     if (is_valid && private_socket_listen(&local)) {
         relay_target_t *target = xcalloc(1, sizeof *target);
         *target = (relay_target_t){
+            .is_spare = is_spare,
             .url = xstrdup(url),
             .address = xstrdup(address),
             .host = xstrdup(self->cfg.has_secret ? TLS_MEMBER_HOST : urls.items[0].host),

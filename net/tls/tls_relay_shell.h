@@ -47,7 +47,10 @@ void tls_relay_listen(tls_relay_t *self, int fd, bool may_be_plain);
 bool tls_relay_is_required(const tls_relay_t *self);
 /* Connects to an https://host:port URL at one of the host's IP addresses, and reconnects until the returned private
  * listener is closed. The caller owns the listener and must refuse other processes on it. Returns -1 if the URL is
- * invalid or there is no listener. Thread-safe. */
-int tls_relay_connect(tls_relay_t *self, const char *url, const char *address);
+ * invalid or there is no listener. Thread-safe.
+ *
+ * A spare is meant to replace a connection that may be losing packets. It is not dialed while all other attempts at
+ * that destination have a TCP connection that shows no loss. */
+int tls_relay_connect(tls_relay_t *self, const char *url, const char *address, bool is_spare);
 /* Returns why the last attempt to connect there failed, or NULL if none did. The caller frees it. Thread-safe. */
 char *tls_relay_last_error(tls_relay_t *self, const char *url, const char *address);

@@ -37,7 +37,8 @@ void contact_init(contact_t *self, const contact_env_t *env, const char *url, co
         self->monitor =
             handshakes_watch(self->socket, ZMQ_EVENT_CONNECTED | ZMQ_EVENT_CLOSED |
                                                ZMQ_EVENT_CONNECT_RETRIED | HANDSHAKES_EVENTS);
-        if (!set_keys(self) || !peer_socket_connect(self->socket, url, address, env->relay)) {
+        if (!set_keys(self) ||
+            !peer_socket_connect(self->socket, url, address, env->relay, false)) {
             contact_close(self);
         }
     }

@@ -73,14 +73,16 @@ static zsock_t *open_monitor(zsock_t *socket)
 
 /* Returns a socket that is connecting to the target, or NULL if the target cannot be used. With `monitor_p`, it also
  * opens a monitor. */
-static zsock_t *open_socket(const outbound_t *self, outbound_target_t *target, zsock_t **monitor_p)
+static zsock_t *open_socket(const outbound_t *self, outbound_target_t *target, bool is_spare,
+                            zsock_t **monitor_p)
 {
     const outbound_env_t *env = self->env;
     zsock_t *socket = target->address ? peer_socket_dealer(env->curve ? self->place : 0) : NULL;
     bool is_usable = socket && (!env->curve || curve_connect(env->curve, socket, target->url,
                                                              target->key_turn, target->key));
     zsock_t *monitor = is_usable && monitor_p ? open_monitor(socket) : NULL;
-    if (!is_usable || !peer_socket_connect(socket, target->url, target->address, env->relay)) {
+    if (!is_usable ||
+        !peer_socket_connect(socket, target->url, target->address, env->relay, is_spare)) {
         handshakes_unwatch(socket, &monitor);
         zsock_destroy(&socket);
     }
@@ -163,10 +165,10 @@ static void connect_to_address(outbound_t *self, size_t turn)
 {
     disconnect(self);
     self->lookup_check_us = select_address(self, turn, &self->target);
-    self->sockets[LANE_CONSENSUS] = open_socket(self, &self->target, &self->monitor);
+    self->sockets[LANE_CONSENSUS] = open_socket(self, &self->target, false, &self->monitor);
     self->has_failed = self->sockets[LANE_CONSENSUS] == NULL;
     if (!self->has_failed) {
-        self->sockets[LANE_BULK] = open_socket(self, &self->target, NULL);
+        self->sockets[LANE_BULK] = open_socket(self, &self->target, false, NULL);
     } else if (self->target.address) {
         log_unusable_url(self);
     }
@@ -257,7 +259,7 @@ static void open_spare(outbound_t *self, int lane, outbound_target_t *target)
 {
     zsock_destroy(&self->spares[LANE_CONSENSUS]);
     zsock_destroy(&self->spares[LANE_BULK]);
-    self->spares[lane] = open_socket(self, target, NULL);
+    self->spares[lane] = open_socket(self, target, true, NULL);
 }
 
 /* Replaces the primary sockets with the spare one, which is connected. The old bulk connection took the same path as
@@ -273,7 +275,7 @@ static void promote_spare(outbound_t *self)
     self->attempts = self->spare_attempts;
     self->sockets[LANE_CONSENSUS] = spare;
     self->monitor = open_monitor(spare);
-    self->sockets[LANE_BULK] = open_socket(self, &self->target, NULL);
+    self->sockets[LANE_BULK] = open_socket(self, &self->target, false, NULL);
     count_futile_attempt(self); /* until the member answers */
 }
 

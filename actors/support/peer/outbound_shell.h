@@ -6,7 +6,7 @@
  * beside it and is restarted on every retry. The first one to complete its handshakes is used.
  *
  * Frequent attempts only help against lost packets. If they are refused, or connect without the member answering, most
- * retries are skipped.
+ * retries are skipped. TLS handshakes are expensive, so the relay also holds a spare back while TCP reports no loss.
  *
  * If a name has several addresses, the primary attempt begins with the one that worked last. When that fails, it tries
  * each of the others without a pause, and then returns to the first. Spare attempts take the addresses in turn. */

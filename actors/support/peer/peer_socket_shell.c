@@ -111,7 +111,8 @@ static char *bind_private(zsock_t *socket, int fd)
     return error;
 }
 
-bool peer_socket_connect(zsock_t *socket, const char *url, const char *address, tls_relay_t *relay)
+bool peer_socket_connect(zsock_t *socket, const char *url, const char *address, tls_relay_t *relay,
+                         bool is_spare)
 {
     if (!endpoint_is_encrypted(url) && !tls_relay_is_required(relay)) {
         char *endpoint = endpoint_at(url, address);
@@ -121,8 +122,8 @@ bool peer_socket_connect(zsock_t *socket, const char *url, const char *address, 
         free(endpoint);
         return is_connecting;
     }
-    char *error =
-        relay ? bind_private(socket, tls_relay_connect(relay, url, address)) : xstrdup("");
+    char *error = relay ? bind_private(socket, tls_relay_connect(relay, url, address, is_spare))
+                        : xstrdup("");
     bool is_bound = !error;
     free(error);
     return is_bound;

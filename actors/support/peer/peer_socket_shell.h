@@ -19,8 +19,9 @@ zsock_t *peer_socket_router(const curve_domain_t *curve);
 char *peer_socket_bind(zsock_t *router, const char *url, int fd)
     __attribute__((warn_unused_result));
 /* Connects to a peer URL at one of its name_cache_url_addresses. https URLs need `relay`. Returns false if the URL
- * cannot be used. */
-bool peer_socket_connect(zsock_t *socket, const char *url, const char *address, tls_relay_t *relay);
+ * cannot be used. For `is_spare`, see tls_relay_connect. */
+bool peer_socket_connect(zsock_t *socket, const char *url, const char *address, tls_relay_t *relay,
+                         bool is_spare);
 /* For what comes in by TLS. NULL, or why not, yours. */
 char *peer_socket_bind_relay(zsock_t *router, tls_relay_t *relay)
     __attribute__((warn_unused_result));

@@ -157,9 +157,10 @@ def test_a_connection_that_delivers_nothing_is_replaced(start_pair, transport):
 @pytest.mark.hunt
 @pytest.mark.parametrize("transport", ["tls", "plain", "curve"])
 def test_a_slow_handshake_outlives_later_attempts(start_pair, transport):
-    """A handshake can only finish if the member starts four more attempts without giving up on this one."""
+    """A handshake can only finish if the member starts more attempts without giving up on this one. With TLS, those
+    attempts are seconds apart."""
     cluster, relay = start_pair(transport)
-    assert_recovers(cluster, lambda: relay.stall(delay=4, reset=True))
+    assert_recovers(cluster, lambda: relay.stall(delay=2 if transport == "tls" else 4, reset=True))
 
 
 @pytest.mark.hunt

@@ -125,7 +125,7 @@ static void call(fixture_t *f, const char *url, tls_files_t *files)
     f->monitor = zsock_new(ZMQ_PAIR);
     zsock_set_rcvtimeo(f->monitor, WAIT_MS);
     assert_int_equal(zmq_connect(zsock_resolve(f->monitor), address), 0);
-    assert_true(peer_socket_connect(f->dealer, url, "127.0.0.1", f->client.relay));
+    assert_true(peer_socket_connect(f->dealer, url, "127.0.0.1", f->client.relay, false));
 }
 
 static void assert_disconnected(fixture_t *f)
@@ -289,7 +289,7 @@ TEST(retries_beside_a_slow_handshake_become_rare)
     int connections[RETRIES];
     int count = 0;
     for (int i = 0; i < RETRIES; i++) {
-        int retry = tls_relay_connect(f->client.relay, f->url, "127.0.0.1");
+        int retry = tls_relay_connect(f->client.relay, f->url, "127.0.0.1", false);
         if (poll(&silent, 1, RETRY_MS) == 1) {
             connections[count] = accept(silent.fd, NULL, NULL);
             (void)!read(connections[count++], bytes, sizeof bytes);
@@ -302,6 +302,31 @@ TEST(retries_beside_a_slow_handshake_become_rare)
     }
     close(first);
     close(silent.fd);
+}
+
+TEST(a_spare_is_not_dialed_beside_a_connection_that_loses_no_packets)
+{
+    fixture_t *f = *state;
+    serve(f, "IP:127.0.0.1,DNS:localhost", false, NULL);
+    call(f, f->url, open_files(f, false, &f->ca, "IP:127.0.0.1", NULL));
+    assert_echo(f, 1);
+    struct pollfd spare = {.fd = tls_relay_connect(f->client.relay, f->url, "127.0.0.1", true),
+                           .events = POLLIN};
+    /* Later attempts at another URL give the spare the time to connect. */
+    char *other_url = xasprintf("https://localhost%s", strrchr(f->url, ':'));
+    for (int i = 0; i < 3; i++) {
+        struct pollfd later = {.fd =
+                                   tls_relay_connect(f->client.relay, other_url, "127.0.0.1", true),
+                               .events = POLLIN};
+        assert_int_equal(poll(&later, 1, WAIT_MS), 1);
+        close(later.fd);
+    }
+    assert_int_equal(poll(&spare, 1, 0), 0);
+    zmq_socket_monitor(zsock_resolve(f->dealer), NULL, 0);
+    zsock_destroy(&f->dealer);
+    assert_int_equal(poll(&spare, 1, WAIT_MS), 1);
+    close(spare.fd);
+    free(other_url);
 }
 
 TEST(a_plain_client_is_served_on_the_same_port_if_allowed)
@@ -359,10 +384,11 @@ TEST(abandoned_dials_do_not_pile_up)
     f->client.relay =
         tls_relay_new(&(tls_relay_cfg_t){.log = write_log, .log_context = &f->client});
     for (int i = 0; i < 30; i++) {
-        int abandoned = tls_relay_connect(f->client.relay, f->url, "127.0.0.1");
+        int abandoned = tls_relay_connect(f->client.relay, f->url, "127.0.0.1", false);
         /* Once a later call has failed, the relay has seen this one. */
-        struct pollfd later = {.fd = tls_relay_connect(f->client.relay, refusing_url, "127.0.0.1"),
-                               .events = POLLIN};
+        struct pollfd later = {
+            .fd = tls_relay_connect(f->client.relay, refusing_url, "127.0.0.1", false),
+            .events = POLLIN};
         assert_int_equal(poll(&later, 1, WAIT_MS), 1);
         close(later.fd);
         close(abandoned);
