@@ -293,8 +293,12 @@ static void adapt_chunk_bytes(send_t *send, uint64_t round_trip_us)
 static void adapt_window(send_t *send, size_t held_bytes, uint64_t round_trip_us)
 {
     enum { QUEUE_US_MAX = 50000 }; /* heartbeats may wait in the same queue of the network */
+    enum { STARTUP_CHUNKS = 3 * SEND_WINDOW_CHUNKS };
     send->fastest_us = earlier(send->fastest_us, round_trip_us);
-    uint64_t target_us = send->fastest_us + earlier(send->fastest_us / 2, QUEUE_US_MAX);
+    uint64_t queue_us = earlier(send->fastest_us / 2, QUEUE_US_MAX);
+    /* TCP's slow start doubles the rate with each round trip, but only if that much data is waiting in the socket. */
+    bool is_starting = send->first_seq < STARTUP_CHUNKS;
+    uint64_t target_us = send->fastest_us + (is_starting ? 2 * queue_us : queue_us);
     uint64_t bytes = held_bytes * target_us / (round_trip_us + 1);
     /* A chunk that was not delayed gives only a lower bound, because the window may not have been full. */
     if (round_trip_us > target_us || bytes > send->window_bytes) {

@@ -16,7 +16,7 @@ enum { KEEPER_PIECE_PARTS = 1024 };
 
 /* On a long link, a snapshot's window grows beyond LIMIT_SNAPSHOT_WINDOW chunks, up to these bounds. A receiver whose
  * disk stalls holds the whole window, so it must fit into the smallest budget, and into the credit between the peer
- * actor and the keeper of every release. Linux's default send buffer ends at 4 MiB anyway. */
+ * actor and the keeper of every release. */
 enum {
     SEND_WINDOW_CHUNKS = 32,
     SEND_WINDOW_BYTES = 8 << 20,

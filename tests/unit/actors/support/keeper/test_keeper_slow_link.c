@@ -266,6 +266,13 @@ TEST(the_window_grows_to_its_bound_on_a_long_fast_link)
     assert_in_range(result.peak_bytes, LONG_WINDOW_BYTES / 2, LONG_WINDOW_BYTES);
 }
 
+TEST(the_window_doubles_with_each_round_trip_at_first)
+{
+    scenario_t scenario = distant(10000 * MBIT);
+    scenario.keys = 700; /* the offer, and windows of 1, 2, 4 and 8 MiB */
+    assert_int_equal(expect_success(&scenario, 0).elapsed_us / (2 * scenario.delay_us), 5);
+}
+
 TEST(a_long_link_is_filled_with_only_a_short_queue)
 {
     scenario_t scenario = distant(200 * MBIT);
