@@ -37,6 +37,7 @@ import bench_secured  # noqa: E402  pylint: disable=wrong-import-position
 import bench_secured_zeromq  # noqa: E402  pylint: disable=wrong-import-position
 import bench_sick_member  # noqa: E402  pylint: disable=wrong-import-position
 import bench_slow_disk  # noqa: E402  pylint: disable=wrong-import-position
+import bench_startup  # noqa: E402  pylint: disable=wrong-import-position
 import bench_threads  # noqa: E402  pylint: disable=wrong-import-position
 import bench_tls  # noqa: E402  pylint: disable=wrong-import-position
 from bench_fanout import Broken  # noqa: E402  pylint: disable=wrong-import-position
@@ -80,6 +81,7 @@ GOALS = {
     **bench_heartbeats.GOALS,
     **bench_registry.GOALS,
     **bench_network.GOALS,
+    **bench_startup.GOALS,
 }
 # Goals for quorald's own value, whatever etcd's is.
 OWN_GOALS = {**bench_native.GOALS, **bench_noisy.GOALS, **bench_heartbeats.OWN_GOALS, **bench_registry.OWN_GOALS,
@@ -367,7 +369,7 @@ class Bench:
                       "json": bench_json.JsonRows(self).run, "noisy": bench_noisy.NoisyRows(self).run,
                       "heartbeats": lambda: bench_heartbeats.run(self), "registry": lambda: bench_registry.run(self),
                       "slow_disk": lambda: bench_slow_disk.run(self), "network": lambda: bench_network.run(self),
-                      "sick_member": lambda: bench_sick_member.run(self),
+                      "sick_member": lambda: bench_sick_member.run(self), "startup": lambda: bench_startup.run(self),
                       "large": bench_large.LargeRows(self).run, "limited": bench_large.LimitedRows(self).run}
             for name, group in groups.items():
                 began = time.monotonic()

@@ -29,8 +29,8 @@ GOALS = {("secured: put @256", "rate"): (">=", 4.0), ("secured: get @256", "rate
 class QuoralCluster(SecretCluster):
     """Uses --join and --secret, as docs/guides/production.md does."""
 
-    def __init__(self, bench, directory, **keywords):
-        super().__init__(bench.binaries["quorald"], directory, timing=[], join=True,
+    def __init__(self, bench, directory, join=True, **keywords):
+        super().__init__(bench.binaries["quorald"], directory, timing=[], join=join,
                          extra=["--quota-backend-bytes=%d" % QUOTA_BYTES], **keywords)
 
     def init(self):

@@ -6,50 +6,26 @@ Set QUORAL_TEST_NO_CGROUP=1 to use RLIMIT_DATA in any case.
 import contextlib
 import os
 import pathlib
-import tempfile
 
 import pytest
 
-from harness import resources, support
+from harness import support
+from harness.cgroups import Cgroup
 
 LIMIT_BYTES = 256 << 20
-CGROUPS = pathlib.Path("/sys/fs/cgroup")
 
 
-def own_cgroup():
-    """Returns the directory of this process's memory cgroup, and its version."""
-    lines = pathlib.Path("/proc/self/cgroup").read_text().splitlines()
-    paths = {controllers: path.lstrip("/") for _, controllers, path in (line.split(":", 2) for line in lines)}
-    if "memory" in paths:
-        return CGROUPS / "memory" / paths["memory"], 1
-    return CGROUPS / paths.get("", ""), 2
-
-
-def delegating_ancestor(own):
-    """With cgroup v2, only the root may both contain processes and limit its children. So a new cgroup goes below the
-    nearest ancestor that has enabled the memory controller for its children."""
-    for path in (own, *own.parents):
-        if path.is_relative_to(CGROUPS) and "memory" in (path / "cgroup.subtree_control").read_text().split():
-            return path
-    raise OSError("the memory controller is not enabled for the children of %s or its ancestors" % own)
-
-
-class CgroupLimit:
+class CgroupLimit(Cgroup):
     """A new memory cgroup. Unlike an rlimit, it also counts the page cache and socket buffers."""
 
     def __init__(self, limit_bytes=LIMIT_BYTES):
+        super().__init__("memory")
         self.limit_bytes = limit_bytes
-        parent, self.version = own_cgroup()
-        if self.version == 2:
-            parent = delegating_ancestor(parent)
-        self.path = pathlib.Path(tempfile.mkdtemp(prefix="quoral-", dir=parent))
-        resources.defer(self.path.rmdir)
         limit, swap, swap_bytes = {1: ("memory.limit_in_bytes", "memory.memsw.limit_in_bytes", limit_bytes),
                                    2: ("memory.max", "memory.swap.max", 0)}[self.version]
         (self.path / limit).write_text(str(limit_bytes))
         if (self.path / swap).exists():
             (self.path / swap).write_text(str(swap_bytes))
-        self.wrapper = ["sh", "-c", 'echo $$ > "$0" && exec "$@"', str(self.path / "cgroup.procs")]
 
     def counters(self, name):
         return {key: int(value) for key, value in map(str.split, (self.path / name).read_text().splitlines())}
