@@ -223,6 +223,7 @@ tls_context_t *tls_context_new(const tls_cfg_t *cfg, char **error_p)
         .memory = tls_memory_new(),
         .is_server = cfg->is_server,
         .accepts_expired = cfg->accepts_expired,
+        .requires_openssl = cfg->requires_openssl,
         .allowed_names = xstrdup(cfg->allowed_names ? cfg->allowed_names : ""),
         .allowed_cns = xstrdup(cfg->allowed_cns ? cfg->allowed_cns : "")};
     *error_p = self->ssl ? fill(self, cfg) : library_error("cannot initialize OpenSSL");

@@ -32,6 +32,9 @@ typedef struct {
     tls_file_t revoked; /* CRLs in PEM or DER; optional */
     /* Accept a certificate that has expired, if its chain has not. The owner must then enforce the expiry itself. */
     bool accepts_expired;
+    /* Only OpenSSL's verifier can accept a certificate. This is for the CA of a cluster secret, whose certificates need
+     * none of the exceptions in tls_chain.h. */
+    bool requires_openssl;
     bool allows_anonymous; /* a server that verifies also accepts clients without a certificate */
     /* Comma-separated names, one of which the other side's certificate must match. "" or NULL allows any. */
     const char *allowed_names;

@@ -11,7 +11,7 @@ struct tls_context {
     _Atomic size_t refs;
     SSL_CTX *ssl;
     BIO_METHOD *memory; /* the in-memory BIO that the sessions use */
-    bool is_server, accepts_expired;
+    bool is_server, accepts_expired, requires_openssl;
     STACK_OF(X509_CRL) * revoked;      /* NULL without CRLs */
     char *allowed_names, *allowed_cns; /* "" allows any */
     /* OpenSSL's own security callback. */

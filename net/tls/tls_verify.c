@@ -1,7 +1,8 @@
 /* Decides whether the other side's certificate is accepted, and explains a refusal in the words that etcd uses.
  *
  * A certificate is verified by Go's rules (tls_chain.h). If they refuse it, it is verified by OpenSSL's rules, which
- * were the only ones before version 0.8. It has to pass one of the two sets completely; they are never mixed. */
+ * were the only ones before version 0.8. It has to pass one of the two sets completely; they are never mixed. With
+ * `requires_openssl`, Go's rules accept nothing, and only provide the text of a refusal. */
 #include <arpa/inet.h>
 #include <openssl/err.h>
 #include <openssl/x509v3.h>
@@ -222,9 +223,32 @@ static tls_verdict_t explain_refusal(const tls_session_t *self, X509_STORE_CTX *
     return (tls_verdict_t){.code = verdict.code, .text = text};
 }
 
+/* Explains why OpenSSL has refused a certificate that Go's rules have not seen yet. */
+static tls_verdict_t explain_openssl(const tls_session_t *self, X509_STORE_CTX *store)
+{
+    int code = X509_STORE_CTX_get_error(store);
+    code = code == X509_V_OK ? X509_V_ERR_CERT_REJECTED : code;
+    tls_verdict_t verdict = verify_as_go(self, store);
+    if (!verdict.text) {
+        verdict.code = code;
+        verdict.text = xasprintf("x509: %s", X509_verify_cert_error_string(code));
+    }
+    return explain_refusal(self, store, verdict);
+}
+
+/* OpenSSL calls this for each error, and continues with its other checks if the result is 1. */
+static int allow_expired_leaf(int is_valid, X509_STORE_CTX *store)
+{
+    return is_valid || (X509_STORE_CTX_get_error(store) == X509_V_ERR_CERT_HAS_EXPIRED &&
+                        X509_STORE_CTX_get_error_depth(store) == 0);
+}
+
 /* OpenSSL checks no name if the expected one is empty, as it is for a socket file ":1". */
 static bool passes_openssl(const tls_session_t *self, X509_STORE_CTX *store)
 {
+    if (self->context->accepts_expired) {
+        X509_STORE_CTX_set_verify_cb(store, allow_expired_leaf);
+    }
     return !(self->host && *self->host == '\0') && X509_verify_cert(store) == 1;
 }
 
@@ -232,8 +256,9 @@ static tls_verdict_t check_certificate(tls_session_t *self, X509_STORE_CTX *stor
 {
     const tls_context_t *context = self->context;
     X509 *leaf = X509_STORE_CTX_get0_cert(store);
-    tls_verdict_t verdict = verify_as_go(self, store);
-    bool is_trusted = !verdict.text;
+    bool tries_go = !context->requires_openssl;
+    tls_verdict_t verdict = tries_go ? verify_as_go(self, store) : (tls_verdict_t){0};
+    bool is_trusted = tries_go && !verdict.text;
     bool is_allowed = is_trusted && has_allowed_name(context->allowed_names, leaf, TLS_RULES_GO);
     self->rules = is_allowed ? TLS_RULES_GO : TLS_RULES_OPENSSL;
     if (is_allowed && self->host) { /* OpenSSL's rules must never see the added usage */
@@ -244,7 +269,7 @@ static tls_verdict_t check_certificate(tls_session_t *self, X509_STORE_CTX *stor
         is_allowed = has_allowed_name(context->allowed_names, leaf, TLS_RULES_OPENSSL);
     }
     if (!is_trusted) {
-        return explain_refusal(self, store, verdict);
+        return tries_go ? explain_refusal(self, store, verdict) : explain_openssl(self, store);
     }
     free(verdict.text);
     char *revoked = find_revoked(context, store);

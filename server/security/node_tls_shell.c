@@ -213,6 +213,7 @@ static char *issue(const options_t *options, const tls_ca_t *ca, tls_cfg_t cfg, 
 {
     char *error = NULL;
     cfg.ca = (tls_file_t){.bytes = slice_str(options->secret.ca), .path = options->secret_path};
+    cfg.requires_openssl = true;
     *files_p = tls_files_new(&(tls_paths_t){.issuer = ca, .hosts = hosts}, &cfg, &error);
     return error;
 }

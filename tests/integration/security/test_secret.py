@@ -156,6 +156,19 @@ def test_a_clients_certificate_never_admits_a_peer(single):
                 connection.recv(1)
 
 
+def test_a_certificate_must_pass_openssls_verifier(single, directory):
+    """Go's rules ignore nsCertType, and would accept this certificate."""
+    secret, ca, path = read_credentials(single.secret), pathlib.Path(directory, "ca"), pathlib.Path(directory, "creds")
+    ca.write_text(secret["ca"] + secret["cluster"]["ca_key"], encoding="ascii")
+    issued = run("openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-keyout", "-", "-subj", "/CN=a", "-CA", ca,
+                 "-addext", "subjectAltName=DNS:member.quoral", "-addext", "nsCertType=email")
+    path.write_text(json.dumps({"ca": secret["ca"], "certificate": issued.stdout, "key": ""}), encoding="ascii")
+    for port in single.members[0].client_port, single.members[0].peer_port:
+        with connect(port, str(path), "member.quoral") as connection:
+            with pytest.raises(ssl.SSLError, match="unsupported certificate"):
+                connection.recv(1)
+
+
 def test_no_private_key_reaches_the_data_the_log_or_a_backup(single, directory):
     member, fields = single.members[0], read_credentials(single.secret)
     membership.put(single, member, b"a-stored-key")

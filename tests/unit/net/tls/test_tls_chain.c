@@ -645,3 +645,31 @@ TEST(control_characters_in_names_are_escaped_in_errors)
     expect_as(f, AS_SERVER, LIST(issue(f, "leaf", f->root, "subjectAltName=DNS:a\033b")),
               LIST(f->root), "is valid for \"a\\x1bb\", not ");
 }
+
+/* ---- with a cluster secret ---- */
+
+TEST(no_exception_applies_if_openssl_is_required)
+{
+    fixture_t *f = *state;
+    expect_leaf(f, f->root, GO_ONLY NAMES, NULL);
+    f->verifier.requires_openssl = true;
+    expect_leaf(f, f->root, GO_ONLY NAMES, "certificate purpose");
+    expect_leaf(f, f->root, NAMES, NULL);
+    expect(f, LIST(issue(f, "leaf", NULL, NAMES)), LIST(f->root), UNKNOWN_CA);
+    f->verifier.allowed_names = "other.corp.test";
+    expect_leaf(f, f->root, NAMES, "client certificate authentication failed");
+}
+
+TEST(an_expired_leaf_must_pass_all_other_checks_of_openssl)
+{
+    fixture_t *f = *state;
+    spec_t leaf = {.name = "leaf", .issuer = f->root, .extensions = NAMES, .is_expired = true};
+    f->verifier.requires_openssl = true;
+    expect(f, LIST(make(f, leaf)), LIST(f->root), "has expired");
+    f->verifier.accepts_expired = true;
+    expect(f, LIST(make(f, leaf)), LIST(f->root), NULL);
+    leaf.issuer = issue(f, "root", NULL, IS_CA);
+    expect(f, LIST(make(f, leaf)), LIST(f->root), UNKNOWN_CA);
+    leaf.issuer = make(f, (spec_t){.name = "old", .extensions = IS_CA, .is_expired = true});
+    expect(f, LIST(make(f, leaf)), LIST(leaf.issuer), "has expired");
+}
