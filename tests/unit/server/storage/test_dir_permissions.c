@@ -9,17 +9,15 @@
 #include "tests/support/test.h"
 #include "tests/support/tmpdir.h"
 
-/* Returns the log output for a directory with this mode. The caller frees it. */
-static char *said_of(const char *dir, char *log_path, mode_t mode)
+/* Returns the log output for a directory. The caller frees it. */
+static char *logged_for(const char *dir, char *log_path)
 {
     char *outputs[] = {log_path};
     log_options_t options = {.level = LEVEL_INFO, .outputs = outputs, .output_count = 1};
     log_t *log = NULL;
-    assert_int_equal(chmod(dir, mode), 0);
     assert_null(log_open(&options, &log));
     dir_permissions_check("data-dir", dir, log);
     log_close(&log);
-    assert_int_equal(chmod(dir, 0700), 0);
     char *text = xcalloc(1, 4096);
     FILE *file = fopen(log_path, "r");
     assert_non_null(file);
@@ -45,7 +43,8 @@ TEST(test_modes)
     char *dir = tmpdir_new();
     char *log_path = xasprintf("%s.log", dir);
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
-        char *text = said_of(dir, log_path, cases[i].mode);
+        assert_int_equal(chmod(dir, cases[i].mode), 0);
+        char *text = logged_for(dir, log_path);
         if (cases[i].warning) {
             assert_non_null(strstr(text, "\"level\":\"warn\""));
             assert_non_null(strstr(text, dir));
@@ -61,8 +60,13 @@ TEST(test_modes)
 
 TEST(test_missing_directory_gets_no_warning)
 {
-    log_t *log = log_open_default();
-    dir_permissions_check("data-dir", "/nonexistent/data", log);
-    assert_int_equal(log_lost(log), 0);
-    log_close(&log);
+    char *parent = tmpdir_new();
+    char *dir = xasprintf("%s/missing", parent);
+    char *log_path = xasprintf("%s/log", parent);
+    char *text = logged_for(dir, log_path);
+    assert_string_equal(text, "");
+    free(text);
+    free(log_path);
+    free(dir);
+    tmpdir_destroy(&parent);
 }
