@@ -38,7 +38,7 @@ else()
     skipped_test(tidy.format "clang-format is not installed" lint)
 endif()
 
-foreach(linter eslint shellcheck go)
+foreach(linter eslint tsc shellcheck go)
     find_program(LINTER_${linter} ${linter})
     if(TIDY_PYTHON AND LINTER_${linter})
         add_test(NAME tidy.${linter} COMMAND ${TIDY_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/other_languages.py ${linter})

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs one of the linters eslint, shellcheck and go (vet) on its files. Files listed in older.txt are skipped."""
+"""Runs one of the linters eslint, tsc, shellcheck and go (vet) on its files. Files listed in older.txt are skipped."""
 import os
 import re
 import subprocess
@@ -19,6 +19,13 @@ def eslint() -> int:
     print(f"{len(files)} files", flush=True)
     # Only Debian's own Node.js finds the packaged modules without NODE_PATH.
     return run(["eslint", "--format=unix", *files], NODE_PATH="/usr/share/nodejs") if files else 0
+
+
+def tsc() -> int:
+    """Checks the JSDoc types of the console."""
+    console = "actors/gateway/web/console"
+    is_selected = any(name.startswith(console) for name in newer_files(".js", ".json"))
+    return run(["tsc", "--project", console + "/jsconfig.json"]) if is_selected else 0
 
 
 def is_shell(name: str) -> bool:
@@ -54,4 +61,4 @@ def go_vet() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit({"eslint": eslint, "shellcheck": shellcheck, "go": go_vet}[sys.argv[1]]())
+    sys.exit({"eslint": eslint, "tsc": tsc, "shellcheck": shellcheck, "go": go_vet}[sys.argv[1]]())

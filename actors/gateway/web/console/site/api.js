@@ -248,8 +248,7 @@ async function newest(prefix, isKey, matches, signal) {
 /**
  * Returns the changes since a time, newest first, and at most 500 of them.
  * @param {string} prefix a prefix, or a key with isKey
- * @param {((change: Change) => boolean) 
- *  null} matches selects the changes to return; null selects all
+ * @param {((change: Change) => boolean) | null} matches selects the changes to return; null selects all
  * @returns {Promise<{changes: Array<Change>, isCut: boolean}>}
  */
 export async function history(prefix, isKey, sinceMs, matches = null, signal = undefined) {

@@ -55,7 +55,7 @@ export function chart(of) {
     const {times, values} = of;
     const peak = Math.max(0, ...values);
     const ticks = valueTicks(peak);
-    const [unit, unitName] = of.units.findLast(([size]) => size <= ticks.at(-1));
+    const [unit, unitName] = of.units.filter(([size]) => size <= ticks.at(-1)).at(-1);
     const begin = times.at(-1) - STEPS_MS;
     const x = (time) => Math.max(0, (100 * (time - begin)) / STEPS_MS).toFixed(2);
     const y = (value) => (100 - (100 * value) / ticks.at(-1)).toFixed(2);

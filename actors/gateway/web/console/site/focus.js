@@ -9,7 +9,7 @@ const forget = () => {
 
 addEventListener('focusin', ({target}) => {
     forget();
-    for (let node = target; node && node !== document.body; node = node.parentElement) {
+    for (let node = /** @type {Element} */ (target); node && node !== document.body; node = node.parentElement) {
         trail.push(node);
     }
 });

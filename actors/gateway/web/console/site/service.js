@@ -75,7 +75,8 @@ async function refreshExtras(of, service) {
     const [shards, applied] = await Promise.allSettled([readShards(of.name), readApplied(of.name)]);
     of.shards = shards.status === 'fulfilled' ? shards.value : of.shards;
     of.applied = applied.status === 'fulfilled' ? applied.value : of.applied;
-    of.extrasAt = of.extrasAt && (shards.reason || applied.reason) ? of.extrasAt : Date.now();
+    const hasFailed = shards.status === 'rejected' || applied.status === 'rejected';
+    of.extrasAt = of.extrasAt && hasFailed ? of.extrasAt : Date.now();
     of.extrasDue = Date.now() + EXTRAS_MS_EACH * Math.max(instanceCount(service), of.shards?.count || 0);
 }
 

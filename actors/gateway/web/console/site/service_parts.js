@@ -16,7 +16,14 @@ export const HEALTH_MARKS = {down: 'bad', degraded: 'warn', stopped: 'off', heal
 export class Listing {
     /** `rows` is the field of the response that holds them, and `parameters` are sent with every request. */
     constructor(rows, limit, parameters = {}) {
-        Object.assign(this, {rows, limit, parameters, search: '', answer: null, error: null, sent: 0, timer: 0});
+        this.rows = rows;
+        this.limit = limit;
+        this.parameters = parameters;
+        this.search = '';
+        this.answer = null;
+        this.error = null;
+        this.sent = 0;
+        this.timer = 0;
         /* The offsets of the pages up to the current one. Large rows make a page shorter than the limit. */
         this.offsets = [0];
     }
@@ -24,13 +31,14 @@ export class Listing {
     async load() {
         const id = ++this.sent;
         const offset = this.offsets.at(-1);
-        const query = new URLSearchParams({...this.parameters, search: this.search, offset, limit: this.limit});
+        const query = new URLSearchParams(
+            {...this.parameters, search: this.search, offset: String(offset), limit: String(this.limit)});
         const result = await call('/v3/services?' + query)
             .then((answer) => ({answer: {...answer, offset, at: Date.now()}, error: null}), (error) => ({error}));
         if (id !== this.sent) {
             return; /* a newer request is on its way */
         }
-        if (result.answer && offset > 0 && !result.answer[this.rows].length) {
+        if ('answer' in result && offset > 0 && !result.answer[this.rows].length) {
             this.offsets = [0]; /* the rows of this page are gone */
             await this.load();
         } else {
