@@ -1,5 +1,5 @@
 /* assert_shell: lets quorald prepare for its exit before the C library reports a failed assertion. That report goes
- * directly to stderr. If nobody reads it, one thread would otherwise hang while the rest of the member runs on. */
+ * directly to stderr. If stderr is blocked, one thread would otherwise hang while the rest of the member runs on. */
 #pragma once
 
 /* The program defines this function, which is called on the failing thread. */

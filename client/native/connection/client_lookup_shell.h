@@ -2,7 +2,7 @@
  * on its I/O thread, and stall every connection of the context. Not pure; one thread owns each lookup. Keep it equal to
  * the Python package's _lookup.py.
  *
- * The process runs at most one query per name, on a detached thread, and keeps the answer even if nobody waits for it
+ * The process runs at most one query per name, on a detached thread, and keeps the answer even if no caller needs it
  * any more. Every lookup asks again, because another machine may have taken over the address. It uses the last answer
  * if the name server is slow or fails. That answer is dropped when the name server replies that the name is gone.
  *

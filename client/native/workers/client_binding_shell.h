@@ -10,7 +10,7 @@ enum { CLIENT_BINDING_ENDPOINT_BYTES = 256 };
 /* Starts zeroed. */
 typedef struct {
     char bound[CLIENT_BINDING_ENDPOINT_BYTES]; /* ZMQ_LAST_ENDPOINT */
-    bool is_derived; /* nobody has named a host, so the address follows the session */
+    bool is_derived; /* no host is configured, so the address follows the session */
     client_host_hint_t hint;
     struct sockaddr_storage source; /* of the session, at the last check */
     uint64_t check_us;

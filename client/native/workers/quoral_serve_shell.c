@@ -124,7 +124,7 @@ static void check_end(serving_t *self, uint64_t now_us)
 }
 
 /* `docker stop` kills a process after 10 s, which is also the default drain window, so an unused worker leaves sooner.
- * A recent job counts as use, because its caller may connect anew for each request. */
+ * A recent job counts as use, because its caller may reconnect for each request. */
 static void check_idle(serving_t *self, uint64_t now_us)
 {
     self->idle_us = earlier(self->idle_us, now_us + IDLE_DRAIN_US);

@@ -128,7 +128,7 @@ def partitioned(member, others):
 
 @contextlib.contextmanager
 def cut_power(_clients, victim):
-    """The link goes down first, so that nobody sees a connection close."""
+    """The link goes down first, so that no client or peer sees a connection close."""
     victim.node.run("ip", "link", "set", "eth0", "down")
     victim.kill()
     yield

@@ -133,7 +133,7 @@ def test_only_the_link_grants_access(build: Any, single: SecretCluster) -> None:
     assert proxy.wait() == 0
 
 
-def test_a_slow_reader_of_large_values_blocks_nobody_and_is_not_buffered(build: Any, single: SecretCluster) -> None:
+def test_a_slow_reader_of_large_values_blocks_no_other_and_is_not_buffered(build: Any, single: SecretCluster) -> None:
     proxy = start(build, single)
     value = os.urandom(500_000).hex()
     for i in range(24):

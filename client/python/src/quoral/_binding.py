@@ -117,7 +117,7 @@ class Binding:
     def __init__(self, engine: Engine, bind: Optional[str], address: Optional[str], secret_key: Key):
         bind, address = with_environment(bind, address)
         self._engine, self._bind, self._address = engine, bind, address
-        self._hint: Optional[Hint] = None  # set if nobody has named a host, so that the address follows the session
+        self._hint: Optional[Hint] = None  # set if no host is configured, so that the address follows the session
         self._bound = self._current = self._source = ""
         self._check_at = 0.0
         self._secret_key = check_key("secret_key", secret_key) if secret_key not in ("", b"") else None

@@ -2,7 +2,7 @@
 
 libzmq must never get a name, because it would resolve it on its I/O thread, and stall every connection of the context.
 
-The process runs at most one query per name, and keeps the answer even if nobody waits for it any more. Every lookup
+The process runs at most one query per name, and keeps the answer even if no caller needs it any more. Every lookup
 asks again, because another machine may have taken over the address. It uses the last answer if the name server is slow
 or fails. That answer is dropped when the name server replies that the name is gone.
 """

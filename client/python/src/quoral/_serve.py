@@ -287,7 +287,7 @@ class Server:
 
     def _check_idle(self, now: float) -> None:
         """`docker stop` kills a process after 10 s, which is also the default window, so an unused worker leaves
-        sooner. A recent job counts as use, because its caller may connect anew for each request.
+        sooner. A recent job counts as use, because its caller may reconnect for each request.
         """
         self._idle_at = min(self._idle_at, now + IDLE_DRAIN)
         if now >= self._idle_at:
