@@ -4,10 +4,12 @@
 : "${build_packages:?}" "${image_packages:?}" "${jobs:?}" # set by ./dev
 
 test_packages=(lld python3-pytest python3-pytest-xdist python3-pytest-timeout python3-etcd3 python3-grpcio
-    python3-protobuf python3-zmq python3-yaml python3-markdown-it curl openssl iproute2 bind9-dnsutils xz-utils)
-lint_packages=(git clang-format clang-tidy flake8 mypy eslint shellcheck)
+    python3-protobuf python3-zmq python3-yaml python3-markdown-it curl openssl iproute2 bind9-dnsutils xz-utils
+    etcd-client python3-wsproto)
+lint_packages=(git clang-format clang-tidy flake8 mypy eslint node-typescript shellcheck)
 extended_packages=("${lint_packages[@]}" g++ clang libclang-rt-dev spin python3-pip python3-venv
-    python3-wheel python3-wsproto nodejs nghttp2-client etcd-client e2fsprogs xfsprogs btrfs-progs ruby-foreman iptables
+    debhelper dh-python mmdebstrap systemd python3-setuptools
+    python3-wheel nodejs nghttp2-client e2fsprogs xfsprogs btrfs-progs ruby-foreman iptables
     jq chromium chromium-driver python3-selenium libnss3-tools fonts-wqy-microhei haproxy nginx-light dnsmasq-base
     python3-websocket unbound prometheus rclone fuse3)
 hunt_packages=(uwsgi-plugin-python3 valgrind patroni python3-etcd python3-cryptography postgresql debootstrap rsync
@@ -72,7 +74,8 @@ test_counts() {
 }
 
 # step NAME COMMAND...: runs the command, with its output in a log, and adds a line to the summary. A failure is recorded
-# rather than returned, so that it does not hide later ones. Exit code 77 means that the step cannot run on this machine.
+# rather than returned, so that it does not hide later ones. Exit code 77 means that a prerequisite is missing, which
+# is a failure with CI=true.
 step() {
     local name=$1 log=$logs/$1.log start=$SECONDS code=0 result=ok detail
     shift
@@ -80,6 +83,10 @@ step() {
     echo "\$ ${*@Q}" >"$log"
     with_progress "$name" "$log" "$@" || code=$?
     detail=$(test_counts "$log")
+    if [[ ${CI:-} == true ]] && { (( code == 77 )) || grep -qE '^\s+[0-9]+ - .* \(Skipped\)' "$log"; }; then
+        echo "CI=true requires every prerequisite, so this step may not skip its work" >>"$log"
+        code=1
+    fi
     if (( code == 77 )); then
         result=skipped detail=$(tail -1 "$log")
     elif (( code != 0 )); then

@@ -16,7 +16,7 @@ PROGRAM = os.path.join(support.HERE, "programs", "etcd3_client.py")
                                   "status"])
 def test_python3_etcd3(member, part):
     if not importlib.util.find_spec("etcd3"):
-        pytest.skip("python3-etcd3 is not installed")
+        support.missing("python3-etcd3 is not installed")
     # -I keeps the program's directory out of sys.path, where another file could hide a module of the library.
     client = support.spawn([sys.executable, "-I", PROGRAM, str(member.client_port), part], stderr=subprocess.PIPE,
                            text=True)

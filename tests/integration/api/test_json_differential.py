@@ -64,7 +64,7 @@ class Side:
 
     def messages(self, path, texts, enough):
         """Like lines(), but over a WebSocket. Returns the status of the upgrade response and the messages."""
-        wsproto, events = pytest.importorskip("wsproto"), pytest.importorskip("wsproto.events")
+        wsproto, events = support.need_module("wsproto"), support.need_module("wsproto.events")
         client = wsproto.WSConnection(wsproto.ConnectionType.CLIENT)
         received, parts = [], []
         address = (self.server.host, self.server.client_port)

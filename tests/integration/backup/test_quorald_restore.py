@@ -154,7 +154,7 @@ def test_root_restores_as_the_owner_of_the_data_directory(build, directory):
     try:
         os.chown(home, 2379, 2379)
     except OSError:
-        pytest.skip("needs root")
+        support.missing("needs root")
     (home.parent / "quorald.yaml").write_text("data-dir: new/data\nlog-outputs: [quorald.log]\n")
     subprocess.run([build.server, "restore", backup, "--config-file=../quorald.yaml"], cwd=home, check=True)
     assert {(path.stat().st_uid, path.stat().st_gid) for path in home.rglob("*")} == {(2379, 2379)}

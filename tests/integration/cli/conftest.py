@@ -11,7 +11,7 @@ from harness import support
 def reference():
     version, etcd, etcdctl = support.reference()
     if not version.startswith("3.7"):
-        pytest.skip("the reference is etcd %s, whose etcdctl has different output" % version)
+        support.missing("the reference is etcd %s, whose etcdctl has different output" % version)
     return etcd, etcdctl
 
 

@@ -348,7 +348,7 @@ def test_service_commands_fall_back_to_the_default_port(build, endpoint):
     """ETCDCTL_ENDPOINTS may point to an etcd. The command gets an empty network, where the default ports are unused."""
     unshare = ("unshare", "--net", "--map-root-user", "sh", "-c", 'ip link set lo up && exec "$0" "$@"')
     if subprocess.run([*unshare, "true"], check=False).returncode != 0:
-        support.skip("cannot create a network namespace")
+        support.missing("cannot create a network namespace")
     expected = ("Warning: no member at the endpoints from the environment reported a ZeroMQ port; "
                 "trying 127.0.0.1:2381\nWarning: 127.0.0.1:2381: connection refused\n")
     printed = Quoralctl(*unshare, build.ctl).times_out("service", "list", variables={"ETCDCTL_ENDPOINTS": endpoint},

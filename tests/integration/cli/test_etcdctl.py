@@ -38,7 +38,7 @@ def results(new_member):
 def test_etcdctl_prints_the_same_as_with_etcd(build, results, whose):
     _, etcd, etcdctl = support.reference()
     if whose == "debian" and not os.access(DEBIAN, os.X_OK):
-        support.skip("Debian's etcdctl is missing: apt-get install etcd-client")
+        support.missing("Debian's etcdctl is missing: apt-get install etcd-client")
     ctl = DEBIAN if whose == "debian" else etcdctl
     assert compare("reference", results(ctl, etcd), "server", results(ctl, build.server)) == 0
 

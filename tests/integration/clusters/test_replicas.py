@@ -75,7 +75,7 @@ def test_etcdctl_works_on_a_replica(build, shared, directory):
 @pytest.mark.parametrize("part", ["kv", "txn", "watch", "lease", "lock"])
 def test_python3_etcd3_works_on_a_replica(new_cluster, part):
     if not importlib.util.find_spec("etcd3"):
-        pytest.skip("python3-etcd3 is not installed")
+        support.missing("python3-etcd3 is not installed")
     replica = new_cluster(join=True, size=1).add("r0", "--replica")
     program = os.path.join(support.HERE, "programs", "etcd3_client.py")
     subprocess.run([sys.executable, "-I", program, str(replica.client_port), part], check=True)

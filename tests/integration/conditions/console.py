@@ -29,7 +29,7 @@ def select_certificate_automatically():
     mount namespace, which needs the `isolated` marker."""
     support.need_root("a browser policy")
     if not os.path.isdir("/etc/chromium"):
-        support.skip("chromium is not installed")
+        support.missing("chromium is not installed")
     support.own_mounts()
     subprocess.run(["mount", "-t", "tmpfs", "policies", "/etc/chromium"], check=True)
     os.makedirs("/etc/chromium/policies/managed")

@@ -29,7 +29,7 @@ def compose(request, monkeypatch):
         return installed
     if request.param == "v1":
         if ["docker-compose"] not in docker_engine.composes():
-            support.skip("docker-compose is not installed")
+            support.missing("docker-compose is not installed")
         config = support.scratch("docker")
         os.mkdir(config + "/cli-plugins")
         manual.save(config + "/cli-plugins/docker-compose", "#!/bin/sh\nexit 1\n")  # hides an installed plugin
@@ -38,7 +38,7 @@ def compose(request, monkeypatch):
     code, output = docker_engine.run(os.path.join(support.ROOT, "tests", "compose", "build"), check=False,
                                      timeout=docker_engine.BUILD_S)
     if code == 77:
-        support.skip(output.strip())
+        support.missing(output.strip())
     assert code == 0, output
     monkeypatch.setenv("DOCKER_CONFIG", output.splitlines()[-1])
     return ["docker", "compose"]

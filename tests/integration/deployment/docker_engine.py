@@ -76,7 +76,7 @@ def ensure_base_image():
     if answers("docker", "image", "inspect", "debian:bookworm-slim"):
         return "debian:bookworm-slim was there"
     if os.geteuid() != 0 or shutil.which("debootstrap") is None:
-        support.skip("no image debian:bookworm-slim; docker/base-image makes it: as root, with debootstrap")
+        support.missing("no image debian:bookworm-slim; docker/base-image makes it: as root, with debootstrap")
     return run(os.path.join(DOCKER_DIR, "base-image"), timeout=BUILD_S)[1].strip()
 
 
@@ -152,7 +152,7 @@ def image_of_programs(tag, programs, target="member"):
     """The Dockerfile's image without its compiler: of the programs in this directory."""
     for needed in ("dpkg-query", "busybox"):
         if shutil.which(needed) is None:
-            support.skip("docker/image needs %s of Debian" % needed)
+            support.missing("docker/image needs %s of Debian" % needed)
     run(os.path.join(DOCKER_DIR, "image"), tag, programs, target, timeout=BUILD_S)
 
 
@@ -237,7 +237,7 @@ class Project:
 
 def need_engine(what):
     if not answers("docker", "info"):
-        support.skip("no Docker engine answers: cannot test " + what)
+        support.missing("no Docker engine answers: cannot test " + what)
     remove_leftovers()
 
 
@@ -245,7 +245,7 @@ def usable_compose(what):
     """The Compose program to use; ends the test as skipped where there is none, or no engine."""
     need_engine(what)
     if not composes():
-        support.skip("neither `docker compose` nor docker-compose is installed: cannot test " + what)
+        support.missing("neither `docker compose` nor docker-compose is installed: cannot test " + what)
     return composes()[0]
 
 

@@ -161,7 +161,7 @@ find /var/lib/quoral -type f
 def test_purge_succeeds_with_a_mounted_data_directory():
     """Data may lie on a disk of their own, which stays mounted: the package goes all the same."""
     if subprocess.run(["unshare", "--mount", "true"], check=False).returncode != 0:
-        support.skip("cannot create a mount namespace (root is needed)")
+        support.missing("cannot create a mount namespace (root is needed)")
     done = subprocess.run(["unshare", "--mount", "sh", "-c", PURGE, "sh", POSTRM], check=False, text=True,
                           stdout=subprocess.PIPE, stderr=subprocess.PIPE)
     if done.returncode != 0 or done.stdout:

@@ -47,7 +47,7 @@ def built(*programs: str) -> str:
     done = subprocess.run([os.path.join(support.ROOT, "tests", "kubernetes", "build"), *programs], capture_output=True,
                           text=True, check=False)
     if done.returncode == support.SKIPPED:
-        support.skip(done.stderr.strip())
+        support.missing(done.stderr.strip())
     assert done.returncode == 0, done.stderr
     return done.stdout.strip()
 

@@ -143,7 +143,7 @@ def test_client_package_contains_the_manual(packages, directory):
 def test_systemd_runs_the_service(machine):
     """The unit becomes active once the member is ready, restarts after a crash, and reports configuration errors."""
     if not machine.booted:
-        support.skip("systemd does not run in a container here")
+        support.missing("systemd does not run in a container here")
     state = "systemctl show quorald --value -p "
     machine.equal("systemctl is-active quorald; systemctl is-enabled quorald", "active\nenabled")
     # No retry: the port must be open, and the member ready, as soon as systemctl returns.

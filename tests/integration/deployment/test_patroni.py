@@ -114,7 +114,7 @@ def nodes(cluster):
     has_client = subprocess.run(["/usr/bin/python3", "-c", "import etcd; etcd.Client"], stderr=subprocess.DEVNULL,
                                 check=False).returncode == 0
     if not programs or not shutil.which("patroni") or not has_client:
-        support.skip("patroni, python3-etcd or postgresql is not installed")
+        support.missing("patroni, python3-etcd or postgresql is not installed")
     directory = support.scratch("patroni", in_memory=True)
     os.chmod(directory, 0o755)
     return [Node(name, directory, programs[-1], [m.target for m in cluster.members]) for name in ("a", "b")]

@@ -1,9 +1,11 @@
-"""Tests how ./dev resumes the hunt and selects the files to lint, in small copies of the scripts."""
+"""Tests how ./dev resumes the hunt, treats missing prerequisites and selects the files to lint."""
 
 import os
 import shutil
 import subprocess
 import sys
+
+import pytest
 
 from harness import support
 
@@ -85,6 +87,20 @@ def test_pytest_resumes_with_the_tests_that_have_not_passed(tmp_path):
     assert failures.count("FAILED area/test_three.py::test_fails") == failures.count("---- member\nits log") == 2
     (tmp_path / "fixed").touch()
     assert "2 passed, 1 skipped" in run(tmp_path, *command, PYTHONPATH=support.HERE).stdout
+
+
+@pytest.mark.parametrize("work", ["return 77", "ctest", sys.executable + " -m pytest test_it.py"],
+                         ids=["script", "ctest", "pytest"])
+def test_a_missing_prerequisite_fails_only_in_ci(tmp_path, work):
+    copy(tmp_path, "dev", "tests/suites.sh")
+    with open(tmp_path / "tests/suites.sh", "a", encoding="utf-8") as file:
+        file.write("work() { %s; }\ncmd_test() { begin_suite test; step work work; end_suite; }\n" % work)
+    (tmp_path / "CTestTestfile.cmake").write_text(
+        'add_test(it sh -c "exit 77")\nset_tests_properties(it PROPERTIES SKIP_RETURN_CODE 77)\n')
+    (tmp_path / "test_it.py").write_text("from harness import support\ndef test_it(): support.need_programs('-')\n")
+    local, in_ci = (run(tmp_path, "./dev", "test", CI=value, PYTHONPATH=support.HERE) for value in ("", "true"))
+    assert local.returncode == 0 and "skipped" in local.stdout
+    assert in_ci.returncode == 1 and "CI=true requires every prerequisite" in in_ci.stdout
 
 
 def test_check_lints_what_is_not_upstream_yet(tmp_path):

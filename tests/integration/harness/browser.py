@@ -32,9 +32,9 @@ class Browser:
             from selenium import webdriver  # pylint: disable=import-outside-toplevel
             from selenium.webdriver.chrome.service import Service  # pylint: disable=import-outside-toplevel
         except ImportError:
-            support.skip("python3-selenium is not installed")
+            support.missing("python3-selenium is not installed")
         if not (os.access(CHROMIUM, os.X_OK) and os.access(DRIVER, os.X_OK)):
-            support.skip("chromium and chromium-driver are not installed")
+            support.missing("chromium and chromium-driver are not installed")
         options = webdriver.ChromeOptions()
         options.binary_location = CHROMIUM
         for flag in FLAGS + ["--lang=" + language]:

@@ -38,7 +38,7 @@ def need_mounts():
         try:
             support.own_mounts()
         except PermissionError as error:
-            support.skip("cannot create a mount namespace: %s" % error)
+            support.missing("cannot create a mount namespace: %s" % error)
         _has_own_mounts = True
 
 

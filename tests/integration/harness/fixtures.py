@@ -182,7 +182,7 @@ def go():
     done = subprocess.run([os.path.join(support.ROOT, "tests", "reference", "frameworks", "build")],
                           capture_output=True, text=True, check=False)
     if done.returncode == support.SKIPPED:
-        support.skip(done.stderr.splitlines()[-1])
+        support.missing(done.stderr.splitlines()[-1])
     assert done.returncode == 0, done.stderr
     return done.stdout.strip()
 

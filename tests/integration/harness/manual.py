@@ -29,7 +29,7 @@ sandboxed = pytest.mark.isolated("sh", "-c", _WRAPPER, "sh")
 def enter_sandbox(*addresses):
     """Sets up the loopback interface with these additional addresses, and changes to an empty SCRATCH."""
     if os.getpid() != 1:
-        support.skip("cannot create process, network and mount namespaces")
+        support.missing("cannot create process, network and mount namespaces")
     support.need_programs("ip")
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     for address in addresses:

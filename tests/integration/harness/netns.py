@@ -123,7 +123,7 @@ class Network:
         try:
             support.system_call("unshare", CLONE_NEWNET)
         except OSError as error:
-            support.skip("cannot create a network namespace (root is needed): %s" % error)
+            support.missing("cannot create a network namespace (root is needed): %s" % error)
         Node.run_here("ip", "link", "set", "lo", "up")
         self.nodes = []
 

@@ -60,7 +60,7 @@ def version(name, *targets):
     sources and libquoral.so, and is cheap enough for .ci/run."""
     done = subprocess.run([os.path.join(HOME, "build"), name, *targets], capture_output=True, text=True, check=False)
     if done.returncode == support.SKIPPED:
-        support.skip(done.stderr.strip())
+        support.missing(done.stderr.strip())
     assert done.returncode == 0, done.stderr
     return Version(*done.stdout.strip().split("=", 1))
 
@@ -70,7 +70,7 @@ def unpack(name, directory, *paths):
     support.need_programs("git")
     git = ["git", "-C", support.ROOT]
     if subprocess.run([*git, "cat-file", "-e", COMMITS[name]], check=False).returncode != 0:
-        support.skip("the git history does not have " + name)
+        support.missing("the git history does not have " + name)
     archive = subprocess.check_output([*git, "archive", COMMITS[name], *paths])
     subprocess.run(["tar", "-x", "--no-same-owner", "-C", directory], input=archive, check=True)
 

@@ -11,6 +11,7 @@ import fcntl
 import functools
 import glob
 import hashlib
+import importlib
 import json
 import os
 import random
@@ -61,20 +62,35 @@ def fail(text):
 
 
 def skip(text):
-    """Ends the test as not run, and says why."""
+    """Skips a test that does not apply to this build or kernel. See also missing()."""
     __tracebackhide__ = True
     pytest.skip(text)
 
 
+def missing(text):
+    """Ends a test whose prerequisite is missing: as skipped, or with CI=true as failed."""
+    __tracebackhide__ = True
+    if os.environ.get("CI") == "true":
+        fail("CI=true requires every prerequisite: " + text)
+    skip(text)
+
+
 def need_root(purpose):
     if os.geteuid() != 0:
-        skip("root is needed for " + purpose)
+        missing("root is needed for " + purpose)
 
 
 def need_programs(*names):
     for name in names:
         if not shutil.which(name):
-            skip(name + " is not installed")
+            missing(name + " is not installed")
+
+
+def need_module(name):
+    try:
+        return importlib.import_module(name)
+    except ImportError as error:
+        return missing(str(error))
 
 
 def check(condition, text):
@@ -256,7 +272,7 @@ def older_etcd(series: str) -> str:
 def need_current_reference():
     """Skips a test whose comparisons do not hold for Debian's etcd 3.4, the reference on machines without Go."""
     if reference()[0].startswith("3.4"):
-        skip("the reference is etcd 3.4; Go 1.26 builds a current one")
+        missing("the reference is etcd 3.4; Go 1.26 builds a current one")
 
 
 def reference_etcdutl():
@@ -266,7 +282,7 @@ def reference_etcdutl():
     else:
         program = reference_programs()["etcdutl"]
     if not program:
-        skip("the reference has no etcdutl; Go 1.26 builds one")
+        missing("the reference has no etcdutl; Go 1.26 builds one")
     return program
 
 

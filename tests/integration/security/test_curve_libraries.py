@@ -71,7 +71,7 @@ def test_jeromq(cluster):
     folder = os.environ.get("QUORAL_JARS", "/usr/share/java")
     jars = [os.path.join(folder, name) for name in ("jeromq.jar", "jnacl.jar")]
     if not os.path.exists(jars[0]):
-        support.skip("libjeromq-java is not installed")
+        support.missing("libjeromq-java is not installed")
     with zipfile.ZipFile(jars[0]) as jar:
         if "org/zeromq/SocketType.class" not in jar.namelist():
             support.skip("this JeroMQ is too old for CURVE; Debian 13 has a later one")

@@ -336,7 +336,7 @@ def test_commands_in_the_manual(build, directory):
     support.need_programs("ip", "curl", "openssl")
     unshare = ["unshare", "--net", "--pid", "--fork", "--kill-child"] + (["--map-root-user"] if os.geteuid() else [])
     if subprocess.run(unshare + ["true"], stderr=subprocess.DEVNULL, check=False).returncode != 0:
-        support.skip("cannot create network and PID namespaces")
+        support.missing("cannot create network and PID namespaces")
     manual = guides_in_reading_order()
     blocks = re.findall("^```sh\n(.*?)^```", manual, flags=re.M | re.S)
     script, ready = PROLOGUE, support.READY[0].decode()

@@ -36,7 +36,7 @@ def go_worker():
     support.need_programs("go")
     source, program = os.path.join(support.HERE, "programs", "go"), os.path.join(support.scratch("go"), "worker")
     if subprocess.run(["go", "mod", "download"], cwd=source, check=False).returncode != 0:
-        support.skip("Go cannot download go-zeromq/zmq4")
+        support.missing("Go cannot download go-zeromq/zmq4")
     subprocess.run(["go", "build", "-trimpath", "-buildvcs=false", "-o", program, "."], cwd=source, check=True)
     return program
 

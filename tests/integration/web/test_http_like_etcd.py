@@ -45,7 +45,7 @@ def test_unclean_paths_are_redirected(servers):
 
 
 def open_socket(server, path, **options):
-    websocket = pytest.importorskip("websocket")
+    websocket = support.need_module("websocket")
     connection = socket.create_connection((server.host, server.client_port), timeout=support.PATIENCE_S)
     url = "ws://%s:%d/v3/%s" % (PUBLIC_NAME, server.client_port, path)
     return contextlib.closing(websocket.create_connection(url, socket=connection, **options))

@@ -65,7 +65,7 @@ def with_timeout(source, seconds):
 def build_go(directory, package):
     support.need_programs("go")
     if subprocess.run(["go", "mod", "download"], cwd=directory, check=False).returncode != 0:
-        support.skip("Go cannot download the module for ZeroMQ")
+        support.missing("Go cannot download the module for ZeroMQ")
     # With -trimpath, Go reuses the standard library that it compiled for the reference etcd.
     subprocess.run(["go", "build", "-trimpath", "-buildvcs=false", "-o", "program", package], cwd=directory, check=True,
                    env={**os.environ, "CGO_CFLAGS": "-O0"})

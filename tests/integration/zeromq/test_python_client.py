@@ -77,7 +77,7 @@ def installed():
     support.need_programs("git")
     for module in ("pip", "wheel", "setuptools"):
         if not importlib.util.find_spec(module):
-            support.skip("python3-%s is not installed" % module)
+            support.missing("python3-%s is not installed" % module)
     directory = support.scratch("python", in_memory=True)
     repository, environment = directory + "/repository", directory + "/environment"
     package = os.path.join(repository, "client", "python")
