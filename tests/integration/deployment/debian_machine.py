@@ -4,6 +4,7 @@ They need a container engine that allows mounting file systems. Otherwise `boote
 """
 
 import os
+import platform
 import tempfile
 
 from deployment import docker_engine
@@ -13,14 +14,10 @@ from harness import support
 BOOT_S = 300  # allows for other tests running in parallel
 # dpkg's syncs are disabled: they take minutes while other tests run, and no test here cuts the power. ssh is disabled
 # until it has host keys; otherwise it would fail repeatedly, until systemd refused to start it.
-DOCKERFILE = """FROM debian:bookworm-slim
-RUN echo force-unsafe-io > /etc/dpkg/dpkg.cfg.d/unsafe-io \\
-    && apt-get update -qq \\
-    && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq systemd systemd-sysv dbus openssh-server %s \\
-    && rm -f /etc/ssh/ssh_host_* \\
-    && systemctl disable ssh
-CMD ["/sbin/init"]
-"""
+BOOTSTRAP = ["mmdebstrap", "--variant=minbase", "--include=systemd,systemd-sysv,dbus,openssh-server",
+             "--skip=cleanup/apt/lists", '--aptopt=APT::Install-Recommends "false"', "--dpkgopt=force-unsafe-io",
+             *("--dpkgopt=path-exclude=/usr/share/%s/*" % folder for folder in ("doc", "info", "locale", "man")),
+             '--customize-hook=rm "$1"/etc/ssh/ssh_host_* && chroot "$1" systemctl disable ssh']
 # All capabilities except CAP_SYS_RESOURCE, which an engine in a virtual machine may not have.
 RIGHTS = ["--cap-add=ALL", "--cap-drop=SYS_RESOURCE", "--security-opt=seccomp=unconfined",
           "--security-opt=apparmor=unconfined", "--security-opt=systempaths=unconfined",
@@ -29,11 +26,22 @@ RIGHTS = ["--cap-add=ALL", "--cap-drop=SYS_RESOURCE", "--security-opt=seccomp=un
 
 
 def build(project, *packages):
-    """Builds the image for a project's machines, with these additional packages."""
-    with tempfile.TemporaryDirectory(prefix="quoral-machine-") as context:
-        with open(os.path.join(context, "Dockerfile"), "w", encoding="utf-8") as f:
-            f.write(DOCKERFILE % " ".join(packages))
-        docker_engine.build_image(project + docker_engine.MACHINE, context)
+    """Builds the image for a project's machines, with these additional packages. It has this machine's Debian release,
+    because the programs are linked with its libraries."""
+    support.need_root("installing Debian into a directory")
+    support.need_programs("mmdebstrap")
+    sources = run("apt-get", "indextargets", "--format", "deb $(REPO_URI) $(RELEASE) main", "Created-By: Packages",
+                  "Origin: Debian")[1].splitlines()
+    if not sources:
+        support.missing("apt knows no Debian mirror; run apt-get update")
+    proxies = run("apt-config", "dump", "Acquire::http::Proxy")[1].splitlines()
+    with tempfile.TemporaryDirectory(prefix="quoral-machine-") as directory:
+        archive = os.path.join(directory, "root.tar")
+        # With its own mount namespace, an interrupted run leaves nothing mounted.
+        run("unshare", "--mount", *BOOTSTRAP, "--include=" + ",".join(packages),
+            *("--aptopt=" + proxy for proxy in proxies), platform.freedesktop_os_release()["VERSION_CODENAME"], archive,
+            *sorted(set(sources)), timeout=docker_engine.BUILD_S)
+        docker("import", "--change", 'CMD ["/sbin/init"]', archive, project + docker_engine.MACHINE)
 
 
 class Machine:

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from deployment import debian_machine, docker_engine
+from deployment import debian_machine, docker_engine, prebuilt_packages
 from deployment.docker_engine import docker
 from harness import manual, support
 
@@ -28,6 +28,12 @@ Server(("127.0.0.1", 25), None)
 asyncore.loop()
 """
 ALERT_S = 900  # five minutes, plus the delays of Prometheus and Alertmanager
+SHORTEN_DELAYS = """
+cd /etc/prometheus
+sed -i '/alert: QuoralMemberDown/,/for:/s/for: 5m/for: 0s/' quoral/cluster.rules.yml
+sed -i 's/^route: {/&group_wait: 1s, group_interval: 1s, /' alertmanager.yml
+systemctl restart prometheus prometheus-alertmanager
+"""
 
 
 def blocks_of_page(before="## Install from source"):
@@ -73,13 +79,14 @@ class Terminal:
 class Followed:
     """Runs the page on three machines, and checks the expected state after each section."""
 
-    def __init__(self, project, packages):
+    def __init__(self, project, packages, keeps_alert_delays):
         self.project = project
+        self.keeps_alert_delays = keeps_alert_delays
         docker("network", "create", "--label", "com.docker.compose.project=" + project, project)
-        debian_machine.build(project, "python3")
+        debian_machine.build(project, *prebuilt_packages.dependencies(packages))  # once, instead of on each machine
         self.machines = [debian_machine.Machine(project, "db%d" % i, "--network=" + project) for i in (1, 2, 3)]
         if not all(m.booted for m in self.machines):
-            support.skip("systemd does not run in a container here")
+            support.missing("systemd does not run in a container here")
         self.first = self.machines[0]
         debian_machine.authorize_ssh(self.machines)
         key = self.first.sh("cat /root/.ssh/id_ed25519") + "\n"
@@ -120,6 +127,8 @@ def check_alerts(page):
     query = "promtool query instant http://localhost:9090 'sum(up{job=\"%s\"})' | grep '=> 3 '"
     for job in ("quoral-etcd", "quoral-services"):
         page.first.wait_until("Prometheus sees three members in " + job, query % job)
+    if not page.keeps_alert_delays:
+        page.first.sh(SHORTEN_DELAYS)
 
 
 def check_lost(page):
@@ -158,11 +167,12 @@ def test_setup_takes_at_most_ten_simple_commands():
     assert len(commands) <= 10 and not re.search(r"[;|`]|&&|\$\(", script), commands
 
 
-@pytest.mark.hunt
 @pytest.mark.long
+@pytest.mark.timeout(3600)
 @pytest.mark.xdist_group("docker")
-def test_production_guide_works_as_printed(packages):
-    page = Followed(docker_engine.new_project(), packages)
+def test_production_guide_works_as_printed(build, scale):
+    docker_engine.need_engine("the production guide")
+    page = Followed(docker_engine.new_project(), prebuilt_packages.make(build.programs), scale(False, hunt=True))
     left = list(CHECKS)
     for block in blocks_of_page():
         page.type(block)
