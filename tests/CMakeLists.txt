@@ -14,6 +14,11 @@ function(ci_program)
     add_dependencies(ci_programs ${ARGN})
 endfunction()
 
+function(hunt_program)
+    set_target_properties(${ARGN} PROPERTIES EXCLUDE_FROM_ALL ON)
+    add_dependencies(hunt_programs ${ARGN})
+endfunction()
+
 # The only part of a build that clang-tidy needs.
 add_custom_target(generated_headers)
 add_dependencies(generated_headers quoral_protos)

@@ -18,6 +18,10 @@ foreach(source ${fuzzers})
         string(REPLACE "fuzz_" "" module ${name})
         add_test(NAME fuzz.${module} COMMAND ${name} --corpus ${CMAKE_CURRENT_SOURCE_DIR}/corpus/${module}.txt)
         set_tests_properties(fuzz.${module} PROPERTIES TIMEOUT ${TEST_TIMEOUT})
+        if(CMAKE_BUILD_TYPE STREQUAL "RelWithDebInfo") # CI replays the same inputs under ASan
+            hunt_program(${name})
+            set_tests_properties(fuzz.${module} PROPERTIES LABELS hunt)
+        endif()
     endif()
     target_link_libraries(${name} PRIVATE
         web zmq_gateway native_client render api curve wal_writer server test_support etcd_files tls)

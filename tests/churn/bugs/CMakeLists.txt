@@ -1,7 +1,7 @@
 # Bugs planted in the store that churn must find. churn_bug_NAME is churn with the patched files linked ahead of the
 # product's library. A patch that no longer applies fails the build: plant the bug again.
 #
-# A random seed takes 85,000 entries on average. CI uses the seed recorded in the patch, which takes far fewer. If a
+# A random seed takes 85,000 entries on average. The seed recorded in the patch takes far fewer. If a
 # change to the store or to LevelDB shifts the merges, that run continues until it finds the bug. To make it short again,
 # record a seed for which this command succeeds:
 #
@@ -13,8 +13,8 @@ foreach(patch ${patches})
     planted_sources(${patch} ${CMAKE_CURRENT_BINARY_DIR}/${name} patched)
     add_executable(churn_bug_${name} ${patched} ${CMAKE_CURRENT_SOURCE_DIR}/../churn.c)
     target_link_libraries(churn_bug_${name} PRIVATE test_support)
-    ci_program(churn_bug_${name})
+    hunt_program(churn_bug_${name})
     set(arguments --level-2-from 0 --until-different --entries 2000000)
-    ci_test(churn.bug.${name} churn_bug_${name} ${arguments} --lockstep --seed ${seed})
+    hunt_test(churn.recorded.${name} $<TARGET_FILE:churn_bug_${name}> ${arguments} --lockstep --seed ${seed})
     hunt_test(churn.bug.${name} $<TARGET_FILE:churn_bug_${name}> ${arguments} --seed @SEED@)
 endforeach()

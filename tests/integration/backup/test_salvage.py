@@ -131,7 +131,7 @@ def test_compaction_removes_a_damaged_old_value(build, overwritten):
     assert keys(member.start()) == held
 
 
-@pytest.mark.parametrize("name", released.NAMES)
+@pytest.mark.parametrize("name", released.levels_in_ci(released.NAMES))
 def test_salvage_reads_released_formats(build, directory, name):
     """A sample has older data only in the store, and the newest only in the write-ahead log."""
     sample, out = released.sample(name, directory), os.path.join(directory, "salvaged.db")

@@ -125,7 +125,7 @@ def test_raised_alarms_are_shown_as_by_etcdctl(build, new_member, etcd, etcdctl)
             assert results[0] == results[1], (command, form)
 
 
-@pytest.mark.parametrize("of", ["quorald", "etcd"])
+@pytest.mark.parametrize("of", ["quorald", pytest.param("etcd", marks=pytest.mark.hunt)])
 def test_check_perf_reports_and_cleans_up(build, new_member, etcd, of):
     """Either verdict is accepted, because it depends on the machine."""
     server = new_member(*stores.QUICK_START, binary=etcd if of == "etcd" else None)

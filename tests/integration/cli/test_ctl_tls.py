@@ -153,7 +153,8 @@ def test_same_result_as_etcdctl(build, etcdctl, names, case):
     assert case.warning in warnings if case.warning else not warnings
 
 
-@pytest.mark.parametrize("of", [pytest.param("quorald", marks=pytest.mark.smoke), "etcd"])
+@pytest.mark.parametrize("of", [pytest.param("quorald", marks=pytest.mark.smoke),
+                                pytest.param("etcd", marks=pytest.mark.hunt)])
 def test_watch_and_mirror_reload_replaced_certificates(build, new_member, directory, of):
     """All files are replaced with those of a new CA while the server is down."""
     def issue_all():

@@ -53,7 +53,8 @@ def pair(request, build, new_member):
     return Pair(build.ctl, [new_member(*stores.QUICK_START, binary=binary) for binary in binaries])
 
 
-both_directions = pytest.mark.parametrize("pair", ["from_etcd", "to_etcd"], indirect=True)
+both_directions = pytest.mark.parametrize("pair", [pytest.param("from_etcd", marks=pytest.mark.hunt), "to_etcd"],
+                                          indirect=True)
 
 
 def txn(client, puts, delete):

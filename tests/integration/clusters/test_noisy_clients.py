@@ -63,18 +63,24 @@ def entry(request, members):
     return leader if request.param == "leader" else next(m for m in members.members if m is not leader)
 
 
-@pytest.mark.parametrize("protocol", protocols.CLIENTS)
+def each_protocol(*in_ci):
+    """CI floods each protocol once with large requests and once with large responses. The hunt runs all pairs."""
+    return pytest.mark.parametrize("protocol", [pytest.param(name, marks=[] if name in in_ci else [pytest.mark.hunt])
+                                                for name in protocols.CLIENTS])
+
+
+@each_protocol(*protocols.CLIENTS)
 def test_a_flood_of_large_puts(members, entry, protocol):
     flood_beside_modest_client(members, entry, protocol, "KV/Put", PUT, 100)
 
 
-@pytest.mark.parametrize("protocol", protocols.CLIENTS)
+@each_protocol("gRPC", "ZeroMQ")
 def test_a_flood_of_lists(members, entry, protocol):
     sizes = flood_beside_modest_client(members, entry, protocol, "KV/Range", LIST, 32)
     assert min(sizes) > LISTED_KEYS * len(VALUE)
 
 
-@pytest.mark.parametrize("protocol", protocols.CLIENTS)
+@each_protocol("JSON")
 def test_lists_in_writing_transactions(members, entry, protocol):
     sizes = flood_beside_modest_client(members, entry, protocol, "KV/Txn", PUT_AND_LIST, 4)
     assert min(sizes) > LISTED_KEYS * len(VALUE)

@@ -112,7 +112,7 @@ def assert_values(deployment, quoral, client, keys):
             assert future.result().value == deployment.value(key), key
 
 
-@under_conditions()
+@under_conditions(in_ci=(SECURED,))
 def test_kv(deployment, runner, quoral, connect, new_writer, etcdctl):
     """Acknowledged writes are readable at once and never lost, and concurrent transactions are atomic."""
     writer = new_writer("/app/kv/python/")

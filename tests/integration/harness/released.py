@@ -38,6 +38,12 @@ MIXED = [pytest.param(name, marks=[] if name == NEWEST else [pytest.mark.hunt]) 
 WITH_PROGRAMS = ["0.16.1", "0.19.4"]
 
 
+def levels_in_ci(names):
+    """Returns samples as test parameters, of which CI runs the last one of each feature level."""
+    last = {SAMPLES[name][1]: name for name in names}.values()
+    return [pytest.param(name, marks=[] if name in last else [pytest.mark.hunt]) for name in names]
+
+
 class Version:
     """A built version and its sources."""
 

@@ -212,7 +212,7 @@ def test_one_kind_gets_most_descriptors_without_starving_the_others(build, kind)
     check_refusals_are_counted(member)
 
 
-@pytest.mark.parametrize("limit", [1024, 4096])
+@pytest.mark.parametrize("limit", [1024, pytest.param(4096, marks=pytest.mark.hunt)])
 def test_member_writes_and_flushes_while_all_kinds_overflow(build, limit):
     member, writer = start_with_writer(build, limit)
     accepted = {kind: open_connections(member, kind, limit // 2) for kind in KINDS}

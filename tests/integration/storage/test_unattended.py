@@ -87,7 +87,7 @@ def test_history_does_not_fill_a_disk_that_is_smaller_than_the_quota(build, dire
 
 
 @pytest.mark.isolated
-@pytest.mark.parametrize("is_leader", [True, False])
+@pytest.mark.parametrize("is_leader", [pytest.param(True, marks=pytest.mark.hunt), False])
 def test_fast_writers_wait_for_a_member_with_a_small_disk(
         new_cluster: NewCluster, directory: str, is_leader: bool) -> None:
     """These writes use up the space that a compaction leaves before the next flush, which comes once a second."""

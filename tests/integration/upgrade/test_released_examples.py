@@ -197,7 +197,8 @@ CHECKS = [python_reference, keys, subscribers, configuration, applied_configurat
 
 
 @manual.sandboxed
-@pytest.mark.parametrize("name", released.WITH_PROGRAMS)
+@pytest.mark.parametrize("name", [*(pytest.param(name, marks=pytest.mark.hunt) for name in released.WITH_PROGRAMS[:-1]),
+                                  released.WITH_PROGRAMS[-1]])
 def test_released_programs_work_with_the_new_libraries(build, name):
     support.need_programs("cc", "pkg-config")
     manual.enter_sandbox()

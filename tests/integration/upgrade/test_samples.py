@@ -26,13 +26,13 @@ def test_data_directory_opens_after_a_crash(new_member, directory, name):
     open_twice(new_member, released.sample(name, directory, "killed"))
 
 
-@pytest.mark.parametrize("name", released.SAMPLES)
+@pytest.mark.parametrize("name", released.levels_in_ci(released.SAMPLES))
 def test_data_directory_opens_after_a_clean_shutdown(new_member, directory, name):
     open_twice(new_member, released.sample(name, directory, "stopped"))
 
 
-@pytest.mark.parametrize("name", [name for name, (_, level) in released.SAMPLES.items()
-                                  if level >= LEVEL_SNAPSHOT_FILES])
+@pytest.mark.parametrize("name", released.levels_in_ci(
+    [name for name, (_, level) in released.SAMPLES.items() if level >= LEVEL_SNAPSHOT_FILES]))
 def test_snapshot_file_is_restored(build, new_member, directory, name):
     sample = released.sample(name, directory)
     restored = os.path.join(directory, "restored")

@@ -106,6 +106,7 @@ def test_pipelined_puts_keep_their_order_and_a_large_range_yields(native, scale)
     wait_until("a small range overtakes a large one", lambda: small_range_is_first(client, puts))
 
 
+@pytest.mark.ci_only("secured")
 def test_call_id_in_use_is_refused(native):
     client = native.client()
     # One id after the other may be used again; one in use may not.
@@ -119,6 +120,7 @@ def test_call_id_in_use_is_refused(native):
     refused(lambda: client.finish(call), 1, "context canceled", "a cancelled stream")
 
 
+@pytest.mark.ci_only("secured")
 def test_open_calls_are_limited(native):
     client = native.client()
     put(client, b"p/00000", b"")
@@ -252,6 +254,7 @@ def test_malformed_messages_are_answered(native):
     client.close()
 
 
+@pytest.mark.ci_only("secured")
 def test_vanished_clients_leave_nothing_behind(native):
     for _ in range(20):
         client = native.client()
@@ -312,6 +315,7 @@ def test_paused_server_keeps_its_sessions(native):
     assert survives_with_heartbeats(outlasts_pause)
 
 
+@pytest.mark.ci_only("secured")
 def test_locks_and_elections(native):
     """A call that waits, and one that shows who leads; a client that vanishes leaves the line."""
     holder, second, third = native.client(), native.client(), native.client()
@@ -419,6 +423,7 @@ def test_flow_control_window(native):
 
 @pytest.mark.asan
 @pytest.mark.tsan(tcp=True)
+@pytest.mark.ci_only("secured")
 def test_sessions_end_with_the_server(native):
     """Sessions end with the server; the data does not."""
     client = native.client()

@@ -75,6 +75,7 @@ def test_idle_caches_stay_fresh(member, store):
     cache.wait("it stays stale", lambda: not cache.is_stale and not cache.leaderless)
 
 
+@pytest.mark.ci_only("secured")
 def test_exact_keys_and_prefixes_differ(member, store):
     session = Session(member.native)
     exact = Cache(session, member.publish, b"/k", exact=True)
@@ -89,6 +90,7 @@ def test_exact_keys_and_prefixes_differ(member, store):
     assert len(prefix.shown) == 5
 
 
+@pytest.mark.ci_only("secured")
 def test_previous_values_come_on_request(member, store):
     store.put(b"/p/a", b"first")
     cache = Cache(Session(member.native), member.publish, b"/p/", previous=True)
@@ -102,6 +104,7 @@ def test_previous_values_come_on_request(member, store):
 
 @pytest.mark.asan
 @pytest.mark.tsan(tcp=True)
+@pytest.mark.ci_only("secured")
 def test_large_values_are_fetched(member, store):
     cache = Cache(Session(member.native), member.publish, b"/large/")
     cache.wait("it is not registered", lambda: cache.marks > 0)
@@ -139,6 +142,7 @@ def test_the_loss_of_a_last_event_shows(member, store):
     assert member.metric("quoral_native_gap_repairs_total") == repaired + 4
 
 
+@pytest.mark.ci_only("secured")
 def test_what_is_compacted_takes_a_fresh_snapshot(member, store):
     state = {"deaf": False, "lost": 0}
 
@@ -190,6 +194,7 @@ def test_bad_requests_are_told(member, store):
     assert page.header.revision == store.put(b"/x", b"") - 1
 
 
+@pytest.mark.ci_only("secured")
 def test_both_protocols_answer_the_same(member, store):
     native, session = support.load_native(), Session(member.native)
     before = native.Position(revision=store.put(b"/g/0", b""), sub=0)
@@ -274,6 +279,7 @@ def test_caches_under_load(member, store, seed):
 
 @pytest.mark.asan
 @pytest.mark.tsan(tcp=True)
+@pytest.mark.ci_only("secured")
 def test_a_restart_of_the_member(member, store):
     """A cache goes on after it without a snapshot, with what happened meanwhile."""
     cache = Cache(Session(member.native), member.publish, b"/r/")

@@ -36,6 +36,7 @@ def check_memory(member):
     assert memory(member.server) < BUDGET
 
 
+@pytest.mark.ci_only("secured")
 def test_stalled_watchers_leave_memory_for_a_reading_one_and_catch_up(member):
     create = rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"k")).SerializeToString()
     clients = [member.session(rcvhwm=1, rcvbuf=65536) for _ in range(30)]

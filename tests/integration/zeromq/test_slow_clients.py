@@ -85,6 +85,7 @@ def transfer(member, language, rate_mbit, upload_mb, others_mb, ttl_s, heartbeat
 
 
 @pytest.mark.parametrize("language", ["c", "python"])
+@pytest.mark.ci_only("secured")
 def test_large_values_cross_a_slow_link_in_parts(network, member, language):
     """No heartbeat or lease can expire here. test_native_parts.c and test_parts.py cover those in virtual time."""
     transfer(member, language, rate_mbit=20, upload_mb=2, others_mb=0, ttl_s=600, heartbeat_ms=nc.PATIENT_MS)
@@ -99,6 +100,7 @@ def test_long_transfers_do_not_starve_heartbeats_or_leases(network, member, lang
     assert transfer(member, language, rate_mbit=5, upload_mb=10, others_mb=1, ttl_s=15, heartbeat_ms=5000) == 0
 
 
+@pytest.mark.ci_only("secured")
 def test_a_plain_dealer_that_floods_is_slowed_and_gets_every_response(member):
     client = member.session()
     keys = [b"flood/%d" % (i % 3) for i in range(60)]
@@ -113,6 +115,7 @@ def test_a_plain_dealer_that_floods_is_slowed_and_gets_every_response(member):
             client.send(nc.PING)
 
 
+@pytest.mark.ci_only("secured")
 def test_blocked_and_paused_clients_catch_up_after_a_restart(member):
     """The member restarts while the receive queues of blocked and paused clients are full. All of them catch up."""
     revisions = 60
@@ -148,6 +151,7 @@ def test_blocked_and_paused_clients_catch_up_after_a_restart(member):
     wait_until("all connections are closed", lambda: member.connections() == 0)
 
 
+@pytest.mark.ci_only("secured")
 def test_member_survives_resets_during_batches(member, scale):
     """Clients with ZMTP heartbeats send a batch and reset their connections without reading the responses."""
     body = rpc.PutRequest(key=b"a", value=b"b").SerializeToString()
@@ -164,6 +168,7 @@ def test_member_survives_resets_during_batches(member, scale):
     member.put([(b"a", b"c")])
 
 
+@pytest.mark.ci_only("secured")
 def test_reused_routing_id_inherits_no_session(member):
     """A client that takes over the routing id of a closed connection gets none of that session's responses."""
     victim = member.session(routing_id=b"victim")
