@@ -13,12 +13,5 @@ enum {
 
 /* All unprocessed input counts as one client, which may take half of the free memory. It consists of `admitted` bytes
  * of incomplete frames and `queued` bytes of requests. `is_first` means that no other frame waits before this one. */
-static inline bool frame_memory_admits(const memory_budget_t *memory, size_t admitted,
-                                       size_t queued, size_t size, bool is_first)
-{
-    if (size > FRAME_LIGHT_BYTES) {
-        return is_first && memory_admits(memory, (admitted + queued) / 2, 2 * size);
-    }
-    return memory_room(memory) > 0 ||
-           (admitted < memory_fraction(memory, 32, SIZE_MAX) && !memory_is_exhausted(memory));
-}
+bool frame_memory_admits(const memory_budget_t *memory, size_t admitted, size_t queued, size_t size,
+                         bool is_first);

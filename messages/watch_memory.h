@@ -2,6 +2,7 @@
 #pragma once
 
 #include "base/memory/memory_budget.h"
+#include "base/memory/memory_shares.h"
 
 enum {
     WATCH_COST_BYTES = 512,    /* of a watcher or subscription without its keys, in all actors */
@@ -16,8 +17,9 @@ enum { WATCH_OWN_STREAM = 1 << 15 };
 static inline bool watch_memory_admits(const memory_budget_t *memory, size_t held, size_t wanted)
 {
     bool is_few = held + wanted <= MEMORY_LIGHT_BYTES / 8;
-    return memory_admits(memory, held,
-                         wanted + (is_few ? 0 : memory_fraction(memory, 16, 64 << 20)));
+    return memory_admits(
+        memory, held,
+        wanted + (is_few ? 0 : memory_fraction(memory, SHARE_WATCHER_HEADROOM, 64 << 20)));
 }
 
 /* A gateway copies shared events into one response per watcher. The watch actor reserves each copy, and the gateway

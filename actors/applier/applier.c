@@ -11,6 +11,7 @@
 #include <stdlib.h>
 
 #include "actors/applier/applier_state.h"
+#include "base/memory/memory_shares.h"
 #include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "messages/damage.h"
@@ -19,8 +20,6 @@
 #include "store/mvcc/meta/repairs.h"
 #include "store/mvcc/meta/restore_id.h"
 
-/* Divisors of the memory budget. A span's rows are copied to the overlay, the batch and the record log's frame. */
-enum { SPAN_DIVISOR = 256, ENTRY_DIVISOR = 128 };
 /* Results wait for the end of their span, and gateways need them to slow down the clients with expensive writes. */
 enum { SPAN_US = 20000 };
 
@@ -53,7 +52,7 @@ applier_t *applier_new(const applier_cfg_t *cfg, metrics_t *metrics, char **erro
     applier_t *self = xcalloc(1, sizeof *self);
     self->cfg = *cfg;
     self->cfg.configuration = NULL;
-    self->span_bytes_max = memory_fraction(cfg->memory, SPAN_DIVISOR, LIMIT_SPAN_BYTES);
+    self->span_bytes_max = memory_fraction(cfg->memory, SHARE_SPAN, LIMIT_SPAN_BYTES);
     self->cfg.store = shared_ref(cfg->store);
     self->configuration = bytes_ref(cfg->configuration);
     self->metrics = metrics;
@@ -425,9 +424,9 @@ static mvcc_collect_t changes_wanted(const applier_t *self)
 static void follow_budget(applier_t *self)
 {
     const applier_cfg_t *cfg = &self->cfg;
-    size_t entry_bytes = memory_fraction(cfg->memory, ENTRY_DIVISOR, LIMIT_ENTRY_BYTES);
+    size_t entry_bytes = memory_fraction(cfg->memory, SHARE_ENTRY, LIMIT_ENTRY_BYTES);
     mvcc_limit_entry_bytes(self->mvcc, cfg->entry_bytes_max ? cfg->entry_bytes_max : entry_bytes);
-    self->span_bytes_max = memory_fraction(cfg->memory, SPAN_DIVISOR, LIMIT_SPAN_BYTES);
+    self->span_bytes_max = memory_fraction(cfg->memory, SHARE_SPAN, LIMIT_SPAN_BYTES);
 }
 
 static void apply_span(applier_t *self, uint64_t now_us, outbox_t *out)

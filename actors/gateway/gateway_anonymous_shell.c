@@ -2,15 +2,10 @@
  * until it shows a valid password or token. Anonymous connections share a part of the memory and of the descriptors.
  * Beyond that, old ones give way to new ones, so that they cannot lock out a client that is about to log in. */
 #include "actors/gateway/gateway_private_shell.h"
+#include "base/memory/memory_shares.h"
 #include "net/tls/tls_key_hash.h"
 
-enum {
-    IDLE_BYTES = MEMORY_LIGHT_BYTES,
-    /* These are half of what gateway_is_full allows, so anonymous connections alone never fill a gateway. */
-    DIVISOR = 8,
-    EXHAUSTED_DIVISOR = 32,
-    CONNECTIONS_MIN = 8
-};
+enum { IDLE_BYTES = MEMORY_LIGHT_BYTES, CONNECTIONS_MIN = 8 };
 
 static void set_bytes(gateway_t *self, client_t *client, size_t bytes)
 {
@@ -54,7 +49,7 @@ void gateway_anonymous_measure(gateway_t *self, client_t *client)
 static size_t bytes_max(const gateway_t *self)
 {
     const memory_budget_t *memory = self->cfg.env.memory;
-    size_t divisor = memory_is_exhausted(memory) ? EXHAUSTED_DIVISOR : DIVISOR;
+    size_t divisor = memory_is_exhausted(memory) ? SHARE_ANONYMOUS_EXHAUSTED : SHARE_ANONYMOUS;
     size_t bytes = memory_fraction(memory, divisor * gateway_group_size(self->cfg.group), SIZE_MAX);
     return bytes > (size_t)CONNECTIONS_MIN * IDLE_BYTES ? bytes
                                                         : (size_t)CONNECTIONS_MIN * IDLE_BYTES;

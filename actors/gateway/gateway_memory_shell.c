@@ -3,19 +3,16 @@
 #include <sys/socket.h>
 
 #include "actors/gateway/gateway_private_shell.h"
+#include "base/memory/memory_shares.h"
 
 enum {
     SWEEP_US = 1000000,
     EXHAUSTED_SWEEP_US = 10000,
-    /* Gateways split this part of the budget. Within its share, closing connections would gain a gateway little. */
-    KEPT_DIVISOR = 64,
     /* A connection with leases must hold this many times as much to be closed. */
     LEASE_DISCOUNT = 16,
     IDLE_TLS_BYTES = 32 << 10,
     SILENT_US = 1000000,
     PROVISIONAL_US = 2000000, /* enough to log in and send a keepalive */
-    BUDGET_PER_PROVISIONAL_BYTES = 2 << 20,
-    BUDGET_PER_LARGE_SOCKET_BYTES = 8 << 20
 };
 
 static const char low_on_memory[] = "the member is low on memory";
@@ -29,12 +26,12 @@ static size_t one_per(const gateway_t *self, size_t bytes)
 
 /* ---- new connections ---- */
 
-/* An idle connection needs up to 64 KiB. Connections may take a quarter of the budget while memory is tight, and a
- * sixteenth while it is exhausted, so that other floods do not lock new clients out. */
+/* An idle connection needs up to 64 KiB. Connections keep a share of the budget even while memory is exhausted,
+ * so that other floods do not lock new clients out. */
 bool gateway_is_full(const gateway_t *self)
 {
     const memory_budget_t *memory = self->cfg.env.memory;
-    size_t divisor = memory_is_exhausted(memory) ? 16 : 4;
+    size_t divisor = memory_is_exhausted(memory) ? SHARE_CONNECTIONS_EXHAUSTED : SHARE_CONNECTIONS;
     return memory_is_tight(memory) &&
            self->client_count > one_per(self, divisor * MEMORY_LIGHT_BYTES);
 }
@@ -162,7 +159,7 @@ void gateway_sweep(gateway_t *self)
     size_t held = unread + tls_input + intake_charged_bytes(calls_intake(env->calls));
     self->swept_us = self->now_us;
     self->needs_sweep = unread > 0 || request_bytes > 0 || self->provisional_count > 0;
-    if (memory_is_exhausted(env->memory) && held > one_per(self, KEPT_DIVISOR)) {
+    if (memory_is_exhausted(env->memory) && held > one_per(self, SHARE_CONNECTION_BUFFERS)) {
         close_heaviest(self, held / 4);
     }
 }

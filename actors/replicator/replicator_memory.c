@@ -1,9 +1,7 @@
 #include "actors/replicator/replicator_memory.h"
 
 #include "actors/replicator/replicator_state.h"
-
-/* Divisors of a budget. */
-enum { LOG_PARTS = 32, LOW_CACHE_PARTS = 256, WINDOW_PARTS = 64, ALL_WINDOWS_PARTS = 16 };
+#include "base/memory/memory_shares.h"
 
 /* A budget of 0 is unknown, and limits nothing. */
 static uint64_t smaller(uint64_t a, uint64_t b)
@@ -13,23 +11,23 @@ static uint64_t smaller(uint64_t a, uint64_t b)
 
 size_t replicator_own_share(const replicator_t *self)
 {
-    return memory_fraction(self->cfg.memory, LOG_PARTS, LIMIT_INFLIGHT_BYTES);
+    return memory_fraction(self->cfg.memory, SHARE_LOG, LIMIT_INFLIGHT_BYTES);
 }
 
 size_t replicator_cluster_share(const replicator_t *self)
 {
-    return smaller(self->smallest_budget / LOG_PARTS, replicator_own_share(self));
+    return smaller(self->smallest_budget / SHARE_LOG, replicator_own_share(self));
 }
 
 size_t replicator_follower_share(const progress_t *follower)
 {
-    return smaller(follower->budgets.own_bytes / LOG_PARTS, SIZE_MAX);
+    return smaller(follower->budgets.own_bytes / SHARE_LOG, SIZE_MAX);
 }
 
 size_t replicator_cache_share(const replicator_t *self)
 {
     const memory_budget_t *memory = self->cfg.memory;
-    return memory_fraction(memory, memory_is_low(memory) ? LOW_CACHE_PARTS : LOG_PARTS,
+    return memory_fraction(memory, memory_is_low(memory) ? SHARE_LOG_CACHE_LOW : SHARE_LOG,
                            LIMIT_LOG_BYTES);
 }
 
@@ -63,8 +61,8 @@ void replicator_apply_budgets(replicator_t *self)
             is_complete &= follower->was_heard;
         }
         /* Each follower gets its own copy of an entry, which libzmq holds until it is sent. */
-        uint64_t window = smaller(smaller(own, follower->budgets.own_bytes) / WINDOW_PARTS,
-                                  own / ALL_WINDOWS_PARTS / self->follower_count);
+        uint64_t window = smaller(smaller(own, follower->budgets.own_bytes) / SHARE_FOLLOWER_WINDOW,
+                                  own / SHARE_FOLLOWER_WINDOWS / self->follower_count);
         follower->window_bytes_max = smaller(window, LIMIT_PEER_INFLIGHT_BYTES);
     }
     replicator_set_smallest_budget(self, is_complete ? smallest : smaller(smallest, remembered));

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "actors/replicator/replicator_state.h"
+#include "base/memory/memory_shares.h"
 #include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
@@ -197,9 +198,9 @@ uint64_t replicator_held_due_us(const replicator_t *self)
  * order, and PROPOSE_ACK covers all earlier forwards. */
 static bool is_express(const replicator_t *self, const batch_t *batch)
 {
-    enum { EXPRESS_PARTS = 2048 };
     const held_batches_t *held = &self->held;
-    size_t bytes_max = memory_fraction(self->cfg.memory, EXPRESS_PARTS, MEMORY_LIGHT_BYTES);
+    size_t bytes_max =
+        memory_fraction(self->cfg.memory, SHARE_EXPRESS_PROPOSALS, MEMORY_LIGHT_BYTES);
     if (must_hold_all(self) || held->express_bytes + bytes_of(batch) > bytes_max) {
         return false;
     }

@@ -10,13 +10,11 @@
  * new leader needs no other state. */
 
 #include "actors/replicator/replicator_state.h"
+#include "base/memory/memory_shares.h"
 
 /* A failed transfer is retried after this many election timeouts, and the delay doubles with each failure. Every
  * attempt makes all members hash their stores, and a disk may stay full for days. */
 enum { REPAIR_TIMEOUTS = 5, REPAIR_DOUBLINGS_MAX = 6 };
-
-/* The log of a diverged member must hold its cache, its backlog and the uncommitted entries, and still have room. */
-enum { REPAIR_SHARES = 8 };
 
 /* ---- the diverged member ---- */
 
@@ -38,7 +36,7 @@ uint64_t replicator_repair_above(const replicator_t *self)
 bool replicator_is_full(const replicator_t *self)
 {
     return self->is_in_repair &&
-           replicator_log_memory(self) > REPAIR_SHARES * replicator_own_share(self);
+           replicator_log_memory(self) > REPAIR_LOG_SHARES * replicator_own_share(self);
 }
 
 /* ---- the leader ---- */

@@ -6,6 +6,7 @@
 
 #include <assert.h>
 
+#include "base/memory/memory_shares.h"
 #include "messages/limits.h"
 
 #define MB(n) ((uint64_t)(n) << 20)
@@ -217,9 +218,8 @@ bool wiring_carries(const wiring_edge_t *edge, msg_kind_t kind)
  * request, which have their own bounds, and a lack of credit there would hold up heartbeats and reads. */
 static uint64_t bytes_within(const wiring_edge_t *edge, size_t budget_bytes)
 {
-    enum { BUDGET_PARTS = 64 };
     bool owns_bytes = edge->from == APPLIER || edge->from == WATCH;
-    uint64_t share = budget_bytes / BUDGET_PARTS;
+    uint64_t share = budget_bytes / SHARE_EDGE;
     return owns_bytes && share < edge->bytes_max ? share : edge->bytes_max;
 }
 

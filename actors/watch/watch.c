@@ -19,6 +19,7 @@
 
 #include "actors/watch/watch_event.h"
 #include "actors/watch/watch_private.h"
+#include "base/memory/memory_shares.h"
 #include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
@@ -32,7 +33,8 @@ enum {
 size_t watch_response_bytes_max(const watch_t *self)
 {
     /* A larger response could never be within watch_stream_allowance. */
-    size_t possible = memory_fraction(self->cfg.memory, 10, SIZE_MAX / 3) * 3;
+    size_t possible = memory_fraction(self->cfg.memory, 10, SIZE_MAX / WATCH_RESPONSE_TENTHS) *
+                      WATCH_RESPONSE_TENTHS;
     size_t allowed = memory_response_bytes(self->cfg.memory, self->cfg.response_bytes_max);
     allowed = allowed ? allowed : LIMIT_RESPONSE_BYTES_MAX;
     return allowed < possible ? allowed : possible;
@@ -139,7 +141,8 @@ size_t watch_stream_allowance(const watch_t *self, const watcher_stream_t *strea
     const memory_budget_t *memory = self->cfg.memory;
     size_t room = memory_room(memory);
     if (stream->is_own) { /* subscribers and DNS must not wait for stalled watchers */
-        return excess(room / 2 + memory_fraction(memory, 64, SIZE_MAX / 4), stream->outstanding);
+        return excess(room / 2 + memory_fraction(memory, SHARE_OWN_WATCH_STREAM, SIZE_MAX / 4),
+                      stream->outstanding);
     }
     size_t heavy = excess(room / 2, self->set.outstanding);
     if (stream->outstanding == 0 && heavy < room / 16) {
@@ -148,7 +151,8 @@ size_t watch_stream_allowance(const watch_t *self, const watcher_stream_t *strea
     if (heavy >= MEMORY_LIGHT_BYTES || memory_is_exhausted(memory)) {
         return heavy;
     }
-    size_t share = memory_fraction(memory, 16 * self->set.streams.count, MEMORY_LIGHT_BYTES);
+    size_t share = memory_fraction(memory, SHARE_LIGHT_WATCH_STREAMS * self->set.streams.count,
+                                   MEMORY_LIGHT_BYTES);
     size_t light = excess(share, stream->outstanding);
     return light > heavy ? light : heavy;
 }
@@ -292,7 +296,7 @@ static void on_events(watch_t *self, const msg_events_t *events)
     assert(events->revision >= self->position);
     self->position = events->revision;
     self->compacted = events->compacted;
-    size_t bytes_max = memory_fraction(self->cfg.memory, 32, LIMIT_WATCH_SPAN_BYTES);
+    size_t bytes_max = memory_fraction(self->cfg.memory, SHARE_WATCH_SPAN, LIMIT_WATCH_SPAN_BYTES);
     watch_groups_t groups = TAILQ_HEAD_INITIALIZER(groups);
     watch_events_match(&self->set.index, events, bytes_max, &groups);
     watch_group_t *touched = TAILQ_FIRST(&groups);

@@ -6,6 +6,7 @@
 
 #include "actors/watch/watch_event.h"
 #include "actors/watch/watch_private.h"
+#include "base/memory/memory_shares.h"
 #include "base/xalloc.h"
 #include "messages/damage.h"
 #include "messages/limits.h"
@@ -256,8 +257,8 @@ static void finish_slot(watch_t *self, catchup_slot_t *slot, int64_t next)
 static int serve_slice(watch_t *self, unsigned gateway, const kv_reader_t *reader,
                        const mvcc_head_t *head)
 {
-    slice_work_t work = {.bytes_max =
-                             memory_fraction(self->cfg.memory, 64, LIMIT_CATCHUP_BYTES_MAX)};
+    slice_work_t work = {.bytes_max = memory_fraction(self->cfg.memory, SHARE_WATCH_CATCHUP,
+                                                      LIMIT_CATCHUP_BYTES_MAX)};
     mvcc_place_t place = {.revision = choose(self, gateway, &work, head->compacted)};
     int rc = 0;
     if (work.count) {

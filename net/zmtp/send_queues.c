@@ -1,5 +1,7 @@
 #include "net/zmtp/send_queues.h"
 
+#include "base/memory/memory_shares.h"
+
 enum {
     ALLOWANCE_PARTS = 4,
     LIMIT_PARTS = 512,
@@ -17,7 +19,7 @@ send_queues_t send_queues(const memory_budget_t *memory)
 
 static size_t allowance(const send_queues_t *self)
 {
-    return memory_fraction(self->memory, 16, SIZE_MAX / 4);
+    return memory_fraction(self->memory, SHARE_SEND_QUEUES, SIZE_MAX / 4);
 }
 
 static size_t left_of(const send_queues_t *self, size_t total)

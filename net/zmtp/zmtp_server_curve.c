@@ -1,3 +1,4 @@
+#include "base/memory/memory_shares.h"
 #include "net/zmtp/zmtp_server_private.h"
 
 #include <assert.h>
@@ -54,7 +55,7 @@ static void trim_strangers(zmtp_server_t *self)
  * bounds their partial frames, queued requests, subscriptions and unread responses alike. */
 bool zmtp_curve_charge(zmtp_server_t *self, zmtp_client_t *client, size_t bytes)
 {
-    enum { OWN_BYTES = 8 << 10, SHARED_BYTES_MAX = 32 << 20, SHARED_PART = 32 };
+    enum { OWN_BYTES = 8 << 10, SHARED_BYTES_MAX = 32 << 20 };
     if (!client->is_stranger || client->is_closing) {
         return true;
     }
@@ -62,7 +63,7 @@ bool zmtp_curve_charge(zmtp_server_t *self, zmtp_client_t *client, size_t bytes)
     self->strangers_charge += bytes;
     return client->charge <= OWN_BYTES ||
            self->strangers_charge <=
-               memory_fraction(self->cfg.memory, SHARED_PART, SHARED_BYTES_MAX);
+               memory_fraction(self->cfg.memory, SHARE_UNKNOWN_KEYS, SHARED_BYTES_MAX);
 }
 
 void zmtp_server_review(zmtp_server_t *self)

@@ -12,6 +12,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "base/memory/memory_shares.h"
 #include "base/memory/tally.h"
 #include "base/time/clock_shell.h"
 #include "base/time/deadline.h"
@@ -223,7 +224,7 @@ static void accept_some(zmtp_sockets_t *self, const listener_t *listener, uint64
 {
     const zmtp_service_t *service = listener->context;
     zmtp_server_t *server = service->server;
-    size_t most = memory_fraction(self->memory, ZMTP_BUDGET_PER_CONNECTION, SIZE_MAX);
+    size_t most = memory_fraction(self->memory, BUDGET_PER_ZMTP_CONNECTION_BYTES, SIZE_MAX);
     for (int i = 0; i < LIMIT_ACCEPT_BURST; i++) {
         /* Only in the first round is it known that a connection waits. */
         if (server->newcomer_count >= service->handshakes_max &&
@@ -294,14 +295,15 @@ static bool needs_memory_back(const zmtp_sockets_t *self, const zmtp_port_t *por
     return port->service->held_bytes && memory_is_tight(self->memory);
 }
 
-/* Stalled connections may keep 1/32 of the memory, of which `kept` is used. That is half of the amount at which the
+/* Stalled connections may keep a share of memory, of which `kept` is used. That is half of the amount at which the
  * others' reads and encrypted copies have to wait. */
 static bool may_keep_output(const zmtp_sockets_t *self, const zmtp_connection_t *connection,
                             size_t *kept)
 {
     size_t held =
         connection->copy_bytes + connection->port->service->held_bytes(connection->client);
-    if (held > FRAME_SMALL_BYTES && *kept + held > memory_fraction(self->memory, 32, SIZE_MAX)) {
+    if (held > FRAME_SMALL_BYTES &&
+        *kept + held > memory_fraction(self->memory, SHARE_STALLED_OUTPUT, SIZE_MAX)) {
         return false;
     }
     *kept += held;
@@ -354,7 +356,7 @@ static size_t write_limit(zmtp_connection_t *connection, uint64_t now_us)
 static bool must_ration_copies(const zmtp_sockets_t *self, const zmtp_port_t *port)
 {
     return port->service->shares_output &&
-           port->copy_bytes >= memory_fraction(self->memory, 16, SIZE_MAX) &&
+           port->copy_bytes >= memory_fraction(self->memory, SHARE_ENCRYPTED_COPIES, SIZE_MAX) &&
            memory_is_tight(self->memory);
 }
 

@@ -25,10 +25,6 @@ typedef struct {
     void (*refused)(void *context, zmtp_state_t why, const zmtp_client_t *client, const char *host);
 } zmtp_service_t;
 
-/* All services together have at most one connection for this much of the memory budget. An idle one uses less than a
- * third of it, most of that in the kernel, which leaves memory for the work of those that are connected. */
-enum { ZMTP_BUDGET_PER_CONNECTION = 20 << 10 };
-
 /* `memory` may be NULL. Aborts if no descriptor is available. */
 zmtp_sockets_t *zmtp_sockets_new(memory_budget_t *memory);
 /* Writes as much pending output as possible without blocking, then closes all connections. Nulls the pointer; accepts

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "actors/runtime/libc/exhaustion_shell.h"
+#include "base/memory/memory_shares.h"
 #include "messages/limits.h"
 #include "server/options/cgroup.h"
 #include "server/options/options_shell.h"
@@ -39,8 +40,8 @@ static bool has_missed_file;             /* only the task's thread uses it */
  * of the limit. Most of it must stay free for the applier and the kernel, which cannot use the gaps in the heaps. */
 static size_t excess_bytes(const memory_budget_t *budget)
 {
-    int64_t excess =
-        resident_bytes() - atomic_load(&budget->allocated) - (int64_t)budget->limit / 16;
+    int64_t excess = resident_bytes() - atomic_load(&budget->allocated) -
+                     (int64_t)budget->limit / SHARE_FRAGMENTATION;
     return excess > 0 && EXHAUSTION_IS_ACTIVE ? (size_t)excess : 0;
 }
 
@@ -50,7 +51,7 @@ static void settle_excess(void)
 {
     memory_budget_t *budget = exhaustion_budget();
     size_t excess = excess_bytes(budget);
-    if (excess > untrimmable_bytes + budget->limit / 64) {
+    if (excess > untrimmable_bytes + budget->limit / SHARE_TRIM_STEP) {
         malloc_trim(0);
         resident_refresh();
         untrimmable_bytes = excess = excess_bytes(budget);
@@ -81,7 +82,7 @@ static bool is_data_limited(size_t limit)
  * heap, where malloc_trim does not look. */
 static void set_thresholds(const memory_budget_t *budget)
 {
-    size_t divisor = is_data_limited(budget->limit) ? 1024 : 128;
+    size_t divisor = is_data_limited(budget->limit) ? SHARE_OWN_MAPPING_RLIMIT : SHARE_OWN_MAPPING;
     int own_mapping_bytes = (int)memory_fraction(budget, divisor, OWN_MAPPING_BYTES);
     mallopt(M_MMAP_THRESHOLD, own_mapping_bytes);
     mallopt(M_TRIM_THRESHOLD, 2 * own_mapping_bytes);
@@ -123,8 +124,10 @@ static void check_every_second(void *context)
     }
     /* Counted in full, the unread requests in socket buffers could keep the member from ever reading them. */
     const memory_budget_t *budget = exhaustion_budget();
-    bool is_busy = memory_used(budget) > budget->limit / 4;
-    socket_bytes = is_busy ? memory_fraction(budget, 4, cgroup_socket_bytes(options_read_file)) : 0;
+    bool is_busy = memory_used(budget) > budget->limit / SHARE_BUSY;
+    socket_bytes = is_busy ? memory_fraction(budget, SHARE_SOCKET_BUFFERS,
+                                             cgroup_socket_bytes(options_read_file))
+                           : 0;
     untrimmable_bytes = 0;
     settle_excess();
 }

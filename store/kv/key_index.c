@@ -11,6 +11,7 @@
 #include <stdlib.h>
 
 #include "base/containers/hash.h"
+#include "base/memory/memory_shares.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "store/io/mutex.h"
@@ -165,7 +166,8 @@ static void grow(key_index_t *self)
     uint64_t moves = buckets >> BUCKETS_FIRST_BITS; /* the tag bit that selects the new half */
     int part = 64 - __builtin_clzll(moves);
     if (self->filled <= buckets * BUCKET_ENTRIES / 2 ||
-        2 * buckets * BUCKET_BYTES > memory_fraction(self->memory, 64, LIMIT_KEY_INDEX_BYTES)) {
+        2 * buckets * BUCKET_BYTES >
+            memory_fraction(self->memory, SHARE_KEY_INDEX, LIMIT_KEY_INDEX_BYTES)) {
         return;
     }
     self->parts[part] = new_part(buckets);

@@ -2,6 +2,7 @@
 
 #include <assert.h>
 
+#include "base/memory/memory_shares.h"
 #include "store/kv/key_index.h"
 #include "store/kv/kv_impl.h"
 
@@ -35,10 +36,10 @@ size_t kv_key_cost(slice_t key)
  * dozen tables, so in a large store the five copies at startup set the limit. */
 size_t kv_long_keys_limit(const memory_budget_t *memory)
 {
-    enum { SMALL_DIVISOR = 32, LARGE_DIVISOR = 8, SMALL_BUDGET_BYTES = 1 << 30 };
+    enum { SMALL_BUDGET_BYTES = 1 << 30 };
     size_t budget = memory_cluster_limit(memory);
     size_t small = budget < SMALL_BUDGET_BYTES ? budget : SMALL_BUDGET_BYTES;
-    return small / SMALL_DIVISOR + (budget - small) / LARGE_DIVISOR;
+    return small / SHARE_LONG_KEYS + (budget - small) / SHARE_LONG_KEYS_LARGE;
 }
 
 bool kv_long_keys_need_merge(const kv_t *kv, const memory_budget_t *memory)

@@ -9,6 +9,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "base/memory/memory_shares.h"
 #include "base/text/text.h"
 #include "base/xalloc.h"
 #include "messages/damage.h"
@@ -65,8 +66,6 @@ enum {
         50000, /* kept open, the most that LevelDB allows; where no descriptor is left for one, it is
                                  opened for each block that is read */
 };
-
-enum { CACHE_DIVISOR = 256 }; /* of the memory budget */
 
 /* ---- errors ---- */
 
@@ -203,12 +202,11 @@ static size_t tables_max(const kv_leveldb_cfg_t *cfg)
 static void size_from_budget(store_t *self, const kv_leveldb_cfg_t *cfg)
 {
     const memory_budget_t *memory = self->memory = cfg->memory;
-    self->memory_bytes_max =
-        memory_fraction(memory, STORE_MEMTABLE_DIVISOR, memory_bytes_max(cfg, 1));
+    self->memory_bytes_max = memory_fraction(memory, SHARE_MEMTABLE, memory_bytes_max(cfg, 1));
     self->merging_bytes_max =
-        memory_fraction(memory, STORE_MERGING_DIVISOR, memory_bytes_max(cfg, MERGING_TIMES));
-    self->cache = leveldb_cache_create_lru(
-        memory_fraction(memory, CACHE_DIVISOR, cfg->cache_bytes ? cfg->cache_bytes : CACHE_BYTES));
+        memory_fraction(memory, SHARE_MEMTABLE_MERGING, memory_bytes_max(cfg, MERGING_TIMES));
+    self->cache = leveldb_cache_create_lru(memory_fraction(
+        memory, SHARE_BLOCK_CACHE, cfg->cache_bytes ? cfg->cache_bytes : CACHE_BYTES));
     key_index_limit(self->kv.keys, memory);
     /* LevelDB's cache of tables has 16 shards, so it starts to close tables before it is full. */
     size_t never_closed = tables_max(cfg) / 2;

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "base/big_endian.h"
+#include "base/memory/memory_shares.h"
 #include "base/xalloc.h"
 #include "messages/damage.h"
 #include "messages/limits.h"
@@ -131,7 +132,7 @@ bool appended_batch_delete(appended_batch_t *self, const store_t *store, slice_t
 /* A larger buffer is freed after its batch. */
 static size_t buffer_bytes_max(const store_t *store)
 {
-    return memory_fraction(store->memory, 64, LIMIT_RECORD_BUFFER_BYTES);
+    return memory_fraction(store->memory, SHARE_RECORD_BUFFER, LIMIT_RECORD_BUFFER_BYTES);
 }
 
 void appended_batch_clear(appended_batch_t *self, const store_t *store)

@@ -16,6 +16,7 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "base/memory/memory_shares.h"
 #include "store/kv/kv_leveldb_private.h"
 
 enum {
@@ -70,8 +71,8 @@ int store_switch_memtable_if_full(store_t *self)
     /* The budget may have changed. LevelDB's write buffer cannot, so memtables never outgrow their initial limits. */
     size_t limit =
         self->is_merging
-            ? memory_fraction(self->memory, STORE_MERGING_DIVISOR, self->merging_bytes_max)
-            : memory_fraction(self->memory, STORE_MEMTABLE_DIVISOR, self->memory_bytes_max);
+            ? memory_fraction(self->memory, SHARE_MEMTABLE_MERGING, self->merging_bytes_max)
+            : memory_fraction(self->memory, SHARE_MEMTABLE, self->memory_bytes_max);
     int rc = self->memory_bytes > limit ? switch_memtable(self, &text) : 0;
     return text ? store_fail(self, &text) : rc;
 }

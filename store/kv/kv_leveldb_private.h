@@ -29,10 +29,6 @@
 #include "store/kv/leveldb_manifest.h"
 #include "store/record_log/record_log.h"
 
-/* Divisors of the memory budget. A store has up to two memtables, and a member that receives a snapshot has two stores,
- * of which only the new one is written to. */
-enum { STORE_MEMTABLE_DIVISOR = 64, STORE_MERGING_DIVISOR = 32 };
-
 struct store;
 
 /* The range of appended rows in one state of the store. `column` is 0 if no row was ever appended. */

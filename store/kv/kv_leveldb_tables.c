@@ -8,6 +8,7 @@
  * name for each block. With that many tables, misses are always confirmed. */
 #include <assert.h>
 
+#include "base/memory/memory_shares.h"
 #include "base/wire.h"
 #include "store/kv/kv_budget.h"
 #include "store/kv/kv_leveldb_private.h"
@@ -20,12 +21,10 @@ enum { TABLES_AT_START = 500, TABLE_BYTES_MAX = 64 << 20 };
 /* The bounds of S bytes of keys of length L, in tables of size T, take memory in proportion to S * L / T. Building a
  * table's index takes memory in proportion to T. The sum is smallest when T is about the square root of S * L, which
  * lets a store with too many long keys be cleaned up. */
-enum { LONG_KEY_TABLE_DIVISOR = 16 };
-
 static size_t choose_table_bytes(const store_t *self, uint64_t existing, uint64_t size_times_length)
 {
     uint64_t bytes = existing > self->expected_bytes ? existing : self->expected_bytes;
-    size_t larger = memory_fraction(self->memory, LONG_KEY_TABLE_DIVISOR, TABLE_BYTES_MAX);
+    size_t larger = memory_fraction(self->memory, SHARE_LONG_KEY_TABLE, TABLE_BYTES_MAX);
     size_t table_bytes = KV_TABLE_BYTES;
     while ((bytes / table_bytes > TABLES_AT_START && table_bytes < TABLE_BYTES_MAX) ||
            ((uint64_t)table_bytes * table_bytes < size_times_length && 2 * table_bytes <= larger)) {

@@ -97,14 +97,7 @@ typedef struct {
 const api_cfg_t *api_configuration(const api_t *self);
 
 /* Returns the most memory that one sort, or one response that is built whole, may take. */
-static inline size_t api_whole_bytes_max(const api_cfg_t *cfg)
-{
-    enum { OTHER_WORK_BYTES = 192 << 20 };
-    size_t budget = memory_fraction(cfg->memory, 1, OTHER_WORK_BYTES + LIMIT_ANSWER_BYTES);
-    size_t bytes = budget > OTHER_WORK_BYTES + budget / 4 ? budget - OTHER_WORK_BYTES : budget / 4;
-    size_t allowed = memory_response_bytes(cfg->memory, cfg->max_response_bytes);
-    return bytes > allowed ? bytes : allowed;
-}
+size_t api_whole_bytes_max(const api_cfg_t *cfg);
 
 api_t *api_new(const api_cfg_t *cfg, const api_sink_t *sink, metrics_t *metrics);
 /* Where native clients connect, once it is listened on; 0 = nowhere. Before the first call. */

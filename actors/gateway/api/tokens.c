@@ -6,6 +6,7 @@
 #include <sys/queue.h>
 
 #include "actors/gateway/api/id_map.h"
+#include "base/memory/memory_shares.h"
 #include "base/memory/secret.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
@@ -84,8 +85,8 @@ static void remove_simple(tokens_t *self, simple_token_t *token)
 
 static void remove_expired(tokens_t *self, uint64_t now_us)
 {
-    /* A token takes about 512 bytes at all gateways together, so tokens get a sixteenth of the budget. */
-    enum { BUDGET_PER_TOKEN_BYTES = 16 * 512 };
+    /* A token takes about 512 bytes at all gateways together. */
+    enum { BUDGET_PER_TOKEN_BYTES = SHARE_TOKENS * 512 };
     size_t count_max =
         memory_fraction(self->cfg.memory, BUDGET_PER_TOKEN_BYTES, LIMIT_SIMPLE_TOKENS);
     simple_token_t *token = NULL;

@@ -7,14 +7,13 @@
 #include <stdlib.h>
 
 #include "actors/gateway/discovery/directory_source.h"
+#include "base/memory/memory_shares.h"
 #include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 
 enum { IDLE_US = 180000000 /* Prometheus polls once a minute */, POLL_US = 1000000 };
 enum { SERVICES, SETTING, FIRST_MAPPED }; /* indexes of the sources */
-/* Parts of the memory budget. A reload needs as much again. */
-enum { DIRECTORY_DIVISOR = 4, COPIES_DIVISOR = 8 };
 
 struct directory_feed {
     directory_feed_cfg_t cfg;
@@ -115,8 +114,9 @@ static uint64_t wanted_until_us(const directory_feed_t *self)
 static bool is_wanted(const directory_feed_t *self)
 {
     bool is_in_use = self->shared.now_us < wanted_until_us(self);
-    bool has_memory = tally_others(&self->bytes) <
-                      memory_fraction(self->cfg.memory, COPIES_DIVISOR, LIMIT_DIRECTORY_BYTES);
+    bool has_memory =
+        tally_others(&self->bytes) <
+        memory_fraction(self->cfg.memory, SHARE_DIRECTORY_COPIES, LIMIT_DIRECTORY_BYTES);
     return !self->is_stopped && has_memory && (self->cfg.is_permanent || is_in_use);
 }
 
@@ -124,7 +124,7 @@ static bool is_wanted(const directory_feed_t *self)
 
 static size_t allowed_bytes(const directory_feed_t *self)
 {
-    return memory_fraction(self->cfg.memory, DIRECTORY_DIVISOR, LIMIT_DIRECTORY_BYTES);
+    return memory_fraction(self->cfg.memory, SHARE_DIRECTORY, LIMIT_DIRECTORY_BYTES);
 }
 
 static void open_sources(directory_feed_t *self)

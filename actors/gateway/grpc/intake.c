@@ -16,6 +16,7 @@
 #include "actors/gateway/api/id_map.h"
 #include "actors/gateway/grpc/conn.h"
 #include "base/containers/hash.h"
+#include "base/memory/memory_shares.h"
 #include "base/memory/tally.h"
 #include "base/time/deadline.h"
 #include "base/xalloc.h"
@@ -31,9 +32,8 @@ enum {
     PRIORITY_BYTES_PER_USER = 4 << 20,
     /* A request up to this size skips the queue if it fits. */
     OVERTAKING_BYTES_MAX = 256 << 10,
-    /* Larger requests leave this part of the budget free until the queue has stood still for QUEUE_STALL_US. Other work
+    /* Larger requests leave SHARE_REQUEST_HEADROOM free until the queue has stood still for QUEUE_STALL_US. Other work
      * then finds memory beside a flood of them, and so does a still larger request at another gateway. */
-    HEADROOM_DIVISOR = 16,
     QUEUE_STALL_US = 100000,
     /* If the queue stands still for longer than a stalled sender can keep its grant, waiting does not help. */
     QUEUE_TIMEOUT_US = 2 * LIMIT_REQUEST_US,
@@ -142,7 +142,7 @@ static bool has_space(const intake_t *self, const conn_t *conn, size_t bytes, ui
             return false;
         }
         bool is_stalled = TAILQ_FIRST(&self->queue) && self->moved_us + QUEUE_STALL_US <= now_us;
-        wanted += is_stalled ? 0 : memory_fraction(self->memory, HEADROOM_DIVISOR, INT32_MAX);
+        wanted += is_stalled ? 0 : memory_fraction(self->memory, SHARE_REQUEST_HEADROOM, INT32_MAX);
     }
     return memory_admits(self->memory, 2 * held, wanted);
 }
@@ -216,7 +216,7 @@ bool intake_grant(intake_t *self, api_t *api, conn_t *conn, intake_request_t req
 
 static bool can_ever_fit(const intake_t *self, size_t wanted)
 {
-    return wanted <= memory_fraction(self->memory, 2, SIZE_MAX);
+    return wanted <= memory_fraction(self->memory, SHARE_INCOMING_REQUEST, SIZE_MAX);
 }
 
 api_error_t intake_refuse(intake_t *self, size_t wanted)

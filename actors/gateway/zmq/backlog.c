@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "base/memory/memory_shares.h"
 #include "base/xalloc.h"
 
 void backlog_init(backlog_t *self, size_t count_max, const memory_budget_t *memory)
@@ -68,7 +69,7 @@ static void grow(backlog_t *self)
 static bool is_full(const backlog_t *self, size_t wanted)
 {
     return self->next - self->first >= self->count_max ||
-           (self->bytes + wanted > memory_fraction(self->memory, 64, SIZE_MAX) &&
+           (self->bytes + wanted > memory_fraction(self->memory, SHARE_PUBLISH_BACKLOG, SIZE_MAX) &&
             !memory_admits(self->memory, self->bytes, wanted));
 }
 

@@ -5,6 +5,7 @@
 #include <assert.h>
 
 #include "actors/gateway/api/local_requests.h"
+#include "base/memory/memory_shares.h"
 #include "base/time/deadline.h"
 #include "base/wire.h"
 #include "messages/field_numbers.h"
@@ -103,7 +104,8 @@ static bool has_room(const feeds_t *self, const recipient_t *recipient, size_t b
 static bool has_memory(const feeds_t *self)
 {
     const memory_budget_t *memory = self->cfg.memory;
-    return subscribers_fed_bytes(self->subscribers) < memory_fraction(memory, 16, SIZE_MAX) ||
+    return subscribers_fed_bytes(self->subscribers) <
+               memory_fraction(memory, SHARE_FEEDS, SIZE_MAX) ||
            !memory_is_tight(memory);
 }
 

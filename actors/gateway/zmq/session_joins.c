@@ -8,6 +8,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "base/memory/memory_shares.h"
 #include "base/memory/tally.h"
 #include "base/xalloc.h"
 
@@ -192,7 +193,7 @@ static bool reserve(sessions_t *self, join_round_t *round, const session_t *sess
     }
     size_t held = usage->active + usage->stalled;
     size_t wanted = cost_of(self, len);
-    wanted -= held ? 0 : memory_fraction(self->cfg.memory, 12, wanted / 3);
+    wanted -= held ? 0 : memory_fraction(self->cfg.memory, SHARE_JOINED_OVERDRAFT, wanted / 3);
     round->is_blocked =
         !memory_admits(self->cfg.memory, usage->active + usage->stalled / 4, wanted);
     round->is_exhausted = round->is_blocked && usage->stalled && !usage->active;
@@ -206,7 +207,8 @@ static bool try_allocate(sessions_t *self, join_round_t *round, session_call_t *
     session_t *session = call->session;
     session_join_t *join = call->join;
     bool is_large = join->len > LARGE_BYTES;
-    if (cost_of(self, join->len) / 2 > memory_fraction(self->cfg.memory, 3, SIZE_MAX)) {
+    if (cost_of(self, join->len) / 2 >
+        memory_fraction(self->cfg.memory, SHARE_JOINED_RESPONSE, SIZE_MAX)) {
         return false;
     }
     if (!session_has_window(self, session) ||

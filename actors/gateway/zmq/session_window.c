@@ -2,6 +2,7 @@
 
 #include <assert.h>
 
+#include "base/memory/memory_shares.h"
 #include "messages/limits.h"
 
 /* What stands in `replies` remembers whom to tell in the header's octets, which are not known before it is sent. */
@@ -142,7 +143,8 @@ static void report_part(sessions_t *self, uint64_t id, size_t bytes)
 /* A client may leave up to NATIVE_PART_BYTES unacknowledged, so a part never waits for those. */
 static void on_part_taken(sessions_t *self, session_t *session, uint64_t call, size_t bytes)
 {
-    if (self->outstanding_total < memory_fraction(self->cfg.memory, 32, PRODUCE_AHEAD_BYTES) ||
+    if (self->outstanding_total <
+            memory_fraction(self->cfg.memory, SHARE_PRODUCED_AHEAD, PRODUCE_AHEAD_BYTES) ||
         session->sent - session->acknowledged <= NATIVE_PART_BYTES) {
         report_part(self, call, bytes);
     } else {

@@ -13,6 +13,7 @@
 #include "actors/gateway/api/local_calls.h"
 #include "actors/gateway/zmq/fifo.h"
 #include "actors/gateway/zmq/plain.h"
+#include "base/memory/memory_shares.h"
 #include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
@@ -114,7 +115,8 @@ static void follow_budget(zmq_gateway_t *self)
     const api_cfg_t *cfg = api_configuration(self->api);
     sessions_set_whole_bytes_max(self->sessions, api_whole_bytes_max(cfg));
     publisher_set_registration_bytes_max(
-        self->publisher, memory_fraction(cfg->memory, 64, self->registration_bytes_max));
+        self->publisher,
+        memory_fraction(cfg->memory, SHARE_REGISTRATIONS, self->registration_bytes_max));
 }
 
 zmq_gateway_t *zmq_gateway_new(const zmq_gateway_cfg_t *cfg, const publisher_sink_t *sink,

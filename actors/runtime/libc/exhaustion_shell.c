@@ -9,6 +9,7 @@
 #include <sys/mman.h>
 
 #include "actors/runtime/libc/affinity_shell.h"
+#include "base/memory/memory_shares.h"
 
 static memory_budget_t budget;
 static _Atomic(void (*)(void)) growth_hook;
@@ -33,7 +34,8 @@ static void report(void)
     unreported_bytes = 0;
     atomic_fetch_add_explicit(&budget.allocated, change, memory_order_relaxed);
     if (change > 0 && growth_hook &&
-        atomic_fetch_add(&grown_bytes, (size_t)change) + (size_t)change > budget.limit / 32) {
+        atomic_fetch_add(&grown_bytes, (size_t)change) + (size_t)change >
+            budget.limit / SHARE_GROWTH_STEP) {
         int saved_errno = errno;
         grown_bytes = 0;
         growth_hook();

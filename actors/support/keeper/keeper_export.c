@@ -3,6 +3,7 @@
 #include <assert.h>
 
 #include "actors/support/keeper/keeper_state.h"
+#include "base/memory/memory_shares.h"
 
 static export_t *find(keeper_t *self, actor_id_t from, uint64_t id)
 {
@@ -36,7 +37,7 @@ void export_on_request(keeper_t *self, const msg_t *msg)
         assert(export); /* each gateway opens at most LIMIT_EXPORTS */
         *export = (export_t){.from = msg->from, .id = request->id, .increment = request->increment};
         export->piece_bytes =
-            memory_fraction(self->cfg.memory, KEEPER_PIECE_PARTS, LIMIT_EXPORT_PIECE_BYTES);
+            memory_fraction(self->cfg.memory, SHARE_SNAPSHOT_PIECE, LIMIT_EXPORT_PIECE_BYTES);
     }
     export->is_wanted = true;
 }

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "actors/support/keeper/keeper_state.h"
+#include "base/memory/memory_shares.h"
 #include "base/xalloc.h"
 #include "store/mvcc/meta/repairs.h"
 
@@ -147,9 +148,9 @@ void send_on_read(keeper_t *self, const msg_snap_t *read, uint64_t now_us, outbo
     send->began_us = now_us;
     send->chunk_bytes = LIMIT_SNAPSHOT_CHUNK_BYTES;
     send->chunk_bytes_max =
-        memory_fraction(self->cfg.memory, KEEPER_PIECE_PARTS, LIMIT_SNAPSHOT_FAST_CHUNK_BYTES);
+        memory_fraction(self->cfg.memory, SHARE_SNAPSHOT_PIECE, LIMIT_SNAPSHOT_FAST_CHUNK_BYTES);
     send->window_bytes_max =
-        memory_fraction(self->cfg.memory, SEND_WINDOW_PARTS, SEND_WINDOW_BYTES);
+        memory_fraction(self->cfg.memory, SHARE_SNAPSHOT_WINDOW, SEND_WINDOW_BYTES);
     send->fastest_us = UINT64_MAX;
     send->progress_us = now_us;
     send_t **slot = find_free(self);

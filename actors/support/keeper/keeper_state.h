@@ -11,16 +11,12 @@
 #include "store/mvcc/mvcc_read.h"
 #include "store/mvcc/maintenance/snapshot_stream.h"
 
-/* The budget is divided by this for a snapshot chunk or a piece of an export. About 50 can exist at a time. */
-enum { KEEPER_PIECE_PARTS = 1024 };
-
 /* On a long link, a snapshot's window grows beyond LIMIT_SNAPSHOT_WINDOW chunks, up to these bounds. A receiver whose
  * disk stalls holds the whole window, so it must fit into the smallest budget, and into the credit between the peer
  * actor and the keeper of every release. */
 enum {
     SEND_WINDOW_CHUNKS = 32,
     SEND_WINDOW_BYTES = 8 << 20,
-    SEND_WINDOW_PARTS = 128 /* of the sender's budget */
 };
 
 /* One view of the store that long work reads. */

@@ -1,10 +1,10 @@
 /* Limits users and roles to what the smallest voter can hold, because its applier and each of its gateways may keep a
  * copy of them all. Only additions are refused, so that a cluster above the limit can be cleaned up. */
 #include "actors/gateway/api/auth/api_auth.h"
+#include "base/memory/memory_shares.h"
 #include "store/mvcc/auth/mvcc_auth.h"
 
 enum {
-    LONG_DIVISOR = 128, /* of the budget; names are also keys of the store (kv_budget.h) */
     /* Of the limit. Gateways do not see each other's proposals, so each can exceed the limit by this much. */
     PROPOSED_DIVISOR = 16,
     /* Measuring reads all rows, which would make a bulk import quadratic if every change did it. */
@@ -66,7 +66,7 @@ bool api_auth_admit_addition(api_t *self, call_t *call, size_t bytes)
     }
     auth_service_t *service = call->service;
     size_t budget = memory_cluster_limit(self->cfg.memory);
-    size_t limit = budget / COMPILED_DIVISOR;
+    size_t limit = budget / SHARE_USERS;
     rights_size_t proposed = proposed_size(self, call);
     size_t added = RIGHTS_CHANGE_BYTES + bytes;
     bool is_long = bytes > LIMIT_SHORT_KEY_BYTES;
@@ -80,7 +80,7 @@ bool api_auth_admit_addition(api_t *self, call_t *call, size_t bytes)
         return false;
     }
     if (is_long &&
-        service->size.stored_bytes + proposed.stored_bytes + bytes > budget / LONG_DIVISOR) {
+        service->size.stored_bytes + proposed.stored_bytes + bytes > budget / SHARE_LONG_NAMES) {
         return refuse(self, call,
                       "quoral: names and permissions above 8 KiB exceed the memory budget of the "
                       "smallest voter: use shorter ones, or add memory");

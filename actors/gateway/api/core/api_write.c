@@ -13,6 +13,7 @@
 
 #include "actors/gateway/api/core/core_private.h"
 #include "actors/runtime/metrics_text.h"
+#include "base/memory/memory_shares.h"
 #include "messages/remedies.h"
 #include "messages/version.h"
 #include "store/mvcc/meta/mvcc_alarm.h"
@@ -21,8 +22,8 @@ enum {
     CHECK_US = 250 * 1000,     /* writes through other gateways use space, too */
     CHECK_FULL_US = 10 * 1000, /* while the store seems full; rejecting a write must stay cheap */
     TALLY_STEP_BYTES = 16 << 10,
-    /* A lease takes up to 256 bytes at every member, and leases get a quarter of the smallest budget. */
-    BUDGET_PER_LEASE_BYTES = 4 * 256,
+    /* A lease takes up to 256 bytes at every member. */
+    BUDGET_PER_LEASE_BYTES = SHARE_LEASES * 256,
     DISK_SHARE = 4 /* a write takes space in the log, in the store, and again in a compaction */
 };
 

@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "base/memory/memory_shares.h"
 #include "base/xalloc.h"
 
 enum {
@@ -17,8 +18,6 @@ enum {
     FEW_STREAMS_BYTES = 16 << 10,
     /* The requests of one client, so that a large member does not buffer gigabytes for it. */
     CLIENT_BYTES_MAX = 256 << 20,
-    KEEP_ALIVE_DIVISOR =
-        64, /* the fraction of the budget that a gateway's keepalives take without asking */
     TALLY_STEP_BYTES = 16 << 10,
     LEAST_WEIGHT = CLIENT_WEIGHT / LIMIT_GATEWAYS / 4
 };
@@ -218,7 +217,7 @@ bool clients_admit(const api_clients_t *self, const api_client_t *client, api_sh
     if (own + bytes <= FEW_CALLS_BYTES ||
         (share == API_SHARE_KEEP_ALIVES &&
          self->used[share] + bytes <=
-             memory_fraction(memory, KEEP_ALIVE_DIVISOR, CLIENT_BYTES_MAX))) {
+             memory_fraction(memory, SHARE_KEEPALIVES, CLIENT_BYTES_MAX))) {
         return true;
     }
     if (own + bytes <= MEMORY_LIGHT_BYTES) {

@@ -136,8 +136,6 @@ static inline uint64_t api_put_cost(size_t key_len, size_t value_len)
 }
 /* Returns the size limit for a log entry with this operation. */
 size_t api_entry_bytes_max(const api_t *self, uint32_t op);
-/* Users and roles may take this part of the memory budget, so 256 MiB hold 10,000 users with a small role each. */
-enum { COMPILED_DIVISOR = 32 };
 /* Checks that the smallest voter has memory for more leases, and fails the call otherwise. */
 bool api_may_add_lease(api_t *self, call_t *call);
 /* Proposes a client's write, unless an alarm or the lack of `cost_bytes` of free space rejects it. */

@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "base/memory/memory_shares.h"
 #include "base/time/deadline.h"
 #include "base/xalloc.h"
 
@@ -23,8 +24,6 @@ enum {
     PROBE_ROUNDS_MAX = 64,
     /* Added in each round, so that the windows of competing gateways converge. */
     INCREASE_BYTES = 192 << 10,
-    /* Consensus may use an eighth of a voter's memory, and each member has a window for each of two protocols. */
-    MEMORY_DIVISOR = 64,
     INITIAL_BYTES = 1 << 20,
     TALLY_STEP_BYTES = 16 << 10
 };
@@ -236,7 +235,7 @@ static void resize(write_window_t *self, uint64_t size)
 
 void write_window_limit(write_window_t *self, size_t memory_bytes)
 {
-    size_t bytes = memory_bytes / MEMORY_DIVISOR;
+    size_t bytes = memory_bytes / SHARE_WRITE_WINDOW;
     self->size_max = bytes < WINDOW_BYTES_MAX ? bytes : WINDOW_BYTES_MAX;
     if (self->control->size > self->size_max) {
         resize(self, self->size_max);

@@ -3,12 +3,9 @@
 #include <stdlib.h>
 
 #include "actors/gateway/api/kv/api_kv.h"
+#include "base/memory/memory_shares.h"
 #include "base/xalloc.h"
 #include "store/mvcc/meta/capacity.h"
-
-/* Divisors of the memory budget. A member holds about ten copies of a value on its way from the socket to the store and
- * the watchers. A restore needs half as many, because it is applied in parts. */
-enum { REQUEST_DIVISOR = 32, RESTORE_DIVISOR = 16 };
 
 /* This is less than the request timeout, whose error would leave open whether the write was applied. */
 enum { WAIT_US = 4 * 1000 * 1000 };
@@ -126,7 +123,7 @@ void api_kv_write(api_t *self, call_t *call, uint32_t op, slice_t request, write
 {
     bool is_restore = op == OP_RESTORE || op == OP_RESTORE_KEYS;
     size_t budget = memory_cluster_limit(self->cfg.memory);
-    if (request.len > (is_restore ? budget / RESTORE_DIVISOR : budget / REQUEST_DIVISOR)) {
+    if (request.len > (is_restore ? budget / SHARE_RESTORE : budget / SHARE_WRITE)) {
         refuse(self, call, API_REQUEST_EXCEEDS_MEMORY);
     } else if (cost.long_keys == 0 || request.len > api_entry_bytes_max(self, op)) {
         api_write(self, call, op, request, cost.disk_bytes); /* has etcd's error for the size */

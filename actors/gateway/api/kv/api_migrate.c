@@ -1,5 +1,6 @@
 /* Native/Migrate: the steps of the live move from etcd. A step becomes one log entry, unchanged. */
 #include "actors/gateway/api/kv/api_kv.h"
+#include "base/memory/memory_shares.h"
 #include "messages/field_numbers.h"
 #include "messages/version.h"
 #include "store/mvcc/auth/auth_rows.h"
@@ -26,7 +27,7 @@ static bool do_users_fit(const api_t *self, slice_t fields)
                      : row.len + RIGHTS_CHANGE_BYTES * (1 + user.role_count);
         auth_user_deinit(&user);
     }
-    return bytes <= memory_cluster_limit(self->cfg.memory) / COMPILED_DIVISOR;
+    return bytes <= memory_cluster_limit(self->cfg.memory) / SHARE_USERS;
 }
 
 /* Deletions and compactions cost nothing, so they can make room in a full store. */

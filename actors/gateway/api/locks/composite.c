@@ -5,6 +5,7 @@
 
 #include "actors/gateway/api/locks/api_locks.h"
 #include "actors/gateway/api/watch_response.h"
+#include "base/memory/memory_shares.h"
 #include "base/xalloc.h"
 
 enum { PAUSE_US = 100 * 1000, PAUSE_MAX_US = 10 * 1000 * 1000 };
@@ -99,7 +100,6 @@ void *composite_new(api_t *api, call_t *call, size_t size)
     }
     locks_service_t *service = call->service;
     /* A composite that cleans up after its call belongs to no client. Those that must retry are paused. */
-    enum { BUDGET_PER_PAUSED_BYTES = 16 << 10 };
     if (call->ops->is_endless &&
         service->paused.count >=
             memory_fraction(api->cfg.memory, BUDGET_PER_PAUSED_BYTES, SIZE_MAX)) {
