@@ -13,7 +13,7 @@ extended_packages=("${lint_packages[@]}" g++ clang libclang-rt-dev spin python3-
     jq chromium chromium-driver python3-selenium libnss3-tools fonts-wqy-microhei haproxy nginx-light dnsmasq-base
     python3-websocket unbound prometheus rclone fuse3)
 hunt_packages=(uwsgi-plugin-python3 valgrind patroni python3-etcd python3-cryptography postgresql debootstrap rsync
-    runsc)
+    runsc strace)
 arm64_packages=(gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user)
 bench_packages=(nghttp2-client wrk)
 

@@ -13,7 +13,6 @@ from harness import manual, support
 def packages():
     """The paths of freshly built packages. QUORAL_PACKAGES names a directory with packages to test instead."""
     docker_engine.need_engine("the Debian packages")
-    docker_engine.ensure_base_image()
     directory = os.environ.get("QUORAL_PACKAGES")
     if not directory:
         directory = os.path.join(support.ROOT, "build", "package")

@@ -108,7 +108,6 @@ def debian(packages):
     started = Machine(project, "booted", volume)
     if not started.booted:
         started = Machine(project, "plain", volume, command=("sleep", "infinity"))
-    started.sh("apt-get update -qq")  # the image's package lists may come from an old cached layer
     return started
 
 
