@@ -1,10 +1,11 @@
 """The old majority never undoes a forced recovery, and a drill never stops production. The simulator has more cases."""
 
+import random
 import signal
 
 import pytest
 
-from clusters.application import native_endpoints
+from clusters.application import Application, native_endpoints
 from clusters.test_conflicts_mixed import IN_CONFLICT, copy_of
 from harness import membership, netns, released, support
 from harness.client import rpc
@@ -36,9 +37,12 @@ def recover(cluster, survivor, old):
     old[0].put(b"/lost")
     for machine in cluster.machines:
         machine.power_off()
-    survivor.extra.append(FORCE)
+    if survivor.binary == cluster.site.build.server:
+        survivor.run("recover")
+    else:
+        survivor.extra.append(FORCE)
     cluster.wait_for_write(survivor.start())
-    survivor.extra.remove(FORCE)
+    survivor.extra.clear()
 
 
 def start_clients(cluster):
@@ -110,6 +114,25 @@ def test_both_sides_keep_their_writes_and_their_clients(site):
 
 
 @pytest.mark.hunt
+def test_old_machine_keeps_a_write_at_the_end_of_its_log(site):
+    """Only a later entry would record the commit. One machine returns alone, so that no election can provide it."""
+    cluster = found(MachineCluster(site, "a", 3, site.new_secret()))
+    *old, survivor = cluster.machines
+    recover(cluster, survivor, old)
+    cluster.start()
+    old[0].keys()
+    old[1].keys()
+    old[0].put(b"/later")
+    for machine in old:
+        machine.power_off()
+    heal(*cluster.machines)
+    survivor.wait_for_report_of(old[0].start())
+    cluster.write_for(CONFLICT_TIMEOUTS, [survivor])
+    cluster.start()
+    assert count(old[0], b"/later") == 1
+
+
+@pytest.mark.hunt
 @pytest.mark.parametrize("earlier", ["old machines", "recovery"])
 def test_recovery_outlasts_the_previous_version(site, earlier):
     """Either the old machines run 0.19.4, or the survivor did while clients wrote to it."""
@@ -152,3 +175,37 @@ def test_drill_does_not_stop_an_idle_cluster_that_restarts(site):
         client.expect(r"^change \d+ /app/after\n")
     cluster.start().check(allow_conflicts=True)
     drill.wait_for_log(IN_CONFLICT)
+
+
+@pytest.mark.hunt
+@pytest.mark.long
+def test_application_outlasts_a_drill_and_a_power_loss(site):
+    cluster = found(MachineCluster(site, "a", 3, site.new_secret()))
+    survivor, *old = cluster.machines
+    application = Application(cluster, random.Random(1)).start()
+    application.check()
+    clients = [process.node for process in application.processes]
+
+    old[0].shut_down()
+    drill = copy_of(cluster, old[0])
+    netns.cut([drill.node], [machine.node for machine in cluster.start().machines])
+    drill.run("recover")
+    drill.start().put(b"drill")
+    heal(drill, *cluster.machines)
+    drill.wait_for_log(IN_CONFLICT)
+    cluster.check(allow_conflicts=True)
+    application.check()
+    drill.power_off()
+
+    recover(cluster, survivor, old)
+    netns.cut(clients, [machine.node for machine in old])
+    application.check()
+    cluster.start()
+    old[0].keys()
+    heal(*cluster.machines, *application.processes)
+    for machine in old:
+        membership.ends(machine, membership.REMOVED)
+        machine.stop()
+        machine.run("reset")
+    cluster.start().check(allow_conflicts=True)
+    application.check()

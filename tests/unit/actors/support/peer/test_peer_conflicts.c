@@ -279,6 +279,40 @@ TEST(an_ancestor_keeps_a_write_since_the_fork_although_one_clock_is_ahead)
     }
 }
 
+TEST(a_restarted_ancestor_does_not_yield_until_it_has_applied_the_end_of_its_log)
+{
+    enum { FORK_MS = 100000000 };
+    for (unsigned bits = 0; bits < 4; bits++) {
+        bool is_later = bits & 1;
+        bool is_write = bits & 2;
+        uint64_t now_ms = FORK_MS + 60000;
+        core_test_t test = start("123", "", ROOT, 0);
+        peer_cfg_t *cfg = &((peer_t *)test.core)->cfg;
+        cfg->clock = (wall_clock_t){.read_ms = read_clock_ms, .context = &now_ms};
+        cfg->unsettled_ms = is_later ? FORK_MS + 1000 : FORK_MS - 1000;
+        msg_t *msg = msg_new(MSG_APPLIED);
+        msg->u.applied.is_catching_up = true;
+        core_test_send(&test, ACTOR_APPLIER, &msg);
+        sender_t survivor = sender("3", CHILD);
+        survivor.claim.route = QUORAL__PEER_CLAIM__ROUTE__NAMED;
+        survivor.claim.tracks_writes = true;
+        survivor.claim.written_in = CHILD;
+        survivor.claim.began_ms = FORK_MS;
+        survivor.claim.age_ms = now_ms - FORK_MS;
+        hear(&test, survivor, 5);
+        assert_int_equal(seen.stored, is_later ? CONFLICT_NONE : CONFLICT_REMOVED);
+        if (is_later) {
+            msg = msg_new(MSG_APPLIED);
+            msg->u.applied.use = (history_use_t){
+                .id = ROOT, .written_in = ROOT, .written_ms = is_write ? cfg->unsettled_ms : 1};
+            core_test_send(&test, ACTOR_APPLIER, &msg);
+            hear(&test, survivor, 5);
+            assert_int_equal(seen.stored, is_write ? CONFLICT_NONE : CONFLICT_REMOVED);
+        }
+        core_test_end(&test);
+    }
+}
+
 TEST(a_used_copy_yields_only_to_an_original_that_still_has_its_address)
 {
     core_test_t test = start("1", "", CHILD, ME);
