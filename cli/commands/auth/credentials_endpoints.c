@@ -132,9 +132,14 @@ static char *await_members(cli_t *cli, size_t target, Etcdserverpb__MemberListRe
     return error;
 }
 
+/* Which of the two lists omit a member that is down or has not joined yet. */
+typedef struct {
+    bool client, native;
+} omissions_t;
+
 /* Replicas come and go, so they are stored only in place of missing voters. */
-static void use_members(cli_t *cli, const Etcdserverpb__MemberListResponse *members, size_t target,
-                        credentials_file_t *file)
+static omissions_t use_members(cli_t *cli, const Etcdserverpb__MemberListResponse *members,
+                               size_t target, credentials_file_t *file)
 {
     Quoral__EndpointsResponse *stored = fetch_stored(cli);
     strings_t urls = {0};
@@ -175,12 +180,15 @@ static void use_members(cli_t *cli, const Etcdserverpb__MemberListResponse *memb
     file->endpoints = file->endpoints ? file->endpoints : join(urls.items, urls.n);
     file->native_endpoints =
         file->native_endpoints ? file->native_endpoints : join(natives.items, natives.n);
+    omissions_t omits = {.client = urls.n < target,
+                         .native = natives.n < target || natives.n < urls.n};
     strings_deinit(&urls);
     strings_deinit(&natives);
     quoral__endpoints_response__free_unpacked(stored, NULL);
+    return omits;
 }
 
-int credentials_find_endpoints(cli_t *cli, credentials_file_t *file)
+static int find_lists(cli_t *cli, credentials_file_t *file, omissions_t *omits)
 {
     Etcdserverpb__MemberListResponse *members = NULL;
     char *error = read_flags(cli, file);
@@ -190,10 +198,15 @@ int credentials_find_endpoints(cli_t *cli, credentials_file_t *file)
     size_t target = fetch_target(cli);
     error = await_members(cli, target, &members);
     if (!error) {
-        use_members(cli, members, target, file);
+        *omits = use_members(cli, members, target, file);
         etcdserverpb__member_list_response__free_unpacked(members, NULL);
     }
     return cli_report(cli, EXIT_ERROR, error);
+}
+
+int credentials_find_endpoints(cli_t *cli, credentials_file_t *file)
+{
+    return find_lists(cli, file, &(omissions_t){0});
 }
 
 /* ---- from the file that is replaced ---- */
@@ -217,7 +230,8 @@ static bool is_listed(const char *list, slice_t endpoint)
 
 /* A list of both members and other addresses is out of date. Any other list may have been chosen: some of the members,
  * or a load balancer. */
-static void renew_list(const cli_t *cli, const char *flag, const char *old, char **current_p)
+static void renew_list(const cli_t *cli, const char *flag, const char *old, bool is_partial,
+                       char **current_p)
 {
     if (!old || flags_changed(&cli->flags, flag)) {
         return;
@@ -228,12 +242,17 @@ static void renew_list(const cli_t *cli, const char *flag, const char *old, char
     for (const char *rest = old; *current_p && endpoint_list_next(&rest, &entry);) {
         *(is_listed(*current_p, entry) ? &has_members : &has_others) = true;
     }
-    if (has_members && has_others) {
+    if (has_members && has_others && !is_partial) {
         (void)fprintf(cli->err, "Replacing the outdated addresses %s; --%s overrides this\n", old,
                       flag);
         return;
     }
-    if (has_others) {
+    if (has_members && has_others) {
+        (void)fprintf(
+            cli->err,
+            "Keeping %s instead, because the missing members may return; --%s overrides this\n",
+            old, flag);
+    } else if (has_others) {
         (void)fprintf(cli->err,
                       "Warning: the file keeps %s, which no member advertises; if the members have "
                       "moved, add --%s=%s\n",
@@ -245,10 +264,11 @@ static void renew_list(const cli_t *cli, const char *flag, const char *old, char
 
 int credentials_renew_endpoints(cli_t *cli, const credentials_file_t *old, credentials_file_t *file)
 {
-    int code = credentials_find_endpoints(cli, file);
+    omissions_t omits = {0};
+    int code = find_lists(cli, file, &omits);
     if (code == EXIT_DONE) {
-        renew_list(cli, "advertise-endpoints", old->endpoints, &file->endpoints);
-        renew_list(cli, "advertise-native-endpoints", old->native_endpoints,
+        renew_list(cli, "advertise-endpoints", old->endpoints, omits.client, &file->endpoints);
+        renew_list(cli, "advertise-native-endpoints", old->native_endpoints, omits.native,
                    &file->native_endpoints);
     }
     return code;
