@@ -2,6 +2,7 @@
 
 #include <arpa/inet.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "base/xalloc.h"
 #include "cli/environment.h"
@@ -76,12 +77,25 @@ static void apply_native_default(cli_t *cli, bool has_flag, bool overrides_file)
     }
 }
 
+/* Returns whether the command uses only the ZeroMQ port, and the user has chosen the addresses. */
+static bool has_native_endpoints(cli_t *cli)
+{
+    const cli_flag_t *flag =
+        flags_find(&cli->flags, "native-endpoints", strlen("native-endpoints"));
+    bool may_ask_health = flags_find(&cli->flags, "health", strlen("health")) &&
+                          (flags_changed(&cli->flags, "health") || isatty(fileno(cli->out)));
+    return flag && !may_ask_health &&
+           (flag->changed || environment_get(cli->env, NATIVE_ENDPOINTS_VARIABLE));
+}
+
 int endpoints_apply_defaults(cli_t *cli)
 {
     cli_flag_t *flag = flags_find(&cli->flags, "endpoints", strlen("endpoints"));
     const char *variable = environment_get(cli->env, "QUORAL_ENDPOINTS");
     char *local = NULL;
-    int code = flag->changed || variable ? EXIT_DONE : local_member_endpoints(cli, &local);
+    int code = flag->changed || variable
+                   ? EXIT_DONE
+                   : local_member_endpoints(cli, has_native_endpoints(cli), &local);
     const char *value = variable ? variable : local ? local : cli->credentials.endpoints;
     bool has_ctl_variable = environment_value(cli->env, "ENDPOINTS")[0] != '\0';
     if (has_ctl_variable && variable && !flags_is(flag, variable)) {

@@ -2,6 +2,7 @@
 
 #include <arpa/inet.h>
 #include <ifaddrs.h>
+#include <inttypes.h>
 #include <net/if.h>
 #include <stdlib.h>
 #include <string.h>
@@ -17,6 +18,8 @@
 #include "net/local_address_shell.h"
 #include "net/wait_reason_shell.h"
 
+enum { QUICK_SEARCH_MS = 200, RETRY_MS = 100 };
+
 typedef struct {
     cli_t *cli;
     int64_t timeout_ms;
@@ -24,6 +27,10 @@ typedef struct {
     grpc_client_t *client;   /* of the local member, if it answers */
     char *endpoint;          /* likewise */
     bool knows_members;
+    bool is_slow;        /* a process on this machine has not answered in time */
+    bool is_waiting;     /* a local member has not opened its client port yet */
+    bool is_applying;    /* it waits to be admitted to a cluster with `cluster_id` */
+    uint64_t cluster_id; /* at the file's addresses, or 0 */
 } local_search_t;
 
 /* ---- the member on this machine ---- */
@@ -63,12 +70,12 @@ static void list_candidates(const strings_t *ports, strings_t *list)
 }
 
 /* The TLS handshake proves that the server has this secret. */
-static void find_member(local_search_t *self)
+static void find_member(local_search_t *self, int64_t timeout_ms)
 {
     strings_t candidates = {0};
     list_candidates(&self->ports, &candidates);
     /* Only a process that accepts connections and does not answer uses up this time. */
-    int64_t left_ms = self->timeout_ms;
+    int64_t left_ms = timeout_ms;
     int64_t end_ms = cli_now_ms() + left_ms;
     for (size_t i = 0; i < candidates.n && !self->client && left_ms > 0; i++) {
         leader_state_t state = {0};
@@ -86,22 +93,25 @@ static void find_member(local_search_t *self)
         grpc_status_deinit(&status);
         left_ms = end_ms - cli_now_ms();
     }
+    self->is_slow = !self->client && left_ms <= 0;
     strings_deinit(&candidates);
 }
 
-static void note_waiting(void *is_waiting, slice_t reason)
+/* A member that has applied to a cluster starts its reason with that cluster's ID (server/joining/joiner_apply.c). */
+static void note_waiting(void *context, slice_t reason)
 {
-    (void)reason;
-    *(bool *)is_waiting = true;
+    local_search_t *self = context;
+    char *start = xasprintf("join a cluster: cluster %" PRIx64 " ", self->cluster_id);
+    self->is_waiting = true;
+    self->is_applying |= memmem(reason.data, reason.len, start, strlen(start)) != NULL;
+    free(start);
 }
 
-static bool has_waiting_member(const local_search_t *self)
+static void find_waiting_member(local_search_t *self)
 {
-    bool is_waiting = false;
-    for (size_t i = 0; i < self->ports.n; i++) {
-        wait_reason_query(self->ports.items[i], note_waiting, &is_waiting);
+    for (size_t i = 0; i < self->ports.n && !self->client; i++) {
+        wait_reason_query(self->ports.items[i], note_waiting, self);
     }
-    return is_waiting;
 }
 
 /* The package's standalone member has no secret, and does not count. */
@@ -211,11 +221,12 @@ static bool has_own_address(char *const *urls, size_t count, int64_t end_ms)
 }
 
 /* Needs evidence: the cluster answers, is not the local member's, and has no member on this machine. */
-static bool is_other_cluster(const local_search_t *self)
+static bool is_other_cluster(local_search_t *self)
 {
     grpc_client_t *client = product_connect_any(
         &self->cli->tls, (const char *const *)self->stored.items, self->stored.n, self->timeout_ms);
     char *theirs = client ? identify(self, client) : NULL;
+    self->cluster_id = theirs ? strtoull(theirs, NULL, 10) : 0;
     char *ours = theirs && self->client ? identify(self, self->client) : NULL;
     Etcdserverpb__MemberListResponse *list =
         theirs && !(ours && strcmp(ours, theirs) == 0) ? list_members(self, client) : NULL;
@@ -232,15 +243,42 @@ static bool is_other_cluster(const local_search_t *self)
     return is_other;
 }
 
-/* A stopped member may have been retired, so it causes only a warning. */
-static int check_stored(const local_search_t *self)
+static bool has_member(const local_search_t *self)
+{
+    return self->client || self->is_waiting || self->is_slow || has_configured_member(self->cli);
+}
+
+static bool is_pending(const local_search_t *self)
+{
+    return !self->client && !self->is_applying && (self->is_waiting || self->is_slow);
+}
+
+/* Gives a member that is starting or slow time to show that it belongs to the cluster. */
+static bool remains_other_cluster(local_search_t *self)
+{
+    if (!is_pending(self)) {
+        return true;
+    }
+    int64_t end_ms = cli_now_ms() + self->timeout_ms;
+    while (is_pending(self) && cli_now_ms() < end_ms) {
+        (void)poll(NULL, 0, RETRY_MS);
+        find_member(self, self->timeout_ms);
+        find_waiting_member(self);
+    }
+    /* A cluster that has stopped answering leaves the earlier result in place. */
+    return has_member(self) && (is_other_cluster(self) || self->cluster_id == 0);
+}
+
+/* A stopped member may have been retired, so it causes only a warning. So does one that applies to this cluster ID,
+ * which a forced copy has too. */
+static int check_stored(local_search_t *self)
 {
     cli_t *cli = self->cli;
-    bool is_running = self->client || has_waiting_member(self);
-    if (!(is_running || has_configured_member(cli)) || !is_other_cluster(self)) {
+    find_waiting_member(self);
+    if (!has_member(self) || !is_other_cluster(self) || !remains_other_cluster(self)) {
         return EXIT_DONE;
     }
-    if (is_running) {
+    if (self->client || (self->is_waiting && !self->is_applying)) {
         return cli_fail(cli, EXIT_BAD_CONNECTION,
                         "the credentials file leads to a cluster that this machine's member does "
                         "not belong to, so nothing was done. Choose this member with "
@@ -250,12 +288,13 @@ static int check_stored(const local_search_t *self)
     }
     (void)fprintf(cli->err,
                   "Warning: this command goes to the cluster at %s, which has no member on this "
-                  "machine; the member that is configured here does not answer\n",
-                  cli->credentials.endpoints);
+                  "machine; the member that is configured here %s\n",
+                  cli->credentials.endpoints,
+                  self->is_applying ? "is waiting to join" : "does not answer");
     return EXIT_DONE;
 }
 
-int local_member_endpoints(cli_t *cli, char **endpoints_p)
+int local_member_endpoints(cli_t *cli, bool has_native_endpoints, char **endpoints_p)
 {
     const credentials_file_t *file = &cli->credentials;
     bool verifies_secret = cli->tls.name && !flags_bool(&cli->flags, "insecure-skip-tls-verify");
@@ -269,12 +308,13 @@ int local_member_endpoints(cli_t *cli, char **endpoints_p)
     strings_add(&self.stored, file->endpoints);
     endpoints_normalize(&self.stored);
     endpoints_list_ports(&self.stored, &self.ports);
-    bool lists_this_machine = has_own_address(self.stored.items, self.stored.n, 0);
-    if (is_secret || !lists_this_machine) {
-        find_member(&self);
+    bool needs_check =
+        !has_native_endpoints && !has_own_address(self.stored.items, self.stored.n, 0);
+    if (is_secret || needs_check) {
+        find_member(&self, is_secret ? self.timeout_ms : QUICK_SEARCH_MS);
     }
     *endpoints_p = is_secret && self.client ? list_voters(&self) : NULL;
-    int code = *endpoints_p || lists_this_machine ? EXIT_DONE : check_stored(&self);
+    int code = *endpoints_p || !needs_check ? EXIT_DONE : check_stored(&self);
     if (is_secret && self.client && !*endpoints_p) {
         *endpoints_p = xasprintf("%s,%s", self.endpoint, file->endpoints);
     }

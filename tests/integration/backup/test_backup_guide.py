@@ -3,11 +3,14 @@
 import json
 import os
 import pathlib
+import signal
+import subprocess
 
 import pytest
 
 from harness import manual, netns, support
 from harness.cluster import TIMING
+from harness.machines import MachineCluster, Site
 
 PAGE = os.path.join(support.ROOT, "docs", "guides", "backup.md")
 FOUNDERS = ",".join(netns.PREFIX + number for number in "123")
@@ -110,5 +113,31 @@ def test_commands_on_a_spare_machine_do_not_reach_production(network, build, dir
         assert "so nothing was done" in put(machine, credentials)
     assert put(serving, "cluster.secret").strip() == "OK"
     assert reader.run("quoralctl --credentials=root.creds get k").split() == ["k", "added"]
+    reader.run("%s quoralctl --credentials=root.creds service list --native-endpoints=%s1:2381"
+               % (serving.enter, netns.PREFIX))
     serving.run("systemctl stop quorald")
     assert "which has no member on this machine" in put(serving, "cluster.secret")
+
+
+@pytest.mark.hunt
+def test_commands_work_beside_a_member_that_hangs_or_waits_to_join(network, build, directory):
+    def put(machine, credentials):  # a command that uses up its dial timeout fails the test
+        return subprocess.run(
+            ["nsenter", "--net=/proc/%d/fd/%d" % (os.getpid(), machine.node.namespace), site.build.ctl, "put", "k", "v",
+             "--dial-timeout=1h", "--credentials=%s" % (keys / credentials)],
+            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=support.PATIENCE_S, check=True).stdout
+
+    site = Site(network, build, directory)
+    keys = site.new_path("keys")
+    cluster = MachineCluster(site, "a", 1, keys)
+    subprocess.run([site.build.utl, "init", *cluster.join, "--dir=%s" % keys], check=True)
+    added = cluster.add("added")
+    cluster.start().check()
+    namesake = cluster.add("added").start()
+    namesake.wait_for_log("has the same name")
+    for credentials in "root.creds", "cluster.secret":
+        assert put(namesake, credentials).endswith("is waiting to join\nOK\n")
+    namesake.power_off()
+    added.process.send_signal(signal.SIGSTOP)
+    assert put(added, "root.creds") == "OK\n"
+    added.resume()
