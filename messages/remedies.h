@@ -20,7 +20,7 @@
 /* For a member that was dropped by a forced recovery, and may have the only copy of some writes. */
 #define REMOVED_BY_FORCE_REMEDY                                                                    \
     REMOVED_MEMBER                                                                                 \
-    ", or dropped by --force-new-cluster; move its data directory aside before you "               \
+    ", or dropped by --force-new-cluster or `quorald recover`; run `quorald reset` before you "    \
     "add it again. It may have writes that the cluster lacks: "                                    \
     "see \"Resolve a conflict\" in the recovery guide"
 

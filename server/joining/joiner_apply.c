@@ -263,6 +263,17 @@ static bool has_lost_data(const joiner_t *self, const joiner_contact_t *view, ui
     return is_lost && has_ever_run(self, cluster_id, id);
 }
 
+/* Returns the URL of a restored member that waits to start its cluster, or NULL. */
+static const char *find_restored(const joiner_t *self)
+{
+    for (size_t i = 0; i < self->contact_count; i++) {
+        if (self->contacts[i].reply && self->contacts[i].reply->is_restored) {
+            return self->contacts[i].url;
+        }
+    }
+    return NULL;
+}
+
 static void wait_for_leader(joiner_t *self, const joiner_contact_t *view)
 {
     size_t voters = 0;
@@ -276,6 +287,15 @@ static void wait_for_leader(joiner_t *self, const joiner_contact_t *view)
         joiner_wait(self, xasprintf("the restored member of cluster %" PRIx64 " has lost its data "
                                     "before the cluster could serve; restore the backup again",
                                     view->reply->cluster_id));
+        return;
+    }
+    const char *restored = voters - lost <= voters / 2 ? find_restored(self) : NULL;
+    if (restored) { /* a recovery would keep the data that the backup is meant to replace */
+        joiner_wait(self,
+                    xasprintf("%s was restored from a backup, but %s still has the previous data; "
+                              "to use the backup, stop the latter, run `quorald reset` there, "
+                              "and start it again",
+                              restored, view->url));
         return;
     }
     if (voters - lost <= voters / 2) {

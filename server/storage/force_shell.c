@@ -102,6 +102,12 @@ char *force_check_others_stopped(const node_join_cfg_t *cfg, const wal_recovered
                 "still has its data, start this member as usual. Otherwise, stop all members, and "
                 "recover only one",
                 urls[i]);
+        } else if (!error && !found[i].member_id && found[i].is_rejected) {
+            error = xasprintf(
+                "a member may be running at %s, so nothing was changed: %s. Run this command with "
+                "the secret, certificates or keys that the cluster uses. If that address belongs "
+                "to another cluster, block it until this command has finished",
+                urls[i], found[i].why);
         }
         free(found[i].why);
     }

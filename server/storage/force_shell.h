@@ -25,6 +25,6 @@ char *force_flag_record(force_flag_t *self, const metrics_t *election)
     __attribute__((warn_unused_result));
 void force_flag_deinit(force_flag_t *self);
 
-/* For `quorald recover`: asks the other members, and fails if any of them answers. */
+/* For `quorald recover`: asks the other members, and fails if any of them answers or rejects the credentials. */
 char *force_check_others_stopped(const node_join_cfg_t *cfg, const wal_recovered_t *log)
     __attribute__((warn_unused_result));

@@ -85,6 +85,7 @@ static void read_monitor(contact_t *self)
         self->has_failed = true; /* every other event ends an attempt */
         if (handshakes_explain(event, value, HANDSHAKES_CLIENT, self->env->curve != NULL, &why)) {
             self->refusal = why;
+            self->has_wrong_keys |= event != ZMQ_EVENT_HANDSHAKE_FAILED_NO_DETAIL;
         }
     }
 }
@@ -109,10 +110,23 @@ peer_msg_t *contact_receive(contact_t *self, peer_header_t *header)
     return msg;
 }
 
+static char *relay_error(const contact_t *self)
+{
+    return self->env->relay ? tls_relay_last_error(self->env->relay, self->url, self->address)
+                            : NULL;
+}
+
+bool contact_is_rejected(const contact_t *self)
+{
+    char *error = relay_error(self);
+    bool is_rejected = self->has_wrong_keys || (error && strstr(error, "certificate"));
+    free(error);
+    return is_rejected;
+}
+
 static char *known_reason(const contact_t *self)
 {
-    char *why =
-        self->env->relay ? tls_relay_last_error(self->env->relay, self->url, self->address) : NULL;
+    char *why = relay_error(self);
     if (why || self->refusal) {
         return why ? why : xstrdup(self->refusal);
     }

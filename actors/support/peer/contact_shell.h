@@ -19,6 +19,7 @@ typedef struct {
     zsock_t *monitor;
     bool has_failed; /* at least one attempt to connect has failed */
     bool was_connected;
+    bool has_wrong_keys; /* the other side has answered, and the CURVE settings do not match */
     const char *refusal; /* why, if CURVE was the reason */
 } contact_t;
 
@@ -35,5 +36,8 @@ bool contact_send(contact_t *self, uint64_t sender, const peer_msg_t *msg);
  * socket is not readable, because it also reads the monitor. */
 peer_msg_t *contact_receive(contact_t *self, peer_header_t *header);
 
+/* Returns whether a process has answered, but one side has rejected the other's certificate or key. A connection that
+ * merely closes does not count, because a proxy for a stopped member does that too. */
+bool contact_is_rejected(const contact_t *self);
 /* Sets why[i] to the reason why contacts[i] does not answer. The caller frees the texts. Blocks for up to a second. */
 void contact_explain(const contact_t *const *contacts, size_t count, char **why);

@@ -363,5 +363,8 @@ void peer_join_look(const join_question_t *question, join_found_t *found)
                                            .member_id = answer->member_id}
                           : (join_found_t){.why = why[i]};
     }
+    for (size_t i = 0; i < round.count; i++) {
+        found[round.asked[i].url_index].is_rejected |= contact_is_rejected(&round.asked[i].contact);
+    }
     end_round(&round);
 }

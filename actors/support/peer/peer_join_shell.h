@@ -41,6 +41,7 @@ void join_answer_deinit(join_answer_t *self);
 typedef struct {
     uint64_t cluster_id, member_id; /* of the member that answers there; 0 = none does */
     char *why;                      /* then: why not, yours */
+    bool is_rejected;               /* as in contact_is_rejected, at any of its addresses */
 } join_found_t;
 /* Who is there? One for each URL, at most LIMIT_JOIN_URLS. */
 void peer_join_look(const join_question_t *question, join_found_t *found);

@@ -12,6 +12,8 @@ from backup.test_quorald_restore import run
 from harness import membership, released, support
 from harness.client import rpc
 from harness.cluster import BRISK
+from harness.secret_cluster import read_credentials
+from security.test_curve import curve_cluster
 
 LOCK_LEASE, SHARED_LEASE, DATA_LEASE = 0xa, 0xb, 0xc
 KEYS = {b"lock/a": LOCK_LEASE, b"instance": SHARED_LEASE, b"other/a": DATA_LEASE, b"plain/0": 0,
@@ -68,6 +70,37 @@ def test_recovery_ends_locks_once_and_only_while_all_members_are_stopped(new_clu
     cluster.wait_for_voters("m0", "m1", "m2")
     for member in cluster.members:
         check_only_locks_have_ended(cluster, member)
+
+
+@pytest.mark.hunt
+@pytest.mark.parametrize("credentials", ["secret", "curve"])
+def test_recovery_refuses_while_members_reject_its_credentials(new_cluster, build, directory, credentials):
+    if credentials == "secret":
+        cluster = new_cluster(secret=True, join=True, timing=BRISK)
+        subprocess.run([build.utl, "init", "--dir=" + directory], check=True)
+        wrong = [*cluster.members[0].extra, "--secret=%s/cluster.secret" % directory]
+    else:
+        cluster, _ = curve_cluster(build, directory)
+        cluster.start().leader()
+        wrong = cluster.members[0].plain
+    member = cluster.members[0]
+    membership.kill(cluster, member)
+    member.extra = wrong
+    before = log_of(member)
+    assert "a member may be running at" in run(member, "recover", code=1)
+    assert log_of(member) == before
+
+
+@pytest.mark.hunt
+def test_renewed_credentials_keep_the_members_that_have_yet_to_rejoin(new_cluster):
+    cluster = new_cluster(secret=True, join=True, timing=BRISK)
+    before = read_credentials(cluster.create("app"))
+    membership.kill(cluster, *cluster.members)
+    run(cluster.members[0], "recover")
+    cluster.members[0].start()
+    after = read_credentials(cluster.create("app", "--replace", "--command-timeout=5s"))
+    for name in "endpoints", "native_endpoints":
+        assert after[name] == before[name] and len(after[name]) == 3
 
 
 def test_recovery_refuses_a_conflict_a_leftover_flag_and_a_missing_directory(member):
@@ -146,3 +179,19 @@ def test_a_recovery_that_is_killed_at_any_sync_can_be_repeated(new_cluster, dire
         check_only_locks_have_ended(cluster, survivor.start())
         cluster.wipe(survivor)
         shutil.copytree(original, survivor.data_dir)
+
+
+@pytest.mark.hunt
+def test_members_advise_a_reset_instead_of_a_recovery_during_a_restore(new_cluster, build, directory):
+    cluster = new_cluster(secret=True, join=True, timing=BRISK)
+    restored, empty, forgotten = cluster.members
+    subprocess.run([build.ctl, "--credentials=" + cluster.secret, "--endpoints=" + restored.url, "snapshot", "save",
+                    directory + "/backup.db"], check=True)
+    membership.kill(cluster, *cluster.members)
+    run(restored, "restore", directory + "/backup.db")
+    run(empty, "reset")
+    for member in forgotten, restored, empty:
+        member.start(wait=False)
+        member.wait_for_log("found no leader" if member is forgotten else "waiting to form")
+    for member in empty, forgotten:
+        member.wait_for_log(forgotten.peer_url + " still has the previous data")
