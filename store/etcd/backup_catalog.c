@@ -120,6 +120,24 @@ time_text_t catalog_next_folder(const catalog_chain_t *newest, uint64_t now_ms)
     return format_time(is_behind ? last_ms + 1 : now_ms, true);
 }
 
+static bool is_before(moment_t a, moment_t b)
+{
+    return a.revision < b.revision || (a.revision == b.revision && a.time_ms < b.time_ms);
+}
+
+/* A follower whose disk was rolled back uploads some numbers again. The first of its new files, which ends at *fork,
+ * replaces all the files that it has forgotten. */
+static void add_listed(catalog_chain_t *chain, catalog_file_t file, moment_t *fork)
+{
+    catalog_file_t *last = chain->count ? &chain->files[chain->count - 1] : NULL;
+    if (last && last->number == file.number) {
+        *last = is_before(last->end, file.end) ? file : *last;
+        *fork = last->end;
+    } else if (!is_before(file.end, *fork)) {
+        catalog_chain_add(chain, file);
+    }
+}
+
 // NOLINTNEXTLINE(misc-no-recursion): the depth is at most 2
 static char *read_folder(catalog_t *self, const char *parent, const char *path, int depth)
 {
@@ -132,10 +150,11 @@ static char *read_folder(catalog_t *self, const char *parent, const char *path, 
         return error;
     }
     catalog_chain_t chain = {0};
+    moment_t fork = {0};
     for (size_t i = 0; !error && i < count; i++) {
         catalog_file_t file;
         if (catalog_file_parse(names[i], &file)) {
-            catalog_chain_add(&chain, file);
+            add_listed(&chain, file, &fork);
         } else if (depth < 2 &&
                    (is_folder(names[i], "history-") || is_folder(names[i], "chain-"))) {
             char *inner = xasprintf("%s/%s", path, names[i]);

@@ -41,10 +41,10 @@ char *backup_list_history(catalog_t *catalog, const char *path)
         return NULL;
     }
     buf_t text = {0};
-    buf_printf(
-        &text,
-        "%s has several histories, as after a restore or recovery. Pass one of them instead:",
-        path);
+    buf_printf(&text,
+               "%s has several histories, as after a restore, a recovery or a new follower. Pass "
+               "one of them instead:",
+               path);
     for (size_t i = 0; i < catalog->count; i++) {
         moment_t end = end_of(&catalog->chains[i]);
         if (!catalog_successor(catalog, i)) {
@@ -58,21 +58,24 @@ char *backup_list_history(catalog_t *catalog, const char *path)
 char *backup_load_chain(backup_chain_t *chain, const catalog_chain_t *listed, moment_t at)
 {
     char *error = NULL;
-    for (size_t i = 0; !error && i < listed->count; i++) {
+    /* Searches from the end, because a clock that was ahead has left later times in earlier files. */
+    size_t last = listed->count - 1;
+    while (last > 0 && compare(listed->files[last].end, at) >= 0 &&
+           compare(listed->files[last - 1].end, at) >= 0) {
+        last--;
+    }
+    for (size_t i = 0; !error && i <= last; i++) {
         const catalog_file_t *file = &listed->files[i];
         char *path = catalog_file_path(listed->path, file);
         error = file->number > i ? xasprintf("the file %s/%05zu-* is missing", listed->path, i)
                 : i == 0         ? backup_chain_open(chain, path, true)
-                                 : backup_chain_add(chain, path, compare(file->end, at) > 0);
+                         : backup_chain_add(chain, path, i == last && compare(file->end, at) > 0);
         if (!error && (chain->last.revision != file->end.revision ||
                        chain->last.time_ms != file->end.time_ms)) {
             error = xasprintf("%s does not contain what its name says", path);
         }
         free(path);
-        backup_chain_progress(chain, "Checked", i + 1, listed->count);
-        if (compare(file->end, at) >= 0) {
-            break;
-        }
+        backup_chain_progress(chain, "Checked", i + 1, last + 1);
     }
     return error;
 }
@@ -156,11 +159,13 @@ static size_t find_furthest(const catalog_t *catalog, size_t count)
     return best;
 }
 
-/* Between two chains, the later one's snapshot may still have the history, unless no key has changed anyway. */
+/* Between two chains, the later one's snapshot may still have the history, unless no key has changed anyway. A
+ * snapshot that ends at the wanted revision may be days later, and lack the values that the revision replaced. */
 static size_t choose_chain(const catalog_t *catalog, moment_t at)
 {
     size_t begun = catalog->count;
-    while (begun > 0 && compare(catalog->chains[begun - 1].files->end, at) > 0) {
+    while (begun > 0 &&
+           compare(catalog->chains[begun - 1].files->end, at) >= (at.revision ? 0 : 1)) {
         begun--;
     }
     size_t best = find_furthest(catalog, begun);
@@ -175,11 +180,16 @@ static char *open_chain(backup_reader_t *self, const catalog_t *catalog, moment_
     size_t index = choose_chain(catalog, at);
     char *error = backup_load_chain(&self->chain, &catalog->chains[index], at);
     uint64_t usable_ms = self->chain.last.time_ms;
-    /* An earlier chain may reach the moment too, or come closer to it. */
-    while (error && index-- > 0 && end_of(&catalog->chains[index]).time_ms > usable_ms) {
+    /* Another chain may reach the moment too, or come closer to it. */
+    for (size_t i = catalog->count; error && i-- > 0;) {
+        const catalog_chain_t *listed = &catalog->chains[i];
+        if (i == index || compare(listed->files->end, at) > 0 ||
+            end_of(listed).time_ms <= usable_ms) {
+            continue;
+        }
         backup_chain_close(&self->chain);
-        char *other = backup_load_chain(&self->chain, &catalog->chains[index], at);
-        if (!other && compare(end_of(&catalog->chains[index]), at) >= 0) {
+        char *other = backup_load_chain(&self->chain, listed, at);
+        if (!other && compare(end_of(listed), at) >= 0) {
             free(error);
             return NULL;
         }

@@ -18,13 +18,18 @@
 
 enum { UPLOAD_MS = 60000, UPLOAD_BYTES_PER_MS = 100, RETRY_MS = 500, RETRY_MAX_MS = 30000 };
 
+uint64_t archive_now_ms(void)
+{
+    return clock_unix_us() / 1000;
+}
+
 void archive_log(const archive_t *self, const char *format, ...)
 {
     va_list args;
     va_start(args, format);
     char *text = xvasprintf(format, args);
     va_end(args);
-    (void)fprintf(self->cli->err, "%s %s\n", moment_time(clock_unix_us() / 1000).text, text);
+    (void)fprintf(self->cli->err, "%s %s\n", moment_time(archive_now_ms()).text, text);
     free(text);
 }
 
@@ -38,7 +43,7 @@ int64_t archive_backoff_ms(int64_t ms, int failures, int64_t max_ms)
 
 static uint32_t command_checksum(const archive_t *self)
 {
-    return crc32c(0, self->command, strlen(self->command));
+    return self->command ? crc32c(0, self->command, strlen(self->command)) : 0;
 }
 
 static void read_uploaded(const archive_t *self, archive_chain_t *chain)
@@ -49,14 +54,30 @@ static void read_uploaded(const archive_t *self, archive_chain_t *chain)
     char *path = xasprintf("%s/" UPLOADED, chain->listed.path);
     (void)io_read_file(io_posix(), path, text, sizeof text - 1, 0,
                        &len); /* without it, all are uploaded again */
-    size_t next = !self->command                                       ? SIZE_MAX
-                  : strtoul(text, &rest, 10) == command_checksum(self) ? strtoul(rest, NULL, 10)
-                                                                       : 0;
+    bool is_same_command = strtoul(text, &rest, 10) == command_checksum(self);
+    size_t next = strtoul(rest, NULL, 10);
+    chain->is_original = len > 0;
+    next = !self->command ? SIZE_MAX : is_same_command ? next : 0;
     while (chain->uploaded < chain->listed.count &&
            chain->listed.files[chain->uploaded].number < next) {
         chain->uploaded++;
     }
     free(path);
+}
+
+/* After a failure, the next run uploads some files again, or starts a new chain. */
+static void write_uploaded(const archive_t *self, const archive_chain_t *chain, size_t next)
+{
+    char *error = NULL;
+    char *text = xasprintf("%" PRIu32 " %zu\n", command_checksum(self), next);
+    (void)dir_replace_file(io_posix(), chain->listed.path, UPLOADED, slice_str(text), &error);
+    free(error);
+    free(text);
+}
+
+moment_t archive_uploaded(const archive_chain_t *chain)
+{
+    return chain && chain->uploaded ? chain->listed.files[chain->uploaded - 1].end : (moment_t){0};
 }
 
 /* Takes `error`. */
@@ -73,10 +94,7 @@ static void end_upload(const archive_t *self, archive_chain_t *chain, char *erro
         if (chain->failures || file->number == 0) {
             archive_log(self, "uploaded %s", path);
         }
-        char *text = xasprintf("%" PRIu32 " %zu\n", command_checksum(self), file->number + 1);
-        /* After a failure, the next run uploads some files again. */
-        (void)dir_replace_file(io_posix(), chain->listed.path, UPLOADED, slice_str(text), &error);
-        free(text);
+        write_uploaded(self, chain, file->number + 1);
         chain->uploaded++;
         chain->due_ms = chain->failures = 0;
     }
@@ -90,7 +108,7 @@ static void start_upload(const archive_t *self, archive_chain_t *chain)
     char *path = catalog_file_path(chain->listed.path, &chain->listed.files[chain->uploaded]);
     char *variables[] = {xasprintf("FILE=%s", path),
                          xasprintf("NAME=%s", path + strlen(self->path) + 1)};
-    char *script = xasprintf("exec </dev/null; %s", self->command);
+    char *script = xstrdup(self->command);
     char *argv[] = {(char[]){"/bin/sh"}, (char[]){"-ec"}, script, NULL};
     struct stat info = {0};
     sigset_t none;
@@ -193,8 +211,8 @@ char *archive_add(archive_t *self, archive_chain_t **chain_p, bool is_new_histor
     const catalog_chain_t *listed = *chain_p ? &(*chain_p)->listed : &fresh;
     char *error = NULL;
     if (!*chain_p) {
-        time_text_t now = catalog_next_folder(self->newest ? &self->newest->listed : NULL,
-                                              clock_unix_us() / 1000);
+        time_text_t now =
+            catalog_next_folder(self->newest ? &self->newest->listed : NULL, archive_now_ms());
         fresh.history = is_new_history ? xasprintf("%s/history-%s", self->path, now.text)
                                        : xstrdup(self->newest->listed.history);
         fresh.path = xasprintf("%s/chain-%s", fresh.history, now.text);
@@ -213,7 +231,10 @@ char *archive_add(archive_t *self, archive_chain_t **chain_p, bool is_new_histor
         catalog_chain_deinit(&fresh);
         return error;
     }
-    *chain_p = *chain_p ? *chain_p : push_chain(self, fresh);
+    if (!*chain_p) {
+        *chain_p = push_chain(self, fresh);
+        write_uploaded(self, *chain_p, 0);
+    }
     catalog_chain_add(&(*chain_p)->listed, file);
     (*chain_p)->uploaded += !self->command;
     return NULL;
@@ -226,6 +247,7 @@ void archive_prune(archive_t *self, uint64_t time_ms)
         const catalog_file_t *first = kept->listed.files;
         if (chain->is_open || chain->upload || first->number != 0 ||
             first->end.time_ms >= time_ms ||
+            chain->listed.files[chain->listed.count - 1].end.time_ms >= time_ms ||
             strcmp(chain->listed.history, kept->listed.history) != 0) {
             kept = kept->older;
             continue;

@@ -8,10 +8,11 @@
 typedef struct archive_chain {
     struct archive_chain *older;
     catalog_chain_t listed;
-    bool is_open;    /* a copier appends to it */
-    size_t uploaded; /* how many of its files */
-    pid_t upload;    /* the command that uploads the next one, or 0 */
-    int64_t due_ms;  /* when to kill that command, or to start it */
+    bool is_open;     /* a copier appends to it */
+    bool is_original; /* not a download, whose follower may still be running */
+    size_t uploaded;  /* how many of its files */
+    pid_t upload;     /* the command that uploads the next one, or 0 */
+    int64_t due_ms;   /* when to kill that command, or to start it */
     int failures;
 } archive_chain_t;
 
@@ -32,9 +33,13 @@ char *archive_add(archive_t *self, archive_chain_t **chain_p, bool is_new_histor
                   const description_t *about);
 /* Starts and reaps uploads, without waiting. */
 void archive_upload(archive_t *self);
+/* Returns the end of the chain's last uploaded file, or zeros. `chain` may be NULL. */
+moment_t archive_uploaded(const archive_chain_t *chain);
 /* Deletes the chains that no moment since `time_ms` needs. The newest of each history therefore stays. */
 void archive_prune(archive_t *self, uint64_t time_ms);
 
+/* Returns this machine's Unix time. */
+uint64_t archive_now_ms(void);
 /* Prints a line that starts with the time. */
 void archive_log(const archive_t *self, const char *format, ...)
     __attribute__((format(printf, 2, 3)));

@@ -5,7 +5,7 @@
 #include <signal.h>
 #include <stdlib.h>
 
-#include "base/time/clock_shell.h"
+#include "base/time/deadline.h"
 #include "base/time/time_units.h"
 #include "base/xalloc.h"
 #include "cli/commands/backup/copier.h"
@@ -73,19 +73,26 @@ static void report(follower_t *self)
     self->report_due_ms = cli_now_ms() + self->interval_ms;
 }
 
+/* Returns the age of the chain's snapshot. After the clock has gone back, a date in the future counts as old too. */
+static int64_t chain_age_ms(const copier_t *copier)
+{
+    return copier->chain
+               ? llabs((int64_t)(copier->last.time_ms - copier->chain->listed.files->end.time_ms))
+               : 0;
+}
+
 /* Even an idle cluster gets new chains, because the bucket's rules delete old files. */
 static void rotate(follower_t *self)
 {
     copier_t *newer = self->newer;
     copier_t *older = self->older;
-    if (older->chain && ((newer->chain && copier_copied_ms(newer) > copier_copied_ms(older)) ||
+    int64_t revision = archive_uploaded(newer->chain).revision;
+    if (older->chain && ((revision && revision >= archive_uploaded(older->chain).revision) ||
                          older->chain->listed.count >= CHAIN_FILES_MAX)) {
         copier_stop(older);
     }
-    if (newer->chain &&
-        ((!older->chain && newer->last.time_ms >= newer->chain->listed.files->end.time_ms +
-                                                      (uint64_t)self->full_interval_ms) ||
-         newer->chain->listed.count >= CHAIN_FILES_MAX / 2)) {
+    if (newer->chain && ((!older->chain && chain_age_ms(newer) >= self->full_interval_ms) ||
+                         newer->chain->listed.count >= CHAIN_FILES_MAX / 2)) {
         copier_stop(older);
         older->last = newer->last;
         self->newer = older;
@@ -98,15 +105,18 @@ static int step(follower_t *self)
     int code = copier_step(self->newer);
     code = code || !self->older->chain ? code : copier_step(self->older);
     archive_upload(&self->archive);
-    uint64_t newer_ms = copier_copied_ms(self->newer);
-    uint64_t older_ms = copier_copied_ms(self->older);
+    /* If new snapshots keep failing, the bucket's rules delete the one that the old chain needs. */
+    bool is_expired = chain_age_ms(self->older) > self->keep_ms + self->full_interval_ms;
+    uint64_t newer_ms = self->newer->copied_ms;
+    uint64_t older_ms = is_expired ? 0 : self->older->copied_ms;
     uint64_t copied_ms = newer_ms > older_ms ? newer_ms : older_ms;
     if ((copied_ms && copied_ms != self->copied_ms) || cli_now_ms() >= self->report_due_ms) {
         self->copied_ms = copied_ms ? copied_ms : self->copied_ms;
         report(self);
     }
     rotate(self);
-    int64_t oldest_ms = (int64_t)(clock_unix_us() / US_PER_MS) - self->keep_ms;
+    int64_t oldest_ms =
+        (int64_t)earlier(archive_now_ms(), self->newer->last.time_ms) - self->keep_ms;
     archive_prune(&self->archive, oldest_ms > 0 ? (uint64_t)oldest_ms : 0);
     return code;
 }

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "cli/login.h"
 #include "cli/streams.h"
@@ -27,6 +28,7 @@ static void close_chain(copier_t *self)
         self->chain->is_open = false;
     }
     self->chain = NULL;
+    self->awaited = self->stored_ms = self->awaited_ms = self->copied_ms = 0;
     row_map_deinit(&self->state);
 }
 
@@ -44,11 +46,13 @@ void copier_resume(copier_t *self)
         self->last = files.last;
         if (error) {
             archive_log(self->archive, "Warning: %s; starting a new chain", error);
-        } else if (chain == newest) {
+        } else if (chain == newest && chain->is_original) {
             archive_log(self->archive, "continuing %s after revision %" PRId64, chain->listed.path,
                         self->last.revision);
             self->chain = chain;
             chain->is_open = true;
+            self->stored_ms = earlier(archive_uploaded(chain).time_ms, archive_now_ms());
+            self->awaited_ms = self->stored_ms;
             self->state = files.state;
             files.state = (row_map_t){0};
             memcpy(self->hash, files.hash.data, sizeof self->hash);
@@ -56,15 +60,6 @@ void copier_resume(copier_t *self)
         free(error);
         backup_chain_close(&files);
     }
-}
-
-uint64_t copier_copied_ms(const copier_t *self)
-{
-    const archive_chain_t *chain = self->chain;
-    return !chain || chain->uploaded == 0 ? 0
-           : chain->uploaded == chain->listed.count
-               ? self->last.time_ms
-               : chain->listed.files[chain->uploaded - 1].end.time_ms;
 }
 
 /* ---- storing a response ---- */
@@ -164,7 +159,11 @@ static char *store_increment(copier_t *self, const bolt_t *file, const descripti
                    &changed);
     if (!error && (changed.count || about->revision > self->last.revision ||
                    about->history != self->last.history)) {
-        error = write_increment(self, file, about, &changed);
+        /* If the member's clock is ahead, its time would make --at stop at too early a file. */
+        description_t dated = *about;
+        dated.time_ms = earlier(about->time_ms, self->asked_ms);
+        dated.time_ms = dated.time_ms > about->revision_ms ? dated.time_ms : about->revision_ms;
+        error = write_increment(self, file, &dated, &changed);
     }
     for (size_t i = 0; !error && i < changed.count; i++) {
         error = backup_state_update(&self->state, &changed.rows[i]);
@@ -245,6 +244,7 @@ static void begin_call(copier_t *self)
     request.after = self->chain ? self->last.revision : 0;
     request.leases_digest = self->chain ? self->last.leases_digest : 0;
     self->is_calling = true;
+    self->asked_ms = archive_now_ms();
     self->began_ms = self->heard_ms = cli_now_ms();
     self->save = (save_t){.is_own_file = !self->chain};
     save_begin(&self->save);
@@ -254,7 +254,10 @@ static void begin_call(copier_t *self)
         return;
     }
     /* Taking turns would meet a sick member again and again, or alternate between two clusters in conflict. */
-    (self->failures ? grpc_client_move_on : grpc_client_stay)(self->client);
+    if (self->failures == 0) {
+        grpc_client_stay(self->client);
+    }
+    grpc_client_move_on(self->client); /* dials the others, so that a retry can use one at once */
     self->stream = streams_start(self->client, &request.base,
                                  (grpc_stream_cfg_t){.path = "/quoral.Native/Backup",
                                                      .timeout_ms = GRPC_NO_TIMEOUT,
@@ -309,6 +312,12 @@ static int retry_later(copier_t *self, char *error)
 int copier_step(copier_t *self)
 {
     int64_t now_ms = cli_now_ms();
+    if (self->chain && self->chain->uploaded >= self->awaited) {
+        self->awaited = self->chain->listed.count;
+        self->copied_ms =
+            self->chain->uploaded == self->awaited ? self->stored_ms : self->awaited_ms;
+        self->awaited_ms = self->stored_ms;
+    }
     if (!self->is_calling && now_ms >= self->due_ms) {
         begin_call(self);
     }
@@ -331,6 +340,7 @@ int copier_step(copier_t *self)
         free(self->warning);
         self->warning = NULL;
         self->failures = self->aborted = 0;
+        self->stored_ms = earlier(self->last.time_ms, self->asked_ms);
         self->due_ms = self->chain ? self->began_ms + self->interval_ms : self->full_due_ms;
     }
     grpc_status_deinit(&self->status);

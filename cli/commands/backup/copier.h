@@ -18,7 +18,13 @@ typedef struct {
     uint8_t hash[BACKUP_HASH_BYTES]; /* of the chain's last file */
     row_map_t state;                 /* likewise */
 
+    /* Times before which all writes are in the chain, in its first `awaited` files, and at the destination; or 0. Each
+     * is the earlier of the member's clock and this machine's, because a time in the future would hide a failure. */
+    uint64_t stored_ms, awaited_ms, copied_ms;
+    size_t awaited;
+
     bool is_calling;
+    uint64_t asked_ms;     /* began_ms as a Unix time */
     grpc_stream_t *stream; /* NULL once the call has ended with `status` */
     grpc_status_t status;
     save_t save;
@@ -27,12 +33,10 @@ typedef struct {
     char *warning;         /* the last one that was printed */
 } copier_t;
 
-/* Continues the archive's newest chain, if that is intact. */
+/* Continues the archive's newest chain, if that is intact and was written here. */
 void copier_resume(copier_t *self);
 /* Starts or completes a call. Closes the chain if the cluster cannot continue it. Returns 0, or prints an error that
  * retrying cannot mend and returns an exit code. */
 int copier_step(copier_t *self);
 /* Cancels the call and closes the chain. The copier can be used again. */
 void copier_stop(copier_t *self);
-/* Returns the time before which all writes have reached the destination through this chain, or 0. */
-uint64_t copier_copied_ms(const copier_t *self);

@@ -36,11 +36,12 @@ class World:
         self.numbers = itertools.count()
         support.wait_until("the cluster has a history", lambda: self.overview().get("history"))
 
-    def follow(self, *flags):
+    def follow(self, *flags, **environment):
+        endpoints = ",".join(member.url for member in self.cluster.members)
         self.follower = Program("sh", "-c", 'exec "$@" 2>&1', "follower", self.build.ctl, "backup", "follow",
-                                str(self.local), "--interval=100ms", "--endpoints=" + self.member.url,
+                                str(self.local), "--interval=100ms", "--endpoints=" + endpoints,
                                 "--upload=" + UPLOAD.format(self.top, self.bucket.name), *flags,
-                                **self.cluster.environment())
+                                **(self.cluster.environment() | environment))
         return self.follower
 
     def stop(self):
@@ -54,6 +55,10 @@ class World:
 
     def overview(self):
         return json.loads(self.ctl("endpoint", "overview", "-wjson"))["members"][0]
+
+    def copied_ms(self):
+        members = json.loads(self.ctl("endpoint", "overview", "-wjson"))["members"]
+        return max(member.get("copied_ms", 0) for member in members)
 
     def copy(self, key, value, to=None, **fields):
         """Puts a key, and waits for its file. Returns the revision."""
