@@ -52,7 +52,7 @@ static char *list_all(const cli_t *cli, const char *path)
         error = xasprintf("%s %s", path,
                           is_intact
                               ? "has no files of `quoralctl backup follow`"
-                              : "has missing or damaged files; --at can restore the listed times");
+                              : "has missing or damaged files; --at can restore only listed times");
     }
     catalog_deinit(&catalog);
     return error;

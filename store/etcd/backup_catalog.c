@@ -56,9 +56,12 @@ static const char *parse_time(const char *text, const char *format, uint64_t *ti
 char *moment_parse(const char *text, moment_t *out)
 {
     *out = (moment_t){0};
+    if (strcmp(text, "latest") == 0) {
+        return NULL;
+    }
     bool is_number = go_parse_int(text, 10, &out->revision) == NULL;
     const char *rest = is_number ? NULL : parse_time(text, PEOPLE_FORMAT, &out->time_ms);
-    return out->revision > 0 || (rest && !*rest) || strcmp(text, "latest") == 0
+    return out->revision > 0 || (rest && !*rest)
                ? NULL
                : xstrdup("--at takes a revision, or a time with its zone, such as "
                          "2027-01-05T14:03:00Z or 2027-01-05T15:03:00+01:00");

@@ -211,16 +211,25 @@ char *backup_reader_open(backup_reader_t *self, const char *path, moment_t at)
     bool is_directory = backup_is_directory(path);
     char *error = is_directory ? backup_list_history(&catalog, path)
                                : backup_chain_open(&self->chain, path, self->needs_hash);
+    moment_t end = {.time_ms = self->chain.last.time_ms};
     if (!error && catalog.count) {
-        self->newest = end_of(&catalog.chains[find_furthest(&catalog, catalog.count)]).revision;
+        end = end_of(&catalog.chains[find_furthest(&catalog, catalog.count)]);
+        self->newest = end.revision;
         error = open_chain(self, &catalog, at);
     }
     catalog_deinit(&catalog);
     error = error ? error : find_revision(self, at);
+    /* An idle cluster writes no file, so it looks like an outdated download. Only the user can tell them apart. */
+    if (!error && at.time_ms > end.time_ms && at.time_ms > self->chain.last.time_ms) {
+        return xasprintf("the backup ends at %s, before the requested time. Get a newer copy, or "
+                         "omit --at if nothing changed in between",
+                         moment_time(end.time_ms).text);
+    }
     if (!error && self->chain.progress && (is_directory || at.time_ms)) {
         (void)fprintf(self->chain.progress,
-                      "Using the backup up to revision %" PRId64 ", which was copied at %s.\n",
-                      self->revision, moment_time(self->chain.last.time_ms).text);
+                      "Using the backup up to revision %" PRId64 ", which was %s at %s.\n",
+                      self->revision, at.time_ms ? "current" : "copied",
+                      moment_time(at.time_ms ? at.time_ms : self->chain.last.time_ms).text);
     }
     return error;
 }

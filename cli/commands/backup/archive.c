@@ -1,19 +1,16 @@
 #include "cli/commands/backup/archive.h"
 
 #include <errno.h>
-#include <inttypes.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 
-#include "base/encoding/crc32c.h"
 #include "base/time/clock_shell.h"
 #include "base/xalloc.h"
 #include "cli/exec.h"
 #include "store/io/dir.h"
 
-/* Holds a checksum of the upload command, and the number of the next file. A new command may have a new destination,
- * where increments would be useless without the files before them. */
+/* Holds the number of the chain's next file to upload. */
 #define UPLOADED ".uploaded"
 
 enum { UPLOAD_MS = 60000, UPLOAD_BYTES_PER_MS = 100, RETRY_MS = 500, RETRY_MAX_MS = 30000 };
@@ -41,38 +38,19 @@ int64_t archive_backoff_ms(int64_t ms, int failures, int64_t max_ms)
 
 /* ---- uploads ---- */
 
-static uint32_t command_checksum(const archive_t *self)
-{
-    return self->command ? crc32c(0, self->command, strlen(self->command)) : 0;
-}
-
 static void read_uploaded(const archive_t *self, archive_chain_t *chain)
 {
     char text[64] = "";
-    char *rest = NULL;
     size_t len = 0;
     char *path = xasprintf("%s/" UPLOADED, chain->listed.path);
     (void)io_read_file(io_posix(), path, text, sizeof text - 1, 0,
                        &len); /* without it, all are uploaded again */
-    bool is_same_command = strtoul(text, &rest, 10) == command_checksum(self);
-    size_t next = strtoul(rest, NULL, 10);
-    chain->is_original = len > 0;
-    next = !self->command ? SIZE_MAX : is_same_command ? next : 0;
+    size_t next = self->command ? strtoul(text, NULL, 10) : SIZE_MAX;
     while (chain->uploaded < chain->listed.count &&
            chain->listed.files[chain->uploaded].number < next) {
         chain->uploaded++;
     }
     free(path);
-}
-
-/* After a failure, the next run uploads some files again, or starts a new chain. */
-static void write_uploaded(const archive_t *self, const archive_chain_t *chain, size_t next)
-{
-    char *error = NULL;
-    char *text = xasprintf("%" PRIu32 " %zu\n", command_checksum(self), next);
-    (void)dir_replace_file(io_posix(), chain->listed.path, UPLOADED, slice_str(text), &error);
-    free(error);
-    free(text);
 }
 
 moment_t archive_uploaded(const archive_chain_t *chain)
@@ -94,7 +72,10 @@ static void end_upload(const archive_t *self, archive_chain_t *chain, char *erro
         if (chain->failures || file->number == 0) {
             archive_log(self, "uploaded %s", path);
         }
-        write_uploaded(self, chain, file->number + 1);
+        char *text = xasprintf("%zu\n", file->number + 1);
+        /* After a failure, the next run uploads some files again. */
+        (void)dir_replace_file(io_posix(), chain->listed.path, UPLOADED, slice_str(text), &error);
+        free(text);
         chain->uploaded++;
         chain->due_ms = chain->failures = 0;
     }
@@ -213,8 +194,9 @@ char *archive_add(archive_t *self, archive_chain_t **chain_p, bool is_new_histor
     if (!*chain_p) {
         time_text_t now =
             catalog_next_folder(self->newest ? &self->newest->listed : NULL, archive_now_ms());
-        fresh.history = is_new_history ? xasprintf("%s/history-%s", self->path, now.text)
-                                       : xstrdup(self->newest->listed.history);
+        fresh.history = is_new_history || !self->newest
+                            ? xasprintf("%s/history-%s", self->path, now.text)
+                            : xstrdup(self->newest->listed.history);
         fresh.path = xasprintf("%s/chain-%s", fresh.history, now.text);
         (void)dir_make_path(io_posix(), fresh.path, &error);
     }
@@ -231,10 +213,7 @@ char *archive_add(archive_t *self, archive_chain_t **chain_p, bool is_new_histor
         catalog_chain_deinit(&fresh);
         return error;
     }
-    if (!*chain_p) {
-        *chain_p = push_chain(self, fresh);
-        write_uploaded(self, *chain_p, 0);
-    }
+    *chain_p = *chain_p ? *chain_p : push_chain(self, fresh);
     catalog_chain_add(&(*chain_p)->listed, file);
     (*chain_p)->uploaded += !self->command;
     return NULL;

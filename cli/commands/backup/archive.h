@@ -8,11 +8,10 @@
 typedef struct archive_chain {
     struct archive_chain *older;
     catalog_chain_t listed;
-    bool is_open;     /* a copier appends to it */
-    bool is_original; /* not a download, whose follower may still be running */
-    size_t uploaded;  /* how many of its files */
-    pid_t upload;     /* the command that uploads the next one, or 0 */
-    int64_t due_ms;   /* when to kill that command, or to start it */
+    bool is_open;    /* a copier appends to it */
+    size_t uploaded; /* how many of its files */
+    pid_t upload;    /* the command that uploads the next one, or 0 */
+    int64_t due_ms;  /* when to kill that command, or to start it */
     int failures;
 } archive_chain_t;
 

@@ -81,18 +81,22 @@ static int64_t chain_age_ms(const copier_t *copier)
                : 0;
 }
 
-/* Even an idle cluster gets new chains, because the bucket's rules delete old files. */
+/* Even an idle cluster gets new chains, because the bucket's rules delete old files. A restart begins one too, after
+ * the first response, because the upload command may lead to a new destination, which lacks the earlier files. */
 static void rotate(follower_t *self)
 {
     copier_t *newer = self->newer;
     copier_t *older = self->older;
+    bool has_response = newer->asked_ms && !newer->is_calling && newer->failures == 0;
+    bool is_due = chain_age_ms(newer) >= self->full_interval_ms ||
+                  (newer->is_resumed && has_response && self->archive.command);
     int64_t revision = archive_uploaded(newer->chain).revision;
     if (older->chain && ((revision && revision >= archive_uploaded(older->chain).revision) ||
                          older->chain->listed.count >= CHAIN_FILES_MAX)) {
         copier_stop(older);
     }
-    if (newer->chain && ((!older->chain && chain_age_ms(newer) >= self->full_interval_ms) ||
-                         newer->chain->listed.count >= CHAIN_FILES_MAX / 2)) {
+    if (newer->chain &&
+        ((!older->chain && is_due) || newer->chain->listed.count >= CHAIN_FILES_MAX / 2)) {
         copier_stop(older);
         older->last = newer->last;
         self->newer = older;
@@ -191,7 +195,7 @@ static const command_t command_follow = {
     .summary = "Keeps a directory of incremental backups current, and uploads them",
     .text =
         "Copies every change to a directory until it is stopped, and runs the upload command for\n"
-        "each new file, in order. A changed command uploads all files again. Run it on another\n"
+        "each new file, in order. Restart it after changing the destination. Run it on another\n"
         "machine than the members, with the role root.\n\n"
         "  backup follow backups --upload 'rclone copyto \"$FILE\" \"safe:$NAME\"'",
     .flags = follow_flags,

@@ -18,6 +18,7 @@ enum {
     SILENCE_MS = 3000,
     FULL_SILENCE_MS = 60000,
     RETRY_MS = 250,
+    BACKLOG_DELAY_MAX_MS = 60000,
     ABORTED_RETRY_MAX_MS = 300000, /* a full disk must not make the cluster export in a loop */
     FULL_COPY_SPACING = 5 /* nor may frequent compaction: copies take at most a fifth of the time */
 };
@@ -28,6 +29,7 @@ static void close_chain(copier_t *self)
         self->chain->is_open = false;
     }
     self->chain = NULL;
+    self->is_resumed = false;
     self->awaited = self->stored_ms = self->awaited_ms = self->copied_ms = 0;
     row_map_deinit(&self->state);
 }
@@ -46,11 +48,11 @@ void copier_resume(copier_t *self)
         self->last = files.last;
         if (error) {
             archive_log(self->archive, "Warning: %s; starting a new chain", error);
-        } else if (chain == newest && chain->is_original) {
+        } else if (chain == newest && chain->uploaded) {
             archive_log(self->archive, "continuing %s after revision %" PRId64, chain->listed.path,
                         self->last.revision);
             self->chain = chain;
-            chain->is_open = true;
+            self->is_resumed = chain->is_open = true;
             self->stored_ms = earlier(archive_uploaded(chain).time_ms, archive_now_ms());
             self->awaited_ms = self->stored_ms;
             self->state = files.state;
@@ -318,7 +320,10 @@ int copier_step(copier_t *self)
             self->chain->uploaded == self->awaited ? self->stored_ms : self->awaited_ms;
         self->awaited_ms = self->stored_ms;
     }
-    if (!self->is_calling && now_ms >= self->due_ms) {
+    /* Each file costs a run of the upload command, so only fewer and larger files let a slow destination catch up. */
+    size_t waiting = self->chain ? self->chain->listed.count - self->chain->uploaded : 0;
+    uint64_t delay_ms = earlier(waiting * (uint64_t)self->interval_ms, BACKLOG_DELAY_MAX_MS);
+    if (!self->is_calling && now_ms >= self->due_ms + (int64_t)delay_ms) {
         begin_call(self);
     }
     int64_t limit_ms =

@@ -12,6 +12,7 @@ typedef struct {
     int64_t interval_ms;
 
     archive_chain_t *chain;
+    bool is_resumed; /* an earlier process has started it */
     /* Of the last response, also if it brought nothing new. Without a chain, it describes the history that the next
      * one is expected to continue, or is zero. */
     description_t last;
@@ -33,7 +34,7 @@ typedef struct {
     char *warning;         /* the last one that was printed */
 } copier_t;
 
-/* Continues the archive's newest chain, if that is intact and was written here. */
+/* Continues the archive's newest chain, if that is intact and was uploaded from here. */
 void copier_resume(copier_t *self);
 /* Starts or completes a call. Closes the chain if the cluster cannot continue it. Returns 0, or prints an error that
  * retrying cannot mend and returns an exit code. */

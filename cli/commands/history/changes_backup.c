@@ -15,6 +15,7 @@ typedef struct {
         previous; /* of each key: its KeyValue with `through`, and otherwise the length of its value */
     row_map_t selected; /* with `through`: the keys of that revision */
     bool is_covered;    /* the history is known to begin before since_ms */
+    uint64_t end_ms;    /* of the last chain that was read */
 } backup_changes_t;
 
 static Mvccpb__KeyValue message_of(const native_kv_t *kv)
@@ -107,6 +108,7 @@ static char *read_chain(backup_changes_t *self, const backup_chain_t *chain, FIL
                                             : backup_chain_rows(chain, ETCD_KEY, select_key, self);
     error = error ? error : backup_chain_rows(chain, ETCD_KEY, take_change, self);
     self->from = self->from <= chain->last.revision ? chain->last.revision + 1 : self->from;
+    self->end_ms = chain->last.time_ms;
     row_map_deinit(&self->previous);
     row_map_deinit(&self->selected);
     return error;
@@ -150,7 +152,9 @@ int changes_read_backup(cli_t *cli, const changes_query_t *wanted, const char *p
             cli_report(cli, EXIT_ERROR, error ? error : read_chain(&self, &backup.chain, cli->err));
         backup_chain_close(&backup.chain);
     }
-    if (code == EXIT_DONE && wanted->since_ms > CHANGES_ALL_TIME && !self.is_covered) {
+    if (self.end_ms && self.end_ms < wanted->since_ms) {
+        (void)fprintf(cli->err, "Warning: the backup ends at %s\n", moment_time(self.end_ms).text);
+    } else if (code == EXIT_DONE && wanted->since_ms > CHANGES_ALL_TIME && !self.is_covered) {
         (void)fflush(cli->out);
         (void)fputs("Warning: changes may be missing, because the backup's recorded times do not "
                     "go back that far\n",

@@ -181,9 +181,9 @@ static int run_restore(cli_t *cli, const strings_t *args)
     int64_t revision = flags_int(&cli->flags, "rev");
     if (args->n != 0 || !flags_changed(&cli->flags, "prefix") || revision < 0 ||
         (revision == 0 && backup[0] == 0)) {
-        return cli_fail(
-            cli, EXIT_BAD_ARGS,
-            "restore requires --prefix and either --rev or --from, and takes no arguments");
+        return cli_fail(cli, EXIT_BAD_ARGS,
+                        "restore requires --prefix and either --rev or --from (which --at needs), "
+                        "and takes no arguments");
     }
     moment_t at = {.revision = revision};
     char *error = !flags_changed(&cli->flags, "at") ? NULL

@@ -97,6 +97,7 @@ def test_keys_leases_and_users_are_restored_to_a_moment(world):
     cut = world.client.put("/a", "2", lease=world.client.grant(3000))
     world.ctl("user", "delete", "early")
     world.client.put("/a", "3")
+    (world.top / "hang").touch()
     world.follow().expect("continuing")
     last = world.copy("/b", "4")
     times = {int(line.split()[1]): line.split()[0] for line in world.log()}
@@ -109,6 +110,8 @@ def test_keys_leases_and_users_are_restored_to_a_moment(world):
         assert ("early" in users) == has_user
     assert "it ends at %d" % last in world.list("--at=%d" % (last + 1), code=1)
     assert "does not cover" in world.list("--at=2020-01-01T00:00:00Z", code=1)
+    assert "the backup ends at" in world.list("--at=2999-01-01T00:00:00Z", code=1)
+    assert "the backup ends at" in world.log("--from=%s" % world.bucket, "--since=1ms")[0]
 
 
 def test_a_compacted_change_is_found_and_reverted_alone(world):
@@ -170,10 +173,10 @@ def test_only_uploaded_copies_count_and_an_idle_cluster_causes_no_file(world):
     assert len(files(world.bucket)) == len(files(world.local)) == 2
 
     world.stop()
-    world.bucket = world.top / "another"
-    world.follow()
+    shutil.rmtree(world.bucket)  # the same command leads to another destination
+    world.follow().expect("uploaded")
     world.copy("k", "w")
-    assert "files: 3" in world.list()
+    assert "files: 2" in world.list()
 
 
 def test_increments_are_uploaded_while_the_next_snapshot_is(world):

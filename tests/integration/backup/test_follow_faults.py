@@ -4,7 +4,6 @@ import os
 import shutil
 import signal
 import time
-from datetime import datetime, timezone
 
 import pytest
 
@@ -29,23 +28,14 @@ def shifted_clock(build, link, seconds):
     return {"LD_PRELOAD": build.test_program("libpast_clock.so"), "CLOCK_SHIFT": str(link)}
 
 
-def start_second_chain(world):
-    """Leaves the follower running, with two chains in the bucket."""
-    world.stop()
-    (world.top / "hang").touch()
-    world.follow("--full-interval=1ms").expect("started")
-    world.stop()
-    (world.top / "hang").unlink()
-    world.follow().expect("uploaded")
-
-
 def test_the_last_change_before_a_compacted_snapshot_can_be_undone(new_world):
     world = new_world()
     world.client.put("k", "good")
     world.follow().expect("uploaded")
     bad = world.copy("k", "bad")
     world.client.compact(bad, physical=True)
-    start_second_chain(world)
+    world.stop()
+    world.follow().expect("uploaded")
     world.ctl("undo", "--from=%s" % world.bucket, str(bad))
     assert world.client.get("k") == b"good"
     files(world.bucket)[0].unlink()
@@ -56,6 +46,7 @@ def test_a_rolled_back_or_downloaded_directory_leaves_the_bucket_usable(new_worl
     world = new_world()
     world.follow().expect("uploaded")
     world.stop()
+    (world.top / "hang").touch()
     earlier = shutil.copytree(world.local, world.top / "earlier")
     world.follow()
     for value in "123":
@@ -74,9 +65,8 @@ def test_a_rolled_back_or_downloaded_directory_leaves_the_bucket_usable(new_worl
 def test_a_follower_whose_clock_is_ahead_prunes_nothing(build, new_world):
     world = new_world()
     world.follow().expect("uploaded")
-    start_second_chain(world)
     world.stop()
-    world.follow(**shifted_clock(build, world.top / "clock", 30 * DAY_S))
+    world.follow(**shifted_clock(build, world.top / "clock", 30 * DAY_S)).expect("uploaded")
     world.copy("k", "v")
     assert len(list(world.local.glob("*/*"))) == 2
 
@@ -95,7 +85,8 @@ def test_a_member_whose_clock_is_ahead_hides_neither_writes_nor_failed_uploads(b
     world.follow().expect("uploaded")
     world.copy("k", "1")
     revision = world.copy("k", "2")
-    assert "revision %d," % revision in world.list("--at=" + datetime.now(timezone.utc).isoformat())
+    at = world.log()[-1].split()[0]
+    assert "revision %d," % revision in world.list("--at=" + at)
     assert wait_until("the follower reports", lambda: max(world.copied_ms() - 1000, 0)) <= time.time() * 1000
 
 
@@ -111,6 +102,17 @@ def test_a_failed_upload_after_an_idle_time_keeps_the_reported_age(new_world):
     for _ in range(3):
         world.follower.expect("cannot upload")
     assert idle_ms < world.copied_ms() <= written_ms
+
+
+@pytest.mark.hunt
+def test_files_become_rarer_while_uploads_wait(new_world):
+    world = new_world()
+    (world.top / "fail").touch()
+    began = time.monotonic()
+    world.follow()
+    for number in range(8):
+        world.copy("k", str(number), to=world.local)
+    assert time.monotonic() - began > 0.1 * sum(range(8))
 
 
 @pytest.mark.hunt
