@@ -23,6 +23,7 @@ import time
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.dirname(os.path.dirname(HERE))
 sys.path.insert(0, os.path.join(ROOT, "tests", "integration"))
+import bench_backup  # noqa: E402  pylint: disable=wrong-import-position
 import bench_cluster  # noqa: E402  pylint: disable=wrong-import-position
 import bench_fanout  # noqa: E402  pylint: disable=wrong-import-position
 import bench_heartbeats  # noqa: E402  pylint: disable=wrong-import-position
@@ -86,7 +87,8 @@ GOALS = {
 # Goals for quorald's own value, whatever etcd's is.
 OWN_GOALS = {**bench_native.GOALS, **bench_noisy.GOALS, **bench_heartbeats.OWN_GOALS, **bench_registry.OWN_GOALS,
              **bench_slow_disk.OWN_GOALS, **bench_large.OWN_GOALS, **bench_secured_zeromq.OWN_GOALS,
-             **bench_fanout.OWN_GOALS, **bench_network.OWN_GOALS, **bench_sick_member.OWN_GOALS}
+             **bench_fanout.OWN_GOALS, **bench_network.OWN_GOALS, **bench_sick_member.OWN_GOALS,
+             **bench_backup.OWN_GOALS}
 
 
 def cpu_seconds(pid):
@@ -370,6 +372,7 @@ class Bench:
                       "heartbeats": lambda: bench_heartbeats.run(self), "registry": lambda: bench_registry.run(self),
                       "slow_disk": lambda: bench_slow_disk.run(self), "network": lambda: bench_network.run(self),
                       "sick_member": lambda: bench_sick_member.run(self), "startup": lambda: bench_startup.run(self),
+                      "backup": lambda: bench_backup.run(self),
                       "large": bench_large.LargeRows(self).run, "limited": bench_large.LimitedRows(self).run}
             for name, group in groups.items():
                 began = time.monotonic()
