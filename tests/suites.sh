@@ -191,6 +191,7 @@ cmd_test_extended() {
     step build compile release all ci_programs
     step build-released tests/released/build
     step build-frameworks tests/reference/frameworks/build
+    step build-s3 tests/reference/s3/build
     end_suite_if_failed
     in_idle_time compute_steps
     pytest_step integration release 'not smoke and not asan and not hunt'

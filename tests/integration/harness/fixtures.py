@@ -176,15 +176,28 @@ def quoral(monkeypatch):
     return importlib.import_module("quoral")
 
 
-@pytest.fixture
-def go():
-    """Builds the Go program in tests/reference/frameworks, and returns its path. List it before `network`."""
-    done = subprocess.run([os.path.join(support.ROOT, "tests", "reference", "frameworks", "build")],
+def _build_go(name):
+    done = subprocess.run([os.path.join(support.ROOT, "tests", "reference", name, "build")],
                           capture_output=True, text=True, check=False)
     if done.returncode == support.SKIPPED:
         support.missing(done.stderr.splitlines()[-1])
     assert done.returncode == 0, done.stderr
     return done.stdout.strip()
+
+
+@pytest.fixture
+def go():
+    """Builds the Go program in tests/reference/frameworks, and returns its path. List it before `network`."""
+    return _build_go("frameworks")
+
+
+@pytest.fixture
+def s3():
+    """Builds the S3 server in tests/reference/s3, and returns its path. List it before `network`."""
+    support.need_programs("rclone")
+    for name in [name for name in os.environ if name.startswith(("AWS_", "RCLONE_"))]:
+        del os.environ[name]  # rclone must use only the test's settings
+    return _build_go("s3")
 
 
 @pytest.fixture

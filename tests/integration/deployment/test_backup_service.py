@@ -1,0 +1,142 @@
+"""Runs the follower of docs/guides/continuous_backup.md under systemd and Compose, with rclone and an S3 server."""
+
+import json
+import pathlib
+import time
+
+import pytest
+
+from backup import continuous_guide as guide
+from deployment import debian_machine, docker_engine, test_archive
+from deployment.docker_engine import docker
+from deployment.test_compose_guide import SECRET, Reader, commands
+from deployment.test_packages import EXPOSURE_MAX, INSTALL
+from harness import support
+
+pytestmark = [pytest.mark.hunt, pytest.mark.long, pytest.mark.xdist_group("docker")]
+
+archive = test_archive.archive
+CTL = "quoralctl --command-timeout=%ds " % support.PATIENCE_S
+
+
+def put(ctl, value):
+    return json.loads(ctl("put -wjson key " + value))["header"]["revision"]
+
+
+@pytest.mark.parametrize("source", ["package", "archive"])
+def test_systemd_runs_the_follower(request, s3, archive, source):
+    def sh(script):
+        return machine.sh("cd /root; umask 077; export QUORAL_CREDENTIALS=root.creds\n" + script)
+
+    def ctl(arguments):
+        return sh(CTL + arguments)
+
+    def check_upload(download):
+        revision = put(ctl, "value")
+        guide.wait_for_upload(ctl)
+        sh("rm -rf backups; cp /etc/quoral-backup/rclone.conf .\n" + download)
+        sh("quoralutl backup list backups --at %d" % revision)
+
+    docker_engine.need_engine("the backup service")
+    files, install = [], "unpacked/install-service --no-server"
+    if source == "package":
+        files, install = request.getfixturevalue("packages"), INSTALL + "--reinstall ./quoral-client_*.deb"
+    project = docker_engine.new_project()
+    debian_machine.build(project, "rclone", "age")
+    machine = debian_machine.Machine(project, "backup", "--volume=%s:/s3:ro" % s3)
+    if not machine.booted:
+        support.skip("systemd does not run in a container here")
+    for file in (archive, *files):
+        docker("cp", str(file), machine.name + ":/root/")
+    sh("mkdir unpacked; tar -xf *.tar.gz -C unpacked --strip 1")
+    sh(install)
+    machine.equal("systemctl is-enabled quoral-backup || systemctl is-active quoral-backup quorald || true",
+                  "disabled\ninactive\ninactive")
+
+    sh("quoralutl init 127.0.0.1; systemd-run /s3 %s 127.0.0.1:9000; systemd-run -d -p Type=notify "
+       "unpacked/bin/quorald --join 127.0.0.1 --secret cluster.secret --data-dir data" % guide.BUCKET)
+    enable, command = guide.blocks("Start the service")
+    sh("\n".join([*guide.blocks("Prepare", "http://localhost:9000"), enable]))
+    check_upload(guide.blocks("Restore a cluster")[0])
+    main_pid = "systemctl show --value -p MainPID quoral-backup"
+    arguments = "xargs -0 </proc/$(%s)/cmdline" % main_pid
+    assert sh(arguments).endswith(command.replace(" '", "=").rstrip("'"))
+    sh("systemd-analyze security quoral-backup --threshold=%d" % (10 * EXPOSURE_MAX))
+
+    # An upgrade restarts the service, which then reads the new settings.
+    setting, download = guide.blocks("Encrypt with age instead")
+    recipient = sh("age-keygen -o key.txt").split()[-1]
+    machine.write("/etc/default/quoral-backup", setting.replace("RECIPIENT", recipient) + "\nFLAGS=--keep=720h\n")
+    sh(install)
+    machine.wait_until("the new destination has a snapshot",
+                       "rclone --config /root/rclone.conf ls s3:%s | grep db.age" % guide.BUCKET)
+    check_upload(download)
+    assert sh(arguments).endswith(" --keep=720h")
+    sh("kill -9 $(%s)" % main_pid)
+    check_upload(download)
+
+    ctl("credentials revoke backup")
+    machine.wait_until("the follower reports the revocation", "journalctl -u quoral-backup | grep -i revoked")
+
+
+def test_compose_runs_the_follower_and_restores_its_bucket(s3, build, compose, directory):
+    def ctl(arguments):
+        return docker("exec", container("quoral1"), *(CTL + arguments).split())
+
+    def container(service):
+        return docker("ps", "-q", "--filter=label=" + label, "--filter=label=com.docker.compose.service=" + service)
+
+    def type_block(block):
+        return reader.type("(set -e\n%s\n)" % block)
+
+    support.need_root("giving the configuration to user 2379")
+    docker_engine.ensure_base_image()
+    reader = Reader(build, compose, directory)
+    folder, label = reader.folder, "com.docker.compose.project=" + reader.folder.name
+    reader.follow(commands("Secure the cluster")[:2])
+    bucket = docker("run", "-d", "--label", label, "--network=%s_cluster" % folder.name, "--no-healthcheck",
+                    "--volume=%s:/s3:ro" % s3, folder.new, "/s3", guide.BUCKET, ":9000")
+    address = docker("inspect", "-f", "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}", bucket)
+    folder.write_environment(QUORAL_BACKUP_CONFIG=directory + "/etc/quoral-backup")
+    credential, start = guide.blocks("Use Compose", root=directory)
+    save_secret, restore_secret, *_ = commands(SECRET)
+    for block in credential, guide.blocks("Prepare", "http://%s:9000" % address, directory)[1], start, save_secret:
+        type_block(block)
+    guide.wait_for_upload(ctl)
+    first = put(ctl, "first")
+    guide.wait_for_upload(ctl)
+
+    docker("pause", bucket)
+    last, written_ms = put(ctl, "last"), time.time() * 1000
+    support.wait_until("the follower has the write", lambda: "-%d-" % last in docker(
+        "exec", container("backup"), "find", "/var/lib/quoral", "-name", "*.inc"), interval=0.5)
+    assert guide.copied_ms(ctl) < written_ms
+    docker("unpause", bucket)
+    guide.wait_for_upload(ctl)
+
+    type_block("cp ../etc/quoral-backup/rclone.conf .\n" + guide.blocks("Restore a cluster")[0])
+    reader.type("cp -r backups damaged")
+    max(pathlib.Path(folder.path).glob("damaged/*/*/*.inc")).write_bytes(b"")
+    started = ("inspect", "-f", "{{.State.StartedAt}} {{.State.Status}}", container("quoral1"))
+    before = docker(*started)
+    assert "last usable time" in reader.type("! ./quoral-compose restore damaged")
+    assert "does not cover" in reader.type("! ./quoral-compose restore backups --at 2020-01-01T00:00:00Z")
+    assert docker(*started) == before
+
+    image = docker("inspect", "-f", "{{.Config.Image}}", container("backup"))
+    reader.type("docker compose rm --stop --force && docker volume rm "
+                "%s_{quoral1,quoral2,quoral3,secret,backups,continuous-backup}" % folder.name)
+    docker("image", "rm", image)
+    reader.type(restore_secret)
+    for arguments, value in ("backups", "last"), ("--at %d backups/history-*/" % first, "first"):
+        reader.type("./quoral-compose restore " + arguments)
+        support.wait_until("the cluster serves", lambda: docker_engine.answers(
+            "docker", "exec", container("quoral1"), "quorald", "--health"), interval=0.5)
+        assert ctl("get key --print-value-only") == value
+        guide.wait_for_upload(ctl)
+    assert "restoring" not in reader.type("./quoral-compose backups")
+
+    docker_engine.extend_image(folder.name + ":newer", folder.new, "LABEL quoral.test=newer\n")
+    reader.type("./quoral-compose upgrade %s:newer" % folder.name)
+    assert docker("inspect", "-f", '{{index .Config.Labels "quoral.test"}}', container("backup")) == "newer"
+    guide.wait_for_upload(ctl)
