@@ -20,7 +20,8 @@ enum {
     PROBE_PAUSE_MS = 250,
     /* A stopping etcd closes its port, but renews leases on open streams for five seconds plus two election timeouts,
      * for each address that it listens on. With the default timeout, that is seven seconds each. */
-    DRAIN_MS = 30000
+    DRAIN_MS = 30000,
+    RETURN_MS = 30000 /* for a restarting member to respond again */
 };
 
 #define CONFIRM "; if etcd has stopped there, run this command again with --etcd-is-stopped"
@@ -210,8 +211,8 @@ static presence_t check_address(migrator_t *self, etcd_address_t *address, buf_t
         grpc_client_run(address->client, 0);
     }
     presence_t presence = probe(self, address, &self->etcd_tls, PROBE_MS, &reason);
-    if (presence ==
-        ETCD_UNKNOWN) { /* Quoral may have taken over the port, with other TLS settings */
+    if (presence == ETCD_UNKNOWN) {
+        /* Quoral may have taken over the port, with other TLS settings. */
         presence = probe(self, address, &self->cli->tls, PROBE_MS, &reason);
     }
     if (presence == ETCD_RUNNING) {
@@ -222,8 +223,8 @@ static presence_t check_address(migrator_t *self, etcd_address_t *address, buf_t
                    address->url);
         presence = ETCD_CONNECTED;
     } else if (presence == ETCD_UNKNOWN && !address->client && self->source->list) {
-        presence =
-            ETCD_GONE; /* it may never have been reachable from here, so check_members decides */
+        /* The address may never have been reachable from here, so check_members decides. */
+        presence = ETCD_GONE;
     } else if (presence == ETCD_UNKNOWN) {
         buf_printf(report, "\n  %s: %s" CONFIRM, address->url,
                    reason ? reason : "does not respond");
@@ -305,17 +306,24 @@ static bool check_members(const source_t *self, buf_t *report)
     return report->len == before;
 }
 
+/* Whether some member has no open stream, and was not seen to stop either. */
+static bool lacks_evidence(const source_t *self)
+{
+    buf_t ignored = {0};
+    bool is_lacking = !check_members(self, &ignored);
+    buf_deinit(&ignored);
+    return is_lacking;
+}
+
 /* Probes each address once. It waits for `timeout_ms` only while some member has no stream. */
 static void hold_members(migrator_t *self, int64_t timeout_ms)
 {
-    buf_t ignored = {0};
     for (size_t i = 0; i < self->source->count; i++) {
         char *reason = NULL;
         (void)probe(self, &self->source->addresses[i], &self->etcd_tls,
-                    check_members(self->source, &ignored) ? PROBE_MS : timeout_ms, &reason);
+                    lacks_evidence(self->source) ? timeout_ms : PROBE_MS, &reason);
         free(reason);
     }
-    buf_deinit(&ignored);
     list_members_if_running(self);
 }
 
@@ -360,13 +368,23 @@ static presence_t check_source(migrator_t *self, buf_t *report)
     return worst == ETCD_GONE && !check_members(self->source, report) ? ETCD_UNKNOWN : worst;
 }
 
-static void wait_for_etcd(migrator_t *self)
+/* Fails if only the operator can tell that etcd has stopped, so that a script does not wait forever. */
+static bool wait_for_etcd(migrator_t *self)
 {
     bool is_confirmed = flags_bool(&self->cli->flags, "etcd-is-stopped");
+    int64_t give_up_ms = cli_now_ms() + RETURN_MS;
     self->progress_at_ms = 0;
     for (int64_t end_ms = INT64_MAX; cli_now_ms() < end_ms; (void)poll(NULL, 0, PROBE_PAUSE_MS)) {
         buf_t report = {0};
         presence_t presence = check_source(self, &report);
+        if (is_confirmed || presence != ETCD_UNKNOWN || !lacks_evidence(self->source)) {
+            give_up_ms = cli_now_ms() + RETURN_MS;
+        } else if (cli_now_ms() >= give_up_ms) {
+            migrator_fail(self, "etcd does not respond, but this run has not seen it stop:%.*s",
+                          (int)report.len, (const char *)report.data);
+            buf_deinit(&report);
+            return false;
+        }
         if (presence > (is_confirmed ? ETCD_UNKNOWN : ETCD_GONE)) {
             end_ms = INT64_MAX;
         } else if (end_ms == INT64_MAX) {
@@ -385,6 +403,7 @@ static void wait_for_etcd(migrator_t *self)
         }
         buf_deinit(&report);
     }
+    return true;
 }
 
 bool migrator_finish(migrator_t *self)
@@ -398,17 +417,19 @@ bool migrator_finish(migrator_t *self)
         source_new(self, self->state->source_urls, self->state->n_source_urls);
         hold_members(self, PROBE_MS);
     }
-    fprintf(
-        self->cli->out,
-        "Switched at revision %" PRId64 ". Quoral accepts writes.\n"
-        "Point your clients to Quoral, and stop and disable etcd on every machine:\n"
-        "  systemctl disable --now etcd\n"
-        "etcd still serves old data and renews leases, so no lease expires until this command has\n"
-        "seen it stop. If you interrupt the command, run it again.\n",
-        self->state->revision);
+    fprintf(self->cli->out, "Switched at revision %" PRId64 ". Quoral accepts writes.\n",
+            self->state->revision);
+    if (!flags_bool(&self->cli->flags, "etcd-is-stopped")) {
+        fputs("Point your clients to Quoral, and stop and disable etcd on every machine:\n"
+              "  systemctl disable --now etcd\n"
+              "etcd still serves old data and renews leases, so no lease expires until this "
+              "command has\n"
+              "seen it stop. If you interrupt the command, run it again.\n"
+              "Add --etcd-is-stopped if you have stopped every etcd member by then.\n",
+              self->cli->out);
+    }
     fflush(self->cli->out);
-    wait_for_etcd(self);
-    if (!migrator_step(self, QUORAL__MIGRATION_STEP__FINISH, &request)) {
+    if (!wait_for_etcd(self) || !migrator_step(self, QUORAL__MIGRATION_STEP__FINISH, &request)) {
         return false;
     }
     self->etcd_condition = "Otherwise the migration is complete. Keep etcd disabled.";

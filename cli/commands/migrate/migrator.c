@@ -62,11 +62,13 @@ static const char *remedy(const side_t *side, bool is_etcd)
     if (is_token_error(status) || status->code == GRPC_PERMISSION_DENIED ||
         cli_is_error(status, API_AUTH_FAILED) || cli_is_error(status, API_USER_NOT_FOUND)) {
         return is_etcd ? "Pass --from-user NAME:PASSWORD for an etcd user with the root role."
-                       : "Pass --credentials or --user for a Quoral user with the root role. Once "
+                       : "Pass --credentials or --user for a Quoral user with the root role, "
+                         "or --from-user if both clusters have the same password. Once "
                          "they are copied, etcd's passwords replace Quoral's.";
     }
     if (!is_etcd && (status->code == GRPC_UNIMPLEMENTED || cli_is_error(status, API_NOT_CAPABLE))) {
-        return "--endpoints must name Quoral 0.19 or later, and --from must name etcd.";
+        return "QUORAL_ENDPOINTS or --endpoints must name Quoral 0.19 or later, and --from must "
+               "name etcd.";
     }
     if (!is_etcd && cli_is_error(status, API_NO_SPACE)) {
         return "Give Quoral more disk space or a higher quota, run `quoralctl alarm disarm` "
@@ -86,10 +88,12 @@ bool migrator_fail_call(migrator_t *self, const side_t *side)
     buf_t text = {0};
     buf_printf(&text, "%s %s%s", side->name,
                is_late ? "does not respond" : "reports: ", is_late ? "" : side->status.message);
-    for (size_t i = 0; is_late && i < grpc_client_endpoints(side->client); i++) {
+    for (size_t i = 0; i < grpc_client_endpoints(side->client); i++) {
         grpc_trouble_t trouble;
-        if (grpc_client_trouble(side->client, i, &trouble)) {
+        if (grpc_client_trouble(side->client, i, &trouble) && is_late) {
             buf_printf(&text, "\n  %s: %s", trouble.endpoint, trouble.reason);
+        } else if (side->status.code == GRPC_UNIMPLEMENTED) {
+            buf_printf(&text, "\n  endpoint: %s", trouble.endpoint);
         }
     }
     buf_printf(&text, "\n%s", remedy(side, side == &self->etcd));

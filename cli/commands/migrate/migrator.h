@@ -22,7 +22,8 @@ enum { AUTH_DIGEST_BYTES = 32, PROGRESS_MS = 5000 };
 /* Members that were reset would wait for a cluster instead of founding one. */
 #define MIGRATOR_START_OVER                                                                        \
     "stop ALL Quoral members, and only then start each with a new, empty --data-dir or "           \
-    "volume. A member that keeps running would give the old data back to the others."
+    "volume. A member that keeps running would give the old data back to the others. "             \
+    "If you had enabled authentication on Quoral, enable it again."
 
 /* etcd's members, and the connections that are held to them. */
 typedef struct source source_t;

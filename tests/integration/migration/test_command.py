@@ -211,11 +211,17 @@ def test_an_etcd_that_was_restored_during_the_copy_is_refused(move: Move, direct
 
 # ---- refusals ----
 
+def test_a_missing_or_wrong_shared_password_names_from_user(move: Move) -> None:
+    enable_authentication(Ctl(move.program, move.member))
+    for flags in [], ["--from-user=root:typo"]:
+        move.run(*flags).fails("Quoral reports", "--from-user")
+
+
 def test_wrong_arguments_are_refused_with_the_remedy(move: Move, new_member: NewServer, directory: str) -> None:
     etcd, member, closed = move.etcd.url, move.member.url, "127.0.0.1:%d" % support.free_ports(1)[0]
     quick = "--command-timeout=1s"
     for run, texts in [
-            (Run(move.program, member, etcd), ["--endpoints must name Quoral"]),
+            (Run(move.program, member, etcd), ["endpoint: " + etcd, "--endpoints must name Quoral"]),
             (Run(move.program, member, member), ["--from names a Quoral cluster"]),
             (Run(move.program, closed, member, quick), ["etcd does not respond", "connection refused", "--from"]),
             (Run(move.program, etcd, closed, quick), ["Quoral does not respond", "--endpoints"]),

@@ -25,6 +25,40 @@ def test_a_silent_etcd_counts_as_stopped_only_on_the_operators_word(move: Move) 
     move.run("--etcd-is-stopped").completes()
 
 
+@pytest.mark.hunt
+@pytest.mark.parametrize("etcd_program", ["reference"], indirect=True)
+def test_a_run_that_starts_after_etcd_has_stopped_fails_with_the_remedy(move: Move) -> None:
+    move.switch().kill()
+    move.etcd.kill()
+    move.run("--switch").fails("has not seen it stop", "again with --etcd-is-stopped", "No lease expires")
+    assert move.state().phase == native.SWITCHED
+    run = move.run("--switch", "--etcd-is-stopped")
+    run.completes()
+    assert "etcd still serves" not in run.text
+
+
+@pytest.mark.hunt
+@pytest.mark.parametrize("returns", [False, True], ids=["stays_down", "returns"])
+def test_a_member_is_down_during_the_switch(build: Any, etcd_program: str, new_cluster: NewServer,
+                                            new_member: NewServer, returns: bool) -> None:
+    members = new_cluster(binary=etcd_program, timing=BRISK).members
+    down, restarted, _ = members
+    down.terminate()
+    run = Run(build.ctl, ",".join(member.url for member in members), new_member().url, "--switch")
+    run.expect("^Switched at revision")
+    if returns:
+        restarted.kill()
+        restarted.start(wait=False)
+        down.start()
+        run.expect("(is still running[^W]*){3}")
+    for member in members[0 if returns else 1:]:
+        member.kill()
+    if returns:
+        run.sees_etcd_stop()
+    else:
+        run.needs_confirmation()
+
+
 def test_writes_that_etcd_accepts_after_the_switch_are_reported(move: Move) -> None:
     move.switch().kill()
     disarm(move.old)
