@@ -1,4 +1,4 @@
-"""etcd 3.5, 3.6 and 3.7 start from an ordinary snapshot of Quoral."""
+"""etcd 3.5, 3.6 and 3.7 start from an ordinary snapshot of Quoral, and can be migrated again."""
 
 import os
 from typing import Any
@@ -7,7 +7,7 @@ import pytest
 
 from harness import stores, support
 from harness.client import Client, Ctl
-from migration.runs import ONE_MEMBER, NewServer, contents, enable_authentication, write_history
+from migration.runs import ONE_MEMBER, Move, NewServer, contents, enable_authentication, write_history
 
 
 @pytest.mark.hunt
@@ -32,3 +32,10 @@ def test_etcd_starts_and_restarts_from_a_snapshot(build: Any, etcd_program: str,
     etcd.terminate()
     etcd.start()
     assert Client(etcd).put("next") == expected["revision"] + 1
+
+    # etcd keeps Quoral's own buckets, which describe the first snapshot and not what etcd has written since.
+    write_history(Client(etcd), "/later")
+    ctl("snapshot", "save", directory + "/later.db")
+    stores.run(build.utl, "snapshot", "restore", directory + "/later.db", "--data-dir", directory + "/quoral")
+    assert contents(Client(new_member(data_dir=directory + "/quoral"))) == contents(Client(etcd))
+    Move(build.ctl, etcd, new_member("--initial-cluster-token=again")).switch().kill()
