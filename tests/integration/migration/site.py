@@ -30,6 +30,8 @@ class Unit(support.Server):
     def __init__(self, machine, binary, name, flags):
         super().__init__(binary, machine.here("/var/lib/" + name), flags, "%s of %s" % (name, machine.name))
         self.machine, self.is_enabled, self.is_stopping = machine, True, False
+        self.environment_file = machine.directory / "etc/default" / name
+        self.environment_file.touch()
 
     def begin_to_stop(self):
         """Waits until etcd has closed its port. Under systemd, a start of quorald that is too early is repeated."""
@@ -48,14 +50,15 @@ class Unit(support.Server):
             self.process, self.is_stopping = None, False
 
     def command(self):
-        return self.machine.inside(self.binary, *self.extra)
+        variables = self.environment_file.read_text(encoding="utf-8").splitlines()
+        return self.machine.inside("env", *variables, self.binary, *self.extra)
 
 
 class Machine:
     def __init__(self, site, number):
         self.site, self.name, self.node = site, "m%d" % number, site.network.add_node()
         self.address, self.directory = self.node.address, site.directory / self.name
-        for path in ("etc/quoral", "var/lib", "var/backups/quoral", "root"):
+        for path in ("etc/default", "etc/quoral", "var/lib", "var/backups/quoral", "root"):
             (self.directory / path).mkdir(parents=True)
         url = "%s://%s:2379" % ("https" if site.has_tls else "http", self.address)
         own = "%s/%s/member" % (site.ca.parent, self.name)

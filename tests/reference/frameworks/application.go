@@ -126,7 +126,6 @@ func (l *ledger) watch(responses clientv3.WatchChan) {
 // writeUntilInput writes until the next line or the end of the input, and prints the longest time without an
 // acknowledged write. It needs a client without streams, because clientv3 also logs in whenever it reopens one.
 func (l *ledger) writeUntilInput(input *bufio.Scanner, client *clientv3.Client, perSecond int) {
-	defer client.Close()
 	running, stop := context.WithCancel(context.Background())
 	ticks := schedule(time.Second / time.Duration(perSecond))
 	var group sync.WaitGroup
@@ -156,8 +155,9 @@ func application(endpoint, caFile, writesPerSecond string) {
 
 	l := ledger{written: map[int64]string{}, watched: map[int64]string{}}
 	go l.watch(client.Watch(background, "/app/", clientv3.WithPrefix(), clientv3.WithRev(holder.Header().Revision)))
+	writer := connect(endpoint, caFile) // it keeps its token while the writers are stopped
 	for input, more := bufio.NewScanner(os.Stdin), true; more; more = input.Scan() {
-		l.writeUntilInput(input, connect(endpoint, caFile), must(strconv.Atoi(writesPerSecond)))
+		l.writeUntilInput(input, writer, must(strconv.Atoi(writesPerSecond)))
 	}
 
 	last := insist(func() (*clientv3.PutResponse, error) { return client.Put(background, "/app/last", "") })
