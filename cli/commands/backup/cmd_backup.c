@@ -32,7 +32,7 @@ typedef struct {
     grpc_client_t *clients[CLIENTS]; /* of the two copiers, and for reports */
     copier_t copiers[2], *newer, *older;
     int64_t interval_ms, full_interval_ms, keep_ms;
-    uint64_t copied_ms;
+    uint64_t copied_ms, copied_history;
     int64_t report_due_ms;
     grpc_status_t report_status;
 } follower_t;
@@ -64,6 +64,7 @@ static void report(follower_t *self)
     }
     Quoral__BackupCopiedRequest request = QUORAL__BACKUP_COPIED_REQUEST__INIT;
     request.time_ms = self->copied_ms;
+    request.history = self->copied_history;
     grpc_client_move_on(client);
     streams_start(client, &request.base,
                   (grpc_stream_cfg_t){.path = "/quoral.Native/BackupCopied",
@@ -115,7 +116,10 @@ static int step(follower_t *self)
     uint64_t older_ms = is_expired ? 0 : self->older->copied_ms;
     uint64_t copied_ms = newer_ms > older_ms ? newer_ms : older_ms;
     if ((copied_ms && copied_ms != self->copied_ms) || cli_now_ms() >= self->report_due_ms) {
-        self->copied_ms = copied_ms ? copied_ms : self->copied_ms;
+        if (copied_ms) {
+            self->copied_ms = copied_ms;
+            self->copied_history = (newer_ms > older_ms ? self->newer : self->older)->last.history;
+        }
         report(self);
     }
     rotate(self);

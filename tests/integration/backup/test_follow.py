@@ -217,6 +217,16 @@ def test_a_compaction_leaves_a_gap_and_an_empty_start_another_history(world):
     assert world.restored(source=min(world.local.glob("history-*"))).get("k") == b"after"
 
 
+def test_the_copy_of_another_history_does_not_count(world):
+    world.follow().expect("uploaded")
+    world.copy("k", "v")
+    (world.top / "fail").touch()
+    world.member.kill()
+    shutil.rmtree(world.member.data_dir)
+    world.member.start()
+    support.wait_until("nothing counts as copied", lambda: world.overview().get("copied_ms") == 1000)
+
+
 def test_a_key_whose_lease_has_ended_does_not_become_permanent(world):
     lease = world.client.grant(1000)
     world.client.put("/lock/a", lease=lease)

@@ -5,6 +5,7 @@
 #include "base/time/time_units.h"
 #include "base/wire.h"
 #include "messages/field_numbers.h"
+#include "messages/raft_log/history.h"
 #include "messages/version.h"
 
 static const char too_many[] = "quoral: this member is already sending the maximum number of "
@@ -95,7 +96,12 @@ void api_on_backup_copied(api_t *self, call_t *call, request_t *request)
     uint64_t time_ms =
         wire_get_u64(bytes_slice(request->message), PB_NATIVE_BACKUP_COPIED_REQUEST_TIME_MS);
     uint64_t time_s = (time_ms < now_ms ? time_ms : now_ms) / MS_PER_S;
-    metrics_set(self->metrics, METRIC_BACKUP_COPIED, time_s ? time_s : 1);
+    const Quoral__Configuration *members = self->members;
+    history_t own = members ? history_of(members->history, members->n_history) : (history_t){0};
+    uint64_t copied =
+        wire_get_u64(bytes_slice(request->message), PB_NATIVE_BACKUP_COPIED_REQUEST_HISTORY);
+    metrics_set(self->metrics, METRIC_BACKUP_COPIED,
+                time_s && !history_differs(&own, copied) ? time_s : 1);
     bytes_t *response = bytes_new(NULL, 0);
     api_answer(self, call, &response);
 }
