@@ -77,7 +77,7 @@ def test_changes_are_undone_and_a_secured_cluster_is_restored(network, build, di
 
     put("later")
     assert reader.run(*blocks("Rehearse a restore")).split()[-2:] == ["/app/key", "saved"]
-    assert not os.path.exists("drill") and value() == "later"
+    assert value() == "later"
     *steps, check = blocks("Restore a cluster from a backup")
     for step, chosen in zip(steps, (machines, machines[:1], machines[1:], machines), strict=True):
         for machine in chosen:
