@@ -1,5 +1,6 @@
 #include "server/storage/recover_locks.h"
 
+#include "base/containers/row_map.h"
 #include "messages/raft_log/credential.h"
 #include "messages/raft_log/operations.h"
 #include "store/etcd/import_locks.h"
@@ -12,6 +13,7 @@ typedef struct {
     uint64_t time_ms;
     entries_t *entries;
     uint64_t keys;
+    row_map_t names; /* of the locks */
 } lock_entries_t;
 
 static void add_entry(lock_entries_t *self, uint32_t op)
@@ -32,6 +34,10 @@ static int delete_key(void *context, slice_t key)
     buf_field_bytes(&self->request, PB_DELETE_RANGE_REQUEST_KEY, key);
     add_entry(self, OP_DELETE_RANGE);
     self->keys++;
+    while (key.len > 0 && key.data[key.len - 1] != '/') {
+        key.len--;
+    }
+    row_map_put(&self->names, key, slice(NULL, 0));
     return 0;
 }
 
@@ -40,6 +46,20 @@ static void revoke_lease(void *context, int64_t id)
     lock_entries_t *self = context;
     buf_field_u64(&self->request, PB_LEASE_REVOKE_REQUEST_ID, (uint64_t)id);
     add_entry(self, OP_LEASE_REVOKE);
+}
+
+/* A candidate in etcd's Go client wins when the keys ahead of it are deleted, without checking its own. All waiters
+ * would therefore win at once. A compaction fails their watches instead, as after a restore. */
+static int fail_waiters(lock_entries_t *self, const kv_reader_t *store)
+{
+    mvcc_head_t head;
+    int rc = mvcc_head(store, &head);
+    if (rc == 0 && self->keys > self->names.table.count) {
+        buf_field_u64(&self->request, PB_COMPACTION_REQUEST_REVISION,
+                      (uint64_t)head.revision + self->keys);
+        add_entry(self, OP_COMPACTION);
+    }
+    return rc;
 }
 
 int recover_locks_entries(const kv_reader_t *store, uint64_t time_ms, entries_t *entries,
@@ -55,7 +75,9 @@ int recover_locks_entries(const kv_reader_t *store, uint64_t time_ms, entries_t 
     const lock_visitor_t visitor = {
         .on_key = delete_key, .on_lease = revoke_lease, .context = &self};
     rc = rc ? rc : import_locks_visit(store, &visitor);
+    rc = rc ? rc : fail_waiters(&self, store);
     *keys = self.keys;
+    row_map_deinit(&self.names);
     buf_deinit(&self.header);
     buf_deinit(&self.request);
     return rc;

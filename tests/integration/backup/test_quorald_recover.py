@@ -1,6 +1,7 @@
 """`quorald recover` on one survivor ends a quorum loss, and with it all locks."""
 
 import itertools
+import json
 import pathlib
 import shutil
 import subprocess
@@ -10,8 +11,9 @@ import pytest
 
 from backup.test_quorald_restore import run
 from harness import membership, released, support
-from harness.client import rpc
+from harness.client import Ctl, rpc
 from harness.cluster import BRISK
+from harness.program import Program
 from harness.secret_cluster import read_credentials
 from security.test_curve import curve_cluster
 
@@ -101,6 +103,22 @@ def test_renewed_credentials_keep_the_members_that_have_yet_to_rejoin(new_cluste
     after = read_credentials(cluster.create("app", "--replace", "--command-timeout=5s"))
     for name in "endpoints", "native_endpoints":
         assert after[name] == before[name] and len(after[name]) == 3
+
+
+@pytest.mark.parametrize("waiting", [pytest.param(0, marks=pytest.mark.hunt), 2])
+def test_waiting_candidates_of_etcds_client_do_not_all_win(member, client, ctl, waiting):
+    elect = [*Ctl(support.reference()[2], member).command, "elect", "election"]
+    Program(*elect, "leader").expect("leader")
+    waiters = [Program("sh", "-c", 'exec "$@" 2>&1', "elect", *elect, "waiter") for _ in range(waiting)]
+    support.wait_until("the candidates wait", lambda: waiting == json.loads(
+        ctl("endpoint", "overview", "-wjson"))["members"][0].get("watchers", 0))
+    member.kill()
+    run(member, "recover")
+    member.start()
+    for waiter in waiters:
+        assert waiter.expect("^waiter$|compacted").group() == "compacted"
+    if not waiters:
+        assert client.range("election/", prefix=True, revision=2).count == 1
 
 
 def test_recovery_refuses_a_conflict_a_leftover_flag_and_a_missing_directory(member):
