@@ -16,6 +16,7 @@ typedef struct {
     row_map_t selected; /* with `through`: the keys of that revision */
     bool is_covered;    /* the history is known to begin before since_ms */
     uint64_t end_ms;    /* of the last chain that was read */
+    int64_t latest;     /* the revision of the last row */
 } backup_changes_t;
 
 static Mvccpb__KeyValue message_of(const native_kv_t *kv)
@@ -75,6 +76,7 @@ static char *take_change(void *context, const backup_row_t *row)
     etcd_revision_t place = {0};
     native_kv_t kv;
     char *error = etcd_change_read(row, &place, &kv);
+    self->latest = place.main;
     uint64_t time_ms = native_details_read(row->note, NULL);
     self->is_covered |= time_ms && (time_ms < wanted->since_ms || place.main == 2);
     if (error || !kv.key.len || !slice_starts_with(kv.key, prefix) ||
@@ -108,7 +110,8 @@ static char *read_chain(backup_changes_t *self, const backup_chain_t *chain, FIL
                                             : backup_chain_rows(chain, ETCD_KEY, select_key, self);
     error = error ? error : backup_chain_rows(chain, ETCD_KEY, take_change, self);
     self->from = self->from <= chain->last.revision ? chain->last.revision + 1 : self->from;
-    self->end_ms = chain->last.time_ms;
+    /* etcd keeps the description of the snapshot that it was restored from. */
+    self->end_ms = self->latest > chain->last.revision ? 0 : chain->last.time_ms;
     row_map_deinit(&self->previous);
     row_map_deinit(&self->selected);
     return error;
