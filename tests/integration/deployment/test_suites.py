@@ -14,6 +14,8 @@ FAKE_PARTS = """
 hunt_parts=(a b c)
 need() { :; }
 need_docker_tools() { :; }
+build_older_etcds() { :; }
+unpack_debian_etcd() { :; }
 need_reference() { mkdir -p build; }
 hunt_part() {
     echo "$1 $2" >>calls
