@@ -43,7 +43,7 @@ void flags_print_synopsis(buf_t *out)
                   "  quorald [flags]                   Start a member of a Quoral cluster\n"
                   "  quorald restore FILE [flags]      Restore a backup on one stopped founder\n"
                   "  quorald reset [flags]             Empty a stopped member\n"
-"  quorald recover [flags]           Recover from quorum loss on one survivor\n"
+                  "  quorald recover [flags]           Recover from quorum loss on one survivor\n"
                   "  quorald --help | --help-all       Show the common flags, or all flags\n");
 }
 
@@ -76,7 +76,8 @@ void flags_print_usage(buf_t *out)
         "  quorald [flags]\n"
         "    Start a server.\n"
         "\n"
-        "  quorald restore <snapshot file or directory> [--at <time or revision>] [--keep-revision] [flags]\n"
+        "  quorald restore <snapshot file or directory> [--at <time or revision>] "
+        "[--keep-revision] [flags]\n"
         "    Restore a cluster on one stopped founder, and exit. The revision is raised, so that\n"
         "    watchers reload, unless you pass --keep-revision.\n"
         "\n"
@@ -85,7 +86,8 @@ void flags_print_usage(buf_t *out)
         "    directory. Without flags or variables, they read /etc/quoral/quorald.yaml.\n"
         "\n"
         "  quorald recover [flags]\n"
-        "    After quorum loss, make one stopped survivor the only member, end all locks, and exit.\n"
+        "    After quorum loss, make one stopped survivor the only member, end all locks, and "
+        "exit.\n"
         "    It refuses while another member answers, and finds its settings as reset does.\n"
         "\n"
         "  quorald --version\n"
