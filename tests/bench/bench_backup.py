@@ -25,7 +25,7 @@ PUTS = {False: "backup: put @256 alone", True: "backup: put @256 followed"}
 COST, IDLE, LOST = "backup: cost of following", "backup: idle cluster", "backup: writes lost"
 OWN_GOALS = {(COST, "% of put rate"): ("<=", 5), (IDLE, "files"): ("<=", 0), (LOST, "max s"): ("<=", 10)}
 INTERVAL_S = 5  # the follower's default
-ORDER = (False, True, True, False)  # cancels a steady drift, as the store grows
+ORDER = (False, True, True, False) * 3  # cancels a steady drift, as the store grows
 
 
 class Follower:
@@ -90,7 +90,7 @@ def compare(bench, follower, flags):
             results[is_followed].append(measure_puts(bench, PUTS[is_followed], flags))
             if is_followed:
                 losses.append(follower.worst_loss(began, time.time()))
-    rate, cpu = (statistics.mean(followed) / statistics.mean(alone)
+    rate, cpu = (statistics.median(followed) / statistics.median(alone)
                  for followed, alone in zip(zip(*results[True]), zip(*results[False])))
     bench.record(COST, **{"% of put rate": 100 * (1 - rate), "% more member CPU": 100 * (cpu - 1)})
     bench.record(LOST, **{"max s": max(losses)})
