@@ -234,6 +234,8 @@ class Operator:
         def listed():
             return list(map(json.loads, self.read("credentials", "list", "app", "--usage", "-w", "json").splitlines()))
 
+        wait_until("all members report the hold",
+                   lambda: self.read("endpoint", "overview").count("holds the feature level") == 3)
         self.ctl("credentials", "create", "app", "--replace", "--output=" + self.application.files["new"])
         unused = wait_until("the replaced credential is unused", interval=0.5,
                             condition=lambda: [each["id"] for each in listed()[:2] if not each.get("connections")])
@@ -286,9 +288,6 @@ def test_an_application_notices_no_upgrade_and_no_rollback(network, build, monke
     operator = Operator(Site(network, old, support.scratch("upgrade", in_memory=True)), build)
     held = ["--max-feature-level=%d" % old.level, *NEW_FLAGS]
     operator.roll(build, *held, with_snapshot=True)
-    has_new_level = old.level < released.LEVELS[released.NEWEST]
-    wait_until("the members report a hold that has an effect",
-               lambda: operator.read("endpoint", "overview").count("holds the feature level") == 3 * has_new_level)
     auditor = operator.use_new_features()
     operator.roll(old, with_snapshot=True)
     subprocess.run([old.ctl, "--credentials=" + auditor, "get", CONFIG], check=True)
@@ -296,7 +295,7 @@ def test_an_application_notices_no_upgrade_and_no_rollback(network, build, monke
     wait_until("all members report the held level", lambda: operator.levels() == {old.level})
     operator.roll(build, *NEW_FLAGS)
     wait_until("the level has risen", lambda: min(operator.levels()) >= released.LEVELS[released.NEWEST])
-    if has_new_level:
+    if min(operator.levels()) > old.level:
         operator.roll_back_too_late(operator.machines[1], Machine.stop)  # the new level may be only in its log
         operator.roll_back_too_late(operator.machines[2], Machine.shut_down)
     operator.check_subscribers()
