@@ -25,17 +25,27 @@ class NameServer:
         self.asked = collections.Counter()
         self.socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         self.socket.bind((host, 53))
-        resources.defer(self.socket.close)
-        threading.Thread(target=self.serve, daemon=True).start()
+        self.thread = threading.Thread(target=self.serve, daemon=True)
+        self.thread.start()
+        resources.defer(self.stop)
         support.own_mounts()
         for name, text in (("nsswitch.conf", "passwd: files\nhosts: dns\n"),
                            ("resolv.conf", "nameserver %s\noptions timeout:30 attempts:5\n" % host)):
             pathlib.Path(directory, name).write_text(text, encoding="ascii")
             subprocess.run(["mount", "--bind", directory + "/" + name, "/etc/" + name], check=True)
 
+    def stop(self):
+        """Closing the socket would not wake the thread, which could then read from a reused descriptor."""
+        with contextlib.suppress(OSError):  # Linux reports ENOTCONN, but still wakes the reader
+            self.socket.shutdown(socket.SHUT_RD)
+        self.thread.join()
+        self.socket.close()
+
     def serve(self):
         while True:
             query, sender = self.socket.recvfrom(512)
+            if not query:
+                return
             at, labels = 12, []
             while query[at]:
                 labels.append(query[at + 1:at + 1 + query[at]].decode())
