@@ -93,15 +93,10 @@ uint64_t etcd_export_bytes(const etcd_export_t *self)
 
 int etcd_export_history_id(const kv_reader_t *reader, uint64_t *id)
 {
-    kv_value_t row = {0};
-    int rc = mvcc_meta_get(reader, MVCC_META_MEMBERS, &row);
+    Quoral__Configuration *members = NULL;
+    int rc = export_read_members(reader, &members);
     if (rc < 0) {
         return rc;
-    }
-    Quoral__Configuration *members = quoral__configuration__unpack(NULL, row.len, row.data);
-    kv_value_deinit(&row);
-    if (!members) {
-        return KV_ECORRUPT;
     }
     *id = members->n_history ? members->history[members->n_history - 1] : 0;
     quoral__configuration__free_unpacked(members, NULL);

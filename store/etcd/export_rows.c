@@ -1,7 +1,6 @@
 #include "store/etcd/export_rows.h"
 
 #include <inttypes.h>
-#include <membership.pb-c.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -253,7 +252,7 @@ static int add_meta(bolt_writer_t *writer, const kv_reader_t *reader, const mvcc
     return rc;
 }
 
-int export_after_leases(bolt_writer_t *writer, const kv_reader_t *reader, const mvcc_head_t *head)
+int export_read_members(const kv_reader_t *reader, Quoral__Configuration **members_p)
 {
     kv_value_t row = {0};
     int rc = mvcc_meta_get(reader, MVCC_META_MEMBERS, &row);
@@ -261,10 +260,17 @@ int export_after_leases(bolt_writer_t *writer, const kv_reader_t *reader, const 
         return rc;
     }
     /* A missing row decodes as a configuration without members. */
-    Quoral__Configuration *members = quoral__configuration__unpack(NULL, row.len, row.data);
+    *members_p = quoral__configuration__unpack(NULL, row.len, row.data);
     kv_value_deinit(&row);
-    if (!members) {
-        return KV_ECORRUPT;
+    return *members_p ? 0 : KV_ECORRUPT;
+}
+
+int export_after_leases(bolt_writer_t *writer, const kv_reader_t *reader, const mvcc_head_t *head)
+{
+    Quoral__Configuration *members = NULL;
+    int rc = export_read_members(reader, &members);
+    if (rc < 0) {
+        return rc;
     }
     add_members(writer, members);
     rc = add_meta(writer, reader, head, members);

@@ -1,10 +1,15 @@
 /* export_rows: writes everything other than the key history as rows of etcd's database. Pure. */
 #pragma once
 
+#include <membership.pb-c.h>
+
 #include "store/etcd/bolt_write.h"
 #include "store/etcd/rows.h"
 #include "store/mvcc/mvcc_read.h"
 
+/* Returns 0 or < 0. On success, the caller frees the configuration. */
+int export_read_members(const kv_reader_t *reader, Quoral__Configuration **members_p)
+    __attribute__((warn_unused_result));
 /* Writes the buckets that precede ETCD_KEY. Returns 0 or < 0. */
 int export_before_keys(bolt_writer_t *writer, const kv_reader_t *reader)
     __attribute__((warn_unused_result));
