@@ -12,26 +12,6 @@
 
 enum { CANNOT_EXECUTE = 127 };
 
-/* The bundled OpenSSL looks for the system's CAs only where Debian keeps them. */
-static void find_system_cas(void)
-{
-    static const char *const bundles[] = {
-        "/etc/ssl/certs/ca-certificates.crt",                /* Alpine, Arch */
-        "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem", /* Fedora, RHEL */
-        "/etc/ssl/ca-bundle.pem",                            /* SUSE */
-        "/etc/ssl/cert.pem",
-    };
-    if (access("/usr/lib/ssl/certs", F_OK) == 0) {
-        return;
-    }
-    for (size_t i = 0; i < sizeof bundles / sizeof *bundles; i++) {
-        if (access(bundles[i], R_OK) == 0) {
-            (void)setenv("SSL_CERT_FILE", bundles[i], 0);
-            return;
-        }
-    }
-}
-
 static int fail(const char *path)
 {
     fprintf(stderr,
@@ -59,7 +39,7 @@ int main(int argc, char **argv)
     /* Unlike LD_LIBRARY_PATH, these options do not affect child processes. */
     const char *argv0 = argc ? argv[0] : self;
     const char *head[] = {argv0,       "--library-path", "$ORIGIN/../lib",
-                          "--preload", "builtin_nss.so", "--argv0",
+                          "--preload", "preload.so",     "--argv0",
                           argv0,       program};
     size_t head_count = sizeof head / sizeof *head;
     char **words = calloc(head_count + (size_t)argc + 1, sizeof *words);
@@ -68,7 +48,6 @@ int main(int argc, char **argv)
     }
     memcpy(words, head, sizeof head);
     memcpy(words + head_count, argv + 1, (size_t)argc * sizeof *argv);
-    find_system_cas();
     execv(loader, words);
     free(words);
     return fail(loader);

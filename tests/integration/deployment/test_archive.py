@@ -21,6 +21,7 @@ USER = 4242  # is not in /etc/passwd
 NAMES = ["db%d.example" % number for number in (1, 2, 3)]
 UNPACKED = "any: $place"  # these characters have a meaning for the dynamic loader
 GUIDE = "docs/guides/production.md"
+FIPS_ONLY = "openssl_conf = init\n[init]\nalg_section = algorithms\n[algorithms]\ndefault_properties = fips=yes\n"
 
 
 @pytest.fixture
@@ -70,8 +71,8 @@ class System:
         self.unpacked.mkdir(parents=True)
         for path in (self.home, self.unpacked):
             os.chown(path, USER, USER)
-        for part in ("dev", "etc", "mnt", "proc"):
-            (self.root / part).mkdir(exist_ok=True)
+        for part in ("dev", "etc", "mnt", "proc", "usr/lib/ssl"):
+            (self.root / part).mkdir(parents=True, exist_ok=True)
         (self.root / "dev/null").touch()
         for source, target in ((str(self.home), "mnt"), ("/proc", "proc"), ("/dev/null", "dev/null")):
             run("mount", "--bind", source, str(self.root / target))
@@ -79,6 +80,7 @@ class System:
         (self.root / "etc/resolv.conf").write_text("nameserver %s\n" % netns.HUB, "ascii")
         # The archive cannot use the system's modules.
         (self.root / "etc/nsswitch.conf").write_text("hosts: files resolve\n", "ascii")
+        (self.root / "usr/lib/ssl/openssl.cnf").write_text(FIPS_ONLY, "ascii")
         self.enter = ["unshare", "--root=%s" % self.root, "--wd=/mnt", "--setuid=%d" % USER, "--setgid=%d" % USER]
         shutil.copy(archive, self.home)
         run(*self.enter, *self.toolbox, "tar", "-xzf", archive.name, "-C", UNPACKED, "--strip-components=1")
@@ -177,6 +179,9 @@ def test_client_trusts_the_cas_of_a_system_with_other_paths(network, build, dire
     bundle.parent.mkdir(parents=True)
     shutil.copy(authority.cert, bundle)
     run(*put, TIMEOUT, env=variables)
+    assert run(*put, check=False, env={**variables, "SSL_CERT_FILE": "/dev/null"})[0] != 0
+    lock = system.command("quoralctl", "--endpoints=" + server.url, TIMEOUT, "lock", "job", "--")
+    assert "SSL_" not in run(*lock, *system.toolbox, "env", env=variables)[1]
 
 
 @pytest.mark.hunt
