@@ -11,7 +11,8 @@ extended_packages=("${lint_packages[@]}" g++ clang libclang-rt-dev spin python3-
     debhelper dh-python mmdebstrap systemd python3-setuptools
     python3-wheel nodejs nghttp2-client e2fsprogs xfsprogs btrfs-progs ruby-foreman iptables
     jq chromium chromium-driver python3-selenium libnss3-tools fonts-wqy-microhei haproxy nginx-light dnsmasq-base
-    python3-websocket unbound prometheus rclone fuse3)
+    python3-websocket unbound prometheus rclone fuse3
+    node-diff) # to build the releases up to 0.19.4
 hunt_packages=(uwsgi-plugin-python3 valgrind patroni python3-etcd python3-cryptography postgresql debootstrap rsync
     runsc strace)
 arm64_packages=(gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user)
