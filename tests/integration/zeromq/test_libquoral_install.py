@@ -40,7 +40,7 @@ int main(void)
 
 # Somebody's project: its flags are strict, and its targets have names that Quoral's own build has as well.
 PROJECT = """
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 3.22)
 project(orders LANGUAGES C)
 add_compile_options(-Wall -Wextra -Wpedantic -Wconversion -Werror -fvisibility=hidden)
 %s

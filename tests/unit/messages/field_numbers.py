@@ -69,7 +69,7 @@ def compare(header: Path, root: Path, scratch: Path) -> None:
 
 def generate(root: Path) -> subprocess.CompletedProcess[str]:
     (root / "run.cmake").write_text(
-        f'cmake_minimum_required(VERSION 3.25)\ninclude("{MESSAGES}/field_numbers.cmake")\n'
+        f'cmake_minimum_required(VERSION 3.22)\ninclude("{MESSAGES}/field_numbers.cmake")\n'
         f'file(GLOB protos "{root}/*.proto")\nwrite_field_numbers("{root}/header.h" ${{protos}})\n'
     )
     return subprocess.run([CMAKE, "-P", root / "run.cmake"], capture_output=True, text=True)
