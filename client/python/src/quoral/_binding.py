@@ -193,8 +193,9 @@ def with_zone(options: Mapping[str, Any], zone: Optional[str]) -> Dict[str, Any]
     """Returns the options for `Client.service`, with the zone added to their metadata."""
     if "secure" in options:
         raise TypeError("secure is an option of serve() only, because bind() cannot check each request")
+    known = inspect.signature(Service.__init__).parameters  # for the class, Python 3.9 describes __new__
     for name in options:
-        if name not in inspect.signature(Service).parameters:  # Python's own error would name Client.service
+        if name not in known:  # Python's own error would name Client.service
             raise TypeError("%r is not an option of serve() or bind()" % name)
     metadata = check_metadata(options.get("metadata"))
     if zone is not None and _checks.text("zone", zone) and metadata.setdefault(ZONE, zone) != zone:

@@ -7,7 +7,7 @@ import inspect
 import math
 import numbers
 import re
-from typing import Iterable, List, Mapping, Type, TypeVar
+from typing import Iterable, List, Mapping, Type, TypeVar, get_origin
 
 from .errors import Code, Error
 
@@ -48,7 +48,8 @@ def text(what: str, value: object) -> str:
 def one(what: str, value: T, kind: type) -> T:
     is_one = isinstance(value, kind)
     if not is_one:
-        raise refuse("%s is of type %s, but must be of type %s" % (what, type(value).__name__, kind.__name__))
+        wanted = get_origin(kind) or kind  # in Python 3.9, typing.Mapping has no __name__
+        raise refuse("%s is of type %s, but must be of type %s" % (what, type(value).__name__, wanted.__name__))
     return value
 
 
