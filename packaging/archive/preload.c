@@ -15,8 +15,11 @@ __attribute__((constructor)) static void ignore_system_modules(void)
     (void)__nss_configure_lookup("hosts", "files dns");
     (void)__nss_configure_lookup("passwd", "files");
     (void)__nss_configure_lookup("group", "files");
+    (void)__nss_configure_lookup("initgroups", "files");
     (void)__nss_configure_lookup("services", "files");
-    (void)OPENSSL_init_crypto(OPENSSL_INIT_NO_LOAD_CONFIG, NULL);
+    if (!getenv("OPENSSL_CONF")) {
+        (void)OPENSSL_init_crypto(OPENSSL_INIT_NO_LOAD_CONFIG, NULL);
+    }
 }
 
 static const char *find_system_cas(void)

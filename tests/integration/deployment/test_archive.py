@@ -180,6 +180,7 @@ def test_client_trusts_the_cas_of_a_system_with_other_paths(network, build, dire
     shutil.copy(authority.cert, bundle)
     run(*put, TIMEOUT, env=variables)
     assert run(*put, check=False, env={**variables, "SSL_CERT_FILE": "/dev/null"})[0] != 0
+    assert run(*put, check=False, env={**variables, "OPENSSL_CONF": "/usr/lib/ssl/openssl.cnf"})[0] != 0
     lock = system.command("quoralctl", "--endpoints=" + server.url, TIMEOUT, "lock", "job", "--")
     assert "SSL_" not in run(*lock, *system.toolbox, "env", env=variables)[1]
 
@@ -214,8 +215,10 @@ def test_service_is_installed_and_upgraded_as_the_guide_says(archive):
     machine.sh("quoralctl put greeting hello %s; echo '# edited' >>/etc/quoral/quorald.yaml" % TIMEOUT)
     main_pid = "systemctl show --value -p MainPID quorald"
     former_pid = machine.sh(main_pid)
-    machine.sh(install)
+    machine.sh(install.replace("cd /root", "mv /root/*.tar.gz /opt; cd /opt"))
     assert machine.sh(main_pid) != former_pid
+    machine.sh("chown -R nobody /opt/quoral; /opt/quoral/install-service")
+    machine.equal("find /opt/quoral ! -user root", "")
     machine.equal("stat -c %%U /proc/$(%s); systemctl is-enabled quorald" % main_pid, "quoral\nenabled")
     machine.equal("quoralctl get greeting --print-value-only " + TIMEOUT, "hello")
     machine.equal("tail -1 /etc/quoral/quorald.yaml", "# edited")
