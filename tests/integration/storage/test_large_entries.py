@@ -123,7 +123,8 @@ def check_large_delete(build, cluster, keys, value_bytes, lease, watching):
 
     wait_until("the keys are deleted", lambda: all([is_applied(m) for m in cluster.members]), APPLY_S, interval=0.05)
     _, error = removal.communicate()
-    assert removal.returncode == 0 or "etcdserver: request timed out" in error, error
+    # Like etcdctl, quoralctl repeats a revocation that has timed out, and the repetition finds no lease.
+    assert removal.returncode == 0 or "request timed out" in error or "requested lease not found" in error, error
 
     if watching == "range":
         whole.expect_canceled(revision + 1)
