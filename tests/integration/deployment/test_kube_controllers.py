@@ -16,7 +16,7 @@ from deployment.test_kube_apiserver import built, standalone
 from deployment.test_kubernetes import CHART, CLIENTS, PAGE
 from harness import manual, released, support
 
-pytestmark = [pytest.mark.hunt, pytest.mark.long, pytest.mark.timeout(2400)]
+pytestmark = [pytest.mark.hunt, pytest.mark.long]
 
 IMAGE = "registry.example/quoral"
 UPGRADE = "helm upgrade quoral packaging/helm/quoral "
@@ -91,9 +91,11 @@ class Kubernetes(Nodes):
         with open(self.directory / "output", "w+", encoding="utf-8") as output:
             shell = support.spawn(["bash", "-ec", "set -o pipefail" + KUBECTL + script], cwd=self.directory,
                                   env=self.environment, stdout=output, stderr=output)
-            self.wait_until(script, lambda: shell.poll() is not None)
-            output.seek(0)
-            text = output.read()
+            try:
+                self.wait_until(script, lambda: shell.poll() is not None)
+            finally:  # shows which command hangs
+                output.seek(0)
+                print(text := output.read())
         assert shell.returncode == status, script + "\n" + text
         return text
 
@@ -205,7 +207,7 @@ def test_earlier_release_upgrades_in_place(before_secret, kube):
     back_up_and_restore(kube)
 
     kube.run(guide("Install").split("helm")[0] + UPGRADE + "--reuse-values --set clusterSecret=quoral-secret")
-    kube.roll_out("kubectl delete pods -l app.kubernetes.io/name=quoral")
+    kube.roll_out("kubectl delete pods --wait=false -l app.kubernetes.io/name=quoral")
     assert "Status: true" in kube.ctl("auth status")
     assert kube.ctl("get earlier --print-value-only") == "hello\n"
 
