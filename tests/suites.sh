@@ -39,13 +39,11 @@ unpack_debian_etcd() {
     mkdir -p build/debian-etcd && cd build/debian-etcd && apt-get download etcd-server && dpkg -x etcd-server_*.deb .
 }
 
-# A test would run into its time limit if it had to build these. Without Go (exit code 77), the tests are skipped.
-build_older_etcds() {
-    local series
-    for series in 3.5 3.6; do
-        tests/reference/older/build "$series" || (( $? == 77 )) || return
-    done
-}
+# prebuild COMMAND...: builds programs for which a test would otherwise wait within its time limit. If a prerequisite is
+# missing (exit code 77), those tests are skipped.
+prebuild() { "$@" || (( $? == 77 )); }
+
+build_older_etcds() { prebuild tests/reference/older/build 3.5 && prebuild tests/reference/older/build 3.6; }
 
 # The container tests are skipped without a Docker engine.
 need_docker_tools() {
@@ -241,6 +239,10 @@ hunt_part() {
         fuzzers) hunt_build fuzz fuzzers ;;
         debian*) ;;
         *) hunt_build release all ci_programs ;;
+    esac || return
+    case $1 in
+        integration) prebuild tests/released/build --all && prebuild tests/kubernetes/build kube-apiserver kubectl ;;
+        deployment) prebuild tests/kubernetes/build && prebuild tests/compose/build ;;
     esac || return
     case $1 in
         integration) run_pytest "$1" release 'not deployment and (hunt or scaled)' --hunt "${resumable[@]}" ;;
