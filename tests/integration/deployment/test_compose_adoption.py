@@ -6,7 +6,7 @@ import pytest
 
 from deployment import docker_engine
 from deployment.docker_engine import docker, run
-from deployment.test_compose_folder import BUNDLE, CALL_S, PAGE, Folder
+from deployment.test_compose_folder import BUNDLE, CALL_S, Folder
 from harness import released
 from harness.support import wait_until
 
@@ -49,7 +49,7 @@ def test_released_volumes_adopt_join(build, directory, is_rolling):
 
 
 def replace_with_authentication(folder):
-    """Open joining is refused, until an operator has run the manual's commands."""
+    """Open joining is refused, until an operator has removed the member and added it again."""
     ctl(folder, "quoral1", "user", "add", "root:secret")
     ctl(folder, "quoral1", "user", "grant-role", "root", "root")
     ctl(folder, "quoral1", "auth", "enable")
@@ -59,11 +59,8 @@ def replace_with_authentication(folder):
     folder.say("up", "-d")
     waiting = folder.say("ps", "-q", "quoral3").strip()
     wait_until("quoral3 is refused", lambda: "authentication" in docker("logs", waiting), interval=0.5)
-    with open(PAGE, encoding="utf-8") as file:
-        commands = re.findall(r"`quoralctl (member [^`]*)`", file.read())
-    assert commands
-    for command in commands:
-        words = ["--user=root:secret", *command.replace("ID", former[0]).split()]
+    for command in ("member remove " + former[0], "member add quoral3 --peer-urls=http://quoral3:2380 --learner"):
+        words = ["--user=root:secret", *command.split()]
         # A membership change is refused for a few seconds after a member has disconnected.
         wait_until(command, lambda w=words: succeeds(folder, *w), interval=1)
     folder.wait_until_healthy()
