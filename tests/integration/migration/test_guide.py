@@ -58,7 +58,8 @@ def migrate(site, edit=lambda command: command, while_following=lambda: None, ta
     copy, switch = blocks("Copy and switch")
     same_machines, new_machines = blocks("Stop etcd and move the clients")
     command = site.first.start(edit(copy.strip()))
-    command.expect(FOLLOWING, COPY_S)
+    while command.expect("^(Downloaded|Copied) |" + FOLLOWING, COPY_S)[1]:
+        pass  # each line of progress restarts the time limit
     while_following()
     command.signal(signal.SIGINT)
     command.wait()

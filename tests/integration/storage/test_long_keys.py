@@ -44,8 +44,15 @@ def count(cluster, member):
 
 def clean_up(cluster, member):
     """Deleting many long keys may outlast the request timeout."""
+    def applied_revision():
+        status = cluster.call(member, "Maintenance/Status", rpc.StatusRequest(), 10 * support.PATIENCE_S)
+        return rpc.StatusResponse.FromString(status).header.revision
+
+    before = applied_revision()
     error = error_of(cluster, member, "KV/DeleteRange", rpc.DeleteRangeRequest(**ALL))
     assert not error or "timed out" in error
+    # Counting the keys costs as much as deleting them, and would take turns with the deletion.
+    wait_until("a revision is applied", lambda: applied_revision() > before, 10 * support.PATIENCE_S, 0.2)
     wait_until("the keys are deleted", lambda: count(cluster, member) == 0, 10 * support.PATIENCE_S)
     # A compaction keeps the changes of its own revision.
     revision = rpc.PutResponse.FromString(cluster.call(member, "KV/Put", rpc.PutRequest(key=b"a"))).header.revision
