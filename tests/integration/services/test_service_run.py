@@ -267,7 +267,7 @@ def test_a_drain_by_an_operator_is_one_change(world):
 def test_shards_signal_does_not_end_a_program_that_ignores_shards(world, directory):
     """With an EXIT trap, bash has a handler for SIGHUP that would end it."""
     script = """trap : EXIT; until [ -s "$QUORAL_SHARDS" ]; do sleep 0.05; done
-        sleep 0.5; echo alive; exec sleep 1000"""
+        sleep 0.5; exec sh -c 'echo alive; exec sleep 1000'"""  # bash can lose a SIGTERM just before its exec
     reader = run(world, "reader", "--shards=4", "--shards-release=1ms", "--drain=0s", "--", "bash", "-c", script,
                  TMPDIR=directory)
     reader.expect("^alive$")

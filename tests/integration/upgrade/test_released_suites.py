@@ -54,6 +54,8 @@ LEFT_OUT = [
     "handler_that_exits_ends_serve",
     # A worker now starts even if the members' names do not resolve yet. The test would leave it open for later tests.
     "a_name_that_does_not_resolve_is_an_error",
+    # Its script is racy: bash can lose a SIGTERM just before an exec. The current suite has the corrected test.
+    "shards_signal_does_not_end_a_program",
 ]
 
 # The tests that must fail, as (versions, file, tests, reason). A corrected result or a private name is a reason. A
@@ -68,6 +70,11 @@ DIFFERENCES = [
      "It patches a deleted private module. The library now resolves names itself, so that libzmq never waits for DNS."),
     (["0.16.1", "0.19.4"], "python/test_binding.py", ["test_registered_address"],
      "It patches a private function that has moved."),
+    (["0.19.4"], "integration/services/test_service_list.py",
+     ["test_people_see_health_and_lost_services_and_scripts_see_names"],
+     "Two of its instances share an address, so the table gains a last column with a warning."),
+    (["0.19.4"], "integration/cli/test_restore.py", ["test_keys_are_restored_from_a_snapshot_of_etcd"],
+     "A damaged file still fails with status 1, but the message is now that of `quorald restore`."),
 ]
 
 
