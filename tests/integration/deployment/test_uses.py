@@ -92,7 +92,7 @@ def check_uses(app, publisher, stop_another_member):
 @pytest.mark.xdist_group("docker")
 def test_packages(packages):
     """systemd runs the members. The clients are the installed quoralctl, Python module and C library."""
-    page = Followed(docker_engine.new_project(), packages)
+    page = Followed(docker_engine.new_project(), packages, keeps_alert_delays=False)
     for commands in blocks_of_page(before="## Run a worker and a subscriber"):
         page.type(commands)
     page.ctl(CREATE + " >/root/app.creds")
