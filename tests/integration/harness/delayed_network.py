@@ -62,6 +62,8 @@ class DelayedNetwork:
                    for node in nodes}
         self.process = subprocess.Popen([sys.executable, __file__, json.dumps(devices)], text=True,
                                         stdin=subprocess.PIPE, stdout=subprocess.PIPE, pass_fds=list(devices.values()))
+        # All links share this process. With only its fair share of a busy machine, it would delay packets by seconds.
+        os.setpriority(os.PRIO_PROCESS, self.process.pid, -20)
         for device in devices.values():
             os.close(device)
         self.configure(0)
