@@ -8,6 +8,7 @@
 
 #include "base/threads/thread_shell.h"
 #include "base/xalloc.h"
+#include "messages/raft_log/configuration.h"
 #include "server/joining/joiner_shell.h"
 
 /* In election timeouts. */
@@ -90,6 +91,20 @@ static void *run_registration(void *context)
     return NULL;
 }
 
+/* A member from `member add` has to register at once, because as a learner it refuses most requests until then. */
+static bool is_new_and_managed(const wal_recovered_t *recovered, const bytes_t *configuration)
+{
+    if (recovered->term > 1 || recovered->base_index != 0) {
+        return false;
+    }
+    Quoral__Configuration *members = configuration_unpack(bytes_slice(configuration));
+    const Quoral__ConfigurationMember *own =
+        configuration_member(members, recovered->identity.member_id);
+    bool is_managed = own && own->is_managed;
+    quoral__configuration__free_unpacked(members, NULL);
+    return is_managed;
+}
+
 char *registration_start(const node_join_cfg_t *cfg, const wal_recovered_t *recovered,
                          uint64_t incarnation, const metrics_t *election,
                          join_registration_t **self_p)
@@ -113,7 +128,7 @@ char *registration_start(const node_join_cfg_t *cfg, const wal_recovered_t *reco
                                              .configuration = bytes_slice(configuration)},
                                   .configuration = configuration,
                                   .election = election,
-                                  .is_new = recovered->term <= 1 && recovered->base_index == 0};
+                                  .is_new = is_new_and_managed(recovered, configuration)};
     self->thread = thread_start("registration", run_registration, self);
     *self_p = self;
     return NULL;

@@ -231,6 +231,12 @@ static int history_is_dated(const api_t *self, bool *is_dated)
     return rc;
 }
 
+/* A learner from `member add` refuses most requests, until --join has registered it as a read replica. */
+static bool awaits_registration(const api_t *self)
+{
+    return self->cfg.uses_join && self->is_learner && self->members->voters > 0;
+}
+
 static void look(api_t *self, publish_t *publish)
 {
     bool version_set = false;
@@ -257,7 +263,7 @@ static void look(api_t *self, publish_t *publish)
         publish_version(self, publish);
     } else if (api_awaits_secret(self)) {
         secure(self, publish);
-    } else if (!api_is_restoring(self)) {
+    } else if (!api_is_restoring(self) && !awaits_registration(self)) {
         announce(self, publish);
         raise_level(self, publish);
     }

@@ -162,6 +162,35 @@ TEST(a_successor_that_restarts_before_its_promotion_is_still_not_ready)
     api_rig_free(&rig);
 }
 
+/* Applies this member's entry as a learner, and returns true if the member then logs that it is ready. */
+static bool announces_as_learner(api_rig_t *rig, bool is_managed)
+{
+    const rig_member_t members[] = {{.name = "m1", .learner = true, .is_managed = is_managed},
+                                    {.id = LEADER, .name = "leader", .is_managed = true}};
+    api_rig_members(rig, members, 2);
+    api_rig_turn(rig);
+    bool is_ready = false;
+    for (const outbox_line_t *line; (line = outbox_next_line(rig->core.outbox));) {
+        is_ready |= strcmp(line->text, "ready to serve client requests") == 0;
+    }
+    return is_ready;
+}
+
+TEST(an_added_learner_with_join_is_ready_only_once_it_has_registered)
+{
+    for (unsigned i = 0; i < 4; i++) {
+        bool uses_join = i & 1;
+        api_rig_t *rig = api_rig_new(&(rig_options_t){.unpublished = true, .uses_join = uses_join});
+        rig->voters_target = i / 2; /* 0 = the cluster does not use --join */
+        bool registers = uses_join && rig->voters_target > 0;
+        api_rig_role(rig, ROLE_FOLLOWER, LEADER);
+        api_rig_restored(rig);
+        assert_int_equal(announces_as_learner(rig, false), !registers);
+        assert_int_equal(announces_as_learner(rig, true), registers);
+        api_rig_free(&rig);
+    }
+}
+
 TEST(a_full_disk_stops_writes_only_if_the_member_votes)
 {
     api_rig_t *rig = new_replica(&(rig_options_t){.has_full_disk = true});
