@@ -38,6 +38,7 @@ def make(programs: str) -> list[str]:
 
 
 def dependencies(packages: list[str]) -> list[str]:
-    """Returns the names of the packages that these ones depend on."""
+    """Returns the names of the other packages that these ones depend on."""
     fields = ", ".join(run("dpkg-deb", "--field", path, "Depends")[1] for path in packages)
-    return sorted(set(re.findall(r"(?:^|, )([\w.+-]+)", fields)))
+    own = {run("dpkg-deb", "--field", path, "Package")[1].strip() for path in packages}
+    return sorted(set(re.findall(r"(?:^|, )([\w.+-]+)", fields)) - own)
