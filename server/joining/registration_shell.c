@@ -22,7 +22,7 @@ struct join_registration {
     joiner_cfg_t joiner;
     bytes_t *configuration; /* as it was at the start */
     const metrics_t *election;
-    bool is_new; /* the member has founded or joined its cluster, and has never had a leader */
+    bool can_wait; /* for its first leader, before it registers */
     pthread_t thread;
     char *refusal; /* the last one that was logged, or NULL */
 };
@@ -76,7 +76,7 @@ static void log_outcome(join_registration_t *self, const joiner_action_t *action
 static void *run_registration(void *context)
 {
     join_registration_t *self = context;
-    for (bool is_running = !self->is_new || wait_for_first_leader(self); is_running;) {
+    for (bool is_running = !self->can_wait || wait_for_first_leader(self); is_running;) {
         joiner_shell_t *shell = joiner_shell_new(&self->shell, self->joiner);
         joiner_action_t action;
         is_running = joiner_shell_next(shell, &action);
@@ -91,8 +91,8 @@ static void *run_registration(void *context)
     return NULL;
 }
 
-/* A member from `member add` has to register at once, because as a learner it refuses most requests until then. */
-static bool is_new_and_managed(const wal_recovered_t *recovered, const bytes_t *configuration)
+/* A new member can wait, unless it is a learner from `member add`, which refuses most requests until it registers. */
+static bool can_wait(const wal_recovered_t *recovered, const bytes_t *configuration)
 {
     if (recovered->term > 1 || recovered->base_index != 0) {
         return false;
@@ -100,9 +100,9 @@ static bool is_new_and_managed(const wal_recovered_t *recovered, const bytes_t *
     Quoral__Configuration *members = configuration_unpack(bytes_slice(configuration));
     const Quoral__ConfigurationMember *own =
         configuration_member(members, recovered->identity.member_id);
-    bool is_managed = own && own->is_managed;
+    bool is_added_learner = own && own->learner && !own->is_managed;
     quoral__configuration__free_unpacked(members, NULL);
-    return is_managed;
+    return !is_added_learner;
 }
 
 char *registration_start(const node_join_cfg_t *cfg, const wal_recovered_t *recovered,
@@ -128,7 +128,7 @@ char *registration_start(const node_join_cfg_t *cfg, const wal_recovered_t *reco
                                              .configuration = bytes_slice(configuration)},
                                   .configuration = configuration,
                                   .election = election,
-                                  .is_new = is_new_and_managed(recovered, configuration)};
+                                  .can_wait = can_wait(recovered, configuration)};
     self->thread = thread_start("registration", run_registration, self);
     *self_p = self;
     return NULL;
