@@ -322,3 +322,6 @@ def test_a_member_takes_an_entry_that_was_added_with_an_http_url(new_cluster):
     entry = rpc.MemberAddResponse.FromString(cluster.call(cluster.members[0], "Cluster/MemberAdd", request)).member
     added.start()
     assert [member.ID for member in cluster.list(cluster.members[0]) if member.isLearner] == [entry.ID]
+    # The member has logged that it is ready, so it must serve what an unregistered learner would refuse.
+    put = rpc.PutResponse.FromString(cluster.call(added, "KV/Put", rpc.PutRequest(key=b"key")))
+    assert put.header.member_id == entry.ID
