@@ -94,6 +94,24 @@ static int on_removal(void *context, const mvcc_event_t *event)
     return 0;
 }
 
+/* If the clocks have been set back, the compacted revision can be dated years ahead, and the wait for its suspects
+ * would last that long. The wait then counts from the start of the current era, which was really later. */
+static int find_compacted_time(suspects_t *self, const view_t *view)
+{
+    int rc = mvcc_first_time(view->reader, &view->head, self->compacted, &self->compacted_ms);
+    if (rc || self->compacted_ms <= self->now_ms) {
+        return rc;
+    }
+    mvcc_eras_t eras;
+    uint64_t start_ms = 0;
+    rc = mvcc_eras(view->reader, &eras);
+    for (size_t i = eras.count; rc == 0 && i > 0 && start_ms == 0; i--) {
+        rc = mvcc_time_of(view->reader, eras.starts[i - 1], &start_ms);
+    }
+    self->compacted_ms = start_ms ? start_ms : self->compacted_ms;
+    return rc;
+}
+
 static int find_begin(suspects_t *self, const view_t *view)
 {
     int64_t before = 0;
@@ -102,9 +120,7 @@ static int find_begin(suspects_t *self, const view_t *view)
     int rc = mvcc_revision_at(view->reader, &view->head, since_ms, self->now_ms, &before);
     self->from = before + 1;
     self->compacted = view->head.compacted;
-    return rc || self->compacted <= 0
-               ? rc
-               : mvcc_first_time(view->reader, &view->head, self->compacted, &self->compacted_ms);
+    return rc || self->compacted <= 0 ? rc : find_compacted_time(self, view);
 }
 
 int suspects_scan(suspects_t *self, const view_t *view, const mvcc_interval_t *keys)

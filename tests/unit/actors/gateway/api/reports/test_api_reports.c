@@ -3,9 +3,11 @@
 
 #include "base/xalloc.h"
 #include "messages/limits.h"
+#include "messages/raft_log/entry_time.h"
 #include "messages/services/instance.h"
 #include "messages/version.h"
 #include "native.pb-c.h"
+#include "store/mvcc/meta/time_bound.h"
 #include "store/mvcc/write/mvcc_write.h"
 #include "tests/support/api_rig.h"
 #include "tests/support/test.h"
@@ -321,6 +323,24 @@ TEST(a_compacted_instance_is_waited_for_while_it_may_be_a_suspect)
     expire(rig, LEASE);
     compact(rig);
     uint64_t call = ask(rig, 4, (char *)(uintptr_t) "/config/x", 600000);
+    expect_rescan(rig, 2, NULL);
+    api_rig_expect_open(rig, call);
+    pass(rig, INSTANCE_SUSPECT_MS);
+    expect_applied_after_rescan(rig, call);
+}
+
+TEST(a_compaction_from_before_the_clocks_were_set_back_is_waited_for_no_longer_than_usual)
+{
+    api_rig_t *rig = *state;
+    begin_with(rig, 1);
+    compact(rig);
+    uint64_t latest_ms = rig->wall_ms;
+    rig->wall_ms -= 100 * (uint64_t)INSTANCE_SUSPECT_MS;
+    mvcc_entry_begin(rig->mvcc, ++rig->index, RIG_TERM, rig->wall_ms);
+    assert_int_equal(time_bound_raise(rig->mvcc, ENTRY_ERA_MS + rig->wall_ms, &latest_ms), 0);
+    mvcc_entry_end(rig->mvcc);
+    register_instance(rig, "b", ONE, LEASE + 1);
+    uint64_t call = ask(rig, 3, (char *)(uintptr_t) "/config/x", 600000);
     expect_rescan(rig, 2, NULL);
     api_rig_expect_open(rig, call);
     pass(rig, INSTANCE_SUSPECT_MS);
