@@ -1,6 +1,5 @@
 """TLS connections take memory after they have been admitted. Thousands of them must not kill a small member."""
 
-import collections
 import contextlib
 import resource
 import socket
@@ -16,6 +15,7 @@ from harness.cluster import CALM
 pytestmark = pytest.mark.hunt
 LIMIT_BYTES = 128 << 20
 RECORD_BYTES = 16384
+BATCH = 32
 
 
 class Connection:
@@ -40,10 +40,17 @@ class Connection:
             received = self.socket.recv(RECORD_BYTES)
             self.incoming.write(received) if received else self.incoming.write_eof()
 
-    def get_version(self):
+    def request_version(self):
         self.tls.write(b"GET /version HTTP/1.1\r\nHost: member\r\n\r\n")
+        self.socket.sendall(self.outgoing.read())
+
+    def read_version(self):
         assert self.complete(self.tls.read).startswith(b"HTTP/1.1 200")
         self.used_at = time.monotonic()
+
+    def get_version(self):
+        self.request_version()
+        self.read_version()
 
     def begin_upload(self, sent_bytes):
         self.tls.write(b"POST /v3/kv/put HTTP/1.1\r\nHost: member\r\nContent-Length: 99999\r\n\r\n".ljust(RECORD_BYTES))
@@ -52,9 +59,14 @@ class Connection:
 
 def keep_open(connections):
     """The member closes a connection after 120 s without a request, and a busy machine may take longer to open all."""
-    while connections and connections[0].used_at < time.monotonic() - 30:
-        connections[0].get_version()
-        connections.rotate(-1)
+    if connections[0].used_at > time.monotonic() - 45:
+        return
+    # With one request at a time, a round can take so long that the next one is already due.
+    for first in range(0, len(connections), BATCH):
+        for connection in connections[first:first + BATCH]:
+            connection.request_version()
+        for connection in connections[first:first + BATCH]:
+            connection.read_version()
 
 
 @pytest.fixture
@@ -67,7 +79,7 @@ def crowded(build, new_cluster):
     resources.defer(resource.setrlimit, resource.RLIMIT_NOFILE, files)
     cluster = new_cluster("--gateways=4", secret=True, size=1, timing=CALM, make=tight_memory.GroupedServer)
     member, root = cluster.members[0], cluster.credentials("root")
-    context, connections = careless.tls_context(root), collections.deque()
+    context, connections = careless.tls_context(root), []
     while member.anonymous_bytes() < LIMIT_BYTES * 5 // 8:
         assert len(connections) < 9000, "the connections take too little memory for this test"
         connections.append(Connection(member, context))
