@@ -19,6 +19,7 @@ struct suspects {
     int64_t from;         /* the first revision to scan; 0 = not determined yet */
     int64_t compacted;
     uint64_t compacted_ms; /* the time of that revision; 0 = none or unknown */
+    bool was_set_back;     /* compacted_ms is the start of a later era instead */
     uint64_t longest_ms;   /* the longest suspect_ms among the service's instances */
     buf_t place;
     removed_instances_t removed;
@@ -95,7 +96,7 @@ static int on_removal(void *context, const mvcc_event_t *event)
 }
 
 /* If the clocks have been set back, the compacted revision can be dated years ahead, and the wait for its suspects
- * would last that long. The wait then counts from the start of the current era, which was really later. */
+ * would last that long. It counts from the latest era's first revision instead, which was written afterwards. */
 static int find_compacted_time(suspects_t *self, const view_t *view)
 {
     int rc = mvcc_first_time(view->reader, &view->head, self->compacted, &self->compacted_ms);
@@ -108,6 +109,7 @@ static int find_compacted_time(suspects_t *self, const view_t *view)
     for (size_t i = eras.count; rc == 0 && i > 0 && start_ms == 0; i--) {
         rc = mvcc_time_of(view->reader, eras.starts[i - 1], &start_ms);
     }
+    self->was_set_back = start_ms != 0;
     self->compacted_ms = start_ms ? start_ms : self->compacted_ms;
     return rc;
 }
@@ -206,11 +208,11 @@ void suspects_finish(suspects_t *self, int64_t revision)
 
 /* An instance that expired in the compacted history may stay a suspect for as long as any other instance of the
  * service. Instances that expired later are only suspects if most expired with them. The unknown ones count towards
- * that, too, which doubles the time. */
+ * that, too, which doubles the time. A client also restarts that time when it notices that the clocks were set back. */
 int64_t suspects_unknown_through(const suspects_t *self)
 {
     uint64_t longest_ms = self->has_live ? self->longest_ms : INSTANCE_SUSPECT_MS;
-    uint64_t counts_ms = self->has_recent_expiry ? 2 * longest_ms : longest_ms;
+    uint64_t counts_ms = longest_ms * (1U + self->has_recent_expiry + self->was_set_back);
     return self->compacted_ms && self->compacted_ms + counts_ms > self->now_ms ? self->compacted
                                                                                : 0;
 }

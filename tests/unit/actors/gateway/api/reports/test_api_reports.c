@@ -329,7 +329,7 @@ TEST(a_compacted_instance_is_waited_for_while_it_may_be_a_suspect)
     expect_applied_after_rescan(rig, call);
 }
 
-TEST(a_compaction_from_before_the_clocks_were_set_back_is_waited_for_no_longer_than_usual)
+TEST(a_compaction_from_before_the_clocks_were_set_back_is_waited_for_twice_as_long)
 {
     api_rig_t *rig = *state;
     begin_with(rig, 1);
@@ -340,10 +340,11 @@ TEST(a_compaction_from_before_the_clocks_were_set_back_is_waited_for_no_longer_t
     assert_int_equal(time_bound_raise(rig->mvcc, ENTRY_ERA_MS + rig->wall_ms, &latest_ms), 0);
     mvcc_entry_end(rig->mvcc);
     register_instance(rig, "b", ONE, LEASE + 1);
+    pass(rig, 2 * INSTANCE_SUSPECT_MS - 5000);
     uint64_t call = ask(rig, 3, (char *)(uintptr_t) "/config/x", 600000);
     expect_rescan(rig, 2, NULL);
     api_rig_expect_open(rig, call);
-    pass(rig, INSTANCE_SUSPECT_MS);
+    pass(rig, 5000);
     expect_applied_after_rescan(rig, call);
 }
 
