@@ -1,4 +1,4 @@
-"""Overload and distance alone make no member count as behind, and make no leader step down for its disk."""
+"""Overload and distance alone make no member count as behind unless it lags, and make no leader step down."""
 
 import collections
 import os
