@@ -8,6 +8,7 @@
 #include "base/containers/heap.h"
 #include "base/time/budget.h"
 #include "base/xalloc.h"
+#include "messages/services/cluster_time.h"
 #include "messages/services/instance_set_private.h"
 #include "messages/services/service_instance.h"
 
@@ -129,6 +130,9 @@ static void apply_next(instance_replay_t *self)
     }
     if (step.removed) {
         const removed_instance_t *item = step.removed;
+        if (item->time_ms && item->time_ms + CLUSTER_TIME_STEP_MS < self->past->now_ms) {
+            instance_set_rewind(self->past, item->time_ms);
+        }
         instance_set_delete(self->past, item->name, item->revision, item->removal, item->time_ms);
     } else {
         slice_t name = slice_str(((service_instance_t *)shared_object(step.instance))->name);

@@ -171,6 +171,18 @@ class InstanceSetTest(unittest.TestCase):
         instance_set.replay_removals([("c", (5, 0), gone)], 9, now + 1)
         self.assertEqual(list(instance_set.instances), ["b"])
 
+    def test_a_replay_finds_the_suspects_from_after_the_clocks_were_set_back(self):
+        instance_set, now, value = InstanceSet(), 1000000, '{"address":"x","suspect_ms":30000}'
+        removed, lines = [], ""
+        for name, created, cause, at in ("a", 1, _native.REVOKED, 9 * now), ("b", 3, _native.EXPIRED, now):
+            previous = KeyValue(b"", value.encode(), created, created)
+            removed.append((name, (created + 1, 0), _native.Change(KeyValue(b"", b""), True, previous, at, cause, 10)))
+            lines += "past\t%s\t%d\t%d\t%d\t%d\t10\t%d\t%s\n" % (name, created, created, created + 1, cause, at, value)
+        instance_set.replay_removals(removed, 4, now)
+        self.assertEqual(list(instance_set.suspects), ["b"])
+        output = subprocess.check_output([self.program], input=lines + "recall\t4\t%d\n" % now, text=True)
+        self.assertEqual(output.splitlines()[-1], self.describe(instance_set))
+
     def test_only_an_explicit_suspect_time_is_written_even_if_it_is_the_default(self):
         for suspect, written in ((None, None), (120, 120000), (0, 0)):
             value = services.check_value("a", {}, 1, suspect, ([], []))

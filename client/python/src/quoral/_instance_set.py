@@ -218,6 +218,8 @@ class InstanceSet:
     def _replay_step(self, revision: int, instance: Instance, gone_by: Optional[Change]) -> None:
         """Replays one registration or removal."""
         if gone_by:
+            if 0 < gone_by.time_ms < self.now_ms - CLOCK_STEP_MS:
+                self.rewind(gone_by.time_ms)
             self.delete(instance.name, revision, gone_by.cause, gone_by.ttl_s, gone_by.time_ms)
         else:
             self._replace(instance.name, instance, 0)
