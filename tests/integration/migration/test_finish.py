@@ -165,7 +165,8 @@ def test_the_end_of_a_tunnel_does_not_count_as_a_stop(etcd_program: str, network
     if case == "reachable":
         run.expect("to stop:\n  %s: is still running" % own)
         etcd.kill()
-    if case == "unreachable":
+    # Debian's etcd 3.4 shuts down without a GOAWAY, which looks like the end of the tunnel.
+    if case == "unreachable" or (case == "shutdown" and "debian-etcd" in etcd_program):
         run.needs_confirmation()
     else:
         run.sees_etcd_stop()
