@@ -125,8 +125,10 @@ def test_watchers_leave_a_member_in_conflict_and_drop_its_data(network, build, n
     """A partitioned member restarts with --force-new-cluster, and yields to the majority when the partition heals."""
     cluster = new_cluster(join=True, zeromq=True, timing=BRISK, make=placed(network))
     *majority, forced = cluster.members
+    Store(forced).put(PREFIX + "stray", VALUE)  # before the fork: a recovery that clients have written to never yields
     forced.terminate()
     netns.cut([forced.node], [member.node for member in majority])
+    Store(cluster.leader()).delete(PREFIX + "stray")
     Store(cluster.leader()).put(PREFIX + "kept", VALUE)
     forced.extra.append("--force-new-cluster")
     forced.start()
@@ -134,8 +136,6 @@ def test_watchers_leave_a_member_in_conflict_and_drop_its_data(network, build, n
         port = member.native.rpartition(":")[2]
         member.node.run("iptables", "-w", "-A", netns.CHAIN, "-p", "tcp", "--dport", port, "-j", "DROP")
     watchers = Watchers(build, *cluster.members)
-    Store(forced).put(PREFIX + "stray", VALUE)
-    watchers.expect_history("added stray")
     for member in cluster.members:
         member.node.heal()
     forced.wait_for_log("this member is in conflict")
