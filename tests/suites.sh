@@ -7,7 +7,7 @@ test_packages=(lld python3-pytest python3-pytest-xdist python3-pytest-timeout py
     python3-protobuf python3-zmq python3-yaml python3-markdown-it curl openssl iproute2 bind9-dnsutils xz-utils
     etcd-client python3-wsproto)
 lint_packages=(git clang-format clang-tidy flake8 mypy eslint node-typescript shellcheck)
-extended_packages=("${lint_packages[@]}" g++ clang libclang-rt-dev spin python3-pip python3-venv
+extended_packages=("${lint_packages[@]}" "${image_packages[@]}" g++ clang libclang-rt-dev spin python3-pip python3-venv
     debhelper dh-python mmdebstrap systemd python3-setuptools
     python3-wheel nodejs nghttp2-client e2fsprogs xfsprogs btrfs-progs ruby-foreman iptables
     jq chromium chromium-driver python3-selenium libnss3-tools fonts-wqy-microhei haproxy nginx-light dnsmasq-base
@@ -48,7 +48,6 @@ build_older_etcds() { prebuild tests/reference/older/build 3.5 && prebuild tests
 # The container tests are skipped without a Docker engine.
 need_docker_tools() {
     if docker info >/dev/null 2>&1; then
-        need "${image_packages[@]}"
         docker compose version >/dev/null 2>&1 || need docker-compose
     fi
 }
