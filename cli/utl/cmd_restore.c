@@ -1,4 +1,5 @@
 /* snapshot restore: creates the data directory for a member of a new cluster from an etcd database. */
+#include <assert.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -226,6 +227,7 @@ static char *restore(restore_job_t *self)
     const char *wal_dir = flags_string(flags, "wal-dir");
     const char *data_dir = flags_string(flags, "data-dir");
     char *named = xasprintf("%s.etcd", flags_string(flags, "name"));
+    assert(self->bootstrap.own); /* read_members has succeeded */
     self->bootstrap.is_restoring = self->bootstrap.count == 1;
     bytes_t *configuration = bootstrap_configuration(&self->bootstrap);
     self->import.members = bytes_slice(configuration);

@@ -1,5 +1,6 @@
 #include "cli/commands/backup/archive.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -32,6 +33,7 @@ void archive_log(const archive_t *self, const char *format, ...)
 
 int64_t archive_backoff_ms(int64_t ms, int failures, int64_t max_ms)
 {
+    assert(failures >= 0);
     ms <<= failures < 10 ? failures : 10;
     return ms < max_ms ? ms : max_ms;
 }
