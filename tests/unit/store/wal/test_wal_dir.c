@@ -19,6 +19,44 @@
 #include "tests/support/tmpdir.h"
 #include "tests/support/wal_rig.h"
 
+static long count_page_faults(void)
+{
+    struct rusage usage;
+    assert_int_equal(getrusage(RUSAGE_SELF, &usage), 0);
+    return usage.ru_minflt;
+}
+
+/* This test runs first. As in a starting member, calloc then maps new pages instead of clearing freed ones. */
+TEST(the_zeros_of_a_new_segment_are_checked_without_taking_memory)
+{
+    enum { SEGMENT_BYTES = 16 << 20, PAGES = SEGMENT_BYTES / 4096, STRAY_AT = 9000000 };
+    io_t *io = io_posix();
+    char *dir = tmpdir_new();
+    char *error = NULL;
+    const wal_initial_t initial = {.identity = {1, 2}, .segment_bytes = SEGMENT_BYTES};
+    assert_int_equal(wal_create(io, dir, &initial, &error), 0);
+    wal_recovered_t recovered = {0};
+    long before = count_page_faults();
+    assert_int_equal(wal_read(io, dir, &(wal_read_cfg_t){0}, &recovered, &error), 0);
+    if (SCALED(PAGES) == PAGES) { /* a sanitizer's allocator touches the pages */
+        assert_in_range(count_page_faults() - before, 0, PAGES / 4);
+    }
+    assert_false(recovered.is_torn);
+    wal_recovered_deinit(&recovered);
+
+    char *path = wal_segment_path(dir, 1);
+    io_file_t *file = NULL;
+    assert_int_equal(io_open(io, path, IO_WRITE, &file), 0);
+    assert_int_equal(io_write(io, file, slice_str("x"), STRAY_AT), 0);
+    assert_int_equal(io_close(io, &file), 0);
+    assert_int_equal(wal_read(io, dir, &(wal_read_cfg_t){0}, &recovered, &error), 0);
+    assert_true(recovered.is_torn);
+    assert_int_equal(recovered.torn_end, STRAY_AT + 1);
+    wal_recovered_deinit(&recovered);
+    free(path);
+    tmpdir_destroy(&dir);
+}
+
 TEST(a_log_is_made_once)
 {
     wal_rig_t rig;
@@ -635,43 +673,6 @@ TEST(on_the_real_file_system)
     assert_int_equal(system(command), 0); /* NOLINT(concurrency-mt-unsafe) */
     free(command);
     free(wal);
-}
-
-static long count_page_faults(void)
-{
-    struct rusage usage;
-    assert_int_equal(getrusage(RUSAGE_SELF, &usage), 0);
-    return usage.ru_minflt;
-}
-
-TEST(the_zeros_of_a_new_segment_are_checked_without_taking_memory)
-{
-    enum { SEGMENT_BYTES = 16 << 20, PAGES = SEGMENT_BYTES / 4096, STRAY_AT = 9000000 };
-    io_t *io = io_posix();
-    char *dir = tmpdir_new();
-    char *error = NULL;
-    const wal_initial_t initial = {.identity = {1, 2}, .segment_bytes = SEGMENT_BYTES};
-    assert_int_equal(wal_create(io, dir, &initial, &error), 0);
-    wal_recovered_t recovered = {0};
-    long before = count_page_faults();
-    assert_int_equal(wal_read(io, dir, &(wal_read_cfg_t){0}, &recovered, &error), 0);
-    if (SCALED(PAGES) == PAGES) { /* a sanitizer's allocator touches the pages */
-        assert_in_range(count_page_faults() - before, 0, PAGES / 4);
-    }
-    assert_false(recovered.is_torn);
-    wal_recovered_deinit(&recovered);
-
-    char *path = wal_segment_path(dir, 1);
-    io_file_t *file = NULL;
-    assert_int_equal(io_open(io, path, IO_WRITE, &file), 0);
-    assert_int_equal(io_write(io, file, slice_str("x"), STRAY_AT), 0);
-    assert_int_equal(io_close(io, &file), 0);
-    assert_int_equal(wal_read(io, dir, &(wal_read_cfg_t){0}, &recovered, &error), 0);
-    assert_true(recovered.is_torn);
-    assert_int_equal(recovered.torn_end, STRAY_AT + 1);
-    wal_recovered_deinit(&recovered);
-    free(path);
-    tmpdir_destroy(&dir);
 }
 
 /* In a child with a mount of its own: a tmpfs of 400 KiB. */
