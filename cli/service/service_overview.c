@@ -10,7 +10,7 @@
 #include "base/xalloc.h"
 #include "messages/limits.h"
 
-enum { COLUMNS = 6, WARNING_KINDS = 3, SERVICES_MAX = 1000000 };
+enum { COLUMNS = 5, WARNING_KINDS = 3, SERVICES_MAX = 1000000 };
 
 static const struct {
     const char *field, *label, *advice;
@@ -153,51 +153,42 @@ static char *change_cell(const json_t *change, uint64_t now_ms)
     return buf_take_text(&text);
 }
 
-static const json_t *warning_of(const json_t *service, size_t kind)
+/* Names the services that have this kind of warning, and then explains it once. Warnings stay out of the table, because
+ * scripts read its last column to the end of the line. */
+static void print_instance_warnings(FILE *err, const service_listing_t *self, size_t kind)
 {
-    return json_object_get(json_object_get(service, "warnings"), warning_kinds[kind].field);
-}
-
-static char *warnings_cell(const json_t *service)
-{
-    buf_t text = {0};
-    for (size_t kind = 0; kind < WARNING_KINDS; kind++) {
-        uint64_t count = number_of(warning_of(service, kind), "count");
-        if (count > 0) {
-            char *first = quoted_if_unsafe(text_of(warning_of(service, kind), "first"));
-            buf_printf(&text, "%s%s: %s", text.len ? "; " : "", warning_kinds[kind].label, first);
-            free(first);
+    bool has_any = false;
+    const char *name = NULL;
+    json_t *service = NULL;
+    json_object_foreach(self->services, name, service)
+    {
+        const json_t *warning =
+            json_object_get(json_object_get(service, "warnings"), warning_kinds[kind].field);
+        uint64_t count = number_of(warning, "count");
+        if (count == 0) {
+            continue;
         }
+        char *quoted = quoted_if_unsafe(name);
+        char *first = quoted_if_unsafe(text_of(warning, "first"));
+        (void)fprintf(err, "Warning: service %s: %s: %s", quoted, warning_kinds[kind].label, first);
         if (count > 1) {
-            buf_printf(&text, " and %ju more", (uintmax_t)(count - 1));
+            (void)fprintf(err, " and %ju more", (uintmax_t)(count - 1));
         }
+        (void)fputc('\n', err);
+        free(first);
+        free(quoted);
+        has_any = true;
     }
-    return buf_take_text(&text);
-}
-
-/* Explains each kind of warning in the table once. */
-static void print_advice(FILE *err, const service_listing_t *self)
-{
-    for (size_t kind = 0; kind < WARNING_KINDS; kind++) {
-        const char *name = NULL;
-        json_t *service = NULL;
-        json_object_foreach(self->services, name, service)
-        {
-            if (warning_of(service, kind)) {
-                (void)fprintf(err, "Warning: %s\n", warning_kinds[kind].advice);
-                break;
-            }
-        }
+    if (has_any) {
+        (void)fprintf(err, "Hint: %s\n", warning_kinds[kind].advice);
     }
 }
 
-/* The last column appears only where there are warnings. */
 static void print_table(FILE *out, const service_listing_t *self)
 {
-    static const char *const titles[COLUMNS] = {
-        "NAME", "HEALTH", "READY", "OTHER INSTANCES", "LAST CHANGE", "WARNINGS"};
+    static const char *const titles[COLUMNS] = {"NAME", "HEALTH", "READY", "OTHER INSTANCES",
+                                                "LAST CHANGE"};
     char **cells = xcalloc(COLUMNS * (json_object_size(self->services) + 1), sizeof *cells);
-    bool has_warnings = false;
     size_t n = 0;
     for (; n < COLUMNS; n++) {
         cells[n] = xstrdup(titles[n]);
@@ -212,11 +203,6 @@ static void print_table(FILE *out, const service_listing_t *self)
         cells[n++] = others_cell(service);
         cells[n++] =
             change_cell(json_object_get(service, "last_change"), number_of(self->page, "time_ms"));
-        cells[n++] = warnings_cell(service);
-        has_warnings |= cells[n - 1][0] != '\0';
-    }
-    if (!has_warnings) {
-        cells[COLUMNS - 1][0] = '\0';
     }
     int widths[COLUMNS] = {0};
     for (size_t i = 0; i < n; i++) {
@@ -224,11 +210,9 @@ static void print_table(FILE *out, const service_listing_t *self)
         widths[i % COLUMNS] = len > widths[i % COLUMNS] ? len : widths[i % COLUMNS];
     }
     for (size_t i = 0; i < n; i++) {
-        size_t column = i % COLUMNS;
-        bool is_last = column == COLUMNS - 1;
-        bool is_padded = !is_last && (column < COLUMNS - 2 || cells[i + 1][0]);
-        (void)fprintf(out, "%-*s%s", is_padded ? widths[column] + 2 : 0, cells[i],
-                      is_last ? "\n" : "");
+        bool is_last = i % COLUMNS == COLUMNS - 1;
+        (void)fprintf(out, "%-*s%s", is_last ? 0 : widths[i % COLUMNS], cells[i],
+                      is_last ? "\n" : "  ");
         free(cells[i]);
     }
     free(cells);
@@ -285,7 +269,9 @@ char *service_overview_print(cli_t *cli, grpc_client_t *client)
     } else if (!error && json_object_size(self.services) > 0) {
         print_table(cli->out, &self);
         (void)fflush(cli->out);
-        print_advice(cli->err, &self);
+        for (size_t kind = 0; kind < WARNING_KINDS; kind++) {
+            print_instance_warnings(cli->err, &self, kind);
+        }
     }
     if (!error) {
         print_warnings(cli->err, &self);

@@ -74,7 +74,7 @@ def test_calls_and_warnings_on_a_secured_cluster(new_cluster):
         return cluster.ctl("service", "call", "resize", body, "--instance=" + instance, user=user)
 
     wait_until("both have registered", lambda: "2/2" in health(), interval=POLL_S)
-    assert "  open: w1\n" in health()
+    assert "Warning: service resize: open: w1\n" in health()
     assert call("guarded", "who") == (0, "I am\nguarded")
     assert call("guarded", "who", user="resizer")[1].startswith("Error: PermissionDenied")
     wait_until("the worker is shown as failing", lambda: call("w1", "crash")[0] == 1 and "failing: w1" in health())

@@ -64,11 +64,13 @@ def test_health_shows_failing_and_open_workers_and_shared_addresses(world):
     world.put("/services/web/w1", '{"address":"x","failing":true}')
     done = world.ctl.run("service", "list", "--health")
     assert [re.split("  +", line) for line in re.sub(r" \w+ ago", "", done.stdout).splitlines()] == [
-        ["NAME", "HEALTH", "READY", "OTHER INSTANCES", "LAST CHANGE", "WARNINGS"],
-        ["web", "degraded", "1/1", "-", "w1 registered", "failing: w1"],
+        ["NAME", "HEALTH", "READY", "OTHER INSTANCES", "LAST CHANGE"],
+        ["web", "degraded", "1/1", "-", "w1 registered"],
         ["api", "healthy", "1/1", "-", "a1 registered"],
-        ["mail", "healthy", "2/2", "-", "m2 registered", "shared address: m1 and 1 more; open: m1"]]
-    assert (done.returncode, done.stderr.count("Warning: ")) == (0, 3)
+        ["mail", "healthy", "2/2", "-", "m2 registered"]]
+    assert re.findall("^Warning: (.*)\nHint: ", done.stderr, re.M) == [
+        "service web: failing: w1", "service mail: shared address: m1 and 1 more", "service mail: open: m1"]
+    assert done.returncode == 0
     assert world.ctl("service", "list", "web", "--check") == "w1 x ready weight=1 failing=true\n"
     assert json.loads(world.ctl("service", "list", "web", "-w", "json"))[0]["failing"] is True
 

@@ -72,7 +72,7 @@ DIFFERENCES = [
      "It patches a private function that has moved."),
     (["0.19.4"], "integration/services/test_service_list.py",
      ["test_people_see_health_and_lost_services_and_scripts_see_names"],
-     "Two of its instances share an address, so the table gains a last column with a warning."),
+     "Two of its instances share an address, so the terminal also shows a warning. Standard output is unchanged."),
     (["0.19.4"], "integration/cli/test_restore.py", ["test_keys_are_restored_from_a_snapshot_of_etcd"],
      "A damaged file still fails with status 1, but the message is now that of `quorald restore`."),
 ]
