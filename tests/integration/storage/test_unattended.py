@@ -13,7 +13,8 @@ import pytest
 from harness import disks
 from harness.client import Client, Ctl, rpc
 from harness.cluster import CALM, Cluster
-from harness.support import Server, wait_until
+from harness.support import PATIENCE_S, Server, wait_until
+from services.world import LONG_TTL_S, POLL_S, World
 
 QUOTA = "--quota-backend-bytes=8MiB"
 YEAR_S = 365 * 86400
@@ -179,6 +180,30 @@ def test_timestamps_and_compaction_recover_from_clocks_that_were_ahead(
     clock.shift(3 * 3600)
     client = Client(cluster.start().leader())
     wait_until("the writes from the future are compacted", lambda: compacted(client) == last)
+
+
+def test_applied_by_succeeds_after_a_compaction_under_clocks_that_were_ahead(
+        build, new_cluster: NewCluster, tmp_path: Path) -> None:
+    clock = Clock(build, tmp_path)
+    cluster = new_cluster(secret=True, join=True, timing=CALM)
+    ctl = Ctl(build.ctl, *cluster.members, flags=["--credentials=" + cluster.credentials("root")])
+
+    def is_ahead() -> bool:
+        ctl("put", "k", "v")
+        return logged_times(ctl)[-1] > 3600
+
+    clock.shift(86400)
+    wait_until("writes follow the clocks", is_ahead)
+    ctl("compaction", str(json.loads(ctl("put", "k", "v", "-w=json"))["header"]["revision"]))
+    clock.shift(0)
+    wait_until("writes follow the corrected clocks", lambda: not is_ahead())
+
+    world = World(build, cluster)
+    revision = json.loads(ctl("put", "k", "v", "-w=json"))["header"]["revision"]
+    world.service("run", "--name=work", "--addr=s:1", "--ttl=%d" % LONG_TTL_S, "--follow=k", "--suspect-for=1s", "--",
+                  "sh", "-c", 'echo %d > "$QUORAL_APPLIED"; exec sleep 600' % revision)
+    wait_until("the instance has registered", lambda: world.keys("/services/work/"), interval=POLL_S)
+    assert "applied by 1 of 1" in ctl("service", "applied", "work", "--rev=%d" % revision, "--timeout=%ds" % PATIENCE_S)
 
 
 def test_timestamps_wait_for_the_end_of_an_upgrade(build, new_cluster: NewCluster, tmp_path: Path) -> None:
