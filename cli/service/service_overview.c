@@ -21,8 +21,7 @@ static const struct {
      "callers reach only one of the instances that share an address; unless one has just "
      "restarted, give each its own, for example with QUORAL_WORKER_ADDRESS"},
     {"open", "open",
-     "an open worker answers callers without credentials; set QUORAL_SECURE_WORKERS=true to secure "
-     "it"},
+     "an open worker accepts any caller; set QUORAL_SECURE_WORKERS=true to secure it"},
 };
 
 /* A missing field, or one of another type, reads as empty or 0. */
@@ -157,7 +156,7 @@ static char *change_cell(const json_t *change, uint64_t now_ms)
  * scripts read its last column to the end of the line. */
 static void print_instance_warnings(FILE *err, const service_listing_t *self, size_t kind)
 {
-    bool has_any = false;
+    buf_t text = {0};
     const char *name = NULL;
     json_t *service = NULL;
     json_object_foreach(self->services, name, service)
@@ -170,18 +169,20 @@ static void print_instance_warnings(FILE *err, const service_listing_t *self, si
         }
         char *quoted = quoted_if_unsafe(name);
         char *first = quoted_if_unsafe(text_of(warning, "first"));
-        (void)fprintf(err, "Warning: service %s: %s: %s", quoted, warning_kinds[kind].label, first);
+        buf_printf(&text, "Warning: service %s: %s: %s", quoted, warning_kinds[kind].label, first);
         if (count > 1) {
-            (void)fprintf(err, " and %ju more", (uintmax_t)(count - 1));
+            buf_printf(&text, " and %ju more", (uintmax_t)(count - 1));
         }
-        (void)fputc('\n', err);
+        buf_text(&text, "\n");
         free(first);
         free(quoted);
-        has_any = true;
     }
-    if (has_any) {
-        (void)fprintf(err, "Hint: %s\n", warning_kinds[kind].advice);
+    if (text.len) {
+        buf_printf(&text, "Hint: %s\n", warning_kinds[kind].advice);
+        /* One write, so that a pipeline's output cannot appear in the middle of a line. */
+        (void)fwrite(text.data, 1, text.len, err);
     }
+    buf_deinit(&text);
 }
 
 static void print_table(FILE *out, const service_listing_t *self)
