@@ -35,6 +35,32 @@ class WithTest(NoMemberTest):
             with client.lease(), client.service("s", "a"), client.key("k") as one, client.discover("s") as found:
                 self.assertEqual((len(one), found.instances()), (0, []))
 
+    def test_reads_outside_with_share_a_timeout_that_begins_at_the_creation(self):
+        with mock.patch.object(_engine.logger, "disabled", False), self.assertLogs("quoral") as logs:
+            with quoral.Client(self.endpoint, 0.01) as client:
+                config = client.prefix("config/")
+                client._engine.timeout = 3600
+                self.assertEqual((config.get("k"), len(config), client.discover("s").choose()), (None, 0, None))
+        self.assertEqual("".join(logs.output).count("continuing before"), 2)
+
+    def test_status_callbacks_and_event_loops_do_not_wait_outside_with(self):
+        async def main():
+            read()
+
+        def read(*_):
+            seen.put((len(config), found.instances()))
+
+        with quoral.Client(self.endpoint, 3600) as client:
+            config, found, seen = client.prefix("k"), client.discover("s"), queue.SimpleQueue()
+            self.assertEqual((config.revision, config.is_stale, config.counts.events), (0, True, 0))
+            self.assertEqual((found.revision, found.is_stale, found.has_reached(1)), (0, True, False))
+            asyncio.run(main())
+            for owner in (client, self.client):
+                owner.service("s", "a", is_ready=read, health=3600)
+            with client.pool("s") as pool:
+                pool.submit(b"").add_done_callback(read)
+            self.assertEqual([seen.get(timeout=PATIENCE) for _ in range(4)], [(0, [])] * 4)
+
     def test_a_callback_does_not_wait(self):
         client, sizes = quoral.Client(self.endpoint, 3600), queue.SimpleQueue()
         self.addCleanup(client.close)

@@ -5,6 +5,8 @@ import os
 import queue
 import threading
 
+import zmq
+
 from harness.program import Program
 from harness.support import PATIENCE_S, wait_until
 
@@ -61,6 +63,25 @@ def test_a_worker_registers_after_the_first_callbacks(member, quoral, monkeypatc
         with client.key("setting", changes.append):
             client.serve("configured", bytes, bind="tcp://127.0.0.1:*", drain=0, stop=stop, is_ready=is_ready)
     assert seen[0] == 1
+
+
+def test_reads_outside_with_wait_for_the_load(member, quoral, monkeypatch):
+    monkeypatch.setattr(quoral._prefix, "HOLD", 3600)  # with a callback, nothing loads until this thread waits
+    with quoral.Client(member.native, PATIENCE_S) as client:
+        client.put("/services/plain/a", '{"address":"a:1"}')
+        assert list(client.prefix("/services/plain/", repr)) == [b"/services/plain/a"]
+        assert client.key("/services/plain/a", repr).get("/services/plain/a")
+        assert client.discover("plain", on_event=repr).choose().name == "a"
+
+
+def test_service_and_bind_wait_for_enclosing_caches(member, quoral, monkeypatch):
+    monkeypatch.setattr(quoral._prefix, "HOLD", 3600)
+    with quoral.Client(member.native, PATIENCE_S) as client, zmq.Context() as context, context.socket(zmq.PUB) as pub:
+        for register in (lambda: client.service("enclosed", "a"),
+                         lambda: client.bind(pub, "enclosed", bind="tcp://127.0.0.1:*", stop=threading.Event())):
+            with client.key("setting", repr) as cache:
+                register()
+                assert cache._cache.is_loaded
 
 
 def test_a_cache_that_never_loads_does_not_block_a_later_one(member, quoral, monkeypatch):

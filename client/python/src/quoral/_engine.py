@@ -7,6 +7,7 @@ a waiting thread releases the lock completely, and code that other threads run u
 
 from __future__ import annotations
 
+import asyncio
 import atexit
 import contextlib
 import functools
@@ -71,6 +72,19 @@ def call_back(what: str, callback: Callable[..., Any], *arguments: Any) -> bool:
     return True
 
 
+class CallbackThread(threading.Thread):
+    """The thread of a client or a pool, which runs the program's callbacks."""
+
+
+def may_block() -> bool:
+    """Returns false in a callback of any client, and in a running event loop."""
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        return not isinstance(threading.current_thread(), CallbackThread)
+    return False
+
+
 class Part(ProcessBound):
     """Base class of the objects that the client's thread maintains: watch caches, leases, locks and services.
 
@@ -81,8 +95,8 @@ class Part(ProcessBound):
 
     def __init__(self, engine: Engine):
         self._engine = engine
-        self._close_requested = self._is_leaving = self._in_callback = False
-        self._start_by = 0.0  # when the wait that `with` has begun times out; 0 if there is none
+        self._close_requested = self._is_leaving = self._in_callback = self._is_entered = False
+        self._start_by = 0.0  # when the wait for `_is_started` times out; 0 if there is none
         self._start_progress = self._start_verdicts = 0
 
     @property
@@ -150,6 +164,10 @@ class Part(ProcessBound):
         """Returns whether a cache or discovery still expects its first contents."""
         return False
 
+    def _is_denied(self) -> bool:
+        """Returns whether the cluster denies a cache or discovery its first contents."""
+        return False
+
     def _progress(self) -> int:
         """Returns a number that grows while a long start advances."""
         return 0
@@ -172,6 +190,7 @@ class Part(ProcessBound):
 
     def _defer_start(self) -> None:
         """Begins a `with` block at once, and leaves `_await_start` to its first read."""
+        self._is_entered = True
         self._expect_start()
         self._engine.entered.parts = [weakref.ref(part) for part in (*self._engine.loading(), self)]
 
@@ -189,10 +208,17 @@ class Part(ProcessBound):
         return None
 
     def _await_start(self) -> None:
-        """Completes the wait that `_expect_start` has begun, if any. A callback does not wait."""
-        while self._start_by and not self._engine.is_own_thread():
+        """Completes the wait that `with` has begun, if any. A callback does not wait."""
+        while self._start_by and self._is_entered and not self._engine.is_own_thread():
             with self._engine.lock:
                 self._engine.wait(self._is_settled, self._start_time_left() or 0)
+
+    def _await_contents(self) -> None:
+        """Precedes a read of a cache's or discovery's contents, which waits for the load even outside `with`."""
+        self._await_start()
+        while self._start_by and not (self._is_started() or self._is_denied()) and may_block():
+            with self._engine.lock:
+                self._engine.wait(lambda: self._is_settled() or self._is_denied(), self._start_time_left() or 0)
 
     def _why_closed(self) -> Error:
         if self._engine.is_stopping or self._engine.is_over:
@@ -204,6 +230,7 @@ class Part(ProcessBound):
         self._close()
 
     def __enter__(self: PartT) -> PartT:
+        self._is_entered = True
         self._expect_start()
         with closed_on_error(self.close):
             self._await_start()
@@ -254,7 +281,7 @@ class Engine:
         self.logged_reason: Optional[str] = None  # the connection failure that was logged last; "" if connected
         self.log_at = self.log_events_at = -math.inf
         self.pool_threads: List[threading.Thread] = []  # replaced rather than modified, because `stop` reads it
-        self.thread = threading.Thread(target=self._run, name="quoral", daemon=True)
+        self.thread = CallbackThread(target=self._run, name="quoral", daemon=True)
         self.thread.start()
         live_engines.add(self)
         child_exit.arm()
@@ -322,7 +349,7 @@ class Engine:
         return [part for part in parts if part is not None and part._is_loading()]
 
     def await_loads(self) -> None:
-        """For a worker, whose handler may use what the first callbacks of this thread's caches have stored."""
+        """For a service instance, which may use what the first callbacks of this thread's caches have stored."""
         self._end_holds()
         for part in self.loading():
             part._await_start()

@@ -75,9 +75,10 @@ class Prefix(Part, View):
     Created by `Client.prefix` and `Client.key`, and updated in the background. Use `snapshot` to read several keys at
     the same revision. Callbacks run on the client's thread, one at a time and in order.
 
-    In a `with` block, the first read outside a callback waits for the load. If nothing arrives within the client's
-    timeout, it logs a warning and finds an empty, stale cache, so that a program can start while the cluster is down.
-    If the cluster denies the load, reads raise Error until a retry succeeds.
+    A read of the contents waits for the load. If nothing arrives within the client's timeout after the cache's
+    creation, it logs a warning and finds an empty, stale cache, so that a program can start while the cluster is down.
+    Callbacks never wait. Status properties and running event loops wait only in a `with` block. If the cluster denies
+    the load, reads raise Error until a retry succeeds.
     """
 
     rank = 0
@@ -207,6 +208,9 @@ class Prefix(Part, View):
     def _is_loading(self) -> bool:
         return not (self._cache.is_loaded or self._feed.poller.denial or self._has_ended)
 
+    def _is_denied(self) -> bool:
+        return not self._cache.is_loaded and bool(self._feed.poller.denial)
+
     def _check_access(self) -> None:
         """Call it with the lock held. A cache that has loaded once stays readable, and becomes stale instead."""
         if not self._cache.is_loaded and self._feed.poller.denial:
@@ -231,7 +235,7 @@ class Prefix(Part, View):
 
     def snapshot(self) -> Snapshot:
         """Returns an immutable view of the cache at its current revision. No data is copied until the cache changes."""
-        self._await_start()
+        self._await_contents()
         with self._engine.lock:
             self._check_access()
             found = self._snapshot

@@ -120,6 +120,7 @@ class Client(AsyncScoped):
     def _add(self, part: Part) -> None:
         """Starts `part` at the program's next `await`, so that streams created before then miss nothing."""
         self._engine.check_open()
+        part._expect_start()  # for reads outside the event loop
         try:
             asyncio.get_running_loop().call_soon(lambda: self._engine.post(lambda now: self._engine.admit(part, now)))
         except RuntimeError:  # no event loop is running yet

@@ -177,12 +177,12 @@ class Client(Scoped):
                on_stale: Optional[Callable[[bool], None]] = None) -> Prefix:
         """Returns a watch cache of all keys under a prefix: a read-only mapping that follows the store.
 
-        The cache is empty at first; `Prefix.wait` and the first read in a `with` block wait for it to load. `on_change`
-        is called for each changed key, `on_revision` after all changes of a revision, and `on_stale` whenever
-        `Prefix.is_stale` changes.
+        The cache loads in the background, and its first read waits for that. `on_change` is called for each changed
+        key, `on_revision` after all changes of a revision, and `on_stale` whenever `Prefix.is_stale` changes.
         """
         cache = Prefix(self._engine, prefix, False, on_change, on_revision, on_stale)
         cache._hold(on_change, on_revision, on_stale)
+        cache._expect_start()
         return self._engine.add(cache)
 
     def key(self, key: Text, on_change: Optional[Callable[[Change], None]] = None,
@@ -191,6 +191,7 @@ class Client(Scoped):
         """Returns a watch cache of a single key. The callbacks are those of `Client.prefix`."""
         cache = Prefix(self._engine, key, True, on_change, on_revision, on_stale)
         cache._hold(on_change, on_revision, on_stale)
+        cache._expect_start()
         return self._engine.add(cache)
 
     def watch(self, key: Text, revision: int = 0, previous: bool = False) -> Watch:
@@ -236,6 +237,8 @@ class Client(Scoped):
                 _extras: Extras = Extras()) -> services.Service:
         """Registers this program as an instance of the service `name`, and keeps it registered.
 
+        It first waits for the caches and discoveries of enclosing `with` blocks to load, as `bind` and `serve` do.
+
         `instance` names the instance; the default is random. `address`, `metadata` and `weight` are published to the
         service's clients. `ttl` is the TTL of the instance's lease. `on_state` is called whenever the state changes.
 
@@ -252,10 +255,12 @@ class Client(Scoped):
         unready. To ignore a bad value, catch the exception.
         """
         check_idle_threads()
-        return self._engine.add(services.Service(
+        service = services.Service(
             self._engine, name, address, instance=instance, metadata=metadata, weight=weight, ttl=ttl,
             is_ready=is_ready, health=health, drain=drain, suspect=suspect, follows=follows,
-            applies_itself=applies_itself, on_state=on_state, _extras=_extras))
+            applies_itself=applies_itself, on_state=on_state, _extras=_extras)
+        self._engine.await_loads()
+        return self._engine.add(service)
 
     def discover(self, name: str, announce: bool = False, on_event: Optional[Callable[[Event], None]] = None,
                  on_revision: Optional[Callable[[int], None]] = None,
@@ -269,6 +274,7 @@ class Client(Scoped):
         """
         discovery = services.Discovery(self._engine, name, announce, on_event, on_revision, on_stale)
         discovery._prefix._hold(on_event, on_revision, on_stale)
+        discovery._expect_start()
         return self._engine.add(discovery)
 
     def pool(self, name: str, *, metadata: Optional[Mapping[str, str]] = None, zone: Optional[str] = None,
@@ -323,6 +329,7 @@ class Client(Scoped):
         """
         check_worker(check_socket(socket), stop)
         options = with_zone(options, zone)
+        self._engine.await_loads()  # before the socket accepts any request
         binding = Binding(self._engine, bind, address, secret_key)
         options = binding.extend(options)
         return binding.register(socket, lambda public: Worker(socket, self.service(name, public, **options), stop))
@@ -351,7 +358,6 @@ class Client(Scoped):
         server = Server(name, _checks.callback("the handler", handler), secret_key, allowed_keys, concurrency, stats)
         try:
             options["_extras"] = server.protect(self._engine, secure)
-            self._engine.await_loads()
             with self.bind(server.socket, name, secret_key=secret_key, **options) as worker:
                 with server.serving(worker, "drain" in options):
                     if concurrency == 1:

@@ -22,7 +22,7 @@ import zmq
 
 from . import _checks, _engine, _pool
 from ._binding import check_key
-from ._engine import Engine, Pending, call_back, clock, logger
+from ._engine import CallbackThread, Engine, Pending, call_back, clock, logger
 from ._filter import Filter
 from ._fleet import Event
 from ._frames import to_frame
@@ -82,7 +82,7 @@ class Pool(Closing):
         engine.check_open()
         self._sockets = PoolSockets(self._core, keys, engine.rotation.current)
         self._direct = Direct(self._core, self._sockets)
-        self._thread = threading.Thread(target=self._run, name="quoral-pool", daemon=True)
+        self._thread = CallbackThread(target=self._run, name="quoral-pool", daemon=True)
         self._thread.start()
 
     # ---- called on the client's thread ----

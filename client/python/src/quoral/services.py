@@ -468,6 +468,9 @@ class Discovery(Part):
     def _is_loading(self) -> bool:
         return self._prefix._is_loading()
 
+    def _is_denied(self) -> bool:
+        return self._prefix._is_denied()
+
     def _progress(self) -> int:
         return self._prefix._progress()
 
@@ -498,7 +501,7 @@ class Discovery(Part):
 
     def instances(self) -> List[Instance]:
         """Returns all instances at one revision, sorted by name."""
-        self._await_start()
+        self._await_contents()
         with self._engine.lock:
             self._prefix._check_access()
             instances = self._feed.instance_set.instances.copy()
