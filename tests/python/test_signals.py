@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import functools
 import os
 import signal
 import subprocess
@@ -105,11 +106,11 @@ class Asyncio(SignalTest):
 
         asyncio.run(start())
 
-    def assert_exits(self, main, *events, **options):
+    def assert_exits(self, main, *events, status=1, **options):
         self.options["exit_timeout"] = SHORT
         with self.assertRaises(SystemExit) as caught:
             self.run_program(main, **options)
-        self.assertEqual((caught.exception.code, self.events), (1, list(events)))
+        self.assertEqual((caught.exception.code, self.events), (status, list(events)))
 
     def assert_returns(self, main, *events, **options):
         self.run_program(main, **options)
@@ -278,9 +279,12 @@ class Asyncio(SignalTest):
             self.events.clear()
             self.assert_returns(main, "signal", "cleaned up")
 
-    def test_own_handler_that_exits_waits_for_the_code_that_follows_serve(self):
-        self.handle(signal.SIGTERM, lambda *_: sys.exit(3))
-        self.assert_exits(lambda: asyncio.gather(self.serve_and_clean_up(), self.lead()), "cleaned up", "resigned")
+    def test_own_handler_that_exits_keeps_its_status_and_waits_for_the_code_that_follows_serve(self):
+        for code in (None, 0, 3):
+            self.events.clear()
+            self.handle(signal.SIGTERM, lambda *_, code=code: sys.exit(code))
+            self.assert_exits(lambda: asyncio.gather(self.serve_and_clean_up(), self.lead()), "cleaned up", "resigned",
+                              status=code or 0)
 
 
 class Threads(SignalTest):
@@ -305,14 +309,36 @@ class Threads(SignalTest):
                 self.client.serve("resize", bytes, bind=LOCAL, drain=0)
         self.assertEqual(self.events, ["flush", "signal"] * 2)
 
-    def test_system_exit_is_an_interrupt_only_if_a_signal_handler_can_have_raised_it(self):
+    def test_system_exit_is_an_interrupt_only_if_a_signal_handler_has_raised_it(self):
+        def is_interrupt(function, *arguments):
+            try:
+                function(*arguments)
+            except SystemExit as error:
+                return signals.is_interrupt(error)
+
+        def once(number, frame):
+            del number, frame
+            signal.signal(signal.SIGHUP, signal.SIG_IGN)
+            sys.exit()
+
+        def dump_stack(number, frame):
+            while frame:
+                frame = frame.f_back
+            sys.exit()
+
+        class Stopper:
+            def __call__(self, number, frame):
+                sys.exit()
+
         signals = _signals.Signals()
-        self.handle(signal.SIGTERM, signals._on_signal)
-        with contextlib.closing(asyncio.new_event_loop()) as loop:
-            loop.add_signal_handler(signal.SIGUSR1, print)
-            self.assertFalse(signals.is_interrupt(SystemExit()))
+        for handler in (lambda *_: sys.exit(), functools.partial(lambda code, *_: sys.exit(code), 3), Stopper(), once,
+                        dump_stack):
+            self.handle(signal.SIGHUP, handler)
+            signals.first_handlers = _signals.installed_handlers()
+            self.assertIs(is_interrupt(sys.exit), False)
+            self.assertIs(is_interrupt(signal.raise_signal, signal.SIGHUP), True)
         self.handle(signal.SIGHUP, lambda *_: sys.exit())
-        self.assertTrue(signals.is_interrupt(SystemExit()))
+        self.assertIs(is_interrupt(signal.getsignal(signal.SIGHUP), signal.SIGHUP, None), False)
 
 
 class Fork(SignalTest):

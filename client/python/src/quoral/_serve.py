@@ -27,7 +27,7 @@ from ._pool import BYTES_MAX
 from ._pool_direct import may_run_handlers
 from ._registration import ServiceState
 from ._serve_core import Job, ServeCore
-from ._signals import is_main_thread
+from ._signals import installed_handlers, is_main_thread
 from ._stats import Stats
 from ._worker import Worker, signals
 from .errors import Code, HandlerError
@@ -182,7 +182,7 @@ class Server:
             signals.hold(self)
             self._release_signal = lambda: signals.release(self)
         if is_main_thread():
-            signals.could_exit = signals.can_exit()
+            signals.first_handlers = installed_handlers()
         if not self._guard:  # another service would have other callers
             self.core.is_alias = worker._has_name
         with signals.watched() if worker._stop is None else contextlib.nullcontext():

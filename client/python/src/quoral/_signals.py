@@ -12,9 +12,10 @@ import struct
 import sys
 import threading
 import time
+import traceback
 import weakref
-from types import FrameType
-from typing import TYPE_CHECKING, Any, Callable, Dict, Iterator, List, Optional
+from types import CodeType, FrameType
+from typing import TYPE_CHECKING, Any, Callable, Dict, Iterator, List, Optional, Set, Union
 
 from ._engine import logger
 
@@ -22,7 +23,6 @@ if TYPE_CHECKING:
     from ._worker import Worker
 
 SIGNALS = (signal.SIGTERM, signal.SIGINT)
-LOOP_MODULE = "asyncio.unix_events"  # of the placeholder that `add_signal_handler` installs
 TICK = 0.1  # how often ExitTimer checks the workers
 CLEANUP = 10.0  # seconds from ExitTimer's SystemExit until it ends the process by force
 OUTPUT = 10.0  # bounds the wait for its last log line
@@ -46,6 +46,31 @@ def is_program_handler(handler: Any) -> bool:
     return callable(handler) and handler is not signal.default_int_handler and not is_runner
 
 
+def installed_handlers() -> Set[CodeType]:
+    handlers: List[Any] = [signal.getsignal(number) for number in signal.valid_signals()]
+    functions = [getattr(handler, "func", handler) for handler in handlers]  # unwraps functools.partial
+    return {function.__code__ for function in functions if hasattr(function, "__code__")}
+
+
+def is_from_signal_handler(error: BaseException, handlers: Set[CodeType]) -> bool:
+    """Python passes the interrupted frame to a signal handler, which tells that call from any other in the traceback.
+
+    A handler may have deleted or overwritten that argument, so one of the `handlers` also counts if its arguments are
+    gone or include a plain signal number. Its code alone proves nothing: a decorator shares it with other functions.
+    """
+    callers: Set[int] = set()
+    for frame, _ in traceback.walk_tb(error.__traceback__):
+        found = inspect.getargvalues(frame)
+        rest = found.locals.get(found.varargs or "")
+        arguments = [*map(found.locals.get, found.args), *(rest if isinstance(rest, tuple) else ())]
+        is_deleted = any(name and name not in found.locals for name in (*found.args, found.varargs))
+        has_number = any(type(value) is int and 0 < value < signal.NSIG for value in arguments)
+        if not callers.isdisjoint(map(id, arguments)) or (frame.f_code in handlers and (is_deleted or has_number)):
+            return True
+        callers.add(id(frame))
+    return False
+
+
 class ExitTimer:
     """Ends a program whose event loop still runs `exit_timeout` after its drained workers' tasks have finished.
 
@@ -56,6 +81,7 @@ class ExitTimer:
     def __init__(self, loop: asyncio.AbstractEventLoop, pass_on: Callable[[], None]):
         self.workers: List[Worker] = []
         self.is_cancelled = False
+        self.status: Union[int, str] = 1  # or what the program's signal handler has passed to sys.exit
         self._loop, self._pass_on = loop, pass_on
         loop.call_soon_threadsafe(threading.Thread(target=self._run, name="quoral-exit-timer", daemon=True).start)
 
@@ -78,19 +104,20 @@ class ExitTimer:
             return
         logger.error("exiting: the event loop still runs %g s after a signal stopped the workers; end the other "
                      "tasks when serve returns, or change exit_timeout", timeout)
-        raise SystemExit(1)
+        raise SystemExit(self.status)
 
     def _force_exit(self) -> None:
         time.sleep(CLEANUP)
         if self.is_cancelled:
             return
+        status = self.status & 0xff if isinstance(self.status, int) else 1
         try:
             with contextlib.suppress(RuntimeError):  # Python 3.12 starts no thread during its shutdown
-                threading.Timer(OUTPUT, os._exit, [1]).start()  # the output may be what blocks the program
+                threading.Timer(OUTPUT, os._exit, [status]).start()  # the output may be what blocks the program
             logger.error("exiting without cleanup: a task or thread still runs %g s after exit_timeout", CLEANUP)
             sys.stdout.flush()
         finally:
-            os._exit(1)
+            os._exit(status)
 
 
 class Signals:
@@ -112,7 +139,7 @@ class Signals:
         self._writers: List[socket.socket] = []
         self._arrived = 0  # the signal that has yet to be passed on
         self._timer: Optional[ExitTimer] = None
-        self.could_exit = False  # `can_exit` when `serve` began, since a handler may uninstall itself and then exit
+        self.first_handlers: Set[CodeType] = set()  # when `serve` began, since one may uninstall itself and then exit
 
     # ---- workers ----
 
@@ -148,17 +175,12 @@ class Signals:
             self._timer = self._timer or ExitTimer(worker._loop, self._pass_on)
             self._timer.workers.append(worker)
 
-    def can_exit(self) -> bool:
-        """Whether a signal would run the program's code at once. asyncio defers its handlers to the event loop."""
-        return any(is_program_handler(handler) and getattr(handler, "__module__", "") not in (__name__, LOOP_MODULE)
-                   for handler in map(signal.getsignal, signal.valid_signals()))
-
     def is_interrupt(self, error: BaseException) -> bool:
-        """Whether a signal handler can have raised this exception to end the program."""
+        """Whether a signal handler has raised this exception to end the program."""
         if not isinstance(error, (KeyboardInterrupt, SystemExit)) or not is_main_thread():
             return False
         return (isinstance(error, KeyboardInterrupt) and signal.getsignal(signal.SIGINT) != self._on_signal
-                or self.could_exit or self.can_exit())
+                or is_from_signal_handler(error, self.first_handlers | installed_handlers()))
 
     # ---- signals ----
 
@@ -217,8 +239,9 @@ class Signals:
             return
         try:
             handler(number, inspect.currentframe())
-        except (KeyboardInterrupt, SystemExit):  # it must not skip the code that follows `serve`
-            pass
+        except (KeyboardInterrupt, SystemExit) as error:  # it must not skip the code that follows `serve`
+            if timer and isinstance(error, SystemExit):
+                timer.status = 0 if error.code is None else error.code
         except Exception:
             logger.exception("the program's signal handler has raised an exception after the drain")
         else:

@@ -239,9 +239,9 @@ class Client(AsyncScoped):
         cancels them, and deregisters the instance without draining.
 
         After SIGTERM or SIGINT, the task that awaits this call runs to its end. If the event loop still runs
-        `exit_timeout` seconds after that, it raises SystemExit(1), unless the program's own signal handler has
-        returned. Cleanup then has ten seconds before the process exits by force. The default is 60, and None means no
-        limit. With several workers, the longest applies.
+        `exit_timeout` seconds after that, it raises SystemExit, unless the program's own signal handler has returned.
+        The status is 1, or what that handler passed to sys.exit. Cleanup then has ten seconds before the process exits
+        by force. The default is 60, and None means no limit. With several workers, the longest applies.
         """
         server = Server(name, handler, secret_key, allowed_keys, concurrency, stats)
         try:

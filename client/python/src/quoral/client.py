@@ -343,8 +343,7 @@ class Client(Scoped):
         string or a list of frames. It may raise HandlerError. Any other exception, even SystemExit, is logged, and the
         caller gets UNKNOWN. With a `concurrency` above 1, it runs on that many other threads. The worker counts in
         `stats`. `quoral.remaining_time` tells the handler how long its caller still waits. A plain REQ or DEALER caller
-        gets no reply after an error. On the main thread, SystemExit does end the worker while one of the program's own
-        signal handlers is active, because that handler may have raised it.
+        gets no reply after an error. SystemExit ends the worker only if a signal handler has raised it.
 
         With `secure`, requests are encrypted, only users with the right to call `name` are accepted, and
         `quoral.caller` returns the user. Error is raised if the cluster has no secret or refuses this worker.
