@@ -52,4 +52,4 @@ add_dependencies(quoral::quoral_static quoral_static)
 set_target_properties(quoral::quoral_static PROPERTIES
     IMPORTED_LOCATION ${static_library}
     INTERFACE_INCLUDE_DIRECTORIES ${PROJECT_SOURCE_DIR}/client
-    INTERFACE_LINK_LIBRARIES "PkgConfig::QUORAL_NEEDS;pthread")
+    INTERFACE_LINK_LIBRARIES "PkgConfig::QUORAL_NEEDS;pthread;-Wl,-z,nodelete")

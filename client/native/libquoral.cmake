@@ -12,6 +12,8 @@ list(TRANSFORM quoral_h_topics REPLACE "(.+)" "${PROJECT_SOURCE_DIR}/client/quor
 target_include_directories(quoral INTERFACE
     $<BUILD_INTERFACE:${PROJECT_SOURCE_DIR}/client> $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
 target_link_options(quoral PRIVATE -Wl,--as-needed -Wl,--version-script=${CMAKE_CURRENT_SOURCE_DIR}/libquoral.map)
+# A name lookup's thread can outlive its client, so dlclose must leave the code in place.
+target_link_options(quoral PRIVATE -Wl,-z,nodelete)
 set_target_properties(quoral PROPERTIES
     VERSION ${PROJECT_VERSION} SOVERSION ${PROJECT_VERSION_MAJOR} LINK_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/libquoral.map)
 

@@ -3,6 +3,8 @@
 import os
 import queue
 import socket
+import subprocess
+import sys
 import threading
 import unittest
 from unittest import mock
@@ -64,6 +66,18 @@ class Lookups(unittest.TestCase):
             self.resolve("127.0.0.1")
         with mock.patch.object(_lookup, "THREADS_MAX", 0):
             self.assertEqual(Lookup(URL).urls + Lookup("tcp://m2:1").urls, ["tcp://127.0.0.1:1"])
+
+    def test_a_fork_waits_for_a_new_query(self):
+        lookup = Lookup(URL)
+        with mock.patch.object(_lookup, "FORK_WAIT", WAIT), mock.patch("time.sleep", lambda _: self.replies.put("::1")):
+            child = os.fork()
+            if child == 0:
+                os._exit(not lookup.is_done)
+        self.assertEqual(os.waitpid(child, 0)[1], 0)
+
+    def test_a_query_imports_nothing(self):
+        subprocess.run([sys.executable, "-c", "import quoral, socket, sys; before = set(sys.modules); "
+                        "socket.getaddrinfo('127.0.0.1', None); assert set(sys.modules) == before"], check=True)
 
     def test_a_forked_child_does_not_wait_for_its_parents_query(self):
         Lookup(URL)

@@ -14,6 +14,9 @@ enum {
     NAMES_MAX = 1024,
     THREADS_MAX = 256,    /* enough for the members and all connections of a pool */
     PATIENCE_US = 100000, /* how long a query may take before lookups use the last answer */
+    /* A query that is older than this waits for the network, and holds no lock meanwhile. */
+    FORK_WAIT_US = 250000,
+    FORK_POLL_US = 1000,
 };
 
 typedef struct {
@@ -24,11 +27,10 @@ typedef struct {
     LIST_HEAD(, client_lookup) waiting;
 } lookup_name_t;
 
-typedef struct lookup_cache {
+typedef struct {
     lookup_name_t names[NAMES_MAX];
     size_t names_n;
     size_t threads;
-    struct lookup_cache *inherited; /* the parent's cache, in a forked child */
 } lookup_cache_t;
 
 struct client_lookup {
@@ -41,7 +43,7 @@ struct client_lookup {
 };
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* for the cache and all lookups */
-static lookup_cache_t *cache;
+static lookup_cache_t cache;
 
 /* ---- addresses ---- */
 
@@ -133,19 +135,55 @@ char *client_lookup_to_url(const char *url, const struct addrinfo *addresses, si
 
 /* ---- the cache ---- */
 
-/* A forked child has none of its parent's threads, and one of them may have been changing the cache. */
-static void new_cache(void)
+/* Requires the lock. */
+static bool has_new_query(uint64_t now_us)
 {
-    lookup_cache_t *inherited = cache;
-    pthread_mutex_init(&lock, NULL);
-    cache = xcalloc(1, sizeof *cache);
-    cache->inherited = inherited;
+    for (size_t i = 0; i < cache.names_n; i++) {
+        if (cache.names[i].is_running && now_us < cache.names[i].started_us + FORK_WAIT_US) {
+            return true;
+        }
+    }
+    return false;
 }
 
-static void init_cache(void)
+/* Lets new queries finish and keeps others from starting, because a child would inherit the resolver's locks. */
+static void before_fork(void)
 {
-    new_cache();
-    pthread_atfork(NULL, NULL, new_cache);
+    uint64_t end_us = client_now_us() + 2 * (uint64_t)FORK_WAIT_US;
+    pthread_mutex_lock(&lock);
+    while (has_new_query(client_now_us()) && client_now_us() < end_us) {
+        pthread_mutex_unlock(&lock);
+        usleep(FORK_POLL_US);
+        pthread_mutex_lock(&lock);
+    }
+}
+
+static void after_fork(void)
+{
+    pthread_mutex_unlock(&lock);
+}
+
+/* A forked child has none of its parent's threads, so nothing would finish their queries. */
+static void after_fork_in_child(void)
+{
+    for (size_t i = 0; i < cache.names_n; i++) {
+        lookup_name_t *name = &cache.names[i];
+        for (client_lookup_t *one = LIST_FIRST(&name->waiting); one; one = LIST_NEXT(one, link)) {
+            one->is_waiting = false;
+        }
+        LIST_INIT(&name->waiting);
+        name->is_running = false;
+    }
+    cache.threads = 0;
+    after_fork();
+}
+
+/* The first lookup would be too late: it runs on a client's thread, and a fork may already have begun. */
+__attribute__((constructor)) static void watch_forks(void)
+{
+    if (pthread_atfork(before_fork, after_fork, after_fork_in_child) != 0) {
+        abort(); /* out of memory */
+    }
 }
 
 static void set_answer(lookup_name_t *name, struct addrinfo *answer)
@@ -160,8 +198,8 @@ static void set_answer(lookup_name_t *name, struct addrinfo *answer)
 static lookup_name_t *find_or_add(const char *host)
 {
     _Static_assert(THREADS_MAX < NAMES_MAX, "a full cache has a name without a running query");
-    lookup_name_t *oldest = cache->names;
-    for (lookup_name_t *name = cache->names; name < cache->names + cache->names_n; name++) {
+    lookup_name_t *oldest = cache.names;
+    for (lookup_name_t *name = cache.names; name < cache.names + cache.names_n; name++) {
         if (strcmp(name->host, host) == 0) {
             return name;
         }
@@ -169,7 +207,7 @@ static lookup_name_t *find_or_add(const char *host)
             oldest = name;
         }
     }
-    lookup_name_t *name = cache->names_n < NAMES_MAX ? &cache->names[cache->names_n++] : oldest;
+    lookup_name_t *name = cache.names_n < NAMES_MAX ? &cache.names[cache.names_n++] : oldest;
     set_answer(name, NULL);
     free(name->host);
     *name = (lookup_name_t){.host = xstrdup(host)};
@@ -202,7 +240,7 @@ static void *run_query(void *arg)
     }
     LIST_INIT(&name->waiting);
     name->is_running = false;
-    cache->threads--;
+    cache.threads--;
     pthread_mutex_unlock(&lock);
     return NULL;
 }
@@ -211,17 +249,15 @@ static void *run_query(void *arg)
 
 static client_lookup_t *start(const char *host, uint16_t port, int fd)
 {
-    static pthread_once_t once = PTHREAD_ONCE_INIT;
-    pthread_once(&once, init_cache);
     client_lookup_t *self = xmalloc(sizeof *self);
     *self = (client_lookup_t){.fd = fd, .port = port, .done_us = DEADLINE_NONE};
     pthread_mutex_lock(&lock);
     lookup_name_t *name = find_or_add(host);
     pthread_t thread;
-    if (!name->is_running && cache->threads < THREADS_MAX &&
+    if (!name->is_running && cache.threads < THREADS_MAX &&
         client_thread_start(&thread, run_query, name) == 0) {
         pthread_detach(thread);
-        cache->threads++;
+        cache.threads++;
         name->is_running = true;
         name->started_us = client_now_us();
     }

@@ -9,23 +9,41 @@ or fails. That answer is dropped when the name server replies that the name is g
 
 from __future__ import annotations
 
+import codecs
 import contextlib
 import ipaddress
 import os
 import re
 import socket
 import threading
+import time
 import weakref
 from typing import Callable, Dict, List
 
 NAMES_MAX = 1024
 THREADS_MAX = 256  # enough for the members and all connections of a pool
 PATIENCE = 0.1  # seconds that a query may take before lookups use the last answer
+FORK_WAIT = 0.25  # a query that is older than this waits for the network, and holds no lock meanwhile
+FORK_POLL = 0.001
 NO_SUCH_NAME = (socket.EAI_NONAME, getattr(socket, "EAI_NODATA", socket.EAI_NONAME))
 
 lock = threading.RLock()
 answers: Dict[str, List[str]] = {}  # the oldest first
 queries: Dict[str, Query] = {}  # those that are running
+
+codecs.lookup("idna")  # getaddrinfo would import it in the background, and a fork could inherit the held import lock
+
+
+def before_fork() -> None:
+    """Lets new queries finish and keeps others from starting, because a child would inherit the resolver's locks."""
+    end = time.monotonic() + 2 * FORK_WAIT
+    lock.acquire()
+    while any(time.monotonic() < min(query.started_at + FORK_WAIT, end) for query in queries.values()):
+        lock.release()
+        try:
+            time.sleep(FORK_POLL)
+        finally:
+            lock.acquire()
 
 
 def reset() -> None:
@@ -35,7 +53,7 @@ def reset() -> None:
 
 
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=reset)
+    os.register_at_fork(before=before_fork, after_in_parent=lambda: lock.release(), after_in_child=reset)
 
 
 def name_in(url: str) -> str:
@@ -53,7 +71,7 @@ class Query:
     """One call of getaddrinfo, and the lookups that wait for it."""
 
     def __init__(self, name: str):
-        self.name, self.is_slow = name, False
+        self.name, self.is_slow, self.started_at = name, False, time.monotonic()
         self.waiting: weakref.WeakSet[Lookup] = weakref.WeakSet()
         threading.Thread(target=self._run, name="quoral-lookup", daemon=True).start()
 
