@@ -39,6 +39,40 @@ class Outliers(unittest.TestCase):
         model.submit(0.1, after=30)
         self.assertAlmostEqual(shares(model, 30)["a"], 10, delta=1)
 
+    def test_hung_worker_is_no_reason_to_avoid_those_that_have_recovered(self):
+        for outage in (2, 4, 17):
+            model = Model(3, pools=2)
+            shares(model, 30)
+            model.submit(3600, timeout=1, pool=1)
+            model.run()
+            end = model.now + outage
+            fail(model, "abc", when=lambda _: model.now < end)
+            requests = [model.submit(0.01, timeout=5, after=i / 10) for i in range(400)]
+            model.run()
+            later = [request for request in requests if request.began > end]
+            self.assertEqual(failed(later), 0)
+        self.assertLess(max(request.ended - request.began for request in later), 0.5)
+
+    def test_request_that_would_expire_goes_to_an_avoided_worker(self):
+        model = Model(2)
+        fail(model, "a")
+        shares(model, 20)
+        fail(model, "a", Code.OK)
+        model.submit(10)
+        model.submit(0.01, after=0.1)
+        urgent = model.submit(0.2, timeout=0.5, after=0.3)
+        model.run()
+        self.assertEqual((urgent.runs, urgent.error), (["a"], None))
+
+    def test_broken_worker_does_not_get_a_backlog_that_the_others_can_finish(self):
+        for seconds in (0.1, 1):
+            model = Model(3)
+            fail(model, "a")
+            for i in range(300):
+                model.submit(seconds, timeout=180 * seconds, after=i / 100)
+            model.run()
+            self.assertLess(failed(model.requests), 0.05)
+
     def test_deliberate_errors_do_not_count(self):
         for code in Code:
             model = Model(2)

@@ -6,12 +6,14 @@
 #include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "client/native/pools/client_pool_outliers.h"
+#include "client/native/pools/client_pool_queue.h"
 #include "client/native/workers/client_pool_header.h"
 #include "base/time/time_units.h"
 
 enum {
     /* A request that timed out still occupies its worker, but only for this long, since a ROUTER may never reply. */
     FORGET_US = 10000000,
+    SEARCH_GAP_US = 20000, /* between two searches of the whole queue for urgent requests */
     ENVELOPE_FRAMES = 2,
     PROBE_BYTES_PER_S = 128 << 10, /* what probing a busy worker may cost */
 };
@@ -26,49 +28,7 @@ struct client_pool_attempt {
     uint64_t forget_us;
 };
 
-/* ---- queues ---- */
-
-/* Inserts a request by its number. It searches from the nearer end, since requests are sent from both. */
-static void enqueue(client_pool_t *self, client_pool_request_t *request, uint64_t now_us)
-{
-    client_pool_list_t *list = request->attempts_n > 0 ? &self->retries : &self->queue;
-    client_pool_request_t *previous = TAILQ_LAST(list, client_pool_list);
-    if (previous && request->number < (TAILQ_FIRST(list)->number + previous->number) / 2) {
-        for (previous = TAILQ_FIRST(list); previous->number < request->number;) {
-            previous = TAILQ_NEXT(previous, link);
-        }
-    }
-    while (previous && previous->number > request->number) {
-        previous = TAILQ_PREV(previous, client_pool_list, link);
-    }
-    if (previous) {
-        TAILQ_INSERT_AFTER(list, previous, request, link);
-    } else {
-        TAILQ_INSERT_HEAD(list, request, link);
-    }
-    request->moved_us = now_us;
-}
-
-/* A thread can read the clock before another has its turn, so `now_us` may lie slightly in the past. */
-static uint64_t since_moved(const client_pool_request_t *request, uint64_t now_us)
-{
-    return now_us - earlier(request->moved_us, now_us);
-}
-
-static void dequeue(client_pool_t *self, client_pool_list_t *list,
-                    const client_pool_request_t *request, uint64_t now_us)
-{
-    TAILQ_REMOVE(list, request, link);
-    client_stats_add(self->workers.cfg.stats, QUORAL_STAT_QUEUE_US, since_moved(request, now_us));
-}
-
 /* ---- attempts ---- */
-
-/* Returns whether a queued request is a retry that has only one attempt left. */
-static bool is_last_attempt(const client_pool_t *self, const client_pool_request_t *request)
-{
-    return request->attempts_n > 0 && request->attempts_n + 1 == self->workers.cfg.attempts;
-}
 
 static void add_attempt(const client_pool_t *self, client_pool_worker_t *worker,
                         client_pool_request_t *request, uint64_t now_us)
@@ -83,8 +43,9 @@ static void add_attempt(const client_pool_t *self, client_pool_worker_t *worker,
     worker->outstanding++;
     worker->awaited++;
     request->moved_us = now_us;
-    worker->has_last_attempt = is_last_attempt(self, request);
+    worker->has_last_attempt = client_pool_is_last_attempt(self, request);
     request->attempts_n++;
+    client_pool_outliers_asked(worker, (uint64_t)request->timeout_ms * US_PER_MS, now_us);
 }
 
 /* Takes the request out of its attempt, which the worker still has. Returns NULL if that was done before. */
@@ -279,7 +240,7 @@ client_pool_request_t *client_pool_submit(client_pool_t *self,
             data += request->sizes[i];
         }
     }
-    enqueue(self, request, now_us);
+    client_pool_enqueue(self, request, now_us);
     client_stats_add(self->workers.cfg.stats, QUORAL_STAT_REQUESTS, 1);
     self->held++;
     self->held_bytes += len;
@@ -301,7 +262,7 @@ static void record_answer(client_pool_t *self, const client_pool_attempt_t *atte
 {
     const client_pool_request_t *request = attempt->request;
     client_pool_worker_t *worker = attempt->worker;
-    uint64_t us = since_moved(request, now_us);
+    uint64_t us = client_pool_since_moved(request, now_us);
     record_reply_time(self, us);
     if (request->moved_us > worker->answered_sent_us) {
         worker->answered_sent_us = request->moved_us;
@@ -379,7 +340,7 @@ void client_pool_reply(client_pool_t *self, client_pool_worker_t *worker, const 
     if (request && is_refusal(header.status)) {
         client_stats_add(self->workers.cfg.stats, QUORAL_STAT_REFUSALS, 1);
         request->attempts_n--;
-        enqueue(self, request, now_us);
+        client_pool_enqueue(self, request, now_us);
         if (header.status == CLIENT_POOL_REJECTED) {
             client_pool_workers_failed(&self->workers, worker, now_us);
         }
@@ -412,7 +373,7 @@ void client_pool_lost(client_pool_t *self, client_pool_worker_t *worker, const c
         client_pool_request_t *request = detach(self, attempt);
         if (request && request->is_idempotent && request->attempts_n < self->workers.cfg.attempts) {
             client_stats_add(self->workers.cfg.stats, QUORAL_STAT_RETRIES, 1);
-            enqueue(self, request, now_us);
+            client_pool_enqueue(self, request, now_us);
         } else if (request) {
             fail(self, request, QUORAL_UNAVAILABLE,
                  xasprintf("the worker at %s was lost before it replied%s", worker->address,
@@ -438,7 +399,7 @@ static void expire_queue(client_pool_t *self, client_pool_list_t *list, uint64_t
             self->expiry_us = earlier(self->expiry_us, request->deadline_us);
             continue;
         }
-        dequeue(self, list, request, now_us);
+        client_pool_dequeue(self, list, request, now_us);
         why = why ? why : client_pool_workers_explain(&self->workers);
         fail(self, request, QUORAL_DEADLINE_EXCEEDED,
              xasprintf("%stimed out after %u ms: %s",
@@ -452,7 +413,7 @@ static void time_out(client_pool_t *self, client_pool_attempt_t *attempt, uint64
 {
     client_pool_request_t *request = detach(self, attempt);
     client_pool_worker_t *worker = attempt->worker;
-    uint64_t us = since_moved(request, request->deadline_us);
+    uint64_t us = client_pool_since_moved(request, request->deadline_us);
     record_reply_time(self, us);
     /* Unless a later request has overtaken this one, it probably waited at a worker that took more than it can do. */
     uint32_t half = (uint32_t)earlier(worker->limit, attempt->position) / 2;
@@ -505,7 +466,7 @@ static bool send_to(const client_pool_t *self, const client_pool_worker_t *worke
     uint64_t remaining_ms = (request->deadline_us - now_us + US_PER_MS - 1) / US_PER_MS;
     client_pool_header_t header = {
         .flags = (uint8_t)((request->attempts_n > 0 ? CLIENT_POOL_RETRY : 0) |
-                           (is_last_attempt(self, request) ? CLIENT_POOL_LAST : 0) |
+                           (client_pool_is_last_attempt(self, request) ? CLIENT_POOL_LAST : 0) |
                            (worker->drain_number > 0 ? CLIENT_POOL_FALLBACK : 0) |
                            (worker->invited_step == self->steps ? CLIENT_POOL_INVITED : 0)),
         .window = (uint16_t)worker->window,
@@ -519,13 +480,13 @@ static bool send_to(const client_pool_t *self, const client_pool_worker_t *worke
 
 /* Sends a request of `list`. Returns false if no worker can take it. */
 static bool try_send(client_pool_t *self, client_pool_list_t *list, client_pool_request_t *request,
-                     uint64_t now_us)
+                     client_pool_choice_fn *choose, uint64_t now_us)
 {
     client_pool_worker_t *worker = NULL;
-    bool is_last = is_last_attempt(self, request);
-    while ((worker = client_pool_workers_choose(&self->workers, is_last, now_us))) {
+    bool is_last = client_pool_is_last_attempt(self, request);
+    while ((worker = choose(&self->workers, is_last, now_us))) {
         if (send_to(self, worker, request, now_us)) {
-            dequeue(self, list, request, now_us);
+            client_pool_dequeue(self, list, request, now_us);
             add_attempt(self, worker, request, now_us);
             return true;
         }
@@ -534,26 +495,41 @@ static bool try_send(client_pool_t *self, client_pool_list_t *list, client_pool_
     return false;
 }
 
-/* Returns the oldest request, unless that would probably finish too late. Sending it would then make the next one late
- * too, so the newest goes first (adaptive LIFO). */
-static client_pool_request_t *next_to_send(const client_pool_t *self, uint64_t now_us)
-{
-    client_pool_request_t *oldest = TAILQ_FIRST(&self->queue);
-    uint64_t needed_us = earlier(3 * self->reply_us, (uint64_t)oldest->timeout_ms * US_PER_MS / 2);
-    return oldest->deadline_us - now_us < needed_us ? TAILQ_LAST(&self->queue, client_pool_list)
-                                                    : oldest;
-}
-
 static void dispatch(client_pool_t *self, uint64_t now_us)
 {
     while (!TAILQ_EMPTY(&self->retries)) {
-        if (!try_send(self, &self->retries, TAILQ_FIRST(&self->retries), now_us)) {
+        if (!try_send(self, &self->retries, TAILQ_FIRST(&self->retries), client_pool_workers_choose,
+                      now_us)) {
             return; /* a last attempt needs an idle worker, so no request may overtake it */
         }
     }
     while (!TAILQ_EMPTY(&self->queue) &&
-           try_send(self, &self->queue, next_to_send(self, now_us), now_us)) {
+           try_send(self, &self->queue, client_pool_next_to_send(self, now_us),
+                    client_pool_workers_choose, now_us)) {
     }
+}
+
+static bool can_send_urgent(client_pool_t *self, uint64_t now_us)
+{
+    return !(TAILQ_EMPTY(&self->queue) && TAILQ_EMPTY(&self->retries)) &&
+           client_pool_workers_choose_avoided(&self->workers, false, now_us);
+}
+
+/* Sends the requests that would otherwise expire in `list` to avoided workers. Returns when to search it again. */
+static uint64_t send_urgent(client_pool_t *self, client_pool_list_t *list, uint64_t now_us)
+{
+    uint64_t search_us = DEADLINE_NONE;
+    client_pool_request_t *next = NULL;
+    for (client_pool_request_t *request = TAILQ_FIRST(list); request; request = next) {
+        next = TAILQ_NEXT(request, link);
+        uint64_t urgent_us = client_pool_urgent_us(self, request);
+        if (now_us < urgent_us) {
+            search_us = earlier(search_us, urgent_us);
+        } else if (!try_send(self, list, request, client_pool_workers_choose_avoided, now_us)) {
+            return now_us;
+        }
+    }
+    return search_us > now_us + SEARCH_GAP_US ? search_us : now_us + SEARCH_GAP_US;
 }
 
 static uint64_t first_number(const client_pool_list_t *list)
@@ -565,7 +541,7 @@ static void deny_all(client_pool_t *self, client_pool_list_t *list, uint64_t now
 {
     while (!TAILQ_EMPTY(list)) {
         client_pool_request_t *request = TAILQ_FIRST(list);
-        dequeue(self, list, request, now_us);
+        client_pool_dequeue(self, list, request, now_us);
         fail(self, request, QUORAL_PERMISSION_DENIED,
              xasprintf("permission denied: the caller needs a valid credential with --call %s",
                        self->workers.cfg.service));
@@ -582,6 +558,11 @@ void client_pool_step(client_pool_t *self, uint64_t now_us)
         client_pool_workers_plan(&self->workers, forget_all, oldest, now_us);
     }
     dispatch(self, now_us);
+    if (now_us >= self->search_us && can_send_urgent(self, now_us)) {
+        uint64_t retries_us = send_urgent(self, &self->retries, now_us);
+        self->search_us = earlier(retries_us, send_urgent(self, &self->queue, now_us));
+    }
+    self->can_send_urgent = can_send_urgent(self, now_us);
     if (self->workers.was_denied && client_pool_workers_are_denying(&self->workers)) {
         deny_all(self, &self->retries, now_us);
         deny_all(self, &self->queue, now_us);
@@ -591,5 +572,6 @@ void client_pool_step(client_pool_t *self, uint64_t now_us)
 
 uint64_t client_pool_deadline(const client_pool_t *self)
 {
-    return earlier(self->expiry_us, self->workers.plan_us);
+    return earlier(earlier(self->expiry_us, self->workers.plan_us),
+                   self->can_send_urgent ? self->search_us : DEADLINE_NONE);
 }

@@ -39,9 +39,11 @@ typedef struct {
     size_t held;                /* requests that have not been collected */
     size_t held_bytes;
     uint64_t steps;
-    uint64_t reply_us;  /* a moving average of the time from sending to the reply or timeout */
-    uint64_t finished;  /* counts the requests that have got a result */
-    uint64_t expiry_us; /* no request or attempt expires before this time */
+    uint64_t reply_us;    /* a moving average of the time from sending to the reply or timeout */
+    uint64_t finished;    /* counts the requests that have got a result */
+    uint64_t expiry_us;   /* no request or attempt expires before this time */
+    uint64_t search_us;   /* when to look for urgent requests */
+    bool can_send_urgent; /* requests wait, and an avoided worker could take one */
 } client_pool_t;
 
 typedef struct {

@@ -13,12 +13,17 @@ static int streak_beside(const client_pool_worker_t *other, const client_pool_wo
     if (other->rank == CLIENT_RANK_NONE || other->disconnects > 0 || other->failures > 0) {
         return NEVER;
     }
+    if (other->rank != worker->rank && now_us >= other->asked_us + CLIENT_POOL_PAUSE_MAX_US) {
+        return HISTORY;
+    }
+    if (other->success_due_us > 0 && now_us >= other->success_due_us) {
+        return NEVER;
+    }
     int streak = STREAK_MIN + 2 * __builtin_popcount(other->faults);
     if (other->rank == worker->rank) {
         return other->is_wanted && other->link ? streak : NEVER;
     }
-    bool is_stale = now_us >= other->fault_us + CLIENT_POOL_PAUSE_MAX_US;
-    return is_stale || streak < HISTORY ? HISTORY : streak;
+    return streak < HISTORY ? HISTORY : streak;
 }
 
 static bool has_streak(const client_pool_worker_t *worker, int length)
@@ -27,12 +32,19 @@ static bool has_streak(const client_pool_worker_t *worker, int length)
     return (worker->faults & mask) == mask;
 }
 
+void client_pool_outliers_asked(client_pool_worker_t *worker, uint64_t timeout_us, uint64_t now_us)
+{
+    worker->asked_us = now_us;
+    if (worker->success_due_us == 0 || now_us + timeout_us < worker->success_due_us) {
+        worker->success_due_us = now_us + timeout_us;
+    }
+}
+
 void client_pool_outliers_record(client_pool_workers_t *workers, client_pool_worker_t *worker,
                                  bool is_fault, uint64_t now_us)
 {
     worker->faults = (uint32_t)((uint64_t)worker->faults << 1 | is_fault);
     if (is_fault && worker->is_wanted) {
-        worker->fault_us = now_us;
         int streak = NEVER;
         for (size_t i = 0; i < workers->all_n; i++) {
             int beside = streak_beside(workers->all[i], worker, now_us);
@@ -51,5 +63,11 @@ void client_pool_outliers_record(client_pool_workers_t *workers, client_pool_wor
     }
     if (worker->failures > 0 && (worker->is_outlier || now_us >= worker->paused_until_us)) {
         client_pool_workers_stop_avoiding(workers, worker);
+    }
+    if (!is_fault) {
+        worker->success_due_us = 0;
+        if (worker->failures == 0) {
+            workers->success_us = now_us;
+        }
     }
 }

@@ -7,12 +7,18 @@
  * faults that occur everywhere raise the count, which also readmits earlier outliers. The best worker is never an
  * outlier in its group.
  *
+ * A hung worker has no faults either, so only a recent success shows that a worker is better. Its success, or its
+ * registration, stays recent for the timeout of the next request that it is sent. With a fixed period, a broken worker
+ * would empty the queue of a new pool, of an idle one, and of one with long jobs.
+ *
  * Workers of other groups, such as remote zones, get no requests, so their clean record proves little. Compared with
- * them, it takes 32 faults in a row, and their own faults are disregarded after the longest pause. */
+ * them, it takes 32 faults in a row, and their own record is disregarded after the longest pause without requests. */
 #pragma once
 
 #include "client/native/pools/client_pool_workers.h"
 
+/* Records that the worker has been sent a request. */
+void client_pool_outliers_asked(client_pool_worker_t *worker, uint64_t timeout_us, uint64_t now_us);
 /* Records a reply that came in time, and starts or ends the avoidance of workers. */
 void client_pool_outliers_record(client_pool_workers_t *workers, client_pool_worker_t *worker,
                                  bool is_fault, uint64_t now_us);

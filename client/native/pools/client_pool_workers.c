@@ -121,6 +121,7 @@ static void apply_newest(client_pool_workers_t *self, client_pool_worker_t *work
         /* This is a new registration, so earlier failures say nothing about it. */
         client_pool_workers_stop_avoiding(self, worker);
         worker->faults = 0;
+        worker->success_due_us = 0;
         worker->disconnects = 0;
         worker->reconnect_us = 0;
     } else if (was_draining && instance->create_revision < worker->create_revision) {
@@ -458,6 +459,23 @@ client_pool_worker_t *client_pool_workers_choose(client_pool_workers_t *self, bo
     }
     turn->credit -= total;
     return turn->outstanding == 0 ? turn : least;
+}
+
+client_pool_worker_t *client_pool_workers_choose_avoided(client_pool_workers_t *self,
+                                                         bool is_last_attempt, uint64_t now_us)
+{
+    client_pool_worker_t *best = NULL;
+    for (size_t i = 0; i < self->linked_n; i++) {
+        client_pool_worker_t *worker = self->linked[i];
+        unsigned group = group_of(worker, now_us);
+        bool is_free = worker->outstanding == 0 && !worker->rejection &&
+                       can_take(self, worker, is_last_attempt);
+        if (group >= AVOIDED && group < UNUSABLE && worker->drain_number == 0 && is_free &&
+            (!best || worker->asked_us < best->asked_us)) {
+            best = worker;
+        }
+    }
+    return best;
 }
 
 bool client_pool_workers_are_denying(const client_pool_workers_t *self)

@@ -48,9 +48,10 @@ typedef struct {
     uint32_t limit;    /* the pool's own estimate, in case the window is missing or too large */
 
     /* Maintained by client_pool_outliers. */
-    uint32_t faults;   /* a bit for each recent reply, the newest lowest */
-    uint64_t fault_us; /* when a bit was last set */
-    bool is_outlier;   /* it is avoided because of its faults */
+    uint32_t faults;         /* a bit for each recent reply, the newest lowest */
+    uint64_t asked_us;       /* when it was last sent a request */
+    uint64_t success_due_us; /* one timeout after the first request since its last success, or 0 */
+    bool is_outlier;         /* it is avoided because of its faults */
 
     /* Maintained by client_pool. */
     TAILQ_HEAD(, client_pool_attempt) attempts; /* unanswered requests, oldest first */
@@ -96,6 +97,7 @@ typedef struct {
     uint64_t plan_us; /* when to call client_pool_workers_plan; 0 after a change */
 
     uint64_t next_number; /* of the next request; maintained by client_pool */
+    uint64_t success_us;  /* when a worker that is not avoided last succeeded */
     bool may_fall_back;   /* only draining workers are reachable, so each step needs a plan */
 
     bool was_denied;     /* by any worker so far; other pools skip the search for denials */
@@ -144,8 +146,13 @@ void client_pool_workers_idle(client_pool_workers_t *self, const client_pool_wor
 void client_pool_workers_plan(client_pool_workers_t *self, void (*forget)(client_pool_worker_t *),
                               uint64_t oldest, uint64_t now_us);
 /* Returns the worker for a request, or NULL if the request must wait. */
-client_pool_worker_t *client_pool_workers_choose(client_pool_workers_t *self, bool is_last_attempt,
-                                                 uint64_t now_us);
+typedef client_pool_worker_t *client_pool_choice_fn(client_pool_workers_t *self,
+                                                    bool is_last_attempt, uint64_t now_us);
+/* Chooses in the best group. */
+client_pool_choice_fn client_pool_workers_choose;
+/* Chooses among the avoided workers that are idle and do not reject requests, and changes nothing. One that is avoided
+ * because it is overloaded would never recover if it got more than one request at a time. */
+client_pool_choice_fn client_pool_workers_choose_avoided;
 /* Returns whether a worker denies this client access, and all others do too or are unreachable. */
 bool client_pool_workers_are_denying(const client_pool_workers_t *self);
 /* Returns why requests wait. The caller frees the text. */

@@ -14,7 +14,7 @@ from typing import Callable, List, Optional, Tuple
 
 from ._filter import Filter
 from ._fleet import Event
-from ._pool_outliers import record_reply
+from ._pool_outliers import record_reply, record_request
 from ._pool_wire import (BUSY, FAILED, FALLBACK, FAULTS, INVITED, LAST, PLAIN, READY, REJECTED, RETRY, parse_reply,
                          request_header)
 from ._pool_workers import CONNECTED, CONNECTING, IDLE, Worker, Workers
@@ -25,6 +25,7 @@ REQUESTS_MAX, BYTES_MAX = 10000, 64 << 20  # limits on a pool's unfinished reque
 PROBE_WAIT = 1.0  # seconds after which a window of 0 becomes 1, in case the worker sends no invitation
 PROBE_RATE = 128 << 10  # bytes per second that such probes may cost, since each sends a whole request
 ABANDONED_WAIT = 10.0  # seconds after which a request that timed out or was cancelled is assumed to get no reply
+SEARCH_GAP = 0.02  # the least time between two searches of the whole queue for urgent requests
 OPEN, CLOSE, SEND = range(3)
 Command = Tuple[int, Worker, List[bytes]]
 
@@ -36,6 +37,7 @@ class Request:
                  on_done: Callable[[Request], None]):
         self.frames, self.size, self.is_idempotent = frames, sum(map(len, frames)), is_idempotent
         self.timeout, self.deadline, self.on_done = timeout, now + timeout, on_done
+        self.halftime = now + timeout / 2
         self.number = 0  # its position in the order of submission, from 1
         self.attempts = 0  # how often it was sent and not handed back
         self.moved_at = now  # when it was last queued or sent
@@ -75,6 +77,7 @@ class PoolCore:
         self.invited: List[Worker] = []  # those that have sent READY since the last step
         self.reply_time = 0.0  # a moving average of the time from sending a request to its reply or timeout
         self.timers: List[Tuple[float, int, Request]] = []  # a heap, which may still hold finished requests
+        self.search_at = math.inf  # when to look for urgent requests
         self.unfinished = 0
         self.was_denied = False  # by any worker so far; other pools skip the search for denials
         self.has_new_denial = False  # cleared by the owner, which then looks for a new credential
@@ -91,6 +94,7 @@ class PoolCore:
         self.stats.requests += 1
         self.unfinished += 1
         self.queue.append(request)
+        self.search_at = min(self.search_at, request.halftime)
         if len(self.timers) > 2 * self.unfinished + 64:
             self.timers = [timer for timer in self.timers if not timer[2].is_done]
             heapq.heapify(self.timers)
@@ -102,6 +106,7 @@ class PoolCore:
         worker.requests[request.id] = self.queue.pop()
         request.worker, request.attempts, request.position = worker, 1, 1
         worker.has_last_attempt = False
+        record_request(worker, request.timeout, request.moved_at)
 
     def cancel(self, request: Request, now: float) -> None:
         if request.number and not request.is_done:
@@ -197,7 +202,12 @@ class PoolCore:
 
     def _requeue(self, request: Request, now: float) -> None:
         request.worker, request.moved_at = None, now
+        self.search_at = min(self.search_at, request.halftime)
         bisect.insort(self.retries if request.attempts else self.queue, request)
+
+    def _dequeue(self, request: Request) -> None:
+        queue = self.retries if request.attempts else self.queue
+        del queue[bisect.bisect_left(queue, request)]
 
     # ---- results ----
 
@@ -213,8 +223,7 @@ class PoolCore:
             del request.worker.requests[request.id]
             request.worker.abandoned[request.id] = now
         else:
-            queue = self.retries if request.attempts else self.queue
-            del queue[bisect.bisect_left(queue, request)]
+            self._dequeue(request)
             self.stats.queue_seconds += max(now - request.moved_at, 0)
         request.error = failure(self.service, code, why, request.attempts > 0)
         self._finish(request)
@@ -232,6 +241,8 @@ class PoolCore:
         self._expire_requests(now)
         self.workers.step(now, self.retries[:1] + self.queue[:1])
         deadline = self._send(now)
+        if self.queue or self.retries:
+            deadline = min(deadline, self._send_urgent(now))
         if self.was_denied and (self.queue or self.retries) and self.workers.are_denying():
             for request in self.retries + self.queue:
                 self._fail(request, Code.PERMISSION_DENIED,
@@ -284,7 +295,7 @@ class PoolCore:
         until = math.inf
         while self.queue or self.retries:
             if not candidates:
-                candidates, until = self._candidates(now)
+                candidates, until = self._candidates(*self.workers.best(now), now)
             # A last attempt runs alone, so that no other request can make it fail. All wait until a worker is idle.
             is_last = bool(self.retries) and self.retries[0].attempts + 1 == self.attempts
             allowed = [worker for worker in candidates if not worker.requests] if is_last else candidates
@@ -300,11 +311,34 @@ class PoolCore:
                 candidates.remove(worker)
         return math.inf
 
-    def _candidates(self, now: float) -> Tuple[List[Worker], float]:
-        """Returns the workers that can take a request, and the time at which that may change without input."""
-        best, until = self.workers.best(now)
+    def _urgent_at(self, request: Request) -> float:
+        """Returns from when a request would probably expire in the queue. client_pool_queue.h explains the rule."""
+        needed = max(1.5 * self.reply_time, request.timeout / 10, (request.deadline - self.workers.success_at) / 2)
+        return request.deadline - needed if needed < request.timeout / 2 else request.halftime
+
+    def _send_urgent(self, now: float) -> float:
+        """Sends the requests that would otherwise expire to avoided workers. Returns when to try again."""
+        candidates, until = self._candidates(self.workers.avoided(now), math.inf, now)
+        if candidates and now >= self.search_at:
+            search_at = math.inf
+            for request in self.retries + self.queue:
+                if now < (urgent_at := self._urgent_at(request)):
+                    search_at = min(search_at, urgent_at)
+                    continue
+                self._dequeue(request)
+                worker = min(candidates, key=lambda one: one.asked_at)
+                worker.has_last_attempt = 0 < request.attempts == self.attempts - 1
+                self._send_to(worker, request, now)
+                candidates.remove(worker)
+                if not candidates:
+                    return until
+            self.search_at = max(search_at, now + SEARCH_GAP)
+        return min(until, self.search_at) if candidates else until
+
+    def _candidates(self, workers: List[Worker], until: float, now: float) -> Tuple[List[Worker], float]:
+        """Returns those that can take a request, and when that may change without input, or `until` if earlier."""
         found = []
-        for worker in best:
+        for worker in workers:
             if not worker.window:
                 if now >= worker.probe_at or (worker.problem and self.workers.fallbacks):
                     worker.window = 1
@@ -331,6 +365,7 @@ class PoolCore:
         request.worker, request.id, request.moved_at = worker, next_id(worker), now
         worker.requests[request.id] = request
         request.attempts, request.position = request.attempts + 1, worker.load
+        record_request(worker, request.timeout, now)
         header = request_header(flags, worker.window, request.id, request.deadline - now, self.service.encode())
         self.commands.append((SEND, worker, [header, b"", *request.frames]))
 

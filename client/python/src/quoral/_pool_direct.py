@@ -8,6 +8,7 @@ state that takes more than one assignment.
 from __future__ import annotations
 
 import importlib
+import math
 import signal
 import threading
 from typing import List, Optional, Tuple
@@ -99,7 +100,7 @@ class Direct:
             if header and header[0] in (OK, PLAIN) and header[2] and header[3] == request.id:
                 self._unfinished = None
                 worker.window, request.reply, request.is_done = header[2], message[2:], True
-                worker.faults = worker.faults << 1 & HISTORY_MASK
+                worker.faults, worker.success_due = worker.faults << 1 & HISTORY_MASK, math.inf
                 self._core.stats.requests += 1
             else:
                 self._unfinished = request, worker, message

@@ -5,6 +5,8 @@ Keep it equal to libquoral's client_pool_outliers.h, which explains the rules.
 
 from __future__ import annotations
 
+import math
+
 from ._pool_workers import AVOID_MAX, Worker, Workers
 
 HISTORY = 32  # replies that are remembered per worker
@@ -16,10 +18,12 @@ def streak_beside(other: Worker, worker: Worker, now: float) -> int:
     """Returns how many faults in a row make `worker` an outlier compared with `other`. Above HISTORY, none do."""
     if other.connect_failures or other.request_failures:
         return HISTORY + 1
+    if other.rank != worker.rank and now >= other.asked_at + AVOID_MAX:
+        return HISTORY
+    if now >= other.success_due:
+        return HISTORY + 1
     streak = STREAK_MIN + 2 * bin(other.faults).count("1")
-    if other.rank == worker.rank:
-        return streak
-    return HISTORY if now >= other.fault_at + AVOID_MAX else max(streak, HISTORY)
+    return streak if other.rank == worker.rank else max(streak, HISTORY)
 
 
 def has_streak(worker: Worker, length: int) -> bool:
@@ -27,11 +31,14 @@ def has_streak(worker: Worker, length: int) -> bool:
     return worker.faults & mask == mask
 
 
+def record_request(worker: Worker, timeout: float, now: float) -> None:
+    worker.asked_at, worker.success_due = now, min(worker.success_due, now + timeout)
+
+
 def record_reply(workers: Workers, worker: Worker, is_fault: bool, now: float) -> None:
     """Records a reply that came in time, and starts or ends the avoidance of workers."""
     worker.faults = (worker.faults << 1 | is_fault) & HISTORY_MASK
     if is_fault and worker in workers.wanted:
-        worker.fault_at = now
         streak = min(streak_beside(other, worker, now) for other in workers.wanted)
         for other in workers.wanted:
             if other.is_outlier and not has_streak(other, streak):
@@ -42,3 +49,7 @@ def record_reply(workers: Workers, worker: Worker, is_fault: bool, now: float) -
             return
     if worker.request_failures and (worker.is_outlier or now >= worker.avoid_until):
         worker.stop_avoiding()
+    if not is_fault:
+        worker.success_due = math.inf
+        if not worker.request_failures:
+            workers.success_at = now

@@ -47,7 +47,9 @@ class Worker:
         self.answered_sent_at = 0.0  # when the newest request that it has answered was sent
         self.alone_time = 0.0  # how long it took for the last request that it got while it had no other
         self.request_failures, self.avoid_until = 0, 0.0
-        self.faults, self.fault_at = 0, 0.0  # a bit for each recent reply, the newest lowest; and when one was last set
+        self.faults = 0  # a bit for each recent reply, the newest lowest
+        self.asked_at = -math.inf  # when it was last sent a request
+        self.success_due = math.inf  # one timeout after the first request since its last success
         self.is_outlier = False  # it is avoided because of its faults
         self.turn = 0.0  # its virtual time in stride scheduling, which advances by 1 / weight per turn
         self.last_id = 0
@@ -90,6 +92,7 @@ class Workers:
         self.turn = 0.0  # the virtual time of the last turn
         self.plan_at = math.inf
         self.retries_at = 0.0
+        self.success_at = 0.0  # when a worker that is not avoided last succeeded
 
     # ---- input ----
 
@@ -129,6 +132,7 @@ class Workers:
         worker.instances[instance.name], self.by_name[instance.name] = instance, worker
         if before is None or before.create_revision != instance.create_revision:  # it may be a new process
             worker.connect_failures = worker.faults = 0
+            worker.success_due = math.inf
             worker.stop_avoiding()
         self._update(worker)
 
@@ -237,6 +241,14 @@ class Workers:
             if tier == best and worker.state == CONNECTED:
                 found.append(worker)
         return found, until
+
+    def avoided(self, now: float) -> List[Worker]:
+        """Returns the connected workers that are avoided, but idle, and do not reject requests.
+
+        One that is avoided because it is overloaded would never recover if it got more than one request at a time.
+        """
+        return [worker for worker in self.wanted
+                if worker.is_avoided(now) and worker.state == CONNECTED and not (worker.load or worker.problem)]
 
     def choose(self, candidates: List[Worker]) -> Worker:
         """Gives the candidates turns by weight. A busy worker's turn goes to the one with the least load per weight."""

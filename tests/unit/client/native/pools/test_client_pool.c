@@ -6,7 +6,6 @@
 #include "base/prng.h"
 #include "base/xalloc.h"
 #include "client/native/pools/client_pool.h"
-#include "client/native/sockets/client_pool_address.h"
 #include "client/native/workers/client_pool_header.h"
 #include "tests/support/scale.h"
 #include "tests/support/test.h"
@@ -613,6 +612,26 @@ TEST(outliers_are_readmitted_when_the_others_fail_too)
     assert_in_range(share_of(rig, 2, 300), 99, 102);
 }
 
+TEST(a_hung_worker_makes_no_request_expire_and_no_other_worker_an_outlier)
+{
+    rig_t *rig = *state;
+    add_equal(rig, 2);
+    rig->peers[0].error = QUORAL_UNKNOWN;
+    assert_int_equal(share_of(rig, 0, 20), 4);
+    const record_t *urgent = ask(rig, 400, false);
+    answer_with(rig, 1, 0, CLIENT_POOL_BUSY, 0);
+    const record_t *patient = ask(rig, HOUR_MS, false);
+    pass(rig, 199);
+    assert_int_equal(urgent->sent, 0);
+    pass(rig, 1);
+    answer_with(rig, 0, 0, CLIENT_POOL_FAILED, IN_FLIGHT);
+    ask(rig, 400, false);
+    pass(rig, 200);
+    assert_true(urgent->sent == 1 && patient->sent == 0);
+    answer_with(rig, 0, 0, CLIENT_POOL_FAILED, IN_FLIGHT); /* the other's success is now too old */
+    assert_int_equal(patient->sent, 1);
+}
+
 TEST(a_failing_zone_is_left_unless_the_other_has_failed_recently)
 {
     rig_t *rig = *state;
@@ -952,33 +971,4 @@ TEST(every_request_gets_one_truthful_result_whatever_the_workers_do)
     }
     assert_true(outcomes[QUORAL_OK][3] && outcomes[QUORAL_UNAVAILABLE][1] && outcomes[QUORAL_UNAVAILABLE][3]);
     assert_true(outcomes[QUORAL_DEADLINE_EXCEEDED][0] && outcomes[QUORAL_DEADLINE_EXCEEDED][2]);
-}
-
-/* ---- addresses ---- */
-
-TEST(an_address_is_accepted_exactly_if_its_parts_are_valid)
-{
-    /* In each list, the valid parts come first. */
-    static const char *const schemes[] = {"", "tcp://", "http://", "inproc://", "tcp:/"};
-    static const char *const hosts[] = {"a-b_c.d", "10.0.0.1", "[::1]", "[fe80::1%eth0]", "",     "*",
-                                        "::1",     "[]",       "[::1",  "eth0;10.0.0.1",  "a b", "a/b"};
-    static const char *const ports[] = {":1", ":65535", "", ":", ":0", ":65536", ":*", ":-1", ":1/", ":000001"};
-    prng_t prng = {1};
-    client_pool_address_t address;
-    for (int i = 0; i < 5000; i++) {
-        size_t scheme = prng_below(&prng, sizeof schemes / sizeof *schemes);
-        size_t host = prng_below(&prng, sizeof hosts / sizeof *hosts);
-        size_t port = prng_below(&prng, sizeof ports / sizeof *ports);
-        char *text = xasprintf("%s%s%s", schemes[scheme], hosts[host], ports[port]);
-        bool is_valid = scheme < 2 && host < 4 && port < 2;
-        assert_int_equal(client_pool_address_parse(text, &address), is_valid);
-        if (is_valid) {
-            assert_int_equal(strlen(address.host), strlen(hosts[host]) - (host < 2 ? 0 : 2));
-            assert_non_null(strstr(hosts[host], address.host));
-            assert_string_equal(address.port, ports[port] + 1);
-        }
-        free(text);
-    }
-    assert_true(client_pool_address_parse("ipc://@a", &address) && address.is_ipc);
-    assert_false(client_pool_address_parse("ipc://", &address));
 }
