@@ -40,6 +40,14 @@ SUITES = {
         "integration/cli": "ctl_history ctl_locks ctl_own ctl_tls ctl_top local_member lock_bound mirror overview "
                            "quoralctl quoralctl_cluster restore",
     },
+    # Only the files that have changed since 0.19.4.
+    "0.20.0": {
+        "python": "binding fork pools signals with",
+        "integration/zeromq": "first_load names python_client subscribe watch_only",
+        "integration/services": "pool_liveness pool_scenarios python_sockets secured_workers service_call service_list "
+                                "service_run services_page worker_registration",
+        "integration/cli": "ctl_history ctl_locks ctl_own ctl_tls mirror restore",
+    },
 }
 FILES = [(name, "%s/test_%s.py" % (folder, stem)) for name in released.WITH_PROGRAMS
          for folder, stems in SUITES[name].items() for stem in stems.split()]
@@ -75,6 +83,11 @@ DIFFERENCES = [
      "Two of its instances share an address, so the terminal also shows a warning. Standard output is unchanged."),
     (["0.19.4"], "integration/cli/test_restore.py", ["test_keys_are_restored_from_a_snapshot_of_etcd"],
      "A damaged file still fails with status 1, but the message is now that of `quorald restore`."),
+    (["0.20.0"], "python/test_signals.py", ["test_own_handler_that_exits_waits_for_the_code_that_follows_serve"],
+     "The program now exits with the status that its signal handler passed to sys.exit, instead of 1."),
+    (["0.20.0"], "python/test_signals.py",
+     ["test_system_exit_is_an_interrupt_only_if_a_signal_handler_can_have_raised_it"],
+     "It calls a private method. Only an exit that a signal handler has really raised now ends a worker."),
 ]
 
 
