@@ -19,8 +19,10 @@
 #include "messages/errors.h"
 
 /* clientv3's numbers. Calls go to the endpoints in turn, so one that is repeated gets another. */
-#define RETRIES_MAX    100
-#define RETRY_PAUSE_MS 25
+#define RETRIES_MAX       100
+#define RETRY_PAUSE_MS    25
+#define REFUSALS_PER_DIAL 10
+#define LAST_RETRY_MS     250 /* a later retry could time out, and hide that the call had no effect */
 
 /* Long enough for a server that changes places with another. */
 #define HOPELESS_MS 1000
@@ -325,7 +327,8 @@ int cli_repeat(cli_t *self, grpc_client_t *client, const cli_call_t *call, char 
 {
     int64_t begin_ms = cli_now_ms();
     grpc_status_t status = {0};
-    for (int i = 0; i < RETRIES_MAX; i++) {
+    /* A call that is turned away is retried until its deadline. */
+    for (int i = 0, refusals = 0; i - refusals < RETRIES_MAX; i++) {
         pause_before(i, client);
         grpc_status_deinit(&status);
         if (attempt(self, client, call, begin_ms, &status) == 0) {
@@ -336,6 +339,14 @@ int cli_repeat(cli_t *self, grpc_client_t *client, const cli_call_t *call, char 
         }
         if (cli_is_error(&status, API_NOT_SUPPORTED_FOR_LEARNER)) {
             grpc_client_move_on(client);
+        } else if (cli_is_error(&status, API_RETRY_ELSEWHERE)) {
+            if (call->timeout_ms >= 0 && refusals > 0 &&
+                time_left_ms(call->timeout_ms, begin_ms) < LAST_RETRY_MS) {
+                break;
+            }
+            if (refusals++ % REFUSALS_PER_DIAL == 0) {
+                grpc_client_redial(client);
+            }
         }
     }
     diagnosis_explain(self, client, &status);

@@ -80,6 +80,9 @@ void grpc_client_stay(grpc_client_t *self);
 /* The endpoint that has had the last call is of no use: with the next one all others are dialled, as after
  * Unavailable. */
 void grpc_client_move_on(grpc_client_t *self);
+/* Closes the connection to a sole endpoint, so that a load balancer can choose another member. It does nothing while a
+ * call is open that its owner cannot resume. */
+void grpc_client_redial(grpc_client_t *self);
 
 typedef struct grpc_stream_cfg {
     const char *path;    /* "/etcdserverpb.KV/Put" */

@@ -385,6 +385,15 @@ void grpc_client_move_on(grpc_client_t *self)
     self->unavailable = true;
 }
 
+void grpc_client_redial(grpc_client_t *self)
+{
+    grpc_connection_t *sole = self->connections;
+    if (self->connections_n == 1 && grpc_connection_usable(sole) &&
+        has_only_resumable(self, sole)) {
+        grpc_connection_close(sole, "the member was unable to serve requests");
+    }
+}
+
 static bool some_usable(const grpc_client_t *self)
 {
     for (size_t i = 0; i < self->connections_n; i++) {

@@ -5,6 +5,7 @@ import unittest
 
 from quoral import _native, _wire
 from quoral._call import Call
+from quoral._lease import LeaseKeeper, LeaseState
 from quoral._session import Session
 from quoral.errors import Code, Error
 
@@ -52,25 +53,25 @@ class Member:
         return said
 
 
-def two_members():
+def two_members(endpoints=("tcp://a:1", "tcp://b:1")):
     """Returns a session, the error of each write that has ended, and functions that drive the session."""
-    session, member, errors = Session(["tcp://a:1", "tcp://b:1"]), Member(None), {}
+    session, member, errors = Session(endpoints), Member(None), {}
 
     def write(body):
         session.call(Call("a.B/C", body, lambda call, now: errors.update({body: call.error}), yields=True), 0)
 
-    def sent():
-        session.step(0)
+    def sent(now=0):
+        session.step(now)
         found = {}
-        for frames in iter(lambda: session.output(0), None):
+        for frames in iter(lambda: session.output(now), None):
             if frames[0][3] == _native.HELLO:
-                session.message(session.link.number, member.receive(frames, {})[0], 0)
+                session.message(session.link.number, member.receive(frames, {})[0], now)
             else:
                 found[frames[2]] = _native.HEADER.unpack(frames[0])[5]
         return found
 
     def answer(number, text, code=Code.UNAVAILABLE):
-        session.message(session.link.number, member.answer(_native.DONE, number, code, text), 0)
+        session.message(session.link.number, member.answer(_native.DONE, number, code, text), session.stepped)
 
     return session, errors, write, sent, answer
 
@@ -148,8 +149,30 @@ class SessionTest(unittest.TestCase):
         self.assertEqual((session.link.endpoint, list(second)), ("tcp://b:1", [b"refused", b"later"]))
         fail(second[b"later"], b"etcdserver: no leader")  # too soon for another failover
         self.assertIsNone(session.moving_until)
-        self.assertEqual({body: error.may_have_happened for body, error in errors.items()},
-                         {b"begun": True, b"later": False})
+        self.assertEqual((sent(), list(sent(0.25))), ({}, [b"later"]))
+        self.assertEqual({body: error.may_have_happened for body, error in errors.items()}, {b"begun": True})
+
+    def test_a_sole_endpoint_gets_refused_writes_again_in_order_and_is_redialed(self):
+        session, errors, write, sent, fail = two_members(["tcp://a:1"])
+        write(b"1")
+        write(b"2")
+        for now, link in ((0, 1), (0.5, 1), (1, 1), (1.5, 2)):
+            ids = sent(now)
+            self.assertEqual((list(ids), session.link.number), ([b"1", b"2"], link))
+            fail(ids[b"1"], b"etcdserver: no leader")
+            self.assertEqual(sent(now + 0.25), {})  # the second may still succeed
+            fail(ids[b"2"], b"etcdserver: no leader")
+        self.assertEqual(errors, {})
+
+    def test_a_lease_is_renewed_while_a_failover_waits_for_a_write(self):
+        session, _, write, sent, _ = two_members()
+        write(b"begun")
+        sent()
+        session.move(0)
+        lease = LeaseKeeper(10)
+        lease.id, lease.state = 7, LeaseState.ALIVE
+        lease.send_due(session, 0)
+        self.assertEqual((list(sent()), session.link.number), ([_wire.number(1, 7)], 1))
 
     def test_a_refused_write_is_not_resent_after_a_later_one_has_succeeded(self):
         for step in (1, -1):

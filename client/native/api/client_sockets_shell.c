@@ -279,9 +279,7 @@ static void send_stream(client_stream_t *stream, client_session_t *session, uint
     size_t count = 0;
     while (client_dealer_unsent(&stream->dealer) < UNSENT_MAX &&
            client_session_output(session, now_us, frames, &count)) {
-        buf_t body = client_session_take_body(session);
-        client_dealer_send(&stream->dealer, frames, count, &body);
-        buf_deinit(&body);
+        client_dealer_send(&stream->dealer, frames, count);
     }
     client_stream_flush(stream);
 }
@@ -298,9 +296,7 @@ static void send_all(client_sockets_t *self, client_session_t *session, uint64_t
     int rc = end->out_n > 0 ? client_zmq_flush(end) : 0;
     while (end->socket && !self->requests.is_tentative && rc == 0 &&
            client_session_output(session, now_us, frames, &count)) {
-        buf_t body = client_session_take_body(session);
-        rc = client_zmq_send(end, frames, count, &body);
-        buf_deinit(&body);
+        rc = client_zmq_send(end, frames, count);
     }
     if (rc < 0) {
         client_session_broken(session, self->requests.number, "cannot send on the connection",

@@ -46,7 +46,6 @@ struct client_call {
     uint64_t number; /* grows in the order in which calls were given */
     unsigned refusals;
     bool had_login; /* for its sake */
-    bool is_bare;   /* its request was given away with the message, so it cannot be said again */
     uint64_t not_before_us;
     buf_t parts; /* the PARTs of its next response that have arrived */
     bool is_waiting;

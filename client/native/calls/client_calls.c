@@ -137,9 +137,14 @@ bool client_calls_are_idle(const client_calls_t *self)
 
 bool client_calls_has_application_write(const client_calls_t *self)
 {
+    return client_calls_has_write_since(self, 0);
+}
+
+bool client_calls_has_write_since(const client_calls_t *self, uint64_t number)
+{
     for (size_t slot = 0; slot < CLIENT_CALLS_FLIGHT_MAX; slot++) {
         const client_call_t *call = self->flight[slot];
-        if (call && call->yields && !call->is_repeatable) {
+        if (call && call->yields && !call->is_repeatable && call->number >= number) {
             return true;
         }
     }
@@ -207,6 +212,16 @@ uint64_t client_calls_deadline(const client_calls_t *self, uint64_t since_us)
 }
 
 /* ---- one call ---- */
+
+void client_call_fail(client_call_t *self, grpc_code_t code, slice_t text, bool may_have_happened,
+                      uint64_t now_us)
+{
+    self->code = code;
+    self->text = text;
+    self->answer = slice(NULL, 0);
+    self->may_have_happened = may_have_happened;
+    self->on_done(self, now_us);
+}
 
 bool client_call_needs_voter(grpc_code_t code, slice_t text)
 {

@@ -40,6 +40,8 @@ client_call_t *client_calls_any_flight(const client_calls_t *self);
 bool client_calls_are_idle(const client_calls_t *self);
 /* Returns whether a write of the application, as opposed to one of the library, is in flight. */
 bool client_calls_has_application_write(const client_calls_t *self);
+/* Returns whether a write of the application with at least this number is in flight. */
+bool client_calls_has_write_since(const client_calls_t *self, uint64_t number);
 /* Returns whether a barrier holds this waiting call back. */
 bool client_calls_is_held(const client_calls_t *self, const client_call_t *call);
 /* Any one whose deadline has passed; NULL: none. */
@@ -66,3 +68,6 @@ const char *client_call_explanation(slice_t text);
 uint64_t client_call_backoff_us(const client_call_t *self);
 /* What is left, for the server; 0: it is not told. */
 uint32_t client_call_timeout_ms(const client_call_t *self, uint64_t now_us);
+/* Ends a call with an error. It must already have been removed from its client_calls. */
+void client_call_fail(client_call_t *self, grpc_code_t code, slice_t text, bool may_have_happened,
+                      uint64_t now_us);

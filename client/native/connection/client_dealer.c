@@ -9,7 +9,6 @@ enum {
     READ_MIN = 65536,     /* minimum size of a read */
     READY_MAX = 4096,     /* largest READY command accepted */
     BODY_MAX = 1 << 30,   /* largest frame accepted, far above what members send */
-    COPY_MAX = 16384,     /* larger requests become a piece of their own, without a copy */
     PIECE_BYTES = 262144, /* start a new piece above this size */
 };
 
@@ -22,7 +21,7 @@ void client_dealer_begin(client_dealer_t *self)
 void client_dealer_deinit(client_dealer_t *self)
 {
     for (size_t i = 0; i < self->out_n; i++) {
-        buf_deinit(&self->out[i].bytes);
+        buf_deinit(&self->out[i]);
     }
     free(self->out);
     buf_deinit(&self->in);
@@ -166,39 +165,32 @@ buf_t client_dealer_take_buffer(client_dealer_t *self, slice_t frame)
 
 /* ---- output ---- */
 
-static buf_t *new_piece(client_dealer_t *self, bool is_body)
+static buf_t *new_piece(client_dealer_t *self)
 {
     self->out = xgrow(self->out, &self->out_capacity, self->out_n + 1, sizeof *self->out);
-    self->out[self->out_n] = (client_dealer_piece_t){.is_body = is_body};
-    return &self->out[self->out_n++].bytes;
+    self->out[self->out_n] = (buf_t){0};
+    return &self->out[self->out_n++];
 }
 
-void client_dealer_send(client_dealer_t *self, const slice_t *frames, size_t count, buf_t *body)
+void client_dealer_send(client_dealer_t *self, const slice_t *frames, size_t count)
 {
-    buf_t *piece = self->out_n > 0 ? &self->out[self->out_n - 1].bytes : NULL;
+    buf_t *piece = self->out_n > 0 ? &self->out[self->out_n - 1] : NULL;
     if (!piece || piece->len > PIECE_BYTES) {
-        piece = new_piece(self, false);
+        piece = new_piece(self);
     }
     for (size_t i = 0; i < count; i++) {
         uint8_t more = i + 1 < count ? ZMTP_MORE : 0;
         size_t before = piece->len;
         zmtp_write_head(piece, more, frames[i].len);
-        if (!more && frames[i].len > COPY_MAX && body->data == frames[i].data) {
-            self->out_bytes += piece->len - before + body->len;
-            *new_piece(self, true) = *body;
-            *body = (buf_t){0};
-            new_piece(self, false); /* never append to the adopted buffer */
-        } else {
-            buf_append(piece, frames[i].data, frames[i].len);
-            self->out_bytes += piece->len - before;
-        }
+        buf_append(piece, frames[i].data, frames[i].len);
+        self->out_bytes += piece->len - before;
     }
 }
 
 /* Returns whether a frame may be partly sent, in which case a command must wait. */
 static bool is_within_frame(const client_dealer_t *self)
 {
-    return self->out_sent > 0 || (self->out_n > 0 && self->out[0].is_body);
+    return self->out_sent > 0;
 }
 
 size_t client_dealer_output(const client_dealer_t *self, slice_t *parts, size_t max)
@@ -208,7 +200,7 @@ size_t client_dealer_output(const client_dealer_t *self, slice_t *parts, size_t 
         parts[n++] = buf_slice(&self->commands);
     }
     for (size_t i = 0; self->phase == CLIENT_DEALER_OPEN && i < self->out_n && n < max; i++) {
-        slice_t piece = slice_skip(buf_slice(&self->out[i].bytes), i == 0 ? self->out_sent : 0);
+        slice_t piece = slice_skip(buf_slice(&self->out[i]), i == 0 ? self->out_sent : 0);
         if (piece.len > 0) {
             parts[n++] = piece;
         }
@@ -220,11 +212,11 @@ size_t client_dealer_output(const client_dealer_t *self, slice_t *parts, size_t 
 static void drop_piece(client_dealer_t *self)
 {
     self->out_sent = 0;
-    if (self->out_n == 1 && self->out[0].bytes.capacity <= (size_t)2 * PIECE_BYTES) {
-        buf_clear(&self->out[0].bytes);
+    if (self->out_n == 1 && self->out[0].capacity <= (size_t)2 * PIECE_BYTES) {
+        buf_clear(&self->out[0]);
         return;
     }
-    buf_deinit(&self->out[0].bytes);
+    buf_deinit(&self->out[0]);
     self->out_n--;
     memmove(self->out, self->out + 1, self->out_n * sizeof *self->out);
 }
@@ -238,8 +230,8 @@ void client_dealer_sent(client_dealer_t *self, size_t len)
         len -= commands;
     }
     self->out_bytes -= len;
-    while (len > 0 || (self->out_n > 1 && self->out[0].bytes.len == self->out_sent)) {
-        size_t left = self->out[0].bytes.len - self->out_sent;
+    while (len > 0 || (self->out_n > 1 && self->out[0].len == self->out_sent)) {
+        size_t left = self->out[0].len - self->out_sent;
         if (len < left) {
             self->out_sent += len;
             return;

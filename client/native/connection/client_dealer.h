@@ -15,19 +15,13 @@ typedef enum {
     CLIENT_DEALER_OPEN
 } client_dealer_phase_t;
 
-/* A chunk of queued output. */
-typedef struct {
-    buf_t bytes;
-    bool is_body; /* it is the body of a frame whose header ends the previous piece */
-} client_dealer_piece_t;
-
 typedef struct {
     client_dealer_phase_t phase;
     buf_t in;
-    size_t read;                /* bytes of `in` that have been consumed */
-    size_t found;               /* end of the message that client_dealer_next returned last */
-    buf_t commands;             /* greeting and commands to send */
-    client_dealer_piece_t *out; /* queued output; new messages are appended to the last piece */
+    size_t read;    /* bytes of `in` that have been consumed */
+    size_t found;   /* end of the message that client_dealer_next returned last */
+    buf_t commands; /* greeting and commands to send */
+    buf_t *out;     /* queued output; new messages are appended to the last piece */
     size_t out_n;
     size_t out_capacity;
     size_t out_sent;  /* bytes of the first piece that have been sent */
@@ -48,9 +42,8 @@ int client_dealer_next(client_dealer_t *self, slice_t frames[NATIVE_FRAMES_MAX],
  * returns an empty buffer. The frame's address does not change. */
 buf_t client_dealer_take_buffer(client_dealer_t *self, slice_t frame);
 
-/* Queues a message. If the last frame is large and is the content of `body`, it takes that buffer instead of
- * copying. */
-void client_dealer_send(client_dealer_t *self, const slice_t *frames, size_t count, buf_t *body);
+/* Queues a message. */
+void client_dealer_send(client_dealer_t *self, const slice_t *frames, size_t count);
 /* Fills `parts` with up to `max` slices to write, and returns their number. Report the bytes written with
  * client_dealer_sent. */
 size_t client_dealer_output(const client_dealer_t *self, slice_t *parts, size_t max);

@@ -68,9 +68,7 @@ bool client_login_should_retry(const client_login_t *self, const client_call_t *
     for (size_t i = 0; i < sizeof errors / sizeof *errors; i++) {
         is_one = is_one || slice_equal(text, slice_str(api_error_text(errors[i])));
     }
-    /* A bare call has no body left to resend. */
-    bool may_repeat = !call->had_login && !call->is_bare;
-    return is_one && code != GRPC_OK && may_repeat && self->call.body.len > 0;
+    return is_one && code != GRPC_OK && !call->had_login && self->call.body.len > 0;
 }
 
 bool client_login_is_due(const client_login_t *self, uint64_t now_us)

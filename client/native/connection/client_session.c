@@ -46,17 +46,6 @@ void client_session_destroy(client_session_t **self_p)
     }
 }
 
-/* The call has left `waiting` and `flight`. */
-static void finish(client_call_t *call, grpc_code_t code, slice_t text, bool may_have_happened,
-                   uint64_t now_us)
-{
-    call->code = code;
-    call->text = text;
-    call->answer = slice(NULL, 0);
-    call->may_have_happened = may_have_happened;
-    call->on_done(call, now_us);
-}
-
 /* Callers may have several endpoints: a reason says which one it is about. */
 static void tell_reason(const client_session_t *self, const char *what, char reason[REASON_BYTES])
 {
@@ -111,9 +100,9 @@ static void abandon_flight(client_session_t *self, uint64_t now_us)
         client_call_t *call = lost;
         lost = call->next;
         self->counts.unknown++;
-        finish(call, GRPC_UNAVAILABLE,
-               slice_str("quoral: the connection was lost before the response arrived"), true,
-               now_us);
+        client_call_fail(call, GRPC_UNAVAILABLE,
+                         slice_str("quoral: the connection was lost before the response arrived"),
+                         true, now_us);
     }
 }
 
@@ -148,9 +137,8 @@ static void give_up(client_session_t *self, const char *reason, client_loss_t lo
     drop_call(self, &self->endpoints_call);
     drop_call(self, &self->status_call);
     abandon_flight(self, now_us);
-    client_call_t *call = NULL;
-    while (was_failing_over && (call = client_session_take_overtaken(self))) {
-        finish(call, GRPC_UNAVAILABLE, slice_str(api_error_text(API_NO_LEADER)), false, now_us);
+    if (was_failing_over) {
+        client_session_fail_overtaken(self, now_us);
     }
 }
 
@@ -233,12 +221,12 @@ static void on_done(client_session_t *self, const native_message_t *message, uin
     uint64_t again_us = now_us + client_call_backoff_us(call);
     if (client_session_rotate_if_refused(self, code, message->body, now_us)) {
         if (call->on_message && !call->is_repeatable) { /* its owner knows where to resume */
-            finish(call, GRPC_UNAVAILABLE, slice_str("quoral: " ROTATION_REASON), false, now_us);
+            client_call_fail(call, GRPC_UNAVAILABLE, slice_str("quoral: " ROTATION_REASON), false,
+                             now_us);
         } else {
             client_calls_wait_again(&self->calls, call);
         }
-    } else if (client_call_needs_voter(code, message->body) && self->cfg.endpoints_n > 1 &&
-               !call->is_bare) {
+    } else if (client_call_needs_voter(code, message->body) && self->cfg.endpoints_n > 1) {
         self->is_learner = true;
         client_calls_wait_again(&self->calls, call); /* for another member */
         client_session_move(self, now_us);
@@ -266,7 +254,7 @@ static void on_done(client_session_t *self, const native_message_t *message, uin
         call->on_done(call, now_us);
     } else {
         bool maybe = !call->is_repeatable && client_call_may_be_done(code, message->body);
-        finish(call, code, message->body, maybe, now_us);
+        client_call_fail(call, code, message->body, maybe, now_us);
     }
     if (self->refusals >= REFUSALS_IN_A_ROW) {
         client_session_move(self, now_us);
@@ -290,9 +278,9 @@ static void on_part(client_session_t *self, const native_message_t *message, uin
     if (call->parts.len + message->body.len > RESPONSE_BYTES_MAX) {
         add_control(self, NATIVE_CANCEL, call->id);
         client_calls_remove(&self->calls, call);
-        finish(call, GRPC_RESOURCE_EXHAUSTED,
-               slice_str("quoral: the response is larger than 2 GiB"), !call->is_repeatable,
-               now_us);
+        client_call_fail(call, GRPC_RESOURCE_EXHAUSTED,
+                         slice_str("quoral: the response is larger than 2 GiB"),
+                         !call->is_repeatable, now_us);
         return;
     }
     buf_append(&call->parts, message->body.data, message->body.len);
@@ -342,7 +330,7 @@ static void on_error(client_session_t *self, const native_message_t *message, ui
         lose(self, reason, false, now_us);
     } else if (call && message->header.argument != NATIVE_BAD_CALL) {
         client_calls_remove(&self->calls, call);
-        finish(call, GRPC_INTERNAL, slice_str(reason), false, now_us);
+        client_call_fail(call, GRPC_INTERNAL, slice_str(reason), false, now_us);
     }
 }
 
@@ -425,16 +413,16 @@ void client_session_call(client_session_t *self, client_call_t *call, uint64_t n
     call->number = self->counts.calls;
     call->refusals = 0;
     call->had_login = false;
-    call->is_bare = false;
     call->not_before_us = 0;
     call->parts = (buf_t){0};
     call->is_waiting = false;
     self->counts.calls++;
     if (self->phase == CLOSED) {
-        finish(call, GRPC_CANCELLED, slice_str("quoral: the client is closed"), false, now_us);
+        client_call_fail(call, GRPC_CANCELLED, slice_str("quoral: the client is closed"), false,
+                         now_us);
     } else if (call->yields && self->calls.waiting_n >= self->cfg.waiting_max) {
-        finish(call, GRPC_RESOURCE_EXHAUSTED, slice_str("quoral: too many calls are waiting"),
-               false, now_us);
+        client_call_fail(call, GRPC_RESOURCE_EXHAUSTED,
+                         slice_str("quoral: too many calls are waiting"), false, now_us);
     } else {
         client_calls_wait(&self->calls, call, false);
     }
@@ -453,8 +441,8 @@ void client_session_cancel(client_session_t *self, client_call_t *call, uint64_t
     bool is_sent = call->id != 0;
     if (client_call_is_open(call)) {
         take_back(self, call);
-        finish(call, GRPC_CANCELLED, slice_str("quoral: canceled by the application"),
-               is_sent && !call->is_repeatable, now_us);
+        client_call_fail(call, GRPC_CANCELLED, slice_str("quoral: canceled by the application"),
+                         is_sent && !call->is_repeatable, now_us);
     }
 }
 
@@ -492,7 +480,8 @@ static void expire(client_session_t *self, client_call_t *call, uint64_t now_us)
     if (is_sent) {
         client_session_check_leader(self, call, now_us);
     }
-    finish(call, GRPC_DEADLINE_EXCEEDED, slice_str(text), is_sent && !call->is_repeatable, now_us);
+    client_call_fail(call, GRPC_DEADLINE_EXCEEDED, slice_str(text), is_sent && !call->is_repeatable,
+                     now_us);
 }
 
 void client_session_close(client_session_t *self, uint64_t now_us)
@@ -521,6 +510,7 @@ static void step_up(client_session_t *self, uint64_t now_us)
         lose(self, "the server has been silent for three heartbeats", false, now_us);
         return;
     }
+    client_session_step_resend(self, now_us);
     client_session_step_rotation(self, now_us);
     bool may_leave = self->calls.flight_writes == 0 || now_us >= self->failover_until_us;
     if (self->rotation == ROTATION_LEAVING && may_leave) {
@@ -585,6 +575,7 @@ uint64_t client_session_deadline(const client_session_t *self)
         phase_us = gone_us < phase_us ? gone_us : phase_us;
         phase_us = earlier(phase_us, self->failover.return_us);
         phase_us = earlier(phase_us, client_session_endpoints_deadline(self));
+        phase_us = self->resend_us ? earlier(phase_us, self->resend_us) : phase_us;
         if (self->is_failing_over) {
             uint64_t leave_us = self->calls.flight_writes == 0 ? 0 : self->failover_until_us;
             phase_us = leave_us < phase_us ? leave_us : phase_us;

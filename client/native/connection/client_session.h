@@ -107,9 +107,6 @@ void client_session_list_endpoints(const client_session_t *self, buf_t *out);
 bool client_session_output(client_session_t *self, uint64_t now_us,
                            slice_t frames[NATIVE_FRAMES_MAX], size_t *count);
 
-/* Right after client_session_output: the memory of the last frame, now the caller's, if no call needs it any more. */
-buf_t client_session_take_body(client_session_t *self);
-
 /* Within on_done or on_message: if the response arrived in parts, its memory, now the caller's; otherwise empty. */
 buf_t client_session_take_joined(client_session_t *self);
 

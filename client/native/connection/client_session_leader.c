@@ -13,6 +13,11 @@
  * has a leader. */
 enum { REFUSAL_QUIET_US = 3000000 };
 
+enum {
+    RESEND_PAUSE_US = 250000, /* before a refused write goes to the same member again */
+    REDIAL_US = 1000000       /* the least age of a link that repeated refusals end */
+};
+
 /* Returns whether the StatusResponse is well-formed and names no leader. */
 static bool is_leaderless(slice_t response)
 {
@@ -57,18 +62,48 @@ bool client_session_move_if_refused(client_session_t *self, const client_call_t 
         client_session_move(self, now_us);
     }
     self->refusal_moves_us = now_us + REFUSAL_QUIET_US;
-    /* No further write is sent during a failover. The owner of a stream resumes it. */
-    return self->is_failing_over && !call->is_repeatable && !call->on_message && !call->is_bare;
+    /* Only a member that is behind refuses a call that does not require a leader. Even a sole endpoint is then worth
+     * redialing, because it may be a load balancer. */
+    if (!call->needs_leader && now_us >= self->failover.connected_us + REDIAL_US &&
+        !client_calls_has_application_write(&self->calls)) {
+        client_session_redial(self, now_us);
+    }
+    if (call->is_repeatable || call->on_message) { /* the owner of a stream resumes it */
+        return false;
+    }
+    if (!self->is_failing_over && !self->resend_us) {
+        self->resend_us = now_us + RESEND_PAUSE_US;
+    }
+    return self->resend_us < call->deadline_us;
 }
 
-client_call_t *client_session_take_overtaken(client_session_t *self)
+static client_call_t *first_waiting_write(const client_session_t *self)
 {
-    for (client_call_t *call = TAILQ_FIRST(&self->calls.waiting); call;
-         call = TAILQ_NEXT(call, link)) {
-        if (call->yields && !call->is_repeatable && call->number < self->newest_write) {
-            client_calls_remove(&self->calls, call);
-            return call;
-        }
+    client_call_t *call = TAILQ_FIRST(&self->calls.waiting);
+    while (call && (!call->yields || call->is_repeatable)) {
+        call = TAILQ_NEXT(call, link);
     }
-    return NULL;
+    return call;
+}
+
+void client_session_fail_overtaken(client_session_t *self, uint64_t now_us)
+{
+    client_call_t *call = NULL;
+    while ((call = first_waiting_write(self)) && call->number < self->newest_write) {
+        client_calls_remove(&self->calls, call);
+        client_call_fail(call, GRPC_UNAVAILABLE, slice_str(api_error_text(API_NO_LEADER)), false,
+                         now_us);
+    }
+}
+
+void client_session_step_resend(client_session_t *self, uint64_t now_us)
+{
+    if (!self->resend_us || now_us < self->resend_us) {
+        return;
+    }
+    client_session_fail_overtaken(self, now_us);
+    /* A later write that is still in flight may yet overtake the refused one. */
+    const client_call_t *first = first_waiting_write(self);
+    bool must_wait = first && client_calls_has_write_since(&self->calls, first->number);
+    self->resend_us = must_wait ? now_us + RESEND_PAUSE_US : 0;
 }

@@ -13,11 +13,17 @@ static void start_leaving(client_session_t *self, uint64_t until_us)
     self->failover_until_us = until_us;
 }
 
+void client_session_redial(client_session_t *self, uint64_t now_us)
+{
+    if (self->phase == UP && !self->is_failing_over) {
+        start_leaving(self, now_us + MOVE_PATIENCE_US);
+    }
+}
+
 void client_session_move(client_session_t *self, uint64_t now_us)
 {
-    if (self->phase == UP && !self->is_failing_over &&
-        client_failover_has_alternative(&self->failover)) {
-        start_leaving(self, now_us + MOVE_PATIENCE_US);
+    if (client_failover_has_alternative(&self->failover)) {
+        client_session_redial(self, now_us);
     }
     self->refusals = 0;
 }

@@ -30,9 +30,9 @@ static client_call_t *next_waiting(client_session_t *self, uint64_t now_us)
         return client_login_is_due(&self->login, now_us) ? &self->login.call : NULL;
     }
     bool is_crowded = self->calls.flight_n >= self->calls_max - self->calls_max / OWN_SHARE;
+    bool holds_writes = self->is_failing_over || self->resend_us;
     client_call_t *call = TAILQ_FIRST(&self->calls.waiting);
-    while (call &&
-           (now_us < call->not_before_us || (self->is_failing_over && !call->is_repeatable))) {
+    while (call && (now_us < call->not_before_us || (holds_writes && !call->is_repeatable))) {
         call = TAILQ_NEXT(call, link);
     }
     bool must_yield =
@@ -97,7 +97,6 @@ static size_t write_call(client_session_t *self, client_call_t *call, uint64_t n
                                    .argument = client_call_timeout_ms(call, now_us)});
     frames[1] = slice_str(call->method);
     frames[2] = body;
-    self->sent = body.len == call->body.len ? call : NULL;
     return 3;
 }
 
@@ -105,7 +104,6 @@ bool client_session_output(client_session_t *self, uint64_t now_us,
                            slice_t frames[NATIVE_FRAMES_MAX], size_t *count)
 {
     frames[0] = slice(self->header, sizeof self->header);
-    self->sent = NULL;
     if (self->controls_n > 0) {
         client_session_control_t control = self->controls[0];
         self->controls_n--;
@@ -125,17 +123,4 @@ bool client_session_output(client_session_t *self, uint64_t now_us,
         *count = write_call(self, call, now_us, frames);
     }
     return call;
-}
-
-buf_t client_session_take_body(client_session_t *self)
-{
-    buf_t body = {0};
-    bool stays = !client_failover_has_alternative(&self->failover);
-    if (self->sent && !self->sent->is_repeatable && stays && !self->cfg.has_new_credential &&
-        self->login.call.body.len == 0) { /* it is never resent */
-        body = self->sent->body;
-        self->sent->body = (buf_t){0};
-        self->sent->is_bare = true;
-    }
-    return body;
 }

@@ -51,7 +51,8 @@ struct client_session {
     bool is_failing_over;
     uint64_t failover_until_us;
     uint64_t refusal_moves_us; /* from this time on, a single "no leader" starts a failover */
-    uint64_t newest_write;     /* the highest number among the program's successful writes */
+    uint64_t resend_us;    /* unless 0, all writes wait until then, behind one that was refused */
+    uint64_t newest_write; /* the highest number among the program's successful writes */
     client_session_rotation_t rotation;
     uint64_t rotation_until_us; /* when ROTATION_WAITING ends at the latest */
     bool is_learner;            /* the member has rejected a call because it is a learner */
@@ -71,7 +72,6 @@ struct client_session {
     size_t controls_n;
     size_t controls_capacity;
     uint8_t header[NATIVE_HEADER_BYTES];
-    client_call_t *sent; /* the call that client_session_output returned last, or NULL */
     char reason[REASON_BYTES];
     char seen[REASON_BYTES]; /* what is known about the link being dialled, for error messages */
     client_session_counts_t counts;
@@ -81,12 +81,16 @@ struct client_session {
 void client_session_check_leader(client_session_t *self, const client_call_t *timed_out,
                                  uint64_t now_us);
 /* Called when a call has ended. Fails over if its error is "no leader", and returns true if the call is a write that
- * should be sent to the next member. */
+ * should be sent again. */
 bool client_session_move_if_refused(client_session_t *self, const client_call_t *call,
                                     grpc_code_t code, slice_t text, uint64_t now_us);
-/* Removes and returns a refused write that a later one has overtaken, or returns NULL. That happens if the member
- * recovers between the two. A resend could undo the later write. */
-client_call_t *client_session_take_overtaken(client_session_t *self);
+/* Ends the pause of writes after a refusal, if that is due. */
+void client_session_step_resend(client_session_t *self, uint64_t now_us);
+/* Fails each refused write that a later one has overtaken. That happens if the member recovers between the two. A
+ * resend could undo the later write. */
+void client_session_fail_overtaken(client_session_t *self, uint64_t now_us);
+/* Gives up the link once its writes have ended, even if there is no other endpoint. */
+void client_session_redial(client_session_t *self, uint64_t now_us);
 /* Ends ROTATION_WAITING if that is due. */
 void client_session_step_rotation(client_session_t *self, uint64_t now_us);
 /* Called when a call has ended. Returns true if its credential was refused, and the next link will have a new one. */

@@ -8,8 +8,9 @@ enum { MS_MAX = 3600000 };
 
 slice_t client_hello_body(void)
 {
-    static const uint8_t body[] = {PB_NATIVE_HELLO_ACCEPTS_PARTS << 3, true,
-                                   PB_NATIVE_HELLO_AWAITS_HISTORY << 3, true};
+    static const uint8_t body[] = {PB_NATIVE_HELLO_ACCEPTS_PARTS << 3,  true,
+                                   PB_NATIVE_HELLO_AWAITS_HISTORY << 3, true,
+                                   PB_NATIVE_HELLO_RETRIES << 3,        true};
     return slice(body, sizeof body);
 }
 

@@ -3,8 +3,6 @@
 #include <errno.h>
 #include <stdlib.h>
 
-enum { COPY_MAX = 32 }; /* libzmq stores frames up to this size inline */
-
 int client_zmq_open(client_zmq_t *self, void *context, int type)
 {
     *self = (client_zmq_t){.socket = zmq_socket(context, type), .is_unread = true};
@@ -63,29 +61,18 @@ void client_received_clear(client_received_t *received)
 
 /* ---- output ---- */
 
-static void free_body(void *data, void *hint)
+static void fill(zmq_msg_t *part, slice_t frame)
 {
-    (void)hint;
-    free(data);
-}
-
-static void fill(zmq_msg_t *part, slice_t frame, buf_t *body)
-{
-    if (frame.len > COPY_MAX && body && frame.data == body->data) {
-        zmq_msg_init_data(part, body->data, body->len, free_body, NULL);
-        *body = (buf_t){0};
-        return;
-    }
     zmq_msg_init_size(part, frame.len);
     if (frame.len > 0) {
         memcpy(zmq_msg_data(part), frame.data, frame.len);
     }
 }
 
-int client_zmq_send(client_zmq_t *self, const slice_t *frames, size_t count, buf_t *body)
+int client_zmq_send(client_zmq_t *self, const slice_t *frames, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
-        fill(&self->out[i], frames[i], i + 1 == count ? body : NULL);
+        fill(&self->out[i], frames[i]);
     }
     self->out_n = count;
     return client_zmq_flush(self);

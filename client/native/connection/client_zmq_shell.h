@@ -35,9 +35,9 @@ void client_zmq_close(client_zmq_t *self);
 bool client_zmq_receive(client_zmq_t *self, client_received_t *out);
 void client_received_clear(client_received_t *received);
 
-/* Sends a message, or holds it if the socket is full. No other message may be held. If the last frame is the content of
- * `body`, it takes that buffer instead of copying. Returns as client_zmq_flush does. */
-int client_zmq_send(client_zmq_t *self, const slice_t *frames, size_t count, buf_t *body)
+/* Sends a message, or holds it if the socket is full. No other message may be held.
+ * Returns as client_zmq_flush does. */
+int client_zmq_send(client_zmq_t *self, const slice_t *frames, size_t count)
     __attribute__((warn_unused_result));
 /* Sends the held message. Returns 0 if none is left, 1 if it must be retried when the descriptor is readable, and -1 if
  * the socket failed. */

@@ -162,7 +162,8 @@ void client_lease_calls_ask(client_lease_calls_t *self, client_lease_want_t want
         buf_field_u64(&call->body, PB_LEASE_REVOKE_REQUEST_ID, (uint64_t)self->lease->id);
         break;
     }
-    call->is_repeatable = false;
+    /* Repeatable calls are sent even while a failover waits for writes. */
+    call->is_repeatable = want == CLIENT_LEASE_WANTS_KEEP_ALIVE;
     call->deadline_us = now_us + CLIENT_QUESTION_US;
     call->on_message = on_message;
     call->on_done = on_done;

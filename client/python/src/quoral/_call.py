@@ -162,9 +162,9 @@ class Calls:
         """Returns whether nothing is in flight but the library's endless streams, which any member can resume."""
         return all(call.on_message and not call.yields and call.deadline == math.inf for call in self.flight.values())
 
-    def has_application_write(self) -> bool:
-        """Returns whether a write of the application, as opposed to one of the library, is in flight."""
-        return any(call.yields and not call.is_repeatable for call in self.flight.values())
+    def has_application_write(self, since: float = 0) -> bool:
+        """Returns whether a write of the application, not of the library, is in flight with at least this number."""
+        return any(call.yields and not call.is_repeatable and call.number >= since for call in self.flight.values())
 
     def expired(self, now: float) -> List[Call]:
         """Returns the expired calls. Most calls finish early, so it scans only after `first_deadline` has passed."""

@@ -152,8 +152,9 @@ class LeaseKeeper:
             else:  # a renewal is a streaming call, so its response arrives before the end of the call
                 self._read(answers[-1] if answers else call.answer, now)
 
+        # Repeatable calls are sent even while a failover waits for writes.
         self.call = Call("etcdserverpb.Lease/" + method, body, on_done, now + REQUEST_TIMEOUT,
-                         on_message=lambda body, now: answers.append(body))
+                         is_repeatable=kind == KEEP_ALIVE, on_message=lambda body, now: answers.append(body))
         session.call(self.call, now)
 
     def _read(self, body: bytes, now: float) -> None:

@@ -13,7 +13,8 @@ WELCOME, REPLY, DONE, ERROR = range(0x81, 0x85)
 FLAG_END, FLAG_REQUIRE_LEADER = 1, 2
 HELLO_FIRST, BAD_OCTETS, BAD_CALL = 9, 10, 7  # codes of ERROR messages
 PART_BYTES = 65536  # larger bodies are split, if both sides accept PART messages
-HELLO_BODY = _wire.number(_pb.NATIVE_HELLO_ACCEPTS_PARTS, True) + _wire.number(_pb.NATIVE_HELLO_AWAITS_HISTORY, True)
+HELLO_BODY = (_wire.number(_pb.NATIVE_HELLO_ACCEPTS_PARTS, True) + _wire.number(_pb.NATIVE_HELLO_AWAITS_HISTORY, True)
+              + _wire.number(_pb.NATIVE_HELLO_RETRIES, True))
 PROGRESS_BODY = _wire.delimited(_pb.WATCH_REQUEST_PROGRESS_REQUEST, b"")
 
 HEADER = struct.Struct(">2sBBB3sQIQ")

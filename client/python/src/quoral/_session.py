@@ -21,6 +21,8 @@ from .errors import Code, Error
 SILENT_INTERVALS = 3
 REFUSALS_IN_A_ROW = 3  # UNAVAILABLE errors before failing over, since this member probably has no leader
 REFUSAL_QUIET = 3.0  # a "no leader" this soon after another suggests that no member has one, and starts no failover
+RESEND_PAUSE = 0.25  # before a refused write goes to the same member again
+REDIAL = 1.0  # the least age of a link that repeated refusals end
 FAILOVER_TIMEOUT = 5.0  # how long a failover waits for writes in flight
 ROTATION_TIMEOUT = 30.0  # how long a new credential waits for the program's writes, while leases are still renewed
 ROTATION_REASON = "reconnecting with the new credential"
@@ -70,6 +72,7 @@ class Session:
         self.received = self.acknowledged = 0
         self.refusals = 0  # consecutive
         self.refusal_moves_at = 0.0  # from this time on, a single "no leader" starts a failover
+        self.resend_at = 0.0  # unless 0, all writes wait until then, behind one that was refused
         self.newest_write = 0  # the highest number among the program's writes that have succeeded
         self.moving_until: Optional[float] = None
         # Asked when the member refuses the link's credential. If the next link will have another, the refused call
@@ -334,15 +337,31 @@ class Session:
     # ---- members without a leader ----
 
     def _move_after_refusal(self, call: Call, now: float) -> bool:
-        """Fails over after the error "no leader". Returns whether the call is a write to send to the next member.
+        """Fails over after the error "no leader". Returns whether the call is a write to send again.
 
         A member that is behind gives that answer at once, and only to requests that it has not begun.
         """
         if now >= self.refusal_moves_at:
             self.move(now)
         self.refusal_moves_at = now + REFUSAL_QUIET
-        # No further write is sent during a failover. The owner of a stream resumes it.
-        return self.moving_until is not None and not call.is_repeatable and not call.on_message
+        # Only a member that is behind refuses a call that does not require a leader. Even a sole endpoint is then worth
+        # redialing, because it may be a load balancer.
+        if (self.moving_until is None and not call.needs_leader and now >= self.failover.connected_at + REDIAL
+                and not self.calls.has_application_write()):
+            self.moving_until = now + FAILOVER_TIMEOUT
+        if call.is_repeatable or call.on_message:  # the owner of a stream resumes it
+            return False
+        if self.moving_until is None and not self.resend_at:
+            self.resend_at = now + RESEND_PAUSE
+        return self.resend_at < call.deadline
+
+    def _step_resend(self, now: float) -> None:
+        """Ends the pause of writes after a refusal, unless a later write in flight may yet overtake the refused one."""
+        if self.resend_at and now >= self.resend_at:
+            self._fail_overtaken(now)
+            self.calls.sort()
+            first = next((call.number for call in self.calls.others if not call.is_repeatable), math.inf)
+            self.resend_at = now + RESEND_PAUSE if self.calls.has_application_write(first) else 0.0
 
     def _fail_overtaken(self, now: float) -> None:
         """A member that recovers may accept a later write than one that it refused. A resend could then undo that."""
@@ -499,6 +518,7 @@ class Session:
     def _step_up(self, now: float) -> None:
         assert self.member
         interval = self.member.heartbeat
+        self._step_resend(now)
         self._step_rotation(now)
         if now > self.received_at + SILENT_INTERVALS * interval:
             self._lose("the server has been silent for three heartbeats", now)
@@ -528,7 +548,7 @@ class Session:
             moving = math.inf if self.moving_until is None else self.moving_until if self.calls.flight_writes else 0.0
             return min(calls, max(self.received_at, self.pinged_at) + interval,
                        self.received_at + SILENT_INTERVALS * interval + 0.001, moving, self.failover.return_at,
-                       self._endpoints_deadline())
+                       self._endpoints_deadline(), self.resend_at or math.inf)
         return calls
 
     # ---- output ----
@@ -553,7 +573,7 @@ class Session:
         if is_moving and is_rotating:
             call = None
         elif call is None:
-            call = self.calls.next(now, is_moving, min(member.calls_max, FLIGHT_MAX), is_rotating)
+            call = self.calls.next(now, is_moving or self.resend_at > 0, min(member.calls_max, FLIGHT_MAX), is_rotating)
         elif call.id or now < call.not_before:
             call = None
         if not member.accepts_parts or (call and not call.yields and len(call.body) <= _native.PART_BYTES):

@@ -48,11 +48,10 @@ TEST(no_message_is_sent_before_the_greeting)
 {
     client_dealer_t dealer = {0};
     buf_t out = {0};
-    buf_t empty = {0};
     slice_t frames[NATIVE_FRAMES_MAX] = {slice_str("hello")};
     size_t count = 0;
     client_dealer_begin(&dealer);
-    client_dealer_send(&dealer, frames, 1, &empty);
+    client_dealer_send(&dealer, frames, 1);
     assert_int_equal(client_dealer_unsent(&dealer), 7);
     take(&dealer, SIZE_MAX, &out);
     assert_true(slice_equal(buf_slice(&out), zmtp_greeting()));
@@ -161,7 +160,7 @@ TEST(a_command_waits_for_the_end_of_a_frame)
     buf_clear(&out);
     frames[0] = buf_slice(&body);
     zmtp_write_frame(&expected, 0, frames[0]);
-    client_dealer_send(&dealer, frames, 1, &body);
+    client_dealer_send(&dealer, frames, 1);
     take(&dealer, HEAD, &out);
     buf_clear(&bytes);
     zmtp_write_ping(&bytes, 0);
@@ -225,7 +224,7 @@ static void exchange(talk_t *talk)
             note(&talk->expected, frames, count);
             count = make(talk, bodies, frames);
             note(&talk->outgoing, frames, count);
-            client_dealer_send(&talk->dealer, frames, count, &bodies[count - 1]);
+            client_dealer_send(&talk->dealer, frames, count);
             made++;
         }
         size_t len = prng_below(&talk->prng, 2 * FRAME_MAX);

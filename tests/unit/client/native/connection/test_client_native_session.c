@@ -1,183 +1,14 @@
 /* client_session against scripted servers, and against members that come, go, lose and refuse at random: there every
  * call must end exactly once, no write may reach a server twice, and what the caller is told of it must be true. */
-#include <stdio.h>
-#include <stdlib.h>
-
 #include "base/prng.h"
-#include "client/native/calls/client_calls.h"
-#include "client/native/connection/client_session.h"
-
-#include "base/xalloc.h"
-#include "native.pb-c.h"
 #include "tests/support/scale.h"
-#include "tests/support/test.h"
-
-enum { HEARTBEAT_MS = 1000, DIAL_US = 500000, CALLS_MAX = 8 };
-
-typedef struct {
-    client_call_t call; /* first: callbacks get it */
-    char answer[32];
-    char text[256];
-    char messages[64];
-    unsigned done;
-} probe_t;
-
-static void on_message(client_call_t *call, slice_t body, uint64_t now_us)
-{
-    (void)now_us;
-    probe_t *probe = (probe_t *)call;
-    strncat(probe->messages, (const char *)body.data, body.len);
-}
-
-static void on_done(client_call_t *call, uint64_t now_us)
-{
-    (void)now_us;
-    probe_t *probe = (probe_t *)call;
-    assert_int_equal(probe->done, 0);
-    probe->done++;
-    snprintf(probe->answer, sizeof probe->answer, "%.*s", (int)call->answer.len,
-             (const char *)call->answer.data);
-    snprintf(probe->text, sizeof probe->text, "%.*s", (int)call->text.len,
-             (const char *)call->text.data);
-}
-
-static probe_t *new_probe(const char *body, bool is_repeatable, uint64_t deadline_us)
-{
-    probe_t *probe = xcalloc(1, sizeof *probe);
-    probe->call.method = is_repeatable ? "a.B/Read" : "a.B/Write";
-    buf_append(&probe->call.body, body, strlen(body));
-    probe->call.is_repeatable = is_repeatable;
-    probe->call.deadline_us = deadline_us;
-    probe->call.on_message = on_message;
-    probe->call.on_done = on_done;
-    return probe;
-}
-
-static void free_probe(probe_t **probe_p)
-{
-    buf_deinit(&(*probe_p)->call.body);
-    free(*probe_p);
-    *probe_p = NULL;
-}
-
-/* ---- a server's end of a link ---- */
-
-typedef struct {
-    client_session_t *client;
-    uint64_t now_us;
-    uint64_t sent; /* octets, as the protocol counts them */
-    native_message_t got;
-    uint8_t got_bytes[3][64];
-} rig_t;
-
-static rig_t new_rig(size_t endpoints)
-{
-    static char *addresses[] = {"tcp://a:1", "tcp://b:1", "tcp://c:1"};
-    client_session_cfg_t cfg = {.endpoints = addresses,
-                                .endpoints_n = endpoints,
-                                .dial_timeout_us = DIAL_US,
-                                .waiting_max = 100,
-                                .nonce = 5};
-    return (rig_t){.client = client_session_new(&cfg), .now_us = 1000000};
-}
-
-/* The next message of the client; false: it has none. */
-static bool take(rig_t *rig)
-{
-    slice_t frames[NATIVE_FRAMES_MAX];
-    size_t count = 0;
-    client_session_step(rig->client, rig->now_us);
-    if (!client_session_output(rig->client, rig->now_us, frames, &count)) {
-        return false;
-    }
-    slice_t copies[NATIVE_FRAMES_MAX];
-    for (size_t i = 0; i < count; i++) {
-        assert_true(frames[i].len <= sizeof rig->got_bytes[i]);
-        if (frames[i].len) {
-            memcpy(rig->got_bytes[i], frames[i].data, frames[i].len);
-        }
-        copies[i] = slice(rig->got_bytes[i], frames[i].len);
-    }
-    assert_int_equal(native_decode(NATIVE_FROM_CLIENT, copies, count, &rig->got), NATIVE_OK);
-    return true;
-}
-
-static void expect(rig_t *rig, native_command_t command)
-{
-    assert_true(take(rig));
-    assert_int_equal(rig->got.header.command, command);
-}
-
-static void say(rig_t *rig, native_command_t command, uint64_t call, uint32_t argument,
-                slice_t body)
-{
-    uint8_t header[NATIVE_HEADER_BYTES];
-    native_header_write(
-        header, &(native_header_t){
-                    .command = command, .call = call, .argument = argument, .octets = rig->sent});
-    bool no_body = body.data == NULL;
-    slice_t frames[2] = {slice(header, sizeof header), body};
-    if (command == NATIVE_REPLY || command == NATIVE_DONE) {
-        rig->sent += native_octets(body.len);
-    }
-    client_session_message(rig->client, client_session_link(rig->client).number, frames,
-                           no_body ? 1 : 2, rig->now_us);
-}
-
-static void say_welcome(rig_t *rig, uint64_t hello, uint32_t calls_max)
-{
-    char *urls[] = {"tcp://h:1"};
-    Quoral__Welcome message = QUORAL__WELCOME__INIT;
-    message.cluster_id = 7;
-    message.member_id = 9;
-    message.heartbeat_ms = HEARTBEAT_MS;
-    message.calls_max = calls_max;
-    message.window_bytes = 1000;
-    message.progress_ms = 250;
-    message.n_publish_urls = 1;
-    message.publish_urls = urls;
-    message.publish_port = 2382;
-    uint8_t bytes[128];
-    size_t size = quoral__welcome__pack(&message, bytes);
-    rig->sent = 0;
-    say(rig, NATIVE_WELCOME, hello, 0, slice(bytes, size));
-}
-
-static void bring_up(rig_t *rig)
-{
-    expect(rig, NATIVE_HELLO);
-    say_welcome(rig, rig->got.header.call, CALLS_MAX);
-    assert_non_null(client_session_member(rig->client));
-}
-
-static probe_t *call(rig_t *rig, const char *body, bool is_repeatable)
-{
-    probe_t *probe = new_probe(body, is_repeatable, rig->now_us + 10000000);
-    client_session_call(rig->client, &probe->call, rig->now_us);
-    return probe;
-}
-
-static void end(rig_t *rig)
-{
-    client_session_close(rig->client, rig->now_us);
-    client_session_destroy(&rig->client);
-}
+#include "tests/unit/client/native/connection/session_rig.h"
 
 /* ---- single rules ---- */
 
 static bool read_flag(void *arg)
 {
     return *(const bool *)arg;
-}
-
-/* Returns the ID of the next call, which must have this body. */
-static uint64_t expect_body(rig_t *rig, const char *body)
-{
-    expect(rig, NATIVE_CALL);
-    assert_true(slice_equal(rig->got.body, slice_str(body)));
-    buf_t taken = client_session_take_body(rig->client);
-    buf_deinit(&taken);
-    return rig->got.header.call;
 }
 
 TEST(a_new_credential_loses_no_write_and_delays_no_renewal)
@@ -311,21 +142,17 @@ TEST(after_a_wrong_password_the_earlier_login_holds)
     end(&rig);
 }
 
-/* Its request went with the message. Without it a transaction would be an empty one, and succeed. */
-TEST(what_was_sent_before_the_login_is_not_said_again)
+TEST(a_write_that_was_sent_before_the_login_is_resent_with_its_body)
 {
     rig_t rig = new_rig(1);
     bring_up(&rig);
     probe_t *write = call(&rig, "w", false);
-    expect_call(&rig, "a.B/Write");
-    uint64_t id = rig.got.header.call;
-    buf_t body = client_session_take_body(rig.client);
-    assert_int_equal(body.len, 1);
-    buf_deinit(&body);
+    uint64_t id = expect_body(&rig, "w");
     client_session_login(rig.client, slice_str("user"), LOGIN_PENDING);
     say(&rig, NATIVE_DONE, id, GRPC_INVALID_ARGUMENT, slice_str(api_error_text(API_USER_EMPTY)));
-    assert_int_equal(write->done, 1);
-    assert_string_equal(write->text, api_error_text(API_USER_EMPTY));
+    say(&rig, NATIVE_DONE, expect_body(&rig, "user"), GRPC_OK, slice_str(""));
+    say(&rig, NATIVE_DONE, expect_body(&rig, "w"), GRPC_OK, slice_str("ok"));
+    assert_string_equal(write->answer, "ok");
     free_probe(&write);
     end(&rig);
 }
@@ -590,77 +417,11 @@ TEST(reads_that_are_refused_are_repeated_and_then_another_member_is_asked)
     end(&rig);
 }
 
-static probe_t *unary_write(rig_t *rig, const char *body)
-{
-    probe_t *probe = call(rig, body, false);
-    probe->call.on_message = NULL;
-    return probe;
-}
-
-TEST(a_member_that_is_behind_is_left_at_once_and_only_refused_writes_are_resent)
-{
-    rig_t rig = new_rig(2);
-    slice_t no_leader = slice_str(api_error_text(API_NO_LEADER));
-    bring_up(&rig);
-    probe_t *begun = unary_write(&rig, "1");
-    probe_t *refused = unary_write(&rig, "2");
-    uint64_t begun_id = expect_body(&rig, "1");
-    say(&rig, NATIVE_DONE, expect_body(&rig, "2"), GRPC_UNAVAILABLE, no_leader);
-    probe_t *later = unary_write(&rig, "3");
-    assert_false(take(&rig));
-    say(&rig, NATIVE_DONE, begun_id, GRPC_UNAVAILABLE, slice_str(api_error_text(API_TIMEOUT)));
-    assert_true(begun->call.may_have_happened);
-
-    bring_up(&rig);
-    assert_string_equal(client_session_endpoint(rig.client), "tcp://b:1");
-    say(&rig, NATIVE_DONE, expect_body(&rig, "2"), GRPC_OK, slice_str("ok"));
-    assert_string_equal(refused->answer, "ok");
-
-    /* Another refusal so soon does not start another failover. */
-    say(&rig, NATIVE_DONE, expect_body(&rig, "3"), GRPC_UNAVAILABLE, no_leader);
-    assert_int_equal(later->done, 1);
-    assert_false(later->call.may_have_happened);
-    assert_false(take(&rig));
-    free_probe(&begun);
-    free_probe(&refused);
-    free_probe(&later);
-    end(&rig);
-}
-
-TEST(a_refused_write_is_not_resent_after_a_later_one_has_succeeded)
-{
-    static const char *const bodies[] = {"1", "2", "3"};
-    slice_t no_leader = slice_str(api_error_text(API_NO_LEADER));
-    for (size_t first = 0; first <= 2; first += 2) {
-        rig_t rig = new_rig(2);
-        probe_t *writes[3];
-        uint64_t ids[3];
-        bring_up(&rig);
-        for (size_t i = 0; i < 3; i++) {
-            writes[i] = unary_write(&rig, bodies[i]);
-            writes[i]->call.yields = true;
-            ids[i] = expect_body(&rig, bodies[i]);
-        }
-        say(&rig, NATIVE_DONE, ids[first], GRPC_UNAVAILABLE, no_leader);
-        say(&rig, NATIVE_DONE, ids[1], GRPC_OK, slice_str("ok"));
-        say(&rig, NATIVE_DONE, ids[2 - first], GRPC_UNAVAILABLE, no_leader);
-        bring_up(&rig);
-        assert_true(writes[0]->call.code == GRPC_UNAVAILABLE && !writes[0]->call.may_have_happened);
-        say(&rig, NATIVE_DONE, expect_body(&rig, "3"), GRPC_OK, slice_str("ok"));
-        for (size_t i = 0; i < 3; i++) {
-            free_probe(&writes[i]);
-        }
-        end(&rig);
-    }
-}
-
 /* The next call has this body, and its answer is that of a learner. */
 static void refuse_as_learner(rig_t *rig, const char *body)
 {
     expect(rig, NATIVE_CALL);
     assert_true(slice_equal(rig->got.body, slice_str(body)));
-    buf_t given = client_session_take_body(rig->client);
-    assert_int_equal(given.len, 0); /* it is needed again */
     say(rig, NATIVE_DONE, rig->got.header.call, GRPC_FAILED_PRECONDITION,
         slice_str(api_error_text(API_NOT_SUPPORTED_FOR_LEARNER)));
 }

@@ -1,0 +1,95 @@
+/* What client_session does with writes that a member refuses because it is behind. */
+#include "tests/unit/client/native/connection/session_rig.h"
+
+static probe_t *unary_write(rig_t *rig, const char *body)
+{
+    probe_t *probe = call(rig, body, false);
+    probe->call.on_message = NULL;
+    return probe;
+}
+
+TEST(a_member_that_is_behind_is_left_at_once_and_only_refused_writes_are_resent)
+{
+    rig_t rig = new_rig(2);
+    slice_t no_leader = slice_str(api_error_text(API_NO_LEADER));
+    bring_up(&rig);
+    probe_t *begun = unary_write(&rig, "1");
+    probe_t *refused = unary_write(&rig, "2");
+    uint64_t begun_id = expect_body(&rig, "1");
+    say(&rig, NATIVE_DONE, expect_body(&rig, "2"), GRPC_UNAVAILABLE, no_leader);
+    probe_t *later = unary_write(&rig, "3");
+    assert_false(take(&rig));
+    say(&rig, NATIVE_DONE, begun_id, GRPC_UNAVAILABLE, slice_str(api_error_text(API_TIMEOUT)));
+    assert_true(begun->call.may_have_happened);
+
+    bring_up(&rig);
+    assert_string_equal(client_session_endpoint(rig.client), "tcp://b:1");
+    say(&rig, NATIVE_DONE, expect_body(&rig, "2"), GRPC_OK, slice_str("ok"));
+    assert_string_equal(refused->answer, "ok");
+
+    /* Another refusal so soon does not start another failover. */
+    say(&rig, NATIVE_DONE, expect_body(&rig, "3"), GRPC_UNAVAILABLE, no_leader);
+    assert_false(take(&rig));
+    rig.now_us += 250000;
+    say(&rig, NATIVE_DONE, expect_body(&rig, "3"), GRPC_OK, slice_str("ok"));
+    assert_string_equal(later->answer, "ok");
+    free_probe(&begun);
+    free_probe(&refused);
+    free_probe(&later);
+    end(&rig);
+}
+
+TEST(a_sole_endpoint_gets_refused_writes_again_in_order_and_is_redialed)
+{
+    rig_t rig = new_rig(1);
+    slice_t no_leader = slice_str(api_error_text(API_NO_LEADER));
+    bring_up(&rig);
+    probe_t *first = unary_write(&rig, "1");
+    probe_t *second = unary_write(&rig, "2");
+    for (int round = 0; round < 2; round++) {
+        uint64_t first_id = expect_body(&rig, "1");
+        uint64_t second_id = expect_body(&rig, "2");
+        say(&rig, NATIVE_DONE, first_id, GRPC_UNAVAILABLE, no_leader);
+        rig.now_us += 400000;
+        assert_false(take(&rig)); /* the second may still succeed */
+        say(&rig, NATIVE_DONE, second_id, GRPC_UNAVAILABLE, no_leader);
+        rig.now_us += 400000;
+    }
+    bring_up(&rig);
+    say(&rig, NATIVE_DONE, expect_body(&rig, "1"), GRPC_OK, slice_str("ok"));
+    assert_string_equal(first->answer, "ok");
+    second->call.deadline_us = rig.now_us + 1000;
+    say(&rig, NATIVE_DONE, expect_body(&rig, "2"), GRPC_UNAVAILABLE, no_leader);
+    assert_string_equal(second->text, api_error_text(API_NO_LEADER));
+    assert_false(second->call.may_have_happened);
+    free_probe(&first);
+    free_probe(&second);
+    end(&rig);
+}
+
+TEST(a_refused_write_is_not_resent_after_a_later_one_has_succeeded)
+{
+    static const char *const bodies[] = {"1", "2", "3"};
+    slice_t no_leader = slice_str(api_error_text(API_NO_LEADER));
+    for (size_t first = 0; first <= 2; first += 2) {
+        rig_t rig = new_rig(2);
+        probe_t *writes[3];
+        uint64_t ids[3];
+        bring_up(&rig);
+        for (size_t i = 0; i < 3; i++) {
+            writes[i] = unary_write(&rig, bodies[i]);
+            writes[i]->call.yields = true;
+            ids[i] = expect_body(&rig, bodies[i]);
+        }
+        say(&rig, NATIVE_DONE, ids[first], GRPC_UNAVAILABLE, no_leader);
+        say(&rig, NATIVE_DONE, ids[1], GRPC_OK, slice_str("ok"));
+        say(&rig, NATIVE_DONE, ids[2 - first], GRPC_UNAVAILABLE, no_leader);
+        bring_up(&rig);
+        assert_true(writes[0]->call.code == GRPC_UNAVAILABLE && !writes[0]->call.may_have_happened);
+        say(&rig, NATIVE_DONE, expect_body(&rig, "3"), GRPC_OK, slice_str("ok"));
+        for (size_t i = 0; i < 3; i++) {
+            free_probe(&writes[i]);
+        }
+        end(&rig);
+    }
+}
