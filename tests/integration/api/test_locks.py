@@ -230,15 +230,15 @@ def test_one_holder_at_a_time_while_leaders_change(new_cluster, scale):
 
 def test_waiters_keep_their_place_while_there_is_no_leader(new_cluster):
     """A waiter is unaffected when its member has no leader for longer than the request timeout. A waiter that requires
-    a leader gets an error, but keeps its place in the queue."""
+    a leader gets an error, but keeps its place in the queue, unless it does not retry."""
     world = World(new_cluster())
     leader = world.cluster.leader()
     others = [m for m in world.members if m is not leader]
     lock = world.calls(leader).unary("v3lockpb.Lock/Lock")
 
-    def join(lease, count, **more):
-        call = lock.future(lock_pb2.LockRequest(name=b"long", lease=lease).SerializeToString(), **more)
-        world.wait_for_keys(b"long", count)
+    def join(lease, count, name=b"long", **more):
+        call = lock.future(lock_pb2.LockRequest(name=name, lease=lease).SerializeToString(), **more)
+        world.wait_for_keys(name, count)
         return call
 
     def key_of(call):
@@ -253,6 +253,8 @@ def test_waiters_keep_their_place_while_there_is_no_leader(new_cluster):
     waits = join(2, 2)
     wants_leader = join(5, 3, metadata=(("hasleader", "true"),))
     last = join(6, 4)
+    key_of(join(1, 1, b"other"))
+    gives_up = join(2, 2, b"other", metadata=(("hasleader", "true"),))
     for member in others:
         member.pause()
     with pytest.raises(grpc.RpcError) as read:
@@ -268,6 +270,8 @@ def test_waiters_keep_their_place_while_there_is_no_leader(new_cluster):
     assert key_of(waits) == b"long/2"
     unlock(b"long/2")
     assert key_of(join(5, 2)) == b"long/5"
+    assert gives_up.exception().details() == "etcdserver: no leader"
+    world.wait_for_keys(b"other", 1)
     assert not last.done()
 
 

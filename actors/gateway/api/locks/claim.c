@@ -7,7 +7,7 @@
  *     WAIT_LOCAL     waits until it is the first of this member's claims (claim_queue.h)
  *     CHECK          reads whether the key still exists, and which key precedes it
  *     WAIT           watches both keys, and returns to CHECK when either is deleted
- *     CLEAN_UP       the call has ended: deletes the key, which blocks others, unless the client is failing over
+ *     CLEAN_UP       the call has ended: deletes the key, which blocks others, unless the client has failed over
  *
  * A client that loses its connection retries with the same lease, possibly at another member, while its first call is
  * still waiting here. When the first call ends, it must not delete the key, because the second may hold the lock by
@@ -45,7 +45,8 @@ typedef struct {
     bool has_waited;     /* another key has preceded this one */
     bool differs;        /* the existing key has a different value or lease */
     int64_t enqueued;
-    bool must_retry; /* repeat the failed step after a pause */
+    uint64_t kept_until_us; /* for a client that may be failing over; 0 = not known yet */
+    bool must_retry;        /* repeat the failed step after a pause */
 } claim_t;
 
 static void check(claim_t *self);
@@ -89,6 +90,24 @@ static slice_t prefix_of(const claim_t *self)
 
 /* ---- cleanup ---- */
 
+/* A client whose call has ended for lack of a leader may retry it, and then keeps its position. It gets one request
+ * timeout for that, from the time at which this member works again. */
+static bool awaits_retry(claim_t *self)
+{
+    const api_t *api = self->composite.api;
+    if (!self->composite.is_failing_over) {
+        return false;
+    }
+    if (!api_status(api).is_current) {
+        self->kept_until_us = 0;
+        return true;
+    }
+    if (!self->kept_until_us) {
+        self->kept_until_us = api->now_us + api->cfg.request_timeout_us;
+    }
+    return api->now_us < self->kept_until_us;
+}
+
 static void clean_up(claim_t *self)
 {
     composite_cancel_step(&self->composite);
@@ -98,11 +117,14 @@ static void clean_up(claim_t *self)
         Etcdserverpb__LeaseRevokeRequest revoke = ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
         revoke.id = self->lease;
         composite_call(&self->composite, METHOD_LEASE_REVOKE, &revoke.base);
-    } else if (self->written && self->has_waited && !self->composite.is_failing_over) {
+    } else if (!self->written || !self->has_waited) {
+        end(self);
+    } else if (awaits_retry(self)) {
+        self->must_retry = true;
+        composite_back_off(&self->composite);
+    } else {
         lock_keys_delete(&self->composite, buf_slice(&self->key), self->place.created,
                          self->written);
-    } else {
-        end(self);
     }
 }
 
