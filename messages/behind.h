@@ -4,6 +4,9 @@
 
 #include <stdbool.h>
 
+/* The request timeout is this plus two election timeouts, as in etcd. */
+enum { REQUEST_TIMEOUT_BASE_US = 5000000 };
+
 typedef enum {
     BEHIND_NONE,
     BEHIND_UNANSWERED,
@@ -14,9 +17,10 @@ typedef enum {
 
 typedef struct {
     behind_cause_t cause;
-    /* These three are false without a cause. */
-    bool others_serve;  /* a leader still sends heartbeats, so clients have somewhere else to go */
-    bool is_sustained;  /* the member has been behind for another election timeout */
+    /* These four are false without a cause. */
+    bool others_serve; /* a leader still sends heartbeats, so clients have somewhere else to go */
+    bool is_sustained; /* the member has been behind for another election timeout */
+    bool is_timed_out; /* the fault has lasted for the request timeout, so it is not a mere pause */
     bool is_unanswered; /* the leader does not answer it in time, whatever the cause */
     /* This is reported even without a cause, because it can be the reason why there is no leader. */
     bool is_disk_stalled;

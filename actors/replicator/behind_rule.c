@@ -1,6 +1,7 @@
 #include "actors/replicator/behind_rule.h"
 
 #include "base/time/deadline.h"
+#include "messages/behind.h"
 
 void behind_rule_reset(behind_rule_t *self)
 {
@@ -30,21 +31,23 @@ static void count_wait(behind_rule_t *self, uint64_t term, uint64_t now_us)
     self->is_unanswered = echo_age_us(self) >= prompt_us(self);
 }
 
-static bool exceeds(const behind_rule_t *self, uint64_t wait_us, unsigned timeouts)
+static bool exceeds(const behind_rule_t *self, uint64_t wait_us, uint64_t limit_us)
 {
-    return wait_us - earlier(wait_us, self->majority.allowance_us) >=
-           timeouts * self->election_timeout_us;
+    return wait_us - earlier(wait_us, self->majority.allowance_us) >= limit_us;
 }
 
 static void check_limits(behind_rule_t *self)
 {
-    self->is_behind |= exceeds(self, self->waited_us, BEHIND_TIMEOUTS);
+    uint64_t limit_us = BEHIND_TIMEOUTS * self->election_timeout_us;
+    self->is_behind |= exceeds(self, self->waited_us, limit_us);
     /* The echo's age includes the gaps that count_wait excuses, which are common on a congested link. */
     uint64_t age_us = echo_age_us(self);
+    uint64_t wait_us = age_us != UINT64_MAX && age_us > self->waited_us ? age_us : self->waited_us;
     self->is_sustained |=
-        exceeds(self, self->waited_us, BEHIND_SUSTAINED_TIMEOUTS) ||
-        (age_us != UINT64_MAX && exceeds(self, age_us, BEHIND_SUSTAINED_TIMEOUTS));
+        exceeds(self, wait_us, BEHIND_SUSTAINED_TIMEOUTS * self->election_timeout_us);
+    self->is_timed_out |= exceeds(self, wait_us, limit_us + REQUEST_TIMEOUT_BASE_US);
     self->is_sustained &= self->is_behind;
+    self->is_timed_out &= self->is_sustained;
 }
 
 void behind_rule_hear(behind_rule_t *self, uint64_t term, peer_majority_t majority,

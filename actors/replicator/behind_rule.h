@@ -17,7 +17,7 @@ typedef struct {
     peer_majority_t majority; /* from the last heartbeat */
     uint64_t goal;
     uint64_t waited_us; /* grows only while a leader is heard */
-    bool is_behind, is_sustained, is_unanswered;
+    bool is_behind, is_sustained, is_timed_out, is_unanswered;
 } behind_rule_t;
 
 /* Takes the evidence of a heartbeat in `term`. `applied` is this member's applied index. */

@@ -63,7 +63,7 @@ static uint64_t election_timeout_us(const options_t *options)
 /* The time after which a request fails with a timeout. The formula is etcd's. */
 static uint64_t request_timeout_us(const options_t *options)
 {
-    return 5000000 + 2 * election_timeout_us(options);
+    return REQUEST_TIMEOUT_BASE_US + 2 * election_timeout_us(options);
 }
 
 /* The minimum TTL of a lease: 1.5 election timeouts, rounded up to whole seconds. */

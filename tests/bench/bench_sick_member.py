@@ -16,7 +16,7 @@ from partial import faults
 from partial.clients import Clients, Subscriber, released_libraries
 from partial.members import EtcdMembers, Members
 
-WINDOW_S, GRACE_S = 15, 5
+WINDOW_S, GRACE_S = 20, 5
 REQUEST_TIMEOUT_S, TTL_S = 5, 10  # the libraries' defaults
 PUT_RATE = 20
 ROWS_AT_ONCE = 3
@@ -30,9 +30,9 @@ ROWS = {
     PARTITIONED: (faults.PARTITION, "follower"),
 }
 FAILED_PUTS = "clientv3: %% of puts that fail after %d s" % GRACE_S
-LIMITS = {FAILED_PUTS: 1, "s until progress stops": 5, "clientv3: s of stale watch": 5, "clientv3: workers lost": 0}
-for _name, _seconds in (("libraries", 5), ("released libraries", 10)):
-    LIMITS |= {_name + ": s without writes": _seconds, _name + ": s of stale cache": _seconds,
+LIMITS = {FAILED_PUTS: 1, "s until progress stops": 5, "clientv3: s of stale watch": 10, "clientv3: workers lost": 0}
+for _name, _seconds in (("libraries", 10), ("released libraries", 15)):
+    LIMITS |= {_name + ": s without writes": _seconds, _name + ": s of stale cache": _seconds - 5,
                _name + ": s of stale watch": _seconds, _name + ": workers lost": 0}
 # A partitioned member cannot know that the others serve, so it does not turn clientv3 away.
 OWN_GOALS = {(row, measure): ("<=", limit) for row in ROWS for measure, limit in LIMITS.items()

@@ -111,7 +111,8 @@ enum {
     CALL_TIMES_UPLOAD = 2,
     /* A read whose result is discarded: it need not wait for a large entry. */
     CALL_HEALTH_CHECK = 4,
-    CALL_FAILS_OVER = 8 /* a ZeroMQ client's, which leaves a member that has no leader */
+    CALL_FAILS_OVER = 8, /* a ZeroMQ client's, which leaves a member that has no leader */
+    CALL_RETRIES = 16    /* its client is known to resend a request that is turned away */
 };
 typedef struct {
     method_t method;

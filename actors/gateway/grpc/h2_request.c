@@ -234,8 +234,9 @@ static void begin_call(h2_conn_t *conn, h2_stream_t *stream)
     intake_note_call(&conn->conn, stream->method);
     api_call_t info = {.method = stream->method,
                        .deadline_us = deadline_us,
-                       .flags =
-                           CALL_TIMES_UPLOAD | (conn->headers.has_leader ? CALL_REQUIRE_LEADER : 0),
+                       .flags = CALL_TIMES_UPLOAD |
+                                (conn->headers.has_leader ? CALL_REQUIRE_LEADER : 0) |
+                                (conn->headers.client_version ? CALL_RETRIES : 0),
                        .client_version = conn->headers.client_version ? version : slice(NULL, 0),
                        .token = h2_stream_token(stream),
                        .common_name = stream->is_by_proxy ? NULL : conn->conn.common_name,

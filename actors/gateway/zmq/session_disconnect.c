@@ -44,9 +44,11 @@ void sessions_drop(sessions_t *self, slice_t route)
     }
 }
 
-void sessions_disconnect_all(const sessions_t *self)
+void sessions_disconnect_all(const sessions_t *self, bool only_with_leases)
 {
     for (size_t i = 0; self->transport.close && i < self->count; i++) {
-        self->transport.close(self->transport.context, bytes_slice(self->list[i]->route));
+        if (!only_with_leases || self->list[i]->has_leases) {
+            self->transport.close(self->transport.context, bytes_slice(self->list[i]->route));
+        }
     }
 }

@@ -407,6 +407,7 @@ static void on_hello(sessions_t *self, session_t *session, slice_t route,
     session->accepts_parts = accepts_parts;
     session->hello = message->header.call;
     session->awaits_history = awaits_history;
+    session->retries = wire_get_u64(message->body, PB_NATIVE_HELLO_RETRIES) != 0;
     session->client_version = version.len ? bytes_new(version.data, version.len) : NULL;
     session->read_octets = self->cfg.window_octets / READS_AT_FIRST;
     session->heartbeat_us = heartbeat_of(self, message->header.argument);

@@ -70,8 +70,8 @@ void sessions_input(sessions_t *self, slice_t route, const slice_t *frames, size
 void sessions_left(sessions_t *self, slice_t route);
 /* Like sessions_left, but cancels all calls. */
 void sessions_drop(sessions_t *self, slice_t route);
-/* Closes the connection of every session. The transport reports each one later. */
-void sessions_disconnect_all(const sessions_t *self);
+/* Closes the connection of every session, or only of those with leases. The transport reports each one later. */
+void sessions_disconnect_all(const sessions_t *self, bool only_with_leases);
 /* Heartbeats that are due, clients that are gone. */
 void sessions_tick(sessions_t *self, uint64_t now_us);
 /* When to tick again; DEADLINE_NONE without clients, 0 = at once: the request core has been given something since. */

@@ -99,6 +99,7 @@ struct session {
 
     fifo_t control;            /* session_out_t: leaves at once */
     session_replies_t replies; /* leave as the window allows */
+    bool retries;              /* as in quoral.Hello */
     bool accepts_parts;
     native_pace_t pace; /* used only with accepts_parts */
     session_upload_t upload;

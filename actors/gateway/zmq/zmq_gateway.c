@@ -30,7 +30,7 @@ struct zmq_gateway {
     size_t registration_bytes_max;  /* with an ample budget */
     uint64_t now_us;
     bool is_subscribed, has_position, is_ready, is_stopping;
-    bool has_disconnected; /* its clients, since the member fell behind */
+    bool has_disconnected_all, has_disconnected_leases; /* since the member fell behind */
     publish_mode_t mode, logged_mode;
     shared_t *rights; /* that `mode` and the grants follow; NULL = authentication is disabled */
     uint64_t next_expiry_s; /* they also follow api_next_expiry and api_awaits_secret */
@@ -389,13 +389,20 @@ static feeds_mode_t feeds_mode(const zmq_gateway_t *self)
 }
 
 /* Libraries before 0.20.0 fail over only after three refusals in a row, which keepalives can prevent for ever. After a
- * lost connection they dial their next endpoint. This happens only once, so a client with one endpoint can stay. */
+ * lost connection they dial their next endpoint. A client whose renewals cannot reach the leader is disconnected
+ * earlier, because it would wait for its writes before it fails over. Each happens only once, so a client with one
+ * endpoint can stay. */
 static void disconnect_if_behind(zmq_gateway_t *self, behind_t behind)
 {
-    if (behind.is_sustained && !self->has_disconnected && !api_status(self->api).is_joining) {
-        sessions_disconnect_all(self->sessions);
+    bool endangers_leases = behind.is_sustained && behind.is_unanswered;
+    bool is_due = behind.is_timed_out ? !self->has_disconnected_all
+                                      : endangers_leases && !self->has_disconnected_leases;
+    if (is_due && !api_status(self->api).is_joining) {
+        sessions_disconnect_all(self->sessions, !behind.is_timed_out);
     }
-    self->has_disconnected = behind.is_sustained;
+    self->has_disconnected_all = behind.is_timed_out;
+    self->has_disconnected_leases =
+        behind.is_sustained && (self->has_disconnected_leases || endangers_leases);
 }
 
 static void look_at(zmq_gateway_t *self, const msg_t *msg)

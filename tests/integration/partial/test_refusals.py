@@ -23,6 +23,11 @@ def grpc_client(members, member):
     return Client(member, CredentialCalls(member.target, members.credentials))
 
 
+def error_as_clientv3(client, method, request, timeout=support.PATIENCE_S):
+    return error_of(client.calls.unary("etcdserverpb." + method), request.SerializeToString(), timeout=timeout,
+                    metadata=[("client-api-version", "3.7.1")])
+
+
 def error_of(call, *arguments, **keywords):
     try:
         call(*arguments, **keywords)
@@ -101,10 +106,11 @@ def test_clients_with_one_endpoint_get_an_error_and_keep_local_reads(new_clients
     python.put("key", "old")
     clientv3 = clients.add_requests(rate=2, endpoints=[victim])
     with faults.HUNG_DISK.inject(clients, victim):
-        support.wait_until("the victim turns a write away", lambda: REFUSAL == error_of(
-            python.call, "KV/Put", rpc.PutRequest(key=b"probe"), timeout=1))
-        assert error_of(python.put, "key", "refused") == REFUSAL
-        assert error_of(python.get, "key") == REFUSAL
+        support.wait_until("the victim turns a write away", lambda: REFUSAL == error_as_clientv3(
+            python, "KV/Put", rpc.PutRequest(key=b"probe"), timeout=1))
+        assert error_as_clientv3(python, "KV/Put", rpc.PutRequest(key=b"key", value=b"refused")) == REFUSAL
+        assert error_as_clientv3(python, "KV/Range", rpc.RangeRequest(key=b"key")) == REFUSAL
+        assert error_of(python.get, "key") == TIMED_OUT  # Patroni, for example, fails over only after a timeout
         assert python.get("key", serializable=True) == b"old"
         status = python.status()
         assert status.leader and not status.errors
@@ -129,7 +135,8 @@ def test_a_member_without_a_quorum_turns_nothing_away(new_clients, role, was_beh
     python.put("key", "old")
     if was_behind:
         with faults.CANNOT_DIAL.inject(clients, survivor):
-            support.wait_until("the member turns a write away", lambda: error_of(python.put, "probe") == REFUSAL)
+            support.wait_until("the member turns a write away", lambda: REFUSAL == error_as_clientv3(
+                python, "KV/Put", rpc.PutRequest(key=b"probe")))
             for member in members.others(survivor):
                 member.kill()
     for member in members.others(survivor):
@@ -137,7 +144,7 @@ def test_a_member_without_a_quorum_turns_nothing_away(new_clients, role, was_beh
     support.wait_until("the member has no leader", lambda: not python.status().leader)
     support.wait_until("a write times out", lambda: TIMED_OUT[1] in error_of(python.put, "key")[1])
     # The member has held that write for its request timeout, which is longer than it takes to turn requests away.
-    assert TIMED_OUT[1] in error_of(python.put, "key")[1]
-    assert error_of(python.get, "key") == TIMED_OUT
+    assert TIMED_OUT[1] in error_as_clientv3(python, "KV/Put", rpc.PutRequest(key=b"key"))[1]
+    assert error_as_clientv3(python, "KV/Range", rpc.RangeRequest(key=b"key")) == TIMED_OUT
     assert python.get("key", serializable=True) == b"old"
     assert list(python.status().errors) == ["etcdserver: no leader"]

@@ -310,6 +310,11 @@ static void end_leaderless(api_t *self)
     if (self->now_us < self->core->leaderless_due_us) {
         return;
     }
+    /* A member whose disk has paused cannot follow a new leader, although it hears one. */
+    if (api_may_be_pausing(self)) {
+        self->core->leaderless_due_us = self->now_us + self->core->election_timeout_us;
+        return;
+    }
     self->core->leaderless_due_us = DEADLINE_NONE;
     end_streams(self, CALL_REQUIRE_LEADER, API_NO_LEADER);
 }
@@ -380,6 +385,7 @@ static void end_of_turn(api_t *self)
     RUN_HOOKS(self, after_reads);
     api_flush_proposals(self); /* of writes that have waited for a read index */
     RUN_HOOKS(self, end_turn);
+    api_send_delayed_refusals(self);
     clients_resume(&self->core->clients, &self->sink);
     report_queues(self);
     api_load_end_turn(self);
@@ -417,7 +423,7 @@ static uint64_t deadline(const void *state)
     due_us = earlier(due_us, earlier(api_leader_retry_deadline(self), api_level_deadline(self)));
     due_us = earlier(due_us, api_responses_deadline(self));
     due_us = earlier(due_us, api_load_deadline(self));
-    due_us = earlier(due_us, api_keys_deadline(self));
+    due_us = earlier(due_us, earlier(api_keys_deadline(self), api_delayed_refusals_deadline(self)));
     due_us = self->cfg.siblings ? earlier(due_us, api_siblings_deadline(self)) : due_us;
     for (size_t id = 0; id < API_SERVICE_COUNT; id++) {
         const api_service_t *service = self->core->services[id];
@@ -464,6 +470,7 @@ static void destroy(void **self_p)
     id_map_deinit(&self->core->calls);
     id_map_deinit(&self->core->requests);
     heap_deinit(&self->core->heap);
+    free(self->core->delayed.items);
     view_retire(&self->view);
     shared_unref(&self->store);
     for (size_t i = 0; i < self->cfg.client_url_count; i++) {

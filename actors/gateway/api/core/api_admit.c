@@ -164,10 +164,7 @@ static api_error_t check_begin(const api_t *self, const api_call_t *info)
     if ((info->flags & CALL_REQUIRE_LEADER) && self->has_seen_leader && is_leaderless && !waits) {
         return API_NO_LEADER;
     }
-    if (api_is_refused_as_behind(self, method, info->flags)) {
-        return info->local || (info->flags & CALL_FAILS_OVER) ? API_NO_LEADER : API_RETRY_ELSEWHERE;
-    }
-    return API_NONE;
+    return api_refusal_as_behind(self, method, info->flags);
 }
 
 void api_call_begin(api_t *self, uint64_t id, const api_call_t *info, uint64_t now_us)

@@ -1,10 +1,20 @@
 /* Sends clients to other members while this one is behind (messages/behind.h), and the others serve.
  *
  * A call is turned away only where it would wait for the cluster, so serializable reads and status calls still work.
- * ZeroMQ clients stay with one member, and fail over after "no leader". etcd's clients get API_RETRY_ELSEWHERE, and
- * only once the condition is sustained, because most of them report it as an error. Both texts promise that the request
- * had no effect. */
+ * ZeroMQ clients get "no leader", and gRPC clients get API_RETRY_ELSEWHERE.
+ *
+ * Until the request timeout, the fault may be a pause, which must cause only delay. The member then turns away only
+ * what the client will resend, and ends nothing that has begun. Lease renewals are the exception, because a lease can
+ * expire within that time. */
 #include "actors/gateway/api/core/core_private.h"
+
+#include "base/xalloc.h"
+
+enum {
+    /* clientv3 makes 100 attempts, 25 ms apart. With this delay, they last longer than a pause. */
+    REFUSAL_DELAY_US = 50000,
+    DELAYED_REFUSALS_MAX = 4096 /* further ones are sent at once */
+};
 
 /* A joining member holds its requests until it has caught up, and a fenced one has errors of its own. */
 static bool sheds_clients(const api_t *self)
@@ -12,33 +22,95 @@ static bool sheds_clients(const api_t *self)
     return self->behind.others_serve && self->has_joined && !api_is_fenced(self);
 }
 
-static bool sheds(const api_t *self, const call_t *call)
+/* ZeroMQ libraries that do not resend a write still fail over after "no leader". Other clients, such as Patroni, fail
+ * over only after a timeout, so they always wait. */
+static bool sheds(const api_t *self, unsigned flags)
 {
-    return sheds_clients(self) && !call->local &&
-           ((call->flags & CALL_FAILS_OVER) || self->behind.is_sustained);
+    bool retries = flags & CALL_RETRIES;
+    return sheds_clients(self) && (flags & CALL_FAILS_OVER ? retries || self->behind.is_timed_out
+                                                           : retries && self->behind.is_sustained);
+}
+
+/* A keepalive needs only the leader's answer. Refusing it would cost a client with one endpoint its lease. Any client
+ * that keeps its keepalive stream open has to reopen it after an error, and every ZeroMQ library retries a renewal. */
+bool api_is_unanswered(const api_t *self, const call_t *call)
+{
+    bool reopens = call->ops->is_endless && !call->local &&
+                   (!call->half_closed || (call->flags & CALL_FAILS_OVER));
+    return call->ops->asks_leader && self->behind.is_unanswered &&
+           sheds(self, call->flags | (reopens ? CALL_RETRIES : 0));
 }
 
 bool api_turn_away(api_t *self, call_t *call)
 {
-    if (!sheds(self, call) || call->was_proposed) {
+    if (call->was_proposed || !(sheds(self, call->flags) || api_is_unanswered(self, call))) {
         return false;
     }
     api_fail(self, call, call->flags & CALL_FAILS_OVER ? API_NO_LEADER : API_RETRY_ELSEWHERE);
     return true;
 }
 
-/* A keepalive needs only the leader's answer. Refusing it would cost a client with one endpoint its lease. */
-bool api_is_unanswered(const api_t *self, const call_t *call)
+api_error_t api_refusal_as_behind(const api_t *self, const api_method_t *method, unsigned flags)
 {
-    return call->ops->asks_leader && self->behind.is_unanswered && sheds(self, call);
+    if (!sheds_clients(self) || !(flags & CALL_REQUIRE_LEADER) || method->asks_leader) {
+        return API_NONE;
+    }
+    if (flags & CALL_FAILS_OVER) {
+        return API_NO_LEADER; /* a cache would take a response as proof that it is current */
+    }
+    if (!method->is_endless) {
+        return API_NONE; /* it is left to api_turn_away */
+    }
+    if (sheds(self, flags)) {
+        return API_RETRY_ELSEWHERE; /* clientv3 would abandon a new watch after "no leader" */
+    }
+    return self->behind.is_timed_out ? API_NO_LEADER : API_NONE;
 }
 
-/* The other calls of etcd's clients are left to api_turn_away, whether they require a leader or not. */
-bool api_is_refused_as_behind(const api_t *self, const api_method_t *method, unsigned flags)
+bool api_may_be_pausing(const api_t *self)
 {
-    return sheds_clients(self) && (flags & CALL_REQUIRE_LEADER) && !method->asks_leader &&
-           (method->is_endless || (flags & CALL_FAILS_OVER));
+    return sheds_clients(self) && !self->behind.is_timed_out;
 }
+
+/* ---- delayed refusals ---- */
+
+bool api_delay_refusal(const api_t *self, uint64_t id, const char *text)
+{
+    delayed_refusals_t *delayed = &self->core->delayed;
+    if (!api_may_be_pausing(self) || delayed->count == DELAYED_REFUSALS_MAX ||
+        strcmp(text, api_error_text(API_RETRY_ELSEWHERE)) != 0) {
+        return false;
+    }
+    delayed->items =
+        xgrow(delayed->items, &delayed->capacity, delayed->count + 1, sizeof *delayed->items);
+    delayed->items[delayed->count++] =
+        (delayed_refusal_t){.id = id, .due_us = self->now_us + REFUSAL_DELAY_US};
+    return true;
+}
+
+/* The gRPC sink ignores a call that its client has cancelled meanwhile. */
+void api_send_delayed_refusals(api_t *self)
+{
+    delayed_refusals_t *delayed = &self->core->delayed;
+    size_t kept = 0;
+    for (size_t i = 0; i < delayed->count; i++) {
+        if (self->is_stopping || delayed->items[i].due_us <= self->now_us) {
+            self->sink.finish(self->sink.context, delayed->items[i].id,
+                              api_error_code(API_RETRY_ELSEWHERE),
+                              api_error_text(API_RETRY_ELSEWHERE));
+        } else {
+            delayed->items[kept++] = delayed->items[i];
+        }
+    }
+    delayed->count = kept;
+}
+
+uint64_t api_delayed_refusals_deadline(const api_t *self)
+{
+    return self->core->delayed.count ? self->core->delayed.items[0].due_us : DEADLINE_NONE;
+}
+
+/* ---- calls that are waiting ---- */
 
 static void turn_away_reads(api_t *self, call_list_t *list)
 {
@@ -68,12 +140,13 @@ void api_turn_away_waiting(api_t *self)
 /* Returns true if it has ended the call. */
 static bool end_if_stuck(api_t *self, call_t *call)
 {
-    if (call->ops->is_endless && api_is_refused_as_behind(self, call->ops, call->flags)) {
+    if (self->behind.is_timed_out && call->ops->is_endless &&
+        api_refusal_as_behind(self, call->ops, call->flags)) {
         api_fail(self, call, API_NO_LEADER);
         return true;
     }
     /* A library fails over only after its writes have ended. Their outcome is unknown, so it never resends them. */
-    if (call->proposal && (call->flags & CALL_FAILS_OVER) && self->behind.is_sustained) {
+    if (call->proposal && (call->flags & CALL_FAILS_OVER) && self->behind.is_timed_out) {
         api_give_up(self, call, API_TIMEOUT);
         return true;
     }

@@ -80,7 +80,7 @@ void api_send_status(const api_t *self, uint64_t id, local_call_t *local, grpc_c
 {
     if (local) {
         local_call_finish(local, code, text);
-    } else {
+    } else if (!api_delay_refusal(self, id, text)) {
         self->sink.finish(self->sink.context, id, code, text);
     }
 }
@@ -207,7 +207,7 @@ bool api_has_lost_leader(const api_t *self, const call_t *call)
     bool is_leaderless = self->has_seen_leader && self->role.leader == 0 &&
                          self->core->leaderless_due_us == DEADLINE_NONE;
     return ((call->flags & CALL_REQUIRE_LEADER) && is_leaderless) ||
-           api_is_refused_as_behind(self, call->ops, call->flags);
+           api_refusal_as_behind(self, call->ops, call->flags) != API_NONE;
 }
 
 void api_call_cancel(api_t *self, uint64_t id)
@@ -239,6 +239,7 @@ void api_call_sent(api_t *self, uint64_t id, size_t bytes)
 
 void api_set_timeout(api_t *self, call_t *call, uint64_t since_us)
 {
+    call->waits_since_us = since_us;
     /* An unanswered call is not turned away at once, because clientv3's KeepAliveOnce retries without a pause. */
     uint64_t due_us = since_us + (api_is_unanswered(self, call) ? API_LEADER_RETRY_US
                                                                 : self->cfg.request_timeout_us);

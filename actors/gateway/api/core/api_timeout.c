@@ -59,6 +59,12 @@ void api_expire_calls(api_t *self)
         if (api_is_unanswered(self, call) && api_turn_away(self, call)) {
             continue;
         }
+        /* The call was to be turned away, but the reason for that has ended. */
+        uint64_t timeout_us = call->waits_since_us + self->cfg.request_timeout_us;
+        if (!by_client && call->ops->asks_leader && self->now_us < timeout_us) {
+            call_heap_set(&self->core->heap, call, earlier(call->client_due_us, timeout_us));
+            continue;
+        }
         if (api_poll_health_check(self, call)) {
             continue;
         }

@@ -63,10 +63,11 @@ struct call {
     bool was_proposed;    /* it may have an effect, so no error may claim otherwise */
     message_queue_t held; /* not passed to the handler yet (api_admit.c) */
     uint64_t started_us;
-    uint64_t measured_us;   /* when what api_measure measures began */
-    unsigned measured;      /* its histogram_t + 1; 0 = nothing is measured */
-    uint64_t client_due_us; /* the client's own deadline */
-    uint64_t due_us;        /* when to look at it, DEADLINE_NONE = not in the heap */
+    uint64_t waits_since_us; /* the start of its current request timeout */
+    uint64_t measured_us;    /* when what api_measure measures began */
+    unsigned measured;       /* its histogram_t + 1; 0 = nothing is measured */
+    uint64_t client_due_us;  /* the client's own deadline */
+    uint64_t due_us;         /* when to look at it, DEADLINE_NONE = not in the heap */
     size_t heap_slot;
     call_list_t *list;
     call_t *prev, *next;

@@ -115,6 +115,16 @@ typedef struct {
     bool has_queue;          /* the other gateways wait for its clock */
 } sibling_state_t;
 
+typedef struct {
+    uint64_t id, due_us;
+} delayed_refusal_t;
+
+/* Calls that have been turned away and released, but whose clients do not know it yet. The oldest is first. */
+typedef struct {
+    delayed_refusal_t *items;
+    size_t count, capacity;
+} delayed_refusals_t;
+
 struct api_core {
     const api_method_t *methods;
     const api_service_t *const *services;
@@ -166,7 +176,8 @@ struct api_core {
     read_round_t rounds[LIMIT_READ_ROUNDS];
     call_list_t reads_applying; /* wait until their read index is applied; in index order */
     call_list_t reads_behind;   /* wait for their min_revision */
-    int64_t behind_min;         /* the lowest of those revisions */
+    delayed_refusals_t delayed;
+    int64_t behind_min; /* the lowest of those revisions */
     /* For health checks: the applier's parts_written as last sampled, and a time after which it has grown. */
     uint64_t parts_seen, parts_sampled_us, parts_grew_after_us;
     call_list_t reads_ready;
@@ -308,8 +319,14 @@ void api_on_behind(api_t *self, behind_t behind);
 bool api_is_unanswered(const api_t *self, const call_t *call);
 /* Applies api_turn_away to the calls that have begun to wait for a read index or for their user. */
 void api_turn_away_waiting(api_t *self);
-/* Returns true if such a call is refused because it requires a leader, although one may be known. */
-bool api_is_refused_as_behind(const api_t *self, const api_method_t *method, unsigned flags);
+/* Returns the error for a new call that requires a leader, although one may be known, or API_NONE. */
+api_error_t api_refusal_as_behind(const api_t *self, const api_method_t *method, unsigned flags);
+/* Returns true if the member is behind, but not yet for long enough to end calls that have begun. */
+bool api_may_be_pausing(const api_t *self);
+/* Returns true if this status of a client's call is a refusal that api_send_delayed_refusals will send. */
+bool api_delay_refusal(const api_t *self, uint64_t id, const char *text);
+void api_send_delayed_refusals(api_t *self);
+uint64_t api_delayed_refusals_deadline(const api_t *self);
 
 /* ---- api_propose.c ---- */
 void api_on_result(api_t *self, msg_result_t *result);

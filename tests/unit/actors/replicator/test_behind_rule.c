@@ -58,10 +58,15 @@ TEST(a_member_that_lacks_an_entry_is_behind_until_it_has_caught_up)
         assert_true(tick(&world));
     }
     assert_true(world.rule.is_sustained && !world.rule.is_unanswered);
+    for (unsigned i = 0; i < 40; i++) {
+        assert_false(world.rule.is_timed_out);
+        assert_true(tick(&world));
+    }
+    assert_true(world.rule.is_timed_out);
     world.applied++; /* an old goal is not enough */
     assert_true(tick(&world));
     world.applied++;
-    assert_false(tick(&world) || world.rule.is_sustained);
+    assert_false(tick(&world) || world.rule.is_sustained || world.rule.is_timed_out);
 }
 
 TEST(a_member_stays_behind_when_a_new_leader_counts_it_in_the_majority)

@@ -369,7 +369,7 @@ static void count_close(void *context, slice_t route)
 TEST(a_member_that_stays_behind_disconnects_its_clients_once)
 {
     static const struct {
-        bool is_sustained;
+        bool is_timed_out;
         size_t closes;
     } steps[] = {{false, 0}, {true, 1}, {true, 1}, {false, 1}, {true, 2}};
     rig_t *rig = *state;
@@ -380,8 +380,11 @@ TEST(a_member_that_stays_behind_disconnects_its_clients_once)
                            &(sessions_transport_t){.close = count_close, .context = &closes});
     for (size_t i = 0; i < sizeof steps / sizeof *steps; i++) {
         msg_t *msg = msg_new(MSG_BEHIND);
-        msg->u.behind = (behind_t){
-            .cause = BEHIND_DISK, .others_serve = true, .is_sustained = steps[i].is_sustained};
+        msg->u.behind = (behind_t){.cause = BEHIND_DISK,
+                                   .others_serve = true,
+                                   .is_sustained = true,
+                                   .is_unanswered = true,
+                                   .is_timed_out = steps[i].is_timed_out};
         zmq_gateway_ops.step(
             gateway, &(step_in_t){.msg = msg, .now_us = virtual_node_now_us(rig->node)}, NULL);
         msg_free(&msg);

@@ -5,6 +5,15 @@
 static const behind_t BEHIND = {.cause = BEHIND_DISK, .others_serve = true};
 static const behind_t SUSTAINED = {
     .cause = BEHIND_DISK, .others_serve = true, .is_sustained = true};
+static const behind_t TIMED_OUT = {
+    .cause = BEHIND_DISK, .others_serve = true, .is_sustained = true, .is_timed_out = true};
+
+enum {
+    OTHER = 0,
+    CLIENTV3 = CALL_RETRIES,
+    OLD_LIBRARY = CALL_FAILS_OVER,
+    LIBRARY = CALL_FAILS_OVER | CALL_RETRIES
+};
 
 static int set_up(void **state)
 {
@@ -61,32 +70,58 @@ static void expect_success(const api_rig_t *rig, uint64_t call)
     assert_int_equal(api_rig_call(rig, call)->code, GRPC_OK);
 }
 
+static void pass_delay(api_rig_t *rig)
+{
+    rig->core.now_us += 50000;
+    api_rig_turn(rig);
+}
+
+static void expect_delayed_refusal(api_rig_t *rig, uint64_t call)
+{
+    api_rig_expect_open(rig, call);
+    pass_delay(rig);
+    api_rig_expect_error(rig, call, API_RETRY_ELSEWHERE);
+}
+
 TEST(a_request_that_is_turned_away_reaches_no_other_actor)
 {
     api_rig_t *rig = *state;
     api_rig_behind(rig, BEHIND);
-    api_rig_expect_error(rig, put(rig, CALL_FAILS_OVER), API_NO_LEADER);
-    api_rig_expect_error(rig, get(rig, CALL_FAILS_OVER, false), API_NO_LEADER);
+    api_rig_expect_error(rig, put(rig, LIBRARY), API_NO_LEADER);
+    api_rig_expect_error(rig, get(rig, LIBRARY, false), API_NO_LEADER);
+    api_rig_behind(rig, TIMED_OUT);
+    api_rig_expect_error(rig, put(rig, OLD_LIBRARY), API_NO_LEADER);
+    api_rig_expect_error(rig, put(rig, CLIENTV3), API_RETRY_ELSEWHERE);
     api_rig_behind(rig, SUSTAINED);
-    api_rig_expect_error(rig, put(rig, 0), API_RETRY_ELSEWHERE);
-    api_rig_expect_error(rig, get(rig, 0, false), API_RETRY_ELSEWHERE);
+    expect_delayed_refusal(rig, get(rig, CLIENTV3, false));
+    uint64_t write = put(rig, CLIENTV3);
     api_rig_behind(rig, (behind_t){0});
-    api_rig_turn(rig);
+    expect_delayed_refusal(rig, write);
     core_test_expect_nothing(&rig->core);
+}
+
+TEST(clients_that_do_not_retry_wait)
+{
+    api_rig_t *rig = *state;
+    api_rig_behind(rig, SUSTAINED);
+    api_rig_expect_open(rig, put(rig, OLD_LIBRARY));
+    api_rig_behind(rig, TIMED_OUT);
+    api_rig_expect_open(rig, put(rig, OTHER));
+    api_rig_expect_open(rig, get(rig, OTHER, false));
 }
 
 TEST(a_write_that_has_begun_is_never_turned_away)
 {
     api_rig_t *rig = *state;
-    uint64_t zeromq_write = put(rig, CALL_FAILS_OVER);
+    uint64_t zeromq_write = put(rig, LIBRARY);
     api_rig_behind(rig, BEHIND);
-    uint64_t grpc_write = put(rig, 0);
-    uint64_t grpc_read = get(rig, 0, false);
-    api_rig_expect_open(rig, zeromq_write);
-    api_rig_expect_open(rig, grpc_read);
+    uint64_t grpc_write = put(rig, CLIENTV3);
+    uint64_t grpc_read = get(rig, CLIENTV3, false);
     api_rig_behind(rig, SUSTAINED);
+    expect_delayed_refusal(rig, grpc_read);
+    api_rig_expect_open(rig, zeromq_write);
+    api_rig_behind(rig, TIMED_OUT);
     api_rig_expect_error(rig, zeromq_write, API_TIMEOUT);
-    api_rig_expect_error(rig, grpc_read, API_RETRY_ELSEWHERE);
     api_rig_expect_open(rig, grpc_write);
     api_rig_serve(rig);
     expect_success(rig, grpc_write);
@@ -97,9 +132,9 @@ TEST(serializable_reads_and_status_calls_still_work)
     api_rig_t *rig = *state;
     Etcdserverpb__StatusRequest status = ETCDSERVERPB__STATUS_REQUEST__INIT;
     api_rig_behind(rig, SUSTAINED);
-    expect_success(rig, get(rig, CALL_REQUIRE_LEADER, true));
-    expect_success(rig, get(rig, CALL_FAILS_OVER, true));
-    expect_success(rig, begin(rig, METHOD_STATUS, 0, &status));
+    expect_success(rig, get(rig, CLIENTV3 | CALL_REQUIRE_LEADER, true));
+    expect_success(rig, get(rig, LIBRARY, true));
+    expect_success(rig, begin(rig, METHOD_STATUS, CLIENTV3, &status));
 }
 
 TEST(nothing_is_turned_away_unless_the_others_serve)
@@ -107,24 +142,46 @@ TEST(nothing_is_turned_away_unless_the_others_serve)
     api_rig_t *rig = *state;
     api_rig_role(rig, ROLE_FOLLOWER, 0);
     api_rig_behind(rig, SUSTAINED);
-    api_rig_expect_error(rig, put(rig, CALL_REQUIRE_LEADER), API_RETRY_ELSEWHERE);
+    expect_delayed_refusal(rig, put(rig, CLIENTV3 | CALL_REQUIRE_LEADER));
     api_rig_behind(rig, (behind_t){.cause = BEHIND_DISK, .is_sustained = true});
     api_rig_expect_error(rig, put(rig, CALL_REQUIRE_LEADER), API_NO_LEADER);
-    api_rig_expect_open(rig, put(rig, 0));
-    api_rig_expect_open(rig, get(rig, CALL_FAILS_OVER, false));
+    api_rig_expect_open(rig, put(rig, CLIENTV3));
+    api_rig_expect_open(rig, get(rig, LIBRARY, false));
 }
 
-TEST(only_watches_that_require_a_leader_end)
+TEST(only_watches_that_require_a_leader_end_and_only_after_the_request_timeout)
 {
     api_rig_t *rig = *state;
-    uint64_t plain = begin(rig, METHOD_WATCH, 0, NULL);
-    uint64_t strict = begin(rig, METHOD_WATCH, CALL_REQUIRE_LEADER, NULL);
-    api_rig_behind(rig, BEHIND);
+    uint64_t plain = begin(rig, METHOD_WATCH, CLIENTV3, NULL);
+    uint64_t strict = begin(rig, METHOD_WATCH, CLIENTV3 | CALL_REQUIRE_LEADER, NULL);
+    api_rig_behind(rig, SUSTAINED);
+    uint64_t other = begin(rig, METHOD_WATCH, CALL_REQUIRE_LEADER, NULL);
+    /* clientv3 would abandon a new watch after "no leader". */
+    expect_delayed_refusal(rig, begin(rig, METHOD_WATCH, CLIENTV3 | CALL_REQUIRE_LEADER, NULL));
+    api_rig_role(rig, ROLE_FOLLOWER, 0); /* as after an election during the pause */
+    rig->core.now_us += 3500000;
+    api_rig_turn(rig);
+    api_rig_expect_open(rig, strict);
+    api_rig_expect_open(rig, other);
+    api_rig_behind(rig, TIMED_OUT);
     api_rig_expect_open(rig, plain);
     api_rig_expect_error(rig, strict, API_NO_LEADER);
-    /* clientv3 would abandon a new watch after "no leader". */
-    api_rig_expect_error(rig, begin(rig, METHOD_WATCH, CALL_REQUIRE_LEADER, NULL),
-                         API_RETRY_ELSEWHERE);
+    api_rig_expect_error(rig, other, API_NO_LEADER);
+}
+
+TEST(a_single_renewal_of_another_client_waits_for_the_request_timeout)
+{
+    api_rig_t *rig = *state;
+    behind_t behind = TIMED_OUT;
+    behind.is_unanswered = true;
+    api_rig_behind(rig, behind);
+    uint64_t call = keep_alive(rig, OTHER);
+    api_call_half_close(rig->api, call, rig->core.now_us);
+    pass_delay(rig);
+    api_rig_expect_open(rig, call);
+    rig->core.now_us += 7000000;
+    api_rig_turn(rig);
+    assert_true(api_rig_call(rig, call)->finished);
 }
 
 TEST(keepalives_continue_while_the_leader_answers)
@@ -136,7 +193,7 @@ TEST(keepalives_continue_while_the_leader_answers)
     api_rig_expect_open(rig, call);
     behind.is_unanswered = true;
     api_rig_behind(rig, behind);
-    api_rig_expect_error(rig, call, API_RETRY_ELSEWHERE);
+    expect_delayed_refusal(rig, call);
 }
 
 TEST(a_new_keepalive_is_turned_away_only_after_a_pause)
@@ -148,9 +205,8 @@ TEST(a_new_keepalive_is_turned_away_only_after_a_pause)
     uint64_t grpc_call = keep_alive(rig, 0);
     uint64_t zeromq_call = keep_alive(rig, CALL_FAILS_OVER);
     api_rig_expect_open(rig, grpc_call);
-    rig->core.now_us += 50000;
-    api_rig_turn(rig);
-    api_rig_expect_error(rig, grpc_call, API_RETRY_ELSEWHERE);
+    pass_delay(rig);
+    expect_delayed_refusal(rig, grpc_call);
     api_rig_expect_error(rig, zeromq_call, API_NO_LEADER);
 }
 
@@ -162,11 +218,11 @@ TEST(lock_and_election_calls_are_turned_away_only_before_their_first_step)
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
     request.key = rig_text("k");
     rig->last_call = 100; /* lower IDs are for the steps of locks */
-    uint64_t begun = begin(rig, METHOD_UNLOCK, 0, &request);
+    uint64_t begun = begin(rig, METHOD_UNLOCK, CLIENTV3, &request);
     api_rig_behind(rig, SUSTAINED);
     for (size_t i = 0; i < sizeof methods / sizeof *methods; i++) {
-        api_rig_expect_error(rig, begin(rig, methods[i], 0, &request), API_RETRY_ELSEWHERE);
-        api_rig_expect_error(rig, begin(rig, methods[i], CALL_FAILS_OVER, &request), API_NO_LEADER);
+        expect_delayed_refusal(rig, begin(rig, methods[i], CLIENTV3, &request));
+        api_rig_expect_error(rig, begin(rig, methods[i], LIBRARY, &request), API_NO_LEADER);
     }
     api_rig_expect_open(rig, begun);
 }
