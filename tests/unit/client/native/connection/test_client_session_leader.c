@@ -3,8 +3,10 @@
 
 static probe_t *unary_write(rig_t *rig, const char *body)
 {
-    probe_t *probe = call(rig, body, false);
+    probe_t *probe = new_probe(body, false, rig->now_us + 5000000);
     probe->call.on_message = NULL;
+    probe->call.yields = true;
+    client_session_call(rig->client, &probe->call, rig->now_us);
     return probe;
 }
 
@@ -78,7 +80,6 @@ TEST(a_refused_write_is_not_resent_after_a_later_one_has_succeeded)
         bring_up(&rig);
         for (size_t i = 0; i < 3; i++) {
             writes[i] = unary_write(&rig, bodies[i]);
-            writes[i]->call.yields = true;
             ids[i] = expect_body(&rig, bodies[i]);
         }
         say(&rig, NATIVE_DONE, ids[first], GRPC_UNAVAILABLE, no_leader);
