@@ -516,7 +516,7 @@ static void pump(applier_t *self, uint64_t now_us, outbox_t *out)
     if (!self->failed) {
         (void)repair_withholds_store(self, out);
         verdicts_step(self, out);
-        client_writes_report(self, out);
+        client_writes_report(self, now_us, out);
     }
     if (!self->failed) {
         compaction_step(self, now_us, out);
@@ -567,7 +567,9 @@ static uint64_t applier_deadline(const void *context)
     }
     uint64_t compaction_us =
         mvcc_compact_pending(self->mvcc) ? self->next_compaction_us : DEADLINE_NONE;
-    return earlier(earlier(compaction_us, self->flush_due_us), position_report_due_us(self));
+    uint64_t writes_us = self->writes.report_us ? self->writes.report_us : DEADLINE_NONE;
+    return earlier(earlier(compaction_us, self->flush_due_us),
+                   earlier(writes_us, position_report_due_us(self)));
 }
 
 const core_ops_t applier_ops = {

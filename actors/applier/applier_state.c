@@ -61,6 +61,10 @@ void applier_send_position(const applier_t *self, actor_id_t to, outbox_t *out)
 {
     msg_t *msg = msg_new(MSG_APPLIED);
     msg->u.applied = applier_position(self);
+    if (to == ACTOR_PEER) {
+        msg->u.applied.positions = xmalloc(sizeof self->writes.positions);
+        *msg->u.applied.positions = self->writes.positions;
+    }
     outbox_put(out, to, &msg);
 }
 

@@ -28,10 +28,13 @@ typedef struct {
 } restore_t;
 
 typedef struct {
-    uint64_t history_id; /* of the applied configuration */
-    history_use_t use;   /* as in the store, the open span included */
-    bool has_caught_up;  /* at any time since startup */
-    bool is_due;         /* peer has not been sent the latest state */
+    uint64_t history_id;           /* of the applied configuration */
+    history_use_t use;             /* as in the store, the open span included */
+    history_positions_t positions; /* likewise */
+    uint64_t reported_index;       /* the applied index that peer has been sent */
+    uint64_t report_us;            /* when peer is sent a later one; 0 if there is none */
+    bool has_caught_up;            /* at any time since startup */
+    bool is_due;                   /* peer has not been sent the latest state */
 } client_writes_t;
 
 /* What an operation's client is told. Not built when nobody of ours waits. */
@@ -328,7 +331,7 @@ int client_writes_load(applier_t *self) __attribute__((warn_unused_result));
 int client_writes_note(applier_t *self, const entry_t *entry, const envelope_t *envelope)
     __attribute__((warn_unused_result));
 /* Sends APPLIED to peer if `writes` has changed. */
-void client_writes_report(applier_t *self, outbox_t *out);
+void client_writes_report(applier_t *self, uint64_t now_us, outbox_t *out);
 
 /* One entry, with its begin and end; its answer, if anybody waits, joins the span's results.
  * False: fatal, said to the outbox. */

@@ -161,6 +161,7 @@ static void free_cluster_content(msg_t *self)
         shared_unref(&self->u.snap.store);
         break;
     case MSG_PEER: peer_msg_free(&self->u.peer.content); break;
+    case MSG_APPLIED: free(self->u.applied.positions); break;
     case MSG_UNSENT: free(self->u.unsent.ids); break;
     case MSG_CONFLICT: bytes_unref(&self->u.conflict.others); break;
     case MSG_PUBLISHED: bytes_unref(&self->u.published.ids); break;

@@ -119,6 +119,7 @@ typedef struct {
     bool is_replaying, is_catching_up; /* APPLIED: it lacks, or may lack, pre-startup commits */
     alarm_types_t alarms;              /* APPLIED: those in force */
     history_use_t use;                 /* APPLIED */
+    history_positions_t *positions;    /* APPLIED to peer, owned by the message; otherwise NULL */
 } msg_applied_t;                       /* APPLIED, FLUSH and FLUSHED (index only) */
 /* SUBSCRIBE_APPLIED, from the ZeroMQ gateway or one of several gRPC gateways: whether it wants an APPLIED for
  * every span; one that subscribes again is told the position at once. */

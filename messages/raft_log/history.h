@@ -19,6 +19,27 @@ typedef struct {
     uint64_t bound_ms;               /* the store's time bound when this was last updated */
 } history_use_t;
 
+typedef struct {
+    uint64_t index, term;
+} history_position_t;
+
+/* The last entry that a member has applied in one history. */
+typedef struct {
+    uint64_t id;
+    history_position_t position;
+    uint64_t time_ms; /* the latest timestamp up to that entry */
+} history_end_t;
+
+/* The positions in the log that show whether a relative lacks a client's write. */
+typedef struct {
+    history_position_t written;            /* no client has written after this entry */
+    history_end_t ends[LIMIT_HISTORY_IDS]; /* oldest first; the last is the applied entry */
+    size_t count;
+} history_positions_t;
+
+/* Records the newest applied entry. If it has no timestamp, it inherits the previous one. */
+void history_positions_advance(history_positions_t *self, history_end_t end);
+
 /* Copies the newest IDs of a list that may have any length. */
 history_t history_of(const uint64_t *ids, size_t count);
 /* Returns the history with this ID whose parent is `parent`. */

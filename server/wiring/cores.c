@@ -376,14 +376,15 @@ static watch_t *new_watch(const cores_cfg_t *cfg)
     return watch_new(&watch, &cfg->metrics[ACTOR_WATCH]);
 }
 
-static uint64_t find_unsettled_ms(const wal_recovered_t *log)
+static history_position_t find_unsettled(const wal_recovered_t *log)
 {
     for (size_t i = log->entries.count; i-- > 0 && log->entries.items[i].index > log->commit;) {
-        if (log->entries.items[i].time_ms != 0) {
-            return log->entries.items[i].time_ms;
+        const entry_t *entry = &log->entries.items[i];
+        if (entry->time_ms != 0) {
+            return (history_position_t){.index = entry->index, .term = entry->term};
         }
     }
-    return 0;
+    return (history_position_t){0};
 }
 
 static peer_cfg_t peer_cfg(const cores_cfg_t *cfg, const bytes_t *urls, const bytes_t *named_urls)
@@ -405,7 +406,7 @@ static peer_cfg_t peer_cfg(const cores_cfg_t *cfg, const bytes_t *urls, const by
                         .are_urls_given = cfg->options->advertise_peer_is_given,
                         .name = cfg->options->name,
                         .named_urls = named_urls,
-                        .unsettled_ms = find_unsettled_ms(cfg->log),
+                        .unsettled = find_unsettled(cfg->log),
                         .clock = cfg->clock,
                         .conflict = cfg->conflict,
                         .has_run = cfg->log->term > 1,

@@ -298,14 +298,18 @@ static void remedy(sim_t *sim)
     await_rightful(sim);
 }
 
-/* All other founders fail, or are only partitioned. The survivor may lack their latest writes. */
+/* All other founders fail, or are only partitioned. The survivor has all writes of their clients. */
 static void lose_quorum(member_t *survivor, bool is_power_failure)
 {
     sim_t *sim = survivor->sim;
     unsigned lost = founders(sim) & ~set_of(survivor);
+    unsigned unused = sim->accident->unused;
+    accident_check_answers(one_of(sim, lost));
+    sim->accident->unused = everyone(sim);
+    accident_run_for(sim, A_WHILE_US);
     isolate(sim, sim_chance(sim, 500) ? lost : 0);
     run_up_to(sim, A_WHILE_US);
-    accident_check_answers(one_of(sim, lost));
+    sim->accident->unused = unused;
     sim->accident->rightful = set_of(survivor);
     for_each(sim, is_power_failure ? lost : 0, machine_stop);
     sim->accident->unused |= is_power_failure ? 0 : lost;
@@ -493,6 +497,55 @@ static void contested_recovery(sim_t *sim, member_t *victim)
     sim->accident->unused = sim_chance(sim, 500) ? founders(sim) : 0;
     expect_standoff(sim, set_of(victim), old);
     discard(sim, old);
+}
+
+/* The others acknowledge writes that the victim lacks, and then have no more clients. The victim may be a leader that
+ * keeps appending to its log. Returns the others. */
+static unsigned leave_behind(member_t *victim)
+{
+    sim_t *sim = victim->sim;
+    unsigned others = founders(sim) & ~set_of(victim);
+    isolate(sim, others);
+    sim->accident->split_until_us = DEADLINE_NONE;
+    sim->accident->rightful = others;
+    await_rightful(sim);
+    sim->accident->unused = others;
+    sim->accident->rightful = 0; /* a member without a quorum may refuse clients */
+    return others;
+}
+
+/* The operator may repeat the recovery, which forks the history again. */
+static void force_and_use(member_t *survivor)
+{
+    do {
+        accident_machine(survivor)->has_forced_note = false;
+        force(survivor);
+        accident_await_writes(survivor->sim, set_of(survivor), ACCIDENT_PATIENCE_US);
+    } while (sim_chance(survivor->sim, 300));
+    accident_run_for(survivor->sim, 2 * ELECTION_US);
+}
+
+/* A member is forced and used although it is only partitioned. The majority must keep its writes. */
+static void healthy_majority(sim_t *sim, member_t *victim)
+{
+    unsigned majority = leave_behind(victim);
+    run_up_to(sim, A_WHILE_US);
+    force_and_use(victim);
+    expect_standoff(sim, set_of(victim), majority);
+    discard(sim, set_of(victim));
+}
+
+/* The majority loses power while the survivor lags. Its logs are those of a healthy majority that has restarted, so it
+ * serves again, whether or not it meets the survivor first. */
+static void lagging_survivor(sim_t *sim, member_t *survivor)
+{
+    unsigned old = leave_behind(survivor);
+    for_each(sim, old, machine_stop);
+    force_and_use(survivor);
+    sim_chance(sim, 500) ? boot_before_uplink(sim, old) : isolate(sim, 0);
+    start(sim, old);
+    expect_standoff(sim, set_of(survivor), old);
+    discard(sim, set_of(survivor));
 }
 
 /* A second survivor is forced behind a partition. It yields only if no client has used it. */
@@ -861,6 +914,8 @@ static const accident_scenario_t accidents[] = {
     SCENARIO(two_survivors_forced, 0, 1),
     SCENARIO(drill_beside_idle_cluster, 0, 1),
     SCENARIO(drill_takes_address, 0, 1),
+    SCENARIO(healthy_majority, 0, 1),
+    SCENARIO(lagging_survivor, 0, 1),
 };
 
 static const accident_scenario_t operations[] = {

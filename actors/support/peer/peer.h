@@ -23,6 +23,7 @@
 #include "actors/runtime/step.h"
 #include "actors/runtime/wall_clock.h"
 #include "actors/support/peer/peer_metrics.h"
+#include "messages/raft_log/history.h"
 
 typedef struct peer peer_t;
 
@@ -47,7 +48,7 @@ typedef struct {
     const bytes_t *named_urls; /* of the others in --join or --initial-cluster; borrowed, or NULL */
     conflict_t conflict;       /* as recorded in the data directory */
     bool has_run;              /* an earlier process of this member has seen an election */
-    uint64_t unsettled_ms;     /* the latest timestamp beyond the log's commit index, or 0 */
+    history_position_t unsettled; /* the log's last uncommitted entry with a timestamp, or 0 */
     wall_clock_t clock;
     uint64_t heartbeat_us, election_timeout_us;
 } peer_cfg_t;

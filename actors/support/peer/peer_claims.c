@@ -249,7 +249,7 @@ static void examine(peer_t *self, const ping_t *ping, uint64_t now_us, outbox_t 
     }
     /* A member that lags must not yield for lack of its cluster's latest writes. */
     if (kin == KIN_NONE && header->history_id == history_id(&self->history)) {
-        forks_note_write(&self->conflicts, claim->written_in, claim->written_ms);
+        forks_note_write(&self->conflicts, claim);
     }
     peer_claim_t reply = own_claim(self, ping->is_named);
     reply.is_rival = is_dropped;

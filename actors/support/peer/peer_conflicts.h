@@ -22,8 +22,8 @@ enum {
 /* What is known about a process whose history has an ancestor in common with this member's. */
 typedef struct {
     history_t history;
-    uint64_t began_ms;          /* when that history began, by its own timestamps; 0 if unknown */
-    uint64_t local_began_ms;    /* the same by this member's clock */
+    history_end_t end;  /* the last entry that it has of this member's history; 0 if unknown */
+    bool tracks_writes; /* it runs 0.20.0 or later */
     bool has_answered_in_place; /* at a member's address, or one in this member's flags */
     bool is_copy;               /* its original was still running after that history began */
 } peer_fork_t;
@@ -55,6 +55,10 @@ typedef struct {
     uint64_t stranded_until_us; /* it has had no majority, and waits for all voters until then */
     uint64_t waited_us;         /* how much of that wait it has spent since it last served */
     history_use_t use; /* includes writes that only other members of this cluster have applied */
+    history_position_t written; /* likewise */
+    history_position_t applied;
+    Quoral__PeerHistoryEnd ends[LIMIT_HISTORY_IDS], *end_list[LIMIT_HISTORY_IDS]; /* for claims */
+    size_t end_count;
     bool is_replaying, is_catching_up; /* as in msg_applied_t */
     uint64_t contested_until_us;       /* a relative counts as serving its clients until then */
     bool is_contested;                 /* as last reported */
@@ -85,14 +89,15 @@ bool claims_on_ping(peer_t *self, const peer_frame_t *frame, uint64_t now_us, ou
 /* ---- peer_forks.c ---- */
 
 void forks_on_applied(conflicts_t *self, const msg_applied_t *applied);
-/* Records a client write to this member's cluster, unless a later one is known. */
-void forks_note_write(conflicts_t *self, uint64_t written_in, uint64_t written_ms);
-void forks_fill_claim(const peer_t *self, Quoral__PeerClaim *claim);
+/* Records the last client write that another member of this cluster claims, unless a later one is known. */
+void forks_note_write(conflicts_t *self, const Quoral__PeerClaim *claim);
+/* The claim borrows from `self`. */
+void forks_fill_claim(peer_t *self, Quoral__PeerClaim *claim);
 /* Records the claim of a proven relative. */
 void forks_note_claim(const peer_t *self, peer_stray_t *stray, const Quoral__PeerClaim *claim,
                       uint64_t now_us);
-/* Returns whether clients have written to this member's cluster since it and the proven relative forked. */
-bool forks_has_own_writes(const peer_t *self, const peer_stray_t *stray);
+/* Returns whether this member's cluster may have a client's write that the proven relative lacks. */
+bool forks_has_own_writes(const peer_t *self, const peer_stray_t *stray, bool is_serving);
 
 /* ---- peer_strays.c ---- */
 

@@ -4,8 +4,12 @@
 #include "messages/raft_log/configuration.h"
 #include "messages/raft_log/entry_time.h"
 
-void forks_note_write(conflicts_t *self, uint64_t written_in, uint64_t written_ms)
+static void note_write(conflicts_t *self, uint64_t written_in, uint64_t written_ms,
+                       history_position_t position)
 {
+    if (position.index > self->written.index) {
+        self->written = position;
+    }
     /* Timestamps can stand still across a fork. */
     bool is_later = written_ms > self->use.written_ms ||
                     (written_ms == self->use.written_ms && written_in == self->use.id);
@@ -15,13 +19,51 @@ void forks_note_write(conflicts_t *self, uint64_t written_in, uint64_t written_m
     }
 }
 
+void forks_note_write(conflicts_t *self, const Quoral__PeerClaim *claim)
+{
+    note_write(self, claim->written_in, claim->written_ms,
+               (history_position_t){.index = claim->written_index, .term = claim->written_term});
+}
+
+static void note_ends(conflicts_t *self, const history_positions_t *positions)
+{
+    self->end_count = positions->count;
+    for (size_t i = 0; i < positions->count; i++) {
+        Quoral__PeerHistoryEnd *end = self->end_list[i] = &self->ends[i];
+        quoral__peer_history_end__init(end);
+        end->id = positions->ends[i].id;
+        end->index = positions->ends[i].position.index;
+        end->term = positions->ends[i].position.term;
+        end->time_ms = positions->ends[i].time_ms;
+    }
+}
+
+/* Returns zeros if the claim does not give the end of that history. */
+static history_end_t find_end(const Quoral__PeerClaim *claim, uint64_t id)
+{
+    for (size_t i = 0; i < claim->n_ends; i++) {
+        const Quoral__PeerHistoryEnd *end = claim->ends[i];
+        if (end->id == id) {
+            return (history_end_t){.id = id,
+                                   .position = {.index = end->index, .term = end->term},
+                                   .time_ms = end->time_ms};
+        }
+    }
+    return (history_end_t){0};
+}
+
 void forks_on_applied(conflicts_t *self, const msg_applied_t *applied)
 {
     self->is_replaying = applied->is_replaying;
     self->is_catching_up = applied->is_catching_up;
+    self->applied = (history_position_t){.index = applied->index, .term = applied->term};
     self->use.id = applied->use.id;
     self->use.began_ms = applied->use.began_ms;
-    forks_note_write(self, applied->use.written_in, applied->use.written_ms);
+    if (applied->positions) {
+        note_write(self, applied->use.written_in, applied->use.written_ms,
+                   applied->positions->written);
+        note_ends(self, applied->positions);
+    }
 }
 
 /* If the clock was set back, the age is unknown. The highest age is safe, because it stops no used cluster. */
@@ -35,14 +77,22 @@ static uint64_t age_ms(const peer_t *self, uint64_t time_ms)
     return now_ms > then_ms ? now_ms - then_ms : 0;
 }
 
-void forks_fill_claim(const peer_t *self, Quoral__PeerClaim *claim)
+void forks_fill_claim(peer_t *self, Quoral__PeerClaim *claim)
 {
     const history_use_t *use = &self->conflicts.use;
     claim->tracks_writes = true;
     claim->written_in = use->written_in;
     claim->written_ms = use->written_ms;
+    claim->written_index = self->conflicts.written.index;
+    claim->written_term = self->conflicts.written.term;
+    if (self->history.count > 1) {
+        claim->ends = self->conflicts.end_list;
+        claim->n_ends = self->conflicts.end_count;
+        /* Version 0.20.0 keeps any write with a later timestamp, and takes 0 to mean that there is none. */
+        uint64_t end_ms = find_end(claim, self->history.ids[self->history.count - 2]).time_ms;
+        claim->began_ms = end_ms ? end_ms : 1;
+    }
     if (use->id != 0 && use->id == history_id(&self->history)) {
-        claim->began_ms = use->began_ms;
         claim->age_ms = age_ms(self, use->began_ms);
     }
 }
@@ -85,32 +135,42 @@ void forks_note_claim(const peer_t *self, peer_stray_t *stray, const Quoral__Pee
     fork->history = history_of(claim->history, claim->n_history);
     fork->has_answered_in_place |= answers_in_place(self, stray->member, claim);
     rival->is_original = stray->member == self->cfg.member_id && fork->has_answered_in_place;
+    fork->tracks_writes = claim->tracks_writes;
     if (!claim->tracks_writes) {
         return;
     }
-    uint64_t now_ms = wall_clock_ms(&self->cfg.clock);
-    uint64_t local_ms = now_ms > claim->age_ms ? now_ms - claim->age_ms : 1;
-    /* A delayed claim makes the history look younger, so the earliest result counts. */
-    fork->local_began_ms =
-        fork->local_began_ms ? earlier(fork->local_began_ms, local_ms) : local_ms;
-    fork->began_ms = claim->began_ms;
+    fork->end = find_end(claim, history_id(&self->history));
     fork->is_copy |= has_original(self, stray->member, claim, now_us);
     rival->may_be_drill = fork->is_copy || !fork->has_answered_in_place;
     rival->has_writes = is_only_in(claim->written_in, &fork->history, &self->history);
 }
 
-/* An ancestor compares times instead of log positions, because the survivor of a busy cluster nearly always lags. The
- * first comparison fails if the rival's clock is ahead, and the second if this member's is, so either one suffices. */
-bool forks_has_own_writes(const peer_t *self, const peer_stray_t *stray)
+/* The index alone is not enough, because a deposed leader's log may end with entries that a later term has replaced
+ * (Raft paper, 5.3). */
+static bool is_beyond(history_position_t position, history_position_t end)
 {
-    const history_use_t *use = &self->conflicts.use;
+    return position.index > end.index || position.term > end.term;
+}
+
+/* A descendant that does not say where it forked may lack any write. */
+bool forks_has_own_writes(const peer_t *self, const peer_stray_t *stray, bool is_serving)
+{
+    const conflicts_t *state = &self->conflicts;
     const peer_fork_t *fork = &stray->fork;
     if (stray->rival.kin != KIN_DESCENDANT) {
-        return is_only_in(use->written_in, &self->history, &fork->history);
+        return is_only_in(state->use.written_in, &self->history, &fork->history);
+    }
+    /* Before 0.20.0, a survivor gives up its own writes as soon as the returning members serve. */
+    if (!fork->tracks_writes && !is_serving) {
+        return false;
     }
     /* The log may end with an acknowledged write whose commit it has not recorded. Only an election can tell. */
-    uint64_t unsettled_ms = self->conflicts.is_catching_up ? self->cfg.unsettled_ms : 0;
-    uint64_t written_ms = unsettled_ms > use->written_ms ? unsettled_ms : use->written_ms;
-    return (fork->began_ms != 0 && written_ms > fork->began_ms) ||
-           (fork->local_began_ms != 0 && entry_time_unix_ms(written_ms) > fork->local_began_ms);
+    const history_position_t last = self->cfg.unsettled;
+    bool is_settled = state->applied.index >= last.index || state->applied.term > last.term;
+    if (!is_settled && is_beyond(last, fork->end.position)) {
+        return true;
+    }
+    /* Members that run 0.20.0 give only a write's timestamp, which never decreases along this history's log. */
+    return is_beyond(state->written, fork->end.position) ||
+           state->use.written_ms > fork->end.time_ms;
 }

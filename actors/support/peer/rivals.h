@@ -22,7 +22,7 @@ typedef struct {
     bool is_alone;     /* it is the only voter */
     bool is_founder;   /* or its cluster does not use --join */
     bool is_empty;     /* no client has written to its cluster */
-    bool has_writes;   /* a client has written to it since it and the rival forked */
+    bool has_writes;   /* it has a client's write that the rival lacks */
 } own_state_t;
 
 /* What it knows about a process of another cluster that is serving. */

@@ -32,11 +32,15 @@ def heal(*machines):
 
 
 def recover(cluster, survivor, old):
-    """The old machines lose power, and the survivor lacks their last write."""
-    netns.cut([survivor.node], [machine.node for machine in old])
-    old[0].put(b"/lost")
+    """The old machines lose power, and the survivor has all their writes."""
+    survivor.keys()
     for machine in cluster.machines:
         machine.power_off()
+    netns.cut([survivor.node], [machine.node for machine in old])
+    force(cluster, survivor)
+
+
+def force(cluster, survivor):
     if survivor.binary == cluster.site.build.server:
         survivor.run("recover")
     else:
@@ -76,6 +80,43 @@ def test_old_machines_that_boot_before_their_uplink_yield(site, voters):
     for machine in old:
         membership.ends(machine, membership.REMOVED)
     cluster.check_data([survivor])
+
+
+@pytest.mark.parametrize("majority_version, survivor_version", [(None, None), *(
+    pytest.param(*versions, marks=pytest.mark.hunt)
+    for versions in [("0.20.0", None), (None, "0.20.0"), ("0.19.4", None), (None, "0.19.4")])])
+def test_healthy_majority_keeps_writes_from_before_a_mistaken_recovery(site, majority_version, survivor_version):
+    cluster = MachineCluster(site, "a", 3, site.new_secret())
+    *majority, survivor = cluster.machines
+    for machine, version in zip(cluster.machines, [majority_version, majority_version, survivor_version]):
+        machine.binary = released.version(version).server if version else machine.binary
+    found(cluster)
+    survivor.shut_down()
+    netns.cut([survivor.node], [machine.node for machine in majority])
+    if majority_version:  # 0.20.0 overlooks a write within 100 ms of the previous one
+        cluster.write_for(1, [])
+    revision = majority[0].insist("KV/Put", rpc.PutRequest(key=b"/order")).header.revision
+    majority[0].insist("KV/Compact", rpc.CompactionRequest(revision=revision, physical=True))
+    force(cluster, survivor)
+    heal(*cluster.machines)
+
+    def check():
+        for machine in majority:
+            machine.wait_for_report_of(survivor)
+        cluster.write_for(CONFLICT_TIMEOUTS, [])
+        assert all(count(machine, b"/order") == 1 for machine in majority)
+
+    check()
+    cluster.shut_down()
+    for machine in majority:
+        machine.binary = site.build.server
+    cluster.start()
+    check()
+    if survivor_version == "0.19.4":
+        survivor.wait_for_log(IN_CONFLICT)
+    else:
+        survivor.wait_for_report_of(*majority)
+        cluster.check_data([survivor])
 
 
 @pytest.mark.hunt
@@ -146,11 +187,8 @@ def test_recovery_outlasts_the_previous_version(site, earlier):
     cluster.start()
     old[0].keys()
     heal(*cluster.machines)
-    if earlier == "recovery":
-        membership.ends(old[0], membership.REMOVED)
-    else:
-        survivor.wait_for_report_of(*old)
-        cluster.write_for(CONFLICT_TIMEOUTS, [])
+    survivor.wait_for_report_of(*old)
+    cluster.write_for(CONFLICT_TIMEOUTS, [])
     cluster.check_data([survivor])
 
 
@@ -203,8 +241,8 @@ def test_application_outlasts_a_drill_and_a_power_loss(site):
     cluster.start()
     old[0].keys()
     heal(*cluster.machines, *application.processes)
-    for machine in old:
-        membership.ends(machine, membership.REMOVED)
+    survivor.wait_for_report_of(*old)
+    for machine in old:  # they exit only if the survivor has the application's last write
         machine.stop()
         machine.run("reset")
     cluster.start().check(allow_conflicts=True)

@@ -34,8 +34,7 @@ def test_quorum_loss_and_a_returning_member_end_in_one_cluster(network, build, d
     wiped.follow(rejoin)
     survivor.ctl("put /app/later 3")
 
-    reader.start(late.service).expect("dropped by --force-new-cluster")
-    reader.running.pop(late.service).wait()
+    reader.start(late.service).expect("this member is in conflict and does not serve")
     reset, rescue = blocks("recovery.md", "Resolve a conflict")
     late.follow(reset)
     support.wait_until("all three vote", survivor.has_three_voters, interval=0.2)

@@ -1,6 +1,7 @@
 /* The rules of docs/internals/consensus.md, from the side of one member. The simulator runs whole accidents. */
 #include "actors/support/peer/peer_private.h"
 #include "base/prng.h"
+#include "base/xalloc.h"
 #include "messages/limits.h"
 #include "messages/peer/join_messages.h"
 #include "messages/version.h"
@@ -249,64 +250,96 @@ TEST(two_serving_relatives_never_both_yield)
     }
 }
 
-static uint64_t read_clock_ms(void *context)
+enum { FORK_INDEX = 100, FORK_TERM = 5, FORK_MS = 100000000 };
+
+/* A used recovery in the place of member 3. */
+static sender_t survivor(void)
 {
-    return *(const uint64_t *)context;
+    static Quoral__PeerHistoryEnd end = QUORAL__PEER_HISTORY_END__INIT;
+    static Quoral__PeerHistoryEnd *ends[] = {&end};
+    end.id = ROOT;
+    end.index = FORK_INDEX;
+    end.term = FORK_TERM;
+    end.time_ms = FORK_MS;
+    sender_t self = sender("3", CHILD);
+    self.claim.route = QUORAL__PEER_CLAIM__ROUTE__NAMED;
+    self.claim.tracks_writes = true;
+    self.claim.written_in = CHILD;
+    self.claim.ends = ends;
+    self.claim.n_ends = 1;
+    return self;
 }
 
-TEST(an_ancestor_keeps_a_write_since_the_fork_although_one_clock_is_ahead)
+static void apply_up_to(core_test_t *test, uint64_t history_id, uint64_t index, uint64_t written)
 {
-    enum { FORK_MS = 100000000, AGE_MS = 60000, AHEAD_MS = 3600000 };
-    for (unsigned bits = 0; bits < 6; bits++) {
-        bool is_later = bits & 1;
-        uint64_t now_ms = FORK_MS + AGE_MS + (bits & 2 ? AHEAD_MS : 0);
-        core_test_t test = start("123", "", ROOT, 0);
-        ((peer_t *)test.core)->cfg.clock =
-            (wall_clock_t){.read_ms = read_clock_ms, .context = &now_ms};
-        sender_t colleague = sender("213", ROOT); /* this member has not applied the write */
-        colleague.claim.written_in = ROOT;
-        colleague.claim.written_ms = is_later ? FORK_MS + 1000 : FORK_MS - 1000;
-        hear(&test, colleague, 1);
-        sender_t survivor = sender("3", CHILD);
-        survivor.claim.route = QUORAL__PEER_CLAIM__ROUTE__NAMED;
-        survivor.claim.tracks_writes = true;
-        survivor.claim.written_in = CHILD;
-        survivor.claim.began_ms = FORK_MS + (bits & 4 ? AHEAD_MS : 0);
-        survivor.claim.age_ms = AGE_MS;
-        hear(&test, survivor, 5);
-        assert_int_equal(seen.stored, is_later ? CONFLICT_NONE : CONFLICT_REMOVED);
+    msg_t *msg = msg_new(MSG_APPLIED);
+    msg->u.applied.use =
+        (history_use_t){.id = history_id, .written_in = history_id, .written_ms = 1};
+    msg->u.applied.positions = xcalloc(1, sizeof(history_positions_t));
+    msg->u.applied.positions->written = (history_position_t){.index = written, .term = FORK_TERM};
+    msg->u.applied.index = index;
+    msg->u.applied.term = FORK_TERM;
+    core_test_send(test, ACTOR_APPLIER, &msg);
+}
+
+TEST(an_ancestor_yields_only_if_the_survivor_has_its_last_write)
+{
+    const struct {
+        uint64_t index, term, time_ms;
+        bool yields;
+    } cases[] = {
+        {FORK_INDEX, FORK_TERM, FORK_MS, true},
+        {FORK_INDEX - 9, FORK_TERM - 1, FORK_MS - 1, true},
+        {FORK_INDEX + 1, FORK_TERM, FORK_MS, false},
+        {FORK_INDEX - 9, FORK_TERM + 1, FORK_MS - 1, false}, /* the survivor was a deposed leader */
+        {0, 0, FORK_MS, true},                               /* the colleague runs 0.20.0 */
+        {0, 0, FORK_MS + 1, false},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        for (uint64_t leader = 0; leader <= ME; leader++) {
+            core_test_t test = start("123", "", ROOT, leader);
+            sender_t colleague = sender("213", ROOT); /* this member has not applied the write */
+            colleague.claim.written_in = ROOT;
+            colleague.claim.written_index = cases[i].index;
+            colleague.claim.written_term = cases[i].term;
+            colleague.claim.written_ms = cases[i].time_ms;
+            hear(&test, colleague, 1);
+            hear(&test, survivor(), 5);
+            assert_int_equal(seen.stored, cases[i].yields ? CONFLICT_REMOVED : CONFLICT_NONE);
+            core_test_end(&test);
+        }
+    }
+}
+
+TEST(a_survivor_of_an_earlier_version_never_stops_a_serving_majority_with_writes)
+{
+    for (unsigned bits = 0; bits < 4; bits++) {
+        bool is_serving = bits & 1;
+        core_test_t test = start("123", "", ROOT, is_serving ? ME : 0);
+        apply_up_to(&test, ROOT, FORK_INDEX, FORK_INDEX);
+        sender_t earlier = sender("389", CHILD);
+        earlier.claim.route = QUORAL__PEER_CLAIM__ROUTE__NAMED;
+        earlier.claim.tracks_writes = (bits & 2) != 0;
+        hear(&test, earlier, 5);
+        assert_int_equal(seen.has_exited, !is_serving && !earlier.claim.tracks_writes);
         core_test_end(&test);
     }
 }
 
 TEST(a_restarted_ancestor_does_not_yield_until_it_has_applied_the_end_of_its_log)
 {
-    enum { FORK_MS = 100000000 };
     for (unsigned bits = 0; bits < 4; bits++) {
         bool is_later = bits & 1;
         bool is_write = bits & 2;
-        uint64_t now_ms = FORK_MS + 60000;
         core_test_t test = start("123", "", ROOT, 0);
-        peer_cfg_t *cfg = &((peer_t *)test.core)->cfg;
-        cfg->clock = (wall_clock_t){.read_ms = read_clock_ms, .context = &now_ms};
-        cfg->unsettled_ms = is_later ? FORK_MS + 1000 : FORK_MS - 1000;
-        msg_t *msg = msg_new(MSG_APPLIED);
-        msg->u.applied.is_catching_up = true;
-        core_test_send(&test, ACTOR_APPLIER, &msg);
-        sender_t survivor = sender("3", CHILD);
-        survivor.claim.route = QUORAL__PEER_CLAIM__ROUTE__NAMED;
-        survivor.claim.tracks_writes = true;
-        survivor.claim.written_in = CHILD;
-        survivor.claim.began_ms = FORK_MS;
-        survivor.claim.age_ms = now_ms - FORK_MS;
-        hear(&test, survivor, 5);
+        ((peer_t *)test.core)->cfg.unsettled =
+            (history_position_t){.index = FORK_INDEX + is_later, .term = FORK_TERM};
+        apply_up_to(&test, ROOT, FORK_INDEX - 1, 1);
+        hear(&test, survivor(), 5);
         assert_int_equal(seen.stored, is_later ? CONFLICT_NONE : CONFLICT_REMOVED);
         if (is_later) {
-            msg = msg_new(MSG_APPLIED);
-            msg->u.applied.use = (history_use_t){
-                .id = ROOT, .written_in = ROOT, .written_ms = is_write ? cfg->unsettled_ms : 1};
-            core_test_send(&test, ACTOR_APPLIER, &msg);
-            hear(&test, survivor, 5);
+            apply_up_to(&test, ROOT, FORK_INDEX + 1, FORK_INDEX + is_write);
+            hear(&test, survivor(), 5);
             assert_int_equal(seen.stored, is_write ? CONFLICT_NONE : CONFLICT_REMOVED);
         }
         core_test_end(&test);
@@ -316,9 +349,7 @@ TEST(a_restarted_ancestor_does_not_yield_until_it_has_applied_the_end_of_its_log
 TEST(a_used_copy_yields_only_to_an_original_that_still_has_its_address)
 {
     core_test_t test = start("1", "", CHILD, ME);
-    msg_t *msg = msg_new(MSG_APPLIED);
-    msg->u.applied.use = (history_use_t){.id = CHILD, .written_in = CHILD, .written_ms = 1};
-    core_test_send(&test, ACTOR_APPLIER, &msg);
+    apply_up_to(&test, CHILD, FORK_INDEX, FORK_INDEX);
     sender_t original = sender("123", ROOT);
     hear(&test, original, 5);
     assert_int_equal(seen.own, CONFLICT_NONE);
