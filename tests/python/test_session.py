@@ -66,7 +66,7 @@ def two_members(endpoints=("tcp://a:1", "tcp://b:1")):
         for frames in iter(lambda: session.output(now), None):
             if frames[0][3] == _native.HELLO:
                 session.message(session.link.number, member.receive(frames, {})[0], now)
-            else:
+            elif frames[0][3] == _native.CALL:
                 found[frames[2]] = _native.HEADER.unpack(frames[0])[5]
         return found
 
@@ -163,6 +163,18 @@ class SessionTest(unittest.TestCase):
             self.assertEqual(sent(now + 0.25), {})  # the second may still succeed
             fail(ids[b"2"], b"etcdserver: no leader")
         self.assertEqual(errors, {})
+
+    def test_a_sole_endpoint_is_not_redialed_at_the_cost_of_a_login(self):
+        for code, link in ((Code.OK, 1), (Code.UNAVAILABLE, 2)):
+            session, _, write, sent, answer = two_members(["tcp://a:1"])
+            session.login_body = b"login"
+            write(b"1")
+            answer(sent()[b"login"], b"etcdserver: no leader", code)
+            refused, = sent(1).values()
+            answer(refused, b"etcdserver: no leader")
+            sent(1)
+            sent(1.5)
+            self.assertEqual(session.link.number, link)
 
     def test_a_lease_is_renewed_while_a_failover_waits_for_a_write(self):
         session, _, write, sent, _ = two_members()

@@ -63,8 +63,9 @@ bool client_session_move_if_refused(client_session_t *self, const client_call_t 
     }
     self->refusal_moves_us = now_us + REFUSAL_QUIET_US;
     /* Only a member that is behind refuses a call that does not require a leader. Even a sole endpoint is then worth
-     * redialing, because it may be a load balancer. */
-    if (!call->needs_leader && now_us >= self->failover.connected_us + REDIAL_US &&
+     * redialing, because it may be a load balancer. But such a member would refuse a new login, which renewals need. */
+    bool is_logged_in = self->login.call.body.len > 0 && call != &self->login.call;
+    if (!call->needs_leader && now_us >= self->failover.connected_us + REDIAL_US && !is_logged_in &&
         !client_calls_has_application_write(&self->calls)) {
         client_session_redial(self, now_us);
     }

@@ -345,9 +345,10 @@ class Session:
             self.move(now)
         self.refusal_moves_at = now + REFUSAL_QUIET
         # Only a member that is behind refuses a call that does not require a leader. Even a sole endpoint is then worth
-        # redialing, because it may be a load balancer.
+        # redialing, because it may be a load balancer. But such a member would refuse a new login, which renewals need.
+        is_logged_in = bool(self.login_body) and self.login is None
         if (self.moving_until is None and not call.needs_leader and now >= self.failover.connected_at + REDIAL
-                and not self.calls.has_application_write()):
+                and not is_logged_in and not self.calls.has_application_write()):
             self.moving_until = now + FAILOVER_TIMEOUT
         if call.is_repeatable or call.on_message:  # the owner of a stream resumes it
             return False

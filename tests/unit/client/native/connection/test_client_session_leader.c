@@ -69,6 +69,23 @@ TEST(a_sole_endpoint_gets_refused_writes_again_in_order_and_is_redialed)
     end(&rig);
 }
 
+TEST(a_sole_endpoint_is_not_redialed_at_the_cost_of_a_login)
+{
+    rig_t rig = new_rig(1);
+    bring_up(&rig);
+    client_session_login(rig.client, slice_str("login"), LOGIN_ACCEPTED);
+    probe_t *write = unary_write(&rig, "1");
+    for (int round = 0; round < 4; round++) {
+        say(&rig, NATIVE_DONE, expect_body(&rig, "1"), GRPC_UNAVAILABLE,
+            slice_str(api_error_text(API_NO_LEADER)));
+        assert_false(client_session_is_leaving(rig.client));
+        rig.now_us += 400000;
+    }
+    say(&rig, NATIVE_DONE, expect_body(&rig, "1"), GRPC_OK, slice_str("ok"));
+    free_probe(&write);
+    end(&rig);
+}
+
 TEST(a_refused_write_is_not_resent_after_a_later_one_has_succeeded)
 {
     static const char *const bodies[] = {"1", "2", "3"};
