@@ -455,6 +455,14 @@ void virtual_node_hold_disk(virtual_node_t *self, bool hold)
     run(self);
 }
 
+void virtual_node_pass_write(virtual_node_t *self)
+{
+    assert(self->held_write);
+    self->disk_held = false;
+    write_to_disk(self, &self->held_write);
+    virtual_node_hold_disk(self, true);
+}
+
 void virtual_node_hold_watch(virtual_node_t *self, bool hold)
 {
     self->watch_held = hold;

@@ -49,6 +49,8 @@ void virtual_node_tell(virtual_node_t *self, actor_id_t to, msg_t *msg);
 
 /* While held, writes to the log wait in front of the disk. Releasing runs the node. */
 void virtual_node_hold_disk(virtual_node_t *self, bool hold);
+/* Completes the write that is held, and holds the next one. */
+void virtual_node_pass_write(virtual_node_t *self);
 /* While held, messages wait in front of the watch actor. Releasing delivers them in one turn, and runs the node. */
 void virtual_node_hold_watch(virtual_node_t *self, bool hold);
 /* Files can grow no more; or again as they like. */

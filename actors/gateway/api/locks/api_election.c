@@ -81,7 +81,7 @@ void api_on_proclaim(api_t *self, call_t *call, request_t *request)
         put.value = lock_keys_binary(leader->value);
         put.lease = leader->lease;
         put.ignore_lease = leader->lease == 0; /* keep the key's current lease */
-        lock_keys_put(composite, &put, leader->revision);
+        lock_keys_put(composite, &put, leader->revision, 0);
     }
 }
 

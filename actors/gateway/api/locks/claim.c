@@ -42,6 +42,7 @@ typedef struct {
     bool granted_lease;
     claim_place_t place; /* includes the key's create revision */
     int64_t written;     /* the revision of this call's last write; 0 = none */
+    int64_t found;       /* the mod revision of the existing key */
     bool has_waited;     /* another key has preceded this one */
     bool differs;        /* the existing key has a different value or lease */
     int64_t enqueued;
@@ -324,6 +325,7 @@ static void on_enqueued(claim_t *self)
     } else {
         const Mvccpb__KeyValue *own = txn->responses[0]->response_range->kvs[0];
         self->place.created = own->create_revision;
+        self->found = own->mod_revision;
         self->differs =
             own->lease != self->lease || !slice_equal(lock_keys_slice(own->value), self->value);
         next(self, check_history);
@@ -331,11 +333,12 @@ static void on_enqueued(claim_t *self)
     etcdserverpb__txn_response__free_unpacked(txn, NULL);
 }
 
+/* A rewrite that is applied after a newer call's must fail, or this call's cleanup could delete a held key. */
 static void touch(claim_t *self)
 {
     self->state = TOUCH;
     Etcdserverpb__PutRequest put = own_put(self);
-    lock_keys_put(&self->composite, &put, self->place.created);
+    lock_keys_put(&self->composite, &put, self->place.created, self->found);
 }
 
 static void on_history(claim_t *self)
@@ -358,7 +361,7 @@ static void on_touch(claim_t *self)
     Etcdserverpb__TxnResponse *txn =
         composite_next(&self->composite, &etcdserverpb__txn_response__descriptor);
     self->written = txn->succeeded ? txn->header->revision : 0;
-    next(self, txn->succeeded ? wait_locally : enqueue); /* the key may have just been deleted */
+    next(self, txn->succeeded ? wait_locally : enqueue); /* it was just deleted or rewritten */
     etcdserverpb__txn_response__free_unpacked(txn, NULL);
 }
 

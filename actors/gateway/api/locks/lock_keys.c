@@ -127,10 +127,11 @@ static void call_guarded(composite_t *self, Etcdserverpb__RequestOp *op, Protobu
     composite_call(self, METHOD_TXN, &txn.base);
 }
 
-void lock_keys_put(composite_t *self, const Etcdserverpb__PutRequest *put, int64_t created)
+void lock_keys_put(composite_t *self, const Etcdserverpb__PutRequest *put, int64_t created,
+                   int64_t written)
 {
     Etcdserverpb__RequestOp op = put_op(put);
-    call_guarded(self, &op, put->key, created, 0);
+    call_guarded(self, &op, put->key, created, written);
 }
 
 void lock_keys_delete(composite_t *self, slice_t key, int64_t created, int64_t written)

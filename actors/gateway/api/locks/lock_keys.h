@@ -26,7 +26,8 @@ void lock_keys_create(composite_t *self, slice_t prefix, const Etcdserverpb__Put
 
 /* These write or delete a key if its create revision is still `created` and, unless `written` is 0, its mod revision is
  * still `written`. The response is a TxnResponse. */
-void lock_keys_put(composite_t *self, const Etcdserverpb__PutRequest *put, int64_t created);
+void lock_keys_put(composite_t *self, const Etcdserverpb__PutRequest *put, int64_t created,
+                   int64_t written);
 void lock_keys_delete(composite_t *self, slice_t key, int64_t created, int64_t written);
 
 /* Grants a lease for a client that has none. The response is a LeaseGrantResponse. */

@@ -396,6 +396,26 @@ TEST(a_call_that_is_given_up_does_not_take_the_lock_from_the_next_one)
     assert_string_equal(queue_text(world, "l"), "l/2@3/4");
 }
 
+/* The put stands for the client's next retry, which overtakes this one at another member. */
+TEST(a_late_rewrite_does_not_take_the_key_from_a_newer_call)
+{
+    world_t *world = *state;
+    grant(world, 1, 100);
+    grant(world, 2, 100);
+    lock(world, 1);
+    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
+    put.key = text("l/2");
+    put.lease = 2;
+    ask(world, METHOD_PUT, &put);
+    virtual_node_hold_disk(world->node, true);
+    uint64_t slow = lock(world, 2);
+    ask(world, METHOD_PUT, &put);
+    virtual_node_pass_write(world->node);
+    virtual_node_cancel(world->node, slow);
+    virtual_node_hold_disk(world->node, false);
+    assert_string_equal(queue_text(world, "l"), "l/1@2/2 l/2@3/4");
+}
+
 TEST(a_retry_rewrites_a_key_that_has_waited)
 {
     world_t *world = *state;
