@@ -297,6 +297,14 @@ static Etcdserverpb__PutRequest own_put(const claim_t *self)
 static void enqueue(claim_t *self)
 {
     self->state = ENQUEUE;
+    /* A member that is behind may end this call before it learns the result, and could then not delete the key. */
+    behind_t behind = self->composite.api->behind;
+    if ((self->composite.call->flags & CALL_REQUIRE_LEADER) && behind.others_serve &&
+        !behind.is_timed_out) {
+        self->must_retry = true;
+        composite_pause(&self->composite);
+        return;
+    }
     Etcdserverpb__PutRequest put = own_put(self);
     lock_keys_create(&self->composite, prefix_of(self), &put);
 }

@@ -1,4 +1,6 @@
 /* What clients get from a member that is behind. */
+#include <etcd/lock.pb-c.h>
+
 #include "tests/support/api_rig.h"
 #include "tests/support/test.h"
 
@@ -225,4 +227,22 @@ TEST(lock_and_election_calls_are_turned_away_only_before_their_first_step)
         api_rig_expect_error(rig, begin(rig, methods[i], LIBRARY, &request), API_NO_LEADER);
     }
     api_rig_expect_open(rig, begun);
+}
+
+TEST(a_lock_call_that_begins_in_a_pause_leaves_no_key_if_it_is_ended)
+{
+    api_rig_t *rig = *state;
+    V3lockpb__LockRequest request = V3LOCKPB__LOCK_REQUEST__INIT;
+    request.name = rig_text("l");
+    request.lease = 1;
+    rig->last_call = 100;
+    api_rig_behind(rig, SUSTAINED);
+    uint64_t call = begin(rig, METHOD_LOCK, OTHER | CALL_REQUIRE_LEADER, &request);
+    pass_delay(rig);
+    pass_delay(rig);
+    api_rig_expect_open(rig, call);
+    api_rig_behind(rig, TIMED_OUT);
+    api_rig_expect_error(rig, call, API_NO_LEADER);
+    pass_delay(rig);
+    core_test_expect_nothing(&rig->core);
 }
