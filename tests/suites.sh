@@ -188,6 +188,7 @@ cmd_test_extended() {
     begin_suite test-extended
     step build compile release all ci_programs
     step build-released tests/released/build
+    step build-0.19.4 tests/released/build 0.19.4 # for the tests of what 0.20.0 has changed
     step build-frameworks tests/reference/frameworks/build
     step build-s3 tests/reference/s3/build
     end_suite_if_failed
