@@ -70,18 +70,18 @@ void streams_poll(grpc_client_t *const *clients, size_t clients_n, struct pollfd
 {
     size_t count = others_n;
     for (size_t i = 0; i < clients_n; i++) {
-        count += grpc_client_endpoints(clients[i]);
+        count += grpc_client_pollfd_count(clients[i]);
     }
     struct pollfd *fds = xcalloc(count, sizeof *fds);
     for (size_t i = 0; i < others_n; i++) {
         fds[i] = others[i];
     }
-    for (size_t i = 0, at = others_n; i < clients_n; at += grpc_client_endpoints(clients[i++])) {
+    for (size_t i = 0, at = others_n; i < clients_n; at += grpc_client_pollfd_count(clients[i++])) {
         grpc_client_pollfds(clients[i], &fds[at]);
         wait_ms = streams_sooner(wait_ms, grpc_client_wait_ms(clients[i]));
     }
     bool is_ready = poll(fds, count, wait_ms < INT_MAX ? (int)wait_ms : INT_MAX) > 0;
-    for (size_t i = 0, at = others_n; i < clients_n; at += grpc_client_endpoints(clients[i++])) {
+    for (size_t i = 0, at = others_n; i < clients_n; at += grpc_client_pollfd_count(clients[i++])) {
         grpc_client_process(clients[i], is_ready ? &fds[at] : NULL);
     }
     for (size_t i = 0; i < others_n; i++) {

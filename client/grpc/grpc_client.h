@@ -11,7 +11,7 @@
  * after a server has answered Unavailable. Calls go to the connected endpoints in turn, as gRPC's
  * round_robin does, so one that is repeated gets another server. Calls that were on a connection
  * when it broke end as Unavailable: whether the server saw them is not known, so repeating them is
- * the caller's decision. */
+ * the caller's decision. After GOAWAY, open calls stay on the old connection, and new ones use another. */
 #pragma once
 
 #include <poll.h>
@@ -28,6 +28,9 @@ typedef struct grpc_client grpc_client_t;
 typedef struct grpc_stream grpc_stream_t;
 
 #define GRPC_CLIENT_ENDPOINTS_MAX 64 /* each may take a socket; a cluster has a handful */
+/* Connections that stay open for their streams after GOAWAY. A command has only a few long streams. Beyond this number,
+ * the streams of one such connection end as Unavailable. */
+#define GRPC_CLIENT_RETIRED_MAX 8
 
 typedef struct grpc_client_cfg {
     const char *const *endpoints; /* as grpc_endpoint_parse takes them; copied */
@@ -108,6 +111,8 @@ void grpc_stream_close_send(grpc_stream_t *stream);
 /* No callback of this stream comes any more. */
 void grpc_stream_cancel(grpc_stream_t *stream);
 
+size_t grpc_client_endpoints(const grpc_client_t *self);
+
 typedef struct grpc_trouble {
     const char *endpoint; /* as it was given */
     const char *reason;   /* "connection refused" */
@@ -123,9 +128,9 @@ bool grpc_client_trouble(const grpc_client_t *self, size_t i, grpc_trouble_t *tr
 void grpc_client_run(grpc_client_t *self, int64_t timeout_ms);
 
 /* The same in parts, for programs with a poll loop of their own. */
-/* How many endpoints, and so pollfds, there are. */
-size_t grpc_client_endpoints(const grpc_client_t *self);
-/* What to poll for: one for each endpoint, whose fd may be -1. */
+/* Returns the number of pollfds: one for each endpoint, and then GRPC_CLIENT_RETIRED_MAX. */
+size_t grpc_client_pollfd_count(const grpc_client_t *self);
+/* What to poll for. An fd may be -1. */
 void grpc_client_pollfds(grpc_client_t *self, struct pollfd *fds);
 /* Milliseconds until grpc_client_process must be called; -1: not before a socket is ready. */
 int grpc_client_wait_ms(grpc_client_t *self);

@@ -8,51 +8,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/queue.h>
 
 #include "base/xalloc.h"
-#include "client/grpc/grpc_connection_shell.h"
+#include "client/grpc/grpc_client_private_shell.h"
 
 #define KEEPALIVE_MIN_MS 10000
-#define TROUBLE_MS       1000 /* so long a server that is restarted may be away without a word */
 #define ROTATION_REASON  "reconnecting with the new credential"
-
-struct grpc_stream {
-    grpc_call_t call; /* first: the session's callbacks get it and want the stream */
-    grpc_client_t *client;
-    grpc_connection_t *connection; /* while call.stream_id > 0 */
-    TAILQ_ENTRY(grpc_stream) link;
-    grpc_stream_cfg_t cfg;
-    int64_t deadline_ms; /* -1 none */
-    bool has_messages;   /* some have arrived */
-    bool refused;        /* ends at the next turn with call.status */
-};
-
-struct grpc_client {
-    grpc_connection_cfg_t cfg;
-    grpc_tls_t *tls;
-    grpc_tls_t own_tls; /* when none was given */
-    size_t send_bytes_max;
-    size_t recv_bytes_max;
-    grpc_connection_t *connections; /* one for each endpoint */
-    size_t connections_n;
-    bool prefers_first;
-    size_t next_connection;            /* whose turn it is to get a call */
-    size_t last_connection;            /* the one that has had the last call */
-    struct pollfd *fds;                /* for grpc_client_run */
-    TAILQ_HEAD(, grpc_stream) streams; /* in the order of their start */
-    size_t streams_n;
-    size_t waiting_n;
-    int64_t next_deadline_ms; /* not later than the earliest deadline; INT64_MAX none */
-    bool refused;             /* some stream has `refused` set */
-    bool unavailable;         /* a server has said so last: others are wanted */
-    int64_t hopeless_ms;
-    int64_t refused_ms;
-    void (*on_trouble)(void *arg, const grpc_client_t *client);
-    void *arg;
-    bool trouble_is_told;
-    char *token; /* NULL = none */
-};
 
 /* ---- streams ---- */
 
@@ -214,75 +175,6 @@ void grpc_stream_cancel(grpc_stream_t *stream)
     free_stream(stream);
 }
 
-/* ---- trouble ---- */
-
-bool grpc_client_trouble(const grpc_client_t *self, size_t i, grpc_trouble_t *trouble)
-{
-    const grpc_connection_t *connection = &self->connections[i];
-    *trouble = (grpc_trouble_t){
-        .endpoint = connection->endpoint.text,
-        .reason = grpc_connection_trouble(connection),
-        .is_zmtp = connection->stranger == GRPC_PROTOCOL_ZMTP,
-        .is_refused = connection->is_refused,
-        .is_hopeless = connection->is_hopeless,
-        .has_goaway = connection->has_goaway,
-    };
-    return trouble->reason != NULL;
-}
-
-static void tell_trouble(grpc_client_t *self)
-{
-    if (!self->trouble_is_told && self->on_trouble != NULL) {
-        self->trouble_is_told = true;
-        self->on_trouble(self->arg, self);
-    }
-}
-
-/* For how long all endpoints have been failing; -1: not all are. Calls put up with it for *limit_p; 0: always. */
-static int64_t failing_ms(const grpc_client_t *self, int64_t now, int64_t *limit_p)
-{
-    int64_t since = 0;
-    bool refused = true;
-    bool hopeless = true;
-    *limit_p = 0;
-    for (size_t i = 0; i < self->connections_n; i++) {
-        const grpc_connection_t *connection = &self->connections[i];
-        if (connection->failures == 0) {
-            return -1;
-        }
-        refused &= connection->is_refused;
-        hopeless &= connection->is_hopeless;
-        since = connection->failing_since_ms > since ? connection->failing_since_ms : since;
-    }
-    *limit_p = hopeless && self->hopeless_ms > 0 ? self->hopeless_ms
-               : refused                         ? self->refused_ms
-                                                 : 0;
-    return now - since;
-}
-
-static void look_at_trouble(grpc_client_t *self, int64_t now)
-{
-    int64_t limit = 0;
-    int64_t ms = failing_ms(self, now, &limit);
-    self->trouble_is_told &= ms >= 0;
-    if (self->waiting_n == 0 || ms < 0) {
-        return;
-    }
-    if (ms >= TROUBLE_MS) {
-        tell_trouble(self);
-    }
-    if (limit <= 0 || ms < limit) {
-        return;
-    }
-    grpc_stream_t *stream = NULL;
-    TAILQ_FOREACH (stream, &self->streams, link) {
-        if (stream->call.stream_id == 0 && stream->cfg.timeout_ms != GRPC_NO_TIMEOUT) {
-            stream->deadline_ms = now;
-            self->next_deadline_ms = now;
-        }
-    }
-}
-
 /* ---- deadlines ---- */
 
 static void expire(grpc_client_t *self, int64_t now)
@@ -299,7 +191,7 @@ static void expire(grpc_client_t *self, int64_t now)
         if (late && !stream->refused) {
             set_late(stream);
             if (stream->call.stream_id == 0) {
-                tell_trouble(self);
+                grpc_client_report_trouble(self);
             }
         }
         if (late || stream->refused) {
@@ -353,7 +245,7 @@ static void follow_credential(grpc_client_t *self, int64_t now)
     if (now >= grpc_tls_due_ms(self->tls)) {
         grpc_tls_reload(self->tls, now);
     }
-    for (size_t i = 0; i < self->connections_n; i++) {
+    for (size_t i = 0; i < self->slots_n; i++) {
         grpc_connection_t *connection = &self->connections[i];
         if (grpc_connection_is_outdated(connection) && has_only_resumable(self, connection)) {
             grpc_connection_close(connection, ROTATION_REASON);
@@ -414,7 +306,25 @@ static bool wants_connections(const grpc_client_t *self)
 
 static bool may_dial(const grpc_client_t *self, size_t i)
 {
-    return i == 0 || !self->prefers_first || self->unavailable || self->connections[0].failures > 0;
+    return i < self->connections_n && (i == 0 || !self->prefers_first || self->unavailable ||
+                                       self->connections[0].failures > 0);
+}
+
+/* Frees the endpoint for a new connection. The streams that remain after GOAWAY may never end (RFC 9113, 6.8). */
+static void retire(grpc_client_t *self, grpc_connection_t *connection)
+{
+    grpc_connection_t *slot = &self->connections[self->connections_n];
+    while (slot->state != GRPC_DISCONNECTED && slot < &self->connections[self->slots_n - 1]) {
+        slot++;
+    }
+    if (slot->state != GRPC_DISCONNECTED) {
+        grpc_connection_close(slot, "the server closes the connection");
+    }
+    grpc_connection_retire(connection, slot);
+    grpc_stream_t *stream = NULL;
+    TAILQ_FOREACH (stream, &self->streams, link) {
+        stream->connection = stream->connection == connection ? slot : stream->connection;
+    }
 }
 
 static void submit_waiting(grpc_client_t *self)
@@ -450,13 +360,13 @@ int grpc_client_wait_ms(grpc_client_t *self)
 {
     bool wanted = wants_connections(self);
     int64_t due = earlier(self->next_deadline_ms, grpc_tls_due_ms(self->tls));
-    for (size_t i = 0; i < self->connections_n; i++) {
+    for (size_t i = 0; i < self->slots_n; i++) {
         due = earlier(due,
                       grpc_connection_due_ms(&self->connections[i], wanted && may_dial(self, i)));
     }
     int64_t limit = 0;
     int64_t now = grpc_now_ms();
-    int64_t failing = failing_ms(self, now, &limit);
+    int64_t failing = grpc_client_failing_ms(self, now, &limit);
     if (self->waiting_n > 0 && failing >= 0 && failing < limit) {
         due = earlier(due, now + limit - failing);
     }
@@ -475,16 +385,21 @@ size_t grpc_client_endpoints(const grpc_client_t *self)
     return self->connections_n;
 }
 
+size_t grpc_client_pollfd_count(const grpc_client_t *self)
+{
+    return self->slots_n;
+}
+
 void grpc_client_pollfds(grpc_client_t *self, struct pollfd *fds)
 {
-    for (size_t i = 0; i < self->connections_n; i++) {
+    for (size_t i = 0; i < self->slots_n; i++) {
         fds[i] = grpc_connection_pollfd(&self->connections[i]);
     }
 }
 
 void grpc_client_process(grpc_client_t *self, const struct pollfd *fds)
 {
-    for (size_t i = 0; i < self->connections_n && fds != NULL; i++) {
+    for (size_t i = 0; i < self->slots_n && fds != NULL; i++) {
         if (fds[i].revents != 0) {
             grpc_connection_process(&self->connections[i], fds[i].revents);
         }
@@ -492,13 +407,16 @@ void grpc_client_process(grpc_client_t *self, const struct pollfd *fds)
     int64_t now = grpc_now_ms();
     expire(self, now);
     follow_credential(self, now);
-    for (size_t i = 0; i < self->connections_n; i++) {
+    for (size_t i = 0; i < self->slots_n; i++) {
         grpc_connection_tick(&self->connections[i], now,
                              wants_connections(self) && may_dial(self, i));
+        if (i < self->connections_n && grpc_connection_is_draining(&self->connections[i])) {
+            retire(self, &self->connections[i]);
+        }
     }
-    look_at_trouble(self, now);
+    grpc_client_check_trouble(self, now);
     submit_waiting(self);
-    for (size_t i = 0; i < self->connections_n; i++) {
+    for (size_t i = 0; i < self->slots_n; i++) {
         grpc_connection_flush(&self->connections[i]);
     }
 }
@@ -510,7 +428,7 @@ void grpc_client_run(grpc_client_t *self, int64_t timeout_ms)
     if (timeout_ms >= 0 && (wait < 0 || timeout_ms < wait)) {
         wait = (int)timeout_ms;
     }
-    int ready = poll(self->fds, self->connections_n, wait);
+    int ready = poll(self->fds, self->slots_n, wait);
     grpc_client_process(self, ready > 0 ? self->fds : NULL);
 }
 
@@ -576,8 +494,12 @@ grpc_client_t *grpc_client_new(const grpc_client_cfg_t *cfg, char **error_p)
     self->on_trouble = cfg->on_trouble;
     self->arg = cfg->arg;
     self->next_deadline_ms = INT64_MAX;
-    self->connections = xcalloc(cfg->endpoints_n, sizeof *self->connections);
-    self->fds = xcalloc(cfg->endpoints_n, sizeof *self->fds);
+    self->slots_n = cfg->endpoints_n + GRPC_CLIENT_RETIRED_MAX;
+    self->connections = xcalloc(self->slots_n, sizeof *self->connections);
+    self->fds = xcalloc(self->slots_n, sizeof *self->fds);
+    for (size_t i = 0; i < self->slots_n; i++) {
+        grpc_connection_init(&self->connections[i], &self->cfg, &(grpc_endpoint_t){0});
+    }
     for (size_t i = 0; i < cfg->endpoints_n; i++) {
         *error_p = add_endpoint(self, cfg->endpoints[i]);
         if (*error_p != NULL) {
@@ -595,7 +517,7 @@ void grpc_client_destroy(grpc_client_t **self_p)
     if (self == NULL) {
         return;
     }
-    for (size_t i = 0; i < self->connections_n; i++) {
+    for (size_t i = 0; i < self->slots_n; i++) {
         grpc_connection_deinit(&self->connections[i]);
     }
     while (!TAILQ_EMPTY(&self->streams)) {

@@ -2,6 +2,7 @@
  * from HANDSHAKE on, and with TLS `tls` from SECURING on. */
 #include "client/grpc/grpc_connection_shell.h"
 
+#include <assert.h>
 #include <ctype.h>
 #include <errno.h>
 #include <stdio.h>
@@ -39,6 +40,19 @@ bool grpc_connection_usable(const grpc_connection_t *self)
 {
     return self->state == GRPC_CONNECTED && self->broken[0] == 0 && !self->is_denied &&
            !grpc_session_draining(self->session);
+}
+
+bool grpc_connection_is_draining(const grpc_connection_t *self)
+{
+    return self->state == GRPC_CONNECTED && grpc_session_draining(self->session);
+}
+
+void grpc_connection_retire(grpc_connection_t *self, grpc_connection_t *retired)
+{
+    assert(grpc_connection_is_draining(self) && retired->state == GRPC_DISCONNECTED);
+    *retired = *self;
+    grpc_connection_init(self, retired->cfg, &retired->endpoint);
+    self->has_goaway = true;
 }
 
 bool grpc_connection_is_outdated(const grpc_connection_t *self)
@@ -466,8 +480,7 @@ void grpc_connection_tick(grpc_connection_t *self, int64_t now_ms, bool wanted)
         }
     }
     /* A draining connection is left when its last call ended. */
-    if (self->state == GRPC_CONNECTED && grpc_session_draining(self->session) &&
-        grpc_session_calls(self->session) == 0) {
+    if (grpc_connection_is_draining(self) && grpc_session_calls(self->session) == 0) {
         lose(self, "the server closes the connection");
     }
     if (self->state == GRPC_DISCONNECTED && wanted && now_ms >= self->retry_at_ms) {

@@ -75,6 +75,12 @@ const char *grpc_connection_trouble(const grpc_connection_t *self);
 /* New calls may be submitted to its session. */
 bool grpc_connection_usable(const grpc_connection_t *self);
 
+/* Returns whether the server has sent GOAWAY, and has not closed the connection yet. */
+bool grpc_connection_is_draining(const grpc_connection_t *self);
+/* Moves the draining socket and its calls to `retired`, which must be disconnected and is never dialed. `self` can then
+ * be dialed again. */
+void grpc_connection_retire(grpc_connection_t *self, grpc_connection_t *retired);
+
 /* Returns whether it is connected with a credential that has been replaced. */
 bool grpc_connection_is_outdated(const grpc_connection_t *self);
 /* Closes it, with on_lost. It is dialed again when it is wanted. */

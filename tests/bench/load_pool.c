@@ -73,13 +73,15 @@ void load_pool_deinit(load_pool_t *self)
 /* epoll learns what the client wants now. A descriptor that was closed has left it by itself. */
 static void follow(load_pool_t *self, size_t i)
 {
-    struct pollfd wanted;
+    struct pollfd fds[1 + GRPC_CLIENT_RETIRED_MAX];
     struct pollfd *known = &self->fds[i];
-    grpc_client_pollfds(self->clients[i], &wanted); /* each has one endpoint */
+    grpc_client_pollfds(self->clients[i], fds);
+    struct pollfd wanted = fds[0]; /* each has one endpoint; a retired socket stays in epoll */
     if (wanted.fd == known->fd && wanted.events == known->events) {
         return;
     }
-    struct epoll_event event = {.events = (uint32_t)wanted.events, .data.u64 = i};
+    struct epoll_event event = {.events = (uint32_t)wanted.events,
+                                .data.u64 = (uint64_t)wanted.fd << 32 | i};
     if (wanted.fd >= 0 && epoll_ctl(self->epoll_fd, EPOLL_CTL_MOD, wanted.fd, &event) != 0 &&
         (errno != ENOENT || epoll_ctl(self->epoll_fd, EPOLL_CTL_ADD, wanted.fd, &event) != 0)) {
         load_die("epoll: %s", strerror(errno));
@@ -102,10 +104,14 @@ void load_pool_run(load_pool_t *self, int timeout_ms)
     }
     int count = epoll_wait(self->epoll_fd, ready, READY_MAX, timeout_ms);
     for (int k = 0; k < count; k++) {
-        size_t i = ready[k].data.u64;
-        struct pollfd fd = self->fds[i];
-        fd.revents = (short)ready[k].events;
-        grpc_client_process(self->clients[i], &fd);
+        size_t i = (uint32_t)ready[k].data.u64;
+        struct pollfd fds[1 + GRPC_CLIENT_RETIRED_MAX] = {self->fds[i]};
+        fds[0].revents = (short)ready[k].events;
+        if (fds[0].fd == (int)(ready[k].data.u64 >> 32)) {
+            grpc_client_process(self->clients[i], fds);
+        } else {
+            grpc_client_run(self->clients[i], 0);
+        }
         follow(self, i);
     }
 }

@@ -632,12 +632,45 @@ TEST(a_leaving_server_is_left)
     some_turns(client, &server);
     start(client, &after, "after", 5000);
     some_turns(client, &server);
-    assert_int_equal(server.n, 1); /* the old call still has the connection */
+    assert_int_equal(server.n, 2); /* although the old call is still open */
     server.leaves_open = false;
+    run(client, &server, 1, &before);
     run(client, &server, 1, &after);
     expect_echo(&before, "before");
     expect_echo(&after, "after");
     assert_int_equal(server.n, 2);
+    grpc_client_destroy(&client);
+    server_stop(&server);
+    free(endpoint);
+}
+
+TEST(streams_that_outlast_many_goaways_block_no_call)
+{
+    server_t server;
+    probe_t probes[GRPC_CLIENT_RETIRED_MAX + 1];
+    server_start(&server, "retired");
+    char *endpoint = xasprintf("unix://%s", server.path);
+    grpc_client_t *client = new_client((const char *const *)&endpoint, 1);
+    server.leaves_open = true;
+    for (size_t i = 0; i <= GRPC_CLIENT_RETIRED_MAX; i++) {
+        start(client, &probes[i], "open", GRPC_NO_TIMEOUT);
+        some_turns(client, &server);
+        assert_int_equal(server.n, i + 1);
+        h2_server_goaway(server.connections[i].h2);
+        some_turns(client, &server);
+    }
+    server.leaves_open = false;
+    size_t answered = 0;
+    for (size_t i = 0; i <= GRPC_CLIENT_RETIRED_MAX; i++) {
+        run(client, &server, 1, &probes[i]);
+        assert_int_equal(probes[i].code, probes[i].messages ? GRPC_OK : GRPC_UNAVAILABLE);
+        answered += probes[i].messages;
+    }
+    assert_int_equal(answered, GRPC_CLIENT_RETIRED_MAX);
+    some_turns(client, &server);
+    for (size_t i = 0; i < server.n; i++) {
+        assert_int_equal(server.connections[i].fd, -1);
+    }
     grpc_client_destroy(&client);
     server_stop(&server);
     free(endpoint);
@@ -673,8 +706,8 @@ TEST(bad_endpoints_give_a_reason)
     char *why = NULL;
     assert_null(
         grpc_client_new(&(grpc_client_cfg_t){.endpoints = endpoints, .endpoints_n = 2}, &why));
-    assert_string_equal(why,
-                        "invalid endpoint \"nonsense\": the port is missing; use the form 127.0.0.1:2379");
+    assert_string_equal(
+        why, "invalid endpoint \"nonsense\": the port is missing; use the form 127.0.0.1:2379");
     free(why);
     const char *many[GRPC_CLIENT_ENDPOINTS_MAX + 1];
     for (size_t i = 0; i < GRPC_CLIENT_ENDPOINTS_MAX + 1; i++) {
