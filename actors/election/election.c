@@ -409,8 +409,26 @@ static void on_timeout(election_t *self, uint64_t now_us, outbox_t *out)
     election_start_campaign(self, out);
 }
 
+/* A member that wakes long after its deadline was not listening, so it waits again before it gives up on its leader or
+ * quorum. It does so only once, or a process that is always late would never notice a failure. */
+static void extend_after_pause(election_t *self, uint64_t now_us)
+{
+    bool was_paused =
+        now_us > self->deadline_us && now_us - self->deadline_us > self->cfg.heartbeat_us;
+    if (!was_paused || self->leader == 0 || self->deadline_us == self->extended_us) {
+        return;
+    }
+    if (self->phase.state == LEADING) {
+        self->deadline_us = now_us + self->cfg.election_timeout_us;
+    } else {
+        election_schedule(self, now_us);
+    }
+    self->extended_us = self->deadline_us;
+}
+
 static void on_deadline(election_t *self, uint64_t now_us, outbox_t *out)
 {
+    extend_after_pause(self, now_us);
     unsigned phase = self->phase.state;
     if (now_us >= self->deadline_us) {
         if (phase == LEADING) {

@@ -74,10 +74,11 @@ struct election {
     pre_vote_t pre_vote;
     uint64_t
         deadline_us; /* a campaign, the end of one, or of the leadership; DEADLINE_NONE = answers end it */
-    uint64_t repeat_us; /* polling, standing: ask again those who have not answered */
-    msg_role_t told;    /* the last ROLE */
-    bool is_needed;     /* it may have to lead without a vote: MEMBERS */
-    bool is_in_repair;  /* others should stand first: its store is read by nobody */
+    uint64_t extended_us; /* the latest deadline that replaced one missed in a pause */
+    uint64_t repeat_us;   /* polling, standing: ask again those who have not answered */
+    msg_role_t told;      /* the last ROLE */
+    bool is_needed;       /* it may have to lead without a vote: MEMBERS */
+    bool is_in_repair;    /* others should stand first: its store is read by nobody */
     bool is_in_conflict;
     bool started, disk_stalled, stopped;
 };

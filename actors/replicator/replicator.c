@@ -139,9 +139,9 @@ static void on_peer(replicator_t *self, const msg_peer_t *peer, outbox_t *out)
 
 /* ---- the core ---- */
 
-/* After a pause of this process others may have elected a leader long ago, and this one's messages wake up
- * in any order: it must not answer a single read before it has asked (docs/internals/consensus.md). A follower that
- * comes much too late to find its leader silent has not listened: who asks it right away need not be told so. */
+/* A member's own pause says nothing about the others, so a follower does not count it as its leader's silence. A leader
+ * may have been replaced meanwhile, and would then lose what it appends. It holds proposals until a quorum has
+ * confirmed a new round, as it always does for reads (Raft dissertation, 6.4). */
 static void mind_pause(replicator_t *self, uint64_t now_us, outbox_t *out)
 {
     uint64_t gap_us = now_us - self->now_us;
@@ -152,10 +152,9 @@ static void mind_pause(replicator_t *self, uint64_t now_us, outbox_t *out)
     if (self->lead == 0 || gap_us <= self->cfg.election_timeout_us || replicator_is_quorum(self)) {
         return;
     }
-    outbox_log(out, LEVEL_WARN, "stepped down: this process was paused",
+    outbox_log(out, LEVEL_WARN, "this process was paused, and checks that it is still the leader",
                LOG_FIELDS(log_u64("term", self->lead), log_u64("micros", gap_us)));
-    replicator_report(self, MSG_RESIGNED, self->lead, self->cfg.member_id, out);
-    replicator_stop_leading(self, out);
+    self->pause_round = ++self->round;
 }
 
 /* A leader that removed itself leads until that is committed, and the others know. */
@@ -171,6 +170,10 @@ static void leave(replicator_t *self, outbox_t *out)
 static void end_of_burst(replicator_t *self, outbox_t *out)
 {
     replicator_check_stall(self, out);
+    if (self->pause_round &&
+        (!self->lead || replicator_confirmed_round(self) >= self->pause_round)) {
+        self->pause_round = 0;
+    }
     replicator_release_held(self, out);
     replicator_make_changes(self, out);
     if (self->lead) {

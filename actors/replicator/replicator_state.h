@@ -278,6 +278,7 @@ struct replicator {
     uint64_t round_us;    /* when it began */
     uint64_t round_acks;  /* counts confirmations, for progress_t.round_order */
     uint64_t tick_round;  /* `round` at the last heartbeats */
+    uint64_t pause_round; /* after a pause, proposals wait for this round; otherwise 0 */
     bool round_asks_all;  /* the round goes to every voter, not only to the fastest majority */
     uint64_t snapshot_id; /* the last one given to a transfer */
     sending_t *sendings;  /* one per member at most, until SNAP_DONE or SNAP_DROP */

@@ -39,6 +39,7 @@ struct lost_history {
     sim_t *sim;
     participant_t members[SIM_MEMBERS_MAX];
     member_t *elected; /* the last winner of an election */
+    uint64_t elected_term;
     uint64_t writes;
     bool is_rolled_back;
     unsigned new_leaders;
@@ -115,6 +116,7 @@ void history_look(member_t *member, actor_id_t to, const msg_t *msg)
         self->is_undetectable = content->kind == PEER_APPEND && self->new_leaders > 1 &&
                                 content->u.append.prev_fingerprint.time_ms == 0;
     } else if (msg->kind == MSG_LEAD) {
+        self->elected_term = msg->u.term.term;
         check_elected(self, member, msg->u.term.term);
     } else if (msg->kind == MSG_READ_AT) {
         if (state->has_lost_history && msg->u.read.read_id == UINT64_MAX) {
@@ -224,9 +226,17 @@ static void commit_writes(lost_history_t *self, uint64_t count)
 static void force_election(lost_history_t *self)
 {
     sim_t *sim = self->sim;
-    self->elected->paused_until_us = sim->now_us + 3 * ELECTION_US;
+    member_t *leader = self->elected;
+    leader->paused_until_us = sim->now_us + 3 * ELECTION_US;
+    uint64_t step_down_us = leader->paused_until_us + HEARTBEAT_US;
     self->elected = NULL;
     for (uint64_t end_us = sim->now_us + PATIENCE_US; !self->elected;) {
+        if (sim->now_us >= step_down_us) { /* the others have no quorum without it, so it has stayed */
+            step_down_us = UINT64_MAX;
+            msg_t *msg = msg_new(MSG_STEP_DOWN);
+            msg->u.term.term = self->elected_term;
+            ask(leader, msg);
+        }
         if (sim->now_us >= end_us || !sim_step(sim)) {
             sim_fail(sim, "no leader is elected");
         }

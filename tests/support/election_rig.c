@@ -235,7 +235,7 @@ void et_wake_at(et_rig_t *rig, uint64_t now_us)
 void et_time_out(et_rig_t *rig)
 {
     assert_true(et_deadline(rig) <= rig->core.now_us + 2 * TIMEOUT);
-    et_wake_at(rig, rig->core.now_us + 2 * TIMEOUT);
+    et_wake_at(rig, et_deadline(rig) > rig->core.now_us ? et_deadline(rig) : rig->core.now_us);
 }
 
 void et_poll_votes(et_rig_t *rig)

@@ -55,7 +55,7 @@ void et_request(et_rig_t *rig, peer_kind_t kind, uint64_t member, uint64_t term,
 void et_answer(et_rig_t *rig, peer_kind_t kind, uint64_t member, uint64_t term, bool granted);
 uint64_t et_deadline(const et_rig_t *rig);
 void et_wake_at(et_rig_t *rig, uint64_t now_us);
-void et_time_out(et_rig_t *rig); /* later than any time-out of a follower */
+void et_time_out(et_rig_t *rig); /* wakes the core at its deadline */
 
 /* ---- stories ---- */
 void et_poll_votes(et_rig_t *rig); /* its time-out, to the requests for pre-votes */

@@ -335,3 +335,21 @@ TEST(after_stop_it_votes_but_does_not_stand)
     assert_true(et_expect_peer(&rig, 2, PEER_VOTE, 5).u.vote.granted);
     et_rig_end(&rig);
 }
+
+TEST(a_deadline_that_is_missed_in_a_pause_is_extended_once)
+{
+    for (int leads = 0; leads < 2; leads++) {
+        et_rig_t rig = et_rig_of(MEMBERS(1, 2, 3));
+        if (leads) {
+            et_lead(&rig);
+        } else {
+            et_tell(&rig, MSG_LEADER_SEEN, 4, 2);
+        }
+        et_wake_at(&rig, rig.core.now_us + 4 * TIMEOUT);
+        et_expect_nothing(&rig);
+        et_wake_at(&rig, rig.core.now_us + 4 * TIMEOUT);
+        msg_t *msg = et_expect(&rig, leads ? MSG_STEP_DOWN : MSG_QUERY_POS);
+        msg_free(&msg);
+        et_rig_end(&rig);
+    }
+}

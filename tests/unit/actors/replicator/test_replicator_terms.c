@@ -221,18 +221,18 @@ TEST(a_leader_that_hears_of_a_higher_term_reports_it)
     repl_destroy(&rig);
 }
 
-TEST(after_a_pause_leadership_is_given_up_before_anything_else)
+TEST(after_a_pause_a_leader_appends_nothing_until_a_quorum_confirms_it)
 {
     repl_t *rig = repl_new(3, 1, NULL, 0);
     repl_lead(rig, 2);
+    uint64_t before = last_index(rig);
     rig->core.now_us += REPL_ELECTION_US + 1;
     repl_propose(rig, 5, "x");
-    msg_t *resigned = repl_expect(rig, ACTOR_ELECTION, MSG_RESIGNED);
-    assert_int_equal(resigned->u.term.term, 2);
-    msg_free(&resigned);
-    msg_t *rejected = repl_expect(rig, ACTOR_GRPC_GATEWAY, MSG_REJECTED);
-    msg_free(&rejected);
-    assert_int_equal(last_index(rig), 1);
+    for (uint64_t round = 0; round < 2; round++) { /* round 0 was answered before the pause */
+        repl_hear_heartbeat_ack(rig, 2, 2, round);
+        core_test_flush(&rig->core);
+        assert_int_equal(last_index(rig), before + round);
+    }
     repl_destroy(&rig);
 }
 
