@@ -6,6 +6,7 @@
 
 #include "base/time/deadline.h"
 #include "base/xalloc.h"
+#include "client/native/connection/client_dial.h"
 #include "client/native/calls/client_calls.h"
 
 enum {
@@ -114,7 +115,8 @@ static void on_event(client_feeds_t *self, const slice_t *frames)
 static void expect_mark(client_feeds_t *self, uint64_t now_us)
 {
     uint64_t silence_us = SILENT_INTERVALS * self->member.progress_us;
-    self->due_us = now_us + (silence_us > SILENT_MIN_US ? silence_us : SILENT_MIN_US);
+    uint64_t least_us = client_dial_grown_us(SILENT_MIN_US, self->failures);
+    self->due_us = now_us + (silence_us > least_us ? silence_us : least_us);
 }
 
 /* Most marks have no publisher ID, which leaves the cluster ID. That is 0 once after a store has been replaced. */

@@ -6,6 +6,7 @@
 #include "base/containers/table.h"
 #include "base/time/deadline.h"
 #include "base/xalloc.h"
+#include "client/native/connection/client_dial.h"
 #include "client/native/sockets/client_address.h"
 
 enum {
@@ -352,6 +353,13 @@ static uint64_t earlier_if_future(uint64_t deadline_us, uint64_t time_us, uint64
     return time_us > now_us ? earlier(deadline_us, time_us) : deadline_us;
 }
 
+static uint64_t connect_deadline_us(const client_pool_workers_t *self,
+                                    const client_pool_worker_t *worker)
+{
+    return worker->opened_us +
+           client_dial_grown_us(self->cfg.connect_timeout_us, worker->disconnects);
+}
+
 static uint64_t next_plan_us(const client_pool_workers_t *self, uint64_t now_us)
 {
     uint64_t next_us = DEADLINE_NONE;
@@ -359,7 +367,7 @@ static uint64_t next_plan_us(const client_pool_workers_t *self, uint64_t now_us)
         const client_pool_worker_t *worker = self->all[i];
         if (worker->is_connecting) {
             next_us = earlier_if_future(next_us, worker->opened_us + FIRST_CONNECT_US, now_us);
-            next_us = earlier(next_us, worker->opened_us + self->cfg.connect_timeout_us);
+            next_us = earlier(next_us, connect_deadline_us(self, worker));
         } else if (worker->is_wanted) {
             next_us = earlier_if_future(next_us, worker->reconnect_us, now_us);
             next_us = earlier_if_future(next_us, worker->paused_until_us, now_us);
@@ -378,7 +386,7 @@ void client_pool_workers_plan(client_pool_workers_t *self, void (*forget)(client
         if (worker->window == 0 && now_us >= worker->probe_us) {
             worker->window = 1;
         }
-        if (worker->is_connecting && now_us >= worker->opened_us + self->cfg.connect_timeout_us) {
+        if (worker->is_connecting && now_us >= connect_deadline_us(self, worker)) {
             client_pool_workers_disconnected(
                 self, worker, "no handshake in time: the worker is frozen or unreachable", now_us);
         }

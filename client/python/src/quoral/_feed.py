@@ -8,6 +8,7 @@ from typing import Callable, List, Optional, Tuple
 from . import _cache, _native, _pb, _wire
 from ._cache import Cache, Request
 from ._call import FLIGHT_MAX, LEARNER_TEXT, Call, backoff, explained
+from ._dial import grown_timeout
 from ._native import SUB_MAX, Change, Member, Position, Progress
 from ._session import Session
 from .errors import Code, Error
@@ -352,7 +353,7 @@ class Feeds:
             self._on_event(topic, frames[1], frames[2])
 
     def _expect_progress(self, member: Member, now: float) -> None:
-        self.due_at = now + max(_cache.SILENT_INTERVALS * member.progress, SILENT_MIN)
+        self.due_at = now + max(_cache.SILENT_INTERVALS * member.progress, grown_timeout(SILENT_MIN, self.failures))
 
     def _on_progress(self, member: Member, topic: bytes, frame: bytes, now: float) -> None:
         progress = _native.read_progress(frame)

@@ -12,6 +12,7 @@ import math
 import random
 from typing import Callable, List, Optional, Tuple
 
+from ._dial import grown_timeout
 from ._filter import Filter
 from ._fleet import Event
 from ._pool_outliers import record_reply, record_request
@@ -235,7 +236,7 @@ class PoolCore:
         for worker in list(self.workers.linked):
             while now >= self._worker_deadline(worker):
                 if worker.state == CONNECTING:
-                    self.broken(worker, "no ZeroMQ handshake within %g s" % self.heartbeat_timeout, now)
+                    self.broken(worker, "no ZeroMQ handshake within %g s" % self._connect_timeout(worker), now)
                 else:
                     del worker.abandoned[next(iter(worker.abandoned))]
         self._expire_requests(now)
@@ -253,9 +254,12 @@ class PoolCore:
         return min(deadline, self.timers[0][0] if self.timers else math.inf, self.workers.plan_at,
                    *map(self._worker_deadline, self.workers.linked))
 
+    def _connect_timeout(self, worker: Worker) -> float:
+        return grown_timeout(self.heartbeat_timeout, worker.connect_failures)
+
     def _worker_deadline(self, worker: Worker) -> float:
         if worker.state == CONNECTING:
-            return worker.opened_at + self.heartbeat_timeout
+            return worker.opened_at + self._connect_timeout(worker)
         return next(iter(worker.abandoned.values())) + ABANDONED_WAIT if worker.abandoned else math.inf
 
     def _expire_requests(self, now: float) -> None:

@@ -632,6 +632,17 @@ TEST(a_hung_worker_makes_no_request_expire_and_no_other_worker_an_outlier)
     assert_int_equal(patient->sent, 1);
 }
 
+TEST(the_time_to_connect_grows_after_each_failure)
+{
+    rig_t *rig = *state;
+    add(rig, 0, 1, "a")->is_silent = true;
+    publish(rig);
+    pass(rig, 3000 + 100 + 6000 + 200 + 7999);
+    assert_true(rig->peers[0].opened == 3 && rig->links_n == 1);
+    pass(rig, 1);
+    assert_int_equal(rig->links_n, 0);
+}
+
 TEST(a_failing_zone_is_left_unless_the_other_has_failed_recently)
 {
     rig_t *rig = *state;
