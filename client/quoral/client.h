@@ -19,7 +19,8 @@ typedef struct {
      * environment variable QUORAL_NATIVE_ENDPOINTS, or else the endpoints in the credentials file. */
     const char *endpoints;
     uint32_t timeout_ms; /* default timeout of requests; 0 means 5000 */
-    /* How long to wait for a member's first response before trying the next member. 0 means 1000. */
+    /* How long to wait for a member's first response before trying the next member. 0 means 1000. For a host that
+     * accepts the connection, it grows with the round trip and after each failed round, up to 8000. */
     uint32_t dial_timeout_ms;
     /* The client fails over after three of these intervals without a message. 0 uses the server's setting, which is
      * 1000 by default. */

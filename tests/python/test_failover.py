@@ -31,6 +31,7 @@ class Rig:
         self.is_old, self.wants_login = is_old, wants_login
         self.session = Session(list(configured), nonce=seed, learns=learns)
         self.now, self.sent, self.stream = 1.0, 0, 0
+        self.round_trips = {}  # of the servers that accept connections, but do not answer
         self.dials, self.calls = [], []
         self.leader = 0  # what Maintenance/Status reports
         self.run_for(0)
@@ -60,6 +61,8 @@ class Rig:
                 fields = {1: cluster_id, 2: member_id, 4: 1000, 5: 64, 6: 1 << 20, 12: not self.is_old}
                 self.sent = 0
                 self.say(_native.WELCOME, call, 0, b"".join(_wire.number(*field) for field in fields.items()))
+            elif url in self.round_trips:
+                self.session.reached(self.session.link.number, self.round_trips[url], self.now)
             elif url not in self.silent:
                 self.session.broken(self.session.link.number, "refused", self.now)
         elif command == _native.PING:
@@ -129,6 +132,25 @@ class Rig:
         self.session.call(Call(AUTHENTICATE, b"secret", lambda call, now: self.session.login_ended(call),
                                is_repeatable=True, yields=True), self.now)
         self.run_for(0)
+
+
+class DialTest(unittest.TestCase):
+    def test_only_a_host_that_accepts_the_connection_gets_more_time(self):
+        for round_trips, times in (({}, [2.1, 3.3, 4.7, 6.5, 9.1]), ({HOME: 0}, [2.1, 4.3, 8.7, 17.5, 27.1]),
+                                   ({HOME: 0.6}, [5.9, 10.9, 16.1, 24.9, 34.5])):
+            rig = Rig(silent=[HOME])
+            rig.round_trips = round_trips
+            rig.stop_current()
+            rig.run_for(40)
+            self.assertEqual(rig.dial_times(HOME)[2:7], times)
+
+    def test_a_learned_endpoint_gets_more_time_only_after_the_quick_rounds(self):
+        rig = Rig()
+        rig.round_trips = {M2: 0}
+        rig.report(" +")
+        rig.stop_current()
+        rig.run_for(12)
+        self.assertEqual(rig.dial_times(HOME)[2:], [1.1, 1.3, 1.7, 2.5, 4.1, 12.1])
 
 
 class FailoverTest(unittest.TestCase):

@@ -84,6 +84,11 @@ class FeedTest(unittest.TestCase):
             rig.run(1)
             self.assertEqual((rig.cache.revision, rig.cache.is_stale(rig.now), rig.sessions), (rig.revision, False, 1))
 
+    def test_a_silent_link_gets_more_time_after_each_failure(self):
+        rig = Rig()
+        rig.run(15)  # 3 + 6 + 8 seconds have not passed yet
+        self.assertEqual((rig.feeds.links, rig.feeds.failures), (3, 2))
+
     def test_only_the_members_own_publications_replace_the_watch(self):
         for sender, expected in (((CLUSTER, PUBLISHER), (9, 0)), ((CLUSTER, 1), (5, 1)), ((CLUSTER, 0), (5, 1)),
                                  ((1, PUBLISHER), (5, 1))):

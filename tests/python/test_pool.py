@@ -268,6 +268,15 @@ class Choice(unittest.TestCase):
         world.ask()
         self.assertIn("all workers are busy", why())
 
+    def test_the_time_to_connect_grows_after_each_failure(self):
+        world = World()
+        world.silent.add("a")
+        world.put("a")
+        world.step()
+        world.links["a"].round_trip = 0.6
+        world.wait(20)
+        self.assertEqual([round(when, 1) for when, _ in world.dials], [0, 4.9, 11.1, 19.5])
+
 
 class Failures(unittest.TestCase):
     def test_only_idempotent_requests_are_retried_and_only_twice(self):

@@ -2,6 +2,7 @@
 
 #include <assert.h>
 #include <errno.h>
+#include <netinet/tcp.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -420,11 +421,15 @@ static uint16_t event_of(const client_received_t *received)
     return event;
 }
 
-/* Workers derive their address from this. If libzmq has already closed `fd`, the link is about to be replaced. */
-static void note_source(client_socket_t *of, int fd)
+/* Workers derive their address from the source. If libzmq has closed `fd`, the link is about to be replaced. */
+static void note_connection(client_socket_t *of, client_session_t *session, int fd)
 {
     socklen_t size = sizeof of->source;
     (void)getsockname(fd, (struct sockaddr *)&of->source, &size);
+    struct tcp_info info = {0};
+    size = sizeof info;
+    (void)getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &size);
+    client_session_reached(session, of->number, info.tcpi_rtt, client_now_us());
 }
 
 /* Whether the event means that the connection is no more, or could not be. */
@@ -473,7 +478,7 @@ static void receive_monitors(client_sockets_t *self, client_session_t *session,
         int32_t fd = -1;
         if (event == ZMQ_EVENT_CONNECTED && received.frames[0].len >= sizeof event + sizeof fd) {
             memcpy(&fd, received.frames[0].data + sizeof event, sizeof fd);
-            note_source(&self->requests, fd);
+            note_connection(&self->requests, session, fd);
         }
         client_received_clear(&received);
         if (!tries_next(self, &self->requests, event)) {
@@ -507,7 +512,7 @@ static void tell_stream(client_sockets_t *self, client_session_t *session,
                                       [CLIENT_STREAM_UNKNOWN] = ZMQ_EVENT_CONNECT_RETRIED,
                                       [CLIENT_STREAM_LOST] = ZMQ_EVENT_DISCONNECTED};
     if (event == CLIENT_STREAM_CONNECTED) {
-        note_source(&self->requests, self->stream.fd);
+        note_connection(&self->requests, session, self->stream.fd);
         client_stream_peer_url(&self->stream, self->requests.url, sizeof self->requests.url);
     } else {
         client_stream_close(&self->stream);

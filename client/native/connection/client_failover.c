@@ -6,6 +6,7 @@
 
 #include "base/time/deadline.h"
 #include "base/xalloc.h"
+#include "client/native/connection/client_dial.h"
 
 enum {
     PAUSE_FIRST_US = 100000, /* after all configured endpoints have failed in turn; doubles */
@@ -86,6 +87,7 @@ bool client_failover_next(client_failover_t *self, uint64_t now_us, uint64_t *un
         *until_us = self->pause_until_us;
         return false;
     }
+    self->dialed_us = now_us;
     *until_us = now_us + self->dial_timeout_us;
     if (member) {
         member->is_tried = member->is_dialed = true;
@@ -193,6 +195,18 @@ static uint64_t next_pause(const client_failover_t *self)
     return ends_round(self, self->failures)
                ? backoff_delay((unsigned)earlier(rounds - 1, 20), PAUSE_FIRST_US, PAUSE_MAX_US)
                : 0;
+}
+
+uint64_t client_failover_reached(const client_failover_t *self, uint64_t round_trip_us,
+                                 uint64_t now_us)
+{
+    uint64_t until_us = now_us + client_dial_handshake_us(round_trip_us);
+    if (self->is_learned && next_pause(self) < PAUSE_MAX_US) {
+        return until_us; /* a configured endpoint may be just restarting */
+    }
+    unsigned rounds = (unsigned)(self->failures / self->configured_n);
+    uint64_t grown_us = self->dialed_us + client_dial_grown_us(self->dial_timeout_us, rounds);
+    return grown_us > until_us ? grown_us : until_us;
 }
 
 static void lose_configured(client_failover_t *self, client_loss_t loss, bool stay, uint64_t now_us)

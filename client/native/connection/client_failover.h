@@ -37,6 +37,7 @@ typedef struct {
     char url[CLIENT_LEARNED_URL_BYTES]; /* of the latest connection */
     bool is_learned;                    /* `url` is not a configured endpoint */
     uint64_t member_id;                 /* of the member at `url`; 0 if unknown */
+    uint64_t dialed_us;                 /* when `url` was dialed */
     uint64_t connected_us;              /* when the latest session began */
 
     client_learned_t learned;
@@ -56,6 +57,10 @@ void client_failover_deinit(client_failover_t *self);
 /* Returns true if `url` should be dialed now, and sets *until_us to the time at which to give up. Otherwise, *until_us
  * is the time at which to ask again. */
 bool client_failover_next(client_failover_t *self, uint64_t now_us, uint64_t *until_us);
+/* Reports a TCP connection to `url`, and returns the earliest time at which to give up its handshake. Only now does the
+ * timeout grow with the failed rounds, so that a dead host is always skipped as quickly. */
+uint64_t client_failover_reached(const client_failover_t *self, uint64_t round_trip_us,
+                                 uint64_t now_us);
 /* Reports a WELCOME. Returns false if a learned endpoint belongs to another cluster, and must not be used. */
 bool client_failover_connected(client_failover_t *self, uint64_t cluster_id, uint64_t member_id,
                                uint64_t now_us);

@@ -398,6 +398,15 @@ void client_session_broken(client_session_t *self, uint64_t link, const char *re
     }
 }
 
+void client_session_reached(client_session_t *self, uint64_t link, uint64_t round_trip_us,
+                            uint64_t now_us)
+{
+    if (link == self->link.number && self->phase == DIALLING) {
+        uint64_t until_us = client_failover_reached(&self->failover, round_trip_us, now_us);
+        self->phase_until_us = until_us > self->phase_until_us ? until_us : self->phase_until_us;
+    }
+}
+
 void client_session_seen(client_session_t *self, uint64_t link, const char *what)
 {
     if (link == self->link.number) {

@@ -81,6 +81,9 @@ void client_session_message(client_session_t *self, uint64_t link, const slice_t
 /* The link broke, or could not be made. `reason` is copied; it is what callers hear if no other member answers. */
 void client_session_broken(client_session_t *self, uint64_t link, const char *reason,
                            uint64_t now_us);
+/* Reports that a connection attempt has its TCP connection. `round_trip_us` is 0 if unknown. */
+void client_session_reached(client_session_t *self, uint64_t link, uint64_t round_trip_us,
+                            uint64_t now_us);
 /* What is seen of a link that has not answered yet: the reason if it does not in time. Copied. */
 void client_session_seen(client_session_t *self, uint64_t link, const char *what);
 /* This member does not do; another one should be tried. Waits, within bounds, for the end of writes in flight.

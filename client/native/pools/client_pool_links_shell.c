@@ -377,6 +377,7 @@ static void read_events(client_pool_links_t *self, client_pool_link_t *link, cli
            (event = client_pool_frames_next_event(&self->frames, link->monitor, &value))) {
         if (event == ZMQ_EVENT_CONNECTED) {
             link->fd = (int)value;
+            link->worker->round_trip_us = client_pool_traffic(link->fd).round_trip_us;
         } else if (event == ZMQ_EVENT_HANDSHAKE_SUCCEEDED) {
             link->is_established = true;
             client_pool_workers_connected(&pool->workers, link->worker);

@@ -18,6 +18,7 @@ typedef struct {
     uint64_t received, acknowledged; /* bytes */
     bool has_backlog;                /* the kernel holds bytes that it cannot send yet */
     bool is_retransmitting;
+    uint32_t round_trip_us;
 } client_pool_traffic_t;
 
 /* Starts zeroed. The owner sets the first two fields. */

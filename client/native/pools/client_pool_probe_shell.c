@@ -136,5 +136,6 @@ client_pool_traffic_t client_pool_traffic(int fd)
     return (client_pool_traffic_t){.received = info.tcpi_bytes_received,
                                    .acknowledged = info.tcpi_bytes_acked,
                                    .has_backlog = info.tcpi_notsent_bytes > 0,
-                                   .is_retransmitting = info.tcpi_retransmits > 0};
+                                   .is_retransmitting = info.tcpi_retransmits > 0,
+                                   .round_trip_us = info.tcpi_rtt};
 }

@@ -356,8 +356,9 @@ static uint64_t earlier_if_future(uint64_t deadline_us, uint64_t time_us, uint64
 static uint64_t connect_deadline_us(const client_pool_workers_t *self,
                                     const client_pool_worker_t *worker)
 {
-    return worker->opened_us +
-           client_dial_grown_us(self->cfg.connect_timeout_us, worker->disconnects);
+    uint64_t grown_us = client_dial_grown_us(self->cfg.connect_timeout_us, worker->disconnects);
+    uint64_t handshake_us = client_dial_handshake_us(worker->round_trip_us);
+    return worker->opened_us + (grown_us > handshake_us ? grown_us : handshake_us);
 }
 
 static uint64_t next_plan_us(const client_pool_workers_t *self, uint64_t now_us)

@@ -35,7 +35,8 @@ typedef struct {
     bool is_connecting; /* it has a link whose handshake is not complete */
     bool is_connected;  /* requests can be sent on its link */
     uint64_t opened_us;
-    unsigned disconnects; /* since the last handshake */
+    uint32_t round_trip_us; /* of its latest TCP connection; set by the shell */
+    unsigned disconnects;   /* since the last handshake */
     uint64_t reconnect_us;
     const char *problem; /* why the last connection ended, or NULL */
     bool is_denied;      /* its last answer was that this client may not call */

@@ -19,6 +19,7 @@ from typing import Dict, List, Optional, Sequence, Tuple
 
 from . import _pb, _wire
 from ._call import backoff
+from ._dial import grown_timeout, handshake_time
 
 PAUSE_FIRST, PAUSE_MAX = 0.1, 2.0  # after all configured endpoints have failed in turn; doubles
 STABLE = 30.0  # a session that lasts this long shows that its endpoint works
@@ -79,7 +80,7 @@ class Failover:
         self.pause_until = self.fallback_until = 0.0
         self.url, self.is_learned = "", False  # of the latest connection
         self.member_id = 0  # of the member at `url`; 0 if unknown
-        self.connected_at = 0.0
+        self.dialed_at = self.connected_at = 0.0
         self.learned: List[Learned] = []  # replaced rather than modified, because other threads read it
         self.cluster_id = 0  # of the latest session
         self.was_on_learned = False  # the latest session was at a learned endpoint
@@ -110,6 +111,7 @@ class Failover:
 
     def next(self, now: float) -> Tuple[bool, float]:
         """Returns true and the time at which to give up if `url` should be dialed, or false and when to ask again."""
+        self.dialed_at = now
         untried = [member for member in self._fallbacks() if not member.is_tried and now < self.fallback_until]
         if untried:
             # Ties are broken at random, to spread clients.
@@ -121,6 +123,16 @@ class Failover:
             return False, self.pause_until
         self.url, self.is_learned, self.member_id, self.fallback_until = self.configured[self.at], False, 0, 0.0
         return True, now + self.dial_timeout
+
+    def reached(self, round_trip: float, now: float) -> float:
+        """Reports a TCP connection to `url`, and returns the earliest time at which to give up its handshake.
+
+        Only now does the timeout grow with the failed rounds, so that a dead host is always skipped as quickly.
+        """
+        until = now + handshake_time(round_trip)
+        if self.is_learned and self._next_pause() < PAUSE_MAX:  # a configured endpoint may be just restarting
+            return until
+        return max(until, self.dialed_at + grown_timeout(self.dial_timeout, self.failures // len(self.configured)))
 
     def _is_successor(self, cluster_id: int) -> bool:
         """Returns whether this cluster has replaced the client's own, as after a restore.

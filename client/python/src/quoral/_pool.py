@@ -12,7 +12,7 @@ import math
 import random
 from typing import Callable, List, Optional, Tuple
 
-from ._dial import grown_timeout
+from ._dial import grown_timeout, handshake_time
 from ._filter import Filter
 from ._fleet import Event
 from ._pool_outliers import record_reply, record_request
@@ -255,7 +255,7 @@ class PoolCore:
                    *map(self._worker_deadline, self.workers.linked))
 
     def _connect_timeout(self, worker: Worker) -> float:
-        return grown_timeout(self.heartbeat_timeout, worker.connect_failures)
+        return max(grown_timeout(self.heartbeat_timeout, worker.connect_failures), handshake_time(worker.round_trip))
 
     def _worker_deadline(self, worker: Worker) -> float:
         if worker.state == CONNECTING:

@@ -23,7 +23,7 @@ from ._pool import BYTES_MAX, CLOSE, OPEN, PoolCore
 from ._pool_liveness import CHECKS_PER_TIMEOUT, LOST, PINGS_PER_TIMEOUT, PROBE, Liveness
 from ._pool_probe import UNREACHABLE, ZMTP_2, ZMTP_3_0, Probe, traffic
 from ._pool_workers import CONNECTED, CONNECTING, Worker
-from ._sockets import HANDSHAKE_SUCCEEDED, Keys
+from ._sockets import HANDSHAKE_SUCCEEDED, Keys, round_trip_of
 
 logger = logging.getLogger("quoral")
 
@@ -269,6 +269,7 @@ class PoolSockets:
             while has_events and has_input(monitor):
                 event, value = struct.unpack_from("=HI", monitor.recv_multipart()[0])
                 if event == zmq.EVENT_CONNECTED:
+                    worker.round_trip = round_trip_of(value)
                     if worker in self.watches:
                         self.watches[worker].fd = value
                 elif event == HANDSHAKE_SUCCEEDED:

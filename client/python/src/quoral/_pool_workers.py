@@ -40,6 +40,7 @@ class Worker:
         self.rank: Optional[int] = None  # its group in the filter; None if it must not get requests
         self.weight = 0
         self.state, self.opened_at = IDLE, 0.0
+        self.round_trip = 0.0  # of its latest TCP connection, which the owner measures
         self.connect_failures, self.retry_at = 0, 0.0
         self.problem = ""  # why the last connection failed, or why the worker rejects requests
         self.window, self.probe_at = 0, 0.0  # how many unanswered requests it takes, and when a window of 0 expires

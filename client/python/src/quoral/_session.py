@@ -154,6 +154,11 @@ class Session:
         if link == self.link.number and self.phase in (DIALLING, UP):
             self._lose(reason, now)
 
+    def reached(self, link: int, round_trip: float, now: float) -> None:
+        """Reports that a connection attempt has its TCP connection. `round_trip` is 0 if unknown."""
+        if link == self.link.number and self.phase == DIALLING:
+            self.until = max(self.until, self.failover.reached(round_trip, now))
+
     def note_progress(self, link: int, what: str) -> None:
         """Records the progress of a connection attempt, for the error message in case it fails."""
         if link == self.link.number:

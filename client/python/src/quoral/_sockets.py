@@ -11,6 +11,7 @@ import zmq
 
 from ._feed import Feeds
 from ._lookup import Lookup
+from ._pool_probe import query
 from ._session import Session
 
 REQUESTS_HWM = 1000  # for sending; the session has its own limits
@@ -20,6 +21,7 @@ BURST = 256  # messages to receive before the caches are advanced
 BURST_SECONDS = 0.05  # a burst takes seconds while another thread competes for the GIL
 LINGER_MS = 100  # time to flush the final BYE
 CONNECT_TIMEOUT_MS = 5000
+TCP_RTT = struct.Struct("=68xI")  # tcpi_rtt in Linux's struct tcp_info, in microseconds
 
 CONNECTED, DISCONNECTED = int(zmq.EVENT_CONNECTED), int(zmq.EVENT_DISCONNECTED)
 HANDSHAKE_SUCCEEDED = int(zmq.EVENT_HANDSHAKE_SUCCEEDED)
@@ -69,6 +71,12 @@ def source_of(fd: int) -> str:
         return ""
 
 
+def round_trip_of(fd: int) -> float:
+    """Returns the kernel's measurement in seconds, or 0 if it has none."""
+    info = query(fd, lambda view: view.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, TCP_RTT.size), b"")
+    return int(TCP_RTT.unpack(info.ljust(TCP_RTT.size, b"\0"))[0]) / 1e6
+
+
 class MonitoredSocket:
     """A socket, with a monitor for its connection events."""
 
@@ -78,6 +86,7 @@ class MonitoredSocket:
         # The name's other addresses, until this one connects. Meanwhile nothing is queued, because it could be lost.
         url, *self.fallbacks = urls
         self.source = ""  # the connection's local IP address, from which workers derive theirs
+        self.round_trip = 0.0
         self.socket = context.socket(kind)
         self.monitor = context.socket(zmq.PAIR)
         try:
@@ -132,7 +141,7 @@ class MonitoredSocket:
         except zmq.Again:
             return 0
         if event == CONNECTED:
-            self.source, self.fallbacks = source_of(value), []
+            self.source, self.round_trip, self.fallbacks = source_of(value), round_trip_of(value), []
         return int(event)
 
 
@@ -260,6 +269,8 @@ class Sockets:
             event = self.requests.monitor_event()
             if not event:
                 break
+            if event == CONNECTED:
+                session.reached(self.requests.number, self.requests.round_trip, clock())
             if event in PROGRESS:
                 session.note_progress(self.requests.number, PROGRESS[event])
             elif self.requests.fallbacks:

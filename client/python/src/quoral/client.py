@@ -45,7 +45,8 @@ class Client(Scoped):
 
     `endpoints` is a list or a comma-separated string, such as "tcp://10.0.0.1:2381,tcp://10.0.0.2:2381". The
     constructor does not block: a background thread connects, and reconnects or fails over automatically. `timeout` is
-    the default for every method that takes one. `dial_timeout` limits each connection attempt. `heartbeat` is the
+    the default for every method that takes one. `dial_timeout` limits each connection attempt; for a host that accepts
+    the connection, it grows with the round trip and after each failed round, up to 8 seconds. `heartbeat` is the
     heartbeat interval to request; 0 leaves it to the server. All times are in seconds.
 
     Failed requests raise `quoral.Error`. Callbacks run on the client's thread, so they must not call blocking methods

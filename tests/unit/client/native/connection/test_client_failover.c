@@ -11,7 +11,7 @@
 
 enum { SECOND_US = 1000000, CLUSTER = 7, SERVERS = 5 };
 
-typedef enum { REFUSES, SILENT, SERVES } behavior_t;
+typedef enum { REFUSES, SILENT, ACCEPTS, SERVES } behavior_t;
 
 /* Server 0 is the configured endpoint, and the same member as server 1. */
 static char *urls[SERVERS] = {"tcp://localhost:1", "tcp://m1:1", "tcp://m2:1", "tcp://m3:1",
@@ -28,6 +28,7 @@ typedef struct {
     bool wants_login;
     uint64_t leader;   /* what Maintenance/Status reports */
     unsigned statuses; /* the number of such calls */
+    uint64_t round_trip_us; /* to a server that only accepts connections */
     uint64_t sent;
     uint64_t stream;           /* the ID of the latest Native/Endpoints call */
     unsigned streams;          /* the number of such calls */
@@ -66,6 +67,9 @@ static void greet(rig_t *rig, size_t server, uint64_t hello)
     if (rig->behavior[server] == REFUSES) {
         client_session_broken(rig->session, client_session_link(rig->session).number, "refused",
                               rig->now_us);
+    } else if (rig->behavior[server] == ACCEPTS) {
+        client_session_reached(rig->session, client_session_link(rig->session).number,
+                               rig->round_trip_us, rig->now_us);
     } else if (rig->behavior[server] == SERVES) {
         buf_t body = {0};
         uint64_t foreign_id = rig->foreign_ids[server];
@@ -210,6 +214,29 @@ static rig_t on_fallback(void)
     stop_current(&rig);
     expect_on(&rig, 2);
     return rig;
+}
+
+TEST(only_a_host_that_accepts_the_connection_gets_more_time)
+{
+    static const struct {
+        behavior_t configured, learned;
+        uint64_t round_trip_us, dials_ms[6];
+    } cases[] = {{SILENT, REFUSES, 0, {2100, 3300, 4700, 6500, 9100, 12100}},
+                 {ACCEPTS, REFUSES, 0, {2100, 4300, 8700, 17500, 27100, 37100}},
+                 {ACCEPTS, REFUSES, 600000, {5900, 10900, 16100, 24900, 34500, 44500}},
+                 {REFUSES, ACCEPTS, 0, {1100, 1300, 1700, 2500, 4100, 12100}}};
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        rig_t rig = {.behavior[2] = cases[i].learned, .round_trip_us = cases[i].round_trip_us};
+        connect_rig(&rig, 1);
+        report(&rig, " +");
+        rig.behavior[0] = cases[i].configured;
+        client_session_broken(rig.session, client_session_link(rig.session).number, "lost", rig.now_us);
+        run_for(&rig, (uint64_t)60 * SECOND_US);
+        for (size_t dial = 0; dial < 6; dial++) {
+            assert_int_equal(rig.configured_us[2 + dial], 1000 * cases[i].dials_ms[dial]);
+        }
+        end(&rig);
+    }
 }
 
 TEST(a_client_follows_the_cluster_through_members_that_it_was_never_given)

@@ -637,7 +637,8 @@ TEST(the_time_to_connect_grows_after_each_failure)
     rig_t *rig = *state;
     add(rig, 0, 1, "a")->is_silent = true;
     publish(rig);
-    pass(rig, 3000 + 100 + 6000 + 200 + 7999);
+    rig->peers[0].linked->round_trip_us = 600 * MS;
+    pass(rig, 8 * 600 + 100 + 6000 + 200 + 7999);
     assert_true(rig->peers[0].opened == 3 && rig->links_n == 1);
     pass(rig, 1);
     assert_int_equal(rig->links_n, 0);
