@@ -58,6 +58,7 @@ void progress_sent(progress_t *self, uint64_t last_index, size_t bytes, uint64_t
 bool progress_heard(progress_t *self, uint64_t incarnation, uint64_t now_us)
 {
     self->was_heard = true;
+    self->has_closed = false;
     self->heard_us = now_us;
     bool is_other = self->incarnation != 0 && self->incarnation != incarnation;
     self->incarnation = incarnation;

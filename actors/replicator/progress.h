@@ -39,6 +39,7 @@ typedef struct {
     uint64_t untold_us;         /* since when there is something to tell; 0 = there is nothing */
     uint64_t incarnation;       /* of the process that answered last; 0 = none has */
     bool was_heard;             /* in this term */
+    bool has_closed;            /* its connection has closed since it was last heard */
     uint64_t heard_us;          /* when it acknowledged anything last */
     uint64_t round;             /* highest confirmed read round: docs/internals/consensus.md */
     uint64_t round_order;       /* when it confirmed that round, relative to the other followers */

@@ -233,6 +233,7 @@ static void replicator_step(void *context, const step_in_t *in, outbox_t *out)
         }
         break;
     case MSG_PEER: on_peer(self, &msg->u.peer, out); break;
+    case MSG_PEER_ENDED: replicator_on_peer_ended(self, msg->u.peer_ended.member); break;
     case MSG_UNSENT: replicator_on_unsent(self, &msg->u.unsent, out); break;
     case MSG_SNAP_DONE: replicator_on_snap_done(self, &msg->u.snap); break;
     case MSG_SNAP_RECEIVED: replicator_on_snap_received(self, &msg->u.snap, out); break;

@@ -92,6 +92,7 @@ void replicator_on_heartbeat(replicator_t *self, const msg_peer_t *peer, outbox_
         return;
     }
     self->heartbeat_ack_due |= !is_commit_notice(self, heartbeat);
+    self->is_leader_handing_over = heartbeat->is_handing_over;
     see_round(self, heartbeat->round);
     learn_commit(self, heartbeat->commit);
     self->commit_was_told = true;
@@ -296,6 +297,9 @@ void replicator_follow(replicator_t *self, outbox_t *out)
     if (self->leader == 0) {
         return;
     }
+    bool is_settled = !replicator_may_forward(self);
+    self->heartbeat_ack_due |= is_settled != self->has_reported_settled;
+    self->has_reported_settled = is_settled;
     bool may_ack =
         self->ack_due && !replicator_is_installing(self) && !replicator_has_backlog(self);
     if (may_ack && outbox_room(out, ACTOR_PEER)) {
@@ -306,5 +310,6 @@ void replicator_follow(replicator_t *self, outbox_t *out)
     replicator_ask_reads(self, out);
     if (self->now_us >= replicator_leader_due_us(self)) {
         replicator_lose_leader(self, out); /* silent for too long */
+        replicator_release_held(self, out);
     }
 }

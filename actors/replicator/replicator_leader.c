@@ -251,6 +251,7 @@ static void send_heartbeat(replicator_t *self, progress_t *follower, outbox_t *o
         follower->evidence.index ? follower->evidence : replicator_commit_mark(self);
     content->u.heartbeat.heard_incarnation = follower->incarnation % LIMIT_PEER_NUMBER;
     content->u.heartbeat.round = self->round;
+    content->u.heartbeat.is_handing_over = replicator_is_handing_over(self);
     content->u.heartbeat.clock_ms = replicator_clock_ms(self);
     content->u.heartbeat.typical = self->placement.typical;
     content->u.heartbeat.may_be_unready = follower->standing.may_be_unready;
@@ -358,15 +359,17 @@ void replicator_lead(replicator_t *self, bool notifies_voters, outbox_t *out)
         replicator_observe_lagging(self, out);
         replicator_measure_majority(self);
     }
+    bool announces = self->handover.is_settling && !self->handover.is_announced;
+    self->handover.is_announced |= announces;
     /* Voters come first: commits wait for them, and the other members could use up the credit for the peer actor. */
     for (size_t i = 0; i < self->follower_count; i++) {
         if (self->followers[i].is_voter) {
-            lead_follower(self, &self->followers[i], is_tick, notifies_voters, out);
+            lead_follower(self, &self->followers[i], is_tick, notifies_voters || announces, out);
         }
     }
     for (size_t i = 0; i < self->follower_count; i++) {
         if (!self->followers[i].is_voter) {
-            lead_follower(self, &self->followers[i], is_tick, false, out);
+            lead_follower(self, &self->followers[i], is_tick, announces, out);
         }
     }
     replicator_read_for_lagging(self, out);

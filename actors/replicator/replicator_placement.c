@@ -23,6 +23,7 @@ peer_condition_t replicator_condition(const replicator_t *self)
     condition.is_suspect |= self->behind.rule.is_behind; /* its priority must not make it lead */
     condition.applied = self->applied;
     condition.sent_us = self->now_us;
+    condition.may_forward = replicator_may_forward(self);
     return condition;
 }
 
@@ -118,7 +119,8 @@ static standings_t update_standings(replicator_t *self)
     all.items[all.count++] = own;
     for (size_t i = 0; i < self->follower_count; i++) {
         progress_t *follower = &self->followers[i];
-        bool is_up = replicator_is_alive(self, follower) && follower->repair_above == 0 &&
+        bool is_up = replicator_is_alive(self, follower) && !follower->has_closed &&
+                     follower->repair_above == 0 &&
                      follower->match >= self->placement.caught_up_index;
         follower->standing.member = follower->member;
         follower->standing.is_voter = follower->is_voter;

@@ -172,7 +172,8 @@ static void dispatch(replicator_t *self, batch_t *batch, outbox_t *out)
 
 static bool must_hold_all(const replicator_t *self)
 {
-    return replicator_is_handing_over(self) || self->pause_round != 0 ||
+    return (replicator_is_handing_over(self) && !self->handover.is_settling) ||
+           self->is_leader_handing_over || self->pause_round != 0 ||
            (self->lead && self->commit > self->applied + LIMIT_APPLY_BACKLOG);
 }
 

@@ -90,7 +90,11 @@ typedef struct {
     uint64_t req_id;
     actor_id_t from; /* who asked for it; ACTOR_NONE: this member itself */
     uint64_t began_us;
-    uint64_t told_us; /* the target, to stand; 0 = not yet */
+    uint64_t told_us;         /* the target, to stand; 0 = not yet */
+    uint64_t settle_until_us; /* open proposals delay the handover until then at most */
+    bool is_settling;         /* proposals are still appended, because followers may forward more */
+    bool is_announced;        /* in a heartbeat to every follower */
+    bool accepts_any_target;
 } handover_t;
 
 /* Proposals that wait, in order, until a handover is over or the leader's applier has caught up. */
@@ -284,6 +288,8 @@ struct replicator {
     sending_t *sendings;  /* one per member at most, until SNAP_DONE or SNAP_DROP */
     size_t sending_count, sending_capacity;
     handover_t handover;
+    bool is_leader_handing_over; /* according to its latest heartbeat */
+    bool has_reported_settled;   /* the latest acknowledgment had no `may_forward` */
     held_batches_t held;
     lagging_t lagging;
     bool is_stopping, is_stopped;
@@ -475,6 +481,9 @@ void replicator_hand_over_to(replicator_t *self, const progress_t *target, outbo
 /* Begins such a transfer to the best successor. Does nothing if there is none, or if a transfer is in progress. */
 void replicator_hand_over(replicator_t *self, outbox_t *out);
 bool replicator_is_handing_over(const replicator_t *self);
+/* Returns whether this follower has forwarded proposals that are still open, or may forward more. */
+bool replicator_may_forward(const replicator_t *self);
+void replicator_on_peer_ended(replicator_t *self, uint64_t member);
 /* Leadership has ended. */
 void replicator_handed_over(replicator_t *self, outbox_t *out);
 void replicator_mind_handover(replicator_t *self, outbox_t *out);

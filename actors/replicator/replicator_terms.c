@@ -48,6 +48,7 @@ void replicator_stop_leading(replicator_t *self, outbox_t *out)
 void replicator_lose_leader(replicator_t *self, outbox_t *out)
 {
     self->leader = 0;
+    self->is_leader_handing_over = false;
     self->ack_due = false;
     self->heartbeat_ack_due = false;
     self->answered_id = self->asked_id; /* no answer comes any more */

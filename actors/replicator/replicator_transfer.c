@@ -1,16 +1,49 @@
-/* Handing the leadership over: nothing new enters the log until the target has all of it, then it is told to
- * stand at once. Its candidacy is a normal one for the fence. Proposals that come meanwhile wait, and go on to
- * whoever leads then. */
+/* Leadership transfer (Raft dissertation, 3.10). Nothing new enters the log until the target has all of it, and then
+ * the target is told to campaign at once. Proposals that arrive meanwhile wait for the next leader.
+ *
+ * A proposal that is open when the term changes fails with an unknown outcome. So the transfer first lets them settle:
+ * heartbeats ask the followers to keep new proposals, and each reports when its forwarded ones are committed. This only
+ * delays proposals, so safety does not depend on it. Versions before 0.21.0 report nothing, and are not awaited. */
 #include <assert.h>
 #include <stdlib.h>
 
 #include "actors/replicator/replicator_state.h"
+#include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 
 bool replicator_is_handing_over(const replicator_t *self)
 {
     return self->handover.state != HANDOVER_NONE;
+}
+
+bool replicator_may_forward(const replicator_t *self)
+{
+    return !self->is_leader_handing_over || self->forwarded.count > 0;
+}
+
+void replicator_on_peer_ended(replicator_t *self, uint64_t member)
+{
+    progress_t *follower = replicator_find_follower(self, member);
+    if (follower) {
+        follower->has_closed = true;
+    }
+}
+
+static bool is_connected(const replicator_t *self, const progress_t *follower)
+{
+    return replicator_is_alive(self, follower) && !follower->has_closed;
+}
+
+static bool have_followers_settled(const replicator_t *self)
+{
+    for (size_t i = 0; i < self->follower_count; i++) {
+        const progress_t *follower = &self->followers[i];
+        if (is_connected(self, follower) && follower->standing.condition.may_forward) {
+            return false;
+        }
+    }
+    return true;
 }
 
 /* ---- asked for ---- */
@@ -24,13 +57,14 @@ static bool is_better(const replicator_t *self, const progress_t *follower, cons
 }
 
 /* Returns the best successor, or NULL if no follower could lead. */
-static const progress_t *best_voter(const replicator_t *self)
+static const progress_t *best_voter(const replicator_t *self, bool must_be_settled)
 {
     const progress_t *best = NULL;
     for (size_t i = 0; i < self->follower_count; i++) {
         const progress_t *follower = &self->followers[i];
         if (follower->is_voter && follower->repair_above == 0 &&
-            replicator_is_alive(self, follower) && (!best || is_better(self, follower, best))) {
+            !(must_be_settled && follower->standing.condition.may_forward) &&
+            is_connected(self, follower) && (!best || is_better(self, follower, best))) {
             best = follower;
         }
     }
@@ -45,18 +79,27 @@ static void refuse(const replicator_t *self, actor_id_t to, uint64_t req_id, api
     replicator_tell_fate(MSG_REJECTED, &asked, 1, error, out);
 }
 
+static void set_target(replicator_t *self, const progress_t *target, outbox_t *out)
+{
+    self->handover.target = target->member;
+    self->handover.told_us = 0;
+    outbox_log(out, LEVEL_INFO, "transferring leadership",
+               LOG_FIELDS(log_u64("term", self->lead), log_hex("target", target->member)));
+}
+
 static void begin(replicator_t *self, const progress_t *target, actor_id_t from, uint64_t req_id,
                   outbox_t *out)
 {
     handover_t *handover = &self->handover;
     handover->state = HANDOVER_ASKED;
-    handover->target = target->member;
     handover->from = from;
     handover->req_id = req_id;
     handover->began_us = self->now_us;
-    handover->told_us = 0;
-    outbox_log(out, LEVEL_INFO, "transferring leadership",
-               LOG_FIELDS(log_u64("term", self->lead), log_hex("target", target->member)));
+    /* A leader that cannot apply entries might wait in vain. */
+    bool is_urgent = self->is_in_repair || self->is_to_hand_over;
+    handover->settle_until_us = is_urgent ? 0 : self->now_us + self->cfg.election_timeout_us / 2;
+    handover->is_settling = !is_urgent && !have_followers_settled(self);
+    set_target(self, target, out);
 }
 
 void replicator_hand_over_to(replicator_t *self, const progress_t *target, outbox_t *out)
@@ -68,9 +111,10 @@ void replicator_hand_over_to(replicator_t *self, const progress_t *target, outbo
 void replicator_hand_over(replicator_t *self, outbox_t *out)
 {
     const progress_t *target =
-        self->lead && !replicator_is_handing_over(self) ? best_voter(self) : NULL;
+        self->lead && !replicator_is_handing_over(self) ? best_voter(self, false) : NULL;
     if (target) {
         replicator_hand_over_to(self, target, out);
+        self->handover.accepts_any_target = true;
     }
 }
 
@@ -85,8 +129,8 @@ void replicator_on_transfer(replicator_t *self, const msg_t *msg, outbox_t *out)
         refuse(self, msg->from, transfer->req_id, API_TOO_MANY_REQUESTS, out);
         return;
     }
-    const progress_t *target =
-        transfer->target ? replicator_find_follower(self, transfer->target) : best_voter(self);
+    const progress_t *target = transfer->target ? replicator_find_follower(self, transfer->target)
+                                                : best_voter(self, false);
     if (!target || !target->is_voter || target->repair_above) {
         refuse(self, msg->from, transfer->req_id, API_BAD_LEADER_TRANSFEREE, out);
         return;
@@ -118,17 +162,49 @@ void replicator_handed_over(replicator_t *self, outbox_t *out)
         return;
     }
     handover->state = HANDOVER_WAITING;
+    handover->is_settling = false;
     replicator_refuse_held_forwards(self, out);
 }
 
 /* ---- until it is over ---- */
+
+/* The target then gets a whole election timeout. */
+static void end_settling_if_due(replicator_t *self)
+{
+    handover_t *handover = &self->handover;
+    if (handover->is_settling &&
+        (have_followers_settled(self) || self->now_us >= handover->settle_until_us)) {
+        handover->is_settling = false;
+        handover->began_us = self->now_us;
+    }
+}
+
+/* Replaces a target that has disconnected, or that has not settled in time and so probably hangs. */
+static void review_target(replicator_t *self, outbox_t *out)
+{
+    const handover_t *handover = &self->handover;
+    assert(self->lead != 0 && !handover->is_settling);
+    const progress_t *target = replicator_find_follower(self, handover->target);
+    bool is_gone = !target || !is_connected(self, target);
+    bool is_late = !is_gone && handover->is_announced && !handover->told_us &&
+                   target->standing.condition.may_forward;
+    const progress_t *other = is_gone || is_late ? best_voter(self, is_late) : NULL;
+    if (other && handover->accepts_any_target) {
+        set_target(self, other, out);
+    }
+}
 
 static void tell_target(replicator_t *self, outbox_t *out)
 {
     handover_t *handover = &self->handover;
     const progress_t *target = replicator_find_follower(self, handover->target);
     bool is_told = handover->told_us && self->now_us - handover->told_us < self->cfg.heartbeat_us;
-    if (is_told || !target || target->match < raft_log_last_index(&self->log)) {
+    /* Entries that are committed and durable are delivered in this turn. */
+    bool awaits_own = self->pending.count > 0 &&
+                      earlier(self->commit, self->durable) < raft_log_last_index(&self->log) &&
+                      self->now_us < handover->settle_until_us;
+    if (is_told || awaits_own || !target || target->has_closed ||
+        target->match < raft_log_last_index(&self->log)) {
         return;
     }
     handover->told_us = self->now_us;
@@ -172,6 +248,7 @@ static void leave_lead(replicator_t *self, outbox_t *out)
 
 void replicator_mind_handover(replicator_t *self, outbox_t *out)
 {
+    end_settling_if_due(self);
     if (self->is_in_repair || self->is_to_hand_over) {
         leave_lead(self, out);
         self->is_to_hand_over &= self->lead != 0;
@@ -181,7 +258,8 @@ void replicator_mind_handover(replicator_t *self, outbox_t *out)
         end(self, out);
     } else if (self->now_us >= replicator_handover_due_us(self)) {
         give_up(self, out);
-    } else if (self->handover.state == HANDOVER_ASKED) {
+    } else if (self->handover.state == HANDOVER_ASKED && !self->handover.is_settling) {
+        review_target(self, out);
         tell_target(self, out);
     }
     if (self->is_stopping && !self->is_stopped && self->handover.state != HANDOVER_ASKED) {

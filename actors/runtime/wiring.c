@@ -148,7 +148,7 @@ const wiring_edge_t wiring_edges[] = {
      EDGE_DROP, 64, MB(4), "a member that was not heard has not answered"},
     {PEER,       ELECTION,   MAILBOX_CONTROL, {MSG_PEER, MSG_PEER_ENDED},
      EDGE_DROP, 256, MB(1), "votes are asked for again"},
-    {PEER,       REPLICATOR, MAILBOX_CONTROL, {MSG_PEER, MSG_UNSENT, MSG_APPLICATION},
+    {PEER,       REPLICATOR, MAILBOX_CONTROL, {MSG_PEER, MSG_UNSENT, MSG_APPLICATION, MSG_PEER_ENDED},
      EDGE_DROP, 4096, MB(64), "appends and applications are sent again; what was never sent is told later"},
     {PEER,       LEASE,      MAILBOX_DATA,    {MSG_PEER, MSG_CONFLICT},
      EDGE_DROP, 4096, MB(4), "the asking member's client asks again"},

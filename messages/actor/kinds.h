@@ -57,7 +57,7 @@
     X(PEER_STATUS)       /* peer to gateways: a member can be reached, or not any more */ \
     X(PEERS_LEVEL)       /* peer to gateways: the feature level that all members have */ \
     X(CONFLICT)          /* replicator to peer, and peer to gateways, maintenance and its shell: messages/peer/conflict.h */ \
-    X(PEER_ENDED)        /* peer to election: the process of a member seems to have ended */ \
+    X(PEER_ENDED)        /* peer to election and replicator: a member's process seems to have ended */ \
     X(UNSENT)            /* peer's sockets to peer, peer to replicator: forwards that were never sent */ \
     X(PUBLISHED)         /* applier to peer: members that have published themselves were up once */ \
     X(APPLICATION)       /* peer to replicator: a process asks to join the cluster, or to update its entry */ \

@@ -83,6 +83,7 @@ typedef struct {
     bool is_unready;             /* it has that permission, perhaps from an earlier leader */
     uint64_t unreachable_voters; /* how many do not answer its PINGs; set by the peer actor */
     uint64_t applied, sent_us;   /* its applied index and monotonic clock, from version 0.20.0 on */
+    bool may_forward;            /* it has open forwards or may send more, from version 0.21.0 on */
 } peer_condition_t;
 /* What a follower needs to tell whether it is behind. All zero from versions before 0.20.0. */
 typedef struct {
@@ -130,6 +131,7 @@ typedef struct {
     uint64_t heard_incarnation; /* HEARTBEAT: the follower's last process to answer; 0 = unknown */
     peer_budgets_t budgets;     /* HEARTBEAT: only the smallest */
     peer_majority_t majority;   /* HEARTBEAT */
+    bool is_handing_over;       /* HEARTBEAT: keep proposals for the next leader */
 } peer_heartbeat_t;
 typedef struct {
     uint64_t id; /* grows per sender incarnation; a repeated question has a new one */

@@ -220,6 +220,9 @@ void peer_rig_expect_gone(core_test_t *test, uint64_t member)
     msg_t *msg = core_test_expect(test, ACTOR_ELECTION, MSG_PEER_ENDED);
     assert_int_equal(msg->u.peer_ended.member, member);
     msg_free(&msg);
+    msg = core_test_expect(test, ACTOR_REPLICATOR, MSG_PEER_ENDED);
+    assert_int_equal(msg->u.peer_ended.member, member);
+    msg_free(&msg);
 }
 
 const char *peer_rig_last_refusal(core_test_t *test)

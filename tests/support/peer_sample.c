@@ -222,6 +222,7 @@ static peer_condition_t condition(prng_t *prng)
     result.latency.sync_ms = number(prng);
     result.latency.apply_ms = number(prng);
     result.is_suspect = coin(prng);
+    result.may_forward = coin(prng);
     result.is_slow = coin(prng);
     result.wants_unready = coin(prng);
     result.is_unready = coin(prng);
@@ -262,6 +263,7 @@ static void fill_replication(peer_msg_t *msg, prng_t *prng)
         msg->u.heartbeat.typical.sync_ms = number(prng);
         msg->u.heartbeat.typical.apply_ms = number(prng);
         msg->u.heartbeat.may_be_unready = coin(prng);
+        msg->u.heartbeat.is_handing_over = coin(prng);
         msg->u.heartbeat.majority.applied = number(prng);
         msg->u.heartbeat.majority.allowance_us = number(prng);
         msg->u.heartbeat.majority.echo_us = number(prng);
@@ -442,6 +444,7 @@ static void lend_items(Quoral__PeerPropose *propose, const peer_propose_t *from)
         (to).priority_plus_one = (from).priority.plus_one;                                         \
         (to).sync_ms = (from).latency.sync_ms;                                                     \
         (to).apply_ms = (from).latency.apply_ms;                                                   \
+        (to).may_forward = (from).may_forward;                                                     \
         (to).suspect = (from).is_suspect;                                                          \
         (to).slow = (from).is_slow;                                                                \
         (to).wants_unready = (from).wants_unready;                                                 \
@@ -493,6 +496,7 @@ static void lend_replication(Quoral__PeerFrame *frame, content_t *content, const
         content->heartbeat.smallest_budget_bytes = msg->u.heartbeat.budgets.smallest_bytes;
         content->heartbeat.typical_sync_ms = msg->u.heartbeat.typical.sync_ms;
         content->heartbeat.typical_apply_ms = msg->u.heartbeat.typical.apply_ms;
+        content->heartbeat.handing_over = msg->u.heartbeat.is_handing_over;
         content->heartbeat.may_be_unready = msg->u.heartbeat.may_be_unready;
         content->heartbeat.heard_incarnation = msg->u.heartbeat.heard_incarnation;
         content->heartbeat.majority_applied = msg->u.heartbeat.majority.applied;

@@ -6,8 +6,8 @@
  *      in), CLOSED (network: a connection has ended, or none can be made), VERDICT and CONFLICT (replicator), ROLE
  *      (election), STOP.
  * Out: PEER (to whom the kind belongs, messages/peer/peer_msg.h), PEER_STATUS and PEERS_LEVEL (gateways), PEER_ENDED
- *      (election), APPLICATION (replicator), LINK and FRAME (network), CONFLICT (gateways and maintenance; the
- *      shell stores the one that it gets).
+ *      (election and replicator), APPLICATION (replicator), LINK and FRAME (network), CONFLICT (gateways and
+ *      maintenance; the shell stores the one that it gets).
  *
  * What comes in is checked here, so that nobody behind it has to: cluster, receiver, membership, checksum.
  * Nothing is queued: a message that cannot be sent or passed on now is lost, and is said again.

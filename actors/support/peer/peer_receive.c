@@ -219,16 +219,19 @@ static actor_id_t handler_of(peer_kind_t kind)
     return handlers[kind];
 }
 
-/* Notifies the election actor that the member's process has ended, so that it need not wait for a timeout. */
+/* Reports that the member's process has ended, so that no election or handover waits for a timeout. */
 static void notify_ended(peer_t *self, const peer_link_t *link, outbox_t *out)
 {
-    if (!outbox_room(out, ACTOR_ELECTION)) {
-        metrics_add(self->metrics, METRIC_PEER_DROPPED, 1);
-        return;
+    static const actor_id_t actors[] = {ACTOR_ELECTION, ACTOR_REPLICATOR};
+    for (size_t i = 0; i < sizeof actors / sizeof *actors; i++) {
+        if (!outbox_room(out, actors[i])) {
+            metrics_add(self->metrics, METRIC_PEER_DROPPED, 1);
+            continue;
+        }
+        msg_t *msg = msg_new(MSG_PEER_ENDED);
+        msg->u.peer_ended.member = link->id;
+        outbox_put(out, actors[i], &msg);
     }
-    msg_t *msg = msg_new(MSG_PEER_ENDED);
-    msg->u.peer_ended.member = link->id;
-    outbox_put(out, ACTOR_ELECTION, &msg);
 }
 
 /* If a member was active just before its connection closed, its process has ended: a partition would cause silence,

@@ -279,3 +279,105 @@ TEST(a_leader_without_living_voters_stops_at_once)
     assert_true(outbox_is_stopped(repl->core.outbox));
     repl_destroy(&repl);
 }
+
+static void disconnect(repl_t *repl, uint64_t member)
+{
+    msg_t *msg = msg_new(MSG_PEER_ENDED);
+    msg->u.peer_ended.member = member;
+    repl_send(repl, ACTOR_PEER, &msg);
+    repl_flush(repl);
+}
+
+TEST(a_member_that_has_disconnected_is_no_target)
+{
+    repl_t *repl = leader();
+    disconnect(repl, 2);
+    stop(repl);
+    repl_hear_ack(repl, 3, 2, 2, 0);
+    expect_timeout_now(repl, 3);
+    repl_expect_no_peer(repl, 2, PEER_TIMEOUT_NOW);
+    repl_destroy(&repl);
+}
+
+TEST(a_member_that_is_heard_again_is_a_target_until_it_disconnects)
+{
+    repl_t *repl = leader();
+    disconnect(repl, 2);
+    repl_hear_ack(repl, 2, 2, 2, 0);
+    stop(repl);
+    expect_timeout_now(repl, 2);
+    repl_hear_ack(repl, 3, 2, 2, 0);
+    disconnect(repl, 2);
+    expect_timeout_now(repl, 3);
+    repl_destroy(&repl);
+}
+
+/* ---- open proposals ---- */
+
+static void report_forwarding(repl_t *repl, uint64_t member, bool may_forward)
+{
+    peer_msg_t *ack = peer_msg_new(PEER_HB_ACK, 2);
+    ack->u.heartbeat.condition.may_forward = may_forward;
+    repl_hear(repl, member, &ack);
+    repl_flush(repl);
+}
+
+TEST(the_target_is_told_when_no_follower_may_forward)
+{
+    repl_t *repl = leader();
+    report_forwarding(repl, 3, true);
+    repl_clear(repl);
+    stop(repl);
+    msg_t *msg = repl_expect_peer(repl, 3, PEER_HEARTBEAT);
+    assert_true(msg->u.peer.content->u.heartbeat.is_handing_over);
+    msg_free(&msg);
+    repl_expect_no_peer(repl, 2, PEER_TIMEOUT_NOW);
+    report_forwarding(repl, 3, false);
+    expect_timeout_now(repl, 2);
+    repl_destroy(&repl);
+}
+
+TEST(a_target_that_never_settles_is_replaced)
+{
+    repl_t *repl = leader();
+    report_forwarding(repl, 2, true);
+    stop(repl);
+    repl_hear_ack(repl, 3, 2, 2, 0);
+    repl_advance(repl, REPL_ELECTION_US / 2);
+    expect_timeout_now(repl, 3);
+    repl_expect_no_peer(repl, 2, PEER_TIMEOUT_NOW);
+    repl_destroy(&repl);
+}
+
+/* Sends a follower a heartbeat, and returns `may_forward` of its answer. */
+static bool announce(repl_t *repl, bool is_handing_over)
+{
+    repl_clear(repl);
+    peer_msg_t *heartbeat = peer_msg_new(PEER_HEARTBEAT, 2);
+    heartbeat->u.heartbeat.is_handing_over = is_handing_over;
+    repl_hear(repl, 2, &heartbeat);
+    repl_flush(repl);
+    msg_t *ack = repl_expect_peer(repl, 2, PEER_HB_ACK);
+    bool may_forward = ack->u.peer.content->u.heartbeat.condition.may_forward;
+    msg_free(&ack);
+    return may_forward;
+}
+
+TEST(a_follower_keeps_proposals_while_its_leader_hands_over)
+{
+    repl_t *repl = repl_new(3, 1, TERMS(1), 1);
+    repl_open(repl, 2);
+    assert_false(announce(repl, true));
+    repl_propose(repl, 7, "a");
+    repl_flush(repl);
+    repl_expect_no_peer(repl, 2, PEER_PROPOSE_FWD);
+    assert_true(announce(repl, false));
+    msg_t *msg = repl_expect_peer(repl, 2, PEER_PROPOSE_FWD);
+    msg_free(&msg);
+    assert_true(announce(repl, true)); /* that forward is open */
+    repl_propose(repl, 8, "b");
+    repl_fence(repl, 3);
+    repl_flush(repl);
+    expect_rejected(repl, 8, API_NO_LEADER); /* so the gateway proposes it again */
+    repl_destroy(&repl);
+}
