@@ -531,9 +531,9 @@ char *node_start(options_t *options, log_t *log, node_t **node_p)
 
 static void stop_by_stage(node_t *self)
 {
-    /* The gRPC gateways drain together, so that stopping takes no longer than with one. */
-    for (unsigned i = 0; i < self->gateways.count && self->actors[grpc_gateway_at(i)]; i++) {
-        runtime_begin_stop(self->actors[grpc_gateway_at(i)]);
+    /* The gateways drain together, so that stopping takes no longer than with one. */
+    for (unsigned i = 0; i <= self->gateways.count && self->actors[gateway_at(i)]; i++) {
+        runtime_begin_stop(self->actors[gateway_at(i)]);
     }
     for (unsigned stage = WIRING_STAGES; stage-- > 0;) {
         for (int id = 1; id < self->actor_count; id++) {

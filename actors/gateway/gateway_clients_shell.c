@@ -136,6 +136,9 @@ static bool begin_connection(gateway_t *self, client_t *client, slice_t bytes)
         client->conn->common_name = client->common_name = common_name_of(client);
     }
     calls_mark_dirty(self->cfg.env.calls, client->conn);
+    if (self->stopping) {
+        gateway_stop_client(self, client);
+    }
     slice_t first = slice(client->first, client->first_len);
     bool is_ok = client->conn->ops->input(client->conn, first, self->now_us) == 0;
     if (is_ok && bytes.len > 0) {
@@ -236,8 +239,8 @@ void gateway_begin_client(gateway_t *self, client_t *client, slice_t text)
     } else if (!is_ok || !handle_tls_close(self, client) ||
                (!client->conn && !flush_tls(self, client))) {
         gateway_close_client(self, client);
-    } else if (self->stopping) {
-        gateway_drain_client(self, client);
+    } else if (self->stopping && !client->conn) {
+        gateway_stop_client(self, client);
     }
 }
 

@@ -120,6 +120,7 @@ struct gateway {
     uint64_t key_reviews; /* api_key_reviews when the keys were last checked */
     bool needs_sweep;     /* a connection may have buffers */
     bool stopping;
+    uint64_t handshakes_due_us; /* while stopping: when unfinished TLS handshakes are dropped */
     bool has_reported_serving;
     uint8_t read_buffer[LIMIT_READ_BYTES];
     uint8_t *text; /* LIMIT_READ_BYTES for decrypted input; NULL without TLS */
@@ -154,6 +155,14 @@ bool gateway_handover_back(gateway_t *self, client_t *client, slice_t text);
 void gateway_handover_finish(gateway_t *self, client_t *client);
 /* Starts serving the connections that other gateways have sent. Returns true if there were any. */
 bool gateway_adopt_arrivals(gateway_t *self);
+
+/* ---- stopping ---- */
+
+/* Closes the listeners, and sends all clients away. */
+void gateway_begin_stop(gateway_t *self);
+void gateway_stop_client(gateway_t *self, client_t *client);
+/* Tells the request core whether clients remain. Call it after each turn's output. */
+void gateway_advance_stop(gateway_t *self);
 
 /* ---- memory ---- */
 

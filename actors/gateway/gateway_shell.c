@@ -62,7 +62,7 @@ void gateway_add_dns(gateway_t *self, dns_sockets_t **dns_p)
  * `polled_us` may be unread, so later deadlines wait for the next turn. */
 static void expire_clients(gateway_t *self, uint64_t polled_us)
 {
-    const uint64_t scan_interval_us = 100000;
+    const uint64_t scan_interval_us = self->stopping ? 10000 : 100000;
     if (polled_us < self->next_scan_us) {
         return;
     }
@@ -91,22 +91,6 @@ static int sleep_ms(const gateway_t *self, const runtime_t *runtime)
 }
 
 /* ---- the loop ---- */
-
-/* No new connections, no new calls; the core ends those in progress. */
-static void drain(gateway_t *self)
-{
-    self->stopping = true;
-    acceptor_close(&self->acceptor);
-    tls_handshaker_destroy(&self->handshaker);
-    directory_feed_stop(self->services);
-    directory_feed_stop(self->local_services);
-    if (self->dns) {
-        dns_sockets_close(self->dns);
-    }
-    for (size_t i = self->client_count; i > 0; i--) {
-        gateway_drain_client(self, self->clients[i - 1]);
-    }
-}
 
 /* DNS has no logins: while users are enforced, it would tell everybody what they protect. */
 static void serve_dns(gateway_t *self)
@@ -173,7 +157,7 @@ static void tell_serving(gateway_t *self)
 static void finish_handovers(gateway_t *self)
 {
     if (!self->stopping) {
-        drain(self);
+        gateway_begin_stop(self);
     }
     bool more = true;
     while (more) {
@@ -193,10 +177,11 @@ void gateway_loop(runtime_t *runtime, void *gateway)
     for (int i = 0; i < RUNTIME_FDS; i++) {
         epoll_watch(self->epoll, EPOLL_CTL_ADD, fds[i], EPOLLIN, &self->runtime_source);
     }
+    api_set_has_clients(self->cfg.env.api, true);
     bool more = true; /* do not sleep */
     while (!runtime_ended(runtime)) {
         if (!self->stopping && runtime_stopping(runtime)) {
-            drain(self);
+            gateway_begin_stop(self);
             more = true; /* the core has been told, and a turn carries out what it wants */
         }
         bool pending = more || runtime_pending(runtime);
@@ -216,6 +201,7 @@ void gateway_loop(runtime_t *runtime, void *gateway)
         more = gateway_flush_dirty(self) || more;
         more = gateway_anonymous_limit(self) || more;
         tell_serving(self);
+        gateway_advance_stop(self);
     }
     if (self->cfg.group) {
         finish_handovers(self);

@@ -26,9 +26,9 @@ struct api {
     api_status_t status;
     bool hold; /* unary calls are not echoed */
     bool has_users;
-    uint64_t busy_connection; /* api_may_receive returns false for it */
-    size_t backlogged;        /* connections */
-    bool is_starting; /* and does not know that */
+    uint64_t busy_connection;          /* api_may_receive returns false for it */
+    size_t backlogged;                 /* connections */
+    bool is_starting;                  /* and does not know that */
     fake_call_t calls[FAKE_CALLS_MAX]; /* in the order of their begin */
     size_t count;
 };
@@ -180,7 +180,8 @@ void api_log_refusal(api_t *self, const refusal_t *refusal, uint64_t now_us)
     (void)self, (void)refusal, (void)now_us;
 }
 
-api_error_t api_check_client(api_t *self, slice_t token, const bytes_t *common_name, uint64_t now_us)
+api_error_t api_check_client(api_t *self, slice_t token, const bytes_t *common_name,
+                             uint64_t now_us)
 {
     (void)token;
     (void)now_us;
@@ -226,7 +227,8 @@ api_error_t api_check_root(api_t *self, slice_t token, const bytes_t *common_nam
 }
 
 /* Root may read everything, and alice only what is under /services/a. */
-api_error_t api_check_read(api_t *self, caller_t *caller, slice_t key, bool is_prefix, uint64_t now_us)
+api_error_t api_check_read(api_t *self, caller_t *caller, slice_t key, bool is_prefix,
+                           uint64_t now_us)
 {
     (void)is_prefix;
     slice_t token = bytes_slice(caller ? caller->token : NULL);
@@ -254,6 +256,12 @@ void api_keep_token(api_t *self, slice_t token, uint64_t now_us)
     (void)self;
     (void)token;
     (void)now_us;
+}
+
+void api_set_has_clients(api_t *self, bool has_clients)
+{
+    (void)self;
+    (void)has_clients;
 }
 
 bool api_has_missed_announcement(const api_t *self)

@@ -102,6 +102,9 @@ size_t api_whole_bytes_max(const api_cfg_t *cfg);
 api_t *api_new(const api_cfg_t *cfg, const api_sink_t *sink, metrics_t *metrics);
 /* Where native clients connect, once it is listened on; 0 = nowhere. Before the first call. */
 void api_set_native_port(api_t *self, uint32_t port);
+/* While this is set, a stopping core still serves short calls, for a bounded time. Set it before STOP, and clear it
+ * when the clients have left. */
+void api_set_has_clients(api_t *self, bool has_clients);
 /* The actor's core functions over api_t. */
 extern const core_ops_t api_ops;
 

@@ -154,10 +154,10 @@ typedef enum {
       AUTH, api_on_auth_change) \
     X(HEALTH_CHECK, "grpc.health.v1.Health", "Check", RPC_UNARY, NEEDS_NOTHING, decode_health, \
       STATUS, api_on_health_check, .while_joining = true, .in_repair = true, .in_conflict = true, \
-      .is_public = true) \
+      .is_public = true, .checks_health = true) \
     X(HEALTH_LIST, "grpc.health.v1.Health", "List", RPC_UNARY, NEEDS_NOTHING, decode_empty, \
       STATUS, api_on_health_list, .while_joining = true, .in_repair = true, .in_conflict = true, \
-      .is_public = true) \
+      .is_public = true, .checks_health = true) \
     X(HEALTH_WATCH, "grpc.health.v1.Health", "Watch", RPC_SERVER_STREAM, NEEDS_NOTHING, decode_health, \
       STATUS, api_on_health_watch, .is_endless = true, .while_joining = true, .in_repair = true, .in_conflict = true, \
       .is_public = true) \
@@ -180,7 +180,7 @@ typedef enum {
     X(NATIVE_TOP, "quoral.Native", "Top", RPC_UNARY, NEEDS_ROOT, decode_top, \
       MAINTENANCE, api_on_native_top, .for_learners = true) \
     X(NATIVE_ENDPOINTS, "quoral.Native", "Endpoints", RPC_SERVER_STREAM, NEEDS_USER, decode_empty, \
-      ENDPOINTS, api_on_endpoints, .is_endless = true, .works_leaderless = true) \
+      ENDPOINTS, api_on_endpoints, .lists_endpoints = true, .is_endless = true, .works_leaderless = true) \
     X(NATIVE_VOTERS, "quoral.Native", "Voters", RPC_UNARY, NEEDS_ROOT, decode_number, \
       CLUSTER, api_on_native_voters, .read = api_voters_read, .applied = api_change_applied, \
       .in_doubt = api_change_in_doubt) \

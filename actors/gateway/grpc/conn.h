@@ -44,6 +44,8 @@ typedef struct {
     size_t (*trim)(conn_t *self);
     /* No new calls; ends when those in progress have ended (GOAWAY). */
     void (*drain)(conn_t *self);
+    /* Like drain, for a member that stops. Without a call in progress, it ends CONN_QUIET_US after its last use. */
+    void (*stop)(conn_t *self, uint64_t now_us);
     /* Cancels its calls with api. Nulls the pointer. */
     void (*destroy)(conn_t **self_p);
 } conn_ops_t;
@@ -69,6 +71,9 @@ struct conn {
     /* Why a limit or a protocol error ends the connection, for the log. NULL = nothing has. */
     const char *close_reason;
 };
+
+/* A client that has just been served is likely to have its next request on the way. */
+enum { CONN_QUIET_US = 50000 };
 
 #define CONN_REASON_NOT_READING "the client has stopped reading"
 

@@ -381,6 +381,19 @@ static void h2_drain(conn_t *self)
     conn->aborted = conn->aborted || rc != 0;
 }
 
+/* Some libraries do not read an idle connection, so they would not answer the ping. The final GOAWAY tells them which
+ * calls they can repeat. */
+static void h2_stop(conn_t *self, uint64_t now_us)
+{
+    h2_conn_t *conn = (h2_conn_t *)self;
+    uint64_t used_us = conn->now_us;
+    conn->now_us = now_us;
+    h2_drain(self);
+    if (conn->open_streams == 0) {
+        conn->drain_us = earlier(conn->drain_us, used_us + CONN_QUIET_US);
+    }
+}
+
 static void end_late_request(h2_conn_t *conn, h2_stream_t *stream)
 {
     if (h2_upload_extend(conn, stream)) {
@@ -441,5 +454,6 @@ static const conn_ops_t h2_ops = {
     .timeout = h2_timeout,
     .trim = h2_trim,
     .drain = h2_drain,
+    .stop = h2_stop,
     .destroy = h2_destroy,
 };

@@ -26,7 +26,8 @@ static void ask_for_body(http1_conn_t *self)
 static bool can_go_on(const http1_conn_t *self)
 {
     bool is_long = self->body.kind == BODY_LENGTH && self->body.left > LIMIT_HTTP_IGNORED_BYTES;
-    return self->keep_alive && !self->draining && !self->awaits_continue && !is_long;
+    return self->keep_alive && !self->draining && !self->is_stopping && !self->awaits_continue &&
+           !is_long;
 }
 
 void http1_write_fields(buf_t *out, const http_fields_t *fields)
@@ -164,6 +165,9 @@ static void advance(http1_conn_t *self)
             (self->closing || self->body.kind != BODY_NONE ||
              byte_queue_len(&self->out) > LIMIT_HTTP_UNSENT_BYTES || !http1_take_request(self))) {
             break;
+        }
+        if (self->is_stopping && !self->exchange.is_draining) {
+            exchange_drain(&self->exchange);
         }
         go_on(self); /* the head alone: what a route answers must not depend on what came with it */
         if (!self->exchange.ended) {
@@ -307,8 +311,9 @@ static uint64_t client_deadline(const http1_conn_t *self)
     if (self->busy) {
         return DEADLINE_NONE;
     }
+    uint64_t idle_us = self->is_stopping ? CONN_QUIET_US : LIMIT_HTTP1_IDLE_US;
     return self->head_since_us ? self->head_since_us + LIMIT_HTTP1_HEAD_US
-                               : self->idle_since_us + LIMIT_HTTP1_IDLE_US;
+                               : self->idle_since_us + idle_us;
 }
 
 static uint64_t http1_deadline(const conn_t *conn)
@@ -354,6 +359,17 @@ static void http1_drain(conn_t *conn)
     }
 }
 
+/* HTTP/1.1 can send a client away only with a response, which then has "Connection: close". */
+static void http1_stop(conn_t *conn, uint64_t now_us)
+{
+    http1_conn_t *self = self_of(conn);
+    self->now_us = now_us;
+    self->is_stopping = true;
+    if (self->busy || self->closing) {
+        http1_drain(conn);
+    }
+}
+
 static void http1_destroy(conn_t **self_p)
 {
     http1_conn_t *self = (http1_conn_t *)*self_p;
@@ -383,6 +399,7 @@ static const conn_ops_t http1_ops = {
     .timeout = http1_timeout,
     .trim = http1_trim,
     .drain = http1_drain,
+    .stop = http1_stop,
     .destroy = http1_destroy,
 };
 

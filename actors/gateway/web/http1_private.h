@@ -54,9 +54,10 @@ typedef struct {
 
     bool has_called; /* a route, and that maybe the request core */
     bool input_ended;
-    bool closing;    /* no further request is taken */
-    bool is_sending; /* then: what is thrown away, so that the client reads its answer */
-    bool draining;   /* closes after the request in progress */
+    bool closing;     /* no further request is taken */
+    bool is_sending;  /* then: what is thrown away, so that the client reads its answer */
+    bool is_stopping; /* the next request is the last */
+    bool draining;    /* closes after the request in progress */
 } http1_conn_t;
 
 /* ---- http1_request.c ---- */

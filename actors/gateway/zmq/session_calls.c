@@ -478,6 +478,12 @@ static void begin_call(sessions_t *self, session_t *session, const native_messag
         fail_unknown(self, session, header->call, message->method);
         return;
     }
+    session->used_us = self->now_us;
+    if (session_is_overstaying(self, session)) {
+        fail(self, session, header->call, api_error_code(API_NO_LEADER),
+             api_error_text(API_NO_LEADER));
+        return;
+    }
     if (has_too_many_calls(self, session)) {
         fail(self, session, header->call, GRPC_RESOURCE_EXHAUSTED,
              "quoral: too many calls are open");

@@ -17,6 +17,7 @@ enum {
     HEARTBEAT_MIN_US = 100 * 1000,
     HEARTBEAT_MAX_US = 60 * 1000 * 1000,
     TICK_MIN_US = 20 * 1000,
+    STOP_POLL_US = 2000, /* the transport does not report when it has written everything */
     LATE_US = 500 * 1000,
     READS_AT_FIRST = 4 /* ranges at a time, before it is known what they answer */
 };
@@ -238,8 +239,11 @@ static void refuse_stray(sessions_t *self, slice_t route, uint64_t call, native_
     }
 }
 
-static void welcome(sessions_t *self, session_t *session)
+void session_welcome(sessions_t *self, session_t *session)
 {
+    if (self->is_stopping && !session->greeted) {
+        return; /* the connection is about to be closed, and the client tries another member */
+    }
     buf_t body = {0};
     slice_t urls = bytes_slice(self->welcome_urls);
     const api_status_t status = api_status(self->api);
@@ -248,6 +252,7 @@ static void welcome(sessions_t *self, session_t *session)
     buf_field_u64(&body, PB_NATIVE_WELCOME_HISTORY_ID, api_history_id(self->api));
     buf_field_u64(&body, PB_NATIVE_WELCOME_IS_UNAVAILABLE,
                   !status.is_current || status.conflict || status.is_contested);
+    buf_field_u64(&body, PB_NATIVE_WELCOME_IS_STOPPING, self->is_stopping);
     buf_field_u64(&body, PB_NATIVE_WELCOME_MEMBER_ID, self->cfg.member_id);
     buf_field_bytes(&body, PB_NATIVE_WELCOME_VERSION, slice_str(QUORAL_VERSION));
     buf_field_u64(&body, PB_NATIVE_WELCOME_HEARTBEAT_MS, session->heartbeat_us / 1000);
@@ -408,6 +413,8 @@ static void on_hello(sessions_t *self, session_t *session, slice_t route,
     session->hello = message->header.call;
     session->awaits_history = awaits_history;
     session->retries = wire_get_u64(message->body, PB_NATIVE_HELLO_RETRIES) != 0;
+    session->leaves_on_stop = wire_get_u64(message->body, PB_NATIVE_HELLO_LEAVES_ON_STOP) != 0;
+    session->used_us = self->now_us;
     session->client_version = version.len ? bytes_new(version.data, version.len) : NULL;
     session->read_octets = self->cfg.window_octets / READS_AT_FIRST;
     session->heartbeat_us = heartbeat_of(self, message->header.argument);
@@ -415,7 +422,7 @@ static void on_hello(sessions_t *self, session_t *session, slice_t route,
     session->asked_us = self->now_us;
     tick_by(self, self->now_us + session->heartbeat_us);
     if (self->is_ready) {
-        welcome(self, session);
+        session_welcome(self, session);
     }
 }
 
@@ -505,7 +512,7 @@ static bool look_at(sessions_t *self, session_t *session)
         return false;
     }
     if (session->greeted && session->awaits_history && api_history_id(self->api)) {
-        welcome(self, session);
+        session_welcome(self, session);
     }
     uint64_t asked_us =
         session->heard_us > session->asked_us ? session->heard_us : session->asked_us;
@@ -552,6 +559,7 @@ void sessions_tick(sessions_t *self, uint64_t now_us)
             }
         }
     }
+    session_close_overstaying(self);
     update_metrics(self);
 }
 
@@ -559,6 +567,9 @@ uint64_t sessions_deadline(const sessions_t *self)
 {
     uint64_t retry_us =
         self->uploads.count ? self->now_us + MEMORY_RETRY_US : session_joins_deadline(self);
+    if (self->is_stopping && self->count > 0) {
+        retry_us = earlier(retry_us, self->now_us + STOP_POLL_US);
+    }
     return self->touched ? 0 : earlier(self->next_tick_us, retry_us);
 }
 
@@ -569,7 +580,7 @@ void sessions_set_ready(sessions_t *self, bool is_ready, uint64_t now_us)
     for (size_t i = 0; is_ready && i < self->count; i++) {
         session_t *session = self->list[i];
         if (!session->greeted) {
-            welcome(self, session);
+            session_welcome(self, session);
         }
         session_release(self, session);
     }

@@ -88,8 +88,11 @@ struct session {
     uint64_t route_hash;
     size_t index; /* in sessions->list */
     uint64_t hello;
-    bool greeted;        /* WELCOME is on its way */
-    bool awaits_history; /* it wants another WELCOME once the cluster has a history ID */
+    bool greeted;         /* WELCOME is on its way */
+    bool awaits_history;  /* it wants another WELCOME once the cluster has a history ID */
+    bool leaves_on_stop;  /* it wants another WELCOME when the member stops */
+    uint64_t used_us;     /* the time of its latest HELLO or CALL */
+    uint64_t leave_by_us; /* set when the member stops; 0 = at once */
     uint64_t heartbeat_us, heard_us, asked_us;
     bytes_t *client_version; /* or NULL */
     bytes_t *user;           /* of its certificate, or NULL */
@@ -167,7 +170,7 @@ struct sessions {
     sessions_log_t log;
     sessions_transport_t transport;
     api_t *api;
-    bool is_ready;
+    bool is_ready, is_stopping;
     bool touched; /* the request core was given something since the last tick */
     uint64_t now_us;
     table_t by_route;
@@ -204,6 +207,7 @@ void session_clear_dirty(sessions_t *self, session_t *session);
 void session_mark_dirty(sessions_t *self, session_t *session);
 void session_control(sessions_t *self, session_t *session, const native_header_t *header,
                      bytes_t *body);
+void session_welcome(sessions_t *self, session_t *session);
 /* Answers a message that is not understood, and counts it. */
 void session_refuse(sessions_t *self, session_t *session, uint64_t call, native_error_t error);
 
@@ -256,6 +260,12 @@ bool session_replies_take(session_replies_t *self, bool accepts_parts, session_p
 void session_replies_drop(session_replies_t *self, uint64_t id);
 /* If the result of call `id` is being sent in parts, replaces the remainder with DONE CANCELLED. */
 void session_replies_cancel(session_replies_t *self, uint64_t id);
+
+/* ---- session_stop.c ---- */
+/* Returns true if the member is stopping, and the client's time to leave is over. */
+bool session_is_overstaying(const sessions_t *self, const session_t *session);
+/* Closes those of these sessions that have received all their responses. */
+void session_close_overstaying(sessions_t *self);
 
 /* ---- session_window.c ---- */
 /* Bytes that count against the session's window: unacknowledged and unsent responses. The largest response that is

@@ -416,7 +416,10 @@ static void look_at(zmq_gateway_t *self, const msg_t *msg)
     case MSG_RESTORED: self->has_position = self->is_subscribed; break;
     case MSG_ROLE:
     case MSG_BEHIND: publisher_leader(self->publisher, api_status(self->api).is_current); break;
-    case MSG_STOP: self->is_stopping = true; break;
+    case MSG_STOP:
+        self->is_stopping = true;
+        sessions_stop(self->sessions, self->now_us);
+        break;
     default: break;
     }
 }
@@ -429,6 +432,7 @@ static void step(void *state, const step_in_t *in, outbox_t *out)
     if (!in->msg) {
         follow_budget(self);
         sessions_tick(self->sessions, in->now_us);
+        api_set_has_clients(self->api, sessions_present(self->sessions));
         run_publisher(self);
         feeds_begin_turn(self->feeds, feeds_mode(self), in->now_us);
         api_ops.step(self->api, in, out);

@@ -37,7 +37,7 @@ struct zmq_gateway_shell {
     uint64_t now_us;             /* of the latest input */
     const zmtp_client_t *sender; /* of the request that the core looks at */
     char address[CLIENT_ADDRESS_BYTES];
-    bool has_had_clients;
+    bool has_had_clients, is_stopping;
     struct {
         bool is_readable;
         void (*callback)(void *context);
@@ -412,6 +412,11 @@ void zmq_gateway_shell_loop(runtime_t *runtime, void *shell)
     }
     bool has_more = true; /* do not sleep */
     while (!runtime_ended(runtime)) {
+        if (!self->is_stopping && runtime_stopping(runtime)) {
+            self->is_stopping = has_more = true; /* the core has output for its clients */
+            zmq_gateway_shell_close_requests(self);
+            zmq_gateway_shell_close_events(self);
+        }
         bool is_pending = has_more || runtime_pending(runtime);
         uint64_t polled_us = receive(self, runtime, is_pending ? 0 : sleep_ms(self, runtime));
         runtime_turn(runtime, polled_us);

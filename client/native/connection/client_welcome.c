@@ -8,9 +8,9 @@ enum { MS_MAX = 3600000 };
 
 slice_t client_hello_body(void)
 {
-    static const uint8_t body[] = {PB_NATIVE_HELLO_ACCEPTS_PARTS << 3,  true,
-                                   PB_NATIVE_HELLO_AWAITS_HISTORY << 3, true,
-                                   PB_NATIVE_HELLO_RETRIES << 3,        true};
+    static const uint8_t body[] = {
+        PB_NATIVE_HELLO_ACCEPTS_PARTS << 3, true, PB_NATIVE_HELLO_AWAITS_HISTORY << 3, true,
+        PB_NATIVE_HELLO_RETRIES << 3,       true, PB_NATIVE_HELLO_LEAVES_ON_STOP << 3, true};
     return slice(body, sizeof body);
 }
 
@@ -32,6 +32,7 @@ static void take_number(client_welcome_t *out, const wire_field_t *field)
     case PB_NATIVE_WELCOME_PUBLISHER_ID: out->member.publisher_id = field->value; break;
     case PB_NATIVE_WELCOME_HISTORY_ID: out->member.history_id = field->value; break;
     case PB_NATIVE_WELCOME_IS_UNAVAILABLE: out->is_unavailable = field->value != 0; break;
+    case PB_NATIVE_WELCOME_IS_STOPPING: out->is_stopping = field->value != 0; break;
     case PB_NATIVE_WELCOME_ACCEPTS_PARTS: out->accepts_parts = field->value != 0; break;
     case PB_NATIVE_WELCOME_LISTS_ENDPOINTS: out->member.lists_endpoints = field->value != 0; break;
     default: break;

@@ -9,7 +9,7 @@ typedef struct {
     uint64_t window;
     size_t calls_max;
     bool accepts_parts;
-    bool is_unavailable;
+    bool is_unavailable, is_stopping;
 } client_welcome_t;
 
 slice_t client_hello_body(void);

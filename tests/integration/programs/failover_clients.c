@@ -1,7 +1,9 @@
 /* A writer, a watch cache, a watch and a registered worker. Each has its own client with default options, so that none
  * fails over thanks to another. tests/integration/partial/clients.py describes the output.
  *
- *   failover_clients FIRST NAME TTL     all clients start on the endpoint FIRST */
+ *   failover_clients FIRST NAME TTL     all clients start on the endpoint FIRST
+ *
+ * PUT_INTERVAL_US in the environment replaces the writer's default pause. */
 #include <inttypes.h>
 #include <pthread.h>
 #include <quoral.h>
@@ -62,13 +64,14 @@ static quoral_client_t *connect_to_first(atomic_int *placement)
 
 static void *write_forever(void *client)
 {
+    const char *interval_us = getenv("PUT_INTERVAL_US");
     for (;;) {
         double began = monotonic();
         quoral_result_t *result = quoral_put(client, quoral_str("/app/c"), quoral_str(""), NULL);
         report("put", began, quoral_result_is_ok(result) ? quoral_result_revision(result) : 0,
                quoral_result_text(result));
         quoral_result_destroy(&result);
-        usleep(INTERVAL_US);
+        usleep(interval_us ? (useconds_t)strtoul(interval_us, NULL, 10) : INTERVAL_US);
     }
     return NULL;
 }

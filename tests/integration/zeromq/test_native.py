@@ -5,6 +5,7 @@ import signal
 import struct
 import time
 
+import native_pb2
 import pytest
 import zmq
 from etcd import election_pb2, lock_pb2
@@ -422,6 +423,14 @@ def test_flow_control_window(native):
 
 
 @pytest.mark.asan
+@pytest.mark.ci_only("secured")
+def test_a_stopping_member_notifies_a_client_that_asks_for_it(native):
+    client = native.client()
+    assert not client.hello(body=native_pb2.Hello(leaves_on_stop=True).SerializeToString()).is_stopping
+    assert native.server.terminate()[0] == 0  # although the client does not leave
+    assert native_pb2.Welcome.FromString(client.receive(PATIENCE_S).body).is_stopping
+
+
 @pytest.mark.tsan(tcp=True)
 @pytest.mark.ci_only("secured")
 def test_sessions_end_with_the_server(native):

@@ -6,10 +6,7 @@
 #include "actors/gateway/api/core/core_private.h"
 #include "base/xalloc.h"
 
-enum {
-    STOP_GRACE_US = 500 * 1000, /* what calls in progress get when the node stops */
-    LEADERLESS_TIMEOUTS = 3     /* election timeouts without a leader that streams outlive */
-};
+enum { LEADERLESS_TIMEOUTS = 3 }; /* election timeouts without a leader that streams outlive */
 
 /* Runs an api_hook_t of every service that has it. */
 #define RUN_HOOKS(self, hook)                                                                      \
@@ -47,7 +44,6 @@ api_t *api_core_new(const api_cfg_t *cfg, const api_sink_t *sink, metrics_t *met
     self->sink = *sink;
     self->metrics = metrics;
     header_init(&self->header, cfg->cluster_id, cfg->member_id);
-    self->core->stop_due_us = DEADLINE_NONE;
     self->core->election_timeout_us = election_timeout(cfg);
     self->core->leaderless_due_us = DEADLINE_NONE;
     self->revision = 1;
@@ -118,13 +114,13 @@ static void pass_to_service(api_t *self, msg_t *msg)
     assert(!"a message this actor has no edge for");
 }
 
-/* Ends the calls that would never end by themselves and have one of these flags; 0 = all of them. */
+/* Ends the calls that would never end by themselves and have one of these flags. */
 static void end_streams(api_t *self, unsigned flags, api_error_t error)
 {
     size_t at = 0;
     call_t *call = NULL;
     while ((call = id_map_next(&self->core->calls, &at))) {
-        if (call->ops->is_endless && (flags == 0 || (call->flags & flags))) {
+        if (call->ops->is_endless && (call->flags & flags)) {
             api_fail(self, call, error);
             id_map_again(&at);
         }
@@ -248,19 +244,11 @@ static void on_applied(api_t *self, const msg_applied_t *applied)
     api_notify(self, API_EVENT_APPLIED);
 }
 
-/* Streams end at once; requests that are in progress get the time they most likely need. */
-static void on_stop(api_t *self)
-{
-    self->is_stopping = true;
-    self->core->stop_due_us = self->now_us + STOP_GRACE_US;
-    end_streams(self, 0, API_STOPPED);
-}
-
 static void on_message(api_t *self, msg_t *msg)
 {
     switch (msg->kind) {
     case MSG_CREDIT: break; /* booked by the runner; the end of the turn sends what has waited */
-    case MSG_STOP: on_stop(self); break;
+    case MSG_STOP: api_on_stop(self); break;
     case MSG_ROLE: on_role(self, &msg->u.role); break;
     case MSG_BEHIND: api_on_behind(self, msg->u.behind); break;
     case MSG_RESTORED: on_restored(self, &msg->u.restored); break;
@@ -282,25 +270,6 @@ static void on_message(api_t *self, msg_t *msg)
         api_notify(self, API_EVENT_PEERS_LEVEL);
         break;
     default: pass_to_service(self, msg); break;
-    }
-}
-
-static void end_of_stop(api_t *self)
-{
-    if (!self->is_stopping || self->core->stopped) {
-        return;
-    }
-    if (self->now_us >= self->core->stop_due_us) {
-        size_t at = 0;
-        call_t *call = NULL;
-        while ((call = id_map_next(&self->core->calls, &at))) {
-            api_give_up(self, call, API_STOPPED);
-            id_map_again(&at);
-        }
-    }
-    if (self->core->call_count == 0) {
-        self->core->stopped = true;
-        outbox_stopped(self->out);
     }
 }
 
@@ -394,7 +363,7 @@ static void end_of_turn(api_t *self)
     if (self->cfg.siblings) {
         api_siblings_end_turn(self);
     }
-    end_of_stop(self);
+    api_advance_stop(self);
 }
 
 static void step(void *state, const step_in_t *in, outbox_t *out)
@@ -431,7 +400,7 @@ static uint64_t deadline(const void *state)
             due_us = earlier(due_us, service->deadline(self, self->core->service_states[id]));
         }
     }
-    return self->core->stopped ? due_us : earlier(due_us, self->core->stop_due_us);
+    return earlier(due_us, api_stop_deadline(self));
 }
 
 static void destroy_calls(api_t *self)

@@ -146,8 +146,9 @@ static call_t *new_call(api_t *self)
 static api_error_t check_begin(const api_t *self, const api_call_t *info)
 {
     const api_method_t *method = &self->core->methods[info->method];
-    if (self->is_stopping) {
-        return api_error_for_client(method, info->flags, API_STOPPED);
+    api_error_t refusal = api_stop_refusal(self, info);
+    if (refusal) {
+        return refusal;
     }
     if (!info->local && is_refused_as_learner(self, method)) {
         return API_NOT_SUPPORTED_FOR_LEARNER;

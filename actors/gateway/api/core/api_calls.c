@@ -122,7 +122,9 @@ void api_finish(api_t *self, call_t *call, grpc_code_t code, const char *text)
     api_send_status(self, id, local, code, text);
 }
 
-api_error_t api_error_for_client(const api_method_t *method, unsigned flags, api_error_t error)
+/* Returns the error to report for a call. clientv3 logs in before it reopens a watch, and abandons the watch if that
+ * login fails with one of etcd's errors. Repeating a login is harmless, so a failover gives it one that is retried. */
+static api_error_t error_for_client(const api_method_t *method, unsigned flags, api_error_t error)
 {
     bool is_failover =
         error == API_STOPPED || error == API_LEADER_CHANGED || error == API_TIMEOUT_LEADER_FAIL;
@@ -133,7 +135,7 @@ api_error_t api_error_for_client(const api_method_t *method, unsigned flags, api
 void api_fail(api_t *self, call_t *call, api_error_t error)
 {
     assert(error != API_NONE);
-    error = api_error_for_client(call->ops, call->flags, error);
+    error = error_for_client(call->ops, call->flags, error);
     api_finish(self, call, api_error_code(error), api_error_text(error));
 }
 

@@ -125,13 +125,20 @@ typedef struct {
     size_t count, capacity;
 } delayed_refusals_t;
 
+typedef struct {
+    bool has_clients; /* see api_set_has_clients */
+    uint64_t since_us;
+    uint64_t streams_due_us; /* when keepalives and lock waits stop counting as short calls */
+    bool is_closed;          /* no further call begins */
+    bool is_confirmed;
+} stop_state_t;
+
 struct api_core {
     const api_method_t *methods;
     const api_service_t *const *services;
     void *service_states[API_SERVICE_COUNT];
     rpc_metrics_t rpc;
-    uint64_t stop_due_us; /* DEADLINE_NONE = not stopping */
-    bool stopped;
+    stop_state_t stop;
 
     /* Calls. */
     id_map_t calls; /* by the framing's id */
@@ -313,6 +320,14 @@ void api_expire_space(api_t *self);
 /* Stores the applied feature level and alarms. */
 void api_note_alarms(api_t *self, uint64_t level, alarm_types_t alarms);
 
+/* ---- api_stop.c ---- */
+void api_on_stop(api_t *self);
+/* Returns API_NONE, or the error for a call that may not begin because the member is stopping. */
+api_error_t api_stop_refusal(const api_t *self, const api_call_t *info);
+/* Runs at the end of a turn. */
+void api_advance_stop(api_t *self);
+uint64_t api_stop_deadline(const api_t *self);
+
 /* ---- api_behind.c ---- */
 void api_on_behind(api_t *self, behind_t behind);
 /* Returns true if the call needs a leader that does not answer, and another member should serve it. */
@@ -387,7 +402,3 @@ void api_run_reads(api_t *self);
 /* ---- api_timeout.c ---- */
 /* Ends the calls whose deadline has passed. */
 void api_expire_calls(api_t *self);
-
-/* Returns the error to report for a call. clientv3 logs in before it reopens a watch, and abandons the watch if that
- * login fails with one of etcd's errors. Repeating a login is harmless, so a failover gives it one that is retried. */
-api_error_t api_error_for_client(const api_method_t *method, unsigned flags, api_error_t error);

@@ -265,7 +265,7 @@ void api_composite_destroy(api_t *self, call_t *call)
 {
     composite_t *composite = call->state;
     if (composite) {
-        composite->is_failing_over = api_has_lost_leader(self, call);
+        composite->is_failing_over = self->is_stopping || api_has_lost_leader(self, call);
         composite->call = NULL;
         composite_wake(composite);
     }

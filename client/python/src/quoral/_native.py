@@ -14,7 +14,8 @@ FLAG_END, FLAG_REQUIRE_LEADER = 1, 2
 HELLO_FIRST, BAD_OCTETS, BAD_CALL = 9, 10, 7  # codes of ERROR messages
 PART_BYTES = 65536  # larger bodies are split, if both sides accept PART messages
 HELLO_BODY = (_wire.number(_pb.NATIVE_HELLO_ACCEPTS_PARTS, True) + _wire.number(_pb.NATIVE_HELLO_AWAITS_HISTORY, True)
-              + _wire.number(_pb.NATIVE_HELLO_RETRIES, True))
+              + _wire.number(_pb.NATIVE_HELLO_RETRIES, True)
+              + _wire.number(_pb.NATIVE_HELLO_LEAVES_ON_STOP, True))
 PROGRESS_BODY = _wire.delimited(_pb.WATCH_REQUEST_PROGRESS_REQUEST, b"")
 
 HEADER = struct.Struct(">2sBBB3sQIQ")
@@ -226,6 +227,7 @@ class Member(NamedTuple):
     publisher_id: int = 0
     history_id: int = 0  # 0 if unknown
     is_unavailable: bool = False  # when the session began
+    is_stopping: bool = False
 
     def may_have_sent(self, progress: Progress) -> bool:
         """Most notifications have no publisher ID. The cluster ID is 0 once after a store is replaced."""
@@ -248,7 +250,8 @@ def read_welcome(body: bytes) -> Optional[Member]:
                   calls_max, window, progress or heartbeat, urls[0] if urls else "", port if port <= 0xFFFF else 0,
                   bool(read.number(_pb.NATIVE_WELCOME_ACCEPTS_PARTS)),
                   bool(read.number(_pb.NATIVE_WELCOME_LISTS_ENDPOINTS)), read.number(_pb.NATIVE_WELCOME_PUBLISHER_ID),
-                  read.number(_pb.NATIVE_WELCOME_HISTORY_ID), bool(read.number(_pb.NATIVE_WELCOME_IS_UNAVAILABLE)))
+                  read.number(_pb.NATIVE_WELCOME_HISTORY_ID), bool(read.number(_pb.NATIVE_WELCOME_IS_UNAVAILABLE)),
+                  bool(read.number(_pb.NATIVE_WELCOME_IS_STOPPING)))
 
 
 def publish_url(member: Member, endpoint: str) -> str:

@@ -51,7 +51,7 @@ def write_forever(client):
             report("put", began, client.put("/app/python", "").revision)
         except quoral.Error as error:
             report("put", began, 0, error.text)
-        time.sleep(INTERVAL_S)
+        time.sleep(float(os.environ.get("PUT_INTERVAL_US", INTERVAL_S * 1e6)) / 1e6)
 
 
 def sample_forever(cache):

@@ -482,9 +482,10 @@ TEST(stopping_ends_streams_and_gives_requests_time)
     api_rig_turn(rig);
     api_rig_expect_error(rig, stream, API_STOPPED);
     api_rig_expect_error(rig, checker, API_STOPPED);
-    api_rig_expect_error(rig, begin(rig, METHOD_RANGE, 0), API_STOPPED);
+    api_rig_expect_error(rig, begin(rig, METHOD_RANGE, 0), API_RETRY_ELSEWHERE);
+    api_rig_expect_error(rig, begin(rig, METHOD_PUT, CALL_FAILS_OVER), API_NO_LEADER);
     assert_false(outbox_is_stopped(rig->core.outbox));
-    rig->core.now_us += 499999;
+    rig->core.now_us += 1999999;
     result(rig, req_id);
     api_rig_turn(rig);
     api_rig_free_message(
@@ -494,5 +495,46 @@ TEST(stopping_ends_streams_and_gives_requests_time)
     rig->core.now_us += 1;
     api_rig_turn(rig);
     api_rig_expect_error(rig, slow, API_STOPPED);
+    assert_true(outbox_is_stopped(rig->core.outbox));
+}
+
+TEST(a_stopping_member_serves_short_calls_until_its_clients_have_left)
+{
+    api_rig_t *rig = *state;
+    api_set_has_clients(rig->api, true);
+    stop(rig);
+    api_rig_turn(rig);
+    api_rig_expect_error(rig, begin(rig, METHOD_WATCH, 0), API_RETRY_ELSEWHERE);
+    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
+    put.key = rig_text("a");
+    uint64_t call = api_rig_unary(rig, METHOD_PUT, &put);
+    msg_t *msg = core_test_expect(&rig->core, ACTOR_REPLICATOR, MSG_PROPOSE);
+    result(rig, msg->u.propose.items[0].req_id);
+    msg_free(&msg);
+    api_rig_turn(rig);
+    api_rig_free_message(api_rig_expect_answer(rig, call, &etcdserverpb__put_response__descriptor));
+    assert_false(outbox_is_stopped(rig->core.outbox));
+    api_set_has_clients(rig->api, false);
+    assert_int_equal(api_ops.deadline(rig->api), rig->core.now_us);
+    api_rig_turn(rig);
+    assert_true(outbox_is_stopped(rig->core.outbox));
+}
+
+TEST(clients_that_stay_delay_a_stop_for_a_bounded_time)
+{
+    api_rig_t *rig = *state;
+    api_set_has_clients(rig->api, true);
+    uint64_t old = begin(rig, METHOD_LEASE_KEEP_ALIVE, 0);
+    rig->core.now_us += 500000;
+    uint64_t young = begin(rig, METHOD_LEASE_KEEP_ALIVE, 0);
+    stop(rig);
+    api_rig_turn(rig);
+    api_rig_expect_error(rig, old, API_STOPPED);
+    api_rig_expect_open(rig, young);
+    rig->core.now_us += 500000;
+    api_rig_turn(rig);
+    api_rig_expect_error(rig, young, API_STOPPED);
+    rig->core.now_us += 1500000;
+    api_rig_turn(rig);
     assert_true(outbox_is_stopped(rig->core.outbox));
 }

@@ -694,3 +694,13 @@ TEST(test_drain_closes_an_idle_one)
     rig->conn->ops->drain(rig->conn);
     assert_true(rig->conn->ops->finished(rig->conn));
 }
+
+TEST(a_stopping_connection_answers_one_more_request)
+{
+    rig_t *rig = *state;
+    rig->conn->ops->stop(rig->conn, 0);
+    assert_false(rig->conn->ops->finished(rig->conn));
+    (void)get(rig, "/version");
+    assert_non_null(strstr(rig->text, "Connection: close\r\n"));
+    assert_true(rig->conn->ops->finished(rig->conn));
+}

@@ -137,7 +137,7 @@ TEST(a_member_that_stops_gives_the_advice)
     take_proposal(rig);
     msg_t *msg = msg_new(MSG_STOP);
     core_test_send(&rig->core, ACTOR_NONE, &msg);
-    rig->core.now_us += SECOND_US;
+    rig->core.now_us += 2 * SECOND_US;
     api_rig_turn(rig);
     expect_advice(rig, call, "etcdserver: server stopped", "member remove ");
     actor_id_t to = ACTOR_NONE;

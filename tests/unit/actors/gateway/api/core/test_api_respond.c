@@ -634,7 +634,7 @@ TEST(a_shutdown_does_not_invite_a_retry_of_an_applied_write)
     uint64_t write = write_deferred(rig, 1);
     msg_t *stop = msg_new(MSG_STOP);
     core_test_send(&rig->core, ACTOR_NONE, &stop);
-    rig->core.now_us += SECOND_US;
+    rig->core.now_us += 2 * SECOND_US;
     api_rig_turn(rig);
     api_rig_expect_error(rig, read, API_STOPPED);
     expect_failure(rig, write, GRPC_UNKNOWN, "the write was applied");

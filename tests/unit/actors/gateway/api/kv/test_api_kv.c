@@ -314,7 +314,7 @@ TEST(a_shutdown_invites_a_retry_of_a_login_but_not_of_a_write)
     msg_t *stop = msg_new(MSG_STOP);
     core_test_send(&rig->core, ACTOR_NONE, &stop);
     api_rig_expect_error(rig, api_rig_begin(rig, METHOD_AUTHENTICATE), API_RETRY_ELSEWHERE);
-    rig->core.now_us += 1000000;
+    rig->core.now_us += 2000000;
     api_rig_turn(rig);
     api_rig_expect_error(rig, login, API_RETRY_ELSEWHERE);
     api_rig_expect_error(rig, write, API_STOPPED);
