@@ -181,6 +181,13 @@ class FeedTest(unittest.TestCase):
             self.assertEqual((rig.session.history_changes, rig.cache.counts.resets, rig.sessions),
                              (changes, 1 + changes, sessions + changes))
 
+    def test_a_stopping_member_is_left_even_if_it_is_the_only_one(self):
+        rig = Rig()
+        frames = [_native.header(_native.WELCOME, rig.session.hello), rig.welcome() + _wire.number(16, True)]
+        rig.session.message(rig.session.link.number, frames, rig.now)
+        rig.run(1)
+        self.assertEqual((rig.sessions, rig.cache.counts.resets), (2, 1))
+
     def test_an_unavailable_member_is_skipped_only_if_it_has_another_history(self):
         rig = Rig()
         rig.is_unavailable = True

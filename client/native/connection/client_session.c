@@ -177,7 +177,7 @@ static void welcome(client_session_t *self, slice_t body, uint64_t now_us)
     client_session_note_history(self, &read.member);
     self->phase = UP;
     self->ask_endpoints_us = 0;
-    self->is_learner = false;
+    self->is_learner = self->is_member_stopping = false;
     self->member = read.member;
     self->heartbeat_us = read.heartbeat_us;
     self->window = read.window;
@@ -194,12 +194,15 @@ static void welcome(client_session_t *self, slice_t body, uint64_t now_us)
     client_login_begin(&self->login, &self->calls);
 }
 
-/* A cluster gets its history ID just after its founding or its upgrade, which may be during a session. */
+/* A member repeats WELCOME when it stops, and when its cluster gets a history ID after its founding or upgrade. */
 static void welcome_again(client_session_t *self, slice_t body, uint64_t now_us)
 {
     client_welcome_t read;
     if (client_welcome_read(body, &read) == 0 && client_session_note_history(self, &read.member)) {
         lose(self, "the cluster was replaced", true, now_us);
+    } else if (read.is_stopping) {
+        self->is_member_stopping = true;
+        client_session_redial(self, now_us);
     }
 }
 
@@ -522,6 +525,10 @@ static void step_up(client_session_t *self, uint64_t now_us)
     client_session_step_resend(self, now_us);
     client_session_step_rotation(self, now_us);
     bool may_leave = self->calls.flight_writes == 0 || now_us >= self->failover_until_us;
+    if (self->is_member_stopping && may_leave) {
+        lose(self, "the member is stopping", false, now_us);
+        return;
+    }
     if (self->rotation == ROTATION_LEAVING && may_leave) {
         lose(self, ROTATION_REASON, true, now_us);
         return;

@@ -49,6 +49,7 @@ struct client_session {
     size_t calls_max;
     unsigned refusals; /* consecutive calls that the member could not serve */
     bool is_failing_over;
+    bool is_member_stopping; /* which is then the reason for the failover */
     uint64_t failover_until_us;
     uint64_t refusal_moves_us; /* from this time on, a single "no leader" starts a failover */
     uint64_t resend_us;    /* unless 0, all writes wait until then, behind one that was refused */

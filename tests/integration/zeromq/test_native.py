@@ -5,7 +5,6 @@ import signal
 import struct
 import time
 
-import native_pb2
 import pytest
 import zmq
 from etcd import election_pb2, lock_pb2
@@ -425,10 +424,11 @@ def test_flow_control_window(native):
 @pytest.mark.asan
 @pytest.mark.ci_only("secured")
 def test_a_stopping_member_notifies_a_client_that_asks_for_it(native):
-    client = native.client()
-    assert not client.hello(body=native_pb2.Hello(leaves_on_stop=True).SerializeToString()).is_stopping
+    client, messages = native.client(), support.load_native()
+    welcome = client.hello(body=messages.Hello(leaves_on_stop=True).SerializeToString())
+    assert not messages.Welcome.FromString(welcome).is_stopping
     assert native.server.terminate()[0] == 0  # although the client does not leave
-    assert native_pb2.Welcome.FromString(client.receive(PATIENCE_S).body).is_stopping
+    assert messages.Welcome.FromString(client.receive(PATIENCE_S).body).is_stopping
 
 
 @pytest.mark.tsan(tcp=True)

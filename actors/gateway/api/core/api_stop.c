@@ -70,7 +70,7 @@ static void end_remaining_calls(api_t *self)
     size_t at = 0;
     call_t *call = NULL;
     while ((call = id_map_next(&self->core->calls, &at))) {
-        bool had_no_effect = api_is_write_queued(self, call) ||
+        bool had_no_effect = !call->has_taken_request || api_is_write_queued(self, call) ||
                              (!call->was_proposed && api_waits_for_read_index(self, call));
         api_give_up(self, call,
                     had_no_effect ? repeatable_error(call->local, call->flags) : API_STOPPED);

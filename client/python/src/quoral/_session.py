@@ -228,10 +228,12 @@ class Session:
         self._log_in()
 
     def _welcome_again(self, body: bytes, now: float) -> None:
-        """A cluster gets its history ID just after its founding or its upgrade, which may be during a session."""
+        """A member repeats WELCOME when it stops, and when its cluster gets a history ID, as after an upgrade."""
         member = _native.read_welcome(body)
         if member and self._note_history(member):
             self._lose("the cluster was replaced", now, stay=True)
+        elif member and member.is_stopping:
+            self.member, self.moving_until = member, now + FAILOVER_TIMEOUT
 
     def _is_other_history(self, member: _native.Member) -> bool:
         """A history ID of 0 proves nothing: in a rolling upgrade, only some members report theirs."""
@@ -529,7 +531,9 @@ class Session:
         if now > self.received_at + SILENT_INTERVALS * interval:
             self._lose("the server has been silent for three heartbeats", now)
         elif self.moving_until is not None and (not self.calls.flight_writes or now >= self.moving_until):
-            if self.is_rotation_due:
+            if self.member.is_stopping:
+                self._lose("the member is stopping", now)
+            elif self.is_rotation_due:
                 self._lose(ROTATION_REASON, now, stay=True)
             else:
                 self._lose("it is a learner, which does not serve clients until it is promoted" if self.is_learner

@@ -306,7 +306,7 @@ TEST(the_timeout_starts_when_a_withheld_request_has_arrived)
     assert_int_equal(api_ops.deadline(rig->api), rig->core.now_us + 7000000);
 }
 
-TEST(a_shutdown_invites_a_retry_of_a_login_but_not_of_a_write)
+TEST(a_shutdown_invites_a_retry_of_calls_whose_requests_have_not_arrived)
 {
     api_rig_t *rig = *state;
     uint64_t login = api_rig_begin(rig, METHOD_AUTHENTICATE);
@@ -317,7 +317,7 @@ TEST(a_shutdown_invites_a_retry_of_a_login_but_not_of_a_write)
     rig->core.now_us += 2000000;
     api_rig_turn(rig);
     api_rig_expect_error(rig, login, API_RETRY_ELSEWHERE);
-    api_rig_expect_error(rig, write, API_STOPPED);
+    api_rig_expect_error(rig, write, API_RETRY_ELSEWHERE);
 }
 
 TEST(a_timeout_names_a_leader_lost_meanwhile)
