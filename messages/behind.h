@@ -12,6 +12,7 @@ typedef enum {
     BEHIND_UNANSWERED,
     BEHIND_LINK,
     BEHIND_DISK,
+    BEHIND_FULL, /* it has paused, because its disk is full */
     BEHIND_APPLIER
 } behind_cause_t;
 
@@ -24,6 +25,9 @@ typedef struct {
     bool is_unanswered; /* the leader does not answer it in time, whatever the cause */
     /* This is reported even without a cause, because it can be the reason why there is no leader. */
     bool is_disk_stalled;
+    /* These need no cause either. Both mean that a majority of the voters is running and has disk space. */
+    bool others_have_space;  /* without this member, so its disk must raise no alarm */
+    bool majority_has_space; /* and this member leads, so it clears the alarms of full disks */
 } behind_t;
 
 /* These take any cause but BEHIND_NONE. */

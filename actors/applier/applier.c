@@ -542,6 +542,7 @@ static void applier_step(void *context, const step_in_t *in, outbox_t *out)
     switch (in->msg->kind) {
     case MSG_COMMITTED: on_committed(self, &in->msg->u.committed, in->now_us); break;
     case MSG_SNAP_INSTALL: on_snap_install(self, &in->msg->u.snap); break;
+    case MSG_DISK_FULL: self->is_disk_full = true; break;
     case MSG_SUBSCRIBE_APPLIED: applier_on_subscribe(self, in->msg, out); break;
     case MSG_SETTLE: verdicts_on_message(self, &in->msg->u.settle); break;
     case MSG_COMPARED: self->is_compared_first = false; break;

@@ -182,6 +182,7 @@ struct applier {
     uint64_t flush_asked;     /* applied index of the last FLUSH */
     uint64_t unflushed_bytes; /* of entries since then, */
     uint64_t compacted_rows;  /* and what compaction has deleted */
+    bool is_disk_full;        /* replication has paused since the last flush */
     bool has_unflushed_parts; /* a restart might have to resume a large entry */
     uint64_t next_flush_us;   /* not before */
     uint64_t flush_due_us;    /* deadline of the next one */

@@ -21,7 +21,8 @@ static bool is_compacted(const applier_t *self)
 /* The WAL may be what fills the disk, and no more writes will come to trigger the flush that releases it. */
 static uint64_t flush_bytes(const applier_t *self)
 {
-    return self->alarms & alarm_bit(ALARM_NOSPACE) ? LIMIT_WAL_SEGMENT_BYTES : LIMIT_FLUSH_BYTES;
+    bool is_full = self->is_disk_full || (self->alarms & alarm_bit(ALARM_NOSPACE));
+    return is_full ? LIMIT_WAL_SEGMENT_BYTES : LIMIT_FLUSH_BYTES;
 }
 
 static uint64_t due_us(const applier_t *self)
@@ -53,6 +54,7 @@ void flush_step(applier_t *self, uint64_t now_us, outbox_t *out)
     self->unflushed_bytes = 0;
     self->compacted_rows = 0;
     self->has_unflushed_parts = false;
+    self->is_disk_full = false;
     self->users.needs_flush = false;
     self->next_flush_us = now_us + INTERVAL_US;
     self->flush_due_us = DEADLINE_NONE;

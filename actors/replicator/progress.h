@@ -66,6 +66,9 @@ typedef struct {
     uint64_t behind_us;   /* when it last was catching up */
     catch_up_t catch_up;
     member_standing_t standing;
+    space_need_t need;
+    peer_space_t space;             /* for its heartbeats */
+    catch_up_sample_t space_sample; /* when that was computed */
     log_mark_t evidence; /* a committed entry that contradicts the follower's; index 0 = none */
 } progress_t;
 

@@ -174,6 +174,7 @@ static void end_of_burst(replicator_t *self, outbox_t *out)
         (!self->lead || replicator_confirmed_round(self) >= self->pause_round)) {
         self->pause_round = 0;
     }
+    replicator_check_space(self, out);
     replicator_release_held(self, out);
     replicator_make_changes(self, out);
     if (self->lead) {

@@ -7,6 +7,7 @@
 #include "actors/runtime/step.h"
 #include "actors/runtime/wall_clock.h"
 #include "base/memory/memory_budget.h"
+#include "messages/disk_capacity.h"
 
 /* Logged for a message from a member with another history. */
 #define REPLICATOR_OTHER_HISTORY "ignored a member whose entries conflict with committed entries"
@@ -39,6 +40,10 @@ typedef struct {
     leader_priority_t priority;   /* --leader-priority */
     bool is_in_conflict; /* the member takes no part in consensus (messages/peer/conflict.h) */
     memory_budget_t *memory;
+    disk_capacity_t (*disk)(void *context); /* must not block; NULL = disks are not watched */
+    void *disk_context;
+    bool compacts_when_full;      /* --compact-when-full */
+    const metrics_t *all_metrics; /* one block per actor, or NULL */
 } replicator_cfg_t;
 
 replicator_t *replicator_new(const replicator_cfg_t *cfg, metrics_t *metrics);

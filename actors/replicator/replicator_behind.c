@@ -84,11 +84,12 @@ static behind_t assess(const replicator_t *self)
     behind_t result = {.is_disk_stalled = self->stalled || self->now_us >= state->term_due_us};
     if (state->rule.is_behind) {
         result.cause = find_cause(self, result.is_disk_stalled);
-        result.others_serve = self->now_us < others_serve_until_us(self);
         result.is_sustained = state->rule.is_sustained;
         result.is_timed_out = state->rule.is_timed_out;
         result.is_unanswered = state->rule.is_unanswered;
     }
+    replicator_report_space(self, &result);
+    result.others_serve = result.cause && self->now_us < others_serve_until_us(self);
     return result;
 }
 
@@ -96,7 +97,9 @@ static bool is_same(behind_t a, behind_t b)
 {
     return a.cause == b.cause && a.others_serve == b.others_serve &&
            a.is_sustained == b.is_sustained && a.is_unanswered == b.is_unanswered &&
-           a.is_timed_out == b.is_timed_out && a.is_disk_stalled == b.is_disk_stalled;
+           a.is_timed_out == b.is_timed_out && a.is_disk_stalled == b.is_disk_stalled &&
+           a.others_have_space == b.others_have_space &&
+           a.majority_has_space == b.majority_has_space;
 }
 
 void replicator_report_behind(replicator_t *self, outbox_t *out)

@@ -44,7 +44,7 @@ static void see_round(replicator_t *self, uint64_t round)
 /* Only what is known to agree with the leader's log. */
 static void learn_commit(replicator_t *self, uint64_t commit)
 {
-    if (!replicator_is_marking(self) && !self->is_in_repair) {
+    if (!replicator_is_marking(self) && !self->is_in_repair && !replicator_is_frozen(self)) {
         replicator_raise_commit(self, commit < self->match ? commit : self->match);
     }
 }
@@ -66,10 +66,10 @@ static void exit_with_lost_entries(const replicator_t *self, uint64_t index, out
 
 /* A heartbeat that only commits entries which this member has just acknowledged needs no acknowledgment of its own.
  * A round that came with a later append is still unconfirmed, because that acknowledgment waits for the disk.
- * A member in repair commits nothing, so to it every heartbeat would look like that. */
+ * A member that is in repair or frozen commits nothing, so to it every heartbeat would look like that. */
 static bool is_commit_notice(const replicator_t *self, const peer_heartbeat_t *heartbeat)
 {
-    return !self->is_in_repair && heartbeat->commit > self->commit &&
+    return !self->is_in_repair && !replicator_is_frozen(self) && heartbeat->commit > self->commit &&
            heartbeat->round <= self->round_acked &&
            self->now_us < self->acked_us + self->cfg.heartbeat_us / 10;
 }
@@ -96,6 +96,7 @@ void replicator_on_heartbeat(replicator_t *self, const msg_peer_t *peer, outbox_
     see_round(self, heartbeat->round);
     learn_commit(self, heartbeat->commit);
     self->commit_was_told = true;
+    replicator_hear_space(self, heartbeat->space);
     replicator_set_smallest_budget(self, heartbeat->budgets.smallest_bytes);
     replicator_observe_time(self, heartbeat->clock_ms);
     slowness_hear_leader(&self->slowness, self->open, heartbeat->typical, heartbeat->may_be_unready,
@@ -212,7 +213,8 @@ void replicator_on_append(replicator_t *self, const msg_peer_t *peer, outbox_t *
     }
     assert(self->open == self->fence && self->open >= self->acked_term); /* S8 */
     see_round(self, append->round);
-    if (replicator_is_marking(self) || replicator_is_full(self)) {
+    if (replicator_is_marking(self) || replicator_is_full(self) ||
+        !replicator_has_space_for(self, &append->entries)) {
         return; /* it comes again */
     }
     uint64_t prev = append->prev_index;

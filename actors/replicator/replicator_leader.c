@@ -256,6 +256,7 @@ static void send_heartbeat(replicator_t *self, progress_t *follower, outbox_t *o
     content->u.heartbeat.typical = self->placement.typical;
     content->u.heartbeat.may_be_unready = follower->standing.may_be_unready;
     content->u.heartbeat.majority = replicator_majority(self, follower->standing.condition.sent_us);
+    content->u.heartbeat.space = follower->space;
     /* The follower first reports the budget that it remembers, which this one would overwrite. */
     content->u.heartbeat.budgets.smallest_bytes = follower->was_heard ? self->smallest_budget : 0;
     follower->commit_told = content->u.heartbeat.commit;
@@ -331,16 +332,23 @@ uint64_t replicator_lead_due_us(const replicator_t *self)
 static void lead_follower(replicator_t *self, progress_t *follower, bool is_tick, bool is_notified,
                           outbox_t *out)
 {
+    bool is_paused = space_is_paused(follower->standing.condition.space);
+    bool has_new_need = follower->need != follower->space.need;
+    if (is_tick || has_new_need) {
+        replicator_serve_full(self, follower, out);
+    }
     if (is_tick) {
-        if (progress_tick(follower)) {
+        if (progress_tick(follower) && !is_paused) {
             ask_after(self, follower, out);
         }
         replicator_run_repair(self, follower, out);
     }
-    if (is_tick || is_notified || replicator_round_asks(self, follower)) {
+    if (is_tick || is_notified || has_new_need || replicator_round_asks(self, follower)) {
         send_heartbeat(self, follower, out);
     }
-    send_appends(self, follower, out);
+    if (!is_paused) {
+        send_appends(self, follower, out);
+    }
     tell_commit(self, follower, out);
 }
 

@@ -89,7 +89,7 @@ static msg_t *members_msg(const replicator_t *self, msg_kind_t kind)
         .configuration = bytes_ref(newest->encoded),
         .is_committed = is_committed(self),
         .is_needed = is_needed(self),
-        .is_in_repair = self->is_in_repair,
+        .is_in_repair = self->is_in_repair || space_is_frozen(self->space.state),
         .is_in_conflict = self->is_in_conflict,
     };
     return msg;

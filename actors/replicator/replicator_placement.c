@@ -24,6 +24,7 @@ peer_condition_t replicator_condition(const replicator_t *self)
     condition.applied = self->applied;
     condition.sent_us = self->now_us;
     condition.may_forward = replicator_may_forward(self);
+    condition.space = replicator_reported_space(self);
     return condition;
 }
 
@@ -81,7 +82,7 @@ void replicator_begin_placement(replicator_t *self, bool is_manual)
 }
 
 /* Whether this follower would be a worse leader than this member, whatever its priority: it would leave more voters
- * without a leader, or would have to hand over again to be demoted. */
+ * without a leader, or would have to hand over again, to be demoted or because its disk is full. */
 static bool is_unsuitable(const replicator_t *self, const progress_t *follower)
 {
     uint64_t unreachable = 0;
@@ -90,13 +91,15 @@ static bool is_unsuitable(const replicator_t *self, const progress_t *follower)
         unreachable += other->is_voter && !replicator_is_alive(self, other);
     }
     return follower->standing.condition.unreachable_voters > unreachable ||
+           space_is_full(follower->standing.condition.space) ||
            replicator_is_surplus(self, follower->member);
 }
 
 uint64_t replicator_successor_rank(const replicator_t *self, const progress_t *follower)
 {
     const peer_condition_t *condition = &follower->standing.condition;
-    if (follower->match < self->placement.close_index || condition->is_slow) {
+    if (follower->match < self->placement.close_index || condition->is_slow ||
+        space_is_frozen(condition->space)) {
         return 0;
     }
     uint64_t rank = leader_priority_value(condition->priority) + 1;

@@ -158,7 +158,8 @@ static void dispatch(replicator_t *self, batch_t *batch, outbox_t *out)
         replicator_refuse(self, batch, API_NO_LEADER, out); /* they are proposed again */
     } else if (self->lead) {
         append_batch(self, batch, out);
-    } else if (self->leader && batch->from != ACTOR_PEER) {
+    } else if (self->leader && batch->from != ACTOR_PEER &&
+               !replicator_lacks_space_to_forward(self, batch->from)) {
         replicator_forward(self, batch, out);
     } else {
         replicator_refuse(self, batch, API_NO_LEADER, out);
@@ -174,6 +175,7 @@ static bool must_hold_all(const replicator_t *self)
 {
     return (replicator_is_handing_over(self) && !self->handover.is_settling) ||
            self->is_leader_handing_over || self->pause_round != 0 ||
+           replicator_lacks_space_to_lead(self) ||
            (self->lead && self->commit > self->applied + LIMIT_APPLY_BACKLOG);
 }
 

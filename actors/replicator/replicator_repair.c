@@ -31,11 +31,11 @@ uint64_t replicator_repair_above(const replicator_t *self)
     return self->is_in_repair ? self->commit : 0;
 }
 
-/* A diverged member cannot apply entries, so it holds them in memory. Beyond this limit it is treated like a follower
- * that lags too far behind. */
+/* A diverged or frozen member cannot apply entries, so it holds them in memory. Beyond this limit it is treated like a
+ * follower that lags too far behind. */
 bool replicator_is_full(const replicator_t *self)
 {
-    return self->is_in_repair &&
+    return (self->is_in_repair || replicator_is_frozen(self)) &&
            replicator_log_memory(self) > REPAIR_LOG_SHARES * replicator_own_share(self);
 }
 

@@ -71,6 +71,10 @@ void replicator_send_snapshot(replicator_t *self, progress_t *follower, outbox_t
     if (!replicator_is_alive(self, follower) || self->is_in_repair) {
         return; /* it would be built for nobody, or of what nobody should have */
     }
+    uint64_t space = follower->standing.condition.space;
+    if (space_is_frozen(space) && space != SPACE_WANTS_SNAPSHOT) {
+        return; /* it would use up the follower's reserve */
+    }
     if (!has_free_transfer(self, follower)) {
         return;
     }

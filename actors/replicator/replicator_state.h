@@ -17,6 +17,7 @@
  *   replicator_transfer.c  handing the leadership over
  *   replicator_placement.c leader priorities and slow members
  *   replicator_behind.c    whether this member is behind the majority
+ *   replicator_space*.c    members whose disk is full
  *   replicator_memory.c    the members' budgets, and the log's shares of them
  *   replicator_lagging.c   followers that are served from the WAL
  *   replicator_snapshot.c  followers too far behind, and being one
@@ -44,6 +45,8 @@
 #include "actors/replicator/raft_log.h"
 #include "actors/replicator/replicator.h"
 #include "actors/replicator/replicator_memory.h"
+#include "actors/replicator/replicator_space.h"
+#include "actors/replicator/replicator_transfer.h"
 #include "actors/replicator/slowness.h"
 #include "actors/replicator/succession.h"
 #include "messages/log_limiter.h"
@@ -81,21 +84,6 @@ typedef struct {
     size_t head, count, capacity;
     size_t indexed; /* how many from the head have an index */
 } pending_queue_t;
-
-/* Handing over: asked while this member still leads, waiting until it knows who does then. */
-typedef enum { HANDOVER_NONE, HANDOVER_ASKED, HANDOVER_WAITING } handover_state_t;
-typedef struct {
-    handover_state_t state;
-    uint64_t target;
-    uint64_t req_id;
-    actor_id_t from; /* who asked for it; ACTOR_NONE: this member itself */
-    uint64_t began_us;
-    uint64_t told_us;         /* the target, to stand; 0 = not yet */
-    uint64_t settle_until_us; /* open proposals delay the handover until then at most */
-    bool is_settling;         /* proposals are still appended, because followers may forward more */
-    bool is_announced;        /* in a heartbeat to every follower */
-    bool accepts_any_target;
-} handover_t;
 
 /* Proposals that wait, in order, until a handover is over or the leader's applier has caught up. */
 typedef struct {
@@ -299,6 +287,7 @@ struct replicator {
     succession_t succession;
     placement_t placement;
     behind_state_t behind;
+    own_space_t space;
 };
 
 /* ---- replicator.c ---- */
@@ -472,22 +461,6 @@ void replicator_on_application(replicator_t *self, msg_application_t *received);
 bool replicator_has_applications(const replicator_t *self);
 /* Decides on waiting applications, and promotes, demotes or removes a member if that is due. */
 void replicator_run_join_policy(replicator_t *self, outbox_t *out);
-
-/* ---- replicator_transfer.c ---- */
-void replicator_on_transfer(replicator_t *self, const msg_t *msg, outbox_t *out);
-void replicator_on_stop(replicator_t *self, outbox_t *out);
-/* Begins a transfer that no client waits for. */
-void replicator_hand_over_to(replicator_t *self, const progress_t *target, outbox_t *out);
-/* Begins such a transfer to the best successor. Does nothing if there is none, or if a transfer is in progress. */
-void replicator_hand_over(replicator_t *self, outbox_t *out);
-bool replicator_is_handing_over(const replicator_t *self);
-/* Returns whether this follower has forwarded proposals that are still open, or may forward more. */
-bool replicator_may_forward(const replicator_t *self);
-void replicator_on_peer_ended(replicator_t *self, uint64_t member);
-/* Leadership has ended. */
-void replicator_handed_over(replicator_t *self, outbox_t *out);
-void replicator_mind_handover(replicator_t *self, outbox_t *out);
-uint64_t replicator_handover_due_us(const replicator_t *self);
 
 /* ---- replicator_placement.c ---- */
 void replicator_init_placement(replicator_t *self);

@@ -131,7 +131,8 @@ void replicator_on_transfer(replicator_t *self, const msg_t *msg, outbox_t *out)
     }
     const progress_t *target = transfer->target ? replicator_find_follower(self, transfer->target)
                                                 : best_voter(self, false);
-    if (!target || !target->is_voter || target->repair_above) {
+    if (!target || !target->is_voter || target->repair_above ||
+        space_is_frozen(target->standing.condition.space)) {
         refuse(self, msg->from, transfer->req_id, API_BAD_LEADER_TRANSFEREE, out);
         return;
     }

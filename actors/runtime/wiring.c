@@ -44,7 +44,7 @@ const wiring_edge_t wiring_edges[] = {
      EDGE_HOLD, 64, MB(64), "entries wait in the replicator's log; proposals are held above its bound"},
     {WAL_WRITER, REPLICATOR, MAILBOX_CONTROL, {MSG_LOG_DURABLE, MSG_LOG_ENTRIES},
      EDGE_FREE, 0, 0, "one per disk write, one per READ_LOG"},
-    {REPLICATOR, APPLIER,    MAILBOX_DATA,    {MSG_COMMITTED, MSG_SNAP_INSTALL},
+    {REPLICATOR, APPLIER,    MAILBOX_DATA,    {MSG_COMMITTED, MSG_SNAP_INSTALL, MSG_DISK_FULL},
      EDGE_HOLD, 64, MB(32), "committed entries wait in the replicator's log"},
     {APPLIER,    REPLICATOR, MAILBOX_CONTROL, {MSG_APPLIED, MSG_SNAP_INSTALLED},
      EDGE_FREE, 0, 0, "one per span"},

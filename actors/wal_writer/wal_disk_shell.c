@@ -49,6 +49,13 @@ struct wal_disk {
     disk_space_t (*space_of)(const char *dir); /* or NULL */
 };
 
+static void publish_free_bytes(const wal_disk_t *self)
+{
+    if (self->metrics) {
+        metrics_set(self->metrics, METRIC_WAL_FREE, self->file_bytes - self->position);
+    }
+}
+
 int wal_disk_new(io_t *io, const char *dir, const wal_recovered_t *recovered,
                  uint64_t segment_bytes, metrics_t *metrics, wal_disk_t **self_p, char **error)
 {
@@ -71,6 +78,7 @@ int wal_disk_new(io_t *io, const char *dir, const wal_recovered_t *recovered,
     self->file = file;
     self->position = recovered->position;
     self->file_bytes = self->zeros_end = recovered->segment_bytes;
+    publish_free_bytes(self);
     self->spare = (wal_spare_t){.io = io, .dir = self->dir};
     self->segment_count = recovered->segment_count;
     self->segment_capacity = recovered->segment_count;
@@ -146,6 +154,7 @@ static int append(wal_disk_t *self, slice_t batch, char **error)
     }
     observe(self, batch.len, written - start, clock_monotonic_us() - written);
     self->position += batch.len;
+    publish_free_bytes(self);
     self->batches++;
     self->batch_bytes += batch.len;
     return 0;
@@ -195,6 +204,7 @@ static int change_segment(wal_disk_t *self, slice_t header_bytes, slice_t batch,
     self->position = header_bytes.len + batch.len;
     self->file_bytes = header.segment_bytes;
     self->zeros_end = self->spare.written;
+    publish_free_bytes(self);
     self->batches = 1;
     self->batch_bytes = batch.len;
     self->spare_from = 0;

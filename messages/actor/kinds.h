@@ -25,6 +25,7 @@
     X(DISK_OK)           /* replicator to election: it does not hang any more */ \
     X(MEMBERS)           /* replicator to election: the newest configuration in the log */ \
     X(ROLE)              /* election to gateways and lease: who leads which term */ \
+    X(DISK_FULL)         /* replicator to applier: no entries follow for now */ \
     X(BEHIND)            /* replicator to gateways and maintenance: messages/behind.h */ \
     /* the log */ \
     X(APPEND_LOG)        /* replicator to wal_writer: write these entries */ \

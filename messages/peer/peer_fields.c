@@ -53,6 +53,7 @@ static const peer_field_t append_ack_fields[] = {
     {PB_PEER_APPEND_ACK_SMALLEST_BUDGET_BYTES, NUMBER, AT(append_ack.budgets.smallest_bytes)},
     {PB_PEER_APPEND_ACK_APPLIED, NUMBER, AT(append_ack.condition.applied)},
     {PB_PEER_APPEND_ACK_SENT_US, NUMBER, AT(append_ack.condition.sent_us)},
+    {PB_PEER_APPEND_ACK_SPACE, NUMBER, AT(append_ack.condition.space)},
     {PB_PEER_APPEND_ACK_MAY_FORWARD, FLAG, AT(append_ack.condition.may_forward)}};
 static const peer_field_t heartbeat_fields[] = {
     {PB_PEER_HEARTBEAT_COMMIT, NUMBER, AT(heartbeat.commit)},
@@ -83,6 +84,10 @@ static const peer_field_t heartbeat_fields[] = {
     {PB_PEER_HEARTBEAT_MAJORITY_APPLIED, NUMBER, AT(heartbeat.majority.applied)},
     {PB_PEER_HEARTBEAT_ALLOWANCE_US, NUMBER, AT(heartbeat.majority.allowance_us)},
     {PB_PEER_HEARTBEAT_ECHO_US, NUMBER, AT(heartbeat.majority.echo_us)},
+    {PB_PEER_HEARTBEAT_SPACE, NUMBER, AT(heartbeat.condition.space)},
+    {PB_PEER_HEARTBEAT_NEED, NUMBER, AT(heartbeat.space.need)},
+    {PB_PEER_HEARTBEAT_MISSING_BYTES, NUMBER, AT(heartbeat.space.missing_bytes)},
+    {PB_PEER_HEARTBEAT_STORE_BYTES, NUMBER, AT(heartbeat.space.store_bytes)},
     {PB_PEER_HEARTBEAT_MAY_FORWARD, FLAG, AT(heartbeat.condition.may_forward)},
     {PB_PEER_HEARTBEAT_HANDING_OVER, FLAG, AT(heartbeat.is_handing_over)}};
 static const peer_field_t read_fields[] = {

@@ -6,6 +6,7 @@
 
 #include "messages/errors.h"
 #include "messages/peer/leader_priority.h"
+#include "messages/peer/peer_space.h"
 #include "messages/raft_log/entry.h"
 #include "messages/raft_log/log_mark.h"
 
@@ -84,6 +85,7 @@ typedef struct {
     uint64_t unreachable_voters; /* how many do not answer its PINGs; set by the peer actor */
     uint64_t applied, sent_us;   /* its applied index and monotonic clock, from version 0.20.0 on */
     bool may_forward;            /* it has open forwards or may send more, from version 0.21.0 on */
+    uint64_t space;              /* space_state_t */
 } peer_condition_t;
 /* What a follower needs to tell whether it is behind. All zero from versions before 0.20.0. */
 typedef struct {
@@ -132,6 +134,7 @@ typedef struct {
     peer_budgets_t budgets;     /* HEARTBEAT: only the smallest */
     peer_majority_t majority;   /* HEARTBEAT */
     bool is_handing_over;       /* HEARTBEAT: keep proposals for the next leader */
+    peer_space_t space;         /* HEARTBEAT */
 } peer_heartbeat_t;
 typedef struct {
     uint64_t id; /* grows per sender incarnation; a repeated question has a new one */

@@ -76,6 +76,25 @@ groups:
           summary: "{{ $labels.instance }}: {{ $value }} keys deleted under version 0.1.0 may have reappeared"
 
       # It is normal to have as many deleted bytes as live ones, plus 1 GiB while files are being rewritten.
+      - alert: QuoralDiskFillsUp
+        expr: |
+          (quoral_disk_available_bytes < quoral_disk_reserve_bytes
+            or quoral_disk_available_bytes
+              and predict_linear(quoral_disk_available_bytes[1h], 4 * 3600) < 0
+              and deriv(quoral_disk_available_bytes[10m]) < 0)
+          unless quoral_disk_full == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the disk is nearly full, or will be within four hours; {{ $value | humanize1024 }}B are left"
+
+      - alert: QuoralDiskFull
+        expr: quoral_disk_full == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has paused because its disk is full, so the cluster tolerates one failure less"
+
       - alert: QuoralRoomNotReclaimed
         expr: |
           etcd_mvcc_db_total_size_in_bytes{job=~".*etcd.*"}

@@ -333,6 +333,46 @@ tests:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 5m
         exp_samples: [{labels: '{alertname="QuoralDoubtfulKeys"}', value: 1}]
+  - name: a log is filling the disk
+    interval: 1m
+    input_series:
+      - {series: 'quoral_disk_available_bytes{job="etcd", cluster="c", instance="m1"}', values: '9000-50x40'}
+      - {series: 'quoral_disk_reserve_bytes{job="etcd", cluster="c", instance="m1"}', values: '100+0x40'}
+      - {series: 'quoral_disk_full{job="etcd", cluster="c", instance="m1"}', values: '0+0x40'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{labels: '{alertname="QuoralDiskFillsUp"}', value: 1}]
+  - name: the disk stays nearly full
+    interval: 1m
+    input_series:
+      - {series: 'quoral_disk_available_bytes{job="etcd", cluster="c", instance="m1"}', values: '90+0x40'}
+      - {series: 'quoral_disk_reserve_bytes{job="etcd", cluster="c", instance="m1"}', values: '100+0x40'}
+      - {series: 'quoral_disk_full{job="etcd", cluster="c", instance="m1"}', values: '0+0x40'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{labels: '{alertname="QuoralDiskFillsUp"}', value: 1}]
+  - name: one large file is no trend
+    interval: 1m
+    input_series:
+      - {series: 'quoral_disk_available_bytes{job="etcd", cluster="c", instance="m1"}', values: '9000+0x15 5000+0x25'}
+      - {series: 'quoral_disk_reserve_bytes{job="etcd", cluster="c", instance="m1"}', values: '100+0x40'}
+      - {series: 'quoral_disk_full{job="etcd", cluster="c", instance="m1"}', values: '0+0x40'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples: []
+  - name: the disk is full
+    interval: 1m
+    input_series:
+      - {series: 'quoral_disk_available_bytes{job="etcd", cluster="c", instance="m1"}', values: '0+0x40'}
+      - {series: 'quoral_disk_reserve_bytes{job="etcd", cluster="c", instance="m1"}', values: '100+0x40'}
+      - {series: 'quoral_disk_full{job="etcd", cluster="c", instance="m1"}', values: '1+0x40'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{labels: '{alertname="QuoralDiskFull"}', value: 1}]
   - name: disk space is not reclaimed
     interval: 1m
     input_series:

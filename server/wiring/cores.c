@@ -275,6 +275,10 @@ static replicator_t *new_replicator(const cores_cfg_t *cfg, const applier_t *app
         .is_open_join = cfg->options->join.is_open,
         .founder_count = count_founders(cfg->options),
         .history_id = prng_next(&(prng_t){.state = ~cfg->seed}) | 1,
+        .disk = cfg->quota.disk,
+        .disk_context = cfg->quota.context,
+        .compacts_when_full = cfg->options->compacts_when_full,
+        .all_metrics = cfg->metrics,
     };
     return replicator_new(&replicator, &cfg->metrics[ACTOR_REPLICATOR]);
 }

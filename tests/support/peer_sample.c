@@ -229,6 +229,7 @@ static peer_condition_t condition(prng_t *prng)
     result.unreachable_voters = number(prng);
     result.applied = number(prng);
     result.sent_us = number(prng);
+    result.space = number(prng);
     return result;
 }
 
@@ -267,6 +268,9 @@ static void fill_replication(peer_msg_t *msg, prng_t *prng)
         msg->u.heartbeat.majority.applied = number(prng);
         msg->u.heartbeat.majority.allowance_us = number(prng);
         msg->u.heartbeat.majority.echo_us = number(prng);
+        msg->u.heartbeat.space.need = number(prng);
+        msg->u.heartbeat.space.missing_bytes = number(prng);
+        msg->u.heartbeat.space.store_bytes = number(prng);
         break;
     case PEER_READ_FWD:
     case PEER_READ_FWD_AT:
@@ -450,9 +454,24 @@ static void lend_items(Quoral__PeerPropose *propose, const peer_propose_t *from)
         (to).wants_unready = (from).wants_unready;                                                 \
         (to).unready = (from).is_unready;                                                          \
         (to).applied = (from).applied;                                                             \
+        (to).space = (from).space;                                                                 \
         (to).sent_us = (from).sent_us;                                                             \
         (to).unreachable_voters = (from).unreachable_voters;                                       \
     } while (0)
+
+static void lend_majority(Quoral__PeerHeartbeat *to, peer_majority_t from)
+{
+    to->majority_applied = from.applied;
+    to->allowance_us = from.allowance_us;
+    to->echo_us = from.echo_us;
+}
+
+static void lend_space(Quoral__PeerHeartbeat *to, peer_space_t from)
+{
+    to->need = from.need;
+    to->missing_bytes = from.missing_bytes;
+    to->store_bytes = from.store_bytes;
+}
 
 static void lend_replication(Quoral__PeerFrame *frame, content_t *content, const peer_msg_t *msg)
 {
@@ -499,9 +518,8 @@ static void lend_replication(Quoral__PeerFrame *frame, content_t *content, const
         content->heartbeat.handing_over = msg->u.heartbeat.is_handing_over;
         content->heartbeat.may_be_unready = msg->u.heartbeat.may_be_unready;
         content->heartbeat.heard_incarnation = msg->u.heartbeat.heard_incarnation;
-        content->heartbeat.majority_applied = msg->u.heartbeat.majority.applied;
-        content->heartbeat.allowance_us = msg->u.heartbeat.majority.allowance_us;
-        content->heartbeat.echo_us = msg->u.heartbeat.majority.echo_us;
+        lend_majority(&content->heartbeat, msg->u.heartbeat.majority);
+        lend_space(&content->heartbeat, msg->u.heartbeat.space);
         COPY_COMMITTED(content->heartbeat, msg->u.heartbeat);
         break;
     case PEER_READ_FWD:

@@ -2,8 +2,9 @@
  *
  * Every member warns well before writes would stop, in its log and its overview. With --compact-when-full, it also
  * compacts the oldest history, but only if that frees a useful amount. Each compaction thus needs new history, and a
- * store full of live data is left alone. Followers do this too, because their disks fill at different times, and one
- * alarm stops all writes. Read replicas do not: their settings must not cost the cluster its history.
+ * store full of live data is left alone. Followers do this too, because their disks fill at different times. Read
+ * replicas do not: their settings must not cost the cluster its history. Nor does a paused member, which would not
+ * apply the compaction.
  *
  * A fast writer can use up the rest of the quota before a compaction has freed anything. With that flag, the gateways
  * therefore accept writes beyond the quota (capacity.h), and the NOSPACE alarm waits while compaction can help. */
@@ -229,7 +230,8 @@ static int evaluate(maintenance_t *self, const maintenance_view_t *view, uint64_
     bool is_replica = false;
     int rc = mvcc_alarm_types(view->reader, &alarms);
     rc = rc ? rc : maintenance_read_role(self, view->reader, &is_replica);
-    if (rc == 0 && !is_replica && !(alarms & alarm_bit(ALARM_CORRUPT))) {
+    if (rc == 0 && !is_replica && self->overview.behind.cause != BEHIND_FULL &&
+        !(alarms & alarm_bit(ALARM_CORRUPT))) {
         propose(self, revision, now_us, out);
     }
     return rc;

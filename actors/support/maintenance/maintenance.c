@@ -189,7 +189,10 @@ static void maintenance_step(void *context, const step_in_t *in, outbox_t *out)
         on_role(self, &in->msg->u.role, in->now_us);
         maintenance_resume_compared(self, in->now_us, out);
         break;
-    case MSG_BEHIND: self->overview.behind = in->msg->u.behind; break;
+    case MSG_BEHIND:
+        self->overview.behind = in->msg->u.behind;
+        self->space.due_us = in->now_us;
+        break;
     case MSG_RESTORED: on_restored(self, &in->msg->u.restored, in->now_us); break;
     case MSG_CONFLICT: on_conflict(self, &in->msg->u.conflict, in->now_us); break;
     case MSG_COMPARED: maintenance_on_compared(self, &in->msg->u.compared, in->now_us, out); break;

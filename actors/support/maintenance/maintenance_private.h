@@ -8,6 +8,7 @@
 #include "actors/support/maintenance/overview.h"
 #include "actors/support/maintenance/maintenance.h"
 #include "actors/support/maintenance/top.h"
+#include "messages/raft_log/alarm.h"
 #include "store/mvcc/mvcc_read.h"
 #include "store/mvcc/maintenance/prefix_sizes.h"
 #include "store/mvcc/read/mvcc_garbage.h"
@@ -107,7 +108,9 @@ typedef struct {
     space_alarm_change_t proposed; /* proposed, but not yet seen in the store */
     uint64_t request_id;           /* the id of that proposal */
     uint64_t proposed_us;
-    int64_t defragmented;        /* the compacted revision of the last early defragmentation */
+    uint64_t cleared_us;  /* when this leader last proposed to clear the alarms of full disks */
+    int64_t defragmented; /* the compacted revision of the last early defragmentation */
+    bool is_for_disk;     /* the alarm that is being explained */
     prefix_sizes_t *prefix_scan; /* finds the largest prefixes; NULL = not running */
     shared_t *scanned_store;     /* the store that it reads */
     maintenance_view_t view;     /* the snapshot that it reads */
@@ -185,6 +188,8 @@ void maintenance_on_compared(maintenance_t *self, const msg_compared_t *compared
                              outbox_t *out);
 extern const policy_t space_alarm_policy;
 void space_alarm_deinit(maintenance_t *self);
+/* Returns whether a member has raised this alarm because of its disk. */
+bool space_alarm_is_for_disk(const alarm_t *alarm);
 /* Sets *is_replica from the applied members. Returns 0 or < 0. */
 int maintenance_read_role(const maintenance_t *self, const kv_reader_t *reader, bool *is_replica);
 

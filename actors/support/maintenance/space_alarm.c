@@ -9,7 +9,9 @@
  * writes wait (CAPACITY_WAIT_NOTE), and is cleared as soon as space is back. It is raised a little before the reserve
  * is reached, because this member's gateways already hold back the writes that would reach it.
  *
- * The disk of a read replica raises no alarm: the cluster can do without the replica, but not without writes.
+ * A disk raises no alarm if the cluster can do without its member: that is a read replica, or a majority of the voters
+ * is running and has space (actors/replicator/space_rule.h). The leader then clears the alarms of all disks, because
+ * their members may have paused or stopped.
  *
  * While the alarm is raised, the largest key prefixes are computed, a few hundred rows per step, and attached as a
  * note. */
@@ -29,9 +31,8 @@ enum {
     FAST_CHECKS = 4,         /* which means within this many checks */
     NEAR_CHECK_US = 20000,   /* used near a disk's reserve, with --compact-when-full */
     APPLY_MAX_US = 10000000, /* then it is proposed again, which is harmless */
-    AMPLE_DIVISOR =
-        10, /* ample = a tenth of the quota is free, and a tenth of the reserve above it */
-    TIGHT_DIVISOR = 5 /* with less than a fifth of the quota free, defragment early */
+    AMPLE_DIVISOR = 10,      /* ample = a tenth of the quota is free */
+    TIGHT_DIVISOR = 5        /* with less than a fifth of the quota free, defragment early */
 };
 
 static void stop_prefix_scan(space_alarm_t *space)
@@ -67,7 +68,7 @@ static uint64_t free_bytes(const store_capacity_t *space)
 
 static bool has_ample_disk(const store_capacity_t *space)
 {
-    return space->disk.left > 0 && space->disk.left >= space->disk.reserve / AMPLE_DIVISOR;
+    return disk_capacity_is_ample(space->disk);
 }
 
 static bool has_ample_space(const store_capacity_t *space)
@@ -95,21 +96,35 @@ static const alarm_t *own_alarm(const maintenance_t *self, const alarms_t *alarm
     return NULL;
 }
 
+bool space_alarm_is_for_disk(const alarm_t *alarm)
+{
+    return alarm->type == ALARM_NOSPACE && alarm->by_server &&
+           (slice_equal(alarm->note, slice_str(CAPACITY_WAIT_NOTE)) ||
+            slice_starts_with(alarm->note, slice_str(CAPACITY_DISK_NOTE)));
+}
+
 static space_alarm_change_t wanted_change(const maintenance_t *self, const alarm_t *alarm,
                                           bool is_replica, uint64_t now_us)
 {
     const space_alarm_t *space = &self->space;
+    const behind_t *behind = &self->overview.behind;
+    if (behind->cause == BEHIND_FULL) { /* the alarms in its store are out of date */
+        return behind->others_have_space ? SPACE_ALARM_KEEP : SPACE_ALARM_RAISE;
+    }
     if (!alarm) {
         if (space->now.quota_left == 0 && !fullness_expects_relief(self)) {
             return SPACE_ALARM_RAISE;
         }
-        if (!is_disk_full(self) || is_replica) {
+        if (!is_disk_full(self) || is_replica || behind->others_have_space) {
             return SPACE_ALARM_KEEP;
         }
         return self->cfg.quota.compacts_when_full ? SPACE_ALARM_WAIT : SPACE_ALARM_RAISE;
     }
     if (!alarm->by_server) {
         return SPACE_ALARM_KEEP;
+    }
+    if (behind->others_have_space && space_alarm_is_for_disk(alarm)) {
+        return SPACE_ALARM_CLEAR;
     }
     if (slice_equal(alarm->note, slice_str(CAPACITY_WAIT_NOTE))) {
         if (has_ample_disk(&space->now)) {
@@ -123,7 +138,8 @@ static space_alarm_change_t wanted_change(const maintenance_t *self, const alarm
         return SPACE_ALARM_CLEAR;
     }
     /* An alarm from before a restart needs no note if space is ample now, for example because the quota was raised. */
-    bool is_explained = alarm->note.len || (!space->was_absent && has_ample_space(&space->now));
+    bool has_prefixes = alarm->note.len && !slice_equal(alarm->note, slice_str(CAPACITY_DISK_NOTE));
+    bool is_explained = has_prefixes || (!space->was_absent && has_ample_space(&space->now));
     return is_explained ? SPACE_ALARM_KEEP : SPACE_ALARM_EXPLAIN;
 }
 
@@ -159,10 +175,10 @@ static void begin_prefix_scan(maintenance_t *self, outbox_t *out)
 static void explain(maintenance_t *self, uint64_t now_us, outbox_t *out)
 {
     space_alarm_t *space = &self->space;
-    bool is_disk = space->now.disk.left < space->now.quota_left;
+    bool is_disk = space->is_for_disk || space->now.disk.left < space->now.quota_left;
     buf_t note = {0};
     buf_printf(&note, "%s; largest prefixes with their history: ",
-               is_disk ? "a disk was full" : "the quota was used up");
+               is_disk ? CAPACITY_DISK_NOTE : "the quota was used up");
     size_t len = note.len;
     prefix_sizes_report(space->prefix_scan, space->now.used_bytes, &note);
     buf_text(&note, note.len == len ? "none" : "");
@@ -199,6 +215,15 @@ static void step_prefix_scan(maintenance_t *self, uint64_t now_us, outbox_t *out
     stop_prefix_scan(&self->space);
 }
 
+static const char *first_note(const maintenance_t *self, space_alarm_change_t change)
+{
+    if (change == SPACE_ALARM_WAIT) {
+        return CAPACITY_WAIT_NOTE;
+    }
+    bool is_disk = self->space.now.quota_left > 0 || self->overview.behind.cause == BEHIND_FULL;
+    return change == SPACE_ALARM_RAISE && is_disk ? CAPACITY_DISK_NOTE : "";
+}
+
 static void change(maintenance_t *self, const alarm_t *alarm, bool is_replica, uint64_t now_us,
                    outbox_t *out)
 {
@@ -209,10 +234,29 @@ static void change(maintenance_t *self, const alarm_t *alarm, bool is_replica, u
     }
     space->proposed = SPACE_ALARM_KEEP;
     if (wanted == SPACE_ALARM_EXPLAIN) {
+        space->is_for_disk = space_alarm_is_for_disk(alarm);
         begin_prefix_scan(self, out);
     } else if (wanted != SPACE_ALARM_KEEP) {
-        propose(self, wanted, slice_str(wanted == SPACE_ALARM_WAIT ? CAPACITY_WAIT_NOTE : ""),
-                now_us, out);
+        propose(self, wanted, slice_str(first_note(self, wanted)), now_us, out);
+    }
+}
+
+/* A proposal that fails is repeated by a later check. */
+static void clear_disk_alarms(maintenance_t *self, const alarms_t *alarms, uint64_t now_us,
+                              outbox_t *out)
+{
+    space_alarm_t *space = &self->space;
+    if (!self->overview.behind.majority_has_space || now_us - space->cleared_us < FAST_CHECK_US) {
+        return;
+    }
+    for (size_t i = 0; i < alarms->count; i++) {
+        if (space_alarm_is_for_disk(&alarms->items[i])) {
+            buf_t request = {0};
+            alarm_request_append(&request, ALARM_DEACTIVATE, &alarms->items[i]);
+            (void)maintenance_propose(self, OP_ALARM, buf_slice(&request), out);
+            buf_deinit(&request);
+            space->cleared_us = now_us;
+        }
     }
 }
 
@@ -239,11 +283,12 @@ static int defragment_if_tight(maintenance_t *self, const maintenance_view_t *vi
     return rc;
 }
 
-/* Without a quota or a disk limit, the only possible change is to clear an alarm from an earlier run. */
+/* Without a quota or a disk limit, it can only clear an alarm from an earlier run, or another member's. */
 static bool can_change(const maintenance_t *self, const alarm_t *alarm)
 {
     const store_capacity_t *now = &self->space.now;
-    return now->quota_bytes >= 0 || now->disk.left != UINT64_MAX || (alarm && alarm->by_server);
+    return now->quota_bytes >= 0 || now->disk.left != UINT64_MAX || (alarm && alarm->by_server) ||
+           self->overview.behind.majority_has_space;
 }
 
 /* Records a measurement. Ample space counts only while the alarm is raised: a write may have found the disk full
@@ -290,6 +335,8 @@ static void check_space(maintenance_t *self, uint64_t now_us, outbox_t *out)
         int rc = capacity_measure(&self->cfg.quota, shared_object(self->store), view.reader, &now);
         rc = rc ? rc : mvcc_alarms(view.reader, &alarms);
         record_usage(&self->space, &now, own_alarm(self, &alarms) != NULL, now_us);
+        metrics_set(self->metrics, METRIC_STORE_USED, now.used_bytes);
+        clear_disk_alarms(self, &alarms, now_us, out);
         /* Writes stop and resume at full speed here, and the reserve must absorb what arrives between checks. */
         if (self->cfg.quota.compacts_when_full && now.disk.left / 2 < now.disk.reserve) {
             self->space.due_us = now_us + NEAR_CHECK_US;

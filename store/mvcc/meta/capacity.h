@@ -6,6 +6,7 @@
  * row of the store, and in the data directory of each founding member (data_dir_is_limited). */
 #pragma once
 
+#include "messages/disk_capacity.h"
 #include "store/kv/kv_budget.h" /* the capacity of memory */
 #include "store/mvcc/mvcc_read.h"
 #include "store/mvcc/write/mvcc_write.h"
@@ -20,10 +21,8 @@
 #define CAPACITY_WAIT_NOTE "writes are waiting for disk space to be reclaimed"
 enum { CAPACITY_WAIT_US = 4000000 };
 
-/* Disk space in bytes. `reserve` is kept free for the WAL and for flushes, and `left` is what is free beyond it. */
-typedef struct {
-    uint64_t left, reserve;
-} disk_capacity_t;
+/* The note of any other alarm for a full disk begins with this. Members compare this text too. */
+#define CAPACITY_DISK_NOTE "a disk was full"
 
 typedef struct {
     int64_t quota_bytes; /* the flag: 0 = the default quota, if it applies; negative = no quota */

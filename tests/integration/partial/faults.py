@@ -10,7 +10,7 @@ import subprocess
 import threading
 from collections.abc import Callable
 
-from harness import netns, resources, support
+from harness import disks, netns, resources, support
 from harness.name_server import NameServer
 from partial.members import PEER_PORT
 
@@ -85,6 +85,19 @@ def hang_store(clients, victim):
     """The store needs its disk only when its buffers are full."""
     with frozen(victim.disk), ballast(clients, victim):
         yield
+
+
+def small_disks(members):
+    for member in members.all:
+        member.data_dir = os.path.join(disks.tmpfs(str(member.directory), 256 * disks.MIB), "data")
+        resources.defer(member.stop)
+
+
+@contextlib.contextmanager
+def fill_disk(_clients, victim):
+    path = disks.add_ballast(os.path.dirname(victim.data_dir), leave=60 * disks.MIB)
+    yield
+    os.unlink(path)
 
 
 # ---- links ----
@@ -200,6 +213,7 @@ def block_log(_clients, victim):
 
 
 HUNG_DISK = Fault(lambda _, victim: frozen(victim.disk), own_disks)
+FULL_DISK = Fault(fill_disk, small_disks)
 HUNG_STORE = Fault(hang_store, own_store_disks)
 PAUSING_SHARED_DISK = Fault(lambda _, victim: repeated(lambda: frozen(victim.disk), on_s=1.5, off_s=6.5), shared_disk)
 SLOW_LINK = Fault(slow_down_link)

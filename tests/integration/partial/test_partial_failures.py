@@ -127,6 +127,7 @@ BOTH = ["leader", "follower"]
 TABLE = {
     "hung_disk": (faults.HUNG_DISK, BOTH, SICK),
     "hung_store": (faults.HUNG_STORE, BOTH, SICK),
+    "full_disk": (faults.FULL_DISK, BOTH, SICK),
     "cannot_dial": (faults.CANNOT_DIAL, BOTH, SICK),
     "slow_link": (faults.SLOW_LINK, ["follower"], SICK),  # a leader's slow link slows all members equally
     "partition": (faults.PARTITION, BOTH, [all_clients_work, progress_stops, library_workers_stay]),

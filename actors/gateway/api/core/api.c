@@ -250,7 +250,10 @@ static void on_message(api_t *self, msg_t *msg)
     case MSG_CREDIT: break; /* booked by the runner; the end of the turn sends what has waited */
     case MSG_STOP: api_on_stop(self); break;
     case MSG_ROLE: on_role(self, &msg->u.role); break;
-    case MSG_BEHIND: api_on_behind(self, msg->u.behind); break;
+    case MSG_BEHIND:
+        api_expire_space(self);
+        api_on_behind(self, msg->u.behind);
+        break;
     case MSG_RESTORED: on_restored(self, &msg->u.restored); break;
     case MSG_APPLIED: on_applied(self, &msg->u.applied); break;
     case MSG_CONFLICT: on_conflict(self, &msg->u.conflict); break;

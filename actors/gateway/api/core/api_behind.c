@@ -50,8 +50,19 @@ bool api_turn_away(api_t *self, call_t *call)
     return true;
 }
 
+/* A disk can stay full for days. etcd would exit, and clientv3 would resume all its watches on another member. */
+static bool moves_watch(const api_t *self, const api_method_t *method, unsigned flags)
+{
+    bool is_watch = method->is_endless && method->works_leaderless && method->uses_keys;
+    return self->behind.cause == BEHIND_FULL && is_watch && !(flags & CALL_FAILS_OVER) &&
+           sheds(self, flags);
+}
+
 api_error_t api_refusal_as_behind(const api_t *self, const api_method_t *method, unsigned flags)
 {
+    if (moves_watch(self, method, flags)) {
+        return API_RETRY_ELSEWHERE;
+    }
     if (!sheds_clients(self) || !(flags & CALL_REQUIRE_LEADER) || method->asks_leader) {
         return API_NONE;
     }
@@ -140,6 +151,10 @@ void api_turn_away_waiting(api_t *self)
 /* Returns true if it has ended the call. */
 static bool end_if_stuck(api_t *self, call_t *call)
 {
+    if (moves_watch(self, call->ops, call->flags)) {
+        api_fail(self, call, API_RETRY_ELSEWHERE);
+        return true;
+    }
     if (self->behind.is_timed_out && call->ops->is_endless &&
         api_refusal_as_behind(self, call->ops, call->flags)) {
         api_fail(self, call, API_NO_LEADER);

@@ -192,6 +192,20 @@ void api_give_up(api_t *self, call_t *call, api_error_t error)
     }
 }
 
+/* Takes a write that has entered no log. A member with a full disk would refuse it again. */
+static bool turn_away_if_full(api_t *self, call_t *call)
+{
+    if (call->is_change || self->behind.cause != BEHIND_FULL) {
+        return false;
+    }
+    call->was_proposed = false;
+    if (api_turn_away(self, call)) {
+        return true;
+    }
+    call->was_proposed = true;
+    return false;
+}
+
 void api_on_refusal(api_t *self, msg_kind_t kind, const msg_refusal_t *refusal)
 {
     bool never_entered = kind == MSG_REJECTED;
@@ -202,6 +216,9 @@ void api_on_refusal(api_t *self, msg_kind_t kind, const msg_refusal_t *refusal)
         }
         api_write_lost(self, call);
         bool may_retry = never_entered && call->proposal;
+        if (may_retry && turn_away_if_full(self, call)) {
+            continue;
+        }
         if (may_retry && api_has_no_leader(refusal->error)) {
             api_requeue_write(self, call);
             api_wait_for_leader(self);

@@ -63,9 +63,11 @@ static uint64_t free_bytes(api_t *self)
     if (!self->store || self->level < LEVEL_ALARMS || api_read_space(self, &space) < 0) {
         return UINT64_MAX;
     }
-    /* The cluster does not depend on a replica, so a replica's full disk must not stop writes. */
-    uint64_t disk_left = self->is_replica ? UINT64_MAX : space.disk.left / DISK_SHARE;
+    /* The full disk of a member that the cluster does not depend on must not stop writes. */
+    bool is_dispensable = self->is_replica || self->behind.others_have_space;
+    uint64_t disk_left = is_dispensable ? UINT64_MAX : space.disk.left / DISK_SHARE;
     uint64_t quota_left = capacity_writable_bytes(&self->cfg.quota, &space);
+    self->core->space.is_disk = disk_left < quota_left;
     return quota_left < disk_left ? quota_left : disk_left;
 }
 
@@ -104,8 +106,10 @@ static void raise_no_space(api_t *self, call_t *call)
         api_fail(self, call, API_NO_SPACE);
         return;
     }
-    const alarm_t alarm = {
-        .member_id = self->cfg.member_id, .type = ALARM_NOSPACE, .by_server = true};
+    const alarm_t alarm = {.member_id = self->cfg.member_id,
+                           .type = ALARM_NOSPACE,
+                           .by_server = true,
+                           .note = slice_str(core->space.is_disk ? CAPACITY_DISK_NOTE : "")};
     buf_t request = {0};
     alarm_request_append(&request, ALARM_ACTIVATE, &alarm);
     call->refusal = API_NO_SPACE;
@@ -238,7 +242,8 @@ void api_resume_space_waiters(api_t *self)
 /* A view keeps the files of compacted history on disk. Normally the next write retires it. */
 void api_release_space(api_t *self)
 {
-    if (self->core->space.waiting.first || (self->core->alarms & alarm_bit(ALARM_NOSPACE))) {
+    if (self->core->space.waiting.first || self->behind.cause == BEHIND_FULL ||
+        (self->core->alarms & alarm_bit(ALARM_NOSPACE))) {
         view_retire(&self->view);
     }
 }
@@ -280,6 +285,17 @@ static void append_bytes(buf_t *out, const char *name, const char *help, int64_t
     buf_printf(out, "%s %" PRId64 "\n", name, bytes);
 }
 
+static void append_disk(disk_capacity_t disk, buf_t *out)
+{
+    if (disk.left != UINT64_MAX) {
+        append_bytes(out, "quoral_disk_available_bytes",
+                     "Free bytes beyond the reserve, on the fuller of the data and WAL disks.",
+                     (int64_t)disk.left);
+        append_bytes(out, "quoral_disk_reserve_bytes",
+                     "Bytes that this member keeps free on its disk.", (int64_t)disk.reserve);
+    }
+}
+
 void api_space_metrics(api_t *self, buf_t *out)
 {
     alarms_t alarms = {0};
@@ -295,6 +311,7 @@ void api_space_metrics(api_t *self, buf_t *out)
         append_bytes(out, "etcd_mvcc_db_total_size_in_use_in_bytes",
                      "Total size of the underlying database logically in use in bytes.",
                      (int64_t)space.used_bytes);
+        append_disk(space.disk, out);
         if (alarms.count) {
             append_alarms(self, &alarms, out);
         }

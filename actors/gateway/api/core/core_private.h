@@ -52,6 +52,7 @@ typedef struct {
     size_t others_bytes;       /* the other gateways' part, as far as `left` accounts for it */
     call_list_t waiting;       /* writes that wait for space, in order of arrival */
     uint64_t retry_us;         /* when the first of them is tried again */
+    bool is_disk;              /* the disk limits `left`, not the quota */
 } write_space_t;
 
 typedef struct {

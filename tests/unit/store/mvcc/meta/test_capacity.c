@@ -123,8 +123,9 @@ static void apply(rig_t *rig, const proposal_t *proposal)
     assert_int_equal(operation.number, OP_ALARM);
     assert_int_equal(alarm_request_parse(operation.data, &action, &alarm), 0);
     assert_true(alarm.member_id == ME && alarm.by_server && alarm.type == ALARM_NOSPACE);
+    bool is_explained = alarm.note.len && !slice_equal(alarm.note, slice_str(CAPACITY_DISK_NOTE));
     unsigned *count = action == ALARM_DEACTIVATE ? &rig->ended
-                      : alarm.note.len           ? &rig->explained
+                      : is_explained             ? &rig->explained
                                                  : &rig->raised;
     (*count)++;
     if (rig->lost) {

@@ -1,6 +1,7 @@
 /* What clients get from a member that is behind. */
 #include <etcd/lock.pb-c.h>
 
+#include "base/xalloc.h"
 #include "tests/support/api_rig.h"
 #include "tests/support/test.h"
 
@@ -16,6 +17,8 @@ enum {
     OLD_LIBRARY = CALL_FAILS_OVER,
     LIBRARY = CALL_FAILS_OVER | CALL_RETRIES
 };
+static const behind_t FULL = {
+    .cause = BEHIND_FULL, .others_serve = true, .is_sustained = true, .is_timed_out = true};
 
 static int set_up(void **state)
 {
@@ -184,6 +187,37 @@ TEST(a_single_renewal_of_another_client_waits_for_the_request_timeout)
     rig->core.now_us += 7000000;
     api_rig_turn(rig);
     assert_true(api_rig_call(rig, call)->finished);
+}
+
+TEST(a_write_that_a_full_member_has_not_forwarded_is_turned_away)
+{
+    api_rig_t *rig = *state;
+    uint64_t call = put(rig, CALL_RETRIES);
+    msg_t *proposal = core_test_expect(&rig->core, ACTOR_REPLICATOR, MSG_PROPOSE);
+    api_rig_behind(rig, FULL);
+    api_rig_expect_open(rig, call);
+    msg_t *msg = msg_new(MSG_REJECTED);
+    msg->u.refusal =
+        (msg_refusal_t){.req_ids = xmemdup(&proposal->u.propose.items[0].req_id, sizeof(uint64_t)),
+                        .count = 1,
+                        .error = API_NO_LEADER};
+    core_test_send(&rig->core, ACTOR_REPLICATOR, &msg);
+    api_rig_turn(rig);
+    api_rig_expect_error(rig, call, API_RETRY_ELSEWHERE);
+    msg_free(&proposal);
+}
+
+TEST(a_full_member_moves_every_watch_that_its_client_resumes)
+{
+    api_rig_t *rig = *state;
+    uint64_t plain = begin(rig, METHOD_WATCH, CALL_RETRIES, NULL);
+    uint64_t strict = begin(rig, METHOD_WATCH, CALL_RETRIES | CALL_REQUIRE_LEADER, NULL);
+    uint64_t other = begin(rig, METHOD_WATCH, 0, NULL);
+    api_rig_behind(rig, FULL);
+    api_rig_expect_error(rig, plain, API_RETRY_ELSEWHERE);
+    api_rig_expect_error(rig, strict, API_RETRY_ELSEWHERE);
+    api_rig_expect_error(rig, begin(rig, METHOD_WATCH, CALL_RETRIES, NULL), API_RETRY_ELSEWHERE);
+    api_rig_expect_open(rig, other);
 }
 
 TEST(keepalives_continue_while_the_leader_answers)

@@ -1,0 +1,181 @@
+/* Connects space_rule.h to this member's disk and log. A follower may ignore any append, because the leader repeats
+ * it, and may learn of a commit late (Raft paper, section 5.3). Its votes are not affected. */
+#include "actors/replicator/replicator_state.h"
+
+enum {
+    MEASURE_US = 10000, /* at most; an idle member measures with each heartbeat */
+    /* Writes are fast if they amount to a quarter of the reserve within this time. Slower ones leave a compaction
+     * enough time before the disk is full. */
+    FAST_WRITES_US = 10000000,
+    /* Members that share a disk all report it as full within this many heartbeats. */
+    REPORT_HEARTBEATS = 4
+};
+
+static uint64_t gauge(const replicator_t *self, actor_id_t actor, metric_t metric)
+{
+    return self->cfg.all_metrics ? metrics_get(&self->cfg.all_metrics[actor], metric) : 0;
+}
+
+uint64_t replicator_store_bytes(const replicator_t *self)
+{
+    return gauge(self, ACTOR_MAINTENANCE, METRIC_STORE_USED);
+}
+
+static void measure(replicator_t *self)
+{
+    own_space_t *space = &self->space;
+    space->measured_us = self->now_us;
+    space->disk = self->cfg.disk(self->cfg.disk_context);
+    uint64_t wal_bytes = gauge(self, ACTOR_WAL_WRITER, METRIC_WAL_BYTES);
+    bool is_fast = wal_bytes - space->wal_bytes > space->disk.reserve / 4;
+    if (is_fast) {
+        space->fast_until_us = self->now_us + FAST_WRITES_US;
+    }
+    if (is_fast || self->now_us - space->wal_us >= FAST_WRITES_US) {
+        space->wal_bytes = wal_bytes;
+        space->wal_us = self->now_us;
+    }
+}
+
+/* A new leader needs one election timeout to decide. */
+static bool has_just_paused(const replicator_t *self)
+{
+    return self->now_us - self->space.serving_us < 2 * self->cfg.election_timeout_us;
+}
+
+static bool have_all_reported(const replicator_t *self)
+{
+    return self->now_us - self->space.serving_us >= REPORT_HEARTBEATS * self->cfg.heartbeat_us;
+}
+
+static space_facts_t gather_facts(const replicator_t *self)
+{
+    const own_space_t *space = &self->space;
+    bool is_behind = self->behind.rule.is_behind;
+    return (space_facts_t){.disk = space->disk,
+                           .store_bytes = replicator_store_bytes(self),
+                           .wal_free_bytes = gauge(self, ACTOR_WAL_WRITER, METRIC_WAL_FREE),
+                           .unapplied_bytes = self->unapplied_bytes,
+                           .leader = space->leader,
+                           .is_leader = self->lead != 0,
+                           .is_behind = is_behind,
+                           .may_reclaim = self->cfg.compacts_when_full && !is_behind &&
+                                          space->ample_us < space->fast_until_us &&
+                                          self->now_us - space->ample_us < SPACE_RECLAIM_US,
+                           .has_just_paused = has_just_paused(self)};
+}
+
+static void change_state(replicator_t *self, space_state_t state, outbox_t *out)
+{
+    own_space_t *space = &self->space;
+    bool is_frozen = space_is_frozen(state);
+    if (is_frozen != space_is_frozen(space->state)) {
+        outbox_log(out, is_frozen ? LEVEL_WARN : LEVEL_INFO,
+                   is_frozen ? "paused replication to this member, because its disk is full"
+                             : "resumed replication to this member",
+                   LOG_FIELDS(log_u64("free-bytes", disk_capacity_free(space->disk)),
+                              log_u64("reserve-bytes", space->disk.reserve)));
+        self->members_due = true; /* the election actor lets other members campaign first */
+        space->is_flush_due = is_frozen;
+    }
+    space->state = state;
+    self->heartbeat_ack_due |= self->leader != 0;
+    metrics_set(self->metrics, METRIC_DISK_PAUSED, is_frozen);
+}
+
+void replicator_check_space(replicator_t *self, outbox_t *out)
+{
+    own_space_t *space = &self->space;
+    if (!self->cfg.disk) {
+        return;
+    }
+    if (!space->has_decision) { /* a member that starts with a full disk may have missed a lot */
+        space->leader.need = replicator_is_quorum(self) ? NEED_ALWAYS : NEED_NONE;
+    }
+    if (space->state == SPACE_UNKNOWN || self->now_us - space->measured_us >= MEASURE_US) {
+        measure(self);
+    }
+    if (self->lead) {
+        replicator_decide_needs(self);
+    }
+    space_facts_t facts = gather_facts(self);
+    space_state_t state = space_rule_next(space->state, &facts);
+    if (state != space->state) {
+        change_state(self, state, out);
+    }
+    space->ample_us = state == SPACE_AMPLE ? self->now_us : space->ample_us;
+    if (!space->has_decision || !(space_is_frozen(state) || replicator_lacks_space_to_lead(self))) {
+        space->serving_us = self->now_us;
+    }
+    self->is_to_hand_over |= replicator_lacks_space_to_lead(self) && have_all_reported(self);
+    if (space->is_flush_due && outbox_room(out, ACTOR_APPLIER)) {
+        space->is_flush_due = false;
+        msg_t *msg = msg_new(MSG_DISK_FULL);
+        outbox_put(out, ACTOR_APPLIER, &msg);
+    }
+}
+
+void replicator_hear_space(replicator_t *self, peer_space_t space)
+{
+    if (space.need != NEED_UNDECIDED) {
+        self->space.leader = space;
+        self->space.has_decision = true;
+    }
+}
+
+/* The writes that this member has already forwarded get their results, if the reserve allows it. */
+static bool may_finish_writes(const replicator_t *self)
+{
+    return has_just_paused(self) && self->space.ample_us != 0 &&
+           space_rule_borrowable_bytes(self->space.disk) > 2 * self->unapplied_bytes;
+}
+
+bool replicator_is_frozen(const replicator_t *self)
+{
+    return space_is_frozen(self->space.state) &&
+           !(self->forwarded.count > 0 && may_finish_writes(self));
+}
+
+/* The leader keeps sending entries for as long as this member may need them to finish a write. */
+space_state_t replicator_reported_space(const replicator_t *self)
+{
+    bool is_finishing = space_is_paused(self->space.state) && may_finish_writes(self);
+    return is_finishing ? SPACE_LOG_ONLY : self->space.state;
+}
+
+bool replicator_has_space_for(const replicator_t *self, const entries_t *entries)
+{
+    if (!replicator_is_frozen(self)) {
+        return true;
+    }
+    space_facts_t facts = gather_facts(self);
+    uint64_t count = raft_log_last_index(&self->log) - self->durable + entries->count;
+    uint64_t bytes = raft_log_bytes_above(&self->log, self->durable) + entries->bytes +
+                     count * LIMIT_ENTRY_OVERHEAD_BYTES;
+    return self->space.state == SPACE_LOG_ONLY && bytes <= space_rule_loggable_bytes(&facts);
+}
+
+bool replicator_lacks_space_to_forward(const replicator_t *self, actor_id_t from)
+{
+    return space_is_frozen(self->space.state) && !may_finish_writes(self) &&
+           from != ACTOR_MAINTENANCE;
+}
+
+bool replicator_lacks_space_to_lead(const replicator_t *self)
+{
+    return self->lead && self->space.state == SPACE_FULL && self->space.leader.need == NEED_NONE;
+}
+
+void replicator_report_space(const replicator_t *self, behind_t *report)
+{
+    const own_space_t *space = &self->space;
+    report->others_have_space = space->leader.need == NEED_NONE && space->state != SPACE_RECLAIMING;
+    report->majority_has_space = self->lead && space->majority_has_space;
+    if (space_is_frozen(space->state)) {
+        report->cause = BEHIND_FULL;
+        report->is_sustained = true;
+        /* In an idle cluster it misses nothing, but still takes no writes. */
+        report->is_timed_out |= self->now_us - space->serving_us >=
+                                REQUEST_TIMEOUT_BASE_US + 2 * self->cfg.election_timeout_us;
+    }
+}

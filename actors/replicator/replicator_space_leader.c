@@ -1,0 +1,125 @@
+/* The leader's view of the members' disks. It changes no quorum: a paused voter still counts toward the size of the
+ * majority that commits an entry (Raft paper, section 5.3). */
+#include <assert.h>
+
+#include "actors/replicator/replicator_state.h"
+
+typedef struct {
+    size_t ample, reclaiming, storing, unheard; /* voters */
+    bool is_mixed, is_reclaiming;
+} census_t;
+
+static census_t count_member(uint64_t state, bool is_voter, bool is_alive)
+{
+    bool counts = is_voter && is_alive;
+    return (census_t){.ample = counts && state == SPACE_AMPLE,
+                      .reclaiming = counts && state == SPACE_RECLAIMING,
+                      .storing = counts && !space_is_frozen(state),
+                      .is_reclaiming = is_alive && state == SPACE_RECLAIMING};
+}
+
+static census_t count_follower(const replicator_t *self, const progress_t *follower)
+{
+    uint64_t state = follower->standing.condition.space;
+    bool is_new_term = self->now_us - self->space.term_us < self->cfg.election_timeout_us;
+    census_t one = count_member(state, follower->is_voter, replicator_is_alive(self, follower));
+    one.unheard = follower->is_voter && !follower->was_heard && is_new_term;
+    one.is_mixed = follower->was_heard && state == SPACE_UNKNOWN;
+    return one;
+}
+
+static space_need_t need_for(const census_t *all, census_t one, size_t quorum)
+{
+    if (all->is_mixed) {
+        return NEED_ALWAYS;
+    }
+    /* A frozen member's alarm would fail the writes that are only waiting for another member. */
+    if (all->ample - one.ample + (one.storing ? 0 : all->reclaiming) >= quorum) {
+        return NEED_NONE;
+    }
+    if (all->unheard > 0) {
+        return NEED_UNDECIDED;
+    }
+    return all->storing - one.storing >= quorum ? NEED_SPACE : NEED_QUORUM;
+}
+
+void replicator_decide_needs(replicator_t *self)
+{
+    assert(self->lead != 0);
+    own_space_t *space = &self->space;
+    if (space->term != self->lead) {
+        space->term = self->lead;
+        space->term_us = self->now_us;
+    }
+    const census_t own = count_member(space->state, replicator_is_voter(self), true);
+    census_t all = own;
+    for (size_t i = 0; i < self->follower_count; i++) {
+        census_t one = count_follower(self, &self->followers[i]);
+        all.ample += one.ample;
+        all.reclaiming += one.reclaiming;
+        all.storing += one.storing;
+        all.unheard += one.unheard;
+        all.is_mixed |= one.is_mixed;
+        all.is_reclaiming |= one.is_reclaiming;
+    }
+    size_t quorum = configuration_quorum(&self->configuration);
+    space->majority_has_space =
+        self->follower_count > 0 && all.ample >= quorum && !all.is_mixed && !all.is_reclaiming;
+    replicator_hear_space(self, (peer_space_t){.need = need_for(&all, own, quorum)});
+    for (size_t i = 0; i < self->follower_count; i++) {
+        progress_t *follower = &self->followers[i];
+        /* A replica has no vote to keep a reserve for, so it serves its clients for as long as it can. */
+        bool is_replica = !follower->is_voter && replicator_is_managed(self);
+        follower->need =
+            is_replica ? NEED_ALWAYS : need_for(&all, count_follower(self, follower), quorum);
+    }
+}
+
+static uint64_t bytes_above(const replicator_t *self, uint64_t index)
+{
+    return raft_log_bytes_above(&self->log, index) +
+           (raft_log_last_index(&self->log) - index) * LIMIT_ENTRY_OVERHEAD_BYTES;
+}
+
+/* Entries that have left memory are estimated from what has been appended since the last call. */
+static uint64_t missing_bytes(const replicator_t *self, progress_t *follower, uint64_t held)
+{
+    if (held >= self->commit) {
+        return 0;
+    }
+    if (held >= self->log.base_index) {
+        return bytes_above(self, held) - bytes_above(self, self->commit);
+    }
+    uint64_t sum = follower->space.missing_bytes + self->lagging.appended_bytes -
+                   follower->space_sample.appended_bytes;
+    uint64_t acked = follower->acked_bytes - follower->space_sample.acked_bytes;
+    bool is_known =
+        follower->space_sample.now_us && replicator_can_send_after(self, follower, held);
+    return !is_known ? SPACE_MISSING_UNKNOWN : sum > acked ? sum - acked : 1;
+}
+
+void replicator_serve_full(replicator_t *self, progress_t *follower, outbox_t *out)
+{
+    assert(self->lead != 0);
+    const peer_condition_t *condition = &follower->standing.condition;
+    /* A paused follower acknowledges nothing to a new leader, but what it has applied is committed. */
+    uint64_t held = follower->match > condition->applied ? follower->match : condition->applied;
+    follower->space = (peer_space_t){.need = follower->need,
+                                     .missing_bytes = space_is_full(condition->space)
+                                                          ? missing_bytes(self, follower, held)
+                                                          : SPACE_MISSING_UNKNOWN,
+                                     .store_bytes = replicator_store_bytes(self)};
+    follower->space_sample =
+        (catch_up_sample_t){self->now_us, self->lagging.appended_bytes, follower->acked_bytes};
+    if (!space_is_frozen(condition->space) || follower->state == PROGRESS_SNAPSHOT) {
+        return;
+    }
+    /* The entries may fit into its reserve when a snapshot does not. Writes are not slowed for it. */
+    bool may_fit = follower->space.missing_bytes < LIMIT_DISK_RESERVE;
+    follower->keep_from = may_fit ? held + 1 : 0;
+    follower->progress_us = self->now_us;
+    catch_up_reset(&follower->catch_up, follower->space_sample);
+    if (condition->space == SPACE_WANTS_SNAPSHOT && self->now_us >= follower->repair_after_us) {
+        replicator_send_snapshot(self, follower, out);
+    }
+}

@@ -1,0 +1,84 @@
+#include "actors/replicator/space_rule.h"
+
+#include "messages/limits.h"
+
+enum {
+    COPIES = 2, /* an entry is written to the WAL and to the store */
+    FEW_BYTES = 64 << 10
+};
+
+static uint64_t minus(uint64_t whole, uint64_t part)
+{
+    return whole > part ? whole - part : 0;
+}
+
+/* Reclaiming space needs the other half of the reserve (store/io/disk_space.h). */
+uint64_t space_rule_borrowable_bytes(disk_capacity_t disk)
+{
+    return minus(disk_capacity_free(disk), disk.reserve / 2);
+}
+
+uint64_t space_rule_loggable_bytes(const space_facts_t *facts)
+{
+    uint64_t segments =
+        minus(disk_capacity_free(facts->disk), facts->disk.reserve / 4) / LIMIT_WAL_SEGMENT_BYTES;
+    return minus(facts->wal_free_bytes + segments * LIMIT_WAL_SEGMENT_BYTES, FEW_BYTES);
+}
+
+/* A member resumes later than it pauses, because each change moves its clients. */
+static bool has_space(space_state_t state, disk_capacity_t disk)
+{
+    return disk_capacity_is_ample(disk) &&
+           (!space_is_frozen(state) || disk.left >= 2 * disk_capacity_margin(disk));
+}
+
+/* Whether the cluster has deleted and compacted data that still fills this member's disk. */
+static bool would_shrink(const space_facts_t *facts)
+{
+    return facts->leader.store_bytes != 0 && facts->leader.missing_bytes != 0 &&
+           minus(facts->store_bytes, facts->leader.store_bytes) > disk_capacity_margin(facts->disk);
+}
+
+static bool is_current(space_state_t state, const space_facts_t *facts)
+{
+    return space_is_frozen(state)
+               ? facts->has_just_paused && facts->leader.missing_bytes <= FEW_BYTES
+               : !facts->is_behind;
+}
+
+/* A member starts to catch up only if it can finish. Otherwise it would use up its reserve for nothing. */
+static space_state_t catch_up(const space_facts_t *facts)
+{
+    const peer_space_t *leader = &facts->leader;
+    uint64_t borrowable = space_rule_borrowable_bytes(facts->disk);
+    if (leader->missing_bytes < minus(borrowable, facts->unapplied_bytes) / COPIES) {
+        return SPACE_FULL;
+    }
+    bool is_needed = leader->need == NEED_QUORUM;
+    bool fits_store = leader->store_bytes != 0 && leader->store_bytes < borrowable - borrowable / 4;
+    if (fits_store && would_shrink(facts)) {
+        return SPACE_WANTS_SNAPSHOT;
+    }
+    if (is_needed && leader->missing_bytes < space_rule_loggable_bytes(facts)) {
+        return SPACE_LOG_ONLY;
+    }
+    return is_needed && fits_store ? SPACE_WANTS_SNAPSHOT : SPACE_PAUSED;
+}
+
+space_state_t space_rule_next(space_state_t state, const space_facts_t *facts)
+{
+    if (has_space(state, facts->disk)) {
+        return SPACE_AMPLE;
+    }
+    if (state <= SPACE_RECLAIMING && facts->may_reclaim) {
+        return SPACE_RECLAIMING;
+    }
+    if (facts->is_leader || facts->leader.need == NEED_ALWAYS) {
+        return SPACE_FULL;
+    }
+    if (facts->leader.need == NEED_NONE) {
+        return would_shrink(facts) ? catch_up(facts) : SPACE_PAUSED;
+    }
+    /* The NOSPACE alarm protects the reserve now, and deletes must reach this member. */
+    return is_current(state, facts) ? SPACE_FULL : catch_up(facts);
+}

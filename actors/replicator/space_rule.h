@@ -1,0 +1,26 @@
+/* space_rule: decides what a member does about its full disk (docs/internals/consensus.md, "Full disks"). Pure. No
+ * safety rule depends on it: to Raft, a paused member is a slow follower. */
+#pragma once
+
+#include "messages/disk_capacity.h"
+#include "messages/peer/peer_space.h"
+
+/* Less than CAPACITY_WAIT_US, so that the writes which wait for one member do not fail. */
+enum { SPACE_RECLAIM_US = 3000000 };
+
+typedef struct {
+    disk_capacity_t disk;
+    uint64_t store_bytes;     /* in use in this member's store */
+    uint64_t wal_free_bytes;  /* in the current segment, which is already allocated */
+    uint64_t unapplied_bytes; /* of the entries in its log */
+    peer_space_t leader;
+    bool is_leader, is_behind;
+    bool may_reclaim;     /* fast writes have just filled the disk, with --compact-when-full */
+    bool has_just_paused; /* perhaps only because the leader had not heard of other full disks */
+} space_facts_t;
+
+space_state_t space_rule_next(space_state_t state, const space_facts_t *facts);
+/* Returns how much a full member may write in order to catch up. */
+uint64_t space_rule_borrowable_bytes(disk_capacity_t disk);
+/* Returns how many bytes of entries the WAL can take, and still record votes. */
+uint64_t space_rule_loggable_bytes(const space_facts_t *facts);

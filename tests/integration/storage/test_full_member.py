@@ -1,0 +1,201 @@
+"""A full disk is one member's problem while a majority of the voters is running and has space. Needs root."""
+
+import os
+from collections.abc import Callable
+from typing import Optional
+
+import grpc
+import pytest
+
+from harness import disks, released
+from harness.client import Client, Ctl, rpc
+from harness.cluster import Cluster
+from harness.disks import MIB
+from harness.support import Server, wait_until
+
+pytestmark = pytest.mark.isolated
+
+NO_SPACE = "etcdserver: mvcc: database space exceeded"
+DISK_BYTES = 400 * MIB
+RESERVE = DISK_BYTES // 4
+SNAPSHOT = "installs a snapshot"
+
+
+class Scene:
+    """Three members on small disks, of which `b` leads."""
+
+    def __init__(self, cluster: Cluster, directory: str, is_shared: bool = False) -> None:
+        self.cluster = cluster
+        self.a, self.b, self.c = cluster.members
+        for member in cluster.members:
+            if member is self.a or not is_shared:
+                os.mkdir(os.path.join(directory, member.label))
+                mount_point = disks.tmpfs(os.path.join(directory, member.label), DISK_BYTES)
+            member.data_dir = os.path.join(mount_point, member.label)
+        cluster.start().lead(self.b)
+        self.put(self.b, "first")
+        self.put(self.b, "second")  # the WAL records a commit only with the next entry
+        self.wait_until_current(self.a)
+        self.wait_until_current(self.c)
+
+    def put(self, member: Server, key: str, size: int = 1) -> None:
+        self.cluster.call(member, "KV/Put", rpc.PutRequest(key=key.encode(), value=os.urandom(size)))
+
+    def put_error(self, member: Server, key: str = "probe", size: int = 1) -> Optional[str]:
+        try:
+            self.put(member, key, size)
+            return None
+        except grpc.RpcError as error:
+            return str(error.details())
+
+    def write(self, member: Server, count: int) -> None:
+        for i in range(count):
+            self.put(member, "data/%d" % i, MIB)
+
+    def write_until_refused(self, member: Server) -> None:
+        errors = (self.put_error(member, "data/%d" % i, MIB) for i in range(DISK_BYTES // MIB))
+        assert next(filter(None, errors)) == NO_SPACE
+
+    def delete_and_compact(self, member: Server) -> None:
+        self.cluster.call(member, "KV/DeleteRange", rpc.DeleteRangeRequest(key=b"data/", range_end=b"data0"))
+        self.cluster.call(member, "KV/Compact", rpc.CompactionRequest(revision=self.revision(member)))
+
+    def revision(self, member: Server) -> int:
+        return int(self.cluster.status(member).header.revision)
+
+    def wait_until_current(self, member: Server) -> None:
+        revision = self.revision(self.cluster.leader())
+        wait_until("%s catches up" % member.label, lambda: self.revision(member) >= revision)
+
+    def wait_for_alarm(self, member: Server) -> None:
+        wait_until("the alarm is raised", lambda: any("NOSPACE" in e for e in self.cluster.status(member).errors))
+        assert self.put_error(member) == NO_SPACE
+
+    def wait_until_writable(self, member: Server) -> None:
+        wait_until("writes are accepted", lambda: self.put_error(member) is None, interval=0.1)
+
+
+NewScene = Callable[..., Scene]
+
+
+@pytest.fixture
+def new_scene(new_cluster: Callable[..., Cluster], directory: str) -> NewScene:
+    def new(*flags: str, secret: bool = True, is_shared: bool = False) -> Scene:
+        return Scene(new_cluster(*flags, secret=secret, join=True, start=False), directory, is_shared)
+
+    return new
+
+
+def fill(member: Server, leave: int) -> str:
+    return str(disks.add_ballast(os.path.dirname(member.data_dir), leave))
+
+
+def pause(member: Server, leave: int) -> str:
+    ballast = fill(member, leave)
+    member.wait_for_log("paused replication")
+    return ballast
+
+
+def test_a_full_leader_hands_over_keeps_its_reserve_and_catches_up_from_a_snapshot(new_scene: NewScene) -> None:
+    scene = new_scene("--compact-when-full", "--snapshot-catchup-entries=5")
+    full = scene.b
+    ballast = pause(full, RESERVE)
+    wait_until("another member leads", lambda: scene.cluster.leader() is not full)
+    scene.cluster.lead(scene.a)
+    scene.write(scene.a, 20)
+    assert disks.free_bytes(full.data_dir) > RESERVE - MIB
+    assert not scene.a.log_entries("an alarm has been raised")
+    scene.cluster.lead(scene.c)  # it has kept no log for the full member
+    os.unlink(ballast)
+    scene.wait_until_current(full)
+    full.wait_for_log(SNAPSHOT)
+    scene.wait_until_writable(full)
+
+
+def test_a_full_member_restarts_reports_itself_and_renews_leases(new_scene: NewScene, build) -> None:
+    scene = new_scene(secret=False)
+    full = scene.a
+    ballast = pause(full, MIB)
+    scene.write(scene.b, 2)
+    lease = Client(scene.b).grant(600)
+    full.terminate()
+    scene.put(scene.b, "while it is stopped")
+    full.start()
+    wait_until("the overview names it", lambda: "m0: it is behind, because its disk is full"
+               in Ctl(build.ctl, scene.b).run("endpoint", "overview").stdout)
+    assert (full.metric("quoral_disk_full"), full.metric("quoral_disk_available_bytes")) == (1, 0)
+    assert scene.b.metric("quoral_disk_available_bytes") > 0
+    assert Client(full).get("first", serializable=True)
+    assert "600" in Ctl(build.ctl, full)("lease", "keep-alive", "--once", "%x" % lease)
+    assert Ctl(build.ctl, *scene.cluster.members)("put", "key", "value") == "OK\n"
+    os.unlink(ballast)
+    scene.wait_until_current(full)
+
+
+@pytest.mark.parametrize("leave", [0, pytest.param(RESERVE, marks=pytest.mark.hunt)])
+def test_a_full_member_elects_a_leader_and_commits_deletes_while_another_is_down(
+        new_scene: NewScene, leave: int) -> None:
+    scene = new_scene("--compact-when-full")
+    ballast = pause(scene.a, leave)
+    scene.write(scene.c, 3)
+    scene.b.kill()
+    scene.wait_for_alarm(scene.c)
+    scene.delete_and_compact(scene.c)
+    scene.b.start()
+    scene.wait_until_writable(scene.c)
+    os.unlink(ballast)
+    scene.wait_until_current(scene.a)
+
+
+@pytest.mark.hunt
+def test_the_alarm_of_a_stopped_member_clears_when_a_majority_has_space(new_scene: NewScene) -> None:
+    scene = new_scene()
+    scene.c.terminate()
+    fill(scene.a, RESERVE - MIB)
+    scene.wait_for_alarm(scene.b)
+    scene.a.terminate()
+    scene.c.start()
+    scene.wait_until_writable(scene.b)
+
+
+@pytest.mark.parametrize("gap", [pytest.param(10 * MIB, marks=pytest.mark.hunt), 120 * MIB])
+def test_deleting_and_compacting_frees_disks_that_have_filled_in_turn(new_scene: NewScene, gap: int) -> None:
+    scene = new_scene()
+    fill(scene.a, RESERVE + 100 * MIB)
+    fill(scene.c, RESERVE + 100 * MIB + gap)
+    scene.write_until_refused(scene.b)
+    scene.a.wait_for_log("paused replication")
+    scene.delete_and_compact(scene.b)
+    for member in (scene.b, scene.c, scene.a):
+        scene.wait_until_writable(member)
+
+
+def test_deleting_and_compacting_frees_a_shared_disk(new_scene: NewScene) -> None:
+    scene = new_scene(is_shared=True)
+    scene.write_until_refused(scene.b)
+    scene.delete_and_compact(scene.b)
+    for member in scene.cluster.members:
+        scene.wait_until_writable(member)
+
+
+@pytest.mark.hunt
+def test_all_members_serve_reads_when_another_program_fills_a_shared_disk(new_scene: NewScene) -> None:
+    scene = new_scene(is_shared=True)
+    ballast = fill(scene.a, 0)
+    for member in scene.cluster.members:
+        scene.wait_for_alarm(member)
+        scene.cluster.call(member, "KV/Range", rpc.RangeRequest(key=b"first"))
+    os.unlink(ballast)
+    scene.wait_until_writable(scene.a)
+
+
+@pytest.mark.parametrize("old", [pytest.param(0, marks=pytest.mark.hunt), pytest.param(1, marks=pytest.mark.hunt), 2])
+def test_one_full_disk_raises_the_alarm_in_a_mixed_cluster(
+        new_cluster: Callable[..., Cluster], directory: str, old: int) -> None:
+    cluster = new_cluster(start=False)
+    cluster.members[old].binary = released.version("0.20.0").server
+    scene = Scene(cluster, directory)
+    fill(scene.a, RESERVE - MIB)
+    scene.wait_for_alarm(scene.b)
+    scene.delete_and_compact(scene.a)
+    assert not scene.a.log_entries("paused replication")

@@ -1,0 +1,100 @@
+/* What a member does about its full disk. */
+#include "actors/replicator/space_rule.h"
+#include "tests/support/test.h"
+
+static const uint64_t MIB = 1 << 20;
+
+/* A follower with a reserve of 100 MiB and a store of 500 MiB. */
+static space_facts_t follower(uint64_t free_mib, space_need_t need, uint64_t missing_mib)
+{
+    return (space_facts_t){
+        .disk = {.left = free_mib > 100 ? (free_mib - 100) * MIB : 0,
+                 .reserve = 100 * MIB,
+                 .reserve_used = free_mib < 100 ? (100 - free_mib) * MIB : 0},
+        .store_bytes = 500 * MIB,
+        .wal_free_bytes = 8 * MIB,
+        .leader = {.need = need, .missing_bytes = missing_mib * MIB, .store_bytes = 500 * MIB}};
+}
+
+static space_state_t next(space_state_t state, space_facts_t facts)
+{
+    return space_rule_next(state, &facts);
+}
+
+TEST(a_member_pauses_above_its_reserve_and_resumes_later)
+{
+    assert_int_equal(next(SPACE_AMPLE, follower(111, NEED_NONE, 0)), SPACE_AMPLE);
+    assert_int_equal(next(SPACE_AMPLE, follower(109, NEED_NONE, 0)), SPACE_PAUSED);
+    assert_int_equal(next(SPACE_PAUSED, follower(119, NEED_NONE, 1)), SPACE_PAUSED);
+    assert_int_equal(next(SPACE_PAUSED, follower(121, NEED_NONE, 1)), SPACE_AMPLE);
+}
+
+TEST(a_current_member_pauses_only_if_a_majority_has_space)
+{
+    assert_int_equal(next(SPACE_AMPLE, follower(0, NEED_SPACE, 0)), SPACE_FULL);
+    assert_int_equal(next(SPACE_AMPLE, follower(0, NEED_QUORUM, 0)), SPACE_FULL);
+    assert_int_equal(next(SPACE_FULL, follower(0, NEED_NONE, 0)), SPACE_PAUSED);
+}
+
+TEST(neither_a_leader_nor_a_member_of_a_mixed_cluster_pauses)
+{
+    space_facts_t facts = follower(0, NEED_NONE, 0);
+    facts.is_leader = true;
+    assert_int_equal(next(SPACE_AMPLE, facts), SPACE_FULL);
+    assert_int_equal(next(SPACE_PAUSED, follower(0, NEED_ALWAYS, 0)), SPACE_FULL);
+}
+
+TEST(a_member_that_has_paused_before_a_shared_disk_was_known_resumes)
+{
+    space_facts_t facts = follower(0, NEED_SPACE, 0);
+    facts.has_just_paused = true;
+    assert_int_equal(next(SPACE_PAUSED, facts), SPACE_FULL);
+    facts.leader.missing_bytes = MIB;
+    assert_int_equal(next(SPACE_PAUSED, facts), SPACE_PAUSED);
+}
+
+TEST(a_member_catches_up_only_if_half_of_its_reserve_remains)
+{
+    assert_int_equal(next(SPACE_PAUSED, follower(100, NEED_SPACE, 24)), SPACE_FULL);
+    space_facts_t facts = follower(100, NEED_SPACE, 26);
+    assert_int_equal(next(SPACE_PAUSED, facts), SPACE_PAUSED);
+    facts.is_behind = true;
+    assert_int_equal(next(SPACE_AMPLE, facts), SPACE_PAUSED);
+}
+
+TEST(a_quorum_may_use_the_wal_of_a_member_that_cannot_apply)
+{
+    assert_int_equal(next(SPACE_PAUSED, follower(0, NEED_QUORUM, 7)), SPACE_LOG_ONLY);
+    assert_int_equal(next(SPACE_PAUSED, follower(0, NEED_QUORUM, 8)), SPACE_PAUSED);
+    assert_int_equal(next(SPACE_PAUSED, follower(100, NEED_QUORUM, 60)), SPACE_LOG_ONLY);
+    assert_int_equal(next(SPACE_LOG_ONLY, follower(0, NEED_SPACE, 0)), SPACE_PAUSED);
+}
+
+TEST(a_snapshot_must_fit_and_either_free_space_or_restore_the_quorum)
+{
+    space_facts_t facts = follower(100, NEED_NONE, 1000);
+    facts.leader.store_bytes = 45 * MIB;
+    assert_int_equal(next(SPACE_PAUSED, facts), SPACE_PAUSED);
+    facts.leader.store_bytes = 30 * MIB;
+    assert_int_equal(next(SPACE_PAUSED, facts), SPACE_WANTS_SNAPSHOT);
+    facts.store_bytes = 30 * MIB;
+    assert_int_equal(next(SPACE_PAUSED, facts), SPACE_PAUSED);
+    facts.leader.need = NEED_QUORUM;
+    assert_int_equal(next(SPACE_PAUSED, facts), SPACE_WANTS_SNAPSHOT);
+}
+
+TEST(a_paused_member_fetches_a_compaction_that_is_within_reach)
+{
+    space_facts_t facts = follower(100, NEED_NONE, 10);
+    facts.leader.store_bytes = 300 * MIB;
+    assert_int_equal(next(SPACE_PAUSED, facts), SPACE_FULL);
+}
+
+TEST(fast_writes_wait_once_before_a_member_pauses)
+{
+    space_facts_t facts = follower(100, NEED_NONE, 0);
+    assert_int_equal(next(SPACE_RECLAIMING, facts), SPACE_PAUSED);
+    facts.may_reclaim = true;
+    assert_int_equal(next(SPACE_AMPLE, facts), SPACE_RECLAIMING);
+    assert_int_equal(next(SPACE_PAUSED, facts), SPACE_PAUSED);
+}
