@@ -63,6 +63,7 @@ static const progress_t *best_voter(const replicator_t *self, bool must_be_settl
     for (size_t i = 0; i < self->follower_count; i++) {
         const progress_t *follower = &self->followers[i];
         if (follower->is_voter && follower->repair_above == 0 &&
+            !space_is_frozen(follower->standing.condition.space) &&
             !(must_be_settled && follower->standing.condition.may_forward) &&
             is_connected(self, follower) && (!best || is_better(self, follower, best))) {
             best = follower;
@@ -96,7 +97,8 @@ static void begin(replicator_t *self, const progress_t *target, actor_id_t from,
     handover->req_id = req_id;
     handover->began_us = self->now_us;
     /* A leader that cannot apply entries might wait in vain. */
-    bool is_urgent = self->is_in_repair || self->is_to_hand_over;
+    bool is_urgent =
+        self->is_in_repair || (self->is_to_hand_over && !replicator_lacks_space_to_lead(self));
     handover->settle_until_us = is_urgent ? 0 : self->now_us + self->cfg.election_timeout_us / 2;
     handover->is_settling = !is_urgent && !have_followers_settled(self);
     set_target(self, target, out);
@@ -249,6 +251,10 @@ static void leave_lead(replicator_t *self, outbox_t *out)
 
 void replicator_mind_handover(replicator_t *self, outbox_t *out)
 {
+    /* A full leader appends nothing, so only a refusal settles a forward. Its sender then proposes it again. */
+    if (self->handover.is_announced && replicator_lacks_space_to_lead(self)) {
+        replicator_refuse_held_forwards(self, out);
+    }
     end_settling_if_due(self);
     if (self->is_in_repair || self->is_to_hand_over) {
         leave_lead(self, out);

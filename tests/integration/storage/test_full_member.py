@@ -1,7 +1,9 @@
 """A full disk is one member's problem while a majority of the voters is running and has space. Needs root."""
 
 import os
+import threading
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from typing import Optional
 
 import grpc
@@ -110,6 +112,23 @@ def test_a_full_leader_hands_over_keeps_its_reserve_and_catches_up_from_a_snapsh
     scene.wait_until_current(full)
     full.wait_for_log(SNAPSHOT)
     scene.wait_until_writable(full)
+
+
+def test_the_handover_of_a_full_leader_fails_no_forwarded_write(new_scene: NewScene) -> None:
+    scene = new_scene()
+    done = threading.Event()
+
+    def write(member: Server) -> None:
+        while not done.wait(0.005):
+            scene.put(member, "key")
+
+    with ThreadPoolExecutor() as pool:
+        writers = [pool.submit(write, member) for member in (scene.a, scene.c)]
+        try:
+            pause(scene.b, RESERVE)
+        finally:
+            done.set()
+    assert [writer.exception() for writer in writers] == [None, None]
 
 
 def test_a_full_member_restarts_reports_itself_and_renews_leases(new_scene: NewScene, build) -> None:

@@ -349,6 +349,19 @@ TEST(a_target_that_never_settles_is_replaced)
     repl_destroy(&repl);
 }
 
+TEST(a_member_with_a_full_disk_does_not_replace_a_late_target)
+{
+    repl_t *repl = leader();
+    report_forwarding(repl, 2, true);
+    peer_msg_t *ack = peer_msg_new(PEER_HB_ACK, 2);
+    ack->u.heartbeat.condition.space = SPACE_PAUSED;
+    repl_hear(repl, 3, &ack);
+    stop(repl);
+    repl_advance(repl, REPL_ELECTION_US / 2);
+    expect_timeout_now(repl, 2);
+    repl_destroy(&repl);
+}
+
 /* Sends a follower a heartbeat, and returns `may_forward` of its answer. */
 static bool announce(repl_t *repl, bool is_handing_over)
 {
