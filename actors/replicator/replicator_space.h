@@ -17,7 +17,8 @@ typedef struct {
     uint64_t fast_until_us;     /* writes count as fast until then */
     bool is_flush_due;
     /* As a leader. */
-    uint64_t term, term_us; /* when it began to lead */
+    uint64_t term, decided_us;
+    uint64_t listening_us; /* when it began to lead, or woke from a pause */
     bool majority_has_space;
 } own_space_t;
 

@@ -21,9 +21,10 @@ static census_t count_member(uint64_t state, bool is_voter, bool is_alive)
 static census_t count_follower(const replicator_t *self, const progress_t *follower)
 {
     uint64_t state = follower->standing.condition.space;
-    bool is_new_term = self->now_us - self->space.term_us < self->cfg.election_timeout_us;
-    census_t one = count_member(state, follower->is_voter, replicator_is_alive(self, follower));
-    one.unheard = follower->is_voter && !follower->was_heard && is_new_term;
+    bool is_too_early = self->now_us - self->space.listening_us < self->cfg.election_timeout_us;
+    bool is_alive = replicator_is_alive(self, follower);
+    census_t one = count_member(state, follower->is_voter, is_alive);
+    one.unheard = follower->is_voter && !is_alive && is_too_early;
     one.is_mixed = follower->was_heard && state == SPACE_UNKNOWN;
     return one;
 }
@@ -47,9 +48,12 @@ void replicator_decide_needs(replicator_t *self)
 {
     assert(self->lead != 0);
     own_space_t *space = &self->space;
-    if (space->term != self->lead) {
+    /* After its own pause, all followers look silent, and a full one would be told to raise the alarm. */
+    bool was_paused = self->now_us - space->decided_us > self->cfg.election_timeout_us / 2;
+    space->decided_us = self->now_us;
+    if (space->term != self->lead || was_paused) {
         space->term = self->lead;
-        space->term_us = self->now_us;
+        space->listening_us = self->now_us;
     }
     const census_t own = count_member(space->state, replicator_is_voter(self), true);
     census_t all = own;

@@ -1,7 +1,9 @@
 """A full disk is one member's problem while a majority of the voters is running and has space. Needs root."""
 
 import os
+import signal
 import threading
+import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Optional
@@ -129,6 +131,21 @@ def test_the_handover_of_a_full_leader_fails_no_forwarded_write(new_scene: NewSc
         finally:
             done.set()
     assert [writer.exception() for writer in writers] == [None, None]
+
+
+def test_a_pause_of_all_members_raises_no_alarm_for_a_full_one(new_scene: NewScene) -> None:
+    scene = new_scene()
+    pause(scene.a, RESERVE)
+    for member in (scene.b, scene.a, scene.c):
+        member.process.send_signal(signal.SIGSTOP)
+    time.sleep(4.5)  # the fault: more than two election timeouts
+    for member in (scene.a, scene.b):
+        member.process.send_signal(signal.SIGCONT)
+    scene.cluster.call(scene.b, "KV/Range", rpc.RangeRequest(key=b"first"))  # the full member answers first
+    scene.c.process.send_signal(signal.SIGCONT)
+    scene.write(scene.b, 3)
+    assert not scene.a.log_entries("resumed replication")
+    assert not scene.b.log_entries("an alarm has been raised")
 
 
 def test_a_full_member_restarts_reports_itself_and_renews_leases(new_scene: NewScene, build) -> None:
