@@ -161,7 +161,6 @@ def test_a_full_member_restarts_reports_itself_and_renews_leases(new_scene: NewS
                in Ctl(build.ctl, scene.b).run("endpoint", "overview").stdout)
     assert (full.metric("quoral_disk_full"), full.metric("quoral_disk_available_bytes")) == (1, 0)
     assert scene.b.metric("quoral_disk_available_bytes") > 0
-    assert Client(full).get("first", serializable=True)
     assert "600" in Ctl(build.ctl, full)("lease", "keep-alive", "--once", "%x" % lease)
     assert Ctl(build.ctl, *scene.cluster.members)("put", "key", "value") == "OK\n"
     os.unlink(ballast)

@@ -165,6 +165,9 @@ static api_error_t check_begin(const api_t *self, const api_call_t *info)
     if ((info->flags & CALL_REQUIRE_LEADER) && self->has_seen_leader && is_leaderless && !waits) {
         return API_NO_LEADER;
     }
+    if (api_moves_watch(self, method, info->local, info->flags)) {
+        return API_RETRY_ELSEWHERE;
+    }
     return api_refusal_as_behind(self, method, info->flags);
 }
 

@@ -50,19 +50,24 @@ bool api_turn_away(api_t *self, call_t *call)
     return true;
 }
 
-/* A disk can stay full for days. etcd would exit, and clientv3 would resume all its watches on another member. */
-static bool moves_watch(const api_t *self, const api_method_t *method, unsigned flags)
+/* A disk can stay full for days. etcd would exit, and all its clients would move. A client that only watches and makes
+ * serializable reads, such as a Patroni standby, must not keep an old view for that long. ZeroMQ clients notice the
+ * lack of progress notifications. */
+bool api_withholds_keys(const api_t *self, const local_call_t *local, unsigned flags)
+{
+    return self->behind.cause == BEHIND_FULL && sheds_clients(self) && !local &&
+           !(flags & CALL_FAILS_OVER) && (self->behind.is_timed_out || sheds(self, flags));
+}
+
+bool api_moves_watch(const api_t *self, const api_method_t *method, const local_call_t *local,
+                     unsigned flags)
 {
     bool is_watch = method->is_endless && method->works_leaderless && method->uses_keys;
-    return self->behind.cause == BEHIND_FULL && is_watch && !(flags & CALL_FAILS_OVER) &&
-           sheds(self, flags);
+    return is_watch && api_withholds_keys(self, local, flags);
 }
 
 api_error_t api_refusal_as_behind(const api_t *self, const api_method_t *method, unsigned flags)
 {
-    if (moves_watch(self, method, flags)) {
-        return API_RETRY_ELSEWHERE;
-    }
     if (!sheds_clients(self) || !(flags & CALL_REQUIRE_LEADER) || method->asks_leader) {
         return API_NONE;
     }
@@ -151,7 +156,7 @@ void api_turn_away_waiting(api_t *self)
 /* Returns true if it has ended the call. */
 static bool end_if_stuck(api_t *self, call_t *call)
 {
-    if (moves_watch(self, call->ops, call->flags)) {
+    if (api_moves_watch(self, call->ops, call->local, call->flags)) {
         api_fail(self, call, API_RETRY_ELSEWHERE);
         return true;
     }

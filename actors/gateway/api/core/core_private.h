@@ -335,6 +335,9 @@ void api_on_behind(api_t *self, behind_t behind);
 bool api_is_unanswered(const api_t *self, const call_t *call);
 /* Applies api_turn_away to the calls that have begun to wait for a read index or for their user. */
 void api_turn_away_waiting(api_t *self);
+/* Returns true if such a call is a watch, and api_withholds_keys applies to it. */
+bool api_moves_watch(const api_t *self, const api_method_t *method, const local_call_t *local,
+                     unsigned flags);
 /* Returns the error for a new call that requires a leader, although one may be known, or API_NONE. */
 api_error_t api_refusal_as_behind(const api_t *self, const api_method_t *method, unsigned flags);
 /* Returns true if the member is behind, but not yet for long enough to end calls that have begun. */

@@ -212,12 +212,10 @@ TEST(a_full_member_moves_every_watch_that_its_client_resumes)
     api_rig_t *rig = *state;
     uint64_t plain = begin(rig, METHOD_WATCH, CALL_RETRIES, NULL);
     uint64_t strict = begin(rig, METHOD_WATCH, CALL_RETRIES | CALL_REQUIRE_LEADER, NULL);
-    uint64_t other = begin(rig, METHOD_WATCH, 0, NULL);
     api_rig_behind(rig, FULL);
     api_rig_expect_error(rig, plain, API_RETRY_ELSEWHERE);
     api_rig_expect_error(rig, strict, API_RETRY_ELSEWHERE);
     api_rig_expect_error(rig, begin(rig, METHOD_WATCH, CALL_RETRIES, NULL), API_RETRY_ELSEWHERE);
-    api_rig_expect_open(rig, other);
 }
 
 TEST(keepalives_continue_while_the_leader_answers)
@@ -279,4 +277,20 @@ TEST(a_lock_call_that_begins_in_a_pause_leaves_no_key_if_it_is_ended)
     api_rig_expect_error(rig, call, API_NO_LEADER);
     pass_delay(rig);
     core_test_expect_nothing(&rig->core);
+}
+
+TEST(a_member_that_stays_full_lets_no_client_keep_an_old_view)
+{
+    api_rig_t *rig = *state;
+    uint64_t watch = begin(rig, METHOD_WATCH, OTHER, NULL);
+    behind_t behind = FULL;
+    behind.is_timed_out = false;
+    api_rig_behind(rig, behind);
+    api_rig_expect_open(rig, watch);
+    expect_success(rig, get(rig, OTHER, true));
+    api_rig_behind(rig, FULL);
+    api_rig_expect_error(rig, watch, API_RETRY_ELSEWHERE);
+    api_rig_expect_error(rig, begin(rig, METHOD_WATCH, OTHER, NULL), API_RETRY_ELSEWHERE);
+    api_rig_expect_open(rig, get(rig, OTHER, true));
+    api_rig_expect_error(rig, get(rig, CLIENTV3, true), API_RETRY_ELSEWHERE);
 }
