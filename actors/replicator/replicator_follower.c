@@ -311,7 +311,7 @@ void replicator_follow(replicator_t *self, outbox_t *out)
     }
     replicator_ask_reads(self, out);
     if (self->now_us >= replicator_leader_due_us(self)) {
-        replicator_lose_leader(self, out); /* silent for too long */
+        replicator_suspect_leader(self, out); /* silent for too long */
         replicator_release_held(self, out);
     }
 }

@@ -307,6 +307,8 @@ void replicator_on_lead(replicator_t *self, const msg_term_t *won, outbox_t *out
 void replicator_stop_leading(replicator_t *self, outbox_t *out);
 /* Nobody is known to lead the open term, or nobody any more; who waits for it is told. */
 void replicator_lose_leader(replicator_t *self, outbox_t *out);
+/* Stops following a silent leader until it is heard again. */
+void replicator_suspect_leader(replicator_t *self, outbox_t *out);
 /* May what a member says be listened to? Tells election of a higher term, and the member of a lower one. */
 bool replicator_term_is_open(replicator_t *self, const msg_peer_t *peer, outbox_t *out);
 void replicator_report(replicator_t *self, msg_kind_t kind, uint64_t term, uint64_t member,

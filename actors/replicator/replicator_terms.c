@@ -45,7 +45,9 @@ void replicator_stop_leading(replicator_t *self, outbox_t *out)
     replicator_fail_reads(self, API_LEADER_CHANGED, out);
 }
 
-void replicator_lose_leader(replicator_t *self, outbox_t *out)
+/* Forwarded proposals stay open, because silence does not end a term (Raft paper, 5.1), and the same leader may yet
+ * commit them. */
+void replicator_suspect_leader(replicator_t *self, outbox_t *out)
 {
     self->leader = 0;
     self->is_leader_handing_over = false;
@@ -53,6 +55,11 @@ void replicator_lose_leader(replicator_t *self, outbox_t *out)
     self->heartbeat_ack_due = false;
     self->answered_id = self->asked_id; /* no answer comes any more */
     replicator_fail_reads(self, API_LEADER_CHANGED, out);
+}
+
+void replicator_lose_leader(replicator_t *self, outbox_t *out)
+{
+    replicator_suspect_leader(self, out);
     replicator_give_up_forwarded(self, out);
 }
 

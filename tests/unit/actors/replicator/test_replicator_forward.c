@@ -254,7 +254,7 @@ TEST(a_silent_leader_leaves_its_fate_open)
     repl_propose(repl, 5, "x");
     assert_true(replicator_ops.deadline(repl->core.core) <= repl->core.now_us + REPL_ELECTION_US);
     repl_advance(repl, REPL_ELECTION_US);
-    expect_fate(repl, MSG_OUTCOME_UNKNOWN, 5, API_TIMEOUT_LEADER_FAIL);
+    repl_expect_none(repl, ACTOR_GRPC_GATEWAY, MSG_OUTCOME_UNKNOWN);
     repl_propose(repl, 6, "y");
     expect_fate(repl, MSG_REJECTED, 6, API_NO_LEADER);
     repl_hear_heartbeat(repl, 2, 2, 1, 1); /* back */
@@ -274,6 +274,9 @@ TEST(after_a_pause_the_leader_is_still_there)
     expect_forward(repl, 1);
     repl_expect_none(repl, ACTOR_GRPC_GATEWAY, MSG_OUTCOME_UNKNOWN);
     repl_advance(repl, REPL_ELECTION_US); /* and yet it says nothing */
+    repl_propose(repl, 6, "y");
+    expect_fate(repl, MSG_REJECTED, 6, API_NO_LEADER);
+    repl_fence(repl, 3);
     expect_fate(repl, MSG_OUTCOME_UNKNOWN, 5, API_TIMEOUT_LEADER_FAIL);
     repl_destroy(&repl);
 }
