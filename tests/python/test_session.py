@@ -176,6 +176,16 @@ class SessionTest(unittest.TestCase):
             sent(1.5)
             self.assertEqual(session.link.number, link)
 
+    def test_a_late_renewal_leaves_a_leaderless_member_although_a_write_is_pending(self):
+        for method, link in (("etcdserverpb.Lease/LeaseKeepAlive", 2), ("etcdserverpb.KV/Range", 1)):
+            session, _, write, sent, answer = two_members()
+            write(b"begun")
+            session.call(Call(method, b"late", lambda call, now: None, is_repeatable=True), 0)
+            answer(sent()[b"late"], b"", Code.DEADLINE_EXCEEDED)
+            answer(sent()[b""], b"", Code.OK)  # the status names no leader
+            sent()
+            self.assertEqual(session.link.number, link)
+
     def test_a_lease_is_renewed_while_a_failover_waits_for_a_write(self):
         session, _, write, sent, _ = two_members()
         write(b"begun")

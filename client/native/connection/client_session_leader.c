@@ -27,12 +27,14 @@ static bool is_leaderless(slice_t response)
 static void on_done(client_call_t *call, uint64_t now_us)
 {
     client_session_t *self = call->owner;
+    bool is_renewal_late = self->is_renewal_late;
+    self->is_renewal_late = false;
     if (call->code != GRPC_OK || !is_leaderless(call->answer)) {
         return;
     }
     client_session_move(self, now_us);
-    /* The library retries its own writes, and waiting for them could let a lease expire. */
-    if (!client_calls_has_application_write(&self->calls)) {
+    /* The library retries its own writes. It waits for the application's unless that could let a lease expire. */
+    if (is_renewal_late || !client_calls_has_application_write(&self->calls)) {
         self->failover_until_us = now_us;
     }
 }
@@ -40,6 +42,7 @@ static void on_done(client_call_t *call, uint64_t now_us)
 void client_session_check_leader(client_session_t *self, const client_call_t *timed_out,
                                  uint64_t now_us)
 {
+    self->is_renewal_late |= strcmp(timed_out->method, "etcdserverpb.Lease/LeaseKeepAlive") == 0;
     if (self->phase == UP && timed_out != &self->status_call &&
         !client_call_is_open(&self->status_call) &&
         client_failover_has_alternative(&self->failover)) {

@@ -65,6 +65,7 @@ struct client_session {
     client_calls_t calls;
     client_login_t login;
     client_call_t status_call; /* asks whether the member has a leader */
+    bool is_renewal_late;      /* a renewal has timed out since the last answer to that */
     client_call_t endpoints_call;
     uint64_t ask_endpoints_us; /* earliest time to open it */
     uint64_t stepped_us;       /* time of the last client_session_step */

@@ -52,6 +52,7 @@ class Session:
         self.failover = Failover(endpoints, first, dial_timeout, nonce)
         self.requested_heartbeat, self.learns = heartbeat, learns
         self.status_call: Optional[Call] = None  # asks whether the member has a leader
+        self.is_renewal_late = False  # a renewal has timed out since the last answer to that
         self.endpoints_call: Optional[Call] = None  # Native/Endpoints
         self.ask_endpoints_at = 0.0  # earliest time to open it
         self.phase = PAUSED
@@ -296,7 +297,7 @@ class Session:
         # Caches call at the start of each session, so counting their refusals would reconnect without a pause.
         self.refusals = self.refusals + (not call.is_for_cache) if code == Code.UNAVAILABLE else 0
         if code == Code.DEADLINE_EXCEEDED:
-            self._check_leader(now)
+            self._check_leader(call, now)
         if code == Code.OK:
             if call.yields and not call.is_repeatable:
                 self.newest_write = max(self.newest_write, call.number)
@@ -378,27 +379,28 @@ class Session:
                 self.calls.remove(call)
                 self._fail(call, Code.UNAVAILABLE, "etcdserver: no leader", False, now)
 
-    def _check_leader(self, now: float) -> None:
+    def _check_leader(self, timed_out: Call, now: float) -> None:
         """Called when a call that was sent has timed out. Fails over if the member has no leader.
 
         A member in a minority partition answers heartbeats, and holds each request for longer than the client waits.
         The client therefore sees only timeouts, as it does on a slow member. Maintenance/Status tells the two apart.
         """
+        self.is_renewal_late |= timed_out.method == "etcdserverpb.Lease/LeaseKeepAlive"
         if self.member and not self.status_call and self.failover.has_alternative():
             self.status_call = Call("etcdserverpb.Maintenance/Status", b"", self._status_ended, now + STATUS_TIMEOUT,
                                     is_repeatable=True)
             self.call(self.status_call, now)
 
     def _status_ended(self, call: Call, now: float) -> None:
-        self.status_call = None
+        self.status_call, is_renewal_late, self.is_renewal_late = None, self.is_renewal_late, False
         try:
             if call.error or _wire.Message(call.answer).number(_pb.STATUS_RESPONSE_LEADER):
                 return
         except _wire.Malformed:
             return
         self.move(now)
-        # The library retries its own writes, and waiting for them could let a lease expire.
-        if self.moving_until is not None and not self.calls.has_application_write():
+        # The library retries its own writes. It waits for the application's unless that could let a lease expire.
+        if self.moving_until is not None and (is_renewal_late or not self.calls.has_application_write()):
             self.moving_until = now
 
     # ---- learned endpoints ----
@@ -491,7 +493,7 @@ class Session:
 
     def _expire(self, call: Call, now: float) -> None:
         if call.id:
-            self._check_leader(now)
+            self._check_leader(call, now)
         maybe = self._withdraw(call)
         self._fail(call, Code.DEADLINE_EXCEEDED, self.timeout_text(), maybe, now)
 

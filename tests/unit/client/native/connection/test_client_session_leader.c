@@ -111,3 +111,21 @@ TEST(a_refused_write_is_not_resent_after_a_later_one_has_succeeded)
         end(&rig);
     }
 }
+
+TEST(a_late_renewal_leaves_a_leaderless_member_although_a_write_is_pending)
+{
+    rig_t rig = new_rig(2);
+    bring_up(&rig);
+    probe_t *write = unary_write(&rig, "1");
+    expect_body(&rig, "1");
+    probe_t *renewal = call(&rig, "2", true);
+    renewal->call.method = "etcdserverpb.Lease/LeaseKeepAlive";
+    say(&rig, NATIVE_DONE, expect_body(&rig, "2"), GRPC_DEADLINE_EXCEEDED, slice_str("late"));
+    say(&rig, NATIVE_DONE, expect_body(&rig, ""), GRPC_OK,
+        slice_str("")); /* the status names no leader */
+    bring_up(&rig);
+    assert_true(write->call.may_have_happened);
+    free_probe(&write);
+    free_probe(&renewal);
+    end(&rig);
+}
