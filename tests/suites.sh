@@ -16,7 +16,7 @@ extended_packages=("${lint_packages[@]}" "${image_packages[@]}" g++ clang libcla
 hunt_packages=(uwsgi-plugin-python3 valgrind patroni python3-etcd python3-cryptography postgresql debootstrap rsync
     runsc strace)
 arm64_packages=(gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user)
-bench_packages=(nghttp2-client wrk)
+bench_packages=(nghttp2-client wrk nginx-light patroni python3-etcd)
 
 export LDFLAGS=${LDFLAGS:--fuse-ld=lld} # lld links the test programs about four times as fast
 unset PYTHONDONTWRITEBYTECODE # container images often set it, and each test program would compile its modules again

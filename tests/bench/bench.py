@@ -34,6 +34,7 @@ import bench_network  # noqa: E402  pylint: disable=wrong-import-position
 import bench_noisy  # noqa: E402  pylint: disable=wrong-import-position
 import bench_objects  # noqa: E402  pylint: disable=wrong-import-position
 import bench_registry  # noqa: E402  pylint: disable=wrong-import-position
+import bench_routine  # noqa: E402  pylint: disable=wrong-import-position
 import bench_secured  # noqa: E402  pylint: disable=wrong-import-position
 import bench_secured_zeromq  # noqa: E402  pylint: disable=wrong-import-position
 import bench_sick_member  # noqa: E402  pylint: disable=wrong-import-position
@@ -372,7 +373,7 @@ class Bench:
                       "heartbeats": lambda: bench_heartbeats.run(self), "registry": lambda: bench_registry.run(self),
                       "slow_disk": lambda: bench_slow_disk.run(self), "network": lambda: bench_network.run(self),
                       "sick_member": lambda: bench_sick_member.run(self), "startup": lambda: bench_startup.run(self),
-                      "backup": lambda: bench_backup.run(self),
+                      "backup": lambda: bench_backup.run(self), "routine": lambda: bench_routine.run(self),
                       "large": bench_large.LargeRows(self).run, "limited": bench_large.LimitedRows(self).run}
             for name, group in groups.items():
                 began = time.monotonic()

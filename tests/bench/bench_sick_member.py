@@ -102,20 +102,31 @@ class Trial:
         return values
 
 
-def measure(bench, rows):
+def go_program():
     built = subprocess.run([os.path.join(support.ROOT, "tests", "reference", "frameworks", "build")],
                            stdout=subprocess.PIPE, text=True, check=False)
     if built.returncode == support.SKIPPED:
         support.skip("the clientv3 program cannot be built")
     built.check_returncode()
-    released_libraries()  # builds them while nothing runs
+    return built.stdout.strip()
+
+
+def private_network():
+    """Returns a network that this thread leaves at the end of the resource scope."""
     before = netns.here()
     network = netns.Network()
     resources.defer(os.close, before)
     resources.defer(support.system_call, "setns", before, netns.CLONE_NEWNET)
+    return network
+
+
+def measure(bench, rows):
+    go = go_program()
+    released_libraries()  # builds them while nothing runs
+    network = private_network()
     trials = [Trial(bench, network, row) for row in rows]
     for trial in trials:
-        trial.attach(built.stdout.strip())
+        trial.attach(go)
     with contextlib.ExitStack() as stack:
         for trial in trials:
             trial.inject(stack)

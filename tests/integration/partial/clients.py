@@ -6,6 +6,7 @@ Each program prints one line for each Record: its kind, followed by its fields. 
     get      a linearizable read has succeeded
     cache    a sample of a watch cache; the revision is 0 while it reports that it is stale
     watch    a change has arrived
+    ended    a clientv3 watch has ended with an error, and its program opens another
     log      a library has logged a line, for example about a failover
 """
 
@@ -78,9 +79,9 @@ class Subscriber:
         return [record for record in list(self.by_kind[kind]) if record.began >= since]
 
 
-def released_libraries():
-    """Returns the environment in which the programs use the libraries of RELEASED."""
-    version = released.version(RELEASED, "quoral")
+def released_libraries(name=RELEASED):
+    """Returns the environment in which the programs use the libraries of a release."""
+    version = released.version(name, "quoral")
     return {"LD_LIBRARY_PATH": os.path.dirname(version.library),
             "PYTHONPATH": os.path.join(version.source, "client", "python", "src")}
 
@@ -100,10 +101,13 @@ class Clients:
         urls = ",".join(member.public_url for member in endpoints or self.members.founders)
         return [self.go, mode, urls, self.members.tls]
 
+    def library_programs(self):
+        return {"C": os.path.join(self.members.programs, "tests", "integration", "failover_clients"),
+                "Python": program.python_program("failover_clients")}
+
     def add_libraries(self, first, **environment):
         """Starts a writer, a cache, a watch and a worker in C and in Python, all connected to `first`."""
-        paths = {"C": os.path.join(self.members.programs, "tests", "integration", "failover_clients"),
-                 "Python": program.python_program("failover_clients")}
+        paths = self.library_programs()
         endpoints = {member: "tcp://%s:2381" % member.public_host for member in [*self.members.founders, first]}
         for language, path in paths.items():
             name = "%s%s-on-%s" % ("released-" if environment else "", language, first.label)

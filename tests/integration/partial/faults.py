@@ -19,6 +19,7 @@ from partial.members import PEER_PORT
 class Fault:
     inject: Callable
     prepare: Callable = lambda members: None  # called before the members start
+    when_ready: Callable = lambda members: None  # called before the clients of losses.py start
 
 
 @contextlib.contextmanager

@@ -28,7 +28,7 @@ class Member(support.Server):
         super().__init__(binary, str(self.directory / "data"), label=name)
         self.node, self.host, self.client_port, self.peer_port = node, node.address, 2379, PEER_PORT
         self.public_host = self.host  # what --join and the clients use
-        self.disk, self.wrapper = None, []
+        self.disk, self.wrapper, self.proxy_url = None, [], None
 
     def use_own_disk(self):
         self.disk = disks.Disk(str(self.directory), "ext4")
@@ -46,7 +46,7 @@ class Member(support.Server):
 
     @property
     def public_url(self):
-        return "https://%s:%d" % (self.public_host, self.client_port)
+        return self.proxy_url or "https://%s:%d" % (self.public_host, self.client_port)
 
     def page(self, path):
         """Returns the HTTP status and the text."""
@@ -78,6 +78,7 @@ class Members:
         self.network, self.binary, self.programs = network, binary, programs
         self.directory = pathlib.Path(support.scratch("partial", in_memory=True))
         self.tls, self.credentials = self.directory / "tls", self.directory / "root.creds"
+        self.quoralctl = os.path.join(programs, "quoralctl")
         self.all = []
         self.founders = [self.add() for _ in range(size)]
         for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
@@ -119,10 +120,13 @@ class Members:
             (member for member in self.all if member.metric("etcd_server_is_leader")), None))
         return leader if role == "leader" else self.others(leader)[0]
 
+    def ctl_command(self, endpoints, *words):
+        return [self.quoralctl, "--endpoints=" + ",".join(member.public_url for member in endpoints),
+                "--cacert=%s/ca.crt" % self.tls, "--cert=%s/client.crt" % self.tls, "--key=%s/client.key" % self.tls,
+                *words]
+
     def ctl(self, member, *words):
-        return subprocess.run([os.path.join(self.programs, "quoralctl"), "--endpoints=" + member.public_url,
-                               "--cacert=ca.crt", "--cert=client.crt", "--key=client.key", *words],
-                              cwd=self.tls, capture_output=True, text=True, check=False)
+        return subprocess.run(self.ctl_command([member], *words), capture_output=True, text=True, check=False)
 
     def insist(self, member, *words):
         """Repeats a command until the member serves it, and returns the response."""
@@ -145,7 +149,7 @@ class EtcdMembers(Members):
     def configure(self):
         self.tls.mkdir()
         authority = certificates.Authority(str(self.tls), "ca")
-        pair = authority.issue("client", ",".join("IP:" + member.host for member in self.all))
+        pair = authority.issue("client", "DNS:localhost," + ",".join("IP:" + member.host for member in self.all))
         shutil.copy(authority.cert, self.tls / "ca.crt")
         shutil.copy(pair.cert, self.tls / "client.crt")
         peers = ",".join("%s=%s" % (member.label, member.peer_url) for member in self.all)

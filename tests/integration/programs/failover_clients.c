@@ -3,7 +3,7 @@
  *
  *   failover_clients FIRST NAME TTL     all clients start on the endpoint FIRST
  *
- * PUT_INTERVAL_US in the environment replaces the writer's default pause. */
+ * The variables PUT_INTERVAL_US and REQUEST_TIMEOUT_S replace the writer's pause and the default timeout. */
 #include <inttypes.h>
 #include <pthread.h>
 #include <quoral.h>
@@ -45,10 +45,14 @@ static void on_log(void *arg, const char *line)
 /* A client starts on a random endpoint, so this tries until it is the right one. */
 static quoral_client_t *connect_to_first(atomic_int *placement)
 {
+    const char *timeout_s = getenv("REQUEST_TIMEOUT_S");
+    uint32_t timeout_ms = timeout_s ? 1000 * (uint32_t)strtoul(timeout_s, NULL, 10) : 0;
     for (;;) {
         *placement = CONNECTING;
         quoral_client_t *client = quoral_client_new(
-            &(quoral_client_options_t){.on_log = on_log, .log_arg = placement}, NULL);
+            &(quoral_client_options_t){
+                .timeout_ms = timeout_ms, .on_log = on_log, .log_arg = placement},
+            NULL);
         if (!client) {
             abort();
         }

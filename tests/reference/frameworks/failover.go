@@ -3,9 +3,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
+	"os"
 	"strconv"
 	"strings"
 	"time"
@@ -20,10 +22,10 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-const (
-	requestTimeout = 5 * time.Second // the default of etcdctl and of Quoral's libraries
-	refusalText    = "there is no connection available"
-)
+const refusalText = "there is no connection available"
+
+// requestTimeout has the default of etcdctl and of Quoral's libraries.
+var requestTimeout = must(time.ParseDuration(cmp.Or(os.Getenv("REQUEST_TIMEOUT_S"), "5") + "s"))
 
 // monotonic reads the clock that Python's time.monotonic uses.
 func monotonic() float64 {
@@ -125,7 +127,11 @@ func watchThrough(client *clientv3.Client, member uint64, prefix string) {
 	for next := int64(0); ; time.Sleep(100 * time.Millisecond) {
 		watcher := clientv3.NewWatcher(client)
 		for response := range watcher.Watch(ctx, prefix, clientv3.WithPrefix(), clientv3.WithRev(next)) {
-			if response.Err() != nil || (next == 0 && response.Header.MemberId != member) {
+			if response.Err() != nil {
+				report("ended", monotonic(), 0, response.Err().Error())
+				break
+			}
+			if next == 0 && response.Header.MemberId != member {
 				break
 			}
 			for _, event := range response.Events {

@@ -38,7 +38,7 @@ def connect_to_first():
     """A client starts on a random endpoint, so this tries until it is the right one."""
     while True:
         Log.placements = queue.SimpleQueue()  # a discarded client may have connected twice
-        client = quoral.Client()
+        client = quoral.Client(timeout=int(os.environ.get("REQUEST_TIMEOUT_S", 5)))
         if Log.placements.get():
             return client
         client.close()
