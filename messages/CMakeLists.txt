@@ -22,3 +22,4 @@ generate_field_numbers(${generated})
 quoral_library(messages base quoral_protos PkgConfig::JANSSON
     SUBFOLDERS actor peer raft_log services zmq)
 add_subdirectory(json)
+add_subdirectory(yaml)

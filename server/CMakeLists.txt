@@ -1,5 +1,5 @@
 quoral_library(server api http applier auth discovery election keeper lease peer replicator maintenance backup wal_writer watch
-    zmq_gateway PkgConfig::YAML PkgConfig::JANSSON
+    zmq_gateway yaml_text PkgConfig::JANSSON
     SUBFOLDERS log options joining listeners monitoring process security storage wiring)
 target_link_libraries(server_shell PUBLIC
     curve_shell gateway_shell net_shell peer_shell runtime_shell wal_writer_shell zmq_gateway_shell)

@@ -1,5 +1,5 @@
 /* Parses the configuration file as etcd does. It is one YAML (or JSON) mapping whose keys are named like flags.
- * Numbers without a unit and booleans are plain scalars, and lists contain scalars. A null or empty value
+ * Booleans are plain scalars, numbers may have quotes, and lists contain scalars. A null or empty value
  * keeps the default. options_ignored.c handles the keys that set nothing. */
 #include <stdlib.h>
 #include <string.h>
@@ -8,11 +8,12 @@
 #include "base/text/go_value.h"
 #include "base/text/text_lines.h"
 #include "base/xalloc.h"
+#include "messages/yaml/yaml_diagnose.h"
+#include "messages/yaml/yaml_events.h"
+#include "messages/yaml/yaml_json.h"
 #include "server/options/options_ignored.h"
 #include "server/options/options_keys.h"
-#include "server/options/yaml_diagnose.h"
 #include "server/options/options_steps.h"
-#include "server/options/yaml_events.h"
 #include "server/options/yaml_value.h"
 
 /* Which spelling of a key has set a flag. */
@@ -102,7 +103,7 @@ static void note_octal(config_reader_t *self, const char *key, const char *text,
 
 static void put_number(config_reader_t *self, flag_t flag, const char *key, const char *text)
 {
-    char *digits = self->event.is_plain ? yaml_integer(text) : NULL;
+    char *digits = yaml_integer(text);
     int64_t number = 0;
     if (flag_parse_with_unit(flag, text, &number)) {
         put(self, flag, key, text);
@@ -110,12 +111,9 @@ static void put_number(config_reader_t *self, flag_t flag, const char *key, cons
         put(self, flag, key, digits);
         note_octal(self, key, text, digits);
     } else {
-        char *other = self->event.is_plain ? NULL : yaml_integer(text);
         char *expected = flag_expected(flag);
-        fail(self, self->event.line,
-             xasprintf("%s must be %s%s", key, expected, other ? ", without quotes" : ""));
+        fail(self, self->event.line, xasprintf("%s must be %s", key, expected));
         free(expected);
-        free(other);
     }
     free(digits);
 }
@@ -123,6 +121,7 @@ static void put_number(config_reader_t *self, flag_t flag, const char *key, cons
 static void put_duration(config_reader_t *self, flag_t flag, const char *key, const char *text)
 {
     int64_t nanoseconds = 0;
+    /* A quoted duration needs its unit, because "5" is unlikely to mean nanoseconds. */
     char *digits = self->event.is_plain ? yaml_integer(text) : NULL;
     if (digits && !go_parse_int(digits, 0, &nanoseconds)) {
         char duration[GO_DURATION_BYTES];
@@ -521,8 +520,11 @@ static void check_file(config_reader_t *self)
 
 char *options_parse_yaml(flag_set_t *flags, slice_t content, options_t *self)
 {
+    buf_t lines = {0};
     buf_t text = {0};
-    char *error = text_lines(content, &text);
+    char *error = text_lines(content, &lines);
+    yaml_from_json(buf_slice(&lines), &text);
+    buf_deinit(&lines);
     if (error) {
         buf_deinit(&text);
         return error;

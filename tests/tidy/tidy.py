@@ -29,6 +29,7 @@ MAY_INCLUDE = {
     "base": set(),
     "messages": {"base"},
     "messages/json": {"base", "messages"},
+    "messages/yaml": {"base", "messages", "messages/json"},
     "net": {"base", "messages"},
     "net/http": FLOOR,
     "net/pem": FLOOR,
@@ -72,7 +73,7 @@ MAY_INCLUDE = {
 
     # `server` itself assembles everything, and may include any folder.
     "server/log": {"base", "messages", "actors/runtime"},
-    "server/options": FLOOR | {"server/log", "net/http", DISCOVERY, WEB},
+    "server/options": FLOOR | {"server/log", "messages/yaml", "net/http", DISCOVERY, WEB},
 
     "client": FLOOR | {"net/zmtp"},
     "client/grpc": FLOOR | {"net/tls"},
@@ -81,7 +82,7 @@ MAY_INCLUDE = {
     "cli": CLI - {"cli"} | {"net/zmtp"},
     "cli/service/render": FLOOR | {"client"},
     "cli/service": CLI | {"cli/service/render", "net/http"},
-    "cli/commands": CLI | {IO, ETCD, "cli/service", "net/http", "net/zmtp"},
+    "cli/commands": CLI | {IO, ETCD, "cli/service", "messages/yaml", "net/http", "net/zmtp"},
     # `quoralutl salvage` replays the log with the applier.
     "cli/utl": CLI | {IO, WAL, KV, MVCC, MIGRATE, DATA_DIR, ETCD, "net/zmtp", "actors/applier"},
     "cli/utl/man": CLI | {"cli/commands", "cli/utl"},
@@ -100,6 +101,7 @@ MAY_INCLUDE_WITHIN = {
     "messages": {
         ".": set(),
         "json": {"."},
+        "yaml": {".", "json"},
         "raft_log": {"."},
         "peer": {".", "raft_log"},
         "actor": {".", "raft_log", "peer"},
@@ -145,6 +147,7 @@ MAY_INCLUDE_WITHIN = {
         ".": set(),
         "keys": {"."},
         "history": {".", "keys"},
+        "transfer": {".", "keys", "history"},
         "leases": {"."},
         "cluster": {"."},
         "console": {"."},
@@ -159,7 +162,7 @@ SHELL_EXTRA = {"actors/support/curve"}
 
 # Libraries whose undefined symbols prove that they touch nothing outside.
 PURE = [
-    "base/libbase", "messages/libmessages", "messages/json/libjson_message",
+    "base/libbase", "messages/libmessages", "messages/json/libjson_message", "messages/yaml/libyaml_text",
     "net/libnet", "net/http/libhttp", "net/jwt/libjwt", "net/pem/libpem", "net/tls/libtls", "net/zmtp/libzmtp",
     "store/mvcc/libmvcc", "actors/runtime/libruntime",
     *(f"actors/{name}/lib{name}" for name in ("election", "replicator", "wal_writer", "applier", "lease", "watch")),

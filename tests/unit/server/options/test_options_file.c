@@ -120,6 +120,16 @@ TEST(a_command_reads_the_packaged_file_only_if_it_has_no_settings)
     }
 }
 
+TEST(json_may_quote_a_number_and_escape_an_emoji)
+{
+    result_of_t r =
+        load(slice_str("{\"heartbeat-interval\": \"50\", \"data-dir\": \"/\\ud83d\\ude00\"}"));
+    assert_int_equal(r.code, 0);
+    assert_int_equal(r.options.heartbeat_ms, 50);
+    assert_string_equal(r.options.data_dir, "/\xf0\x9f\x98\x80");
+    options_deinit(&r.options);
+}
+
 TEST(durations_and_sizes_take_units)
 {
     result_of_t r = load(slice_str("grpc-keepalive-interval: 6h\n"
@@ -176,9 +186,8 @@ TEST(test_bad_files)
          "line 2: initial-cluster must not be a mapping; use a single string: name=url,name=url"},
         {"log-outputs: stderr", "line 1: log-outputs must be a list"},
         {"log-outputs: [[a]]", "line 1: log-outputs must contain only scalar values"},
-        {"name: x\nheartbeat-interval: '100'",
-         "line 2: heartbeat-interval must be a whole number "
-         "of milliseconds, such as 500 or 2s, without quotes"},
+        {"name: x\nheartbeat-interval: 'ten'", "line 2: heartbeat-interval must be a whole number "
+                                               "of milliseconds, such as 500 or 2s"},
         {"heartbeat-interval: 1.5ms",
          "line 1: heartbeat-interval must be a whole number of milliseconds, such as 500 or 2s"},
         {"heartbeat-interval: 100.5",

@@ -1,4 +1,4 @@
-#include "server/options/yaml_diagnose.h"
+#include "messages/yaml/yaml_diagnose.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -5,7 +5,7 @@
 #include "base/buf.h"
 #include "base/prng.h"
 #include "base/xalloc.h"
-#include "server/options/yaml_events.h"
+#include "messages/yaml/yaml_events.h"
 #include "tests/support/test.h"
 
 enum { ANCHORS_MAX = 8, DEPTH_MAX = 3 };

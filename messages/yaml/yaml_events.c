@@ -1,11 +1,11 @@
-#include "server/options/yaml_events.h"
+#include "messages/yaml/yaml_events.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/xalloc.h"
 #include "messages/limits.h"
-#include "server/options/yaml_diagnose.h"
+#include "messages/yaml/yaml_diagnose.h"
 
 /* An anchor's events are recorded[begin] up to, but not including, recorded[end]. */
 typedef struct {
@@ -124,6 +124,11 @@ static char *parse_event(yaml_events_t *self, yaml_item_t *item)
     if (event->type == YAML_SCALAR_EVENT) {
         item->text = (char *)event->data.scalar.value;
         item->is_plain = event->data.scalar.style == YAML_PLAIN_SCALAR_STYLE;
+        const char *tag = (const char *)event->data.scalar.tag;
+        if (tag && strcmp(tag, YAML_STR_TAG) != 0) {
+            item->tag =
+                strcmp(tag, "tag:yaml.org,2002:binary") == 0 ? YAML_ITEM_BINARY : YAML_ITEM_OTHER;
+        }
         if (strlen(item->text) != event->data.scalar.length) {
             return xasprintf("line %zu: zero byte in a value", item->line);
         }

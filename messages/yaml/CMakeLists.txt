@@ -1,0 +1,1 @@
+quoral_library(yaml_text json_message PkgConfig::YAML)
