@@ -39,6 +39,8 @@ const flag_def_t kv_get_flags[] = {
 const flag_def_t kv_put_flags[] = {
     {"lease", 0, FLAG_STRING, "0",
      "attach the key to this lease (hexadecimal ID); the key is deleted when the lease expires"},
+    {"ttl", 0, FLAG_STRING, "",
+     "delete the key after this time: seconds, or a duration such as 15m"},
     {"prev-kv", 0, FLAG_BOOL, "false", "also print the previous key and value"},
     {"ignore-value", 0, FLAG_BOOL, "false", "keep the current value"},
     {"ignore-lease", 0, FLAG_BOOL, "false", "keep the current lease"},
@@ -221,6 +223,21 @@ int kv_range_request(cli_t *cli, const flags_t *flags, const strings_t *args,
         *request_p = NULL;
     }
     return code;
+}
+
+Etcdserverpb__RequestOp kv_range_op(Etcdserverpb__RangeRequest *range)
+{
+    Etcdserverpb__RequestOp op = ETCDSERVERPB__REQUEST_OP__INIT;
+    op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE;
+    op.request_range = range;
+    return op;
+}
+
+const Mvccpb__KeyValue *kv_txn_key(const Etcdserverpb__TxnResponse *txn, size_t index)
+{
+    const Etcdserverpb__ResponseOp *op = index < txn->n_responses ? txn->responses[index] : NULL;
+    bool is_range = op && op->response_case == ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_RANGE;
+    return is_range && op->response_range->n_kvs ? op->response_range->kvs[0] : NULL;
 }
 
 /* ---- put ---- */

@@ -28,6 +28,11 @@ ProtobufCBinaryData kv_prefix_start(const char *prefix);
 /* The end of the range of all keys that begin with `prefix`; "\0" when there is none. */
 ProtobufCBinaryData kv_prefix_end(const char *prefix);
 
+/* A transaction's operation that borrows `range`. */
+Etcdserverpb__RequestOp kv_range_op(Etcdserverpb__RangeRequest *range);
+/* The first key that a transaction's operation has read, or NULL. */
+const Mvccpb__KeyValue *kv_txn_key(const Etcdserverpb__TxnResponse *txn, size_t index);
+
 /* These two borrow the bytes. */
 static inline slice_t kv_slice(ProtobufCBinaryData bytes)
 {

@@ -7,6 +7,8 @@
 #include "base/xalloc.h"
 #include "cli/applied.h"
 #include "cli/commands/commands.h"
+#include "cli/commands/keys/ignored_input.h"
+#include "cli/commands/keys/put_ttl.h"
 #include "cli/kv_requests.h"
 #include "cli/streams.h"
 
@@ -172,9 +174,14 @@ static int run_put(cli_t *cli, const strings_t *args)
     if (code != 0) {
         return code;
     }
-    code = applied_read_value(cli, args, &request->value);
+    ignored_input_warn_put(cli, args, flags_changed(&cli->flags, "applied-by"));
+    put_ttl_t ttl = {0};
+    code = put_ttl_add(&ttl, cli, &cli->flags, request);
+    code = code ? code : applied_read_value(cli, args, &request->value);
     code = code ? code : applied_prepare(cli, &is_waited_for);
     code = code || is_waited_for ? code : cli_connect(cli);
+    code = code ? code : put_ttl_grant(&ttl, cli);
+    put_ttl_deinit(&ttl);
     code = code ? code
                 : cli_ask(cli, "/etcdserverpb.KV/Put", &request->base,
                           &etcdserverpb__put_response__descriptor, RETRY_NEVER, &answer);
@@ -194,6 +201,7 @@ const command_t command_put = {
         "Sets a key to a value, creating the key if necessary. If you omit the value, it is read\n"
         "from standard input. Put \"--\" before a key or value that begins with '-'.\n\n"
         "  put greeting hello\n"
+        "  put session/42 alice --ttl 15m\n"
         "  put config < config.json\n"
         "  put offset -- -5",
     .group = GROUP_KV,

@@ -7,6 +7,8 @@
 #include "base/text/utf8.h"
 #include "base/xalloc.h"
 #include "cli/commands/commands.h"
+#include "cli/commands/keys/ignored_input.h"
+#include "cli/commands/keys/put_ttl.h"
 #include "cli/applied.h"
 #include "cli/hints.h"
 #include "cli/kv_requests.h"
@@ -101,12 +103,17 @@ static int read_compares(cli_t *cli, Etcdserverpb__TxnRequest *txn)
 
 /* ---- requests ---- */
 
-static int fill_op(cli_t *cli, const command_t *command, const flags_t *flags,
+static int fill_op(cli_t *cli, put_ttl_t *ttl, const command_t *command, const flags_t *flags,
                    const strings_t *args, Etcdserverpb__RequestOp *op)
 {
     if (command == &command_put) {
         op->request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
-        return kv_put_request(cli, flags, args, &op->request_put);
+        int code = kv_put_request(cli, flags, args, &op->request_put);
+        if (code != 0) {
+            return code;
+        }
+        ignored_input_warn_put(cli, args, false);
+        return put_ttl_add(ttl, cli, flags, op->request_put);
     }
     if (command == &command_get) {
         op->request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE;
@@ -117,7 +124,7 @@ static int fill_op(cli_t *cli, const command_t *command, const flags_t *flags,
 }
 
 /* The words of a line are a command line of their own. */
-static int parse_op(cli_t *cli, const char *line, const strings_t *words,
+static int parse_op(cli_t *cli, put_ttl_t *ttl, const char *line, const strings_t *words,
                     Etcdserverpb__RequestOp *op)
 {
     static const command_t *const children[] = {&command_put, &command_get, &command_del, NULL};
@@ -137,7 +144,7 @@ static int parse_op(cli_t *cli, const char *line, const strings_t *words,
         /* Standard input holds the transaction, not the value of a put. */
         FILE *in = cli->in;
         cli->in = NULL;
-        code = fill_op(cli, command_last(&path), &flags, &args, op);
+        code = fill_op(cli, ttl, command_last(&path), &flags, &args, op);
         cli->in = in;
     } else {
         code = cli_fail(cli, EXIT_INVALID_INPUT, "invalid txn request: %s", line);
@@ -149,7 +156,7 @@ static int parse_op(cli_t *cli, const char *line, const strings_t *words,
     return code;
 }
 
-static int read_op(cli_t *cli, const char *line, Etcdserverpb__RequestOp **op_p)
+static int read_op(cli_t *cli, put_ttl_t *ttl, const char *line, Etcdserverpb__RequestOp **op_p)
 {
     strings_t words = {0};
     int code = 0;
@@ -161,7 +168,7 @@ static int read_op(cli_t *cli, const char *line, Etcdserverpb__RequestOp **op_p)
     } else {
         Etcdserverpb__RequestOp *op = xmalloc(sizeof *op);
         etcdserverpb__request_op__init(op);
-        code = parse_op(cli, line, &words, op);
+        code = parse_op(cli, ttl, line, &words, op);
         if (code == 0) {
             *op_p = op;
         } else {
@@ -172,7 +179,7 @@ static int read_op(cli_t *cli, const char *line, Etcdserverpb__RequestOp **op_p)
     return code;
 }
 
-static int read_ops(cli_t *cli, Etcdserverpb__RequestOp ***ops_p, size_t *n_p)
+static int read_ops(cli_t *cli, put_ttl_t *ttl, Etcdserverpb__RequestOp ***ops_p, size_t *n_p)
 {
     for (;;) {
         char *line = NULL;
@@ -182,7 +189,7 @@ static int read_ops(cli_t *cli, Etcdserverpb__RequestOp ***ops_p, size_t *n_p)
             return code;
         }
         Etcdserverpb__RequestOp *op = NULL;
-        code = read_op(cli, line, &op);
+        code = read_op(cli, ttl, line, &op);
         free(line);
         if (code != 0) {
             return code;
@@ -192,17 +199,17 @@ static int read_ops(cli_t *cli, Etcdserverpb__RequestOp ***ops_p, size_t *n_p)
     }
 }
 
-static int read_txn(cli_t *cli, Etcdserverpb__TxnRequest *txn)
+static int read_txn(cli_t *cli, put_ttl_t *ttl, Etcdserverpb__TxnRequest *txn)
 {
     prompt(cli, "compares:");
     int code = read_compares(cli, txn);
     if (code == 0) {
         prompt(cli, "success requests (get, put, del):");
-        code = read_ops(cli, &txn->success, &txn->n_success);
+        code = read_ops(cli, ttl, &txn->success, &txn->n_success);
     }
     if (code == 0) {
         prompt(cli, "failure requests (get, put, del):");
-        code = read_ops(cli, &txn->failure, &txn->n_failure);
+        code = read_ops(cli, ttl, &txn->failure, &txn->n_failure);
     }
     return code;
 }
@@ -236,6 +243,7 @@ static int commit(cli_t *cli, const Etcdserverpb__TxnRequest *txn, bool is_waite
                  typed ? GRPC_NO_TIMEOUT : GRPC_UNTIL_REFUSED, RETRY_NEVER, &answer, &error) != 0) {
         return cli_report(cli, EXIT_ERROR, error);
     }
+    ignored_input_warn_txn(cli, txn);
     int code = PRINT(&cli->printer, txn, (const Etcdserverpb__TxnResponse *)answer);
     if (code == EXIT_DONE && is_waited_for) {
         code = wait_for_instances(cli, txn, (const Etcdserverpb__TxnResponse *)answer);
@@ -257,7 +265,10 @@ static int run_txn(cli_t *cli, const strings_t *args)
     }
     Etcdserverpb__TxnRequest *txn = xmalloc(sizeof *txn);
     etcdserverpb__txn_request__init(txn);
-    code = read_txn(cli, txn);
+    put_ttl_t ttl = {0};
+    code = read_txn(cli, &ttl, txn);
+    code = code ? code : put_ttl_grant(&ttl, cli);
+    put_ttl_deinit(&ttl);
     if (code == 0) {
         code = commit(cli, txn, is_waited_for);
     }
