@@ -67,12 +67,14 @@ static char *start_error(const char *program, int error)
 
 /* NULL, or why it has not begun. `mask` may be NULL: ours. */
 static char *spawn(char *const *argv, char *const *env, const sigset_t *mask, pid_t group,
-                   pid_t *pid_p)
+                   exec_input_t input, pid_t *pid_p)
 {
     posix_spawn_file_actions_t actions;
     posix_spawnattr_t attributes;
     posix_spawn_file_actions_init(&actions);
-    posix_spawn_file_actions_addopen(&actions, 0, "/dev/null", O_RDONLY, 0);
+    if (input == EXEC_NO_INPUT) {
+        posix_spawn_file_actions_addopen(&actions, 0, "/dev/null", O_RDONLY, 0);
+    }
     posix_spawnattr_init(&attributes);
     if (mask != NULL) {
         posix_spawnattr_setsigmask(&attributes, mask);
@@ -93,7 +95,7 @@ static char *spawn(char *const *argv, char *const *env, const sigset_t *mask, pi
 static char *run(char *const *argv, char *const *env)
 {
     pid_t pid = 0;
-    char *error = spawn(argv, env, NULL, EXEC_OUR_GROUP, &pid);
+    char *error = spawn(argv, env, NULL, EXEC_OUR_GROUP, EXEC_NO_INPUT, &pid);
     if (error != NULL) {
         return error;
     }
@@ -119,7 +121,7 @@ static bool is_replaced(const char *entry, char *const *variables, size_t n)
 }
 
 char *exec_start(char *const *argv, char *const *env, char *const *variables, size_t n,
-                 const sigset_t *mask, pid_t group, pid_t *pid_p)
+                 const sigset_t *mask, pid_t group, exec_input_t input, pid_t *pid_p)
 {
     size_t inherited = 0;
     while (env[inherited] != NULL) {
@@ -133,7 +135,7 @@ char *exec_start(char *const *argv, char *const *env, char *const *variables, si
             all[filled++] = env[i];
         }
     }
-    char *error = spawn(argv, all, mask, group, pid_p);
+    char *error = spawn(argv, all, mask, group, input, pid_p);
     free(all);
     return error;
 }

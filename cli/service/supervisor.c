@@ -40,7 +40,7 @@ char *supervisor_run(supervisor_t *self, char *const *argv, char *variable, int6
     int status = 0;
     int64_t end_ms = cli_now_ms() + timeout_ms;
     char *error = exec_start(argv, self->env, &variable, variable != NULL, &self->old_mask,
-                             EXEC_OWN_GROUP, &pid);
+                             EXEC_OWN_GROUP, EXEC_NO_INPUT, &pid);
     if (error) {
         return error;
     }

@@ -98,7 +98,7 @@ static void start_upload(const archive_t *self, archive_chain_t *chain)
     sigemptyset(&none);
     char *error = stat(path, &info) ? xstrdup(strerror(errno))
                                     : exec_start(argv, self->cli->env, variables, 2, &none,
-                                                 EXEC_OWN_GROUP, &chain->upload);
+                                                 EXEC_OWN_GROUP, EXEC_NO_INPUT, &chain->upload);
     int64_t limit_ms = UPLOAD_MS + info.st_size / UPLOAD_BYTES_PER_MS;
     chain->due_ms = cli_now_ms() + archive_backoff_ms(limit_ms, chain->failures, 16 * limit_ms);
     if (error) {

@@ -2,9 +2,10 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/time/time_units.h"
 #include "base/xalloc.h"
 #include "cli/commands/commands.h"
-#include "cli/commands/leases/session.h"
+#include "cli/commands/leases/lock_try.h"
 #include "cli/kv_requests.h"
 #include "etcd/lock.pb-c.h"
 
@@ -13,13 +14,20 @@ static const flag_def_t lock_flags[] = {
     {"value", 0, FLAG_STRING, "", "text that `elect -l` prints for the lock holder"},
     {"stop-when-lost", 0, FLAG_BOOL, "false",
      "stop the command and its child processes before another client can acquire the lock"},
+    {"wait", 0, FLAG_DURATION, "0s",
+     "exit with 75 if the lock is still busy after this time, which may be 0; without this flag, "
+     "there is no limit"},
+    {"cron", 0, FLAG_BOOL, "false",
+     "run the command on only one of the hosts that start it at about the same time"},
+    {"cron-window", 0, FLAG_DURATION, "30s",
+     "how long after a start --cron skips other starts; at most half the time between runs"},
     {0},
 };
 
 /* clientv3's default for a session without a TTL. */
 enum { DEFAULT_TTL_S = 60 };
 
-static const char lost[] = "mutex: session is expired";
+static const char lost[] = LOCK_LOST;
 
 /* ---- holding the lock ---- */
 
@@ -35,8 +43,9 @@ static int run_command(cli_session_t *session, const strings_t *args, ProtobufCB
     for (size_t i = 1; i < args->n; i++) {
         argv[i - 1] = args->items[i];
     }
-    bool is_bound = flags_bool(&session->cli->flags, "stop-when-lost");
-    int code = is_bound ? cli_session_run_bound(session, argv, variables, n)
+    bool is_cron = flags_bool(&session->cli->flags, "cron");
+    bool is_bound = is_cron || flags_bool(&session->cli->flags, "stop-when-lost");
+    int code = is_bound ? cli_session_run_bound(session, argv, variables, n, is_cron)
                         : cli_session_run(session, argv, variables, n);
     if (cli_session_is_lost(session)) {
         (void)fputs("Warning: the lock was lost while the command was running, so another client "
@@ -69,6 +78,7 @@ static int run_locked(cli_session_t *session, const strings_t *args, ProtobufCBi
 static int hold(cli_session_t *session, const strings_t *args, ProtobufCBinaryData key,
                 int64_t revision)
 {
+    session->limit_ms = 0;
     if (args->n > 1) {
         return run_locked(session, args, key, revision);
     }
@@ -101,23 +111,95 @@ static int lock_with_value(cli_session_t *session, const strings_t *args, const 
     return code;
 }
 
-static int run_lock(cli_t *cli, const strings_t *args)
+static int queue_and_hold(cli_session_t *session, const strings_t *args)
 {
+    const char *value = flags_string(&session->cli->flags, "value");
+    return value[0] ? lock_with_value(session, args, value) : lock_and_hold(session, args);
+}
+
+static int64_t duration_ms(const cli_t *cli, const char *flag)
+{
+    return flags_duration_ns(&cli->flags, flag) / NS_PER_MS;
+}
+
+/* Tries before it queues, so that even the shortest --wait acquires a free lock. */
+static int try_and_hold(cli_session_t *session, const strings_t *args, int64_t start_ms)
+{
+    const cli_t *cli = session->cli;
+    const char *value = flags_string(&cli->flags, "value");
+    bool is_cron = flags_bool(&cli->flags, "cron");
+    char *key = xasprintf("%s/%llx", args->items[0], (unsigned long long)session->renewer.id);
+    bool is_held = false;
+    int code = lock_try(session, key, value, &is_held);
+    if (code == EXIT_DONE && is_held && is_cron) {
+        code = lock_keep_busy(session, key, value,
+                              (duration_ms(cli, "cron-window") + MS_PER_S - 1) / MS_PER_S);
+    }
+    if (code == EXIT_DONE && is_held) {
+        code = hold(session, args, kv_borrow(slice_str(key)), 0);
+    } else if (code == EXIT_DONE && !is_cron) {
+        session->limit_ms = start_ms + duration_ms(cli, "wait");
+        session->is_queued = true;
+        code = queue_and_hold(session, args);
+    }
+    free(key);
+    return code;
+}
+
+/* Returns how long the cluster may take to respond to try_and_hold. */
+static int64_t try_timeout_ms(const cli_t *cli)
+{
+    int64_t timeout_ms = cli_command_timeout_ms(cli);
+    if (!flags_bool(&cli->flags, "cron")) {
+        return duration_ms(cli, "wait") > timeout_ms ? duration_ms(cli, "wait") : timeout_ms;
+    }
+    /* A host that reached the cluster only after another host's window would repeat the job. */
+    int64_t half_ms = duration_ms(cli, "cron-window") / 2;
+    return flags_changed(&cli->flags, "command-timeout") && timeout_ms < half_ms ? timeout_ms
+                                                                                 : half_ms;
+}
+
+/* ---- the command ---- */
+
+static const char *check_arguments(const cli_t *cli, const strings_t *args)
+{
+    bool is_cron = flags_bool(&cli->flags, "cron");
     if (args->n == 0) {
-        return cli_fail(cli, EXIT_BAD_ARGS,
-                        "lock takes a lock name argument and an optional command to execute");
+        return "lock takes a lock name argument and an optional command to execute";
     }
     if (args->n == 1 && flags_bool(&cli->flags, "stop-when-lost")) {
-        return cli_fail(cli, EXIT_BAD_ARGS, "--stop-when-lost requires a command to run");
+        return "--stop-when-lost requires a command to run";
+    }
+    if (is_cron && (args->n == 1 || flags_changed(&cli->flags, "wait"))) {
+        return "--cron requires a command to run, and cannot be used with --wait";
+    }
+    if (flags_changed(&cli->flags, "cron-window") &&
+        (!is_cron || duration_ms(cli, "cron-window") / MS_PER_S < 2)) {
+        return "--cron-window requires --cron, and must be at least 2s";
+    }
+    return duration_ms(cli, "wait") < 0 ? "--wait must not be negative" : NULL;
+}
+
+static int run_lock(cli_t *cli, const strings_t *args)
+{
+    int64_t start_ms = renewer_now_ms();
+    const char *error = check_arguments(cli, args);
+    int code = error ? cli_fail(cli, EXIT_BAD_ARGS, "%s", error) : cli_connect(cli);
+    if (code != EXIT_DONE) {
+        return code;
     }
     int64_t ttl_s = flags_int(&cli->flags, "ttl");
-    const char *value = flags_string(&cli->flags, "value");
+    bool is_cron = flags_bool(&cli->flags, "cron");
+    bool is_limited = is_cron || flags_changed(&cli->flags, "wait");
     cli_session_t session;
-    int code = cli_session_begin(&session, cli, ttl_s > 0 ? ttl_s : DEFAULT_TTL_S);
+    code = cli_session_begin_limited(&session, cli, ttl_s > 0 ? ttl_s : DEFAULT_TTL_S,
+                                     is_limited ? start_ms + try_timeout_ms(cli) : 0);
     if (code == EXIT_DONE) {
-        code = value[0] ? lock_with_value(&session, args, value) : lock_and_hold(&session, args);
+        code = is_limited ? try_and_hold(&session, args, start_ms) : queue_and_hold(&session, args);
     }
-    return cli_session_end(&session, code);
+    int end_code = cli_session_end(&session, code);
+    return is_cron ? code
+                   : end_code; /* a job keeps its status even if the lock must be left to expire */
 }
 
 const command_t command_lock = {
@@ -131,7 +213,10 @@ const command_t command_lock = {
         "the command's exit code. The command's environment has the lock's key in ETCD_LOCK_KEY "
         "and\n"
         "a fencing token in QUORAL_LOCK_TOKEN. Put \"--\" before a command that has flags:\n\n"
-        "  lock backup -- sh -c 'tar c data > backup.tar'",
+        "  lock backup -- sh -c 'tar c data > backup.tar'\n\n"
+        "With --cron, several hosts can have the same crontab line. One runs the command, as\n"
+        "with --stop-when-lost, and the others succeed silently:\n\n"
+        "  0 3 * * * quoralctl lock --cron /locks/report -- ./report.sh",
     .group = GROUP_CONCURRENCY,
     .flags = lock_flags,
     .run = run_lock,

@@ -16,6 +16,18 @@
 
 enum { RETRY_MS = 100 };
 
+/* Returns the time until the session's limit, or -1 if it has none. */
+static int64_t left_ms(const cli_session_t *self)
+{
+    int64_t left = self->limit_ms - renewer_now_ms();
+    return self->limit_ms == 0 ? -1 : left > 0 ? left : 0;
+}
+
+static bool may_wait(const cli_session_t *self)
+{
+    return !self->is_interrupted && !cli_session_is_lost(self) && left_ms(self) != 0;
+}
+
 /* ---- the lease ---- */
 
 /* Records a call's status from a callback, so that cli_session_turn can renew an expired token. */
@@ -46,8 +58,9 @@ static int grant(cli_session_t *self, int64_t ttl_s)
     ProtobufCMessage *answer = NULL;
     char *error = NULL;
     if (cli_call(cli, cli->client, "/etcdserverpb.Lease/LeaseGrant", &request.base,
-                 &etcdserverpb__lease_grant_response__descriptor, GRPC_UNTIL_REFUSED,
-                 RETRY_REPEATABLE, &answer, &error) != 0) {
+                 &etcdserverpb__lease_grant_response__descriptor,
+                 self->limit_ms ? left_ms(self) : GRPC_UNTIL_REFUSED, RETRY_REPEATABLE, &answer,
+                 &error) != 0) {
         return cli_report(cli, EXIT_ERROR, error);
     }
     const Etcdserverpb__LeaseGrantResponse *lease = (const void *)answer;
@@ -67,9 +80,14 @@ int cli_session_begin(cli_session_t *self, cli_t *cli, int64_t ttl_s)
 {
     *self = (cli_session_t){.cli = cli, .signals = -1};
     int code = cli_connect(cli);
-    if (code == EXIT_DONE && ttl_s != 0) {
-        code = grant(self, ttl_s); /* signals are not blocked yet; there is nothing to release */
-    }
+    return code ? code : cli_session_begin_limited(self, cli, ttl_s, 0);
+}
+
+int cli_session_begin_limited(cli_session_t *self, cli_t *cli, int64_t ttl_s, int64_t limit_ms)
+{
+    *self = (cli_session_t){.cli = cli, .signals = -1, .limit_ms = limit_ms};
+    /* Signals are not blocked yet, because there is nothing to release. */
+    int code = ttl_s != 0 ? grant(self, ttl_s) : EXIT_DONE;
     if (code != EXIT_DONE) {
         return code;
     }
@@ -85,8 +103,8 @@ int cli_session_begin(cli_session_t *self, cli_t *cli, int64_t ttl_s)
     }
     /* The TTL began at some point during the grant, which may have waited long for a connection. Only a renewal gives a
      * deadline that is certain to precede the server's. */
-    while (ttl_s != 0 && !self->is_renewed && !self->is_interrupted && !cli_session_is_lost(self)) {
-        cli_session_turn(self, -1);
+    while (ttl_s != 0 && !self->is_renewed && may_wait(self)) {
+        cli_session_turn(self, left_ms(self));
     }
     return EXIT_DONE;
 }
@@ -195,7 +213,12 @@ static void read_signals(cli_session_t *self)
 {
     struct signalfd_siginfo info;
     while (read(self->signals, &info, sizeof info) == sizeof info) {
-        self->is_interrupted = self->is_interrupted || info.ssi_signo != SIGCHLD;
+        if (info.ssi_signo != SIGCHLD && self->forward_group) {
+            kill(-self->forward_group, (int)info.ssi_signo);
+            kill(-self->forward_group, SIGCONT); /* a stopped process would not react */
+        } else if (info.ssi_signo != SIGCHLD) {
+            self->is_interrupted = true;
+        }
     }
 }
 
@@ -272,8 +295,8 @@ static void try_once(cli_session_t *self, const char *path, const ProtobufCMessa
                                                               .on_message = on_message,
                                                               .on_done = on_done,
                                                               .arg = attempt});
-    while (!attempt->is_done && !self->is_interrupted && !cli_session_is_lost(self)) {
-        cli_session_turn(self, -1);
+    while (!attempt->is_done && may_wait(self)) {
+        cli_session_turn(self, left_ms(self));
     }
     if (!attempt->is_done) {
         grpc_stream_cancel(stream);
@@ -284,7 +307,7 @@ int cli_session_call(cli_session_t *self, const char *path, const ProtobufCMessa
                      const ProtobufCMessageDescriptor *answer_type, const char *lost,
                      ProtobufCMessage **answer_p)
 {
-    while (!self->is_interrupted && !cli_session_is_lost(self)) {
+    while (may_wait(self)) {
         attempt_t attempt = {.answer_type = answer_type};
         try_once(self, path, request, &attempt);
         if (attempt.is_done && attempt.answer != NULL && attempt.status.code == GRPC_OK) {
@@ -304,6 +327,11 @@ int cli_session_call(cli_session_t *self, const char *path, const ProtobufCMessa
             return cli_report(self->cli, EXIT_ERROR, error);
         }
         cli_session_turn(self, RETRY_MS);
+    }
+    if (!self->is_interrupted && left_ms(self) == 0) {
+        return self->is_queued
+                   ? cli_fail(self->cli, EXIT_LOCK_BUSY, "another client holds the lock")
+                   : cli_fail(self->cli, EXIT_ERROR, "context deadline exceeded");
     }
     return cli_fail(self->cli, EXIT_ERROR, "%s", self->is_interrupted ? "context canceled" : lost);
 }

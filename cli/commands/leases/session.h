@@ -29,11 +29,20 @@ typedef struct cli_session {
     cli_holding_t holding;
     grpc_status_t refusal; /* error of a call in this turn, which may be an expired token */
     int64_t ttl_ms;        /* TTL of the lease */
+    int64_t limit_ms;      /* calls fail from this time of renewer_now_ms on; 0 means never */
+    bool is_queued; /* reaching the limit means that a lock is busy, not that the cluster is down */
+    pid_t forward_group; /* if set, signals go to this process group instead of interrupting */
 } cli_session_t;
+
+/* Exit code: the lock stayed busy. This is EX_TEMPFAIL, which scripts can tell from most commands' own failures. */
+enum { EXIT_LOCK_BUSY = 75 };
 
 /* Connects, and grants a lease unless `ttl_s` is 0. Returns 0, or prints the error and returns an exit code. Call
  * cli_session_end in either case. */
 int cli_session_begin(cli_session_t *self, cli_t *cli, int64_t ttl_s)
+    __attribute__((warn_unused_result));
+/* Like cli_session_begin, for a client that is already connected, and with a `limit_ms`. */
+int cli_session_begin_limited(cli_session_t *self, cli_t *cli, int64_t ttl_s, int64_t limit_ms)
     __attribute__((warn_unused_result));
 /* Revokes the lease, which deletes its keys. Returns `code`, or the exit code of its own failure if that is 0. */
 int cli_session_end(cli_session_t *self, int code) __attribute__((warn_unused_result));
@@ -46,7 +55,7 @@ bool cli_session_is_lost(const cli_session_t *self);
 /* The next four functions return 0, or print the error and return an exit code. `lost` is the message for a lost
  * session. The caller frees the results, even after an error. */
 
-/* A unary call without a deadline, which is retried when its server becomes unavailable. */
+/* A unary call with no deadline but `limit_ms`, which is retried when its server becomes unavailable. */
 int cli_session_call(cli_session_t *self, const char *path, const ProtobufCMessage *request,
                      const ProtobufCMessageDescriptor *answer_type, const char *lost,
                      ProtobufCMessage **answer_p) __attribute__((warn_unused_result));
@@ -66,6 +75,7 @@ int cli_session_hold(cli_session_t *self, ProtobufCBinaryData key, const char *l
 int cli_session_run(cli_session_t *self, char *const *argv, char *const *variables, size_t n)
     __attribute__((warn_unused_result));
 /* Like cli_session_run, but kills the program and its descendants when the session is lost or this process exits.
- * Interrupts are forwarded to the program. */
-int cli_session_run_bound(cli_session_t *self, char *const *argv, char *const *variables, size_t n)
-    __attribute__((warn_unused_result));
+ * Interrupts are forwarded to the program as SIGTERM. With `is_transparent`, standard input, signals and the exit
+ * status pass through unchanged. */
+int cli_session_run_bound(cli_session_t *self, char *const *argv, char *const *variables, size_t n,
+                          bool is_transparent) __attribute__((warn_unused_result));

@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/signalfd.h>
 #include <sys/wait.h>
 
 #include "cli/exec.h"
@@ -30,8 +31,8 @@ int cli_session_run(cli_session_t *self, char *const *argv, char *const *variabl
 {
     pid_t pid = 0;
     fflush(self->cli->out);
-    char *error =
-        exec_start(argv, self->cli->env, variables, n, &self->old_mask, EXEC_OUR_GROUP, &pid);
+    char *error = exec_start(argv, self->cli->env, variables, n, &self->old_mask, EXEC_OUR_GROUP,
+                             EXEC_NO_INPUT, &pid);
     int status = 0;
     while (error == NULL && waitpid(pid, &status, WNOHANG) == 0) {
         cli_session_turn(self, -1);
@@ -88,7 +89,21 @@ static const char *why_ended(const bound_program_t *self)
                : NULL;
 }
 
-int cli_session_run_bound(cli_session_t *self, char *const *argv, char *const *variables, size_t n)
+static void forward_signals(cli_session_t *self, pid_t group)
+{
+    static const int numbers[] = {SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
+    sigset_t signals;
+    sigemptyset(&signals);
+    for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) {
+        sigaddset(&signals, numbers[i]);
+    }
+    sigprocmask(SIG_BLOCK, &signals, NULL);
+    (void)signalfd(self->signals, &signals, 0);
+    self->forward_group = group;
+}
+
+int cli_session_run_bound(cli_session_t *self, char *const *argv, char *const *variables, size_t n,
+                          bool is_transparent)
 {
     bound_program_t bound = {.session = self};
     pid_t pid = 0;
@@ -97,15 +112,21 @@ int cli_session_run_bound(cli_session_t *self, char *const *argv, char *const *v
     if (!watchdog_start(&bound.watchdog, self->ttl_ms / MARGIN, self->renewer.deadline_ms)) {
         return cli_fail(self->cli, EXIT_ERROR, "fork: %s", strerror(errno));
     }
+    if (is_transparent) {
+        forward_signals(self, bound.watchdog.group);
+    }
     char *error =
-        exec_start(argv, self->cli->env, variables, n, &self->old_mask, bound.watchdog.group, &pid);
+        exec_start(argv, self->cli->env, variables, n, &self->old_mask, bound.watchdog.group,
+                   is_transparent ? EXEC_OUR_INPUT : EXEC_NO_INPUT, &pid);
     int status = error ? 0 : await_group(&bound, pid);
     const char *reason = why_ended(&bound);
+    self->forward_group = 0;
     watchdog_end(&bound.watchdog);
     if (reason) {
         fprintf(self->cli->err, "Warning: %s, so the command was stopped\n", reason);
     }
-    int code = end_code(self, error, status);
+    int shell_code = WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
+    int code = is_transparent && !error ? shell_code : end_code(self, error, status);
     return code == EXIT_DONE && reason ? EXIT_ERROR
                                        : code; /* the program itself may have exited with 0 */
 }
