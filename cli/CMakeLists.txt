@@ -1,5 +1,5 @@
 add_subdirectory(service/render)
-quoral_library(cli render http client_shell native_client_shell etcd_files PkgConfig::ZMQ PkgConfig::CRYPTO m
+quoral_library(cli render http client_shell native_client_shell etcd_files yaml_text PkgConfig::ZMQ PkgConfig::CRYPTO m
     SUBFOLDERS commands commands/* print service)
 target_compile_definitions(cli PRIVATE QUORAL_VERSION="${PROJECT_VERSION}")
 

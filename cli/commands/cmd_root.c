@@ -24,15 +24,25 @@ static const command_t command_completion = COMMAND_COMPLETION("quoralctl");
 
 /* In etcdctl's order, which shows in suggestions. */
 static const command_t *const commands[] = {
-    &command_get,         &command_put,      &command_del,        &command_txn,
-    &command_compaction,  &command_alarm,    &command_defrag,     &command_endpoint,
-    &command_move_leader, &command_watch,    &command_version,    &command_lease,
-    &command_member,      &command_snapshot, &command_backup,     &command_make_mirror,
-    &command_lock,        &command_elect,    &command_auth,       &command_user,
-    &command_role,        &command_check,    &command_completion, &command_downgrade,
-    &command_options,     &command_restore,  &command_log,        &command_undo,
-    &command_top,         &command_keygen,   &command_service,    &command_credentials,
-    &command_migrate,     &command_console,  &command_help,       NULL,
+    &command_get,         &command_put,
+    &command_del,         &command_txn,
+    &command_compaction,  &command_alarm,
+    &command_defrag,      &command_endpoint,
+    &command_move_leader, &command_watch,
+    &command_version,     &command_lease,
+    &command_member,      &command_snapshot,
+    &command_backup,      &command_make_mirror,
+    &command_lock,        &command_elect,
+    &command_auth,        &command_user,
+    &command_role,        &command_check,
+    &command_completion,  &command_downgrade,
+    &command_options,     &command_restore,
+    &command_log,         &command_undo,
+    &command_top,         &command_keygen,
+    &command_service,     &command_credentials,
+    &command_migrate,     &command_console,
+    &command_export,      &command_import,
+    &command_help,        NULL,
 };
 
 const command_t command_root = {

@@ -26,6 +26,8 @@ extern const command_t command_migrate;
 extern const command_t command_restore;
 extern const command_t command_log;
 extern const command_t command_undo;
+extern const command_t command_export;
+extern const command_t command_import;
 extern const command_t command_top;
 extern const command_t command_console;
 extern const command_t command_snapshot;

@@ -20,8 +20,6 @@ static const flag_def_t restore_flags[] = {
     {0},
 };
 
-enum { CHANGE_BYTES = 32 }; /* request bytes per change, besides its key and value */
-
 typedef struct {
     cli_t *cli;
     Quoral__RestoreRequest request;
@@ -78,7 +76,7 @@ static void change(key_restore_t *self, const Mvccpb__KeyValue *key, bool is_del
     free(quoted);
     self->deleted += is_deleted;
     self->put += !is_deleted;
-    self->bytes += CHANGE_BYTES + key->key.len + (is_deleted ? 0 : key->value.len);
+    self->bytes += RESTORE_CHANGE_BYTES + key->key.len + (is_deleted ? 0 : key->value.len);
     if (self->bytes <= LIMIT_RESTORE_BYTES) {
         restore_call_add(&self->request, &self->capacity, key->key, is_deleted ? NULL : key);
     }

@@ -137,17 +137,6 @@ static int read_revision(undo_t *self)
     return code;
 }
 
-static void show(const undo_t *self)
-{
-    for (size_t i = 0; i < self->request.n_changes; i++) {
-        const Quoral__RestoredKey *item = self->request.changes[i];
-        char *key = go_quoted(item->key.data, item->key.len);
-        fprintf(self->cli->out, "%s %s\n", item->is_deleted ? "DELETE" : "PUT", key);
-        free(key);
-    }
-    fflush(self->cli->out);
-}
-
 static int check_later_changes(undo_t *self, const char *prefix)
 {
     changes_query_t wanted = {
@@ -225,7 +214,7 @@ static int undo(undo_t *self)
     char *prefix = common_prefix(request);
     request->prefix = kv_bytes(prefix, strlen(prefix));
     request->only_changes = true;
-    show(self);
+    restore_call_print(request, self->cli->out);
     code = revert(self, prefix);
     free(prefix);
     return code;

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/text/go_quote.h"
 #include "base/xalloc.h"
 #include "cli/kv_requests.h"
 
@@ -45,7 +46,18 @@ void restore_call_deinit(Quoral__RestoreRequest *request)
     free(request->prefix.data);
 }
 
-int restore_call(cli_t *cli, const Quoral__RestoreRequest *request, const char *done)
+void restore_call_print(const Quoral__RestoreRequest *request, FILE *out)
+{
+    for (size_t i = 0; i < request->n_changes; i++) {
+        const Quoral__RestoredKey *item = request->changes[i];
+        char *key = go_quoted(item->key.data, item->key.len);
+        fprintf(out, "%s %s\n", item->is_deleted ? "DELETE" : "PUT", key);
+        free(key);
+    }
+    fflush(out);
+}
+
+char *restore_call_send(cli_t *cli, const Quoral__RestoreRequest *request, int64_t *revision_p)
 {
     ProtobufCMessage *answer = NULL;
     char *error = NULL;
@@ -54,14 +66,23 @@ int restore_call(cli_t *cli, const Quoral__RestoreRequest *request, const char *
     if (cli_call(cli, cli->client, "/quoral.Native/Restore", &request->base,
                  &quoral__restore_response__descriptor, timeout_ms, RETRY_NEVER, &answer,
                  &error) == 0) {
-        fprintf(cli->out, "%s in revision %" PRId64 "\n", done,
-                ((const Quoral__RestoreResponse *)answer)->header->revision);
+        *revision_p = ((const Quoral__RestoreResponse *)answer)->header->revision;
         protobuf_c_message_free_unpacked(answer, NULL);
     } else if (strstr(error, "Unimplemented")) {
         char *cause = error;
         error = xasprintf("%s (all members must run Quoral %s or later)", cause,
                           request->only_changes ? "0.5.0" : "0.4.0");
         free(cause);
+    }
+    return error;
+}
+
+int restore_call(cli_t *cli, const Quoral__RestoreRequest *request, const char *done)
+{
+    int64_t revision = 0;
+    char *error = restore_call_send(cli, request, &revision);
+    if (!error) {
+        fprintf(cli->out, "%s in revision %" PRId64 "\n", done, revision);
     }
     return cli_report(cli, EXIT_ERROR, error);
 }

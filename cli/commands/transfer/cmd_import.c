@@ -1,0 +1,145 @@
+/* import: writes the keys of a file in one revision. */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "base/text/go_quote.h"
+#include "base/xalloc.h"
+#include "cli/commands/commands.h"
+#include "cli/commands/transfer/import_plan.h"
+
+static const flag_def_t import_flags[] = {
+    {"prefix", 0, FLAG_STRING, "", "fail if a key in the file does not have this prefix"},
+    {"delete", 0, FLAG_BOOL, "false", "delete the keys under --prefix that are not in the file"},
+    {"only-missing", 0, FLAG_BOOL, "false", "create missing keys, but do not overwrite any"},
+    {"dry-run", 0, FLAG_BOOL, "false", "show the changes without making them"},
+    {0},
+};
+
+enum { ATTEMPTS_MAX = 5, READ_BYTES = 65536 };
+
+static char *read_file(FILE *in, key_file_t *file)
+{
+    buf_t content = {0};
+    while (content.len <= KEY_FILE_BYTES_MAX && !feof(in) && !ferror(in)) {
+        buf_advance(&content, fread(buf_reserve(&content, READ_BYTES), 1, READ_BYTES, in));
+    }
+    char *error = ferror(in) ? xstrdup(strerror(errno)) : key_file_read(file, buf_slice(&content));
+    buf_deinit(&content);
+    return error;
+}
+
+static char *check_file(const flags_t *flags, const key_file_t *file)
+{
+    /* Members limit only the whole import, but the readers of a key expect no more than a put can write. */
+    int64_t limit = flags_int(flags, "max-request-bytes");
+    size_t bytes_max = limit > 0 ? (size_t)limit : LIMIT_REQUEST_BYTES;
+    slice_t prefix = slice_str(flags_string(flags, "prefix"));
+    for (size_t i = 0; i < file->count; i++) {
+        const key_file_entry_t *entry = &file->entries[i];
+        slice_t key = bytes_slice(entry->key);
+        if (key.len + bytes_slice(entry->value).len > bytes_max) {
+            return xasprintf("line %zu: the key and its value exceed %zu bytes; if the members "
+                             "allow more, pass their --max-request-bytes",
+                             entry->line, bytes_max);
+        }
+        if (!slice_starts_with(key, prefix)) {
+            buf_t error = {0};
+            buf_printf(&error, "line %zu: --prefix does not match the key ", entry->line);
+            buf_go_quoted(&error, key);
+            return buf_take_text(&error);
+        }
+    }
+    return file->count == file->leased_count && flags_bool(flags, "delete")
+               ? xstrdup("there are no keys to import; to delete all keys, use `del --prefix`")
+               : NULL;
+}
+
+static int load(cli_t *cli, const char *path, key_file_t *file)
+{
+    bool is_stdin = strcmp(path, "-") == 0;
+    const char *name = is_stdin ? "standard input" : path;
+    FILE *in = is_stdin ? cli->in : fopen(path, "re");
+    char *error = in ? read_file(in, file) : xstrdup(strerror(errno));
+    if (in && !is_stdin) {
+        (void)fclose(in);
+    }
+    error = error ? error : check_file(&cli->flags, file);
+    int code = error ? cli_fail(cli, EXIT_INVALID_INPUT, "%s: %s", name, error) : EXIT_DONE;
+    if (!error && (file->has_flags || file->count == 0)) {
+        (void)fprintf(cli->err, "Warning: %s: %s\n", name,
+                      file->count ? "Consul's flags are not imported"
+                                  : "there are no keys to import");
+    }
+    free(error);
+    return code;
+}
+
+/* Returns false if another client changed one of the keys first, in which case nothing was written or printed. */
+static bool try_import(cli_t *cli, const key_file_t *file, int *code_p)
+{
+    const flags_t *flags = &cli->flags;
+    import_plan_t plan = {.cli = cli,
+                          .file = file,
+                          .delete_prefix =
+                              flags_bool(flags, "delete") ? flags_string(flags, "prefix") : NULL,
+                          .only_missing = flags_bool(flags, "only-missing")};
+    *code_p = import_plan_make(&plan);
+    int64_t revision = 0;
+    bool writes = *code_p == EXIT_DONE && plan.request.n_changes && !flags_bool(flags, "dry-run");
+    char *error = writes ? restore_call_send(cli, &plan.request, &revision) : NULL;
+    bool has_conflict = error && strstr(error, api_error_text(API_OVERTAKEN));
+    if (error && !has_conflict) {
+        *code_p = cli_fail(cli, EXIT_ERROR, "%s", error);
+    } else if (!error && *code_p == EXIT_DONE) {
+        import_plan_print(&plan);
+    }
+    if (revision) {
+        (void)fprintf(cli->out, "imported in revision %" PRId64 "\n", revision);
+    }
+    free(error);
+    restore_call_deinit(&plan.request);
+    return !has_conflict;
+}
+
+static int run_import(cli_t *cli, const strings_t *args)
+{
+    if (args->n != 1) {
+        return cli_fail(cli, EXIT_BAD_ARGS,
+                        "import requires one argument: a file, or - for standard input");
+    }
+    /* An unset shell variable must not select all keys. */
+    if (flags_bool(&cli->flags, "delete") && !*flags_string(&cli->flags, "prefix")) {
+        return cli_fail(cli, EXIT_BAD_ARGS, "--delete requires a --prefix that is not empty");
+    }
+    key_file_t file = {0};
+    int code = load(cli, args->items[0], &file);
+    code = code ? code : restore_call_connect(cli);
+    code = code || cli->printer.ops == &printer_simple ? code : printer_refuse(&cli->printer);
+    /* Several copies of an application may seed the same keys at once, and all must succeed. */
+    for (int attempt = 1; code == EXIT_DONE && !try_import(cli, &file, &code); attempt++) {
+        if (attempt == ATTEMPTS_MAX) {
+            code = cli_fail(cli, EXIT_ERROR,
+                            "other clients keep changing these keys, so nothing was imported");
+        }
+    }
+    key_file_deinit(&file);
+    return code;
+}
+
+const command_t command_import = {
+    .name = "import",
+    .arguments = "[options] <file>",
+    .summary = "Writes the keys of a YAML or JSON file, in one revision",
+    .text = "Writes the keys of a file atomically, in one revision that \"undo\" can revert. Keys\n"
+            "that are leased or already have the right value are left alone.\n\n"
+            "The file has KEY: VALUE pairs as \"export\" prints them, or is the output of\n"
+            "\"etcdctl get -w json\" or \"consul kv export\". The name - means standard input.\n\n"
+            "  import app.yaml --dry-run\n"
+            "  import app.yaml --prefix /app/ --delete\n"
+            "  import defaults.yaml --only-missing",
+    .group = GROUP_KV,
+    .is_own = true,
+    .flags = import_flags,
+    .run = run_import,
+};

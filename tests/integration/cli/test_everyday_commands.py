@@ -1,0 +1,206 @@
+"""Expiring keys, limited locks, export and import, with a restricted credential."""
+
+import base64
+import json
+import os
+import pathlib
+import signal
+import subprocess
+from concurrent import futures
+
+import pytest
+
+from harness import support
+from harness.client import Ctl
+
+CRON = ("lock", "--cron", "--cron-window=1h", "--ttl=600", "/locks/job", "--")
+
+
+@pytest.fixture(scope="module")
+def secured(new_cluster):
+    cluster = new_cluster("--max-txn-ops=100", secret=True, size=1)
+    cluster.create("app", "--readwrite=/app/", "--readwrite=/config/", "--readwrite=/locks/job/")
+    return cluster
+
+
+@pytest.fixture
+def app(build, secured):
+    secured.administer("del", "--prefix", "/")
+    return Ctl(build.ctl, *secured.members, flags=["--credentials=" + secured.credentials("app")])
+
+
+def kvs(app, prefix="/app/"):
+    return json.loads(app("get", "--prefix", prefix, "-w", "json")).get("kvs", [])
+
+
+def pairs(app):
+    return {base64.b64decode(kv["key"]): base64.b64decode(kv.get("value", "")) for kv in kvs(app)}
+
+
+def granted(app, kv):
+    return json.loads(app("lease", "timetolive", "%x" % kv["lease"], "-w", "json"))["granted-ttl"]
+
+
+def outcome(done):
+    return done.returncode, done.stdout, done.stderr
+
+
+def start(app, *words):
+    return support.spawn([*app.command, *words], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+
+
+def at_once(function):
+    with futures.ThreadPoolExecutor(4) as pool:
+        return sorted(pool.map(lambda _: function(), range(4)))
+
+
+def end_window(app):
+    app("lease", "revoke", "%x" % kvs(app, "/locks/job/")[-1]["lease"])
+
+
+def test_keys_with_a_ttl_outlive_the_command(app):
+    app("put", "/app/a", "1", "--ttl=15m")
+    app("txn", stdin="\nput /app/b 1 --ttl 600\nput /app/c 1 --ttl 1h\nput /app/d 1 --ttl 10m\nput /app/e 1\n\n\n")
+    a, b, c, d, e = kvs(app)
+    assert [granted(app, kv) for kv in (a, b, c)] == [901, 601, 3601]
+    assert b["lease"] == d["lease"] and "lease" not in e
+
+
+@pytest.mark.parametrize("line", [
+    "put k v --ttl=0", "put k v --ttl=", "put k v --ttl=1.5s", "put k v --ttl=9 --lease=1", "lock k --cron",
+    "lock k --wait=-1s", "lock k true --cron --wait=0", "lock k true --cron-window=1m", "export", "import - --delete"])
+def test_bad_arguments_are_refused(app, line):
+    assert app.run(*line.split()).returncode == 128
+
+
+@pytest.mark.parametrize("words, stdin, stored, warning", [
+    (["put", "/app/a", '{"port":', "8080}"], "", b'{"port":', "first of 2 words"),
+    (["put", "/app/a", "@/dev/null"], "", b"@/dev/null", "file's name"),
+    (["put", "/app/a", "@alice"], "", b"@alice", ""),
+    (["txn"], "\nput /app/a = 1\n\n\n", b"=", "first of 2 words"),
+    (["txn"], "\nput /app/a 1\n\nput /app/b 2\n\n", b"1", "second empty line"),
+    (["txn"], "\nput /app/a 1\n\n\n\nput /app/b 2\n", b"1", "third empty line"),
+    (["txn"], 'mod("/app/a") = "0"\n\nput /app/a 1\n\nput /app/b 2\n\n\r\n\n', b"1", "")])
+def test_dropped_input_causes_a_warning(app, words, stdin, stored, warning):
+    done = app.run(*words, stdin=stdin)
+    assert done.returncode == 0 and pairs(app) == {b"/app/a": stored}
+    assert warning in done.stderr if warning else not done.stderr
+
+
+def test_txn_does_not_wait_for_the_end_of_its_input(app):
+    txn = start(app, "txn")
+    print("\nput /app/a 1\n\n", file=txn.stdin, flush=True)
+    assert txn.wait(support.PATIENCE_S) == 0
+
+
+def test_a_limited_wait_gives_up_or_acquires_the_lock(app):
+    holder = start(app, "lock", "--ttl=600", "--wait=0", "/locks/job")
+    assert holder.stdout.readline().startswith("/locks/job/")
+    for wait in ("0", "300ms"):
+        done = app.run("lock", "--wait", wait, "/locks/job", "echo", "ran")
+        assert outcome(done) == (75, "", "Error: another client holds the lock\n")
+    assert outcome(app.run(*CRON, "echo", "ran")) == (0, "", "")
+    assert len(kvs(app, "/locks/job/")) == 1
+    waiter = start(app, "lock", "--wait=1h", "/locks/job", "echo", "ran")
+    support.wait_until("it queues", lambda: len(kvs(app, "/locks/job/")) == 2)
+    holder.terminate()
+    assert waiter.communicate()[0] == "ran\n"
+
+
+def test_a_short_job_runs_once_in_each_window(app):
+    for _ in range(2):
+        results = at_once(lambda: outcome(app.run(*CRON, "sh", "-c", "cat; exit 7", stdin="input")))
+        assert results == [(0, "", "")] * 3 + [(7, "input", "")]
+        assert app(*CRON, "echo", "late") == ""
+        assert [granted(app, kv) for kv in kvs(app, "/locks/job/")] == [3600]
+        end_window(app)
+
+
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGUSR1])
+def test_a_long_job_excludes_the_next_run_and_gets_signals(app, number):
+    job = start(app, *CRON, "sh", "-c", "echo started; exec cat")
+    assert job.stdout.readline() == "started\n"
+    end_window(app)
+    assert app(*CRON, "echo", "overlap") == ""
+    job.send_signal(number)
+    assert job.wait(support.PATIENCE_S) == 128 + number
+
+
+def test_a_crashed_job_is_not_retried(app):
+    assert app.run(*CRON, "sh", "-c", "kill -9 $PPID").returncode == -signal.SIGKILL
+    app("lease", "revoke", "%x" % kvs(app, "/locks/job/")[0]["lease"])
+    assert app(*CRON, "echo", "again") == ""
+
+
+def test_a_job_that_can_never_run_is_an_error(app):
+    app("put", "/locks/job/setting", "1")
+    done = app.run(*CRON, "true")
+    assert done.returncode == 1 and "never expires" in done.stderr
+
+
+@pytest.mark.parametrize("flag", ["--cron", "--wait=0"])
+def test_a_hanging_cluster_is_an_error(member, ctl, flag):
+    member.pause()
+    done = ctl.run("lock", flag, "--command-timeout=200ms", "job", "echo", "ran")
+    member.kill()
+    assert (done.returncode, done.stdout) == (1, "")
+
+
+def test_an_export_is_readable_and_keeps_every_byte(app):
+    text = ('/app/a: "no"\n/app/b: \'{"port": 1}\'\n/app/c: |\n  two\n  lines\n/app/d: "数据 😀"\n/app/e: ""\n'
+            "/app/f: db:5432\n!!binary L2FwcC//: !!binary AP8=\n")
+    app("import", "-", stdin=text)
+    before = pairs(app)
+    assert before[b"/app/\xff"] == b"\0\xff" and app("export", "--prefix=/app/") == text
+    for command in ("export", "get"):
+        text = app(command, "--prefix", "/app/", "-w", "json")
+        app("del", "--prefix", "/app/")
+        app("import", "-", stdin=text)
+        assert pairs(app) == before
+    with open("/dev/full", "wb") as full:
+        assert subprocess.call([*app.command, "export", "--prefix=/app/"], stdout=full) == 1
+
+
+def test_a_large_import_is_one_revision_that_undo_reverts(app):
+    app("import", "-", stdin="/app/0: old\n/app/gone: old")
+    before, text = pairs(app), "".join("/app/%d: new\n" % i for i in range(10000))
+    words = ("import", "-", "--prefix=/app/", "--delete")
+    assert app(*words, "--dry-run", stdin=text).endswith("9999 to create, 1 to update, 1 to delete, 0 unchanged\n")
+    assert pairs(app) == before
+    revision = app(*words, stdin=text).split()[-1]
+    assert app("import", "-", stdin=text) == "0 to create, 0 to update, 0 to delete, 10000 unchanged\n"
+    assert [kv["mod_revision"] for kv in kvs(app)] == [int(revision)] * 10000
+    app("undo", revision, "--prefix=/app/")
+    assert pairs(app) == before
+
+
+def test_concurrent_seeding_keeps_edits(app):
+    app("put", "/app/0", "edited")
+    text = "/config/a: 1\n" + "".join("/app/%d: default\n" % i for i in range(1000))
+    assert at_once(lambda: "imported" in app("import", "-", "--only-missing", stdin=text)) == [False] * 3 + [True]
+    assert pairs(app)[b"/app/0"] == b"edited"
+
+
+def test_leased_keys_are_skipped(app):
+    app("txn", stdin="\nput /app/a 1 --ttl 1h\nput /app/b 1 --ttl 1h\nput /app/c 1\n\n\n")
+    before, note = app("get", "--prefix", "/app/", "-w", "json"), "Note: skipped 2 leased keys\n"
+    assert outcome(app.run("export", "--prefix=/app/")) == (0, '/app/c: "1"\n', note)
+    assert app.run("import", "-", "--prefix=/app/", "--delete", stdin="/app/a: 2\n/app/c: 1").stderr == note
+    assert kvs(app) == json.loads(before)["kvs"]
+    app("del", "--prefix", "/app/")
+    assert app.run("import", "-", stdin=before).stderr == note
+    assert pairs(app) == {b"/app/c": b"1"}
+
+
+def test_a_bad_file_changes_nothing(app, directory):
+    app("put", "/app/a", "1")
+    path = pathlib.Path(directory, "keys")
+    for text, cause in [("# nothing", "no keys"), ("{}", "no keys"), ("/app/a: 2\n/config/a: 2", "line 2: --prefix"),
+                        ("/app/a: " + "[" * 10**6, "nested"), ("/app/a: " + "x" * 2**21, "--max-request-bytes")]:
+        path.write_text(text)
+        done = app.run("import", str(path), "--prefix=/app/", "--delete")
+        assert done.returncode == 3 and cause in done.stderr
+    os.truncate(path, 2**30)
+    assert "larger than 64 MiB" in app.run("import", str(path)).stderr
+    assert "permission denied" in app.run("import", "-", stdin="/app/a: 2\n/other/a: 2").stderr
+    assert pairs(app) == {b"/app/a": b"1"}
