@@ -66,7 +66,10 @@ static char *explain_syntax_error(const yaml_events_t *self)
     const yaml_parser_t *parser = &self->parser;
     const char *problem = parser->problem ? parser->problem : "not YAML";
     const char *context = parser->context ? parser->context : "";
-    char *cause = yaml_diagnose_error(self->text, parser->problem_mark.line);
+    /* The diagnosis parses the text many times, which takes too long for a large import. */
+    char *cause = self->text.len > LIMIT_CONFIG_FILE_BYTES
+                      ? NULL
+                      : yaml_diagnose_error(self->text, parser->problem_mark.line);
     if (cause) {
         return cause;
     }

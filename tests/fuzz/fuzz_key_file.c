@@ -1,4 +1,4 @@
-/* Fuzzes the files of import and export. Any input is read or rejected, and survives a round trip as a key and value. */
+/* Fuzzes the files of import and export. Any input is read or rejected, and survives a round trip as a key. */
 #include <assert.h>
 #include <stdlib.h>
 

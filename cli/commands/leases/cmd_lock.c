@@ -14,7 +14,7 @@ static const flag_def_t lock_flags[] = {
     {"value", 0, FLAG_STRING, "", "text that `elect -l` prints for the lock holder"},
     {"stop-when-lost", 0, FLAG_BOOL, "false",
      "stop the command and its child processes before another client can acquire the lock"},
-    {"wait", 0, FLAG_DURATION, "0s",
+    {"wait", 0, FLAG_DURATION, "0",
      "exit with 75 if the lock is still busy after this time, which may be 0; without this flag, "
      "there is no limit"},
     {"cron", 0, FLAG_BOOL, "false",

@@ -1,7 +1,9 @@
 #include "cli/commands/transfer/import_plan.h"
 
+#include <assert.h>
 #include <stdlib.h>
 
+#include "base/text/go_quote.h"
 #include "cli/commands/keys/key_pages.h"
 #include "cli/kv_requests.h"
 
@@ -11,6 +13,7 @@ enum { BATCH_KEYS = 128 }; /* the default of --max-txn-ops */
 static void compare(import_plan_t *self, const key_file_entry_t *wanted,
                     const Mvccpb__KeyValue *present)
 {
+    assert(wanted || present);
     Mvccpb__KeyValue state = MVCCPB__KEY_VALUE__INIT;
     state.key = wanted ? kv_borrow(bytes_slice(wanted->key)) : present->key;
     state.value = kv_borrow(wanted ? bytes_slice(wanted->value) : slice(NULL, 0));
@@ -90,20 +93,29 @@ static char *compare_batch(import_plan_t *self, const key_file_entry_t *entries,
     return NULL;
 }
 
-/* Reads only the file's keys. A range around them could be huge, or exceed the user's permissions. */
+/* Reads only the file's keys. A range around them could be huge, or exceed the user's permissions. Halving the
+ * batch adapts to the member's limits, and finds a forbidden key. */
 static int compare_keys(import_plan_t *self)
 {
     size_t batch = BATCH_KEYS;
     for (size_t at = 0; at < self->file->count;) {
         size_t count = self->file->count - at < batch ? self->file->count - at : batch;
         char *error = compare_batch(self, &self->file->entries[at], count);
+        bool is_denied = error && strcmp(error, api_error_text(API_PERMISSION_DENIED)) == 0;
         if (!error) {
             at += count;
-        } else if (count > 1 && (strcmp(error, api_error_text(API_TOO_MANY_OPS)) == 0 ||
-                                 strstr(error, "ResourceExhausted"))) {
+        } else if (count > 1 &&
+                   (is_denied || strcmp(error, api_error_text(API_TOO_MANY_OPS)) == 0 ||
+                    strstr(error, "ResourceExhausted"))) {
             batch = count / 2;
             free(error);
         } else {
+            if (is_denied) {
+                slice_t key = bytes_slice(self->file->entries[at].key);
+                char *quoted = go_quoted(key.data, key.len);
+                (void)fprintf(self->cli->err, "Warning: this user may not read %s\n", quoted);
+                free(quoted);
+            }
             return cli_report(self->cli, EXIT_ERROR, error);
         }
     }

@@ -202,5 +202,5 @@ def test_a_bad_file_changes_nothing(app, directory):
         assert done.returncode == 3 and cause in done.stderr
     os.truncate(path, 2**30)
     assert "larger than 64 MiB" in app.run("import", str(path)).stderr
-    assert "permission denied" in app.run("import", "-", stdin="/app/a: 2\n/other/a: 2").stderr
+    assert 'may not read "/other/a"' in app.run("import", "-", stdin="/app/a: 2\n/other/a: 2").stderr
     assert pairs(app) == {b"/app/a": b"1"}
