@@ -256,9 +256,9 @@ def command_line():
         ["get", "a", "-w\"q\"", "--tab\t"],
     ]]
     yield "wrong commands", [a(*args) for args in [
-        ["nosuch"], ["gett"], ["gte", "a"], ["pt"], ["d"], ["e"], ["NOSUCH"], ["GE"],
+        ["nosuch"], ["gett"], ["gte", "a"], ["pt"], ["d"], ["NOSUCH"], ["GE"],
         ["leese"],
-    ]]
+    ]] + [a("e", differs="quoralctl also suggests export")]
     yield "prefixes", [a(*args) for args in [
         ["p", "a", "1"], ["g", "a"], ["ge", "a"], ["member", "l"], ["mem", "lis"],
         ["lea", "li"], ["tx"], ["compa"],
