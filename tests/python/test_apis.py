@@ -16,7 +16,8 @@ ONLY_ASYNC = {"Prefix.changes", "Discovery.events"}
 STREAMED = {"on_change", "on_event", "on_revision", "on_stale"}
 # The methods that wait. Those of a Lease do not, because asyncio programs get it only once it is granted.
 COROUTINES = {
-    "Client": {"call", "close", "delete", "delete_all", "get", "get_all", "login", "put", "run", "serve", "txn"},
+    "Client": {"call", "close", "delete", "delete_all", "get", "get_all", "login", "put", "run", "serve", "txn",
+               "try_lock", "update"},
     "Discovery": {"wait"}, "Lock": {"wait"}, "Pool": {"close", "request"}, "Prefix": {"wait"},
     "Service": {"close", "drain", "wait"}, "Watch": {"next", "wait"}, "Worker": {"close", "running"},
 }

@@ -71,6 +71,8 @@ LEFT_OUT = [
 DIFFERENCES = [
     (["0.16.1"], "python/test_aio.py", ["test_dropped_items_are_unprocessed_until_the_overflow_is_reported"],
      "One large load or revision no longer overflows a stream, because the reader had no chance to keep up."),
+    (["0.19.4"], "python/test_apis.py", ["test_the_methods_that_wait_are_coroutines"],
+     "It lists all coroutines of the client, which now also has `try_lock` and `update`."),
     (["0.19.4"], "python/test_with.py", ["test_a_load_may_take_longer_than_the_timeout_while_it_advances"],
      "It inspects a private field. The first read now waits for the load, instead of `with`."),
     (["0.16.1", "0.19.4"], "integration/services/test_python_sockets.py",

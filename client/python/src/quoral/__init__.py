@@ -10,6 +10,7 @@ from ._lease import LeaseState
 from ._lock import LockState
 from ._prefix import Prefix
 from ._registration import ServiceState
+from ._scan import Scan
 from ._serve import caller, remaining_time
 from ._stats import Stats
 from ._watch import Watch
@@ -27,6 +28,6 @@ __version__ = "0.21.0"
 __all__ = [
     "Change", "Client", "Code", "Deleted", "Discovery", "Error", "Event", "Follower", "Found", "HandlerError",
     "Instance", "KeyValue", "Lease", "LeaseState", "Lock", "LockState", "Operation", "Outcome", "Pool", "Prefix",
-    "Reason", "Service", "ServiceState", "Snapshot", "Stats", "Watch", "Worker", "Written", "caller", "delete",
+    "Reason", "Scan", "Service", "ServiceState", "Snapshot", "Stats", "Watch", "Worker", "Written", "caller", "delete",
     "delete_all", "get", "get_all", "key", "put", "raw", "remaining_time", "txn",
 ]

@@ -144,6 +144,7 @@ class Lock(AsyncScoped):
         self._lock.close()
 
     async def __aenter__(self) -> Lock:
+        self._lock._check_owner()
         with closed_on_error(self.close):
             await self._signal.wait_for(self._lock._is_decided, self._lock._start_waiting())
             self._lock._check_acquired()

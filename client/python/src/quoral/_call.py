@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import itertools
 import math
 from collections import OrderedDict
-from typing import Callable, Dict, Iterator, List, Optional
+from typing import TYPE_CHECKING, Callable, Dict, Iterator, List, Optional
 
 from .errors import Code, Error
+
+if TYPE_CHECKING:
+    from ._expiry import Expiring
 
 FLIGHT_MAX = 4096  # the server's limit on concurrent calls
 OWN_SHARE = 16  # 1/OWN_SHARE of the concurrent calls is reserved for the library's own calls
@@ -34,7 +38,7 @@ class Call:
 
     __slots__ = ("method", "body", "is_repeatable", "needs_leader", "yields", "deadline", "moves_deadline",
                  "on_message", "on_done", "error", "answer", "id", "number", "refusals", "had_login", "not_before",
-                 "is_for_cache", "is_barrier", "holds_from", "stays_open", "parts")
+                 "is_for_cache", "is_barrier", "holds_from", "stays_open", "parts", "expiring")
 
     def __init__(self, method: str, body: bytes, on_done: Callable[[Call, float], None], deadline: float = math.inf,
                  is_repeatable: bool = False, needs_leader: bool = False, yields: bool = False,
@@ -58,6 +62,7 @@ class Call:
         self.had_login = False
         self.not_before = 0.0
         self.parts: List[bytes] = []  # the PARTs of its next response that have arrived
+        self.expiring: Optional[Expiring] = None
 
     @property
     def code(self) -> Code:
@@ -122,6 +127,14 @@ class Calls:
         self.pauses += call.not_before > 0
         self.barriers += call.is_barrier
         self.first_deadline = min(self.first_deadline, call.deadline)
+
+    def wait_again(self, call: Call) -> None:
+        """Queues a call where it would be if it had never been sent."""
+        queue = self._queue(call)
+        earlier = list(itertools.takewhile(lambda other: other.number < call.number, queue))
+        self.wait(call, in_front=True)
+        for other in reversed(earlier):
+            queue.move_to_end(other, last=False)
 
     def sort(self) -> None:
         """Restores the order of submission, after calls were queued again for a retry."""

@@ -29,6 +29,7 @@ import zmq
 from . import _checks
 from ._call import Call
 from ._credentials import Credentials
+from ._expiry import Expiring
 from ._feed import Feeds
 from ._frames import Wakeup
 from ._process import ChildExit, ProcessBound, check_process
@@ -397,6 +398,8 @@ class Engine:
 
         call = Call(operation.method, operation.body, on_done, clock() + self.limit(timeout),
                     is_repeatable=operation.is_read, yields=True)
+        if operation._slots:
+            call.expiring = Expiring(operation._slots, clock(), is_awaited)
         with self.lock:
             if len(self.open) >= OPEN_MAX or (self.open_bytes >= OPEN_BYTES_MAX and not is_awaited):
                 raise Error(Code.RESOURCE_EXHAUSTED, "quoral: too many outstanding requests; wait for some to complete")

@@ -13,7 +13,7 @@ import functools
 import math
 from typing import Optional, Tuple
 
-from . import _pb, _wire
+from . import _pb, _wire, operations
 from ._call import Call, backoff
 from ._lease import RETRY_FIRST, RETRY_MAX, LeaseKeeper, LeaseState
 from ._native import interval, read_kv
@@ -46,11 +46,12 @@ class LockKeeper:
     That service uses the same wait queues as the lock service. `step` sends all requests.
     """
 
-    def __init__(self, name: bytes, value: bytes, ttl: int):
+    def __init__(self, name: bytes, value: bytes, ttl: int, is_try: bool = False):
         self.name, self.value, self.ttl = name, value, ttl
         self.lease = LeaseKeeper(ttl)
         self.key, self.token = b"", 0  # set once the lock is acquired
         self.is_lost = False
+        self.is_try, self.is_busy = is_try, False  # a try-lock never joins the queue, and gives up if that has a key
         self.call: Optional[Call] = None
         self._request_lease = 0
         self._failures, self._next_at = 0, 0.0
@@ -96,12 +97,23 @@ class LockKeeper:
         if self.key:
             self.call = Call("etcdserverpb.KV/Range", interval(self.key, True), done, now + REQUEST_TIMEOUT,
                              is_repeatable=True, needs_leader=True)
+        elif self.is_try:
+            self.call = Call("etcdserverpb.KV/Txn", self._try().body, done, now + REQUEST_TIMEOUT, is_repeatable=True,
+                             needs_leader=True)
         else:
             body = (_wire.delimited(_pb.CAMPAIGN_REQUEST_NAME, self.name)
                     + _wire.number(_pb.CAMPAIGN_REQUEST_LEASE, self.lease.id)
                     + _wire.delimited(_pb.CAMPAIGN_REQUEST_VALUE, self.value))
             self.call = Call("v3electionpb.Election/Campaign", body, done, is_repeatable=True, needs_leader=True)
         session.call(self.call, now)
+
+    def _try(self) -> operations.Operation[operations.Outcome]:
+        """Creates the lock's key if the queue is empty, and reads it. A retry finds the key of the first attempt."""
+        own = b"%s/%x" % (self.name, self._request_lease)
+        is_free = operations.key(self.name + b"/").missing
+        is_free.body += _wire.delimited(_pb.COMPARE_RANGE_END, self.name + b"0")
+        read = operations.get(own)
+        return operations.txn([is_free], [operations.put(own, self.value, self._request_lease), read], [read])
 
     def _done(self, session: Session, call: Call, now: float) -> None:
         if call is not self.call:
@@ -115,10 +127,16 @@ class LockKeeper:
                 if read_created(call.answer) != self.token:
                     self.is_lost = True
                     self.release(now)
+            elif self.is_try:
+                if own := self._try().read(call.answer).answers[-1]:
+                    self.key, self.token = own.key, own.create_revision
+                else:
+                    self.is_busy = True
+                    self.release(now)
             else:
                 self.key, self.token = read_claim(call.answer)
             self._failures, self._next_at = 0, now + self.ttl / CHECKS_PER_TTL
-        except (Error, ValueError):  # an error, or a malformed response
+        except (Error, ValueError, IndexError):  # an error, or a malformed response
             self._next_at = now + backoff(self._failures, RETRY_FIRST, RETRY_MAX)
             self._failures += 1
             self.lease.renew_at = 0.0  # renew now, to find out whether the lease has expired

@@ -33,6 +33,7 @@ class Rotation:
         self._lock = threading.Lock()
         self._random = random.Random()  # the program may have seeded the shared one
         session.has_new_credential = self._has_new_credential
+        session.denials.user = self._latest_user = credentials.user
 
     def read(self) -> None:
         """Reads the file now."""
@@ -56,7 +57,7 @@ class Rotation:
         if found.keys == self._latest:
             return ""
         assert found.keys and self.current
-        self._latest = found.keys
+        self._latest, self._latest_user = found.keys, found.user
         if found.keys.server == self.current.server:
             self.current = found.keys
         return "%s has a new credential of the user %s%s" % (
@@ -68,6 +69,8 @@ class Rotation:
         with self._lock:
             if used and self._latest and used.server == self._latest.server:
                 self.current = self._latest  # the members have the file's secret
+            if used == self._latest:
+                self._session.denials.user = self._latest_user
             return used != self.current
 
     def _has_new_credential(self) -> bool:

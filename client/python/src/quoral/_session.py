@@ -14,6 +14,8 @@ from typing import Callable, Deque, List, NamedTuple, Optional, Sequence, Tuple
 from . import _native, _pb, _wire
 from ._call import (AUTH_DISABLED_TEXT, CREDENTIAL_TEXT, FLIGHT_MAX, LEARNER_TEXT, LOGIN_TEXTS, NO_USER_NOTE,
                     NO_USER_TEXT, OVERLOAD_TEXT, Call, Calls, may_be_done)
+from ._denied import Denials
+from ._expiry import Expiry
 from ._failover import Failover, Loss
 from ._upload import Upload
 from .errors import Code, Error
@@ -83,6 +85,7 @@ class Session:
         self.is_rotation_due = False  # `moving_until` was set for that reason
         self.is_learner = False  # the member has rejected a call because it is a learner
         self.calls = Calls()
+        self.expiry, self.denials = Expiry(self), Denials()
         self.upload = Upload()
         self.calls_given = 0
         self.login_body = b""
@@ -142,12 +145,12 @@ class Session:
         for call in reversed(lost):
             self._fail(call, Code.UNAVAILABLE, "quoral: the connection was lost before the response arrived", True, now)
 
-    @staticmethod
-    def _fail(call: Call, code: Code, text: str, maybe: bool, now: float) -> None:
+    def _fail(self, call: Call, code: Code, text: str, maybe: bool, now: float) -> None:
         """Completes a call with an error. It must already have been removed from `calls`."""
         call.error = Error(code, text, maybe)
         if text == NO_USER_TEXT:  # Programs compare the message. Tracebacks show notes since Python 3.11.
             call.error.__notes__ = [NO_USER_NOTE]
+        self.denials.explain(call, self.login_body, now)
         call.on_done(call, now)
 
     def broken(self, link: int, reason: str, now: float) -> None:
@@ -324,7 +327,7 @@ class Session:
             call.not_before = now + call.pause()
             call.refusals += 1
             self.calls.wait(call)
-        else:
+        elif not self.expiry.retry(call, text, now):
             self._fail(call, code, text, not call.is_repeatable and may_be_done(code, text), now)
         if self.refusals >= REFUSALS_IN_A_ROW:
             self.move(now)
@@ -433,6 +436,8 @@ class Session:
         """
         is_right = call.error is None or call.error.text == AUTH_DISABLED_TEXT
         if is_right or (not self.login_body and call.code != Code.INVALID_ARGUMENT):
+            if call.body != self.login_body:
+                self.expiry.forget()
             self.login_body = call.body
         self.ask_endpoints_at = 0.0
         was_open = self.login is not None and self.calls.has(self.login)
@@ -586,6 +591,8 @@ class Session:
             call = None
         elif call is None:
             call = self.calls.next(now, is_moving or self.resend_at > 0, min(member.calls_max, FLIGHT_MAX), is_rotating)
+            while call and call.expiring and not self.expiry.prepare(call, call.expiring, now):
+                call = self.calls.next(now, self.calls.has(call), min(member.calls_max, FLIGHT_MAX))
         elif call.id or now < call.not_before:
             call = None
         if not member.accepts_parts or (call and not call.yields and len(call.body) <= _native.PART_BYTES):

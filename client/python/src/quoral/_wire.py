@@ -6,6 +6,7 @@ from typing import Dict, List, Tuple
 
 VARINT, FIXED64, BYTES, FIXED32 = 0, 1, 2, 5
 FIELD_MAX = 0x1FFFFFFF
+VARINT_MAX = 10  # bytes
 
 
 class Malformed(ValueError):
@@ -20,6 +21,11 @@ def varint(value: int) -> bytes:
         value >>= 7
     out.append(value)
     return bytes(out)
+
+
+def padded_varint(value: int) -> bytes:
+    """Encodes an unsigned number in VARINT_MAX bytes, so that it can replace another within a message."""
+    return bytes([value >> shift & 0x7F | 0x80 for shift in range(0, 63, 7)] + [value >> 63])
 
 
 def number(field: int, value: int) -> bytes:

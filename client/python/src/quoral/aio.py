@@ -10,28 +10,32 @@ It uses the same background thread as quoral.Client. Changes and events are read
 from __future__ import annotations
 
 import asyncio
+import inspect
 import math
 import os
-from typing import Any, Callable, Iterable, List, Mapping, Optional, Sequence, TypeVar, Union
+from typing import Any, Awaitable, Callable, Iterable, List, Mapping, Optional, Sequence, TypeVar, Union, cast, overload
 
 import zmq.asyncio
 
-from . import _checks, _follower, _worker, client, operations
+from . import _checks, _follower, _worker, client, locks, operations
 from ._aio_futures import Opening, Pending
 from ._aio_parts import Discovery, Follower, Lease, Lock, Pool, Prefix, Service, Worker, in_thread
 from ._aio_watch import Watch
 from ._binding import Binding, Key, with_zone
 from ._engine import Part
 from ._filter import Filter
+from ._handler import Handler, Reply
 from ._instance import Extras
 from ._lease import LeaseState
 from ._lock import LockState
 from ._registration import ServiceState
+from ._scan import AsyncScan
 from ._scoped import AsyncScoped, closed_on_error
 from ._serve import Server
 from ._serve_loops import TaskLoop
 from ._stats import Stats
 from ._streams import Signal, Stream
+from ._update import Update
 from ._watch import WatchPart
 from .model import KeyValue, Text
 from .operations import Condition, Deleted, Found, Operation, Outcome, Written
@@ -80,9 +84,9 @@ class Client(AsyncScoped):
         return await asyncio.wrap_future(self._engine.begin(operation, timeout, is_awaited=True))
 
     async def put(self, key: Text, value: Text, lease: operations.Lease = 0, previous: bool = False,
-                  timeout: Optional[float] = None) -> Written:
+                  timeout: Optional[float] = None, *, ttl: Optional[int] = None) -> Written:
         """Writes a key. See quoral.Client.put for the arguments."""
-        return await self.run(operations.put(key, value, lease, previous), timeout)
+        return await self.run(operations.put(key, value, lease, previous, ttl=ttl), timeout)
 
     async def get(self, key: Text, revision: int = 0, serializable: bool = False,
                   timeout: Optional[float] = None) -> Optional[KeyValue]:
@@ -93,6 +97,23 @@ class Client(AsyncScoped):
                       keys_only: bool = False, count_only: bool = False, timeout: Optional[float] = None) -> Found:
         """Returns the keys under a prefix, all at one revision. See quoral.Client.get_all for the arguments."""
         return await self.run(operations.get_all(prefix, limit, revision, serializable, keys_only, count_only), timeout)
+
+    def scan(self, prefix: Text, *, after: Optional[Text] = None, revision: int = 0, keys_only: bool = False,
+             timeout: Optional[float] = None) -> AsyncScan:
+        """Returns an async iterator over the keys under a prefix. See quoral.Client.scan for the arguments."""
+        return AsyncScan(self._engine, prefix, after, revision, keys_only, timeout)
+
+    async def update(self, key: Text, function: Callable[[Optional[bytes]], Union[Text, Awaitable[Text]]], *,
+                     ttl: Optional[int] = None, timeout: Optional[float] = None) -> KeyValue:
+        """Atomically replaces a key's value. See quoral.Client.update; `function` may be a coroutine function."""
+        update = Update(key, ttl, timeout)
+        while True:
+            old = await self.get(key, timeout=timeout)
+            value = function(old.value if old else None)
+            outcome = await self.run(update.write(old, await value if inspect.isawaitable(value) else value), timeout)
+            if outcome.succeeded:
+                return cast(KeyValue, outcome.answers[-1])
+            await asyncio.sleep(update.pause())
 
     async def delete(self, key: Text, previous: bool = False, timeout: Optional[float] = None) -> Deleted:
         """Deletes a key. With `previous`, the result includes the deleted key-value."""
@@ -161,6 +182,15 @@ class Client(AsyncScoped):
         """Starts to acquire a distributed lock. See quoral.Client.lock for the arguments."""
         return Lock(self, self._client.lock(name, value, ttl, on_state, timeout))
 
+    async def try_lock(self, name: Text, value: Text = b"", ttl: int = 10,
+                       on_state: Optional[Callable[[LockState], None]] = None,
+                       timeout: Optional[float] = None) -> Optional[Lock]:
+        """Acquires a lock if it is free, and otherwise returns None. See quoral.Client.try_lock."""
+        lock = self._engine.add(locks.Lock(self._engine, name, value, ttl, on_state, self._engine.limit(timeout), True))
+        with closed_on_error(lock.close):
+            await self._signal.wait_for(lock._is_decided, lock._start_waiting())
+            return Lock(self, lock) if lock._end_try() else None
+
     def service(self, name: str, address: str, follows: Sequence[Prefix] = (), *, instance: str = "",
                 metadata: Optional[Mapping[str, str]] = None, weight: int = 1, ttl: int = 10,
                 is_ready: Optional[Callable[[], bool]] = None, health: float = 1.0, drain: float = 10.0,
@@ -208,6 +238,15 @@ class Client(AsyncScoped):
         self._engine.add(follower._follower)
         return follower
 
+    @overload  # type: ignore[misc]  # a single overload spells out `options` for type checkers
+    def bind(self, socket: zmq.asyncio.Socket, name: str, *, bind: Optional[str] = ..., address: Optional[str] = ...,
+             zone: Optional[str] = ..., secret_key: Key = ..., stop: Optional[_worker.Stop] = ..., instance: str = ...,
+             metadata: Optional[Mapping[str, str]] = ..., weight: int = ..., ttl: int = ...,
+             is_ready: Optional[Callable[[], bool]] = ..., health: float = ..., drain: float = ...,
+             suspect: Optional[float] = ..., follows: Sequence[Prefix] = ...,
+             on_state: Optional[Callable[[ServiceState], None]] = ...,
+             exit_timeout: Optional[float] = ...) -> Opening[Worker]: ...
+
     def bind(self, socket: zmq.asyncio.Socket, name: str, *, bind: Optional[str] = None, address: Optional[str] = None,
              zone: Optional[str] = None, secret_key: Key = "", stop: Optional[_worker.Stop] = None,
              **options: Any) -> Opening[Worker]:
@@ -229,6 +268,18 @@ class Client(AsyncScoped):
         options = binding.extend(options)
         return binding.register(
             socket, lambda public: Worker(socket, self.service(name, public, **options), stop, limit))
+
+    @overload  # type: ignore[misc]  # a single overload spells out `options` for type checkers
+    async def serve(self, name: str, handler: Handler[Union[Reply, Awaitable[Reply]]], *, concurrency: int = ...,
+                    stats: Optional[Stats] = ..., secure: Optional[bool] = ...,
+                    allowed_keys: Optional[Iterable[Key]] = ..., bind: Optional[str] = ...,
+                    address: Optional[str] = ..., zone: Optional[str] = ..., secret_key: Key = ...,
+                    stop: Optional[_worker.Stop] = ..., instance: str = ...,
+                    metadata: Optional[Mapping[str, str]] = ..., weight: int = ..., ttl: int = ...,
+                    is_ready: Optional[Callable[[], bool]] = ..., health: float = ..., drain: float = ...,
+                    suspect: Optional[float] = ..., follows: Sequence[Prefix] = ...,
+                    on_state: Optional[Callable[[ServiceState], None]] = ...,
+                    exit_timeout: Optional[float] = ...) -> None: ...
 
     async def serve(self, name: str, handler: Callable[..., Any], *, concurrency: int = 100,
                     stats: Optional[Stats] = None, secure: Optional[bool] = None, secret_key: Key = "",

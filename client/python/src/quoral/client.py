@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import os
 import re
+import time
 import weakref
 from concurrent.futures import Future
-from typing import Any, Callable, Iterable, List, Mapping, Optional, Sequence, TypeVar, Union
+from typing import Any, Callable, Iterable, List, Mapping, Optional, Sequence, TypeVar, Union, cast, overload
 
 import zmq
 import zmq.asyncio
@@ -19,16 +20,19 @@ from ._filter import Filter
 from ._fleet import Event
 from ._follower import Follower
 from ._guard import is_secure
+from ._handler import Handler, Reply
 from ._instance import Extras
 from ._lease import LeaseState
 from ._lock import LockState
 from ._prefix import Prefix
 from ._process import check_idle_threads, check_threads
 from ._registration import ServiceState
-from ._scoped import Scoped
+from ._scan import Scan
+from ._scoped import Scoped, closed_on_error
 from ._serve import Server
 from ._serve_loops import InlineLoop, ThreadLoop
 from ._stats import Stats
+from ._update import Update
 from ._watch import Watch, WatchPart
 from ._worker import Stop, Worker, check_worker
 from .errors import Code, Error
@@ -110,13 +114,17 @@ class Client(Scoped):
     # ---- reads and writes ----
 
     def put(self, key: Text, value: Text, lease: Lease = 0, previous: bool = False,
-            timeout: Optional[float] = None) -> Written:
+            timeout: Optional[float] = None, *, ttl: Optional[int] = None) -> Written:
         """Writes a key.
+
+        With `ttl`, the key expires after that many seconds, even if this program has exited. It is never deleted early,
+        and at most 2 seconds or 5% late, unless a leader is elected meanwhile. Such keys share leases, so do not revoke
+        or renew theirs. Each put replaces the key's TTL, and one without `ttl` removes it.
 
         With `lease`, the key is deleted when the lease expires or is revoked. With `previous`, the result includes the
         key-value that was replaced.
         """
-        return self.run(operations.put(key, value, lease, previous), timeout)
+        return self.run(operations.put(key, value, lease, previous, ttl=ttl), timeout)
 
     def get(self, key: Text, revision: int = 0, serializable: bool = False,
             timeout: Optional[float] = None) -> Optional[KeyValue]:
@@ -135,6 +143,33 @@ class Client(Scoped):
         result from the connected member. `keys_only` omits the values, and `count_only` returns only `Found.total`.
         """
         return self.run(operations.get_all(prefix, limit, revision, serializable, keys_only, count_only), timeout)
+
+    def scan(self, prefix: Text, *, after: Optional[Text] = None, revision: int = 0, keys_only: bool = False,
+             timeout: Optional[float] = None) -> Scan:
+        """Returns an iterator over the keys under a prefix, sorted and at one revision. It holds one page at a time.
+
+        `after` skips all keys up to and including that one. `timeout` applies to each page, and the iteration can
+        continue after a timeout. It raises OUT_OF_RANGE if its revision is gone, and ABORTED after a restore.
+        """
+        return Scan(self._engine, prefix, after, revision, keys_only, timeout)
+
+    def update(self, key: Text, function: Callable[[Optional[bytes]], Text], *, ttl: Optional[int] = None,
+               timeout: Optional[float] = None) -> KeyValue:
+        """Atomically replaces a key's value with `function(value)`, and returns the new KeyValue.
+
+        `function` gets None for a missing key, and may raise to write nothing. It is called again if the key has
+        changed meanwhile. ABORTED is raised after a minute of such conflicts, or after `timeout`, which also applies to
+        each request. A failed write is not retried; see `Error.may_have_happened`.
+
+        The key keeps its lease or deadline, unless `ttl` sets a new one.
+        """
+        update = Update(key, ttl, timeout)
+        while True:
+            old = self.get(key, timeout=timeout)
+            outcome = self.run(update.write(old, function(old.value if old else None)), timeout)
+            if outcome.succeeded:
+                return cast(KeyValue, outcome.answers[-1])
+            time.sleep(update.pause())
 
     def delete(self, key: Text, previous: bool = False, timeout: Optional[float] = None) -> Deleted:
         """Deletes a key. With `previous`, the result includes the deleted key-value."""
@@ -214,7 +249,8 @@ class Client(Scoped):
     def lease(self, ttl: int = 10, on_state: Optional[Callable[[LeaseState], None]] = None) -> services.Lease:
         """Returns a lease of `ttl` seconds that is renewed automatically, for use in `put(..., lease=lease)`.
 
-        Closing the lease revokes it. `on_state` is called whenever its state changes.
+        Closing the lease revokes it. `on_state` is called whenever its state changes. For a key that should
+        expire while this program runs, or outlive it, use `put(..., ttl=)` instead.
         """
         return self._engine.add(services.Lease(self._engine, ttl, on_state))
 
@@ -230,6 +266,19 @@ class Client(Scoped):
         lock is not held within `timeout` seconds. By default, it waits without limit.
         """
         return self._engine.add(locks.Lock(self._engine, name, value, ttl, on_state, timeout))
+
+    def try_lock(self, name: Text, value: Text = b"", ttl: int = 10,
+                 on_state: Optional[Callable[[LockState], None]] = None,
+                 timeout: Optional[float] = None) -> Optional[locks.Lock]:
+        """Acquires a lock if it is free, and otherwise returns None. Release it with a `with` block or `close`.
+
+        Raises Error if the cluster refuses, or does not answer within `timeout`. See `Client.lock` for the rest.
+        """
+        self._engine.check_wait()
+        lock = self._engine.add(locks.Lock(self._engine, name, value, ttl, on_state, self._engine.limit(timeout), True))
+        with closed_on_error(lock.close):
+            self._engine.wait(lock._is_decided, lock._start_waiting())
+            return lock if lock._end_try() else None
 
     def service(self, name: str, address: str, *, instance: str = "", metadata: Optional[Mapping[str, str]] = None,
                 weight: int = 1, ttl: int = 10, is_ready: Optional[Callable[[], bool]] = None, health: float = 1.0,
@@ -316,6 +365,14 @@ class Client(Scoped):
         _hooks.attach(socket, follower)
         return follower
 
+    @overload  # type: ignore[misc]  # a single overload spells out `options` for type checkers
+    def bind(self, socket: zmq.Socket[Any], name: str, *, bind: Optional[str] = ..., address: Optional[str] = ...,
+             zone: Optional[str] = ..., secret_key: Key = ..., stop: Optional[Stop] = ..., instance: str = ...,
+             metadata: Optional[Mapping[str, str]] = ..., weight: int = ..., ttl: int = ...,
+             is_ready: Optional[Callable[[], bool]] = ..., health: float = ..., drain: float = ...,
+             suspect: Optional[float] = ..., follows: Sequence[Prefix] = ...,
+             on_state: Optional[Callable[[ServiceState], None]] = ..., applies_itself: bool = ...) -> Worker: ...
+
     def bind(self, socket: zmq.Socket[Any], name: str, *, bind: Optional[str] = None, address: Optional[str] = None,
              zone: Optional[str] = None, secret_key: Key = "", stop: Optional[Stop] = None, **options: Any) -> Worker:
         """Binds a REP, ROUTER, PULL, PUB, XPUB or PUSH socket, and registers it as an instance of the service `name`.
@@ -334,6 +391,15 @@ class Client(Scoped):
         binding = Binding(self._engine, bind, address, secret_key)
         options = binding.extend(options)
         return binding.register(socket, lambda public: Worker(socket, self.service(name, public, **options), stop))
+
+    @overload  # type: ignore[misc]  # a single overload spells out `options` for type checkers
+    def serve(self, name: str, handler: Handler[Reply], *, concurrency: int = ..., stats: Optional[Stats] = ...,
+              secure: Optional[bool] = ..., allowed_keys: Optional[Iterable[Key]] = ..., bind: Optional[str] = ...,
+              address: Optional[str] = ..., zone: Optional[str] = ..., secret_key: Key = ...,
+              stop: Optional[Stop] = ..., instance: str = ..., metadata: Optional[Mapping[str, str]] = ...,
+              weight: int = ..., ttl: int = ..., is_ready: Optional[Callable[[], bool]] = ..., health: float = ...,
+              drain: float = ..., suspect: Optional[float] = ..., follows: Sequence[Prefix] = ...,
+              on_state: Optional[Callable[[ServiceState], None]] = ..., applies_itself: bool = ...) -> None: ...
 
     def serve(self, name: str, handler: Callable[..., Any], *, concurrency: int = 1, stats: Optional[Stats] = None,
               secure: Optional[bool] = None, secret_key: Key = "", allowed_keys: Optional[Iterable[Key]] = None,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import enum
+from typing import Tuple
 
 
 class Code(enum.IntEnum):
@@ -40,7 +41,13 @@ class Error(Exception):
 
     If `may_have_happened` is true, the write may have been applied despite the error, for example because the
     connection broke or the timeout expired before the response arrived. The client never retries such a write.
+
+    If a request fails with PERMISSION_DENIED, `user` is the client's user, if known. `denied_keys` has the request's
+    keys and prefixes. The user lacks permission for at least one of them, or for another key of a put's lease.
     """
+
+    user = ""
+    denied_keys: Tuple[bytes, ...] = ()
 
     def __init__(self, code: Code, text: str, may_have_happened: bool = False):
         super().__init__(code, text, may_have_happened)

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import math
-from typing import Callable, Optional
+import threading
+from typing import Callable, Dict, Optional
 
 from . import _checks
 from ._engine import Engine, Part, clock
 from ._lease import TTL_MAX, LeaseState
 from ._lock import LockKeeper, LockState
 from ._scoped import closed_on_error
-from .errors import Error
+from .errors import Code, Error
 from .model import Text, to_bytes
 from .operations import Condition, key
 
@@ -24,16 +26,19 @@ class Lock(Part):
 
     The lock keeps waiting across lease expiries, member failures and restores. It shares its wait queue with
     `quoralctl lock`, `quoralctl elect` and etcd's clients. Closing it releases the lock or leaves the queue.
+
+    An object stands for one acquisition, so each thread or task needs its own.
     """
 
     rank = 2
 
     def __init__(self, engine: Engine, name: Text, value: Text = b"", ttl: int = 10,
-                 on_state: Optional[Callable[[LockState], None]] = None, timeout: Optional[float] = None):
+                 on_state: Optional[Callable[[LockState], None]] = None, timeout: Optional[float] = None,
+                 is_try: bool = False):
         super().__init__(engine)
         if not 1 <= len(to_bytes(name)) <= NAME_MAX:
             raise _checks.refuse("the lock name has %d bytes, but must have 1 to %d" % (len(to_bytes(name)), NAME_MAX))
-        self._keeper = LockKeeper(to_bytes(name), to_bytes(value), _checks.whole("ttl", ttl, 1, TTL_MAX))
+        self._keeper = LockKeeper(to_bytes(name), to_bytes(value), _checks.whole("ttl", ttl, 1, TTL_MAX), is_try)
         self._description = "lock " + self._keeper.name.decode(errors="replace")
         self._on_state = _checks.callback("on_state", on_state)
         self._notified_state, self._refusal = LockState.WAITING, ""
@@ -42,6 +47,7 @@ class Lock(Part):
             raise _checks.refuse("timeout is 0, but even a free lock takes a few round trips to acquire")
         self._waiting_since = math.inf  # when the `with` block began to wait
         self._refused: Optional[Error] = None  # the refusal that ends that wait
+        self._entered: Dict[str, object] = {}  # a dict, because setdefault is atomic
 
     # ---- called on the client's thread ----
 
@@ -95,7 +101,25 @@ class Lock(Part):
 
     def _is_decided(self) -> bool:
         """Whether a `with` block can stop waiting."""
-        return self.state >= LockState.HELD or self._refused is not None
+        return self.state >= LockState.HELD or self._refused is not None or self._keeper.is_busy
+
+    def _end_try(self) -> bool:
+        """Returns whether a try-lock is held. Closes it if the lock is busy, and raises if that is unknown."""
+        if self._keeper.is_busy:
+            self.close()
+            return False
+        self._check_acquired()
+        return True
+
+    def _check_owner(self) -> None:
+        """Raises if another thread or task has entered. The caller must not close the lock then."""
+        try:
+            owner = asyncio.current_task() or threading.current_thread()
+        except RuntimeError:  # no event loop is running
+            owner = threading.current_thread()
+        if self._entered.setdefault("by", owner) is not owner and not self._has_ended:
+            raise Error(Code.FAILED_PRECONDITION, "quoral: another thread or task has entered this object of %s; call "
+                                                  "client.lock() for each `with` block" % self._description)
 
     def _check_acquired(self) -> None:
         if self._has_reached(LockState.HELD):
@@ -107,6 +131,7 @@ class Lock(Part):
         raise self._engine.why_late(self._refusal, self._description)
 
     def __enter__(self) -> Lock:
+        self._check_owner()
         with closed_on_error(self.close):
             self._engine.check_wait()
             self._engine.wait(self._is_decided, self._start_waiting())

@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Any, Callable, Generic, List, NamedTuple, Optional, Protocol, Sequence, TypeVar, Union
+from typing import Any, Callable, Generic, List, NamedTuple, Optional, Protocol, Sequence, Tuple, TypeVar, Union
 
 from . import _checks, _pb, _wire
 from ._native import interval, read_kv
@@ -15,6 +15,7 @@ from .model import KeyValue, Text, to_bytes
 T = TypeVar("T")
 METHOD_MAX = 128  # the longest method name that members accept, in bytes
 LEASE_MAX = 2 ** 64 - 1  # KeyValue.lease is unsigned
+KEY_TTL_MAX = 10 ** 9  # seconds; rejects a Unix time that was passed by mistake
 
 
 class HasLease(Protocol):
@@ -29,6 +30,8 @@ Lease = Union[int, HasLease]
 
 class Operation(Generic[T]):
     """A request, with the function that decodes its response. Created by `put`, `get`, `txn` and so on."""
+
+    _slots: Sequence[Tuple[int, int]] = ()  # for each expiring key, the offset of its lease ID in `body`, and its TTL
 
     def __init__(self, method: str, body: bytes, read: Callable[[bytes], T], is_read: bool = False, kind: int = 0):
         if not 1 <= len(_checks.text("the method", method).encode()) <= METHOD_MAX:
@@ -88,16 +91,23 @@ def _revision(header: bytes) -> int:
 
 # ---- single operations ----
 
-def put(key: Text, value: Text, lease: Lease = 0, previous: bool = False) -> Operation[Written]:
+def put(key: Text, value: Text, lease: Lease = 0, previous: bool = False, *,
+        ttl: Optional[int] = None) -> Operation[Written]:
     """Returns an operation that writes a key.
 
     With `lease`, the key is deleted when the lease expires or is revoked. With `previous`, the result includes the
-    key-value that was replaced.
+    key-value that was replaced. With `ttl`, the key expires after that many seconds; see `Client.put`.
     """
     body = _wire.delimited(_pb.PUT_REQUEST_KEY, to_bytes(key)) + _wire.delimited(_pb.PUT_REQUEST_VALUE, to_bytes(value))
     body += _wire.number(_pb.PUT_REQUEST_LEASE, _checks.whole("lease", getattr(lease, "id", lease), most=LEASE_MAX))
     body += _flag(_pb.PUT_REQUEST_PREV_KV, previous)
-    return Operation("etcdserverpb.KV/Put", body, _read_put, kind=_pb.REQUEST_OP_REQUEST_PUT)
+    operation = Operation("etcdserverpb.KV/Put", body, _read_put, kind=_pb.REQUEST_OP_REQUEST_PUT)
+    if ttl is not None:
+        if lease:
+            raise _checks.refuse("a put takes either a lease or a TTL, not both")
+        operation.body += _wire.number(_pb.PUT_REQUEST_LEASE, LEASE_MAX)  # replaced when the request is sent
+        operation._slots = [(len(operation.body) - _wire.VARINT_MAX, _checks.whole("ttl", ttl, 1, KEY_TTL_MAX))]
+    return operation
 
 
 def _read_put(body: bytes) -> Written:
@@ -250,11 +260,13 @@ def txn(conditions: Sequence[Condition], then: Sequence[Operation[Any]] = (),
     conditions = _checks.several("the conditions", conditions, Condition)
     then, otherwise = (_checks.several("the operations", given, Operation) for given in (then, otherwise))
     body = b"".join(_wire.delimited(_pb.TXN_REQUEST_COMPARE, condition.body) for condition in conditions)
+    slots = []
     for field, operations in ((_pb.TXN_REQUEST_SUCCESS, then), (_pb.TXN_REQUEST_FAILURE, otherwise)):
         for operation in operations:
             if not operation.kind:
                 raise _checks.refuse("%s cannot be part of a transaction" % operation.method)
             body += _wire.delimited(field, _wire.delimited(operation.kind, operation.body))
+            slots += [(len(body) - len(operation.body) + offset, ttl) for offset, ttl in operation._slots]
 
     def read(answer: bytes) -> Outcome:
         message = _wire.Message(answer)
@@ -265,4 +277,6 @@ def txn(conditions: Sequence[Condition], then: Sequence[Operation[Any]] = (),
                    for operation, part in zip(operations, message.all(_pb.TXN_RESPONSE_RESPONSES))]
         return Outcome(succeeded, _revision(message.delimited(_pb.TXN_RESPONSE_HEADER)), answers)
 
-    return Operation("etcdserverpb.KV/Txn", body, read, kind=_pb.REQUEST_OP_REQUEST_TXN)
+    whole = Operation("etcdserverpb.KV/Txn", body, read, kind=_pb.REQUEST_OP_REQUEST_TXN)
+    whole._slots = slots
+    return whole
