@@ -29,6 +29,7 @@
 #include "quoral/client.h"
 #include "quoral/calls.h"
 #include "quoral/async.h"
+#include "quoral/scan.h"
 #include "quoral/cache.h"
 #include "quoral/watch.h"
 #include "quoral/lease.h"

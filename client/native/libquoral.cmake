@@ -5,7 +5,7 @@ include(GNUInstallDirs)
 
 # quoral.h and the headers that it includes, in the order of the man page.
 set(quoral_h ${PROJECT_SOURCE_DIR}/client/quoral.h)
-set(quoral_h_topics result client calls async cache watch lease lock service shards discovery pool sockets worker)
+set(quoral_h_topics result client calls async scan cache watch lease lock service shards discovery pool sockets worker)
 list(TRANSFORM quoral_h_topics REPLACE "(.+)" "${PROJECT_SOURCE_DIR}/client/quoral/\\1.h")
 
 # libquoral.so: only the functions of these headers are visible.

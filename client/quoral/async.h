@@ -38,6 +38,13 @@ QUORAL_API QUORAL_MUST_USE quoral_code_t quoral_put_async(quoral_client_t *clien
                                                           const quoral_put_options_t *options,
                                                           const quoral_reply_t *reply);
 
+/* Starts a quoral_put_ttl. Returns QUORAL_INVALID_ARGUMENT if a required argument is NULL. */
+QUORAL_API QUORAL_MUST_USE quoral_code_t quoral_put_ttl_async(quoral_client_t *client,
+                                                              quoral_bytes_t key,
+                                                              quoral_bytes_t value, int64_t ttl_s,
+                                                              const quoral_put_options_t *options,
+                                                              const quoral_reply_t *reply);
+
 /* Starts a quoral_get. Returns QUORAL_INVALID_ARGUMENT if a required argument is NULL. */
 QUORAL_API QUORAL_MUST_USE quoral_code_t quoral_get_async(quoral_client_t *client,
                                                           quoral_bytes_t key,

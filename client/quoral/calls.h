@@ -41,6 +41,14 @@ QUORAL_API QUORAL_MUST_USE quoral_result_t *quoral_put(quoral_client_t *client, 
                                                        quoral_bytes_t value,
                                                        const quoral_put_options_t *options);
 
+/* Like quoral_put, but the key expires after `ttl_s` seconds (1 to 1,000,000,000), even if this program has exited. It
+ * is never deleted early, and at most 2 seconds or 5% late, unless a leader is elected meanwhile. Such keys share
+ * leases, so do not revoke or renew theirs. `options` must not have a lease. */
+QUORAL_API QUORAL_MUST_USE quoral_result_t *quoral_put_ttl(quoral_client_t *client,
+                                                           quoral_bytes_t key, quoral_bytes_t value,
+                                                           int64_t ttl_s,
+                                                           const quoral_put_options_t *options);
+
 /* Reads a key, or all keys under a prefix. The read is linearizable unless `serializable` is set. A missing key is not
  * an error: the result is OK and quoral_result_size is 0. */
 QUORAL_API QUORAL_MUST_USE quoral_result_t *quoral_get(quoral_client_t *client, quoral_bytes_t key,
@@ -105,6 +113,11 @@ QUORAL_API void quoral_txn_if_value(quoral_txn_t *self, quoral_bytes_t key,
 /* Appends a put to `branch`. The arguments are those of quoral_put, but `timeout_ms` is ignored. */
 QUORAL_API void quoral_txn_put(quoral_txn_t *self, quoral_branch_t branch, quoral_bytes_t key,
                                quoral_bytes_t value, const quoral_put_options_t *options);
+
+/* Like quoral_txn_put, for a key that expires as with quoral_put_ttl. The TTL starts with each commit. */
+QUORAL_API void quoral_txn_put_ttl(quoral_txn_t *self, quoral_branch_t branch, quoral_bytes_t key,
+                                   quoral_bytes_t value, int64_t ttl_s,
+                                   const quoral_put_options_t *options);
 
 /* Appends a get to `branch`. The arguments are those of quoral_get, but `timeout_ms` is ignored. */
 QUORAL_API void quoral_txn_get(quoral_txn_t *self, quoral_branch_t branch, quoral_bytes_t key,

@@ -52,6 +52,20 @@ static void fill(client_pending_t *self, const client_call_spec_t *spec)
     self->call.is_repeatable = spec->is_read;
     self->call.yields = true;
     self->call.deadline_us = client_now_us() + (uint64_t)timeout_ms * US_PER_MS;
+    if (spec->slots_n) {
+        size_t size = spec->slots_n * sizeof *spec->slots;
+        client_expiring_t *keys = xmalloc(sizeof *keys + size);
+        *keys = (client_expiring_t){
+            .started_us = client_now_us(), .is_awaited = self->waiter, .slots_n = spec->slots_n};
+        memcpy(keys->slots, spec->slots, size);
+        self->call.expiring = keys;
+    }
+}
+
+static void free_request(client_pending_t *self)
+{
+    buf_deinit(&self->call.body);
+    free(self->call.expiring);
 }
 
 /* Guesses whether the application makes one call at a time. Calls tend to come in bursts, and sending the first of a
@@ -114,7 +128,7 @@ quoral_result_t *client_pending_wait(quoral_client_t *client, client_call_spec_t
                                            slice_str("quoral: the client is closed"), false);
     }
     sem_destroy(&waiter);
-    buf_deinit(&self.call.body);
+    free_request(&self);
     return self.result;
 }
 
@@ -163,7 +177,7 @@ quoral_code_t client_pending_begin(quoral_client_t *client, client_call_spec_t *
         if (reply->queue) {
             client_queue_unreserve(reply->queue);
         }
-        buf_deinit(&self->call.body);
+        free_request(self);
         free(self);
         client_refuse("the client is closed");
         return QUORAL_CANCELLED;
@@ -221,7 +235,7 @@ void client_pendings_close(quoral_client_t *client, uint64_t now_us)
 static void release(client_pending_t *self)
 {
     unreserve(self->client, self->bytes);
-    buf_deinit(&self->call.body);
+    free_request(self);
 }
 
 /* Delivers consecutive results for the same queue together, to wake its reader once. Returns the rest of the list. */

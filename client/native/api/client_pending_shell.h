@@ -53,6 +53,8 @@ typedef struct {
     bool is_read;
     uint32_t timeout_ms;
     buf_t body;
+    const client_lease_slot_t *slots; /* of the body's expiring keys; borrowed */
+    size_t slots_n;
 } client_call_spec_t;
 
 /* Makes a synchronous call and returns its result. Takes ownership of the body. */

@@ -36,6 +36,7 @@ void client_rotation_init(client_rotation_t *self, const quoral_client_options_t
 void client_rotation_deinit(client_rotation_t *self)
 {
     free(self->path);
+    free(self->user);
     free(self->problem);
     explicit_bzero(self, sizeof *self);
 }
@@ -53,6 +54,16 @@ static void log_line(quoral_client_t *client, char *line)
         client_wake(client);
     } else {
         free(line);
+    }
+}
+
+void client_rotation_log_denial(void *arg, const client_call_t *call, slice_t user, uint64_t now_us)
+{
+    quoral_client_t *client = arg;
+    user = user.len || !client->rotation.user ? user : slice_str(client->rotation.user);
+    char *line = client_denied_line(&client->denied, call, user, now_us);
+    if (line) {
+        log_line(client, line);
     }
 }
 
@@ -80,6 +91,10 @@ static char *take_keys(quoral_client_t *client, const credentials_file_t *file)
         }
         log_line(client, xasprintf("%s has a new credential of the user %s%s", self->path,
                                    file->user, is_same_secret ? "" : CREDENTIALS_OTHER_SECRET));
+    }
+    if (!why && are_equal(&keys, &self->current)) {
+        free(self->user);
+        self->user = xstrdup(file->user);
     }
     char *error = why ? xasprintf("%s: %s", self->path, why) : NULL;
     explicit_bzero(&keys, sizeof keys);

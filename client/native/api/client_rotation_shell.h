@@ -11,6 +11,7 @@
 
 #include <stdatomic.h>
 
+#include "client/native/calls/client_call.h"
 #include "client/native/connection/client_credentials_shell.h"
 #include "client/quoral.h"
 
@@ -22,6 +23,7 @@ typedef struct {
     _Atomic uint64_t changes; /* of `current`; may be read without the lock */
     uint64_t read_us;         /* when the file is read next */
     char *problem;            /* why the last read failed, or NULL */
+    char *user;               /* of `current`, or NULL if unknown */
 } client_rotation_t;
 
 /* Starts with the keys in `options`, which were read from the file at `path` unless that is NULL. */
@@ -33,6 +35,9 @@ void client_rotation_deinit(client_rotation_t *self);
 void client_rotation_read(quoral_client_t *client);
 /* Implements client_session_cfg_t.has_new_credential for a quoral_client_t. */
 bool client_rotation_has_new_credential(void *client);
+/* Implements client_session_cfg_t.on_denied. Without a login, it names the user of the credentials file. */
+void client_rotation_log_denial(void *arg, const client_call_t *call, slice_t user,
+                                uint64_t now_us);
 /* Reads the file if that is due, and sets the keys for a new link. Call it just before client_sockets_follow. Returns
  * when it is needed next. */
 uint64_t client_rotation_turn(quoral_client_t *client, uint64_t now_us);

@@ -15,6 +15,7 @@
 #include "client/native/api/client_sockets_shell.h"
 #include "client/native/cache/client_feeds.h"
 #include "client/native/calls/client_calls.h"
+#include "client/native/calls/client_denied.h"
 #include "client/native/calls/client_refusal_shell.h"
 #include "client/native/calls/client_request.h"
 #include "client/native/client_thread_shell.h"
@@ -50,6 +51,7 @@ struct quoral_client {
     pthread_t thread;
     int wake_fd;
     client_pendings_t pendings; /* some of it needs no lock */
+    atomic_size_t scans_n;
 
     pthread_mutex_t lock;
     uint64_t wakes_us;      /* when the thread looks at deadlines again, if it sleeps */
@@ -58,6 +60,7 @@ struct quoral_client {
     uint64_t stop_us; /* when to stop waiting for farewells */
     client_session_t *session;
     client_rotation_t rotation;
+    client_denied_t denied;
     client_feeds_t feeds;
     client_list_t caches;
     client_list_t watches;

@@ -2,6 +2,7 @@
 
 #include "client/native/api/client_pending_shell.h"
 #include "client/native/api/client_shell.h"
+#include "client/native/connection/client_expiry.h"
 #include "messages/field_numbers.h"
 
 /* ---- what is asked ---- */
@@ -41,6 +42,7 @@ static client_call_spec_t ask_txn(const quoral_txn_t *txn, uint32_t timeout_ms)
         .kind = CLIENT_ANSWER_TXN, .method = "etcdserverpb.KV/Txn", .timeout_ms = timeout_ms};
     slice_t request = client_request_txn(txn);
     buf_append(&question.body, request.data, request.len);
+    question.slots = client_request_txn_slots(txn, &question.slots_n);
     return question;
 }
 
@@ -103,6 +105,21 @@ quoral_result_t *quoral_put(quoral_client_t *client, quoral_bytes_t key, quoral_
     return client_pending_wait(client, &question);
 }
 
+quoral_result_t *quoral_put_ttl(quoral_client_t *client, quoral_bytes_t key, quoral_bytes_t value,
+                                int64_t ttl_s, const quoral_put_options_t *options)
+{
+    const char *error = client_request_ttl_error(ttl_s, options);
+    quoral_result_t *refusal = refuse(client, error ? error : check_bytes(key, value));
+    if (refusal) {
+        return refusal;
+    }
+    client_call_spec_t question = ask_put(key, value, options);
+    client_request_lease_slot(&question.body);
+    question.slots = &(client_lease_slot_t){question.body.len, ttl_s};
+    question.slots_n = 1;
+    return client_pending_wait(client, &question);
+}
+
 quoral_result_t *quoral_get(quoral_client_t *client, quoral_bytes_t key,
                             const quoral_get_options_t *options)
 {
@@ -140,6 +157,7 @@ static void set_login(quoral_client_t *client, const buf_t *request, client_logi
 {
     pthread_mutex_lock(&client->lock);
     client_session_login(client->session, buf_slice(request), outcome);
+    client_expiry_forget(client->session);
     client_wake(client);
     pthread_mutex_unlock(&client->lock);
 }
@@ -209,6 +227,21 @@ quoral_code_t quoral_put_async(quoral_client_t *client, quoral_bytes_t key, quor
         return QUORAL_INVALID_ARGUMENT;
     }
     client_call_spec_t question = ask_put(key, value, options);
+    return client_pending_begin(client, &question, reply);
+}
+
+quoral_code_t quoral_put_ttl_async(quoral_client_t *client, quoral_bytes_t key,
+                                   quoral_bytes_t value, int64_t ttl_s,
+                                   const quoral_put_options_t *options, const quoral_reply_t *reply)
+{
+    const char *error = client_request_ttl_error(ttl_s, options);
+    if (rejects(client, error ? error : check_bytes(key, value), reply)) {
+        return QUORAL_INVALID_ARGUMENT;
+    }
+    client_call_spec_t question = ask_put(key, value, options);
+    client_request_lease_slot(&question.body);
+    question.slots = &(client_lease_slot_t){question.body.len, ttl_s};
+    question.slots_n = 1;
     return client_pending_begin(client, &question, reply);
 }
 

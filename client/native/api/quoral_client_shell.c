@@ -367,6 +367,7 @@ static void make_cores(quoral_client_t *self, const quoral_client_options_t *opt
         .learns = learns,
         .cluster_id = cluster_id,
         .has_new_credential = self->rotation.path ? client_rotation_has_new_credential : NULL,
+        .on_denied = self->on_log ? client_rotation_log_denial : NULL,
         .arg = self};
     self->session = client_session_new(&cfg);
     client_sockets_init(&self->sockets, cfg.dial_timeout_us, &self->rotation.current);
@@ -521,6 +522,7 @@ static const char *living_object(quoral_client_t *self)
                        : has_living(&self->services)    ? "service"
                        : has_living(&self->discoveries) ? "discovery"
                        : has_living(&self->locks)       ? "lock"
+                       : self->scans_n                  ? "scan"
                                                         : NULL;
     pthread_mutex_unlock(&self->lock);
     return name;

@@ -40,8 +40,8 @@ static bool read_options(const char *name, const quoral_lock_options_t *given,
     return !is_missing(options->value) || client_refuse("value is NULL but has a nonzero length");
 }
 
-quoral_lock_t *quoral_lock_new(quoral_client_t *client, const char *name,
-                               const quoral_lock_options_t *options)
+static quoral_lock_t *new_lock(quoral_client_t *client, const char *name,
+                               const quoral_lock_options_t *options, bool is_try)
 {
     quoral_lock_options_t given = {0};
     if (!client_check(client)) {
@@ -57,9 +57,43 @@ quoral_lock_t *quoral_lock_new(quoral_client_t *client, const char *name,
     self->waiting_since_us = UINT64_MAX;
     client_lock_init(&self->lock, given.ttl_s ? given.ttl_s : TTL_S);
     client_lock_calls_init(&self->calls, &self->lock, slice_str(name), slice_of(given.value));
+    self->calls.is_try = is_try;
     self->options.value = (quoral_bytes_t){0}; /* the caller's bytes were only borrowed */
     client_object_add(&self->object, &client->locks);
     return self;
+}
+
+quoral_lock_t *quoral_lock_new(quoral_client_t *client, const char *name,
+                               const quoral_lock_options_t *options)
+{
+    return new_lock(client, name, options, false);
+}
+
+quoral_code_t quoral_lock_try(quoral_client_t *client, const char *name,
+                              const quoral_lock_options_t *options, uint32_t timeout_ms,
+                              quoral_lock_t **lock_p)
+{
+    if (!lock_p) {
+        client_refuse("lock_p is NULL");
+        return QUORAL_INVALID_ARGUMENT;
+    }
+    *lock_p = NULL;
+    if (!client_check(client)) {
+        return client ? QUORAL_FAILED_PRECONDITION : QUORAL_INVALID_ARGUMENT;
+    }
+    if (client_is_own_thread(client)) {
+        client_refuse("a blocking call cannot be made from a callback");
+        return QUORAL_FAILED_PRECONDITION;
+    }
+    *lock_p = new_lock(client, name, options, true);
+    if (!*lock_p) {
+        return QUORAL_INVALID_ARGUMENT;
+    }
+    quoral_code_t code = quoral_lock_acquire(*lock_p, timeout_ms ? timeout_ms : client->timeout_ms);
+    if (code != QUORAL_OK) {
+        quoral_lock_destroy(lock_p);
+    }
+    return code;
 }
 
 void quoral_lock_destroy(quoral_lock_t **self_p)
@@ -112,11 +146,12 @@ static const char *refusal_of(const quoral_lock_t *self)
     return self->calls.denial.text[0] ? self->calls.denial.text : self->calls.lease.denial.text;
 }
 
-/* Wakes quoral_lock_acquire if the server has finally refused the lock. */
+/* Wakes quoral_lock_acquire if the server has finally refused the lock, or a try has found it busy. */
 static void notify_refusal(quoral_lock_t *self)
 {
     const char *text = NULL;
-    if (client_lock_calls_final_refusal(&self->calls, self->waiting_since_us, &text)) {
+    if (self->calls.is_busy ||
+        client_lock_calls_final_refusal(&self->calls, self->waiting_since_us, &text)) {
         pthread_cond_broadcast(&self->object.client->changed);
     }
 }
@@ -162,6 +197,9 @@ quoral_code_t quoral_lock_acquire(quoral_lock_t *self, uint32_t timeout_ms)
         code = client_lock_calls_final_refusal(&self->calls, since_us, &text);
         if (code != GRPC_OK) {
             client_refuse("%s is refused: %s", self->description, text);
+        } else if (self->calls.is_busy) {
+            code = GRPC_ALREADY_EXISTS;
+            client_refuse("%s is busy", self->description);
         } else if (!client_wait(client, until_us)) {
             code = GRPC_DEADLINE_EXCEEDED;
             client_wait_failed(client, slice_str(refusal_of(self)), self->description);

@@ -12,6 +12,24 @@ typedef struct client_call client_call_t;
  * asked again, and soon another one. */
 #define CLIENT_QUESTION_US 5000000u
 
+/* The place in a request for the lease ID of an expiring key: a varint that is padded to its longest form. */
+enum { CLIENT_LEASE_SLOT_BYTES = 10 };
+typedef struct {
+    size_t end; /* the offset just after it */
+    int64_t ttl_s;
+} client_lease_slot_t;
+
+/* The expiring keys of a call (client_expiry.h). */
+typedef struct {
+    uint64_t started_us;
+    bool is_awaited;
+    api_error_t refusal; /* why the call is being resent */
+    uint64_t epoch;      /* in which the first `filled_n` slots got their leases */
+    size_t filled_n;
+    size_t slots_n;
+    client_lease_slot_t slots[];
+} client_expiring_t;
+
 /* The owner fills the first part, gives the call to client_session_call and leaves it in place until
  * on_done; the second part belongs to the session. One request, then messages and an end, or just an end. */
 struct client_call {
@@ -35,6 +53,7 @@ struct client_call {
      * session others. */
     void (*on_done)(client_call_t *self, uint64_t now_us);
     void *owner;
+    client_expiring_t *expiring; /* may be NULL; if set, the call must outlive on_done */
 
     grpc_code_t code;
     slice_t text;   /* with a code other than GRPC_OK; borrowed */

@@ -49,6 +49,21 @@ void client_request_put(buf_t *out, quoral_bytes_t key, quoral_bytes_t value,
     }
 }
 
+const char *client_request_ttl_error(int64_t ttl_s, const quoral_put_options_t *options)
+{
+    enum { TTL_MAX_S = 1000000000 }; /* rejects a Unix time that was passed by mistake */
+    if (ttl_s < 1 || ttl_s > TTL_MAX_S) {
+        return "quoral: ttl_s must be between 1 and 1000000000";
+    }
+    return options && options->lease ? "quoral: a put takes either a lease or a TTL, not both"
+                                     : NULL;
+}
+
+void client_request_lease_slot(buf_t *out)
+{
+    buf_field_u64(out, PB_PUT_REQUEST_LEASE, UINT64_MAX);
+}
+
 void client_request_get(buf_t *out, quoral_bytes_t key, const quoral_get_options_t *options)
 {
     put_keys(out, key, options && options->prefix);
@@ -71,6 +86,9 @@ void client_request_delete(buf_t *out, quoral_bytes_t key, const quoral_delete_o
 
 struct quoral_txn {
     buf_t request;
+    client_lease_slot_t *slots;
+    size_t slots_n;
+    size_t slots_capacity;
     const char *error; /* the first argument that could not be used; NULL: none */
 };
 
@@ -83,6 +101,7 @@ void quoral_txn_destroy(quoral_txn_t **self_p)
 {
     if (self_p && *self_p) {
         buf_deinit(&(*self_p)->request);
+        free((*self_p)->slots);
         free(*self_p);
         *self_p = NULL;
     }
@@ -91,6 +110,12 @@ void quoral_txn_destroy(quoral_txn_t **self_p)
 slice_t client_request_txn(const quoral_txn_t *txn)
 {
     return buf_slice(&txn->request);
+}
+
+const client_lease_slot_t *client_request_txn_slots(const quoral_txn_t *txn, size_t *count)
+{
+    *count = txn->slots_n;
+    return txn->slots;
 }
 
 const char *client_request_txn_error(const quoral_txn_t *txn)
@@ -196,6 +221,22 @@ void quoral_txn_put(quoral_txn_t *self, quoral_branch_t branch, quoral_bytes_t k
         buf_t request = {0};
         client_request_put(&request, key, value, options);
         add_operation(self, branch, PB_REQUEST_OP_REQUEST_PUT, &request);
+    }
+}
+
+void quoral_txn_put_ttl(quoral_txn_t *self, quoral_branch_t branch, quoral_bytes_t key,
+                        quoral_bytes_t value, int64_t ttl_s, const quoral_put_options_t *options)
+{
+    const char *error = client_request_ttl_error(ttl_s, options);
+    if (accepts_bytes(self, key, value) && accepts_branch(self, branch) &&
+        accepts(self, !error, error)) {
+        buf_t request = {0};
+        client_request_put(&request, key, value, options);
+        client_request_lease_slot(&request);
+        add_operation(self, branch, PB_REQUEST_OP_REQUEST_PUT, &request);
+        self->slots =
+            xgrow(self->slots, &self->slots_capacity, self->slots_n + 1, sizeof *self->slots);
+        self->slots[self->slots_n++] = (client_lease_slot_t){self->request.len, ttl_s};
     }
 }
 

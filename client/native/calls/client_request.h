@@ -2,6 +2,7 @@
 #pragma once
 
 #include "base/buf.h"
+#include "client/native/calls/client_call.h"
 #include "client/native/keymap.h"
 #include "client/quoral.h"
 
@@ -21,6 +22,12 @@ void client_request_put(buf_t *out, quoral_bytes_t key, quoral_bytes_t value,
                         const quoral_put_options_t *options);
 void client_request_get(buf_t *out, quoral_bytes_t key, const quoral_get_options_t *options);
 void client_request_delete(buf_t *out, quoral_bytes_t key, const quoral_delete_options_t *options);
+/* Returns why a put with this TTL is invalid, or NULL. */
+const char *client_request_ttl_error(int64_t ttl_s, const quoral_put_options_t *options);
+/* Ends a PutRequest with the slot for its lease. */
+void client_request_lease_slot(buf_t *out);
+/* Returns the slots of the transaction's expiring keys, and sets *count. */
+const client_lease_slot_t *client_request_txn_slots(const quoral_txn_t *txn, size_t *count);
 /* The TxnRequest. */
 slice_t client_request_txn(const quoral_txn_t *txn);
 /* Why it cannot be committed; NULL: it can. */

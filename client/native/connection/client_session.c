@@ -255,7 +255,8 @@ static void on_done(client_session_t *self, const native_message_t *message, uin
         call->answer = message->body;
         call->may_have_happened = false;
         call->on_done(call, now_us);
-    } else {
+    } else if (!client_expiry_retry(self, call, message->body, now_us)) {
+        client_session_report_denial(self, call, message->body, now_us);
         bool maybe = !call->is_repeatable && client_call_may_be_done(code, message->body);
         client_call_fail(call, code, message->body, maybe, now_us);
     }
@@ -398,22 +399,6 @@ void client_session_broken(client_session_t *self, uint64_t link, const char *re
 {
     if (link == self->link.number && (self->phase == DIALLING || self->phase == UP)) {
         lose(self, reason, false, now_us);
-    }
-}
-
-void client_session_reached(client_session_t *self, uint64_t link, uint64_t round_trip_us,
-                            uint64_t now_us)
-{
-    if (link == self->link.number && self->phase == DIALLING) {
-        uint64_t until_us = client_failover_reached(&self->failover, round_trip_us, now_us);
-        self->phase_until_us = until_us > self->phase_until_us ? until_us : self->phase_until_us;
-    }
-}
-
-void client_session_seen(client_session_t *self, uint64_t link, const char *what)
-{
-    if (link == self->link.number) {
-        snprintf(self->seen, sizeof self->seen, "%s", what);
     }
 }
 

@@ -30,6 +30,8 @@ typedef struct {
     /* Asked when the member refuses the link's credential. If the next link will have another, the refused call waits
      * for that link. NULL if the credential never changes. */
     bool (*has_new_credential)(void *arg);
+    /* Called when a call fails for lack of permission. `user` is empty without a login. May be NULL. */
+    void (*on_denied)(void *arg, const client_call_t *call, slice_t user, uint64_t now_us);
     void *arg;
 } client_session_cfg_t;
 

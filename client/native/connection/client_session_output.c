@@ -20,7 +20,7 @@ static void write_header(client_session_t *self, native_header_t header)
 }
 
 /* Returns the first waiting call that may be sent now, or NULL. */
-static client_call_t *next_waiting(client_session_t *self, uint64_t now_us)
+static client_call_t *next_waiting(client_session_t *self, bool awaits_lease, uint64_t now_us)
 {
     bool is_rotating = self->rotation != ROTATION_NONE;
     if (self->calls.flight_n >= self->calls_max || (is_rotating && self->is_failing_over)) {
@@ -32,7 +32,8 @@ static client_call_t *next_waiting(client_session_t *self, uint64_t now_us)
     bool is_crowded = self->calls.flight_n >= self->calls_max - self->calls_max / OWN_SHARE;
     bool holds_writes = self->is_failing_over || self->resend_us;
     client_call_t *call = TAILQ_FIRST(&self->calls.waiting);
-    while (call && (now_us < call->not_before_us || (holds_writes && !call->is_repeatable))) {
+    while (call && (now_us < call->not_before_us ||
+                    ((holds_writes || (awaits_lease && call->yields)) && !call->is_repeatable))) {
         call = TAILQ_NEXT(call, link);
     }
     bool must_yield =
@@ -43,7 +44,10 @@ static client_call_t *next_waiting(client_session_t *self, uint64_t now_us)
 /* The library's own small calls are sent immediately. All others are paced, and wait for the upload in progress. */
 static client_call_t *next_call(client_session_t *self, uint64_t now_us)
 {
-    client_call_t *call = next_waiting(self, now_us);
+    client_call_t *call = next_waiting(self, false, now_us);
+    while (call && call->expiring && !client_expiry_prepare(self, call, now_us)) {
+        call = next_waiting(self, call->is_waiting, now_us);
+    }
     if (!self->accepts_parts || (call && !call->yields && call->body.len <= NATIVE_PART_BYTES)) {
         return call;
     }

@@ -6,6 +6,7 @@
 #pragma once
 
 #include "client/native/calls/client_calls.h"
+#include "client/native/connection/client_expiry.h"
 #include "client/native/connection/client_failover.h"
 #include "client/native/connection/client_session.h"
 #include "client/native/connection/client_upload.h"
@@ -64,6 +65,7 @@ struct client_session {
 
     client_calls_t calls;
     client_login_t login;
+    client_expiry_t expiry;
     client_call_t status_call; /* asks whether the member has a leader */
     bool is_renewal_late;      /* a renewal has timed out since the last answer to that */
     client_call_t endpoints_call;
@@ -98,6 +100,9 @@ void client_session_step_rotation(client_session_t *self, uint64_t now_us);
 /* Called when a call has ended. Returns true if its credential was refused, and the next link will have a new one. */
 bool client_session_rotate_if_refused(client_session_t *self, grpc_code_t code, slice_t text,
                                       uint64_t now_us);
+/* Calls `on_denied` if that applies to a call that fails with `text`. */
+void client_session_report_denial(const client_session_t *self, const client_call_t *call,
+                                  slice_t text, uint64_t now_us);
 /* Opens the Native/Endpoints call if it is due. */
 void client_session_ask_endpoints(client_session_t *self, uint64_t now_us);
 /* Returns when that call is due, or DEADLINE_NONE. */

@@ -1,5 +1,10 @@
-/* The part of client_session that reports its state, and tracks the cluster's history. */
+/* The part of client_session that reports its state, and tracks a dial's progress and the cluster's history. */
 #include "client/native/connection/client_session_private.h"
+
+#include <stdio.h>
+
+#include "base/wire.h"
+#include "messages/field_numbers.h"
 
 const client_member_t *client_session_member(const client_session_t *self)
 {
@@ -51,4 +56,31 @@ const client_session_counts_t *client_session_counts(const client_session_t *sel
 const char *client_session_reason(const client_session_t *self)
 {
     return self->reason;
+}
+
+void client_session_report_denial(const client_session_t *self, const client_call_t *call,
+                                  slice_t text, uint64_t now_us)
+{
+    if (self->cfg.on_denied &&
+        slice_equal(text, slice_str(api_error_text(API_PERMISSION_DENIED)))) {
+        slice_t user =
+            wire_get_bytes(buf_slice(&self->login.call.body), PB_AUTHENTICATE_REQUEST_NAME);
+        self->cfg.on_denied(self->cfg.arg, call, user, now_us);
+    }
+}
+
+void client_session_reached(client_session_t *self, uint64_t link, uint64_t round_trip_us,
+                            uint64_t now_us)
+{
+    if (link == self->link.number && self->phase == DIALLING) {
+        uint64_t until_us = client_failover_reached(&self->failover, round_trip_us, now_us);
+        self->phase_until_us = until_us > self->phase_until_us ? until_us : self->phase_until_us;
+    }
+}
+
+void client_session_seen(client_session_t *self, uint64_t link, const char *what)
+{
+    if (link == self->link.number) {
+        snprintf(self->seen, sizeof self->seen, "%s", what);
+    }
 }

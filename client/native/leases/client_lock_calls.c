@@ -1,5 +1,7 @@
 #include "client/native/leases/client_lock_calls.h"
 
+#include <inttypes.h>
+
 #include "base/wire.h"
 #include "client/native/calls/client_request.h"
 #include "messages/field_numbers.h"
@@ -43,6 +45,21 @@ static bool read_check(slice_t rest, int64_t *created)
     return rc == WIRE_END;
 }
 
+/* The last response of a try's transaction has the lock's key, unless the lock is busy. */
+static void on_tried(client_lock_calls_t *self, slice_t response, uint64_t now_us)
+{
+    slice_t range = wire_get_bytes(wire_get_bytes(response, PB_TXN_RESPONSE_RESPONSES),
+                                   PB_RESPONSE_OP_RESPONSE_RANGE);
+    slice_t found = wire_get_bytes(range, PB_RANGE_RESPONSE_KVS);
+    native_kv_t kv = {0};
+    if (found.len && native_kv_read(found, &kv) == 0) {
+        client_lock_claimed(self->lock, now_us, kv.key, kv.create_revision);
+    } else {
+        self->is_busy = true;
+        client_lock_release(self->lock, now_us);
+    }
+}
+
 static void on_done(client_call_t *call, uint64_t now_us)
 {
     client_lock_calls_t *self = call->owner;
@@ -55,7 +72,9 @@ static void on_done(client_call_t *call, uint64_t now_us)
     int64_t revision = 0;
     bool is_answered = call->code == GRPC_OK;
     bool is_claim = lock->asked == CLIENT_LOCK_WANTS_CLAIM;
-    if (is_answered && is_claim && read_claim(call->answer, &key, &revision)) {
+    if (is_answered && is_claim && self->is_try) {
+        on_tried(self, call->answer, now_us);
+    } else if (is_answered && is_claim && read_claim(call->answer, &key, &revision)) {
         client_lock_claimed(lock, now_us, key, revision);
     } else if (is_answered && !is_claim && read_check(call->answer, &revision)) {
         client_lock_checked(lock, now_us, revision);
@@ -73,6 +92,32 @@ static void write_claim(const client_lock_calls_t *self, buf_t *out)
     buf_field_bytes(out, PB_CAMPAIGN_REQUEST_VALUE, bytes_slice(self->value));
 }
 
+/* Creates the lock's key if the queue is empty, and reads it. A retry finds the key of the first attempt. */
+static void write_try(const client_lock_calls_t *self, buf_t *out)
+{
+    slice_t name = bytes_slice(self->name);
+    slice_t value = bytes_slice(self->value);
+    buf_t key = {0};
+    buf_t is_free = {0}; /* a Compare's defaults are "the version equals 0" */
+    buf_append(&key, name.data, name.len);
+    buf_byte(&key, '/' + 1);
+    buf_field_bytes(&is_free, PB_COMPARE_RANGE_END, buf_slice(&key));
+    key.data[name.len] = '/';
+    buf_field_bytes(&is_free, PB_COMPARE_KEY, buf_slice(&key));
+    buf_field_bytes(out, PB_TXN_REQUEST_COMPARE, buf_slice(&is_free));
+    buf_printf(&key, "%" PRIx64, (uint64_t)self->lock->lease.id);
+    quoral_bytes_t own = {key.data, key.len};
+    quoral_txn_t *txn = quoral_txn_new();
+    quoral_txn_put(txn, QUORAL_THEN, own, (quoral_bytes_t){value.data, value.len},
+                   &(quoral_put_options_t){.lease = self->lock->lease.id});
+    quoral_txn_get(txn, QUORAL_THEN, own, NULL);
+    quoral_txn_get(txn, QUORAL_ELSE, own, NULL);
+    buf_append(out, client_request_txn(txn).data, client_request_txn(txn).len);
+    quoral_txn_destroy(&txn);
+    buf_deinit(&is_free);
+    buf_deinit(&key);
+}
+
 /* A claim is idempotent, even at another member: the same lease has the same position in the wait queue. */
 static void send_lock_request(client_lock_calls_t *self, client_session_t *session, uint64_t now_us)
 {
@@ -87,16 +132,20 @@ static void send_lock_request(client_lock_calls_t *self, client_session_t *sessi
     }
     bool is_claim = want == CLIENT_LOCK_WANTS_CLAIM;
     buf_clear(&call->body);
-    if (is_claim) {
+    if (is_claim && self->is_try) {
+        call->method = "etcdserverpb.KV/Txn";
+        write_try(self, &call->body);
+    } else if (is_claim) {
+        call->method = "v3electionpb.Election/Campaign";
         write_claim(self, &call->body);
     } else {
         slice_t key = bytes_slice(self->lock->key);
         client_request_get(&call->body, (quoral_bytes_t){key.data, key.len}, NULL);
+        call->method = "etcdserverpb.KV/Range";
     }
-    call->method = is_claim ? "v3electionpb.Election/Campaign" : "etcdserverpb.KV/Range";
     call->is_repeatable = true;
     call->needs_leader = true; /* a partitioned member would never see the lock released */
-    call->deadline_us = is_claim ? UINT64_MAX : now_us + CLIENT_QUESTION_US;
+    call->deadline_us = is_claim && !self->is_try ? UINT64_MAX : now_us + CLIENT_QUESTION_US;
     call->on_done = on_done;
     self->session = session;
     client_session_call(session, call, now_us);

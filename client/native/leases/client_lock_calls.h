@@ -12,6 +12,8 @@ typedef struct {
     client_lease_calls_t lease;
     bytes_t *name;
     bytes_t *value; /* value of the lock's key, which identifies the holder */
+    bool is_try;    /* never joins the queue, and gives up if that has a key */
+    bool is_busy;   /* it has given up */
     client_denial_t denial;
     const client_session_t *session; /* of the last request */
     client_call_t call;

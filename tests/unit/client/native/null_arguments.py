@@ -24,9 +24,10 @@ OPTIONS = {
 }
 # Optional structures that start with their size.
 SIZED = ("quoral_service_plan_t", "quoral_lock_options_t", "quoral_filter_t", "quoral_pool_options_t",
-         "quoral_follower_options_t", "quoral_worker_options_t", "quoral_watch_options_t")
+         "quoral_follower_options_t", "quoral_worker_options_t", "quoral_watch_options_t", "quoral_scan_options_t")
 # The objects that a forked child cannot use. The others are plain data.
-BOUND = re.compile(r"quoral_(client|queue|cache|watch|lease|lock|service|shards|discovery|pool|follower|worker)_t\b")
+BOUND = re.compile(
+    r"quoral_(client|queue|scan|cache|watch|lease|lock|service|shards|discovery|pool|follower|worker)_t\b")
 DECLARATION = re.compile(r"(?:^/\*(?P<comment>(?:(?!\*/).)*)\*/\n)?^QUORAL_API\s+(?:QUORAL_MUST_USE\s+)?"
                          r"(?P<type>[^()]*?)\b(?P<name>\w+)\((?P<parameters>[^;]*)\);", re.S | re.M)
 OF_NULL = re.compile(r"Returns (-?\w+) if (?:`self`|a required argument) is NULL")
@@ -95,6 +96,7 @@ class Values:
                        "const quoral_bytes_t *": '&(quoral_bytes_t){"x", 1}', "size_t *": "&(size_t){0}",
                        "const quoral_result_t *": 'quoral_get(NULL, quoral_str("x"), NULL)'}
         self.known["quoral_change_t *"] = "&(quoral_change_t){0}"
+        self.known["quoral_kv_t *"] = "&(quoral_kv_t){0}"
         # An answer exists only inside a handler.
         self.known |= {"quoral_handler_t *": "handler", "quoral_answer_t *": "NULL", "const quoral_answer_t *": "NULL"}
 
@@ -184,7 +186,7 @@ def main() -> None:
     for function in functions:
         for i, parameter in enumerate(function.parameters):
             for null in nulls(parameter.type):
-                if is_valid_worker(function, parameter, null):
+                if is_valid_worker(function, parameter, null) or (parameter.name == "lock_p" and null != "NULL"):
                     continue
                 names.append(f'    "{function.name}, {parameter.name} = NULL",')
                 call = f"{expected(function, parameter.type)}{values.call(function, i, null)})"
