@@ -43,7 +43,7 @@ if(QUORAL_PLANTED_BUGS)
 endif()
 # Service instances and their clients.
 foreach(name default_client learning_client service_holder service_worker service_client service_follower shard_worker
-        slow_client forking_holder application failover_clients)
+        slow_client forking_holder application failover_clients everyday_client)
     add_executable(${name} programs/${name}.c)
     target_link_libraries(${name} PRIVATE quoral Threads::Threads)
     target_compile_definitions(${name} PRIVATE _GNU_SOURCE)

@@ -1,0 +1,47 @@
+"""Follows docs/guides/everyday.md on three members with --secret and --join, and compares the printed output."""
+
+import os
+import pathlib
+import re
+import shlex
+
+from harness import manual, support
+
+PAGE = os.path.join(support.ROOT, "docs", "guides", "everyday.md")
+HOSTS = ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
+
+
+def start_cluster(reader):
+    reader.run("quoralutl init " + " ".join(HOSTS))
+    members = [reader.start("quorald --secret cluster.secret --join {0} --name {1} --data-dir {1} "
+                            "--listen-peer-urls https://{1}:2380 --listen-client-urls https://{1}:2379 "
+                            "--initial-advertise-peer-urls https://{1}:2380".format(",".join(HOSTS), host))
+               for host in HOSTS]
+    for member in members:
+        member.expect(manual.SERVING)
+
+
+@manual.sandboxed
+def test_the_guide_works_as_printed(build):
+    support.need_programs("cc", "pkg-config")
+    manual.enter_sandbox(*HOSTS)
+    reader = manual.Newcomer(build.programs)
+    reader.environment.update(PYTHONPATH=os.path.join(support.ROOT, "client", "python", "src"), PKG_CONFIG_PATH=".")
+    pathlib.Path("quoral.pc").write_text(
+        "Name: quoral\nDescription: this build\nVersion: 0\nCflags: -I{0}/client\nLibs: -L{1} -Wl,-rpath,{1} -lquoral\n"
+        .format(support.ROOT, os.path.dirname(build.library)))
+    start_cluster(reader)
+    prelude = printed = ""
+    for heading, blocks in manual.sections(PAGE):
+        for _, language, code in blocks:
+            if name := re.match(r"(?:#|/\*) (\w+\.\w+)\s", code):
+                pathlib.Path(name[1]).write_text(code)
+            elif language == "text":
+                assert printed == code, heading
+            elif language == "python" and not prelude:
+                prelude = code.replace("Client()", "Client(timeout=%d)" % support.PATIENCE_S)
+            elif language == "python":
+                printed = reader.run("python3 -c " + shlex.quote(prelude + code))
+            else:
+                assert language == "sh", heading
+                printed = reader.run("set -e\n" + code)
