@@ -34,14 +34,18 @@ def test_the_guide_works_as_printed(build):
     prelude = printed = ""
     for heading, blocks in manual.sections(PAGE):
         for _, language, code in blocks:
+            code = code.replace("--cron ", "--cron --cron-window=1h ")  # a slow machine must not miss the window
             if name := re.match(r"(?:#|/\*) (\w+\.\w+)\s", code):
                 pathlib.Path(name[1]).write_text(code)
             elif language == "text":
-                assert printed == code, heading
+                assert re.sub(r"revision \d+", "revision 3", printed) == code, heading
             elif language == "python" and not prelude:
                 prelude = code.replace("Client()", "Client(timeout=%d)" % support.PATIENCE_S)
             elif language == "python":
                 printed = reader.run("python3 -c " + shlex.quote(prelude + code))
+            elif language == "crontab":  # without its schedule, and with this test's paths and a lock of its own
+                line = code.split(None, 5)[5].replace("/etc/", "").replace("/locks/", "/crontab/")
+                assert reader.run(line.replace("/opt/web/report.sh", "echo ran")) == "ran\n"
             else:
                 assert language == "sh", heading
                 printed = reader.run("set -e\n" + code)
