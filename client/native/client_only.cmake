@@ -16,9 +16,9 @@ include(${PROJECT_SOURCE_DIR}/messages/field_numbers.cmake)
 generate_field_numbers(${PROJECT_BINARY_DIR}/generated)
 
 file(GLOB_RECURSE own CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*.c)
-# The linker takes what it needs of these. The library does not use those that need protobuf-c.
+# The linker takes what it needs of these. The library does not use those that need protobuf-c or libyaml.
 file(GLOB_RECURSE used CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/base/*.c ${PROJECT_SOURCE_DIR}/messages/*.c)
-list(FILTER used EXCLUDE REGEX "/messages/json/[^/]+$")
+list(FILTER used EXCLUDE REGEX "/messages/(json|yaml)/[^/]+$")
 list(REMOVE_ITEM used ${PROJECT_SOURCE_DIR}/base/encoding/scan.c ${PROJECT_SOURCE_DIR}/messages/raft_log/configuration.c
     ${PROJECT_SOURCE_DIR}/messages/peer/join_messages.c ${PROJECT_SOURCE_DIR}/messages/peer/peer_codec.c)
 add_library(quoral_own STATIC EXCLUDE_FROM_ALL ${own})
