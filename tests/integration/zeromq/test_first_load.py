@@ -74,6 +74,16 @@ def test_reads_outside_with_wait_for_the_load(member, quoral, monkeypatch):
         assert client.discover("plain", on_event=repr).choose().name == "a"
 
 
+def test_only_a_snapshot_makes_the_next_change_copy_the_cache(member, quoral):
+    with quoral.Client(member.native, PATIENCE_S) as client, client.prefix("copy/") as cache:
+        contents = cache.wait(client.put("copy/a", "1").revision)._cache.map
+        assert cache["copy/a"] == cache.get("copy/a") == cache.kv("copy/a").value == b"1"
+        assert "copy/a" in cache and len(cache) == 1
+        assert cache.wait(client.put("copy/a", "2").revision)._cache.map is contents
+        snapshot = cache.snapshot()
+        assert (cache.wait(client.put("copy/a", "3").revision)["copy/a"], snapshot["copy/a"]) == (b"3", b"2")
+
+
 def test_service_and_bind_wait_for_enclosing_caches(member, quoral, monkeypatch):
     monkeypatch.setattr(quoral._prefix, "HOLD", 3600)
     with quoral.Client(member.native, PATIENCE_S) as client, zmq.Context() as context, context.socket(zmq.PUB) as pub:

@@ -75,6 +75,9 @@ class Prefix(AsyncScoped, View):
         """
         return self._streams.add()
 
+    def _read(self, read: Callable[[Snapshot], T]) -> T:
+        return self._prefix._read(read)
+
     def snapshot(self) -> Snapshot:
         """Returns an immutable view of the cache at its current revision. No data is copied until the cache changes."""
         return self._prefix.snapshot()

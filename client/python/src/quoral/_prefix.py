@@ -5,7 +5,7 @@ from __future__ import annotations
 import abc
 import math
 import threading
-from typing import Any, Callable, ItemsView, Iterator, KeysView, List, Mapping, Optional, ValuesView, overload
+from typing import Any, Callable, ItemsView, Iterator, KeysView, List, Mapping, Optional, TypeVar, ValuesView, overload
 
 from . import _cache, _checks, _native
 from ._engine import Engine, Part, clock, logger
@@ -14,6 +14,7 @@ from ._feed import Feed
 from .errors import Error
 from .model import Change, KeyValue, Snapshot, Text, to_bytes
 
+T = TypeVar("T")
 KEY_BYTES_MAX = 2000
 HOLD = 0.05  # seconds; ten of the intervals at which Python switches threads
 
@@ -25,21 +26,25 @@ class View(Mapping[bytes, bytes]):
     def snapshot(self) -> Snapshot:
         """Returns an immutable view of the cache at its current revision. No data is copied until the cache changes."""
 
+    @abc.abstractmethod
+    def _read(self, read: Callable[[Snapshot], T]) -> T:
+        """Calls `read` with the current contents. It must not keep them, so that the next change need not copy them."""
+
     def kv(self, key: Text) -> Optional[KeyValue]:
         """Returns the key's KeyValue, which includes its revisions and lease, or None if the key does not exist."""
-        return self.snapshot().kv(key)
+        return self._read(lambda contents: contents.kv(key))
 
     def __getitem__(self, key: Text) -> bytes:
-        return self.snapshot()[key]
+        return self._read(lambda contents: contents[key])
 
     def __contains__(self, key: object) -> bool:
-        return key in self.snapshot()
+        return self._read(lambda contents: key in contents)
 
     def __iter__(self) -> Iterator[bytes]:
         return iter(self.snapshot())
 
     def __len__(self) -> int:
-        return len(self.snapshot())
+        return self._read(len)
 
     def keys(self) -> KeysView[bytes]:
         """Returns the keys at the current revision, sorted."""
@@ -61,7 +66,8 @@ class View(Mapping[bytes, bytes]):
 
     def get(self, key: Text, default: Any = None) -> Any:
         """Returns the key's value, or `default` if the key does not exist."""
-        return self.snapshot().get(key, default)
+        found = self.kv(key)
+        return default if found is None else found.value
 
     __hash__ = object.__hash__
 
@@ -232,6 +238,13 @@ class Prefix(Part, View):
 
     def _has_reached(self, revision: int) -> bool:
         return self._cache.has_reached(revision)
+
+    def _read(self, read: Callable[[Snapshot], T]) -> T:
+        self._engine.check()
+        self._await_contents()
+        with self._engine.lock:
+            self._check_access()
+            return read(Snapshot(self._cache.map, self._cache.revision))
 
     def snapshot(self) -> Snapshot:
         """Returns an immutable view of the cache at its current revision. No data is copied until the cache changes."""
