@@ -6,6 +6,15 @@
 #include "base/xalloc.h"
 #include "cli/kv_requests.h"
 
+#define MARKER ".cron"
+
+/* Returns NAME/LEASE and the suffix, for the lock that `key` belongs to. The caller frees it. */
+static char *key_of(const char *key, int64_t lease, const char *suffix)
+{
+    return xasprintf("%.*s/%llx%s", (int)(strrchr(key, '/') - key), key, (unsigned long long)lease,
+                     suffix);
+}
+
 static Etcdserverpb__PutRequest put_of(const char *key, const char *value, int64_t lease)
 {
     Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
@@ -46,6 +55,19 @@ static int put_if_free(cli_session_t *session, const char *key, const char *valu
     return code;
 }
 
+/* Returns whether `holder` is NAME/LEASE or its marker, for the lock whose own key is `key`. Any other key under the
+ * name, such as one of the lock NAME/db, would make a job skip every run silently. */
+static bool is_same_lock(const Mvccpb__KeyValue *holder, const char *key)
+{
+    char *own = key_of(key, holder->lease, "");
+    char *marker = key_of(key, holder->lease, MARKER);
+    bool is_same = slice_equal(kv_slice(holder->key), slice_str(own)) ||
+                   slice_equal(kv_slice(holder->key), slice_str(marker));
+    free(marker);
+    free(own);
+    return is_same;
+}
+
 int lock_try(cli_session_t *session, const char *key, const char *value, bool *is_held_p)
 {
     ProtobufCMessage *answer = NULL;
@@ -57,12 +79,13 @@ int lock_try(cli_session_t *session, const char *key, const char *value, bool *i
     const Mvccpb__KeyValue *holder = kv_txn_key(txn, 0);
     /* After a failover, the holder may be this call's first attempt. */
     *is_held_p = txn->succeeded || (holder && slice_equal(kv_slice(holder->key), slice_str(key)));
-    if (holder && holder->lease == 0) { /* otherwise a job would be skipped silently, forever */
+    bool is_cron = flags_bool(&session->cli->flags, "cron");
+    if (holder && (holder->lease == 0 || (is_cron && !is_same_lock(holder, key)))) {
         char *quoted = go_quoted(holder->key.data, holder->key.len);
         code = cli_fail(session->cli, EXIT_ERROR,
-                        "the key %s blocks the lock and never expires: choose a lock name with no "
+                        "the key %s blocks the lock and %s: choose a lock name with no "
                         "other keys under it",
-                        quoted);
+                        quoted, holder->lease ? "does not belong to it" : "never expires");
         free(quoted);
     }
     protobuf_c_message_free_unpacked(answer, NULL);
@@ -79,9 +102,9 @@ int lock_keep_busy(cli_session_t *session, const char *key, const char *value, i
     if (code != EXIT_DONE) {
         return code;
     }
-    char *marker = xasprintf("%s.cron", key);
-    Etcdserverpb__PutRequest put =
-        put_of(marker, value, ((Etcdserverpb__LeaseGrantResponse *)lease)->id);
+    int64_t id = ((Etcdserverpb__LeaseGrantResponse *)lease)->id;
+    char *marker = key_of(key, id, MARKER);
+    Etcdserverpb__PutRequest put = put_of(marker, value, id);
     ProtobufCMessage *answer = NULL;
     code = cli_session_call(session, "/etcdserverpb.KV/Put", &put.base,
                             &etcdserverpb__put_response__descriptor, LOCK_LOST, &answer);

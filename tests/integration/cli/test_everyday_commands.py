@@ -54,8 +54,12 @@ def at_once(function):
         return sorted(pool.map(lambda _: function(), range(4)))
 
 
+def queue(app):
+    return sorted(kvs(app, "/locks/job/"), key=lambda kv: kv["create_revision"])
+
+
 def end_window(app):
-    app("lease", "revoke", "%x" % kvs(app, "/locks/job/")[-1]["lease"])
+    app("lease", "revoke", "%x" % queue(app)[-1]["lease"])
 
 
 def test_keys_with_a_ttl_outlive_the_command(app):
@@ -128,14 +132,17 @@ def test_a_long_job_excludes_the_next_run_and_gets_signals(app, number):
 
 def test_a_crashed_job_is_not_retried(app):
     assert app.run(*CRON, "sh", "-c", "kill -9 $PPID").returncode == -signal.SIGKILL
-    app("lease", "revoke", "%x" % kvs(app, "/locks/job/")[0]["lease"])
+    app("lease", "revoke", "%x" % queue(app)[0]["lease"])
     assert app(*CRON, "echo", "again") == ""
 
 
-def test_a_job_that_can_never_run_is_an_error(app):
-    app("put", "/locks/job/setting", "1")
+@pytest.mark.parametrize("line, cause", [
+    ("put /locks/job/setting 1", "never expires"), ("put /locks/job/42 1 --ttl=1h", "does not belong"),
+    ("lock --cron --cron-window=1h --ttl=600 /locks/job/db true", "does not belong")])
+def test_a_job_that_can_never_run_is_an_error(app, line, cause):
+    app(*line.split())
     done = app.run(*CRON, "true")
-    assert done.returncode == 1 and "never expires" in done.stderr
+    assert done.returncode == 1 and cause in done.stderr
 
 
 @pytest.mark.parametrize("flag", ["--cron", "--wait=0"])
