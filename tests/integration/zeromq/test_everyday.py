@@ -217,6 +217,7 @@ def test_a_test_member_ignores_the_environment_and_a_taken_port(quoral, build, m
     os.environ.update(QUORALD=build.server, QUORAL_CREDENTIALS="/missing", ETCD_DATA_DIR="/missing")
     with testing.Member() as other:
         other.client(PATIENCE_S).put("/app/a", "other")
+        os.environ.update(ETCDCTL_ENDPOINTS=other.url, QUORALCTL_CREDENTIALS="/missing")
         free, taken = testing._free_addresses, [other.endpoint.removeprefix("tcp://")]
         monkeypatch.setattr(testing, "_free_addresses", lambda n: [*free(2), (taken or free(1)).pop(), *free(1)])
         with testing.Member(permissions=permissions) as member:

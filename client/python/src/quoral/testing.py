@@ -59,6 +59,8 @@ class Member(Scoped):
                 self._run("quoralctl", "--endpoints=" + self.url, "--credentials=root.creds", "--command-timeout=1m",
                           "credentials", "create", "app", *permissions)
         self.environment: Dict[str, str] = {
+            # These would take precedence, and send a test's quoralctl to a real cluster. Empty means unset.
+            **{name: "" for name in os.environ if name.startswith(("QUORALCTL_", "ETCDCTL_"))},
             "QUORAL_ENDPOINTS": self.url, "QUORAL_NATIVE_ENDPOINTS": self.endpoint,
             "QUORAL_CREDENTIALS": "" if permissions is None else os.path.join(self._directory, "app.creds")}
 
