@@ -102,12 +102,21 @@ static int check_revision(const undo_t *self)
     key_pages_t page;
     key_pages_begin(&page, self->cli, flags_string(&self->cli->flags, "prefix"), 0);
     page.range.count_only = true;
-    (void)key_pages_next(&page);
-    int code = page.code;
-    if (code == EXIT_DONE && page.range.revision < self->revision) {
+    ProtobufCMessage *answer = NULL;
+    char *error = NULL;
+    if (cli_call(self->cli, self->cli->client, "/etcdserverpb.KV/Range", &page.range.base,
+                 &etcdserverpb__range_response__descriptor, cli_command_timeout_ms(self->cli),
+                 RETRY_REPEATABLE, &answer, &error) != 0 &&
+        strcmp(error, api_error_text(API_PERMISSION_DENIED)) == 0) {
+        (void)fputs("Warning: pass a --prefix that this user may read\n", self->cli->err);
+    }
+    int code = cli_report(self->cli, EXIT_ERROR, error);
+    const Etcdserverpb__RangeResponse *range = (const void *)answer;
+    if (range && range->header && range->header->revision < self->revision) {
         code = cli_fail(self->cli, EXIT_ERROR, "revision %" PRId64 " does not exist yet",
                         self->revision);
     }
+    protobuf_c_message_free_unpacked(answer, NULL);
     key_pages_end(&page);
     return code;
 }

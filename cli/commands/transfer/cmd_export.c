@@ -39,6 +39,9 @@ static int collect(cli_t *cli, bool is_json, buf_t *out)
     if (code == EXIT_DONE && leased) {
         (void)fprintf(cli->err, "Note: skipped %zu leased key%s\n", leased, leased > 1 ? "s" : "");
     }
+    if (code == EXIT_DONE && count + leased == 0) {
+        (void)fputs("Note: no key has this prefix\n", cli->err);
+    }
     return code;
 }
 

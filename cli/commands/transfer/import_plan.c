@@ -20,6 +20,9 @@ static void compare(import_plan_t *self, const key_file_entry_t *wanted,
     slice_t before = present ? kv_slice(present->value) : slice(NULL, 0);
     if ((wanted && wanted->is_leased) || (present && present->lease)) {
         self->leased++;
+        if (!self->skipped && wanted && !wanted->is_leased) {
+            self->skipped = wanted;
+        }
     } else if (wanted && present &&
                (self->only_missing || slice_equal(before, kv_slice(state.value)))) {
         self->kept++;
@@ -145,7 +148,14 @@ void import_plan_print(const import_plan_t *self)
                   self->created, self->updated, self->deleted, self->kept);
     (void)fflush(out);
     if (self->leased) {
-        (void)fprintf(self->cli->err, "Note: skipped %zu leased key%s\n", self->leased,
-                      self->leased > 1 ? "s" : "");
+        buf_t note = {0};
+        buf_printf(&note, "Note: skipped %zu leased key%s", self->leased,
+                   self->leased > 1 ? "s" : "");
+        if (self->skipped) {
+            buf_text(&note, self->leased > 1 ? ", including " : ", ");
+            buf_go_quoted(&note, bytes_slice(self->skipped->key));
+        }
+        (void)fprintf(self->cli->err, "%.*s\n", (int)note.len, (const char *)note.data);
+        buf_deinit(&note);
     }
 }

@@ -177,6 +177,7 @@ def test_a_large_import_is_one_revision_that_undo_reverts(app):
     revision = app(*words, stdin=text).split()[-1]
     assert app("import", "-", stdin=text) == "0 to create, 0 to update, 0 to delete, 10000 unchanged\n"
     assert [kv["mod_revision"] for kv in kvs(app)] == [int(revision)] * 10000
+    assert "pass a --prefix" in app.run("undo", revision).stderr
     app("undo", revision, "--prefix=/app/")
     assert pairs(app) == before
 
@@ -192,9 +193,11 @@ def test_leased_keys_are_skipped(app):
     app("txn", stdin="\nput /app/a 1 --ttl 1h\nput /app/b 1 --ttl 1h\nput /app/c 1\n\n\n")
     before, note = app("get", "--prefix", "/app/", "-w", "json"), "Note: skipped 2 leased keys\n"
     assert outcome(app.run("export", "--prefix=/app/")) == (0, '/app/c: "1"\n', note)
-    assert app.run("import", "-", "--prefix=/app/", "--delete", stdin="/app/a: 2\n/app/c: 1").stderr == note
+    done = app.run("import", "-", "--prefix=/app/", "--delete", stdin="/app/a: 2\n/app/c: 1")
+    assert done.stderr == 'Note: skipped 2 leased keys, including "/app/a"\n'
     assert kvs(app) == json.loads(before)["kvs"]
     app("del", "--prefix", "/app/")
+    assert outcome(app.run("export", "--prefix=/app/")) == (0, "", "Note: no key has this prefix\n")
     assert app.run("import", "-", stdin=before).stderr == note
     assert pairs(app) == {b"/app/c": b"1"}
 
