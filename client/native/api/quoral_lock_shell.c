@@ -197,6 +197,11 @@ quoral_code_t quoral_lock_acquire(quoral_lock_t *self, uint32_t timeout_ms)
         code = client_lock_calls_final_refusal(&self->calls, since_us, &text);
         if (code != GRPC_OK) {
             client_refuse("%s is refused: %s", self->description, text);
+        } else if (self->calls.is_blocked) {
+            code = GRPC_FAILED_PRECONDITION;
+            client_refuse("%s is blocked by a key that never expires; choose a name with no other "
+                          "keys under it",
+                          self->description);
         } else if (self->calls.is_busy) {
             code = GRPC_ALREADY_EXISTS;
             client_refuse("%s is busy", self->description);

@@ -40,6 +40,9 @@ quoral_scan_t *quoral_scan_new(quoral_client_t *client, quoral_bytes_t prefix,
     if (given.revision < 0) {
         return client_refuse("revision is negative");
     }
+    if (given.after.len && !slice_starts_with(slice_of(given.after), slice_of(prefix))) {
+        return client_refuse("after must be a complete key that begins with the prefix");
+    }
     quoral_scan_t *self = xcalloc(1, sizeof *self);
     self->client = client;
     self->options = (quoral_get_options_t){.prefix = true,
@@ -53,7 +56,7 @@ quoral_scan_t *quoral_scan_new(quoral_client_t *client, quoral_bytes_t prefix,
     } else {
         start_after(self, given.after);
     }
-    self->has_more = slice_starts_with(buf_slice(&self->start), slice_of(prefix));
+    self->has_more = true;
     client->scans_n++;
     client_clear_error();
     return self;

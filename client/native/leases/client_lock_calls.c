@@ -45,17 +45,26 @@ static bool read_check(slice_t rest, int64_t *created)
     return rc == WIRE_END;
 }
 
-/* The last response of a try's transaction has the lock's key, unless the lock is busy. */
-static void on_tried(client_lock_calls_t *self, slice_t response, uint64_t now_us)
+/* The last response of a try's transaction has the lock's key, unless the lock is busy. The one before it then has the
+ * first key under the lock's name. */
+static void on_tried(client_lock_calls_t *self, slice_t rest, uint64_t now_us)
 {
-    slice_t range = wire_get_bytes(wire_get_bytes(response, PB_TXN_RESPONSE_RESPONSES),
-                                   PB_RESPONSE_OP_RESPONSE_RANGE);
-    slice_t found = wire_get_bytes(range, PB_RANGE_RESPONSE_KVS);
+    slice_t first = {0};
+    slice_t found = {0};
+    wire_field_t field;
+    while (wire_next(&rest, &field) == 0) {
+        if (field.type == WIRE_LEN && field.number == PB_TXN_RESPONSE_RESPONSES) {
+            first = found;
+            found = wire_get_bytes(wire_get_bytes(field.data, PB_RESPONSE_OP_RESPONSE_RANGE),
+                                   PB_RANGE_RESPONSE_KVS);
+        }
+    }
     native_kv_t kv = {0};
     if (found.len && native_kv_read(found, &kv) == 0) {
         client_lock_claimed(self->lock, now_us, kv.key, kv.create_revision);
     } else {
         self->is_busy = true;
+        self->is_blocked = first.len && native_kv_read(first, &kv) == 0 && kv.lease == 0;
         client_lock_release(self->lock, now_us);
     }
 }
@@ -111,6 +120,8 @@ static void write_try(const client_lock_calls_t *self, buf_t *out)
     quoral_txn_put(txn, QUORAL_THEN, own, (quoral_bytes_t){value.data, value.len},
                    &(quoral_put_options_t){.lease = self->lock->lease.id});
     quoral_txn_get(txn, QUORAL_THEN, own, NULL);
+    quoral_txn_get(txn, QUORAL_ELSE, (quoral_bytes_t){key.data, name.len + 1},
+                   &(quoral_get_options_t){.prefix = true, .limit = 1});
     quoral_txn_get(txn, QUORAL_ELSE, own, NULL);
     buf_append(out, client_request_txn(txn).data, client_request_txn(txn).len);
     quoral_txn_destroy(&txn);

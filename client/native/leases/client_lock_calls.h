@@ -11,9 +11,10 @@ typedef struct {
     client_lock_t *lock;
     client_lease_calls_t lease;
     bytes_t *name;
-    bytes_t *value; /* value of the lock's key, which identifies the holder */
-    bool is_try;    /* never joins the queue, and gives up if that has a key */
-    bool is_busy;   /* it has given up */
+    bytes_t *value;  /* value of the lock's key, which identifies the holder */
+    bool is_try;     /* never joins the queue, and gives up if that has a key */
+    bool is_busy;    /* it has given up */
+    bool is_blocked; /* that key has no lease, so the lock would be busy forever */
     client_denial_t denial;
     const client_session_t *session; /* of the last request */
     client_call_t call;

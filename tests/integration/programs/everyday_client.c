@@ -70,7 +70,7 @@ static quoral_code_t run(const char *verb, const char *key, const char *argument
         quoral_scan_options_t options = {.size = sizeof options, .after = quoral_str(argument)};
         quoral_scan_destroy(&scan);
         scan = quoral_scan_new(client, quoral_str(key), &options);
-        return QUORAL_OK;
+        return scan ? QUORAL_OK : QUORAL_INVALID_ARGUMENT;
     }
     if (strcmp(verb, "try") == 0) {
         quoral_lock_options_t options = {.size = sizeof options, .ttl_s = 3600};

@@ -127,7 +127,8 @@ def test_a_shared_lease_is_replaced_if_it_is_gone_or_forbidden(app, web, secured
 def test_a_scan_reads_one_revision(app, web, secured):
     keys = ["/app/%05d" % i for i in range(700)]
     app("burst", "/app/", len(keys))
-    for after, rest in (("/a", keys), ("/app/", keys), (keys[41], keys[42:]), (keys[-1], []), ("/z", [])):
+    assert failure(app, "scan", "/app/", "00041") == "INVALID_ARGUMENT"
+    for after, rest in (("", keys), ("/app/", keys), (keys[41], keys[42:]), (keys[-1], [])):
         app("scan", "/app/", after)
         assert app("take", 1000) == rest
     app("scan", "/app/")
@@ -156,6 +157,8 @@ def test_a_try_lock_shares_the_queue_but_never_joins_it(app, web):
         assert app("try", "/app/job") == ["0"]
         assert web.get_all("/app/").revision == revision
     assert all(app("try", "/app/free") != ["0"] for _ in range(20))
+    web.put("/app/users/ann", "x")
+    assert failure(app, "try", "/app/users") == "FAILED_PRECONDITION"
     assert failure(app, "try", "/other") == "PERMISSION_DENIED"
     assert 'the user "web" lacks permission for "/other/"' in app.log()
 

@@ -52,6 +52,7 @@ class LockKeeper:
         self.key, self.token = b"", 0  # set once the lock is acquired
         self.is_lost = False
         self.is_try, self.is_busy = is_try, False  # a try-lock never joins the queue, and gives up if that has a key
+        self.is_blocked = False  # that key has no lease, so the lock would be busy forever
         self.call: Optional[Call] = None
         self._request_lease = 0
         self._failures, self._next_at = 0, 0.0
@@ -113,7 +114,8 @@ class LockKeeper:
         is_free = operations.key(self.name + b"/").missing
         is_free.body += _wire.delimited(_pb.COMPARE_RANGE_END, self.name + b"0")
         read = operations.get(own)
-        return operations.txn([is_free], [operations.put(own, self.value, self._request_lease), read], [read])
+        return operations.txn([is_free], [operations.put(own, self.value, self._request_lease), read],
+                              [operations.get_all(self.name + b"/", limit=1), read])
 
     def _done(self, session: Session, call: Call, now: float) -> None:
         if call is not self.call:
@@ -128,9 +130,11 @@ class LockKeeper:
                     self.is_lost = True
                     self.release(now)
             elif self.is_try:
-                if own := self._try().read(call.answer).answers[-1]:
+                first, own = self._try().read(call.answer).answers
+                if own:
                     self.key, self.token = own.key, own.create_revision
                 else:
+                    self.is_blocked = not first[0].lease
                     self.is_busy = True
                     self.release(now)
             else:

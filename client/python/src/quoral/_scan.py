@@ -22,9 +22,11 @@ class Pages:
                  timeout: Optional[float]):
         self._engine, self._timeout, self._keys_only = engine, engine.limit(timeout), bool(keys_only)
         self.revision = _checks.whole("revision", revision, 0)
-        prefix = to_bytes(prefix)
-        self._start, self._end = max(prefix, to_bytes(b"" if after is None else after) + b"\0"), end_of(prefix)
-        self._has_more = self._start.startswith(prefix)
+        prefix, after = to_bytes(prefix), to_bytes(b"" if after is None else after)
+        if after and not after.startswith(prefix):
+            raise _checks.refuse("after must be a complete key that begins with the prefix")
+        self._start, self._end = max(prefix, after + b"\0"), end_of(prefix)
+        self._has_more = True
         self._limit = PAGE_KEYS_FIRST
         self._page: Deque[KeyValue] = deque()
         self._history: Optional[int] = None

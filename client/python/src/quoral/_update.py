@@ -24,7 +24,8 @@ class Update:
     def write(self, old: Optional[KeyValue], value: object) -> Operation[Outcome]:
         """Returns the transaction that replaces `old`. Its last answer is the new KeyValue."""
         if not isinstance(value, (str, bytes)):
-            raise _checks.refuse("the function of update() must return str or bytes, not " + type(value).__name__)
+            raise _checks.refuse("the function passed to update() must return str or bytes, not "
+                                 + type(value).__name__)
         put = operations.put(self._key, value, ttl=self._ttl)
         if old and self._ttl is None:
             put.body += _wire.number(_pb.PUT_REQUEST_IGNORE_LEASE, True)

@@ -107,6 +107,9 @@ class Lock(Part):
         """Returns whether a try-lock is held. Closes it if the lock is busy, and raises if that is unknown."""
         if self._keeper.is_busy:
             self.close()
+            if self._keeper.is_blocked:
+                raise Error(Code.FAILED_PRECONDITION, "quoral: %s is blocked by a key that never expires; choose a "
+                                                      "name with no other keys under it" % self._description)
             return False
         self._check_acquired()
         return True

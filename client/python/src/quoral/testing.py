@@ -68,7 +68,8 @@ class Member(Scoped):
         done = subprocess.run([os.path.join(os.path.dirname(self._program), tool), *arguments], cwd=self._directory,
                               env=self._variables, stdin=subprocess.DEVNULL, capture_output=True, text=True)
         if done.returncode:
-            raise Error(Code.FAILED_PRECONDITION, "quoral: %s failed: %s" % (tool, done.stderr.strip()))
+            reason = done.stderr.partition("\nUsage:")[0].strip()
+            raise Error(Code.FAILED_PRECONDITION, "quoral: %s failed: %s" % (tool, reason))
 
     def _start(self, is_secured: bool) -> None:
         for attempt in range(PORT_ATTEMPTS):
