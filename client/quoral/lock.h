@@ -45,7 +45,8 @@ QUORAL_API QUORAL_MUST_USE quoral_lock_t *quoral_lock_new(quoral_client_t *clien
 /* Acquires the lock `name` if it is free, without joining its wait queue. Returns QUORAL_OK and sets *lock_p to the
  * held lock, or returns QUORAL_ALREADY_EXISTS if the lock is busy. It waits for the cluster up to `timeout_ms`, or the
  * client's default if that is 0. Failures are those of quoral_lock_acquire, and QUORAL_FAILED_PRECONDITION in a
- * callback. *lock_p is NULL unless the lock is held. Returns QUORAL_INVALID_ARGUMENT if a required argument is NULL. */
+ * callback or if a key without a lease blocks the lock. *lock_p is NULL unless the lock is held. Returns
+ * QUORAL_INVALID_ARGUMENT if a required argument is NULL. */
 QUORAL_API QUORAL_MUST_USE quoral_code_t quoral_lock_try(quoral_client_t *client, const char *name,
                                                          const quoral_lock_options_t *options,
                                                          uint32_t timeout_ms,

@@ -14,7 +14,7 @@ typedef struct quoral_scan quoral_scan_t;
 /* Options of quoral_scan_new. */
 typedef struct {
     size_t size;          /* set to sizeof(quoral_scan_options_t) */
-    quoral_bytes_t after; /* skip all keys up to and including this one */
+    quoral_bytes_t after; /* start after this key, which must have the prefix */
     int64_t revision;    /* read at this revision; 0 means the latest when the first page is read */
     bool keys_only;      /* omit the values */
     uint32_t timeout_ms; /* for each page; 0 uses the client's default */
