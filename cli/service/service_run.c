@@ -13,11 +13,15 @@
 #include "base/text/go_quote.h"
 #include "base/text/go_value.h"
 #include "base/xalloc.h"
+#include "cli/environment.h"
 #include "cli/native.h"
+#include "cli/service/bridge/bridge_calls.h"
+#include "cli/service/bridge/bridge_worker.h"
 #include "cli/service/service.h"
 #include "messages/services/instance.h"
 #include "messages/limits.h"
 #include "cli/service/service_follow.h"
+#include "cli/service/service_hangup.h"
 #include "cli/service/service_health.h"
 #include "cli/service/service_process.h"
 #include "cli/service/service_shards.h"
@@ -27,11 +31,18 @@
 enum {
     GRACE_SHARE = 3, /* of the TTL: who outlives its runner has ended before its lease does */
     GRACE_MAX_MS = 10000,
+    CONCURRENCY_MAX = 1024, /* as in quoral_serve */
+    LISTEN_POLL_MS = 50,    /* while the program does not listen */
 };
 
 const flag_def_t service_run_flags[] = {
-    {"name", 0, FLAG_STRING, "", "name of the service (required)"},
-    {"addr", 0, FLAG_STRING, "", "address at which clients reach this instance (required)"},
+    {"name", 0, FLAG_STRING, "", "name of the service (required to register)"},
+    {"addr", 0, FLAG_STRING, "",
+     "address at which clients reach this instance (required to register, except with --forward)"},
+    {"forward", 0, FLAG_STRING, "",
+     "serve the requests of pools by posting each to the program at this local URL"},
+    {"concurrency", 0, FLAG_INT, "16",
+     "how many requests --forward gives the program at a time, 1 to 1024"},
     {"instance", 0, FLAG_STRING, "", "name of this instance; random if not set"},
     {"weight", 0, FLAG_INT, "1", "relative share of the work, 0 to 1000000"},
     {"metadata", 0, FLAG_STRINGS, "",
@@ -65,7 +76,14 @@ const flag_def_t service_run_flags[] = {
 typedef struct {
     cli_t *cli;
     quoral_client_t *client;
+    bool only_calls; /* nothing is registered, so `service` stays NULL */
     quoral_service_t *service;
+    bridge_calls_t *calls;
+    bridge_forward_t *forward; /* NULL without --forward */
+    bridge_worker_t *worker;   /* owns `service` if there is one */
+    atomic_bool is_listening;
+    bool has_said_closed;
+    service_hangup_t hangup;
     service_follow_t follow;
     atomic_bool is_healthy;
     atomic_bool has_said_ready; /* "is ready" was the last line logged */
@@ -129,11 +147,29 @@ static void check_health(runner_t *self, int64_t now_ms)
     }
 }
 
+static void check_listening(runner_t *self)
+{
+    bool is_listening = bridge_forward_check(self->forward, self->program);
+    if (is_listening == self->has_said_closed && self->state < QUORAL_SERVICE_DRAINING) {
+        self->has_said_closed = !is_listening;
+        char *text = xasprintf(is_listening ? "the program listens at %s"
+                                            : "waiting for the program to listen at %s",
+                               flags_string(&self->cli->flags, "forward"));
+        fprintf(self->cli->err, "%s: %s\n", quoral_service_instance(self->service), text);
+        if (!is_listening && !self->logged_failure) {
+            client_service_set_health_error(self->service, text);
+        }
+        free(text);
+    }
+    self->is_listening = is_listening;
+}
+
 /* ---- the service ---- */
 
 static bool is_ready(void *arg)
 {
-    return ((runner_t *)arg)->is_healthy;
+    const runner_t *self = arg;
+    return self->is_healthy && (!self->forward || self->is_listening);
 }
 
 static void on_state(void *arg, quoral_service_t *service, quoral_service_state_t state)
@@ -159,6 +195,44 @@ static quoral_metadata_t *split_metadata(const strings_t *texts)
         metadata[i] = (quoral_metadata_t){texts->items[i], equals + 1};
     }
     return metadata;
+}
+
+/* Unless the user chooses a window, a worker without callers ends its drain early. */
+static bool has_chosen_window(const runner_t *self)
+{
+    return !self->forward || flags_changed(&self->cli->flags, "drain");
+}
+
+/* end_service reports a failure. */
+static int make_worker(runner_t *self, quoral_service_options_t service,
+                       const quoral_service_plan_t *plan)
+{
+    const cli_t *cli = self->cli;
+    quoral_worker_options_t options = {
+        .size = sizeof options,
+        .plan = plan,
+        .no_signals = true,
+        .concurrency = (size_t)flags_int(&cli->flags, "concurrency"),
+        /* If the variable is set, libquoral applies it. */
+        .secure = cli->credentials.user && !environment_get(cli->env, "QUORAL_SECURE_WORKERS")};
+    service.address = service.address[0] ? service.address : NULL;
+    service.drain_ms = has_chosen_window(self) ? service.drain_ms : 0;
+    self->worker =
+        bridge_worker_new(self->client, &service, &options, self->forward, &self->service);
+    return self->service ? EXIT_DONE : EXIT_ERROR;
+}
+
+/* Returns `code`, unless the worker has failed. */
+static int end_service(runner_t *self, int code)
+{
+    service_shards_destroy(&self->shards);
+    if (!self->worker) {
+        quoral_service_destroy(&self->service);
+        return code;
+    }
+    self->service = NULL;
+    char *error = bridge_worker_destroy(&self->worker);
+    return error ? cli_report(self->cli, EXIT_ERROR, error) : code;
 }
 
 static int make_service(runner_t *self)
@@ -188,6 +262,11 @@ static int make_service(runner_t *self)
             self->suspect_ms > 0 ? self->suspect_ms : -1; /* 0 selects the default rule */
     }
     service_follow_plan(&self->follow, &plan);
+    if (self->forward) {
+        int code = make_worker(self, options, &plan);
+        free(metadata);
+        return code;
+    }
     self->service = quoral_service_new_with(self->client, &options, &plan);
     free(metadata);
     return self->service ? EXIT_DONE : cli_fail(self->cli, EXIT_BAD_ARGS, "%s", quoral_error());
@@ -197,9 +276,15 @@ static int make_service(runner_t *self)
 
 /* The terminal sends Ctrl-C to its whole foreground process group. The program stays in that group on purpose: outside
  * it, the program could not read the terminal, and Ctrl-Z or a kill of the group would miss it. */
+static bool is_shared_ctrl_c(const runner_t *self, const siginfo_t *info)
+{
+    return info->si_signo == SIGINT && info->si_code == SI_KERNEL && self->program > 0 &&
+           getpgid(self->program) == getpgrp();
+}
+
 static void warn_of_ctrl_c(const runner_t *self, const siginfo_t *info)
 {
-    if (info->si_code == SI_KERNEL && self->program > 0 && getpgid(self->program) == getpgrp()) {
+    if (is_shared_ctrl_c(self, info)) {
         fputs("Warning: Ctrl-C also reaches the program, which may exit before it has drained. To "
               "drain it first, send SIGTERM to quoralctl, or start it as \"setsid PROGRAM\"\n",
               self->cli->err);
@@ -208,7 +293,16 @@ static void warn_of_ctrl_c(const runner_t *self, const siginfo_t *info)
 
 static void on_signal(runner_t *self, int number, const siginfo_t *info)
 {
-    if (number != SIGTERM && number != SIGINT) {
+    if (service_hangup_check(&self->hangup, info, cli_now_ms()) && !self->end_signal) {
+        number = SIGTERM; /* many programs would take SIGHUP for a reload */
+    }
+    /* A program that signals its parent or its group must not get the signal back. */
+    if ((number == SIGHUP || number == SIGUSR1 || number == SIGUSR2) && self->program > 0 &&
+        info->si_code != SI_KERNEL && info->si_pid != self->program) {
+        kill(self->program, number);
+    }
+    if ((number != SIGTERM && number != SIGINT) ||
+        (self->only_calls && is_shared_ctrl_c(self, info))) {
         return;
     }
     if (self->end_signal && self->program > 0) {
@@ -218,15 +312,23 @@ static void on_signal(runner_t *self, int number, const siginfo_t *info)
     if (!self->end_signal) {
         warn_of_ctrl_c(self, info);
         self->end_signal = number;
-        quoral_service_drain(self->service, (uint32_t)self->drain_ms);
+        client_service_drain(self->service, (uint32_t)self->drain_ms, has_chosen_window(self));
     }
+}
+
+static bool has_drained(const runner_t *self)
+{
+    if (self->worker) {
+        return bridge_worker_has_ended(self->worker);
+    }
+    return self->only_calls ? self->end_signal != 0 : self->state == QUORAL_SERVICE_GONE;
 }
 
 /* When nobody chooses it any more, and it has finished with its shards, the program may end. */
 static void pass_on(runner_t *self)
 {
     bool is_free = !self->shards || service_shards_are_gone(self->shards);
-    if (self->state == QUORAL_SERVICE_GONE && is_free && self->program > 0 && !self->is_told) {
+    if (has_drained(self) && is_free && self->program > 0 && !self->is_told) {
         self->is_told = true;
         kill(self->program, self->end_signal ? self->end_signal : SIGTERM);
     }
@@ -243,7 +345,12 @@ static void loop(runner_t *self, const sigset_t *signals, bool has_program)
         int64_t now_ms = cli_now_ms();
         check_health(self, now_ms);
         int64_t wait_ms = service_health_wait_ms(&self->health, now_ms);
-        wait_ms = wait_ms > MS_PER_S ? MS_PER_S : wait_ms;
+        int64_t poll_ms = MS_PER_S;
+        if (self->forward) {
+            check_listening(self);
+            poll_ms = self->is_listening ? poll_ms : LISTEN_POLL_MS;
+        }
+        wait_ms = wait_ms > poll_ms ? poll_ms : wait_ms;
         wait_ms = self->shards ? service_shards_wait_ms(self->shards, wait_ms) : wait_ms;
         struct timespec wait = {.tv_sec = (time_t)(wait_ms / MS_PER_S),
                                 .tv_nsec = (long)(wait_ms % MS_PER_S * NS_PER_MS)};
@@ -260,16 +367,35 @@ static void loop(runner_t *self, const sigset_t *signals, bool has_program)
 }
 
 /* Until there is something to follow. False: somebody has ended it before. */
-static bool wait_for_keys(const runner_t *self, const sigset_t *signals)
+static bool wait_for_keys(runner_t *self, const sigset_t *signals)
 {
     const struct timespec wait = {.tv_nsec = 50L * NS_PER_MS};
     while (!service_follow_is_loaded(&self->follow)) {
-        int number = sigtimedwait(signals, NULL, &wait);
-        if (number == SIGTERM || number == SIGINT) {
+        siginfo_t info = {0};
+        int number = sigtimedwait(signals, &info, &wait);
+        if (number == SIGTERM || number == SIGINT ||
+            service_hangup_check(&self->hangup, &info, cli_now_ms())) {
             return false;
         }
     }
     return true;
+}
+
+static int start_program(runner_t *self, const strings_t *args)
+{
+    int error = self->calls ? bridge_calls_start(self->calls, self->client) : 0;
+    if (error == 0) {
+        char **argv = xcalloc(args->n + 1, sizeof *argv);
+        memcpy(argv, args->items, args->n * sizeof *argv);
+        int64_t grace_ms = flags_int(&self->cli->flags, "ttl") * MS_PER_S / GRACE_SHARE;
+        self->program = service_process_program(argv, &self->old_mask,
+                                                grace_ms < GRACE_MAX_MS ? grace_ms : GRACE_MAX_MS);
+        error = self->program < 0 ? errno : 0;
+        free(argv);
+    }
+    return error ? cli_fail(self->cli, EXIT_ERROR, "cannot start %s: %s", args->items[0],
+                            strerror(error))
+                 : EXIT_DONE;
 }
 
 static int run_all(runner_t *self, const strings_t *args, const sigset_t *signals)
@@ -278,35 +404,20 @@ static int run_all(runner_t *self, const strings_t *args, const sigset_t *signal
     if (code != EXIT_DONE || !wait_for_keys(self, signals)) {
         return code;
     }
-    code = make_service(self);
+    code = self->only_calls ? EXIT_DONE : make_service(self);
     if (code == EXIT_DONE && self->shards) {
         code = service_shards_join(self->shards, self->service);
     }
-    if (code != EXIT_DONE) {
-        service_shards_destroy(&self->shards);
-        quoral_service_destroy(&self->service);
-        return code;
+    if (code == EXIT_DONE && args->n > 0) {
+        code = start_program(self, args);
     }
-    if (args->n > 0) {
-        char **argv = calloc(args->n + 1, sizeof *argv);
-        memcpy(argv, args->items, args->n * sizeof *argv);
-        int64_t grace_ms = flags_int(&self->cli->flags, "ttl") * MS_PER_S / GRACE_SHARE;
-        self->program = service_process_program(argv, &self->old_mask,
-                                                grace_ms < GRACE_MAX_MS ? grace_ms : GRACE_MAX_MS);
-        free(argv);
-        if (self->program < 0) {
-            service_shards_destroy(&self->shards);
-            quoral_service_destroy(&self->service);
-            return cli_fail(self->cli, EXIT_ERROR, "cannot start %s: %s", args->items[0],
-                            strerror(errno));
-        }
+    if (code == EXIT_DONE) {
+        self->is_healthy = !self->health.name;
+        loop(self, signals, args->n > 0);
+        service_health_end(&self->health);
+        code = self->exit_code;
     }
-    self->is_healthy = !self->health.name;
-    loop(self, signals, args->n > 0);
-    service_health_end(&self->health);
-    service_shards_destroy(&self->shards);
-    quoral_service_destroy(&self->service);
-    return self->exit_code;
+    return end_service(self, code);
 }
 
 /* ---- what was typed ---- */
@@ -358,12 +469,53 @@ static int check_texts(cli_t *cli)
     if (code == EXIT_DONE && instance[0]) {
         code = service_check_name(cli, "--instance", instance);
     }
-    if (code == EXIT_DONE && !flags_string(&cli->flags, "addr")[0]) {
+    if (code == EXIT_DONE && !flags_string(&cli->flags, "addr")[0] &&
+        !flags_changed(&cli->flags, "forward")) {
         code = cli_fail(cli, EXIT_BAD_ARGS, "service %s command needs --addr", cli->command);
     }
-    code = code == EXIT_DONE ? check_metadata(cli) : code;
-    service_warn_of_format(cli);
-    return code;
+    return code == EXIT_DONE ? check_metadata(cli) : code;
+}
+
+static bool has_any_flag(const cli_t *cli, const flag_def_t *defs)
+{
+    while (defs->name && !flags_changed(&cli->flags, defs->name)) {
+        defs++;
+    }
+    return defs->name != NULL;
+}
+
+static int prepare_forward(runner_t *self, bool is_run)
+{
+    cli_t *cli = self->cli;
+    int64_t concurrency = flags_int(&cli->flags, "concurrency");
+    if (!flags_changed(&cli->flags, "forward")) {
+        return flags_changed(&cli->flags, "concurrency")
+                   ? cli_fail(cli, EXIT_BAD_ARGS, "--concurrency needs --forward")
+                   : EXIT_DONE;
+    }
+    if (!is_run) {
+        return cli_fail(cli, EXIT_BAD_ARGS,
+                        "--forward needs a program, so it works only with service run");
+    }
+    if (concurrency < 1 || concurrency > CONCURRENCY_MAX) {
+        return cli_fail(cli, EXIT_BAD_ARGS, "--concurrency must be between 1 and %d",
+                        CONCURRENCY_MAX);
+    }
+    const char *error = NULL;
+    self->forward =
+        bridge_forward_new(flags_string(&cli->flags, "forward"), (size_t)concurrency, &error);
+    return self->forward ? EXIT_DONE : cli_fail(cli, EXIT_BAD_ARGS, "--forward: %s", error);
+}
+
+/* A registered program may never call, so it also runs where listening is forbidden. */
+static int prepare_calls(runner_t *self)
+{
+    self->calls = bridge_calls_new(self->cli->err);
+    if (!self->calls) {
+        fprintf(self->cli->err, "%s: cannot listen on 127.0.0.1 for QUORAL_URL: %s\n",
+                self->only_calls ? "Error" : "Warning", strerror(errno));
+    }
+    return !self->calls && self->only_calls ? EXIT_ERROR : EXIT_DONE;
 }
 
 int service_run(cli_t *cli, const strings_t *args)
@@ -380,23 +532,35 @@ int service_run(cli_t *cli, const strings_t *args)
         return cli_fail(cli, EXIT_BAD_ARGS,
                         "--follow needs a program, so it works only with service run");
     }
-    int code = check_texts(cli);
+    self.only_calls =
+        is_run && !has_any_flag(cli, service_run_flags) && !has_any_flag(cli, service_shards_flags);
+    int code = self.only_calls ? EXIT_DONE : check_texts(cli);
+    service_warn_of_format(cli);
     code = code == EXIT_DONE ? check_numbers(cli, self.drain_ms) : code;
     code = code == EXIT_DONE ? service_health_init(&self.health, cli) : code;
     code = code == EXIT_DONE ? check_suspicion(cli, self.suspect_ms) : code;
+    code = code == EXIT_DONE ? prepare_forward(&self, is_run) : code;
     if (code != EXIT_DONE) {
         service_health_end(&self.health);
         return code;
     }
     sigset_t signals;
     sigemptyset(&signals);
+    if (is_run) {
+        service_hangup_init(&self.hangup);
+        sigaddset(&signals, SIGHUP);
+        sigaddset(&signals, SIGUSR1);
+        sigaddset(&signals, SIGUSR2);
+    }
     sigaddset(&signals, SIGTERM);
     sigaddset(&signals, SIGINT);
     sigaddset(&signals, SIGCHLD);
     sigaddset(&signals, SIGIO);                       /* the program has written something */
     sigprocmask(SIG_BLOCK, &signals, &self.old_mask); /* before there is a thread */
     code = service_shards_new(cli, &self.shards);
-    self.client = code == EXIT_DONE ? native_connect(cli, NATIVE_TELLS, &code) : NULL;
+    code = code == EXIT_DONE && is_run ? prepare_calls(&self) : code;
+    native_talk_t talk = self.only_calls ? NATIVE_QUIET : NATIVE_TELLS;
+    self.client = code == EXIT_DONE ? native_connect(cli, talk, &code) : NULL;
     if (self.client) {
         code = run_all(&self, args, &signals);
         service_follow_end(&self.follow);
@@ -404,6 +568,8 @@ int service_run(cli_t *cli, const strings_t *args)
     service_health_end(&self.health);
     free(self.logged_failure);
     service_shards_destroy(&self.shards);
+    bridge_calls_destroy(&self.calls);
+    bridge_forward_destroy(&self.forward);
     quoral_client_destroy(&self.client);
     return code;
 }

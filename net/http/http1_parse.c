@@ -231,7 +231,9 @@ int http1_parse_response(slice_t input, http1_response_t *response, http_fields_
     *used = head.len - rest.len;
     /* RFC 9112 section 6.3: these have no body whatever their headers say, and chunks override a length. */
     bool is_empty = status < 200 || status == 204 || status == 304;
+    bool is_persistent = seen.keep_alive || !slice_starts_with(head, slice_str("HTTP/1.0"));
     *response = (http1_response_t){.status = (int)status,
+                                   .keep_alive = is_persistent && !seen.close,
                                    .chunked = framing.chunked && !is_empty,
                                    .has_length = is_empty || (seen.length && !framing.chunked),
                                    .body_bytes = is_empty ? 0 : framing.body_bytes};

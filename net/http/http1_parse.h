@@ -26,12 +26,13 @@ int http1_parse(slice_t input, http1_request_t *request, http_fields_t *fields, 
 
 typedef struct {
     int status;
+    bool keep_alive;
     bool chunked;
     bool has_length; /* a body that has no length and is not chunked ends with the connection */
     uint64_t body_bytes;
 } http1_response_t;
 
-/* Like http1_parse, for the response to a GET. It returns 431 if the head exceeds the limits. */
+/* Like http1_parse, for the response to a GET or POST. It returns 431 if the head exceeds the limits. */
 int http1_parse_response(slice_t input, http1_response_t *response, http_fields_t *fields,
                          size_t *used) __attribute__((warn_unused_result));
 

@@ -25,6 +25,7 @@ const char *http_status_text(int status)
         {412, "Precondition Failed"},
         {413, "Request Entity Too Large"},
         {415, "Unsupported Media Type"},
+        {416, "Range Not Satisfiable"},
         {421, "Misdirected Request"},
         {429, "Too Many Requests"},
         {431, "Request Header Fields Too Large"},

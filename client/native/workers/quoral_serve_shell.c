@@ -6,6 +6,8 @@
  * are in long jobs, so that requests are handed back without delay.
  *
  * The lock is taken before the client's, and is not held while a handler runs. */
+#include "client/native/workers/quoral_serve_shell.h"
+
 #include <errno.h>
 #include <stdlib.h>
 #include <sys/eventfd.h>
@@ -34,6 +36,7 @@ typedef struct {
     quoral_client_t *client;
     quoral_service_options_t service; /* the application's */
     quoral_handler_t *handler;
+    client_serve_host_t *host; /* may be NULL */
     _Atomic quoral_service_state_t state;
     int state_fd;                       /* wakes the standby thread */
     int timer_fd;                       /* wakes the standby thread at `timer_us` */
@@ -49,6 +52,7 @@ typedef struct {
     client_serve_t core;
     client_serve_socket_t socket;
     client_outflow_t outflow;
+    bool is_muted; /* the current reply is discarded */
     bool has_leader;
     size_t followers_n;
     size_t watchers_n; /* threads that wait for the socket */
@@ -84,7 +88,14 @@ static void on_state(void *arg, quoral_service_t *service, quoral_service_state_
 static void send_frame(void *arg, slice_t frame, bool has_more)
 {
     serving_t *self = arg;
-    client_serve_socket_send(&self->socket, frame, has_more);
+    if (!self->is_muted) {
+        client_serve_socket_send(&self->socket, frame, has_more);
+    }
+}
+
+static bool is_lost(const serving_t *self)
+{
+    return self->host && self->host->is_lost;
 }
 
 static bool may_call(void *arg, const client_serve_job_t *job)
@@ -153,7 +164,7 @@ static void read_input(serving_t *self, uint64_t now_us)
     if (state >= QUORAL_SERVICE_DRAINING) {
         client_serve_drain(&self->core, state > QUORAL_SERVICE_DRAINING);
     }
-    if (client_guard_failure(self->guard)) {
+    if (client_guard_failure(self->guard) || is_lost(self)) {
         client_serve_drain(&self->core, true);
         stop(self);
     }
@@ -257,10 +268,14 @@ static void run_job(serving_t *self, client_serve_job_t *job)
         usleep(job->delay_us);
     }
     client_answer_compute(&answer, job, self->guard ? caller.user : NULL, self->handler,
-                          self->service.arg);
+                          self->host ? self->host->arg : self->service.arg);
     pthread_mutex_lock(&self->lock);
     client_worker_note_result(self->worker, answer.code);
-    if (client_serve_finish(&self->core, &job, answer.code, client_now_us())) {
+    self->is_muted = answer.code != QUORAL_OK && is_lost(self);
+    bool has_reply = client_serve_finish(&self->core, &job, answer.code, client_now_us());
+    if (self->is_muted) {
+        self->is_muted = false;
+    } else if (has_reply) {
         if (self->state >= QUORAL_SERVICE_DRAINING) {
             client_outflow_note(&self->outflow, size_of(&answer), client_now_us());
         }
@@ -410,6 +425,9 @@ static bool run(serving_t *self, const quoral_worker_options_t *options)
     bool is_started = start(self, *options);
     self->is_stopping = !is_started;
     pthread_mutex_unlock(&self->lock);
+    if (is_started && self->host) {
+        self->host->on_start(self->host->arg, quoral_worker_service(self->worker));
+    }
     if (is_started) {
         handle_requests(self);
         client_clear_error();
@@ -429,6 +447,9 @@ static void destroy(serving_t *self)
     client_serve_deinit(&self->core);
     client_serve_socket_close(&self->socket);
     client_guard_destroy(&self->guard);
+    if (self->worker && self->host) {
+        self->host->on_end(self->host->arg);
+    }
     /* This follows the last replies, because it passes the signal to the application's handler, which may exit. */
     quoral_worker_destroy(&self->worker);
     const int fds[] = {self->state_fd, self->leader_fd, self->timer_fd};
@@ -444,6 +465,13 @@ static void destroy(serving_t *self)
 
 bool quoral_serve(quoral_client_t *client, const quoral_service_options_t *service,
                   const quoral_worker_options_t *options, quoral_handler_t *handler)
+{
+    return client_serve_hosted(client, service, options, handler, NULL);
+}
+
+bool client_serve_hosted(quoral_client_t *client, const quoral_service_options_t *service,
+                         const quoral_worker_options_t *options, quoral_handler_t *handler,
+                         client_serve_host_t *host)
 {
     if (!handler) {
         return client_refuse("the handler is NULL");
@@ -470,6 +498,7 @@ bool quoral_serve(quoral_client_t *client, const quoral_service_options_t *servi
     *self = (serving_t){.client = client,
                         .service = *service,
                         .handler = handler,
+                        .host = host,
                         .due_us = DEADLINE_NONE,
                         .timer_us = DEADLINE_NONE,
                         .idle_us = DEADLINE_NONE,

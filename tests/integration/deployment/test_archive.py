@@ -47,6 +47,18 @@ def busybox_root(directory):
     return root, [*loader, "/private/busybox"]
 
 
+@pytest.mark.xdist_group("docker")
+def test_one_line_copies_quoralctl_into_an_empty_image(build):
+    docker_engine.need_engine("the image")
+    tag = docker_engine.new_project()
+    docker_engine.image_of_programs(tag, build.programs)
+    line = block("docs/reference/image.md", "COPY --from").replace("=quoral", "=" + tag)
+    docker_engine.extend_image(tag + "-app", "scratch", line)
+    resources.defer(run, "docker", "rmi", tag + "-app")
+    assert "quoralctl version: " in run("docker", "run", "--rm", "--network=none", "--user=%d" % USER, tag + "-app",
+                                        "quoralctl", "service", "run", "--", "quoralctl", "version")[1]
+
+
 def debian_root(release):
     """Returns a root with a release's essential packages, which are unpacked but not configured."""
     support.need_programs("debootstrap")

@@ -30,7 +30,7 @@ SECTIONS = {
     "coordination.md": [SETUP, "Locks", "Leader election", "Shards", "Work queues"],
 }
 TESTED_ELSEWHERE = {
-    "services.md": ["Stop a worker", "Secure the workers",  # test_services_page.py
+    "services.md": ["Stop a worker", "Secure the workers", "Go, curl and other languages",  # test_services_page.py
                     "Connect your own sockets"],  # test_sockets.py
 }
 TASKS = 8

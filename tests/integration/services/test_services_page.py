@@ -75,7 +75,8 @@ def test_instance_registers_without_a_library(newcomer):
 
 @manual.sandboxed
 def test_secured_workers_answer_only_permitted_callers(build):
-    support.need_programs("cc", "cmake", "pkg-config")
+    support.need_programs("cc", "cmake", "pkg-config", "go", "curl")
+    os.environ["GOCACHE"] = subprocess.check_output(["go", "env", "GOCACHE"], text=True).strip()  # HOME changes
     manual.enter_sandbox()
     reader = Reader(build)
     reader.prepare("services.md", "Python")
@@ -96,6 +97,20 @@ def test_secured_workers_answer_only_permitted_callers(build):
             program.expect("^worker %d finished job" % answering.process.pid)
     # The workers' own credential can discover them, but has no right to call.
     reader.start("env " + caller.replace("shop", "resizer")).expect("^quoral: not sent: .*(permission|den[iy])")
+
+    source, serving, calling, _ = blocks("guides/services.md", "Go, curl and other languages")
+    (compiling, serve), (curl,) = manual.commands(serving), manual.commands(calling)
+    assert len(source.splitlines()) <= 15
+    assert re.search(r"worker \d+ finished job 1$", reader.run(curl), re.M)
+    manual.save("worker.go", source)
+    reader.run(compiling)
+    reader.start(serve)
+    for program in callers:
+        program.expect(r"^worker \d+ finished job \d+ for shop$")
+    for program in workers:
+        program.process.kill()
+        program.wait()
+    assert "finished job 1 for shop" in reader.run(curl)
 
 
 JOB_WORKER = """

@@ -1,0 +1,405 @@
+#include "cli/service/bridge/bridge_calls.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <poll.h>
+#include <stdlib.h>
+#include <sys/eventfd.h>
+#include <sys/random.h>
+#include <sys/resource.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "base/time/clock_shell.h"
+#include "base/time/deadline.h"
+#include "base/xalloc.h"
+#include "cli/service/bridge/bridge_message.h"
+#include "cli/service/bridge/bridge_socket.h"
+#include "client/native/client_thread_shell.h"
+
+enum {
+    CONNECTIONS_MAX = 1024,     /* further ones wait in the kernel */
+    DESCRIPTOR_SHARE = 4,       /* pools and the worker need the rest of the process's limit */
+    POOLS_MAX = 64,             /* each has a thread */
+    HELD_BYTES_MAX = 256 << 20, /* of incomplete requests and unread replies */
+    SMALL_BYTES = 16384,        /* such a body passes even at that limit */
+    STALL_US = 60000000,        /* without progress in the middle of a message */
+    CROWDED_IDLE_US = 2000000,  /* idle connections are closed only to make room */
+    TICK_MS = 500,
+};
+
+typedef struct {
+    int fd;
+    byte_queue_t input, output;
+    bridge_message_t call;
+    bool is_waiting; /* a pool has the call, and a pointer to this connection */
+    bool
+        is_closing; /* input is discarded, because closing with unread input would reset the response */
+    size_t held_bytes;
+    uint64_t active_us;
+} call_connection_t;
+
+typedef struct {
+    char *service; /* NULL if the slot is free */
+    quoral_pool_t *pool;
+    int fd;
+    size_t calls_n;
+    uint64_t used_us;
+} named_pool_t;
+
+struct bridge_calls {
+    FILE *warnings;
+    bool has_warned;
+    char *prefix; /* "/TOKEN/" */
+    int listener, stop_fd;
+    quoral_client_t *client; /* set while the thread runs */
+    pthread_t thread;
+    bool is_out_of_descriptors;
+    uint64_t now_us;
+    size_t held_bytes;
+    size_t connections_n, connections_max;
+    call_connection_t *connections[CONNECTIONS_MAX];
+    named_pool_t pools[POOLS_MAX];
+};
+
+/* ---- responses ---- */
+
+static bool is_crowded(const bridge_calls_t *self)
+{
+    return self->connections_n >= self->connections_max || self->is_out_of_descriptors;
+}
+
+static void count_bytes(bridge_calls_t *self, call_connection_t *connection)
+{
+    self->held_bytes -= connection->held_bytes;
+    connection->held_bytes = connection->call.body.len + connection->output.buf.len;
+    self->held_bytes += connection->held_bytes;
+}
+
+static void respond(bridge_calls_t *self, call_connection_t *connection, bridge_result_t result)
+{
+    connection->is_closing = !connection->call.keep_alive || is_crowded(self);
+    connection->is_waiting = false;
+    connection->active_us = self->now_us;
+    bridge_message_write_result(byte_queue_end(&connection->output), &result,
+                                !connection->is_closing);
+    bridge_message_deinit(&connection->call);
+    count_bytes(self, connection);
+}
+
+static void refuse(bridge_calls_t *self, call_connection_t *connection, int status, const char *why)
+{
+    char *text = xasprintf("quoral: not sent: %s", why);
+    connection->call.keep_alive = false;
+    respond(self, connection,
+            (bridge_result_t){
+                .code = bridge_message_code(status), .status = status, .body = slice_str(text)});
+    free(text);
+}
+
+static bridge_result_t convert(const bridge_calls_t *self, const quoral_result_t *result)
+{
+    size_t frames_n = 0;
+    const quoral_bytes_t *frames = quoral_result_frames(result, &frames_n);
+    bridge_result_t converted = {
+        .code = quoral_result_code(result),
+        .may_have_happened = frames || quoral_result_may_have_happened(result),
+        .body = frames ? slice(frames->data, frames->len) : slice_str(quoral_result_text(result))};
+    if (frames_n > 1) {
+        converted.code = QUORAL_INTERNAL;
+        converted.body = slice_str("quoral: the reply has several frames, but HTTP has one body");
+    } else if (converted.body.len > SMALL_BYTES &&
+               self->held_bytes + converted.body.len > HELD_BYTES_MAX) {
+        converted.code = QUORAL_RESOURCE_EXHAUSTED;
+        converted.body = slice_str("quoral: the reply was dropped, because incomplete requests "
+                                   "and unread replies exceed 256 MiB");
+    }
+    return converted;
+}
+
+/* ---- pools ---- */
+
+static void close_pool(named_pool_t *slot)
+{
+    quoral_pool_destroy(&slot->pool);
+    free(slot->service);
+    *slot = (named_pool_t){0};
+}
+
+/* Returns the service's slot, or else frees the one that has been unused for longest. Returns NULL if all are busy. */
+static named_pool_t *find_slot(bridge_calls_t *self, const char *service)
+{
+    named_pool_t *oldest = NULL;
+    for (named_pool_t *slot = self->pools; slot < self->pools + POOLS_MAX; slot++) {
+        if (slot->service && strcmp(slot->service, service) == 0) {
+            return slot;
+        }
+        if (slot->calls_n == 0 && (!oldest || slot->used_us < oldest->used_us)) {
+            oldest = slot;
+        }
+    }
+    if (oldest) {
+        close_pool(oldest);
+    }
+    return oldest;
+}
+
+static void send_call(bridge_calls_t *self, call_connection_t *connection)
+{
+    bridge_message_t *call = &connection->call;
+    named_pool_t *slot = find_slot(self, call->service);
+    if (!slot) {
+        refuse(self, connection, 429, "64 other services have unfinished calls");
+        return;
+    }
+    if (!slot->service) {
+        slot->pool = quoral_pool_new(self->client, call->service, NULL);
+        slot->fd = quoral_pool_fd(slot->pool);
+        if (slot->fd < 0) {
+            refuse(self, connection, 503, slot->pool ? strerror(errno) : quoral_error());
+            close_pool(slot);
+            return;
+        }
+        slot->service = xstrdup(call->service);
+    }
+    slot->used_us = self->now_us;
+    quoral_code_t code =
+        quoral_pool_send(slot->pool, &(quoral_bytes_t){call->body.data, call->body.len}, 1,
+                         call->timeout_ms, call->is_idempotent ? QUORAL_IDEMPOTENT : 0, connection);
+    if (code != QUORAL_OK) {
+        respond(self, connection,
+                (bridge_result_t){.code = code, .body = slice_str(quoral_error())});
+        return;
+    }
+    slot->calls_n++;
+    connection->is_waiting = true;
+    buf_deinit(&call->body);
+}
+
+static void receive_results(bridge_calls_t *self, named_pool_t *slot)
+{
+    void *connection = NULL;
+    for (quoral_result_t *result; (result = quoral_pool_receive(slot->pool, 0, &connection));) {
+        slot->calls_n--;
+        respond(self, connection, convert(self, result));
+        quoral_result_destroy(&result);
+    }
+}
+
+/* ---- connections ---- */
+
+static void read_call(bridge_calls_t *self, call_connection_t *connection)
+{
+    bridge_message_t *call = &connection->call;
+    bridge_progress_t progress = bridge_message_read_call(call, self->prefix, &connection->input);
+    if (progress == BRIDGE_COMPLETE) {
+        send_call(self, connection);
+    } else if (progress == BRIDGE_INVALID) {
+        refuse(self, connection, call->status, call->error);
+    } else if (call->body.len > SMALL_BYTES && self->held_bytes > HELD_BYTES_MAX) {
+        refuse(self, connection, 429, "incomplete requests and unread replies exceed 256 MiB");
+    } else if (call->expects_continue) {
+        call->expects_continue = false;
+        buf_text(byte_queue_end(&connection->output), "HTTP/1.1 100 Continue\r\n\r\n");
+    }
+}
+
+/* Returns as send(2) does. */
+static ssize_t send_output(call_connection_t *connection)
+{
+    slice_t output = byte_queue_slice(&connection->output);
+    ssize_t sent = send(connection->fd, output.data, output.len, MSG_NOSIGNAL);
+    if (sent == (ssize_t)output.len) {
+        byte_queue_deinit(&connection->output);
+        if (connection->is_closing) {
+            (void)shutdown(connection->fd, SHUT_WR);
+        }
+    } else if (sent > 0) {
+        byte_queue_take(&connection->output, (size_t)sent);
+    }
+    return sent;
+}
+
+static bool has_output(const call_connection_t *connection)
+{
+    return byte_queue_len(&connection->output) > 0;
+}
+
+/* Reads the next call only after the last response has been sent. Returns false if the connection has ended. */
+static bool transfer(bridge_calls_t *self, call_connection_t *connection)
+{
+    ssize_t moved = has_output(connection) ? send_output(connection)
+                                           : bridge_socket_read(connection->fd, &connection->input);
+    if (moved <= 0) {
+        return moved < 0 && errno == EAGAIN;
+    }
+    connection->active_us = self->now_us;
+    if (!connection->is_closing && !has_output(connection)) {
+        read_call(self, connection);
+    }
+    if (connection->is_closing || byte_queue_len(&connection->input) == 0) {
+        byte_queue_deinit(&connection->input);
+    }
+    count_bytes(self, connection);
+    return true;
+}
+
+static bool has_expired(const bridge_calls_t *self, const call_connection_t *connection)
+{
+    uint64_t quiet_us = self->now_us - connection->active_us;
+    bool is_idle = !connection->call.has_head && !has_output(connection);
+    return is_idle ? is_crowded(self) && quiet_us > CROWDED_IDLE_US
+                   : !connection->is_waiting && quiet_us > STALL_US;
+}
+
+static void close_connection(bridge_calls_t *self, size_t index)
+{
+    call_connection_t *connection = self->connections[index];
+    self->connections[index] = self->connections[--self->connections_n];
+    self->held_bytes -= connection->held_bytes;
+    close(connection->fd);
+    byte_queue_deinit(&connection->input);
+    byte_queue_deinit(&connection->output);
+    bridge_message_deinit(&connection->call);
+    free(connection);
+}
+
+static void accept_connection(bridge_calls_t *self)
+{
+    int fd = accept4(self->listener, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
+    if (fd < 0) {
+        self->is_out_of_descriptors = errno != EAGAIN && errno != ECONNABORTED;
+        return;
+    }
+    call_connection_t *connection = xmalloc(sizeof *connection);
+    *connection = (call_connection_t){.fd = fd, .active_us = self->now_us};
+    self->connections[self->connections_n++] = connection;
+    const char *refusal = bridge_socket_check_user(fd);
+    if (refusal) {
+        /* Another user must not occupy a connection, so it is closed at once, although that can lose the response. */
+        refuse(self, connection, 403, refusal);
+        (void)send_output(connection);
+        close_connection(self, self->connections_n - 1);
+    }
+    if (refusal && refusal[0] && !self->has_warned) {
+        self->has_warned = true;
+        (void)fprintf(self->warnings, "Warning: a connection to QUORAL_URL was refused: %s\n",
+                      refusal);
+    }
+}
+
+/* ---- the thread ---- */
+
+/* Returns false when the thread must stop. */
+static bool take_turn(bridge_calls_t *self)
+{
+    enum { STOP, LISTENER, POOLS, CONNECTIONS = POOLS + POOLS_MAX };
+    struct pollfd fds[CONNECTIONS + CONNECTIONS_MAX];
+    fds[STOP] = (struct pollfd){.fd = self->stop_fd, .events = POLLIN};
+    fds[LISTENER] = (struct pollfd){.fd = is_crowded(self) ? -1 : self->listener, .events = POLLIN};
+    for (size_t i = 0; i < POOLS_MAX; i++) {
+        const named_pool_t *slot = &self->pools[i];
+        fds[POOLS + i] = (struct pollfd){.fd = slot->calls_n ? slot->fd : -1, .events = POLLIN};
+    }
+    size_t count = self->connections_n;
+    for (size_t i = 0; i < count; i++) {
+        const call_connection_t *connection = self->connections[i];
+        fds[CONNECTIONS + i] = (struct pollfd){.fd = connection->is_waiting ? -1 : connection->fd,
+                                               .events = has_output(connection) ? POLLOUT : POLLIN};
+    }
+    /* Without a connection, no pool has a call. */
+    if (poll(fds, count ? CONNECTIONS + count : POOLS, count || is_crowded(self) ? TICK_MS : -1) <
+        0) {
+        (void)poll(fds, 1, TICK_MS);
+    }
+    self->now_us = clock_monotonic_us();
+    for (size_t i = 0; i < POOLS_MAX; i++) {
+        if (fds[POOLS + i].revents) {
+            receive_results(self, &self->pools[i]);
+        }
+    }
+    for (size_t i = count; i-- > 0;) {
+        call_connection_t *connection = self->connections[i];
+        if (fds[CONNECTIONS + i].revents ? !transfer(self, connection)
+                                         : has_expired(self, connection)) {
+            close_connection(self, i);
+        }
+    }
+    self->is_out_of_descriptors = false;
+    if (fds[LISTENER].revents) {
+        accept_connection(self);
+    }
+    return !fds[STOP].revents;
+}
+
+static void *run(void *arg)
+{
+    while (take_turn(arg)) {
+    }
+    return NULL;
+}
+
+/* ---- the owner's side ---- */
+
+bridge_calls_t *bridge_calls_new(FILE *warnings)
+{
+    bridge_calls_t *self = xcalloc(1, sizeof *self);
+    uint16_t port = 0;
+    uint64_t token[2];
+    struct rlimit limit;
+    unsetenv("QUORAL_URL"); /* an inherited one has other credentials */
+    self->warnings = warnings;
+    self->stop_fd = eventfd(0, EFD_CLOEXEC);
+    self->listener = self->stop_fd < 0 ? -1 : bridge_socket_listen(&port);
+    if (self->listener < 0 || getrandom(token, sizeof token, 0) != sizeof token ||
+        getrlimit(RLIMIT_NOFILE, &limit) != 0) {
+        bridge_calls_destroy(&self);
+        return NULL;
+    }
+    self->connections_max = earlier(limit.rlim_cur / DESCRIPTOR_SHARE, CONNECTIONS_MAX);
+    self->prefix = xasprintf("/%016" PRIx64 "%016" PRIx64 "/", token[0], token[1]);
+    char *url =
+        xasprintf("http://127.0.0.1:%u%.*s", port, (int)strlen(self->prefix) - 1, self->prefix);
+    if (setenv("QUORAL_URL", url, 1) != 0) {
+        bridge_calls_destroy(&self);
+    }
+    free(url);
+    return self;
+}
+
+int bridge_calls_start(bridge_calls_t *self, quoral_client_t *client)
+{
+    self->client = client;
+    int rc = client_thread_start(&self->thread, run, self);
+    if (rc != 0) {
+        self->client = NULL;
+    }
+    return rc;
+}
+
+void bridge_calls_destroy(bridge_calls_t **self_p)
+{
+    bridge_calls_t *self = *self_p;
+    *self_p = NULL;
+    if (!self) {
+        return;
+    }
+    if (self->client) {
+        (void)eventfd_write(self->stop_fd, 1);
+        pthread_join(self->thread, NULL);
+    }
+    for (size_t i = 0; i < POOLS_MAX; i++) {
+        close_pool(&self->pools[i]);
+    }
+    while (self->connections_n > 0) {
+        close_connection(self, 0);
+    }
+    if (self->listener >= 0) {
+        close(self->listener);
+    }
+    if (self->stop_fd >= 0) {
+        close(self->stop_fd);
+    }
+    free(self->prefix);
+    free(self);
+}

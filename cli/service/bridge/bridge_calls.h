@@ -1,0 +1,20 @@
+/* bridge_calls: the HTTP server at $QUORAL_URL, which sends the program's calls through pools. It runs on its own
+ * thread; one owner.
+ *
+ * The URL lends out this process's credentials. Its token stops requests that another program of the same user was
+ * tricked into. The token can show up in `ps`, so the connection's user is checked too, and browsers are refused. */
+#pragma once
+
+#include <stdio.h>
+
+#include "client/quoral.h"
+
+typedef struct bridge_calls bridge_calls_t;
+
+/* Listens, and sets QUORAL_URL, so call it before starting threads. Returns NULL with errno set on failure. */
+bridge_calls_t *bridge_calls_new(FILE *warnings);
+/* Starts answering calls. Returns 0 or an errno value. */
+int bridge_calls_start(bridge_calls_t *self, quoral_client_t *client)
+    __attribute__((warn_unused_result));
+/* Discards unfinished calls. Accepts NULL. */
+void bridge_calls_destroy(bridge_calls_t **self_p);

@@ -1,0 +1,281 @@
+#include "cli/service/bridge/bridge_message.h"
+
+#include <assert.h>
+#include <openssl/crypto.h>
+#include <stdlib.h>
+
+#include "base/text/utf8.h"
+#include "messages/limits.h"
+#include "messages/services/instance.h"
+#include "net/http/http_status.h"
+#include "net/http/http_target.h"
+
+enum { ERROR_TEXT_BYTES = 4096 }; /* callers log errors, and an error page can be large */
+
+/* ---- statuses and codes ---- */
+
+typedef struct {
+    int status;
+    quoral_code_t code;
+    const char *name;
+} code_row_t;
+
+/* In both directions, the first matching row applies. */
+static const code_row_t code_rows[] = {
+    {200, QUORAL_OK, "OK"},
+    {400, QUORAL_INVALID_ARGUMENT, "INVALID_ARGUMENT"},
+    {401, QUORAL_UNAUTHENTICATED, "UNAUTHENTICATED"},
+    {403, QUORAL_PERMISSION_DENIED, "PERMISSION_DENIED"},
+    {404, QUORAL_NOT_FOUND, "NOT_FOUND"},
+    {409, QUORAL_ALREADY_EXISTS, "ALREADY_EXISTS"},
+    {409, QUORAL_ABORTED, "ABORTED"},
+    {412, QUORAL_FAILED_PRECONDITION, "FAILED_PRECONDITION"},
+    {416, QUORAL_OUT_OF_RANGE, "OUT_OF_RANGE"},
+    {429, QUORAL_RESOURCE_EXHAUSTED, "RESOURCE_EXHAUSTED"},
+    {413, QUORAL_RESOURCE_EXHAUSTED, "RESOURCE_EXHAUSTED"},
+    {499, QUORAL_CANCELLED, "CANCELLED"},
+    {500, QUORAL_INTERNAL, "INTERNAL"},
+    {500, QUORAL_UNKNOWN, "UNKNOWN"},
+    {500, QUORAL_DATA_LOSS, "DATA_LOSS"},
+    {501, QUORAL_UNIMPLEMENTED, "UNIMPLEMENTED"},
+    {503, QUORAL_UNAVAILABLE, "UNAVAILABLE"},
+    {504, QUORAL_DEADLINE_EXCEEDED, "DEADLINE_EXCEEDED"},
+    {0},
+};
+
+quoral_code_t bridge_message_code(int status)
+{
+    for (const code_row_t *row = code_rows; row->name; row++) {
+        if (row->status == status) {
+            return row->code;
+        }
+    }
+    if (status / 100 == 2) {
+        return QUORAL_OK;
+    }
+    return status / 100 == 4 ? QUORAL_INVALID_ARGUMENT : QUORAL_UNKNOWN;
+}
+
+char *bridge_message_error_text(const bridge_message_t *reply)
+{
+    buf_t text = {0};
+    slice_t rest = slice_trim(buf_slice(&reply->body), "\r\n");
+    if (rest.len == 0) {
+        buf_printf(&text, "quoral: the program responded with HTTP status %d", reply->status);
+    }
+    while (rest.len > 0 && text.len < ERROR_TEXT_BYTES) {
+        size_t len = rest.data[0] ? utf8_length(rest) : 0;
+        slice_t character = len ? slice(rest.data, len) : slice_str("?");
+        buf_append(&text, character.data, character.len);
+        rest = slice_skip(rest, character.len);
+    }
+    return buf_take_text(&text);
+}
+
+/* ---- bodies ---- */
+
+void bridge_message_deinit(bridge_message_t *self)
+{
+    buf_deinit(&self->body);
+    free(self->service);
+    *self = (bridge_message_t){0};
+}
+
+static bridge_progress_t refuse(bridge_message_t *self, int status, const char *error)
+{
+    self->status = status;
+    self->error = error;
+    self->keep_alive = false;
+    return BRIDGE_INVALID;
+}
+
+static http1_chunks_result_t next_piece(bridge_message_t *self, slice_t *rest, slice_t *piece)
+{
+    if (self->is_chunked) {
+        return http1_chunks_next(&self->chunks, rest, piece);
+    }
+    uint64_t left = self->ends_at_close ? UINT64_MAX : self->body_bytes - self->body.len;
+    *piece = slice(rest->data, rest->len < left ? rest->len : (size_t)left);
+    *rest = slice_skip(*rest, piece->len);
+    if (left == 0) {
+        return CHUNKS_END;
+    }
+    return piece->len > 0 ? CHUNKS_DATA : CHUNKS_MORE;
+}
+
+static bridge_progress_t read_body(bridge_message_t *self, byte_queue_t *input)
+{
+    _Static_assert(LIMIT_POOL_BYTES == 64 << 20, "the message below names the limit");
+    slice_t rest = byte_queue_slice(input);
+    http1_chunks_result_t result = CHUNKS_DATA;
+    while (result == CHUNKS_DATA) {
+        slice_t piece = {0};
+        result = next_piece(self, &rest, &piece);
+        if (self->body_bytes > LIMIT_POOL_BYTES || self->body.len + piece.len > LIMIT_POOL_BYTES) {
+            return refuse(self, 413, "the body is larger than 64 MiB");
+        }
+        buf_append(&self->body, piece.data, piece.len);
+    }
+    byte_queue_take(input, byte_queue_len(input) - rest.len);
+    if (result == CHUNKS_MALFORMED) {
+        return refuse(self, 400, "the chunked body is malformed");
+    }
+    return result == CHUNKS_END ? BRIDGE_COMPLETE : BRIDGE_MORE;
+}
+
+static const char bad_head[] = "the head is not HTTP/1.x, or exceeds 64 headers or 16 KiB";
+
+/* ---- serving ---- */
+
+void bridge_message_write_job(buf_t *out, const http_probe_target_t *target, const char *caller,
+                              uint32_t remaining_ms, size_t body_bytes)
+{
+    buf_text(out, "POST ");
+    buf_text(out, target->path);
+    buf_text(out, " HTTP/1.1\r\nHost: ");
+    buf_text(out, target->authority);
+    buf_text(out, "\r\nContent-Type: application/octet-stream\r\nContent-Length: ");
+    buf_number(out, body_bytes);
+    if (remaining_ms != UINT32_MAX) {
+        buf_text(out, "\r\nQuoral-Remaining-Ms: ");
+        buf_number(out, remaining_ms);
+    }
+    buf_text(out, caller ? "\r\nQuoral-Caller: " : "");
+    /* Spaces are escaped too, because a server would trim them, and take one user for another. */
+    for (const uint8_t *c = (const uint8_t *)caller; c && *c; c++) {
+        if (*c <= ' ' || *c > '~' || *c == '%') {
+            buf_printf(out, "%%%02X", *c);
+        } else {
+            buf_byte(out, *c);
+        }
+    }
+    buf_text(out, "\r\n\r\n");
+}
+
+bridge_progress_t bridge_message_read_reply(bridge_message_t *self, byte_queue_t *input)
+{
+    while (!self->has_head) {
+        http1_response_t head;
+        http_fields_t fields = {0};
+        size_t used = 0;
+        int rc = http1_parse_response(byte_queue_slice(input), &head, &fields, &used);
+        http_fields_deinit(&fields);
+        if (rc != 0) {
+            return rc == HTTP1_MORE ? BRIDGE_MORE : refuse(self, rc, bad_head);
+        }
+        byte_queue_take(input, used);
+        self->has_head = head.status >= 200; /* an interim response precedes the real one */
+        self->status = head.status;
+        self->is_chunked = head.chunked;
+        self->ends_at_close = !head.chunked && !head.has_length;
+        self->body_bytes = head.has_length ? head.body_bytes : 0;
+        self->keep_alive = head.keep_alive && !self->ends_at_close;
+    }
+    return read_body(self, input);
+}
+
+/* ---- calling ---- */
+
+static void read_header(bridge_message_t *self, slice_t name, slice_t value)
+{
+    size_t own_len = strlen("quoral-");
+    uint64_t ms = 0;
+    if (http_is_word(name, "origin") || http_is_word(name, "sec-fetch-site")) {
+        /* A browser runs as the same user, and adds Origin to every POST. */
+        refuse(self, 403, "web pages may not call; remove the Origin and Sec-Fetch-Site headers");
+    } else if (http_is_word(name, "quoral-timeout-ms")) {
+        if (!http_length(value, &ms) || ms == 0 || ms > INT32_MAX) {
+            refuse(self, 400, "Quoral-Timeout-Ms must be a number from 1 to 2147483647");
+        }
+        self->timeout_ms = (uint32_t)ms;
+    } else if (http_is_word(name, "quoral-idempotent")) {
+        self->is_idempotent = http_is_word(value, "true");
+        if (!self->is_idempotent && !http_is_word(value, "false")) {
+            refuse(self, 400, "Quoral-Idempotent must be true or false");
+        }
+    } else if (name.len >= own_len && http_is_word(slice(name.data, own_len), "quoral-")) {
+        refuse(self, 400, "a caller can set only Quoral-Timeout-Ms and Quoral-Idempotent");
+    }
+}
+
+static void read_target(bridge_message_t *self, const char *prefix, const http1_request_t *head)
+{
+    size_t len = strlen(prefix);
+    if (head->target.len < len || CRYPTO_memcmp(head->target.data, prefix, len) != 0) {
+        refuse(self, 403, "post to $QUORAL_URL/SERVICE; the URL changes at every start");
+        return;
+    }
+    buf_t path = {0};
+    buf_t name = {0};
+    slice_t query = {0};
+    if (http_target(head->target, &path, &query) && query.len == 0 &&
+        !memchr(path.data, '\0', path.len)) {
+        buf_append(&name, path.data + len, path.len - len);
+    }
+    buf_deinit(&path);
+    self->service = buf_take_text(&name);
+    if (!instance_is_name(self->service)) {
+        refuse(self, 400, "post to $QUORAL_URL/SERVICE, without a further path or a query");
+    } else if (!slice_equal(head->method, slice_str("POST"))) {
+        refuse(self, 400, "the method must be POST");
+    }
+}
+
+static void read_call_head(bridge_message_t *self, const char *prefix, byte_queue_t *input)
+{
+    http1_request_t head;
+    http_fields_t fields = {0};
+    size_t used = 0;
+    int rc = http1_parse(byte_queue_slice(input), &head, &fields, &used);
+    if (rc == 0) {
+        *self = (bridge_message_t){.has_head = true,
+                                   .keep_alive = head.keep_alive && head.minor,
+                                   .expects_continue = head.expect_continue && head.minor,
+                                   .is_chunked = head.chunked,
+                                   .body_bytes = head.body_bytes};
+        read_target(self, prefix, &head);
+        slice_t name;
+        slice_t value;
+        for (size_t at = 0; !self->error && http_fields_next(&fields, &at, &name, &value);) {
+            read_header(self, name, value);
+        }
+        byte_queue_take(input, used);
+    } else if (rc != HTTP1_MORE) {
+        refuse(self, rc, bad_head);
+    }
+    http_fields_deinit(&fields);
+}
+
+bridge_progress_t bridge_message_read_call(bridge_message_t *self, const char *prefix,
+                                           byte_queue_t *input)
+{
+    if (!self->has_head) {
+        read_call_head(self, prefix, input);
+    }
+    if (self->error) {
+        return BRIDGE_INVALID;
+    }
+    return self->has_head ? read_body(self, input) : BRIDGE_MORE;
+}
+
+void bridge_message_write_result(buf_t *out, const bridge_result_t *result, bool keep_alive)
+{
+    const code_row_t *row = code_rows;
+    while (row->name && row->code != result->code) {
+        row++;
+    }
+    assert(row->name); /* a pool turns any other code into QUORAL_UNKNOWN */
+    int status = result->status ? result->status : row->status;
+    bool is_error = result->code != QUORAL_OK;
+    buf_printf(out, "HTTP/1.1 %d %s\r\nContent-Type: %s\r\nContent-Length: %zu\r\n", status,
+               http_status_text(status),
+               is_error ? "text/plain; charset=utf-8" : "application/octet-stream",
+               result->body.len + is_error);
+    if (is_error) {
+        buf_printf(out, "Quoral-Code: %s\r\nQuoral-May-Have-Happened: %s\r\n", row->name,
+                   result->may_have_happened ? "true" : "false");
+    }
+    buf_text(out, keep_alive ? "\r\n" : "Connection: close\r\n\r\n");
+    buf_append(out, result->body.data, result->body.len);
+    buf_text(out, is_error ? "\n" : "");
+}

@@ -1,0 +1,55 @@
+/* bridge_message: the HTTP messages between `service run` and its program (docs/reference/http_workers.md). Pure.
+ *
+ * The bridge lets any HTTP program use pools. bridge_worker.h receives a service's requests, and bridge_forward.h posts
+ * them to the program. In the other direction, bridge_calls.h accepts the program's calls. */
+#pragma once
+
+#include "base/containers/byte_queue.h"
+#include "client/quoral.h"
+#include "net/http/http1_chunks.h"
+#include "net/http/http_probe.h"
+
+typedef enum { BRIDGE_MORE, BRIDGE_COMPLETE, BRIDGE_INVALID } bridge_progress_t;
+
+/* One incoming message: a call or a reply. Zero-initialize it. */
+typedef struct {
+    bool has_head, keep_alive;
+    buf_t body;
+    int status;        /* of a reply; after BRIDGE_INVALID, the one that describes the error */
+    const char *error; /* static; set with BRIDGE_INVALID */
+
+    /* Only for a call. */
+    char *service;
+    uint32_t timeout_ms; /* 0 selects the default */
+    bool is_idempotent, expects_continue;
+
+    bool is_chunked;
+    bool ends_at_close; /* the reader must treat the end of the connection as BRIDGE_COMPLETE */
+    uint64_t body_bytes;
+    http1_chunks_t chunks;
+} bridge_message_t;
+
+/* Leaves the message ready for reuse. */
+void bridge_message_deinit(bridge_message_t *self);
+/* These consume the part of `input` that belongs to the message. Call them again after BRIDGE_MORE. A call's path must
+ * start with `prefix`, which is "/TOKEN/". */
+bridge_progress_t bridge_message_read_call(bridge_message_t *self, const char *prefix,
+                                           byte_queue_t *input);
+bridge_progress_t bridge_message_read_reply(bridge_message_t *self, byte_queue_t *input);
+
+/* Appends the head of a request to the program. `caller` may be NULL, and `remaining_ms` may be UINT32_MAX. */
+void bridge_message_write_job(buf_t *out, const http_probe_target_t *target, const char *caller,
+                              uint32_t remaining_ms, size_t body_bytes);
+
+typedef struct {
+    quoral_code_t code;
+    int status; /* 0 selects the code's */
+    bool may_have_happened;
+    slice_t body; /* the reply, or the error's text */
+} bridge_result_t;
+
+/* Appends the response to a call. */
+void bridge_message_write_result(buf_t *out, const bridge_result_t *result, bool keep_alive);
+quoral_code_t bridge_message_code(int status);
+/* Returns the error text for a reply that is no success, as bounded UTF-8. The caller frees it. */
+char *bridge_message_error_text(const bridge_message_t *reply);

@@ -1,0 +1,154 @@
+#include "cli/service/bridge/bridge_socket.h"
+
+#include <arpa/inet.h>
+#include <errno.h>
+#include <linux/inet_diag.h>
+#include <linux/netlink.h>
+#include <linux/sock_diag.h>
+#include <netinet/tcp.h>
+#include <poll.h>
+#include <unistd.h>
+
+enum {
+    CONNECT_MS = 100, /* on loopback, only a full accept queue causes a wait */
+    CHUNK_BYTES = 65536,
+};
+
+typedef union {
+    struct sockaddr_in6 v6;
+    struct sockaddr_in v4;
+    struct sockaddr any;
+} loopback_address_t;
+
+static bool parse_address(const char *host, uint16_t port, loopback_address_t *address)
+{
+    *address = (loopback_address_t){.v6 = {.sin6_family = AF_INET6, .sin6_port = htons(port)}};
+    if (inet_pton(AF_INET6, host, &address->v6.sin6_addr) == 1) {
+        return IN6_IS_ADDR_LOOPBACK(&address->v6.sin6_addr);
+    }
+    address->v4.sin_family = AF_INET;
+    return inet_pton(AF_INET, host, &address->v4.sin_addr) == 1 &&
+           ntohl(address->v4.sin_addr.s_addr) >> IN_CLASSA_NSHIFT == IN_LOOPBACKNET;
+}
+
+bool bridge_socket_is_loopback(const char *host)
+{
+    return strcmp(host, "localhost") == 0 || parse_address(host, 0, &(loopback_address_t){0});
+}
+
+static int open_socket(const loopback_address_t *address)
+{
+    int fd = socket(address->any.sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    if (fd >= 0) { /* accepted sockets inherit the option */
+        (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
+    }
+    return fd;
+}
+
+static int close_with_error(int fd, int error)
+{
+    close(fd);
+    errno = error;
+    return -1;
+}
+
+static int connect_to(const char *host, uint16_t port)
+{
+    loopback_address_t there;
+    loopback_address_t here = {0};
+    int fd = parse_address(host, port, &there) ? open_socket(&there) : -1;
+    if (fd < 0) {
+        return -1;
+    }
+    int error = connect(fd, &there.any, sizeof there) == 0 ? 0 : errno;
+    if (error == EINPROGRESS) {
+        error = ETIMEDOUT;
+        if (poll(&(struct pollfd){.fd = fd, .events = POLLOUT}, 1, CONNECT_MS) > 0) {
+            (void)getsockopt(fd, SOL_SOCKET, SO_ERROR, &error, &(socklen_t){sizeof error});
+        }
+    }
+    /* If nothing listens on an ephemeral port, a socket can connect to itself. A reset frees the port at once. */
+    if (error == 0 && getsockname(fd, &here.any, &(socklen_t){sizeof here}) == 0 &&
+        memcmp(&here.v6, &there.v6, sizeof here.v6) == 0) {
+        (void)setsockopt(fd, SOL_SOCKET, SO_LINGER, &(struct linger){1, 0}, sizeof(struct linger));
+        error = ECONNREFUSED;
+    }
+    return error ? close_with_error(fd, error) : fd;
+}
+
+int bridge_socket_connect(const char *host, uint16_t port)
+{
+    bool is_name = strcmp(host, "localhost") == 0;
+    int fd = connect_to(is_name ? "127.0.0.1" : host, port);
+    if (fd < 0 && is_name && errno == ECONNREFUSED) {
+        fd = connect_to("::1", port);
+        errno = errno == ETIMEDOUT ? ETIMEDOUT : ECONNREFUSED; /* the host may lack IPv6 */
+    }
+    return fd;
+}
+
+int bridge_socket_listen(uint16_t *port_p)
+{
+    loopback_address_t address;
+    int fd = parse_address("127.0.0.1", 0, &address) ? open_socket(&address) : -1;
+    if (fd >= 0 && (bind(fd, &address.any, sizeof address) != 0 || listen(fd, SOMAXCONN) != 0 ||
+                    getsockname(fd, &address.any, &(socklen_t){sizeof address}) != 0)) {
+        return close_with_error(fd, errno);
+    }
+    *port_p = ntohs(address.v4.sin_port);
+    return fd;
+}
+
+/* TCP has no SO_PEERCRED, so this looks up the other socket with sock_diag(7). */
+const char *bridge_socket_check_user(int fd)
+{
+    loopback_address_t here = {0};
+    loopback_address_t there = {0};
+    if (getsockname(fd, &here.any, &(socklen_t){sizeof here}) != 0 ||
+        getpeername(fd, &there.any, &(socklen_t){sizeof there}) != 0) {
+        return "";
+    }
+    struct {
+        struct nlmsghdr header;
+        struct inet_diag_req_v2 body;
+    } query = {{.nlmsg_len = sizeof query,
+                .nlmsg_type = SOCK_DIAG_BY_FAMILY,
+                .nlmsg_flags = NLM_F_REQUEST},
+               {.sdiag_family = AF_INET,
+                .sdiag_protocol = IPPROTO_TCP,
+                .id = {.idiag_sport = there.v4.sin_port,
+                       .idiag_dport = here.v4.sin_port,
+                       .idiag_src = {there.v4.sin_addr.s_addr},
+                       .idiag_dst = {here.v4.sin_addr.s_addr},
+                       .idiag_cookie = {INET_DIAG_NOCOOKIE, INET_DIAG_NOCOOKIE}}}};
+    struct {
+        struct nlmsghdr header;
+        struct inet_diag_msg body;
+    } found = {0};
+    int kernel = socket(AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC, NETLINK_SOCK_DIAG);
+    bool is_found = kernel >= 0 && send(kernel, &query, sizeof query, 0) > 0 &&
+                    recv(kernel, &found, sizeof found, MSG_DONTWAIT) == sizeof found &&
+                    found.header.nlmsg_type == SOCK_DIAG_BY_FAMILY;
+    if (kernel >= 0) {
+        close(kernel);
+    }
+    if (!is_found) {
+        return "cannot identify the calling user; quoralctl needs AF_NETLINK sockets and tcp_diag";
+    }
+    /* A closed socket is reported as root's, and the lookup of a vanished one can find a listener instead. */
+    if (found.body.idiag_inode == 0 || found.body.idiag_state == TCP_LISTEN) {
+        return "";
+    }
+    return found.body.idiag_uid == geteuid() ? NULL
+                                             : "only the user who runs quoralctl may use its URL";
+}
+
+ssize_t bridge_socket_read(int fd, byte_queue_t *input)
+{
+    uint8_t chunk[CHUNK_BYTES];
+    ssize_t got = read(fd, chunk, sizeof chunk);
+    if (got > 0) {
+        byte_queue_append(input, chunk, (size_t)got);
+    }
+    return got;
+}

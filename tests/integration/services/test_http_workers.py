@@ -1,0 +1,268 @@
+"""HTTP programs and signals under `quoralctl service run`, on a secured member (docs/reference/http_workers.md)."""
+
+import concurrent.futures
+import contextlib
+import http.client
+import itertools
+import os
+import pathlib
+import re
+import signal
+import socket
+import subprocess
+import sys
+import threading
+import urllib.parse
+
+import pytest
+
+from harness import resources, support
+from harness.program import Program
+from harness.setups import Setup
+from harness.support import wait_until
+from services.world import LONG_TTL_S, World
+
+MIB = 1 << 20
+PATIENT = {"Quoral-Timeout-Ms": str(int(support.PATIENCE_S * 1000))}
+# It listens after a line of input. A job is an expression, whose value is the reply unless it is None.
+SERVER = """
+import http.server, os, sys, urllib.request
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+
+    def do_POST(self):
+        reply = eval(self.rfile.read(int(self.headers["Content-Length"])))
+        self.close_connection = reply is None
+        if reply is not None:
+            self.raw("HTTP/1.1 200 OK\\r\\nContent-Length: %d\\r\\n\\r\\n%s" % (len(str(reply)), reply))
+
+    def raw(self, text):
+        self.wfile.write(text.encode())
+
+input()
+http.server.HTTPServer.request_queue_size = 128
+http.server.ThreadingHTTPServer(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()
+"""
+
+
+@pytest.fixture
+def world(build, new_member, new_cluster):
+    return World(build, Setup(True, new_member, new_cluster).cluster(size=1))
+
+
+def start_worker(world, *flags, listens=True, wrapper=()):
+    port = support.free_ports(1)[0]
+    worker = world.service("run", "--name=web", "--forward=http://localhost:%d" % port, "--ttl=%d" % LONG_TTL_S,
+                           "--drain=1h", *flags, "--", *wrapper, sys.executable, "-uc", SERVER, str(port),
+                           QUORAL_WORKER_BIND="tcp://127.0.0.1:*")
+    if listens:
+        worker.say("\n")
+        worker.expect(" registered$")
+    return worker
+
+
+@pytest.fixture
+def url(world):
+    caller = world.service("run", "--", "sh", "-c", "echo $QUORAL_URL/; exec cat")
+    return urllib.parse.urlsplit(caller.expect(r"^(http://\S+)\n")[1])
+
+
+def send(url, body, headers=None, service="web"):
+    connection = http.client.HTTPConnection(url.netloc, timeout=2 * support.PATIENCE_S)
+    connection.request("POST", url.path + service, body, {**PATIENT, **(headers or {})})
+    return connection
+
+
+def receive(connection):
+    """Returns the reply, or a line that describes the error."""
+    with contextlib.closing(connection):
+        response = connection.getresponse()
+        details = [response.status, response.headers["Quoral-Code"], response.headers["Quoral-May-Have-Happened"]]
+        return " ".join([*map(str, details * (response.status != 200)), response.read().decode()])
+
+
+def call(*arguments, **keywords):
+    return receive(send(*arguments, **keywords))
+
+
+def raw(text):
+    return "self.raw(%r)" % text
+
+
+def test_a_program_serves_and_calls_once_it_listens(world, url):
+    worker = start_worker(world, "--health=true", listens=False)
+    worker.expect("waiting for the program to listen")
+    assert call(url, "1", {"Quoral-Timeout-Ms": "300"}).startswith("504 DEADLINE_EXCEEDED false quoral: not sent")
+    assert not world.keys("/services/")
+    worker.say("\n")
+    assert call(url, "self.headers['Quoral-Caller']") == "root"
+    assert 3e6 < int(call(url, "self.headers['Quoral-Remaining-Ms']", {"Quoral-Timeout-Ms": "4000000"})) <= 4e6
+    assert call(url, "urllib.request.urlopen(os.environ['QUORAL_URL'] + '/web', b'6 * 7').read()") == "b'42'"
+    assert call(url, iter([b"1 +", b" 2"])) == "3"
+    assert call(url, repr("x" * 8 * MIB)) == "x" * 8 * MIB
+    assert call(url, raw("HTTP/1.0 201 Created\r\n\r\nuntil the end")) == "until the end"
+    assert call(url, raw("HTTP/1.1 200\nConnection: close\nTransfer-Encoding: chunked\n\n1\r\na\r\n0\r\n\r\n")) == "a"
+    assert re.match("429 .* 64 MiB", call(url, raw("HTTP/1.1 200 OK\r\nContent-Length: 67108865\r\n\r\n")))
+    assert call(url, raw("hello")).startswith("500 INTERNAL true quoral: the program's reply is invalid")
+    assert call(url, "print('dropped')").startswith("503 UNAVAILABLE true ")
+    assert worker.read().count("dropped") == 1
+    # The deadline ends the handler's input. On a busy machine, it can pass before the job starts.
+    wait_until("a job is canceled", lambda: call(url, "print('canceled', self.rfile.read())", {
+        "Quoral-Timeout-Ms": "300"}).startswith("504 ") and "canceled b''" in worker.read())
+
+
+FAILING_WORKER = """
+import quoral, sys
+
+def handle(job):
+    raise quoral.HandlerError(quoral.Code(int(job)), "why")
+
+quoral.Client(sys.argv[1]).serve("python", handle, bind="tcp://127.0.0.1:*", secure=True)
+"""
+
+
+def test_statuses_and_codes_follow_the_table(world, url, quoral):
+    start_worker(world)
+    world.run(sys.executable, "-c", FAILING_WORKER, world.members.native,
+              PYTHONPATH=os.path.join(support.ROOT, "client", "python", "src"))
+    page = pathlib.Path(support.ROOT, "docs", "reference", "http_workers.md").read_text("utf-8")
+    rows = [[re.findall(r"\w+", cell) for cell in row] for row in re.findall(r"^\| (\d.*) \| (.*) \|", page, re.M)]
+    assert sum(len(codes) for _, codes in rows) == 16
+    for statuses, codes in rows:
+        for status in statuses:
+            assert call(url, raw("HTTP/1.0 %s\n\nwhy\n" % status)) == "%s %s true why\n" % (statuses[0], codes[0])
+        for code in codes:
+            assert call(url, "%d" % quoral.Code[code], service="python") == "%s %s true why\n" % (statuses[0], code)
+    with quoral.Client(world.members.native, support.PATIENCE_S) as client:
+        with pytest.raises(quoral.Error, match="takes one frame, not 2"):
+            client.pool("web").request([b"1", b"2"])
+
+
+@pytest.mark.hunt
+def test_large_bodies_and_slow_readers_get_errors(world, url):
+    start_worker(world)
+    assert call(url, itertools.repeat(bytes(MIB), 70)).startswith("413 RESOURCE_EXHAUSTED false ")
+    endless = raw("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nffffffff\r\n") + " or self.raw('x' * 7 * 10**7)"
+    assert re.match("429 RESOURCE_EXHAUSTED true .* 64 MiB", call(url, endless))
+    unread = [send(url, "'x' * (60 << 20)").getresponse()]
+    while unread[-1].status == 200 and len(unread) < 20:
+        unread.append(send(url, "'x' * (60 << 20)").getresponse())
+    assert b"exceed 256 MiB" in unread[-1].read(1000)
+    assert call(url, "1") == "1"
+
+
+@pytest.mark.parametrize("wrapper, last_words", [
+    ((), "HTTP/1.0 200 OK\r\n\r\ntruncated"), (("sh", "-c", '"$@"; sleep 0.5; exit 3', "sh"), "")], ids=["alone", "sh"])
+def test_a_dead_program_is_a_lost_worker(world, url, wrapper, last_words):
+    first = start_worker(world, wrapper=wrapper)
+    once = send(url, "print('once') or self.rfile.read()")
+    first.expect("once")
+    again = send(url, "input() or %s or os._exit(3)" % raw(last_words), {"Quoral-Idempotent": "true"})
+    first.say("\n")
+    assert first.wait() == 3
+    assert re.match("503 UNAVAILABLE true .* was lost", receive(once))
+    second = start_worker(world)
+    second.say("retried\n")
+    assert receive(again) == "retried"
+    assert "once" not in second.read()
+
+
+def test_a_rolling_restart_under_load_fails_no_request(world, url):
+    worker, is_done = start_worker(world), threading.Event()
+
+    def load():
+        while not is_done.is_set():
+            assert call(url, "6 * 7") == "42"
+
+    with concurrent.futures.ThreadPoolExecutor() as threads, contextlib.ExitStack() as stack:
+        stack.callback(is_done.set)
+        loads = [threads.submit(load) for _ in range(4)]
+        for _ in range(2):
+            slow = send(url, "print('busy') or input()")
+            worker.expect("^busy$")
+            wait_until("the pool has announced itself", lambda: world.keys("/subscribers/web/"))
+            old, worker = worker, start_worker(world)
+            old.signal(signal.SIGTERM)
+            old.expect(" draining$")
+            old.say("finished\n")
+            assert receive(slow) == "finished"
+            assert old.wait() == 128 + signal.SIGTERM
+    for finished in loads:
+        finished.result()
+
+
+def test_a_job_outlasts_the_drain_window(world, url):
+    worker = start_worker(world, "--drain=0s")
+    slow = send(url, "print('busy') or input()")
+    worker.expect("^busy$")
+    worker.signal(signal.SIGTERM)
+    worker.expect(" gone$")
+    worker.say("finished\n")
+    assert receive(slow) == "finished"
+    assert worker.wait() == 128 + signal.SIGTERM
+
+
+def test_a_worker_that_cannot_start_says_why(world):
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        address = "127.0.0.1:%d" % taken.getsockname()[1]
+        world.service("run", "--name=web", "--forward=http://" + address, "--", "cat").expect("already listens")
+        worker = world.service("run", "--name=web", "--forward=http://127.0.0.1:%d" % support.free_ports(1)[0],
+                               "--", "cat", QUORAL_WORKER_BIND="tcp://" + address)
+        worker.expect("^Error: .*in use")
+        assert worker.wait() == 1
+
+
+def test_calls_beyond_the_connection_limit_wait(world):
+    start_worker(world)
+    caller = world.run("prlimit", "--nofile=160", world.build.ctl, "service", "run", "--native-endpoints",
+                       world.members.native, "--", "sh", "-c", "echo $QUORAL_URL/; exec cat")
+    url = urllib.parse.urlsplit(caller.expect(r"^(http://\S+)\n")[1])
+    for _ in range(40):
+        resources.defer(socket.create_connection((url.hostname, url.port)).close)
+    assert [receive(sent) for sent in [send(url, str(n)) for n in range(60)]] == [str(n) for n in range(60)]
+
+
+def test_other_users_and_web_pages_cannot_call(world, url):
+    support.need_programs("curl")
+    if os.geteuid() != 0:
+        support.missing("switching users needs root")
+    start_worker(world)
+    curl = ["curl", "-s", "--noproxy", "*", "-d", "6 * 7", url.geturl() + "web"]
+    assert subprocess.check_output(curl) == b"42"
+    assert b"only the user who runs quoralctl" in subprocess.check_output(curl, user=4242)
+    assert call(url, "1", {"Origin": "http://" + url.netloc}).startswith("403 PERMISSION_DENIED false ")
+
+
+RELOADING = """
+import signal
+numbers = {signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2}
+signal.pthread_sigmask(signal.SIG_BLOCK, numbers)
+print("started")
+while True:
+    print(signal.sigwait(numbers).name)
+"""
+SHELL = """
+import signal, subprocess, sys
+job = subprocess.Popen(sys.argv[1:])
+for number in signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2:
+    signal.signal(number, lambda number, _: job.send_signal(number))
+print("relaying", flush=True)
+sys.exit(job.wait())
+"""
+
+
+@pytest.mark.parametrize("shell", [[], [sys.executable, "-c", SHELL]], ids=["kernel", "shell"])
+def test_signals_reach_the_program_and_a_hangup_ends_it(build, member, shell):
+    master, slave = (os.fdopen(fd, "rb") for fd in os.openpty())
+    resources.defer(slave.close)
+    with master:
+        runner = Program("sh", "-c", 'exec setsid --ctty "$@" <$0', os.ttyname(slave.fileno()), *shell, build.ctl,
+                         "service", "run", "--name=web", "--addr=a", "--drain=0s", "--native-endpoints", member.native,
+                         "--", sys.executable, "-uc", RELOADING)
+        runner.expect("started")
+        wait_until("the shell is ready", lambda: not shell or "relaying" in runner.read())
+        for number in signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2:
+            runner.signal(number)
+            runner.expect(number.name)
+    assert runner.wait() == 128 + signal.SIGTERM

@@ -1,0 +1,78 @@
+/* bridge_message: the HTTP messages between `service run` and its program. */
+#include "base/prng.h"
+#include "cli/service/bridge/bridge_message.h"
+#include "tests/support/test.h"
+
+TEST(a_bad_call_is_refused_before_its_body)
+{
+    static const struct {
+        const char *line, *header;
+        int status;
+    } cases[] = {
+        {"POST /t/a", "Sec-Fetch-Mode: cors", 0}, /* as Node's fetch sends */
+        {"POST /x/a", "A: b", 403},
+        {"POST /t/a", "Origin: null", 403},
+        {"GET /t/a", "A: b", 400},
+        {"POST /t/", "A: b", 400},
+        {"POST /t/a/b", "A: b", 400},
+        {"POST /t/a?timeout=1", "A: b", 400},
+        {"POST /t/a%00b", "A: b", 400},
+        {"POST /t/a", "QUORAL-Caller: root", 400},
+        {"POST /t/a", "Quoral-Timeout-Ms: 0", 400},
+        {"POST /t/a", "Quoral-Timeout-Ms: 2s", 400},
+        {"POST /t/a", "Quoral-Timeout-Ms: 4294967297", 400},
+        {"POST /t/a", "Quoral-Idempotent: no", 400},
+        {"POST /t/a", "Content-Length: 67108864", 0},
+        {"POST /t/a", "Content-Length: 67108865", 413},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        byte_queue_t input = {0};
+        bridge_message_t call = {0};
+        buf_printf(byte_queue_end(&input), "%s HTTP/1.1\r\nHost: a\r\n%s\r\n\r\n", cases[i].line,
+                   cases[i].header);
+        assert_int_equal(bridge_message_read_call(&call, "/t/", &input) == BRIDGE_INVALID,
+                         cases[i].status != 0);
+        assert_int_equal(call.status, cases[i].status);
+        bridge_message_deinit(&call);
+        byte_queue_deinit(&input);
+    }
+}
+
+TEST(the_name_of_a_caller_cannot_add_a_header)
+{
+    buf_t out = {0};
+    char text[] = "/";
+    bridge_message_write_job(&out, &(http_probe_target_t){.path = text, .authority = text},
+                             " a%\r\nB:\xff", UINT32_MAX, 3);
+    buf_byte(&out, 0);
+    assert_string_equal(strstr((const char *)out.data, "Content-Length"),
+                        "Content-Length: 3\r\nQuoral-Caller: %20a%25%0D%0AB:%FF\r\n\r\n");
+    buf_deinit(&out);
+}
+
+TEST(any_result_is_read_back_however_its_bytes_arrive)
+{
+    for (uint64_t seed = 0; seed < 1000; seed++) {
+        prng_t prng = {seed};
+        uint64_t body[] = {prng_next(&prng), prng_next(&prng), prng_next(&prng)};
+        bridge_result_t result = {.code = (quoral_code_t)(seed % (QUORAL_UNAUTHENTICATED + 1)),
+                                  .body = slice(body, prng_below(&prng, sizeof body))};
+        buf_t wire = {0};
+        byte_queue_t input = {0};
+        bridge_message_t reply = {0};
+        bridge_message_write_result(&wire, &result, seed % 2);
+        for (size_t at = 0; at < wire.len;) {
+            size_t len = 1 + prng_below(&prng, wire.len - at);
+            byte_queue_append(&input, wire.data + at, len);
+            at += len;
+            assert_int_equal(bridge_message_read_reply(&reply, &input),
+                             at < wire.len ? BRIDGE_MORE : BRIDGE_COMPLETE);
+        }
+        assert_true(slice_starts_with(buf_slice(&reply.body), result.body));
+        assert_int_equal(reply.body.len, result.body.len + (result.code != QUORAL_OK));
+        assert_int_equal(reply.keep_alive, seed % 2);
+        bridge_message_deinit(&reply);
+        byte_queue_deinit(&input);
+        buf_deinit(&wire);
+    }
+}
