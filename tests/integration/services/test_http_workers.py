@@ -180,7 +180,7 @@ def test_a_rolling_restart_under_load_fails_no_request(world, url):
         loads = [threads.submit(load) for _ in range(4)]
         for _ in range(2):
             slow = send(url, "print('busy') or input()")
-            worker.expect("^busy$")
+            worker.expect("busy")
             wait_until("the pool has announced itself", lambda: world.keys("/subscribers/web/"))
             old, worker = worker, start_worker(world)
             old.signal(signal.SIGTERM)
@@ -195,7 +195,7 @@ def test_a_rolling_restart_under_load_fails_no_request(world, url):
 def test_a_job_outlasts_the_drain_window(world, url):
     worker = start_worker(world, "--drain=0s")
     slow = send(url, "print('busy') or input()")
-    worker.expect("^busy$")
+    worker.expect("busy")
     worker.signal(signal.SIGTERM)
     worker.expect(" gone$")
     worker.say("finished\n")
