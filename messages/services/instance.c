@@ -65,6 +65,15 @@ void instance_write(buf_t *out, const instance_t *instance)
     if (instance->is_open) {
         json_write_bool(&json, "open", true);
     }
+    if (instance->has_stats) {
+        json_write_bool(&json, "answers_stats", true);
+    }
+    if (instance->host) {
+        json_write_text(&json, "host", instance->host);
+    }
+    if (instance->started_ms) {
+        json_write_u64(&json, "started_ms", instance->started_ms);
+    }
     write_resolver_address(&json, instance->address);
     json_write_close(&json, '}');
 }
@@ -147,10 +156,10 @@ static char *read_curve_key(const json_t *value)
 }
 
 /* Anything but a text is ignored, because older versions accepted it as an unknown member. */
-static char *read_health_error(const json_t *value)
+static char *read_text(const json_t *value, size_t bytes_max)
 {
     const char *text = json_string_value(value);
-    return text && text[0] ? xstrndup(text, strnlen(text, INSTANCE_HEALTH_ERROR_BYTES_MAX)) : NULL;
+    return text && text[0] ? xstrndup(text, strnlen(text, bytes_max)) : NULL;
 }
 
 static const char *read_members(const json_t *root, instance_t *instance)
@@ -173,10 +182,15 @@ static const char *read_members(const json_t *root, instance_t *instance)
     instance->address = xstrdup(address);
     instance->curve_key = read_curve_key(optional(root, "curve_key"));
     if (instance->state == INSTANCE_UNREADY) {
-        instance->health_error = read_health_error(optional(root, "health_error"));
+        instance->health_error =
+            read_text(optional(root, "health_error"), INSTANCE_HEALTH_ERROR_BYTES_MAX);
     }
     instance->is_failing = json_is_true(json_object_get(root, "failing"));
     instance->is_open = json_is_true(json_object_get(root, "open"));
+    instance->has_stats = json_is_true(json_object_get(root, "answers_stats"));
+    instance->host = read_text(optional(root, "host"), INSTANCE_HOST_BYTES_MAX);
+    json_int_t started_ms = json_integer_value(json_object_get(root, "started_ms"));
+    instance->started_ms = started_ms > 0 ? (uint64_t)started_ms : 0;
     /* An invalid suspect_ms is ignored, because older versions accepted it as an unknown member. */
     instance->has_suspect_ms =
         read_number(optional(root, "suspect_ms"), INSTANCE_SUSPECT_MS_MAX, &instance->suspect_ms);
@@ -237,6 +251,7 @@ void instance_deinit(instance_t *instance)
     free(instance->address);
     free(instance->curve_key);
     free(instance->health_error);
+    free(instance->host);
     for (size_t i = 0; i < instance->metadata_n; i++) {
         free(instance->metadata[i].name);
         free(instance->metadata[i].value);
@@ -251,6 +266,7 @@ instance_t instance_copy(const instance_t *instance)
     copy.address = xstrdup(instance->address);
     copy.curve_key = instance->curve_key ? xstrdup(instance->curve_key) : NULL;
     copy.health_error = instance->health_error ? xstrdup(instance->health_error) : NULL;
+    copy.host = instance->host ? xstrdup(instance->host) : NULL;
     copy.metadata = NULL;
     copy.metadata_n = 0;
     for (size_t i = 0; i < instance->metadata_n; i++) {

@@ -20,6 +20,7 @@ enum {
     INSTANCE_BYTES_MAX = 65536, /* larger values are not treated as instances */
     INSTANCE_METADATA_MAX = 64,
     INSTANCE_HEALTH_ERROR_BYTES_MAX = 255, /* readers truncate a longer one */
+    INSTANCE_HOST_BYTES_MAX = 255,         /* likewise */
     INSTANCE_WEIGHT_MAX = 1000000,
     INSTANCE_SUSPECT_MS = 120000, /* the default */
     INSTANCE_SUSPECT_MS_MAX = 86400000,
@@ -36,15 +37,17 @@ typedef struct {
     char *address;
     char *curve_key; /* of a secured worker, or NULL; it may be invalid, so check it before use */
     char *health_error; /* why it is unready, or NULL; it is written and read only in that state */
+    char *host; /* the name of a worker's machine or container, or NULL; it is only displayed */
     instance_metadata_t *metadata; /* NULL if there is none */
     size_t metadata_n;
-    uint32_t weight; /* 0 means that it receives no work */
+    uint64_t started_ms; /* when a worker started, by its own clock, since 1970; or 0 */
+    uint32_t weight;     /* 0 means that it receives no work */
     instance_state_t state;
     uint32_t suspect_ms; /* how long it is still offered after a mass expiry; 0 disables this */
     bool has_suspect_ms; /* set explicitly; otherwise suspect_ms is INSTANCE_SUSPECT_MS */
-    /* These two are only displayed. They never affect which instance gets work. */
-    bool is_failing; /* the worker's latest jobs have failed unexpectedly */
-    bool is_open;    /* the worker accepts any caller, although its cluster is secured */
+    bool has_stats;      /* the worker answers the question of `service stats` */
+    bool is_failing;     /* the worker's latest jobs have failed unexpectedly */
+    bool is_open;        /* the worker accepts any caller, although its cluster is secured */
 } instance_t;
 
 /* Copies one more entry into the metadata, which must have fewer than INSTANCE_METADATA_MAX. */

@@ -145,6 +145,7 @@ static size_t instance_bytes(const service_instance_t *instance)
 {
     size_t bytes = DIRECTORY_INSTANCE_BYTES + strlen(instance->name) +
                    strlen(instance->value.address) + 2 * bytes_len(instance->key);
+    bytes += instance->value.host ? strlen(instance->value.host) : 0;
     bytes += instance->value.health_error ? strlen(instance->value.health_error) : 0;
     for (size_t i = 0; i < instance->value.metadata_n; i++) {
         bytes +=

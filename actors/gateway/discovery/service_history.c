@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/time/budget.h"
+#include "base/time/time_units.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "messages/services/service_instance.h"
@@ -207,6 +208,7 @@ static service_change_t *new_change(const service_instance_t *instance, change_e
     change->revision = revision;
     change->create_revision = instance->create_revision;
     change->time_ms = time_ms;
+    change->restart_ms = time_ms ? time_ms : instance->value.started_ms;
     change->address = change->instance + name_bytes;
     memcpy(change->instance, instance->name, name_bytes);
     memcpy(change->instance + name_bytes, instance->value.address, address_len);
@@ -226,17 +228,44 @@ static bool is_replaced(const service_record_t *record, const service_change_t *
     return false;
 }
 
-static void count(service_history_t *self, service_record_t *record, const service_change_t *change)
+static slice_t without_port(const char *address)
+{
+    const char *colon = strrchr(address, ':');
+    return colon ? slice(address, (size_t)(colon - address)) : slice_str(address);
+}
+
+/* A restarted worker usually has another port. So a registration on the same host since the last renewal of the expired
+ * lease is a replacement too, but for one instance only. Returns whether there is one. */
+static bool claim_restart(service_record_t *record, const service_change_t *expiry)
+{
+    for (size_t i = 0; i < record->changes_n; i++) {
+        service_change_t *change = record->changes[i];
+        if (change->event == CHANGE_EVENT_REGISTERED &&
+            change->create_revision > expiry->create_revision &&
+            change->restart_ms > expiry->restart_ms &&
+            slice_equal(without_port(change->address), without_port(expiry->address))) {
+            change->restart_ms = 0;
+            return true;
+        }
+    }
+    return false;
+}
+
+static void count(service_history_t *self, service_record_t *record, service_change_t *change)
 {
     if (change->event == CHANGE_EVENT_REGISTERED) {
         self->lost_n -= record->keys == 0;
         record->keys++;
+        if (service_history_expired(record, change->restart_ms) > 0) {
+            change->restart_ms = 0;
+        }
         record->expired -= record->expired > 0;
     } else if (change->event >= CHANGE_EVENT_LEFT && record->keys > 0) {
         record->keys--;
         self->lost_n += record->keys == 0;
     }
-    if (change->event == CHANGE_EVENT_EXPIRED && !is_replaced(record, change)) {
+    if (change->event == CHANGE_EVENT_EXPIRED && !claim_restart(record, change) &&
+        !is_replaced(record, change)) {
         record->expired = service_history_expired(record, change->time_ms) + 1;
         record->expired_ms = change->time_ms;
     }
@@ -271,6 +300,16 @@ static change_event_t event_of_removal(const service_instance_t *instance, remov
                                             [INSTANCE_SET_EXPIRED] = CHANGE_EVENT_EXPIRED,
                                             [INSTANCE_SET_DELETED] = CHANGE_EVENT_DELETED};
     return events[instance_set_reason_of(instance, removal.cause)];
+}
+
+static service_change_t *new_removal(const service_instance_t *instance, removal_t removal,
+                                     int64_t revision, uint64_t time_ms)
+{
+    service_change_t *change =
+        new_change(instance, event_of_removal(instance, removal), revision, time_ms);
+    /* The extra second is for the leader, which revokes a lease slightly after its TTL. */
+    change->restart_ms = time_ms - ((uint64_t)removal.ttl_s + 1) * MS_PER_S;
+    return change;
 }
 
 static bool is_same_value(const instance_t *a, const instance_t *b)
@@ -315,17 +354,16 @@ void service_history_add(service_history_t *self, const service_folder_t *folder
     if (!before && !after) {
         return;
     }
-    if (!after) {
-        event = event_of_removal(before, removal);
-    } else if (before && before->state != after->state) {
+    if (before && after && before->state != after->state) {
         event = event_of_state(after);
-    } else if (before && is_same_value(&before->value, &after->value)) {
+    } else if (before && after && is_same_value(&before->value, &after->value)) {
         return; /* some programs rewrite their key as a heartbeat */
     } else if (before) {
         event = CHANGE_EVENT_UPDATED;
     }
     append(self, find_or_add(self, folder),
-           new_change(after ? after : before, event, revision, time_ms));
+           after ? new_change(after, event, revision, time_ms)
+                 : new_removal(before, removal, revision, time_ms));
     enforce_limits(self);
 }
 
@@ -338,8 +376,8 @@ void service_history_add_removed(service_history_t *self, const service_folder_t
         const service_instance_t *instance = shared_object(shared);
         service_record_t *record = find_or_add(self, folder);
         add_loaded(record, instance);
-        collect(record, new_change(instance, event_of_removal(instance, removed->removal),
-                                   removed->revision, removed->time_ms));
+        collect(record,
+                new_removal(instance, removed->removal, removed->revision, removed->time_ms));
         shared_unref(&shared);
     }
 }

@@ -30,7 +30,10 @@ typedef struct {
     int64_t revision;
     int64_t create_revision; /* of the instance's key */
     uint64_t time_ms;        /* 0 if unknown */
-    const char *address;     /* at most 255 bytes of it */
+    /* For a registration, when it happened; 0 if that is unknown, or once it has replaced an expired instance. For an
+     * expiry, the earliest time at which the instance can have crashed. */
+    uint64_t restart_ms;
+    const char *address; /* at most 255 bytes of it */
     char instance[];
 } service_change_t;
 

@@ -271,6 +271,9 @@ static void write_instance(json_writer_t *json, const char *service,
     json_write_text(json, "name", instance->name);
     json_write_text(json, "address", instance->value.address);
     json_write_text(json, "state", instance_set_state_name(instance->state));
+    if (instance->value.host) {
+        json_write_text(json, "host", instance->value.host);
+    }
     if (instance->value.health_error) {
         json_write_text(json, "health_error", instance->value.health_error);
     }

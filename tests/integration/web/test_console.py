@@ -908,11 +908,11 @@ def first_cells(page):
 def test_failing_and_open_workers_and_shared_addresses_are_marked(page, server):
     register(server, "mail/m1", "tcp://172.17.0.2:1", open=True)
     register(server, "mail/m2", "tcp://172.17.0.2:1")
-    register(server, "mail/m3", "tcp://m3:1", failing=True)
+    register(server, "mail/m3", "tcp://m3:1", failing=True, host="<b>rack-7")
     page.open(server.url + "/#/services")
     page.see("1 service is degraded", "3 of 3", "1 failing", "2 share an address", "1 open")
     page.press("mail")
-    page.see("QUORAL_WORKER_ADDRESS", "QUORAL_SECURE_WORKERS")
+    page.see("QUORAL_WORKER_ADDRESS", "QUORAL_SECURE_WORKERS", "<b>rack-7")
     states = page.run("return [...document.querySelectorAll('tbody td:nth-child(2)')].map((each) => each.innerText)")
     assert [" ".join(each.split()) for each in states] == [
         "ready shared address open", "ready shared address", "ready failing"]

@@ -169,6 +169,7 @@ function instanceTable({service, instances}, redraw) {
         {text: t('address'), cell: (each) => safeText(shortened(each.address)), class: 'address'},
         {text: t('state'), cell: stateOf},
         {text: t('instance'), cell: (each) => nameOf(service, each)},
+        instances.some((each) => each.host) && {text: t('host'), cell: (each) => safeText(shortened(each.host || '–'))},
         {text: t('weight'), cell: (each) => number(each.weight), class: 'num'},
         instances.some((each) => Object.keys(each.metadata).length)
             && {text: t('metadata'), cell: metadataOf, class: 'wide'},

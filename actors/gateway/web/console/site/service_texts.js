@@ -62,6 +62,7 @@ export const SERVICE_TEXTS = {
     instance: ['Instance', '实例'],
     state: ['State', '状态'],
     address: ['Address', '地址'],
+    host: ['Host', '主机'],
     weight: ['Weight', '权重'],
     metadata: ['Metadata', '元数据'],
     shards: ['Shards', '分片'],
@@ -88,8 +89,9 @@ export const SERVICE_TEXTS = {
     'warning-failing': ['failing', '持续失败'],
     'warning-shared_address': ['shared address', '地址重复'],
     'warning-open': ['open', '未启用认证'],
-    'warning-failing-says': ['The latest jobs ended in unexpected errors. Check the worker’s log.',
-        '最近的任务均因意外错误而失败。请检查该实例的日志。'],
+    'warning-failing-says': ['The latest jobs ended in unexpected errors or ran far past their deadlines.'
+        + ' Check the worker’s log.',
+    '最近的任务均因意外错误而失败，或远超截止时间。请检查该实例的日志。'],
     'warning-shared_address-says': ['Callers reach only one instance at each address. Unless one has just restarted,'
         + ' give each its own, for example with QUORAL_WORKER_ADDRESS.',
     '调用方在每个地址上只能访问到一个实例。若非实例刚刚重启，请为各实例设置不同的地址，例如使用 QUORAL_WORKER_ADDRESS。'],

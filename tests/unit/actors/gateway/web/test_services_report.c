@@ -254,6 +254,26 @@ TEST(a_lost_service_stays_listed_for_an_hour_also_after_a_reload)
     assert_string_equal(get(rig, "name=a"), "404");
 }
 
+TEST(a_restart_on_another_port_replaces_one_expired_instance_of_its_host)
+{
+    rig_t *rig = *state;
+    put(rig, "a/1", "tcp://g:1", "");
+    put(rig, "a/2", "tcp://h:2", "");
+    put(rig, "a/3", "tcp://h:3", "");
+    put(rig, "a/sibling", "tcp://h:4", ",\"started_ms\":1766577600000");
+    rig->now_ms += 60000;
+    put(rig, "a/restarted", "tcp://h:5", ",\"started_ms\":1766577660000");
+    rig->now_ms += 9000;
+    erase(rig, "a/1", REMOVAL_EXPIRED);
+    assert_string_equal(values(rig, "", "services", "expired"), "1 ");
+    erase(rig, "a/2", REMOVAL_EXPIRED);
+    assert_string_equal(values(rig, "", "services", "expired"), "1 ");
+    erase(rig, "a/3", REMOVAL_EXPIRED);
+    assert_string_equal(values(rig, "", "services", "expired"), "2 ");
+    reload(rig);
+    assert_string_equal(values(rig, "", "services", "expired"), "2 ");
+}
+
 TEST(an_expiry_degrades_a_service_until_it_is_replaced_or_old)
 {
     rig_t *rig = *state;
