@@ -19,6 +19,18 @@ typedef enum {
     QUORAL_STAT_RETRIES,  /* requests that were repeated because their worker was lost */
     QUORAL_STAT_REFUSALS, /* requests that a worker handed back without starting them */
     QUORAL_STAT_QUEUE_US, /* the total time that requests have waited; an upper bound in a worker */
+    /* The others are for workers only. */
+    QUORAL_STAT_JOBS,       /* handler calls that have returned */
+    QUORAL_STAT_LATE,       /* those that returned after their deadline */
+    QUORAL_STAT_HANDLER_US, /* their total duration */
+    /* The others describe the present, and are 0 unless quoral_serve is running. If workers share the counters, each
+     * time is the longest among them. */
+    QUORAL_STAT_JOBS_PER_MINUTE, /* the rate of the jobs that ended in the last 30 to 60 seconds */
+    QUORAL_STAT_MEAN_US,         /* their mean duration */
+    QUORAL_STAT_MAX_US,          /* their longest duration */
+    QUORAL_STAT_BUSY,            /* handlers that are running */
+    QUORAL_STAT_CONCURRENCY,     /* handlers that may run at a time */
+    QUORAL_STAT_OLDEST_US,       /* the age of the oldest running job, or 0 */
 } quoral_stat_t;
 
 /* Creates counters that are all 0. It never fails. */
@@ -102,6 +114,10 @@ QUORAL_API int quoral_pool_fd(quoral_pool_t *self);
  * or any other kind of result, it returns NULL and sets *frames_n to 0. */
 QUORAL_API const quoral_bytes_t *quoral_result_frames(const quoral_result_t *self,
                                                       size_t *frames_n);
+
+/* After a pool's request has failed, returns the name of the last instance that may have run it. The name belongs to
+ * the result. Returns "" if the request was not sent, and for any other result. */
+QUORAL_API const char *quoral_result_instance(const quoral_result_t *self);
 
 #ifdef __cplusplus
 }

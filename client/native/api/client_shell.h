@@ -151,7 +151,10 @@ void client_discovery_withdraw(quoral_discovery_t *self);
 /* What a worker adds to its registration. */
 typedef struct {
     const char *curve_key; /* may be NULL */
+    const char *host;      /* may be NULL */
+    uint64_t started_ms;
     bool is_open;
+    bool has_stats;
     /* Called in each turn until the drain, under the lock, with the service's `arg`. It may change the value's
      * `address` and `is_failing`, and returns whether it did. It lowers *deadline_us to when it needs the next call. */
     bool (*refresh)(void *arg, instance_t *value, uint64_t now_us, uint64_t *deadline_us);

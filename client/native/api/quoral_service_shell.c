@@ -107,7 +107,10 @@ static instance_t value_of(const quoral_service_options_t *options,
 {
     instance_t value = {.address = xstrdup(options->address),
                         .curve_key = extras->curve_key ? xstrdup(extras->curve_key) : NULL,
+                        .host = extras->host ? xstrdup(extras->host) : NULL,
+                        .started_ms = extras->started_ms,
                         .is_open = extras->is_open,
+                        .has_stats = extras->has_stats,
                         .weight = options->weight == 0  ? 1
                                   : options->weight < 0 ? 0
                                                         : (uint32_t)options->weight,

@@ -63,3 +63,5 @@ quoral_result_t *client_result_of_cache(int64_t revision);
 void client_result_add(quoral_result_t *self, const keymap_item_t *item);
 /* What quoral.h shows of an item; borrows. */
 quoral_kv_t client_kv_of(const keymap_item_t *item);
+/* Names the worker of a failed request. */
+void client_result_set_instance(quoral_result_t *self, char **instance_p);

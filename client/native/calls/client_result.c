@@ -26,6 +26,7 @@ struct quoral_result {
     quoral_result_t **responses;
     size_t responses_n;
     size_t responses_capacity;
+    char *instance;  /* of a pool's failed request, or NULL */
     size_t frames_n; /* of a worker's reply; `own` then starts with the frames */
     _Alignas(quoral_bytes_t) uint8_t own[]; /* a text, or a body without an owner */
 };
@@ -80,6 +81,7 @@ void quoral_result_destroy(quoral_result_t **self_p)
     if (self->body.owner) {
         self->body.release(self->body.owner);
     }
+    free(self->instance);
     free(self->responses);
     free(self->records);
     free_kvs(self);
@@ -263,6 +265,17 @@ const quoral_bytes_t *quoral_result_frames(const quoral_result_t *self, size_t *
         *frames_n = n;
     }
     return n > 0 ? (const void *)self->own : NULL;
+}
+
+void client_result_set_instance(quoral_result_t *self, char **instance_p)
+{
+    self->instance = *instance_p;
+    *instance_p = NULL;
+}
+
+const char *quoral_result_instance(const quoral_result_t *self)
+{
+    return self && self->instance && self->code != QUORAL_OK ? self->instance : "";
 }
 
 /* ---- of caches ---- */

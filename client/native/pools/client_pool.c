@@ -5,6 +5,7 @@
 
 #include "base/time/deadline.h"
 #include "base/xalloc.h"
+#include "client/native/pools/client_pool_growth.h"
 #include "client/native/pools/client_pool_outliers.h"
 #include "client/native/pools/client_pool_queue.h"
 #include "client/native/workers/client_pool_header.h"
@@ -81,6 +82,12 @@ static void forget_all(client_pool_worker_t *worker)
 
 /* ---- results ---- */
 
+static void blame(client_pool_request_t *request, const client_pool_worker_t *worker)
+{
+    free(request->instance);
+    request->instance = xstrdup(worker->instance);
+}
+
 /* Ends a request that is in no queue and no attempt. */
 static void finish(client_pool_t *self, client_pool_request_t *request, quoral_result_t *result,
                    size_t bytes)
@@ -90,6 +97,7 @@ static void finish(client_pool_t *self, client_pool_request_t *request, quoral_r
     self->held_bytes = self->held_bytes - request->bytes + bytes;
     request->bytes = bytes;
     request->result = result;
+    client_result_set_instance(result, &request->instance);
     self->finished++;
     if (!request->is_blocking) {
         TAILQ_INSERT_TAIL(&self->results, request, link);
@@ -110,6 +118,7 @@ static void free_request(client_pool_t *self, client_pool_request_t *request)
 {
     self->held--;
     self->held_bytes -= request->bytes;
+    free(request->instance);
     free(request);
 }
 
@@ -140,7 +149,7 @@ quoral_result_t *client_pool_next(client_pool_t *self, void **tag_p)
 
 void client_pool_init(client_pool_t *self, const client_pool_cfg_t *cfg)
 {
-    *self = (client_pool_t){.steps = 1, .expiry_us = DEADLINE_NONE};
+    *self = (client_pool_t){.steps = 1, .growth.due_us = DEADLINE_NONE, .expiry_us = DEADLINE_NONE};
     TAILQ_INIT(&self->queue);
     TAILQ_INIT(&self->retries);
     TAILQ_INIT(&self->results);
@@ -242,6 +251,7 @@ client_pool_request_t *client_pool_submit(client_pool_t *self,
     }
     client_pool_enqueue(self, request, now_us);
     client_stats_add(self->workers.cfg.stats, QUORAL_STAT_REQUESTS, 1);
+    self->workers.timeout_ms = request->timeout_ms;
     self->held++;
     self->held_bytes += len;
     self->expiry_us = earlier(self->expiry_us, request->deadline_us);
@@ -349,6 +359,7 @@ void client_pool_reply(client_pool_t *self, client_pool_worker_t *worker, const 
         quoral_code_t code = is_error ? (quoral_code_t)header.code : QUORAL_UNKNOWN;
         client_pool_outliers_record(&self->workers, worker, client_pool_code_is_fault(code),
                                     now_us);
+        blame(request, worker);
         finish(self, request, client_result_failed(code, *body, true), body->len);
     } else if (request) {
         client_pool_outliers_record(&self->workers, worker, false, now_us);
@@ -371,6 +382,9 @@ void client_pool_lost(client_pool_t *self, client_pool_worker_t *worker, const c
     client_pool_attempt_t *attempt = NULL;
     TAILQ_FOREACH (attempt, &worker->attempts, link) {
         client_pool_request_t *request = detach(self, attempt);
+        if (request) {
+            blame(request, worker);
+        }
         if (request && request->is_idempotent && request->attempts_n < self->workers.cfg.attempts) {
             client_stats_add(self->workers.cfg.stats, QUORAL_STAT_RETRIES, 1);
             client_pool_enqueue(self, request, now_us);
@@ -413,6 +427,7 @@ static void time_out(client_pool_t *self, client_pool_attempt_t *attempt, uint64
 {
     client_pool_request_t *request = detach(self, attempt);
     client_pool_worker_t *worker = attempt->worker;
+    blame(request, worker);
     uint64_t us = client_pool_since_moved(request, request->deadline_us);
     record_reply_time(self, us);
     /* Unless a later request has overtaken this one, it probably waited at a worker that took more than it can do. */
@@ -567,11 +582,12 @@ void client_pool_step(client_pool_t *self, uint64_t now_us)
         deny_all(self, &self->retries, now_us);
         deny_all(self, &self->queue, now_us);
     }
+    client_pool_growth_step(self, now_us);
     self->steps++;
 }
 
 uint64_t client_pool_deadline(const client_pool_t *self)
 {
-    return earlier(earlier(self->expiry_us, self->workers.plan_us),
+    return earlier(earlier(earlier(self->expiry_us, self->workers.plan_us), self->growth.due_us),
                    self->can_send_urgent ? self->search_us : DEADLINE_NONE);
 }

@@ -24,6 +24,7 @@ struct client_pool_request {
     size_t bytes;        /* what it counts toward LIMIT_POOL_BYTES */
     uint64_t moved_us;   /* when it was last queued or sent */
     unsigned attempts_n; /* how often it was sent and not handed back */
+    char *instance;      /* the last one at which it failed, or NULL */
     bytes_t *body;       /* all frames, back to back */
     size_t frames_n;
     size_t sizes[];
@@ -31,8 +32,16 @@ struct client_pool_request {
 
 typedef TAILQ_HEAD(client_pool_list, client_pool_request) client_pool_list_t;
 
+/* Maintained by client_pool_growth. */
+typedef struct {
+    size_t waiting; /* requests, in the last sample */
+    size_t peak;    /* the most unfinished requests since the pool last tried to shrink */
+    uint64_t sample_us, shrink_us, due_us;
+} client_pool_growth_t;
+
 typedef struct {
     client_pool_workers_t workers;
+    client_pool_growth_t growth;
     client_pool_list_t queue;   /* requests that wait for a worker, by number */
     client_pool_list_t retries; /* the same for those whose worker was lost, which go first */
     client_pool_list_t results; /* finished requests that are not blocking */

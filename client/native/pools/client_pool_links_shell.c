@@ -1,9 +1,11 @@
 #include "client/native/pools/client_pool_links_shell.h"
 
 #include <assert.h>
+#include <dirent.h>
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 #include "base/time/time_units.h"
@@ -19,6 +21,7 @@ enum {
     READ_BURST = LIMIT_POOL_IN_FLIGHT + 1, /* messages of one link, before the others have a turn */
     NEVER_MS = 1000000000,
     LOG_PAUSE_US = 60 * 1000 * 1000,
+    LINK_DESCRIPTORS = 4,
     ZAP_DENIED = 400,
 };
 
@@ -72,7 +75,7 @@ void client_pool_links_mark(client_pool_links_t *self, const client_pool_events_
     for (int i = 0; i < events->n; i++) {
         uint64_t number = events->items[i].data.u64 / 2;
         bool is_socket = events->items[i].data.u64 % 2;
-        client_pool_link_t *link = self->slots[number % LIMIT_POOL_CONNECTIONS];
+        client_pool_link_t *link = self->slots[number % CLIENT_POOL_LINKS_MAX];
         if (link && link->number == number) {
             *(is_socket ? &link->is_unread : &link->has_events) = true;
             self->is_unread = true;
@@ -88,6 +91,23 @@ void client_pool_links_mark_deferred(client_pool_links_t *self)
             self->is_unread = true;
         }
     }
+}
+
+/* A quarter of the limit stays free for the application. */
+static size_t spare_links(void *arg)
+{
+    (void)arg;
+    struct rlimit limit;
+    DIR *directory = getrlimit(RLIMIT_NOFILE, &limit) == 0 ? opendir("/proc/self/fd") : NULL;
+    if (!directory) {
+        return 0;
+    }
+    size_t spare = limit.rlim_cur - limit.rlim_cur / 4;
+    while (spare > 0 && readdir(directory)) {
+        spare--;
+    }
+    closedir(directory);
+    return spare / LINK_DESCRIPTORS;
 }
 
 /* ---- connecting ---- */
@@ -274,12 +294,12 @@ static void *open_link(void *arg, client_pool_worker_t *worker)
     client_pool_link_t *link = xcalloc(1, sizeof *link);
     while (self->slots[link->slot]) {
         link->slot++;
-        assert(link->slot < LIMIT_POOL_CONNECTIONS);
+        assert(link->slot < CLIENT_POOL_LINKS_MAX);
     }
     self->slots[link->slot] = link;
     self->slots_n = link->slot < self->slots_n ? self->slots_n : link->slot + 1;
     link->worker = worker;
-    link->number = ++self->next_number * LIMIT_POOL_CONNECTIONS + link->slot;
+    link->number = ++self->next_number * CLIENT_POOL_LINKS_MAX + link->slot;
     link->problem = start(self, link);
     self->is_unread = true;
     return link;
@@ -295,6 +315,9 @@ static void close_link(void *arg, void *link_arg)
     end_lookup(self, link);
     free(link->addresses);
     self->slots[link->slot] = NULL;
+    while (self->slots_n > 0 && !self->slots[self->slots_n - 1]) {
+        self->slots_n--;
+    }
     free(link);
 }
 
@@ -526,6 +549,9 @@ void client_pool_links_deinit(client_pool_links_t *self)
 
 client_pool_io_t client_pool_links_io(client_pool_links_t *self)
 {
-    return (client_pool_io_t){
-        .open = open_link, .close = close_link, .send = send_request, .arg = self};
+    return (client_pool_io_t){.open = open_link,
+                              .close = close_link,
+                              .send = send_request,
+                              .spare_links = spare_links,
+                              .arg = self};
 }

@@ -22,7 +22,7 @@ typedef struct {
     uint64_t key_changes; /* client_rotation_t.changes when the client's key pair was copied */
     int heartbeat_timeout_ms;
     uint64_t check_us; /* when client_pool_links_check is due */
-    client_pool_link_t *slots[LIMIT_POOL_CONNECTIONS];
+    client_pool_link_t *slots[CLIENT_POOL_LINKS_MAX];
     size_t slots_n; /* all later slots are free */
     uint64_t next_number;
     /* Some link must be read before anybody waits on `epoll_fd`, because ZMQ_FD signals only changes. */
@@ -31,7 +31,8 @@ typedef struct {
 } client_pool_links_t;
 
 typedef struct {
-    struct epoll_event items[2 * LIMIT_POOL_CONNECTIONS + 1];
+    struct epoll_event
+        items[2 * LIMIT_POOL_CONNECTIONS + 1]; /* further ones come with the next wait */
     int n;
 } client_pool_events_t;
 

@@ -5,6 +5,7 @@
 
 #include "base/containers/table.h"
 #include "base/time/deadline.h"
+#include "base/time/time_units.h"
 #include "base/xalloc.h"
 #include "client/native/connection/client_dial.h"
 #include "client/native/sockets/client_address.h"
@@ -16,6 +17,10 @@ enum {
     /* Requests wait this long for a preferred worker's first connection before the next group is tried. */
     FIRST_CONNECT_US = 500000,
     PROBE_US = 1000000, /* a window of 0 lasts this long, in case the worker sends no invitation */
+    /* One new pool in this many ignores `failing`, because a worker needs a job to show that it has recovered. */
+    FAILING_ODDS = 8,
+    FIRST_CHOICE_US =
+        100000, /* the others wait this long for another worker, or a tenth of the timeout */
     REJECTION_BYTES = 200,
     AVOIDED = CLIENT_RANK_NONE, /* added to the rank of a worker that has failed recently */
     UNUSABLE = AVOIDED + CLIENT_RANK_NONE,
@@ -24,6 +29,7 @@ enum {
 void client_pool_workers_init(client_pool_workers_t *self, const client_pool_cfg_t *cfg)
 {
     *self = (client_pool_workers_t){.cfg = *cfg, .plan_us = DEADLINE_NONE};
+    self->first_choice_us = cfg->seed % FAILING_ODDS ? DEADLINE_NONE : 0;
 }
 
 static void close_link(client_pool_workers_t *self, client_pool_worker_t *worker)
@@ -47,6 +53,7 @@ static void close_link(client_pool_workers_t *self, client_pool_worker_t *worker
 static void free_worker(client_pool_worker_t *worker)
 {
     free(worker->address);
+    free(worker->instance);
     free(worker->curve_key);
     free(worker);
 }
@@ -118,6 +125,11 @@ static void apply_newest(client_pool_workers_t *self, client_pool_worker_t *work
         return;
     }
     worker->weight = instance->value.weight;
+    worker->is_failing = instance->value.is_failing;
+    if (!worker->instance || strcmp(worker->instance, instance->name) != 0) {
+        free(worker->instance);
+        worker->instance = xstrdup(instance->name);
+    }
     if (instance->create_revision > worker->create_revision) {
         /* This is a new registration, so earlier failures say nothing about it. */
         client_pool_workers_stop_avoiding(self, worker);
@@ -280,15 +292,19 @@ static bool is_healthy(const client_pool_worker_t *worker, uint64_t now_us)
            !(worker->is_connecting && now_us >= worker->opened_us + FIRST_CONNECT_US);
 }
 
-/* Wants the best group up to LIMIT_POOL_WORKERS healthy workers, and the next group only if this one has none. The
+/* Wants the best group up to the limit on healthy workers, and the next group only if this one has none. The
  * failing workers on the way are wanted too, so that the pool returns to them when they recover. */
 static void mark_wanted(client_pool_workers_t *self, uint64_t now_us)
 {
     client_rank_t last_rank = CLIENT_RANK_SUSPECT_REMOTE;
     self->healthy_n = 0;
+    self->unused_n = 0;
     for (size_t i = 0; i < self->all_n; i++) {
         client_pool_worker_t *worker = self->all[i];
-        worker->is_wanted = worker->rank <= last_rank && self->healthy_n < LIMIT_POOL_WORKERS;
+        worker->is_wanted =
+            worker->rank <= last_rank && self->healthy_n < LIMIT_POOL_WORKERS + self->extra_n;
+        self->unused_n +=
+            !worker->is_wanted && worker->rank <= last_rank && is_healthy(worker, now_us);
         if (worker->is_wanted && is_healthy(worker, now_us)) {
             self->healthy_n++;
             last_rank = worker->rank;
@@ -336,7 +352,7 @@ static void drop_unwanted(client_pool_workers_t *self, void (*forget)(client_poo
 /* Opens links to the wanted workers that are healthy, or to the others. */
 static void open_links(client_pool_workers_t *self, bool healthy, size_t limit, uint64_t now_us)
 {
-    for (size_t i = 0; i < self->all_n && self->linked_n < limit; i++) {
+    for (size_t i = 0; i < self->all_n && self->linked_n < limit + self->extra_n; i++) {
         client_pool_worker_t *worker = self->all[i];
         if (worker->is_wanted && !worker->link && now_us >= worker->reconnect_us &&
             is_healthy(worker, now_us) == healthy) {
@@ -363,7 +379,7 @@ static uint64_t connect_deadline_us(const client_pool_workers_t *self,
 
 static uint64_t next_plan_us(const client_pool_workers_t *self, uint64_t now_us)
 {
-    uint64_t next_us = DEADLINE_NONE;
+    uint64_t next_us = earlier_if_future(DEADLINE_NONE, self->first_choice_us, now_us);
     for (size_t i = 0; i < self->all_n; i++) {
         const client_pool_worker_t *worker = self->all[i];
         if (worker->is_connecting) {
@@ -438,6 +454,25 @@ static bool is_less_loaded(const client_pool_worker_t *a, const client_pool_work
     return a_load == b_load ? a->credit > b->credit : a_load < b_load;
 }
 
+/* A new pool has seen no failures of its own, so its first choice believes the registrations. The other workers of the
+ * group may need a moment longer to connect. */
+static bool passes_over(client_pool_workers_t *self, const client_pool_worker_t *worker,
+                        uint64_t now_us)
+{
+    for (size_t i = 0; worker->is_failing && now_us < self->first_choice_us && i < self->linked_n;
+         i++) {
+        const client_pool_worker_t *other = self->linked[i];
+        if (other->rank == worker->rank && !other->is_failing && other->disconnects == 0) {
+            uint64_t wait_us =
+                earlier(FIRST_CHOICE_US, (uint64_t)self->timeout_ms * US_PER_MS / 10);
+            self->first_choice_us = earlier(self->first_choice_us, now_us + wait_us);
+            self->plan_us = earlier(self->plan_us, self->first_choice_us);
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Load alone would ignore the weights of idle workers, so turns are assigned by smooth weighted round robin: each
  * candidate earns its weight, and the one with the most credit pays the total. */
 client_pool_worker_t *client_pool_workers_choose(client_pool_workers_t *self, bool is_last_attempt,
@@ -448,7 +483,8 @@ client_pool_worker_t *client_pool_workers_choose(client_pool_workers_t *self, bo
         unsigned other = group_of(self->linked[i], now_us);
         group = other < group ? other : group;
     }
-    if (group >= AVOIDED && self->healthy_n > 0 && self->linked_n < LIMIT_POOL_CONNECTIONS) {
+    if (group >= AVOIDED && self->healthy_n > 0 &&
+        self->linked_n < LIMIT_POOL_CONNECTIONS + self->extra_n) {
         return NULL; /* a healthy worker is about to be connected */
     }
     client_pool_worker_t *turn = NULL;
@@ -456,7 +492,8 @@ client_pool_worker_t *client_pool_workers_choose(client_pool_workers_t *self, bo
     int64_t total = 0;
     for (size_t i = 0; i < self->linked_n; i++) {
         client_pool_worker_t *worker = self->linked[i];
-        if (group_of(worker, now_us) == group && can_take(self, worker, is_last_attempt)) {
+        if (group_of(worker, now_us) == group && can_take(self, worker, is_last_attempt) &&
+            !passes_over(self, worker, now_us)) {
             worker->credit += worker->weight;
             total += worker->weight;
             turn = !turn || worker->credit > turn->credit ? worker : turn;
@@ -466,6 +503,7 @@ client_pool_worker_t *client_pool_workers_choose(client_pool_workers_t *self, bo
     if (!turn) {
         return NULL;
     }
+    self->first_choice_us = 0;
     turn->credit -= total;
     return turn->outstanding == 0 ? turn : least;
 }

@@ -9,6 +9,11 @@
 #include "messages/limits.h"
 
 enum { CLIENT_POOL_PAUSE_MAX_US = 30000000 }; /* the longest time for which a worker is avoided */
+enum {
+    /* Workers that a busy pool may add. Each request costs time for every connection. */
+    CLIENT_POOL_EXTRA_MAX = 1024 - LIMIT_POOL_WORKERS,
+    CLIENT_POOL_LINKS_MAX = LIMIT_POOL_CONNECTIONS + CLIENT_POOL_EXTRA_MAX,
+};
 
 typedef struct client_pool_request client_pool_request_t;
 typedef struct client_pool_attempt client_pool_attempt_t;
@@ -21,6 +26,8 @@ typedef struct {
     uint64_t order;  /* a hash of the address; the pool uses the workers with the lowest values */
 
     /* From the instance that changed last at this address. */
+    char *instance;
+    bool is_failing;
     client_rank_t rank;
     uint32_t weight;
     int64_t create_revision;
@@ -73,6 +80,8 @@ typedef struct {
     void (*close)(void *arg, void *link);
     /* Returns false if nothing was sent because the connection has ended. client_pool_lost follows. */
     bool (*send)(void *arg, void *link, slice_t header, const client_pool_request_t *request);
+    /* Returns how many more links the process has descriptors for. */
+    size_t (*spare_links)(void *arg);
     void *arg;
 } client_pool_io_t;
 
@@ -92,14 +101,20 @@ typedef struct {
     client_pool_worker_t **all; /* sorted by rank and order */
     size_t all_n;
     size_t all_capacity;
-    client_pool_worker_t *linked[LIMIT_POOL_CONNECTIONS]; /* those that have a link */
+    client_pool_worker_t *linked[CLIENT_POOL_LINKS_MAX]; /* those that have a link */
     size_t linked_n;
     size_t healthy_n; /* wanted workers without a recent failure, connected or about to be */
+    size_t unused_n;  /* healthy workers of the same group that are not wanted */
+    size_t extra_n;   /* added to the limits on workers and connections by client_pool_growth */
     uint64_t plan_us; /* when to call client_pool_workers_plan; 0 after a change */
 
     uint64_t next_number; /* of the next request; maintained by client_pool */
     uint64_t success_us;  /* when a worker that is not avoided last succeeded */
     bool may_fall_back;   /* only draining workers are reachable, so each step needs a plan */
+
+    /* Until this time, the first choice passes over failing workers. DEADLINE_NONE before it begins, and 0 after it. */
+    uint64_t first_choice_us;
+    uint32_t timeout_ms; /* of the newest request; maintained by client_pool */
 
     bool was_denied;     /* by any worker so far; other pools skip the search for denials */
     bool has_new_denial; /* cleared by the owner, which then looks for a new credential */

@@ -8,6 +8,8 @@
 
 /* One for the context, two for each of its two threads, and one for a socket. */
 enum { DESCRIPTORS = 6 };
+/* The largest pool has three for each connection, which exceeds libzmq's default of 1,023. */
+enum { SOCKETS_MAX = 4096 };
 
 static bool has_descriptors(void)
 {
@@ -27,6 +29,9 @@ static bool has_descriptors(void)
 void *client_context_new(void)
 {
     void *context = has_descriptors() ? zmq_ctx_new() : NULL;
+    if (context) {
+        zmq_ctx_set(context, ZMQ_MAX_SOCKETS, SOCKETS_MAX);
+    }
     void *socket = context ? zmq_socket(context, ZMQ_PAIR) : NULL;
     if (socket) {
         zmq_close(socket);

@@ -12,7 +12,7 @@ bool client_failing_note(client_failing_t *self, quoral_code_t code)
 
 bool client_failing_step(client_failing_t *self, uint64_t now_us, uint64_t *deadline_us)
 {
-    bool is_outdated = self->is_reported != (self->streak == CLIENT_FAILING_STREAK);
+    bool is_outdated = self->is_reported != (self->streak + self->overdue >= CLIENT_FAILING_STREAK);
     if (is_outdated && now_us >= self->change_us) {
         self->is_reported = !self->is_reported;
         self->change_us = now_us + CLIENT_FAILING_GAP_US;

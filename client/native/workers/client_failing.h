@@ -16,6 +16,7 @@ enum {
 /* Starts zeroed. */
 typedef struct {
     atomic_int streak; /* unexpected failures in a row, up to CLIENT_FAILING_STREAK */
+    int overdue; /* running jobs that count as failures; set by the caller of client_failing_step */
     bool is_reported;
     uint64_t change_us; /* when `is_reported` may change again */
 } client_failing_t;

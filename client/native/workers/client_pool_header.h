@@ -22,6 +22,9 @@ enum {
 };
 enum { CLIENT_POOL_HEADER_BYTES_MAX = 17 + UINT8_MAX };
 #define CLIENT_POOL_NO_DEADLINE UINT32_MAX
+/* A request for this service asks for the worker's statistics. No service can have the name, so older workers reject
+ * the request instead of running it. */
+#define CLIENT_POOL_STATS_SERVICE "/stats"
 
 typedef struct {
     client_pool_status_t status;

@@ -275,6 +275,25 @@ static void admit(client_serve_t *self, client_serve_job_t *job, const client_po
     }
 }
 
+/* The question needs no handler and no place, so a full or draining worker answers it too. */
+static void report(client_serve_t *self, client_serve_job_t *job, uint32_t id)
+{
+    job->id = id;
+    job->caller = find_or_add(self, job->frames[0]);
+    if (is_denied(self, job)) {
+        deny(self, job);
+        return;
+    }
+    buf_t body = {0};
+    self->cfg.write_report(self->cfg.arg, &body);
+    send_envelope(self, job->caller,
+                  (client_pool_header_t){.status = CLIENT_POOL_OK, .window = 1, .id = id});
+    self->cfg.send(self->cfg.arg, buf_slice(&body), false);
+    buf_deinit(&body);
+    free_if_unused(self, job->caller);
+    self->cfg.free_job(job);
+}
+
 /* ---- events ---- */
 
 void client_serve_receive(client_serve_t *self, client_serve_job_t **job_p, uint64_t arrived_us,
@@ -290,13 +309,18 @@ void client_serve_receive(client_serve_t *self, client_serve_job_t **job_p, uint
         self->cfg.free_job(job);
         return;
     }
-    client_stats_add(self->cfg.stats, QUORAL_STAT_REQUESTS, 1);
     job->body_at = end + 1;
     job->moved_us = arrived_us;
     job->deadline_us = DEADLINE_NONE;
     client_pool_header_t header;
     /* More routing frames mean a proxy. The pool would take this worker's name, window and drain for the proxy's. */
-    if (end == 2 && client_pool_header_read_request(job->frames[1], &header)) {
+    bool has_header = end == 2 && client_pool_header_read_request(job->frames[1], &header);
+    if (has_header && slice_equal(header.service, slice_str(CLIENT_POOL_STATS_SERVICE))) {
+        report(self, job, header.id);
+        return;
+    }
+    client_stats_add(self->cfg.stats, QUORAL_STAT_REQUESTS, 1);
+    if (has_header) {
         job->caller = find_or_add(self, job->frames[0]);
         admit(self, job, &header, now_us);
     } else if (is_denied(self, job)) {

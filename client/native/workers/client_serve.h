@@ -43,6 +43,7 @@ typedef struct {
     /* Whether the job's sender may call now. It is asked on arrival and just before the start. NULL accepts all. */
     bool (*may_call)(void *arg, const client_serve_job_t *job);
     void *arg;
+    void (*write_report)(void *arg, buf_t *out); /* appends the worker's statistics */
 } client_serve_cfg_t;
 
 typedef struct {

@@ -50,6 +50,7 @@ typedef struct {
     client_guard_t *guard;  /* NULL unless the worker is secured */
     client_caller_t caller; /* the one that may_call found last */
     client_serve_t core;
+    client_monitor_t *monitor;
     client_serve_socket_t socket;
     client_outflow_t outflow;
     bool is_muted; /* the current reply is discarded */
@@ -109,6 +110,12 @@ static bool is_alias(void *arg, slice_t service)
 {
     const serving_t *self = arg;
     return !self->guard && client_service_has_name(quoral_worker_service(self->worker), service);
+}
+
+static void write_report(void *arg, buf_t *out)
+{
+    const serving_t *self = arg;
+    client_monitor_write_report(self->monitor, out);
 }
 
 static void stop(serving_t *self)
@@ -263,6 +270,8 @@ static void run_job(serving_t *self, client_serve_job_t *job)
 {
     quoral_answer_t answer;
     client_caller_t caller = self->caller;
+    client_meter_job_t timing = {.started_us = job->moved_us, .deadline_us = job->deadline_us};
+    client_monitor_start(self->monitor, &timing);
     pthread_mutex_unlock(&self->lock);
     if (job->delay_us > 0) {
         usleep(job->delay_us);
@@ -270,9 +279,12 @@ static void run_job(serving_t *self, client_serve_job_t *job)
     client_answer_compute(&answer, job, self->guard ? caller.user : NULL, self->handler,
                           self->host ? self->host->arg : self->service.arg);
     pthread_mutex_lock(&self->lock);
-    client_worker_note_result(self->worker, answer.code);
+    uint64_t now_us = client_now_us();
+    client_monitor_finish(self->monitor, &timing, answer.code != QUORAL_OK, now_us);
+    client_worker_note_result(
+        self->worker, client_meter_is_overdue(&timing, now_us) ? QUORAL_UNKNOWN : answer.code);
     self->is_muted = answer.code != QUORAL_OK && is_lost(self);
-    bool has_reply = client_serve_finish(&self->core, &job, answer.code, client_now_us());
+    bool has_reply = client_serve_finish(&self->core, &job, answer.code, now_us);
     if (self->is_muted) {
         self->is_muted = false;
     } else if (has_reply) {
@@ -397,7 +409,10 @@ static bool start(serving_t *self, quoral_worker_options_t options)
                               .free_job = client_serve_socket_free_job,
                               .is_alias = is_alias,
                               .may_call = options.secure ? may_call : NULL,
+                              .write_report = write_report,
                               .arg = self});
+    self->monitor =
+        client_monitor_new(self->service.name, self->core.cfg.concurrency, options.stats);
     self->state_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     self->leader_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     self->timer_fd = client_timer_new();
@@ -413,7 +428,7 @@ static bool start(serving_t *self, quoral_worker_options_t options)
     if (protect(self, &options) && start_threads(self)) {
         self->worker = client_worker_new(self->client, self->socket.router, &service, &options,
                                          self->guard ? client_guard_public_key(self->guard) : NULL,
-                                         !self->guard && self->client->has_keys);
+                                         !self->guard && self->client->has_keys, self->monitor);
     }
     self->empty_us = client_now_us();
     return self->worker != NULL;
@@ -452,6 +467,7 @@ static void destroy(serving_t *self)
     }
     /* This follows the last replies, because it passes the signal to the application's handler, which may exit. */
     quoral_worker_destroy(&self->worker);
+    client_monitor_destroy(&self->monitor);
     const int fds[] = {self->state_fd, self->leader_fd, self->timer_fd};
     for (size_t i = 0; i < sizeof fds / sizeof *fds; i++) {
         if (fds[i] >= 0) {

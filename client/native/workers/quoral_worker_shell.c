@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/eventfd.h>
+#include <time.h>
 #include <unistd.h>
 #include <zmq.h>
 
@@ -37,6 +38,8 @@ struct quoral_worker {
     client_service_extras_t extras;     /* its key is borrowed until the instance is created */
     client_binding_t binding;
     client_failing_t failing;
+    client_monitor_t *monitor; /* NULL unless the worker belongs to quoral_serve */
+    char host[INSTANCE_HOST_BYTES_MAX + 1];
     uint32_t drain_ms;
     int gone_fd;
     atomic_ullong gone_us; /* when the instance deregistered, or 0 */
@@ -75,6 +78,14 @@ static void on_state(void *arg, quoral_service_t *service, quoral_service_state_
 static bool refresh(void *arg, instance_t *value, uint64_t now_us, uint64_t *deadline_us)
 {
     quoral_worker_t *self = arg;
+    char *line = self->monitor
+                     ? client_monitor_check(self->monitor, &self->failing, now_us, deadline_us)
+                     : NULL;
+    if (line && self->client->on_log) {
+        client_list_add(&self->client->log_lines, line);
+    } else {
+        free(line);
+    }
     bool was_failing = value->is_failing;
     value->is_failing = client_failing_step(&self->failing, now_us, deadline_us);
     char *address = client_binding_check(&self->binding, self->client, now_us, deadline_us);
@@ -286,7 +297,7 @@ static bool start(quoral_worker_t *self, const quoral_service_options_t *service
 quoral_worker_t *client_worker_new(quoral_client_t *client, void *socket,
                                    const quoral_service_options_t *service,
                                    const quoral_worker_options_t *given, const char *curve_key,
-                                   bool is_open)
+                                   bool is_open, client_monitor_t *monitor)
 {
     if (!client_check(client)) {
         return NULL;
@@ -313,8 +324,16 @@ quoral_worker_t *client_worker_new(quoral_client_t *client, void *socket,
         .is_ready = service->is_ready, .on_state = service->on_state, .arg = service->arg};
     self->drain_ms = service->drain_ms ? service->drain_ms : DRAIN_MS;
     self->socket = socket;
-    self->extras =
-        (client_service_extras_t){.curve_key = curve_key, .is_open = is_open, .refresh = refresh};
+    self->monitor = monitor;
+    struct timespec now;
+    clock_gettime(CLOCK_REALTIME, &now);
+    self->extras = (client_service_extras_t){
+        .curve_key = curve_key,
+        .host = gethostname(self->host, sizeof self->host - 1) == 0 ? self->host : NULL,
+        .started_ms = (uint64_t)now.tv_sec * MS_PER_S + (uint64_t)now.tv_nsec / NS_PER_MS,
+        .is_open = is_open,
+        .has_stats = monitor != NULL,
+        .refresh = refresh};
     if (receives) {
         self->quiet_ms = type == ZMQ_PULL ? PULL_QUIET_MS : CLIENT_WORKER_QUIET_MS;
     }
@@ -329,7 +348,7 @@ quoral_worker_t *quoral_worker_new(quoral_client_t *client, void *socket,
                                    const quoral_service_options_t *service,
                                    const quoral_worker_options_t *options)
 {
-    quoral_worker_t *self = client_worker_new(client, socket, service, options, NULL, false);
+    quoral_worker_t *self = client_worker_new(client, socket, service, options, NULL, false, NULL);
     client_refusal_keep(CLIENT_MISSING_WORKER);
     return self;
 }

@@ -1,18 +1,19 @@
 /* quoral_worker_shell: what quoral_serve needs of a worker beyond quoral/worker.h. Not pure. */
 #pragma once
 
-#include "client/quoral.h"
+#include "client/native/workers/client_monitor_shell.h"
 
 /* Callers stop sending before the instance deregisters, so only requests in transit can still arrive. */
 enum { CLIENT_WORKER_QUIET_MS = 200 };
 /* The time to flush the last messages to a slow client. */
 enum { CLIENT_WORKER_LINGER_MS = 5000 };
 
-/* Like quoral_worker_new, and registers `curve_key` unless it is NULL, and `is_open`. */
+/* Like quoral_worker_new, and registers `curve_key` unless it is NULL, and `is_open`. Unless `monitor` is NULL, it
+ * must outlive the worker, which then advertises its statistics. */
 quoral_worker_t *client_worker_new(quoral_client_t *client, void *socket,
                                    const quoral_service_options_t *service,
                                    const quoral_worker_options_t *given, const char *curve_key,
-                                   bool is_open);
+                                   bool is_open, client_monitor_t *monitor);
 /* Records the result of a job, on one thread at a time. */
 void client_worker_note_result(quoral_worker_t *self, quoral_code_t code);
 /* Call this if there is input after the deregistration. Returns true, and logs that, if another drain window has

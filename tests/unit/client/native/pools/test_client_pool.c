@@ -105,6 +105,12 @@ static bool on_send(void *arg, void *link, slice_t header, const client_pool_req
     return true;
 }
 
+static size_t no_spare_links(void *arg)
+{
+    (void)arg;
+    return 0;
+}
+
 static rig_t *new_rig(uint64_t seed)
 {
     rig_t *rig = xcalloc(1, sizeof *rig);
@@ -112,7 +118,7 @@ static rig_t *new_rig(uint64_t seed)
     rig->revision = 1;
     rig->stats = quoral_stats_new();
     assert_null(client_filter_init(&rig->filter, &(quoral_filter_t){.zone = "a"}));
-    client_pool_init(&rig->pool, &(client_pool_cfg_t){.io = {on_open, on_close, on_send, rig},
+    client_pool_init(&rig->pool, &(client_pool_cfg_t){.io = {on_open, on_close, on_send, no_spare_links, rig},
                                                       .service = "resize",
                                                       .filter = &rig->filter,
                                                       .in_flight = IN_FLIGHT,
@@ -156,6 +162,7 @@ static void collect(rig_t *rig)
         } else {
             assert_int_equal(record->may_have_happened, record->sent > 0);
         }
+        assert_int_equal(quoral_result_instance(result)[0], record->may_have_happened ? 'w' : 0);
         if (record->code == QUORAL_DEADLINE_EXCEEDED) {
             assert_in_range(rig->now_us, record->deadline_us, record->deadline_us + MS);
         }
@@ -223,6 +230,7 @@ static peer_t *add(rig_t *rig, size_t i, uint32_t weight, const char *zone)
     rig->revision++;
     peer->zone = (instance_metadata_t){key, (char *)(uintptr_t)zone};
     peer->instance = (service_instance_t){
+        .name = peer->address,
         .value = {.address = peer->address, .weight = weight, .metadata = &peer->zone, .metadata_n = 1},
         .state = INSTANCE_SET_READY,
         .revision = rig->revision,

@@ -1,0 +1,81 @@
+#include "client/native/workers/client_meter.h"
+
+#include "base/time/deadline.h"
+#include "base/time/time_units.h"
+
+enum { MINUTE_US = 60000000 };
+
+static uint64_t longer(uint64_t a_us, uint64_t b_us)
+{
+    return a_us > b_us ? a_us : b_us;
+}
+
+void client_meter_init(client_meter_t *self, uint64_t concurrency, uint64_t now_us)
+{
+    *self = (client_meter_t){.created_us = now_us, .period_us = now_us};
+    self->values[QUORAL_STAT_CONCURRENCY] = concurrency;
+    TAILQ_INIT(&self->running);
+}
+
+static void advance(client_meter_t *self, uint64_t now_us)
+{
+    if (now_us >= self->period_us + CLIENT_METER_PERIOD_US) {
+        uint64_t periods = (now_us - self->period_us) / CLIENT_METER_PERIOD_US;
+        self->previous = periods == 1 ? self->current : (client_meter_period_t){0};
+        self->current = (client_meter_period_t){0};
+        self->period_us += periods * CLIENT_METER_PERIOD_US;
+    }
+}
+
+void client_meter_start(client_meter_t *self, client_meter_job_t *job)
+{
+    TAILQ_INSERT_TAIL(&self->running, job, link);
+    self->values[QUORAL_STAT_BUSY]++;
+}
+
+void client_meter_finish(client_meter_t *self, client_meter_job_t *job, bool has_failed,
+                         uint64_t now_us)
+{
+    uint64_t us = now_us - job->started_us;
+    TAILQ_REMOVE(&self->running, job, link);
+    self->values[QUORAL_STAT_BUSY]--;
+    self->values[QUORAL_STAT_JOBS]++;
+    self->values[QUORAL_STAT_ERRORS] += has_failed;
+    self->values[QUORAL_STAT_LATE] += now_us > job->deadline_us;
+    self->values[QUORAL_STAT_HANDLER_US] += us;
+    advance(self, now_us);
+    self->current.jobs++;
+    self->current.total_us += us;
+    self->current.max_us = longer(self->current.max_us, us);
+}
+
+void client_meter_update(client_meter_t *self, uint64_t now_us)
+{
+    advance(self, now_us);
+    uint64_t jobs = self->current.jobs + self->previous.jobs;
+    uint64_t span_us =
+        earlier(now_us - self->created_us, now_us - self->period_us + CLIENT_METER_PERIOD_US);
+    const client_meter_job_t *oldest = TAILQ_FIRST(&self->running);
+    self->values[QUORAL_STAT_JOBS_PER_MINUTE] = jobs * MINUTE_US / longer(span_us, US_PER_S);
+    self->values[QUORAL_STAT_MEAN_US] =
+        jobs ? (self->current.total_us + self->previous.total_us) / jobs : 0;
+    self->values[QUORAL_STAT_MAX_US] = longer(self->current.max_us, self->previous.max_us);
+    self->values[QUORAL_STAT_OLDEST_US] = oldest ? now_us - oldest->started_us : 0;
+}
+
+bool client_meter_is_overdue(const client_meter_job_t *job, uint64_t now_us)
+{
+    return now_us > job->deadline_us &&
+           now_us - job->deadline_us >=
+               longer(job->deadline_us - job->started_us, CLIENT_METER_GRACE_US);
+}
+
+int client_meter_count_overdue(const client_meter_t *self, uint64_t now_us)
+{
+    int count = 0;
+    const client_meter_job_t *job = NULL;
+    TAILQ_FOREACH (job, &self->running, link) {
+        count += client_meter_is_overdue(job, now_us);
+    }
+    return count;
+}
