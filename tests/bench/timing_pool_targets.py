@@ -112,16 +112,18 @@ def compile_load(source, programs):
 
 
 def measure_pool_baseline(build):
-    """the C pool with four echo workers, beside the pool and workers of another version"""
+    """the pools with four echo workers, beside the pools and workers of another version"""
     if "BASELINE" not in os.environ:
-        print("  skipped: set BASELINE to a checkout of that version with a release build")
+        print("  skipped: set BASELINE to a checkout of that version with a release build, or BASELINE_BUILD too")
         return {}
     baseline, rows = os.path.abspath(os.environ["BASELINE"]), {}
-    new = compile_load(support.ROOT, build.programs)
-    old = compile_load(baseline, os.path.join(baseline, "build", "release"))
-    for case, mode in (("REP workers", "worker"), ("quoral_serve", "serve")):
-        with service(build, [new], 4, mode) as ours, service(build, [old], 4, mode) as theirs:
+    new_c = [compile_load(support.ROOT, build.programs)]
+    old_c = [compile_load(baseline, os.environ.get("BASELINE_BUILD", os.path.join(baseline, "build", "release")))]
+    old_python = ["env", "PYTHONPATH=" + os.path.join(baseline, "client", "python", "src"), *PYTHON[2:]]
+    for case, mode, new, old in (("REP workers", "worker", new_c, old_c), ("quoral_serve", "serve", new_c, old_c),
+                                 ("Python", "serve", PYTHON, old_python)):
+        with service(build, new, 4, mode) as ours, service(build, old, 4, mode) as theirs:
             for in_flight in (1, 64):
                 rows.update(compare(case, 1, in_flight,
-                                    {"this version": [new, "pool", ours], "baseline": [old, "pool", theirs]}))
+                                    {"this version": [*new, "pool", ours], "baseline": [*old, "pool", theirs]}))
     return rows

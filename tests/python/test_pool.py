@@ -96,7 +96,7 @@ class World:
     def execute(self, kind, worker, frames):
         address = worker.address
         if kind == OPEN:
-            assert address not in self.links and len(self.links) < 128
+            assert address not in self.links and len(self.links) < 128 + self.core.workers.extra
             self.links[address] = worker
             self.dials.append((self.now, address))
         elif kind == CLOSE:

@@ -9,6 +9,7 @@ import math
 import os
 import re
 import socket
+import time
 from typing import Any, Callable, Dict, Mapping, Optional, Tuple, TypeVar, Union
 
 import zmq
@@ -136,7 +137,9 @@ class Binding:
 
     def extend(self, options: Mapping[str, Any]) -> Dict[str, Any]:
         """Returns options for `Client.service` with which the registration follows the address."""
-        return {**options, "_extras": options.get("_extras", Extras())._replace(address=self._check)}
+        return {**options, "_extras": options.get("_extras", Extras())._replace(
+            address=self._check, host=socket.gethostname().encode(errors="replace").decode(),
+            started_ms=int(time.time() * 1000))}
 
     def register(self, target: zmq.Socket[Any], start: Callable[[str], T]) -> T:
         """Binds the socket, and calls `start` with the address to register. Unbinds the socket if that fails.

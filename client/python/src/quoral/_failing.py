@@ -17,6 +17,7 @@ class Failing:
     def __init__(self) -> None:
         self.wake: Callable[[], None] = lambda: None  # asks for a call of `step`
         self.streak = 0  # unexpected failures in a row, up to STREAK
+        self.overdue = 0  # running jobs that count as failures; set by the caller of `step`
         self._is_reported, self._change_at = False, 0.0
 
     def note(self, code: int) -> None:
@@ -28,7 +29,7 @@ class Failing:
 
     def step(self, now: float) -> Tuple[bool, float]:
         """Returns what to register, and the time of a postponed change."""
-        if self._is_reported != (self.streak == STREAK):
+        if self._is_reported != (self.streak + self.overdue >= STREAK):
             if now < self._change_at:
                 return self._is_reported, self._change_at
             self._is_reported, self._change_at = not self._is_reported, now + GAP

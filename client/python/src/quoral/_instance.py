@@ -23,6 +23,7 @@ class Value(NamedTuple):
     suspect_ms: int = SUSPECT_MS  # how long it is still offered after a mass expiry
     has_suspect_ms: bool = False  # set explicitly, which selects the rule for suspects even if it equals the default
     curve_key: str = ""  # of a secured worker; it may be invalid
+    is_failing: bool = False
 
 
 class Extras(NamedTuple):
@@ -35,6 +36,13 @@ class Extras(NamedTuple):
     is_open: bool = False  # it accepts any caller, although its cluster is secured
     address: Optional[Callable[[float], Tuple[str, float]]] = None
     is_failing: Optional[Callable[[float], Tuple[bool, float]]] = None
+    has_stats: bool = False
+    host: str = ""
+    started_ms: int = 0
+
+    def fields(self) -> Dict[str, Any]:
+        """Returns the constant fields, for `write`."""
+        return {"open": self.is_open, "answers_stats": self.has_stats, "host": self.host, "started_ms": self.started_ms}
 
 
 def _host_and_port(address: str) -> Optional[str]:
@@ -44,10 +52,10 @@ def _host_and_port(address: str) -> Optional[str]:
     return text if match and len(text) <= 261 and 1 <= int(match.group(1)) <= 65535 else None
 
 
-def write(value: Value, follows: Tuple[List[str], List[str]] = ([], []), **flags: bool) -> bytes:
+def write(value: Value, follows: Tuple[List[str], List[str]] = ([], []), **fields: object) -> bytes:
     """Encodes a value as JSON. `follows` holds the followed prefixes and the followed single keys.
 
-    `flags` are the fields that only operators' tools read.
+    `fields` are those that a worker adds. Empty ones are left out.
     """
     members: Dict[str, Any] = {"address": value.address, "metadata": value.metadata, "weight": value.weight,
                                "state": value.state}
@@ -55,7 +63,7 @@ def write(value: Value, follows: Tuple[List[str], List[str]] = ([], []), **flags
         members["suspect_ms"] = value.suspect_ms
     if value.curve_key:
         members["curve_key"] = value.curve_key
-    members.update((name, True) for name, is_set in flags.items() if is_set)
+    members.update((name, field) for name, field in fields.items() if field)
     dialed = _host_and_port(value.address)
     if dialed:
         members["Addr"] = dialed
@@ -147,7 +155,7 @@ def parse(data: bytes) -> Union[Value, str]:
         metadata, dict) else []
     return Value(address, dict(texts[:METADATA_MAX]), weight, state.lower(),
                  SUSPECT_MS if suspect_ms is None else suspect_ms, suspect_ms is not None,
-                 _curve_key(members["curve_key"]) if "curve_key" in members else "")
+                 _curve_key(members["curve_key"]) if "curve_key" in members else "", members.get("failing") is True)
 
 
 def is_name(name: str) -> bool:

@@ -15,6 +15,7 @@ from typing import Callable, List, Optional, Tuple
 from ._dial import grown_timeout, handshake_time
 from ._filter import Filter
 from ._fleet import Event
+from ._pool_growth import Growth
 from ._pool_outliers import record_reply, record_request
 from ._pool_wire import (BUSY, FAILED, FALLBACK, FAULTS, INVITED, LAST, PLAIN, READY, REJECTED, RETRY, parse_reply,
                          request_header)
@@ -44,6 +45,7 @@ class Request:
         self.moved_at = now  # when it was last queued or sent
         self.worker: Optional[Worker] = None  # None while it is queued
         self.id = 0
+        self.instance = ""  # the last one that may have run it
         self.position = 0  # its worker's load just after it was sent
         self.is_done = self.may_borrow = False
         self.reply: List[bytes] = []
@@ -73,6 +75,7 @@ class PoolCore:
         self.commands: List[Command] = []
         self.finished: List[Request] = []
         self.workers = Workers(selection, chance, self._link)
+        self.growth = Growth(self.workers)
         self.queue: List[Request] = []  # sorted
         self.retries: List[Request] = []  # sorted; those whose worker was lost, which go first
         self.invited: List[Worker] = []  # those that have sent READY since the last step
@@ -161,6 +164,7 @@ class PoolCore:
                 worker.avoid(now)
         else:
             self._replied(worker, request, now)
+            request.instance = worker.instance
             if status == FAILED:
                 request.error = Error(Code.of(code) or Code.UNKNOWN, frames[2].decode(errors="replace"), True)
             else:
@@ -190,6 +194,7 @@ class PoolCore:
         for request in list(worker.requests.values()):
             if request.is_idempotent and request.attempts < self.attempts:
                 self.stats.retries += 1
+                request.instance = worker.instance
                 del worker.requests[request.id]
                 self._requeue(request, now)
             else:
@@ -216,6 +221,7 @@ class PoolCore:
         request.is_done, request.worker, request.frames = True, None, []
         self.unfinished -= 1
         if request.error:
+            request.error.instance = request.instance
             self.stats.errors += 1
         self.finished.append(request)
 
@@ -223,6 +229,7 @@ class PoolCore:
         if request.worker:  # the worker still has it, so it still counts toward the load
             del request.worker.requests[request.id]
             request.worker.abandoned[request.id] = now
+            request.instance = request.worker.instance
         else:
             self._dequeue(request)
             self.stats.queue_seconds += max(now - request.moved_at, 0)
@@ -249,6 +256,8 @@ class PoolCore:
                 self._fail(request, Code.PERMISSION_DENIED,
                            "permission denied: the caller needs a valid credential with --call " + self.service, now)
         self.invited.clear()
+        if self.workers.unused or self.workers.extra:
+            deadline = min(deadline, self.growth.step(self.unfinished, now))
         if self.drains:
             self._finish_drains()
         return min(deadline, self.timers[0][0] if self.timers else math.inf, self.workers.plan_at,
@@ -305,6 +314,10 @@ class PoolCore:
             allowed = [worker for worker in candidates if not worker.requests] if is_last else candidates
             if not allowed:
                 return until
+            if self.workers.first_choice_until:
+                allowed = self.workers.first_choice(allowed, (self.retries or self.queue)[0].timeout, now)
+                if not allowed:
+                    return min(until, self.workers.first_choice_until)
             request = self.retries.pop(0) if self.retries else self.queue.pop(-1 if self._is_overloaded(now) else 0)
             worker = self.workers.choose(allowed)
             worker.has_last_attempt = is_last

@@ -101,6 +101,7 @@ class Direct:
                 self._unfinished = None
                 worker.window, request.reply, request.is_done = header[2], message[2:], True
                 worker.faults, worker.success_due = worker.faults << 1 & HISTORY_MASK, math.inf
+                request.instance = worker.instance
                 self._core.stats.requests += 1
             else:
                 self._unfinished = request, worker, message

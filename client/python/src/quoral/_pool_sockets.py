@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import logging
 import math
+import os
 import re
 import selectors
 import struct
@@ -40,6 +41,8 @@ FAILED_WITH_CREDENTIALS = "CURVE handshake failed: another process has the worke
 UNDECIDED = "the worker does not know this caller, and cannot ask the cluster"
 OLD_VERSION = "it speaks ZMTP 2.0, and needs a ZeroMQ library with ZMTP 3, such as libzmq 4"
 ZAP_DENIED = 400
+LINK_DESCRIPTORS = 4
+SOCKETS_MAX = 4096  # the largest pool has three for each connection, which exceeds libzmq's default of 1,023
 PROBLEMS = {
     int(zmq.EVENT_CLOSED): "connection refused, or the host is unreachable",
     int(zmq.EVENT_CONNECT_RETRIED): "the process is out of file descriptors, or the network is unreachable",
@@ -53,6 +56,16 @@ def host_and_port(address: str) -> Optional[Tuple[str, int]]:
     """Parses a TCP address. Returns None if it is invalid; ZeroMQ itself would truncate a port above 65535."""
     found = re.fullmatch(r"(?:tcp://)?(?:\[([0-9A-Za-z:.%_-]+)\]|([0-9A-Za-z._-]+)):([0-9]{1,5})", address)
     return (found[1] or found[2], int(found[3])) if found and 1 <= int(found[3]) <= 65535 else None
+
+
+def spare_links() -> int:
+    """Returns how many more connections the process can open. A quarter of its limit stays free for the application."""
+    try:
+        used = len(os.listdir("/dev/fd"))
+    except OSError:
+        return 0
+    limit = os.sysconf("SC_OPEN_MAX")  # negative if there is none
+    return SOCKETS_MAX if limit < 0 else (limit - limit // 4 - used) // LINK_DESCRIPTORS
 
 
 def is_key(text: str) -> bool:
@@ -95,6 +108,7 @@ class PoolSockets:
         """The pool's own `keys` apply to every worker. Otherwise, the client's `credentials` are for secured ones."""
         self.core, self.keys, self.credentials = core, keys, credentials
         self.context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
+        self.context.set(zmq.MAX_SOCKETS, SOCKETS_MAX)
         self.selector = selectors.DefaultSelector()
         self.links: Dict[Worker, Tuple[zmq.Socket[bytes], zmq.Socket[bytes]]] = {}  # each DEALER and its monitor
         self.unread: Dict[Worker, bool] = {}  # those whose DEALER may have input, and whether their monitor may

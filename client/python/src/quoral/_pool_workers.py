@@ -13,7 +13,7 @@ from ._fleet import Event, Instance
 if TYPE_CHECKING:
     from ._pool import Request
 
-IN_USE_MAX = 64  # workers that get requests; a larger service is used in part
+IN_USE_MAX = 64  # workers that get requests, unless _pool_growth adds more
 STANDBY_MAX = 8  # further connections to the next group, in case a whole zone is unreachable
 RETRIES_MIN = 8  # concurrent attempts to reach failed workers that are allowed even with IN_USE_MAX healthy ones
 CONNECTIONS_MAX = 128  # each costs four file descriptors, and processes often have only 1,024
@@ -21,6 +21,8 @@ RETRY_GAP = 0.01  # average seconds between such attempts, so that thousands of 
 RECONNECT_FIRST, RECONNECT_MAX = 0.1, 2.0
 AVOID_FIRST, AVOID_MAX = 1.0, 30.0
 FIRST_CONNECT_WAIT = 0.5  # how long requests wait for a new connection before they go to a worse group
+FAILING_ODDS = 8  # one new pool in this many ignores `failing`, because a worker needs a job to show its recovery
+FIRST_CHOICE_WAIT = 0.1  # the others wait this long for another worker, or a tenth of the timeout
 IDLE, CONNECTING, CONNECTED = range(3)
 
 
@@ -39,6 +41,7 @@ class Worker:
         self.instances: Dict[str, Instance] = {}  # by name; a restarted worker shares its predecessor's address
         self.rank: Optional[int] = None  # its group in the filter; None if it must not get requests
         self.weight = 0
+        self.instance, self.is_failing = "", False  # from the instance that changed last
         self.state, self.opened_at = IDLE, 0.0
         self.round_trip = 0.0  # of its latest TCP connection, which the owner measures
         self.connect_failures, self.retry_at = 0, 0.0
@@ -89,6 +92,9 @@ class Workers:
         self.linked: Dict[Worker, None] = {}  # those that are not IDLE; a dict keeps the order reproducible
         self.wanted: Dict[Worker, None] = {}  # those that should stay linked
         self.fallbacks: List[Worker] = []  # draining workers that get requests, because no other worker can
+        self.unused: List[Worker] = []  # healthy workers of the last group in use that exceed the limit
+        self.extra = 0  # added to the limits on workers and connections
+        self.first_choice_until = math.inf  # see `first_choice`; infinite before it begins, and 0 after it
         self.submitted = 0  # the number of the newest request, which the owner sets
         self.turn = 0.0  # the virtual time of the last turn
         self.plan_at = math.inf
@@ -153,6 +159,7 @@ class Workers:
         elif worker.rank is not None:
             worker.drain_number = self.submitted
         worker.rank, worker.weight = self.filter.rank(instance), instance.weight
+        worker.instance, worker.is_failing = instance.name, instance.value.is_failing
 
     def connected(self, worker: Worker, now: float) -> None:
         if worker.connect_failures:
@@ -197,14 +204,16 @@ class Workers:
         usable = [(worker.rank, worker) for worker in self.by_address.values() if worker.rank is not None]
         healthy = sorted((item for item in usable if not item[1].connect_failures),
                          key=lambda item: (item[0], item[1].order))
-        worst = healthy[IN_USE_MAX - 1][0] if len(healthy) >= IN_USE_MAX else math.inf
-        wanted = [worker for _, worker in healthy[:IN_USE_MAX]]
+        limit = IN_USE_MAX + self.extra
+        worst = healthy[limit - 1][0] if len(healthy) >= limit else math.inf
+        wanted = [worker for _, worker in healthy[:limit]]
+        self.unused = [worker for rank, worker in healthy[limit:] if rank == worst]
         wanted += [worker for rank, worker in healthy if rank > worst][:STANDBY_MAX]
         failed = [worker for rank, worker in usable if worker.connect_failures and rank <= worst]
         wanted += self._retries(failed, max(RETRIES_MIN, IN_USE_MAX - len(wanted)), now)
         self.wanted = dict.fromkeys(wanted)
         for worker in wanted:
-            if worker.state == IDLE and len(self.linked) < CONNECTIONS_MAX:
+            if worker.state == IDLE and len(self.linked) < CONNECTIONS_MAX + self.extra:
                 worker.state, worker.opened_at, self.linked[worker] = CONNECTING, now, None
                 self.on_link(worker, True)
 
@@ -250,6 +259,22 @@ class Workers:
         """
         return [worker for worker in self.wanted
                 if worker.is_avoided(now) and worker.state == CONNECTED and not (worker.load or worker.problem)]
+
+    def first_choice(self, candidates: List[Worker], timeout: float, now: float) -> List[Worker]:
+        """Narrows the candidates of a new pool, which has seen no failures of its own, by their registrations.
+
+        The list is empty while the other workers of the group need a moment longer to connect.
+        """
+        working = [worker for worker in candidates if not worker.is_failing]
+        if len(working) < len(candidates) and self.first_choice_until == math.inf:
+            wait = min(FIRST_CHOICE_WAIT, timeout / 10)
+            self.first_choice_until = now + wait if self.chance.randrange(FAILING_ODDS) else 0.0
+        if now < self.first_choice_until and any(
+                one.rank == candidates[0].rank and not (one.is_failing or one.connect_failures) for one in self.linked):
+            candidates = working
+        if candidates:
+            self.first_choice_until = 0.0
+        return candidates
 
     def choose(self, candidates: List[Worker]) -> Worker:
         """Gives the candidates turns by weight. A busy worker's turn goes to the one with the least load per weight."""

@@ -19,6 +19,7 @@ from . import _checks
 from ._binding import Key, check_key
 from ._checks import refuse
 from ._engine import Engine, clock, logger
+from ._failing import STREAK
 from ._frames import DONTWAIT, has_input, receive, receive_with_key, send, to_frame
 from ._guard import Guard, is_secure, require_credentials
 from ._instance import Extras
@@ -28,7 +29,7 @@ from ._pool_direct import may_run_handlers
 from ._registration import ServiceState
 from ._serve_core import Job, ServeCore
 from ._signals import installed_handlers, is_main_thread
-from ._stats import Stats
+from ._stats import Stats, meters
 from ._worker import Worker, signals
 from .errors import Code, HandlerError
 from .pools import IN_FLIGHT_MAX
@@ -36,6 +37,7 @@ from .services import check_name
 
 TICK = 0.05  # how often an idle worker checks whether it should stop
 EXCHANGE_GAP = 0.001  # quick jobs share an `exchange` for this long, since finding the socket empty costs system calls
+OVERDUE_CHECK = 1.0
 IDLE_DRAIN, IDLE_CHECK = 5.0, 0.2
 BURST = 1024  # messages to receive between two jobs, so that a flood cannot keep the handler from running
 # A ROUTER drops messages beyond this limit. Each request can cause a reply and an invitation, and libzmq counts up to
@@ -125,10 +127,10 @@ class Server:
         self._pid = os.getpid()
         self._release_signal: Callable[[], object] = lambda: None
         self.core = ServeCore(check_name("name", name), _checks.whole("concurrency", concurrency, 1),
-                              Stats() if stats is None else _checks.one("stats", stats, Stats))
+                              Stats() if stats is None else _checks.one("stats", stats, Stats), clock())
         self.is_stopping = False  # no further job starts
         self._empty_at = self._active_at = clock()  # when the socket was last seen empty; and last registered or used
-        self._exchange_at = 0.0
+        self._exchange_at = self._check_at = 0.0
         self._has_chosen_window = False
         self._idle_at = math.inf  # when to check whether a draining worker is still needed
         self._outflow, self._quiet_at = Outflow(), math.inf  # when a deregistered, idle worker stops
@@ -155,13 +157,26 @@ class Server:
             if is_open:
                 logger.warning("the worker of %s accepts any caller; set QUORAL_SECURE_WORKERS=true or pass "
                                "secure=True to let the cluster's roles decide", self._name)
-            return Extras(is_open=is_open, is_failing=self.core.failing.step)
+            return Extras(is_open=is_open, is_failing=self._is_failing, has_stats=True)
         if self._has_secret_key:
             raise refuse("secure cannot be combined with secret_key or allowed_keys")
         require_credentials(engine)
         self._guard = Guard(engine, self._name, self.socket)
         self.core.user_of = self._guard.user_of
-        return Extras(self._guard.public_key, is_failing=self.core.failing.step)
+        return Extras(self._guard.public_key, is_failing=self._is_failing, has_stats=True)
+
+    def _is_failing(self, now: float) -> Tuple[bool, float]:
+        """Runs on the client's thread, so it also notices a handler that blocks the event loop."""
+        core = self.core
+        if now >= self._check_at:
+            self._check_at = now + OVERDUE_CHECK
+            overdue, news = core.meter.check(now)
+            # A worker whose handlers all hang gets no further jobs that could complete a streak.
+            core.failing.overdue = STREAK if overdue == core.concurrency else overdue
+            if news:
+                logger.warning("jobs of %s miss their deadlines: %s", self._name, news)
+        is_failing, change_at = core.failing.step(now)
+        return is_failing, min(change_at, self._check_at)
 
     def flush(self) -> None:
         """Blocks until the last replies have been sent. Close the socket first."""
@@ -186,7 +201,11 @@ class Server:
         if not self._guard:  # another service would have other callers
             self.core.is_alias = worker._has_name
         with signals.watched() if worker._stop is None else contextlib.nullcontext():
-            yield
+            meters[self.core.meter] = clock
+            try:
+                yield
+            finally:
+                del meters[self.core.meter]
         if self._guard and self._guard.failure:
             raise self._guard.failure
 

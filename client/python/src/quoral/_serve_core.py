@@ -5,13 +5,15 @@ A request is either started or handed back, never both. That is what allows a po
 
 from __future__ import annotations
 
+import json
 import math
 from collections import OrderedDict, deque
 from typing import Callable, Deque, Dict, List, Optional, Tuple
 
 from ._failing import Failing
-from ._pool_wire import (BUSY, FAILED, FALLBACK, INVITED, LAST, OK, READY, REJECTED, RETRY, WINDOW_MAX, parse_request,
-                         reply_header)
+from ._meter import Meter, is_overdue
+from ._pool_wire import (BUSY, FAILED, FALLBACK, INVITED, LAST, OK, READY, REJECTED, RETRY, STATS_SERVICE, WINDOW_MAX,
+                         parse_request, reply_header)
 from ._stats import Stats
 from .errors import Code
 
@@ -44,7 +46,7 @@ class ServeCore:
     then `step`. It sends the messages in `output` in order, and clears the list.
     """
 
-    def __init__(self, service: str, concurrency: int, stats: Stats):
+    def __init__(self, service: str, concurrency: int, stats: Stats, now: float = 0.0):
         self.service, self.concurrency, self.stats = service.encode(), concurrency, stats
         self.is_alias: Callable[[bytes], bool] = lambda name: False  # whether the worker serves that service too
         self.user_of: Optional[Callable[[str], Optional[str]]] = None  # looks a key up, if the worker is secured
@@ -62,6 +64,7 @@ class ServeCore:
         self.invite_at = self.finished_at = 0.0
         self.is_draining = self.is_closed = False
         self.failing = Failing()
+        self.meter = Meter(concurrency, stats, now)
 
     # ---- input ----
 
@@ -71,17 +74,21 @@ class ServeCore:
             end = frames.index(b"", 0, -1)
         except ValueError:  # a REP socket would discard it too
             return
-        self.stats.requests += 1
         # More routing frames mean a proxy. The pool would take this worker's name, window and drain for the proxy's.
         header = parse_request(frames[1]) if end == 2 else None
         job = Job(tuple(frames[:1 if header else end]), frames[end + 1:], arrived_at, key)
         if header is None:
+            self.stats.requests += 1
             if self.user_of and not self.user_of(key):
                 self._deny(job)
             else:
                 self.queue.append(job)
             return
         flags, window, job.id, remaining, service = header
+        if service == STATS_SERVICE:
+            self._report(job, now)
+            return
+        self.stats.requests += 1
         job.flags, job.deadline = flags, arrived_at + remaining
         self.stats.retries += flags & RETRY
         if flags & LAST:
@@ -101,14 +108,28 @@ class ServeCore:
             if held >= window:
                 self._block(job)
 
+    def _report(self, job: Job, now: float) -> None:
+        """The question needs no handler and no place, so a full or draining worker answers it too."""
+        assert job.id is not None
+        if self.user_of and not self.user_of(job.key):
+            self._deny(job)
+        else:
+            report = json.dumps(self.meter.report(now)).encode()
+            self.output.append([*job.caller, reply_header(OK, 0, 1, job.id), b"", report])
+
     def finish(self, job: Job, code: int, reply: List[bytes], now: float) -> None:
         """Ends a started job. If `code` is not 0, the handler has failed, and `reply` holds the message."""
         self.running -= 1
         self.stall_at, self.finished_at = math.inf, now
-        self._measure(max(now - job.started_at, SHORTEST_JOB))
-        if code or self.failing.streak:
+        seconds, is_late = now - job.started_at, now > job.deadline
+        self._measure(seconds if seconds > SHORTEST_JOB else SHORTEST_JOB)
+        self.meter.finish(job, seconds, now)
+        if code or is_late or self.failing.streak:
+            self.meter.late += is_late
+            self.stats.late += is_late
+            self.meter.errors += code != 0
             self.stats.errors += code != 0
-            self.failing.note(code)
+            self.failing.note(Code.UNKNOWN if is_overdue(job, now) else code)
         if job.id is None:
             self._invite(now)
             if not code:  # a plain caller would take the message for a result
@@ -152,6 +173,7 @@ class ServeCore:
             if self.running == self.concurrency:
                 self.stall_at = now + max(2 * self.typical, STALL_MIN)
             job.started_at = now
+            self.meter.running[job] = None
             self.stats.queue_seconds += now - job.arrived_at
             return job
         return None

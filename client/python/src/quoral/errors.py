@@ -39,6 +39,8 @@ class Error(Exception):
     `code` is the status code and `text` the message. Messages that begin with "quoral:" come from this library, all
     others from the server.
 
+    If a pool's request fails, `instance` names the last worker that may have run it. Otherwise, it is empty.
+
     If `may_have_happened` is true, the write may have been applied despite the error, for example because the
     connection broke or the timeout expired before the response arrived. The client never retries such a write.
 
@@ -54,6 +56,7 @@ class Error(Exception):
         self.code = code
         self.text = text
         self.may_have_happened = may_have_happened
+        self.instance = ""
 
     def __str__(self) -> str:
         return self.text

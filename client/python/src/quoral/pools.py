@@ -29,7 +29,7 @@ from ._frames import to_frame
 from ._guard import require_credentials
 from ._pool import Drain, PoolCore, Request
 from ._pool_direct import Direct, may_run_handlers
-from ._pool_sockets import PoolSockets
+from ._pool_sockets import PoolSockets, spare_links
 from ._sockets import Keys
 from .errors import Code, Error
 from .services import Closing, Discovery
@@ -62,6 +62,7 @@ class Pool(Closing):
             _checks.seconds("heartbeat_timeout", heartbeat_timeout, HEARTBEAT_TIMEOUT_MIN, HEARTBEAT_TIMEOUT_MAX),
             random.Random(), _checks.whole("attempts", attempts, 1, ATTEMPTS_MAX))
         self.stats = self._core.stats
+        self._core.growth.spare_links = spare_links
         self._events: List[Event] = []  # not passed to the core yet
         self._drains: List[Drain] = []  # the drains that hold back the announcement
         self._new_drains: List[Drain] = []  # those of them that belong to `_events`
@@ -394,6 +395,8 @@ def reply_of(request: Request, wants_frames: bool) -> Reply:
     if wants_frames:
         return reply
     if len(reply) > 1:
-        raise Error(Code.FAILED_PRECONDITION, "quoral: the worker replied with %d frames; pass the body as a list to "
-                    "receive a multipart reply" % len(reply), True)
+        error = Error(Code.FAILED_PRECONDITION, "quoral: the worker replied with %d frames; pass the body as a list to "
+                      "receive a multipart reply" % len(reply), True)
+        error.instance = request.instance
+        raise error
     return reply[0]

@@ -157,7 +157,7 @@ class Service(Part):
         self._declared_revision = 0
 
     def _encode(self, value: _instance.Value) -> bytes:
-        return _instance.write(value, self._keys, failing=self._is_failing, open=self._extras.is_open)
+        return _instance.write(value, self._keys, failing=self._is_failing, **self._extras.fields())
 
     def _refresh(self, now: float) -> float:
         """Registers a worker's new address or failures. Returns when to check again."""
@@ -327,7 +327,7 @@ def check_value(address: str, metadata: Mapping[str, str], weight: int, suspect:
     if suspect is not None:
         seconds = _checks.seconds("suspect", suspect, 0, _instance.SUSPECT_MS_MAX / 1000)
         value = value._replace(suspect_ms=int(seconds * 1000), has_suspect_ms=True)
-    longest = _instance.write(value._replace(state="draining"), keys, open=extras.is_open)
+    longest = _instance.write(value._replace(state="draining"), keys, **extras.fields())
     if len(longest) + (REFRESH_BYTES_MAX if extras.address else 0) > _instance.BYTES_MAX:
         raise refuse("the instance's JSON value exceeds %d bytes" % _instance.BYTES_MAX)
     return value
