@@ -497,10 +497,19 @@ static const command_t command_service_applied = {
 };
 
 static const command_t *const service_commands[] = {
-    &command_service_run,        &command_service_register, &command_service_drain,
-    &command_service_deregister, &command_service_list,     &command_service_watch,
-    &command_service_call,       &command_service_shards,   &command_service_applied,
-    &command_service_render,     &command_service_layout,   NULL,
+    &command_service_run,
+    &command_service_register,
+    &command_service_drain,
+    &command_service_deregister,
+    &command_service_list,
+    &command_service_watch,
+    &command_service_call,
+    &command_service_stats,
+    &command_service_shards,
+    &command_service_applied,
+    &command_service_render,
+    &command_service_layout,
+    NULL,
 };
 
 const command_t command_service = {
@@ -513,7 +522,7 @@ const command_t command_service = {
         "ZeroMQ port.\n\n"
         "They look up that port through --endpoints. If it is mapped to another port, pass\n"
         "--native-endpoints. Authenticate with --credentials or --user, not --auth-jwt-token.\n"
-        "Only list, watch, shards and \"layout list\" support -w json.",
+        "Only list, watch, stats, shards and \"layout list\" support -w json.",
     .group = GROUP_SERVICES,
     .is_own = true,
     .shared_flags = cli_native_flags,

@@ -21,6 +21,8 @@ int service_read_revision(cli_t *cli, quoral_client_t *client, const char *name,
 int service_check_format(cli_t *cli) __attribute__((warn_unused_result));
 /* For commands that print nothing. Before cli_configure: a variable is meant for other commands. */
 void service_warn_of_format(const cli_t *cli);
+/* Prints `n` cells in aligned columns, row by row, and frees them and their array. */
+void service_print_table(FILE *out, char **cells, size_t n, size_t columns);
 void service_print_names(cli_t *cli, const strings_t *names);
 void service_print_instances(cli_t *cli, const service_rows_t *rows);
 void service_print_event(cli_t *cli, const service_event_t *event);
@@ -28,6 +30,9 @@ void service_print_freshness(cli_t *cli, bool stale, int64_t revision);
 
 /* `service call`, in cmd_service_call.c. */
 extern const command_t command_service_call;
+
+/* `service stats`, in cmd_service_stats.c. */
+extern const command_t command_service_stats;
 
 /* `service shards`, in cmd_service_shards.c. */
 extern const command_t command_service_shards;

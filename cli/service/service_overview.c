@@ -8,6 +8,7 @@
 #include "base/text/go_value.h"
 #include "base/time/time_units.h"
 #include "base/xalloc.h"
+#include "cli/service/service.h"
 #include "messages/limits.h"
 
 enum { COLUMNS = 5, WARNING_KINDS = 3, SERVICES_MAX = 1000000 };
@@ -16,7 +17,8 @@ static const struct {
     const char *field, *label, *advice;
 } warning_kinds[WARNING_KINDS] = {
     {"failing", "failing",
-     "the latest jobs of a failing worker ended in unexpected errors; check its log"},
+     "the latest jobs of a failing worker ended in unexpected errors; check its log, which also "
+     "reports jobs that hang"},
     {"shared_address", "shared address",
      "callers reach only one of the instances that share an address; unless one has just "
      "restarted, give each its own, for example with QUORAL_WORKER_ADDRESS"},
@@ -205,18 +207,7 @@ static void print_table(FILE *out, const service_listing_t *self)
         cells[n++] =
             change_cell(json_object_get(service, "last_change"), number_of(self->page, "time_ms"));
     }
-    int widths[COLUMNS] = {0};
-    for (size_t i = 0; i < n; i++) {
-        int len = (int)strlen(cells[i]);
-        widths[i % COLUMNS] = len > widths[i % COLUMNS] ? len : widths[i % COLUMNS];
-    }
-    for (size_t i = 0; i < n; i++) {
-        bool is_last = i % COLUMNS == COLUMNS - 1;
-        (void)fprintf(out, "%-*s%s", is_last ? 0 : widths[i % COLUMNS], cells[i],
-                      is_last ? "\n" : "  ");
-        free(cells[i]);
-    }
-    free(cells);
+    service_print_table(out, cells, n, COLUMNS);
 }
 
 static void print_json(FILE *out, const service_listing_t *self)

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/text/go_quote.h"
+#include "base/xalloc.h"
 #include "cli/print/json.h"
 #include "cli/service/service.h"
 #include "messages/services/instance_set.h"
@@ -199,4 +200,21 @@ void service_print_freshness(cli_t *cli, bool stale, int64_t revision)
         fprintf(cli->out, "%s at revision %" PRId64, event, revision);
         end_line(cli);
     }
+}
+
+void service_print_table(FILE *out, char **cells, size_t n, size_t columns)
+{
+    int *widths = xcalloc(columns, sizeof *widths);
+    for (size_t i = 0; i < n; i++) {
+        int len = (int)strlen(cells[i]);
+        widths[i % columns] = len > widths[i % columns] ? len : widths[i % columns];
+    }
+    for (size_t i = 0; i < n; i++) {
+        bool is_last = i % columns == columns - 1;
+        (void)fprintf(out, "%-*s%s", is_last ? 0 : widths[i % columns], cells[i],
+                      is_last ? "\n" : "  ");
+        free(cells[i]);
+    }
+    free(cells);
+    free(widths);
 }

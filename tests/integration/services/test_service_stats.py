@@ -1,0 +1,81 @@
+"""`quoralctl service stats`, hung workers and large services, on a secured cluster."""
+
+import json
+import socket
+
+import pytest
+import zmq
+
+from harness import support
+from harness.support import wait_until
+from services.pool_programs import Launcher, new_socket
+from services.test_secured_workers import SecuredService
+from services.world import World
+
+
+@pytest.fixture(scope="module")
+def launcher(build, new_cluster):
+    return Launcher(World(build, new_cluster(size=1, secret=True)))
+
+
+def stats(service, *flags, user=None):
+    return service.members.ctl("service", "stats", service.name, "--command-timeout=%ds" % support.PATIENCE_S, *flags,
+                               user=user or service.client)
+
+
+def revision(service):
+    return json.loads(service.members.ctl("get", "x", "-w", "json")[1])["header"]["revision"]
+
+
+@pytest.mark.parametrize("kind", ["c", "python", "asyncio"])
+def test_a_hung_worker_answers_logs_and_is_failing(launcher, kind):
+    service = SecuredService(launcher, "c", kind)
+    worker, caller = service.secured_worker(), service.caller()
+    assert caller.request("hello") == "ok hello" and caller.request("fail").startswith("failed 5")
+    wait_until("the job starts in time", lambda: caller.request("hold", timeout_ms=300) and "hold" in worker.started())
+    worker.program.expect("1 still running far past the deadline")
+    wait_until("the worker is failing", lambda: worker.registration().get("failing"))
+    service.wait_for_announcement()
+    before = revision(service)
+    row, = json.loads(stats(service, "-w", "json")[1])
+    assert (row["status"], row["host"]) == ("failing", socket.gethostname())
+    assert [row["stats"][name] for name in ("jobs", "errors", "busy", "concurrency")] == [2, 1, 1, 1]
+    assert row["stats"]["oldest_us"] >= 2e6
+    assert " 1/1 " in stats(service)[1]
+    assert 'quoral_worker_jobs_total{service="%s",worker="%s"} 2\n' % (service.name, row["instance"]) in stats(
+        service, "-w", "prometheus")[1]
+    assert revision(service) == before and worker.started() == ["fail", "hold"]
+    code, text = stats(service, user=service.server)
+    assert code == 1 and "--call " + service.name in text
+
+
+def test_a_blocked_or_dead_worker_has_no_answer(launcher):
+    service = SecuredService(launcher, "c", "python")
+    worker = service.secured_worker()
+    service.caller().send("gil")
+    worker.wait_for_start("gil")
+    wait_until("the question times out", lambda: "no answer" in stats(service, "--command-timeout=1s")[1])
+    worker.program.process.kill()
+    assert "no answer: " in stats(service)[1]
+    assert '"} 0\n' in stats(service, "-w", "prometheus")[1]
+
+
+def test_a_plain_worker_is_not_asked_even_at_the_address_of_a_crashed_one(launcher):
+    service, plain = SecuredService(launcher, "c", "c"), new_socket(zmq.ROUTER)
+    assert stats(service)[0] == 1
+    plain.bind("tcp://127.0.0.1:*")
+    address = plain.last_endpoint.decode()
+    service.world.put("/services/%s/old" % service.name, json.dumps({"address": address, "answers_stats": True}))
+    service.register(address)
+    rows = json.loads(stats(service, "-w", "json")[1])
+    assert [row["status"].split(":")[0] for row in rows] == ["not asked", "not supported"] and not plain.poll(0)
+
+
+@pytest.mark.parametrize("kind", ["c", "python", pytest.param("asyncio", marks=pytest.mark.hunt)])
+def test_waiting_requests_reach_more_than_64_workers(launcher, kind):
+    service, router = SecuredService(launcher, kind, "c"), new_socket(zmq.ROUTER)
+    for _ in range(70):
+        router.bind("tcp://127.0.0.1:*")
+        service.register(router.last_endpoint.decode())
+    service.caller(in_flight=1).send(*["job"] * 70)
+    assert len({router.recv_multipart()[0] for _ in range(70)}) == 70
