@@ -49,6 +49,13 @@ def test_a_hung_worker_answers_logs_and_is_failing(launcher, kind):
     assert code == 1 and "--call " + service.name in text
 
 
+def test_a_job_that_blocks_the_event_loop_makes_its_worker_failing(launcher):
+    service = SecuredService(launcher, "c", "asyncio")
+    worker, caller = service.secured_worker(concurrency=100), service.caller()
+    wait_until("the job starts in time", lambda: caller.request("block", timeout_ms=300) and worker.started())
+    wait_until("the worker is failing", lambda: worker.registration().get("failing"))
+
+
 def test_a_blocked_or_dead_worker_has_no_answer(launcher):
     service = SecuredService(launcher, "c", "python")
     worker = service.secured_worker()

@@ -23,6 +23,7 @@ from ._failing import STREAK
 from ._frames import DONTWAIT, has_input, receive, receive_with_key, send, to_frame
 from ._guard import Guard, is_secure, require_credentials
 from ._instance import Extras
+from ._meter import GRACE
 from ._outflow import Outflow, has_callers
 from ._pool import BYTES_MAX
 from ._pool_direct import may_run_handlers
@@ -171,8 +172,9 @@ class Server:
         if now >= self._check_at:
             self._check_at = now + OVERDUE_CHECK
             overdue, news = core.meter.check(now)
-            # A worker whose handlers all hang gets no further jobs that could complete a streak.
-            core.failing.overdue = STREAK if overdue == core.concurrency else overdue
+            # A worker whose handlers all hang, or whose event loop does, starts no jobs that could complete a streak.
+            is_stuck = overdue == core.concurrency or now - self._empty_at >= GRACE
+            core.failing.overdue = STREAK if overdue and is_stuck else overdue
             if news:
                 logger.warning("jobs of %s miss their deadlines: %s", self._name, news)
         is_failing, change_at = core.failing.step(now)

@@ -1,6 +1,7 @@
-"""pool_server.c with the Python client. With the option asyncio=1, it uses quoral.aio. It has three more jobs:
+"""pool_server.c with the Python client. With the option asyncio=1, it uses quoral.aio. It has four more jobs:
 
     gil     like `hold`, but without releasing the GIL
+    block   like `hold`, but it also blocks an event loop
     cancel  raises asyncio.CancelledError
     alarms  starts a timer signal every 5 ms, as a sampling profiler does
 """
@@ -26,7 +27,7 @@ def wait_for_input(libc):
 
 def handle(job, *rest):
     os.write(1, b"started %s\n" % job)
-    if job == b"hold":
+    if job in (b"hold", b"block"):
         wait_for_input(ctypes.CDLL(None))
     elif job == b"gil":
         wait_for_input(ctypes.PyDLL(None))
