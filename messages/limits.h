@@ -223,7 +223,7 @@
 #define LIMIT_POOL_ATTEMPTS 3 /* a request that crashes its worker must not crash them all */
 /* Per worker. Requests and replies together stay below the 1,000 messages at which a ROUTER drops replies. */
 #define LIMIT_POOL_IN_FLIGHT   400
-#define LIMIT_POOL_WORKERS     64  /* healthy ones in use; a larger service is subsetted */
+#define LIMIT_POOL_WORKERS     64  /* healthy ones in use; waiting requests raise both limits */
 #define LIMIT_POOL_CONNECTIONS 128 /* four descriptors each: half of the usual limit of 1,024 */
 
 /* ---- CURVE ---- */
