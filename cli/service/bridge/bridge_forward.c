@@ -17,13 +17,14 @@
 #include "base/xalloc.h"
 #include "cli/service/bridge/bridge_message.h"
 #include "cli/service/bridge/bridge_socket.h"
+#include "client/native/workers/client_meter.h"
 
 enum {
     /* A request fails if the server closes its idle connection just then. Gunicorn does that after only 2 s. */
     REUSE_US = 500000,
     RETRY_US = 50000,
     PATIENCE_US = 30000000, /* for a program that does not listen, or is exiting */
-    OVERTIME_US = 60000000, /* how long a job may occupy its handler after its deadline */
+    OVERTIME_US = 60000000, /* how long a job may occupy its handler after it was canceled */
 };
 
 typedef struct {
@@ -202,21 +203,29 @@ static void fail(quoral_answer_t *answer, quoral_code_t code, char *text)
     free(text);
 }
 
+/* A job is canceled only once it is overdue. Node closes a canceled connection although its handler continues, so
+ * canceling at the deadline would make a hung program look idle and healthy. */
+static uint64_t cancel_at_us(const forwarded_job_t *job)
+{
+    uint64_t left_us = job->deadline_us - earlier(clock_monotonic_us(), job->deadline_us);
+    return job->deadline_us + (left_us > CLIENT_METER_GRACE_US ? left_us : CLIENT_METER_GRACE_US);
+}
+
 /* The end of its input tells the program to stop. Until it has, the job keeps its handler, or an overloaded program
  * would get ever more work. */
 static void cancel_job(const bridge_forward_t *self, forwarded_job_t *job, quoral_answer_t *answer)
 {
     (void)shutdown(job->fd, SHUT_WR);
     job->is_writable = false;
-    bool hangs = exchange(self, job, job->deadline_us + OVERTIME_US) == JOB_LATE;
-    quoral_answer_fail(answer, hangs ? QUORAL_UNAVAILABLE : QUORAL_DEADLINE_EXCEEDED,
+    (void)exchange(self, job, clock_monotonic_us() + OVERTIME_US);
+    quoral_answer_fail(answer, QUORAL_UNAVAILABLE,
                        "quoral: outcome unknown: the program did not reply in time");
 }
 
 /* Returns whether the connection can carry another request. */
 static bool run_job(const bridge_forward_t *self, forwarded_job_t *job, quoral_answer_t *answer)
 {
-    job_outcome_t outcome = exchange(self, job, job->deadline_us);
+    job_outcome_t outcome = exchange(self, job, cancel_at_us(job));
     const bridge_message_t *reply = &job->reply;
     quoral_code_t code = bridge_message_code(reply->status);
     if (outcome == JOB_LATE) {

@@ -107,9 +107,20 @@ def test_a_program_serves_and_calls_once_it_listens(world, url):
     assert call(url, raw("hello")).startswith("500 INTERNAL true quoral: the program's reply is invalid")
     assert call(url, "print('dropped')").startswith("503 UNAVAILABLE true ")
     assert worker.read().count("dropped") == 1
-    # The deadline ends the handler's input. On a busy machine, it can pass before the job starts.
-    wait_until("a job is canceled", lambda: call(url, "print('canceled', self.rfile.read())", {
-        "Quoral-Timeout-Ms": "300"}).startswith("504 ") and "canceled b''" in worker.read())
+
+
+def test_a_hung_program_is_canceled_and_shows_as_failing(world, url):
+    worker = start_worker(world)
+
+    def is_failing():
+        # Like Node, the handler closes its connection at the end of its input.
+        jobs = [send(url, "self.rfile.read() or print('canceled')", {"Quoral-Timeout-Ms": "300"}) for _ in range(4)]
+        assert all([receive(job).startswith("50") for job in jobs])
+        return world.service_json("stats", "web")[0]["status"] == "failing"
+
+    wait_until("the worker is failing", is_failing)
+    worker.expect("canceled")
+    worker.expect("miss their deadlines")
 
 
 FAILING_WORKER = """
