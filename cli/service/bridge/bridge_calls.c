@@ -104,6 +104,7 @@ static bridge_result_t convert(const bridge_calls_t *self, const quoral_result_t
     bridge_result_t converted = {
         .code = quoral_result_code(result),
         .may_have_happened = frames || quoral_result_may_have_happened(result),
+        .instance = quoral_result_instance(result),
         .body = frames ? slice(frames->data, frames->len) : slice_str(quoral_result_text(result))};
     if (frames_n > 1) {
         converted.code = QUORAL_INTERNAL;

@@ -125,6 +125,24 @@ static bridge_progress_t read_body(bridge_message_t *self, byte_queue_t *input)
 
 static const char bad_head[] = "the head is not HTTP/1.x, or exceeds 64 headers or 16 KiB";
 
+/* Writes nothing without a name. Spaces are escaped too, because a server would trim them, and take one user for
+ * another. */
+static void write_name_header(buf_t *out, const char *start, const char *name)
+{
+    if (!name || !name[0]) {
+        return;
+    }
+    buf_text(out, start);
+    for (const uint8_t *c = (const uint8_t *)name; *c; c++) {
+        if (*c <= ' ' || *c > '~' || *c == '%') {
+            buf_printf(out, "%%%02X", *c);
+        } else {
+            buf_byte(out, *c);
+        }
+    }
+    buf_text(out, "\r\n");
+}
+
 /* ---- serving ---- */
 
 void bridge_message_write_job(buf_t *out, const http_probe_target_t *target, const char *caller,
@@ -140,16 +158,9 @@ void bridge_message_write_job(buf_t *out, const http_probe_target_t *target, con
         buf_text(out, "\r\nQuoral-Remaining-Ms: ");
         buf_number(out, remaining_ms);
     }
-    buf_text(out, caller ? "\r\nQuoral-Caller: " : "");
-    /* Spaces are escaped too, because a server would trim them, and take one user for another. */
-    for (const uint8_t *c = (const uint8_t *)caller; c && *c; c++) {
-        if (*c <= ' ' || *c > '~' || *c == '%') {
-            buf_printf(out, "%%%02X", *c);
-        } else {
-            buf_byte(out, *c);
-        }
-    }
-    buf_text(out, "\r\n\r\n");
+    buf_text(out, "\r\n");
+    write_name_header(out, "Quoral-Caller: ", caller);
+    buf_text(out, "\r\n");
 }
 
 bridge_progress_t bridge_message_read_reply(bridge_message_t *self, byte_queue_t *input)
@@ -274,6 +285,7 @@ void bridge_message_write_result(buf_t *out, const bridge_result_t *result, bool
     if (is_error) {
         buf_printf(out, "Quoral-Code: %s\r\nQuoral-May-Have-Happened: %s\r\n", row->name,
                    result->may_have_happened ? "true" : "false");
+        write_name_header(out, "Quoral-Instance: ", result->instance);
     }
     buf_text(out, keep_alive ? "\r\n" : "Connection: close\r\n\r\n");
     buf_append(out, result->body.data, result->body.len);

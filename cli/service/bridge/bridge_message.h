@@ -45,7 +45,8 @@ typedef struct {
     quoral_code_t code;
     int status; /* 0 selects the code's */
     bool may_have_happened;
-    slice_t body; /* the reply, or the error's text */
+    const char *instance; /* at which the call failed; may be NULL or empty */
+    slice_t body;         /* the reply, or the error's text */
 } bridge_result_t;
 
 /* Appends the response to a call. */

@@ -91,7 +91,7 @@ def raw(text):
 
 
 def test_a_program_serves_and_calls_once_it_listens(world, url):
-    worker = start_worker(world, "--health=true", listens=False)
+    worker = start_worker(world, "--health=true", "--instance=w%1", listens=False)
     worker.expect("waiting for the program to listen")
     assert call(url, "1", {"Quoral-Timeout-Ms": "300"}).startswith("504 DEADLINE_EXCEEDED false quoral: not sent")
     assert not world.keys("/services/")
@@ -107,6 +107,8 @@ def test_a_program_serves_and_calls_once_it_listens(world, url):
     assert call(url, raw("hello")).startswith("500 INTERNAL true quoral: the program's reply is invalid")
     assert call(url, "print('dropped')").startswith("503 UNAVAILABLE true ")
     assert worker.read().count("dropped") == 1
+    with contextlib.closing(send(url, raw("hello"))) as failed:
+        assert failed.getresponse().headers["Quoral-Instance"] == "w%251"
 
 
 def test_a_hung_program_is_canceled_and_shows_as_failing(world, url):
