@@ -383,15 +383,15 @@ static bool wait_for_keys(runner_t *self, const sigset_t *signals)
 
 static int start_program(runner_t *self, const strings_t *args)
 {
-    int error = self->calls ? bridge_calls_start(self->calls, self->client) : 0;
-    if (error == 0) {
-        char **argv = xcalloc(args->n + 1, sizeof *argv);
-        memcpy(argv, args->items, args->n * sizeof *argv);
-        int64_t grace_ms = flags_int(&self->cli->flags, "ttl") * MS_PER_S / GRACE_SHARE;
-        self->program = service_process_program(argv, &self->old_mask,
-                                                grace_ms < GRACE_MAX_MS ? grace_ms : GRACE_MAX_MS);
-        error = self->program < 0 ? errno : 0;
-        free(argv);
+    char **argv = xcalloc(args->n + 1, sizeof *argv);
+    memcpy(argv, args->items, args->n * sizeof *argv);
+    int64_t grace_ms = flags_int(&self->cli->flags, "ttl") * MS_PER_S / GRACE_SHARE;
+    self->program = service_process_program(argv, &self->old_mask,
+                                            grace_ms < GRACE_MAX_MS ? grace_ms : GRACE_MAX_MS);
+    int error = self->program < 0 ? errno : 0;
+    free(argv);
+    if (error == 0 && self->calls) { /* after a failure, the program ends with this process */
+        error = bridge_calls_start(self->calls, self->client, self->program);
     }
     return error ? cli_fail(self->cli, EXIT_ERROR, "cannot start %s: %s", args->items[0],
                             strerror(error))

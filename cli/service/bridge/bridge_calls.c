@@ -53,6 +53,7 @@ struct bridge_calls {
     char *prefix; /* "/TOKEN/" */
     int listener, stop_fd;
     quoral_client_t *client; /* set while the thread runs */
+    pid_t program;
     pthread_t thread;
     bool is_out_of_descriptors;
     uint64_t now_us;
@@ -275,7 +276,7 @@ static void accept_connection(bridge_calls_t *self)
     call_connection_t *connection = xmalloc(sizeof *connection);
     *connection = (call_connection_t){.fd = fd, .active_us = self->now_us};
     self->connections[self->connections_n++] = connection;
-    const char *refusal = bridge_socket_check_user(fd);
+    const char *refusal = bridge_socket_check_user(fd, self->program);
     if (refusal) {
         /* Another user must not occupy a connection, so it is closed at once, although that can lose the response. */
         refuse(self, connection, 403, refusal);
@@ -368,8 +369,9 @@ bridge_calls_t *bridge_calls_new(FILE *warnings)
     return self;
 }
 
-int bridge_calls_start(bridge_calls_t *self, quoral_client_t *client)
+int bridge_calls_start(bridge_calls_t *self, quoral_client_t *client, pid_t program)
 {
+    self->program = program;
     self->client = client;
     int rc = client_thread_start(&self->thread, run, self);
     if (rc != 0) {

@@ -6,6 +6,7 @@
 #pragma once
 
 #include <stdio.h>
+#include <sys/types.h>
 
 #include "client/quoral.h"
 
@@ -13,8 +14,8 @@ typedef struct bridge_calls bridge_calls_t;
 
 /* Listens, and sets QUORAL_URL, so call it before starting threads. Returns NULL with errno set on failure. */
 bridge_calls_t *bridge_calls_new(FILE *warnings);
-/* Starts answering calls. Returns 0 or an errno value. */
-int bridge_calls_start(bridge_calls_t *self, quoral_client_t *client)
+/* Starts answering calls, also those of the user that `program` switches to. Returns 0 or an errno value. */
+int bridge_calls_start(bridge_calls_t *self, quoral_client_t *client, pid_t program)
     __attribute__((warn_unused_result));
 /* Discards unfinished calls. Accepts NULL. */
 void bridge_calls_destroy(bridge_calls_t **self_p);

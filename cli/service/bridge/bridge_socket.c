@@ -7,11 +7,15 @@
 #include <linux/sock_diag.h>
 #include <netinet/tcp.h>
 #include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 enum {
     CONNECT_MS = 100, /* on loopback, only a full accept queue causes a wait */
     CHUNK_BYTES = 65536,
+    TABLE_LINE_BYTES = 512,
 };
 
 typedef union {
@@ -100,14 +104,9 @@ int bridge_socket_listen(uint16_t *port_p)
 }
 
 /* TCP has no SO_PEERCRED, so this looks up the other socket with sock_diag(7). */
-const char *bridge_socket_check_user(int fd)
+static bool find_by_netlink(loopback_address_t here, loopback_address_t there,
+                            struct inet_diag_msg *peer)
 {
-    loopback_address_t here = {0};
-    loopback_address_t there = {0};
-    if (getsockname(fd, &here.any, &(socklen_t){sizeof here}) != 0 ||
-        getpeername(fd, &there.any, &(socklen_t){sizeof there}) != 0) {
-        return "";
-    }
     struct {
         struct nlmsghdr header;
         struct inet_diag_req_v2 body;
@@ -132,15 +131,76 @@ const char *bridge_socket_check_user(int fd)
     if (kernel >= 0) {
         close(kernel);
     }
-    if (!is_found) {
-        return "cannot identify the calling user; quoralctl needs AF_NETLINK sockets and tcp_diag";
+    *peer = found.body;
+    return is_found;
+}
+
+/* This is slower, but needs neither AF_NETLINK nor tcp_diag. A dual-stack socket, such as Java's, is listed under IPv6
+ * with mapped addresses. See proc_net(5). */
+static bool find_in_proc(loopback_address_t here, loopback_address_t there, bool is_v6,
+                         struct inet_diag_msg *peer)
+{
+    FILE *table = fopen(is_v6 ? "/proc/net/tcp6" : "/proc/net/tcp", "re");
+    if (!table) {
+        return false;
     }
-    /* A closed socket is reported as root's, and the lookup of a vanished one can find a listener instead. */
-    if (found.body.idiag_inode == 0 || found.body.idiag_state == TCP_LISTEN) {
+    char mapped[INET6_ADDRSTRLEN] = "";
+    if (is_v6) {
+        (void)snprintf(mapped, sizeof mapped, "%024X", htonl(UINT16_MAX));
+    }
+    char ends[TABLE_LINE_BYTES];
+    (void)snprintf(ends, sizeof ends, ": %s%08X:%04X %s%08X:%04X ", mapped,
+                   there.v4.sin_addr.s_addr, ntohs(there.v4.sin_port), mapped,
+                   here.v4.sin_addr.s_addr, ntohs(here.v4.sin_port));
+    char uid[sizeof "4294967295"];
+    char inode = 0; /* its first digit */
+    bool is_found = false;
+    for (char line[TABLE_LINE_BYTES]; !is_found && fgets(line, sizeof line, table);) {
+        const char *match = strstr(line, ends);
+        is_found = match && sscanf(match + strlen(ends), "%*s %*s %*s %*s %10[0-9] %*s %c", uid,
+                                   &inode) == 2;
+    }
+    (void)fclose(table);
+    if (is_found) {
+        *peer = (struct inet_diag_msg){.idiag_uid = (uint32_t)strtoul(uid, NULL, 10),
+                                       .idiag_inode = inode != '0'};
+    }
+    return is_found;
+}
+
+/* A process's directory belongs to its effective user. If /proc is from another PID namespace, the number would name
+ * an unrelated process. */
+static bool runs_as(pid_t program, uid_t user)
+{
+    char own_pid[sizeof "2147483647"] = "";
+    char path[sizeof "/proc/-2147483648"];
+    struct stat status;
+    (void)snprintf(path, sizeof path, "/proc/%d", (int)program);
+    return readlink("/proc/self", own_pid, sizeof own_pid - 1) > 0 &&
+           strtol(own_pid, NULL, 10) == getpid() && stat(path, &status) == 0 &&
+           status.st_uid == user;
+}
+
+const char *bridge_socket_check_user(int fd, pid_t program)
+{
+    loopback_address_t here = {0};
+    loopback_address_t there = {0};
+    if (getsockname(fd, &here.any, &(socklen_t){sizeof here}) != 0 ||
+        getpeername(fd, &there.any, &(socklen_t){sizeof there}) != 0) {
         return "";
     }
-    return found.body.idiag_uid == geteuid() ? NULL
-                                             : "only the user who runs quoralctl may use its URL";
+    struct inet_diag_msg peer;
+    if (!find_by_netlink(here, there, &peer) && !find_in_proc(here, there, false, &peer) &&
+        !find_in_proc(here, there, true, &peer)) {
+        return "cannot identify the calling user; quoralctl needs sock_diag or /proc/net/tcp";
+    }
+    /* A closed socket is reported as root's, and the lookup of a vanished one can find a listener instead. */
+    if (peer.idiag_inode == 0 || peer.idiag_state == TCP_LISTEN) {
+        return "";
+    }
+    return peer.idiag_uid == geteuid() || runs_as(program, peer.idiag_uid)
+               ? NULL
+               : "only the user who runs quoralctl or its program may use the URL";
 }
 
 ssize_t bridge_socket_read(int fd, byte_queue_t *input)

@@ -236,14 +236,36 @@ def test_calls_beyond_the_connection_limit_wait(world):
     assert [receive(sent) for sent in [send(url, str(n)) for n in range(60)]] == [str(n) for n in range(60)]
 
 
-def test_other_users_and_web_pages_cannot_call(world, url):
-    support.need_programs("curl")
+NO_NETLINK = b"""
+#include <sys/socket.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+int socket(int family, int type, int protocol)
+{
+    return syscall(SYS_socket, family == AF_NETLINK ? -1 : family, type, protocol);
+}
+"""
+
+
+@pytest.mark.parametrize("has_netlink", [True, False], ids=["netlink", "proc"])
+def test_other_users_and_web_pages_cannot_call(world, tmp_path, has_netlink):
+    support.need_programs("cc", "curl", "setpriv")
     if os.geteuid() != 0:
         support.missing("switching users needs root")
     start_worker(world)
-    curl = ["curl", "-s", "--noproxy", "*", "-d", "6 * 7", url.geturl() + "web"]
-    assert subprocess.check_output(curl) == b"42"
-    assert b"only the user who runs quoralctl" in subprocess.check_output(curl, user=4242)
+    variables = {}
+    if not has_netlink:
+        variables = {"LD_PRELOAD": str(tmp_path / "no_netlink.so"),
+                     "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
+        subprocess.run(["cc", "-shared", "-fPIC", "-xc", "-o", variables["LD_PRELOAD"], "-"], input=NO_NETLINK,
+                       check=True)
+    caller = world.service("run", "--", "env", "-u", "LD_PRELOAD", "setpriv", "--reuid=4241", "sh", "-c",
+                           "echo $QUORAL_URL/; exec cat", **variables)
+    url = urllib.parse.urlsplit(caller.expect(r"^(http://\S+)\n")[1])
+    for host in ["127.0.0.1"] + ["[::ffff:127.0.0.1]"] * socket.has_dualstack_ipv6():
+        curl = ["curl", "-s", "--noproxy", "*", "-d", "6 * 7", "http://%s:%d%sweb" % (host, url.port, url.path)]
+        assert subprocess.check_output(curl) == subprocess.check_output(curl, user=4241) == b"42"
+        assert b"only the user who runs quoralctl" in subprocess.check_output(curl, user=4242)
     assert call(url, "1", {"Origin": "http://" + url.netloc}).startswith("403 PERMISSION_DENIED false ")
 
 
