@@ -182,6 +182,9 @@ static void on_state(void *arg, quoral_service_t *service, quoral_service_state_
         fprintf(self->cli->err, "%s %s\n", quoral_service_instance(service), names[state]);
     }
     self->state = (int)state;
+    if (self->forward && state >= QUORAL_SERVICE_DRAINING) {
+        bridge_forward_drain(self->forward);
+    }
     kill(getpid(), SIGCHLD); /* the loop looks */
 }
 

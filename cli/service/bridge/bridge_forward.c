@@ -23,6 +23,7 @@ enum {
     /* A request fails if the server closes its idle connection just then. Gunicorn does that after only 2 s. */
     REUSE_US = 500000,
     RETRY_US = 50000,
+    DRAIN_CHECK_US = 250000,
     PATIENCE_US = 30000000, /* for a program that does not listen, or is exiting */
     OVERTIME_US = 60000000, /* how long a job may occupy its handler after it was canceled */
 };
@@ -36,6 +37,7 @@ struct bridge_forward {
     http_probe_target_t target;
     int cancel_fd;
     _Atomic pid_t program;
+    atomic_bool is_draining;
     bool is_listening;
     pthread_mutex_t lock; /* protects the fields below */
     size_t idle_n;
@@ -217,7 +219,10 @@ static void cancel_job(const bridge_forward_t *self, forwarded_job_t *job, quora
 {
     (void)shutdown(job->fd, SHUT_WR);
     job->is_writable = false;
-    (void)exchange(self, job, clock_monotonic_us() + OVERTIME_US);
+    uint64_t until_us = clock_monotonic_us() + OVERTIME_US;
+    while (!self->is_draining && clock_monotonic_us() < until_us &&
+           exchange(self, job, clock_monotonic_us() + DRAIN_CHECK_US) == JOB_LATE) {
+    }
     quoral_answer_fail(answer, QUORAL_UNAVAILABLE,
                        "quoral: outcome unknown: the program did not reply in time");
 }
@@ -293,6 +298,11 @@ bool bridge_forward_check(bridge_forward_t *self, pid_t program)
         close(fd);
     }
     return self->is_listening;
+}
+
+void bridge_forward_drain(bridge_forward_t *self)
+{
+    self->is_draining = true;
 }
 
 void bridge_forward_cancel(bridge_forward_t *self)

@@ -216,6 +216,15 @@ def test_a_job_outlasts_the_drain_window(world, url):
     assert worker.wait() == 128 + signal.SIGTERM
 
 
+def test_a_canceled_job_does_not_delay_the_drain(world, url):
+    worker = start_worker(world, "--drain=0s")
+    # On a busy machine, the deadline can pass before the job starts.
+    wait_until("a job hangs", lambda: call(url, "print('busy') or input()", {
+        "Quoral-Timeout-Ms": "300"}) and "busy" in worker.read())
+    worker.signal(signal.SIGTERM)
+    assert worker.wait() == 128 + signal.SIGTERM
+
+
 def test_a_worker_that_cannot_start_says_why(world):
     with socket.create_server(("127.0.0.1", 0)) as taken:
         address = "127.0.0.1:%d" % taken.getsockname()[1]
