@@ -49,6 +49,11 @@ static char *why_not_to_ask(const service_stats_t *self, const service_instance_
     return NULL;
 }
 
+static int fail_denied(cli_t *cli, const char *service)
+{
+    return cli_fail(cli, EXIT_ERROR, "permission denied: use a credential with --call %s", service);
+}
+
 static int read_instances(cli_t *cli, quoral_client_t *client, service_stats_t *self)
 {
     char *prefix = xasprintf("/services/%s/", self->service);
@@ -56,6 +61,10 @@ static int read_instances(cli_t *cli, quoral_client_t *client, service_stats_t *
     quoral_result_t *result =
         native_get(cli, client, prefix, &(quoral_get_options_t){.prefix = true});
     free(prefix);
+    if (quoral_result_code(result) == QUORAL_PERMISSION_DENIED) {
+        quoral_result_destroy(&result);
+        return fail_denied(cli, self->service);
+    }
     if (!quoral_result_is_ok(result)) {
         return service_fail_with(cli, result);
     }
@@ -84,7 +93,14 @@ static int read_instances(cli_t *cli, quoral_client_t *client, service_stats_t *
 
 static const char *status_of(const client_survey_row_t *row)
 {
-    return row->problem ? row->problem : row->instance.value.is_failing ? "failing" : "ok";
+    const instance_t *value = &row->instance.value;
+    if (row->problem) {
+        return row->is_denied ? "permission denied" : row->problem;
+    }
+    if (value->state != INSTANCE_READY) {
+        return value->state == INSTANCE_DRAINING ? "draining" : "unready";
+    }
+    return value->is_failing ? "failing" : "ok";
 }
 
 static char *time_cell(uint64_t us)
@@ -201,8 +217,7 @@ static int run_stats(cli_t *cli, const strings_t *args)
     }
     for (size_t i = 0; i < self.n; i++) {
         if (self.rows[i].is_denied && code == EXIT_DONE) {
-            code = cli_fail(cli, EXIT_ERROR, "permission denied: use a credential with --call %s",
-                            self.service);
+            code = fail_denied(cli, self.service);
         }
         free(self.rows[i].problem);
         free(self.rows[i].instance.name);

@@ -216,6 +216,12 @@ def test_a_job_outlasts_the_drain_window(world, url):
     assert worker.wait() == 128 + signal.SIGTERM
 
 
+def test_stats_show_a_draining_worker(world):
+    worker = start_worker(world)
+    worker.signal(signal.SIGTERM)
+    wait_until("it shows as draining", lambda: world.service_json("stats", "web")[0]["status"] == "draining")
+
+
 def test_a_canceled_job_does_not_delay_the_drain(world, url):
     worker = start_worker(world, "--drain=0s")
     # On a busy machine, the deadline can pass before the job starts.

@@ -46,7 +46,8 @@ def test_a_hung_worker_answers_logs_and_is_failing(launcher, kind):
         service, "-w", "prometheus")[1]
     assert revision(service) == before and worker.started() == ["fail", "hold"]
     code, text = stats(service, user=service.server)
-    assert code == 1 and "--call " + service.name in text
+    assert code == 1 and "--call " + service.name in text and "no answer" not in text
+    assert "--call typo" in service.members.ctl("service", "stats", "typo", user=service.client)[1]
 
 
 def test_a_job_that_blocks_the_event_loop_makes_its_worker_failing(launcher):
