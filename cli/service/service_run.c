@@ -302,6 +302,9 @@ static void on_signal(runner_t *self, int number, const siginfo_t *info)
     /* A program that signals its parent or its group must not get the signal back. */
     if ((number == SIGHUP || number == SIGUSR1 || number == SIGUSR2) && self->program > 0 &&
         info->si_code != SI_KERNEL && info->si_pid != self->program) {
+        if (self->forward) {
+            bridge_forward_expect_reload(self->forward);
+        }
         kill(self->program, number);
     }
     if ((number != SIGTERM && number != SIGINT) ||

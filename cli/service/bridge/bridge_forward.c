@@ -22,6 +22,7 @@
 enum {
     /* A request fails if the server closes its idle connection just then. Gunicorn does that after only 2 s. */
     REUSE_US = 500000,
+    RELOAD_US = 10000000,
     RETRY_US = 50000,
     DRAIN_CHECK_US = 250000,
     PATIENCE_US = 30000000, /* for a program that does not listen, or is exiting */
@@ -38,6 +39,7 @@ struct bridge_forward {
     int cancel_fd;
     _Atomic pid_t program;
     atomic_bool is_draining;
+    _Atomic uint64_t reload_end_us;
     bool is_listening;
     pthread_mutex_t lock; /* protects the fields below */
     size_t idle_n;
@@ -78,7 +80,8 @@ static int take_idle(bridge_forward_t *self)
         idle_connection_t idle =
             self->idle_n > 0 ? self->idle[--self->idle_n] : (idle_connection_t){.fd = -1};
         pthread_mutex_unlock(&self->lock);
-        if (idle.fd < 0 || (clock_monotonic_us() < idle.expiry_us &&
+        uint64_t now_us = clock_monotonic_us();
+        if (idle.fd < 0 || (now_us < idle.expiry_us && now_us >= self->reload_end_us &&
                             recv(idle.fd, &(char){0}, 1, MSG_PEEK) < 0 && errno == EAGAIN)) {
             return idle.fd;
         }
@@ -298,6 +301,11 @@ bool bridge_forward_check(bridge_forward_t *self, pid_t program)
         close(fd);
     }
     return self->is_listening;
+}
+
+void bridge_forward_expect_reload(bridge_forward_t *self)
+{
+    self->reload_end_us = clock_monotonic_us() + RELOAD_US;
 }
 
 void bridge_forward_drain(bridge_forward_t *self)

@@ -19,6 +19,9 @@ bool bridge_forward_check(bridge_forward_t *self, pid_t program);
 /* Handles one request, as a quoral_handler_t does. */
 void bridge_forward_handle(bridge_forward_t *self, const quoral_bytes_t *frames, size_t frames_n,
                            quoral_answer_t *answer);
+/* Call it before signaling the program. A server that reloads drops its idle connections, even with an unread request,
+ * so none is reused for a while. */
+void bridge_forward_expect_reload(bridge_forward_t *self);
 /* From now on, canceled jobs do not wait for the program, so they do not delay its stop. Any thread may call it. */
 void bridge_forward_drain(bridge_forward_t *self);
 /* Makes all handlers return without waiting. Call it once the program has exited. */

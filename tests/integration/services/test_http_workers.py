@@ -26,7 +26,7 @@ MIB = 1 << 20
 PATIENT = {"Quoral-Timeout-Ms": str(int(support.PATIENCE_S * 1000))}
 # It listens after a line of input. A job is an expression, whose value is the reply unless it is None.
 SERVER = """
-import http.server, os, sys, urllib.request
+import http.server, os, signal, sys, urllib.request
 
 class Handler(http.server.BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
@@ -40,6 +40,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
     def raw(self, text):
         self.wfile.write(text.encode())
 
+signal.signal(signal.SIGHUP, lambda *_: os.write(1, b"reloading\\n"))
 input()
 http.server.HTTPServer.request_queue_size = 128
 http.server.ThreadingHTTPServer(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()
@@ -214,6 +215,15 @@ def test_a_job_outlasts_the_drain_window(world, url):
     worker.say("finished\n")
     assert receive(slow) == "finished"
     assert worker.wait() == 128 + signal.SIGTERM
+
+
+def test_no_connection_is_reused_after_a_reload_signal(world, url):
+    worker = start_worker(world)
+    count_requests = "vars(self).setdefault('seen', []).append(1) or len(self.seen)"
+    wait_until("a connection is reused", lambda: call(url, count_requests) and call(url, count_requests) != "1")
+    worker.signal(signal.SIGHUP)
+    wait_until("the program reloads", lambda: "reloading" in worker.read())
+    assert call(url, count_requests) == "1"
 
 
 def test_stats_show_a_draining_worker(world):
