@@ -31,6 +31,7 @@ SECTIONS = {
 }
 TESTED_ELSEWHERE = {
     "services.md": ["Stop a worker", "Secure the workers", "Go, curl and other languages",  # test_services_page.py
+                    "Find a slow worker",  # test_service_stats.py
                     "Connect your own sockets"],  # test_sockets.py
 }
 TASKS = 8

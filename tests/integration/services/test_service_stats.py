@@ -6,7 +6,7 @@ import socket
 import pytest
 import zmq
 
-from harness import support
+from harness import manual, support
 from harness.support import wait_until
 from services.pool_programs import Launcher, new_socket
 from services.test_secured_workers import SecuredService
@@ -41,7 +41,9 @@ def test_a_hung_worker_answers_logs_and_is_failing(launcher, kind):
     assert (row["status"], row["host"]) == ("failing", socket.gethostname())
     assert [row["stats"][name] for name in ("jobs", "errors", "busy", "concurrency")] == [2, 1, 1, 1]
     assert row["stats"]["oldest_us"] >= 2e6
-    assert " 1/1 " in stats(service)[1]
+    header, line = stats(service)[1].splitlines()[:2]
+    (_, _, printed), = dict(manual.sections(support.ROOT + "/docs/guides/services.md"))["Find a slow worker"]
+    assert header.split() == printed.splitlines()[0].split() and " 1/1 " in line
     assert 'quoral_worker_jobs_total{service="%s",worker="%s"} 2\n' % (service.name, row["instance"]) in stats(
         service, "-w", "prometheus")[1]
     assert revision(service) == before and worker.started() == ["fail", "hold"]
