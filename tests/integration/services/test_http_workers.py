@@ -52,11 +52,11 @@ def world(build, new_member, new_cluster):
     return World(build, Setup(True, new_member, new_cluster).cluster(size=1))
 
 
-def start_worker(world, *flags, listens=True, wrapper=()):
+def start_worker(world, *flags, listens=True, wrapper=(), **environment):
     port = support.free_ports(1)[0]
     worker = world.service("run", "--name=web", "--forward=http://localhost:%d" % port, "--ttl=%d" % LONG_TTL_S,
                            "--drain=1h", *flags, "--", *wrapper, sys.executable, "-uc", SERVER, str(port),
-                           QUORAL_WORKER_BIND="tcp://127.0.0.1:*")
+                           QUORAL_WORKER_BIND="tcp://127.0.0.1:*", **environment)
     if listens:
         worker.say("\n")
         worker.expect(" registered$")
@@ -155,7 +155,8 @@ def test_statuses_and_codes_follow_the_table(world, url, quoral):
 
 @pytest.mark.hunt
 def test_large_bodies_and_slow_readers_get_errors(world, url):
-    start_worker(world)
+    # libzmq answers no heartbeat while it encrypts a frame, so with CURVE the result would depend on the CPU time.
+    start_worker(world, QUORAL_SECURE_WORKERS="false")
     assert call(url, itertools.repeat(bytes(MIB), 70)).startswith("413 RESOURCE_EXHAUSTED false ")
     endless = raw("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nffffffff\r\n") + " or self.raw('x' * 7 * 10**7)"
     assert re.match("429 RESOURCE_EXHAUSTED true .* 64 MiB", call(url, endless))
