@@ -1,8 +1,11 @@
 """Follows docs/guides/migrating.md as printed, while real clients keep working."""
 
+import contextlib
+import csv
 import json
 import re
 import signal
+import socket
 import subprocess
 from typing import Any
 
@@ -23,7 +26,10 @@ FOLLOWING, STOP_ETCD = "The copy has caught up", "systemctl disable --now etcd"
 CERTIFICATES = "../../certificates/"  # from a machine's /root
 FROM_TLS = " --from-cacert %sca.crt" % CERTIFICATES
 AS_ROOT = " --user root:" + PASSWORD
+# HAProxy gives a check's TLS handshake only `inter`, whatever `timeout check` says, so one timeout proves little.
 BALANCER = """
+global
+    stats socket 127.0.0.1:2378
 defaults
     mode tcp
     timeout connect 5s
@@ -33,7 +39,7 @@ listen store
     bind :2379
     option httpchk GET /health
     default-server check check-ssl verify none on-marked-down shutdown-sessions
-    default-server inter 1s fastinter 200ms downinter 200ms rise 1 fall 2
+    default-server inter 1s fastinter 200ms downinter 200ms rise 1 fall 10
     timeout check 30s
 """
 
@@ -124,12 +130,21 @@ def test_the_cluster_repairs_itself_and_can_start_over_after_a_test_write(networ
     site.first.start(copy).expect(FOLLOWING)
 
 
+def balancer_states():
+    with contextlib.suppress(ConnectionError), socket.create_connection(("127.0.0.1", 2378)) as connection:
+        connection.sendall(b"show stat -1 4 -1\n")  # only the servers
+        return [row["status"] for row in csv.DictReader(connection.makefile())]
+    return []
+
+
 def start_balancer(site):
     support.need_programs("haproxy")
     servers = ["    server %s-%d %s:%d\n" % (m.name, port, m.address, port) for m in site.machines
                for port in (2379, 3379)]
     (site.directory / "haproxy.cfg").write_text(BALANCER + "".join(servers), encoding="ascii")
     support.spawn(["haproxy", "-db", "-f", site.directory / "haproxy.cfg"])
+    # Every server starts as "UP 1/10": it gets connections, and its first failed check closes them.
+    support.wait_until("the balancer uses only etcd", lambda: balancer_states() == ["UP", "DOWN"] * len(site.machines))
     return netns.HUB + ":2379"
 
 
