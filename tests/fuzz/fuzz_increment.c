@@ -31,9 +31,9 @@ static void select_files(char *listing)
 {
     char *paths[64];
     size_t count = 0;
-    while (listing && count < sizeof paths / sizeof *paths) {
+    do {
         paths[count++] = strsep(&listing, "\n");
-    }
+    } while (listing && count < sizeof paths / sizeof *paths);
     moment_t at;
     catalog_t catalog;
     free(moment_parse(paths[0], &at));
