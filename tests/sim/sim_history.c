@@ -261,23 +261,28 @@ static member_t *pick_follower(lost_history_t *self)
     }
 }
 
-static void write_lost_history(lost_history_t *self, bool is_committed)
+/* Returns whether the entries were committed. */
+static bool write_lost_history(lost_history_t *self)
 {
     sim_t *sim = self->sim;
+    bool should_commit = sim_chance(sim, 750);
+    const participant_t *first_leader = &self->members[self->elected->slot];
+    uint64_t shared_commit = first_leader->commit;
     for (size_t i = 0; i < sim->member_count / 2; i++) {
         member_t *behind = pick_follower(self);
         member_crash(behind, CRASH_PROCESS);
         self->members[behind->slot].is_away = true;
     }
-    for (uint64_t terms = is_committed ? sim_below(sim, 4) : 1; terms > 0; terms--) {
+    for (uint64_t terms = should_commit ? sim_below(sim, 4) : 1; terms > 0; terms--) {
         force_election(self);
     }
     uint64_t count = 3 + sim_below(sim, 40);
-    if (is_committed) {
+    /* Before it steps down, the leader may commit an entry that no client has proposed. */
+    if (should_commit || first_leader->commit > shared_commit) {
         commit_writes(self, count);
         pass_time(self, ELECTION_US);
         commit_writes(self, 1); /* takes the commit index to the disks */
-        return;
+        return true;
     }
     partition(sim, self->elected->slot, true);
     pass_time(self, HEARTBEAT_US);
@@ -285,6 +290,7 @@ static void write_lost_history(lost_history_t *self, bool is_committed)
         propose(self, self->elected);
     }
     pass_time(self, HEARTBEAT_US);
+    return false;
 }
 
 static void send_away(member_t *witness)
@@ -409,8 +415,7 @@ void history_run(sim_t *sim)
     commit_writes(&self, 1);
     pass_time(&self, 2 * ELECTION_US);
 
-    bool is_committed = sim_chance(sim, 750);
-    write_lost_history(&self, is_committed);
+    bool is_committed = write_lost_history(&self);
     roll_back(&self, is_committed);
     restart_majority(&self);
     commit_writes(&self, 1 + sim_below(sim, sim_chance(sim, 500) ? 10 : 100));
