@@ -13,12 +13,14 @@ from partial import faults
 from partial.faults import Fault
 
 PROXY_PORT = 12379
-PROXY = """server {{
+# Without keepalive, nginx makes a TLS handshake for each gRPC call, and its one worker can fall behind the clients.
+PROXY = """upstream member{port} {{ server {target}; keepalive 64; }}
+server {{
     listen {hub}:{port} ssl http2;
     ssl_certificate {pair.cert}; ssl_certificate_key {pair.key};
     grpc_ssl_certificate {tls}/client.crt; grpc_ssl_certificate_key {tls}/client.key;
     proxy_ssl_certificate {tls}/client.crt; proxy_ssl_certificate_key {tls}/client.key;
-    location / {{ grpc_pass grpcs://{target}; }}
+    location / {{ grpc_pass grpcs://member{port}; }}
     location ~ ^/(v3/|version) {{ proxy_pass https://{target}; proxy_buffering off; proxy_http_version 1.1; }}
 }}"""
 
