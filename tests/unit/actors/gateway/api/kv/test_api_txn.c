@@ -721,7 +721,7 @@ TEST(a_postponed_comparison_continues_when_the_one_before_it_is_canceled)
 }
 
 /* Each request has 2 KiB, so together they would count as light. Unpacked, they are several times as large. */
-enum { WAITING_CALLS = 12, WAITING_COMPARES = 128 };
+enum { WAITING_CALLS = 12, WAITING_COMPARES = COMPARES_MAX };
 
 static void start_waiting_comparisons(api_rig_t *rig, uint64_t *calls, size_t count)
 {
