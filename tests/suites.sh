@@ -213,7 +213,8 @@ find_test_programs() {
 
 # Checks that the package lists provide every header, Python module and program that the tests name.
 cmd_check_packages() {
-    need "${build_packages[@]}" "${test_packages[@]}" "${extended_packages[@]}" "${hunt_packages[@]}"
+    need "${build_packages[@]}" "${test_packages[@]}" "${extended_packages[@]}" "${hunt_packages[@]}" \
+        "${bench_packages[@]}"
     begin_suite check-packages
     step build compile release all ci_programs
     step lint run_ctest release -L '^lint$'
