@@ -7,6 +7,7 @@ import argparse
 import fnmatch
 import importlib
 import pathlib
+import signal
 import sys
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -26,6 +27,8 @@ def main():
     parser.add_argument("pattern", nargs="?", default="*", help="the measurements to run (default: all)")
     parser.add_argument("--build", default=HERE.parents[1] / "build" / "release", type=pathlib.Path)
     options = parser.parse_args()
+    # A shell ignores SIGINT in background jobs, and the measured programs would inherit that.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
     available = measurements()
     names = fnmatch.filter(available, options.pattern)
     if not names:
