@@ -5,6 +5,7 @@ import os
 import queue
 import threading
 
+import pytest
 import zmq
 
 from harness.program import Program
@@ -65,6 +66,15 @@ def test_a_worker_registers_after_the_first_callbacks(member, quoral, monkeypatc
     assert seen[0] == 1
 
 
+def test_serve_does_not_delay_the_first_callback_outside_with(member, quoral, monkeypatch):
+    monkeypatch.setattr(quoral._prefix, "HOLD", 3600)
+    stop = threading.Event()
+    with quoral.Client(member.native, PATIENCE_S) as client:
+        cache = client.key("setting", on_revision=lambda _: stop.set())
+        client.serve("unconfigured", bytes, bind="tcp://127.0.0.1:*", drain=0, stop=stop)
+        assert cache._cache.is_loaded
+
+
 def test_reads_outside_with_wait_for_the_load(member, quoral, monkeypatch):
     monkeypatch.setattr(quoral._prefix, "HOLD", 3600)  # with a callback, nothing loads until this thread waits
     with quoral.Client(member.native, PATIENCE_S) as client:
@@ -92,6 +102,36 @@ def test_service_and_bind_wait_for_enclosing_caches(member, quoral, monkeypatch)
             with client.key("setting", repr) as cache:
                 register()
                 assert cache._cache.is_loaded
+
+
+@pytest.mark.parametrize("binds", [False, True])
+def test_the_first_callback_can_report_to_a_service_that_applies_itself(member, quoral, monkeypatch, binds):
+    monkeypatch.setattr(quoral._prefix, "HOLD", 3600)
+    with quoral.Client(member.native, PATIENCE_S) as client, zmq.Context() as context, context.socket(zmq.PUB) as pub:
+        with client.prefix("applied/", on_revision=lambda revision: service.applied(revision)) as cache:
+            options = {"follows": [cache], "applies_itself": True}
+            if binds:
+                service = client.bind(pub, "own", bind="tcp://127.0.0.1:*", stop=threading.Event(), **options).service
+            else:
+                service = client.service("own", "a", **options)
+            assert not cache._cache.is_loaded
+            assert service.wait()
+
+
+def test_the_first_callback_outside_with_can_use_a_later_service(member, quoral, monkeypatch):
+    monkeypatch.setattr(quoral._prefix, "HOLD", 3600)
+
+    def preempted(service):
+        wait_until("the instance has registered", lambda: service.state == quoral.ServiceState.REGISTERED)
+        wait_until("the snapshot has arrived", lambda: cache._cache.incoming_revision or cache._cache.is_loaded)
+        return service
+
+    seen = []
+    with quoral.Client(member.native, PATIENCE_S) as client:
+        cache = client.prefix("outside/", on_revision=lambda _: seen.append(service.instance))
+        service = preempted(client.service("outside", "a", instance="one"))
+        cache.wait()
+        assert seen[:1] == ["one"]
 
 
 def test_a_cache_that_never_loads_does_not_block_a_later_one(member, quoral, monkeypatch):

@@ -351,11 +351,11 @@ class Engine:
 
     def await_loads(self) -> None:
         """For a service instance, which may use what the first callbacks of this thread's caches have stored."""
-        self._end_holds()
         for part in self.loading():
             part._await_start()
 
-    def _end_holds(self) -> None:
+    def end_holds(self) -> None:
+        """Lets the caches that this thread has created run their first callbacks. See `Prefix._hold`."""
         if self.creators and threading.get_ident() in self.creators:
             self.creators.discard(threading.get_ident())
             self.wake()
@@ -364,7 +364,7 @@ class Engine:
         """Blocks until the predicate is true, the timeout expires or the thread exits. Returns the predicate's value.
         """
         end = clock() + self.limit(timeout)
-        self._end_holds()
+        self.end_holds()
         with self.lock:
             while not (predicate() or self.is_over or self.is_own_thread() or clock() >= end):
                 self.changed.wait(min(end - clock(), TURN_MAX))  # a signal handler may have consumed the notification
@@ -389,7 +389,7 @@ class Engine:
         """Submits a call. `notify` is called exactly once. `first` is called before it, before the session continues.
         """
         _checks.one("the operation", operation, Operation)
-        self._end_holds()
+        self.end_holds()
 
         def on_done(call: Call, now: float) -> None:
             if first:

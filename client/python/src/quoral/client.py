@@ -288,6 +288,7 @@ class Client(Scoped):
         """Registers this program as an instance of the service `name`, and keeps it registered.
 
         It first waits for the caches and discoveries of enclosing `with` blocks to load, as `bind` and `serve` do.
+        With `applies_itself`, it does not wait, because their callbacks need the result to call `Service.applied`.
 
         `instance` names the instance; the default is random. `address`, `metadata` and `weight` are published to the
         service's clients. `ttl` is the TTL of the instance's lease. `on_state` is called whenever the state changes.
@@ -309,7 +310,8 @@ class Client(Scoped):
             self._engine, name, address, instance=instance, metadata=metadata, weight=weight, ttl=ttl,
             is_ready=is_ready, health=health, drain=drain, suspect=suspect, follows=follows,
             applies_itself=applies_itself, on_state=on_state, _extras=_extras)
-        self._engine.await_loads()
+        if not applies_itself:
+            self._engine.await_loads()
         return self._engine.add(service)
 
     def discover(self, name: str, announce: bool = False, on_event: Optional[Callable[[Event], None]] = None,
@@ -387,7 +389,8 @@ class Client(Scoped):
         """
         check_worker(check_socket(socket), stop)
         options = with_zone(options, zone)
-        self._engine.await_loads()  # before the socket accepts any request
+        if not options.get("applies_itself"):
+            self._engine.await_loads()  # before the socket accepts any request
         binding = Binding(self._engine, bind, address, secret_key)
         options = binding.extend(options)
         return binding.register(socket, lambda public: Worker(socket, self.service(name, public, **options), stop))
@@ -424,6 +427,7 @@ class Client(Scoped):
         server = Server(name, _checks.callback("the handler", handler), secret_key, allowed_keys, concurrency, stats)
         try:
             options["_extras"] = server.protect(self._engine, secure)
+            self._engine.end_holds()  # this thread assigns no more variables, and the handler needs its caches
             with self.bind(server.socket, name, secret_key=secret_key, **options) as worker:
                 with server.serving(worker, "drain" in options):
                     if concurrency == 1:
