@@ -237,4 +237,5 @@ const command_t command_service_stats = {
             "seconds. A worker that is silent for --command-timeout shows as \"no answer\", which\n"
             "does not change the exit code. Use -w json or -w prometheus in scripts.",
     .run = run_stats,
+    .is_own = true, /* so that "service s" still means "service shards" */
 };

@@ -175,6 +175,7 @@ static const struct {
     {"service layout add /services/a go-zero", 128,
      "Error: cannot add the layout \"go-zero\" for the prefix \"/services/a/\": the prefix overlaps"},
     {"service layout remove", 128, "Error: service layout remove command needs 1 argument"},
+    {"service s", 128, "Error: service shards command needs 1 argument"},
     {"service l a b", 128, "Error: service list command needs at most 1 argument"},
     {"service run --name=a --addr=b --health-retries=0 -- true", 128,
      "Error: --health-retries must be at least 1, not 0\n"},
