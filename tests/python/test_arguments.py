@@ -1,11 +1,14 @@
 """Tests that an invalid argument raises an error in the caller, and that the client keeps running."""
 
+import asyncio
 import math
+import threading
 import unittest
 
 import zmq
 
 import quoral
+import quoral.aio
 from no_member import NoMemberTest
 from quoral import Code, LockState, ServiceState
 from quoral._serve import reply_frames
@@ -68,6 +71,19 @@ class ArgumentsTest(NoMemberTest):
         self.check(service.wait, {"timeout": 0}, state=(5, LockState.HELD), timeout=SECONDS)
         self.check(lock.wait, {"timeout": 0}, state=(5, ServiceState.PENDING), timeout=SECONDS)
         self.check(prefix.wait, {"timeout": 0}, revision=WHOLE, timeout=SECONDS)
+
+    def test_serve_refuses_options_with_which_it_could_never_become_ready(self):
+        options = {"bind": "tcp://127.0.0.1:*", "drain": 0, "stop": threading.Event()}
+        options["stop"].set()
+
+        async def serve():
+            async with quoral.aio.Client(self.endpoint) as client:
+                await client.serve("s", bytes, follows=[client.prefix("k")], **options)
+
+        with self.subTest("asyncio"), self.assertRaisesRegex(quoral.Error, "cannot take follows"):
+            asyncio.run(serve())
+        with self.assertRaisesRegex(quoral.Error, "cannot take applies_itself"):
+            self.client.serve("s", bytes, follows=[self.client.prefix("k")], applies_itself=True, **options)
 
     def test_curve_keys_may_be_bytes(self):
         public, secret = zmq.curve_keypair()

@@ -277,8 +277,7 @@ class Client(AsyncScoped):
                     stop: Optional[_worker.Stop] = ..., instance: str = ...,
                     metadata: Optional[Mapping[str, str]] = ..., weight: int = ..., ttl: int = ...,
                     is_ready: Optional[Callable[[], bool]] = ..., health: float = ..., drain: float = ...,
-                    suspect: Optional[float] = ..., follows: Sequence[Prefix] = ...,
-                    on_state: Optional[Callable[[ServiceState], None]] = ...,
+                    suspect: Optional[float] = ..., on_state: Optional[Callable[[ServiceState], None]] = ...,
                     exit_timeout: Optional[float] = ...) -> None: ...
 
     async def serve(self, name: str, handler: Callable[..., Any], *, concurrency: int = 100,
@@ -287,13 +286,16 @@ class Client(AsyncScoped):
         """Answers requests until the instance has drained. See quoral.Client.serve for the arguments.
 
         `handler` may be a coroutine function, and up to `concurrency` calls of it run at once. Cancelling this call
-        cancels them, and deregisters the instance without draining.
+        cancels them, and deregisters the instance without draining. To pass `follows`, use `bind` instead.
 
         After SIGTERM or SIGINT, the task that awaits this call runs to its end. If the event loop still runs
         `exit_timeout` seconds after that, it raises SystemExit, unless the program's own signal handler has returned.
         The status is 1, or what that handler passed to sys.exit. Cleanup then has ten seconds before the process exits
         by force. The default is 60, and None means no limit. With several workers, the longest applies.
         """
+        if _checks.several("follows", options.get("follows", ()), Prefix):
+            raise _checks.refuse("serve cannot take follows with asyncio, because it returns no Service to report to; "
+                                 "await the cache's wait() first, or use bind")
         server = Server(name, handler, secret_key, allowed_keys, concurrency, stats)
         try:
             options["_extras"] = server.protect(self._engine, secure)

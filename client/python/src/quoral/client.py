@@ -215,6 +215,7 @@ class Client(Scoped):
 
         The cache loads in the background, and its first read waits for that. `on_change` is called for each changed
         key, `on_revision` after all changes of a revision, and `on_stale` whenever `Prefix.is_stale` changes.
+        `on_revision` is also called when writes to other keys advance the cache's revision.
         """
         cache = Prefix(self._engine, prefix, False, on_change, on_revision, on_stale)
         cache._hold(on_change, on_revision, on_stale)
@@ -288,7 +289,7 @@ class Client(Scoped):
         """Registers this program as an instance of the service `name`, and keeps it registered.
 
         It first waits for the caches and discoveries of enclosing `with` blocks to load, as `bind` and `serve` do.
-        With `applies_itself`, it does not wait, because their callbacks need the result to call `Service.applied`.
+        With `applies_itself`, it does not wait, so that their callbacks can use the result to call `Service.applied`.
 
         `instance` names the instance; the default is random. `address`, `metadata` and `weight` are published to the
         service's clients. `ttl` is the TTL of the instance's lease. `on_state` is called whenever the state changes.
@@ -402,7 +403,7 @@ class Client(Scoped):
               stop: Optional[Stop] = ..., instance: str = ..., metadata: Optional[Mapping[str, str]] = ...,
               weight: int = ..., ttl: int = ..., is_ready: Optional[Callable[[], bool]] = ..., health: float = ...,
               drain: float = ..., suspect: Optional[float] = ..., follows: Sequence[Prefix] = ...,
-              on_state: Optional[Callable[[ServiceState], None]] = ..., applies_itself: bool = ...) -> None: ...
+              on_state: Optional[Callable[[ServiceState], None]] = ...) -> None: ...
 
     def serve(self, name: str, handler: Callable[..., Any], *, concurrency: int = 1, stats: Optional[Stats] = None,
               secure: Optional[bool] = None, secret_key: Key = "", allowed_keys: Optional[Iterable[Key]] = None,
@@ -420,10 +421,13 @@ class Client(Scoped):
         Alternatively, `allowed_keys` lists the CURVE public keys of the clients that may connect. Without `secret_key`,
         `secure` defaults to the environment variable QUORAL_SECURE_WORKERS.
 
-        The other options are those of `Client.bind`. Unless you pass `drain`, a drain ends after five seconds without a
-        job, if no caller is connected.
+        The other options are those of `Client.bind`, except `applies_itself`. Unless you pass `drain`, a drain ends
+        after five seconds without a job, if no caller is connected.
         """
         self._engine.check_wait()
+        if options.get("applies_itself"):
+            raise _checks.refuse("serve cannot take applies_itself, because it returns no Service to report to; "
+                                 "omit the option, or use bind")
         server = Server(name, _checks.callback("the handler", handler), secret_key, allowed_keys, concurrency, stats)
         try:
             options["_extras"] = server.protect(self._engine, secure)
