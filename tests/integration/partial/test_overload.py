@@ -17,6 +17,7 @@ TXN_PUTS = 128
 
 
 def run_all(client, operations, in_flight):
+    """Returns how many operations succeeded."""
     pending, errors = collections.deque(), []
     for operation in operations:
         pending.append(client.begin(operation))
@@ -25,6 +26,7 @@ def run_all(client, operations, in_flight):
     errors += [future.exception() for future in pending]
     # With default timeouts, a leader that gets no CPU time for a second is replaced, which fails the pending writes.
     assert None in errors and all(error is None or error.code.name == "UNAVAILABLE" for error in errors), errors
+    return errors.count(None)
 
 
 class Overload:
@@ -71,7 +73,8 @@ def test_a_burst(new_clients, quoral, value_bytes, in_flight):
 @pytest.mark.hunt
 def test_a_large_delete(new_clients, quoral):
     overload = Overload(new_clients(), quoral)
-    run_all(overload.client, (overload.transaction(number, "") for number in range(4000)), 16)
+    written = run_all(overload.client, (overload.transaction(number, "") for number in range(4000)), 16)
+    assert written * TXN_PUTS >= 500_000
     began = time.monotonic()
     overload.members.insist(overload.last, "del", "--prefix", "/bulk/", "--command-timeout=60s")
     support.count("deleting half a million keys took %.1f s" % (time.monotonic() - began))
