@@ -60,6 +60,8 @@ class EverydayTest(NoMemberTest):
             for name in ("bind", "serve"):
                 real = {one for method in (kind.service, bind, getattr(kind, name))
                         for one in inspect.signature(method).parameters}
+                if name == "serve":  # it refuses the option that needs Service.applied
+                    real.remove("applies_itself" if kind is quoral.Client else "follows")
                 self.assertEqual(typed[name], real - {"self", "name", "socket", "handler", "options", "_extras"})
 
 
