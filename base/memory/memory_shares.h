@@ -51,6 +51,7 @@ enum {
     SHARE_ANONYMOUS_EXHAUSTED = 2 * SHARE_CONNECTIONS_EXHAUSTED,
     SHARE_CONNECTION_BUFFERS = 64,  /*  1.6%  below this, closing connections would gain little */
     SHARE_KEEPALIVES = 64,          /*  1.6%  for each gateway */
+    SHARE_QUEUED_REQUESTS = 64,     /*  1.6%  for each gateway; below this, refusing comparisons would gain little */
     SHARE_WATCH_SPAN = 32,          /*  3.1%  the encoded events of one span */
     SHARE_WATCH_CATCHUP = 64,       /*  1.6%  one read of history */
     SHARE_OWN_WATCH_STREAM = 64,    /*  1.6%  for each stream that feeds subscribers or DNS */

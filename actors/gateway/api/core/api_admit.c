@@ -61,6 +61,11 @@ bool api_may_keep(api_t *self, call_t *call, size_t bytes)
     return false;
 }
 
+size_t api_request_bytes(const api_t *self)
+{
+    return self->core->clients.used[API_SHARE_REQUESTS];
+}
+
 /* The call's user is known only with its first request. Services admit the requests of a client stream. */
 static bool admit_request(api_t *self, call_t *call, size_t len)
 {

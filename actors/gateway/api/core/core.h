@@ -120,6 +120,8 @@ bytes_t *api_address(const api_t *self, const call_t *call);
 /* Checks that there is memory for `bytes` more that the call would keep, and fails the call otherwise. The core has
  * already done so for the call itself and for its only request. */
 bool api_may_keep(api_t *self, call_t *call, size_t bytes);
+/* Returns the memory that the requests of all this gateway's clients hold. */
+size_t api_request_bytes(const api_t *self);
 /* Fails a call whose client holds too much memory. */
 void api_refuse(api_t *self, call_t *call);
 /* Sets how much of the resource the call holds. The end of the call releases it. */

@@ -7,6 +7,7 @@
 
 #include "actors/gateway/api/kv/api_compare.h"
 #include "actors/gateway/api/kv/api_kv.h"
+#include "base/memory/memory_shares.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
 
@@ -149,7 +150,9 @@ static void pause_comparing(api_t *self, call_t *call)
 static bool refuse_if_memory_is_short(api_t *self, call_t *call)
 {
     size_t other_bytes = call->client->used[API_SHARE_REQUESTS] - call->shares[API_SHARE_REQUESTS];
-    if (call->local || other_bytes <= MEMORY_LIGHT_BYTES || memory_room(self->cfg.memory) > 0) {
+    if (call->local || other_bytes <= MEMORY_LIGHT_BYTES || memory_room(self->cfg.memory) > 0 ||
+        api_request_bytes(self) <=
+            memory_fraction(self->cfg.memory, SHARE_QUEUED_REQUESTS, SIZE_MAX)) {
         return false;
     }
     api_refuse(self, call);

@@ -742,23 +742,33 @@ TEST(waiting_comparisons_count_with_their_unpacked_size)
     api_rig_expect_error(rig, calls[WAITING_CALLS - 1], API_TOO_MANY_REQUESTS);
 }
 
-TEST(memory_pressure_ends_waiting_comparisons_until_their_client_is_light)
+/* Queues `count` comparisons, and returns how many are refused once 5/8 of the budget is in use. */
+static size_t refused_under_pressure(api_rig_t *rig, size_t count)
 {
-    api_rig_t *rig = *state;
-    uint64_t calls[WAITING_CALLS];
+    uint64_t calls[RIG_CALLS_MAX] = {0};
     rig->memory.allocated = 128 << 20;
-    start_waiting_comparisons(rig, calls, WAITING_CALLS);
-    api_rig_expect_open(rig, calls[WAITING_CALLS / 2]);
+    start_waiting_comparisons(rig, calls, count);
+    api_rig_expect_open(rig, calls[count - 1]);
     rig->memory.allocated = 160 << 20;
     for (int i = 0; i < 2 * WAITING_CALLS; i++) {
         api_rig_turn(rig);
     }
     size_t refused = 0;
-    for (size_t i = 0; i < WAITING_CALLS; i++) {
+    for (size_t i = 0; i < count; i++) {
         refused += api_rig_call(rig, calls[i])->code == api_error_code(API_TOO_MANY_REQUESTS);
     }
-    assert_in_range(refused, WAITING_CALLS - 4, WAITING_CALLS - 2);
-    api_rig_expect_open(rig, calls[0]);
+    return refused;
+}
+
+/* Each holds 32 to 40 KiB, and SHARE_QUEUED_REQUESTS is 4 MiB here. */
+TEST(memory_pressure_ends_waiting_comparisons_until_they_hold_little)
+{
+    assert_in_range(refused_under_pressure(*state, 400), 400 - 4096 / 32, 400 - 4096 / 40);
+}
+
+TEST(memory_pressure_from_other_work_spares_a_short_queue_of_comparisons)
+{
+    assert_int_equal(refused_under_pressure(*state, 50), 0);
 }
 
 TEST(memory_pressure_spares_a_burst_of_short_reads)
