@@ -262,6 +262,8 @@ mvcc_cursor_t *mvcc_cursor_new_at(const kv_reader_t *reader, const mvcc_head_t *
                                   const mvcc_range_t *range, mvcc_position_t at);
 /* False if the cursor refers to values that it could not find again through `reader`. */
 bool mvcc_cursor_can_move(const mvcc_cursor_t *self, const kv_reader_t *reader);
+/* Frees the scan's iterators. The next step opens new ones. */
+void mvcc_cursor_close_walk(mvcc_cursor_t *self);
 /* Continues on a newer reader, which must have the rows that the cursor needs. */
 void mvcc_cursor_move(mvcc_cursor_t *self, const kv_reader_t *reader, const mvcc_head_t *head);
 /* Finds the size of everything that the cursor has appended and will append, including mvcc_cursor_append_end. Call it

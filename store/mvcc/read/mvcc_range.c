@@ -419,7 +419,7 @@ static int scan_keys(mvcc_cursor_t *self, mvcc_budget_t *budget, buf_t *out)
     return rc ? rc : MVCC_MORE_WORK;
 }
 
-/* After a move, the walk starts behind the last key that was visited. */
+/* A walk that was closed resumes after the last key that was visited. */
 static void start_walk(mvcc_cursor_t *self)
 {
     const mvcc_range_t *range = &self->range;
@@ -525,7 +525,7 @@ bool mvcc_cursor_can_move(const mvcc_cursor_t *self, const kv_reader_t *reader)
     return !holds_values && mvcc_rest_move(&rest, reader);
 }
 
-void mvcc_cursor_move(mvcc_cursor_t *self, const kv_reader_t *reader, const mvcc_head_t *head)
+void mvcc_cursor_close_walk(mvcc_cursor_t *self)
 {
     if (self->walk.current.len) { /* it may have passed many deleted keys since the last live one */
         buf_clear(&self->visited);
@@ -534,6 +534,14 @@ void mvcc_cursor_move(mvcc_cursor_t *self, const kv_reader_t *reader, const mvcc
     mvcc_walk_deinit(&self->walk);
     buf_deinit(&self->scratch); /* it may have held a long key */
     self->walking = false;
+    if (self->measurer) {
+        mvcc_cursor_close_walk(self->measurer);
+    }
+}
+
+void mvcc_cursor_move(mvcc_cursor_t *self, const kv_reader_t *reader, const mvcc_head_t *head)
+{
+    mvcc_cursor_close_walk(self);
     self->reader = reader;
     self->head = *head;
     bool is_found = mvcc_rest_move(&self->rest, reader);

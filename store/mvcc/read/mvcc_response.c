@@ -262,6 +262,16 @@ bool mvcc_response_move(mvcc_response_t *self, const kv_reader_t *reader, const 
     return true;
 }
 
+void mvcc_response_close_iterators(mvcc_response_t *self)
+{
+    if (self->read.cursor) {
+        mvcc_cursor_close_walk(self->read.cursor);
+    }
+    if (self->measured_cursor) {
+        mvcc_cursor_close_walk(self->measured_cursor);
+    }
+}
+
 /* ---- reads ---- */
 
 /* Gets a row of the log in either layout. *value may own what *row points to. */

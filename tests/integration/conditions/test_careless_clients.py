@@ -23,7 +23,7 @@ import pytest
 
 from conditions import careless
 from conditions.deployment import RESTARTS, SECURED, TIGHT_MEMORY, Deployment, Member
-from harness import support
+from harness import native_client, support
 from harness.client import Client, rpc
 from harness.cluster import CALM
 from harness.secret_cluster import CredentialCalls
@@ -381,3 +381,30 @@ def test_ranges_that_skip_long_keys_do_not_kill_a_member(build, new_cluster):
     assert member.alive()
     assert codes - {grpc.StatusCode.RESOURCE_EXHAUSTED} == {grpc.StatusCode.OK}
     assert admin.call("KV/Range", request).kvs[0].key == b"k29999"
+
+
+@pytest.mark.parametrize("fields", [
+    pytest.param({"limit": 8000}, id="unread"),
+    pytest.param({"min_mod_revision": 1 << 40}, id="filtered", marks=pytest.mark.hunt),
+    pytest.param({"count_only": True}, id="counted", marks=pytest.mark.hunt)])
+def test_transactions_that_list_beside_long_keys_do_not_kill_a_member(build, new_cluster, fields):
+    """The long key is outside the range, but it is next in the history, so every read of an old revision copies it."""
+    if build.sanitizers:
+        pytest.skip("a sanitizer needs more memory than the limit allows")
+    member = Deployment(build, new_cluster, {TIGHT_MEMORY}).cluster.start().leader()
+    admin = Client(member)
+    for first in range(0, 30000, 100):
+        puts = [{"request_put": {"key": b"k%030d" % number}} for number in range(first, first + 100)]
+        revision = when_available(admin.call, "KV/Txn", rpc.TxnRequest(success=puts)).header.revision
+    when_available(admin.put, b"z" * 1000000)
+    when_available(admin.call, "KV/DeleteRange", rpc.DeleteRangeRequest(key=b"z" * 1000000))
+    listing = rpc.RangeRequest(key=b"k", range_end=b"l", revision=revision, **fields)
+    txn = rpc.TxnRequest(success=[{"request_put": {"key": b"a"}}, {"request_range": listing}])
+    clients = [native_client.Client(member.native) for _ in range(300)]
+    for client in clients:
+        client.hello()
+    for client in clients:
+        client.begin("etcdserverpb.KV/Txn", txn.SerializeToString(), end=True)
+    for client in clients:
+        support.wait_until("a response has begun", lambda: not member.alive() or client.socket.poll(0))
+    assert member.alive()

@@ -174,11 +174,21 @@ static void end_for_memory(api_t *self, call_t *call)
 
 /* ---- slices ---- */
 
+/* LevelDB's iterators copy the next key of each table, even one outside the range. Beside long keys, every response
+ * could therefore hold megabytes that its admission has not counted. */
+static void close_iterators_if_memory_is_short(const api_t *self, const call_t *call)
+{
+    if (memory_room(self->cfg.memory) == 0) {
+        mvcc_response_close_iterators(call->response->fields);
+    }
+}
+
 /* Accounts for the memory of a response that continues. It may have to wait, or fail. */
 static void account(api_t *self, call_t *call)
 {
     read_memory_t *memory = &self->core->responses.memory;
     const api_response_t *response = call->response;
+    close_iterators_if_memory_is_short(self, call);
     size_t held = mvcc_response_held_bytes(response->fields);
     if (held > api_whole_bytes_max(&self->cfg)) {
         end(self, call, GRPC_RESOURCE_EXHAUSTED, too_large_to_sort);
@@ -187,10 +197,11 @@ static void account(api_t *self, call_t *call)
     size_t whole = response->stage == STAGE_WHOLE ? response->left_bytes : 0;
     held += whole;
     bool is_bulk = held > 2 * (response->keep_bytes + memory->part_bytes);
-    /* `held` is only an estimate. It misses the long keys in LevelDB's iterators, which a cursor takes again after
-     * each move, so the measured use has to limit the responses that are already running. */
-    bool can_retry = response->stage == STAGE_PREPARING && !call->has_written;
-    if ((is_bulk || can_retry) && !whole && !call->local && memory_is_exhausted(self->cfg.memory)) {
+    /* `held` is only an estimate. It misses the long keys in the iterators that a count keeps open, so the measured use
+     * has to limit the responses that are already running. That includes those of writes, whose clients then learn that
+     * the write was applied (api_finish). */
+    bool may_grow = is_bulk || response->stage == STAGE_PREPARING;
+    if (may_grow && !whole && !call->local && memory_is_exhausted(self->cfg.memory)) {
         end_for_memory(self, call);
         return;
     }
@@ -246,6 +257,7 @@ static bool begin_emitting(api_t *self, call_t *call)
         return false;
     }
     if (!admit(self, call, true)) {
+        close_iterators_if_memory_is_short(self, call);
         return false;
     }
     if (len <= read_memory_part_bytes(&self->core->responses.memory, call)) {
@@ -521,7 +533,7 @@ static void end_bulk_waiters_if_exhausted(api_t *self)
     for (call_t *call = self->core->responses.memory.bulk_waiters.first, *next = NULL;
          call && memory_is_exhausted(self->cfg.memory); call = next) {
         next = call->next;
-        if (call->response->stage != STAGE_WHOLE && !call->has_written && !call->local) {
+        if (call->response->stage != STAGE_WHOLE && !call->local) {
             end_for_memory(self, call);
         }
     }

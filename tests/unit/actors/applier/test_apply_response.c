@@ -213,6 +213,9 @@ static void run_slice(pending_t *self, prng_t *prng)
                             .bytes = 1 + prng_below(prng, one_in(prng, 2) ? 100 : 10000)};
     int rc = self->is_prepared ? mvcc_response_emit(response, &budget, &self->out)
                                : mvcc_response_prepare(response, self->keep_bytes, &budget);
+    if (one_in(prng, 3)) {
+        mvcc_response_close_iterators(response);
+    }
     if (rc == MVCC_MORE_WORK) {
         return;
     }
