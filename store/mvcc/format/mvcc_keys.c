@@ -185,3 +185,16 @@ bool mvcc_interval_contains(const mvcc_interval_t *interval, slice_t key)
     return slice_compare(key, interval->key) >= 0 &&
            (mvcc_is_unbounded(interval) || slice_compare(key, interval->range_end) < 0);
 }
+
+mvcc_interval_t mvcc_interval_copy(const mvcc_interval_t *interval, uint8_t *bytes)
+{
+    slice_t key = interval->key;
+    slice_t end = interval->range_end;
+    if (key.len) {
+        memcpy(bytes, key.data, key.len);
+    }
+    if (end.len) {
+        memcpy(bytes + key.len, end.data, end.len);
+    }
+    return (mvcc_interval_t){slice(bytes, key.len), slice(bytes + key.len, end.len)};
+}

@@ -70,19 +70,6 @@ static bool needs_sort(const mvcc_range_t *range)
     return range->sort_target == SORT_KEY ? range->sort_order == SORT_DESCEND : true;
 }
 
-mvcc_interval_t mvcc_interval_copy(const mvcc_interval_t *interval, uint8_t *bytes)
-{
-    slice_t key = interval->key;
-    slice_t end = interval->range_end;
-    if (key.len) {
-        memcpy(bytes, key.data, key.len);
-    }
-    if (end.len) {
-        memcpy(bytes + key.len, end.data, end.len);
-    }
-    return (mvcc_interval_t){slice(bytes, key.len), slice(bytes + key.len, end.len)};
-}
-
 mvcc_cursor_t *mvcc_cursor_new_at(const kv_reader_t *reader, const mvcc_head_t *head,
                                   const mvcc_range_t *range, mvcc_position_t at)
 {

@@ -1,69 +1,18 @@
-/* The literal bytes are one buffer. Items are the things between them whose bytes are not known yet: reads, and the
- * headers of fields that contain reads. They are kept in the order of their bytes in the message. */
+/* Produces the bytes of a described response, in slices. */
 #include "store/mvcc/read/mvcc_response.h"
 
 #include <assert.h>
 #include <stdlib.h>
 
 #include "base/xalloc.h"
-#include "store/mvcc/read/mvcc_rest.h"
+#include "store/mvcc/read/mvcc_response_private.h"
 
 enum { OPEN_ROWS = 8 /* opening a cursor takes about as long as reading this many rows */ };
-
-typedef enum { ITEM_FIELD, ITEM_RANGE, ITEM_PREVIOUS, ITEM_LEASE_KEYS } response_item_kind_t;
-
-typedef struct {
-    response_item_kind_t kind;
-    size_t offset;  /* the number of literal bytes before it */
-    size_t size;    /* of its own bytes; for a field, of the tag and the length */
-    size_t kept;    /* how many of them the first pass has kept */
-    uint32_t field; /* all but ITEM_RANGE */
-    mvcc_place_t place;
-    int64_t count;      /* ITEM_PREVIOUS */
-    int64_t lease;      /* ITEM_LEASE_KEYS */
-    size_t len;         /* ITEM_FIELD: of the content; only its literal bytes until it is sized */
-    size_t inner_items; /* ITEM_FIELD */
-    mvcc_range_t range; /* ITEM_RANGE: its slices point into `interval_bytes` */
-    uint8_t *interval_bytes;
-} response_item_t;
-
-/* A read in progress. */
-typedef struct {
-    mvcc_cursor_t *cursor; /* ITEM_RANGE */
-    int64_t next;          /* ITEM_PREVIOUS: the number of changes that are done */
-    mvcc_rest_t rest;      /* ITEM_PREVIOUS */
-    buf_t next_key;        /* ITEM_LEASE_KEYS */
-} response_read_t;
 
 typedef struct {
     shared_t *store;
     kv_snapshot_t *snapshot;
 } response_pin_t;
-
-struct mvcc_response {
-    buf_t literal;
-    response_item_t *items;
-    size_t count, capacity;
-    size_t bytes_max;
-    api_error_t too_large;
-    shared_t *pin; /* response_pin_t, or NULL */
-    const kv_reader_t *reader;
-    mvcc_head_t head;
-
-    size_t next; /* the item that is being prepared or emitted */
-    /* The first pass keeps the bytes of reads until it has enough. The read that it was in stays open, and is the first
-     * that the second pass continues. Later reads are only measured. */
-    buf_t kept;
-    bool has_kept_enough;
-    size_t open_item;
-    response_read_t read;
-    mvcc_cursor_t *measured_cursor; /* of a later range */
-    int64_t measured_changes;
-    buf_t measured_key;
-    size_t size; /* of the prepared items; finally of the whole message */
-    bool is_prepared;
-    size_t sent, literal_sent, kept_sent, item_sent;
-};
 
 mvcc_response_t *mvcc_response_new(void)
 {
@@ -99,103 +48,7 @@ void mvcc_response_destroy(mvcc_response_t **self_p)
     free(self);
 }
 
-/* ---- describing ---- */
-
-buf_t *mvcc_response_literal(mvcc_response_t *self)
-{
-    return &self->literal;
-}
-
-static void insert_item(mvcc_response_t *self, size_t index, const response_item_t *item)
-{
-    assert(!self->reader);
-    self->items = xgrow(self->items, &self->capacity, self->count + 1, sizeof *item);
-    memmove(self->items + index + 1, self->items + index, (self->count - index) * sizeof *item);
-    self->items[index] = *item;
-    self->count++;
-}
-
-void mvcc_response_add_range(mvcc_response_t *self, const mvcc_range_t *range, mvcc_place_t place)
-{
-    response_item_t item = {
-        .kind = ITEM_RANGE, .offset = self->literal.len, .place = place, .range = *range};
-    item.interval_bytes = xmalloc(range->interval.key.len + range->interval.range_end.len + 1);
-    item.range.interval = mvcc_interval_copy(&range->interval, item.interval_bytes);
-    insert_item(self, self->count, &item);
-}
-
-void mvcc_response_add_previous(mvcc_response_t *self, uint32_t field, mvcc_place_t first,
-                                int64_t count)
-{
-    response_item_t item = {.kind = ITEM_PREVIOUS,
-                            .offset = self->literal.len,
-                            .field = field,
-                            .place = first,
-                            .count = count};
-    insert_item(self, self->count, &item);
-}
-
-void mvcc_response_add_lease_keys(mvcc_response_t *self, uint32_t field, int64_t lease)
-{
-    response_item_t item = {
-        .kind = ITEM_LEASE_KEYS, .offset = self->literal.len, .field = field, .lease = lease};
-    insert_item(self, self->count, &item);
-}
-
-mvcc_response_mark_t mvcc_response_mark(const mvcc_response_t *self)
-{
-    return (mvcc_response_mark_t){.offset = self->literal.len, .items = self->count};
-}
-
-static size_t header_size(uint32_t field, size_t len)
-{
-    return varint_size((uint64_t)field << 3) + varint_size(len);
-}
-
-void mvcc_response_enclose(mvcc_response_t *self, mvcc_response_mark_t mark, uint32_t field)
-{
-    buf_t *literal = &self->literal;
-    size_t len = literal->len - mark.offset;
-    if (self->count > mark.items) {
-        response_item_t item = {.kind = ITEM_FIELD,
-                                .offset = mark.offset,
-                                .field = field,
-                                .len = len,
-                                .inner_items = self->count - mark.items};
-        insert_item(self, mark.items, &item);
-        return;
-    }
-    size_t header_len = header_size(field, len);
-    buf_reserve(literal, header_len);
-    uint8_t *start = literal->data + mark.offset;
-    memmove(start + header_len, start, len);
-    start += varint_write(start, (uint64_t)field << 3 | 2);
-    varint_write(start, len);
-    buf_advance(literal, header_len);
-}
-
-bool mvcc_response_has_reads(const mvcc_response_t *self)
-{
-    return self->count > 0;
-}
-
-bool mvcc_response_sorts(const mvcc_response_t *self)
-{
-    for (size_t i = 0; i < self->count; i++) {
-        const mvcc_range_t *range = &self->items[i].range;
-        if (range->interval.range_end.len && range->limit != 1 && !range->count_only &&
-            (range->sort_target != SORT_KEY || range->sort_order == SORT_DESCEND)) {
-            return true;
-        }
-    }
-    return false;
-}
-
-void mvcc_response_limit(mvcc_response_t *self, size_t bytes_max, api_error_t error)
-{
-    self->bytes_max = bytes_max;
-    self->too_large = error;
-}
+/* ---- the reader ---- */
 
 void mvcc_response_bind(mvcc_response_t *self, const kv_reader_t *reader, const mvcc_head_t *head)
 {
@@ -377,7 +230,7 @@ static int take_lease_key(void *context, slice_t key)
         buf_append(pass->next_key, key.data, key.len);
         return MVCC_MORE_WORK;
     }
-    size_t size = header_size(pass->item->field, key.len) + key.len;
+    size_t size = field_header_size(pass->item->field, key.len) + key.len;
     mvcc_spend(&pass->budget->keys, 1);
     if (pass->out) {
         buf_field_bytes(pass->out, pass->item->field, key);
@@ -494,7 +347,7 @@ static void size_fields(mvcc_response_t *self)
             for (size_t inner = 1; inner <= item->inner_items; inner++) {
                 item->len += item[inner].size;
             }
-            item->size = header_size(item->field, item->len);
+            item->size = field_header_size(item->field, item->len);
             self->size += item->size;
         }
     }
