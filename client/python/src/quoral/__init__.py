@@ -24,7 +24,7 @@ from .operations import (Deleted, Found, Operation, Outcome, Written, delete, de
 from .pools import Pool
 from .services import Discovery, Lease, Service
 
-__version__ = "0.21.0"
+__version__ = "0.22.0"
 __all__ = [
     "Change", "Client", "Code", "Deleted", "Discovery", "Error", "Event", "Follower", "Found", "HandlerError",
     "Instance", "KeyValue", "Lease", "LeaseState", "Lock", "LockState", "Operation", "Outcome", "Pool", "Prefix",
