@@ -252,6 +252,7 @@ static void send_heartbeat(replicator_t *self, progress_t *follower, outbox_t *o
     content->u.heartbeat.heard_incarnation = follower->incarnation % LIMIT_PEER_NUMBER;
     content->u.heartbeat.round = self->round;
     content->u.heartbeat.is_handing_over = replicator_is_handing_over(self);
+    content->u.heartbeat.binds_forwards = true;
     content->u.heartbeat.clock_ms = replicator_clock_ms(self);
     content->u.heartbeat.typical = self->placement.typical;
     content->u.heartbeat.may_be_unready = follower->standing.may_be_unready;

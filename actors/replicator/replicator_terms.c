@@ -69,6 +69,7 @@ void replicator_on_fence(replicator_t *self, const msg_fence_t *fence, outbox_t 
     if (fence->term > self->fence) {
         replicator_stop_leading(self, out);
         replicator_lose_leader(self, out);
+        replicator_refuse_held_forwards(self, out); /* as `binds_forwards` promises */
         self->fence = fence->term;
         replicator_drop_snapshot(self, out);
         self->bounced = 0;

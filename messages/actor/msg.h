@@ -233,11 +233,13 @@ typedef struct {
     proposal_t *items;
     size_t count;
     uint64_t expect_term; /* 0 = any; else refused unless this very term is led (lease revoke) */
+    uint64_t known_term;  /* the term that the sending gateway knew; 0 from other actors */
 } msg_propose_t;
 typedef struct {
     uint64_t *req_ids;
     size_t count;
     api_error_t error;
+    bool is_lost; /* REJECTED: they were sent, but can never be committed */
 } msg_refusal_t; /* REJECTED, OUTCOME_UNKNOWN */
 typedef struct {
     uint64_t req_id;

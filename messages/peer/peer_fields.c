@@ -89,7 +89,8 @@ static const peer_field_t heartbeat_fields[] = {
     {PB_PEER_HEARTBEAT_MISSING_BYTES, NUMBER, AT(heartbeat.space.missing_bytes)},
     {PB_PEER_HEARTBEAT_STORE_BYTES, NUMBER, AT(heartbeat.space.store_bytes)},
     {PB_PEER_HEARTBEAT_MAY_FORWARD, FLAG, AT(heartbeat.condition.may_forward)},
-    {PB_PEER_HEARTBEAT_HANDING_OVER, FLAG, AT(heartbeat.is_handing_over)}};
+    {PB_PEER_HEARTBEAT_HANDING_OVER, FLAG, AT(heartbeat.is_handing_over)},
+    {PB_PEER_HEARTBEAT_BINDS_FORWARDS, FLAG, AT(heartbeat.binds_forwards)}};
 static const peer_field_t read_fields[] = {
     {PB_PEER_READ_ID, NUMBER, AT(read.id)},
     {PB_PEER_READ_INDEX, NUMBER, AT(read.index)},

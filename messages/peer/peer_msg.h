@@ -134,6 +134,7 @@ typedef struct {
     peer_budgets_t budgets;     /* HEARTBEAT: only the smallest */
     peer_majority_t majority;   /* HEARTBEAT */
     bool is_handing_over;       /* HEARTBEAT: keep proposals for the next leader */
+    bool binds_forwards;        /* HEARTBEAT: a forward is appended only in its own term */
     peer_space_t space;         /* HEARTBEAT */
 } peer_heartbeat_t;
 typedef struct {

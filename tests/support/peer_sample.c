@@ -265,6 +265,7 @@ static void fill_replication(peer_msg_t *msg, prng_t *prng)
         msg->u.heartbeat.typical.apply_ms = number(prng);
         msg->u.heartbeat.may_be_unready = coin(prng);
         msg->u.heartbeat.is_handing_over = coin(prng);
+        msg->u.heartbeat.binds_forwards = coin(prng);
         msg->u.heartbeat.majority.applied = number(prng);
         msg->u.heartbeat.majority.allowance_us = number(prng);
         msg->u.heartbeat.majority.echo_us = number(prng);
@@ -517,6 +518,7 @@ static void lend_replication(Quoral__PeerFrame *frame, content_t *content, const
         content->heartbeat.typical_sync_ms = msg->u.heartbeat.typical.sync_ms;
         content->heartbeat.typical_apply_ms = msg->u.heartbeat.typical.apply_ms;
         content->heartbeat.handing_over = msg->u.heartbeat.is_handing_over;
+        content->heartbeat.binds_forwards = msg->u.heartbeat.binds_forwards;
         content->heartbeat.may_be_unready = msg->u.heartbeat.may_be_unready;
         content->heartbeat.heard_incarnation = msg->u.heartbeat.heard_incarnation;
         lend_majority(&content->heartbeat, msg->u.heartbeat.majority);

@@ -75,6 +75,7 @@ struct call {
     bytes_t *proposal;    /* its payload, until it is settled */
     uint64_t flight;      /* its proposal's number in the pipeline; 0 = not there */
     uint64_t progress_us; /* when the queue that it has left last advanced */
+    bool was_lost;        /* an earlier copy of its proposal was sent, and never committed */
     api_error_t refusal;  /* what its client is told once the proposal is applied */
     bool is_change;       /* of the members: its payload is a quoral.MembershipChange */
     uint64_t member_id;   /* that it is about */
