@@ -11,6 +11,8 @@ target_link_libraries(sim PRIVATE test_support native_client)
 #   --lost-history a disk is rolled back, and members with the lost entries return
 #   --checkpoints  members record the remaining TTL of leases
 #   --stalls       actors stop in the middle of a turn
+#   --pipelines    clients pipeline puts, with deadlines
+#   --full-disks   disks fill, and are freed again
 #   --join         members form and repair the cluster; `--scenario each` runs one directed scenario per seed
 #   --accident     an operator's mistake could split the cluster; `each` takes the accidents in turn
 #   --operation    a legitimate operation must cause no conflict; it also accepts `each`
@@ -22,6 +24,7 @@ if(QUORAL_SANITIZE OR CMAKE_BUILD_TYPE STREQUAL "Debug")
     ci_test(sim.instances sim --first 21 --seeds 3 --instances)
     ci_test(sim.lost_history sim --seeds 3 --lost-history)
     ci_test(sim.checkpoints sim --first 26 --seeds 3 --checkpoints)
+    ci_test(sim.full_disks sim --first 31 --seeds 2 --full-disks --pipelines)
     ci_test(sim.unattended sim --seeds 1 --unattended --seconds 600)
     ci_test(sim.join sim --seeds 4 --join)
     ci_test(sim.accidents sim --first 5 --seeds 1 --accident each)
@@ -36,6 +39,9 @@ else()
     ci_test(sim.lost_history_unplanned_commit sim --seed 51628302 --lost-history)
     ci_test(sim.checkpoints sim --seeds 10 --checkpoints)
     ci_test(sim.stalls sim --seeds 10 --stalls)
+    ci_test(sim.pipelines sim --seeds 15 --pipelines)
+    ci_test(sim.full_disks sim --seeds 15 --full-disks)
+    ci_test(sim.join_full_disks sim --seeds 10 --join --full-disks --pipelines)
     ci_test(sim.unattended sim --seeds 1 --unattended --seconds 1800)
     ci_test(sim.join sim --seeds 40 --join)
     # The rules once misjudged these runs: an early wipe in a static cluster, and a member that misses two removals.
@@ -51,6 +57,9 @@ else()
     hunt_test(sim.lost_history $<TARGET_FILE:sim> --first @SEED@ --seeds 500 --lost-history)
     hunt_test(sim.checkpoints $<TARGET_FILE:sim> --first @SEED@ --seeds 100 --checkpoints)
     hunt_test(sim.stalls $<TARGET_FILE:sim> --first @SEED@ --seeds 90 --stalls)
+    hunt_test(sim.pipelines $<TARGET_FILE:sim> --first @SEED@ --seeds 200 --pipelines)
+    hunt_test(sim.full_disks $<TARGET_FILE:sim> --first @SEED@ --seeds 200 --full-disks --pipelines)
+    hunt_test(sim.join_full_disks $<TARGET_FILE:sim> --first @SEED@ --seeds 90 --join --full-disks --pipelines)
     hunt_test(sim.join $<TARGET_FILE:sim> --first @SEED@ --seeds 600 --join)
     hunt_test(sim.join_long $<TARGET_FILE:sim> --first @SEED@ --seeds 100 --join --seconds 120)
     hunt_test(sim.join_scenarios $<TARGET_FILE:sim> --first @SEED@ --seeds 200 --scenario each)

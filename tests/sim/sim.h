@@ -9,10 +9,13 @@
  *   sim_consensus.c the rules of docs/internals/consensus.md, checked on every message
  *   sim_reference.c what is committed, and what it means: the yardstick of all checks
  *   sim_clients.c   random requests, each answer checked
+ *   sim_pipelines.c connections that pipeline puts
+ *   sim_writes.c    each write, from its client into the log
  *   sim_watch.c     watch streams, each event checked
  *   sim_admin.c     the operator: membership, leadership
  *   sim_nemesis.c   when which fault strikes, and the healing at the end
  *   sim_stalls.c    an actor that stops in the middle of a turn
+ *   sim_disks.c     disks that fill, and are freed again
  *   sim_damage.c    a store that changes behind its member's back
  *   sim_loss.c      a log without its newest segments, an old copy of a directory
  *   sim_history.c   a rolled-back disk makes the cluster lose committed entries
@@ -38,6 +41,8 @@
 typedef struct sim sim_t;
 typedef struct reference reference_t;
 typedef struct clients clients_t;
+typedef struct pipelines pipelines_t;
+typedef struct writes writes_t;
 typedef struct network network_t;
 typedef struct nemesis nemesis_t;
 typedef struct watches watches_t;
@@ -86,6 +91,8 @@ typedef struct {
     bool has_lost_history;     /* sim_history.c */
     bool has_checkpoints;      /* sim_checkpoints.c */
     bool has_stalls;           /* sim_stalls.c */
+    bool has_pipelines;        /* sim_pipelines.c */
+    bool has_full_disks;       /* sim_disks.c */
 } sim_options_t;
 
 /* ---- events ---- */
@@ -101,6 +108,7 @@ typedef enum {
     EVENT_CLIENT,   /* a: client, or its call */
     EVENT_WATCHER,  /* a: watcher */
     EVENT_INSTANCE, /* a: its wake-up */
+    EVENT_PIPELINE,
     EVENT_ADMIN,
     EVENT_DAMAGE,
     EVENT_JOIN,       /* for a process of sim_join_machine.c; p: bytes_t or NULL */
@@ -144,6 +152,17 @@ typedef struct {
 
 typedef struct sim_parts sim_parts_t;
 
+/* A member's disk space. */
+typedef struct {
+    uint64_t filled_until_us;
+    uint64_t capacity_bytes; /* that the other files leave for the store until then */
+    uint64_t store_bytes, wal_free_bytes;
+    uint64_t frozen_us;          /* when the member stopped applying entries, or 0 */
+    /* After the replicator's previous step: */
+    uint64_t commit, last_index;
+    bool has_finished_writes;
+} sim_space_t;
+
 typedef struct {
     sim_t *sim;
     uint32_t slot;
@@ -158,6 +177,7 @@ typedef struct {
     bool goes_back; /* the next one is of an earlier version, if that is still possible */
     options_t options;
     fault_io_t *disk;
+    sim_space_t space;
     generations_t *generations;
     kv_t *kv;                  /* the store in force, as long as the process lives */
     wal_recovered_t recovered; /* with all entries, for the checks */
@@ -347,6 +367,58 @@ void watches_on_end(watches_t *self, member_t *member, uint64_t call, grpc_code_
 void watches_member_gone(watches_t *self, const member_t *member);
 bool watches_caught_up(const watches_t *self);
 
+/* ---- writes ---- */
+typedef struct {
+    uint64_t value;
+    uint64_t deadline_us; /* on its member's clock */
+    int64_t revision;     /* 0 until it is applied */
+    uint64_t next_value;  /* of the next put in the same ZeroMQ session, or 0 */
+    bool was_lost;        /* the log has proved that a copy of it is dead */
+    bool has_ended;       /* its call has, with `code` */
+    bool is_refused;      /* the error says that it had no effect */
+    grpc_code_t code;
+} put_t;
+
+writes_t *writes_new(sim_t *sim);
+void writes_destroy(writes_t **self_p);
+/* Returns the record of the put with this value, which is created on first use and lasts for the whole run. */
+put_t *writes_put(writes_t *self, uint64_t value);
+/* The call that writes this value has ended, or its client has cancelled it. */
+void writes_on_end(writes_t *self, uint64_t value, grpc_code_t code, const char *why);
+/* The reference calls these for each new entry, and for each value that the entry writes. */
+void writes_on_committed(writes_t *self, const entry_t *entry);
+void writes_on_applied(writes_t *self, uint64_t value, int64_t revision);
+/* The member's process has started, or one of its actors has put a message. */
+void writes_started(writes_t *self, const member_t *member);
+void writes_observe(writes_t *self, const member_t *member, actor_id_t to, const msg_t *msg);
+
+/* ---- pipelines ---- */
+pipelines_t *pipelines_new(sim_t *sim);
+void pipelines_destroy(pipelines_t **self_p);
+void pipelines_act(pipelines_t *self);
+/* Begins a put at gateway 0 (gRPC) or 1 (ZeroMQ). A timeout of 0 means no deadline. */
+const put_t *pipelines_put(pipelines_t *self, member_t *member, unsigned gateway, uint64_t timeout_us);
+/* Runs the simulation until the put's call has ended, and returns its code. */
+grpc_code_t pipelines_await(pipelines_t *self, const put_t *put);
+bool pipelines_own(uint64_t call);
+void pipelines_on_message(pipelines_t *self, uint64_t call, slice_t message);
+void pipelines_on_end(pipelines_t *self, const member_t *member, uint64_t call, grpc_code_t code,
+                     const char *why);
+void pipelines_member_gone(pipelines_t *self, const member_t *member);
+
+/* ---- full disks ---- */
+disk_capacity_t disks_measure(void *member);
+/* Fills this member's disk for a while, and sometimes those of others. */
+void disks_fill(member_t *victim);
+void disks_free(sim_t *sim);
+/* One of the member's actors has put a message, or its replicator has taken a step. */
+void disks_observe(member_t *member, actor_id_t to, const msg_t *msg);
+void disks_after_step(member_t *member);
+/* Returns how much longer writes may be refused after all faults are healed. */
+uint64_t disks_grace_us(const sim_t *sim);
+/* Called when all faults are healed: fills and frees disks in the healthy cluster. */
+void disks_finish(sim_t *sim);
+
 /* ---- instances of a service: only if they are wished for, else NULL ---- */
 instances_t *instances_new(sim_t *sim);
 void instances_destroy(instances_t **self_p);
@@ -492,6 +564,8 @@ void accident_expect_none(const member_t *member, const msg_t *msg);
     X(DAMAGES) X(REPAIRS) X(RESTORED) X(WITHOUT_ROOM) X(RESPONSES_IN_PARTS) X(WATCHERS_STARVED) \
     X(SEGMENTS_LOST) X(OLD_COPIES_NOTICED) X(REPLAYED_PIECES) X(READS_FOR_FOLLOWERS) X(ACTOR_STALLS) \
     X(PROMISES) X(INSTANCES_PAUSED) X(INSTANCES_CRASHED) X(CHECKPOINTS) X(CHECKPOINTS_CLEARED) \
+    X(DISKS_FILLED) X(FREEZES) X(APPENDS_WHILE_FROZEN) X(SNAPSHOTS_WHILE_FULL) \
+    X(LOST_PUTS_APPLIED) \
     /* The rest occur only with --join. */ \
     X(FOUNDINGS) X(PROMISES_RELEASED) X(CRASHES_IN_JOINING) X(WIPES) X(SET_ASIDE) X(MOVES) X(ADOPTIONS) \
     X(ADMISSIONS) X(REPLACEMENTS) X(PROMOTIONS) X(DEMOTIONS) X(OPERATOR_REMOVALS) X(REFUSALS) X(CONVERGED) \
@@ -528,6 +602,8 @@ struct sim {
     reference_t *reference;
     consensus_t *consensus;
     clients_t *clients;
+    pipelines_t *pipelines;
+    writes_t *writes;
     watches_t *watches;
     admin_t *admin;
     nemesis_t *nemesis;
@@ -561,6 +637,8 @@ typedef struct {
     bool has_lost_history;
     bool has_checkpoints;
     bool has_stalls;
+    bool has_pipelines;
+    bool has_full_disks;
     bool has_join;
     const char *scenario; /* of sim_join_scenarios.c, or NULL */
     const char *accident; /* of sim_accident_scenarios.c, or NULL */
@@ -580,6 +658,8 @@ uint64_t sim_value_number(slice_t value);
 member_t *sim_member(sim_t *self, uint64_t id);
 /* One that runs and belongs to the cluster; NULL = none does. */
 member_t *sim_some_member(sim_t *self);
+/* Writes the committed voters and returns their number, or 0 if one of them is not running. */
+size_t sim_voters(sim_t *self, member_t *voters[SIM_MEMBERS_MAX]);
 /* One that believes that it leads, though others have a newer leader; NULL = none does. */
 member_t *sim_old_leader(sim_t *self);
 uint64_t sim_below(sim_t *self, uint64_t bound); /* random */

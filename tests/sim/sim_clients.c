@@ -406,6 +406,7 @@ static void give_up(clients_t *self, op_t *op)
         api_call_cancel(member_api(member, op->call), op->call);
         member_poke_gateway(member, op->call);
     }
+    writes_on_end(sim->writes, op->value, GRPC_CANCELLED, "");
     sim->counts[COUNT_UNKNOWN]++;
     if (op->probe) {
         self->probe_wanted = true;
@@ -698,6 +699,10 @@ void clients_on_message(clients_t *self, member_t *member, uint64_t call, slice_
         instances_on_message(self->sim->instances, call, message);
         return;
     }
+    if (pipelines_own(call)) {
+        pipelines_on_message(self->sim->pipelines, call, message);
+        return;
+    }
     if (!op) {
         watches_on_message(self->sim->watches, member, call, message);
         return;
@@ -738,7 +743,8 @@ static void check_refusal(clients_t *self, const op_t *op, grpc_code_t code, con
     bool grows = op->kind == OP_PUT || op->kind == OP_PUT_LEASED || op->kind == OP_TXN ||
                  op->kind == OP_GRANT || op->kind == OP_RESTORE_KEY;
     known |= code == GRPC_ABORTED && op->kind == OP_RESTORE_KEY;
-    bool is_without_room = code == GRPC_RESOURCE_EXHAUSTED && grows && sim->options.quota_bytes;
+    bool is_without_room = code == GRPC_RESOURCE_EXHAUSTED && grows &&
+                           (sim->options.quota_bytes || sim->options.has_full_disks);
     sim->counts[COUNT_WITHOUT_ROOM] += is_without_room;
     known |= is_without_room;
     /* Clients take "leader changed" to mean that the request had no effect. */
@@ -763,6 +769,10 @@ void clients_on_end(clients_t *self, member_t *member, uint64_t call, grpc_code_
         instances_on_end(self->sim->instances, call, code, why);
         return;
     }
+    if (pipelines_own(call)) {
+        pipelines_on_end(self->sim->pipelines, member, call, code, why);
+        return;
+    }
     if (!op && (call & 0xff) == 0xff) {
         admin_on_end(self->sim->admin, call, code, why);
         return;
@@ -772,6 +782,7 @@ void clients_on_end(clients_t *self, member_t *member, uint64_t call, grpc_code_
         return;
     }
     sim_trace(self->sim, "c%zu gets %d %s", (size_t)(op - self->ops), code, why);
+    writes_on_end(self->sim->writes, op->value, code, why);
     if (code == GRPC_OK) {
         self->done++;
         self->sim->counts[COUNT_COMPACTIONS] += op->kind == OP_COMPACT;
@@ -803,6 +814,7 @@ void clients_member_gone(clients_t *self, const member_t *member)
             close_op(self, op);
         }
     }
+    pipelines_member_gone(self->sim->pipelines, member);
     watches_member_gone(self->sim->watches, member);
     instances_member_gone(self->sim->instances, member);
     admin_member_gone(self->sim->admin, member);

@@ -6,6 +6,8 @@
  *        --lost-history                                             see sim_history.c
  *        --checkpoints                                              members record the remaining TTL of leases
  *        --stalls                                                   actors stop in the middle of a turn
+ *        --pipelines                                                clients pipeline puts, with deadlines
+ *        --full-disks                                               disks fill, and are freed again
  *        --join                                                     members form and repair the cluster
  *        --scenario NAME                                            one of sim_join_scenarios.c, or "each"
  *        --accident NAME                                            one of sim_accident_scenarios.c, or "each"
@@ -67,6 +69,8 @@ static bool *find_flag(arguments_t *arguments, const char *name)
         {"--lost-history", &arguments->wishes.has_lost_history},
         {"--checkpoints", &arguments->wishes.has_checkpoints},
         {"--stalls", &arguments->wishes.has_stalls},
+        {"--pipelines", &arguments->wishes.has_pipelines},
+        {"--full-disks", &arguments->wishes.has_full_disks},
         {"--join", &arguments->wishes.has_join},
         {"--all", &arguments->all},
     };
@@ -180,7 +184,8 @@ static uint64_t faults(const totals_t *totals)
                                         COUNT_BRIDGES,          COUNT_BLINKS,
                                         COUNT_LATE_HANDOVERS,   COUNT_DISK_STALLS,
                                         COUNT_DISK_FAILURES,    COUNT_DISK_FULL,
-                                        COUNT_FLUSHES_PUT_OFF,  COUNT_CLOCK_DRIFTS};
+                                        COUNT_FLUSHES_PUT_OFF,  COUNT_CLOCK_DRIFTS,
+                                        COUNT_DISKS_FILLED};
     uint64_t sum = 0;
     for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
         sum += totals->counts[kinds[i]];
@@ -212,6 +217,11 @@ static bool is_excused(const sim_wishes_t *wishes, size_t count)
     case COUNT_WITHOUT_ROOM: return !wishes->is_unattended;
     case COUNT_COMPACTIONS: return wishes->is_unattended;
     case COUNT_ACTOR_STALLS: return !wishes->has_stalls;
+    case COUNT_LOST_PUTS_APPLIED: return !wishes->has_pipelines;
+    case COUNT_DISKS_FILLED:
+    case COUNT_FREEZES:
+    case COUNT_APPENDS_WHILE_FROZEN:
+    case COUNT_SNAPSHOTS_WHILE_FULL: return !wishes->has_full_disks;
     case COUNT_PROMISES:
     case COUNT_INSTANCES_PAUSED:
     case COUNT_INSTANCES_CRASHED: return !wishes->has_instances;

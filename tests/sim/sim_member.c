@@ -84,6 +84,7 @@ static void choose_options(member_t *self)
     options->part_bytes = self->slot % 2 ? 16 : 0;
     options->history_ms = drawn->history_ms;
     options->quota_bytes = drawn->quota_bytes;
+    options->compacts_when_full |= drawn->has_full_disks && self->sim->seed % 7 < 4;
     options->corrupt_check_us = drawn->corrupt_check_us;
     options->initial_corrupt_check = drawn->corrupt_check_us && self->slot % 2;
 }
@@ -401,6 +402,7 @@ static uint64_t make_cores(member_t *self)
         .level = self->level,
         .incarnation = sim->now_us + 1,
         .clock = {.read_ms = read_clock_ms, .context = self},
+        .quota = {.disk = sim->options.has_full_disks ? disks_measure : NULL, .context = self},
         .seed = prng_next(&sim->prng),
         .segment_bytes = sim->options.segment_bytes,
         .watch_stream_bytes = 4096,
@@ -458,6 +460,7 @@ void member_start(member_t *self)
     }
     self->up = true;
     damage_started(self);
+    writes_started(sim->writes, self);
     if (sim->join) {
         machine_on_start(self);
     }
@@ -507,6 +510,8 @@ static void look(member_t *self, actor_id_t from, actor_id_t to, const msg_t *ms
     }
     loss_observe(sim->loss, self, to, msg);
     damage_observe(self, msg);
+    disks_observe(self, to, msg);
+    writes_observe(sim->writes, self, to, msg);
     unattended_observe(self, from, msg);
     nemesis_look(sim->nemesis, self, to, msg);
     if (sim->join) {
@@ -764,6 +769,9 @@ void member_step(member_t *self, actor_id_t id, msg_t *msg)
         react(self);
     }
     collect(self, id);
+    if (id == ACTOR_REPLICATOR && self->sim->options.has_full_disks) {
+        disks_after_step(self);
+    }
     if (!stop_if_wanted(self, id)) {
         arm_timer(self, id);
     }

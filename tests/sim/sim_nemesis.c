@@ -428,6 +428,10 @@ static void drift(nemesis_t *self)
 static void strike(nemesis_t *self)
 {
     sim_t *sim = self->sim;
+    member_t *filled = sim->options.has_full_disks && sim_chance(sim, 600) ? victim(self) : NULL;
+    if (filled) {
+        disks_fill(filled);
+    }
     switch (sim_below(sim, 16)) {
     case 0:
     case 1:
@@ -529,6 +533,7 @@ void nemesis_heal(nemesis_t *self)
         pause_it(sim, member, ELECTION_US + sim_below(sim, ELECTION_US));
     }
     network_heal(sim->network);
+    disks_free(sim);
     sim->is_upgraded = true;
     for (size_t i = 0; i < SIM_MEMBERS_MAX; i++) {
         member = &sim->members[i];

@@ -189,6 +189,9 @@ static void note_change(reference_t *self, const event_t *event)
     if (!change.is_delete && change.value && reference_value(self, change.value)) {
         sim_fail(self->sim, "the value v%" PRIu64 " was written twice", change.value);
     }
+    if (!change.is_delete && change.value) {
+        writes_on_applied(self->sim->writes, change.value, change.revision);
+    }
     self->changes =
         xgrow(self->changes, &self->change_capacity, self->change_count + 1, sizeof *self->changes);
     self->crcs = xgrow(self->crcs, &self->crc_capacity, self->change_count + 1, sizeof *self->crcs);
@@ -355,6 +358,7 @@ static void check_entry(reference_t *self, const member_t *member, const entry_t
         self->log[self->log_count++] = found;
         self->sim->counts[COUNT_COMMITTED]++;
         apply(self, entry);
+        writes_on_committed(self->sim->writes, entry);
         self->log[self->log_count - 1].revision = self->revision;
         return;
     }

@@ -10,6 +10,7 @@
 #include "base/containers/table.h"
 #include "base/xalloc.h"
 #include "membership.pb-c.h"
+#include "messages/raft_log/configuration.h"
 #include "messages/version.h"
 #include "tests/sim/sim.h"
 
@@ -171,7 +172,7 @@ static bool for_member(const occurrence_t *event)
     return event->kind != EVENT_CLIENT && event->kind != EVENT_WATCHER &&
            event->kind != EVENT_INSTANCE && event->kind != EVENT_DAMAGE &&
            event->kind != EVENT_ADMIN && event->kind != EVENT_FAULT &&
-           event->kind != EVENT_JOIN_FAULT;
+           event->kind != EVENT_JOIN_FAULT && event->kind != EVENT_PIPELINE;
 }
 
 static void dispatch(sim_t *self, occurrence_t *event)
@@ -186,6 +187,10 @@ static void dispatch(sim_t *self, occurrence_t *event)
     }
     if (event->kind == EVENT_INSTANCE) {
         instances_act(self->instances, event->a);
+        return;
+    }
+    if (event->kind == EVENT_PIPELINE) {
+        pipelines_act(self->pipelines);
         return;
     }
     if (event->kind == EVENT_ADMIN) {
@@ -300,27 +305,16 @@ static bytes_t *first_configuration(const sim_t *self)
     return encoded;
 }
 
-sim_t *sim_new(uint64_t seed, const sim_wishes_t *wishes)
+static void apply_wishes(sim_t *self, const sim_wishes_t *wishes)
 {
-    sim_t *self = xcalloc(1, sizeof *self);
-    line_count = 0;
-    running = self;
-    self->seed = seed;
-    hash_set_key((hash_key_t){seed, ~seed});
-    self->prng.state = hash_u64(seed);
-    self->versions.state = hash_u64(~seed);
-    self->trace_on = wishes->trace;
-    self->mode = wishes->mode;
-    self->finding = wishes->finding;
-    self->trace_hash = 0xcbf29ce484222325u;
-    self->cluster_id = 0xc0ffee0000000000u + seed;
-    self->options = draw_options(self);
     if (wishes->members) {
         self->options.members = wishes->members;
     }
     self->options.history_ms = wishes->history_ms;
     self->options.has_checkpoints = wishes->has_checkpoints;
     self->options.has_stalls = wishes->has_stalls;
+    self->options.has_pipelines = wishes->has_pipelines;
+    self->options.has_full_disks = wishes->has_full_disks;
     if (wishes->has_lost_history) {
         history_options(&self->options);
     }
@@ -336,6 +330,24 @@ sim_t *sim_new(uint64_t seed, const sim_wishes_t *wishes)
         self->options.catchup_entries = 1000000;
         self->options.flush_entries = 1000000;
     }
+}
+
+sim_t *sim_new(uint64_t seed, const sim_wishes_t *wishes)
+{
+    sim_t *self = xcalloc(1, sizeof *self);
+    line_count = 0;
+    running = self;
+    self->seed = seed;
+    hash_set_key((hash_key_t){seed, ~seed});
+    self->prng.state = hash_u64(seed);
+    self->versions.state = hash_u64(~seed);
+    self->trace_on = wishes->trace;
+    self->mode = wishes->mode;
+    self->finding = wishes->finding;
+    self->trace_hash = 0xcbf29ce484222325u;
+    self->cluster_id = 0xc0ffee0000000000u + seed;
+    self->options = draw_options(self);
+    apply_wishes(self, wishes);
     for (uint32_t i = 0; i < SIM_MEMBERS_MAX; i++) {
         self->members[i].sim = self;
         self->members[i].slot = i;
@@ -346,6 +358,8 @@ sim_t *sim_new(uint64_t seed, const sim_wishes_t *wishes)
     self->reference = reference_new(self, configuration);
     self->consensus = consensus_new(self);
     self->clients = clients_new(self);
+    self->writes = writes_new(self);
+    self->pipelines = pipelines_new(self);
     self->watches = watches_new(self);
     self->admin = admin_new(self);
     self->nemesis = nemesis_new(self);
@@ -386,6 +400,8 @@ void sim_destroy(sim_t **self_p)
         free_event(&self->heap[i]);
     }
     clients_destroy(&self->clients);
+    pipelines_destroy(&self->pipelines);
+    writes_destroy(&self->writes);
     watches_destroy(&self->watches);
     admin_destroy(&self->admin);
     nemesis_destroy(&self->nemesis);
@@ -418,6 +434,22 @@ member_t *sim_some_member(sim_t *self)
         }
     }
     return count ? up[sim_below(self, count)] : NULL;
+}
+
+size_t sim_voters(sim_t *self, member_t *voters[SIM_MEMBERS_MAX])
+{
+    configuration_t committed = {0};
+    int rc = configuration_decode(&committed, bytes_slice(reference_configuration(self->reference)));
+    assert(rc == 0);
+    size_t count = 0;
+    for (size_t i = 0; i < SIM_MEMBERS_MAX; i++) {
+        if (self->members[i].up && configuration_is_voter(&committed, self->members[i].id)) {
+            voters[count++] = &self->members[i];
+        }
+    }
+    count = count == configuration_voters(&committed) ? count : 0;
+    configuration_deinit(&committed);
+    return count;
 }
 
 member_t *sim_old_leader(sim_t *self)
@@ -520,7 +552,8 @@ void sim_finish(sim_t *self)
         return;
     }
     clients_probe(self->clients);
-    demand(self, probed, 60 * 1000000ull + unattended_grace_us(self), "a put is not answered");
+    demand(self, probed, 60 * 1000000ull + unattended_grace_us(self) + disks_grace_us(self),
+           "a put is not answered");
     demand(self, level_has_risen, 60 * 1000000ull,
            "all members are of this version, and the feature level does not rise");
     demand(self, damage_is_over, 120 * 1000000ull, "a member that differs is not repaired");
@@ -530,6 +563,7 @@ void sim_finish(sim_t *self)
     instances_stop(self->instances);
     demand(self, leases_ended, LEASES_END_US, "leases do not end");
     checkpoints_finish(self);
+    disks_finish(self);
     demand(self, unattended_is_done, 60 * 1000000ull, "old history stays");
     demand(self, same_index, 60 * 1000000ull, "members do not catch up");
     for (size_t i = 0; i < SIM_MEMBERS_MAX; i++) {
