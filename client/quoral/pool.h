@@ -119,6 +119,53 @@ QUORAL_API const quoral_bytes_t *quoral_result_frames(const quoral_result_t *sel
  * the result. Returns "" if the request was not sent, and for any other result. */
 QUORAL_API const char *quoral_result_instance(const quoral_result_t *self);
 
+/* A header of a request or response. Neither string may be NULL. */
+typedef struct {
+    const char *name;
+    const char *value;
+} quoral_header_t;
+
+/* The method, path and headers of a request. Together they may have 32 KiB. */
+typedef struct {
+    const char *method; /* NULL means "POST" */
+    const char *path;   /* percent-encoded, with any query, such as "/users?page=2"; may be NULL */
+    const quoral_header_t *headers; /* a name may occur more than once */
+    size_t headers_n;               /* at most 128 */
+} quoral_head_t;
+
+/* The flag for a GET or HEAD request that must not run twice. */
+enum { QUORAL_NOT_IDEMPOTENT = 2 };
+
+/* Like quoral_pool_request, with a method, path and headers unless `head` is NULL. `frames_n` may then be 0, and GET
+ * and HEAD are idempotent by default. Any response of a program under `quoralctl service run --proxy` is a successful
+ * result, so check quoral_result_status.
+ *
+ * A POST without a path can go to any worker. Other requests go only to those with --proxy, and fail with
+ * QUORAL_INVALID_ARGUMENT if the service has only other workers. */
+QUORAL_API QUORAL_MUST_USE quoral_result_t *
+quoral_pool_http(quoral_pool_t *self, const quoral_head_t *head, const quoral_bytes_t *frames,
+                 size_t frames_n, uint32_t timeout_ms, unsigned flags);
+
+/* Like quoral_pool_http, but returns without waiting, as quoral_pool_send does. Returns QUORAL_INVALID_ARGUMENT if a
+ * required argument is NULL. */
+QUORAL_API QUORAL_MUST_USE quoral_code_t quoral_pool_send_http(quoral_pool_t *self,
+                                                               const quoral_head_t *head,
+                                                               const quoral_bytes_t *frames,
+                                                               size_t frames_n, uint32_t timeout_ms,
+                                                               unsigned flags, void *tag);
+
+/* Returns the HTTP status of a worker's reply, or 200 if it has none. Returns 0 for a failure or any other result. */
+QUORAL_API int quoral_result_status(const quoral_result_t *self);
+
+/* Returns the headers of an HTTP response, and sets *headers_n to their number. They belong to the result. For any
+ * other result, it returns NULL and sets *headers_n to 0. */
+QUORAL_API const quoral_header_t *quoral_result_headers(const quoral_result_t *self,
+                                                        size_t *headers_n);
+
+/* Returns the value of the response's first header with this name, ignoring case, or NULL if it has none. Returns NULL
+ * if a required argument is NULL. */
+QUORAL_API const char *quoral_result_header(const quoral_result_t *self, const char *name);
+
 #ifdef __cplusplus
 }
 #endif

@@ -65,6 +65,15 @@ QUORAL_API uint32_t quoral_answer_remaining_ms(const quoral_answer_t *self);
  * worker has the option `secure`. Returns NULL if `self` is NULL. */
 QUORAL_API const char *quoral_answer_caller(const quoral_answer_t *self);
 
+/* Returns the request's headers, and sets *headers_n to their number, which may be 0. They are valid until the handler
+ * returns. The caller chooses them freely, so use quoral_answer_caller to identify it. */
+QUORAL_API const quoral_header_t *quoral_answer_headers(const quoral_answer_t *self,
+                                                        size_t *headers_n);
+
+/* Returns the value of the request's first header with this name, ignoring case, or NULL if it has none. Returns NULL
+ * if a required argument is NULL. */
+QUORAL_API const char *quoral_answer_header(const quoral_answer_t *self, const char *name);
+
 /* The registration of a socket that the application runs. The library touches the socket only inside the functions
  * below, so a worker belongs to the thread that owns the socket. */
 typedef struct quoral_worker quoral_worker_t;

@@ -68,6 +68,12 @@ void instance_write(buf_t *out, const instance_t *instance)
     if (instance->has_stats) {
         json_write_bool(&json, "answers_stats", true);
     }
+    if (instance->reads_headers) {
+        json_write_bool(&json, "reads_headers", true);
+    }
+    if (instance->serves_http) {
+        json_write_bool(&json, "serves_http", true);
+    }
     if (instance->host) {
         json_write_text(&json, "host", instance->host);
     }
@@ -188,6 +194,8 @@ static const char *read_members(const json_t *root, instance_t *instance)
     instance->is_failing = json_is_true(json_object_get(root, "failing"));
     instance->is_open = json_is_true(json_object_get(root, "open"));
     instance->has_stats = json_is_true(json_object_get(root, "answers_stats"));
+    instance->reads_headers = json_is_true(json_object_get(root, "reads_headers"));
+    instance->serves_http = json_is_true(json_object_get(root, "serves_http"));
     instance->host = read_text(optional(root, "host"), INSTANCE_HOST_BYTES_MAX);
     json_int_t started_ms = json_integer_value(json_object_get(root, "started_ms"));
     instance->started_ms = started_ms > 0 ? (uint64_t)started_ms : 0;

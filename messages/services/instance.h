@@ -46,6 +46,8 @@ typedef struct {
     uint32_t suspect_ms; /* how long it is still offered after a mass expiry; 0 disables this */
     bool has_suspect_ms; /* set explicitly; otherwise suspect_ms is INSTANCE_SUSPECT_MS */
     bool has_stats;      /* the worker answers the question of `service stats` */
+    bool reads_headers;  /* the worker takes a request's headers */
+    bool serves_http;    /* it takes the method and path too, and returns a status and headers */
     bool is_failing;     /* the worker's latest jobs have failed unexpectedly */
     bool is_open;        /* the worker accepts any caller, although its cluster is secured */
 } instance_t;

@@ -155,6 +155,8 @@ typedef struct {
     uint64_t started_ms;
     bool is_open;
     bool has_stats;
+    bool reads_headers;
+    bool serves_http;
     /* Called in each turn until the drain, under the lock, with the service's `arg`. It may change the value's
      * `address` and `is_failing`, and returns whether it did. It lowers *deadline_us to when it needs the next call. */
     bool (*refresh)(void *arg, instance_t *value, uint64_t now_us, uint64_t *deadline_us);

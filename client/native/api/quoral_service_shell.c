@@ -111,6 +111,8 @@ static instance_t value_of(const quoral_service_options_t *options,
                         .started_ms = extras->started_ms,
                         .is_open = extras->is_open,
                         .has_stats = extras->has_stats,
+                        .reads_headers = extras->reads_headers,
+                        .serves_http = extras->serves_http,
                         .weight = options->weight == 0  ? 1
                                   : options->weight < 0 ? 0
                                                         : (uint32_t)options->weight,

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "base/buf.h"
+#include "client/native/calls/client_head.h"
 #include "client/native/calls/client_call.h"
 #include "client/native/keymap.h"
 #include "client/quoral.h"
@@ -63,5 +64,7 @@ quoral_result_t *client_result_of_cache(int64_t revision);
 void client_result_add(quoral_result_t *self, const keymap_item_t *item);
 /* What quoral.h shows of an item; borrows. */
 quoral_kv_t client_kv_of(const keymap_item_t *item);
+/* Makes a worker's reply an HTTP response, unless *head_p is NULL. */
+void client_result_set_head(quoral_result_t *self, client_head_t **head_p);
 /* Names the worker of a failed request. */
 void client_result_set_instance(quoral_result_t *self, char **instance_p);

@@ -26,8 +26,9 @@ struct quoral_result {
     quoral_result_t **responses;
     size_t responses_n;
     size_t responses_capacity;
-    char *instance;  /* of a pool's failed request, or NULL */
-    size_t frames_n; /* of a worker's reply; `own` then starts with the frames */
+    char *instance;      /* of a pool's failed request, or NULL */
+    client_head_t *head; /* of an HTTP response, or NULL */
+    size_t frames_n;     /* of a worker's reply; `own` then starts with the frames */
     _Alignas(quoral_bytes_t) uint8_t own[]; /* a text, or a body without an owner */
 };
 
@@ -82,6 +83,7 @@ void quoral_result_destroy(quoral_result_t **self_p)
         self->body.release(self->body.owner);
     }
     free(self->instance);
+    free(self->head);
     free(self->responses);
     free(self->records);
     free_kvs(self);
@@ -265,6 +267,30 @@ const quoral_bytes_t *quoral_result_frames(const quoral_result_t *self, size_t *
         *frames_n = n;
     }
     return n > 0 ? (const void *)self->own : NULL;
+}
+
+void client_result_set_head(quoral_result_t *self, client_head_t **head_p)
+{
+    self->head = *head_p;
+    *head_p = NULL;
+}
+
+int quoral_result_status(const quoral_result_t *self)
+{
+    if (!self || self->frames_n == 0) {
+        return 0;
+    }
+    return self->head ? self->head->status : 200;
+}
+
+const quoral_header_t *quoral_result_headers(const quoral_result_t *self, size_t *headers_n)
+{
+    return client_head_headers(self ? self->head : NULL, headers_n);
+}
+
+const char *quoral_result_header(const quoral_result_t *self, const char *name)
+{
+    return client_head_find(self ? self->head : NULL, name);
 }
 
 void client_result_set_instance(quoral_result_t *self, char **instance_p)

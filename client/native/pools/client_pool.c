@@ -5,6 +5,7 @@
 
 #include "base/time/deadline.h"
 #include "base/xalloc.h"
+#include "client/native/pools/client_pool_dispatch.h"
 #include "client/native/pools/client_pool_growth.h"
 #include "client/native/pools/client_pool_outliers.h"
 #include "client/native/pools/client_pool_queue.h"
@@ -12,42 +13,11 @@
 #include "base/time/time_units.h"
 
 enum {
-    /* A request that timed out still occupies its worker, but only for this long, since a ROUTER may never reply. */
-    FORGET_US = 10000000,
-    SEARCH_GAP_US = 20000, /* between two searches of the whole queue for urgent requests */
     ENVELOPE_FRAMES = 2,
     PROBE_BYTES_PER_S = 128 << 10, /* what probing a busy worker may cost */
 };
 
-/* A request that a worker has been sent and has not answered. */
-struct client_pool_attempt {
-    TAILQ_ENTRY(client_pool_attempt) link;
-    client_pool_worker_t *worker;
-    client_pool_request_t *request; /* NULL once the request has a result */
-    uint32_t id;
-    uint32_t position; /* the worker's load just after it was sent */
-    uint64_t forget_us;
-};
-
 /* ---- attempts ---- */
-
-static void add_attempt(const client_pool_t *self, client_pool_worker_t *worker,
-                        client_pool_request_t *request, uint64_t now_us)
-{
-    client_pool_attempt_t *attempt = xmalloc(sizeof *attempt);
-    *attempt = (client_pool_attempt_t){.worker = worker,
-                                       .request = request,
-                                       .id = (uint32_t)request->number,
-                                       .position = worker->outstanding + 1,
-                                       .forget_us = request->deadline_us + FORGET_US};
-    TAILQ_INSERT_TAIL(&worker->attempts, attempt, link);
-    worker->outstanding++;
-    worker->awaited++;
-    request->moved_us = now_us;
-    worker->has_last_attempt = client_pool_is_last_attempt(self, request);
-    request->attempts_n++;
-    client_pool_outliers_asked(worker, (uint64_t)request->timeout_ms * US_PER_MS, now_us);
-}
 
 /* Takes the request out of its attempt, which the worker still has. Returns NULL if that was done before. */
 static client_pool_request_t *detach(client_pool_t *self, client_pool_attempt_t *attempt)
@@ -94,6 +64,7 @@ static void finish(client_pool_t *self, client_pool_request_t *request, quoral_r
 {
     client_stats_add(self->workers.cfg.stats, QUORAL_STAT_ERRORS, !quoral_result_is_ok(result));
     bytes_unref(&request->body);
+    buf_deinit(&request->head);
     self->held_bytes = self->held_bytes - request->bytes + bytes;
     request->bytes = bytes;
     request->result = result;
@@ -177,86 +148,13 @@ void client_pool_deinit(client_pool_t *self)
         assert(!request->is_blocking);
         client_stats_add(self->workers.cfg.stats, QUORAL_STAT_ERRORS, !request->result);
         bytes_unref(&request->body);
+        buf_deinit(&request->head);
         quoral_result_destroy(&request->result);
         free_request(self, request);
     }
     assert(self->held == 0 && self->held_bytes == 0);
+    buf_deinit(&self->header);
     client_pool_workers_deinit(&self->workers);
-}
-
-/* ---- new requests ---- */
-
-/* Returns NULL and sets *len to the size of the body, or returns why the request is invalid. */
-static const char *measure(const client_pool_submission_t *submission, size_t *len)
-{
-    _Static_assert(LIMIT_POOL_BYTES == 64 << 20 && LIMIT_POOL_FRAMES == 1024,
-                   "the messages below name the limits");
-    if (!submission->frames || submission->frames_n == 0) {
-        return "quoral: not sent: a request needs at least one frame";
-    }
-    if (submission->frames_n > LIMIT_POOL_FRAMES) {
-        return "quoral: not sent: the request has more than 1,024 frames";
-    }
-    *len = 0;
-    for (size_t i = 0; i < submission->frames_n; i++) {
-        if (is_missing(submission->frames[i])) {
-            return "quoral: not sent: a frame has a length, but its data is NULL";
-        }
-        if (submission->frames[i].len > LIMIT_POOL_BYTES - *len) {
-            return "quoral: not sent: the request is larger than 64 MiB";
-        }
-        *len += submission->frames[i].len;
-    }
-    return NULL;
-}
-
-client_pool_request_t *client_pool_submit(client_pool_t *self,
-                                          const client_pool_submission_t *submission,
-                                          uint64_t now_us, quoral_code_t *code,
-                                          const char **error_p)
-{
-    _Static_assert(LIMIT_POOL_REQUESTS == 10000, "the message below names the limit");
-    size_t len = 0;
-    *code = QUORAL_INVALID_ARGUMENT;
-    *error_p = measure(submission, &len);
-    if (*error_p) {
-        return NULL;
-    }
-    if (self->held >= LIMIT_POOL_REQUESTS || self->held_bytes + len > LIMIT_POOL_BYTES) {
-        *code = QUORAL_RESOURCE_EXHAUSTED;
-        *error_p = "quoral: not sent: the pool is full (10,000 requests or 64 MiB, including "
-                   "results that were not received yet)";
-        return NULL;
-    }
-    uint8_t *data = NULL;
-    client_pool_request_t *request =
-        xmalloc(sizeof *request + submission->frames_n * sizeof *request->sizes);
-    /* Deadlines are whole milliseconds, which limits how often `expire` looks at all requests. */
-    uint64_t deadline_ms = (now_us + US_PER_MS - 1) / US_PER_MS + submission->timeout_ms;
-    *request = (client_pool_request_t){.tag = submission->tag,
-                                       .is_idempotent = submission->is_idempotent,
-                                       .is_blocking = submission->is_blocking,
-                                       .number = self->workers.next_number++,
-                                       .timeout_ms = submission->timeout_ms,
-                                       .deadline_us = deadline_ms * US_PER_MS,
-                                       .bytes = len,
-                                       .body = bytes_alloc(len, &data),
-                                       .frames_n = submission->frames_n};
-    for (size_t i = 0; i < submission->frames_n; i++) {
-        request->sizes[i] = submission->frames[i].len;
-        if (request->sizes[i] > 0) {
-            memcpy(data, submission->frames[i].data, request->sizes[i]);
-            data += request->sizes[i];
-        }
-    }
-    client_pool_enqueue(self, request, now_us);
-    client_stats_add(self->workers.cfg.stats, QUORAL_STAT_REQUESTS, 1);
-    self->workers.timeout_ms = request->timeout_ms;
-    self->held++;
-    self->held_bytes += len;
-    self->expiry_us = earlier(self->expiry_us, request->deadline_us);
-    *code = QUORAL_OK;
-    return request;
 }
 
 /* ---- events ---- */
@@ -339,6 +237,44 @@ static client_pool_request_t *match(client_pool_t *self, client_pool_worker_t *w
     return request;
 }
 
+/* Queues a request again whose outcome is unknown. Returns false if it must not be repeated. */
+static bool retry(client_pool_t *self, client_pool_request_t *request, bool has_lost_worker,
+                  uint64_t now_us)
+{
+    if (!request->is_idempotent || request->attempts_n >= self->workers.cfg.attempts) {
+        return false;
+    }
+    request->has_lost_worker = has_lost_worker;
+    client_stats_add(self->workers.cfg.stats, QUORAL_STAT_RETRIES, 1);
+    client_pool_enqueue(self, request, now_us);
+    return true;
+}
+
+static void take_failure(client_pool_t *self, client_pool_worker_t *worker,
+                         client_pool_request_t *request, const client_pool_header_t *header,
+                         slice_t text, uint64_t now_us)
+{
+    bool is_error = header->code > QUORAL_OK && header->code <= QUORAL_UNAUTHENTICATED;
+    quoral_code_t code = is_error ? (quoral_code_t)header->code : QUORAL_UNKNOWN;
+    client_pool_outliers_record(&self->workers, worker, client_pool_code_is_fault(code), now_us);
+    blame(request, worker);
+    if (!slice_starts_with(header->extension, slice_str(CLIENT_POOL_LOST)) ||
+        !retry(self, request, false, now_us)) {
+        finish(self, request, client_result_failed(code, text, true), text.len);
+    }
+}
+
+/* Returns false if a reply's head is malformed, or is missing although the request needs one. */
+static bool read_head(const client_pool_request_t *request, slice_t extension,
+                      client_head_t **head_p)
+{
+    if (request->head.len == 0 || !client_head_is_present(extension)) {
+        return !request->needs_http;
+    }
+    *head_p = client_head_read_response(extension);
+    return *head_p != NULL;
+}
+
 void client_pool_reply(client_pool_t *self, client_pool_worker_t *worker, const slice_t *frames,
                        size_t frames_n, const client_body_t *memory, uint64_t now_us)
 {
@@ -347,6 +283,7 @@ void client_pool_reply(client_pool_t *self, client_pool_worker_t *worker, const 
                     client_pool_header_read_reply(frames[0], &header);
     const slice_t *body = is_valid ? frames + ENVELOPE_FRAMES : NULL;
     client_pool_request_t *request = body ? match(self, worker, &header, body, now_us) : NULL;
+    client_head_t *head = NULL;
     if (request && is_refusal(header.status)) {
         client_stats_add(self->workers.cfg.stats, QUORAL_STAT_REFUSALS, 1);
         request->attempts_n--;
@@ -355,20 +292,22 @@ void client_pool_reply(client_pool_t *self, client_pool_worker_t *worker, const 
             client_pool_workers_failed(&self->workers, worker, now_us);
         }
     } else if (request && header.status == CLIENT_POOL_FAILED) {
-        bool is_error = header.code > QUORAL_OK && header.code <= QUORAL_UNAUTHENTICATED;
-        quoral_code_t code = is_error ? (quoral_code_t)header.code : QUORAL_UNKNOWN;
-        client_pool_outliers_record(&self->workers, worker, client_pool_code_is_fault(code),
-                                    now_us);
+        take_failure(self, worker, request, &header, *body, now_us);
+    } else if (request && !read_head(request, header.extension, &head)) {
+        client_pool_outliers_record(&self->workers, worker, true, now_us);
         blame(request, worker);
-        finish(self, request, client_result_failed(code, *body, true), body->len);
+        fail(self, request, QUORAL_INTERNAL,
+             xasprintf("the worker at %s sent no valid status and headers", worker->address));
     } else if (request) {
-        client_pool_outliers_record(&self->workers, worker, false, now_us);
-        size_t bytes = 0;
+        bool is_fault = head && client_pool_code_is_fault(client_head_counts_as(head->status));
+        client_pool_outliers_record(&self->workers, worker, is_fault, now_us);
+        size_t bytes = header.extension.len;
         for (size_t i = ENVELOPE_FRAMES; i < frames_n; i++) {
             bytes += frames[i].len;
         }
-        finish(self, request, client_result_of_frames(body, frames_n - ENVELOPE_FRAMES, memory),
-               bytes);
+        quoral_result_t *result = client_result_of_frames(body, frames_n - ENVELOPE_FRAMES, memory);
+        client_result_set_head(result, &head);
+        finish(self, request, result, bytes);
         return; /* the result has taken the memory */
     }
     if (memory->owner) {
@@ -385,10 +324,7 @@ void client_pool_lost(client_pool_t *self, client_pool_worker_t *worker, const c
         if (request) {
             blame(request, worker);
         }
-        if (request && request->is_idempotent && request->attempts_n < self->workers.cfg.attempts) {
-            client_stats_add(self->workers.cfg.stats, QUORAL_STAT_RETRIES, 1);
-            client_pool_enqueue(self, request, now_us);
-        } else if (request) {
+        if (request && !retry(self, request, true, now_us)) {
             fail(self, request, QUORAL_UNAVAILABLE,
                  xasprintf("the worker at %s was lost before it replied%s", worker->address,
                            request->is_idempotent ? ", and this was the last attempt" : ""));
@@ -405,7 +341,7 @@ void client_pool_lost(client_pool_t *self, client_pool_worker_t *worker, const c
 
 static void expire_queue(client_pool_t *self, client_pool_list_t *list, uint64_t now_us)
 {
-    char *why = NULL;
+    char *reasons[2] = {0}; /* by `needs_http` */
     client_pool_request_t *next = NULL;
     for (client_pool_request_t *request = TAILQ_FIRST(list); request; request = next) {
         next = TAILQ_NEXT(request, link);
@@ -414,13 +350,15 @@ static void expire_queue(client_pool_t *self, client_pool_list_t *list, uint64_t
             continue;
         }
         client_pool_dequeue(self, list, request, now_us);
-        why = why ? why : client_pool_workers_explain(&self->workers);
+        char **why_p = &reasons[request->needs_http];
+        *why_p = *why_p ? *why_p : client_pool_workers_explain(&self->workers, request->needs_http);
         fail(self, request, QUORAL_DEADLINE_EXCEEDED,
              xasprintf("%stimed out after %u ms: %s",
                        request->attempts_n > 0 ? "a worker was lost, and the retry " : "",
-                       request->timeout_ms, why));
+                       request->timeout_ms, *why_p));
     }
-    free(why);
+    free(reasons[0]);
+    free(reasons[1]);
 }
 
 static void time_out(client_pool_t *self, client_pool_attempt_t *attempt, uint64_t now_us)
@@ -472,80 +410,7 @@ static void expire(client_pool_t *self, uint64_t now_us)
     }
 }
 
-/* ---- sending ---- */
-
-static bool send_to(const client_pool_t *self, const client_pool_worker_t *worker,
-                    const client_pool_request_t *request, uint64_t now_us)
-{
-    const client_pool_cfg_t *cfg = &self->workers.cfg;
-    uint64_t remaining_ms = (request->deadline_us - now_us + US_PER_MS - 1) / US_PER_MS;
-    client_pool_header_t header = {
-        .flags = (uint8_t)((request->attempts_n > 0 ? CLIENT_POOL_RETRY : 0) |
-                           (client_pool_is_last_attempt(self, request) ? CLIENT_POOL_LAST : 0) |
-                           (worker->drain_number > 0 ? CLIENT_POOL_FALLBACK : 0) |
-                           (worker->invited_step == self->steps ? CLIENT_POOL_INVITED : 0)),
-        .window = (uint16_t)worker->window,
-        .id = (uint32_t)request->number,
-        .remaining_ms = (uint32_t)earlier(remaining_ms, request->timeout_ms),
-        .service = slice_str(cfg->service)};
-    uint8_t bytes[CLIENT_POOL_HEADER_BYTES_MAX];
-    return cfg->io.send(cfg->io.arg, worker->link, client_pool_header_write(&header, bytes),
-                        request);
-}
-
-/* Sends a request of `list`. Returns false if no worker can take it. */
-static bool try_send(client_pool_t *self, client_pool_list_t *list, client_pool_request_t *request,
-                     client_pool_choice_fn *choose, uint64_t now_us)
-{
-    client_pool_worker_t *worker = NULL;
-    bool is_last = client_pool_is_last_attempt(self, request);
-    while ((worker = choose(&self->workers, is_last, now_us))) {
-        if (send_to(self, worker, request, now_us)) {
-            client_pool_dequeue(self, list, request, now_us);
-            add_attempt(self, worker, request, now_us);
-            return true;
-        }
-        worker->is_connected = false;
-    }
-    return false;
-}
-
-static void dispatch(client_pool_t *self, uint64_t now_us)
-{
-    while (!TAILQ_EMPTY(&self->retries)) {
-        if (!try_send(self, &self->retries, TAILQ_FIRST(&self->retries), client_pool_workers_choose,
-                      now_us)) {
-            return; /* a last attempt needs an idle worker, so no request may overtake it */
-        }
-    }
-    while (!TAILQ_EMPTY(&self->queue) &&
-           try_send(self, &self->queue, client_pool_next_to_send(self, now_us),
-                    client_pool_workers_choose, now_us)) {
-    }
-}
-
-static bool can_send_urgent(client_pool_t *self, uint64_t now_us)
-{
-    return !(TAILQ_EMPTY(&self->queue) && TAILQ_EMPTY(&self->retries)) &&
-           client_pool_workers_choose_avoided(&self->workers, false, now_us);
-}
-
-/* Sends the requests that would otherwise expire in `list` to avoided workers. Returns when to search it again. */
-static uint64_t send_urgent(client_pool_t *self, client_pool_list_t *list, uint64_t now_us)
-{
-    uint64_t search_us = DEADLINE_NONE;
-    client_pool_request_t *next = NULL;
-    for (client_pool_request_t *request = TAILQ_FIRST(list); request; request = next) {
-        next = TAILQ_NEXT(request, link);
-        uint64_t urgent_us = client_pool_urgent_us(self, request);
-        if (now_us < urgent_us) {
-            search_us = earlier(search_us, urgent_us);
-        } else if (!try_send(self, list, request, client_pool_workers_choose_avoided, now_us)) {
-            return now_us;
-        }
-    }
-    return search_us > now_us + SEARCH_GAP_US ? search_us : now_us + SEARCH_GAP_US;
-}
+/* ---- steps ---- */
 
 static uint64_t first_number(const client_pool_list_t *list)
 {
@@ -563,6 +428,23 @@ static void deny_all(client_pool_t *self, client_pool_list_t *list, uint64_t now
     }
 }
 
+/* Retries keep waiting, because their worker may return, and this error would blame the caller. */
+static void refuse_http(client_pool_t *self, uint64_t now_us)
+{
+    self->workers.wants_http = !TAILQ_EMPTY(&self->retries);
+    client_pool_request_t *next = NULL;
+    for (client_pool_request_t *request = TAILQ_FIRST(&self->queue); request; request = next) {
+        next = TAILQ_NEXT(request, link);
+        if (request->needs_http) {
+            client_pool_dequeue(self, &self->queue, request, now_us);
+            fail(self, request, QUORAL_INVALID_ARGUMENT,
+                 xasprintf("no worker of %s runs with --proxy, so the method must be POST, without "
+                           "a path or a query",
+                           self->workers.cfg.service));
+        }
+    }
+}
+
 void client_pool_step(client_pool_t *self, uint64_t now_us)
 {
     if (now_us >= self->expiry_us) {
@@ -572,12 +454,10 @@ void client_pool_step(client_pool_t *self, uint64_t now_us)
         uint64_t oldest = earlier(first_number(&self->retries), first_number(&self->queue));
         client_pool_workers_plan(&self->workers, forget_all, oldest, now_us);
     }
-    dispatch(self, now_us);
-    if (now_us >= self->search_us && can_send_urgent(self, now_us)) {
-        uint64_t retries_us = send_urgent(self, &self->retries, now_us);
-        self->search_us = earlier(retries_us, send_urgent(self, &self->queue, now_us));
+    if (self->workers.wants_http && self->workers.has_non_http && !self->workers.has_http) {
+        refuse_http(self, now_us);
     }
-    self->can_send_urgent = can_send_urgent(self, now_us);
+    client_pool_dispatch(self, now_us);
     if (self->workers.was_denied && client_pool_workers_are_denying(&self->workers)) {
         deny_all(self, &self->retries, now_us);
         deny_all(self, &self->queue, now_us);

@@ -18,13 +18,16 @@ struct client_pool_request {
     quoral_result_t *result; /* NULL until the request has finished */
     bool is_idempotent;
     bool is_blocking;
-    uint64_t number; /* in the order of submission; the low 32 bits are the request ID */
+    bool needs_http;      /* only a worker that serves HTTP may get it */
+    bool has_lost_worker; /* its latest attempt ended with the loss of a whole worker */
+    uint64_t number;      /* in the order of submission; the low 32 bits are the request ID */
     uint32_t timeout_ms;
     uint64_t deadline_us;
     size_t bytes;        /* what it counts toward LIMIT_POOL_BYTES */
     uint64_t moved_us;   /* when it was last queued or sent */
     unsigned attempts_n; /* how often it was sent and not handed back */
     char *instance;      /* the last one at which it failed, or NULL */
+    buf_t head;          /* encoded; empty if it has none */
     bytes_t *body;       /* all frames, back to back */
     size_t frames_n;
     size_t sizes[];
@@ -53,9 +56,12 @@ typedef struct {
     uint64_t expiry_us;   /* no request or attempt expires before this time */
     uint64_t search_us;   /* when to look for urgent requests */
     bool can_send_urgent; /* requests wait, and an avoided worker could take one */
+    buf_t header;         /* the header frame being sent, if it has a head */
+    char refusal[128];    /* the text of client_pool_submit's latest error about a head */
 } client_pool_t;
 
 typedef struct {
+    const quoral_head_t *head; /* may be NULL */
     const quoral_bytes_t *frames;
     size_t frames_n;
     uint32_t timeout_ms;
@@ -68,7 +74,8 @@ void client_pool_init(client_pool_t *self, const client_pool_cfg_t *cfg);
 /* Closes all connections and discards all requests. No blocking request may be left. */
 void client_pool_deinit(client_pool_t *self);
 
-/* Queues a copy of a request. Returns NULL if it is invalid or the pool is full, and then sets *code and *error_p. */
+/* Queues a copy of a request. Returns NULL if it is invalid or the pool is full, and then sets *code and *error_p,
+ * which is valid until the next call. */
 client_pool_request_t *client_pool_submit(client_pool_t *self,
                                           const client_pool_submission_t *submission,
                                           uint64_t now_us, quoral_code_t *code,

@@ -18,16 +18,16 @@ static void unref_body(void *data, void *hint)
     bytes_unref(&body);
 }
 
-/* A large frame lies in `body`, which libzmq then shares. */
+/* Unless `body` is NULL, the frame lies in it, and libzmq shares a large one. */
 static bool send_frame(void *socket, slice_t frame, const bytes_t *body, bool has_more)
 {
     zmq_msg_t part;
-    int rc = frame.len < SHARE_BYTES_MIN
-                 ? zmq_msg_init_size(&part, frame.len)
-                 : zmq_msg_init_data(&part, (void *)(uintptr_t)frame.data, frame.len, unref_body,
-                                     bytes_ref(body));
+    bool is_copied = !body || frame.len < SHARE_BYTES_MIN;
+    int rc = is_copied ? zmq_msg_init_size(&part, frame.len)
+                       : zmq_msg_init_data(&part, (void *)(uintptr_t)frame.data, frame.len,
+                                           unref_body, bytes_ref(body));
     assert(rc == 0); /* libquoral aborts when memory is exhausted */
-    if (frame.len > 0 && frame.len < SHARE_BYTES_MIN) {
+    if (frame.len > 0 && is_copied) {
         memcpy(zmq_msg_data(&part), frame.data, frame.len);
     }
     do {

@@ -26,6 +26,10 @@ void client_pool_enqueue(client_pool_t *self, client_pool_request_t *request, ui
     } else {
         TAILQ_INSERT_HEAD(list, request, link);
     }
+    if (request->needs_http && !self->workers.wants_http) {
+        self->workers.wants_http = true;
+        self->workers.plan_us = 0;
+    }
     request->moved_us = now_us;
     self->search_us = earlier(self->search_us, halftime_us(request));
 }
@@ -46,7 +50,7 @@ void client_pool_dequeue(client_pool_t *self, client_pool_list_t *list,
 
 bool client_pool_is_last_attempt(const client_pool_t *self, const client_pool_request_t *request)
 {
-    return request->attempts_n > 0 && request->attempts_n + 1 == self->workers.cfg.attempts;
+    return request->has_lost_worker && request->attempts_n + 1 == self->workers.cfg.attempts;
 }
 
 client_pool_request_t *client_pool_next_to_send(const client_pool_t *self, uint64_t now_us)

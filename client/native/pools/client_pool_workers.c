@@ -19,11 +19,7 @@ enum {
     PROBE_US = 1000000, /* a window of 0 lasts this long, in case the worker sends no invitation */
     /* One new pool in this many ignores `failing`, because a worker needs a job to show that it has recovered. */
     FAILING_ODDS = 8,
-    FIRST_CHOICE_US =
-        100000, /* the others wait this long for another worker, or a tenth of the timeout */
     REJECTION_BYTES = 200,
-    AVOIDED = CLIENT_RANK_NONE, /* added to the rank of a worker that has failed recently */
-    UNUSABLE = AVOIDED + CLIENT_RANK_NONE,
 };
 
 void client_pool_workers_init(client_pool_workers_t *self, const client_pool_cfg_t *cfg)
@@ -126,6 +122,10 @@ static void apply_newest(client_pool_workers_t *self, client_pool_worker_t *work
     }
     worker->weight = instance->value.weight;
     worker->is_failing = instance->value.is_failing;
+    worker->serves_http = instance->value.serves_http;
+    worker->takes_heads = instance->value.serves_http || instance->value.reads_headers;
+    self->has_http |= worker->serves_http;
+    self->has_non_http |= !worker->serves_http && worker->rank != CLIENT_RANK_NONE;
     if (!worker->instance || strcmp(worker->instance, instance->name) != 0) {
         free(worker->instance);
         worker->instance = xstrdup(instance->name);
@@ -171,6 +171,8 @@ void client_pool_workers_update(client_pool_workers_t *self,
         }
     }
     table_deinit(&by_order);
+    self->has_http = false;
+    self->has_non_http = false;
     for (size_t i = 0; i < self->all_n; i++) {
         apply_newest(self, self->all[i], now_us);
     }
@@ -293,23 +295,41 @@ static bool is_healthy(const client_pool_worker_t *worker, uint64_t now_us)
 }
 
 /* Wants the best group up to the limit on healthy workers, and the next group only if this one has none. The
- * failing workers on the way are wanted too, so that the pool returns to them when they recover. */
-static void mark_wanted(client_pool_workers_t *self, uint64_t now_us)
+ * failing workers on the way are wanted too, so that the pool returns to them when they recover. Returns the number
+ * of healthy ones. */
+static size_t want_best(client_pool_workers_t *self, bool only_http, uint64_t now_us)
 {
     client_rank_t last_rank = CLIENT_RANK_SUSPECT_REMOTE;
-    self->healthy_n = 0;
-    self->unused_n = 0;
+    size_t healthy_n = 0;
+    size_t unused_n = 0;
     for (size_t i = 0; i < self->all_n; i++) {
         client_pool_worker_t *worker = self->all[i];
-        worker->is_wanted =
-            worker->rank <= last_rank && self->healthy_n < LIMIT_POOL_WORKERS + self->extra_n;
-        self->unused_n +=
-            !worker->is_wanted && worker->rank <= last_rank && is_healthy(worker, now_us);
-        if (worker->is_wanted && is_healthy(worker, now_us)) {
-            self->healthy_n++;
+        if (worker->rank > last_rank || (only_http && !worker->serves_http)) {
+            continue;
+        }
+        if (healthy_n >= LIMIT_POOL_WORKERS + self->extra_n) {
+            unused_n += is_healthy(worker, now_us);
+            continue;
+        }
+        worker->is_wanted = true;
+        if (is_healthy(worker, now_us)) {
+            healthy_n++;
             last_rank = worker->rank;
         }
     }
+    self->unused_n = unused_n > self->unused_n ? unused_n : self->unused_n;
+    return healthy_n;
+}
+
+/* The only workers that serve HTTP may be in another zone, or outside the pool's subset of a large service. */
+static void mark_wanted(client_pool_workers_t *self, uint64_t now_us)
+{
+    for (size_t i = 0; i < self->all_n; i++) {
+        self->all[i]->is_wanted = false;
+    }
+    self->unused_n = 0;
+    self->healthy_n = want_best(self, false, now_us);
+    self->healthy_http_n = self->wants_http ? want_best(self, true, now_us) : 0;
 }
 
 /* If no other worker is reachable, wants each draining worker while a request from before its drain is queued. */
@@ -415,161 +435,4 @@ void client_pool_workers_plan(client_pool_workers_t *self, void (*forget)(client
     /* Retries leave some connections free, so that unreachable workers cannot lock a new one out. */
     open_links(self, false, LIMIT_POOL_CONNECTIONS - LIMIT_POOL_WORKERS / 2, now_us);
     self->plan_us = next_plan_us(self, now_us);
-}
-
-/* ---- choice ---- */
-
-/* Returns the worker's group, or UNUSABLE if it cannot get requests. After its pause, a failed worker rejoins
- * its group only while it is idle, so it gets one request at a time. */
-static unsigned group_of(const client_pool_worker_t *worker, uint64_t now_us)
-{
-    if (!worker->is_wanted || !worker->is_connected) {
-        return UNUSABLE;
-    }
-    if (worker->drain_number > 0) {
-        return AVOIDED;
-    }
-    bool is_avoided =
-        worker->failures > 0 && (now_us < worker->paused_until_us || worker->outstanding > 0);
-    return is_avoided ? AVOIDED + worker->rank : worker->rank;
-}
-
-/* A plain worker may never answer a request that has failed, so only awaited ones count toward the limit. A last
- * attempt runs alone, so that no other request can make it fail. */
-static bool can_take(const client_pool_workers_t *self, const client_pool_worker_t *worker,
-                     bool is_last_attempt)
-{
-    if (worker->awaited > 0 && (is_last_attempt || worker->has_last_attempt)) {
-        return false;
-    }
-    return worker->outstanding < self->cfg.in_flight && worker->outstanding < worker->window &&
-           worker->awaited < worker->limit;
-}
-
-/* Compares the loads, relative to the weights, that the next request would give the workers. */
-static bool is_less_loaded(const client_pool_worker_t *a, const client_pool_worker_t *b)
-{
-    uint64_t a_load = (uint64_t)(a->outstanding + 1) * b->weight;
-    uint64_t b_load = (uint64_t)(b->outstanding + 1) * a->weight;
-    return a_load == b_load ? a->credit > b->credit : a_load < b_load;
-}
-
-/* A new pool has seen no failures of its own, so its first choice believes the registrations. The other workers of the
- * group may need a moment longer to connect. */
-static bool passes_over(client_pool_workers_t *self, const client_pool_worker_t *worker,
-                        uint64_t now_us)
-{
-    for (size_t i = 0; worker->is_failing && now_us < self->first_choice_us && i < self->linked_n;
-         i++) {
-        const client_pool_worker_t *other = self->linked[i];
-        if (other->rank == worker->rank && !other->is_failing && other->disconnects == 0) {
-            uint64_t wait_us =
-                earlier(FIRST_CHOICE_US, (uint64_t)self->timeout_ms * US_PER_MS / 10);
-            self->first_choice_us = earlier(self->first_choice_us, now_us + wait_us);
-            self->plan_us = earlier(self->plan_us, self->first_choice_us);
-            return true;
-        }
-    }
-    return false;
-}
-
-/* Load alone would ignore the weights of idle workers, so turns are assigned by smooth weighted round robin: each
- * candidate earns its weight, and the one with the most credit pays the total. */
-client_pool_worker_t *client_pool_workers_choose(client_pool_workers_t *self, bool is_last_attempt,
-                                                 uint64_t now_us)
-{
-    unsigned group = UNUSABLE - 1;
-    for (size_t i = 0; i < self->linked_n && group > 0; i++) {
-        unsigned other = group_of(self->linked[i], now_us);
-        group = other < group ? other : group;
-    }
-    if (group >= AVOIDED && self->healthy_n > 0 &&
-        self->linked_n < LIMIT_POOL_CONNECTIONS + self->extra_n) {
-        return NULL; /* a healthy worker is about to be connected */
-    }
-    client_pool_worker_t *turn = NULL;
-    client_pool_worker_t *least = NULL;
-    int64_t total = 0;
-    for (size_t i = 0; i < self->linked_n; i++) {
-        client_pool_worker_t *worker = self->linked[i];
-        if (group_of(worker, now_us) == group && can_take(self, worker, is_last_attempt) &&
-            !passes_over(self, worker, now_us)) {
-            worker->credit += worker->weight;
-            total += worker->weight;
-            turn = !turn || worker->credit > turn->credit ? worker : turn;
-            least = !least || is_less_loaded(worker, least) ? worker : least;
-        }
-    }
-    if (!turn) {
-        return NULL;
-    }
-    self->first_choice_us = 0;
-    turn->credit -= total;
-    return turn->outstanding == 0 ? turn : least;
-}
-
-client_pool_worker_t *client_pool_workers_choose_avoided(client_pool_workers_t *self,
-                                                         bool is_last_attempt, uint64_t now_us)
-{
-    client_pool_worker_t *best = NULL;
-    for (size_t i = 0; i < self->linked_n; i++) {
-        client_pool_worker_t *worker = self->linked[i];
-        unsigned group = group_of(worker, now_us);
-        bool is_free = worker->outstanding == 0 && !worker->rejection &&
-                       can_take(self, worker, is_last_attempt);
-        if (group >= AVOIDED && group < UNUSABLE && worker->drain_number == 0 && is_free &&
-            (!best || worker->asked_us < best->asked_us)) {
-            best = worker;
-        }
-    }
-    return best;
-}
-
-bool client_pool_workers_are_denying(const client_pool_workers_t *self)
-{
-    bool is_denied = false;
-    for (size_t i = 0; i < self->all_n && self->all[i]->rank != CLIENT_RANK_NONE; i++) {
-        if (!self->all[i]->is_denied && self->all[i]->disconnects == 0) {
-            return false;
-        }
-        is_denied |= self->all[i]->is_denied;
-    }
-    return is_denied;
-}
-
-char *client_pool_workers_explain(const client_pool_workers_t *self)
-{
-    const char *service = self->cfg.service;
-    const client_pool_worker_t *example = NULL;
-    for (size_t i = 0; i < self->all_n && self->all[i]->rank != CLIENT_RANK_NONE; i++) {
-        const client_pool_worker_t *worker = self->all[i];
-        if (worker->is_wanted && worker->is_connected && !worker->rejection) {
-            return xasprintf("all connected workers of %s are busy", service);
-        }
-        bool has_cause = example && (example->problem || example->rejection);
-        example =
-            !example || (!has_cause && (worker->problem || worker->rejection)) ? worker : example;
-    }
-    if (example && example->rejection) {
-        return xasprintf("no worker of %s takes requests (%s: %s)", service, example->address,
-                         example->rejection);
-    }
-    if (example) {
-        return xasprintf("no worker of %s is connected (%s: %s)", service, example->address,
-                         example->problem ? example->problem : "still connecting");
-    }
-    if (self->revision == 0) {
-        return xasprintf("the instances of %s are not known yet%s%s%s", service,
-                         self->unknown[0] ? ": " : "", self->unknown,
-                         strstr(self->unknown, "permission denied")
-                             ? " (a credential needs --call for this service)"
-                             : "");
-    }
-    if (self->instances_n == 0) {
-        return xasprintf("%s has no instances", service);
-    }
-    return xasprintf("no instance of %s is %sready%s (%zu registered)", service,
-                     self->cfg.filter->is_secure ? "secured and " : "",
-                     self->cfg.filter->metadata_n > 0 ? " and matches the filter" : "",
-                     self->instances_n);
 }

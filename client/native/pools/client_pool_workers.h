@@ -28,6 +28,8 @@ typedef struct {
     /* From the instance that changed last at this address. */
     char *instance;
     bool is_failing;
+    bool takes_heads;
+    bool serves_http;
     client_rank_t rank;
     uint32_t weight;
     int64_t create_revision;
@@ -116,8 +118,14 @@ typedef struct {
     uint64_t first_choice_us;
     uint32_t timeout_ms; /* of the newest request; maintained by client_pool */
 
-    bool was_denied;     /* by any worker so far; other pools skip the search for denials */
-    bool has_new_denial; /* cleared by the owner, which then looks for a new credential */
+    bool wants_http;       /* some request has needed HTTP; set by client_pool */
+    bool has_http;         /* a listed worker serves HTTP, although it may not be ready */
+    bool has_non_http;     /* a usable worker does not */
+    size_t healthy_http_n; /* like `healthy_n`, among those that serve HTTP */
+
+    bool is_discovery_denied; /* set by the owner, along with `was_denied` */
+    bool was_denied;          /* by any worker so far; other pools skip the search for denials */
+    bool has_new_denial;      /* cleared by the owner, which then looks for a new credential */
 
     int64_t revision; /* of the instances; 0 before they are known */
     size_t instances_n;
@@ -161,15 +169,22 @@ void client_pool_workers_idle(client_pool_workers_t *self, const client_pool_wor
  * that is about to be closed; none of them is awaited. `oldest` is the lowest number of a queued request. */
 void client_pool_workers_plan(client_pool_workers_t *self, void (*forget)(client_pool_worker_t *),
                               uint64_t oldest, uint64_t now_us);
+
+/* What a request needs of its worker. */
+typedef struct {
+    bool is_last_attempt;
+    bool http;
+} client_pool_needs_t;
+
 /* Returns the worker for a request, or NULL if the request must wait. */
 typedef client_pool_worker_t *client_pool_choice_fn(client_pool_workers_t *self,
-                                                    bool is_last_attempt, uint64_t now_us);
+                                                    client_pool_needs_t needs, uint64_t now_us);
 /* Chooses in the best group. */
 client_pool_choice_fn client_pool_workers_choose;
 /* Chooses among the avoided workers that are idle and do not reject requests, and changes nothing. One that is avoided
  * because it is overloaded would never recover if it got more than one request at a time. */
 client_pool_choice_fn client_pool_workers_choose_avoided;
-/* Returns whether a worker denies this client access, and all others do too or are unreachable. */
+/* Returns whether the discovery is denied, or a worker denies access and all others do too or are unreachable. */
 bool client_pool_workers_are_denying(const client_pool_workers_t *self);
 /* Returns why requests wait. The caller frees the text. */
-char *client_pool_workers_explain(const client_pool_workers_t *self);
+char *client_pool_workers_explain(const client_pool_workers_t *self, bool needs_http);

@@ -18,16 +18,12 @@
 #include "base/xalloc.h"
 #include "client/native/workers/client_guard_shell.h"
 #include "client/native/pools/client_pool_links_shell.h"
+#include "client/native/pools/client_pool_options_shell.h"
 #include "client/native/api/client_shell.h"
 #include "client/native/client_thread_shell.h"
 #include "base/time/time_units.h"
 
 enum {
-    IN_FLIGHT = 16,
-    ATTEMPTS_MAX = 100,
-    HEARTBEAT_TIMEOUT_MS = 3000,
-    HEARTBEAT_TIMEOUT_MIN_MS = 100,
-    HEARTBEAT_TIMEOUT_MAX_MS = 3600000,
     /* The pool's thread takes over this long after the application's last poll. */
     TAKE_OVER_US = 10000,
     LEADER_IDLE_US = 100000,
@@ -50,6 +46,7 @@ struct quoral_pool {
     client_filter_t filter;
     uint32_t timeout_ms;
     bool announces;
+    atomic_bool fails_while_denied;
     quoral_discovery_t *discovery;
     atomic_bool is_changed;   /* the discovery has instances that the core has not seen */
     _Atomic int64_t reported; /* the last revision passed to on_revision */
@@ -121,6 +118,24 @@ static void refresh(quoral_pool_t *self)
     quoral_instances_destroy(&list);
     self->refresh_us =
         start_us + earlier((client_now_us() - start_us) * REFRESH_SHARE, REFRESH_DELAY_MAX_US);
+}
+
+/* Records why the instances are not known yet. */
+static void check_discovery(quoral_pool_t *self)
+{
+    client_pool_workers_t *workers = &self->core.workers;
+    snprintf(workers->unknown, sizeof workers->unknown, "%s",
+             quoral_discovery_wait(self->discovery, 1, 0) ? "" : quoral_error());
+    workers->is_discovery_denied =
+        self->fails_while_denied && strstr(workers->unknown, "permission denied");
+    workers->was_denied |= workers->is_discovery_denied;
+}
+
+void client_pool_fail_while_denied(quoral_pool_t *self)
+{
+    if (self) {
+        self->fails_while_denied = true;
+    }
 }
 
 /* ---- one turn, under the lock ---- */
@@ -244,9 +259,8 @@ static void *run(void *arg)
     quoral_pool_t *self = arg;
     pthread_mutex_lock(&self->lock);
     while (!self->is_stopping) {
-        client_pool_workers_t *workers = &self->core.workers;
-        if (workers->revision == 0 && !quoral_discovery_wait(self->discovery, 1, 0)) {
-            snprintf(workers->unknown, sizeof workers->unknown, "%s", quoral_error());
+        if (self->core.workers.revision == 0) {
+            check_discovery(self);
         }
         uint64_t now_us = client_now_us();
         /* A leader does the I/O itself. Once it has waited long, this thread sleeps until it polls again. */
@@ -254,7 +268,7 @@ static void *run(void *arg)
             self->polled_us + (self->has_leader ? LEADER_IDLE_US : TAKE_OVER_US);
         bool is_idle = now_us >= take_over_us;
         bool watches = is_idle && !self->has_leader;
-        if (watches || now_us >= deadline(self, now_us)) {
+        if (watches || self->core.workers.revision == 0 || now_us >= deadline(self, now_us)) {
             poll_links(self);
             read_and_step(self, now_us);
         }
@@ -339,12 +353,11 @@ static client_pool_request_t *submit(quoral_pool_t *self, client_pool_submission
                                      unsigned flags, uint64_t now_us, quoral_code_t *code,
                                      const char **error_p)
 {
-    if (flags & ~(unsigned)QUORAL_IDEMPOTENT) {
+    *error_p = client_pool_options_apply(&submission, flags);
+    if (*error_p) {
         *code = QUORAL_INVALID_ARGUMENT;
-        *error_p = "quoral: not sent: flags must be 0 or QUORAL_IDEMPOTENT";
         return NULL;
     }
-    submission.is_idempotent = flags & QUORAL_IDEMPOTENT;
     submission.timeout_ms = submission.timeout_ms ? submission.timeout_ms : self->timeout_ms;
     if (now_us >= self->polled_us + POLL_AGAIN_US) {
         /* A connection may have ended meanwhile, and must not get this request. */
@@ -361,6 +374,13 @@ static client_pool_request_t *submit(quoral_pool_t *self, client_pool_submission
 quoral_result_t *quoral_pool_request(quoral_pool_t *self, const quoral_bytes_t *frames,
                                      size_t frames_n, uint32_t timeout_ms, unsigned flags)
 {
+    return quoral_pool_http(self, NULL, frames, frames_n, timeout_ms, flags);
+}
+
+quoral_result_t *quoral_pool_http(quoral_pool_t *self, const quoral_head_t *head,
+                                  const quoral_bytes_t *frames, size_t frames_n,
+                                  uint32_t timeout_ms, unsigned flags)
+{
     if (!self) {
         return client_refused_call(CLIENT_MISSING_POOL);
     }
@@ -372,8 +392,11 @@ quoral_result_t *quoral_pool_request(quoral_pool_t *self, const quoral_bytes_t *
             QUORAL_FAILED_PRECONDITION,
             slice_str("quoral: not sent: a callback cannot wait; use quoral_pool_send"), false);
     }
-    client_pool_submission_t submission = {
-        .frames = frames, .frames_n = frames_n, .timeout_ms = timeout_ms, .is_blocking = true};
+    client_pool_submission_t submission = {.frames = frames,
+                                           .frames_n = frames_n,
+                                           .timeout_ms = timeout_ms,
+                                           .is_blocking = true,
+                                           .head = head};
     quoral_code_t code = QUORAL_OK;
     const char *error = NULL;
     pthread_mutex_lock(&self->lock);
@@ -391,6 +414,13 @@ quoral_result_t *quoral_pool_request(quoral_pool_t *self, const quoral_bytes_t *
 quoral_code_t quoral_pool_send(quoral_pool_t *self, const quoral_bytes_t *frames, size_t frames_n,
                                uint32_t timeout_ms, unsigned flags, void *tag)
 {
+    return quoral_pool_send_http(self, NULL, frames, frames_n, timeout_ms, flags, tag);
+}
+
+quoral_code_t quoral_pool_send_http(quoral_pool_t *self, const quoral_head_t *head,
+                                    const quoral_bytes_t *frames, size_t frames_n,
+                                    uint32_t timeout_ms, unsigned flags, void *tag)
+{
     if (!self) {
         quoral_result_t *result = client_refused_call(CLIENT_MISSING_POOL);
         client_refuse("%s", quoral_result_text(result));
@@ -401,7 +431,7 @@ quoral_code_t quoral_pool_send(quoral_pool_t *self, const quoral_bytes_t *frames
         return QUORAL_FAILED_PRECONDITION;
     }
     client_pool_submission_t submission = {
-        .frames = frames, .frames_n = frames_n, .timeout_ms = timeout_ms, .tag = tag};
+        .frames = frames, .frames_n = frames_n, .timeout_ms = timeout_ms, .tag = tag, .head = head};
     quoral_code_t code = QUORAL_OK;
     const char *error = NULL;
     pthread_mutex_lock(&self->lock);
@@ -447,36 +477,6 @@ int quoral_pool_fd(quoral_pool_t *self)
 }
 
 /* ---- life cycle ---- */
-
-static bool read_options(const quoral_pool_options_t *given, quoral_pool_options_t *options)
-{
-    if (!client_read_options(given, options, sizeof *options, "quoral_pool_options_t")) {
-        return false;
-    }
-    options->in_flight = options->in_flight ? options->in_flight : IN_FLIGHT;
-    if (options->in_flight > LIMIT_POOL_IN_FLIGHT) {
-        return client_refuse("in_flight must be at most %d", LIMIT_POOL_IN_FLIGHT);
-    }
-    _Static_assert(offsetof(quoral_pool_options_t, attempts) % _Alignof(quoral_pool_options_t) == 0,
-                   "a new field must not lie in the uninitialized padding of an older program");
-    options->attempts = options->attempts ? options->attempts : LIMIT_POOL_ATTEMPTS;
-    if (options->attempts > ATTEMPTS_MAX) {
-        return client_refuse("attempts must be at most %d", ATTEMPTS_MAX);
-    }
-    uint32_t *timeout_ms = &options->heartbeat_timeout_ms;
-    *timeout_ms = *timeout_ms ? *timeout_ms : HEARTBEAT_TIMEOUT_MS;
-    if (*timeout_ms < HEARTBEAT_TIMEOUT_MIN_MS || *timeout_ms > HEARTBEAT_TIMEOUT_MAX_MS) {
-        return client_refuse("heartbeat_timeout_ms must be between %d and %d",
-                             HEARTBEAT_TIMEOUT_MIN_MS, HEARTBEAT_TIMEOUT_MAX_MS);
-    }
-    if (options->secure && options->server_key) {
-        return client_refuse("secure cannot be combined with server_key");
-    }
-    char *error = client_check_keys(options->server_key, options->public_key, options->secret_key);
-    bool is_valid = !error || client_refuse("%s", error);
-    free(error);
-    return is_valid;
-}
 
 static bool open_descriptors(quoral_pool_t *self, quoral_client_t *client,
                              const quoral_pool_options_t *options)
@@ -532,7 +532,7 @@ quoral_pool_t *client_pool_for_instance(quoral_client_t *client, const char *nam
     if (!client_check(client)) {
         return NULL;
     }
-    if (!read_options(given, &options) ||
+    if (!client_pool_options_read(given, &options) ||
         !client_guard_read_variable(&options.secure, options.server_key != NULL) ||
         (options.secure && !client_guard_has_credentials(client))) {
         return NULL;

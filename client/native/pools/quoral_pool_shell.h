@@ -7,3 +7,6 @@
  * must outlive the pool. With NULL, the pool is an ordinary one. */
 quoral_pool_t *client_pool_for_instance(quoral_client_t *client, const char *name,
                                         const char *instance, const quoral_pool_options_t *given);
+/* Makes requests fail with QUORAL_PERMISSION_DENIED, instead of waiting, while the cluster denies a discovery that has
+ * never loaded. The discovery keeps retrying. `self` may be NULL. */
+void client_pool_fail_while_denied(quoral_pool_t *self);

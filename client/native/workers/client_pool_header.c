@@ -12,10 +12,31 @@ enum {
     REPLY_BYTES = 12,
     REMAINING_AT = 12,
     LENGTH_AT = 16,
-    SERVICE_AT = 17,
 };
 
 static const uint8_t magic[] = {'Q', 'R', 'P', '1'};
+
+/* This precedes the service of a request that needs HTTP. No service can have the name, so an older worker rejects the
+ * request, even if it has taken over the address of a worker that is still registered. */
+static const char http_service[] = "/http";
+
+/* Returns the number of bytes written. */
+static size_t write_name(uint8_t *out, slice_t name)
+{
+    out[0] = (uint8_t)name.len;
+    memcpy(out + 1, name.data, name.len);
+    return 1 + name.len;
+}
+
+static bool read_name(slice_t *rest, slice_t *name)
+{
+    if (rest->len == 0 || rest->len <= rest->data[0]) {
+        return false;
+    }
+    *name = slice(rest->data + 1, rest->data[0]);
+    *rest = slice_skip(*rest, 1 + name->len);
+    return true;
+}
 
 slice_t client_pool_header_write(const client_pool_header_t *header,
                                  uint8_t out[CLIENT_POOL_HEADER_BYTES_MAX])
@@ -30,9 +51,11 @@ slice_t client_pool_header_write(const client_pool_header_t *header,
     }
     assert(header->service.data && header->service.len <= UINT8_MAX);
     write_be(out + REMAINING_AT, header->remaining_ms, sizeof header->remaining_ms);
-    out[LENGTH_AT] = (uint8_t)header->service.len;
-    memcpy(out + SERVICE_AT, header->service.data, header->service.len);
-    return slice(out, SERVICE_AT + header->service.len);
+    size_t len = LENGTH_AT;
+    if (header->needs_http) {
+        len += write_name(out + len, slice_str(http_service));
+    }
+    return slice(out, len + write_name(out + len, header->service));
 }
 
 bool client_pool_header_read_reply(slice_t frame, client_pool_header_t *out)
@@ -46,16 +69,23 @@ bool client_pool_header_read_reply(slice_t frame, client_pool_header_t *out)
                                   .window =
                                       (uint16_t)read_be(frame.data + WINDOW_AT, sizeof out->window),
                                   .id = (uint32_t)read_be(frame.data + ID_AT, sizeof out->id)};
+    if (out->status != CLIENT_POOL_PLAIN) {
+        out->extension = slice_skip(frame, REPLY_BYTES);
+    }
     return true;
 }
 
 bool client_pool_header_read_request(slice_t frame, client_pool_header_t *out)
 {
-    if (frame.len < SERVICE_AT || frame.len - SERVICE_AT < frame.data[LENGTH_AT] ||
-        !client_pool_header_read_reply(frame, out)) {
+    if (frame.len < LENGTH_AT || !client_pool_header_read_reply(frame, out)) {
         return false;
     }
     out->remaining_ms = (uint32_t)read_be(frame.data + REMAINING_AT, sizeof out->remaining_ms);
-    out->service = slice(frame.data + SERVICE_AT, frame.data[LENGTH_AT]);
-    return out->status == CLIENT_POOL_PLAIN;
+    out->extension = slice_skip(frame, LENGTH_AT);
+    if (out->status != CLIENT_POOL_PLAIN || !read_name(&out->extension, &out->service)) {
+        return false;
+    }
+    out->needs_http = slice_equal(out->service, slice_str(http_service)) &&
+                      read_name(&out->extension, &out->service);
+    return true;
 }

@@ -20,11 +20,13 @@ enum {
     CLIENT_POOL_LAST = 4,
     CLIENT_POOL_FALLBACK = 8
 };
-enum { CLIENT_POOL_HEADER_BYTES_MAX = 17 + UINT8_MAX };
+enum { CLIENT_POOL_HEADER_BYTES_MAX = 23 + UINT8_MAX }; /* without an extension */
 #define CLIENT_POOL_NO_DEADLINE UINT32_MAX
 /* A request for this service asks for the worker's statistics. No service can have the name, so older workers reject
  * the request instead of running it. */
 #define CLIENT_POOL_STATS_SERVICE "/stats"
+/* The extension of a failure that was caused by the loss of the process or connection that ran the request. */
+#define CLIENT_POOL_LOST "LOST"
 
 typedef struct {
     client_pool_status_t status;
@@ -34,9 +36,11 @@ typedef struct {
     };
     uint16_t window;
     uint32_t id;
+    slice_t extension; /* the bytes after the last field, such as a head (client_head.h) */
     /* Only in a request. */
     uint32_t remaining_ms;
     slice_t service;
+    bool needs_http;
 } client_pool_header_t;
 
 /* Returns whether a handler's error suggests a broken worker. Any other is its deliberate answer to the request. */
@@ -46,7 +50,8 @@ static inline bool client_pool_code_is_fault(quoral_code_t code)
            code == QUORAL_DATA_LOSS;
 }
 
-/* Writes a request's header if the status is CLIENT_POOL_PLAIN, and otherwise a reply's. Returns the frame. */
+/* Writes a request's header if the status is CLIENT_POOL_PLAIN, and otherwise a reply's. Returns the frame, to which
+ * the caller appends any extension. */
 slice_t client_pool_header_write(const client_pool_header_t *header,
                                  uint8_t out[CLIENT_POOL_HEADER_BYTES_MAX]);
 /* Returns false if the frame is some other request ID. `out->service` points into the frame. */

@@ -93,7 +93,14 @@ static void send_envelope(const client_serve_t *self, const client_serve_caller_
 {
     uint8_t bytes[CLIENT_POOL_HEADER_BYTES_MAX];
     slice_t frames[] = {caller->route, client_pool_header_write(&header, bytes), slice_str("")};
+    buf_t extended = {0};
+    if (header.extension.len > 0) {
+        buf_append(&extended, frames[1].data, frames[1].len);
+        buf_append(&extended, header.extension.data, header.extension.len);
+        frames[1] = buf_slice(&extended);
+    }
     send_frames(self, frames, sizeof frames / sizeof *frames);
+    buf_deinit(&extended);
 }
 
 /* ---- capacity ---- */
@@ -247,6 +254,8 @@ static void admit(client_serve_t *self, client_serve_job_t *job, const client_po
     bool is_invited =
         header->flags & CLIENT_POOL_INVITED && (double)remaining_us > 2 * self->typical_us;
     job->id = header->id;
+    job->extension = header->extension;
+    job->needs_http = header->needs_http;
     job->is_retry = header->flags & CLIENT_POOL_RETRY;
     job->is_fallback = header->flags & CLIENT_POOL_FALLBACK;
     if (header->flags & CLIENT_POOL_LAST) {
@@ -263,6 +272,8 @@ static void admit(client_serve_t *self, client_serve_job_t *job, const client_po
         free(why);
     } else if (is_denied(self, job)) {
         deny(self, job);
+    } else if (job->needs_http && !self->cfg.serves_http) {
+        refuse(self, job, CLIENT_POOL_REJECTED, 0, "it does not run with --proxy");
     } else if (rejects(self, job) || free_places(self, is_invited, now_us) <= 0) {
         hand_back(self, job);
     } else {
@@ -362,16 +373,21 @@ client_serve_job_t *client_serve_start(client_serve_t *self, uint64_t now_us)
     return NULL;
 }
 
-static void reply_to_pool(client_serve_t *self, const client_serve_job_t *job, quoral_code_t code,
-                          uint64_t now_us)
+static void reply_to_pool(client_serve_t *self, const client_serve_job_t *job,
+                          const client_serve_outcome_t *outcome, uint64_t now_us)
 {
     client_serve_caller_t *caller = job->caller;
-    client_pool_header_t header = {
-        .status = code ? CLIENT_POOL_FAILED : CLIENT_POOL_OK, .code = (uint8_t)code, .id = job->id};
+    client_pool_header_t header = {.status = outcome->code ? CLIENT_POOL_FAILED : CLIENT_POOL_OK,
+                                   .code = (uint8_t)outcome->code,
+                                   .id = job->id,
+                                   .extension = outcome->extension};
     release_place(self, job);
     unblock(self, caller);
     int places = free_places(self, false, now_us);
-    if (self->blocked > 0 || places <= 0) {
+    if (outcome->is_handed_back) {
+        client_stats_add(self->cfg.stats, QUORAL_STAT_REFUSALS, 1);
+        header = (client_pool_header_t){.status = CLIENT_POOL_REJECTED, .id = job->id};
+    } else if (self->blocked > 0 || places <= 0) {
         block(self, job);
         header.window = invite(self, caller, now_us);
     } else {
@@ -381,8 +397,8 @@ static void reply_to_pool(client_serve_t *self, const client_serve_job_t *job, q
     free_if_unused(self, caller);
 }
 
-bool client_serve_finish(client_serve_t *self, client_serve_job_t **job_p, quoral_code_t code,
-                         uint64_t now_us)
+bool client_serve_finish(client_serve_t *self, client_serve_job_t **job_p,
+                         const client_serve_outcome_t *outcome, uint64_t now_us)
 {
     client_serve_job_t *job = *job_p;
     *job_p = NULL;
@@ -391,10 +407,10 @@ bool client_serve_finish(client_serve_t *self, client_serve_job_t **job_p, quora
     self->stall_us = DEADLINE_NONE;
     self->finished_us = now_us;
     measure(self, now_us - job->moved_us);
-    client_stats_add(self->cfg.stats, QUORAL_STAT_ERRORS, code != QUORAL_OK);
-    bool has_reply = job->caller || code == QUORAL_OK;
+    client_stats_add(self->cfg.stats, QUORAL_STAT_ERRORS, outcome->counts_as != QUORAL_OK);
+    bool has_reply = job->caller || outcome->code == QUORAL_OK;
     if (job->caller) {
-        reply_to_pool(self, job, code, now_us);
+        reply_to_pool(self, job, outcome, now_us);
     } else {
         invite(self, NULL, now_us);
         send_frames(self, job->frames, has_reply ? job->body_at : 0);

@@ -1,7 +1,7 @@
 /* client_serve: decides which requests a worker keeps, and which caller may send next (docs/reference/pool_protocol.md,
  * "Flow control"). Pure; owned by a call of quoral_serve.
  *
- * A request is either started or handed back, never both. That is what allows a pool to send it elsewhere.
+ * A request is either run or handed back, never both. That is what allows a pool to send it elsewhere.
  *
  * quoral_worker_shell.c registers the worker's address, quoral_serve_shell.c runs the handlers, and
  * client_guard_shell.h checks the callers of a secured worker. */
@@ -21,13 +21,15 @@ typedef struct client_serve_job {
     const slice_t *frames;
     size_t frames_n;
 
-    size_t body_at; /* the index of the body's first frame */
+    size_t body_at;    /* the index of the body's first frame */
+    slice_t extension; /* of its header */
     uint64_t deadline_us;
     client_serve_caller_t *caller; /* NULL if the caller is plain */
     STAILQ_ENTRY(client_serve_job) link;
     uint32_t id;
     bool is_retry;
     bool is_fallback;
+    bool needs_http;
     uint32_t delay_us; /* how long its handler must wait once it is started */
     uint64_t moved_us; /* when it arrived, and later when it started */
 } client_serve_job_t;
@@ -35,6 +37,7 @@ typedef struct client_serve_job {
 typedef struct {
     const char *service; /* borrowed */
     int concurrency;
+    bool serves_http;
     quoral_stats_t *stats; /* may be NULL */
     /* None of these functions may call the core. */
     void (*send)(void *arg, slice_t frame, bool has_more);
@@ -73,10 +76,19 @@ void client_serve_receive(client_serve_t *self, client_serve_job_t **job_p, uint
                           uint64_t now_us);
 /* Returns a job that the owner must run and finish, or NULL if there is none or no handler is free. */
 client_serve_job_t *client_serve_start(client_serve_t *self, uint64_t now_us);
+
+typedef struct {
+    quoral_code_t code;
+    quoral_code_t counts_as; /* differs from `code` if the reply is an HTTP error page */
+    bool is_handed_back;     /* it has failed without any effect, so its pool may send it again */
+    slice_t extension;       /* for the reply's header */
+} client_serve_outcome_t;
+
 /* Ends a started job. Returns true if it has sent the reply's envelope. The owner must then send the body, which is the
  * error message unless `code` is QUORAL_OK. A plain caller gets no error, because it would take it for a result. */
-bool client_serve_finish(client_serve_t *self, client_serve_job_t **job_p, quoral_code_t code,
-                         uint64_t now_us) __attribute__((warn_unused_result));
+bool client_serve_finish(client_serve_t *self, client_serve_job_t **job_p,
+                         const client_serve_outcome_t *outcome, uint64_t now_us)
+    __attribute__((warn_unused_result));
 /* Hands back the requests of pools that have not started. Until `is_closed`, they may return with FALLBACK. */
 void client_serve_drain(client_serve_t *self, bool is_closed);
 /* Does the work that is due, and returns the time of the next. Call it after the other functions. */

@@ -1,5 +1,6 @@
 #include "client/native/workers/client_serve_socket_shell.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
 
@@ -8,6 +9,8 @@
 #include "client/native/sockets/client_borrowed_shell.h"
 #include "client/native/sockets/client_context_shell.h"
 #include "client/native/api/client_shell.h"
+#include "client/native/workers/client_pool_header.h"
+#include "client/native/workers/quoral_serve_shell.h"
 #include "messages/limits.h"
 #include "base/time/time_units.h"
 
@@ -56,6 +59,7 @@ void quoral_answer_fail(quoral_answer_t *self, quoral_code_t code, const char *t
 {
     if (self && self->code == QUORAL_OK) {
         clear(&self->frames);
+        buf_clear(&self->extension);
         quoral_answer_add(self, quoral_str(text ? text : "quoral: the handler failed"));
         self->code = code > QUORAL_OK && code <= QUORAL_UNAUTHENTICATED ? code : QUORAL_UNKNOWN;
     }
@@ -75,6 +79,67 @@ const char *quoral_answer_caller(const quoral_answer_t *self)
     return self ? self->user : NULL;
 }
 
+const quoral_header_t *quoral_answer_headers(const quoral_answer_t *self, size_t *headers_n)
+{
+    return client_head_headers(self ? self->head : NULL, headers_n);
+}
+
+const char *quoral_answer_header(const quoral_answer_t *self, const char *name)
+{
+    return client_head_find(self ? self->head : NULL, name);
+}
+
+const quoral_head_t *client_answer_head(const quoral_answer_t *self)
+{
+    return self->head ? &self->head->fields : NULL;
+}
+
+void client_answer_respond(quoral_answer_t *self, int status, const quoral_header_t *headers,
+                           size_t headers_n)
+{
+    assert(self->head && self->code == QUORAL_OK && self->status == 0);
+    self->status = status;
+    const char *problem = client_head_write_response(&self->extension, status, headers, headers_n);
+    if (problem) {
+        char *text = xasprintf("quoral: the program's reply is invalid: %s", problem);
+        quoral_answer_fail(self, QUORAL_INTERNAL, text);
+        free(text);
+    }
+}
+
+void client_answer_hand_back(quoral_answer_t *self, const char *why)
+{
+    assert(self->code == QUORAL_OK);
+    quoral_answer_fail(self, QUORAL_UNAVAILABLE, why);
+    self->is_handed_back = true;
+}
+
+void client_answer_fail_retryable(quoral_answer_t *self, const char *text)
+{
+    assert(self->code == QUORAL_OK);
+    quoral_answer_fail(self, QUORAL_UNAVAILABLE, text);
+    buf_text(&self->extension, CLIENT_POOL_LOST);
+}
+
+client_serve_outcome_t client_answer_outcome(const quoral_answer_t *answer)
+{
+    return (client_serve_outcome_t){
+        .code = answer->code,
+        .counts_as = answer->code ? answer->code : client_head_counts_as(answer->status),
+        .is_handed_back = answer->is_handed_back,
+        .extension = buf_slice(&answer->extension)};
+}
+
+/* Returns false if the head is malformed, or contradicts the header by which the job was admitted. */
+static bool read_head(quoral_answer_t *answer, const client_serve_job_t *job)
+{
+    if (!client_head_is_present(job->extension)) {
+        return !job->needs_http;
+    }
+    answer->head = client_head_read_request(job->extension);
+    return answer->head && client_head_needs_http(&answer->head->fields) == job->needs_http;
+}
+
 void client_answer_compute(quoral_answer_t *answer, const client_serve_job_t *job, const char *user,
                            quoral_handler_t *handler, void *arg)
 {
@@ -85,7 +150,12 @@ void client_answer_compute(quoral_answer_t *answer, const client_serve_job_t *jo
         frames[i] = (quoral_bytes_t){body[i].data, body[i].len};
     }
     *answer = (quoral_answer_t){.deadline_us = job->deadline_us, .user = user};
-    handler(arg, frames, frames_n, answer);
+    if (read_head(answer, job)) {
+        handler(arg, frames, frames_n, answer);
+    } else {
+        quoral_answer_fail(answer, QUORAL_INVALID_ARGUMENT,
+                           "quoral: the request's method, path or headers are malformed");
+    }
     free(frames);
     /* A pool closes the connection on an oversized frame, which would fail its other requests and repeat this one. */
     for (size_t i = 0; job->caller && i < answer->frames.n; i++) {
@@ -103,6 +173,8 @@ void client_answer_deinit(quoral_answer_t *answer)
 {
     clear(&answer->frames);
     free(answer->frames.items);
+    free(answer->head);
+    buf_deinit(&answer->extension);
 }
 
 /* ---- the socket ---- */

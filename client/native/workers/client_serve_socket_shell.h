@@ -4,6 +4,7 @@
 
 #include <zmq.h>
 
+#include "client/native/calls/client_head.h"
 #include "client/native/workers/client_serve.h"
 
 typedef struct {
@@ -16,7 +17,11 @@ struct quoral_answer {
     served_frames_t frames; /* the reply, or the error message */
     quoral_code_t code;
     uint64_t deadline_us;
-    const char *user; /* NULL unless the worker is secured */
+    const char *user;    /* NULL unless the worker is secured */
+    client_head_t *head; /* of the request, or NULL */
+    int status;          /* of an HTTP response, or 0 */
+    buf_t extension;     /* for the reply's header */
+    bool is_handed_back;
 };
 
 typedef struct {
@@ -45,4 +50,6 @@ void client_serve_socket_send_answer(client_serve_socket_t *self, quoral_answer_
 /* Runs the handler, which leaves at least one frame in *answer. Release that with client_answer_deinit. */
 void client_answer_compute(quoral_answer_t *answer, const client_serve_job_t *job, const char *user,
                            quoral_handler_t *handler, void *arg);
+/* The result points into the answer. */
+client_serve_outcome_t client_answer_outcome(const quoral_answer_t *answer);
 void client_answer_deinit(quoral_answer_t *answer);

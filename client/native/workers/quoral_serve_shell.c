@@ -276,15 +276,20 @@ static void run_job(serving_t *self, client_serve_job_t *job)
     if (job->delay_us > 0) {
         usleep(job->delay_us);
     }
+    if (self->host && !self->host->serves_http) {
+        job->extension = slice(NULL, 0);
+    }
     client_answer_compute(&answer, job, self->guard ? caller.user : NULL, self->handler,
                           self->host ? self->host->arg : self->service.arg);
+    client_serve_outcome_t outcome = client_answer_outcome(&answer);
     pthread_mutex_lock(&self->lock);
     uint64_t now_us = client_now_us();
-    client_monitor_finish(self->monitor, &timing, answer.code != QUORAL_OK, now_us);
-    client_worker_note_result(
-        self->worker, client_meter_is_overdue(&timing, now_us) ? QUORAL_UNKNOWN : answer.code);
-    self->is_muted = answer.code != QUORAL_OK && is_lost(self);
-    bool has_reply = client_serve_finish(&self->core, &job, answer.code, now_us);
+    client_monitor_finish(self->monitor, &timing, outcome.counts_as != QUORAL_OK, now_us);
+    client_worker_note_result(self->worker, client_meter_is_overdue(&timing, now_us)
+                                                ? QUORAL_UNKNOWN
+                                                : outcome.counts_as);
+    self->is_muted = answer.code != QUORAL_OK && !answer.is_handed_back && is_lost(self);
+    bool has_reply = client_serve_finish(&self->core, &job, &outcome, now_us);
     if (self->is_muted) {
         self->is_muted = false;
     } else if (has_reply) {
@@ -404,6 +409,7 @@ static bool start(serving_t *self, quoral_worker_options_t options)
         &self->core,
         &(client_serve_cfg_t){.service = self->service.name,
                               .concurrency = options.concurrency ? (int)options.concurrency : 1,
+                              .serves_http = self->host && self->host->serves_http,
                               .stats = options.stats,
                               .send = send_frame,
                               .free_job = client_serve_socket_free_job,
@@ -426,9 +432,14 @@ static bool start(serving_t *self, quoral_worker_options_t options)
     service.arg = self;
     options.size = offsetof(quoral_worker_options_t, concurrency); /* the rest is handled here */
     if (protect(self, &options) && start_threads(self)) {
-        self->worker = client_worker_new(self->client, self->socket.router, &service, &options,
-                                         self->guard ? client_guard_public_key(self->guard) : NULL,
-                                         !self->guard && self->client->has_keys, self->monitor);
+        client_worker_traits_t traits = {
+            .curve_key = self->guard ? client_guard_public_key(self->guard) : NULL,
+            .is_open = !self->guard && self->client->has_keys,
+            .reads_headers = !self->host,
+            .serves_http = self->core.cfg.serves_http,
+            .monitor = self->monitor};
+        self->worker =
+            client_worker_new(self->client, self->socket.router, &service, &options, &traits);
     }
     self->empty_us = client_now_us();
     return self->worker != NULL;

@@ -11,7 +11,8 @@ typedef struct {
      * which is called after the last reply has been sent. */
     void (*on_start)(void *arg, quoral_service_t *service);
     void (*on_end)(void *arg);
-    void *arg; /* also for the handler */
+    void *arg;        /* also for the handler */
+    bool serves_http; /* the handler obeys client_answer_head; otherwise it gets no heads */
     /* The host sets this when the other process has died, and then deregisters. The worker hands back its queue, and
      * closes its socket without answering the jobs that fail, so that pools retry the idempotent ones. */
     atomic_bool is_lost;
@@ -21,3 +22,17 @@ typedef struct {
 bool client_serve_hosted(quoral_client_t *client, const quoral_service_options_t *service,
                          const quoral_worker_options_t *options, quoral_handler_t *handler,
                          client_serve_host_t *host);
+
+/* Returns the request's head, whose syntax is valid and whose strings are not NULL, or NULL if it has none. */
+const quoral_head_t *client_answer_head(const quoral_answer_t *self);
+
+/* A handler may call one of the following, unless it has already failed the request. */
+
+/* Gives the reply a status and headers. The request must have a head. */
+void client_answer_respond(quoral_answer_t *self, int status, const quoral_header_t *headers,
+                           size_t headers_n);
+/* Returns the request to its pool, which sends it again even if it is not idempotent. No byte of it may have reached
+ * the other process. */
+void client_answer_hand_back(quoral_answer_t *self, const char *why);
+/* Fails the request with QUORAL_UNAVAILABLE, and lets its pool retry it if it is idempotent. */
+void client_answer_fail_retryable(quoral_answer_t *self, const char *text);

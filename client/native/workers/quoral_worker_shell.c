@@ -296,8 +296,8 @@ static bool start(quoral_worker_t *self, const quoral_service_options_t *service
 
 quoral_worker_t *client_worker_new(quoral_client_t *client, void *socket,
                                    const quoral_service_options_t *service,
-                                   const quoral_worker_options_t *given, const char *curve_key,
-                                   bool is_open, client_monitor_t *monitor)
+                                   const quoral_worker_options_t *given,
+                                   const client_worker_traits_t *traits)
 {
     if (!client_check(client)) {
         return NULL;
@@ -324,15 +324,17 @@ quoral_worker_t *client_worker_new(quoral_client_t *client, void *socket,
         .is_ready = service->is_ready, .on_state = service->on_state, .arg = service->arg};
     self->drain_ms = service->drain_ms ? service->drain_ms : DRAIN_MS;
     self->socket = socket;
-    self->monitor = monitor;
+    self->monitor = traits->monitor;
     struct timespec now;
     clock_gettime(CLOCK_REALTIME, &now);
     self->extras = (client_service_extras_t){
-        .curve_key = curve_key,
+        .curve_key = traits->curve_key,
         .host = gethostname(self->host, sizeof self->host - 1) == 0 ? self->host : NULL,
         .started_ms = (uint64_t)now.tv_sec * MS_PER_S + (uint64_t)now.tv_nsec / NS_PER_MS,
-        .is_open = is_open,
-        .has_stats = monitor != NULL,
+        .is_open = traits->is_open,
+        .reads_headers = traits->reads_headers,
+        .serves_http = traits->serves_http,
+        .has_stats = traits->monitor != NULL,
         .refresh = refresh};
     if (receives) {
         self->quiet_ms = type == ZMQ_PULL ? PULL_QUIET_MS : CLIENT_WORKER_QUIET_MS;
@@ -348,7 +350,8 @@ quoral_worker_t *quoral_worker_new(quoral_client_t *client, void *socket,
                                    const quoral_service_options_t *service,
                                    const quoral_worker_options_t *options)
 {
-    quoral_worker_t *self = client_worker_new(client, socket, service, options, NULL, false, NULL);
+    quoral_worker_t *self =
+        client_worker_new(client, socket, service, options, &(client_worker_traits_t){0});
     client_refusal_keep(CLIENT_MISSING_WORKER);
     return self;
 }

@@ -8,12 +8,18 @@ enum { CLIENT_WORKER_QUIET_MS = 200 };
 /* The time to flush the last messages to a slow client. */
 enum { CLIENT_WORKER_LINGER_MS = 5000 };
 
-/* Like quoral_worker_new, and registers `curve_key` unless it is NULL, and `is_open`. Unless `monitor` is NULL, it
- * must outlive the worker, which then advertises its statistics. */
+/* What a worker of quoral_serve advertises in its instance value. */
+typedef struct {
+    const char *curve_key; /* may be NULL */
+    bool is_open, reads_headers, serves_http;
+    client_monitor_t *monitor; /* has its statistics, and must outlive the worker; may be NULL */
+} client_worker_traits_t;
+
+/* Like quoral_worker_new. */
 quoral_worker_t *client_worker_new(quoral_client_t *client, void *socket,
                                    const quoral_service_options_t *service,
-                                   const quoral_worker_options_t *given, const char *curve_key,
-                                   bool is_open, client_monitor_t *monitor);
+                                   const quoral_worker_options_t *given,
+                                   const client_worker_traits_t *traits);
 /* Records the result of a job, on one thread at a time. */
 void client_worker_note_result(quoral_worker_t *self, quoral_code_t code);
 /* Call this if there is input after the deregistration. Returns true, and logs that, if another drain window has

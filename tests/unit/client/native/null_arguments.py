@@ -97,6 +97,7 @@ class Values:
                        "const quoral_result_t *": 'quoral_get(NULL, quoral_str("x"), NULL)'}
         self.known["quoral_change_t *"] = "&(quoral_change_t){0}"
         self.known["quoral_kv_t *"] = "&(quoral_kv_t){0}"
+        self.known["const quoral_head_t *"] = "&(quoral_head_t){0}"
         # An answer exists only inside a handler.
         self.known |= {"quoral_handler_t *": "handler", "quoral_answer_t *": "NULL", "const quoral_answer_t *": "NULL"}
 
@@ -141,7 +142,7 @@ def expected(function: Function, kind: str) -> str:
         return "NOTHING("
     if kind == "const char *" and function.name == "quoral_client_new_with_credentials":
         return "ANYTHING("  # the directory is optional
-    if kind in ("char **", "void *"):
+    if kind in ("char **", "void *", "const quoral_head_t *"):
         return "ANYTHING("
     if pointed(kind) in SIZED or (kind.endswith("_options_t *") and pointed(kind) not in OPTIONS):
         return "ANYTHING("

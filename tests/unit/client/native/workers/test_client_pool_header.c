@@ -26,6 +26,7 @@ TEST(a_header_is_read_back_exactly_if_it_is_complete_and_known)
         sent.id = (uint32_t)prng_next(&prng);
         sent.remaining_ms = (uint32_t)prng_next(&prng);
         sent.service = slice(name, prng_below(&prng, sizeof name + 1));
+        sent.needs_http = prng_below(&prng, 2);
         uint8_t bytes[CLIENT_POOL_HEADER_BYTES_MAX + 12] = {0};
         size_t len = client_pool_header_write(&sent, bytes).len;
         slice_t frame = slice(bytes, len - 12 + prng_below(&prng, 25));
@@ -38,6 +39,11 @@ TEST(a_header_is_read_back_exactly_if_it_is_complete_and_known)
         assert_true(!is_reply || (got.status == sent.status && got.flags == sent.flags && got.window == sent.window &&
                                   got.id == sent.id));
         bool is_request = client_pool_header_read_request(frame, &got);
+        if (is_request && sent.needs_http && frame.len < len) { /* no worker serves what is left */
+            assert_true(slice_equal(got.service, slice_str("/http")));
+            continue;
+        }
+        assert_true(!is_request || (got.needs_http == sent.needs_http && got.extension.len == frame.len - len));
         assert_int_equal(is_request, has_magic && frame.len >= len && sent.status == CLIENT_POOL_PLAIN);
         assert_true(!is_request || (got.remaining_ms == sent.remaining_ms && slice_equal(got.service, sent.service)));
     }

@@ -50,8 +50,8 @@ static void on_send(void *arg, slice_t frame, bool has_more)
             ++*(header.status >= CLIENT_POOL_BUSY ? &request->refusals : &request->replies);
         }
         size_t len = strlen(rig->sent);
-        snprintf(rig->sent + len, sizeof rig->sent - len, "%c %s %u %u;", rig->receiver, names[header.status],
-                 header.id, header.window);
+        snprintf(rig->sent + len, sizeof rig->sent - len, "%c %s %u %u;", rig->receiver,
+                 names[header.status], header.id, header.window);
     }
     rig->frame_at = has_more ? rig->frame_at + 1 : 0;
 }
@@ -71,9 +71,8 @@ static rig_t *new_rig(int concurrency)
 {
     rig_t *rig = xcalloc(1, sizeof *rig);
     rig->stats = quoral_stats_new();
-    client_serve_init(&rig->core,
-                      &(client_serve_cfg_t){"resize", concurrency, rig->stats, on_send, on_free, is_alias, NULL, rig,
-                                            NULL});
+    client_serve_init(&rig->core, &(client_serve_cfg_t){"resize", concurrency, false, rig->stats, on_send,
+                                                        on_free, is_alias, NULL, rig, NULL});
     return rig;
 }
 
@@ -101,18 +100,22 @@ static void pass(rig_t *rig, uint64_t ms)
 }
 
 /* Without a service, the caller is plain. */
-static served_t *ask_for(rig_t *rig, char caller, const char *service, uint8_t flags, uint32_t remaining_ms)
+static served_t *ask_for(rig_t *rig, char caller, const char *service, uint8_t flags,
+                         uint32_t remaining_ms)
 {
-    client_pool_header_t header = {.flags = flags, .window = 3, .id = rig->requests_n++, .remaining_ms = remaining_ms};
+    client_pool_header_t header = {
+        .flags = flags, .window = 3, .id = rig->requests_n++, .remaining_ms = remaining_ms};
     header.service = slice_str(service ? service : "");
     served_t *request = &rig->requests[header.id];
     request->caller = caller;
     request->deadline_us = service ? rig->now_us + (uint64_t)remaining_ms * MS : DEADLINE_NONE;
     request->frames[0] = slice(&request->caller, 1);
-    request->frames[1] = service ? client_pool_header_write(&header, request->header) : slice_str("id");
+    request->frames[1] =
+        service ? client_pool_header_write(&header, request->header) : slice_str("id");
     request->frames[3] = rig->body;
     request->job = (client_serve_job_t){.frames = request->frames, .frames_n = 4};
-    client_serve_receive(&rig->core, &(client_serve_job_t *){&request->job}, rig->now_us, rig->now_us);
+    client_serve_receive(&rig->core, &(client_serve_job_t *){&request->job}, rig->now_us,
+                         rig->now_us);
     settle(rig);
     return request;
 }
@@ -124,7 +127,8 @@ static served_t *ask(rig_t *rig, char caller)
 
 static void finish(rig_t *rig, quoral_code_t code)
 {
-    if (client_serve_finish(&rig->core, &rig->running[0], code, rig->now_us)) {
+    client_serve_outcome_t outcome = {.code = code, .counts_as = code};
+    if (client_serve_finish(&rig->core, &rig->running[0], &outcome, rig->now_us)) {
         on_send(rig, slice_str("body"), false);
     }
     rig->running[0] = rig->running[--rig->running_n];
@@ -162,7 +166,8 @@ static int tear_down(void **state)
     for (size_t i = 0; i < rig->requests_n; i++) {
         const served_t *request = &rig->requests[i];
         assert_true(request->starts + request->refusals == 1 && request->frees == 1);
-        assert_int_equal(request->replies, request->deadline_us == DEADLINE_NONE ? 0 : request->starts);
+        assert_int_equal(request->replies,
+                         request->deadline_us == DEADLINE_NONE ? 0 : request->starts);
         refusals += request->refusals;
     }
     assert_int_equal(quoral_stats_get(rig->stats, QUORAL_STAT_REQUESTS), rig->requests_n);
@@ -305,15 +310,16 @@ FIXTURE(NULL, NULL)
 
 TEST(a_request_is_either_started_or_handed_back_whatever_the_callers_do)
 {
-    static const char *const services[] = {NULL, "other", "resize", "resize", "resize", "resize", "resize"};
+    static const char *const services[] = {NULL,     "other",  "resize", "resize",
+                                           "resize", "resize", "resize"};
     for (uint64_t seed = 1; seed <= SCALED(200); seed++) {
         prng_t prng = {seed};
         rig_t *rig = new_rig(1 + (int)(seed % HANDLERS));
         for (int step = 0; step < REQUESTS; step++) {
             uint64_t what = prng_below(&prng, 2000);
             if (what < 1000) {
-                ask_for(rig, (char)('a' + what % 5), services[what % 7], (uint8_t)(what % 3 ? 0 : what % 4),
-                        (uint32_t)prng_below(&prng, 20));
+                ask_for(rig, (char)('a' + what % 5), services[what % 7],
+                        (uint8_t)(what % 3 ? 0 : what % 4), (uint32_t)prng_below(&prng, 20));
             } else if (what < 1600 && rig->running_n > 0) {
                 finish(rig, what % 4 ? QUORAL_OK : QUORAL_INTERNAL);
             } else if (what < 1999) {

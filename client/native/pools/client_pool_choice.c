@@ -1,0 +1,174 @@
+/* Chooses the worker for a pool's request, or explains why there is none. */
+#include "base/time/deadline.h"
+#include "base/time/time_units.h"
+#include "base/xalloc.h"
+#include "client/native/pools/client_pool_workers.h"
+
+enum {
+    /* A new pool waits this long for a worker that is not failing, or a tenth of the timeout. */
+    FIRST_CHOICE_US = 100000,
+    AVOIDED = CLIENT_RANK_NONE, /* added to the rank of a worker that has failed recently */
+    UNUSABLE = AVOIDED + CLIENT_RANK_NONE,
+};
+
+/* Returns the worker's group, or UNUSABLE if it cannot get requests. After its pause, a failed worker rejoins
+ * its group only while it is idle, so it gets one request at a time. */
+static unsigned group_of(const client_pool_worker_t *worker, client_pool_needs_t needs,
+                         uint64_t now_us)
+{
+    if (!worker->is_wanted || !worker->is_connected || (needs.http && !worker->serves_http)) {
+        return UNUSABLE;
+    }
+    if (worker->drain_number > 0) {
+        return AVOIDED;
+    }
+    bool is_avoided =
+        worker->failures > 0 && (now_us < worker->paused_until_us || worker->outstanding > 0);
+    return is_avoided ? AVOIDED + worker->rank : worker->rank;
+}
+
+/* A plain worker may never answer a request that has failed, so only awaited ones count toward the limit. A last
+ * attempt runs alone, so that no other request can make it fail. */
+static bool can_take(const client_pool_workers_t *self, const client_pool_worker_t *worker,
+                     bool is_last_attempt)
+{
+    if (worker->awaited > 0 && (is_last_attempt || worker->has_last_attempt)) {
+        return false;
+    }
+    return worker->outstanding < self->cfg.in_flight && worker->outstanding < worker->window &&
+           worker->awaited < worker->limit;
+}
+
+/* Compares the loads, relative to the weights, that the next request would give the workers. */
+static bool is_less_loaded(const client_pool_worker_t *a, const client_pool_worker_t *b)
+{
+    uint64_t a_load = (uint64_t)(a->outstanding + 1) * b->weight;
+    uint64_t b_load = (uint64_t)(b->outstanding + 1) * a->weight;
+    return a_load == b_load ? a->credit > b->credit : a_load < b_load;
+}
+
+/* A new pool has seen no failures of its own, so its first choice believes the registrations. The other workers of the
+ * group may need a moment longer to connect. */
+static bool passes_over(client_pool_workers_t *self, const client_pool_worker_t *worker,
+                        uint64_t now_us)
+{
+    for (size_t i = 0; worker->is_failing && now_us < self->first_choice_us && i < self->linked_n;
+         i++) {
+        const client_pool_worker_t *other = self->linked[i];
+        if (other->rank == worker->rank && !other->is_failing && other->disconnects == 0) {
+            uint64_t wait_us =
+                earlier(FIRST_CHOICE_US, (uint64_t)self->timeout_ms * US_PER_MS / 10);
+            self->first_choice_us = earlier(self->first_choice_us, now_us + wait_us);
+            self->plan_us = earlier(self->plan_us, self->first_choice_us);
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Load alone would ignore the weights of idle workers, so turns are assigned by smooth weighted round robin: each
+ * candidate earns its weight, and the one with the most credit pays the total. */
+client_pool_worker_t *client_pool_workers_choose(client_pool_workers_t *self,
+                                                 client_pool_needs_t needs, uint64_t now_us)
+{
+    unsigned group = UNUSABLE - 1;
+    for (size_t i = 0; i < self->linked_n && group > 0; i++) {
+        unsigned other = group_of(self->linked[i], needs, now_us);
+        group = other < group ? other : group;
+    }
+    if (group >= AVOIDED && (needs.http ? self->healthy_http_n : self->healthy_n) > 0 &&
+        self->linked_n < LIMIT_POOL_CONNECTIONS + self->extra_n) {
+        return NULL; /* a healthy worker is about to be connected */
+    }
+    client_pool_worker_t *turn = NULL;
+    client_pool_worker_t *least = NULL;
+    int64_t total = 0;
+    for (size_t i = 0; i < self->linked_n; i++) {
+        client_pool_worker_t *worker = self->linked[i];
+        if (group_of(worker, needs, now_us) == group &&
+            can_take(self, worker, needs.is_last_attempt) && !passes_over(self, worker, now_us)) {
+            worker->credit += worker->weight;
+            total += worker->weight;
+            turn = !turn || worker->credit > turn->credit ? worker : turn;
+            least = !least || is_less_loaded(worker, least) ? worker : least;
+        }
+    }
+    if (!turn) {
+        return NULL;
+    }
+    self->first_choice_us = 0;
+    turn->credit -= total;
+    return turn->outstanding == 0 ? turn : least;
+}
+
+client_pool_worker_t *client_pool_workers_choose_avoided(client_pool_workers_t *self,
+                                                         client_pool_needs_t needs, uint64_t now_us)
+{
+    client_pool_worker_t *best = NULL;
+    for (size_t i = 0; i < self->linked_n; i++) {
+        client_pool_worker_t *worker = self->linked[i];
+        unsigned group = group_of(worker, needs, now_us);
+        bool is_free = worker->outstanding == 0 && !worker->rejection &&
+                       can_take(self, worker, needs.is_last_attempt);
+        if (group >= AVOIDED && group < UNUSABLE && worker->drain_number == 0 && is_free &&
+            (!best || worker->asked_us < best->asked_us)) {
+            best = worker;
+        }
+    }
+    return best;
+}
+
+bool client_pool_workers_are_denying(const client_pool_workers_t *self)
+{
+    bool is_denied = self->is_discovery_denied && self->revision == 0;
+    for (size_t i = 0; i < self->all_n && self->all[i]->rank != CLIENT_RANK_NONE; i++) {
+        if (!self->all[i]->is_denied && self->all[i]->disconnects == 0) {
+            return false;
+        }
+        is_denied |= self->all[i]->is_denied;
+    }
+    return is_denied;
+}
+
+char *client_pool_workers_explain(const client_pool_workers_t *self, bool needs_http)
+{
+    const char *service = self->cfg.service;
+    const client_pool_worker_t *example = NULL;
+    for (size_t i = 0; i < self->all_n && self->all[i]->rank != CLIENT_RANK_NONE; i++) {
+        const client_pool_worker_t *worker = self->all[i];
+        if (needs_http && !worker->serves_http) {
+            continue;
+        }
+        if (worker->is_wanted && worker->is_connected && !worker->rejection) {
+            return xasprintf("all connected workers of %s are busy", service);
+        }
+        bool has_cause = example && (example->problem || example->rejection);
+        example =
+            !example || (!has_cause && (worker->problem || worker->rejection)) ? worker : example;
+    }
+    if (example && example->rejection) {
+        return xasprintf("no worker of %s takes requests (%s: %s)", service, example->address,
+                         example->rejection);
+    }
+    if (example) {
+        return xasprintf("no worker of %s is connected (%s: %s)", service, example->address,
+                         example->problem ? example->problem : "still connecting");
+    }
+    if (self->revision == 0) {
+        return xasprintf("the instances of %s are not known yet%s%s%s", service,
+                         self->unknown[0] ? ": " : "", self->unknown,
+                         strstr(self->unknown, "permission denied")
+                             ? " (a credential needs --call for this service)"
+                             : "");
+    }
+    if (self->instances_n == 0) {
+        return xasprintf("%s has no instances", service);
+    }
+    if (needs_http && self->has_non_http) {
+        return xasprintf("no worker of %s that runs with --proxy is ready", service);
+    }
+    return xasprintf("no instance of %s is %sready%s (%zu registered)", service,
+                     self->cfg.filter->is_secure ? "secured and " : "",
+                     self->cfg.filter->metadata_n > 0 ? " and matches the filter" : "",
+                     self->instances_n);
+}

@@ -1,0 +1,145 @@
+#include "client/native/pools/client_pool_dispatch.h"
+
+#include "base/time/deadline.h"
+#include "base/time/time_units.h"
+#include "base/xalloc.h"
+#include "client/native/pools/client_pool_outliers.h"
+#include "client/native/pools/client_pool_queue.h"
+#include "client/native/workers/client_pool_header.h"
+
+enum {
+    /* A request that timed out still occupies its worker, but only for this long, since a ROUTER may never reply. */
+    FORGET_US = 10000000,
+    SEARCH_GAP_US = 20000, /* between two searches of the whole queue for urgent requests */
+};
+
+static void add_attempt(const client_pool_t *self, client_pool_worker_t *worker,
+                        client_pool_request_t *request, uint64_t now_us)
+{
+    client_pool_attempt_t *attempt = xmalloc(sizeof *attempt);
+    *attempt = (client_pool_attempt_t){.worker = worker,
+                                       .request = request,
+                                       .id = (uint32_t)request->number,
+                                       .position = worker->outstanding + 1,
+                                       .forget_us = request->deadline_us + FORGET_US};
+    TAILQ_INSERT_TAIL(&worker->attempts, attempt, link);
+    worker->outstanding++;
+    worker->awaited++;
+    request->moved_us = now_us;
+    worker->has_last_attempt = client_pool_is_last_attempt(self, request);
+    request->attempts_n++;
+    client_pool_outliers_asked(worker, (uint64_t)request->timeout_ms * US_PER_MS, now_us);
+}
+
+static bool send_to(client_pool_t *self, const client_pool_worker_t *worker,
+                    const client_pool_request_t *request, uint64_t now_us)
+{
+    const client_pool_cfg_t *cfg = &self->workers.cfg;
+    uint64_t remaining_ms = (request->deadline_us - now_us + US_PER_MS - 1) / US_PER_MS;
+    client_pool_header_t header = {
+        .flags = (uint8_t)((request->attempts_n > 0 ? CLIENT_POOL_RETRY : 0) |
+                           (client_pool_is_last_attempt(self, request) ? CLIENT_POOL_LAST : 0) |
+                           (worker->drain_number > 0 ? CLIENT_POOL_FALLBACK : 0) |
+                           (worker->invited_step == self->steps ? CLIENT_POOL_INVITED : 0)),
+        .window = (uint16_t)worker->window,
+        .id = (uint32_t)request->number,
+        .remaining_ms = (uint32_t)earlier(remaining_ms, request->timeout_ms),
+        .service = slice_str(cfg->service),
+        .needs_http = request->needs_http};
+    uint8_t bytes[CLIENT_POOL_HEADER_BYTES_MAX];
+    slice_t frame = client_pool_header_write(&header, bytes);
+    if (request->head.len > 0 && worker->takes_heads) {
+        buf_clear(&self->header);
+        buf_append(&self->header, frame.data, frame.len);
+        buf_append(&self->header, request->head.data, request->head.len);
+        frame = buf_slice(&self->header);
+    }
+    return cfg->io.send(cfg->io.arg, worker->link, frame, request);
+}
+
+/* Sends a request of `list`. Returns false if no worker can take it. */
+static bool try_send(client_pool_t *self, client_pool_list_t *list, client_pool_request_t *request,
+                     client_pool_choice_fn *choose, uint64_t now_us)
+{
+    client_pool_worker_t *worker = NULL;
+    client_pool_needs_t needs = {.is_last_attempt = client_pool_is_last_attempt(self, request),
+                                 .http = request->needs_http};
+    while ((worker = choose(&self->workers, needs, now_us))) {
+        if (send_to(self, worker, request, now_us)) {
+            client_pool_dequeue(self, list, request, now_us);
+            add_attempt(self, worker, request, now_us);
+            return true;
+        }
+        worker->is_connected = false;
+    }
+    return false;
+}
+
+/* Sends the requests of `list` that any worker can take. Returns false if one of them must wait. */
+static bool overtake_http(client_pool_t *self, client_pool_list_t *list, uint64_t now_us)
+{
+    client_pool_request_t *next = NULL;
+    for (client_pool_request_t *request = TAILQ_FIRST(list); request; request = next) {
+        next = TAILQ_NEXT(request, link);
+        if (!request->needs_http &&
+            !try_send(self, list, request, client_pool_workers_choose, now_us)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static void send_in_order(client_pool_t *self, uint64_t now_us)
+{
+    /* A last attempt needs an idle worker, so no new request may overtake a retry. */
+    while (!TAILQ_EMPTY(&self->retries) || !TAILQ_EMPTY(&self->queue)) {
+        bool is_retry = !TAILQ_EMPTY(&self->retries);
+        client_pool_list_t *list = is_retry ? &self->retries : &self->queue;
+        client_pool_request_t *request =
+            is_retry ? TAILQ_FIRST(list) : client_pool_next_to_send(self, now_us);
+        if (!try_send(self, list, request, client_pool_workers_choose, now_us)) {
+            /* While a service changes to --proxy, its other workers must not stand idle. */
+            if (request->needs_http && self->workers.has_non_http &&
+                overtake_http(self, &self->retries, now_us)) {
+                overtake_http(self, &self->queue, now_us);
+            }
+            return;
+        }
+    }
+}
+
+static bool can_send_urgent(client_pool_t *self, uint64_t now_us)
+{
+    return !(TAILQ_EMPTY(&self->queue) && TAILQ_EMPTY(&self->retries)) &&
+           client_pool_workers_choose_avoided(&self->workers, (client_pool_needs_t){0}, now_us);
+}
+
+/* Sends the requests that would otherwise expire in `list` to avoided workers. Returns when to search it again. */
+static uint64_t send_urgent(client_pool_t *self, client_pool_list_t *list, uint64_t now_us)
+{
+    uint64_t search_us = DEADLINE_NONE;
+    client_pool_request_t *next = NULL;
+    for (client_pool_request_t *request = TAILQ_FIRST(list); request; request = next) {
+        next = TAILQ_NEXT(request, link);
+        uint64_t urgent_us = client_pool_urgent_us(self, request);
+        if (now_us < urgent_us) {
+            search_us = earlier(search_us, urgent_us);
+        } else if (!try_send(self, list, request, client_pool_workers_choose_avoided, now_us)) {
+            if (!request->needs_http || !can_send_urgent(self, now_us)) {
+                return now_us;
+            }
+            search_us = now_us; /* the free worker does not serve HTTP */
+        }
+    }
+    return search_us > now_us + SEARCH_GAP_US ? search_us : now_us + SEARCH_GAP_US;
+}
+
+void client_pool_dispatch(client_pool_t *self, uint64_t now_us)
+{
+    send_in_order(self, now_us);
+    if (now_us >= self->search_us && can_send_urgent(self, now_us)) {
+        uint64_t retries_us = send_urgent(self, &self->retries, now_us);
+        self->search_us = earlier(retries_us, send_urgent(self, &self->queue, now_us));
+    }
+    self->can_send_urgent = can_send_urgent(self, now_us);
+}

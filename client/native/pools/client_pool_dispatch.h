@@ -1,0 +1,17 @@
+/* client_pool_dispatch: sends a pool's queued requests. Pure; its state is in client_pool_t. */
+#pragma once
+
+#include "client/native/pools/client_pool.h"
+
+/* A request that a worker has been sent and has not answered. */
+struct client_pool_attempt {
+    TAILQ_ENTRY(client_pool_attempt) link;
+    client_pool_worker_t *worker;
+    client_pool_request_t *request; /* NULL once the request has a result */
+    uint32_t id;
+    uint32_t position; /* the worker's load just after it was sent */
+    uint64_t forget_us;
+};
+
+/* Sends all that the workers can take, and adds an attempt for each request. */
+void client_pool_dispatch(client_pool_t *self, uint64_t now_us);
