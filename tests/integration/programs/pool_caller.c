@@ -4,6 +4,8 @@
  *
  *   request TIMEOUT FLAGS FRAME...  quoral_pool_request; the frame "#N" stands for N bytes
  *   send TIMEOUT FLAGS FRAME...     quoral_pool_send, with tags counted from 1
+ *   head METHOD PATH [NAME VALUE]...  gives the following requests a head; the path "-" is empty. Their results have
+ *                                   "STATUS NAME=VALUE... " before the frames.
  *   receive                         waits in zmq_poll for one result
  *   stats                           prints "stats" and the counters
  *   chdir PATH                      changes the working directory
@@ -22,12 +24,46 @@
 
 #include "pool_programs.h"
 
-enum { HOUR_MS = 3600000, FRAMES_MAX = 8, PRINTED_MAX = 64, THREADS = 3, IN_FLIGHT = 8 };
+enum { HOUR_MS = 3600000, FRAMES_MAX = 8, PRINTED_MAX = 64, THREADS = 3, IN_FLIGHT = 8, LINE_BYTES = 32768 };
 
 static quoral_pool_t *pool;
 static unsigned load_flags;
 static atomic_size_t last_number;
 static atomic_bool is_loading;
+
+#ifndef RELEASED
+static quoral_head_t head;
+
+static void set_head(void)
+{
+    static char words[LINE_BYTES];
+    static quoral_header_t headers[8];
+    snprintf(words, sizeof words, "%s", strtok(NULL, "\n"));
+    head = (quoral_head_t){.method = strtok(words, " "), .headers = headers};
+    const char *path = strtok(NULL, " ");
+    head.path = strcmp(path, "-") == 0 ? NULL : path;
+    for (const char *name = NULL; (name = strtok(NULL, " "));) {
+        headers[head.headers_n++] = (quoral_header_t){name, strtok(NULL, " ")};
+    }
+}
+
+static void print_head(const quoral_result_t *result)
+{
+    size_t n = 0;
+    const quoral_header_t *headers = quoral_result_headers(result, &n);
+    if (head.method) {
+        printf("%d ", quoral_result_status(result));
+    }
+    for (size_t i = 0; i < n; i++) {
+        printf("%s=%s ", headers[i].name, headers[i].value);
+    }
+}
+
+#define quoral_pool_request(pool, ...) \
+    (head.method ? quoral_pool_http(pool, &head, __VA_ARGS__) : quoral_pool_request(pool, __VA_ARGS__))
+#define quoral_pool_send(pool, ...) \
+    (head.method ? quoral_pool_send_http(pool, &head, __VA_ARGS__) : quoral_pool_send(pool, __VA_ARGS__))
+#endif
 
 static void print(size_t tag, quoral_result_t *result)
 {
@@ -39,6 +75,9 @@ static void print(size_t tag, quoral_result_t *result)
                quoral_result_may_have_happened(result), quoral_result_text(result));
     } else {
         printf("%zu ok ", tag);
+#ifndef RELEASED
+        print_head(result);
+#endif
     }
     for (size_t i = 0; i < n; i++) {
         const char *data = frames[i].data;
@@ -190,7 +229,7 @@ int main(int argc, char **argv)
                                               .on_log = option(argv, "log=", NULL) ? print_log : NULL};
     quoral_client_t *client = quoral_client_new(&client_options, NULL);
     pool = quoral_pool_new(client, argv[2], &options);
-    char line[256];
+    char line[LINE_BYTES];
     while (fgets(line, sizeof line, stdin)) {
         const char *command = strtok(line, " \n");
         size_t tag = 0;
@@ -204,6 +243,8 @@ int main(int argc, char **argv)
                 abort();
             }
 #ifndef RELEASED
+        } else if (strcmp(command, "head") == 0) {
+            set_head();
         } else if (strcmp(command, "stats") == 0) {
             printf("stats %s\n", stats_text(options.stats, line));
 #endif

@@ -9,9 +9,10 @@
  *   raise      fails with UNKNOWN
  *   remaining  returns the milliseconds until the deadline
  *   caller     returns the caller's user name, or "None"
+ *   trace      returns the header traceparent, or "None"
  *   stats      returns the counters
  *
- * With -DRELEASED, it compiles against versions before 0.14.0, and lacks the last five. The options bind=default and
+ * With -DRELEASED, it compiles against versions before 0.14.0, and lacks the last six. The options bind=default and
  * drain=default leave the choice to the library. */
 #include <errno.h>
 #include <poll.h>
@@ -53,6 +54,9 @@ static void handle(void *stats, const quoral_bytes_t *frames, size_t frames_n,
         job = quoral_str(text);
     } else if (is(job, "caller")) {
         job = quoral_str(quoral_answer_caller(answer) ? quoral_answer_caller(answer) : "None");
+    } else if (is(job, "trace")) {
+        const char *trace = quoral_answer_header(answer, "traceparent");
+        job = quoral_str(trace ? trace : "None");
     } else if (is(job, "stats")) {
         job = quoral_str(stats_text(stats, text));
     }

@@ -58,6 +58,11 @@ class Caller:
     def send(self, *jobs, timeout_ms=HOUR_MS, idempotent=False):
         self.program.say("".join("send %d %d %s\n" % (timeout_ms, idempotent, job) for job in jobs))
 
+    def head(self, *words):
+        """Gives the following requests a method, a path ("-" for none), and the names and values of headers."""
+        self.program.say("head %s\n" % " ".join(words))
+        return self
+
     def receive(self, count=1):
         """Waits for this many results of `send`, and returns them in the order of their requests."""
         self.program.say("receive\n" * count)
@@ -136,16 +141,17 @@ class Service:
         program = self.launcher.start(self.worker_kind, "pool_server", service, {"instance": instance, **options})
         return Worker(program, self.world, "/services/%s/%s" % (service, instance))
 
-    def register(self, address):
-        self.world.put("/services/%s/%s" % (self.name, self._unique("plain")), json.dumps({"address": address}))
+    def register(self, address, **fields):
+        self.world.put("/services/%s/%s" % (self.name, self._unique("plain")),
+                       json.dumps({"address": address, **fields}))
 
     def wait_for_announcement(self):
         wait_until("the pool is announced", lambda: self.world.keys("/subscribers/%s/" % self.name))
 
-    def plain_worker(self, kind):
+    def plain_worker(self, kind, **fields):
         socket = new_socket(kind)
         socket.bind("tcp://127.0.0.1:*")
-        self.register(socket.last_endpoint.decode())
+        self.register(socket.last_endpoint.decode(), **fields)
         return socket
 
 

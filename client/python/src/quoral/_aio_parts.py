@@ -12,6 +12,7 @@ from . import _checks, _follower, _worker, locks, pools, services
 from ._aio_futures import Pending
 from ._cache import Counts
 from ._fleet import Event, Instance
+from ._head import GivenHeaders, Response
 from ._lock import LockState
 from ._prefix import Prefix as SyncPrefix
 from ._prefix import View
@@ -369,6 +370,20 @@ class Pool(AsyncScoped):
         """Starts a request, and returns a future for its reply."""
         asyncio.get_running_loop()  # without a loop, raise before the request starts
         return Pending(self._pool.submit(body, timeout, idempotent=idempotent))
+
+    async def http(self, method: str, path: str = "", body: Union[pools.Frame, pools.Frames] = b"", *,
+                   headers: GivenHeaders = None, timeout: Optional[float] = None,
+                   idempotent: Optional[bool] = None) -> Response:
+        """Like `request`, with a method, path and headers. See quoral.Pool.http."""
+        return await self.submit_http(method, path, body, headers=headers, timeout=timeout, idempotent=idempotent)
+
+    def submit_http(self, method: str, path: str = "", body: Union[pools.Frame, pools.Frames] = b"", *,
+                    headers: GivenHeaders = None, timeout: Optional[float] = None,
+                    idempotent: Optional[bool] = None) -> asyncio.Future[Response]:
+        """Starts a request as `http` does, and returns a future for its response."""
+        asyncio.get_running_loop()  # without a loop, raise before the request starts
+        return Pending(self._pool.submit_http(method, path, body, headers=headers, timeout=timeout,
+                                              idempotent=idempotent))
 
     async def close(self) -> None:
         """Fails unfinished requests with CANCELLED, disconnects from the workers and withdraws the announcement."""

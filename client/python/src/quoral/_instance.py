@@ -24,6 +24,8 @@ class Value(NamedTuple):
     has_suspect_ms: bool = False  # set explicitly, which selects the rule for suspects even if it equals the default
     curve_key: str = ""  # of a secured worker; it may be invalid
     is_failing: bool = False
+    reads_headers: bool = False
+    serves_http: bool = False  # it takes the method and path too, and returns a status and headers
 
 
 class Extras(NamedTuple):
@@ -39,10 +41,12 @@ class Extras(NamedTuple):
     has_stats: bool = False
     host: str = ""
     started_ms: int = 0
+    reads_headers: bool = False
 
     def fields(self) -> Dict[str, Any]:
         """Returns the constant fields, for `write`."""
-        return {"open": self.is_open, "answers_stats": self.has_stats, "host": self.host, "started_ms": self.started_ms}
+        return {"open": self.is_open, "answers_stats": self.has_stats, "reads_headers": self.reads_headers,
+                "host": self.host, "started_ms": self.started_ms}
 
 
 def _host_and_port(address: str) -> Optional[str]:
@@ -155,7 +159,8 @@ def parse(data: bytes) -> Union[Value, str]:
         metadata, dict) else []
     return Value(address, dict(texts[:METADATA_MAX]), weight, state.lower(),
                  SUSPECT_MS if suspect_ms is None else suspect_ms, suspect_ms is not None,
-                 _curve_key(members["curve_key"]) if "curve_key" in members else "", members.get("failing") is True)
+                 _curve_key(members["curve_key"]) if "curve_key" in members else "", members.get("failing") is True,
+                 members.get("reads_headers") is True, members.get("serves_http") is True)
 
 
 def is_name(name: str) -> bool:

@@ -10,15 +10,16 @@ import bisect
 import heapq
 import math
 import random
-from typing import Callable, List, Optional, Tuple
+from typing import Callable, Dict, List, Optional, Tuple
 
+from . import _head
 from ._dial import grown_timeout, handshake_time
 from ._filter import Filter
 from ._fleet import Event
 from ._pool_growth import Growth
 from ._pool_outliers import record_reply, record_request
-from ._pool_wire import (BUSY, FAILED, FALLBACK, FAULTS, INVITED, LAST, PLAIN, READY, REJECTED, RETRY, parse_reply,
-                         request_header)
+from ._pool_wire import (BUSY, FAILED, FALLBACK, FAULTS, HTTP_SERVICE, INVITED, LAST, LOST, PLAIN, READY, REJECTED,
+                         REPLY, RETRY, parse_reply, request_header)
 from ._pool_workers import CONNECTED, CONNECTING, IDLE, Worker, Workers
 from ._stats import Stats
 from .errors import Code, Error
@@ -34,6 +35,11 @@ Command = Tuple[int, Worker, List[bytes]]
 
 class Request:
     """A request and its result. `on_done` and `may_borrow` are for the pool's owner."""
+
+    # Few requests change these, so they are not set for each one.
+    head, needs_http = b"", False
+    status, headers = 200, _head.NO_HEADERS  # of the reply
+    is_last_attempt = False  # it has lost its worker, and has one attempt left
 
     def __init__(self, frames: List[bytes], is_idempotent: bool, timeout: float, now: float,
                  on_done: Callable[[Request], None]):
@@ -98,6 +104,8 @@ class PoolCore:
         self.stats.requests += 1
         self.unfinished += 1
         self.queue.append(request)
+        if request.needs_http:
+            self.workers.want_http()
         self.search_at = min(self.search_at, request.halftime)
         if len(self.timers) > 2 * self.unfinished + 64:
             self.timers = [timer for timer in self.timers if not timer[2].is_done]
@@ -169,8 +177,21 @@ class PoolCore:
                 request.error = Error(Code.of(code) or Code.UNKNOWN, frames[2].decode(errors="replace"), True)
             else:
                 request.reply = frames[2:]
-            record_reply(self.workers, worker, request.error is not None and request.error.code in FAULTS, now)
-            self._finish(request)
+                if request.head:
+                    self._read_head(worker, request, b"" if status == PLAIN else frames[0][REPLY.size:])
+            is_fault = request.error.code in FAULTS if request.error else _head.is_fault(request.status)
+            record_reply(self.workers, worker, is_fault, now)
+            if status == FAILED and frames[0].startswith(LOST, REPLY.size) and self._may_retry(request):
+                self._retry(request, False, now)
+            else:
+                self._finish(request)
+
+    def _read_head(self, worker: Worker, request: Request, extension: bytes) -> None:
+        if head := _head.read_response(extension):
+            request.status, request.headers = head
+        elif request.needs_http or extension.startswith(_head.TAG):
+            why = "worker %r sent no valid status and headers" % worker.address
+            request.reply, request.error = [], failure(self.service, Code.INTERNAL, why, True)
 
     def _replied(self, worker: Worker, request: Request, now: float) -> None:
         seconds = now - request.moved_at
@@ -192,11 +213,10 @@ class PoolCore:
         if worker.state == CONNECTED:
             worker.avoid(now)
         for request in list(worker.requests.values()):
-            if request.is_idempotent and request.attempts < self.attempts:
-                self.stats.retries += 1
+            if self._may_retry(request):
                 request.instance = worker.instance
                 del worker.requests[request.id]
-                self._requeue(request, now)
+                self._retry(request, True, now)
             else:
                 tries = " (sent %d times)" % request.attempts if request.attempts > 1 else ""
                 why = "worker %r was lost: %s%s" % (worker.address, problem, tries)
@@ -206,7 +226,18 @@ class PoolCore:
             self.was_denied = self.has_new_denial = True
         self.workers.failed(worker, problem, now)
 
+    def _may_retry(self, request: Request) -> bool:
+        return request.is_idempotent and request.attempts < self.attempts
+
+    def _retry(self, request: Request, has_lost_worker: bool, now: float) -> None:
+        """A last attempt holds up all other requests, which is too high a price for a dropped connection."""
+        self.stats.retries += 1
+        request.error, request.is_last_attempt = None, has_lost_worker and request.attempts + 1 == self.attempts
+        self._requeue(request, now)
+
     def _requeue(self, request: Request, now: float) -> None:
+        if request.needs_http:
+            self.workers.want_http()
         request.worker, request.moved_at = None, now
         self.search_at = min(self.search_at, request.halftime)
         bisect.insort(self.retries if request.attempts else self.queue, request)
@@ -272,7 +303,7 @@ class PoolCore:
         return next(iter(worker.abandoned.values())) + ABANDONED_WAIT if worker.abandoned else math.inf
 
     def _expire_requests(self, now: float) -> None:
-        why_queued = ""
+        reasons: Dict[bool, str] = {}  # by `needs_http`
         while self.timers and (self.timers[0][0] <= now or self.timers[0][2].is_done):
             request = heapq.heappop(self.timers)[2]
             if request.is_done:
@@ -282,9 +313,10 @@ class PoolCore:
                 self._timed_out(request.worker, request, now)
                 why = "worker %r did not reply within %g s" % (request.worker.address, seconds)
             else:
-                why_queued = why_queued or self._why_queued()
+                if request.needs_http not in reasons:
+                    reasons[request.needs_http] = self._why_queued(request.needs_http)
                 lost = "its worker was lost, and the retry " if request.attempts else ""
-                why = "%stimed out after %g s: %s" % (lost, seconds, why_queued)
+                why = "%stimed out after %g s: %s" % (lost, seconds, reasons[request.needs_http])
             self._fail(request, Code.DEADLINE_EXCEEDED, why, now)
 
     def _timed_out(self, worker: Worker, request: Request, now: float) -> None:
@@ -296,31 +328,54 @@ class PoolCore:
         if seconds >= request.timeout / 2:  # otherwise the queue is to blame
             worker.avoid(now)
 
-    def _why_queued(self) -> str:
+    def _why_queued(self, needs_http: bool) -> str:
         if self.discovery_problem and not self.workers.by_name:
             hint = " (a credential needs --call for this service)" * ("permission denied" in self.discovery_problem)
             return "no instances are known: " + self.discovery_problem + hint
-        return self.workers.why_none()
+        return self.workers.why_none(needs_http)
 
     def _send(self, now: float) -> float:
         """Sends as many queued requests as possible. Returns when more could be sent without any input."""
+        if not (self.workers.wants_http and self.workers.has_non_http):
+            return self._send_from(self.retries, self.queue, now)
+        if not self.workers.has_http:
+            self._refuse_http(now)
+        # While a service changes to --proxy, its other workers must not stand idle behind a request that needs HTTP.
+        until = self._send_from(self.retries, self.queue, now)
+        retries, queue = ([one for one in waiting if not one.needs_http] for waiting in (self.retries, self.queue))
+        until = min(until, self._send_from(retries, queue, now))
+        self.retries, self.queue = ([one for one in waiting if not one.worker]
+                                    for waiting in (self.retries, self.queue))
+        return until
+
+    def _refuse_http(self, now: float) -> None:
+        """Retries keep waiting, because their worker may return, and this error would blame the caller."""
+        self.workers.wants_http = bool(self.retries)
+        for request in [one for one in self.queue if one.needs_http]:
+            self._fail(request, Code.INVALID_ARGUMENT,
+                       "no worker runs with --proxy, so the method must be POST, without a path or a query", now)
+
+    def _send_from(self, retries: List[Request], queue: List[Request], now: float) -> float:
+        """Removes and sends requests until one must wait. Returns as `_send` does."""
         candidates: List[Worker] = []
-        until = math.inf
-        while self.queue or self.retries:
-            if not candidates:
-                candidates, until = self._candidates(*self.workers.best(now), now)
+        until, needs_http = math.inf, False
+        while waiting := retries or queue:
+            index = -1 if not retries and self._is_overloaded(queue[0], now) else 0
+            request = waiting[index]
+            if not candidates or request.needs_http != needs_http:
+                needs_http = request.needs_http
+                candidates, until = self._candidates(*self.workers.best(now, needs_http), now)
             # A last attempt runs alone, so that no other request can make it fail. All wait until a worker is idle.
-            is_last = bool(self.retries) and self.retries[0].attempts + 1 == self.attempts
+            is_last = request.is_last_attempt
             allowed = [worker for worker in candidates if not worker.requests] if is_last else candidates
             if not allowed:
                 return until
             if self.workers.first_choice_until:
-                allowed = self.workers.first_choice(allowed, (self.retries or self.queue)[0].timeout, now)
+                allowed = self.workers.first_choice(allowed, waiting[0].timeout, now)
                 if not allowed:
                     return min(until, self.workers.first_choice_until)
-            request = self.retries.pop(0) if self.retries else self.queue.pop(-1 if self._is_overloaded(now) else 0)
+            del waiting[index]
             worker = self.workers.choose(allowed)
-            worker.has_last_attempt = is_last
             self._send_to(worker, request, now)
             if worker.request_failures:  # with this request it ranks below the healthy workers again
                 candidates = []
@@ -342,9 +397,12 @@ class PoolCore:
                 if now < (urgent_at := self._urgent_at(request)):
                     search_at = min(search_at, urgent_at)
                     continue
+                able = [one for one in candidates if one.serves_http or not request.needs_http]
+                if not able:
+                    search_at = now
+                    continue
                 self._dequeue(request)
-                worker = min(candidates, key=lambda one: one.asked_at)
-                worker.has_last_attempt = 0 < request.attempts == self.attempts - 1
+                worker = min(able, key=lambda one: one.asked_at)
                 self._send_to(worker, request, now)
                 candidates.remove(worker)
                 if not candidates:
@@ -370,12 +428,12 @@ class PoolCore:
         limit = 1 if worker.has_last_attempt else worker.limit
         return worker.load < min(self.in_flight, worker.window) and len(worker.requests) < limit
 
-    def _is_overloaded(self, now: float) -> bool:
+    def _is_overloaded(self, oldest: Request, now: float) -> bool:
         """Whether the oldest request would probably finish too late. Sending it would make the next one late too."""
-        oldest = self.queue[0]
         return oldest.deadline - now < min(3 * self.reply_time, oldest.timeout / 2)
 
     def _send_to(self, worker: Worker, request: Request, now: float) -> None:
+        worker.has_last_attempt = request.is_last_attempt
         flags = (RETRY if request.attempts else 0) | (INVITED if worker in self.invited else 0)
         flags |= (LAST if worker.has_last_attempt else 0) | (FALLBACK if self.workers.fallbacks else 0)
         self.stats.queue_seconds += max(now - request.moved_at, 0)
@@ -383,7 +441,10 @@ class PoolCore:
         worker.requests[request.id] = request
         request.attempts, request.position = request.attempts + 1, worker.load
         record_request(worker, request.timeout, now)
-        header = request_header(flags, worker.window, request.id, request.deadline - now, self.service.encode())
+        service, extension = self.service.encode(), request.head if worker.takes_heads else b""
+        if request.needs_http:
+            service, extension = HTTP_SERVICE, bytes([len(service)]) + service + extension
+        header = request_header(flags, worker.window, request.id, request.deadline - now, service) + extension
         self.commands.append((SEND, worker, [header, b"", *request.frames]))
 
     def _finish_drains(self) -> None:

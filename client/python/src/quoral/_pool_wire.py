@@ -14,6 +14,8 @@ RETRY, INVITED, LAST, FALLBACK = 1, 2, 4, 8  # flags of a request
 # The codes of FAILED that suggest a broken worker. All others are a handler's deliberate answer to the request.
 FAULTS = frozenset((Code.UNKNOWN, Code.INTERNAL, Code.UNAVAILABLE, Code.DATA_LOSS))
 STATS_SERVICE = b"/stats"  # asks for statistics; no service can have this name, so older workers reject the request
+HTTP_SERVICE = b"/http"  # precedes the service of a request that needs HTTP, so that all other workers reject it
+LOST = b"LOST"  # follows the header of a failure after which an idempotent request is retried
 NO_DEADLINE = 0xffffffff
 WINDOW_MAX = 0xffff
 REPLY = struct.Struct(">4sBBHI")  # magic, status, error code, window, ID

@@ -42,6 +42,7 @@ class Worker:
         self.rank: Optional[int] = None  # its group in the filter; None if it must not get requests
         self.weight = 0
         self.instance, self.is_failing = "", False  # from the instance that changed last
+        self.takes_heads = self.serves_http = False  # likewise
         self.state, self.opened_at = IDLE, 0.0
         self.round_trip = 0.0  # of its latest TCP connection, which the owner measures
         self.connect_failures, self.retry_at = 0, 0.0
@@ -99,6 +100,9 @@ class Workers:
         self.turn = 0.0  # the virtual time of the last turn
         self.plan_at = math.inf
         self.retries_at = 0.0
+        self.wants_http = False  # some request has needed HTTP
+        self.has_http = False  # a listed worker serves HTTP, although it may not be ready
+        self.has_non_http = False  # a usable worker does not
         self.success_at = 0.0  # when a worker that is not avoided last succeeded
 
     # ---- input ----
@@ -117,6 +121,11 @@ class Workers:
             old.problem = "an instance with this address has just drained"
         if old:
             self._update(old)
+
+    def want_http(self) -> None:
+        """Reports that a queued request needs HTTP."""
+        if not self.wants_http:
+            self.wants_http, self.plan_at = True, 0.0
 
     def retire_secured(self, now: float) -> None:
         """Reports that the client has a new credential. Each secured worker then counts as another.
@@ -160,6 +169,8 @@ class Workers:
             worker.drain_number = self.submitted
         worker.rank, worker.weight = self.filter.rank(instance), instance.weight
         worker.instance, worker.is_failing = instance.name, instance.value.is_failing
+        worker.serves_http = instance.value.serves_http
+        worker.takes_heads = instance.value.serves_http or instance.value.reads_headers
 
     def connected(self, worker: Worker, now: float) -> None:
         if worker.connect_failures:
@@ -202,20 +213,29 @@ class Workers:
     def _plan(self, now: float) -> None:
         self.plan_at = math.inf
         usable = [(worker.rank, worker) for worker in self.by_address.values() if worker.rank is not None]
-        healthy = sorted((item for item in usable if not item[1].connect_failures),
-                         key=lambda item: (item[0], item[1].order))
-        limit = IN_USE_MAX + self.extra
-        worst = healthy[limit - 1][0] if len(healthy) >= limit else math.inf
-        wanted = [worker for _, worker in healthy[:limit]]
-        self.unused = [worker for rank, worker in healthy[limit:] if rank == worst]
-        wanted += [worker for rank, worker in healthy if rank > worst][:STANDBY_MAX]
-        failed = [worker for rank, worker in usable if worker.connect_failures and rank <= worst]
+        self.has_http = any(worker.serves_http for worker in self.by_name.values())
+        self.has_non_http = not all(worker.serves_http for _, worker in usable)
+        wanted, self.unused, failed = self._select(usable)
+        if self.wants_http and self.has_non_http:  # the workers that serve HTTP may all be outside that selection
+            http_wanted, _, http_failed = self._select([item for item in usable if item[1].serves_http])
+            wanted, failed = list(dict.fromkeys(wanted + http_wanted)), list(dict.fromkeys(failed + http_failed))
         wanted += self._retries(failed, max(RETRIES_MIN, IN_USE_MAX - len(wanted)), now)
         self.wanted = dict.fromkeys(wanted)
         for worker in wanted:
             if worker.state == IDLE and len(self.linked) < CONNECTIONS_MAX + self.extra:
                 worker.state, worker.opened_at, self.linked[worker] = CONNECTING, now, None
                 self.on_link(worker, True)
+
+    def _select(self, usable: List[Tuple[int, Worker]]) -> Tuple[List[Worker], List[Worker], List[Worker]]:
+        """Returns the healthy workers to use, those beyond the limit, and the failed ones that are worth a retry."""
+        healthy = sorted((item for item in usable if not item[1].connect_failures),
+                         key=lambda item: (item[0], item[1].order))
+        limit = IN_USE_MAX + self.extra
+        worst = healthy[limit - 1][0] if len(healthy) >= limit else math.inf
+        wanted = [worker for _, worker in healthy[:limit]]
+        unused = [worker for rank, worker in healthy[limit:] if rank == worst]
+        wanted += [worker for rank, worker in healthy if rank > worst][:STANDBY_MAX]
+        return wanted, unused, [worker for rank, worker in usable if worker.connect_failures and rank <= worst]
 
     def _retries(self, failed: List[Worker], slots: int, now: float) -> List[Worker]:
         """Returns the failed workers to connect to now, and schedules the next plan for the others."""
@@ -230,7 +250,7 @@ class Workers:
 
     # ---- choosing ----
 
-    def best(self, now: float) -> Tuple[List[Worker], float]:
+    def best(self, now: float, needs_http: bool = False) -> Tuple[List[Worker], float]:
         """Returns the connected workers of the best group, and the time at which that may change without input.
 
         Workers that failed recently rank below all others. The list is empty while the best group has only new
@@ -239,6 +259,8 @@ class Workers:
         found: List[Worker] = []
         best, until = (True, math.inf), math.inf
         for worker in self.fallbacks or self.wanted:
+            if needs_http and not worker.serves_http:
+                continue
             if worker.state != CONNECTED:
                 if worker.state == IDLE or worker.connect_failures or now >= worker.opened_at + FIRST_CONNECT_WAIT:
                     continue
@@ -293,17 +315,20 @@ class Workers:
                 is_denied |= worker.is_denied
         return is_denied
 
-    def why_none(self) -> str:
+    def why_none(self, needs_http: bool) -> str:
         """Explains why a request has not been sent."""
-        if any(worker.state == CONNECTED and not worker.problem for worker in self.wanted):
+        wanted = [worker for worker in self.wanted if worker.serves_http or not needs_http]
+        if any(worker.state == CONNECTED and not worker.problem for worker in wanted):
             return "all workers are busy"
         workers = list(self.by_name.values())
         failed = next((worker for worker in workers if worker.rank is not None and worker.problem), None)
         if failed:
             what = "takes requests" if failed.state == CONNECTED else "can be reached"
             return "no worker %s (%r: %s)" % (what, failed.address, failed.problem)
-        if self.wanted:
-            return "no connection to a worker is established yet (%r)" % next(iter(self.wanted)).address
+        if wanted:
+            return "no connection to a worker is established yet (%r)" % wanted[0].address
+        if needs_http and self.has_non_http:
+            return "no worker that runs with --proxy is ready"
         if not workers:
             return "the service has no instances"
         if self.filter.is_secure and not any(worker.curve_key for worker in workers):

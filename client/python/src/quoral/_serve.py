@@ -22,6 +22,7 @@ from ._engine import Engine, clock, logger
 from ._failing import STREAK
 from ._frames import DONTWAIT, has_input, receive, receive_with_key, send, to_frame
 from ._guard import Guard, is_secure, require_credentials
+from ._head import Headers
 from ._instance import Extras
 from ._meter import GRACE
 from ._outflow import Outflow, has_callers
@@ -65,6 +66,14 @@ def remaining_time() -> float:
 def caller() -> Optional[str]:
     """In a handler of `serve(secure=True)`, returns the name of the user who sent the request. Otherwise, None."""
     return current_job.get().user
+
+
+def headers() -> Headers:
+    """In a handler of `serve`, returns the request's headers. They are empty if it has none, and outside a handler.
+
+    The caller chooses them freely, so use `caller` to identify it.
+    """
+    return current_job.get().headers
 
 
 def reply_frames(result: object) -> List[bytes]:
@@ -158,13 +167,13 @@ class Server:
             if is_open:
                 logger.warning("the worker of %s accepts any caller; set QUORAL_SECURE_WORKERS=true or pass "
                                "secure=True to let the cluster's roles decide", self._name)
-            return Extras(is_open=is_open, is_failing=self._is_failing, has_stats=True)
+            return Extras(is_open=is_open, is_failing=self._is_failing, has_stats=True, reads_headers=True)
         if self._has_secret_key:
             raise refuse("secure cannot be combined with secret_key or allowed_keys")
         require_credentials(engine)
         self._guard = Guard(engine, self._name, self.socket)
         self.core.user_of = self._guard.user_of
-        return Extras(self._guard.public_key, is_failing=self._is_failing, has_stats=True)
+        return Extras(self._guard.public_key, is_failing=self._is_failing, has_stats=True, reads_headers=True)
 
     def _is_failing(self, now: float) -> Tuple[bool, float]:
         """Runs on the client's thread, so it also notices a handler that blocks the event loop."""

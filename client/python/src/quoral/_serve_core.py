@@ -11,9 +11,10 @@ from collections import OrderedDict, deque
 from typing import Callable, Deque, Dict, List, Optional, Tuple
 
 from ._failing import Failing
+from ._head import NO_HEADERS, TAG, needs_http, read_request
 from ._meter import Meter, is_overdue
-from ._pool_wire import (BUSY, FAILED, FALLBACK, INVITED, LAST, OK, READY, REJECTED, RETRY, STATS_SERVICE, WINDOW_MAX,
-                         parse_request, reply_header)
+from ._pool_wire import (BUSY, FAILED, FALLBACK, HTTP_SERVICE, INVITED, LAST, OK, READY, REJECTED, REQUEST, RETRY,
+                         STATS_SERVICE, WINDOW_MAX, parse_request, reply_header)
 from ._stats import Stats
 from .errors import Code
 
@@ -31,14 +32,24 @@ Caller = Tuple[bytes, ...]  # a pool's routing ID, or a plain caller's envelope
 class Job:
     """A request. That of a plain caller has no ID. Once it is started, its handler must wait for `delay`."""
 
-    __slots__ = ("caller", "body", "id", "flags", "delay", "arrived_at", "deadline", "started_at", "key", "user")
+    __slots__ = ("caller", "body", "id", "flags", "delay", "arrived_at", "deadline", "started_at", "key", "user",
+                 "headers")
 
     def __init__(self, caller: Caller, body: List[bytes], arrived_at: float, key: str = ""):
         self.caller, self.body, self.arrived_at = caller, body, arrived_at
         self.key = key  # of its connection, if the worker is secured
         self.user: Optional[str] = None
+        self.headers = NO_HEADERS
         self.id: Optional[int] = None
         self.flags, self.delay, self.deadline, self.started_at = 0, 0.0, math.inf, 0.0
+
+    def read_head(self, extension: bytes) -> bool:
+        """Returns false if there is a head that is malformed, or whose method or path a handler would ignore."""
+        head = read_request(extension)
+        if head is None:
+            return not extension.startswith(TAG)
+        method, path, self.headers = head
+        return not needs_http(method, path)
 
 
 class ServeCore:
@@ -94,12 +105,16 @@ class ServeCore:
         if flags & LAST:
             job.delay = min(LAST_DELAY, remaining / 10)
         if service != self.service and not self.is_alias(service):
-            self._refuse(job, REJECTED, b"it serves " + self.service)
+            why = b"it does not run with --proxy" if service == HTTP_SERVICE else b"it serves " + self.service
+            self._refuse(job, REJECTED, why)
         elif self.user_of and not self.user_of(key):
             self._deny(job)
         elif (self.is_draining and not flags & FALLBACK
               or self._places(now, flags & INVITED > 0 and remaining > 2 * self.typical) <= 0):
             self._hand_back(job)
+        elif (extension := frames[1][REQUEST.size + len(service):]) and not job.read_head(extension):
+            self.output.append([*job.caller, reply_header(FAILED, Code.INVALID_ARGUMENT, window, job.id), b"",
+                                b"quoral: the request's method, path or headers are malformed"])
         else:
             self.queue.append(job)
             self.waiting += 1

@@ -16,7 +16,7 @@ import random
 import threading
 from collections import deque
 from concurrent.futures import Future, InvalidStateError
-from typing import Any, Callable, Deque, List, Optional, Tuple, Union, overload
+from typing import Any, Callable, Deque, List, Optional, Tuple, Union, cast, overload
 
 import zmq
 
@@ -27,6 +27,7 @@ from ._filter import Filter
 from ._fleet import Event
 from ._frames import to_frame
 from ._guard import require_credentials
+from ._head import GivenHeaders, Response, needs_http, write_request
 from ._pool import Drain, PoolCore, Request
 from ._pool_direct import Direct, may_run_handlers
 from ._pool_sockets import PoolSockets, spare_links
@@ -302,6 +303,35 @@ class Pool(Closing):
         self._start(request)
         return future
 
+    def http(self, method: str, path: str = "", body: Union[Frame, Frames] = b"", *,
+             headers: GivenHeaders = None, timeout: Optional[float] = None,
+             idempotent: Optional[bool] = None) -> Response:
+        """Like `request`, with a method, path and headers. GET and HEAD are idempotent by default.
+
+        `path` is percent-encoded, and includes any query. Any response of a program under `service run --proxy` is
+        returned, so check its `status`. A POST without a path can go to any worker. Other requests go only to those
+        with --proxy, and raise INVALID_ARGUMENT if the service has only other workers.
+        """
+        self._check_wait()
+        future = self.submit_http(method, path, body, headers=headers, timeout=timeout, idempotent=idempotent)
+        try:
+            return future.result()
+        except BaseException:
+            future.cancel()  # interrupted, as by Ctrl-C
+            raise
+
+    def submit_http(self, method: str, path: str = "", body: Union[Frame, Frames] = b"", *,
+                    headers: GivenHeaders = None, timeout: Optional[float] = None,
+                    idempotent: Optional[bool] = None) -> Future[Response]:
+        """Like `http`, but returns a future without blocking, as `submit` does."""
+        head, future = write_request(method, path, headers), PendingReply(self, is_multipart(body))
+        idempotent = method in ("GET", "HEAD") if idempotent is None else idempotent
+        future._request = request = self._new_request(body, timeout, idempotent, future._complete)
+        request.head, request.needs_http = head, needs_http(method, path)
+        request.size = min(request.size + len(head), _pool.BYTES_MAX)  # a body of the largest size can have a head
+        self._start(request)
+        return cast("Future[Response]", future)
+
     def close(self) -> None:
         """Fails unfinished requests with CANCELLED, disconnects from the workers and withdraws the announcement."""
         if os.getpid() != self._engine.pid:
@@ -313,7 +343,7 @@ class Pool(Closing):
             self._engine.wait(lambda: self._has_stopped, _engine.CLOSE_TIMEOUT)
 
 
-class PendingReply(Pending[Reply]):
+class PendingReply(Pending[Union[Reply, Response]]):
     """A Future that refuses to block the thread that would complete it.
 
     Each inherited method costs a system call to detect a fork, so a successful request calls as few as possible.
@@ -323,9 +353,9 @@ class PendingReply(Pending[Reply]):
         super().__init__(pool._engine)
         self._pool, self._wants_frames = pool, wants_frames
         self._request: Optional[Request] = None  # until it is done; the cycle would burden the garbage collector
-        self._reply: Optional[Reply] = None
+        self._reply: Union[Reply, Response, None] = None
 
-    def result(self, timeout: Optional[float] = None) -> Reply:
+    def result(self, timeout: Optional[float] = None) -> Union[Reply, Response]:
         if self._reply is None:
             return super().result(timeout)
         self._engine.check()
@@ -341,7 +371,8 @@ class PendingReply(Pending[Reply]):
         self._request = None
         try:
             try:
-                reply = reply_of(request, self._wants_frames)
+                reply: Union[Reply, Response] = (response_of(request, self._wants_frames) if request.head
+                                                 else reply_of(request, self._wants_frames))
             except Error as error:
                 self.set_exception(error)
             else:
@@ -400,3 +431,8 @@ def reply_of(request: Request, wants_frames: bool) -> Reply:
         error.instance = request.instance
         raise error
     return reply[0]
+
+
+def response_of(request: Request, wants_frames: bool) -> Response:
+    reply = reply_of(request, wants_frames)
+    return Response(request.status, request.headers, reply if isinstance(reply, list) else [reply])

@@ -11,6 +11,7 @@ import quoral
 
 TAGS = itertools.count(1)
 PRINTED_MAX = 64
+HEAD = {}
 
 
 def pattern(size):
@@ -21,9 +22,17 @@ def frames_of(words):
     return [pattern(int(word[1:])) if word.startswith("#") else word for word in words]
 
 
+def set_head(method, path, *words):
+    HEAD.update(method=method, path=path.strip("-"), headers=list(zip(words[::2], words[1::2])))
+
+
+def arguments(timeout_ms, flags, *frames):
+    return {**HEAD, "body": frames_of(frames), "timeout": int(timeout_ms) / 1000,
+            **({} if flags == "0" else {"idempotent": flags == "1"})}
+
+
 def submit(pool, words, on_done, tag):
-    timeout_ms, flags, *frames = words
-    future = pool.submit(frames_of(frames), int(timeout_ms) / 1000, idempotent=flags == "1")
+    future = (pool.submit_http if HEAD else pool.submit)(**arguments(*words))
     future.add_done_callback(lambda _: on_done("%d %s" % (tag, describe(future))))
 
 
@@ -32,9 +41,11 @@ def describe(future):
     return failure(error) if error else success(future.result())
 
 
-def success(frames):
-    return "ok " + "|".join("#%d" % len(frame) if len(frame) > PRINTED_MAX and frame == pattern(len(frame))
-                            else frame.decode() for frame in frames)
+def success(reply):
+    head = [str(reply.status), *map("=".join, reply.headers.pairs)] if HEAD else []
+    body = "|".join("#%d" % len(frame) if len(frame) > PRINTED_MAX and frame == pattern(len(frame))
+                    else frame.decode() for frame in (reply.frames if HEAD else reply))
+    return " ".join(["ok", *head, body])
 
 
 def failure(error):
@@ -53,13 +64,15 @@ def run(endpoints, service, options):
                 submit(pool, words, results.put, next(TAGS))
             elif command == "receive":
                 print(results.get())
+            elif command == "head":
+                set_head(*words)
             elif command == "chdir":
                 os.chdir(*words)
             elif command == "stats":
                 print_stats(pool.stats)
             else:
                 try:
-                    reply = pool.request(frames_of(words[2:]), int(words[0]) / 1000, idempotent=words[1] == "1")
+                    reply = (pool.http if HEAD else pool.request)(**arguments(*words))
                     print(0, success(reply))
                 except quoral.Error as error:
                     print(0, failure(error))
@@ -76,13 +89,15 @@ async def run_async(endpoints, service, options):
                 submit(pool, words, results.put_nowait, next(TAGS))
             elif command == "receive":
                 print(await results.get())
+            elif command == "head":
+                set_head(*words)
             elif command == "chdir":
                 os.chdir(*words)
             elif command == "stats":
                 print_stats(pool.stats)
             else:
                 try:
-                    reply = await pool.request(frames_of(words[2:]), int(words[0]) / 1000, idempotent=words[1] == "1")
+                    reply = await (pool.http if HEAD else pool.request)(**arguments(*words))
                     print(0, success(reply))
                 except quoral.Error as error:
                     print(0, failure(error))

@@ -49,6 +49,8 @@ def handle(job, *rest):
         return "%d" % min(quoral.remaining_time() * 1000, 2**32 - 1)
     elif job == b"caller":
         job = str(quoral.caller())
+    elif job == b"trace":
+        job = quoral.headers().get("traceparent", "None")
     elif job == b"stats":
         return "%d %d %d %d %d" % (STATS.requests, STATS.errors, STATS.retries, STATS.refusals,
                                    STATS.queue_seconds * 1e6)
