@@ -79,3 +79,7 @@ class Heads(unittest.TestCase):
                     core.connected(worker, 0)
             core.step(0)
             self.assertEqual([worker.address for kind, worker, _ in core.commands if kind == SEND], ["7"])
+
+
+if __name__ == "__main__":
+    unittest.main()
