@@ -200,6 +200,7 @@ static void end_of_burst(replicator_t *self, outbox_t *out)
     replicator_mind_sendings(self, out);
     replicator_keep_log(self, out);
     replicator_report_behind(self, out);
+    replicator_limit_proof_wait(self, out);
     if (replicator_log_memory(self) > replicator_cache_share(self)) {
         replicator_trim(self);
     }
@@ -259,6 +260,7 @@ static uint64_t replicator_deadline(const void *context)
     }
     due_us = earlier(due_us, replicator_delivery_due_us(self));
     due_us = earlier(due_us, replicator_leader_due_us(self));
+    due_us = earlier(due_us, replicator_proof_due_us(self));
     return earlier(due_us, replicator_reads_due_us(self));
 }
 

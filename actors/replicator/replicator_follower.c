@@ -25,6 +25,9 @@ bool replicator_heard_leader(replicator_t *self, const msg_peer_t *peer, outbox_
         self->match = 0;
         self->acked_index = 0;
         self->round_seen = 0;
+        if (self->outcomes.bound_term == self->open) {
+            replicator_miss_entries(self, out);
+        }
     }
     self->leader = peer->member;
     self->leader_run = is_new ? peer->content->incarnation : self->leader_run;
@@ -93,6 +96,7 @@ void replicator_on_heartbeat(replicator_t *self, const msg_peer_t *peer, outbox_
     }
     self->heartbeat_ack_due |= !is_commit_notice(self, heartbeat);
     self->is_leader_handing_over = heartbeat->is_handing_over;
+    self->outcomes.bound_term = heartbeat->binds_forwards ? self->open : 0;
     see_round(self, heartbeat->round);
     learn_commit(self, heartbeat->commit);
     self->commit_was_told = true;
@@ -310,6 +314,7 @@ void replicator_follow(replicator_t *self, outbox_t *out)
         acknowledge_heartbeat(self, out);
     }
     replicator_ask_reads(self, out);
+    replicator_probe_forwards(self, out);
     if (self->now_us >= replicator_leader_due_us(self)) {
         replicator_suspect_leader(self, out); /* silent for too long */
         replicator_release_held(self, out);

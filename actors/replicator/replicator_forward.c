@@ -1,7 +1,8 @@
 /* Proposals on their way to the leader of another member.
  *
- * Who forwards says a batch once: an answer that does not come means that nobody knows, and proposing again
- * could make it happen twice. Only what was never sent, since there was no connection, may be proposed again.
+ * A batch is sent only once. Its proposals may be made again if it was never sent, if the leader has refused it, or
+ * if the log proves that it was lost (replicator_outcome.c).
+ *
  * The leader takes each batch of a member's run at most once in its term, and only if it is newer than what it
  * has taken, so that no duplicate on the way can do it either. A leader that was restarted does not know what
  * it had taken: its refusal counts only for what was sent after it had been heard again. */
@@ -9,8 +10,10 @@
 #include <stdlib.h>
 
 #include "actors/replicator/replicator_state.h"
+#include "base/wire.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
+#include "messages/raft_log/operations.h"
 
 /* ---- to the leader ---- */
 
@@ -31,6 +34,11 @@ static void remember_forwarded(replicator_t *self, const batch_t *batch, const p
         remember_change(self, &proposal);
         return;
     }
+    if (self->forwarded.indexed == self->forwarded.count) {
+        self->outcomes.unanswered_us = self->now_us;
+    }
+    proposal.term = self->open;
+    proposal.has_origin = replicator_note_origin(self, batch->from, item->payload);
     proposal.bytes = bytes_len(item->payload);
     self->forwarded_bytes += proposal.bytes;
     replicator_push_pending(&self->forwarded, &proposal);
@@ -89,9 +97,28 @@ void replicator_forward(replicator_t *self, batch_t *batch, outbox_t *out)
     replicator_refuse(self, batch, API_TOO_MANY_REQUESTS, out);
 }
 
+/* This needs no deadline, because each of the leader's heartbeats begins a turn. */
+void replicator_probe_forwards(replicator_t *self, outbox_t *out)
+{
+    assert(self->leader && self->open == self->fence);
+    if (self->forwarded.indexed == self->forwarded.count ||
+        self->now_us < self->outcomes.unanswered_us + self->cfg.election_timeout_us / 2) {
+        return;
+    }
+    self->outcomes.unanswered_us = self->now_us;
+    buf_t entry = {0};
+    buf_field_header(&entry, OP_TXN, 0);
+    peer_msg_t *content = peer_msg_new(PEER_PROPOSE_FWD, self->open);
+    content->u.propose = (peer_propose_t){
+        .id = ++self->forward_id, .items = xcalloc(1, sizeof(proposal_t)), .count = 1};
+    content->u.propose.items[0] = (proposal_t){.payload = buf_bytes(&entry), .type = ENTRY_NORMAL};
+    buf_deinit(&entry);
+    replicator_say(self->leader, &content, out);
+}
+
 /* A change whose place in the log is known goes on waiting: what becomes of that place tells whether it was made.
  * Otherwise who has the leader removed would never hear that it was. */
-static void give_up_changes(replicator_t *self, outbox_t *out)
+void replicator_give_up_changes(replicator_t *self, outbox_t *out)
 {
     size_t kept = 0;
     for (size_t i = 0; i < self->forwarded_change_count; i++) {
@@ -105,36 +132,9 @@ static void give_up_changes(replicator_t *self, outbox_t *out)
     self->forwarded_change_count = kept;
 }
 
-void replicator_give_up_forwarded(replicator_t *self, outbox_t *out)
-{
-    replicator_give_up(&self->forwarded, out);
-    self->forwarded_bytes = 0;
-    give_up_changes(self, out);
-}
-
 static bool is_unseen(const replicator_t *self, const pending_t *proposal)
 {
     return proposal->index >= self->unseen_from && proposal->index <= self->unseen_to;
-}
-
-static void tell_unseen(replicator_t *self, outbox_t *out)
-{
-    const pending_queue_t *queue = &self->forwarded;
-    const pending_t *first = NULL;
-    size_t count = 0;
-    for (size_t i = 0; i < queue->indexed; i++) { /* by index: those in the range stand together */
-        const pending_t *proposal = &queue->items[queue->head + i];
-        if (proposal->index > self->unseen_to) {
-            break;
-        }
-        if (is_unseen(self, proposal)) {
-            first = first ? first : proposal;
-            count++;
-        }
-    }
-    if (first) {
-        replicator_tell_fate(MSG_OUTCOME_UNKNOWN, first, count, API_TIMEOUT_LEADER_FAIL, out);
-    }
 }
 
 /* A later leader has put another entry into its place. */
@@ -161,10 +161,7 @@ static void settle_changes(replicator_t *self, outbox_t *out)
 
 void replicator_settle_forwarded(replicator_t *self, outbox_t *out)
 {
-    if (self->unseen_to && self->forwarded.count) {
-        tell_unseen(self, out);
-    }
-    self->forwarded_bytes -= replicator_settle(&self->forwarded, self->delivered);
+    replicator_settle_acknowledged(self, out);
     if (self->forwarded_change_count) {
         settle_changes(self, out);
     }
@@ -203,6 +200,7 @@ static void on_taken(replicator_t *self, const peer_propose_reply_t *reply, outb
         }
         proposal->index = reply->index;
         queue->indexed++;
+        self->outcomes.unanswered_us = self->now_us;
     }
     replicator_settle_forwarded(self, out);
 }
@@ -265,7 +263,7 @@ void replicator_on_forward_reply(replicator_t *self, const msg_peer_t *peer, out
         return; /* to an earlier run of this member */
     }
     if (!is_taken && !can_refuse(self, peer)) {
-        return; /* the end of the term tells its fate */
+        return; /* only the log can tell its outcome */
     }
     if (on_change_reply(self, reply, is_taken, out)) {
         return;
@@ -279,22 +277,32 @@ void replicator_on_forward_reply(replicator_t *self, const msg_peer_t *peer, out
 
 /* ---- at the leader ---- */
 
-/* The oldest is forgotten when there are too many. */
+static origin_t *longest_silent(const replicator_t *self)
+{
+    origin_t *found = self->origins;
+    for (size_t i = 1; i < self->origin_count; i++) {
+        found = self->origins[i].heard_us < found->heard_us ? &self->origins[i] : found;
+    }
+    return found;
+}
+
+/* When there are too many, an active process must not be forgotten: its delayed forward would be taken out of order. */
 static origin_t *origin_of(replicator_t *self, uint64_t member, uint64_t incarnation)
 {
     for (size_t i = 0; i < self->origin_count; i++) {
         origin_t *origin = &self->origins[i];
         if (origin->member == member && origin->incarnation == incarnation) {
+            origin->heard_us = self->now_us;
             return origin;
         }
     }
     if (!self->origins) {
         self->origins = xcalloc(LIMIT_FORWARD_ORIGINS, sizeof *self->origins);
     }
-    origin_t *origin = &self->origins[self->origin_next];
-    self->origin_next = (self->origin_next + 1) % LIMIT_FORWARD_ORIGINS;
-    self->origin_count += self->origin_count < LIMIT_FORWARD_ORIGINS ? 1 : 0;
-    *origin = (origin_t){.member = member, .incarnation = incarnation};
+    origin_t *origin = self->origin_count < LIMIT_FORWARD_ORIGINS
+                           ? &self->origins[self->origin_count++]
+                           : longest_silent(self);
+    *origin = (origin_t){.member = member, .incarnation = incarnation, .heard_us = self->now_us};
     return origin;
 }
 

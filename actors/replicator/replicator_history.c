@@ -55,6 +55,7 @@ void replicator_reject_leader(replicator_t *self, const msg_peer_t *peer, log_ma
                                        .heard_us = self->now_us};
     if (self->leader == peer->member) {
         replicator_lose_leader(self, out);
+        replicator_abandon_proposals(self, out);
         replicator_drop_snapshot(self, out);
     }
 }
@@ -74,6 +75,7 @@ static void enter_conflict(replicator_t *self, outbox_t *out)
     self->is_in_conflict = true;
     self->conflict_due = true;
     self->members_due = true;
+    replicator_abandon_proposals(self, out);
 }
 
 /* Only an unbroken series of heartbeats counts, and only while this member's own side has no leader. */

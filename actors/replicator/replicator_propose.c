@@ -21,27 +21,19 @@ void replicator_push_pending(pending_queue_t *queue, const pending_t *proposal)
     queue->items[queue->head + queue->count++] = *proposal;
 }
 
-size_t replicator_settle(pending_queue_t *queue, uint64_t delivered)
+void replicator_settle(pending_queue_t *queue, uint64_t delivered)
 {
-    size_t bytes = 0;
-    while (queue->count) {
-        const pending_t *first = &queue->items[queue->head];
-        if (first->index == 0 || first->index > delivered) {
-            break;
-        }
-        bytes += first->bytes;
+    while (queue->count && queue->items[queue->head].index <= delivered) {
         queue->head++;
         queue->count--;
-        queue->indexed -= queue->indexed ? 1 : 0;
     }
     if (queue->count == 0) {
         queue->head = 0;
     }
-    return bytes;
 }
 
-void replicator_tell_fate(msg_kind_t kind, const pending_t *items, size_t count, api_error_t error,
-                          outbox_t *out)
+static void tell_each_actor(msg_kind_t kind, const pending_t *items, size_t count,
+                            msg_refusal_t refusal, outbox_t *out)
 {
     for (actor_id_t to = ACTOR_NONE + 1; to < gateway_at(outbox_gateway_count(out)); to++) {
         uint64_t *req_ids = NULL;
@@ -54,10 +46,24 @@ void replicator_tell_fate(msg_kind_t kind, const pending_t *items, size_t count,
         }
         if (found) {
             msg_t *msg = msg_new(kind);
-            msg->u.refusal = (msg_refusal_t){.req_ids = req_ids, .count = found, .error = error};
+            refusal.req_ids = req_ids;
+            refusal.count = found;
+            msg->u.refusal = refusal;
             outbox_put(out, to, &msg);
         }
     }
+}
+
+void replicator_tell_fate(msg_kind_t kind, const pending_t *items, size_t count, api_error_t error,
+                          outbox_t *out)
+{
+    tell_each_actor(kind, items, count, (msg_refusal_t){.error = error}, out);
+}
+
+void replicator_tell_lost(const pending_t *items, size_t count, outbox_t *out)
+{
+    tell_each_actor(MSG_REJECTED, items, count,
+                    (msg_refusal_t){.error = API_NO_LEADER, .is_lost = true}, out);
 }
 
 void replicator_give_up(pending_queue_t *queue, outbox_t *out)
@@ -68,7 +74,6 @@ void replicator_give_up(pending_queue_t *queue, outbox_t *out)
     }
     queue->head = 0;
     queue->count = 0;
-    queue->indexed = 0;
 }
 
 /* ---- what comes in ---- */
@@ -152,9 +157,15 @@ static void append_batch(replicator_t *self, batch_t *batch, outbox_t *out)
     proposals_free(&batch->items, batch->count);
 }
 
+/* Its gateway did not know yet that a term had ended with open proposals, which may have to be sent again first. */
+static bool may_overtake(const replicator_t *self, const batch_t *batch)
+{
+    return batch->known_term != 0 && batch->known_term <= self->outcomes.kept_term;
+}
+
 static void dispatch(replicator_t *self, batch_t *batch, outbox_t *out)
 {
-    if (self->lead && replicator_awaits_time(self)) {
+    if (may_overtake(self, batch) || (self->lead && replicator_awaits_time(self))) {
         replicator_refuse(self, batch, API_NO_LEADER, out); /* they are proposed again */
     } else if (self->lead) {
         append_batch(self, batch, out);
@@ -281,7 +292,10 @@ void replicator_refuse_held_forwards(replicator_t *self, outbox_t *out)
 void replicator_on_propose(replicator_t *self, msg_t *msg, outbox_t *out)
 {
     msg_propose_t *propose = &msg->u.propose;
-    batch_t batch = {.from = msg->from, .items = propose->items, .count = propose->count};
+    batch_t batch = {.from = msg->from,
+                     .items = propose->items,
+                     .count = propose->count,
+                     .known_term = propose->known_term};
     propose->items = NULL;
     if (!propose->expect_term) {
         replicator_submit(self, &batch, out);

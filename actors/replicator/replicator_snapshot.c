@@ -294,6 +294,7 @@ static void send_install(replicator_t *self, outbox_t *out)
     assert(self->delivered < snap->index);
     self->unseen_from = self->delivered + 1;
     self->unseen_to = snap->index;
+    replicator_miss_entries(self, out);
     self->delivered = snap->index;
     self->install.state = INSTALL_RUNNING;
     outbox_put(out, ACTOR_APPLIER, &msg);

@@ -8,6 +8,7 @@
  *   replicator_replay.c    after a start: committed entries that are only on the disk
  *   replicator_propose.c   proposals, and who waits for them
  *   replicator_forward.c   proposals on their way to the leader of another member
+ *   replicator_outcome.c   whether such a proposal was committed or lost
  *   replicator_leader.c    followers: appends, heartbeats, acknowledgements, commit
  *   replicator_follower.c  what the leader says
  *   replicator_reads.c     read indexes
@@ -45,6 +46,7 @@
 #include "actors/replicator/raft_log.h"
 #include "actors/replicator/replicator.h"
 #include "actors/replicator/replicator_memory.h"
+#include "actors/replicator/replicator_outcome.h"
 #include "actors/replicator/replicator_space.h"
 #include "actors/replicator/replicator_transfer.h"
 #include "actors/replicator/slowness.h"
@@ -65,16 +67,18 @@ typedef struct {
     uint64_t id;                  /* and its name for it */
     proposal_t *items;
     size_t count;
-    uint64_t held_us; /* when it began to wait */
+    uint64_t held_us;    /* when it began to wait */
+    uint64_t known_term; /* as in msg_propose_t */
 } batch_t;
 
 /* A proposal whose fate is open: who must hear if the leader is lost first. */
 typedef struct {
     uint64_t index; /* settled when that is delivered; 0 = not known yet */
-    uint64_t term;  /* of the entry at that index; only forwarded changes need it */
+    uint64_t term;  /* in which it was sent; for a change, of the entry at that index */
     uint64_t id;    /* of the batch it was forwarded in, 0 = it was not */
     uint64_t req_id;
     actor_id_t from; /* ACTOR_NONE: nobody waits any more */
+    bool has_origin; /* its entry can be recognized in the log */
     size_t bytes;
 } pending_t;
 
@@ -126,7 +130,7 @@ typedef struct {
 /* Whose forwards were taken in the fenced term, up to which id: none is taken twice. */
 typedef struct {
     uint64_t member, incarnation;
-    uint64_t last_id;
+    uint64_t last_id, heard_us;
     uint64_t acked_id, acked_index; /* to be said at the end of the burst; 0 = nothing */
 } origin_t;
 
@@ -226,7 +230,8 @@ struct replicator {
 
     /* Who waits. */
     pending_queue_t pending;   /* in this log */
-    pending_queue_t forwarded; /* to the leader */
+    pending_queue_t forwarded; /* to the leader, or left open by an ended term */
+    outcomes_t outcomes;
     size_t forwarded_bytes;
     pending_t forwarded_changes[LIMIT_WAITING_CHANGES]; /* answered one by one */
     size_t forwarded_change_count;
@@ -244,7 +249,7 @@ struct replicator {
 
     /* Of the fenced term. */
     origin_t *origins;
-    size_t origin_count, origin_next;
+    size_t origin_count;
 
     /* Of one who follows in the open term. */
     uint64_t leader;      /* 0 = not heard of */
@@ -305,7 +310,7 @@ void replicator_on_open(replicator_t *self, uint64_t term);
 void replicator_on_lead(replicator_t *self, const msg_term_t *won, outbox_t *out);
 /* The term that is led ends here; who waits is told. */
 void replicator_stop_leading(replicator_t *self, outbox_t *out);
-/* Nobody is known to lead the open term, or nobody any more; who waits for it is told. */
+/* Nobody is known to lead the open term, or nobody any more. Fails reads and forwarded membership changes. */
 void replicator_lose_leader(replicator_t *self, outbox_t *out);
 /* Stops following a silent leader until it is heard again. */
 void replicator_suspect_leader(replicator_t *self, outbox_t *out);
@@ -376,13 +381,15 @@ void replicator_refuse_held_forwards(replicator_t *self, outbox_t *out);
 /* It never entered the log. Takes the items. */
 void replicator_refuse(replicator_t *self, batch_t *batch, api_error_t error, outbox_t *out);
 void replicator_push_pending(pending_queue_t *queue, const pending_t *proposal);
-/* What is delivered is settled: the store answers it. Returns how many bytes that were. */
-size_t replicator_settle(pending_queue_t *queue, uint64_t delivered);
+/* What is delivered is settled: the store answers it. */
+void replicator_settle(pending_queue_t *queue, uint64_t delivered);
 /* Tells of each that it may or may not be committed, and forgets it. */
 void replicator_give_up(pending_queue_t *queue, outbox_t *out);
 /* One message to each actor about its proposals among these. */
 void replicator_tell_fate(msg_kind_t kind, const pending_t *items, size_t count, api_error_t error,
                           outbox_t *out);
+/* Sends REJECTED for proposals that were sent, but can never be committed. */
+void replicator_tell_lost(const pending_t *items, size_t count, outbox_t *out);
 
 /* ---- replicator_forward.c ---- */
 void replicator_forward(replicator_t *self, batch_t *batch, outbox_t *out);
@@ -396,7 +403,9 @@ void replicator_say_taken(replicator_t *self, outbox_t *out);
 /* What is delivered of what was forwarded is settled: the store answers it. Of what a snapshot has brought
  * nobody here knows. */
 void replicator_settle_forwarded(replicator_t *self, outbox_t *out);
-void replicator_give_up_forwarded(replicator_t *self, outbox_t *out);
+void replicator_give_up_changes(replicator_t *self, outbox_t *out);
+/* Follows unanswered forwards with an empty transaction, whose answer shows whether they were lost. */
+void replicator_probe_forwards(replicator_t *self, outbox_t *out);
 
 /* ---- replicator_reads.c ---- */
 void replicator_on_read(replicator_t *self, const msg_t *msg, outbox_t *out);

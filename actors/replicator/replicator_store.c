@@ -57,7 +57,9 @@ void replicator_deliver(replicator_t *self, outbox_t *out)
         entries_t *entries = &msg->u.committed.entries;
         while (self->delivered < last && entries->count < LIMIT_SPAN_ENTRIES &&
                entries->bytes < LIMIT_SPAN_BYTES) {
-            entries_append(entries, raft_log_at(&self->log, ++self->delivered));
+            const entry_t *entry = raft_log_at(&self->log, ++self->delivered);
+            entries_append(entries, entry);
+            replicator_match_entry(self, entry, out);
         }
         msg->u.committed.commit = self->commit;
         outbox_put(out, ACTOR_APPLIER, &msg);

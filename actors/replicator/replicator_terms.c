@@ -60,13 +60,14 @@ void replicator_suspect_leader(replicator_t *self, outbox_t *out)
 void replicator_lose_leader(replicator_t *self, outbox_t *out)
 {
     replicator_suspect_leader(self, out);
-    replicator_give_up_forwarded(self, out);
+    replicator_give_up_changes(self, out);
 }
 
 /* FENCED is the linearization point of a term change: from here on nothing of a lower term is taken. */
 void replicator_on_fence(replicator_t *self, const msg_fence_t *fence, outbox_t *out)
 {
     if (fence->term > self->fence) {
+        replicator_keep_proposals(self, out);
         replicator_stop_leading(self, out);
         replicator_lose_leader(self, out);
         replicator_refuse_held_forwards(self, out); /* as `binds_forwards` promises */
@@ -74,7 +75,6 @@ void replicator_on_fence(replicator_t *self, const msg_fence_t *fence, outbox_t 
         replicator_drop_snapshot(self, out);
         self->bounced = 0;
         self->origin_count = 0;
-        self->origin_next = 0;
     }
     assert(self->lead == 0 || self->lead == self->fence);
     replicator_send_position(self, MSG_FENCED, fence, out);

@@ -1,9 +1,9 @@
 /* Turns requests into log entries, and matches results and refusals with their calls.
  *
- * A proposal that may have entered the log is never sent again, because only its result can tell what happened to it.
- * One that was refused because there was no leader, or the leader was overloaded, has not entered the log. It is queued
- * again (api_write_turns.c) until its call times out. So is one that had no effect because users or roles changed
- * before it was applied. */
+ * A proposal that may still be committed is never sent again. One that the replicator has rejected never will be:
+ * there was no leader, the leader was overloaded, or the log proves that it was lost. It is queued again
+ * (api_write_turns.c) until its call times out. So is one that had no effect because users or roles changed before it
+ * was applied. */
 #include <assert.h>
 #include <stdlib.h>
 
@@ -192,7 +192,7 @@ void api_give_up(api_t *self, call_t *call, api_error_t error)
     }
 }
 
-/* Takes a write that has entered no log. A member with a full disk would refuse it again. */
+/* Takes a write that has had no effect. A member with a full disk would refuse it again. */
 static bool turn_away_if_full(api_t *self, call_t *call)
 {
     if (call->is_change || self->behind.cause != BEHIND_FULL) {
@@ -214,7 +214,7 @@ void api_on_refusal(api_t *self, msg_kind_t kind, const msg_refusal_t *refusal)
         if (!call) {
             continue; /* timed out or cancelled */
         }
-        api_write_lost(self, call);
+        api_write_lost(self, call, never_entered ? refusal : NULL);
         bool may_retry = never_entered && call->proposal;
         if (may_retry && turn_away_if_full(self, call)) {
             continue;

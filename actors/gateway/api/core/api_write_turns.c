@@ -2,7 +2,10 @@
  *
  * While the window (write_window.h) has room, proposals join the batch that is sent at the end of the turn. Otherwise
  * they wait in their client's queue, and the clients take turns by size. The member's own proposals and membership
- * changes are few and small, so they always join the batch. */
+ * changes are few and small, so they always join the batch.
+ *
+ * A lost write must not be applied after a later write of its ZeroMQ session. So after a change of term or a missing
+ * leader, a session sends nothing until its writes in flight have ended or come back, and then continues in order. */
 #include <stdlib.h>
 
 #include "actors/gateway/api/core/core_private.h"
@@ -49,6 +52,30 @@ bool api_is_write_queued(const api_t *self, const call_t *call)
 {
     return call->list == &self->core->writes.batch ||
            (call->client && call->list == &call->client->writes);
+}
+
+static bool keeps_order(const call_t *call)
+{
+    return (call->flags & CALL_FAILS_OVER) && !call->local && takes_turns(call);
+}
+
+static bool awaits_earlier_writes(const api_t *self, const call_t *call)
+{
+    return keeps_order(call) && call->client->writes_in_flight > 0 &&
+           call->client->write_term != self->role.term;
+}
+
+/* Returns API_NONE unless the write was lost, and a later one may have been applied. "No leader" means "not applied",
+ * and the libraries then resend the write unless they have seen a later one succeed. */
+static api_error_t error_if_overtaken(const call_t *call)
+{
+    if (!call->was_lost || !keeps_order(call)) {
+        return API_NONE;
+    }
+    if (call->client->newest_unknown > call->request_id) {
+        return API_TIMEOUT_LEADER_FAIL;
+    }
+    return call->client->newest_answered > call->request_id ? API_NO_LEADER : API_NONE;
 }
 
 static void update_turn(api_client_t *client)
@@ -133,11 +160,25 @@ void api_queue_write(api_t *self, call_t *call)
     }
 }
 
+static void end_flight(call_t *call)
+{
+    call->flight = 0;
+    if (--call->client->writes_in_flight == 0 && call->client->writes.first &&
+        !call->client->write_turn.slot) {
+        update_turn(call->client); /* it has waited for this */
+    }
+}
+
+static void note_newest(uint64_t *newest, const call_t *call)
+{
+    *newest = call->request_id > *newest ? call->request_id : *newest;
+}
+
 void api_withdraw_write(api_t *self, call_t *call)
 {
     if (call->flight) {
-        call->flight = 0;
-        call->client->writes_in_flight--;
+        note_newest(&call->client->newest_unknown, call);
+        end_flight(call);
     } else if (api_is_write_queued(self, call)) {
         leave_queue(self, call);
     }
@@ -153,15 +194,24 @@ void api_write_delivered(api_t *self, call_t *call, const result_t *result)
     }
     if (call && call->flight) {
         call->client->has_large_result = result->deferred || bytes_len(result->body) > CALL_BYTES;
+        note_newest(&call->client->newest_answered, call);
+        end_flight(call);
     }
     if (call) {
         api_withdraw_write(self, call);
     }
 }
 
-void api_write_lost(api_t *self, call_t *call)
+void api_write_lost(api_t *self, call_t *call, const msg_refusal_t *rejection)
 {
     write_window_forget(&self->core->writes.window, call->flight);
+    if (rejection && call->flight) {
+        call->was_lost |= rejection->is_lost;
+        if (call->was_lost || rejection->error == API_NO_LEADER) {
+            call->client->write_term = 0;
+        }
+        end_flight(call);
+    }
     api_withdraw_write(self, call);
 }
 
@@ -207,7 +257,7 @@ uint64_t api_write_progress(const api_t *self, const call_t *call)
 
 /* ---- sending ---- */
 
-/* The call keeps its payload, in case the proposal is refused before it enters the log. */
+/* The call keeps its payload, in case the proposal is rejected. */
 static void send(api_t *self, call_t *call, msg_propose_t *propose, size_t *capacity)
 {
     write_turns_t *writes = &self->core->writes;
@@ -221,19 +271,49 @@ static void send(api_t *self, call_t *call, msg_propose_t *propose, size_t *capa
         call->flight =
             write_window_send(&writes->window, call->request_id, cost_of(call), self->now_us);
         call->progress_us = writes->progress_us;
-        call->client->writes_in_flight++;
+        if (call->client->writes_in_flight++ == 0) {
+            call->client->write_term = self->role.term;
+        }
     }
+}
+
+static void send_batch(api_t *self, msg_propose_t *propose, size_t *capacity)
+{
+    call_t *call = NULL;
+    while ((call = self->core->writes.batch.first)) {
+        if (awaits_earlier_writes(self, call)) {
+            leave_queue(self, call);
+            wait_for_turn(self, call);
+        } else {
+            send(self, call, propose, capacity);
+        }
+    }
+}
+
+/* Returns true if the client's first write must not be sent. It has then failed, or the client has left the queue. */
+static bool skips_turn(api_t *self, api_client_t *client)
+{
+    call_t *call = client->writes.first;
+    api_error_t error = error_if_overtaken(call);
+    if (awaits_earlier_writes(self, call)) {
+        fair_leave(&client->write_turn);
+    } else if (error) {
+        api_fail(self, call, error);
+    } else if (would_add_to_backlog(self, call)) {
+        api_refuse(self, call);
+    } else {
+        return false;
+    }
+    return true;
 }
 
 static void send_all_that_fit(api_t *self)
 {
     write_turns_t *writes = &self->core->writes;
-    msg_propose_t propose = {0};
+    msg_propose_t propose = {.known_term = self->role.term};
     size_t capacity = 0;
     propose.items = xgrow(NULL, &capacity, writes->batch.count, sizeof *propose.items);
-    while (writes->batch.first) {
-        send(self, writes->batch.first, &propose, &capacity);
-    }
+    send_batch(self, &propose, &capacity);
     const fair_node_t *queue = &self->core->clients.write_turns;
     uint64_t credit =
         self->cfg.siblings && queue->waiting.count ? api_siblings_write_credit(self) : UINT64_MAX;
@@ -241,8 +321,7 @@ static void send_all_that_fit(api_t *self)
     while ((turn = fair_next(queue))) {
         writes->window.must_yield = credit == 0 || !has_memory_for_result(self);
         api_client_t *client = turn->owner;
-        if (would_add_to_backlog(self, client->writes.first)) {
-            api_refuse(self, client->writes.first);
+        if (skips_turn(self, client)) {
             continue;
         }
         size_t cost = cost_of(client->writes.first); /* may have changed while it waited */

@@ -363,15 +363,15 @@ uint64_t api_leader_retry_deadline(const api_t *self);
 /* ---- api_write_turns.c ---- */
 /* Queues call->proposal. */
 void api_queue_write(api_t *self, call_t *call);
-/* Queues a proposal again that was refused before it entered the log. */
+/* Queues a proposal again that has had no effect, and never will. */
 void api_requeue_write(api_t *self, call_t *call);
 bool api_is_write_queued(const api_t *self, const call_t *call);
 /* Detaches the call from its proposal. One that has been sent keeps using the window until its result arrives. */
 void api_withdraw_write(api_t *self, call_t *call);
 /* A result has arrived. `call` is NULL if it has ended. */
 void api_write_delivered(api_t *self, call_t *call, const result_t *result);
-/* The call's proposal was refused, or its outcome is unknown. */
-void api_write_lost(api_t *self, call_t *call);
+/* The call's proposal will have no result. `rejection` is NULL if its outcome is unknown. */
+void api_write_lost(api_t *self, call_t *call, const msg_refusal_t *rejection);
 /* Backs off, because the leader is overloaded. */
 void api_slow_writes(api_t *self);
 /* Sends the proposals that the window has room for. */

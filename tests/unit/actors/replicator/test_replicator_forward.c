@@ -78,7 +78,7 @@ TEST(a_proposal_goes_to_the_leader_once)
     repl_propose(repl, 5, "x");
     expect_forward(repl, 1);
     repl_expect_none(repl, ACTOR_GRPC_GATEWAY, MSG_REJECTED);
-    for (int i = 0; i < 5; i++) {
+    for (int i = 0; i < 4; i++) {
         repl_hear_heartbeat(repl, 2, 2, 1, 1);
         repl_advance(repl, REPL_HEARTBEAT_US);
         repl_expect_no_peer(repl, 2, PEER_PROPOSE_FWD);

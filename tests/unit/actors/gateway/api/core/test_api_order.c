@@ -1,0 +1,169 @@
+/* Lost writes are proposed again, in the order of their ZeroMQ session. The test plays the other actors. */
+#include "actors/gateway/api/core/core_private.h"
+#include "base/xalloc.h"
+#include "tests/support/api_rig.h"
+#include "tests/support/test.h"
+
+#define CALLS(...) ((const uint64_t[]){__VA_ARGS__, 0})
+#define NO_CALLS   CALLS(0)
+
+enum { SESSION = 1, OTHER_SESSION, GRPC_CONNECTION, TIMEOUT_US = 5000000 };
+
+static uint64_t request_ids[RIG_CALLS_MAX];
+
+static int setup(void **state)
+{
+    *state = api_rig_new_ready();
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    api_rig_free((api_rig_t **)state);
+    return 0;
+}
+
+FIXTURE(setup, teardown)
+
+/* The calls are numbered from 1. */
+static void put(api_rig_t *rig, uint64_t connection)
+{
+    api_call_t info = {.method = METHOD_PUT,
+                       .deadline_us = rig->core.now_us + TIMEOUT_US,
+                       .flags = connection == GRPC_CONNECTION ? 0 : CALL_FAILS_OVER,
+                       .connection = connection};
+    uint64_t call = ++rig->last_call;
+    api_call_begin(rig->api, call, &info, rig->core.now_us);
+    Etcdserverpb__PutRequest request = ETCDSERVERPB__PUT_REQUEST__INIT;
+    request.key = rig_text("k");
+    api_rig_send(rig, call, &request);
+    request_ids[call] = api_find_call(rig->api, call)->request_id;
+}
+
+static void expect_sent(api_rig_t *rig, const uint64_t *calls)
+{
+    rig->core.now_us += API_LEADER_RETRY_US;
+    api_rig_turn(rig);
+    actor_id_t to = ACTOR_NONE;
+    msg_t *msg = NULL;
+    while ((msg = core_test_take(&rig->core, &to))) {
+        for (size_t i = 0; msg->kind == MSG_PROPOSE && i < msg->u.propose.count; i++, calls++) {
+            assert_int_equal(msg->u.propose.items[i].req_id, request_ids[*calls]);
+            assert_int_equal(msg->u.propose.known_term, rig->api->role.term);
+        }
+        msg_free(&msg);
+    }
+    assert_int_equal(*calls, 0);
+    assert_true(api_ops.deadline(rig->api) > rig->core.now_us);
+}
+
+static api_rig_t *with_two_writes(void **state, uint64_t connection)
+{
+    put(*state, connection);
+    put(*state, connection);
+    expect_sent(*state, CALLS(1, 2));
+    return *state;
+}
+
+typedef enum { LOST, REFUSED, UNKNOWN } outcome_t;
+
+static void report(api_rig_t *rig, uint64_t call, outcome_t outcome)
+{
+    msg_t *msg = msg_new(outcome == UNKNOWN ? MSG_OUTCOME_UNKNOWN : MSG_REJECTED);
+    msg->u.refusal = (msg_refusal_t){.req_ids = xmalloc(sizeof(uint64_t)),
+                                     .count = 1,
+                                     .error = API_NO_LEADER,
+                                     .is_lost = outcome == LOST};
+    msg->u.refusal.req_ids[0] = request_ids[call];
+    core_test_send(&rig->core, ACTOR_REPLICATOR, &msg);
+}
+
+static void apply(api_rig_t *rig, uint64_t call)
+{
+    msg_t *msg = msg_new(MSG_RESULT);
+    msg->u.result.count = 1;
+    msg->u.result.items = xcalloc(1, sizeof(result_t));
+    msg->u.result.items[0] = (result_t){.req_id = request_ids[call], .revision = 1};
+    core_test_send(&rig->core, ACTOR_APPLIER, &msg);
+}
+
+static void change_term(api_rig_t *rig)
+{
+    msg_t *msg = msg_new(MSG_ROLE);
+    msg->u.role = rig->api->role;
+    msg->u.role.term++;
+    core_test_send(&rig->core, ACTOR_ELECTION, &msg);
+}
+
+TEST(in_a_new_term_a_session_waits_for_its_own_earlier_writes)
+{
+    api_rig_t *rig = with_two_writes(state, SESSION);
+    put(rig, SESSION);
+    change_term(rig);
+    put(rig, OTHER_SESSION);
+    expect_sent(rig, CALLS(4));
+    report(rig, 1, LOST);
+    expect_sent(rig, NO_CALLS);
+    report(rig, 2, REFUSED);
+    expect_sent(rig, CALLS(1, 2, 3));
+}
+
+TEST(a_refused_write_waits_for_an_earlier_one_that_may_be_lost)
+{
+    api_rig_t *rig = with_two_writes(state, SESSION);
+    report(rig, 2, REFUSED);
+    expect_sent(rig, NO_CALLS);
+    report(rig, 1, LOST);
+    expect_sent(rig, CALLS(1, 2));
+}
+
+TEST(an_abandoned_or_canceled_write_is_not_sent_again_and_blocks_nothing)
+{
+    api_rig_t *rig = with_two_writes(state, SESSION);
+    change_term(rig);
+    put(rig, SESSION);
+    expect_sent(rig, NO_CALLS);
+    report(rig, 1, UNKNOWN);
+    api_call_cancel(rig->api, 2);
+    report(rig, 2, LOST);
+    expect_sent(rig, CALLS(3));
+}
+
+TEST(a_lost_write_is_not_sent_after_its_deadline)
+{
+    api_rig_t *rig = with_two_writes(state, GRPC_CONNECTION);
+    rig->core.now_us += TIMEOUT_US;
+    report(rig, 1, LOST);
+    expect_sent(rig, NO_CALLS);
+    api_rig_expect_error(rig, 1, API_DEADLINE_EXCEEDED);
+}
+
+TEST(an_overtaken_write_fails_as_not_applied)
+{
+    api_rig_t *rig = with_two_writes(state, SESSION);
+    report(rig, 1, LOST);
+    expect_sent(rig, NO_CALLS);
+    apply(rig, 2);
+    expect_sent(rig, NO_CALLS);
+    api_rig_expect_error(rig, 1, API_NO_LEADER);
+}
+
+TEST(a_write_that_may_be_overtaken_gets_an_error_that_no_library_retries)
+{
+    api_rig_t *rig = with_two_writes(state, SESSION);
+    api_call_cancel(rig->api, 2);
+    report(rig, 1, LOST);
+    expect_sent(rig, NO_CALLS);
+    api_rig_expect_error(rig, 1, API_TIMEOUT_LEADER_FAIL);
+}
+
+TEST(concurrent_grpc_writes_have_no_order)
+{
+    api_rig_t *rig = with_two_writes(state, GRPC_CONNECTION);
+    change_term(rig);
+    put(rig, GRPC_CONNECTION);
+    expect_sent(rig, CALLS(3));
+    apply(rig, 2);
+    report(rig, 1, LOST);
+    expect_sent(rig, CALLS(1));
+}
