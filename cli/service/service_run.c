@@ -513,9 +513,14 @@ static int prepare_forward(runner_t *self, bool is_run)
     return self->forward ? EXIT_DONE : cli_fail(cli, EXIT_BAD_ARGS, "--forward: %s", error);
 }
 
-/* A registered program may never call, so it also runs where listening is forbidden. */
+/* A registered program may never call, so it also runs where listening is forbidden, and it may use the name
+ * QUORAL_URL for a setting of its own. */
 static int prepare_calls(runner_t *self)
 {
+    const char *inherited = environment_get(self->cli->env, "QUORAL_URL");
+    if (inherited && !bridge_calls_is_url(inherited) && !self->only_calls && !self->forward) {
+        return EXIT_DONE;
+    }
     self->calls = bridge_calls_new(self->cli->err);
     if (!self->calls) {
         fprintf(self->cli->err, "%s: cannot listen on 127.0.0.1 for QUORAL_URL: %s\n",

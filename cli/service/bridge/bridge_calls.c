@@ -26,6 +26,7 @@ enum {
     STALL_US = 60000000,        /* without progress in the middle of a message */
     CROWDED_IDLE_US = 2000000,  /* idle connections are closed only to make room */
     TICK_MS = 500,
+    TOKEN_DIGITS = 32,
 };
 
 typedef struct {
@@ -342,6 +343,14 @@ static void *run(void *arg)
 }
 
 /* ---- the owner's side ---- */
+
+bool bridge_calls_is_url(const char *url)
+{
+    int start = 0;
+    int end = 0;
+    (void)sscanf(url, "http://127.0.0.1:%*[0-9]/%n%*[0-9a-f]%n", &start, &end);
+    return end - start == TOKEN_DIGITS && url[end] == '\0';
+}
 
 bridge_calls_t *bridge_calls_new(FILE *warnings)
 {

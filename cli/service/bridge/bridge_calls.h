@@ -12,6 +12,8 @@
 
 typedef struct bridge_calls bridge_calls_t;
 
+/* Returns whether `url` has the form that bridge_calls_new gives to QUORAL_URL. */
+bool bridge_calls_is_url(const char *url);
 /* Listens, and sets QUORAL_URL, so call it before starting threads. Returns NULL with errno set on failure. */
 bridge_calls_t *bridge_calls_new(FILE *warnings);
 /* Starts answering calls, also those of the user that `program` switches to. Returns 0 or an errno value. */

@@ -252,6 +252,16 @@ def test_a_worker_that_cannot_start_says_why(world):
         assert worker.wait() == 1
 
 
+def test_a_registered_program_keeps_the_users_own_url(world, url):
+    def passed_on(value, *flags):
+        return world.service("run", *flags, "--", "printenv", "QUORAL_URL", QUORAL_URL=value).expect(r"(http:\S+)\n")[1]
+
+    own, outer = "http://127.0.0.1:2379/abc", url.geturl().rstrip("/")
+    assert passed_on(own, "--name=web", "--addr=a") == own
+    assert passed_on(outer, "--name=web", "--addr=a") != outer
+    assert passed_on(own) != own
+
+
 def test_calls_beyond_the_connection_limit_wait(world):
     start_worker(world)
     caller = world.run("prlimit", "--nofile=160", world.build.ctl, "service", "run", "--native-endpoints",
