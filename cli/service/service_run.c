@@ -1,7 +1,6 @@
 /* service run: a program, started and registered, until one of them ends. One loop that waits for signals; the health
  * command is run between them, never from a callback. */
 #include <errno.h>
-#include <inttypes.h>
 #include <signal.h>
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -10,7 +9,6 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "base/text/go_quote.h"
 #include "base/text/go_value.h"
 #include "base/xalloc.h"
 #include "cli/environment.h"
@@ -18,12 +16,12 @@
 #include "cli/service/bridge/bridge_calls.h"
 #include "cli/service/bridge/bridge_worker.h"
 #include "cli/service/service.h"
-#include "messages/services/instance.h"
-#include "messages/limits.h"
+#include "cli/service/service_descendants.h"
 #include "cli/service/service_follow.h"
 #include "cli/service/service_hangup.h"
 #include "cli/service/service_health.h"
 #include "cli/service/service_process.h"
+#include "cli/service/service_run_flags.h"
 #include "cli/service/service_shards.h"
 #include "base/time/time_units.h"
 #include "client/native/api/client_shell.h"
@@ -35,52 +33,15 @@ enum {
     LISTEN_POLL_MS = 50,    /* while the program does not listen */
 };
 
-const flag_def_t service_run_flags[] = {
-    {"name", 0, FLAG_STRING, "", "name of the service (required to register)"},
-    {"addr", 0, FLAG_STRING, "",
-     "address at which clients reach this instance (required to register, except with --forward)"},
-    {"forward", 0, FLAG_STRING, "",
-     "serve the requests of pools by posting each to the program at this local URL"},
-    {"concurrency", 0, FLAG_INT, "16",
-     "how many requests --forward gives the program at a time, 1 to 1024"},
-    {"instance", 0, FLAG_STRING, "", "name of this instance; random if not set"},
-    {"weight", 0, FLAG_INT, "1", "relative share of the work, 0 to 1000000"},
-    {"metadata", 0, FLAG_STRINGS, "",
-     "NAME=VALUE pairs that clients can use to choose an instance; zone=NAME sets its zone"},
-    {"ttl", 0, FLAG_INT, "10",
-     "seconds until the instance expires if it stops renewing its registration"},
-    {"health", 0, FLAG_STRING, "",
-     "shell command for the health check; the instance is ready while it exits with 0"},
-    {"health-http", 0, FLAG_STRING, "",
-     "http or https URL for the health check; the instance is ready while a GET returns a status "
-     "from 200 to 399. Certificates are not verified"},
-    {"health-tcp", 0, FLAG_STRING, "",
-     "HOST:PORT for the health check; the instance is ready while that port accepts connections"},
-    {"health-interval", 0, FLAG_DURATION, "1s", "time between health checks"},
-    {"health-timeout", 0, FLAG_DURATION, "5s",
-     "a health check fails if it takes longer than this; defaults to --health-interval if only "
-     "that is set"},
-    {"health-retries", 0, FLAG_INT, "1",
-     "consecutive failed health checks before the instance becomes unready"},
-    {"drain", 0, FLAG_DURATION, "10s",
-     "maximum time to drain; draining ends earlier once all announced subscribers have seen it"},
-    {"suspect-for", 0, FLAG_DURATION, "2m",
-     "how long the instance stays listed as a suspect if more than half of the service expires at "
-     "once; 0 disables this. Without this flag, at least three instances must expire"},
-    {"follow", 0, FLAG_STRINGS, "",
-     "key prefixes that hold the program's configuration; the program reports each revision that "
-     "it has applied by writing it, as a line, to the file $QUORAL_APPLIED"},
-    {0},
-};
-
 typedef struct {
     cli_t *cli;
     quoral_client_t *client;
     bool only_calls; /* nothing is registered, so `service` stays NULL */
     quoral_service_t *service;
     bridge_calls_t *calls;
-    bridge_forward_t *forward; /* NULL without --forward */
-    bridge_worker_t *worker;   /* owns `service` if there is one */
+    bridge_forward_t *forward;         /* NULL without --forward */
+    bridge_worker_t *worker;           /* owns `service` if there is one */
+    service_descendants_t descendants; /* only for a worker */
     atomic_bool is_listening;
     bool has_said_closed;
     service_hangup_t hangup;
@@ -136,6 +97,9 @@ static void reap(runner_t *self)
     if (self->program > 0 && waitpid(self->program, &status, WNOHANG) == self->program) {
         self->program = 0;
         self->exit_code = service_process_code(status);
+    }
+    if (self->forward) {
+        service_descendants_reap(self->program, self->health.check);
     }
 }
 
@@ -336,6 +300,9 @@ static void pass_on(runner_t *self)
     bool is_free = !self->shards || service_shards_are_gone(self->shards);
     if (has_drained(self) && is_free && self->program > 0 && !self->is_told) {
         self->is_told = true;
+        if (self->forward) {
+            bridge_forward_release_port(self->forward);
+        }
         kill(self->program, self->end_signal ? self->end_signal : SIGTERM);
     }
 }
@@ -392,6 +359,9 @@ static int start_program(runner_t *self, const strings_t *args)
     char **argv = xcalloc(args->n + 1, sizeof *argv);
     memcpy(argv, args->items, args->n * sizeof *argv);
     int64_t grace_ms = flags_int(&self->cli->flags, "ttl") * MS_PER_S / GRACE_SHARE;
+    if (self->forward) {
+        service_descendants_init(&self->descendants);
+    }
     self->program = service_process_program(argv, &self->old_mask,
                                             grace_ms < GRACE_MAX_MS ? grace_ms : GRACE_MAX_MS);
     int error = self->program < 0 ? errno : 0;
@@ -417,70 +387,22 @@ static int run_all(runner_t *self, const strings_t *args, const sigset_t *signal
     if (code == EXIT_DONE && args->n > 0) {
         code = start_program(self, args);
     }
+    pid_t program = self->program;
     if (code == EXIT_DONE) {
         self->is_healthy = !self->health.name;
         loop(self, signals, args->n > 0);
         service_health_end(&self->health);
         code = self->exit_code;
     }
-    return end_service(self, code);
+    code = end_service(self, code);
+    if (self->forward && program > 0) {
+        service_descendants_stop(&self->descendants, program, signals, self->cli->err);
+    }
+    service_descendants_deinit(&self->descendants);
+    return code;
 }
 
 /* ---- what was typed ---- */
-
-static int check_suspicion(cli_t *cli, int64_t suspect_ms)
-{
-    return suspect_ms >= 0 && suspect_ms <= INSTANCE_SUSPECT_MS_MAX
-               ? EXIT_DONE
-               : cli_fail(cli, EXIT_BAD_ARGS, "--suspect-for must be between 0 and 24h");
-}
-
-static int check_numbers(cli_t *cli, int64_t drain_ms)
-{
-    int64_t weight = flags_int(&cli->flags, "weight");
-    int64_t ttl_s = flags_int(&cli->flags, "ttl");
-    if (weight < 0 || weight > INSTANCE_WEIGHT_MAX) {
-        return cli_fail(cli, EXIT_BAD_ARGS, "--weight must be between 0 and %d, not %" PRId64,
-                        INSTANCE_WEIGHT_MAX, weight);
-    }
-    if (ttl_s < 1 || ttl_s > LIMIT_KEPT_LEASE_TTL_S) {
-        return cli_fail(cli, EXIT_BAD_ARGS, "--ttl must be between 1 and %d seconds, not %" PRId64,
-                        LIMIT_KEPT_LEASE_TTL_S, ttl_s);
-    }
-    if (drain_ms < 0 || drain_ms > INT32_MAX) {
-        return cli_fail(cli, EXIT_BAD_ARGS, "--drain must be between 0 and 24 days");
-    }
-    return EXIT_DONE;
-}
-
-static int check_metadata(cli_t *cli)
-{
-    const strings_t *texts = flags_strings(&cli->flags, "metadata");
-    for (size_t i = 0; i < texts->n; i++) {
-        if (!strchr(texts->items[i], '=')) {
-            char *quoted = go_quoted(texts->items[i], strlen(texts->items[i]));
-            int code = cli_fail(cli, EXIT_BAD_ARGS,
-                                "--metadata must have the form NAME=VALUE, not %s", quoted);
-            free(quoted);
-            return code;
-        }
-    }
-    return EXIT_DONE;
-}
-
-static int check_texts(cli_t *cli)
-{
-    const char *instance = flags_string(&cli->flags, "instance");
-    int code = service_check_name(cli, "--name", flags_string(&cli->flags, "name"));
-    if (code == EXIT_DONE && instance[0]) {
-        code = service_check_name(cli, "--instance", instance);
-    }
-    if (code == EXIT_DONE && !flags_string(&cli->flags, "addr")[0] &&
-        !flags_changed(&cli->flags, "forward")) {
-        code = cli_fail(cli, EXIT_BAD_ARGS, "service %s command needs --addr", cli->command);
-    }
-    return code == EXIT_DONE ? check_metadata(cli) : code;
-}
 
 static bool has_any_flag(const cli_t *cli, const flag_def_t *defs)
 {
@@ -545,11 +467,11 @@ int service_run(cli_t *cli, const strings_t *args)
     }
     self.only_calls =
         is_run && !has_any_flag(cli, service_run_flags) && !has_any_flag(cli, service_shards_flags);
-    int code = self.only_calls ? EXIT_DONE : check_texts(cli);
+    int code = self.only_calls ? EXIT_DONE : service_run_flags_check_texts(cli);
     service_warn_of_format(cli);
-    code = code == EXIT_DONE ? check_numbers(cli, self.drain_ms) : code;
+    code = code == EXIT_DONE ? service_run_flags_check_numbers(cli, self.drain_ms) : code;
     code = code == EXIT_DONE ? service_health_init(&self.health, cli) : code;
-    code = code == EXIT_DONE ? check_suspicion(cli, self.suspect_ms) : code;
+    code = code == EXIT_DONE ? service_run_flags_check_suspicion(cli, self.suspect_ms) : code;
     code = code == EXIT_DONE ? prepare_forward(&self, is_run) : code;
     if (code != EXIT_DONE) {
         service_health_end(&self.health);

@@ -16,6 +16,7 @@
 #include "base/time/time_units.h"
 #include "base/xalloc.h"
 #include "cli/service/bridge/bridge_message.h"
+#include "cli/service/bridge/bridge_port.h"
 #include "cli/service/bridge/bridge_socket.h"
 #include "client/native/workers/client_meter.h"
 
@@ -40,7 +41,7 @@ struct bridge_forward {
     _Atomic pid_t program;
     atomic_bool is_draining;
     _Atomic uint64_t reload_end_us;
-    bool is_listening;
+    bridge_port_t port;
     pthread_mutex_t lock; /* protects the fields below */
     size_t idle_n;
     idle_connection_t idle[]; /* at most one for each handler; the newest is last */
@@ -294,13 +295,12 @@ bool bridge_forward_check(bridge_forward_t *self, pid_t program)
 {
     self->program = program;
     close_expired(self, clock_monotonic_us());
-    int fd = bridge_socket_connect(self->target.host, self->target.port);
-    /* A full accept queue or a lack of descriptors is overload, which must not make every worker unready. */
-    self->is_listening = fd >= 0 || (self->is_listening && errno != ECONNREFUSED);
-    if (fd >= 0) {
-        close(fd);
-    }
-    return self->is_listening;
+    return bridge_port_check(&self->port);
+}
+
+void bridge_forward_release_port(bridge_forward_t *self)
+{
+    bridge_port_release(&self->port);
 }
 
 void bridge_forward_expect_reload(bridge_forward_t *self)
@@ -316,6 +316,7 @@ void bridge_forward_drain(bridge_forward_t *self)
 void bridge_forward_cancel(bridge_forward_t *self)
 {
     (void)eventfd_write(self->cancel_fd, 1);
+    bridge_port_release(&self->port);
 }
 
 bridge_forward_t *bridge_forward_new(const char *url, size_t concurrency, const char **error_p)
@@ -329,13 +330,13 @@ bridge_forward_t *bridge_forward_new(const char *url, size_t concurrency, const 
                !bridge_socket_is_loopback(self->target.host)) {
         *error_p =
             "it must be an http URL on the loopback interface, such as http://127.0.0.1:8080";
-    } else if (bridge_forward_check(self, 0)) {
-        *error_p = "another process already listens there, and would receive the requests";
     } else {
-        return self;
+        *error_p = bridge_port_init(&self->port, &self->target);
     }
-    bridge_forward_destroy(&self);
-    return NULL;
+    if (*error_p) {
+        bridge_forward_destroy(&self);
+    }
+    return self;
 }
 
 void bridge_forward_destroy(bridge_forward_t **self_p)
@@ -349,6 +350,7 @@ void bridge_forward_destroy(bridge_forward_t **self_p)
     if (self->cancel_fd >= 0) {
         close(self->cancel_fd);
     }
+    bridge_port_deinit(&self->port);
     http_probe_target_deinit(&self->target);
     pthread_mutex_destroy(&self->lock);
     free(self);

@@ -16,6 +16,8 @@ bridge_forward_t *bridge_forward_new(const char *url, size_t concurrency, const 
 void bridge_forward_destroy(bridge_forward_t **self_p);
 /* Returns whether the program listens, and closes unused connections. Call it about once a second, on one thread. */
 bool bridge_forward_check(bridge_forward_t *self, pid_t program);
+/* Call it after the last job, so that a successor can start as soon as the program has closed its port. */
+void bridge_forward_release_port(bridge_forward_t *self);
 /* Handles one request, as a quoral_handler_t does. */
 void bridge_forward_handle(bridge_forward_t *self, const quoral_bytes_t *frames, size_t frames_n,
                            quoral_answer_t *answer);
@@ -24,5 +26,5 @@ void bridge_forward_handle(bridge_forward_t *self, const quoral_bytes_t *frames,
 void bridge_forward_expect_reload(bridge_forward_t *self);
 /* From now on, canceled jobs do not wait for the program, so they do not delay its stop. Any thread may call it. */
 void bridge_forward_drain(bridge_forward_t *self);
-/* Makes all handlers return without waiting. Call it once the program has exited. */
+/* Makes all handlers return without waiting, and releases the port. Call it once the program has exited. */
 void bridge_forward_cancel(bridge_forward_t *self);

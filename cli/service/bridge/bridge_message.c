@@ -163,6 +163,12 @@ void bridge_message_write_job(buf_t *out, const http_probe_target_t *target, con
     buf_text(out, "\r\n");
 }
 
+/* Gunicorn replaces its processes routinely, and then drops their open connections, even with an unread request. */
+static bool drops_connections(const http_fields_t *reply)
+{
+    return slice_starts_with(http_fields_first(reply, "server"), slice_str("gunicorn"));
+}
+
 bridge_progress_t bridge_message_read_reply(bridge_message_t *self, byte_queue_t *input)
 {
     while (!self->has_head) {
@@ -170,6 +176,7 @@ bridge_progress_t bridge_message_read_reply(bridge_message_t *self, byte_queue_t
         http_fields_t fields = {0};
         size_t used = 0;
         int rc = http1_parse_response(byte_queue_slice(input), &head, &fields, &used);
+        bool is_reusable = !drops_connections(&fields);
         http_fields_deinit(&fields);
         if (rc != 0) {
             return rc == HTTP1_MORE ? BRIDGE_MORE : refuse(self, rc, bad_head);
@@ -180,7 +187,7 @@ bridge_progress_t bridge_message_read_reply(bridge_message_t *self, byte_queue_t
         self->is_chunked = head.chunked;
         self->ends_at_close = !head.chunked && !head.has_length;
         self->body_bytes = head.has_length ? head.body_bytes : 0;
-        self->keep_alive = head.keep_alive && !self->ends_at_close;
+        self->keep_alive = head.keep_alive && !self->ends_at_close && is_reusable;
     }
     return read_body(self, input);
 }

@@ -52,10 +52,10 @@ def world(build, new_member, new_cluster):
     return World(build, Setup(True, new_member, new_cluster).cluster(size=1))
 
 
-def start_worker(world, *flags, listens=True, wrapper=(), **environment):
-    port = support.free_ports(1)[0]
+def start_worker(world, *flags, listens=True, wrapper=(), port=None, source=SERVER, **environment):
+    port = port or support.free_ports(1)[0]
     worker = world.service("run", "--name=web", "--forward=http://localhost:%d" % port, "--ttl=%d" % LONG_TTL_S,
-                           "--drain=1h", *flags, "--", *wrapper, sys.executable, "-uc", SERVER, str(port),
+                           "--drain=1h", *flags, "--", *wrapper, sys.executable, "-uc", source, str(port),
                            QUORAL_WORKER_BIND="tcp://127.0.0.1:*", **environment)
     if listens:
         worker.say("\n")
@@ -225,6 +225,67 @@ def test_no_connection_is_reused_after_a_reload_signal(world, url):
     worker.signal(signal.SIGHUP)
     wait_until("the program reloads", lambda: "reloading" in worker.read())
     assert call(url, count_requests) == "1"
+
+
+def test_no_connection_to_gunicorn_is_reused(world, url):
+    start_worker(world, source=SERVER.replace("200 OK", r"200 OK\r\nServer: gunicorn/20.1.0"))
+    assert {call(url, "vars(self).setdefault('seen', []).append(1) or len(self.seen)") for _ in range(5)} == {"1"}
+
+
+LOADING_SERVER = SERVER.replace("input()", """
+http.server.HTTPServer.server_activate = lambda self: self.socket.listen() or print("loading") or input()""")
+
+
+def test_a_server_is_unready_until_it_reads(world, url):
+    worker = start_worker(world, source=LOADING_SERVER, listens=False)
+    worker.expect("loading")
+    assert call(url, "1", {"Quoral-Timeout-Ms": "700"}).startswith("504 DEADLINE_EXCEEDED false quoral: not sent")
+    worker.say("\n")
+    assert call(url, "1") == "1"
+
+
+def test_two_programs_cannot_start_on_one_port(world):
+    port = support.free_ports(1)[0]
+    start_worker(world, port=port, listens=False).expect("waiting for the program to listen")
+    world.service("run", "--name=other", "--forward=http://127.0.0.1:%d" % port, "--", "cat").expect("uses that port")
+
+
+WRAPPER = "sh", "-c", '"$@"; exit $?', "sh"
+
+
+@pytest.mark.parametrize("wrapper", [WRAPPER * 2, ("setsid", *WRAPPER)], ids=["nested", "setsid"])
+def test_the_server_of_a_wrapper_is_stopped_and_orphans_are_reaped(world, url, wrapper):
+    worker = start_worker(world, "--drain=0s", wrapper=wrapper)
+    server = call(url, "os.getpid()")
+    orphan = call(url, "int(os.popen('sleep 0.1 & echo $!').read())")
+    wait_until("the orphan is reaped", lambda: not os.path.exists("/proc/" + orphan))
+    worker.signal(signal.SIGTERM)
+    assert worker.wait() == 128 + signal.SIGTERM
+    assert not os.path.exists("/proc/" + server) and "killing" not in worker.read()
+
+
+def test_daemons_and_inherited_children_keep_running(world):
+    start = "import subprocess; print('child', subprocess.Popen(['sleep', '600'], start_new_session=True).pid)"
+    runner = world.run("sh", "-c", 'sleep 600 & echo child $!; exec "$@"', "sh", world.build.ctl, "service", "run",
+                       "--native-endpoints", world.members.native, "--name=web",
+                       "--forward=http://127.0.0.1:%d" % support.free_ports(1)[0], "--", sys.executable, "-c", start,
+                       QUORAL_WORKER_BIND="tcp://127.0.0.1:*")
+    children = [int(runner.expect(r"child (\d+)\n")[1]) for _ in range(2)]
+    assert runner.wait() == 0
+    for child in children:
+        os.kill(child, signal.SIGKILL)  # raises if quoralctl has stopped and reaped it
+
+
+@pytest.mark.hunt
+def test_the_waits_for_a_server_to_read_and_to_stop_are_bounded(world):
+    source = LOADING_SERVER.replace("SIGHUP", "SIGTERM").replace('"loading"', '"pid %d" % os.getpid()')
+    worker = start_worker(world, "--drain=0s", source=source, wrapper=WRAPPER, listens=False)
+    server = worker.expect(r"pid (\d+)")[1]
+    worker.expect(" registered$")
+    worker.signal(signal.SIGTERM)
+    worker.expect("killing the program's child processes")
+    assert worker.wait() == 128 + signal.SIGTERM
+    assert not os.path.exists("/proc/" + server) and worker.read().count("reloading") == 1
 
 
 def test_stats_show_a_draining_worker(world):

@@ -1,0 +1,11 @@
+/* service_run_flags: the flags of `service run` and `service register`, and the checks of their values. Stateless. */
+#pragma once
+
+#include "cli/cli.h"
+
+/* These return 0, or print an error and return an exit code. */
+int service_run_flags_check_texts(cli_t *cli) __attribute__((warn_unused_result));
+int service_run_flags_check_numbers(cli_t *cli, int64_t drain_ms)
+    __attribute__((warn_unused_result));
+int service_run_flags_check_suspicion(cli_t *cli, int64_t suspect_ms)
+    __attribute__((warn_unused_result));
