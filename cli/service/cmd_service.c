@@ -404,7 +404,7 @@ static int run_deregister(cli_t *cli, const strings_t *args)
 
 static const command_t command_service_run = {
     .name = "run",
-    .arguments = "[--name=NAME --addr=ADDR|--forward=URL] [--] PROGRAM [ARGUMENTS]",
+    .arguments = "[--name=NAME --addr=ADDR|--proxy=URL] [--] PROGRAM [ARGUMENTS]",
     .summary = "Runs a program as an instance of a service, or as a caller",
     .text =
         "Starts a program and registers it as an instance of a service, so that clients can\n"
@@ -416,11 +416,11 @@ static const command_t command_service_run = {
         "Then the signal is forwarded to the program. \"service drain\" stops it in the same way.\n"
         "The exit code is the program's. If quoralctl is killed, the program is stopped too.\n"
         "SIGHUP, SIGUSR1 and SIGUSR2 are forwarded at once.\n\n"
-        "With --forward, the instance is a worker: each request of a pool is posted to the\n"
-        "program's HTTP server. To call a worker, the program posts to $QUORAL_URL/SERVICE.\n"
+        "With --proxy, the instance is a worker: its callers' requests are passed to the\n"
+        "program's HTTP server. To call a worker, use the base URL $QUORAL_URL/SERVICE.\n"
         "Without --name, it only calls, and nothing is registered.\n\n"
         "  service run --name web --addr 10.0.0.7:8080 -- ./server --port 8080\n"
-        "  service run --name resize --forward http://127.0.0.1:8080 -- ./worker\n"
+        "  service run --name resize --proxy http://127.0.0.1:8080 -- ./worker\n"
         "  service run -- sh -c 'curl -d job $QUORAL_URL/resize'",
     .flags = service_run_flags,
     .shared_flags = service_shards_flags,

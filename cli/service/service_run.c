@@ -39,7 +39,7 @@ typedef struct {
     bool only_calls; /* nothing is registered, so `service` stays NULL */
     quoral_service_t *service;
     bridge_calls_t *calls;
-    bridge_forward_t *forward;         /* NULL without --forward */
+    bridge_forward_t *forward;         /* NULL without --proxy or --forward */
     bridge_worker_t *worker;           /* owns `service` if there is one */
     service_descendants_t descendants; /* only for a worker */
     atomic_bool is_listening;
@@ -116,9 +116,9 @@ static void check_listening(runner_t *self)
     bool is_listening = bridge_forward_check(self->forward, self->program);
     if (is_listening == self->has_said_closed && self->state < QUORAL_SERVICE_DRAINING) {
         self->has_said_closed = !is_listening;
-        char *text = xasprintf(is_listening ? "the program listens at %s"
-                                            : "waiting for the program to listen at %s",
-                               flags_string(&self->cli->flags, "forward"));
+        char *text = xasprintf(
+            is_listening ? "the program listens at %s" : "waiting for the program to listen at %s",
+            flags_string(&self->cli->flags, service_run_flags_worker(self->cli)));
         fprintf(self->cli->err, "%s: %s\n", quoral_service_instance(self->service), text);
         if (!is_listening && !self->logged_failure) {
             client_service_set_health_error(self->service, text);
@@ -416,14 +416,19 @@ static int prepare_forward(runner_t *self, bool is_run)
 {
     cli_t *cli = self->cli;
     int64_t concurrency = flags_int(&cli->flags, "concurrency");
-    if (!flags_changed(&cli->flags, "forward")) {
+    const char *flag = service_run_flags_worker(cli);
+    bool is_proxy = flags_changed(&cli->flags, "proxy");
+    if (!flag) {
         return flags_changed(&cli->flags, "concurrency")
-                   ? cli_fail(cli, EXIT_BAD_ARGS, "--concurrency needs --forward")
+                   ? cli_fail(cli, EXIT_BAD_ARGS, "--concurrency needs --forward or --proxy")
                    : EXIT_DONE;
     }
     if (!is_run) {
         return cli_fail(cli, EXIT_BAD_ARGS,
-                        "--forward needs a program, so it works only with service run");
+                        "--%s needs a program, so it works only with service run", flag);
+    }
+    if (is_proxy && flags_changed(&cli->flags, "forward")) {
+        return cli_fail(cli, EXIT_BAD_ARGS, "use only one of --proxy and --forward");
     }
     if (concurrency < 1 || concurrency > CONCURRENCY_MAX) {
         return cli_fail(cli, EXIT_BAD_ARGS, "--concurrency must be between 1 and %d",
@@ -431,8 +436,8 @@ static int prepare_forward(runner_t *self, bool is_run)
     }
     const char *error = NULL;
     self->forward =
-        bridge_forward_new(flags_string(&cli->flags, "forward"), (size_t)concurrency, &error);
-    return self->forward ? EXIT_DONE : cli_fail(cli, EXIT_BAD_ARGS, "--forward: %s", error);
+        bridge_forward_new(flags_string(&cli->flags, flag), is_proxy, (size_t)concurrency, &error);
+    return self->forward ? EXIT_DONE : cli_fail(cli, EXIT_BAD_ARGS, "--%s: %s", flag, error);
 }
 
 /* A registered program may never call, so it also runs where listening is forbidden, and it may use the name

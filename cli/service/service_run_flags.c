@@ -12,11 +12,13 @@
 const flag_def_t service_run_flags[] = {
     {"name", 0, FLAG_STRING, "", "name of the service (required to register)"},
     {"addr", 0, FLAG_STRING, "",
-     "address at which clients reach this instance (required to register, except with --forward)"},
+     "address at which clients reach this instance (required to register, except for a worker)"},
+    {"proxy", 0, FLAG_STRING, "",
+     "make the program a worker, which gets its callers' HTTP requests at this local base URL"},
     {"forward", 0, FLAG_STRING, "",
-     "serve the requests of pools by posting each to the program at this local URL"},
+     "like --proxy, but post only each request's body, to exactly this URL"},
     {"concurrency", 0, FLAG_INT, "16",
-     "how many requests --forward gives the program at a time, 1 to 1024"},
+     "how many requests --proxy or --forward gives the program at a time, 1 to 1024"},
     {"instance", 0, FLAG_STRING, "", "name of this instance; random if not set"},
     {"weight", 0, FLAG_INT, "1", "relative share of the work, 0 to 1000000"},
     {"metadata", 0, FLAG_STRINGS, "",
@@ -46,6 +48,14 @@ const flag_def_t service_run_flags[] = {
      "it has applied by writing it, as a line, to the file $QUORAL_APPLIED"},
     {0},
 };
+
+const char *service_run_flags_worker(const cli_t *cli)
+{
+    if (flags_changed(&cli->flags, "proxy")) {
+        return "proxy";
+    }
+    return flags_changed(&cli->flags, "forward") ? "forward" : NULL;
+}
 
 int service_run_flags_check_suspicion(cli_t *cli, int64_t suspect_ms)
 {
@@ -95,7 +105,7 @@ int service_run_flags_check_texts(cli_t *cli)
         code = service_check_name(cli, "--instance", instance);
     }
     if (code == EXIT_DONE && !flags_string(&cli->flags, "addr")[0] &&
-        !flags_changed(&cli->flags, "forward")) {
+        !service_run_flags_worker(cli)) {
         code = cli_fail(cli, EXIT_BAD_ARGS, "service %s command needs --addr", cli->command);
     }
     return code == EXIT_DONE ? check_metadata(cli) : code;

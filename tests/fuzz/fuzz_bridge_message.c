@@ -3,8 +3,11 @@
 #include <stdlib.h>
 
 #include "base/text/utf8.h"
-#include "cli/service/bridge/bridge_message.h"
+#include "cli/service/bridge/bridge_path.h"
+#include "cli/service/bridge/bridge_proxy.h"
+#include "messages/limits.h"
 #include "messages/services/instance.h"
+#include "net/http/http_target.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -21,6 +24,83 @@ static bridge_progress_t feed(bridge_message_t *message, bool is_call, slice_t t
     return progress;
 }
 
+static const http_probe_target_t program = {.host = (char[]){"127.0.0.1"},
+                                            .port = 80,
+                                            .authority = (char[]){"127.0.0.1"},
+                                            .path = (char[]){"/api/"}};
+
+static void assert_is_under(slice_t path, const char *base)
+{
+    buf_t clean = {0};
+    http_path_clean(path, &clean);
+    buf_byte(&clean, '/');
+    assert(slice_starts_with(buf_slice(&clean), slice_str(base)));
+    buf_deinit(&clean);
+}
+
+/* An accepted call becomes exactly one request under the proxied path. */
+static void check_request(const bridge_message_t *call)
+{
+    bridge_headers_t headers = bridge_proxy_call_headers(call, slice_str("token"));
+    quoral_head_t head = {call->method, call->target, headers.items, headers.n};
+    buf_t out = {0};
+    buf_t path = {0};
+    bridge_job_t job = {&program, "user", 1, call->body.len};
+    assert(bridge_proxy_write_request(&out, &job, &head, &(bridge_message_t){0}));
+    http1_request_t request;
+    http_fields_t fields = {0};
+    size_t used = 0;
+    int rc = http1_parse(buf_slice(&out), &request, &fields, &used);
+    if (rc != 431) {
+        assert(rc == 0 && used == out.len && request.body_bytes == call->body.len);
+        assert(http_is_word(http_fields_first(&fields, "quoral-caller"), "user"));
+        if (http_target(request.target, &path, &(slice_t){0})) {
+            assert_is_under(buf_slice(&path), "/api/");
+        }
+    }
+    http_fields_deinit(&fields);
+    buf_deinit(&path);
+    buf_deinit(&out);
+    free(headers.items);
+}
+
+/* The caller reads the program's status and body, and never takes them for the bridge's own. */
+static void check_response(const bridge_message_t *reply)
+{
+    bridge_headers_t headers = bridge_proxy_reply_headers(reply, &program, "/a/b?c");
+    bridge_result_t result = {.status = reply->status,
+                              .body = buf_slice(&reply->body),
+                              .headers = headers.items,
+                              .headers_n = headers.n};
+    buf_t out = {0};
+    bridge_proxy_write_response(&out, &result,
+                                &(bridge_message_t){.escaped_service = (char[]){"a"}}, "/token");
+    bridge_message_t read = {0};
+    if (feed(&read, false, buf_slice(&out), out.len) == BRIDGE_COMPLETE) {
+        assert(read.status == reply->status && slice_equal(buf_slice(&read.body), result.body));
+        assert(http_fields_first(&read.fields, "quoral-code").len == 0);
+    } else {
+        assert(headers.n + 2 > LIMIT_HEADERS || out.len > LIMIT_HEADER_LIST_BYTES);
+    }
+    bridge_message_deinit(&read);
+    buf_deinit(&out);
+    free(headers.items);
+}
+
+/* Any Location is passed on unchanged, or stays in its service. */
+static void check_location(slice_t location)
+{
+    buf_t out = {0};
+    bridge_path_export_location(&out, &program, slice_str("/a/b?c"), location);
+    buf_clear(&out);
+    bridge_path_import_location(&out, slice_str("/token/a"), location);
+    if (!slice_equal(buf_slice(&out), location)) {
+        buf_byte(&out, 0);
+        assert_is_under(slice(out.data, strcspn((const char *)out.data, "?#")), "/token/a/");
+    }
+    buf_deinit(&out);
+}
+
 /* The result does not depend on how the bytes arrive, and only a call with the token is accepted. */
 static bridge_progress_t check(bool is_call, slice_t text)
 {
@@ -31,8 +111,12 @@ static bridge_progress_t check(bool is_call, slice_t text)
     assert(slice_equal(buf_slice(&whole.body), buf_slice(&split.body)));
     assert((progress == BRIDGE_INVALID) == (whole.error != NULL));
     if (progress == BRIDGE_COMPLETE && is_call) {
-        assert(slice_starts_with(slice_trim(text, "\r\n"), slice_str("POST /token/")));
+        slice_t rest = slice_skip(slice_trim(text, "\r\n"), strlen(whole.method));
+        assert(slice_starts_with(rest, slice_str(" /token/")));
         assert(instance_is_name(whole.service));
+        check_request(&whole);
+    } else if (progress == BRIDGE_COMPLETE) {
+        check_response(&whole);
     }
     char *error = bridge_message_error_text(&whole);
     assert(error[0] && utf8_is_valid(slice_str(error)));
@@ -54,11 +138,14 @@ static void check_edits(bool is_call, uint8_t *text, size_t len, slice_t edits)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    uint8_t call[] = "POST /token/a%41 HTTP/1.1\r\nHost: a\r\nQuoral-Timeout-Ms: 10\r\n"
+    uint8_t call[] = "POST /token/a%41/.a/%2e/b?c HTTP/1.1\r\nHost: a\r\nConnection: b\r\nB: c\r\n"
+                     "Quoral-Timeout-Ms: 10\r\n"
                      "Quoral-Idempotent: true\r\nContent-Length: 3\r\n\r\njob";
     uint8_t reply[] = "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 404 No\r\n"
+                      "Location: http://localhost:80/api/../a?b#c\r\nQuoral-Code: OK\r\n"
                       "Transfer-Encoding: chunked\r\n\r\n4\r\ngone\r\n0\r\n\r\n";
     check_edits(true, call, sizeof call, slice(data, size));
     check_edits(false, reply, sizeof reply, slice(data, size));
+    check_location(slice(data, size));
     return 0;
 }

@@ -13,9 +13,10 @@
 #include "base/time/clock_shell.h"
 #include "base/time/deadline.h"
 #include "base/xalloc.h"
-#include "cli/service/bridge/bridge_message.h"
+#include "cli/service/bridge/bridge_proxy.h"
 #include "cli/service/bridge/bridge_socket.h"
 #include "client/native/client_thread_shell.h"
+#include "client/native/pools/quoral_pool_shell.h"
 
 enum {
     CONNECTIONS_MAX = 1024,     /* further ones wait in the kernel */
@@ -51,6 +52,7 @@ typedef struct {
 struct bridge_calls {
     FILE *warnings;
     bool has_warned;
+    char *url;
     char *prefix; /* "/TOKEN/" */
     int listener, stop_fd;
     quoral_client_t *client; /* set while the thread runs */
@@ -83,8 +85,13 @@ static void respond(bridge_calls_t *self, call_connection_t *connection, bridge_
     connection->is_closing = !connection->call.keep_alive || is_crowded(self);
     connection->is_waiting = false;
     connection->active_us = self->now_us;
-    bridge_message_write_result(byte_queue_end(&connection->output), &result,
-                                !connection->is_closing);
+    connection->call.keep_alive = !connection->is_closing;
+    buf_t *out = byte_queue_end(&connection->output);
+    if (result.headers) {
+        bridge_proxy_write_response(out, &result, &connection->call, self->url);
+    } else {
+        bridge_message_write_result(out, &result, &connection->call);
+    }
     bridge_message_deinit(&connection->call);
     count_bytes(self, connection);
 }
@@ -116,6 +123,9 @@ static bridge_result_t convert(const bridge_calls_t *self, const quoral_result_t
         converted.code = QUORAL_RESOURCE_EXHAUSTED;
         converted.body = slice_str("quoral: the reply was dropped, because incomplete requests "
                                    "and unread replies exceed 256 MiB");
+    } else {
+        converted.status = quoral_result_status(result);
+        converted.headers = quoral_result_headers(result, &converted.headers_n);
     }
     return converted;
 }
@@ -163,12 +173,17 @@ static void send_call(bridge_calls_t *self, call_connection_t *connection)
             close_pool(slot);
             return;
         }
+        client_pool_fail_while_denied(slot->pool);
         slot->service = xstrdup(call->service);
     }
     slot->used_us = self->now_us;
-    quoral_code_t code =
-        quoral_pool_send(slot->pool, &(quoral_bytes_t){call->body.data, call->body.len}, 1,
-                         call->timeout_ms, call->is_idempotent ? QUORAL_IDEMPOTENT : 0, connection);
+    bridge_headers_t headers =
+        bridge_proxy_call_headers(call, slice(self->prefix + 1, TOKEN_DIGITS));
+    quoral_head_t head = {call->method, call->target, headers.items, headers.n};
+    quoral_code_t code = quoral_pool_send_http(
+        slot->pool, &head, &(quoral_bytes_t){call->body.data, call->body.len}, 1, call->timeout_ms,
+        call->is_idempotent ? QUORAL_IDEMPOTENT : QUORAL_NOT_IDEMPOTENT, connection);
+    free(headers.items);
     if (code != QUORAL_OK) {
         respond(self, connection,
                 (bridge_result_t){.code = code, .body = slice_str(quoral_error())});
@@ -177,6 +192,7 @@ static void send_call(bridge_calls_t *self, call_connection_t *connection)
     slot->calls_n++;
     connection->is_waiting = true;
     buf_deinit(&call->body);
+    http_fields_deinit(&call->fields);
 }
 
 static void receive_results(bridge_calls_t *self, named_pool_t *slot)
@@ -369,12 +385,11 @@ bridge_calls_t *bridge_calls_new(FILE *warnings)
     }
     self->connections_max = earlier(limit.rlim_cur / DESCRIPTOR_SHARE, CONNECTIONS_MAX);
     self->prefix = xasprintf("/%016" PRIx64 "%016" PRIx64 "/", token[0], token[1]);
-    char *url =
+    self->url =
         xasprintf("http://127.0.0.1:%u%.*s", port, (int)strlen(self->prefix) - 1, self->prefix);
-    if (setenv("QUORAL_URL", url, 1) != 0) {
+    if (setenv("QUORAL_URL", self->url, 1) != 0) {
         bridge_calls_destroy(&self);
     }
-    free(url);
     return self;
 }
 
@@ -412,6 +427,7 @@ void bridge_calls_destroy(bridge_calls_t **self_p)
     if (self->stop_fd >= 0) {
         close(self->stop_fd);
     }
+    free(self->url);
     free(self->prefix);
     free(self);
 }

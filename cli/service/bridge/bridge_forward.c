@@ -15,16 +15,19 @@
 #include "base/time/deadline.h"
 #include "base/time/time_units.h"
 #include "base/xalloc.h"
-#include "cli/service/bridge/bridge_message.h"
+#include "cli/service/bridge/bridge_path.h"
 #include "cli/service/bridge/bridge_port.h"
+#include "cli/service/bridge/bridge_proxy.h"
 #include "cli/service/bridge/bridge_socket.h"
 #include "client/native/workers/client_meter.h"
+#include "client/native/workers/quoral_serve_shell.h"
 
 enum {
     /* A request fails if the server closes its idle connection just then. Gunicorn does that after only 2 s. */
     REUSE_US = 500000,
     RELOAD_US = 10000000,
     RETRY_US = 50000,
+    HAND_BACK_US = 1000000, /* a pool waits as long before it tries the same worker again */
     DRAIN_CHECK_US = 250000,
     PATIENCE_US = 30000000, /* for a program that does not listen, or is exiting */
     OVERTIME_US = 60000000, /* how long a job may occupy its handler after it was canceled */
@@ -37,6 +40,7 @@ typedef struct {
 
 struct bridge_forward {
     http_probe_target_t target;
+    bool is_proxy;
     int cancel_fd;
     _Atomic pid_t program;
     atomic_bool is_draining;
@@ -51,7 +55,7 @@ typedef struct {
     int fd;
     uint64_t deadline_us;
     struct iovec unsent[2]; /* the head and the body */
-    bool is_writable;
+    bool is_writable, has_written;
     byte_queue_t input;
     bridge_message_t reply;
 } forwarded_job_t;
@@ -141,8 +145,8 @@ static bool await_exit(const bridge_forward_t *self, const forwarded_job_t *job)
            wait_for(self, -1, 0, give_up_us(job)) < 0;
 }
 
-/* Pools do not retry after an error, so a broken connection is reported only if the program survives it. A wrapper
- * such as `npm start` exits some time after its server, whose closed port is the only sign until then. */
+/* Older pools do not retry after an error, so a broken connection is reported only if the program survives it. A
+ * wrapper such as `npm start` exits some time after its server, whose closed port is the only sign until then. */
 static void await_survival(const bridge_forward_t *self, const forwarded_job_t *job)
 {
     uint64_t until_us = give_up_us(job);
@@ -167,6 +171,7 @@ static void send_some(forwarded_job_t *job)
     ssize_t sent =
         sendmsg(job->fd, &(struct msghdr){.msg_iov = job->unsent, .msg_iovlen = 2}, MSG_NOSIGNAL);
     bool has_failed = sent < 0 && errno != EAGAIN;
+    job->has_written = job->has_written || sent > 0;
     for (size_t i = 0; i < 2 && sent > 0; i++) {
         size_t len = earlier((size_t)sent, job->unsent[i].iov_len);
         job->unsent[i].iov_base = (char *)job->unsent[i].iov_base + len;
@@ -231,29 +236,73 @@ static void cancel_job(const bridge_forward_t *self, forwarded_job_t *job, quora
                        "quoral: outcome unknown: the program did not reply in time");
 }
 
+static void hand_back(quoral_answer_t *answer, const char *reason)
+{
+    char *text = xasprintf("the worker cannot connect to its program: %s", reason);
+    client_answer_hand_back(answer, text);
+    free(text);
+}
+
+/* A caller that sent no head reads no status, so an error page must fail its request. */
+static void pass_reply(const bridge_forward_t *self, const bridge_message_t *reply,
+                       quoral_answer_t *answer)
+{
+    const quoral_head_t *head = client_answer_head(answer);
+    quoral_code_t code = bridge_message_code(reply->status);
+    if (!head && code != QUORAL_OK) {
+        fail(answer, code, bridge_message_error_text(reply));
+        return;
+    }
+    quoral_answer_add(answer, (quoral_bytes_t){reply->body.data, reply->body.len});
+    if (head) {
+        bridge_headers_t headers = bridge_proxy_reply_headers(reply, &self->target, head->path);
+        client_answer_respond(answer, reply->status, headers.items, headers.n);
+        free(headers.items);
+    }
+}
+
 /* Returns whether the connection can carry another request. */
 static bool run_job(const bridge_forward_t *self, forwarded_job_t *job, quoral_answer_t *answer)
 {
     job_outcome_t outcome = exchange(self, job, cancel_at_us(job));
     const bridge_message_t *reply = &job->reply;
-    quoral_code_t code = bridge_message_code(reply->status);
     if (outcome == JOB_LATE) {
         cancel_job(self, job, answer);
+    } else if (outcome == JOB_BROKEN && !job->has_written) {
+        hand_back(answer, strerror(ECONNRESET));
     } else if (outcome == JOB_BROKEN) {
         await_survival(self, job);
-        quoral_answer_fail(
-            answer, QUORAL_UNAVAILABLE,
+        client_answer_fail_retryable(
+            answer,
             "quoral: outcome unknown: the program closed the connection without a complete reply");
     } else if (outcome == JOB_INVALID) {
-        fail(answer, code == QUORAL_RESOURCE_EXHAUSTED ? code : QUORAL_INTERNAL,
+        fail(answer, reply->status == 400 ? QUORAL_INTERNAL : bridge_message_code(reply->status),
              xasprintf("quoral: the program's reply is invalid: %s", reply->error));
-    } else if (code != QUORAL_OK) {
-        fail(answer, code, bridge_message_error_text(reply));
     } else {
-        quoral_answer_add(answer, (quoral_bytes_t){reply->body.data, reply->body.len});
+        pass_reply(self, reply, answer);
     }
     return outcome == JOB_REPLIED && reply->keep_alive && is_sent(job) &&
            byte_queue_len(&job->input) == 0;
+}
+
+/* Returns false after failing a request that the program must not get. */
+static bool write_head(const bridge_forward_t *self, forwarded_job_t *job, buf_t *out,
+                       quoral_answer_t *answer)
+{
+    const quoral_head_t *head = client_answer_head(answer);
+    bridge_job_t details = {.program = &self->target,
+                            .caller = quoral_answer_caller(answer),
+                            .remaining_ms = quoral_answer_remaining_ms(answer),
+                            .body_bytes = job->unsent[1].iov_len};
+    if (!head) {
+        bridge_message_write_job(out, &details);
+    } else if (!bridge_proxy_write_request(out, &details, head, &job->reply)) {
+        fail(answer, bridge_message_code(job->reply.status),
+             xasprintf("quoral: %s", job->reply.error));
+        return false;
+    }
+    job->unsent[0] = (struct iovec){out->data, out->len};
+    return true;
 }
 
 void bridge_forward_handle(bridge_forward_t *self, const quoral_bytes_t *frames, size_t frames_n,
@@ -264,22 +313,20 @@ void bridge_forward_handle(bridge_forward_t *self, const quoral_bytes_t *frames,
              xasprintf("quoral: an HTTP worker takes one frame, not %zu", frames_n));
         return;
     }
+    uint64_t now_us = clock_monotonic_us();
     uint64_t remaining_ms = quoral_answer_remaining_ms(answer);
     forwarded_job_t job = {.fd = take_idle(self),
-                           .deadline_us = clock_monotonic_us() + remaining_ms * US_PER_MS,
+                           .deadline_us = now_us + remaining_ms * US_PER_MS,
+                           .unsent[1] = {(void *)(uintptr_t)frames->data, frames->len},
                            .is_writable = true};
-    job.fd = job.fd >= 0 ? job.fd : connect_until(self, give_up_us(&job));
+    job.fd = job.fd >= 0 ? job.fd
+                         : connect_until(self, earlier(give_up_us(&job), now_us + HAND_BACK_US));
     if (job.fd < 0) {
-        fail(answer, QUORAL_UNAVAILABLE,
-             xasprintf("quoral: the worker cannot connect to its program: %s", strerror(errno)));
+        hand_back(answer, strerror(errno));
         return;
     }
     buf_t head = {0};
-    bridge_message_write_job(&head, &self->target, quoral_answer_caller(answer),
-                             quoral_answer_remaining_ms(answer), frames->len);
-    job.unsent[0] = (struct iovec){head.data, head.len};
-    job.unsent[1] = (struct iovec){(void *)(uintptr_t)frames->data, frames->len};
-    if (run_job(self, &job, answer)) {
+    if (write_head(self, &job, &head, answer) && run_job(self, &job, answer)) {
         keep_idle(self, job.fd);
     } else {
         close(job.fd);
@@ -290,6 +337,11 @@ void bridge_forward_handle(bridge_forward_t *self, const quoral_bytes_t *frames,
 }
 
 /* ---- the owner's side ---- */
+
+bool bridge_forward_is_proxy(const bridge_forward_t *self)
+{
+    return self->is_proxy;
+}
 
 bool bridge_forward_check(bridge_forward_t *self, pid_t program)
 {
@@ -319,10 +371,12 @@ void bridge_forward_cancel(bridge_forward_t *self)
     bridge_port_release(&self->port);
 }
 
-bridge_forward_t *bridge_forward_new(const char *url, size_t concurrency, const char **error_p)
+bridge_forward_t *bridge_forward_new(const char *url, bool is_proxy, size_t concurrency,
+                                     const char **error_p)
 {
     bridge_forward_t *self = xcalloc(1, sizeof *self + concurrency * sizeof *self->idle);
     pthread_mutex_init(&self->lock, NULL);
+    self->is_proxy = is_proxy;
     self->cancel_fd = eventfd(0, EFD_CLOEXEC);
     if (self->cancel_fd < 0) {
         *error_p = strerror(errno);
@@ -330,6 +384,9 @@ bridge_forward_t *bridge_forward_new(const char *url, size_t concurrency, const 
                !bridge_socket_is_loopback(self->target.host)) {
         *error_p =
             "it must be an http URL on the loopback interface, such as http://127.0.0.1:8080";
+    } else if (is_proxy && (strchr(self->target.path, '?') ||
+                            bridge_path_check(slice_str(self->target.path)))) {
+        *error_p = "it is a base URL, so it cannot have a query or a \"..\" segment";
     } else {
         *error_p = bridge_port_init(&self->port, &self->target);
     }

@@ -1,4 +1,4 @@
-/* bridge_forward: posts a worker's requests to the program's HTTP server. Uses sockets and the clock; the handlers'
+/* bridge_forward: sends a worker's requests to the program's HTTP server. Uses sockets and the clock; the handlers'
  * threads share an instance.
  *
  * A request is written to one connection only. Whether to repeat it is the decision of its pool. */
@@ -11,9 +11,12 @@
 typedef struct bridge_forward bridge_forward_t;
 
 /* Returns NULL and sets *error_p to a static text if the URL is unusable. */
-bridge_forward_t *bridge_forward_new(const char *url, size_t concurrency, const char **error_p);
+bridge_forward_t *bridge_forward_new(const char *url, bool is_proxy, size_t concurrency,
+                                     const char **error_p);
 /* Accepts NULL. No handler may be running. */
 void bridge_forward_destroy(bridge_forward_t **self_p);
+/* Returns whether callers may choose the method, path and headers, as with --proxy. */
+bool bridge_forward_is_proxy(const bridge_forward_t *self);
 /* Returns whether the program listens, and closes unused connections. Call it about once a second, on one thread. */
 bool bridge_forward_check(bridge_forward_t *self, pid_t program);
 /* Call it after the last job, so that a successor can start as soon as the program has closed its port. */

@@ -5,6 +5,9 @@
 #include <stdlib.h>
 
 #include "base/text/utf8.h"
+#include "base/xalloc.h"
+#include "cli/service/bridge/bridge_fields.h"
+#include "cli/service/bridge/bridge_path.h"
 #include "messages/limits.h"
 #include "messages/services/instance.h"
 #include "net/http/http_status.h"
@@ -77,7 +80,11 @@ char *bridge_message_error_text(const bridge_message_t *reply)
 void bridge_message_deinit(bridge_message_t *self)
 {
     buf_deinit(&self->body);
+    http_fields_deinit(&self->fields);
     free(self->service);
+    free(self->escaped_service);
+    free(self->method);
+    free(self->target);
     *self = (bridge_message_t){0};
 }
 
@@ -124,6 +131,7 @@ static bridge_progress_t read_body(bridge_message_t *self, byte_queue_t *input)
 }
 
 static const char bad_head[] = "the head is not HTTP/1.x, or exceeds 64 headers or 16 KiB";
+static const char no_upgrades[] = "tunnels and upgrades, such as WebSocket, are not supported";
 
 /* Writes nothing without a name. Spaces are escaped too, because a server would trim them, and take one user for
  * another. */
@@ -143,23 +151,45 @@ static void write_name_header(buf_t *out, const char *start, const char *name)
     buf_text(out, "\r\n");
 }
 
+bool bridge_message_check_request(bridge_message_t *self, const char *method, const char *target,
+                                  const http_fields_t *fields)
+{
+    const char *error = bridge_path_check(slice_str(target));
+    bool is_plain = !target[0] && strcmp(method, "POST") == 0; /* it ignores an Upgrade header */
+    if (error) {
+        refuse(self, 400, error);
+    } else if (strpbrk(method, "abcdefghijklmnopqrstuvwxyz")) {
+        /* Servers disagree about whether "head" is HEAD, and so about where its response ends. */
+        refuse(self, 400, "the method must be in upper case");
+    } else if (strcmp(method, "CONNECT") == 0 ||
+               (!is_plain && bridge_fields_need_upgrade(fields))) {
+        refuse(self, 501, no_upgrades);
+    }
+    return !self->error;
+}
+
 /* ---- serving ---- */
 
-void bridge_message_write_job(buf_t *out, const http_probe_target_t *target, const char *caller,
-                              uint32_t remaining_ms, size_t body_bytes)
+void bridge_message_write_job(buf_t *out, const bridge_job_t *job)
 {
     buf_text(out, "POST ");
-    buf_text(out, target->path);
+    buf_text(out, job->program->path);
     buf_text(out, " HTTP/1.1\r\nHost: ");
-    buf_text(out, target->authority);
+    buf_text(out, job->program->authority);
     buf_text(out, "\r\nContent-Type: application/octet-stream\r\nContent-Length: ");
-    buf_number(out, body_bytes);
-    if (remaining_ms != UINT32_MAX) {
-        buf_text(out, "\r\nQuoral-Remaining-Ms: ");
-        buf_number(out, remaining_ms);
-    }
+    buf_number(out, job->body_bytes);
     buf_text(out, "\r\n");
-    write_name_header(out, "Quoral-Caller: ", caller);
+    bridge_message_end_job(out, job);
+}
+
+void bridge_message_end_job(buf_t *out, const bridge_job_t *job)
+{
+    if (job->remaining_ms != UINT32_MAX) {
+        buf_text(out, "Quoral-Remaining-Ms: ");
+        buf_number(out, job->remaining_ms);
+        buf_text(out, "\r\n");
+    }
+    write_name_header(out, "Quoral-Caller: ", job->caller);
     buf_text(out, "\r\n");
 }
 
@@ -173,13 +203,20 @@ bridge_progress_t bridge_message_read_reply(bridge_message_t *self, byte_queue_t
 {
     while (!self->has_head) {
         http1_response_t head;
-        http_fields_t fields = {0};
         size_t used = 0;
-        int rc = http1_parse_response(byte_queue_slice(input), &head, &fields, &used);
-        bool is_reusable = !drops_connections(&fields);
-        http_fields_deinit(&fields);
+        int rc = http1_parse_response(byte_queue_slice(input), &head, &self->fields, &used);
         if (rc != 0) {
-            return rc == HTTP1_MORE ? BRIDGE_MORE : refuse(self, rc, bad_head);
+            return rc == HTTP1_MORE ? BRIDGE_MORE : refuse(self, 400, bad_head);
+        }
+        if (self->is_head) {
+            head = (http1_response_t){.status = head.status, .has_length = true};
+        }
+        if (self->is_proxied && head.status == 101) {
+            return refuse(self, 501, no_upgrades);
+        }
+        if (self->is_proxied && !head.has_length && bridge_fields_are_event_stream(&self->fields)) {
+            return refuse(self, 501,
+                          "event streams are not supported, because bodies are buffered");
         }
         byte_queue_take(input, used);
         self->has_head = head.status >= 200; /* an interim response precedes the real one */
@@ -187,7 +224,8 @@ bridge_progress_t bridge_message_read_reply(bridge_message_t *self, byte_queue_t
         self->is_chunked = head.chunked;
         self->ends_at_close = !head.chunked && !head.has_length;
         self->body_bytes = head.has_length ? head.body_bytes : 0;
-        self->keep_alive = head.keep_alive && !self->ends_at_close && is_reusable;
+        self->keep_alive = head.keep_alive && !self->ends_at_close && !self->is_last &&
+                           !drops_connections(&self->fields);
     }
     return read_body(self, input);
 }
@@ -199,7 +237,7 @@ static void read_header(bridge_message_t *self, slice_t name, slice_t value)
     size_t own_len = strlen("quoral-");
     uint64_t ms = 0;
     if (http_is_word(name, "origin") || http_is_word(name, "sec-fetch-site")) {
-        /* A browser runs as the same user, and adds Origin to every POST. */
+        /* A browser runs as the same user, and adds one of these to every request. */
         refuse(self, 403, "web pages may not call; remove the Origin and Sec-Fetch-Site headers");
     } else if (http_is_word(name, "quoral-timeout-ms")) {
         if (!http_length(value, &ms) || ms == 0 || ms > INT32_MAX) {
@@ -223,45 +261,50 @@ static void read_target(bridge_message_t *self, const char *prefix, const http1_
         refuse(self, 403, "post to $QUORAL_URL/SERVICE; the URL changes at every start");
         return;
     }
+    slice_t rest = slice_skip(head->target, len);
+    self->escaped_service = xstrndup(rest.data, rest.len);
+    size_t name_len = strcspn(self->escaped_service, "/?");
+    self->escaped_service[name_len] = '\0';
+    rest = slice_skip(rest, name_len);
+    self->target = xstrndup(rest.data, slice_equal(rest, slice_str("?")) ? 0 : rest.len);
     buf_t path = {0};
-    buf_t name = {0};
-    slice_t query = {0};
-    if (http_target(head->target, &path, &query) && query.len == 0 &&
-        !memchr(path.data, '\0', path.len)) {
-        buf_append(&name, path.data + len, path.len - len);
-    }
+    bool is_text = http_target(slice(head->target.data, len + name_len), &path, &(slice_t){0}) &&
+                   !memchr(path.data, '\0', path.len);
+    self->service = is_text ? xstrndup(path.data + len, path.len - len) : xstrdup("");
     buf_deinit(&path);
-    self->service = buf_take_text(&name);
     if (!instance_is_name(self->service)) {
-        refuse(self, 400, "post to $QUORAL_URL/SERVICE, without a further path or a query");
-    } else if (!slice_equal(head->method, slice_str("POST"))) {
-        refuse(self, 400, "the method must be POST");
+        refuse(self, 400, "the URL must start with $QUORAL_URL/SERVICE, with a valid service name");
+    } else if (memmem(rest.data, rest.len, prefix + 1, len - 2)) {
+        refuse(self, 400, "the path or query contains the secret part of QUORAL_URL");
+    } else {
+        bridge_message_check_request(self, self->method, self->target, &self->fields);
     }
 }
 
 static void read_call_head(bridge_message_t *self, const char *prefix, byte_queue_t *input)
 {
     http1_request_t head;
-    http_fields_t fields = {0};
     size_t used = 0;
-    int rc = http1_parse(byte_queue_slice(input), &head, &fields, &used);
+    int rc = http1_parse(byte_queue_slice(input), &head, &self->fields, &used);
+    self->is_head = head.is_head;
     if (rc == 0) {
-        *self = (bridge_message_t){.has_head = true,
-                                   .keep_alive = head.keep_alive && head.minor,
-                                   .expects_continue = head.expect_continue && head.minor,
-                                   .is_chunked = head.chunked,
-                                   .body_bytes = head.body_bytes};
+        self->has_head = true;
+        self->keep_alive = head.keep_alive && head.minor;
+        self->expects_continue = head.expect_continue && head.minor;
+        self->is_chunked = head.chunked;
+        self->body_bytes = head.body_bytes;
+        self->method = xstrndup(head.method.data, head.method.len);
+        self->is_idempotent = head.is_head || strcmp(self->method, "GET") == 0;
         read_target(self, prefix, &head);
         slice_t name;
         slice_t value;
-        for (size_t at = 0; !self->error && http_fields_next(&fields, &at, &name, &value);) {
+        for (size_t at = 0; !self->error && http_fields_next(&self->fields, &at, &name, &value);) {
             read_header(self, name, value);
         }
         byte_queue_take(input, used);
     } else if (rc != HTTP1_MORE) {
         refuse(self, rc, bad_head);
     }
-    http_fields_deinit(&fields);
 }
 
 bridge_progress_t bridge_message_read_call(bridge_message_t *self, const char *prefix,
@@ -276,7 +319,8 @@ bridge_progress_t bridge_message_read_call(bridge_message_t *self, const char *p
     return self->has_head ? read_body(self, input) : BRIDGE_MORE;
 }
 
-void bridge_message_write_result(buf_t *out, const bridge_result_t *result, bool keep_alive)
+void bridge_message_write_result(buf_t *out, const bridge_result_t *result,
+                                 const bridge_message_t *call)
 {
     const code_row_t *row = code_rows;
     while (row->name && row->code != result->code) {
@@ -294,7 +338,9 @@ void bridge_message_write_result(buf_t *out, const bridge_result_t *result, bool
                    result->may_have_happened ? "true" : "false");
         write_name_header(out, "Quoral-Instance: ", result->instance);
     }
-    buf_text(out, keep_alive ? "\r\n" : "Connection: close\r\n\r\n");
-    buf_append(out, result->body.data, result->body.len);
-    buf_text(out, is_error ? "\n" : "");
+    buf_text(out, call->keep_alive ? "\r\n" : "Connection: close\r\n\r\n");
+    if (!call->is_head) {
+        buf_append(out, result->body.data, result->body.len);
+        buf_text(out, is_error ? "\n" : "");
+    }
 }

@@ -1,7 +1,8 @@
 /* bridge_message: the HTTP messages between `service run` and its program (docs/reference/http_workers.md). Pure.
  *
- * The bridge lets any HTTP program use pools. bridge_worker.h receives a service's requests, and bridge_forward.h posts
- * them to the program. In the other direction, bridge_calls.h accepts the program's calls. */
+ * The bridge lets any HTTP program use pools. bridge_worker.h receives a service's requests, and bridge_forward.h sends
+ * them to the program. In the other direction, bridge_calls.h accepts the program's calls. This module reads all
+ * messages, and writes those that carry only a body or an error. bridge_proxy.h writes the others. */
 #pragma once
 
 #include "base/containers/byte_queue.h"
@@ -14,14 +15,21 @@ typedef enum { BRIDGE_MORE, BRIDGE_COMPLETE, BRIDGE_INVALID } bridge_progress_t;
 /* One incoming message: a call or a reply. Zero-initialize it. */
 typedef struct {
     bool has_head, keep_alive;
+    bool is_head; /* the request's method is HEAD */
+    http_fields_t fields;
     buf_t body;
     int status;        /* of a reply; after BRIDGE_INVALID, the one that describes the error */
     const char *error; /* static; set with BRIDGE_INVALID */
 
     /* Only for a call. */
-    char *service;
+    char *service, *escaped_service, *method;
+    char *target;        /* see bridge_path.h */
     uint32_t timeout_ms; /* 0 selects the default */
     bool is_idempotent, expects_continue;
+
+    /* Only for a reply. These and `is_head` are set before it is read. */
+    bool is_proxied;
+    bool is_last; /* its connection must not be reused */
 
     bool is_chunked;
     bool ends_at_close; /* the reader must treat the end of the connection as BRIDGE_COMPLETE */
@@ -36,21 +44,35 @@ void bridge_message_deinit(bridge_message_t *self);
 bridge_progress_t bridge_message_read_call(bridge_message_t *self, const char *prefix,
                                            byte_queue_t *input);
 bridge_progress_t bridge_message_read_reply(bridge_message_t *self, byte_queue_t *input);
+/* Returns whether a program may get this request. Otherwise, sets `status` and `error`. */
+bool bridge_message_check_request(bridge_message_t *self, const char *method, const char *target,
+                                  const http_fields_t *fields);
 
-/* Appends the head of a request to the program. `caller` may be NULL, and `remaining_ms` may be UINT32_MAX. */
-void bridge_message_write_job(buf_t *out, const http_probe_target_t *target, const char *caller,
-                              uint32_t remaining_ms, size_t body_bytes);
+typedef struct {
+    const http_probe_target_t *program;
+    const char *caller;    /* may be NULL */
+    uint32_t remaining_ms; /* UINT32_MAX if there is no deadline */
+    size_t body_bytes;
+} bridge_job_t;
+
+/* Appends the head of a POST to the program, for a job that has only a body. */
+void bridge_message_write_job(buf_t *out, const bridge_job_t *job);
+/* Appends the job's Quoral- headers, and the empty line that ends its head. */
+void bridge_message_end_job(buf_t *out, const bridge_job_t *job);
 
 typedef struct {
     quoral_code_t code;
     int status; /* 0 selects the code's */
     bool may_have_happened;
-    const char *instance; /* at which the call failed; may be NULL or empty */
-    slice_t body;         /* the reply, or the error's text */
+    const char *instance;           /* at which the call failed; may be NULL or empty */
+    slice_t body;                   /* the reply, or the error's text */
+    const quoral_header_t *headers; /* NULL unless this is a program's own response */
+    size_t headers_n;
 } bridge_result_t;
 
-/* Appends the response to a call. */
-void bridge_message_write_result(buf_t *out, const bridge_result_t *result, bool keep_alive);
+/* Appends the response to a call whose result has no headers. */
+void bridge_message_write_result(buf_t *out, const bridge_result_t *result,
+                                 const bridge_message_t *call);
 quoral_code_t bridge_message_code(int status);
 /* Returns the error text for a reply that is no success, as bounded UTF-8. The caller frees it. */
 char *bridge_message_error_text(const bridge_message_t *reply);

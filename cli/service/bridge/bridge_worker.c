@@ -70,7 +70,10 @@ bridge_worker_t *bridge_worker_new(quoral_client_t *client, const quoral_service
                                    bridge_forward_t *forward, quoral_service_t **service_p)
 {
     bridge_worker_t *self = xmalloc(sizeof *self);
-    *self = (bridge_worker_t){.host = {.on_start = on_start, .on_end = on_end, .arg = self},
+    *self = (bridge_worker_t){.host = {.on_start = on_start,
+                                       .on_end = on_end,
+                                       .arg = self,
+                                       .serves_http = bridge_forward_is_proxy(forward)},
                               .client = client,
                               .service_options = service,
                               .options = options,

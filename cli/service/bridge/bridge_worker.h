@@ -1,5 +1,5 @@
-/* bridge_worker: runs quoral_serve in the background for `service run --forward`. Uses threads; one owner, which must
- * block SIGCHLD. */
+/* bridge_worker: runs quoral_serve in the background for `service run --proxy` and `--forward`. Uses threads; one
+ * owner, which must block SIGCHLD. */
 #pragma once
 
 #include "cli/service/bridge/bridge_forward.h"

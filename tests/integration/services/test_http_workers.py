@@ -37,6 +37,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
         if reply is not None:
             self.raw("HTTP/1.1 200 OK\\r\\nContent-Length: %d\\r\\n\\r\\n%s" % (len(str(reply)), reply))
 
+    do_GET = do_HEAD = do_PUT = do_POST
+
     def raw(self, text):
         self.wfile.write(text.encode())
 
@@ -52,11 +54,12 @@ def world(build, new_member, new_cluster):
     return World(build, Setup(True, new_member, new_cluster).cluster(size=1))
 
 
-def start_worker(world, *flags, listens=True, wrapper=(), port=None, source=SERVER, **environment):
+def start_worker(world, *flags, listens=True, wrapper=(), port=None, source=SERVER, mode="forward", base="",
+                 **environment):
     port = port or support.free_ports(1)[0]
-    worker = world.service("run", "--name=web", "--forward=http://localhost:%d" % port, "--ttl=%d" % LONG_TTL_S,
-                           "--drain=1h", *flags, "--", *wrapper, sys.executable, "-uc", source, str(port),
-                           QUORAL_WORKER_BIND="tcp://127.0.0.1:*", **environment)
+    worker = world.service("run", "--name=web", "--%s=http://localhost:%d%s" % (mode, port, base),
+                           "--ttl=%d" % LONG_TTL_S, "--drain=1h", *flags, "--", *wrapper, sys.executable, "-uc", source,
+                           str(port), QUORAL_WORKER_BIND="tcp://127.0.0.1:*", **environment)
     if listens:
         worker.say("\n")
         worker.expect(" registered$")
@@ -69,9 +72,9 @@ def url(world):
     return urllib.parse.urlsplit(caller.expect(r"^(http://\S+)\n")[1])
 
 
-def send(url, body, headers=None, service="web"):
+def send(url, body, headers=None, service="web", method="POST"):
     connection = http.client.HTTPConnection(url.netloc, timeout=2 * support.PATIENCE_S)
-    connection.request("POST", url.path + service, body, {**PATIENT, **(headers or {})})
+    connection.request(method, url.path + service, body, {**PATIENT, **(headers or {})})
     return connection
 
 
@@ -110,6 +113,81 @@ def test_a_program_serves_and_calls_once_it_listens(world, url):
     assert worker.read().count("dropped") == 1
     with contextlib.closing(send(url, raw("hello"))) as failed:
         assert failed.getresponse().headers["Quoral-Instance"] == "w%251"
+
+
+def fetch(*arguments, **keywords):
+    with contextlib.closing(send(*arguments, **keywords)) as connection:
+        response = connection.getresponse()
+        return response.status, response.getheaders(), response.read()
+
+
+def test_a_proxy_passes_the_whole_request_and_response(world, url):
+    start_worker(world, mode="proxy", base="/api")
+    headers = {"traceparent": "00-1", "Referer": url.geturl(), "Quoral_Caller": "forged", "X-Forwarded-For": "forged"}
+    seen = call(url, "self.requestline + str(self.headers)", headers, "web/a%2Fb?c=%20", "PUT")
+    assert seen.startswith("PUT /api/a%2Fb?c=%20 ") and "traceparent: 00-1\n" in seen and "Caller: root\n" in seen
+    assert "forged" not in seen and url.path not in seen
+
+    busy = raw("HTTP/1.0 503\nSet-Cookie: a\nSet-Cookie: b\nQuoral-Code: OK\nKeep-Alive: 5\nContent-Length: 4\n\nbusy")
+    passed = [("Set-Cookie", "a"), ("Set-Cookie", "b"), ("Content-Length", "4")]
+    assert fetch(url, busy) == (503, passed, b"busy")
+    assert fetch(url, busy, method="HEAD") == (503, passed, b"")
+    redirect = r"self.raw('HTTP/1.0 307\nLocation: http://%s/api/b?c\n\n' % self.headers['Host'])"
+    assert ("Location", url.geturl() + "web/b?c") in fetch(url, redirect)[1]
+
+    assert re.match("501 UNIMPLEMENTED false .*WebSocket", call(url, "1", {"Upgrade": "websocket"}, method="GET"))
+    stream = raw("HTTP/1.1 200\nContent-Type: text/event-stream; charset=utf-8\n\n") + " or self.rfile.read() or None"
+    assert re.match("501 UNIMPLEMENTED true .*event streams", call(url, stream, method="GET"))
+
+
+def test_a_proxy_checks_the_requests_of_other_callers(world, quoral):
+    start_worker(world, mode="proxy", base="/api")
+    with quoral.Client(world.members.native, support.PATIENCE_S) as client:
+        pool = client.pool("web")
+        with pytest.raises(quoral.Error, match="could leave the path"):
+            pool.http("GET", "/%2e%2e/admin")
+        assert b"forged" not in pool.http("POST", "/", body=b"self.headers", headers={"Quoral-Caller": "forged"}).body
+        assert pool.request(b"self.path + ' ' + self.headers['Content-Type']") == b"/api application/octet-stream"
+        with pytest.raises(quoral.Error, match="an error page"):
+            pool.request(raw("HTTP/1.0 404\n\nan error page").encode())
+
+
+def test_forward_exposes_one_route_and_no_headers(world, url):
+    start_worker(world, base="/job?a")
+    assert fetch(url, "self.path + str(self.headers['A'])", {"A": "b"}) == (
+        200, [("Content-Type", "application/octet-stream"), ("Content-Length", "10")], b"/job?aNone")
+    for service, method in ("web/a", "POST"), ("web?a", "POST"), ("web", "GET"):
+        assert call(url, "1", None, service, method).startswith("400 INVALID_ARGUMENT false ")
+
+
+def test_only_an_idempotent_request_is_retried_after_a_dropped_connection(world, url):
+    start_worker(world, mode="proxy")
+    for number, (method, idempotent, is_retried) in enumerate([
+            ("GET", None, True), ("GET", "false", False), ("PUT", None, False), ("POST", "true", True)]):
+        drop_once = "os.environ.get('JOB{0}') or os.environ.update(JOB{0}='again')".format(number)
+        reply = call(url, drop_once, idempotent and {"Quoral-Idempotent": idempotent}, method=method)
+        assert reply.startswith("again" if is_retried else "503 UNAVAILABLE true ")
+
+
+def test_a_request_that_the_program_never_got_goes_to_another_worker(world, url):
+    start_worker(world, source=SERVER + "input()")
+    close_port = "self.server.shutdown() or self.server.socket.close() or " + raw("HTTP/1.0 200\n\nclosed")
+    assert call(url, close_port) == "closed"
+    waiting = send(url, "6 * 7", {"Quoral-Timeout-Ms": "4000000"})
+    start_worker(world)
+    assert receive(waiting) == "42"
+
+
+def test_a_caller_is_refused_at_once_until_it_has_the_permission(world):
+    start_worker(world, mode="proxy")
+    world.members.create("shop", "--call", "other")
+    world.members.create("friend", "--call", "web")
+    caller = Program(world.build.ctl, "service", "run", "--", "sh", "-c", "echo $QUORAL_URL/; exec cat",
+                     **world.members.environment("shop"))
+    url = urllib.parse.urlsplit(caller.expect(r"^(http://\S+)\n")[1])
+    assert re.match("403 PERMISSION_DENIED false .*--call", call(url, "1", {"Quoral-Timeout-Ms": "4000000"}))
+    world.members.administer("user", "grant-role", "shop", "friend")
+    wait_until("the call succeeds", lambda: call(url, "1") == "1")
 
 
 def test_a_hung_program_is_canceled_and_shows_as_failing(world, url):
@@ -193,11 +271,11 @@ def test_a_rolling_restart_under_load_fails_no_request(world, url):
     with concurrent.futures.ThreadPoolExecutor() as threads, contextlib.ExitStack() as stack:
         stack.callback(is_done.set)
         loads = [threads.submit(load) for _ in range(4)]
-        for _ in range(2):
+        for mode in "forward", "proxy":
             slow = send(url, "print('busy') or input()")
             worker.expect("busy")
             wait_until("the pool has announced itself", lambda: world.keys("/subscribers/web/"))
-            old, worker = worker, start_worker(world)
+            old, worker = worker, start_worker(world, mode=mode)
             old.signal(signal.SIGTERM)
             old.expect(" draining$")
             old.say("finished\n")

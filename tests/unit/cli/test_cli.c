@@ -68,25 +68,31 @@ static const struct {
      "Error: bad lease ID (strconv.ParseInt: parsing \"zz\": invalid syntax), expecting ID in "
      "Hex\n"},
     {"get a --order=up", 4,
-     "Warning: \"up\" is not a valid value for --order (sort order: ASCEND or DESCEND)\nError: bad sort order up\n"},
+     "Warning: \"up\" is not a valid value for --order (sort order: ASCEND or DESCEND)\nError: bad "
+     "sort order up\n"},
     {"get a --sort-by=size", 4,
-     "Warning: \"size\" is not a valid value for --sort-by (sort field: CREATE, KEY, MODIFY, VALUE or "
+     "Warning: \"size\" is not a valid value for --sort-by (sort field: CREATE, KEY, MODIFY, VALUE "
+     "or "
      "VERSION)\nError: bad sort target size\n"},
     {"member list --consistency=x", 4,
-     "Warning: \"x\" is not a valid value for --consistency (l (linearizable) or s (serializable: needs no quorum, "
+     "Warning: \"x\" is not a valid value for --consistency (l (linearizable) or s (serializable: "
+     "needs no quorum, "
      "but may be stale))\nError: unknown consistency flag \"x\"\n"},
     {"get a -w xml", 4,
-     "Warning: \"xml\" is not a valid value for --write-out (output format: fields, json, protobuf, simple or "
+     "Warning: \"xml\" is not a valid value for --write-out (output format: fields, json, "
+     "protobuf, simple or "
      "table)\nError: unsupported output format\n"},
     {"get a --nosuch", 1, "Error: unknown flag: --nosuch\nUsage:\n"},
     {"get a --endpoints=", 2, "Error: etcdclient: no available endpoints\n"},
     {"get a --endpoints=2379", 2,
      "Error: invalid endpoint \"2379\": the host is missing; use the form 127.0.0.1:2379\n"},
     {"get a --endpoints=tcp://127.0.0.1:2381", 2,
-     "Error: invalid endpoint \"tcp://127.0.0.1:2381\": it is a ZeroMQ address; an endpoint is a member's client "
+     "Error: invalid endpoint \"tcp://127.0.0.1:2381\": it is a ZeroMQ address; an endpoint is a "
+     "member's client "
      "URL, as in http://127.0.0.1:2379\n"},
     {"get a --endpoints=infra1=http://127.0.0.1:12380", 2,
-     "Error: invalid endpoint \"infra1=http://127.0.0.1:12380\": it starts with NAME=, which is the format of "
+     "Error: invalid endpoint \"infra1=http://127.0.0.1:12380\": it starts with NAME=, which is "
+     "the format of "
      "--initial-cluster; an endpoint is a member's client URL"},
     {"user add :x", 128, "Error: empty user name is not allowed\n"},
     {"role grant-permission r run a", 128, "Error: invalid permission type: run\n"},
@@ -113,15 +119,19 @@ static const struct {
      "Error: too many arguments, did you mean --peer-urls=http://a:1, did you mean "
      "--peer-urls=HTTPS://b:1\n"},
     {"member add x --peer-urls=http://a:1,b", 1,
-     "Warning: \"b\" is not a valid peer URL; use the form http://HOST:PORT\nError: URL scheme must be http, https, "
+     "Warning: \"b\" is not a valid peer URL; use the form http://HOST:PORT\nError: URL scheme "
+     "must be http, https, "
      "unix, or unixs: b\n"},
     {"member update 1 --peer-urls=127.0.0.1:12380", 1,
-     "Warning: \"127.0.0.1:12380\" is not a valid peer URL; use the form http://127.0.0.1:12380\nError: parse "
+     "Warning: \"127.0.0.1:12380\" is not a valid peer URL; use the form "
+     "http://127.0.0.1:12380\nError: parse "
      "\"127.0.0.1:12380\": first path segment in URL cannot contain colon\n"},
     {"member update 1 --peer-urls=http:/127.0.0.1:12380", 1,
-     "Warning: \"http:/127.0.0.1:12380\" is not a valid peer URL; use the form http://HOST:PORT\nError: URL address "
+     "Warning: \"http:/127.0.0.1:12380\" is not a valid peer URL; use the form "
+     "http://HOST:PORT\nError: URL address "
      "does not have the form \"host:port\": http:/127.0.0.1:12380\n"},
-    {"member add x --peer-urls=b -w xml", 4, "Warning: \"xml\" is not a valid value for --write-out"},
+    {"member add x --peer-urls=b -w xml", 4,
+     "Warning: \"xml\" is not a valid value for --write-out"},
     {"member remove", 128, "Error: member ID is not provided\n"},
     {"member rem 1 2", 128, "Error: member ID is not provided\n"},
     {"member promote -- -1", 128,
@@ -167,13 +177,17 @@ static const struct {
     {"service run --name=a --forward=x --concurrency=0 -- true", 128,
      "Error: --concurrency must be between 1 and 1024\n"},
     {"service run --name=a --addr=b --concurrency=2 -- true", 128,
-     "Error: --concurrency needs --forward\n"},
+     "Error: --concurrency needs --forward or --proxy\n"},
+    {"service run --name=a --proxy=x --forward=x -- true", 128, "Error: use only one of --proxy"},
+    {"service run --name=a --proxy=http://127.0.0.1:1/?a -- true", 128,
+     "Error: --proxy: it is a base URL"},
     {"service register --name=a --forward=x", 128, "Error: --forward needs a program"},
     {"service layout add a/", 128, "Error: service layout add command needs 2 arguments"},
     {"service layout add a/ consul", 128,
      "Error: cannot add the layout \"consul\" for the prefix \"a/\": the layout is not"},
     {"service layout add /services/a go-zero", 128,
-     "Error: cannot add the layout \"go-zero\" for the prefix \"/services/a/\": the prefix overlaps"},
+     "Error: cannot add the layout \"go-zero\" for the prefix \"/services/a/\": the prefix "
+     "overlaps"},
     {"service layout remove", 128, "Error: service layout remove command needs 1 argument"},
     {"service s", 128, "Error: service shards command needs 1 argument"},
     {"service l a b", 128, "Error: service list command needs at most 1 argument"},
@@ -198,7 +212,8 @@ static const struct {
      "Error: invalid argument \"x\" for \"--rev\" flag: strconv.ParseInt: parsing \"x\": "
      "invalid syntax\nUsage:\n"},
     {"completion tcsh", 1,
-     "Warning: the supported shells are bash, zsh, fish and powershell\nError: invalid argument \"tcsh\" for "
+     "Warning: the supported shells are bash, zsh, fish and powershell\nError: invalid argument "
+     "\"tcsh\" for "
      "\"quoralctl completion\"\n"},
     {"watch --", 128, "Error: bad number of arguments (found separator --, but no commands)\n"},
     {"txn x", 128, "Error: txn command does not accept argument\n"},
@@ -283,7 +298,8 @@ TEST(a_wrong_comparison_is_shown_a_right_one)
 TEST(a_wrong_flag_is_told_where_the_others_are)
 {
     result_t result = run("get --nothing");
-    assert_non_null(strstr(result.err, "Run \"quoralctl options\" to list the flags that apply to every"));
+    assert_non_null(
+        strstr(result.err, "Run \"quoralctl options\" to list the flags that apply to every"));
     free_result(&result);
 }
 
@@ -631,9 +647,9 @@ TEST(formats_that_cannot_say_it_refuse)
     Etcdserverpb__PutResponse answer = ETCDSERVERPB__PUT_RESPONSE__INIT;
     assert_int_equal(PRINT(&printer, put, &answer), 4);
     fclose(err);
-    assert_string_equal(text,
-                        "Warning: --write-out for this command must be one of fields, json, protobuf, "
-                        "simple\nError: table not supported as output format\n");
+    assert_string_equal(
+        text, "Warning: --write-out for this command must be one of fields, json, protobuf, "
+              "simple\nError: table not supported as output format\n");
     free(text);
     assert_false(printer_init(&printer, "xml", false, stdout, stderr));
 }

@@ -12,10 +12,16 @@ TEST(a_bad_call_is_refused_before_its_body)
         {"POST /t/a", "Sec-Fetch-Mode: cors", 0}, /* as Node's fetch sends */
         {"POST /x/a", "A: b", 403},
         {"POST /t/a", "Origin: null", 403},
-        {"GET /t/a", "A: b", 400},
+        {"GET /t/a", "A: b", 0},
+        {"head /t/a", "A: b", 400},
+        {"CONNECT /t/a", "A: b", 501},
+        {"GET /t/a", "Upgrade: websocket", 501},
+        {"GET /t/a", "Upgrade: h2c", 0},
+        {"POST /t/a?", "Upgrade: any", 0},
         {"POST /t/", "A: b", 400},
-        {"POST /t/a/b", "A: b", 400},
-        {"POST /t/a?timeout=1", "A: b", 400},
+        {"POST /t/a/../b", "A: b", 400},
+        {"POST /t/a/b?c=..", "A: b", 0},
+        {"POST /t/a?back=/t/a", "A: b", 400},
         {"POST /t/a%00b", "A: b", 400},
         {"POST /t/a", "QUORAL-Caller: root", 400},
         {"POST /t/a", "Quoral-Timeout-Ms: 0", 400},
@@ -42,8 +48,9 @@ TEST(the_name_of_a_caller_cannot_add_a_header)
 {
     buf_t out = {0};
     char text[] = "/";
-    bridge_message_write_job(&out, &(http_probe_target_t){.path = text, .authority = text},
-                             " a%\r\nB:\xff", UINT32_MAX, 3);
+    bridge_message_write_job(
+        &out, &(bridge_job_t){&(http_probe_target_t){.path = text, .authority = text},
+                              " a%\r\nB:\xff", UINT32_MAX, 3});
     buf_byte(&out, 0);
     assert_string_equal(strstr((const char *)out.data, "Content-Length"),
                         "Content-Length: 3\r\nQuoral-Caller: %20a%25%0D%0AB:%FF\r\n\r\n");
@@ -60,7 +67,7 @@ TEST(any_result_is_read_back_however_its_bytes_arrive)
         buf_t wire = {0};
         byte_queue_t input = {0};
         bridge_message_t reply = {0};
-        bridge_message_write_result(&wire, &result, seed % 2);
+        bridge_message_write_result(&wire, &result, &(bridge_message_t){.keep_alive = seed % 2});
         for (size_t at = 0; at < wire.len;) {
             size_t len = 1 + prng_below(&prng, wire.len - at);
             byte_queue_append(&input, wire.data + at, len);

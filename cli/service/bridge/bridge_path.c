@@ -1,0 +1,209 @@
+#include "cli/service/bridge/bridge_path.h"
+
+#include "base/text/digit.h"
+#include "net/http/http_target.h"
+#include "net/url_syntax.h"
+
+static void append(buf_t *out, slice_t text)
+{
+    buf_append(out, text.data, text.len);
+}
+
+static bool is_empty_or_starts_with(slice_t text, const char *characters)
+{
+    return text.len == 0 || memchr(characters, text.data[0], strlen(characters));
+}
+
+static slice_t without_query(slice_t target)
+{
+    const uint8_t *mark = target.len ? memchr(target.data, '?', target.len) : NULL;
+    return mark ? slice(target.data, (size_t)(mark - target.data)) : target;
+}
+
+/* Returns the proxied path without a trailing slash. */
+static slice_t base_path(const http_probe_target_t *program)
+{
+    slice_t base = slice_str(program->path);
+    return slice(base.data, base.len - (base.data[base.len - 1] == '/'));
+}
+
+/* ---- requests ---- */
+
+/* Decodes an ASCII character at the end of `text` from "%2E", "%u002E" or overlong UTF-8. Returns whether it did. */
+static bool decode_last(buf_t *text)
+{
+    const uint8_t *end = text->data + text->len;
+    size_t len = 0;
+    long value = -1;
+    if (text->len >= 2 && (end[-2] & 0xfe) == 0xc0 && (end[-1] & 0xc0) == 0x80) {
+        len = 2;
+        value = (end[-2] & 1) << 6 | (end[-1] & 0x3f);
+    } else if (text->len >= 3 && end[-3] == '%') {
+        len = 3;
+        value = digits_value(end - 2, 2, 16);
+    } else if (text->len >= 6 && http_is_word(slice(end - 6, 4), "%u00")) {
+        len = 6;
+        value = digits_value(end - 2, 2, 16);
+    }
+    if (value >= 0) {
+        text->len -= len;
+        buf_byte(text, (uint8_t)value);
+    }
+    return value >= 0;
+}
+
+/* Reads the path as the most lenient servers do. They decode more than once, take a backslash for a slash, skip white
+ * space, and end a segment at a semicolon or NUL. */
+static bool has_parent_segment(slice_t path)
+{
+    static const char ends[] = "/\\;?#";
+    buf_t text = {0};
+    for (size_t i = 0; i < path.len; i++) {
+        buf_byte(&text, path.data[i]);
+        while (decode_last(&text)) {
+        }
+    }
+    buf_byte(&text, '/');
+    bool is_found = false;
+    size_t dots = 0;
+    size_t len = 0;
+    for (size_t i = 0; i < text.len && !is_found; i++) {
+        if (memchr(ends, text.data[i], sizeof ends)) {
+            is_found = len == 2 && dots == 2;
+            len = dots = 0;
+        } else if (text.data[i] > ' ') {
+            len++;
+            dots += text.data[i] == '.';
+        }
+    }
+    buf_deinit(&text);
+    return is_found;
+}
+
+const char *bridge_path_check(slice_t target)
+{
+    if (!is_empty_or_starts_with(target, "/?")) {
+        return "the path must start with a slash";
+    }
+    for (size_t i = 0; i < target.len; i++) {
+        if (target.data[i] <= ' ' || target.data[i] == 0x7f || target.data[i] == '#') {
+            return "spaces, control characters and # in a path or query must be percent-encoded";
+        }
+    }
+    return has_parent_segment(without_query(target))
+               ? "the path has a \"..\" segment, which could leave the path of --proxy"
+               : NULL;
+}
+
+void bridge_path_join(buf_t *out, const http_probe_target_t *program, slice_t target)
+{
+    append(out, without_query(target).len > 0 ? base_path(program) : slice_str(program->path));
+    append(out, target);
+}
+
+/* ---- redirects ---- */
+
+/* Many clients resolve "http:path" like "path". */
+static bool is_http_or_relative(const url_parts_t *url)
+{
+    return !url->scheme.data || url_scheme_is(url, "http");
+}
+
+static bool is_own_host(const http_probe_target_t *program, slice_t host)
+{
+    uint64_t port = 80;
+    const uint8_t *colon = memrchr(host.data, ':', host.len);
+    if (colon && host.data[host.len - 1] != ']') {
+        size_t len = (size_t)(colon - host.data);
+        port = http_length(slice_skip(host, len + 1), &port) ? port : 0;
+        host.len = len;
+    }
+    host = slice_trim(host, "[]");
+    return port == program->port &&
+           (http_is_word(host, program->host) || http_is_word(host, "localhost") ||
+            http_is_word(host, "127.0.0.1") || http_is_word(host, "::1") ||
+            http_is_word(host, "0.0.0.0"));
+}
+
+static const char unreachable[] = "/..%2F";
+
+/* Appends a target that a client passes on as one segment, and for which bridge_path_check then gives the reason. */
+static void append_unreachable(buf_t *out, slice_t path)
+{
+    buf_text(out, unreachable);
+    path = slice_trim(path, "/");
+    for (size_t i = 0; i < path.len; i++) {
+        bool is_slash = path.data[i] == '/' || path.data[i] == '\\';
+        append(out, is_slash ? slice_str("%2F") : slice(path.data + i, 1));
+    }
+}
+
+/* Returns the absolute path of a reference in the response to `target` (RFC 3986 section 5.2). */
+static buf_t resolve(const http_probe_target_t *program, slice_t target, const url_parts_t *url)
+{
+    buf_t path = {0};
+    bool is_relative = !is_empty_or_starts_with(url->path, "/");
+    if (is_relative || (url->path.len == 0 && !url->host.data)) {
+        bridge_path_join(&path, program, without_query(target));
+    }
+    while (is_relative && path.data[path.len - 1] != '/') {
+        path.len--;
+    }
+    append(&path, url->path);
+    if (is_relative || path.len == 0 || has_parent_segment(url->path)) {
+        buf_t clean = {0};
+        bool ends_with_dots =
+            path.len > 0 && path.data[path.len - 1] == '.' && strchr("./", path.data[path.len - 2]);
+        buf_text(&path, ends_with_dots ? "/" : "");
+        http_path_clean(buf_slice(&path), &clean);
+        buf_deinit(&path);
+        return clean;
+    }
+    return path;
+}
+
+void bridge_path_export_location(buf_t *out, const http_probe_target_t *program, slice_t target,
+                                 slice_t location)
+{
+    url_parts_t url = url_split(location);
+    if (!is_http_or_relative(&url) || (url.host.data && !is_own_host(program, url.host))) {
+        append(out, location);
+        return;
+    }
+    buf_t path = resolve(program, target, &url);
+    slice_t rest = buf_slice(&path);
+    slice_t base = base_path(program);
+    if (slice_starts_with(rest, base) && is_empty_or_starts_with(slice_skip(rest, base.len), "/")) {
+        rest = slice_skip(rest, base.len);
+        while (slice_starts_with(rest, slice_str("//"))) { /* this would name a host */
+            rest = slice_skip(rest, 1);
+        }
+        append(out, rest);
+    } else {
+        append_unreachable(out, rest);
+    }
+    bool keeps_query = is_empty_or_starts_with(location, "#");
+    append(out, keeps_query ? slice_skip(target, without_query(target).len) : url.query);
+    append(out, url.fragment);
+    buf_deinit(&path);
+}
+
+void bridge_path_import_location(buf_t *out, slice_t service_url, slice_t location)
+{
+    url_parts_t url = url_split(location);
+    if (!is_http_or_relative(&url) || url.host.len > 0) {
+        append(out, location);
+        return;
+    }
+    append(out, service_url);
+    slice_t mark = slice_str(unreachable);
+    if (slice_starts_with(url.path, mark)) {
+        append_unreachable(out, slice_skip(url.path, mark.len));
+    } else if (is_empty_or_starts_with(url.path, "/") && !has_parent_segment(url.path)) {
+        append(out, url.path);
+    } else {
+        append_unreachable(out, url.path);
+    }
+    append(out, url.query);
+    append(out, url.fragment);
+}

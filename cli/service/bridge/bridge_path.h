@@ -1,0 +1,18 @@
+/* bridge_path: translates between a caller's targets and the program's URLs, for requests and redirects. Pure.
+ *
+ * A target is what follows $QUORAL_URL/SERVICE, and what follows the URL of --proxy: nothing, "/PATH", "/PATH?QUERY" or
+ * "?QUERY". It is passed on without decoding. */
+#pragma once
+
+#include "net/http/http_probe.h"
+
+/* Returns NULL, or a static error if the target is malformed or some server could find a ".." segment in it. */
+const char *bridge_path_check(slice_t target);
+/* Appends the program's own path and query for a checked target. */
+void bridge_path_join(buf_t *out, const http_probe_target_t *program, slice_t target);
+/* Appends the Location of the program's response to `target`. One that names the program itself becomes a target. If
+ * it is outside the proxied path, that target fails bridge_path_check. */
+void bridge_path_export_location(buf_t *out, const http_probe_target_t *program, slice_t target,
+                                 slice_t location);
+/* Appends a worker's Location for the caller. One without a host cannot lead to another service. */
+void bridge_path_import_location(buf_t *out, slice_t service_url, slice_t location);

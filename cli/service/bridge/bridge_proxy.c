@@ -1,0 +1,177 @@
+#include "cli/service/bridge/bridge_proxy.h"
+
+#include <stdlib.h>
+
+#include "base/xalloc.h"
+#include "cli/service/bridge/bridge_fields.h"
+#include "cli/service/bridge/bridge_path.h"
+#include "net/http/http_status.h"
+
+/* ---- headers ---- */
+
+static char *copy_text(char **place_p, slice_t text)
+{
+    char *copy = memcpy(*place_p, text.data, text.len);
+    copy[text.len] = '\0';
+    *place_p += text.len + 1;
+    return copy;
+}
+
+/* Frees `fields`. */
+static bridge_headers_t to_headers(http_fields_t *fields)
+{
+    bridge_headers_t headers = {0};
+    slice_t name;
+    slice_t value;
+    size_t bytes = 1;
+    for (size_t at = 0; http_fields_next(fields, &at, &name, &value); headers.n++) {
+        bytes += sizeof *headers.items + name.len + value.len + 2;
+    }
+    headers.items = xmalloc(bytes);
+    char *place = (char *)(headers.items + headers.n);
+    for (size_t at = 0, i = 0; http_fields_next(fields, &at, &name, &value); i++) {
+        headers.items[i].name = copy_text(&place, name);
+        headers.items[i].value = copy_text(&place, value);
+    }
+    http_fields_deinit(fields);
+    return headers;
+}
+
+static http_fields_t to_fields(const quoral_header_t *headers, size_t headers_n)
+{
+    http_fields_t fields = {0};
+    for (size_t i = 0; i < headers_n; i++) {
+        http_fields_add(&fields, slice_str(headers[i].name),
+                        slice_trim(slice_str(headers[i].value), " \t"));
+    }
+    return fields;
+}
+
+static void write_field(buf_t *out, slice_t name, slice_t value)
+{
+    buf_append(out, name.data, name.len);
+    buf_text(out, ": ");
+    buf_append(out, value.data, value.len);
+    buf_text(out, "\r\n");
+}
+
+static void write_length(buf_t *out, uint64_t bytes)
+{
+    buf_text(out, "Content-Length: ");
+    buf_number(out, bytes);
+    buf_text(out, "\r\n");
+}
+
+/* ---- the request ---- */
+
+bridge_headers_t bridge_proxy_call_headers(const bridge_message_t *call, slice_t token)
+{
+    http_fields_t passed = {0};
+    slice_t name;
+    slice_t value;
+    for (size_t at = 0; bridge_fields_next_of_request(&call->fields, &at, &name, &value);) {
+        if (!memmem(value.data, value.len, token.data, token.len)) {
+            http_fields_add(&passed, name, value);
+        }
+    }
+    return to_headers(&passed);
+}
+
+static bool expects_body(const char *method)
+{
+    return strcmp(method, "POST") == 0 || strcmp(method, "PUT") == 0 ||
+           strcmp(method, "PATCH") == 0;
+}
+
+bool bridge_proxy_write_request(buf_t *out, const bridge_job_t *job, const quoral_head_t *head,
+                                bridge_message_t *reply)
+{
+    http_fields_t fields = to_fields(head->headers, head->headers_n);
+    if (!bridge_message_check_request(reply, head->method, head->path, &fields)) {
+        http_fields_deinit(&fields);
+        return false;
+    }
+    reply->is_proxied = true;
+    reply->is_head = strcmp(head->method, "HEAD") == 0;
+    /* A server that ignores the body of a GET would read it as an unchecked request. A body that a server sends for a
+     * HEAD would become the next caller's reply. */
+    reply->is_last = reply->is_head || (job->body_bytes > 0 && !expects_body(head->method));
+    buf_text(out, head->method);
+    buf_byte(out, ' ');
+    bridge_path_join(out, job->program, slice_str(head->path));
+    buf_text(out, " HTTP/1.1\r\n");
+    write_field(out, slice_str("Host"), slice_str(job->program->authority));
+    slice_t name;
+    slice_t value;
+    for (size_t at = 0; bridge_fields_next_of_request(&fields, &at, &name, &value);) {
+        write_field(out, name, value);
+    }
+    if (job->body_bytes > 0 || expects_body(head->method)) {
+        write_length(out, job->body_bytes);
+    }
+    buf_text(out, reply->is_last ? "Connection: close\r\n" : "");
+    bridge_message_end_job(out, job);
+    http_fields_deinit(&fields);
+    return true;
+}
+
+/* ---- the response ---- */
+
+bridge_headers_t bridge_proxy_reply_headers(const bridge_message_t *reply,
+                                            const http_probe_target_t *program, const char *target)
+{
+    http_fields_t passed = {0};
+    slice_t name;
+    slice_t value;
+    for (size_t at = 0; bridge_fields_next_of_response(&reply->fields, &at, &name, &value);) {
+        buf_t location = {0};
+        if (http_is_word(name, "location")) {
+            bridge_path_export_location(&location, program, slice_str(target), value);
+            value = buf_slice(&location);
+        }
+        http_fields_add(&passed, name, value);
+        buf_deinit(&location);
+    }
+    value = http_fields_first(&reply->fields, "content-length");
+    if (value.len > 0 && !reply->is_chunked && reply->status != 204) {
+        http_fields_add(&passed, slice_str("Content-Length"), value);
+    }
+    return to_headers(&passed);
+}
+
+static void write_location(buf_t *out, slice_t name, slice_t value, const bridge_message_t *call,
+                           const char *url)
+{
+    char *service_url = xasprintf("%s/%s", url, call->escaped_service);
+    buf_t location = {0};
+    bridge_path_import_location(&location, slice_str(service_url), value);
+    write_field(out, name, buf_slice(&location));
+    buf_deinit(&location);
+    free(service_url);
+}
+
+void bridge_proxy_write_response(buf_t *out, const bridge_result_t *result,
+                                 const bridge_message_t *call, const char *url)
+{
+    http_fields_t fields = to_fields(result->headers, result->headers_n);
+    buf_printf(out, "HTTP/1.1 %d %s\r\n", result->status, http_status_text(result->status));
+    slice_t name;
+    slice_t value;
+    for (size_t at = 0; bridge_fields_next_of_response(&fields, &at, &name, &value);) {
+        if (http_is_word(name, "location")) {
+            write_location(out, name, value, call, url);
+        } else {
+            write_field(out, name, value);
+        }
+    }
+    /* RFC 9110 section 8.6: for HEAD and 304, the length is that of the omitted body. 204 has none. */
+    bool has_body = !call->is_head && result->status != 204 && result->status != 304;
+    uint64_t bytes = result->body.len;
+    if (has_body || (result->status != 204 &&
+                     http_length(http_fields_first(&fields, "content-length"), &bytes))) {
+        write_length(out, bytes);
+    }
+    buf_text(out, call->keep_alive ? "\r\n" : "Connection: close\r\n\r\n");
+    buf_append(out, result->body.data, has_body ? result->body.len : 0);
+    http_fields_deinit(&fields);
+}
