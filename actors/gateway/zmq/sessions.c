@@ -508,7 +508,9 @@ static bool look_at(sessions_t *self, session_t *session)
         session->heard_us = self->now_us - session->heartbeat_us; /* it still gets PINGs */
     }
     uint64_t silent_us = metrics_elapsed_us(session->heard_us, self->now_us);
-    if (silent_us > SILENT_INTERVALS * session->heartbeat_us && !session->is_paused) {
+    /* A client ignores PINGs until it has its WELCOME, so its silence proves nothing. */
+    bool cannot_answer = session->is_paused || (!session->greeted && !session->is_abandoned);
+    if (silent_us > SILENT_INTERVALS * session->heartbeat_us && !cannot_answer) {
         return false;
     }
     if (session->greeted && session->awaits_history && api_history_id(self->api)) {
@@ -580,6 +582,7 @@ void sessions_set_ready(sessions_t *self, bool is_ready, uint64_t now_us)
     for (size_t i = 0; is_ready && i < self->count; i++) {
         session_t *session = self->list[i];
         if (!session->greeted) {
+            session->heard_us = now_us;
             session_welcome(self, session);
         }
         session_release(self, session);

@@ -515,6 +515,24 @@ TEST(who_is_silent_is_asked_and_then_gone)
     hear_error(rig, "a", NATIVE_HELLO_FIRST);
 }
 
+TEST(silence_counts_only_from_the_welcome)
+{
+    rig_t *rig = rig_of(state);
+    sessions_set_ready(rig->sessions, false, rig->now_us);
+    say(rig, "a", NATIVE_HELLO, 1);
+    for (int i = 0; i < 8; i++) {
+        run_to(rig, rig->now_us + SECOND);
+        hear(rig, "a", NATIVE_PING);
+    }
+    sessions_set_ready(rig->sessions, true, rig->now_us);
+    hear(rig, "a", NATIVE_WELCOME);
+    for (int i = 0; i < 4; i++) {
+        assert_true(sessions_present(rig->sessions));
+        run_to(rig, rig->now_us + SECOND);
+    }
+    assert_false(sessions_present(rig->sessions));
+}
+
 /* Stopped and continued: what clients have said meanwhile is only read now. */
 TEST(who_was_stopped_itself_gives_nobody_up)
 {
