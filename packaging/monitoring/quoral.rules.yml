@@ -33,11 +33,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is in conflict and serves no data; keep its data, and see its /readyz for the remedy"
 
-      # Prometheus may not scrape the other process.
+      # Prometheus may not scrape the other process. If it serves too, a lock can have two holders.
       - alert: QuoralConflictingPeer
         expr: max by (job, cluster) (quoral_conflicting_peers) > 0
         for: 1m
-        labels: {severity: warning}
+        labels: {severity: critical}
         annotations:
           summary: "{{ $labels.cluster }}: another process is in conflict with the cluster; run quoralctl endpoint overview"
 

@@ -280,7 +280,7 @@ tests:
       - {series: 'quoral_in_conflict{job="etcd", cluster="c", instance="m1"}', values: '1+0x5 0+0x5'}
       - {series: 'quoral_conflicting_peers{job="etcd", cluster="c", instance="m2"}', values: '1+0x5 0+0x5'}
     promql_expr_test:
-      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+      - expr: group by (alertname) (ALERTS{alertstate="firing", severity="critical"})
         eval_time: 5m
         exp_samples:
           - {labels: '{alertname="QuoralInConflict"}', value: 1}
