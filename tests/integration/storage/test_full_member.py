@@ -224,7 +224,8 @@ def test_all_members_serve_reads_when_another_program_fills_a_shared_disk(new_sc
     scene.wait_until_writable(scene.a)
 
 
-@pytest.mark.parametrize("old", [pytest.param(0, marks=pytest.mark.hunt), pytest.param(1, marks=pytest.mark.hunt), 2])
+@pytest.mark.hunt
+@pytest.mark.parametrize("old", [0, 1, 2])
 def test_one_full_disk_raises_the_alarm_in_a_mixed_cluster(
         new_cluster: Callable[..., Cluster], directory: str, old: int) -> None:
     cluster = new_cluster(start=False)
