@@ -9,7 +9,7 @@ from unittest import mock
 import quoral
 import quoral.aio
 from no_member import NoMemberTest
-from quoral import Code, _denied, _wire
+from quoral import Code, _denied, _engine, _wire
 
 
 class EverydayTest(NoMemberTest):
@@ -21,6 +21,20 @@ class EverydayTest(NoMemberTest):
         run = self.respond([None, quoral.Outcome(False, 1, []), None, quoral.Error(Code.UNAVAILABLE, "lost", True)])
         self.assert_fails(Code.UNAVAILABLE, self.client.update, "k", lambda old: "v")
         self.assertEqual(run.call_count, 4)
+
+    def test_a_mistake_keeps_its_result_and_is_reported_once_with_its_line(self):
+        self.respond(lambda operation, timeout: operation.read(b""))
+        mistakes = {".succeeded": lambda: bool(self.client.txn([])),
+                    ".count": lambda: bool(self.client.delete("a")),
+                    "`previous`": lambda: self.client.delete("a", "b").count == 0,
+                    "txn([], ": lambda: quoral.delete_all("a", b"b").body == quoral.delete_all("a", True).body}
+        for remedy, mistake in mistakes.items():
+            with mock.patch.object(_engine.logger, "disabled", False), self.assertLogs("quoral") as log:
+                self.assertTrue(mistake() and mistake())
+                self.assertFalse(self.client.txn([]).succeeded or self.client.delete("a", True).count)
+            line, = (line for line in log.output if "not connected" not in line)
+            self.assertIn("%s:%d: " % (mistake.__code__.co_filename, mistake.__code__.co_firstlineno), line)
+            self.assertIn(remedy, line)
 
     def test_endless_conflicts_end_an_update(self):
         self.respond(lambda operation, timeout: None if operation.is_read else quoral.Outcome(False, 1, []))

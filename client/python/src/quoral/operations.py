@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any, Callable, Generic, List, NamedTuple, Optional, Protocol, Sequence, Tuple, TypeVar, Union
 
-from . import _checks, _pb, _wire
+from . import _checks, _mistakes, _pb, _wire
 from ._native import interval, read_kv
 from .model import KeyValue, Text, to_bytes
 
@@ -54,6 +54,10 @@ class Deleted:
     count: int
     previous: List[KeyValue]
 
+    def __bool__(self) -> bool:
+        _mistakes.warn("the result of a delete is true even if nothing was deleted; test its .count instead")
+        return True
+
 
 class Found(List[KeyValue]):
     """The result of `get_all`: a list of key-values, sorted by key and read at `revision`.
@@ -76,12 +80,16 @@ class Outcome(NamedTuple):
     revision: int
     answers: List[Any]
 
+    def __bool__(self) -> bool:
+        _mistakes.warn("the result of txn() is true even if its conditions failed; test its .succeeded instead")
+        return True
+
 
 def _whole(field: int, what: str, value: object) -> bytes:
     return _wire.number(field, _checks.whole(what, value))
 
 
-def _flag(field: int, value: bool) -> bytes:
+def _flag(field: int, value: object) -> bytes:
     return _wire.number(field, bool(value))
 
 
@@ -152,7 +160,10 @@ def _read_range(body: bytes) -> Found:
                  _revision(read.delimited(_pb.RANGE_RESPONSE_HEADER)), read.number(_pb.RANGE_RESPONSE_COUNT))
 
 
-def _delete(body: bytes, previous: bool) -> Operation[Deleted]:
+def _delete(body: bytes, previous: object) -> Operation[Deleted]:
+    if isinstance(previous, (str, bytes, bytearray, memoryview)):
+        _mistakes.warn("the second argument of a delete is the option `previous`, so it is not deleted; to delete "
+                       "several keys, use txn([], [quoral.delete(a), quoral.delete(b)])")
     return Operation("etcdserverpb.KV/DeleteRange", body + _flag(_pb.DELETE_RANGE_REQUEST_PREV_KV, previous),
                      _read_delete, kind=_pb.REQUEST_OP_REQUEST_DELETE_RANGE)
 
