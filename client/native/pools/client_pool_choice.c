@@ -130,6 +130,29 @@ bool client_pool_workers_are_denying(const client_pool_workers_t *self)
     return is_denied;
 }
 
+/* Returns why no instance is usable. */
+static char *explain_absence(const client_pool_workers_t *self, bool needs_http)
+{
+    const char *service = self->cfg.service;
+    if (self->revision == 0) {
+        return xasprintf("the instances of %s are not known yet%s%s%s", service,
+                         self->unknown[0] ? ": " : "", self->unknown,
+                         strstr(self->unknown, "permission denied")
+                             ? " (a credential needs --call for this service)"
+                             : "");
+    }
+    if (self->instances_n == 0) {
+        return xasprintf("%s has no instances", service);
+    }
+    if (needs_http && self->has_non_http) {
+        return xasprintf("no worker of %s that runs with --proxy is ready", service);
+    }
+    return xasprintf("no instance of %s is %sready%s (%zu registered)", service,
+                     self->cfg.filter->is_secure ? "secured and " : "",
+                     self->cfg.filter->metadata_n > 0 ? " and matches the filter" : "",
+                     self->instances_n);
+}
+
 char *client_pool_workers_explain(const client_pool_workers_t *self, bool needs_http)
 {
     const char *service = self->cfg.service;
@@ -154,21 +177,5 @@ char *client_pool_workers_explain(const client_pool_workers_t *self, bool needs_
         return xasprintf("no worker of %s is connected (%s: %s)", service, example->address,
                          example->problem ? example->problem : "still connecting");
     }
-    if (self->revision == 0) {
-        return xasprintf("the instances of %s are not known yet%s%s%s", service,
-                         self->unknown[0] ? ": " : "", self->unknown,
-                         strstr(self->unknown, "permission denied")
-                             ? " (a credential needs --call for this service)"
-                             : "");
-    }
-    if (self->instances_n == 0) {
-        return xasprintf("%s has no instances", service);
-    }
-    if (needs_http && self->has_non_http) {
-        return xasprintf("no worker of %s that runs with --proxy is ready", service);
-    }
-    return xasprintf("no instance of %s is %sready%s (%zu registered)", service,
-                     self->cfg.filter->is_secure ? "secured and " : "",
-                     self->cfg.filter->metadata_n > 0 ? " and matches the filter" : "",
-                     self->instances_n);
+    return explain_absence(self, needs_http);
 }
