@@ -1,5 +1,5 @@
-/* bridge_port: reserves the program's port, and checks whether its server is ready. Uses sockets and the clock; embedded
- * in its owner, and used on one thread. */
+/* bridge_port: reserves the program's port, and checks whether its server is ready. Uses sockets and the clock;
+ * embedded in its owner, and used on one thread. */
 #pragma once
 
 #include "net/http/http_probe.h"
