@@ -22,7 +22,7 @@
 
 enum {
     EXPIRY_CHECK_US = 20000, /* leases that expire within this time share a proposal */
-    /* The time before a term's first check for expired leases, and between two checks for a pause. */
+    /* The time before a term's first check for expired leases, and between two attempts to end a suspension. */
     EXPIRY_INTERVAL_US = 500000,
     /* The next batch of expiries waits until the previous one is applied, so clients' writes queue behind at most one
      * batch. Larger batches delay those writes, and smaller ones spend more time waiting for the disks. */
@@ -142,6 +142,7 @@ static void refresh(lease_t *self, bool also_expiring, uint64_t now_us)
         }
     }
     free(sorted);
+    self->refreshed_us = now_us;
 }
 
 static void on_lease_applied(lease_t *self, const msg_lease_applied_t *applied, uint64_t now_us,
@@ -194,11 +195,11 @@ static void on_role(lease_t *self, const msg_role_t *role, uint64_t now_us, outb
 
 /* ---- pauses ---- */
 
-/* The leader looks often enough to know a pause from a quiet time. */
+/* A pause may have begun right after the last step, so the sleep since then has to count as part of it. Short sleeps
+ * limit that error to a tenth of an election timeout, which is also the default interval between heartbeats. */
 static uint64_t look_interval_us(const lease_t *self)
 {
-    uint64_t half_us = self->cfg.election_timeout_us / 2;
-    return half_us < EXPIRY_INTERVAL_US ? half_us : EXPIRY_INTERVAL_US;
+    return self->cfg.election_timeout_us / 10;
 }
 
 static bool minds_pauses(const lease_t *self)
@@ -436,6 +437,7 @@ static void handle(lease_t *self, msg_t *msg, uint64_t now_us, outbox_t *out)
     case MSG_OUTCOME_UNKNOWN: break; /* the lease stays due; REPROPOSE_US brings it up again */
     case MSG_APPLIED:
         self->is_awaiting = false;
+        self->is_out_of_space = msg->u.applied.alarms & alarm_bit(ALARM_NOSPACE);
         on_applied(self, msg->u.applied.index, msg->u.applied.level, now_us, out);
         break;
     case MSG_RESTORED:

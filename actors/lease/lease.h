@@ -7,6 +7,7 @@
  * after the time to live may be put to any member, which passes them on to the leader. */
 #pragma once
 
+#include "actors/lease/checkpoint_policy.h"
 #include "actors/runtime/metrics.h"
 #include "actors/runtime/step.h"
 
@@ -18,7 +19,8 @@ typedef struct {
     uint64_t
         request_timeout_us; /* a question that was passed on and is not answered by then fails */
     uint64_t first_forward; /* random, so that answers to an earlier run's questions are none */
-    bool checkpoints;       /* --feature-gates=LeaseCheckpoint=true: record remaining TTLs */
+    checkpoint_mode_t checkpoints;
+    bool may_lack_clears; /* the cluster was forced, so acknowledged entries may be lost */
 } lease_cfg_t;
 
 lease_t *lease_new(const lease_cfg_t *cfg, metrics_t *metrics);

@@ -1,6 +1,6 @@
-/* Lease checkpoints (--feature-gates=LeaseCheckpoint=true). The leader records each lease's remaining TTL in the log,
- * and the next leader starts from that value instead of the full TTL. Every leader honors and clears checkpoints; the
- * gate only decides whether it records new ones.
+/* Lease checkpoints. The leader records a lease's remaining TTL in the log, and the next leader starts from that value
+ * instead of the full TTL. Every leader honors and clears checkpoints; its mode only decides which new ones it records
+ * (checkpoint_policy.h).
  *
  * A checkpoint must never make a lease expire early:
  * 1. A keepalive is answered only after an entry that clears the lease's checkpoint is applied, and so committed. This
@@ -11,9 +11,9 @@
  *    lease never inherits the checkpoint of a revoked lease with the same ID.
  * 4. Entries are proposed for one term only, and one at a time. After rule 2, the next checkpoint entry that is applied
  *    is therefore the one in flight.
+ * 5. A forced cluster may have lost clears, so its first leader ignores and clears the checkpoints that it finds.
  *
- * Checkpoints are recorded in rounds. The interval between rounds starts at a second and doubles up to a minute, so
- * even a leader that lasts only seconds records about half of its time or more, and a stable cluster writes little. */
+ * Checkpoints are recorded in rounds, each of which visits all leases. */
 #include <stdlib.h>
 
 #include "actors/lease/lease_private.h"
@@ -28,16 +28,10 @@
 #include "base/time/time_units.h"
 
 enum {
-    ROUND_INTERVAL_MIN_US = US_PER_S, /* checkpoints are whole seconds */
-    ROUND_INTERVAL_MAX_US = 60 * US_PER_S,
-    MIN_GAIN_MAX_S = 30,
+    SLOTS_PER_TURN = 16384, /* keepalives wait while a round scans the table */
+    SCAN_PAUSE_US = 1000,
     RETRY_US = 100000,
 };
-
-static uint64_t clamp(uint64_t value, uint64_t lowest, uint64_t highest)
-{
-    return value < lowest ? lowest : earlier(value, highest);
-}
 
 static uint64_t later(uint64_t a, uint64_t b)
 {
@@ -47,7 +41,7 @@ static uint64_t later(uint64_t a, uint64_t b)
 /* The TTL that the next leader would give the lease. */
 static int64_t recorded_ttl_s(const lease_entry_t *entry)
 {
-    return entry->remaining_s ? entry->remaining_s : entry->ttl_s;
+    return entry->remaining_s && !entry->is_stale ? entry->remaining_s : entry->ttl_s;
 }
 
 /* ---- using checkpoints ---- */
@@ -57,7 +51,9 @@ void lease_set_checkpoint(lease_t *self, int64_t id, int64_t remaining_s)
     lease_entry_t *entry = lease_table_find(&self->table, id);
     if (entry) {
         entry->remaining_s = remaining_s;
+        entry->is_stale = remaining_s != 0 && self->cfg.may_lack_clears; /* rule 5 */
         self->has_checkpoints |= remaining_s != 0;
+        self->has_long_leases |= checkpoint_policy_is_long(entry->ttl_s);
     }
 }
 
@@ -75,6 +71,7 @@ void lease_catch_up(lease_t *self, uint64_t now_us)
     }
     self->checkpoints.has_caught_up = true;
     self->checkpoints.caught_up_us = now_us;
+    self->cfg.may_lack_clears = false; /* later checkpoints are the forced cluster's own */
     if (!self->has_checkpoints) {
         return;
     }
@@ -102,11 +99,18 @@ bool lease_needs_clearing(const lease_t *self, const lease_entry_t *entry)
 
 /* ---- rounds ---- */
 
-/* A leader without the gate needs one read index too, for rule 2. */
+static bool has_rounds(const lease_t *self)
+{
+    return self->cfg.checkpoints == CHECKPOINT_ALL ||
+           (self->cfg.checkpoints == CHECKPOINT_LONG &&
+            (self->has_long_leases || self->has_checkpoints));
+}
+
+/* A leader without rounds needs one read index too, for rule 2. */
 static uint64_t round_due_us(const lease_t *self)
 {
     const checkpoints_t *state = &self->checkpoints;
-    bool is_wanted = self->cfg.checkpoints || (self->has_checkpoints && !state->has_caught_up);
+    bool is_wanted = has_rounds(self) || (self->has_checkpoints && !state->has_caught_up);
     bool is_busy = state->is_confirming || state->slots_left;
     return is_wanted && !is_busy && self->table.heap.count ? state->next_round_us : DEADLINE_NONE;
 }
@@ -121,22 +125,21 @@ static void request_read_index(lease_t *self, uint64_t now_us, outbox_t *out)
     lease_queue(self, &self->asked, &question, out);
 }
 
-static void schedule_round(checkpoints_t *state, uint64_t now_us)
+static void schedule_round(lease_t *self, uint64_t now_us)
 {
-    uint64_t tenure_us = now_us - state->caught_up_us;
-    state->next_round_us = now_us + clamp(tenure_us, ROUND_INTERVAL_MIN_US, ROUND_INTERVAL_MAX_US);
+    uint64_t tenure_us = now_us - self->checkpoints.caught_up_us;
+    self->checkpoints.next_round_us =
+        now_us + checkpoint_policy_interval_us(self->cfg.checkpoints, tenure_us);
 }
 
-/* A round skips leases that were renewed recently: each checkpoint of such a lease would cost its next keepalive a
- * write. The starting position varies, so that short-lived leaders do not all stop before the same leases. */
+/* The starting position varies, so that short-lived leaders do not all stop before the same leases. */
 void lease_begin_round(lease_t *self, uint64_t now_us)
 {
     checkpoints_t *state = &self->checkpoints;
     state->is_confirming = false;
-    schedule_round(state, now_us);
-    if (self->cfg.checkpoints && self->level >= LEVEL_CHECKPOINTS && !self->keeps_leases) {
-        uint64_t tenure_s = (now_us - state->caught_up_us) / US_PER_S;
-        state->min_gain_s = (int64_t)clamp(tenure_s / 4, 1, MIN_GAIN_MAX_S);
+    schedule_round(self, now_us);
+    if (has_rounds(self) && self->level >= LEVEL_CHECKPOINTS && !self->keeps_leases) {
+        state->round_us = now_us;
         state->slot = (size_t)(hash_u64(self->term) >> 32);
         state->slots_left = self->table.by_id.slot_count;
     }
@@ -175,21 +178,30 @@ static void add_checkpoints(lease_t *self, buf_t *request, uint64_t proposal, ui
 {
     checkpoints_t *state = &self->checkpoints;
     uint64_t count = 0;
-    for (; state->slots_left && count < LIMIT_CHECKPOINTS_PER_ENTRY; state->slots_left--) {
+    checkpoint_facts_t facts = {
+        .tenure_s = (int64_t)((state->round_us - state->caught_up_us) / US_PER_S),
+        .undisturbed_s = (int64_t)((now_us - self->refreshed_us) / US_PER_S),
+        .is_out_of_space = self->is_out_of_space};
+    size_t stop = state->slots_left - earlier(state->slots_left, SLOTS_PER_TURN);
+    for (; state->slots_left > stop && count < LIMIT_CHECKPOINTS_PER_ENTRY; state->slots_left--) {
         lease_entry_t *entry =
             self->table.by_id.slots[state->slot++ % self->table.by_id.slot_count].item;
         if (!entry || entry->expiring) {
             continue;
         }
-        int64_t remaining_s = remaining_ttl_s(self, entry, now_us);
-        if (recorded_ttl_s(entry) - remaining_s >= state->min_gain_s) {
+        facts.ttl_s = entry->ttl_s;
+        facts.recorded_s = recorded_ttl_s(entry);
+        facts.remaining_s = remaining_ttl_s(self, entry, now_us);
+        int64_t remaining_s = checkpoint_policy_decide(self->cfg.checkpoints, &facts);
+        if (remaining_s || entry->is_stale) {
             add_lease(request, entry->id, remaining_s);
             entry->proposal = proposal;
             count++;
         }
     }
-    state->next_record_us = now_us + count * US_PER_S / LIMIT_CHECKPOINTS_PER_SECOND;
-    schedule_round(state, now_us);
+    state->next_record_us =
+        now_us + later(count * US_PER_S / LIMIT_CHECKPOINTS_PER_SECOND, SCAN_PAUSE_US);
+    schedule_round(self, now_us);
 }
 
 static void send_proposal(lease_t *self, buf_t *request, outbox_t *out)

@@ -62,8 +62,8 @@ typedef struct {
     bool is_confirming; /* the next round waits for its read index */
     uint64_t next_round_us;
     size_t slot, slots_left; /* the current round's position in the lease table */
-    int64_t min_gain_s; /* the current round skips leases whose checkpoint would drop by less */
-    uint64_t in_flight; /* number of the proposal that is not applied yet; 0 = none */
+    uint64_t round_us;       /* when the current round began */
+    uint64_t in_flight;      /* number of the proposal that is not applied yet; 0 = none */
     size_t
         clears_in_flight; /* it clears the checkpoints for so many keepalives at the front of `clearing` */
     uint64_t next_record_us; /* rate limit for new checkpoints */
@@ -105,8 +105,11 @@ struct lease {
 
     reports_t reports;
 
-    uint64_t level;       /* the cluster's feature level at applied_index */
-    bool has_checkpoints; /* at least one has been applied, whatever this member's gate says */
+    uint64_t level;        /* the cluster's feature level at applied_index */
+    bool has_checkpoints;  /* at least one has been applied, whatever this member's gate says */
+    bool has_long_leases;  /* at least one has been granted that CHECKPOINT_LONG applies to */
+    bool is_out_of_space;  /* the NOSPACE alarm at applied_index */
+    uint64_t refreshed_us; /* when an election or a pause last extended the deadlines */
     uint64_t last_proposal;
     checkpoints_t checkpoints;
 };

@@ -21,6 +21,7 @@ typedef struct {
     int64_t reported; /* by its holder: lease_reports.c */
     bool is_unsent;   /* the other members have not heard that */
     bool has_grace;   /* the deadline includes the extra election timeout of a new leader */
+    bool is_stale;    /* the entry that cleared its checkpoint may have been lost */
     int64_t remaining_s; /* the applied checkpoint; 0 = none */
     uint64_t proposal;   /* number of the last proposal that carried a checkpoint for it */
     uint64_t

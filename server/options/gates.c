@@ -184,6 +184,13 @@ uint32_t gates_values(const char *text)
     return settings.values;
 }
 
+bool gates_sets(const char *text, const char *name)
+{
+    gate_settings_t settings;
+    free(parse(text, &settings));
+    return has_bit(settings.is_set, index_of(name));
+}
+
 /* ---- values ---- */
 
 bool gates_has(uint32_t values, const char *name)

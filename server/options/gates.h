@@ -26,6 +26,8 @@ char *gates_join(const char *first, const char *second) __attribute__((warn_unus
 /* The following texts must have passed gates_check. */
 /* Returns the enabled gates: a bit for each, in the order of gates_all. */
 uint32_t gates_values(const char *text);
+/* Returns whether the text sets the gate either way, by its name or through AllAlpha or AllBeta. */
+bool gates_sets(const char *text, const char *name);
 
 bool gates_has(uint32_t values, const char *name);
 /* Returns why these gates cannot be combined, or NULL. */

@@ -152,6 +152,7 @@ typedef struct {
     uint64_t compact_hash_check_us; /* the interval of the check after compactions; 0 = off */
     bool initial_corrupt_check;     /* also check before this member serves clients */
     uint32_t gates;                 /* --feature-gates, in the form of gates_values */
+    bool sets_checkpoint_gate;      /* LeaseCheckpoint is given, as true or as false */
     char *backup_dir;               /* NULL disables scheduled backups */
     uint64_t backup_interval_us;
     size_t backup_keep;  /* 0 = keep all */

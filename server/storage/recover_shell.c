@@ -14,6 +14,7 @@
 #include "server/security/node_tls_shell.h"
 #include "server/storage/node_data_shell.h"
 #include "server/storage/node_wal_shell.h"
+#include "server/storage/recover_leases.h"
 #include "server/storage/recover_locks.h"
 #include "server/storage/restore_shell.h"
 #include "store/data_dir/data_dir_join.h"
@@ -89,7 +90,7 @@ static uint64_t entry_time_now(const applier_t *applier)
     return latest_ms != 0 && now_ms > latest_ms ? now_ms : latest_ms;
 }
 
-/* Applies the whole log, and builds the entries that end the locks that exist afterwards. */
+/* Applies the whole log, and builds the entries that end the locks and clear the checkpoints that exist afterwards. */
 static char *find_locks(recover_command_t *self, entries_t *endings, uint64_t *keys)
 {
     const wal_recovered_t *log = &self->data.recovered;
@@ -109,8 +110,10 @@ static char *find_locks(recover_command_t *self, entries_t *endings, uint64_t *k
     }
     wal_reader_destroy(&reader);
     kv_t *kv = shared_object(self->data.store);
-    if (!error &&
-        recover_locks_entries(kv_latest(kv), entry_time_now(applier), endings, keys) != 0) {
+    uint64_t time_ms = entry_time_now(applier);
+    bool clears = !self->member.options->sets_checkpoint_gate;
+    if (!error && (recover_locks_entries(kv_latest(kv), time_ms, endings, keys) != 0 ||
+                   (clears && recover_leases_entries(kv_latest(kv), time_ms, endings) != 0))) {
         error = xstrdup(kv_error_or(kv, DAMAGE_MALFORMED));
     }
     return error;

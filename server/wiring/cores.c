@@ -39,9 +39,12 @@ enum { NATIVE_HEARTBEAT_US = 1000000, NATIVE_LINGER_US = 5000000 };
 
 /* ---- values derived from the options ---- */
 
-static bool has_lease_checkpoints(const options_t *options)
+static checkpoint_mode_t checkpoint_mode(const options_t *options)
 {
-    return gates_has(options->gates, "LeaseCheckpoint");
+    if (!options->sets_checkpoint_gate) {
+        return CHECKPOINT_LONG;
+    }
+    return gates_has(options->gates, "LeaseCheckpoint") ? CHECKPOINT_ALL : CHECKPOINT_NONE;
 }
 
 static bool uses_join(const options_t *options)
@@ -294,6 +297,7 @@ static keeper_t *new_keeper(const cores_cfg_t *cfg)
                            .by_member = cfg->snapshot_metrics,
                            .continuous_backup = cfg->continuous_backup,
                            .member_id = cfg->log->identity.member_id,
+                           .exports_checkpoints = checkpoint_mode(cfg->options) == CHECKPOINT_ALL,
                            .compares_first = cfg->options->initial_corrupt_check};
     return keeper_new(&keeper, &cfg->metrics[ACTOR_KEEPER]);
 }
@@ -311,7 +315,9 @@ static lease_t *new_lease(const cores_cfg_t *cfg, uint64_t first_forward)
     lease_cfg_t lease = {.election_timeout_us = election_timeout_us(cfg->options),
                          .request_timeout_us = request_timeout_us(cfg->options),
                          .first_forward = first_forward,
-                         .checkpoints = has_lease_checkpoints(cfg->options)};
+                         .checkpoints = checkpoint_mode(cfg->options),
+                         .may_lack_clears = cfg->options->force_new_cluster &&
+                                            !cfg->options->sets_checkpoint_gate};
     return lease_new(&lease, &cfg->metrics[ACTOR_LEASE]);
 }
 
@@ -322,6 +328,7 @@ static backup_t *new_backup(const cores_cfg_t *cfg)
                            .member_id = cfg->log->identity.member_id,
                            .interval_us = cfg->options->backup_interval_us,
                            .keep = cfg->options->backup_keep,
+                           .exports_checkpoints = checkpoint_mode(cfg->options) == CHECKPOINT_ALL,
                            .continuous_backup = cfg->continuous_backup,
                            .clock = cfg->clock,
                            .maintenance = &cfg->metrics[ACTOR_MAINTENANCE],

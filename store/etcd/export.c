@@ -39,7 +39,7 @@ struct etcd_export {
     EVP_MD_CTX *digest;
     description_t description;
     uint64_t backup_epoch;
-    bool is_for_follower;
+    bool is_for_follower, has_checkpoints;
     uint64_t known_leases; /* the digest of those that the follower has */
     int64_t detailed;      /* the last revision whose details were read */
     buf_t details, last_details;
@@ -71,6 +71,11 @@ void etcd_export_for_follower(etcd_export_t *self, int64_t after, uint64_t lease
 void etcd_export_set_backup_epoch(etcd_export_t *self, uint64_t epoch)
 {
     self->backup_epoch = epoch;
+}
+
+void etcd_export_set_checkpoints(etcd_export_t *self, bool are_included)
+{
+    self->has_checkpoints = are_included;
 }
 
 void etcd_export_destroy(etcd_export_t **self_p)
@@ -163,7 +168,7 @@ static int add_lease(void *context, const mvcc_lease_t *lease)
     self->leases_left--;
     if (self->part == LEASES_DIGEST) {
         EVP_DigestUpdate(self->digest, (int64_t[]){lease->id, lease->ttl_s}, 2 * sizeof(int64_t));
-    } else if (self->is_for_follower) {
+    } else if (self->is_for_follower || !self->has_checkpoints) {
         /* Checkpoints change even in an idle cluster, and an outdated one would end a restored lease early. */
         export_lease(self->writer, &(mvcc_lease_t){.id = lease->id, .ttl_s = lease->ttl_s});
     } else {

@@ -18,6 +18,9 @@ void etcd_export_for_follower(etcd_export_t *self, int64_t after, uint64_t lease
                               uint64_t time_ms);
 /* Records whether the cluster expects a continuous backup. Call it before the first step. */
 void etcd_export_set_backup_epoch(etcd_export_t *self, uint64_t epoch);
+/* Lease checkpoints are left out by default, because an etcd without its LeaseCheckpoint gate honors them but never
+ * clears them, and so expires renewed leases early. Call it before the first step. */
+void etcd_export_set_checkpoints(etcd_export_t *self, bool are_included);
 void etcd_export_destroy(etcd_export_t **self_p);
 typedef struct {
     size_t rows;  /* approximate limit on rows read per step */

@@ -1,9 +1,13 @@
 /* sim --checkpoints: members record the remaining TTL of leases. In one seed of four, only every second member has the
- * feature gate, and the others must still honor and clear checkpoints. Rules:
+ * feature gate, and the others must still honor and clear checkpoints. In another, no member has it. Rules:
  *
  * 1. No checkpoint is shorter than what a keepalive has promised (sim_reference.c).
- * 2. If all members have the gate, a lease expires although no leader lasts for its TTL. */
+ * 2. If all members have the gate, a lease expires although no leader lasts for its TTL.
+ * 3. Without the gate, an election, a restart or a long stall delays an expiry by at most two minutes plus the time
+ *    without a leader, and leaves the lease at least a minute. A short stall delays nothing. */
+#include "actors/lease/lease_private.h"
 #include "base/buf.h"
+#include "base/time/time_units.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
 #include "messages/raft_log/operations.h"
@@ -14,6 +18,10 @@ enum {
     LONG_TTL_S = 15,
     RESTART_INTERVAL_US = 6000000,
     RESTARTS_MAX = 30,
+    DELAY_MAX_US = 120 * US_PER_S,
+    LEFT_MIN_US = 60 * US_PER_S,
+    POLL_US = 100000,
+    TOLERANCE_US = US_PER_S, /* for polling, and for the drift of clocks */
 };
 
 static bool is_mixed(const sim_t *sim)
@@ -21,9 +29,14 @@ static bool is_mixed(const sim_t *sim)
     return sim->seed % 4 == 3;
 }
 
+static bool is_default(const sim_t *sim)
+{
+    return sim->seed % 4 == 2;
+}
+
 bool checkpoints_are_on(const sim_t *sim, uint32_t slot)
 {
-    return sim->options.has_checkpoints && !(is_mixed(sim) && slot % 2);
+    return sim->options.has_checkpoints && !is_default(sim) && !(is_mixed(sim) && slot % 2);
 }
 
 /* Returns the running member that has won the latest election, or NULL. */
@@ -40,11 +53,11 @@ static member_t *latest_leader(sim_t *sim)
 }
 
 /* The simulated clients have stopped, so the grant is proposed in the name of the lease actor. */
-static void grant_long_lease(member_t *leader)
+static void grant_long_lease(member_t *leader, uint64_t ttl_s)
 {
     buf_t grant = {0};
     buf_t entry = {0};
-    buf_field_u64(&grant, PB_LEASE_GRANT_REQUEST_TTL, LONG_TTL_S);
+    buf_field_u64(&grant, PB_LEASE_GRANT_REQUEST_TTL, ttl_s);
     buf_field_u64(&grant, PB_LEASE_GRANT_REQUEST_ID, LONG_LEASE);
     buf_field_bytes(&entry, OP_LEASE_GRANT, buf_slice(&grant));
     msg_t *msg = msg_new(MSG_PROPOSE);
@@ -57,11 +70,10 @@ static void grant_long_lease(member_t *leader)
     buf_deinit(&grant);
 }
 
-void checkpoints_finish(sim_t *sim)
+/* ---- rule 2 ---- */
+
+static void check_expiry_despite_restarts(sim_t *sim)
 {
-    if (!sim->options.has_checkpoints || is_mixed(sim)) {
-        return;
-    }
     for (unsigned restarts = 0; !reference_is_corrupt(sim->reference); restarts++) {
         const ref_lease_t *lease = reference_lease(sim->reference, LONG_LEASE);
         if (lease && lease->ended_us) {
@@ -72,11 +84,100 @@ void checkpoints_finish(sim_t *sim)
         }
         member_t *leader = latest_leader(sim);
         if (leader && !lease) {
-            grant_long_lease(leader);
+            grant_long_lease(leader, LONG_TTL_S);
         } else if (leader) {
             member_crash(leader, CRASH_PROCESS);
             member_start(leader);
         }
         sim_run(sim, 0, RESTART_INTERVAL_US);
+    }
+}
+
+/* ---- rule 3 ---- */
+
+/* Waits for a leader that can answer for the lease, and returns the time that it would report. */
+static uint64_t time_left_us(sim_t *sim)
+{
+    for (uint64_t until_us = sim->now_us + DELAY_MAX_US; sim->now_us < until_us;
+         sim_run(sim, 0, POLL_US)) {
+        member_t *leader = latest_leader(sim);
+        const lease_t *core = leader ? leader->actors[ACTOR_LEASE].core : NULL;
+        const lease_entry_t *entry = core ? lease_table_find(&core->table, LONG_LEASE) : NULL;
+        if (entry && core->term && !core->suspended && core->checkpoints.has_caught_up) {
+            return entry->deadline_us - earlier(entry->deadline_us, member_local_us(leader));
+        }
+    }
+    sim_fail(sim, "no leader has the long lease");
+}
+
+static void stall_lease_actor(member_t *member, uint64_t stall_us)
+{
+    member->actors[ACTOR_LEASE].stalled_until_us = member->sim->now_us + stall_us;
+    sim_run(member->sim, 0, stall_us + POLL_US);
+}
+
+/* Stalls the leader, restarts it, or restarts all members. */
+static void disturb(sim_t *sim)
+{
+    member_t *leader = latest_leader(sim);
+    if (sim_chance(sim, 333)) {
+        stall_lease_actor(leader, ELECTION_US * 101 / 100 + sim_below(sim, ELECTION_US));
+        return;
+    }
+    bool is_for_all = sim_chance(sim, 500);
+    for (size_t i = 0; i < SIM_MEMBERS_MAX; i++) {
+        member_t *member = &sim->members[i];
+        if (member->up && member->belongs && (is_for_all || member == leader)) {
+            member_crash(member, CRASH_PROCESS);
+            member_start(member);
+        }
+    }
+}
+
+static void check_short_stall(sim_t *sim)
+{
+    uint64_t before_us = time_left_us(sim);
+    member_t *leader = latest_leader(sim);
+    uint64_t term = leader->leads;
+    stall_lease_actor(leader, ELECTION_US * 85 / 100);
+    if (time_left_us(sim) > before_us && latest_leader(sim)->leads == term) {
+        sim_fail(sim, "a stall below the election timeout extends a lease");
+    }
+}
+
+static void check_default_bounds(sim_t *sim)
+{
+    uint64_t ttl_s = 140 + sim_below(sim, 120);
+    for (unsigned tries = 0; !reference_lease(sim->reference, LONG_LEASE) && tries < RESTARTS_MAX;
+         tries++) {
+        if (latest_leader(sim)) {
+            grant_long_lease(latest_leader(sim), ttl_s);
+        }
+        sim_run(sim, 0, ELECTION_US);
+    }
+    sim_run(sim, 0, (125 + sim_below(sim, ttl_s - 135)) * US_PER_S);
+    check_short_stall(sim);
+    uint64_t before_us = time_left_us(sim);
+    disturb(sim);
+    uint64_t after_us = time_left_us(sim);
+    if (after_us > before_us + DELAY_MAX_US) {
+        sim_fail(sim, "leader changes keep a lease alive for %.3f s more",
+                 (double)(after_us - before_us) / 1e6);
+    }
+    if (after_us < LEFT_MIN_US) {
+        sim_fail(sim, "a lease has only %.3f s after an outage", (double)after_us / 1e6);
+    }
+    uint64_t term = latest_leader(sim)->leads;
+    sim_run(sim, 0, after_us + TOLERANCE_US);
+    if (!reference_lease(sim->reference, LONG_LEASE)->ended_us && latest_leader(sim) &&
+        latest_leader(sim)->leads == term) {
+        sim_fail(sim, "a lease outlives its deadline under a stable leader");
+    }
+}
+
+void checkpoints_finish(sim_t *sim)
+{
+    if (sim->options.has_checkpoints && !is_mixed(sim) && !reference_is_corrupt(sim->reference)) {
+        (is_default(sim) ? check_default_bounds : check_expiry_despite_restarts)(sim);
     }
 }

@@ -2,7 +2,8 @@
  * keep running, and the stalled turn receives what they send meanwhile. */
 #include "tests/sim/sim.h"
 
-enum { STALL_PERMILLE = 1, LEASE_STALL_PERMILLE = 500 }; /* the lease actor gets few messages */
+/* The lease actor gets few messages, but its timer fires ten times per election timeout. */
+enum { STALL_PERMILLE = 1, LEASE_STALL_PERMILLE = 500, LEASE_TIMER_STALL_PERMILLE = 100 };
 
 static actor_id_t actor_of(const occurrence_t *event)
 {
@@ -21,15 +22,17 @@ uint64_t stalls_hold_until_us(member_t *member, const occurrence_t *event)
 {
     sim_t *sim = member->sim;
     actor_id_t id = actor_of(event);
-    if (!sim->options.has_stalls || id == ACTOR_NONE) {
+    if (id == ACTOR_NONE) {
         return 0;
     }
     sim_actor_t *actor = &member->actors[id];
     bool starts_turn =
         !actor->burst_pending && (event->kind == EVENT_DELIVER || event->kind == EVENT_TIMER);
-    bool may_stall =
-        starts_turn && event->life == member->life && !actor->stalled_until_us && !sim->healed;
-    if (may_stall && sim_chance(sim, id == ACTOR_LEASE ? LEASE_STALL_PERMILLE : STALL_PERMILLE)) {
+    bool may_stall = sim->options.has_stalls && starts_turn && event->life == member->life &&
+                     !actor->stalled_until_us && !sim->healed;
+    unsigned lease_permille =
+        event->kind == EVENT_TIMER ? LEASE_TIMER_STALL_PERMILLE : LEASE_STALL_PERMILLE;
+    if (may_stall && sim_chance(sim, id == ACTOR_LEASE ? lease_permille : STALL_PERMILLE)) {
         /* Most stalls are too short for a core to recognize as a pause. */
         uint64_t stall_us =
             1 + sim_below(sim, sim_chance(sim, 50) ? 2 * ELECTION_US : ELECTION_US / 2);

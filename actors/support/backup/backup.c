@@ -188,6 +188,7 @@ static void begin_writing(backup_t *self, const mvcc_head_t *head, uint64_t now_
     }
     self->revision = head->revision;
     self->export = etcd_export_new(reader, head);
+    etcd_export_set_checkpoints(self->export, self->cfg.exports_checkpoints);
     etcd_export_set_backup_epoch(self->export,
                                  continuous_backup_epoch(self->cfg.continuous_backup));
     self->temp_path = xasprintf("%s/%" PRIx64 ".part", self->directory, self->cfg.member_id);

@@ -32,6 +32,7 @@ typedef struct {
     void *context;
     const metrics_t *maintenance; /* of that actor, for METRIC_IN_CONFLICT; may be NULL */
     const continuous_backup_t *continuous_backup;
+    bool exports_checkpoints; /* snapshot files include the checkpoints of leases */
 } backup_cfg_t;
 
 /* Returns how long a backup waits for the cluster or for its directory before it fails. */

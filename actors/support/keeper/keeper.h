@@ -41,6 +41,7 @@ typedef struct {
         compares_first; /* --feature-gates=InitialCorruptCheck=true: the applier waits for COMPARED */
     memory_budget_t *memory;
     const continuous_backup_t *continuous_backup;
+    bool exports_checkpoints; /* snapshot files include the checkpoints of leases */
 } keeper_cfg_t;
 
 keeper_t *keeper_new(const keeper_cfg_t *cfg, metrics_t *metrics);

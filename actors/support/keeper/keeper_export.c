@@ -84,6 +84,7 @@ static int read_rows(const keeper_t *self, export_t *export)
     int rc = export->file ? 0 : view_open(&export->view, self->store);
     if (rc == 0 && !export->file) {
         export->file = etcd_export_new(export->view.reader, &export->view.head);
+        etcd_export_set_checkpoints(export->file, self->cfg.exports_checkpoints);
         etcd_export_set_backup_epoch(export->file,
                                      continuous_backup_epoch(self->cfg.continuous_backup));
         const msg_increment_t *increment = &export->increment;

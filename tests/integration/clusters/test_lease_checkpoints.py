@@ -1,4 +1,4 @@
-"""With --feature-gates=LeaseCheckpoint=true, a lease's remaining TTL survives leader changes, restarts and backups.
+"""A lease's remaining TTL survives leader changes and restarts, and with LeaseCheckpoint=true also backups.
 
 The races between checkpoints and keepalives are covered by tests/unit/actors/lease/test_lease_checkpoints.c and the
 simulator.
@@ -7,6 +7,9 @@ simulator.
 import os
 import time
 
+import pytest
+
+from backup.test_quorald_restore import run
 from harness import contents, released, stores
 from harness.client import Client, rpc
 from harness.support import PATIENCE_S, wait_until
@@ -19,6 +22,17 @@ def time_to_live(member, lease):
     answer = Client(member).call("Lease/LeaseTimeToLive", rpc.LeaseTimeToLiveRequest(ID=lease))
     assert answer.grantedTTL == TTL_S
     return answer.TTL
+
+
+def renew(member, lease):
+    answers = Client(member).calls.stream("etcdserverpb.Lease/LeaseKeepAlive")(
+        iter([rpc.LeaseKeepAliveRequest(ID=lease).SerializeToString()]), timeout=PATIENCE_S)
+    return rpc.LeaseKeepAliveResponse.FromString(next(answers)).TTL
+
+
+def assert_full_ttl(start, lease):
+    started_at = time.monotonic()
+    assert time_to_live(start(), lease) > TTL_S - 1 - (time.monotonic() - started_at)
 
 
 def wait_for_checkpoints(member, count):
@@ -40,12 +54,9 @@ def test_remaining_ttl_survives_a_leader_change_and_a_round_trip_through_etcd(bu
     assert 0 < time_to_live(restored, lease) < TTL_S - 1
 
     # This member has no gate, so it records nothing new. Its keepalive must still clear the checkpoint for good.
-    renewed_at = time.monotonic()
-    answers = Client(restored).calls.stream("etcdserverpb.Lease/LeaseKeepAlive")(
-        iter([rpc.LeaseKeepAliveRequest(ID=lease).SerializeToString()]), timeout=PATIENCE_S)
-    assert rpc.LeaseKeepAliveResponse.FromString(next(answers)).TTL == TTL_S
+    assert renew(restored, lease) == TTL_S
     restored.kill()
-    assert time_to_live(restored.start(), lease) > TTL_S - 1 - (time.monotonic() - renewed_at)
+    assert_full_ttl(restored.start, lease)
 
 
 def test_leases_in_a_store_of_format_7_get_checkpoints(new_member, directory):
@@ -54,3 +65,50 @@ def test_leases_in_a_store_of_format_7_get_checkpoints(new_member, directory):
     wait_for_checkpoints(member, 1)
     member.terminate()
     contents.verify(member.start(), sample.expected)
+
+
+@pytest.mark.parametrize("event", ["snapshot", "recover", "force", "nospace"])
+def test_without_the_gate_no_outdated_checkpoint_survives(new_member, directory, event):
+    member = new_member(data_dir=released.sample("0.8.0-checkpoints", directory).data_dir)
+    assert contents.lease_age(Client(member)) >= contents.CHECKPOINT_AGE_S
+    started_at = time.monotonic()
+    if event == "snapshot":
+        member = stores.etcd_from(stores.save(member, os.path.join(directory, "ours.db")), directory)
+    else:
+        if event == "nospace":
+            Client(member).call("Maintenance/Alarm", rpc.AlarmRequest(action="ACTIVATE", memberID=1, alarm="NOSPACE"))
+            assert renew(member, contents.LEASE) > 0
+        member.terminate()
+        if event == "recover":
+            run(member, "recover")
+        elif event == "force":
+            member.extra.append("--force-new-cluster")
+        member.start()
+    assert contents.lease_age(Client(member)) <= time.monotonic() - started_at + 1
+
+
+@pytest.mark.hunt
+def test_default_checkpoints_stay_out_of_etcd_and_survive_a_rollback(new_cluster, new_member, directory):
+    old = released.version("0.21.0")
+    disabled = new_member("--feature-gates=LeaseCheckpoint=false")
+    Client(disabled).grant(TTL_S)
+    cluster = new_cluster(join=True)
+    granted_at = time.monotonic()
+    idle, renewed = (Client(cluster.leader()).grant(TTL_S) for _ in range(2))
+    first = cluster.members[0]
+    wait_until("both are checkpointed", lambda: first.metric("quoral_lease_checkpoints_total") >= 2, 300, 1)
+    snapshot = stores.save(first, os.path.join(directory, "ours.db"))
+    assert_full_ttl(lambda: stores.etcd_from(snapshot, directory), idle)
+
+    for member in cluster.members:
+        member.terminate()
+        member.binary = old.server
+        member.start()
+        cluster.disconnect()
+        cluster.lead(member)
+        assert TTL_S - 1 - (time.monotonic() - granted_at) < time_to_live(member, idle) < TTL_S - 60
+        if member is first:  # the old version clears a checkpoint that the new one has recorded
+            renewed_at = time.monotonic()
+            assert renew(member, renewed) == TTL_S
+        assert time_to_live(member, renewed) > TTL_S - 1 - (time.monotonic() - renewed_at)
+    assert disabled.metric("quoral_lease_checkpoints_total") == 0

@@ -16,6 +16,7 @@ enum { LEASE = 7, TTL_S = 100, ENTRY_LEASES_MAX = 1000 };
 typedef struct {
     core_test_t test;
     uint64_t term, index, level;
+    int64_t ttl_s;      /* of LEASE */
     bool holds_entries; /* proposals stay in `proposal` until the test calls apply() */
     bool holds_reads;   /* the read stays in `read_id` until the test releases it */
     msg_t *proposal;
@@ -23,16 +24,23 @@ typedef struct {
     size_t entries, recorded, cleared, revoked, answers, errors;
     int64_t remaining_s; /* of the last checkpoint that was applied */
     uint64_t as_of;
+    alarm_types_t alarms;
     msg_lease_answer_t answer; /* the last one */
 } world_t;
 
-static world_t start(bool has_gate)
+static world_t start_with(lease_cfg_t cfg)
 {
-    lease_cfg_t cfg = {
-        .election_timeout_us = SECOND, .request_timeout_us = 7 * SECOND, .checkpoints = has_gate};
+    cfg.election_timeout_us = SECOND;
+    cfg.request_timeout_us = 7 * SECOND;
     return (world_t){.test = core_test_new(ACTOR_LEASE, &lease_ops, lease_new(&cfg, &lt_metrics)),
                      .index = 1,
+                     .ttl_s = TTL_S,
                      .level = LEVEL_CHECKPOINTS};
+}
+
+static world_t start(bool has_gate)
+{
+    return start_with((lease_cfg_t){.checkpoints = has_gate ? CHECKPOINT_ALL : CHECKPOINT_NONE});
 }
 
 static void end(world_t *self)
@@ -115,7 +123,8 @@ static void on_message(world_t *self, msg_t **msg_p)
         lt_read_at(&self->test, msg->u.read.read_id, self->index);
     } else if (msg->kind == MSG_NOTIFY_APPLIED_AT) {
         msg_t *applied = msg_new(MSG_APPLIED);
-        applied->u.applied = (msg_applied_t){.index = self->index, .level = self->level};
+        applied->u.applied =
+            (msg_applied_t){.index = self->index, .level = self->level, .alarms = self->alarms};
         core_test_send(&self->test, ACTOR_APPLIER, &applied);
     } else {
         assert_int_equal(msg->kind, MSG_LEASE_ANSWER);
@@ -181,7 +190,7 @@ static int64_t time_to_live(world_t *self)
     size_t before = self->answers;
     ask(self, LEASE_OP_TIME_TO_LIVE);
     assert_int_equal(self->answers, before + 1);
-    assert_int_equal(self->answer.granted_ttl_s, TTL_S);
+    assert_int_equal(self->answer.granted_ttl_s, self->ttl_s);
     return self->answer.ttl_s;
 }
 
@@ -442,4 +451,103 @@ TEST(a_keepalive_that_waits_for_its_clear_counts_only_once_against_the_limit)
     assert_int_equal(world.answers, LIMIT_LEASE_QUESTIONS);
     assert_int_equal(world.errors, 0);
     end(&world);
+}
+
+/* ---- the default mode ---- */
+
+static world_t start_by_default(int64_t ttl_s)
+{
+    world_t world = start_with((lease_cfg_t){.checkpoints = CHECKPOINT_LONG});
+    world.ttl_s = ttl_s;
+    elect(&world);
+    lt_change(&world.test, LEASE_GRANTED, LEASE, ttl_s);
+    return world;
+}
+
+TEST(by_default_an_election_or_a_pause_adds_at_most_two_minutes_and_leaves_at_least_one)
+{
+    static const int64_t ttls_s[] = {30, 119, 120, 121, 179, 400};
+    for (size_t i = 0; i < sizeof ttls_s / sizeof *ttls_s; i++) {
+        for (int64_t left_s = 1; left_s < ttls_s[i]; left_s += 13) {
+            world_t world = start_by_default(ttls_s[i]);
+            pass(&world, (uint64_t)(ttls_s[i] - left_s) * SECOND);
+            if (left_s % 2) {
+                elect(&world);
+            } else {
+                world.test.now_us += SECOND + 1;
+                exchange(&world);
+            }
+            assert_in_range(time_to_live(&world), left_s, left_s + 120);
+            assert_true(time_to_live(&world) >= (ttls_s[i] < 60 ? ttls_s[i] : 60));
+            end(&world);
+        }
+    }
+}
+
+TEST(by_default_a_lease_that_is_renewed_every_minute_gets_no_checkpoint)
+{
+    world_t world = start_by_default(180);
+    for (int renewal = 0; renewal < 10; renewal++) {
+        pass(&world, 60 * SECOND);
+        ask(&world, LEASE_OP_KEEPALIVE);
+    }
+    assert_int_equal(world.entries + world.revoked, 0);
+    end(&world);
+}
+
+TEST(by_default_short_leases_cause_no_rounds)
+{
+    world_t world = start_by_default(TTL_S);
+    world.holds_reads = true;
+    pass(&world, 90 * SECOND);
+    assert_int_equal(world.read_id, 0);
+    end(&world);
+}
+
+TEST(by_default_nospace_stops_new_checkpoints_but_not_keepalives)
+{
+    world_t world = start_by_default(600);
+    pass(&world, 100 * SECOND);
+    world.alarms = alarm_bit(ALARM_NOSPACE);
+    world.index++;
+    pass(&world, 100 * SECOND);
+    ask(&world, LEASE_OP_KEEPALIVE);
+    assert_int_equal(world.answer.ttl_s, 600);
+    pass(&world, 100 * SECOND);
+    assert_true(world.recorded == 1 && world.cleared == 1);
+    world.alarms = 0;
+    world.index++;
+    pass(&world, 10 * SECOND);
+    assert_int_equal(world.recorded, 2);
+    end(&world);
+}
+
+TEST(a_forced_cluster_clears_the_checkpoints_that_it_finds_and_trusts_its_own)
+{
+    world_t world =
+        start_with((lease_cfg_t){.checkpoints = CHECKPOINT_LONG, .may_lack_clears = true});
+    world.ttl_s = 600;
+    notify(&world,
+           (lease_change_t){.type = LEASE_GRANTED, .id = LEASE, .ttl_s = 600, .remaining_s = 60});
+    elect(&world);
+    assert_int_equal(time_to_live(&world), 600 + 1);
+    pass(&world, 100 * SECOND);
+    elect(&world);
+    assert_int_equal(time_to_live(&world), 600 - 80 + 1);
+    assert_int_equal(world.cleared, 1);
+    end(&world);
+}
+
+TEST(a_stall_is_a_pause_above_an_election_timeout_but_not_below_nine_tenths_of_one)
+{
+    for (int is_long = 0; is_long <= 1; is_long++) {
+        world_t world = start_by_default(TTL_S);
+        pass(&world, 50 * SECOND);
+        /* The worst cases: a long stall begins with the sleep, and a short one when the sleep ends. */
+        world.test.now_us = is_long ? world.test.now_us + SECOND + 1
+                                    : lease_ops.deadline(world.test.core) + SECOND * 9 / 10;
+        exchange(&world);
+        assert_int_equal(time_to_live(&world), is_long ? TTL_S + 1 : TTL_S - 51);
+        end(&world);
+    }
 }
