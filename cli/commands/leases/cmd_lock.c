@@ -10,7 +10,8 @@
 #include "etcd/lock.pb-c.h"
 
 static const flag_def_t lock_flags[] = {
-    {"ttl", 0, FLAG_INT, "10", "seconds until the lock is released if this client dies"},
+    {"ttl", 0, FLAG_INT, "10",
+     "seconds until the lock is released if this client dies; 30 with --cron"},
     {"value", 0, FLAG_STRING, "", "text that `elect -l` prints for the lock holder"},
     {"stop-when-lost", 0, FLAG_BOOL, "false",
      "stop the command and its child processes before another client can acquire the lock"},
@@ -26,6 +27,8 @@ static const flag_def_t lock_flags[] = {
 
 /* clientv3's default for a session without a TTL. */
 enum { DEFAULT_TTL_S = 60 };
+/* A cron job is killed when its lease cannot be renewed, and no other host waits for the lock. */
+enum { CRON_TTL_S = 30 };
 
 static const char lost[] = LOCK_LOST;
 
@@ -188,8 +191,9 @@ static int run_lock(cli_t *cli, const strings_t *args)
     if (code != EXIT_DONE) {
         return code;
     }
-    int64_t ttl_s = flags_int(&cli->flags, "ttl");
     bool is_cron = flags_bool(&cli->flags, "cron");
+    int64_t ttl_s =
+        is_cron && !flags_changed(&cli->flags, "ttl") ? CRON_TTL_S : flags_int(&cli->flags, "ttl");
     bool is_limited = is_cron || flags_changed(&cli->flags, "wait");
     cli_session_t session;
     code = cli_session_begin_limited(&session, cli, ttl_s > 0 ? ttl_s : DEFAULT_TTL_S,

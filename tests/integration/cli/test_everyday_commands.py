@@ -130,6 +130,15 @@ def test_a_long_job_excludes_the_next_run_and_gets_signals(app, number):
     assert job.wait(support.PATIENCE_S) == 128 + number
 
 
+@pytest.mark.parametrize("flags, ttl", [((), 30), (("--ttl=40",), 40)])
+def test_a_job_has_a_lease_of_30_seconds_by_default(app, flags, ttl):
+    job = start(app, "lock", "--cron", "--cron-window=1h", *flags, "/locks/job", "--", "sh", "-c", "echo; exec cat")
+    assert job.stdout.readline() == "\n"
+    assert sorted(granted(app, kv) for kv in kvs(app, "/locks/job/")) == [ttl, 3600]
+    job.terminate()
+    job.wait(support.PATIENCE_S)
+
+
 def test_a_crashed_job_is_not_retried(app):
     assert app.run(*CRON, "sh", "-c", "kill -9 $PPID").returncode == -signal.SIGKILL
     app("lease", "revoke", "%x" % queue(app)[0]["lease"])
