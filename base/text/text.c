@@ -62,7 +62,7 @@ const char *text_decode(slice_t content, buf_t *out)
     text_encoding_t encoding = encoding_of(content, &mark);
     slice_t text = slice_skip(content, mark);
     const char *error = NULL;
-    buf_reserve(out, text.len + text.len / 2 + 1);
+    buf_reserve(out, text.len + (encoding == UTF_8 ? 0 : text.len / 2) + 1);
     if (encoding == UTF_32) {
         return "the file is UTF-32; save it as UTF-8";
     }

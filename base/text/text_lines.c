@@ -33,8 +33,7 @@ static bool is_control(slice_t text)
     return (byte < 0x20 && byte != '\t' && byte != '\n' && byte != '\r') || byte == 0x7f || c1;
 }
 
-/* Validates UTF-8 and copies it with normalized line endings. Returns NULL or an allocated error message. */
-static char *take_lines(slice_t text, buf_t *out)
+char *text_lines_utf8(slice_t text, buf_t *out)
 {
     unsigned long line = 1;
     while (text.len > 0) {
@@ -70,7 +69,7 @@ char *text_lines(slice_t content, buf_t *out)
 {
     buf_t text = {0};
     const char *reason = text_decode(content, &text);
-    char *error = reason ? xstrdup(reason) : take_lines(buf_slice(&text), out);
+    char *error = reason ? xstrdup(reason) : text_lines_utf8(buf_slice(&text), out);
     buf_deinit(&text);
     return error;
 }

@@ -83,6 +83,9 @@ static char *explain_syntax_error(const yaml_events_t *self)
         parser->context_mark.line < parser->problem_mark.line) {
         buf_printf(&text, " that begins in line %zu", parser->context_mark.line + 1);
     }
+    if (strcmp(context, "while scanning an alias") == 0) {
+        buf_text(&text, ": put text that begins with * in quotes");
+    }
     return buf_take_text(&text);
 }
 
@@ -111,6 +114,15 @@ static char *begin_replay(yaml_events_t *self, const char *name, size_t line)
     return xasprintf("line %zu: unknown anchor '%s' referenced", line, name);
 }
 
+static yaml_item_tag_t tag_of(const yaml_char_t *tag, const char *default_tag)
+{
+    if (!tag || strcmp((const char *)tag, default_tag) == 0) {
+        return YAML_ITEM_TEXT;
+    }
+    return strcmp((const char *)tag, "tag:yaml.org,2002:binary") == 0 ? YAML_ITEM_BINARY
+                                                                      : YAML_ITEM_OTHER;
+}
+
 static char *parse_event(yaml_events_t *self, yaml_item_t *item)
 {
     yaml_event_t *event = &self->event;
@@ -124,14 +136,16 @@ static char *parse_event(yaml_events_t *self, yaml_item_t *item)
     if (event->type == YAML_ALIAS_EVENT) {
         return begin_replay(self, (const char *)event->data.alias.anchor, item->line);
     }
-    if (event->type == YAML_SCALAR_EVENT) {
+    if (event->type == YAML_MAPPING_START_EVENT) {
+        item->is_flow = event->data.mapping_start.style == YAML_FLOW_MAPPING_STYLE;
+        item->tag = tag_of(event->data.mapping_start.tag, YAML_MAP_TAG);
+    } else if (event->type == YAML_SEQUENCE_START_EVENT) {
+        item->is_flow = event->data.sequence_start.style == YAML_FLOW_SEQUENCE_STYLE;
+        item->tag = tag_of(event->data.sequence_start.tag, YAML_SEQ_TAG);
+    } else if (event->type == YAML_SCALAR_EVENT) {
         item->text = (char *)event->data.scalar.value;
         item->is_plain = event->data.scalar.style == YAML_PLAIN_SCALAR_STYLE;
-        const char *tag = (const char *)event->data.scalar.tag;
-        if (tag && strcmp(tag, YAML_STR_TAG) != 0) {
-            item->tag =
-                strcmp(tag, "tag:yaml.org,2002:binary") == 0 ? YAML_ITEM_BINARY : YAML_ITEM_OTHER;
-        }
+        item->tag = tag_of(event->data.scalar.tag, YAML_STR_TAG);
         if (strlen(item->text) != event->data.scalar.length) {
             return xasprintf("line %zu: zero byte in a value", item->line);
         }

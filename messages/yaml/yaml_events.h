@@ -9,16 +9,17 @@
 /* YAML requires "? " before a key of more than 1,024 characters. */
 enum { YAML_SHORT_KEY_BYTES = 1000 };
 
-/* A scalar's tag: none or !!str, !!binary, or any other. */
+/* A tag: none or the default one (!!str, !!map or !!seq), !!binary, or any other. */
 typedef enum { YAML_ITEM_TEXT, YAML_ITEM_BINARY, YAML_ITEM_OTHER } yaml_item_tag_t;
 
 typedef struct {
     yaml_event_type_t type;
+    yaml_item_tag_t tag;
     size_t line, end_line; /* counted from 1 */
+    bool is_flow;          /* the event begins a mapping or list in brackets */
     /* Scalars only. */
     char *text;
     bool is_plain; /* neither quoted nor a block */
-    yaml_item_tag_t tag;
 } yaml_item_t;
 
 typedef struct yaml_events yaml_events_t;

@@ -1,5 +1,6 @@
 /* export: prints the keys under a prefix as a file for import. */
 #include <errno.h>
+#include <stdlib.h>
 
 #include "cli/commands/commands.h"
 #include "cli/commands/keys/key_pages.h"
@@ -51,6 +52,9 @@ static int run_export(cli_t *cli, const strings_t *args)
         return cli_fail(
             cli, EXIT_BAD_ARGS,
             "export requires --prefix, and takes no arguments: export --prefix /app/ > app.yaml");
+    }
+    if (strcmp(flags_string(&cli->flags, "write-out"), "yaml") == 0) {
+        free(flags_set(flags_find_shorthand(&cli->flags, 'w'), "simple")); /* which is YAML here */
     }
     int code = cli_connect(cli);
     bool is_json = cli->printer.ops == &printer_json;

@@ -9,6 +9,7 @@
 #include "cli/commands/transfer/import_plan.h"
 
 static const flag_def_t import_flags[] = {
+    {"under", 0, FLAG_STRING, "", "put the keys under this prefix, and join nested names with /"},
     {"prefix", 0, FLAG_STRING, "", "fail if a key in the file does not have this prefix"},
     {"delete", 0, FLAG_BOOL, "false", "delete the keys under --prefix that are not in the file"},
     {"only-missing", 0, FLAG_BOOL, "false", "create missing keys, but do not overwrite any"},
@@ -18,35 +19,33 @@ static const flag_def_t import_flags[] = {
 
 enum { ATTEMPTS_MAX = 5, READ_BYTES = 65536 };
 
-static char *read_file(FILE *in, key_file_t *file)
+static char *read_file(const flags_t *flags, FILE *in, key_file_t *file)
 {
+    /* Members limit only the whole import, but the readers of a key expect no more than a put can write. */
+    int64_t limit = flags_int(flags, "max-request-bytes");
+    const key_file_options_t options = {
+        .under = flags_changed(flags, "under") ? flags_string(flags, "under") : NULL,
+        .entry_bytes_max = limit > 0 ? (size_t)limit : LIMIT_REQUEST_BYTES};
     buf_t content = {0};
     while (content.len <= KEY_FILE_BYTES_MAX && !feof(in) && !ferror(in)) {
         buf_advance(&content, fread(buf_reserve(&content, READ_BYTES), 1, READ_BYTES, in));
     }
-    char *error = ferror(in) ? xstrdup(strerror(errno)) : key_file_read(file, buf_slice(&content));
+    char *error = ferror(in) ? xstrdup(strerror(errno)) : key_file_read(file, &content, &options);
     buf_deinit(&content);
     return error;
 }
 
 static char *check_file(const flags_t *flags, const key_file_t *file)
 {
-    /* Members limit only the whole import, but the readers of a key expect no more than a put can write. */
-    int64_t limit = flags_int(flags, "max-request-bytes");
-    size_t bytes_max = limit > 0 ? (size_t)limit : LIMIT_REQUEST_BYTES;
     slice_t prefix = slice_str(flags_string(flags, "prefix"));
     for (size_t i = 0; i < file->count; i++) {
         const key_file_entry_t *entry = &file->entries[i];
         slice_t key = bytes_slice(entry->key);
-        if (key.len + bytes_slice(entry->value).len > bytes_max) {
-            return xasprintf("line %zu: the key and its value exceed %zu bytes; if the members "
-                             "allow more, pass their --max-request-bytes",
-                             entry->line, bytes_max);
-        }
         if (!slice_starts_with(key, prefix)) {
             buf_t error = {0};
             buf_printf(&error, "line %zu: --prefix does not match the key ", entry->line);
             buf_go_quoted(&error, key);
+            buf_text(&error, flags_changed(flags, "under") ? "" : "; to add a prefix, use --under");
             return buf_take_text(&error);
         }
     }
@@ -60,7 +59,7 @@ static int load(cli_t *cli, const char *path, key_file_t *file)
     bool is_stdin = strcmp(path, "-") == 0;
     const char *name = is_stdin ? "standard input" : path;
     FILE *in = is_stdin ? cli->in : fopen(path, "re");
-    char *error = in ? read_file(in, file) : xstrdup(strerror(errno));
+    char *error = in ? read_file(&cli->flags, in, file) : xstrdup(strerror(errno));
     if (in && !is_stdin) {
         (void)fclose(in);
     }
@@ -134,7 +133,9 @@ const command_t command_import = {
     .text = "Writes the keys of a file atomically, in one revision that \"undo\" can revert. Keys\n"
             "that are leased or already have the right value are left alone.\n\n"
             "The file has KEY: VALUE pairs as \"export\" prints them, or is the output of\n"
-            "\"etcdctl get -w json\" or \"consul kv export\". The name - means standard input.\n\n"
+            "\"etcdctl get -w json\" or \"consul kv export\". The name - means standard input.\n"
+            "A nested file needs --under.\n\n"
+            "  import application.yaml --under /app/\n"
             "  import app.yaml --dry-run\n"
             "  import app.yaml --prefix /app/ --delete\n"
             "  import defaults.yaml --only-missing",

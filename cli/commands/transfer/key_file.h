@@ -27,9 +27,15 @@ typedef struct {
     bool has_flags; /* a key from Consul has flags, which Quoral cannot store */
 } key_file_t;
 
+typedef struct {
+    const char *under;      /* the prefix for all keys, which also allows a nested file; or NULL */
+    size_t entry_bytes_max; /* of a key and its value */
+} key_file_options_t;
+
 /* Also reads the output of `etcdctl get -w json` and `consul kv export`. Returns NULL, or an error that the caller
- * frees. Call key_file_deinit in either case. */
-char *key_file_read(key_file_t *self, slice_t content) __attribute__((warn_unused_result));
+ * frees. Call key_file_deinit in either case. It frees `content`. */
+char *key_file_read(key_file_t *self, buf_t *content, const key_file_options_t *options)
+    __attribute__((warn_unused_result));
 void key_file_deinit(key_file_t *self);
 
 /* Appends a key to a file. `out` must be empty before the first key. */

@@ -191,6 +191,25 @@ def test_a_large_import_is_one_revision_that_undo_reverts(app):
     assert pairs(app) == before
 
 
+def test_a_nested_file_is_imported_under_a_prefix(app):
+    app("put", "/app/db/hosts/2", "gone")
+    text = "db:\n  hosts: [a, b]\n"
+    assert "--under" in app.run("import", "-", stdin=text).stderr
+    app("import", "-", "--under=/app/", "--prefix=/app/", "--delete", stdin=text)
+    assert app("export", "--prefix=/app/", "-w", "yaml") == "/app/db/hosts/0: a\n/app/db/hosts/1: b\n"
+
+
+@pytest.mark.hunt
+@pytest.mark.parametrize("keys, cause", [(1, "--max-request-bytes"), (400, "32 MiB"), (10**6, "500,000 keys")])
+def test_a_file_of_43_megabytes_is_refused_in_256_mebibytes(app, keys, cause):
+    if b"san_init" in pathlib.Path(app.command[0]).read_bytes():
+        pytest.skip("a sanitizer needs more address space")
+    text = "".join("/app/%06d: %s\n" % (i, "x" * (43 * 10**6 // keys - 14)) for i in range(keys))
+    done = subprocess.run(["prlimit", "--as=%d" % 2**28, *app.command, "import", "-"], input=text, text=True,
+                          capture_output=True, check=False)
+    assert done.returncode > 0 and cause in done.stderr
+
+
 def test_concurrent_seeding_keeps_edits(app):
     app("put", "/app/0", "edited")
     text = "/config/a: 1\n" + "".join("/app/%d: default\n" % i for i in range(1000))

@@ -3,15 +3,34 @@
 #include <stdlib.h>
 
 #include "base/prng.h"
+#include "base/xalloc.h"
 #include "cli/commands/transfer/key_file.h"
 #include "tests/support/test.h"
 
 #define RECORD "{\"key\":\"YQ==\",\"mod_revision\":2,\"value\":\"Yg==\"}"
 
+static char *read_text(key_file_t *file, slice_t text, const char *under)
+{
+    buf_t content = {0};
+    buf_append(&content, text.data, text.len);
+    return key_file_read(file, &content, &(key_file_options_t){under, KEY_FILE_BYTES_MAX});
+}
+
+static void assert_rejected(const char *text, const char *under, const char *cause)
+{
+    key_file_t file;
+    char *error = read_text(&file, slice_str(text), under);
+    if (!error || !strstr(error, cause)) {
+        fail_msg("%.200s: %s", text, error ? error : "accepted");
+    }
+    free(error);
+    key_file_deinit(&file);
+}
+
 static void assert_pair(slice_t text, slice_t key, slice_t value)
 {
     key_file_t file;
-    const char *error = key_file_read(&file, text);
+    const char *error = read_text(&file, text, NULL);
     if (error || file.count != 1 || !slice_equal(bytes_slice(file.entries[0].key), key) ||
         !slice_equal(bytes_slice(file.entries[0].value), value)) {
         fail_msg("%s: %.*s", error ? error : "misread", (int)text.len, (const char *)text.data);
@@ -101,6 +120,10 @@ TEST(values_stay_as_typed)
         {"a: 1.10", "1.10"},
         {"a: 007 # agent", "007"},
         {"a: null", "null"},
+        {"a: 30 // 2", "30 // 2"},
+        {"{a: http://b/*}", "http://b/*"},
+        {"a: !!binary |\n  YWJj\n  ZA==\n", "abcd"},
+        {"[{\"key\": \"a\", \"value\": \"ODA=\"}]", "80"},
         {"{\"a\":1.10}", "1.10"},
         {"---\na: !!str 1\n---\n", "1"},
         {"\xef\xbb\xbf'a': |\r\n  x\r\n", "x\n"},
@@ -117,7 +140,7 @@ TEST(doubtful_file_is_rejected)
 {
     static const char *const cases[][2] = {
         {"a: 1\nb: 2\n!!binary YQ==: 3", "line 3: duplicate key \"a\", which is also in line 1"},
-        {"a:\n  b: 1", "line 2: nested"},
+        {"a:\n  b: 1", "line 2: the file is nested: add --under"},
         {"a: {\"port\": 1}", "single quotes"},
         {"header: {color: red}", "nested"},
         {"a: #fff", "value is missing"},
@@ -130,17 +153,141 @@ TEST(doubtful_file_is_rejected)
         {"{\"a\": 1,", "line "},
         {"{/* x */ \"a\": 1}", "comments begin"},
         {"- key: a\n  value: test", "expected KEY: VALUE"},
+        {"{\"a\": 30 // seconds\n}", "comments begin"},
+        {"{\"a\": true/* x */}", "comments begin"},
+        {"{\"a\": 30\n\n// seconds\n}", "comments begin"},
+        {"a: */5 * * * *", "in quotes"},
+        {"[{\"key\": \"a\", \"value\": \"5432\"}]", "does not decode to text"},
         {"[[[[", "expected KEY: VALUE"},
         {"{\"kvs\":[" RECORD "],\"more\":true}", "--limit"},
         {"{\"kvs\":[{\"key\":\"YQ==\",\"mod_revision\":2}]}", "--keys-only"},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
-        key_file_t file;
-        char *error = key_file_read(&file, slice_str(cases[i][0]));
-        if (!error || !strstr(error, cases[i][1])) {
-            fail_msg("%s: %s", cases[i][0], error ? error : "accepted");
-        }
-        free(error);
-        key_file_deinit(&file);
+        assert_rejected(cases[i][0], NULL, cases[i][1]);
+    }
+}
+
+/* ---- nested files ---- */
+
+/* `expected` has "KEY=VALUE " for each key, in order. */
+static void assert_keys(const char *text, const char *under, const char *expected)
+{
+    key_file_t file;
+    const char *error = read_text(&file, slice_str(text), under);
+    if (error) {
+        fail_msg("%s: %s", text, error);
+    }
+    buf_t keys = {0};
+    for (size_t i = 0; i < file.count; i++) {
+        slice_t key = bytes_slice(file.entries[i].key);
+        slice_t value = bytes_slice(file.entries[i].value);
+        buf_append(&keys, key.data, key.len);
+        buf_byte(&keys, '=');
+        buf_append(&keys, value.data, value.len);
+        buf_byte(&keys, ' ');
+    }
+    char *actual = buf_take_text(&keys);
+    assert_string_equal(actual, expected);
+    free(actual);
+    key_file_deinit(&file);
+}
+
+TEST(nested_names_are_joined_under_the_prefix)
+{
+    static const char *const cases[][2] = {
+        {"a:\n  b: 1.10\n  c:\n  - no\n  - d: 007", "p/a/b=1.10 p/a/c/0=no p/a/c/1/d=007 "},
+        {"/a: 1", "p/a=1 "},
+        {"a:\nb: # none\nc: {}\nd: []", "p/a= p/b= p/c= p/d= "},
+        {"{}", ""},
+        {"a: &a {x: {y: 1}, z: 2}\nb: {x: {w: 3}, <<: *a}", "p/a/x/y=1 p/a/z=2 p/b/x/w=3 p/b/z=2 "},
+        {"<<: [{<<: {a: 1, b: 1}, b: 2}, {a: 3, c: 3}]\n'<<': 4", "p/<<=4 p/a=1 p/b=2 p/c=3 "},
+        {"header: {revision: 1}\ncount: 2", "p/count=2 p/header/revision=1 "},
+        {"[{\"key\": \"a\", \"value\": \"test\"}]", "p/0/key=a p/0/value=test "},
+        {"[{\"key\": \"a\", \"value\": \"ODA=\"}]", "p/a=80 "},
+        {"{\"kvs\":[" RECORD "]}", "p/a=b "},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        assert_keys(cases[i][0], "p/", cases[i][1]);
+        assert_keys(cases[i][0], "p", cases[i][1]);
+    }
+    assert_keys("a: [1]\n/b: 2", "", "/b=2 a/0=1 ");
+}
+
+TEST(doubtful_nested_file_is_rejected)
+{
+    static const char *const cases[][2] = {
+        {"a: {b: 1}\na/b: 2", "line 2: duplicate key \"/a/b\", which is also in line 1"},
+        {"a: {b: 1}\na: {c: 2}", "line 2: duplicate key \"a\""},
+        {"a:\n  b:\n  c: #fff", "line 3: the value is missing"},
+        {"a:\n- &x1", "value is missing"},
+        {"a:\n\u00a0\u00a0b: 1", "line 2: found a no-break space"},
+        {"a: {name}", "value is missing"},
+        {"a: {{ name }}", "template"},
+        {"a: !Join [b, c]", "tag"},
+        {"<<: 1", "needs a mapping"},
+        {"<<: {}\n<<: {}", "twice"},
+        {"[1\n2]", "comma"},
+        {"{\"a\": [1 /* x */, 2]}", "comments begin"},
+        {"a: &a [*a]", "contains itself"},
+        {"[[[[[[[[[[[[[[[[[[[[", "too deeply"},
+        {"{\"kvs\":[" RECORD "],\"more\":true}", "--limit"},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        assert_rejected(cases[i][0], "/", cases[i][1]);
+    }
+}
+
+TEST(a_small_file_cannot_expand_without_bound)
+{
+    buf_t aliases = {0};
+    buf_t names = {0};
+    buf_text(&aliases, "- &0 x\n");
+    buf_printf(&names, "? %0100000d\n:\n", 0);
+    for (int i = 0; i < 1000; i++) {
+        buf_printf(&aliases, "- &%d [*%d, *%d, *%d, *%d]\n", i + 1, i, i, i, i);
+        buf_text(&names, "- x\n");
+    }
+    buf_byte(&aliases, 0);
+    buf_byte(&names, 0);
+    assert_rejected((const char *)aliases.data, "/", "aliases expand");
+    assert_rejected((const char *)names.data, "/", "64 MiB");
+    buf_deinit(&aliases);
+    buf_deinit(&names);
+}
+
+/* Returns a random tree, and appends its leaves to `expected`. */
+static json_t *random_tree(prng_t *random, const char *path, unsigned depth, buf_t *expected)
+{
+    if (depth > prng_below(random, 6)) {
+        int value = (int)prng_below(random, 1000);
+        buf_printf(expected, "%s=%d ", path, value);
+        return json_integer(value);
+    }
+    bool is_list = prng_below(random, 2);
+    json_t *tree = is_list ? json_array() : json_object();
+    static const char *const names[] = {"<<", "header", "key", "kvs"};
+    for (size_t i = 0, count = 1 + prng_below(random, 4); i < count; i++) {
+        char *key = is_list ? xasprintf("%s/%zu", path, i) : xasprintf("%s/%s", path, names[i]);
+        json_t *child = random_tree(random, key, depth + 1, expected);
+        assert_int_equal(is_list ? json_array_append_new(tree, child)
+                                 : json_object_set_new(tree, names[i], child),
+                         0);
+        free(key);
+    }
+    return tree;
+}
+
+TEST(each_leaf_of_a_random_tree_becomes_one_key)
+{
+    for (uint64_t seed = 1; seed <= 500; seed++) {
+        prng_t random = {seed};
+        buf_t expected = {0};
+        json_t *tree = random_tree(&random, "/app", 0, &expected);
+        char *text = json_dumps(tree, seed % 2 ? JSON_COMPACT : JSON_INDENT(2));
+        buf_byte(&expected, 0);
+        assert_keys(text, "/app/", (const char *)expected.data);
+        free(text);
+        json_decref(tree);
+        buf_deinit(&expected);
     }
 }
