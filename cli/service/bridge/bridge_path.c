@@ -29,7 +29,7 @@ static slice_t base_path(const http_probe_target_t *program)
 
 /* ---- requests ---- */
 
-/* Decodes an ASCII character at the end of `text` from "%2E", "%u002E" or overlong UTF-8. Returns whether it did. */
+/* Decodes one byte at the end of `text` from "%2E", "%u002E" or overlong UTF-8. Returns whether it did. */
 static bool decode_last(buf_t *text)
 {
     const uint8_t *end = text->data + text->len;
@@ -146,14 +146,14 @@ static buf_t resolve(const http_probe_target_t *program, slice_t target, const u
     if (is_relative || (url->path.len == 0 && !url->host.data)) {
         bridge_path_join(&path, program, without_query(target));
     }
-    while (is_relative && path.data[path.len - 1] != '/') {
+    while (is_relative && path.len > 0 && path.data[path.len - 1] != '/') {
         path.len--;
     }
     append(&path, url->path);
     if (is_relative || path.len == 0 || has_parent_segment(url->path)) {
         buf_t clean = {0};
         bool ends_with_dots =
-            path.len > 0 && path.data[path.len - 1] == '.' && strchr("./", path.data[path.len - 2]);
+            path.len > 1 && path.data[path.len - 1] == '.' && strchr("./", path.data[path.len - 2]);
         buf_text(&path, ends_with_dots ? "/" : "");
         http_path_clean(buf_slice(&path), &clean);
         buf_deinit(&path);
