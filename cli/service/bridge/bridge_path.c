@@ -11,7 +11,7 @@ static void append(buf_t *out, slice_t text)
 
 static bool is_empty_or_starts_with(slice_t text, const char *characters)
 {
-    return text.len == 0 || memchr(characters, text.data[0], strlen(characters));
+    return text.len == 0 || (text.data[0] && strchr(characters, text.data[0]));
 }
 
 static slice_t without_query(slice_t target)
