@@ -292,8 +292,9 @@ def test_a_key_whose_lease_has_ended_does_not_become_permanent(world):
     support.wait_until("the keys expire", lambda: copy.range("/lock/", prefix=True).count == 0)
 
 
-def test_snapshots_are_exchanged_with_etcd_and_the_last_release(client, ctl, directory):
-    old = released.version("0.19.4")
+@pytest.mark.parametrize("name", [released.NEWEST, pytest.param("0.19.4", marks=pytest.mark.hunt)])
+def test_snapshots_are_exchanged_with_etcd_and_a_release(client, ctl, directory, name):
+    old = released.version(name)
     client.put("k", "v")
     Program(*ctl.command, "backup", "follow", directory)
     support.wait_until("the snapshot exists", lambda: files(Path(directory)))

@@ -233,6 +233,7 @@ def test_project_is_upgraded_moved_and_uninstalled(project):
     assert (project.processes(UNRELATED), project.files()) == (others, files)
 
 
+@pytest.mark.hunt
 @pytest.mark.long
 def test_project_of_0_20_0_is_left_unchanged_until_it_is_updated(build, compose, directory):
     version = released.version("0.20.0")

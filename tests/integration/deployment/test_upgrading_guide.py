@@ -9,7 +9,7 @@ from harness import released
 
 @pytest.fixture(scope="session")
 def previous():
-    return released.version("0.20.0")
+    return released.version(released.NEWEST)
 
 
 @pytest.mark.hunt

@@ -18,7 +18,7 @@ ENDPOINT = "tcp://127.0.0.1:2381"
 # A program is named by its path, or by its page and its number among the page's C and Python blocks.
 EXAMPLES, RECIPES = "client/examples/", "client/examples/recipes/"
 SERVICES, SUBSCRIBE, COORDINATION = ("docs/guides/%s.md:" % page for page in ("services", "subscribe", "coordination"))
-TUTORIAL, REFERENCE = "docs/tutorial.md:", "docs/reference/"
+TUTORIAL, REFERENCE, EVERYDAY = "docs/tutorial.md:", "docs/reference/", "docs/guides/everyday.md:"
 NOT_RUN = {
     "docs/internals/testing.md:1",  # a test
     REFERENCE + "libquoral.md:2", SUBSCRIBE + "3",  # fragments
@@ -81,11 +81,25 @@ def keys(old, client):
     assert "2 put, 0 failed" in old.run(old.command(EXAMPLES + "import.c") + " " + ENDPOINT, "a 1\nb 2\n")
 
 
+def everyday(old, _client):
+    if EVERYDAY + "1" not in old.unused:  # before 0.21.0
+        return
+    outputs = {1: "True\nFalse\n", 2: "b'/app/users/bob' Bob\nb'/app/users/eve' Eve\n", 3: "1\n",
+               4: "a second attempt gets None\n", 5: "",  # this member denies nothing
+               7: "written\n/app/codes/ann\nno more keys\nheld\n"}
+    for number, output in outputs.items():
+        assert old.run(old.command(EVERYDAY + str(number))) == output
+    os.replace(old.command(EVERYDAY + "6").split()[1], "test_app.py")
+    assert "1 passed" in old.run("python3 -m pytest -q test_app.py")
+
+
 def subscribers(old, client):
     host, endpoint = ("127.0.0.1", "127.0.0.1:2379") if old.name == "0.16.1" else ["tcp://127.0.0.1:2382"] * 2
-    programs = [old.launch(name) for name in ("README.md:1", TUTORIAL + "1", SUBSCRIBE + "1")]
+    programs = [old.launch(name) for name in ("README.md:1", TUTORIAL + "1")]
     programs += [old.launch(EXAMPLES + "follow/follow." + language, "/config/", endpoint) for language in ("c", "py")]
-    for program in [*programs, old.launch(SUBSCRIBE + "2", host)]:
+    if SUBSCRIBE + "1" in old.unused:  # up to 0.20.0
+        programs += [old.launch(SUBSCRIBE + "1"), old.launch(SUBSCRIBE + "2", host)]
+    for program in programs:
         wait_until(program.name + " has subscribed",
                    lambda: client.put("/config/db", "10.0.0.5") and "10.0.0.5" in program.read())
 
@@ -193,7 +207,7 @@ def queues(old, client):
 
 
 CHECKS = [python_reference, keys, subscribers, configuration, applied_configuration, first_workers, pools, sockets,
-          discovery, tasks, shards, locks, election, queues]
+          discovery, tasks, shards, locks, election, queues, everyday]
 
 
 @manual.sandboxed

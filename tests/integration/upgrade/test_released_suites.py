@@ -48,6 +48,14 @@ SUITES = {
                                 "service_run services_page worker_registration",
         "integration/cli": "ctl_history ctl_locks ctl_own ctl_tls mirror restore",
     },
+    # Only the files that have changed since 0.20.0.
+    "0.21.0": {
+        "python": "apis arguments everyday signals with",
+        "integration/zeromq": "everyday first_load python_client subscribe",
+        "integration/services": "find_services http_workers recipes service_layouts service_render service_stats "
+                                "services_page",
+        "integration/cli": "everyday_commands overview",
+    },
 }
 FILES = [(name, "%s/test_%s.py" % (folder, stem)) for name in released.WITH_PROGRAMS
          for folder, stems in SUITES[name].items() for stem in stems.split()]

@@ -145,6 +145,7 @@ def test_json_keeps_a_special_byte_at_any_offset(member):
         assert reader.update()[2][2::3] == values
 
 
+@pytest.mark.hunt
 def test_json_is_refused_only_by_the_old_members_of_a_secured_cluster(build, new_cluster):
     cluster = new_cluster(binary=released.version("0.20.0").server, secret=True, join=True, start=False)
     new, old, _ = cluster.members
@@ -201,6 +202,7 @@ def filtered(streams, rng):
             yield revision, changes
 
 
+@pytest.mark.hunt
 def test_parts_have_at_most_128_changes_and_mix_with_the_larger_parts_of_a_release(build, new_cluster, seed):
     cluster = new_cluster(binary=released.version("0.19.4").server, zeromq=True, start=False)
     cluster.members[0].binary = build.server
