@@ -374,10 +374,7 @@ static void h2_drain(conn_t *self)
     conn->draining = true;
     conn->drain_us = conn->now_us + round_trip_max_us;
     h2_exchanges_drain(conn);
-    int rc = nghttp2_submit_shutdown_notice(conn->session);
-    if (rc == 0) {
-        rc = nghttp2_submit_ping(conn->session, NGHTTP2_FLAG_NONE, h2_drain_ping);
-    }
+    int rc = nghttp2_submit_shutdown_notice(conn->session); /* h2_session.c adds the PING */
     conn->aborted = conn->aborted || rc != 0;
 }
 

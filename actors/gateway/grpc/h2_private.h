@@ -192,7 +192,6 @@ typedef struct {
 
 /* ---- h2_session.c ---- */
 void h2_session_open(h2_conn_t *conn);
-extern const uint8_t h2_drain_ping[8]; /* asks whether everything sent before our notice is here */
 void h2_reset(h2_conn_t *conn, int32_t stream_id, uint32_t http2_error);
 /* Counts a protocol error and records why the connection ends. Only the first call has an effect. */
 void h2_blame_client(h2_conn_t *conn, const char *reason);

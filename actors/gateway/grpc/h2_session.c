@@ -9,7 +9,7 @@
 #include "messages/limits.h"
 #include "net/h2_options.h"
 
-const uint8_t h2_drain_ping[8] = {'d', 'r', 'a', 'i', 'n', 'i', 'n', 'g'};
+static const uint8_t h2_drain_ping[8] = {'d', 'r', 'a', 'i', 'n', 'i', 'n', 'g'};
 
 /* ---- floods ---- */
 
@@ -258,6 +258,16 @@ static void note_goaway(h2_conn_t *conn, const nghttp2_goaway *goaway)
     h2_blame_client(conn, (const char *)conn->reason.data);
 }
 
+/* The answer to this PING shows that the client has seen the shutdown notice. It is submitted only after the notice was
+ * sent, because nghttp2 sends a PING ahead of all other queued frames. */
+static void ping_after_notice(h2_conn_t *conn)
+{
+    if (conn->draining && !conn->drained) {
+        int rc = nghttp2_submit_ping(conn->session, NGHTTP2_FLAG_NONE, h2_drain_ping);
+        conn->aborted = conn->aborted || rc != 0;
+    }
+}
+
 static int on_frame_send(nghttp2_session *session, const nghttp2_frame *frame, void *user_data)
 {
     (void)session;
@@ -265,6 +275,7 @@ static int on_frame_send(nghttp2_session *session, const nghttp2_frame *frame, v
     if (frame->hd.type != NGHTTP2_DATA && frame->hd.type != NGHTTP2_HEADERS) {
         if (frame->hd.type == NGHTTP2_GOAWAY) {
             note_goaway(conn, &frame->goaway);
+            ping_after_notice(conn);
         }
         return 0;
     }

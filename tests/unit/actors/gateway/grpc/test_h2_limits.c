@@ -429,10 +429,10 @@ TEST(connections_that_are_never_used_are_closed)
     assert_true(f->conn->ops->deadline(f->conn) == f->peer->now_us + LIMIT_UNUSED_US);
     pass_time(f, LIMIT_UNUSED_US - 1);
     assert_false(f->peer->goaway);
-    pass_time(f, 1); /* and the acknowledgement of what it says */
+    pass_time(f, 1);
     assert_true(f->peer->goaway);
     assert_int_equal(f->peer->goaway_code, NGHTTP2_NO_ERROR);
-    pass_time(f, 0);
+    pass_time(f, 200000); /* after a GOAWAY, an idle nghttp2 client answers no PING */
     assert_true(f->conn->ops->finished(f->conn));
 }
 
@@ -639,6 +639,18 @@ TEST(drain_lets_calls_in_progress_end)
     h2_peer_pump(f->peer);
     assert_status(stream, GRPC_OK, "");
     assert_true(f->conn->ops->finished(f->conn));
+}
+
+TEST(the_ping_of_a_drain_follows_its_goaway)
+{
+    enum { FRAME_BYTES = 17, TYPE_AT = 3 };
+    fixture_t *f = *state;
+    h2_peer_pump(f->peer);
+    f->conn->ops->drain(f->conn);
+    slice_t bytes = f->conn->ops->output(f->conn, f->peer->now_us);
+    assert_int_equal(bytes.len, 2 * FRAME_BYTES);
+    assert_int_equal(bytes.data[TYPE_AT], NGHTTP2_GOAWAY);
+    assert_int_equal(bytes.data[FRAME_BYTES + TYPE_AT], NGHTTP2_PING);
 }
 
 TEST(drain_does_not_wait_for_deaf_clients)
