@@ -11,10 +11,10 @@ extended_packages=("${lint_packages[@]}" "${image_packages[@]}" g++ clang libcla
     debhelper dh-python mmdebstrap systemd python3-setuptools
     python3-wheel nodejs nghttp2-client e2fsprogs xfsprogs btrfs-progs ruby-foreman iptables
     jq chromium chromium-driver python3-selenium libnss3-tools fonts-wqy-microhei haproxy nginx-light dnsmasq-base
-    python3-websocket unbound prometheus rclone fuse3
+    python3-websocket unbound prometheus rclone fuse3 gunicorn
     node-diff) # to build the releases up to 0.19.4
 hunt_packages=(uwsgi-plugin-python3 valgrind patroni python3-etcd python3-cryptography postgresql debootstrap rsync
-    runsc strace age)
+    runsc strace age python3-celery)
 arm64_packages=(gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user)
 bench_packages=(nghttp2-client wrk nginx-light patroni python3-etcd)
 
@@ -23,21 +23,13 @@ unset PYTHONDONTWRITEBYTECODE # container images often set it, and each test pro
 
 # Go 1.26 builds the reference etcd. Without Go 1.26, the tests use Debian's etcd.
 need_reference() {
-    local minor
-    minor=$(GOTOOLCHAIN=local go env GOVERSION 2>/dev/null | sed -n 's/^go1\.\([0-9]*\).*/\1/p' || true)
-    if [[ -z $minor ]] || (( minor < 26 )); then
-        need etcd-server etcd-client
-    fi
     mkdir -p build
     run_logged "reference etcd" build/reference.log tests/reference/build
     grep '^reference: ' build/reference.log >&2 || true
 }
 
-# The migration tests also move Debian's etcd 3.4. Installing its package would start a service on port 2379.
-unpack_debian_etcd() {
-    [[ ! -x build/debian-etcd/usr/bin/etcd ]] || return 0
-    mkdir -p build/debian-etcd && cd build/debian-etcd && apt-get download etcd-server && dpkg -x etcd-server_*.deb .
-}
+# The migration tests also move Debian's etcd.
+need_debian_etcd() { QUORAL_REFERENCE=debian tests/reference/build >/dev/null; }
 
 # prebuild COMMAND...: builds programs for which a test would otherwise wait within its time limit. If a prerequisite is
 # missing (exit code 77), those tests are skipped.
@@ -97,10 +89,17 @@ step() {
 
 has_failed() { grep -q '^FAILED' "$logs/summary"; }
 
+# Prints one line for each reason why pytest has skipped tests. Everything that needs Go counts as one reason.
+skipped_tests() {
+    sed -n -E '/passed earlier in this round/d; s/^SKIPPED \[([0-9]+)\] [^ ]+ /\1\t/p' "$1" | awk -F '\t' '
+        $2 ~ /Go 1\.26|^go is not installed/ { $2 = "to run them, put Go 1.26 or newer (https://go.dev/dl/) on PATH" }
+        { counts[$2] += $1 }
+        END { for (reason in counts) print "            " counts[reason] " skipped: " reason }' | sort -rn
+}
+
 failed_and_skipped_tests() {
-    sed -n -E '/passed earlier in this round/d
-               s/^SKIPPED \[([0-9]+)\] [^ ]+ /            \1 skipped: /p
-               s/^\s+[0-9]+ - (.*) \(Skipped\)$/            skipped: \1/p
+    skipped_tests "$1"
+    sed -n -E 's/^\s+[0-9]+ - (.*) \(Skipped\)$/            skipped: \1/p
                s/^\s+[0-9]+ - (.* \((Failed|Timeout|SEGFAULT|Subprocess aborted|Not Run)\))/            \1/p
                s/^(FAILED|ERROR) ([^ ]+\.py.{0,200}).*/            \2/p' "$1"
 }
@@ -181,6 +180,15 @@ run_extended_ctests() {
     step simulation-and-faults run_ctest release -L '^ci$'
 }
 
+# Repeats the smoke tests of the files that use etcd or etcdctl, as they run on a machine without Go. Some of them are
+# skipped there, which CI=true would forbid.
+run_with_debian_etcd() {
+    local files
+    files=$(grep -rlE --include='test_*.py' 'reference\(\)|def .*\betcd(ctl)?\b' tests/integration |
+        sed 's|.*/||; 1!s/^/or /' | xargs)
+    CI='' QUORAL_REFERENCE=debian run_pytest debian-etcd release 'smoke and not hunt' -k "$files" -rfE
+}
+
 cmd_test_extended() {
     need "${build_packages[@]}" "${test_packages[@]}" "${extended_packages[@]}"
     need_docker_tools
@@ -188,12 +196,12 @@ cmd_test_extended() {
     begin_suite test-extended
     step build compile release all ci_programs
     step build-released tests/released/build
-    step build-0.19.4 tests/released/build 0.19.4 # for the tests of what 0.20.0 has changed
     step build-frameworks tests/reference/frameworks/build
     step build-s3 tests/reference/s3/build
     end_suite_if_failed
     in_idle_time compute_steps
     pytest_step integration release 'not smoke and not asan and not hunt'
+    step debian-etcd run_with_debian_etcd
     finish_background_job
     run_extended_ctests &
     pytest_step integration-asan asan 'asan and not hunt'
@@ -256,7 +264,9 @@ hunt_part() {
         deployment) run_pytest "$1" release 'deployment and (hunt or scaled)' --hunt "${resumable[@]}" ;;
         clang-tidy) tests/tidy/clang_tidy.py --full ;;
         arm64) tests/systems/arm64 ;;
-        debian12) tests/systems/debian bookworm sh -c './dev test && ./dev check-packages' ;;
+        debian12) tests/systems/debian bookworm sh -c './dev test &&
+            python3 -m pytest -q tests/integration/deployment/test_readme.py -k subscriber_and_workers &&
+            ./dev check-packages' ;;
         debian13) tests/systems/debian trixie sh -c './dev test &&
             apt-get install -y -qq --no-install-recommends default-jdk-headless libjeromq-java &&
             python3 -m pytest -q --hunt tests/integration/security/test_curve_libraries.py -k jeromq' ;;
@@ -299,7 +309,7 @@ cmd_hunt() {
     need_docker_tools
     need_reference
     run_logged "etcd 3.5 and 3.6" build/older-etcd.log build_older_etcds
-    (unpack_debian_etcd) || echo "cannot download etcd-server, so the tests with etcd 3.4 are skipped" >&2
+    need_debian_etcd || echo "the tests with etcd 3.4 are skipped" >&2
     {
         flock 9
         resume_suite hunt

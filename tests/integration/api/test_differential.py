@@ -154,7 +154,7 @@ def test_case_on_fresh_servers(new_member, case):
 @pytest.mark.tsan
 def test_random_script(new_member, seed, scale):
     pair = Pair(*start_both(new_member))
-    events = run_script(pair, seed, scale(6000, hunt=25000, sanitizer=2500), support.reference()[0].startswith("3.4"))
+    events = run_script(pair, seed, scale(6000, hunt=25000, sanitizer=2500), not support.has_current_reference())
     assert events > 0
     support.count("%d operations, %d watch events" % (pair.ops, events))
 

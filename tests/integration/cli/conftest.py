@@ -9,10 +9,8 @@ from harness import support
 
 @pytest.fixture(scope="session")
 def reference():
-    version, etcd, etcdctl = support.reference()
-    if not version.startswith("3.7"):
-        support.missing("the reference is etcd %s, whose etcdctl has different output" % version)
-    return etcd, etcdctl
+    support.need_current_reference()
+    return support.reference()[1:]
 
 
 @pytest.fixture(scope="session")

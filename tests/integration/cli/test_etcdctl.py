@@ -7,6 +7,7 @@ must print what the reference's etcdctl prints.
 
 import functools
 import os
+import re
 
 import pytest
 
@@ -25,12 +26,16 @@ def results(new_member):
     def run(ctl, binary):
         server = new_member(*stores.QUICK_START, binary=binary)
         stores.wait_for_storage_version(server)
-        printed = Tool(ctl, server.target, not version_of(ctl).startswith("3.4")).run_all()
+        printed = Tool(ctl, server.target, not version_of(ctl).startswith(("3.4", "3.5"))).run_all()
         assert server.alive()
         server.stop()
         return printed
 
     return run
+
+
+def without_version(printed):
+    return [(step, code, re.sub(r'"version":"3\.[0-9.]+"', "VERSION", out), err) for step, code, out, err in printed]
 
 
 @pytest.mark.parametrize("whose", [pytest.param("reference", marks=pytest.mark.smoke),
@@ -40,7 +45,10 @@ def test_etcdctl_prints_the_same_as_with_etcd(build, results, whose):
     if whose == "debian" and not os.access(DEBIAN, os.X_OK):
         support.missing("Debian's etcdctl is missing: apt-get install etcd-client")
     ctl = DEBIAN if whose == "debian" else etcdctl
-    assert compare("reference", results(ctl, etcd), "server", results(ctl, build.server)) == 0
+    expected, printed = results(ctl, etcd), results(ctl, build.server)
+    if not support.has_current_reference():
+        expected, printed = without_version(expected), without_version(printed)
+    assert compare("reference", expected, "server", printed) == 0
 
 
 @pytest.mark.parametrize("of", [pytest.param("quorald", marks=pytest.mark.smoke),

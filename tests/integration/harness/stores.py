@@ -97,7 +97,7 @@ def wait_for_storage_version(server):
     def is_set():
         status = rpc.StatusResponse.FromString(
             calls.unary("etcdserverpb.Maintenance/Status")(b"", timeout=support.PATIENCE_S))
-        return status.version.startswith("3.4") or status.storageVersion.startswith("3.7")
+        return status.version.startswith(("3.4", "3.5")) or status.storageVersion.startswith("3.7")
 
     with contextlib.closing(support.Calls(server.target)) as calls:
         support.wait_until("the storage version is set", is_set)

@@ -269,10 +269,14 @@ def older_etcd(series: str) -> str:
     return os.path.join(done.stdout.strip(), "etcd")
 
 
+def has_current_reference():
+    return not reference()[0].startswith(("3.4", "3.5", "3.6"))
+
+
 def need_current_reference():
-    """Skips a test whose comparisons do not hold for Debian's etcd 3.4, the reference on machines without Go."""
-    if reference()[0].startswith("3.4"):
-        missing("the reference is etcd 3.4; Go 1.26 builds a current one")
+    """Skips a test whose comparisons do not hold for Debian's etcd, the reference on machines without Go."""
+    if not has_current_reference():
+        missing("the reference is etcd %s; Go 1.26 builds a current one" % reference()[0])
 
 
 def reference_etcdutl():

@@ -41,14 +41,17 @@ def expect_served(etcdctl):
 
 @pytest.fixture
 def expect_refused(etcdctl):
-    def expect(server, flags, reason):
+    def expect(server, flags, reason, server_reason=""):
         """etcdctl retries until its timeout, and knows the reason only if a handshake has finished by then."""
         for seconds in (0.3, 2, 10, support.PATIENCE_S):
             timeouts = ["--command-timeout=%gs" % seconds, "--dial-timeout=%gs" % seconds]
             done = Ctl(etcdctl, server, flags=flags + timeouts).run("get", "a")
             assert done.returncode == 1 and "context deadline exceeded" in done.stderr
             if reason in done.stderr:
-                break
+                return
+            rejections = server.log_entries("rejected connection on client endpoint")
+            if not support.has_current_reference() and any(server_reason in entry["error"] for entry in rejections):
+                return  # an older etcdctl may not print the reason
         assert reason in done.stderr
 
     return expect
@@ -75,7 +78,7 @@ def strict_member(new_member, authority, pair):
 def expect_rejection(authority, client_pair, expect_served, expect_refused):
     def expect(server, flags, server_reason, client_reason):
         """Returns the server's log entry."""
-        expect_refused(server, flags, client_reason)
+        expect_refused(server, flags, client_reason, server_reason)
         entry = server.wait_for_log("rejected connection on client endpoint", lambda e: server_reason in e["error"])
         assert entry["level"] == "warn" and entry["remote-addr"].startswith("127.0.0.1:") and "server-name" in entry
         expect_served(server, client_flags(authority, client_pair))

@@ -85,8 +85,8 @@ def test_separate_ports_serve_what_they_serve_in_etcd(new_member):
     assert answers == {"client": "settings", "http": http1_alone, "metrics": http1_alone}
     assert (pages["http", "GET", "/version"][0], pages["metrics", "GET", "/version"][0]) == (200, 404)
     assert pages["client", "GET", "/health"] is None
-    version, etcd, _ = support.reference()
-    if not version.startswith("3.4"):  # it has no --listen-client-http-urls
+    etcd = support.reference()[1]
+    if support.has_current_reference():  # etcd 3.4 has no --listen-client-http-urls
         their_pages, their_answers = survey_ports(new_member, etcd)
         assert [port for port, answer in their_answers.items() if answer == "settings"] == ["client"]
         assert pages == their_pages
@@ -133,8 +133,8 @@ def test_slow_requests_are_logged_as_in_etcd_without_values(new_member):
     for ours in logged:
         assert ours["level"] == "warn" and ours["remote"].startswith("127.0.0.1:")
         assert re.fullmatch(r"[0-9.]+(µs|ms|s)", ours["time spent"]) and ours["start time"] <= ours["ts"]
-    version, etcd, _ = support.reference()
-    for ours, theirs in zip(logged, [] if version.startswith("3.4") else logged_requests(new_member, etcd)):
+    etcd = support.reference()[1]
+    for ours, theirs in zip(logged, logged_requests(new_member, etcd) if support.has_current_reference() else []):
         assert set(ours) == set(theirs)
         for field in ("response type", "request count", "request size", "response count"):
             assert ours[field] == theirs[field], field

@@ -173,10 +173,10 @@ WRONG_COMMAND_LINES = [
 @pytest.mark.parametrize("arguments, env", WRONG_COMMAND_LINES,
                          ids=[" ".join([*env, *arguments]) for arguments, env in WRONG_COMMAND_LINES])
 def test_exit_code_is_etcds(build, arguments, env):
-    version, etcd, _ = support.reference()
+    etcd = support.reference()[1]
     code, text = run(build.server, arguments, support.scratch("start", in_memory=True), env)
     assert code is not None and text.strip()
-    if not version.startswith("3.4"):  # other flags, other codes: only that it ends is checked
+    if support.has_current_reference():  # other flags, other codes: only that it ends is checked
         their_code, their_text = run(etcd, arguments, support.scratch("start", in_memory=True), env)
         assert code == their_code, "%s\n--- reference:\n%s" % (text[-1500:], their_text[-1500:])
 

@@ -108,8 +108,14 @@ def test_etcdctl_defragments_one_member_or_all(new_cluster):
     member = cluster.members[0]
     assert cluster.call(member, "Maintenance/Defragment", rpc.DefragmentRequest()) == b"", "etcd sends no header"
     overwrite(Client(member), 20)
-    etcdctl = Ctl(support.reference()[2], member)
-    assert etcdctl("defrag").count("Finished defragmenting etcd member") == 1
-    assert etcdctl("defrag", "--cluster").count("Finished defragmenting etcd member") == 3
+    version, _, program = support.reference()
+    etcdctl = Ctl(program, member)
+    one, every = [], ["--cluster"]
+    if version.startswith("3.4"):  # docs/reference/compatibility.md gives this message and its remedy
+        assert "RST_STREAM with error code: PROTOCOL_ERROR" in etcdctl.run("defrag", "--cluster").stderr
+        etcdctl.command.remove("--endpoints=" + member.url)
+        one, every = ["--endpoints=" + member.target], ["--endpoints=" + each.target for each in cluster.members]
+    assert etcdctl("defrag", *one).count("Finished defragmenting etcd member") == 1
+    assert etcdctl("defrag", *every).count("Finished defragmenting etcd member") == 3
     assert member.metric("etcd_disk_backend_defrag_duration_seconds_count") == 3
     assert member.metric("etcd_disk_defrag_inflight") == 0
