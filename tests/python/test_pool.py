@@ -26,14 +26,15 @@ class World:
         self.inbox = collections.defaultdict(list)  # by address: the requests that are unanswered on this connection
         self.refusing, self.silent = set(), set()  # addresses that refuse connections, or never complete them
         self.dials = []
+        self.is_mixed = False  # some workers serve HTTP, and some requests need it
         self.requests, self.sent, self.results = {}, collections.defaultdict(list), set()
 
     def put(self, name, state="ready", weight=1, address=None, is_new=False, **metadata):
         self.revision += 1
         before = self.instances.get(name)
         instance = self.instances[name] = Instance(
-            name, _instance.Value(address or name, metadata, weight, state), state, self.revision,
-            before.create_revision if before and not is_new else self.revision)
+            name, _instance.Value(address or name, metadata, weight, state, serves_http=self.is_mixed and name < "d"),
+            state, self.revision, before.create_revision if before and not is_new else self.revision)
         drains = [Drain(name, self.revision - 1)] if state == "draining" else []
         self.drains += drains
         self.core.change([Event("changed" if before else "added", instance)], drains, self.now)
@@ -45,7 +46,7 @@ class World:
     def submit(self, timeout=1000.0, idempotent=False):
         body = b"%d" % len(self.requests)
         request = self.requests[body] = Request([body], idempotent, timeout, self.now, None)
-        request.body = body
+        request.body, request.needs_http = body, self.is_mixed and len(self.requests) % 3 == 0
         self.core.submit(request)
         return request
 
@@ -109,7 +110,9 @@ class World:
                 assert self.decider(address).state == "draining"
             else:
                 assert self.core.workers.filter.rank(self.decider(address)) is not None
-            assert parse_request(frames[0])[4] == b"s" and frames[1] == b""
+            needs_http = self.requests[frames[2]].needs_http
+            assert not needs_http or self.decider(address).value.serves_http
+            assert parse_request(frames[0])[4] == (b"/http" if needs_http else b"s") and frames[1] == b""
             self.inbox[address].append(frames)
             self.sent[frames[2]].append(address)
             assert len(self.sent[frames[2]]) <= (3 if self.requests[frames[2]].is_idempotent else 1)
@@ -553,11 +556,12 @@ class Schedules(unittest.TestCase):
             with self.subTest(seed=seed):
                 chance = random.Random(seed)
                 world = World(seed, chance.choice([1, 2, 16]), zone=chance.choice(["", "a"]))
+                world.is_mixed = seed % 2 == 1
                 for _ in range(300):
                     for _ in range(chance.randint(1, 3)):
                         self.act(world, chance)
                     world.step()
-                world.refusing, world.silent = set(), set()
+                world.refusing, world.silent, world.is_mixed = set(), set(), False
                 world.put("healthy", address="u")
                 world.wait(71)  # the longest timeout, and the time for which its request holds a slot
                 self.assertEqual((len(world.results), world.drains), (len(world.requests), []))
@@ -569,7 +573,8 @@ class Schedules(unittest.TestCase):
                                  ({}, {}, [], math.inf))
                 outcomes.update((request.error and request.error.code, len(world.where(request)))
                                 for request in world.requests.values())
-        wanted = [(None, 1), (None, 2), (None, 3), (Code.UNAVAILABLE, 1), (Code.UNAVAILABLE, 3), (Code.CANCELLED, 0),
+        wanted = [(Code.INVALID_ARGUMENT, 0),
+                  (None, 1), (None, 2), (None, 3), (Code.UNAVAILABLE, 1), (Code.UNAVAILABLE, 3), (Code.CANCELLED, 0),
                   (Code.CANCELLED, 1), (Code.DEADLINE_EXCEEDED, 0), (Code.DEADLINE_EXCEEDED, 1)]
         self.assertEqual([outcome for outcome in wanted if not outcomes[outcome]], [])
 

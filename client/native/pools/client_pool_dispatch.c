@@ -75,13 +75,14 @@ static bool try_send(client_pool_t *self, client_pool_list_t *list, client_pool_
     return false;
 }
 
-/* Sends the requests of `list` that any worker can take. Returns false if one of them must wait. */
-static bool overtake_http(client_pool_t *self, client_pool_list_t *list, uint64_t now_us)
+/* Sends the requests of `list` that need HTTP, or the others. Returns false if one of them must wait. */
+static bool overtake(client_pool_t *self, client_pool_list_t *list, bool needs_http,
+                     uint64_t now_us)
 {
     client_pool_request_t *next = NULL;
     for (client_pool_request_t *request = TAILQ_FIRST(list); request; request = next) {
         next = TAILQ_NEXT(request, link);
-        if (!request->needs_http &&
+        if (request->needs_http == needs_http &&
             !try_send(self, list, request, client_pool_workers_choose, now_us)) {
             return false;
         }
@@ -91,17 +92,18 @@ static bool overtake_http(client_pool_t *self, client_pool_list_t *list, uint64_
 
 static void send_in_order(client_pool_t *self, uint64_t now_us)
 {
-    /* A last attempt needs an idle worker, so no new request may overtake a retry. */
     while (!TAILQ_EMPTY(&self->retries) || !TAILQ_EMPTY(&self->queue)) {
         bool is_retry = !TAILQ_EMPTY(&self->retries);
         client_pool_list_t *list = is_retry ? &self->retries : &self->queue;
         client_pool_request_t *request =
             is_retry ? TAILQ_FIRST(list) : client_pool_next_to_send(self, now_us);
         if (!try_send(self, list, request, client_pool_workers_choose, now_us)) {
-            /* While a service changes to --proxy, its other workers must not stand idle. */
-            if (request->needs_http && self->workers.has_non_http &&
-                overtake_http(self, &self->retries, now_us)) {
-                overtake_http(self, &self->queue, now_us);
+            /* While a service changes to --proxy, each kind of request may have free workers that the other cannot
+             * use. A last attempt needs an idle worker, so nothing may overtake it. */
+            if (self->workers.wants_http && self->workers.has_non_http &&
+                !client_pool_is_last_attempt(self, request) &&
+                overtake(self, &self->retries, !request->needs_http, now_us)) {
+                overtake(self, &self->queue, !request->needs_http, now_us);
             }
             return;
         }

@@ -79,6 +79,10 @@ def test_a_mixed_service_routes_each_request_by_its_needs(service):
     for _ in range(2):
         answer(new, b"HEAD201\0\0")
     assert caller.receive(2) == ["ok 201 first", "ok 201 waiting"]
+    caller.send("first", "waiting")
+    caller.head("GET /").send("overtaking")
+    answer(new, b"HEAD201\0\0")
+    assert caller.receive() == ["ok 201 overtaking"]
 
 
 @scenario(workers=SOCKET, only_c_in_ci=True)

@@ -340,10 +340,14 @@ class PoolCore:
             return self._send_from(self.retries, self.queue, now)
         if not self.workers.has_http:
             self._refuse_http(now)
-        # While a service changes to --proxy, its other workers must not stand idle behind a request that needs HTTP.
         until = self._send_from(self.retries, self.queue, now)
-        retries, queue = ([one for one in waiting if not one.needs_http] for waiting in (self.retries, self.queue))
-        until = min(until, self._send_from(retries, queue, now))
+        if self.retries and self.retries[0].is_last_attempt:  # it needs an idle worker, so nothing may overtake it
+            return until
+        # While a service changes to --proxy, each kind of request may have free workers that the other cannot use.
+        for needs_http in (True, False):
+            retries, queue = ([one for one in waiting if one.needs_http == needs_http]
+                              for waiting in (self.retries, self.queue))
+            until = min(until, self._send_from(retries, queue, now))
         self.retries, self.queue = ([one for one in waiting if not one.worker]
                                     for waiting in (self.retries, self.queue))
         return until

@@ -48,6 +48,7 @@ typedef struct {
     size_t peers_n;
     size_t links_n;
     size_t last_receiver;
+    const quoral_head_t *head;   /* of the next request */
     quoral_bytes_t payload;      /* a second frame for each request, unless it is empty */
     client_pool_header_t header; /* of the last request, without its service */
     quoral_stats_t *stats;
@@ -84,6 +85,7 @@ static bool on_send(void *arg, void *link, slice_t header, const client_pool_req
     peer_t *peer = link;
     assert_true(client_pool_header_read_request(header, &rig->header));
     assert_true(slice_equal(rig->header.service, slice_str("resize")));
+    assert_true(!request->needs_http || peer->instance.value.serves_http);
     uint32_t id = rig->header.id;
     record_t *record = &rig->records[id];
     assert_true(peer->is_established);
@@ -270,6 +272,7 @@ static record_t *ask(rig_t *rig, uint32_t timeout_ms, bool is_idempotent)
                                            .frames_n = rig->payload.len > 0 ? 2 : 1,
                                            .timeout_ms = timeout_ms,
                                            .is_idempotent = is_idempotent,
+                                           .head = rig->head,
                                            .tag = record};
     quoral_code_t code = QUORAL_UNKNOWN;
     const char *error = NULL;
@@ -918,6 +921,8 @@ static void act(rig_t *rig, prng_t *prng)
     peer_t *peer = &rig->peers[i];
     uint64_t what = prng_below(prng, 100);
     if (what < 30) {
+        static const quoral_head_t get = {.method = "GET"};
+        rig->head = rig->pool.workers.cfg.seed % 2 && what < 10 ? &get : NULL;
         ask(rig, 1 + (uint32_t)prng_below(prng, 4000), prng_below(prng, 2));
     } else if (what < 65 && peer->held_n > 0) {
         client_pool_status_t status = (client_pool_status_t)(i % 2 ? prng_below(prng, CLIENT_POOL_READY) : 0);
@@ -930,7 +935,8 @@ static void act(rig_t *rig, prng_t *prng)
     } else if (what < 80 && peer->linked) {
         crash(rig, i);
     } else if (what < 88 && !peer->is_listed) {
-        add(rig, i, 1 + (uint32_t)prng_below(prng, 3), prng_below(prng, 3) ? "a" : "b");
+        add(rig, i, 1 + (uint32_t)prng_below(prng, 3), prng_below(prng, 3) ? "a" : "b")->instance.value.serves_http =
+            what % 2;
         publish(rig);
     } else if (what >= 88 && what < 92 && peer->is_listed) {
         change(rig, i, (instance_set_state_t)prng_below(prng, 4));
