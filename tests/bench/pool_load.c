@@ -4,6 +4,7 @@
  *   pool_load dealer ADDRESS,... IN_FLIGHT BYTES SECONDS  one bare DEALER connected to all workers
  *   pool_load pool ENDPOINTS IN_FLIGHT BYTES SECONDS      a pool, waiting in quoral_pool_receive
  *   pool_load dealer-poll ..., pool_load pool-poll ...    the same, waiting in zmq_poll
+ *   pool_load pool-http ...                               a pool whose requests have a path and headers
  *
  * The workers' process ids follow a caller's arguments. It prints its requests per second, and the microseconds of CPU
  * time per request, first of itself and then of the workers.
@@ -33,6 +34,7 @@ typedef struct {
     void *dealer;
     quoral_pool_t *pool;
     bool polls;
+    bool has_head;
     zmq_pollitem_t item;
     quoral_bytes_t body;
     uint32_t id;
@@ -155,6 +157,17 @@ static void send_paced(char **words)
 
 static void send_one(caller_t *self)
 {
+#ifndef RELEASED
+    if (self->has_head) {
+        static const quoral_header_t headers[] = {{"Content-Type", "text/plain"},
+                                                  {"Accept", "*/*"}};
+        static const quoral_head_t head = {"POST", "/echo", headers,
+                                           sizeof headers / sizeof *headers};
+        require(quoral_pool_send_http(self->pool, &head, &self->body, 1, 0, 0, NULL) == QUORAL_OK,
+                quoral_error());
+        return;
+    }
+#endif
     if (self->pool) {
         require(quoral_pool_send(self->pool, &self->body, 1, 0, 0, NULL) == QUORAL_OK,
                 quoral_error());
@@ -223,6 +236,7 @@ int main(int argc, char **argv)
     static char body[1 << 24];
     require(bytes <= sizeof body, "at most 16 MiB per request");
     caller_t self = {.polls = strstr(argv[1], "-poll"),
+                     .has_head = strstr(argv[1], "-http"),
                      .item = {.events = ZMQ_POLLIN},
                      .body = {memset(body, 'x', bytes), bytes}};
     if (strncmp(argv[1], "pool", strlen("pool")) == 0) {

@@ -107,7 +107,7 @@ def measure_pool_grpcio(build):
 def compile_load(source, programs):
     path, library = os.path.join(support.scratch("pool"), "pool_load"), os.path.join(programs, "client", "native")
     subprocess.run(["cc", "-O2", "-I", os.path.join(source, "client"), "-o", path, os.path.join(HERE, "pool_load.c"),
-                    "-L", library, "-Wl,-rpath," + library, "-lquoral", "-lzmq", "-lm"], check=True)
+                    "-L", library, "-Wl,-rpath," + library, "-lquoral", "-lzmq", "-lm", "-DRELEASED"], check=True)
     return path
 
 
