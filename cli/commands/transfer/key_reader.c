@@ -125,7 +125,7 @@ static bytes_t *key_under(const char *under, slice_t path)
     buf_t key = {0};
     if (under && *under) {
         buf_text(&key, under);
-        buf_text(&key, key.data[key.len - 1] == '/' ? "" : "/");
+        buf_text(&key, under[strlen(under) - 1] == '/' ? "" : "/");
         path = slice_skip(path, slice_starts_with(path, slice_str("/")));
     }
     buf_append(&key, path.data, path.len);
