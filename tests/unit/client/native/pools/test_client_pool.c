@@ -920,9 +920,9 @@ static void act(rig_t *rig, prng_t *prng)
     size_t i = prng_below(prng, 6);
     peer_t *peer = &rig->peers[i];
     uint64_t what = prng_below(prng, 100);
+    static const quoral_head_t get = {.method = "GET"};
+    rig->head = what < 10 * (rig->pool.workers.cfg.seed % 2) ? &get : NULL; /* only for odd seeds */
     if (what < 30) {
-        static const quoral_head_t get = {.method = "GET"};
-        rig->head = rig->pool.workers.cfg.seed % 2 && what < 10 ? &get : NULL;
         ask(rig, 1 + (uint32_t)prng_below(prng, 4000), prng_below(prng, 2));
     } else if (what < 65 && peer->held_n > 0) {
         client_pool_status_t status = (client_pool_status_t)(i % 2 ? prng_below(prng, CLIENT_POOL_READY) : 0);
@@ -935,8 +935,8 @@ static void act(rig_t *rig, prng_t *prng)
     } else if (what < 80 && peer->linked) {
         crash(rig, i);
     } else if (what < 88 && !peer->is_listed) {
-        add(rig, i, 1 + (uint32_t)prng_below(prng, 3), prng_below(prng, 3) ? "a" : "b")->instance.value.serves_http =
-            what % 2;
+        add(rig, i, 1 + (uint32_t)prng_below(prng, 3), prng_below(prng, 3) ? "a" : "b");
+        peer->instance.value.serves_http = what % 2;
         publish(rig);
     } else if (what >= 88 && what < 92 && peer->is_listed) {
         change(rig, i, (instance_set_state_t)prng_below(prng, 4));
