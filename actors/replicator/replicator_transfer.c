@@ -1,7 +1,7 @@
 /* Leadership transfer (Raft dissertation, 3.10). Nothing new enters the log until the target has all of it, and then
  * the target is told to campaign at once. Proposals that arrive meanwhile wait for the next leader.
  *
- * Before 0.22.0, a member fails the proposals that are open when the term changes. So a transfer first lets them settle:
+ * Members before 0.22.0 fail the proposals that are open when the term changes. So a transfer first lets them settle:
  * heartbeats ask the followers to keep new proposals, and each reports when its forwarded ones are committed. This only
  * delays proposals, so safety does not depend on it. Versions before 0.21.0 report nothing, and are not awaited. */
 #include <assert.h>
