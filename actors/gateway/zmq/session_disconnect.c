@@ -35,6 +35,12 @@ void sessions_left(sessions_t *self, slice_t route)
     }
 }
 
+bool sessions_is_abandoned(const sessions_t *self, uint64_t id)
+{
+    const session_call_t *call = session_call_find(self, id);
+    return !call || call->session->is_abandoned;
+}
+
 void sessions_drop(sessions_t *self, slice_t route)
 {
     session_t *session = session_find(self, route);

@@ -72,6 +72,8 @@ void sessions_left(sessions_t *self, slice_t route);
 void sessions_drop(sessions_t *self, slice_t route);
 /* Closes the connection of every session, or only of those with leases. The transport reports each one later. */
 void sessions_disconnect_all(const sessions_t *self, bool only_with_leases);
+/* Returns true if the call has outlived its client's connection. */
+bool sessions_is_abandoned(const sessions_t *self, uint64_t id);
 /* Starts sending all clients away, because the member stops. sessions_present tells when they have left. */
 void sessions_stop(sessions_t *self, uint64_t now_us);
 /* Heartbeats that are due, clients that are gone. */

@@ -72,6 +72,12 @@ static void on_resume(void *context, uint64_t connection)
     sessions_resume(self->sessions, connection);
 }
 
+static bool is_abandoned(void *context, uint64_t call)
+{
+    const zmq_gateway_t *self = context;
+    return sessions_is_abandoned(self->sessions, call);
+}
+
 static void on_address(void *context, uint64_t call, buf_t *out)
 {
     const zmq_gateway_t *self = context;
@@ -131,6 +137,7 @@ zmq_gateway_t *zmq_gateway_new(const zmq_gateway_cfg_t *cfg, const publisher_sin
                           .finish = on_finish,
                           .address = on_address,
                           .refuses = refuses,
+                          .is_abandoned = is_abandoned,
                           .resume = on_resume};
     self->api = api_new(&cfg->api, &answers, metrics);
     sessions_cfg_t sessions = cfg->sessions;

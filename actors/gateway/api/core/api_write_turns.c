@@ -67,12 +67,15 @@ static bool awaits_earlier_writes(const api_t *self, const call_t *call)
 
 /* Returns API_NONE unless the write was lost, and a later one may have been applied. "No leader" means "not applied",
  * and the libraries then resend the write unless they have seen a later one succeed. */
-static api_error_t error_if_overtaken(const call_t *call)
+static api_error_t error_if_overtaken(const api_t *self, const call_t *call)
 {
     if (!call->was_lost || !keeps_order(call)) {
         return API_NONE;
     }
-    if (call->client->newest_unknown > call->request_id) {
+    /* A client that has gone may have written through another member since. */
+    bool is_abandoned =
+        self->sink.is_abandoned && self->sink.is_abandoned(self->sink.context, call->id);
+    if (is_abandoned || call->client->newest_unknown > call->request_id) {
         return API_TIMEOUT_LEADER_FAIL;
     }
     return call->client->newest_answered > call->request_id ? API_NO_LEADER : API_NONE;
@@ -294,7 +297,7 @@ static void send_batch(api_t *self, msg_propose_t *propose, size_t *capacity)
 static bool skips_turn(api_t *self, api_client_t *client)
 {
     call_t *call = client->writes.first;
-    api_error_t error = error_if_overtaken(call);
+    api_error_t error = error_if_overtaken(self, call);
     if (awaits_earlier_writes(self, call)) {
         fair_leave(&client->write_turn);
     } else if (error) {

@@ -605,8 +605,10 @@ TEST(a_connection_that_ends_takes_along_what_only_waits)
     assert_int_equal(fake_open_calls(rig->api), 4);
     sessions_left(rig->sessions, slice_str("b"));
     assert_int_equal(fake_open_calls(rig->api), 3);
+    assert_false(sessions_is_abandoned(rig->sessions, rig->api->calls[2].id));
     sessions_left(rig->sessions, slice_str("a"));
     assert_int_equal(fake_open_calls(rig->api), 1);
+    assert_true(sessions_is_abandoned(rig->sessions, rig->api->calls[2].id));
     sessions_tick(rig->sessions, rig->now_us);
     assert_int_equal(metric(rig, METRIC_NATIVE_CLIENTS), 1);
     fake_finish(rig->api, rig->api->calls[2].id, GRPC_OK, "");

@@ -138,6 +138,22 @@ TEST(a_lost_write_is_not_sent_after_its_deadline)
     api_rig_expect_error(rig, 1, API_DEADLINE_EXCEEDED);
 }
 
+static bool is_abandoned(void *context, uint64_t call)
+{
+    (void)context, (void)call;
+    return true;
+}
+
+TEST(a_client_that_has_gone_gets_its_refused_writes_sent_but_not_its_lost_ones)
+{
+    api_rig_t *rig = with_two_writes(state, SESSION);
+    report(rig, 1, LOST);
+    report(rig, 2, REFUSED);
+    rig->api->sink.is_abandoned = is_abandoned;
+    expect_sent(rig, CALLS(2));
+    api_rig_expect_error(rig, 1, API_TIMEOUT_LEADER_FAIL);
+}
+
 TEST(an_overtaken_write_fails_as_not_applied)
 {
     api_rig_t *rig = with_two_writes(state, SESSION);
