@@ -1,6 +1,7 @@
 """The pool's state machine, with directed cases and seeded schedules of faults on virtual time."""
 
 import collections
+import itertools
 import math
 import os
 import random
@@ -552,11 +553,11 @@ class Schedules(unittest.TestCase):
 
     def test_guarantees_hold_under_faults_and_the_pool_recovers(self):
         outcomes = collections.Counter()
-        for seed in range(SEEDS):
-            with self.subTest(seed=seed):
+        for seed, is_mixed in itertools.product(range(SEEDS), (False, True)):
+            with self.subTest(seed=seed, is_mixed=is_mixed):
                 chance = random.Random(seed)
                 world = World(seed, chance.choice([1, 2, 16]), zone=chance.choice(["", "a"]))
-                world.is_mixed = seed % 2 == 1
+                world.is_mixed = is_mixed
                 for _ in range(300):
                     for _ in range(chance.randint(1, 3)):
                         self.act(world, chance)

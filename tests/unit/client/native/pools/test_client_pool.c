@@ -920,8 +920,6 @@ static void act(rig_t *rig, prng_t *prng)
     size_t i = prng_below(prng, 6);
     peer_t *peer = &rig->peers[i];
     uint64_t what = prng_below(prng, 100);
-    static const quoral_head_t get = {.method = "GET"};
-    rig->head = what < 10 * (rig->pool.workers.cfg.seed % 2) ? &get : NULL; /* only for odd seeds */
     if (what < 30) {
         ask(rig, 1 + (uint32_t)prng_below(prng, 4000), prng_below(prng, 2));
     } else if (what < 65 && peer->held_n > 0) {
@@ -982,6 +980,8 @@ TEST(every_request_gets_one_truthful_result_whatever_the_workers_do)
             for (size_t i = 0; i < 6; i++) {
                 received[i] = rig->peers[i].received;
             }
+            static const quoral_head_t get = {.method = "GET"};
+            rig->head = seed % 2 && step % 3 == 0 ? &get : NULL;
             act(rig, &prng);
             check_peers(rig, received);
         }
