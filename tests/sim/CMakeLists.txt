@@ -11,7 +11,7 @@ target_link_libraries(sim PRIVATE test_support native_client)
 #   --lost-history a disk is rolled back, and members with the lost entries return
 #   --checkpoints  members record the remaining TTL of leases
 #   --stalls       actors stop in the middle of a turn
-#   --pipelines    clients pipeline puts, with deadlines
+#   --pipelines    clients pipeline puts, which must survive faults of the leader
 #   --full-disks   disks fill, and are freed again
 #   --join         members form and repair the cluster; `--scenario each` runs one directed scenario per seed
 #   --accident     an operator's mistake could split the cluster; `each` takes the accidents in turn

@@ -16,6 +16,7 @@
  *   sim_nemesis.c   when which fault strikes, and the healing at the end
  *   sim_stalls.c    an actor that stops in the middle of a turn
  *   sim_disks.c     disks that fill, and are freed again
+ *   sim_failovers.c single faults of the leader, which writes must survive
  *   sim_damage.c    a store that changes behind its member's back
  *   sim_loss.c      a log without its newest segments, an old copy of a directory
  *   sim_history.c   a rolled-back disk makes the cluster lose committed entries
@@ -405,6 +406,14 @@ void pipelines_on_message(pipelines_t *self, uint64_t call, slice_t message);
 void pipelines_on_end(pipelines_t *self, const member_t *member, uint64_t call, grpc_code_t code,
                      const char *why);
 void pipelines_member_gone(pipelines_t *self, const member_t *member);
+
+/* ---- failovers ---- */
+/* A process of an earlier release clears `binds_forwards` in the messages that it puts. */
+void failovers_rewrite(const member_t *member, actor_id_t to, msg_t *msg);
+/* Gives FENCE to the replicator. A process of an earlier release keeps its held forwards. */
+void failovers_fence(member_t *member, msg_t *fence);
+/* Called when all faults are healed: makes the leader fail while puts are in flight. */
+void failovers_finish(sim_t *sim);
 
 /* ---- full disks ---- */
 disk_capacity_t disks_measure(void *member);

@@ -6,7 +6,7 @@
  *        --lost-history                                             see sim_history.c
  *        --checkpoints                                              members record the remaining TTL of leases
  *        --stalls                                                   actors stop in the middle of a turn
- *        --pipelines                                                clients pipeline puts, with deadlines
+ *        --pipelines                                                clients pipeline puts across faults of the leader
  *        --full-disks                                               disks fill, and are freed again
  *        --join                                                     members form and repair the cluster
  *        --scenario NAME                                            one of sim_join_scenarios.c, or "each"

@@ -651,6 +651,7 @@ static void collect(member_t *self, actor_id_t id)
             to_network(self, msg);
             continue;
         }
+        failovers_rewrite(self, to, msg);
         look(self, id, to, msg);
         if (to == PORT_DISK) {
             begin_write(self, msg);
@@ -793,7 +794,11 @@ static void deliver(member_t *self, actor_id_t to, msg_t *msg)
         if (self->sim->join) {
             join_rules_delivered(self, to, msg);
         }
-        member_step(self, to, msg);
+        if (msg->kind == MSG_FENCE) {
+            failovers_fence(self, msg);
+        } else {
+            member_step(self, to, msg);
+        }
         if (!self->up || self->life != life) {
             return;
         }

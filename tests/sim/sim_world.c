@@ -564,6 +564,7 @@ void sim_finish(sim_t *self)
     demand(self, leases_ended, LEASES_END_US, "leases do not end");
     checkpoints_finish(self);
     disks_finish(self);
+    failovers_finish(self);
     demand(self, unattended_is_done, 60 * 1000000ull, "old history stays");
     demand(self, same_index, 60 * 1000000ull, "members do not catch up");
     for (size_t i = 0; i < SIM_MEMBERS_MAX; i++) {

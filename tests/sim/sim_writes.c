@@ -3,7 +3,7 @@
  *
  * 1. A proposal is committed at most once.
  * 2. A proposal that was rejected is not committed, unless its gateway has proposed it again.
- * 3. A proposal for one term is committed only in that term.
+ * 3. A proposal for one term, such as a lease expiry, is committed only in that term.
  * 4. A put is not applied if its client was told that it had no effect.
  * 5. A put is not proposed after its call has ended, and not proposed again after its deadline.
  * 6. A put that was lost and proposed again is not applied after a later put of its ZeroMQ session. */
@@ -11,6 +11,7 @@
 #include <stdlib.h>
 
 #include "actors/gateway/api/id_map.h"
+#include "base/encoding/crc32c.h"
 #include "base/wire.h"
 #include "base/xalloc.h"
 #include "client/native/calls/client_calls.h"
@@ -31,6 +32,7 @@ struct writes {
     sim_t *sim;
     id_map_t proposals; /* tracked_t, by key_of */
     id_map_t puts;      /* put_t, by value */
+    id_map_t expiries;  /* a set of expiry_key */
     uint64_t origins[SIM_MEMBERS_MAX][GATEWAY_COUNT];
 };
 
@@ -55,6 +57,7 @@ void writes_destroy(writes_t **self_p)
 {
     free_all(&(*self_p)->proposals);
     free_all(&(*self_p)->puts);
+    id_map_deinit(&(*self_p)->expiries);
     free(*self_p);
     *self_p = NULL;
 }
@@ -133,13 +136,41 @@ static put_t *put_in(writes_t *self, slice_t payload)
 
 static void check_wanted(const member_t *member, const put_t *put, bool is_repeated)
 {
+    if (is_repeated && member_local_us(member) >= put->deadline_us) {
+        sim_fail(member->sim, "m%u proposes v%" PRIu64 " again after its deadline", member->slot,
+                 put->value);
+    }
     if (put->has_ended) {
         sim_fail(member->sim, "m%u proposes v%" PRIu64 " after its call has ended", member->slot,
                  put->value);
     }
-    if (is_repeated && member_local_us(member) > put->deadline_us) {
-        sim_fail(member->sim, "m%u proposes v%" PRIu64 " again after its deadline", member->slot,
-                 put->value);
+}
+
+/* ---- lease expiries ---- */
+
+/* An expiry has no origin, and several leaders may propose the same payload. */
+static uint64_t expiry_key(slice_t payload, uint64_t term)
+{
+    return term << 32 | crc32c(0, payload.data, payload.len);
+}
+
+static void note_expiries(writes_t *self, const msg_propose_t *propose)
+{
+    for (size_t i = 0; i < propose->count; i++) {
+        uint64_t key = expiry_key(bytes_slice(propose->items[i].payload), propose->expect_term);
+        if (!id_map_get(&self->expiries, key)) {
+            id_map_put(&self->expiries, key, self);
+        }
+    }
+}
+
+static void check_expiry(const writes_t *self, const entry_t *entry)
+{
+    slice_t payload = bytes_slice(entry->payload);
+    if (entry->type == ENTRY_NORMAL && wire_get_bytes(payload, OP_LEASE_REVOKE).len > 0 &&
+        !id_map_get(&self->expiries, expiry_key(payload, entry->term))) {
+        sim_fail(self->sim, "the lease expiry at %" PRIu64 " was not proposed for term %" PRIu64,
+                 entry->index, entry->term);
     }
 }
 
@@ -212,6 +243,8 @@ void writes_observe(writes_t *self, const member_t *member, actor_id_t to, const
                 on_proposal(self, member, msg, &msg->u.propose.items[i]);
             }
         }
+    } else if (msg->kind == MSG_PROPOSE && msg->from == ACTOR_LEASE) {
+        note_expiries(self, &msg->u.propose);
     } else if (msg->kind == MSG_REJECTED && to >= ACTOR_GRPC_GATEWAY) {
         for (size_t i = 0; i < msg->u.refusal.count; i++) {
             on_rejected(self, self->origins[member->slot][gateway_number(to)],
@@ -225,6 +258,7 @@ void writes_on_committed(writes_t *self, const entry_t *entry)
     tracked_t *tracked =
         entry->type == ENTRY_NORMAL ? find_tracked(self, bytes_slice(entry->payload)) : NULL;
     if (!tracked) {
+        check_expiry(self, entry);
         return;
     }
     if (tracked->index) {
