@@ -1,6 +1,7 @@
 """What is searched: bounds, rules that are switched off, states that must be reachable. check.py runs them.
 
-Bounds in fence.pml: t terms, l log entries, c crashes; in conf.pml t, l, and the mask of the first configuration.
+Bounds in fence.pml: t terms, l log entries, c crashes; in conf.pml t, l, and the mask of the first configuration;
+in retry.pml t, w writes and f forwards.
 """
 import typing
 
@@ -22,6 +23,8 @@ class Case(typing.NamedTuple):
 
     @property
     def model(self):
+        if "WRITES=" in self.defines:
+            return "retry.pml"
         return "conf.pml" if "START=" in self.defines else "fence.pml"
 
 
@@ -31,6 +34,10 @@ def safe(name, defines, note, optimize="-O3", **more):
 
 def conf(name, defines, note, **more):
     return Case("conf/" + name, "safe", defines, note, optimize="-O1", **more)
+
+
+def retry(name, defines, note, **more):
+    return Case("retry/" + name, "safe", defines, note, optimize="-O1", **more)
 
 
 def off(name, defines, finds, note, **more):
@@ -53,6 +60,10 @@ def members(start, t, l):
     return " START=%d MAXT=%d MAXL=%d" % (start, t, l)
 
 
+def writes(t, w, f):
+    return " MAXT=%d WRITES=%d FORWARDS=%d" % (t, w, f)
+
+
 E = "EAGER "
 ALONE = "N3 SYM SELF ALONE MAXCRASH=1 "
 QUIET = E + "NOS0 NOA3 NODQ NOHONEST NOS7 "  # without early warnings: what is found is the loss itself
@@ -67,6 +78,10 @@ CASES = [
     safe("t2l2c0-read-asked", E + "READ READFWD" + bounds(2, 2, 0), "a linearizable read through a follower"),
     conf("3-of-4", "N4 SYM SELF" + members(7, 2, 3), "three members, a fourth to add; leaders may remove themselves"),
     conf("1-of-3", ALONE + members(1, 2, 3), "one member, which adds the second alone and may crash"),
+    retry("t2w2f3", writes(2, 2, 3), "two pipelined writes, one change of leader"),
+    retry("t2w2f4-old", "OLD" + writes(2, 2, 4), "leaders of an earlier release"),
+    retry("t3w1f3", "OTHERS=2" + writes(3, 1, 3), "a replaced entry comes back"),
+    retry("elections", "ELECTIONS" + writes(3, 2, 6), "two changes of leader fail no write"),
 
     safe("t2l1c1-pipes", "S8" + bounds(2, 1, 1), "every message is one, a crash at any moment", full=True),
     safe("t3l2c0", E + bounds(3, 2, 0), "three terms and logs that conflict", full=True, slots=25),
@@ -124,6 +139,18 @@ CASES = [
         options="-DBFS"),
     off("LOSECOMMIT", "APPLY PRUNE NOOWN LOSECOMMIT MAXCRASH=1" + members(7, 2, 3), "S2",
         "configurations by what is applied, commit index forgotten", full=True),
+    off("NOPROOF", "NOPROOF" + writes(2, 1, 2), "W1", "a write counts as lost when its term ends"),
+    off("HELD", "HELD" + writes(2, 1, 2), "W1", "a leader holds a forward into its next term"),
+    off("TRUSTOLD", "OLD TRUSTOLD" + writes(2, 1, 2), "W1", "... and one without binds_forwards is trusted"),
+    off("ANYORDER", "ANYORDER" + writes(2, 1, 3), "W1", "a leader appends forwards out of order"),
+    off("ANYORDER-W2", "ANYORDER" + writes(2, 2, 2), "W2", "... after their client has been refused"),
+    off("SNAPSHOT", "SNAPSHOT" + writes(2, 1, 2), "W1", "a write in a snapshot counts as lost"),
+    off("ACKALONE", "ACKALONE" + writes(2, 1, 2), "W1", "an acknowledgment counts before its index is delivered"),
+    off("LATERACK", "LATERACK OTHERS=2" + writes(3, 1, 3), "W1", "a later leader's acknowledgment counts"),
+    off("OVERTAKEN", "OVERTAKEN" + writes(2, 2, 3), "W3", "an overtaken write is proposed again"),
+    off("UNKNOWNLATER", "UNKNOWNLATER" + writes(2, 2, 3), "W3", "... if the later write's outcome is unknown"),
+    off("NOHOLD", "NOHOLD" + writes(2, 2, 3), "W3", "a session does not wait for its writes in flight"),
+    off("STALEBATCH", "ELECTIONS STALEBATCH" + writes(2, 2, 4), "W4", "a batch from an ended term is forwarded"),
 
     # The model does something at all: each of these must be reachable.
     reach("two-leaders-commit", E + "GOAL=1" + bounds(2, 2, 0), "entries of two terms, committed by two leaders"),
@@ -134,6 +161,7 @@ CASES = [
     reach("changes", "N4 SYM GOAL=1" + members(7, 2, 3), "changes by leaders of two terms, the second committed"),
     reach("removed-leads", "N4 SYM SELF GOAL=2" + members(7, 2, 3), "elected by a configuration without itself"),
     reach("second-leads", ALONE + "GOAL=3" + members(1, 2, 3), "the second, added by one that crashed, leads"),
+    reach("retried", "ELECTIONS GOAL" + writes(2, 2, 4), "two writes are lost, and then succeed"),
     reach("three-leaders", E + "GOAL=2" + bounds(3, 2, 1), "three leaders, two commits, a crash, a truncation",
           full=True, optimize="-O1"),
     reach("comes-back", E + "GOAL=4" + bounds(3, 2, 0), "a deposed leader leads again and commits",

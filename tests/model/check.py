@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Searches the models of consensus with Spin: every rule on, nothing may be found; one rule off, something must be.
 
-    check.py [fence] [conf] [rules] [reach]     what ctest runs; without names all of it
+    check.py [fence] [conf] [retry] [rules] ... what ctest runs; without names all of it
     check.py --full                             the larger bounds, too; hours
     check.py --full --seconds 600 --seed 7      of the larger ones, in random order, what the time allows
     check.py --list
@@ -77,8 +77,7 @@ def widen_hash(program):
 
 
 def build(case, directory, options, shortest=False):
-    for name in ("fence.pml", "conf.pml"):
-        shutil.copy(HERE / name, directory)
+    shutil.copy(HERE / case.model, directory)
     run(["spin", *defines(case), "-a", case.model], directory)
     compile_options = [case.optimize, "-w", "-DSAFETY", "-DMEMLIM=%d" % MEMORY_MB, *case.options.split()]
     if options.seconds and case.kind != "bite":
@@ -125,8 +124,8 @@ def replay(case, directory):
     if not place:
         raise Failure("the trail does not lead to an error:\n" + "\n".join(lines))
     source = (directory / case.model).read_text().splitlines()[int(place[1]) - 1]
-    name = re.search(r"/\* (S\d|GOAL)", source)
-    steps = [line.strip() for line in lines if re.match(r"\s+(CRASH|[ERW]\d:|member |its )", line)]
+    name = re.search(r"/\* ([SW]\d|GOAL)", source)
+    steps = [line.strip() for line in lines if re.match(r"\s+(CRASH|[ERW]\d:|member |its |leader |gateway )", line)]
     return steps, name[1] if name else "the assertion of line " + place[1]
 
 
