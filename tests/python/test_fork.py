@@ -11,6 +11,7 @@ import threading
 import traceback
 import unittest
 import warnings
+from unittest import mock
 
 import zmq
 import zmq.asyncio
@@ -101,11 +102,13 @@ class ForkTest(NoMemberTest):
         client, receiver = self.client, self.socket(zmq.Context(), zmq.PULL)
         pool = client.pool("s")
         worker = client.bind(self.socket(zmq.Context(), zmq.PULL), "s", bind=LOCAL, stop=threading.Event())
-        things = [client, client.prefix("k"), client.lease(), client.lock("k"), client.service("s", "a"),
-                  client.discover("s"), pool, worker, client.connect(receiver, "s"), client.watch("k")]
+        things = [client.prefix("k", print), client.lease(), client.lock("k"), client.service("s", "a"),
+                  client.discover("s"), worker, client.connect(receiver, "s"), client.watch("k")]
         futures = [client.begin(quoral.get("k")), pool.submit(b"x")]
 
         def child():
+            self.assert_running(client)
+            self.assert_fails(quoral.Code.DEADLINE_EXCEEDED, pool.request, b"x", 0)
             for name in ("recv", "poll"):
                 self.assert_refused(receiver, name)
             self.assert_all_refused(things)
@@ -119,6 +122,55 @@ class ForkTest(NoMemberTest):
         self.in_child([client._engine.lock, pool._submit_lock, *(future._condition for future in futures)], child)
         self.assert_running(client)
         self.assertFalse(any(future.done() for future in futures))
+
+    def test_threads_and_objects_share_one_new_engine_in_each_generation(self):
+        client, cache, pool = self.client, self.client.key("k"), self.client.pool("s")
+
+        def child(generations=2):
+            uses = [lambda: client.endpoints, cache.__enter__, pool.__enter__] * 4
+            with concurrent.futures.ThreadPoolExecutor(len(uses)) as threads:
+                list(threads.map(lambda one: one(), uses))
+            self.assertEqual(sorted(one.name for one in threading.enumerate()), ["MainThread", "quoral", "quoral-pool"])
+            self.assertEqual({one._engine.pid for one in (client, cache, pool)}, {os.getpid()})
+            if generations > 1:
+                self.in_child([client._engine.lock], lambda: child(generations - 1))
+
+        self.in_child([client._engine.lock, client._engine.rotation._lock], child)
+
+    def test_a_service_of_the_child_follows_an_inherited_cache(self):
+        cache = self.client.prefix("k")
+        self.in_child([], lambda: self.client.service("s", "a", follows=[cache]))
+
+    def test_closed_objects_stay_closed(self):
+        early, late, unused, used = ([self.client.prefix("k"), self.client.pool("s")] for _ in range(4))
+        for thing in early:
+            thing.close()
+
+        def child():
+            for thing in late:
+                thing.close()
+            self.assert_all_refused(early + late)
+            future = used[1].submit(b"x")
+            self.client.close()
+            self.assert_fails(quoral.Code.CANCELLED, future.result)
+            self.assert_all_refused([self.client, *unused])
+
+        self.in_child([], child)
+        self.assert_running(self.client)
+        self.client.close()
+        self.in_child([], lambda: self.assert_all_refused([*unused, self.client]))
+
+    def test_a_cache_that_the_parent_has_loaded_never_reads_as_empty(self):
+        with quoral.Client(self.endpoint, 0.01) as client:
+            loaded, empty = client.prefix("k"), client.prefix("k")
+
+            def child():
+                loaded._cache = mock.Mock(is_loaded=True)
+                self.assert_fails(quoral.Code.DEADLINE_EXCEEDED, loaded.get, "k")
+                self.assert_fails(quoral.Code.DEADLINE_EXCEEDED, loaded.items)
+                self.assertIsNone(empty.get("k"))
+
+            self.in_child([], child)
 
     def test_the_objects_of_an_asyncio_client(self):
         async def main():
@@ -150,7 +202,7 @@ class ForkTest(NoMemberTest):
         members = {"Missing": KeyError, "path": staticmethod(str.upper), "parse": int, "size": len}
         with type("Store", (quoral.Client,), members)(self.endpoint) as store:
             self.assertEqual((store.Missing, store.path("a"), store.parse("1"), store.size("")), (KeyError, "A", 1, 0))
-            self.in_child([], lambda: self.assert_refused(store, "get"))
+            self.in_child([], lambda: self.assert_running(store))
 
     def test_the_client_runs_on_a_system_without_fork(self):
         program = ("import os, random, signal, sys, zmq.asyncio, concurrent.futures.thread\n"

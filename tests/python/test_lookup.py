@@ -91,6 +91,12 @@ class Lookups(unittest.TestCase):
         self.assertEqual(os.waitpid(child, 0)[1], 0)
         self.resolve("127.0.0.1")
 
+    def test_a_fork_without_hooks_inherits_no_query(self):
+        stuck = {"localhost": mock.Mock(is_slow=False)}
+        with mock.patch.multiple(_lookup, pid=0, queries=stuck, Query=mock.DEFAULT) as patched:
+            _lookup.Lookup("tcp://localhost:1")
+            patched["Query"].assert_called_once_with("localhost")
+
 
 if __name__ == "__main__":
     unittest.main()

@@ -488,10 +488,7 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 pool = quoral.Client(sys.argv[1], 600).pool(sys.argv[2], heartbeat_timeout=600)
 print(pool.request(b"first"), flush=True)
 if not os.fork():
-    try:
-        pool.request(b"child")
-    except quoral.Error as error:
-        print(error.code.name, flush=True)
+    print(pool.request(b"child"), flush=True)
     pool.close()
     sys.exit()
 os.wait()
@@ -510,6 +507,7 @@ def test_fork_ctrl_c_and_exit_with_a_pool_that_is_never_closed(site):
     python_program("")
     program = Program(sys.executable, "-W", "ignore::DeprecationWarning", "-c", LIFETIME, site.endpoints, site.name)
     assert echo(end)[-1] == b"first"
+    assert echo(end)[-1] == b"child"
     interrupted = end.recv_multipart()
     program.signal(signal.SIGINT)
     after = end.recv_multipart()
@@ -518,6 +516,6 @@ def test_fork_ctrl_c_and_exit_with_a_pool_that_is_never_closed(site):
     wait_until("the pool is announced", site.announced)
     assert program.end() == 0
     assert program.text.splitlines() == [
-        "b'first'", "FAILED_PRECONDITION", "b'after'",
+        "b'first'", "b'child'", "b'after'",
         "quoral: outcome unknown: request to %s: the client is closed" % site.name]
     wait_until("the announcement is gone", lambda: not site.announced())

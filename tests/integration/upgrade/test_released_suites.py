@@ -72,15 +72,19 @@ LEFT_OUT = [
     "a_name_that_does_not_resolve_is_an_error",
     # Its script is racy: bash can lose a SIGTERM just before an exec. The current suite has the corrected test.
     "shards_signal_does_not_end_a_program",
+    # An inherited pool now works in a forked child, and this test's worker would never answer that request.
+    "fork_ctrl_c_and_exit_with_a_pool",
 ]
+
+REOPENED = "An inherited client now opens its own connections in a forked child, instead of raising."
 
 # The tests that must fail, as (versions, file, tests, reason). A corrected result or a private name is a reason. A
 # program that stops working is a bug in this version.
 DIFFERENCES = [
     (["0.16.1"], "python/test_aio.py", ["test_dropped_items_are_unprocessed_until_the_overflow_is_reported"],
      "One large load or revision no longer overflows a stream, because the reader had no chance to keep up."),
-    (["0.19.4"], "python/test_apis.py", ["test_the_methods_that_wait_are_coroutines"],
-     "It lists all coroutines of the client, which now also has `try_lock` and `update`."),
+    (["0.19.4", "0.21.0"], "python/test_apis.py", ["test_the_methods_that_wait_are_coroutines"],
+     "It lists all coroutines, which now include `try_lock`, `update` and `Pool.http`."),
     (["0.19.4"], "python/test_with.py", ["test_a_load_may_take_longer_than_the_timeout_while_it_advances"],
      "It inspects a private field. The first read now waits for the load, instead of `with`."),
     (["0.16.1", "0.19.4"], "integration/services/test_python_sockets.py",
@@ -101,6 +105,10 @@ DIFFERENCES = [
     (["0.20.0"], "python/test_signals.py",
      ["test_system_exit_is_an_interrupt_only_if_a_signal_handler_can_have_raised_it"],
      "It calls a private method. Only an exit that a signal handler has really raised now ends a worker."),
+    (["0.19.4", "0.20.0"], "python/test_fork.py", ["test_the_objects_of_a_client"], REOPENED),
+    (["0.20.0"], "python/test_fork.py", ["test_a_subclass_keeps_its_own_members_and_inherits_the_check"], REOPENED),
+    (["0.16.1", "0.19.4", "0.20.0", "0.21.0"], "integration/zeromq/test_python_client.py",
+     ["test_forked_child_cannot_use_the_client_and_leases_end_with_the_program"], REOPENED),
 ]
 
 

@@ -30,6 +30,37 @@ things[2].wait(client.put("a", "parent").revision)
 print(client.txn([things[0].guard]).succeeded, len(client.get_all("/services/s/")), things[1].again)
 """
 
+# At the fork, the credentials file and the configured member are gone.
+ORPHANED = """
+import asyncio, os, quoral, sys, time
+client = quoral.Client(sys.argv[1], 60)
+client.put("/app/k", "v")
+cache = client.prefix("/app/").wait()
+while len(client.endpoints) < 3:
+    time.sleep(0.01)
+print("ready", flush=True)
+sys.stdin.readline()
+os.remove(os.environ.pop("QUORAL_CREDENTIALS"))
+
+async def read():
+    return cache["/app/k"]
+
+if not os.fork():
+    print(asyncio.run(read()), client.get("/app/k").text)
+    sys.exit()
+os.wait()
+"""
+
+LOGIN = """
+import os, quoral, sys
+client = quoral.Client(sys.argv[1], 60)
+client.login("root", "secret")
+if not os.fork():
+    print(client.get("k"))
+    sys.exit()
+os.wait()
+"""
+
 CHILDREN = """
 import multiprocessing, sys, threading
 import quoral
@@ -86,6 +117,23 @@ def test_a_c_child_needs_its_own_client_and_does_not_affect_its_parent(build, me
 def test_a_python_child_does_not_affect_its_parent(member):
     output = run(sys.executable, "-W", "ignore::DeprecationWarning", "-c", FORK, member.native)
     assert output == "True\nTrue\nTrue 1 0\n"
+
+
+def test_a_python_child_keeps_the_credential_and_the_learned_endpoints(new_cluster):
+    cluster = new_cluster(secret=True, join=True)
+    cluster.create("web", "--readwrite", "/app/")
+    first = cluster.members[0]
+    program = Program(sys.executable, "-c", ORPHANED, first.native, **cluster.environment("web"))
+    program.expect("^ready$")
+    first.stop()
+    program.say("\n")
+    program.expect("^b'v' v$")
+
+
+def test_a_python_child_keeps_the_login(member, ctl):
+    for words in ("user add root:secret", "user grant-role root root", "auth enable"):
+        ctl(*words.split())
+    assert run(sys.executable, "-W", "ignore::DeprecationWarning", "-c", LOGIN, member.native) == "None\n"
 
 
 def test_a_child_of_multiprocessing_releases_its_locks_after_its_last_thread(member, directory):

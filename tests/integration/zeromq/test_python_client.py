@@ -28,13 +28,11 @@ client = quoral.Client(sys.argv[1])
 client.put("forked", "no")
 client.put("leased", "x", lease=client.lease(600))
 if not os.fork():
-    try:
-        client.put("forked", "yes")
-    except quoral.Error as error:
-        print(error.code.name, flush=True)
+    client.put("forked", "yes")
+    client.put("child", "x", lease=client.lease(600))
     sys.exit()
 os.wait()
-print(client.get("forked").text)
+print(client.get("forked").text, client.get("child"), client.get("leased").text)
 """
 
 
@@ -144,8 +142,8 @@ def test_example_workers_drain_without_losing_a_request(installed, member, clien
 
 
 @pytest.mark.smoke
-def test_forked_child_cannot_use_the_client_and_leases_end_with_the_program(python, member):
-    assert run(python, "-W", "ignore::DeprecationWarning", "-c", FORK, member.native) == "FAILED_PRECONDITION\nno\n"
+def test_forked_child_uses_the_client_and_leases_end_with_their_process(python, member):
+    assert run(python, "-W", "ignore::DeprecationWarning", "-c", FORK, member.native) == "yes None x\n"
     assert run(python, "-c", LOOK, member.native) == "None\n"
 
 

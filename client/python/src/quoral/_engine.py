@@ -22,7 +22,7 @@ import weakref
 from collections import deque
 from concurrent.futures import Future
 from types import TracebackType
-from typing import Any, Callable, Deque, Dict, Iterator, List, Optional, Sequence, Set, Type, TypeVar
+from typing import Any, Callable, Deque, Dict, Iterator, List, Optional, Sequence, Set, Tuple, Type, TypeVar
 
 import zmq
 
@@ -32,7 +32,8 @@ from ._credentials import Credentials
 from ._expiry import Expiring
 from ._feed import Feeds
 from ._frames import Wakeup
-from ._process import ChildExit, ProcessBound, check_process
+from ._process import (ChildExit, ProcessBound, check_child_threads, check_process, fork_error, is_forked_without_hooks,
+                       warn_about_fork_hooks)
 from ._rotation import Rotation
 from ._scoped import closed_on_error
 from ._session import Session
@@ -53,6 +54,9 @@ TURN_MAX = 1.0  # the longest sleep, as a safeguard against a wrong deadline
 STALL = 0.2  # seconds; longer than a burst from both sockets takes
 CONNECTION_LOG_INTERVAL = 5.0  # minimum seconds between two log messages about connection failures
 EVENTS_LOG_INTERVAL = 60.0
+
+# The state that a forked child has replaced. Freeing it would run the finalizers of the parent's sockets.
+inherited: List[object] = []
 
 
 def clock() -> float:
@@ -76,13 +80,19 @@ def call_back(what: str, callback: Callable[..., Any], *arguments: Any) -> bool:
 class CallbackThread(threading.Thread):
     """The thread of a client or a pool, which runs the program's callbacks."""
 
+    def start(self) -> None:
+        self.pid = os.getpid()
+        super().start()
+
 
 def may_block() -> bool:
     """Returns false in a callback of any client, and in a running event loop."""
     try:
         asyncio.get_running_loop()
     except RuntimeError:
-        return not isinstance(threading.current_thread(), CallbackThread)
+        # After a fork by C code, Python mistakes a new thread for the parent's thread that had the same ID.
+        thread = threading.current_thread()
+        return not (isinstance(thread, CallbackThread) and thread.pid == os.getpid())
     return False
 
 
@@ -93,6 +103,7 @@ class Part(ProcessBound):
     """
 
     rank = 0  # lower ranks run first in each turn
+    _arguments: Optional[Tuple[Any, ...]] = None  # of `__init__`, if a forked child may call it again
 
     def __init__(self, engine: Engine):
         self._engine = engine
@@ -100,10 +111,21 @@ class Part(ProcessBound):
         self._start_by = 0.0  # when the wait for `_is_started` times out; 0 if there is none
         self._start_progress = self._start_verdicts = 0
 
+    def _reopen(self) -> None:
+        if self._arguments is None:
+            raise fork_error()
+        if self._close_requested:
+            raise fork_error("a closed object")
+        engine = self._engine.for_this_process()
+        if engine is not self._engine:  # otherwise, an earlier attempt has failed halfway
+            inherited.append(vars(self).copy())
+        type(self).__init__(self, engine, *self._arguments)
+        engine.add(self)
+
     @property
     def _is_closed(self) -> bool:
         """Whether this object or its client is closed. No further callbacks start."""
-        return self._close_requested or self._engine.is_stopping
+        return self._close_requested or self._is_closed_in_child or self._engine.is_stopping
 
     @property
     def _has_ended(self) -> bool:
@@ -247,16 +269,20 @@ class Part(ProcessBound):
 class Engine:
     """The client's thread and its state.
 
-    The thread holds `lock` except while it sleeps or runs a callback. After a fork, only the parent may use it.
+    The thread holds `lock` except while it sleeps or runs a callback. A forked child needs `for_this_process`.
     """
 
     def __init__(self, endpoints: Sequence[str], credentials: Credentials, timeout: float, dial_timeout: float,
-                 heartbeat: float, learns: bool = False):
+                 heartbeat: float, learns: bool = False, parent: Optional[Engine] = None):
         self.pid, self.timeout = os.getpid(), timeout
+        self.successor: Optional[Engine] = None  # replaces this engine in a forked child
         self.lock = threading.RLock()
         self.changed = threading.Condition(self.lock)
         self.session = Session(endpoints, random.randrange(len(endpoints)), random.getrandbits(63), dial_timeout,
                                heartbeat, learns)
+        if parent:
+            self.session.login_body = parent.session.login_body
+            self.session.failover.inherit(parent.session.failover)
         self.feeds = Feeds()
         self.parts: List[Part] = []
         self.late_part: Optional[Part] = None  # the last one whose start has timed out
@@ -283,11 +309,20 @@ class Engine:
         self.log_at = self.log_events_at = -math.inf
         self.pool_threads: List[threading.Thread] = []  # replaced rather than modified, because `stop` reads it
         self.thread = CallbackThread(target=self._run, name="quoral", daemon=True)
-        self.thread.start()
+        self.start_lock = threading.Lock()
+        if not is_forked_without_hooks():  # otherwise, it starts only if this process uses the client
+            self.start()
         live_engines.add(self)
         child_exit.arm()
 
     # ---- called on other threads ----
+
+    def start(self) -> None:
+        """Starts the thread, unless that has been done. The lock is never released, so only one caller gets it."""
+        if self.thread.ident is None and self.start_lock.acquire(blocking=False):
+            self.thread.start()
+            if is_forked_without_hooks() and not self.is_stopping:
+                warn_about_fork_hooks()
 
     def is_own_thread(self) -> bool:
         return threading.current_thread() is self.thread
@@ -295,6 +330,24 @@ class Engine:
     def check(self) -> None:
         """Raises in a forked child. The public methods of a ProcessBound object do this automatically."""
         check_process(self.pid)
+
+    def for_this_process(self) -> Engine:
+        """Returns the engine that a client's inherited objects share in this process. Only `_reopen` may call it.
+
+        A successor runs until the client is closed, because an object that has not been reopened may still need it.
+        """
+        if self.is_stopping or self.is_over:
+            raise fork_error("a closed client")
+        if os.getpid() == self.pid:
+            return self
+        if not self.successor:
+            check_child_threads()
+            session = self.session
+            self.successor = Engine(session.endpoints, self.rotation.credentials(), self.timeout,
+                                    session.failover.dial_timeout, session.requested_heartbeat, session.learns, self)
+            inherited.append(self)
+            self.successor.is_stopping |= self.is_stopping  # `stop` may have run meanwhile
+        return self.successor.for_this_process()
 
     def check_wait(self) -> None:
         if self.is_own_thread():
@@ -332,6 +385,7 @@ class Engine:
     def post(self, job: Callable[[float], None]) -> None:
         """Queues a job for the start of the thread's next turn. Drops it if the thread has exited."""
         if not self.is_over:
+            self.start()
             self.jobs.append(job)
             self.wake()
 
@@ -343,6 +397,12 @@ class Engine:
         self.check_open()
         self.post(lambda now: self.admit(part, now))
         return part
+
+    def add_inheritable(self, kind: Type[PartT], *arguments: Any) -> PartT:
+        """Creates and adds an object that a forked child reopens with the same arguments."""
+        part = kind(self, *arguments)
+        part._arguments = arguments
+        return self.add(part)
 
     def loading(self) -> List[Part]:
         """Returns the caches and discoveries of this thread's `with` blocks that have yet to load."""
@@ -468,9 +528,12 @@ class Engine:
 
         When called from a callback, the shutdown begins after the callback returns.
         """
-        if os.getpid() != self.pid:
-            return
         self.is_stopping = True
+        if os.getpid() != self.pid:
+            if self.successor:
+                self.successor.stop()
+            return
+        self.start()  # the thread closes the sockets
         self.wake()
         if not self.is_own_thread():
             with self.lock_released():

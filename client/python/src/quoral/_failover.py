@@ -89,6 +89,11 @@ class Failover:
         self.returns = 0  # since the last long session on a configured endpoint
         self.is_returning = False
 
+    def inherit(self, parent: Failover) -> None:
+        """Copies what the parent of a forked process has learned, because its configured endpoints may be gone."""
+        self.learned = [Learned(one.id, one.name, one.url, one.is_active) for one in parent.learned]
+        self.cluster_id, self.was_on_learned, self.names = parent.cluster_id, parent.was_on_learned, dict(parent.names)
+
     def forget(self) -> None:
         """Drops all learned endpoints."""
         self.learned, self.names, self.return_at = [], {}, math.inf

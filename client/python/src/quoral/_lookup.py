@@ -20,6 +20,8 @@ import time
 import weakref
 from typing import Callable, Dict, List
 
+from ._process import process_lock
+
 NAMES_MAX = 1024
 THREADS_MAX = 256  # enough for the members and all connections of a pool
 PATIENCE = 0.1  # seconds that a query may take before lookups use the last answer
@@ -27,6 +29,7 @@ FORK_WAIT = 0.25  # a query that is older than this waits for the network, and h
 FORK_POLL = 0.001
 NO_SUCH_NAME = (socket.EAI_NONAME, getattr(socket, "EAI_NODATA", socket.EAI_NONAME))
 
+pid = os.getpid()  # the process that `lock` and `queries` belong to
 lock = threading.RLock()
 answers: Dict[str, List[str]] = {}  # the oldest first
 queries: Dict[str, Query] = {}  # those that are running
@@ -37,6 +40,7 @@ codecs.lookup("idna")  # getaddrinfo would import it in the background, and a fo
 def before_fork() -> None:
     """Lets new queries finish and keeps others from starting, because a child would inherit the resolver's locks."""
     end = time.monotonic() + 2 * FORK_WAIT
+    reset()
     lock.acquire()
     while any(time.monotonic() < min(query.started_at + FORK_WAIT, end) for query in queries.values()):
         lock.release()
@@ -48,8 +52,12 @@ def before_fork() -> None:
 
 def reset() -> None:
     """A forked child has none of its parent's threads, so nothing would finish their queries."""
-    global lock, queries
-    lock, queries = threading.RLock(), {}
+    global lock, queries, pid
+    if pid == os.getpid():
+        return
+    with process_lock():
+        if pid != os.getpid():
+            lock, queries, pid = threading.RLock(), {}, os.getpid()
 
 
 if hasattr(os, "register_at_fork"):
@@ -130,6 +138,7 @@ class Lookup:
             self._join(name)
 
     def _join(self, name: str) -> None:
+        reset()  # uWSGI forks without running the hooks
         with lock:
             if name not in queries and len(queries) < THREADS_MAX:
                 with contextlib.suppress(RuntimeError):  # out of threads, or the interpreter is exiting

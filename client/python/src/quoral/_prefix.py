@@ -11,6 +11,7 @@ from . import _cache, _checks, _native
 from ._engine import Engine, Part, clock, logger
 from ._failures import Failures
 from ._feed import Feed
+from ._process import fork_error
 from .errors import Error
 from .model import Change, KeyValue, Snapshot, Text, to_bytes
 
@@ -88,6 +89,7 @@ class Prefix(Part, View):
     """
 
     rank = 0
+    _was_loaded = False  # in a parent process, so the program does not expect to find it empty
 
     def __init__(self, engine: Engine, key: Text, exact: bool = False,
                  on_change: Optional[Callable[[Change], None]] = None,
@@ -113,6 +115,23 @@ class Prefix(Part, View):
         self._taken: Callable[[], float] = lambda: math.inf
         self._outer: List[Part] = []  # those of enclosing `with` blocks that were still loading
         self._creator, self._held_until = 0, 0.0
+
+    def _start(self) -> Prefix:
+        """Starts a cache of the synchronous client."""
+        callbacks = self._on_change, self._on_revision, self._on_stale
+        if all(callback is None for callback in callbacks):
+            self._arguments = self.key, self.exact
+        self._hold(*callbacks)
+        self._expect_start()
+        return self._engine.add(self)
+
+    def _reopen(self) -> None:
+        if self._arguments is None:
+            raise fork_error("a cache with callbacks or for asyncio")
+        self._was_loaded |= self._cache.is_loaded
+        super()._reopen()
+        self._is_entered = True  # the program cannot know that it must wait again, so every kind of read does
+        self._expect_start()
 
     def _hold(self, *callbacks: object) -> None:
         """Delays the first load, because `callbacks` may use variables that the caller has yet to assign.
@@ -222,9 +241,11 @@ class Prefix(Part, View):
         if not self._cache.is_loaded and self._feed.poller.denial:
             code, text = self._feed.poller.denial
             raise Error(code, "%s (for %r)" % (text, self.key.decode(errors="replace")))
+        if self._was_loaded and not self._cache.is_loaded:
+            raise self._why_closed() if self._has_ended else self._why_late(1)
 
     def _log_late_start(self) -> None:
-        if self._is_loading():
+        if self._is_loading() and not self._was_loaded:
             logger.warning("continuing before %r is loaded, so it appears empty: %s",
                            self.key.decode(errors="replace"), self._why_late(1).text.removeprefix("quoral: "))
 
@@ -240,7 +261,7 @@ class Prefix(Part, View):
         return self._cache.has_reached(revision)
 
     def _read(self, read: Callable[[Snapshot], T]) -> T:
-        self._engine.check()
+        self._enter_process()
         self._await_contents()
         with self._engine.lock:
             self._check_access()

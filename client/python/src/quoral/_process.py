@@ -8,7 +8,7 @@ import logging
 import os
 import sys
 import threading
-from typing import Any, Callable, List, Type, TypeVar
+from typing import Any, Callable, Dict, List, Type, TypeVar
 
 from .errors import Code, Error
 
@@ -17,20 +17,32 @@ CLOSERS = ("close", "__exit__", "__aexit__")
 PROTOCOLS = ("__enter__", "__aenter__", "__iter__", "__aiter__", "__anext__", "__await__")
 UWSGI_TEXT = "uWSGI stops the client's thread between requests; start uWSGI with --enable-threads"
 
+process_locks: Dict[int, threading.RLock] = {}
+
+
+def process_lock() -> threading.RLock:
+    """Returns the lock under which this process replaces inherited state. An inherited lock may be held forever."""
+    return process_locks.setdefault(os.getpid(), threading.RLock())
+
+
+def fork_error(what: str = "this object", remedy: str = "create a new one in the child process") -> Error:
+    return Error(Code.FAILED_PRECONDITION, "quoral: %s cannot be used after fork(); %s" % (what, remedy))
+
 
 def check_process(pid: int) -> None:
     """Raises in a forked child. A fork hook would be cheaper, but servers such as uWSGI fork without running them."""
     if os.getpid() != pid:
-        raise Error(Code.FAILED_PRECONDITION, "quoral: a client and its objects cannot be used after fork(); create a "
-                                              "new client in the child process")
+        raise fork_error()
 
 
 def guarded(method: Callable[..., Any], is_closer: bool = False) -> Callable[..., Any]:
     @functools.wraps(method)
     def call(self: ProcessBound, /, *arguments: Any, **options: Any) -> Any:
-        if os.getpid() == self._pid:
-            return method(self, *arguments, **options)
-        return None if is_closer else check_process(self._pid)
+        if os.getpid() != self._pid:
+            if is_closer:
+                return self._close_inherited()
+            self._enter_process()
+        return method(self, *arguments, **options)
 
     @functools.wraps(method)
     async def call_async(self: ProcessBound, /, *arguments: Any, **options: Any) -> Any:
@@ -41,13 +53,42 @@ def guarded(method: Callable[..., Any], is_closer: bool = False) -> Callable[...
 
 
 class ProcessBound:
-    """Base class of the objects that only the process that created them can use.
+    """Base class of the objects whose state belongs to one process.
 
     A forked child has none of the client's threads, may have locks that stay held forever, and shares its descriptors
-    with the parent. So there, every public method and property of a subclass raises, and closing does nothing.
+    with the parent. So there, every public method and property of a subclass first calls `_reopen`, which raises by
+    default. Closing never affects the parent.
     """
 
     _pid: int
+    _is_closed_in_child = _is_reopening = False
+
+    def _reopen(self) -> None:
+        """Replaces the parent's state with new state, without using any inherited lock or socket."""
+        raise fork_error()
+
+    def _close_inherited(self) -> None:
+        """Called in place of `close` in a child that has not reopened the object."""
+        self._is_closed_in_child = True
+
+    def _enter_process(self) -> None:
+        """Reopens the object if it is inherited. Raises if that is not possible."""
+        pid = os.getpid()
+        if pid == self._pid:
+            return
+        with process_lock():
+            if pid == self._pid:
+                return
+            if self._is_closed_in_child:
+                raise fork_error("a closed object")
+            if self._is_reopening:  # a signal handler or another fork has interrupted `_reopen`
+                raise fork_error("an object that is being reopened")
+            self._is_reopening = True
+            try:
+                self._reopen()
+                self._pid = pid
+            finally:
+                self._is_reopening = False
 
     def __new__(cls: Type[SelfT], *arguments: Any, **options: Any) -> SelfT:
         self = super().__new__(cls)
@@ -77,6 +118,13 @@ def check_threads() -> None:
         warn_about_uwsgi()
 
 
+def check_child_threads() -> None:
+    """An inherited object outlives the host's requests, and a cache would go stale between them."""
+    if is_uwsgi_without_threads():
+        raise fork_error("a client and its objects", UWSGI_TEXT)
+    check_threads()
+
+
 def check_idle_threads() -> None:
     """A registration must outlive the host's requests. Anything else may be used within one, so it is not refused."""
     if is_uwsgi_without_threads():
@@ -92,6 +140,20 @@ def is_uwsgi_without_threads() -> bool:
 @functools.lru_cache(maxsize=None)  # only once, since a program may create a client for each request
 def warn_about_uwsgi() -> None:
     logging.getLogger("quoral").warning("leases and locks will expire and caches go stale, because %s", UWSGI_TEXT)
+
+
+def is_forked_without_hooks() -> bool:
+    """Returns whether uWSGI will fork this process without taking the GIL. A worker hangs if a thread was using it."""
+    uwsgi = sys.modules.get("uwsgi")
+    return bool(uwsgi and hasattr(uwsgi, "worker_id") and not uwsgi.worker_id()
+                and uwsgi.masterpid() in (0, os.getpid()) and "py-call-uwsgi-fork-hooks" not in uwsgi.opt)
+
+
+@functools.lru_cache(maxsize=None)
+def warn_about_fork_hooks() -> None:
+    logging.getLogger("quoral").warning(
+        "a worker can hang if uWSGI forks it while a client that was used on import is open; start uWSGI with "
+        "--enable-threads, and with --py-call-uwsgi-fork-hooks or --lazy-apps")
 
 
 def other_threads() -> List[threading.Thread]:

@@ -35,6 +35,10 @@ class Rotation:
         session.has_new_credential = self._has_new_credential
         session.denials.user = self._latest_user = credentials.user
 
+    def credentials(self) -> Credentials:
+        """Returns those in use, for a forked child, which may have lost the right to read the file. Takes no lock."""
+        return Credentials(self.current, user=self._session.denials.user, path=self._path)
+
     def read(self) -> None:
         """Reads the file now."""
         if not self._path:

@@ -54,7 +54,7 @@ class Client(Scoped):
     heartbeat interval to request; 0 leaves it to the server. All times are in seconds.
 
     Failed requests raise `quoral.Error`. Callbacks run on the client's thread, so they must not call blocking methods
-    of the client. A forked child needs a client of its own. Messages go to the logger "quoral".
+    of the client. In a forked child, it opens new connections on first use. Messages go to the logger "quoral".
 
     `credentials` is the path of a file from `quoralctl credentials create`, or of a directory from `quoralutl
     certificates`. Its default is QUORAL_CREDENTIALS, unless you pass all three CURVE keys; "" ignores the variable.
@@ -80,6 +80,12 @@ class Client(Scoped):
         self._end = weakref.finalize(self, self._engine.abandon)
         self._end.atexit = False  # _engine's own exit handler stops the thread and waits for it
 
+    def _reopen(self) -> None:
+        self._engine = self._engine.for_this_process()
+
+    def _close_inherited(self) -> None:
+        self._engine.stop()
+
     def close(self) -> None:
         """Closes the client: revokes its leases, deregisters its services and cancels pending requests.
 
@@ -90,6 +96,7 @@ class Client(Scoped):
     @property
     def is_connected(self) -> bool:
         """Whether the client currently has a session with a member."""
+        self._engine.start()
         return not self._engine.is_over and self._engine.session.member is not None
 
     @property
@@ -217,19 +224,13 @@ class Client(Scoped):
         key, `on_revision` after all changes of a revision, and `on_stale` whenever `Prefix.is_stale` changes.
         `on_revision` is also called when writes to other keys advance the cache's revision.
         """
-        cache = Prefix(self._engine, prefix, False, on_change, on_revision, on_stale)
-        cache._hold(on_change, on_revision, on_stale)
-        cache._expect_start()
-        return self._engine.add(cache)
+        return Prefix(self._engine, prefix, False, on_change, on_revision, on_stale)._start()
 
     def key(self, key: Text, on_change: Optional[Callable[[Change], None]] = None,
             on_revision: Optional[Callable[[int], None]] = None,
             on_stale: Optional[Callable[[bool], None]] = None) -> Prefix:
         """Returns a watch cache of a single key. The callbacks are those of `Client.prefix`."""
-        cache = Prefix(self._engine, key, True, on_change, on_revision, on_stale)
-        cache._hold(on_change, on_revision, on_stale)
-        cache._expect_start()
-        return self._engine.add(cache)
+        return Prefix(self._engine, key, True, on_change, on_revision, on_stale)._start()
 
     def watch(self, key: Text, revision: int = 0, previous: bool = False) -> Watch:
         """Returns an iterator over the changes of a key, each once and in order. Does not block.
@@ -347,9 +348,9 @@ class Client(Scoped):
         that have a `secret_key`, pass their public key as `server_key`, and a key pair. Without those, `secure`
         defaults to the environment variable QUORAL_SECURE_WORKERS.
         """
-        return self._engine.add(pools.Pool(
-            self._engine, name, Filter(metadata, zone, is_secure(secure, bool(server_key))),
-            check_keys(server_key, public_key, secret_key), announce, timeout, in_flight, heartbeat_timeout, attempts))
+        return self._engine.add_inheritable(
+            pools.Pool, name, Filter(metadata, zone, is_secure(secure, bool(server_key))),
+            check_keys(server_key, public_key, secret_key), announce, timeout, in_flight, heartbeat_timeout, attempts)
 
     # ---- the program's ZeroMQ sockets ----
 

@@ -344,6 +344,7 @@ def check_follows(engine: Engine, follows: Sequence[Prefix],
         raise refuse("follows takes at most %d watch caches, and applies_itself requires at least one" % FOLLOWS_MAX)
     keys: Tuple[List[str], List[str]] = ([], [])
     for prefix in follows:
+        prefix._enter_process()
         if prefix._engine is not engine:
             raise refuse("the watch caches in follows must belong to the same client as the service")
         try:
