@@ -12,7 +12,7 @@ typedef enum {
     BEHIND_UNANSWERED,
     BEHIND_LINK,
     BEHIND_DISK,
-    BEHIND_FULL, /* it has paused, because its disk is full */
+    BEHIND_FULL, /* a full disk has frozen it (messages/peer/peer_space.h) */
     BEHIND_APPLIER
 } behind_cause_t;
 

@@ -38,7 +38,7 @@ static void measure(replicator_t *self)
 }
 
 /* A new leader needs one election timeout to decide. */
-static bool has_just_paused(const replicator_t *self)
+static bool has_just_frozen(const replicator_t *self)
 {
     return self->now_us - self->space.serving_us < 2 * self->cfg.election_timeout_us;
 }
@@ -62,7 +62,7 @@ static space_facts_t gather_facts(const replicator_t *self)
                            .may_reclaim = self->cfg.compacts_when_full && !is_behind &&
                                           space->ample_us < space->fast_until_us &&
                                           self->now_us - space->ample_us < SPACE_RECLAIM_US,
-                           .has_just_paused = has_just_paused(self)};
+                           .has_just_frozen = has_just_frozen(self)};
 }
 
 static void change_state(replicator_t *self, space_state_t state, outbox_t *out)
@@ -80,7 +80,7 @@ static void change_state(replicator_t *self, space_state_t state, outbox_t *out)
     }
     space->state = state;
     self->heartbeat_ack_due |= self->leader != 0;
-    metrics_set(self->metrics, METRIC_DISK_PAUSED, is_frozen);
+    metrics_set(self->metrics, METRIC_DISK_FROZEN, is_frozen);
 }
 
 void replicator_check_space(replicator_t *self, outbox_t *out)
@@ -126,7 +126,7 @@ void replicator_hear_space(replicator_t *self, peer_space_t space)
 /* The writes that this member has already forwarded get their results, if the reserve allows it. */
 static bool may_finish_writes(const replicator_t *self)
 {
-    return has_just_paused(self) && self->space.ample_us != 0 &&
+    return has_just_frozen(self) && self->space.ample_us != 0 &&
            space_rule_borrowable_bytes(self->space.disk) > 2 * self->unapplied_bytes;
 }
 
@@ -163,7 +163,8 @@ bool replicator_lacks_space_to_forward(const replicator_t *self, actor_id_t from
 
 bool replicator_lacks_space_to_lead(const replicator_t *self)
 {
-    return self->lead && self->space.state == SPACE_FULL && self->space.leader.need == NEED_NONE;
+    return self->lead && self->space.state == SPACE_BORROWING &&
+           self->space.leader.need == NEED_NONE;
 }
 
 void replicator_report_space(const replicator_t *self, behind_t *report)

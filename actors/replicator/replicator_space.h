@@ -18,7 +18,7 @@ typedef struct {
     bool is_flush_due;
     /* As a leader. */
     uint64_t term, decided_us;
-    uint64_t listening_us; /* when it began to lead, or woke from a pause */
+    uint64_t listening_us; /* when it began to lead, or woke from a stall */
     bool majority_has_space;
 } own_space_t;
 
@@ -43,5 +43,5 @@ uint64_t replicator_store_bytes(const replicator_t *self);
 /* ---- replicator_space_leader.c: the members' disks ---- */
 /* Decides how much each member is needed. */
 void replicator_decide_needs(replicator_t *self);
-/* Before a heartbeat: updates what it says, keeps the log for a paused follower, or sends it a snapshot. */
+/* Before a heartbeat: updates what it says, keeps the log for a frozen follower, or sends it a snapshot. */
 void replicator_serve_full(replicator_t *self, progress_t *follower, outbox_t *out);

@@ -48,10 +48,10 @@ void replicator_decide_needs(replicator_t *self)
 {
     assert(self->lead != 0);
     own_space_t *space = &self->space;
-    /* After its own pause, all followers look silent, and a full one would be told to raise the alarm. */
-    bool was_paused = self->now_us - space->decided_us > self->cfg.election_timeout_us / 2;
+    /* After its own stall, all followers look silent, and a full one would be told to raise the alarm. */
+    bool was_stalled = self->now_us - space->decided_us > self->cfg.election_timeout_us / 2;
     space->decided_us = self->now_us;
-    if (space->term != self->lead || was_paused) {
+    if (space->term != self->lead || was_stalled) {
         space->term = self->lead;
         space->listening_us = self->now_us;
     }

@@ -25,7 +25,7 @@ uint64_t space_rule_loggable_bytes(const space_facts_t *facts)
     return minus(facts->wal_free_bytes + segments * LIMIT_WAL_SEGMENT_BYTES, FEW_BYTES);
 }
 
-/* A member resumes later than it pauses, because each change moves its clients. */
+/* A member resumes later than it freezes, because each change moves its clients. */
 static bool has_space(space_state_t state, disk_capacity_t disk)
 {
     return disk_capacity_is_ample(disk) &&
@@ -42,7 +42,7 @@ static bool would_shrink(const space_facts_t *facts)
 static bool is_current(space_state_t state, const space_facts_t *facts)
 {
     return space_is_frozen(state)
-               ? facts->has_just_paused && facts->leader.missing_bytes <= FEW_BYTES
+               ? facts->has_just_frozen && facts->leader.missing_bytes <= FEW_BYTES
                : !facts->is_behind;
 }
 
@@ -52,7 +52,7 @@ static space_state_t catch_up(const space_facts_t *facts)
     const peer_space_t *leader = &facts->leader;
     uint64_t borrowable = space_rule_borrowable_bytes(facts->disk);
     if (leader->missing_bytes < minus(borrowable, facts->unapplied_bytes) / COPIES) {
-        return SPACE_FULL;
+        return SPACE_BORROWING;
     }
     bool is_needed = leader->need == NEED_QUORUM;
     bool fits_store = leader->store_bytes != 0 && leader->store_bytes < borrowable - borrowable / 4;
@@ -74,11 +74,11 @@ space_state_t space_rule_next(space_state_t state, const space_facts_t *facts)
         return SPACE_RECLAIMING;
     }
     if (facts->is_leader || facts->leader.need == NEED_ALWAYS) {
-        return SPACE_FULL;
+        return SPACE_BORROWING;
     }
     if (facts->leader.need == NEED_NONE) {
         return would_shrink(facts) ? catch_up(facts) : SPACE_PAUSED;
     }
     /* The NOSPACE alarm protects the reserve now, and deletes must reach this member. */
-    return is_current(state, facts) ? SPACE_FULL : catch_up(facts);
+    return is_current(state, facts) ? SPACE_BORROWING : catch_up(facts);
 }

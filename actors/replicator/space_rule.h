@@ -16,7 +16,7 @@ typedef struct {
     peer_space_t leader;
     bool is_leader, is_behind;
     bool may_reclaim;     /* fast writes have just filled the disk, with --compact-when-full */
-    bool has_just_paused; /* perhaps only because the leader had not heard of other full disks */
+    bool has_just_frozen; /* perhaps only because the leader had not heard of other full disks */
 } space_facts_t;
 
 space_state_t space_rule_next(space_state_t state, const space_facts_t *facts);

@@ -1,5 +1,9 @@
 /* peer_space: what members tell each other about full disks (docs/internals/consensus.md, "Full disks"). Pure. These
- * numbers are sent in frames, so they must not change. */
+ * numbers are sent in frames, so they must not change. Each of these terms implies the one before it:
+ *
+ *     full     the member lacks disk space
+ *     frozen   it applies no new entries, so its store is getting old
+ *     paused   it takes no new entries into its log either */
 #pragma once
 
 #include <stdbool.h>
@@ -10,7 +14,7 @@ typedef enum {
     SPACE_UNKNOWN,        /* its version is before 0.21.0 */
     SPACE_AMPLE,          /* all states below have a full disk */
     SPACE_RECLAIMING,     /* writes wait briefly until it has reclaimed space */
-    SPACE_FULL,           /* it stores and applies entries out of its reserve */
+    SPACE_BORROWING,      /* it stores and applies entries out of its reserve */
     SPACE_LOG_ONLY,       /* it stores entries in its WAL, but does not apply them */
     SPACE_PAUSED,         /* it takes no entries */
     SPACE_WANTS_SNAPSHOT, /* it takes no entries, but the leader's store would fit */

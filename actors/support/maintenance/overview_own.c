@@ -66,7 +66,7 @@ static int put_alarms(const maintenance_t *self, const kv_reader_t *reader, buf_
     int rc = mvcc_alarms(reader, &alarms);
     for (size_t i = 0; rc == 0 && i < alarms.count; i++) {
         const alarm_t *alarm = &alarms.items[i];
-        /* A paused member does not learn that the leader has cleared its alarm. */
+        /* A frozen member does not learn that the leader has cleared its alarm. */
         bool is_cleared = self->overview.behind.others_have_space && space_alarm_is_for_disk(alarm);
         if (alarm->member_id != self->cfg.member_id || is_cleared) {
             continue;

@@ -31,31 +31,31 @@ TEST(a_member_pauses_above_its_reserve_and_resumes_later)
 
 TEST(a_current_member_pauses_only_if_a_majority_has_space)
 {
-    assert_int_equal(next(SPACE_AMPLE, follower(0, NEED_SPACE, 0)), SPACE_FULL);
-    assert_int_equal(next(SPACE_AMPLE, follower(0, NEED_QUORUM, 0)), SPACE_FULL);
-    assert_int_equal(next(SPACE_FULL, follower(0, NEED_NONE, 0)), SPACE_PAUSED);
+    assert_int_equal(next(SPACE_AMPLE, follower(0, NEED_SPACE, 0)), SPACE_BORROWING);
+    assert_int_equal(next(SPACE_AMPLE, follower(0, NEED_QUORUM, 0)), SPACE_BORROWING);
+    assert_int_equal(next(SPACE_BORROWING, follower(0, NEED_NONE, 0)), SPACE_PAUSED);
 }
 
 TEST(neither_a_leader_nor_a_member_of_a_mixed_cluster_pauses)
 {
     space_facts_t facts = follower(0, NEED_NONE, 0);
     facts.is_leader = true;
-    assert_int_equal(next(SPACE_AMPLE, facts), SPACE_FULL);
-    assert_int_equal(next(SPACE_PAUSED, follower(0, NEED_ALWAYS, 0)), SPACE_FULL);
+    assert_int_equal(next(SPACE_AMPLE, facts), SPACE_BORROWING);
+    assert_int_equal(next(SPACE_PAUSED, follower(0, NEED_ALWAYS, 0)), SPACE_BORROWING);
 }
 
 TEST(a_member_that_has_paused_before_a_shared_disk_was_known_resumes)
 {
     space_facts_t facts = follower(0, NEED_SPACE, 0);
-    facts.has_just_paused = true;
-    assert_int_equal(next(SPACE_PAUSED, facts), SPACE_FULL);
+    facts.has_just_frozen = true;
+    assert_int_equal(next(SPACE_PAUSED, facts), SPACE_BORROWING);
     facts.leader.missing_bytes = MIB;
     assert_int_equal(next(SPACE_PAUSED, facts), SPACE_PAUSED);
 }
 
 TEST(a_member_catches_up_only_if_half_of_its_reserve_remains)
 {
-    assert_int_equal(next(SPACE_PAUSED, follower(100, NEED_SPACE, 24)), SPACE_FULL);
+    assert_int_equal(next(SPACE_PAUSED, follower(100, NEED_SPACE, 24)), SPACE_BORROWING);
     space_facts_t facts = follower(100, NEED_SPACE, 26);
     assert_int_equal(next(SPACE_PAUSED, facts), SPACE_PAUSED);
     facts.is_behind = true;
@@ -87,7 +87,7 @@ TEST(a_paused_member_fetches_a_compaction_that_is_within_reach)
 {
     space_facts_t facts = follower(100, NEED_NONE, 10);
     facts.leader.store_bytes = 300 * MIB;
-    assert_int_equal(next(SPACE_PAUSED, facts), SPACE_FULL);
+    assert_int_equal(next(SPACE_PAUSED, facts), SPACE_BORROWING);
 }
 
 TEST(fast_writes_wait_once_before_a_member_pauses)
