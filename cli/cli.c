@@ -328,6 +328,9 @@ int cli_repeat(cli_t *self, grpc_client_t *client, const cli_call_t *call, char 
     int64_t begin_ms = cli_now_ms();
     grpc_status_t status = {0};
     /* A call that is turned away is retried until its deadline. */
+    enum { BRIEF_MS = 10000 }; /* longer than a fault that may cause only delay */
+    int64_t limit_ms =
+        call->timeout_ms < 0 && call->retry == RETRY_BRIEFLY ? BRIEF_MS : call->timeout_ms;
     for (int i = 0, refusals = 0; i - refusals < RETRIES_MAX; i++) {
         pause_before(i, client);
         grpc_status_deinit(&status);
@@ -340,8 +343,7 @@ int cli_repeat(cli_t *self, grpc_client_t *client, const cli_call_t *call, char 
         if (cli_is_error(&status, API_NOT_SUPPORTED_FOR_LEARNER)) {
             grpc_client_move_on(client);
         } else if (cli_is_error(&status, API_RETRY_ELSEWHERE)) {
-            if (call->timeout_ms >= 0 && refusals > 0 &&
-                time_left_ms(call->timeout_ms, begin_ms) < LAST_RETRY_MS) {
+            if (limit_ms >= 0 && refusals > 0 && time_left_ms(limit_ms, begin_ms) < LAST_RETRY_MS) {
                 break;
             }
             if (refusals++ % REFUSALS_PER_DIAL == 0) {

@@ -77,6 +77,7 @@ typedef enum retry {
     RETRY_NEVER,      /* the server may have done it already */
     RETRY_REPEATABLE, /* reads, and what does no harm twice */
     RETRY_LEADERLESS, /* the same, and a member without a leader answers, too */
+    RETRY_BRIEFLY,    /* a read without a deadline, which a full member would turn away for days */
 } retry_t;
 
 typedef struct cli_call {

@@ -12,9 +12,7 @@ static const struct {
                      "It catches up automatically, unless its link is too slow for the writes."},
     [BEHIND_DISK] = {"the disk of its write-ahead log is slow or not responding",
                      "Check that disk, and what else uses it."},
-    [BEHIND_FULL] = {"its disk is full",
-                     "Free some disk space, and it catches up automatically. Until then, writes "
-                     "need a majority without it."},
+    [BEHIND_FULL] = {"its disk is full", "Until then, writes need a majority without it."},
     [BEHIND_APPLIER] = {"it has not applied writes that a majority has applied",
                         "Check its CPU, its memory and the disk of the data directory."},
 };

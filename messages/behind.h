@@ -22,7 +22,8 @@ typedef struct {
     bool others_serve; /* a leader still sends heartbeats, so clients have somewhere else to go */
     bool is_sustained; /* the member has been behind for another election timeout */
     bool is_timed_out; /* the fault has lasted for the request timeout, so it is not a mere pause */
-    bool is_unanswered; /* the leader does not answer it in time, whatever the cause */
+    bool is_unanswered;    /* the leader does not answer it in time, whatever the cause */
+    bool would_reset_help; /* with BEHIND_FULL: it can safely give up its store to make space */
     /* This is reported even without a cause, because it can be the reason why there is no leader. */
     bool is_disk_stalled;
     /* These need no cause either. Both mean that a majority of the voters is running and has disk space. */

@@ -162,6 +162,9 @@ typedef enum {
       "quoral: this cluster is a copy of a different etcd cluster: migrate to a new cluster") \
     X(MIGRATION_STATE,      GRPC_FAILED_PRECONDITION, \
       "quoral: the migration is not in the state that this step expects: run quoralctl migrate again") \
+    /* clientv3 would retry a snapshot for ever after UNAVAILABLE. */ \
+    X(WITHHELD,             GRPC_FAILED_PRECONDITION, \
+      "quoral: this member's data is out of date, because its disk is full: use another member") \
     /* After this text, clientv3 repeats even a write. It must never answer a request that may have been proposed. */ \
     X(RETRY_ELSEWHERE,      GRPC_UNAVAILABLE,         "there is no connection available")
 /* clang-format on */

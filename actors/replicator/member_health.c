@@ -22,6 +22,7 @@ void member_health_observe(member_health_t *self, const progress_t *follower, ui
     bool is_late = now_us - self->goal_us >= election_timeout_us;
     bool was_healthy = self->is_healthy;
     self->is_healthy = self->is_alive && follower->repair_above == 0 && !is_late &&
+                       !space_is_paused(follower->standing.condition.space) &&
                        (was_healthy || has_reached || (commit > 0 && follower->match >= commit));
     self->healthy_us = self->is_healthy && was_healthy ? self->healthy_us + elapsed_us : 0;
     if (has_reached || is_late || self->goal_index == 0) {

@@ -11,8 +11,8 @@ typedef struct {
     uint64_t id;
     uint64_t incarnation; /* of the process that answered last */
     bool is_alive;        /* it has answered within an election timeout */
-    /* It is alive, is not being repaired, and has acknowledged what was committed an election timeout ago. This is the
-     * catch-up rule of the Raft dissertation, 4.2.1. */
+    /* It is alive, is neither being repaired nor paused, and has acknowledged what was committed an election timeout
+     * ago. This is the catch-up rule of the Raft dissertation, 4.2.1. */
     bool is_healthy;
     uint64_t silent_us, healthy_us;
     uint64_t observed_us;

@@ -33,6 +33,7 @@ typedef struct {
     uint64_t election_timeout_us; /* a log record in flight for longer is a disk stall */
     uint64_t heartbeat_us;        /* a leader says so often that it leads */
     size_t max_learners;          /* --max-learners */
+    bool strict_reconfig;         /* --strict-reconfig-check */
     bool uses_join;               /* --join: as leader, this member admits others */
     size_t founder_count;         /* in --join, or --bootstrap-expect */
     uint64_t history_id;          /* random; it becomes the cluster's if that has none. 0 = never */

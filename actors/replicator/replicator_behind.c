@@ -98,7 +98,7 @@ static bool is_same(behind_t a, behind_t b)
     return a.cause == b.cause && a.others_serve == b.others_serve &&
            a.is_sustained == b.is_sustained && a.is_unanswered == b.is_unanswered &&
            a.is_timed_out == b.is_timed_out && a.is_disk_stalled == b.is_disk_stalled &&
-           a.others_have_space == b.others_have_space &&
+           a.would_reset_help == b.would_reset_help && a.others_have_space == b.others_have_space &&
            a.majority_has_space == b.majority_has_space;
 }
 

@@ -245,7 +245,9 @@ static void make_change(replicator_t *self, batch_t *change, outbox_t *out)
     bytes_t *configuration = NULL;
     api_error_t error = membership_apply(bytes_slice(raft_log_configuration(&self->log)->encoded),
                                          encoded, &rules, &configuration);
-    if (!error && !replicator_is_safe_next(self, configuration)) {
+    if (!error &&
+        (!replicator_is_safe_next(self, configuration) ||
+         (self->cfg.strict_reconfig && replicator_would_need_frozen(self, configuration)))) {
         bytes_unref(&configuration);
         error = API_UNHEALTHY;
     }

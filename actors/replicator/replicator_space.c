@@ -103,6 +103,8 @@ void replicator_check_space(replicator_t *self, outbox_t *out)
     if (state != space->state) {
         change_state(self, state, out);
     }
+    metrics_set(self->metrics, METRIC_DISK_LACKING,
+                space_is_frozen(state) ? space_rule_lacking_bytes(&facts) : 0);
     space->ample_us = state == SPACE_AMPLE ? self->now_us : space->ample_us;
     if (!space->has_decision || !(space_is_frozen(state) || replicator_lacks_space_to_lead(self))) {
         space->serving_us = self->now_us;
@@ -167,6 +169,14 @@ bool replicator_lacks_space_to_lead(const replicator_t *self)
            self->space.leader.need == NEED_NONE;
 }
 
+/* An empty member needs a majority of the others to readmit it. An only founder would start a second cluster. */
+static bool would_reset_help(const replicator_t *self)
+{
+    space_facts_t facts = gather_facts(self);
+    return self->cfg.uses_join && self->cfg.founder_count > 1 && replicator_is_managed(self) &&
+           facts.leader.need == NEED_NONE && space_rule_fits_if_emptied(&facts);
+}
+
 void replicator_report_space(const replicator_t *self, behind_t *report)
 {
     const own_space_t *space = &self->space;
@@ -175,6 +185,7 @@ void replicator_report_space(const replicator_t *self, behind_t *report)
     if (space_is_frozen(space->state)) {
         report->cause = BEHIND_FULL;
         report->is_sustained = true;
+        report->would_reset_help = would_reset_help(self);
         /* In an idle cluster it misses nothing, but still takes no writes. */
         report->is_timed_out |= self->now_us - space->serving_us >=
                                 REQUEST_TIMEOUT_BASE_US + 2 * self->cfg.election_timeout_us;

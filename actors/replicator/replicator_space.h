@@ -45,3 +45,5 @@ uint64_t replicator_store_bytes(const replicator_t *self);
 void replicator_decide_needs(replicator_t *self);
 /* Before a heartbeat: updates what it says, keeps the log for a frozen follower, or sends it a snapshot. */
 void replicator_serve_full(replicator_t *self, progress_t *follower, outbox_t *out);
+/* Whether changing to this configuration would take away a quorum of the voters that are not frozen. */
+bool replicator_would_need_frozen(replicator_t *self, const bytes_t *encoded);

@@ -79,6 +79,38 @@ void replicator_decide_needs(replicator_t *self)
     }
 }
 
+/* Returns by how many the running voters that are not frozen exceed the quorum, which may be negative. */
+static long spare_voters(replicator_t *self, const configuration_t *members, bool *has_frozen)
+{
+    long spare = -(long)configuration_quorum(members);
+    for (size_t i = 0; i < members->count; i++) {
+        const configuration_member_t *member = &members->members[i];
+        const progress_t *follower = replicator_find_follower(self, member->id);
+        bool is_running =
+            follower ? replicator_is_alive(self, follower) : member->id == self->cfg.member_id;
+        bool is_frozen = follower && space_is_frozen(follower->standing.condition.space);
+        spare += !member->learner && is_running && !is_frozen;
+        *has_frozen |= !member->learner && is_frozen;
+    }
+    return spare;
+}
+
+/* A configuration takes effect when it is appended (Raft dissertation, 4.1), so one without a working quorum cannot be
+ * undone. The gateways check which voters are connected, but only the leader knows their disks. A change that makes
+ * nothing worse, such as the removal of a frozen voter, is allowed. */
+bool replicator_would_need_frozen(replicator_t *self, const bytes_t *encoded)
+{
+    assert(self->lead != 0);
+    configuration_t next = {0};
+    int rc = configuration_decode(&next, bytes_slice(encoded));
+    assert(rc == 0); /* membership_edit has validated it */
+    bool has_frozen = false;
+    long before = spare_voters(self, &self->configuration, &has_frozen);
+    long after = spare_voters(self, &next, &has_frozen);
+    configuration_deinit(&next);
+    return has_frozen && after < 0 && after < before;
+}
+
 static uint64_t bytes_above(const replicator_t *self, uint64_t index)
 {
     return raft_log_bytes_above(&self->log, index) +
@@ -94,11 +126,14 @@ static uint64_t missing_bytes(const replicator_t *self, progress_t *follower, ui
     if (held >= self->log.base_index) {
         return bytes_above(self, held) - bytes_above(self, self->commit);
     }
+    if (!replicator_can_send_after(self, follower, held)) {
+        return SPACE_MISSING_SNAPSHOT;
+    }
     uint64_t sum = follower->space.missing_bytes + self->lagging.appended_bytes -
                    follower->space_sample.appended_bytes;
     uint64_t acked = follower->acked_bytes - follower->space_sample.acked_bytes;
     bool is_known =
-        follower->space_sample.now_us && replicator_can_send_after(self, follower, held);
+        follower->space_sample.now_us && follower->space.missing_bytes < SPACE_MISSING_UNKNOWN;
     return !is_known ? SPACE_MISSING_UNKNOWN : sum > acked ? sum - acked : 1;
 }
 

@@ -26,10 +26,42 @@ uint64_t space_rule_loggable_bytes(const space_facts_t *facts)
 }
 
 /* A member resumes later than it freezes, because each change moves its clients. */
-static bool has_space(space_state_t state, disk_capacity_t disk)
+static uint64_t resume_bytes(disk_capacity_t disk)
 {
-    return disk_capacity_is_ample(disk) &&
-           (!space_is_frozen(state) || disk.left >= 2 * disk_capacity_margin(disk));
+    return disk.reserve + 2 * disk_capacity_margin(disk);
+}
+
+/* Returns the free space for a copy of the leader's store, whose size is an estimate. */
+static uint64_t snapshot_bytes(const space_facts_t *facts)
+{
+    return resume_bytes(facts->disk) + facts->leader.store_bytes + facts->leader.store_bytes / 16;
+}
+
+/* Entries help even if only some of them fit. A snapshot that does not fit would be sent again and again. */
+static bool has_space(space_state_t state, const space_facts_t *facts)
+{
+    bool needs_snapshot =
+        facts->leader.missing_bytes == SPACE_MISSING_SNAPSHOT && !facts->is_leader;
+    uint64_t needed = needs_snapshot ? snapshot_bytes(facts) : resume_bytes(facts->disk);
+    return disk_capacity_is_ample(facts->disk) &&
+           (!space_is_frozen(state) || facts->disk.left >= needed - facts->disk.reserve);
+}
+
+/* The leader keeps at most a reserve's worth of log for a frozen member (replicator_serve_full). */
+uint64_t space_rule_lacking_bytes(const space_facts_t *facts)
+{
+    uint64_t missing = facts->leader.missing_bytes;
+    uint64_t needed = missing < LIMIT_DISK_RESERVE
+                          ? resume_bytes(facts->disk) + COPIES * missing + facts->unapplied_bytes +
+                                LIMIT_WAL_SEGMENT_BYTES
+                          : snapshot_bytes(facts);
+    return minus(needed, disk_capacity_free(facts->disk));
+}
+
+bool space_rule_fits_if_emptied(const space_facts_t *facts)
+{
+    return facts->leader.store_bytes != 0 &&
+           snapshot_bytes(facts) <= disk_capacity_free(facts->disk) + facts->store_bytes;
 }
 
 /* Whether the cluster has deleted and compacted data that still fills this member's disk. */
@@ -67,7 +99,7 @@ static space_state_t catch_up(const space_facts_t *facts)
 
 space_state_t space_rule_next(space_state_t state, const space_facts_t *facts)
 {
-    if (has_space(state, facts->disk)) {
+    if (has_space(state, facts)) {
         return SPACE_AMPLE;
     }
     if (state <= SPACE_RECLAIMING && facts->may_reclaim) {

@@ -24,3 +24,7 @@ space_state_t space_rule_next(space_state_t state, const space_facts_t *facts);
 uint64_t space_rule_borrowable_bytes(disk_capacity_t disk);
 /* Returns how many bytes of entries the WAL can take, and still record votes. */
 uint64_t space_rule_loggable_bytes(const space_facts_t *facts);
+/* Returns how much more free space a frozen member needs in order to catch up. */
+uint64_t space_rule_lacking_bytes(const space_facts_t *facts);
+/* Whether the leader's store would fit in the place of this member's. */
+bool space_rule_fits_if_emptied(const space_facts_t *facts);

@@ -130,6 +130,7 @@
     X(CERTIFICATE_PEER_DUE, GAUGE,  "quoral_certificate_renewal_due", "domain=\"peer\"", "1 if the certificate should be renewed: during the last fifth of its lifetime, but at most the last 14 days.") \
     X(DISK_FROZEN,         GAUGE,   "quoral_disk_full", "", "1 while this member applies no writes, because its disk is full: docs/guides/capacity.md.") \
     X(WAL_FREE,            GAUGE,   "quoral_wal_segment_free_bytes", "", "Bytes that the write-ahead log can take before it needs more disk space.") \
+    X(DISK_LACKING,        GAUGE,   "quoral_disk_needed_bytes", "", "Additional disk space that this member needs to catch up, while quoral_disk_full is 1.") \
     X(STORE_USED,          GAUGE,   "quoral_snapshot_estimated_bytes", "", "Estimated disk space that a follower needs for a snapshot of this member's store.") \
     X(COMPACTION_SUFFICES, GAUGE,   "quoral_compact_when_full_suffices", "", "1 if --compact-when-full is set, and the member does not warn that its store is filling.") \
     X(CREDENTIAL_EXPIRES,  GAUGE,   "quoral_credential_expires_seconds", "", "Earliest expiry time of the credentials that are in use on this member and due for renewal, in seconds since the Unix epoch. 0 if there are none.") \

@@ -38,6 +38,8 @@ typedef struct {
 
 /* Stands for an unknown `missing_bytes`. It fits on no full disk. */
 #define SPACE_MISSING_UNKNOWN (1ull << 40)
+/* Stands for entries that the leader cannot send, so that the follower needs a snapshot. From version 0.22.0 on. */
+#define SPACE_MISSING_SNAPSHOT (1ull << 50)
 
 static inline bool space_is_full(uint64_t state)
 {

@@ -276,6 +276,7 @@ static replicator_t *new_replicator(const cores_cfg_t *cfg, const applier_t *app
         .heartbeat_us = heartbeat_us(cfg->options),
         .memory = cfg->memory,
         .max_learners = cfg->options->max_learners,
+        .strict_reconfig = cfg->options->strict_reconfig,
         .is_in_conflict = cfg->conflict != CONFLICT_NONE,
         .priority = cfg->options->leader_priority,
         .uses_join = uses_join(cfg->options),

@@ -175,7 +175,8 @@ typedef struct {
     uint64_t joining_since_us;
     uint64_t leader; /* 0 = none */
     behind_cause_t behind;
-    bool is_current; /* it has a leader, and is not behind */
+    bool is_current;     /* it has a leader, and is not behind */
+    bool withholds_data; /* a full disk has frozen its store, and the others serve */
     uint64_t term;
     role_t role;
     bool is_learner;       /* false for a read replica */

@@ -40,22 +40,23 @@ typedef enum {
 #define API_METHODS(X) \
     X(RANGE, "etcdserverpb.KV", "Range", RPC_UNARY, NEEDS_RIGHTS, decode_range, \
       KV, api_on_range, .check_read = api_check_read_range, .read = api_range_read, .slice = api_response_slice, \
-      .for_learners = true, .prefetches = true, .uses_keys = true, .reads_copy = true) \
+      .for_learners = true, .prefetches = true, .uses_keys = true, .reads_copy = true, .withholds = WITHHOLD_READ) \
     X(RANGE_STREAM, "etcdserverpb.KV", "RangeStream", RPC_SERVER_STREAM, NEEDS_RIGHTS, decode_range, \
       KV, api_on_range_stream, .check_read = api_check_read_range, .read = api_range_stream_read, \
-      .slice = api_range_stream_slice, .destroy = api_range_stream_destroy, .uses_keys = true) \
+      .slice = api_range_stream_slice, .destroy = api_range_stream_destroy, .uses_keys = true, \
+      .withholds = WITHHOLD_READ) \
     X(PUT, "etcdserverpb.KV", "Put", RPC_UNARY, NEEDS_RIGHTS, decode_put, \
       KV, api_on_put, .slice = api_response_slice, .costs_its_size = true, .uses_keys = true) \
     X(DELETE_RANGE, "etcdserverpb.KV", "DeleteRange", RPC_UNARY, NEEDS_RIGHTS, decode_delete_range, \
       KV, api_on_delete_range, .slice = api_response_slice, .uses_keys = true) \
     X(TXN, "etcdserverpb.KV", "Txn", RPC_UNARY, NEEDS_RIGHTS, decode_txn, \
       KV, api_on_txn, .check_read = api_txn_check_read, .read = api_txn_read, .slice = api_txn_slice, \
-      .destroy = api_txn_destroy, .unpacks = true, .uses_keys = true) \
+      .destroy = api_txn_destroy, .unpacks = true, .uses_keys = true, .withholds = WITHHOLD_READ) \
     X(COMPACT, "etcdserverpb.KV", "Compact", RPC_UNARY, NEEDS_ROOT, decode_compaction, \
       KV, api_on_compact, .uses_keys = true) \
     X(WATCH, "etcdserverpb.Watch", "Watch", RPC_BIDI_STREAM, NEEDS_RIGHTS, decode_watch, \
       WATCH, api_on_watch, .sent = api_watch_sent, .destroy = api_watch_destroy, .is_endless = true, \
-      .works_leaderless = true, .refuses_tokens = true, .uses_keys = true) \
+      .works_leaderless = true, .refuses_tokens = true, .uses_keys = true, .withholds = WITHHOLD_CALL) \
     X(LEASE_GRANT, "etcdserverpb.Lease", "LeaseGrant", RPC_UNARY, NEEDS_USER, decode_lease_grant, \
       LEASE, api_on_lease_grant, .uses_keys = true) \
     X(LEASE_REVOKE, "etcdserverpb.Lease", "LeaseRevoke", RPC_UNARY, NEEDS_USER, decode_lease, \
@@ -65,10 +66,11 @@ typedef enum {
       .is_endless = true, .asks_leader = true, .is_urgent = true, .uses_keys = true) \
     X(LEASE_TIME_TO_LIVE, "etcdserverpb.Lease", "LeaseTimeToLive", RPC_UNARY, NEEDS_USER, decode_lease, \
       LEASE, api_on_time_to_live, .check_read = api_time_to_live_check_read, .read = api_time_to_live_read, \
-      .slice = api_response_slice, .destroy = api_lease_reply_destroy, .asks_leader = true, .uses_keys = true) \
+      .slice = api_response_slice, .destroy = api_lease_reply_destroy, .asks_leader = true, .uses_keys = true, \
+      .withholds = WITHHOLD_READ) \
     X(LEASE_LEASES, "etcdserverpb.Lease", "LeaseLeases", RPC_UNARY, NEEDS_USER, decode_empty, \
       LEASE, api_on_leases, .check_read = api_leases_check_read, .read = api_leases_read, \
-      .destroy = api_lease_reply_destroy) \
+      .destroy = api_lease_reply_destroy, .withholds = WITHHOLD_CALL) \
     X(MEMBER_LIST, "etcdserverpb.Cluster", "MemberList", RPC_UNARY, NEEDS_USER, decode_member_list, \
       CLUSTER, api_on_member_list, .read = api_members_read, .in_conflict = true) \
     X(MEMBER_ADD, "etcdserverpb.Cluster", "MemberAdd", RPC_UNARY, NEEDS_ROOT, decode_member_add, \
@@ -97,7 +99,7 @@ typedef enum {
       MAINTENANCE, api_on_downgrade) \
     X(SNAPSHOT, "etcdserverpb.Maintenance", "Snapshot", RPC_SERVER_STREAM, NEEDS_ROOT, decode_empty, \
       MAINTENANCE, api_on_snapshot, .sent = api_snapshot_sent, .destroy = api_snapshot_destroy, \
-      .for_learners = true, .in_conflict = true) \
+      .for_learners = true, .in_conflict = true, .withholds = WITHHOLD_CALL) \
     X(HASH, "etcdserverpb.Maintenance", "Hash", RPC_UNARY, NEEDS_ROOT, decode_empty, \
       MAINTENANCE, api_on_hash, .in_repair = true, .in_conflict = true) \
     X(HASH_KV, "etcdserverpb.Maintenance", "HashKV", RPC_UNARY, NEEDS_ROOT, decode_number, \
@@ -114,7 +116,7 @@ typedef enum {
       LOCKS, api_on_leader, .destroy = api_composite_destroy) \
     X(OBSERVE, "v3electionpb.Election", "Observe", RPC_SERVER_STREAM, NEEDS_RIGHTS, decode_lock, \
       LOCKS, api_on_observe, .sent = api_composite_sent, .destroy = api_composite_destroy, .is_endless = true, \
-      .uses_keys = true) \
+      .uses_keys = true, .withholds = WITHHOLD_CALL) \
     X(RESIGN, "v3electionpb.Election", "Resign", RPC_UNARY, NEEDS_RIGHTS, decode_leader, \
       LOCKS, api_on_resign, .destroy = api_composite_destroy) \
     X(AUTH_ENABLE, "etcdserverpb.Auth", "AuthEnable", RPC_UNARY, NEEDS_ROOT, decode_empty, \
@@ -163,10 +165,12 @@ typedef enum {
       .is_public = true) \
     X(NATIVE_SNAPSHOT, "quoral.Native", "Snapshot", RPC_SERVER_STREAM, NEEDS_RIGHTS, decode_snapshot, \
       KV, api_on_native_snapshot, .check_read = api_check_read_range, .read = api_native_snapshot_read, \
-      .slice = api_range_stream_slice, .destroy = api_range_stream_destroy, .uses_keys = true) \
+      .slice = api_range_stream_slice, .destroy = api_range_stream_destroy, .uses_keys = true, \
+      .withholds = WITHHOLD_READ) \
     X(NATIVE_EVENTS, "quoral.Native", "Events", RPC_SERVER_STREAM, NEEDS_RIGHTS, decode_events, \
       KV, api_on_native_events, .check_read = api_check_read_range, .read = api_native_events_read, \
-      .slice = api_native_events_slice, .destroy = api_native_events_destroy, .uses_keys = true) \
+      .slice = api_native_events_slice, .destroy = api_native_events_destroy, .uses_keys = true, \
+      .withholds = WITHHOLD_READ) \
     X(NATIVE_RESTORE, "quoral.Native", "Restore", RPC_UNARY, NEEDS_RIGHTS, decode_restore, \
       KV, api_on_restore, .uses_keys = true) \
     X(NATIVE_REPORT, "quoral.Native", "Report", RPC_UNARY, NEEDS_RIGHTS, decode_report, \

@@ -69,7 +69,7 @@ static const directory_t *loaded(const directory_feed_t *self)
     /* A source without an open watch does not notice a conflict, or the start of a copy from etcd. */
     api_status_t status = api_status(self->cfg.api);
     bool is_wrong = self->shared.is_diverged || status.conflict || status.is_copying;
-    return self->is_complete && !is_wrong ? self->shared.directory : NULL;
+    return self->is_complete && !is_wrong && !status.withholds_data ? self->shared.directory : NULL;
 }
 
 const directory_t *directory_feed_get(directory_feed_t *self, uint64_t now_us)

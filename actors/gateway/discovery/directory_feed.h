@@ -27,7 +27,8 @@ typedef struct {
 directory_feed_t *directory_feed_new(const directory_feed_cfg_t *cfg);
 void directory_feed_destroy(directory_feed_t **self_p);
 
-/* Returns the directory, which is valid until the next turn, or NULL if it is not loaded yet. Counts as a use. */
+/* Returns the directory, which is valid until the next turn, or NULL if it is not loaded yet or the member withholds
+ * its data. Counts as a use. */
 const directory_t *directory_feed_get(directory_feed_t *self, uint64_t now_us);
 /* The same for a caller that polls whether or not there are services, as the console's header does. If the load has
  * found no keys at all, the feed stops again at once: loading nothing is cheaper than watching every write. While this

@@ -88,6 +88,8 @@ static void answer_or_wait(services_page_t *self, const services_query_t *query)
     directory_feed_cancel_wait(&self->waiter);
     if (directory) {
         answer(self, query, directory, directory_feed_time_ms(feed, x->now_us));
+    } else if (api_status(env->api).withholds_data) {
+        fail(x, 503, GRPC_UNAVAILABLE, api_error_text(API_WITHHELD));
     } else if (x->now_us >= self->due_us || x->is_draining) {
         fail(x, 503, GRPC_UNAVAILABLE, "the list of services has not been loaded yet");
     } else {

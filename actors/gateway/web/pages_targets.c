@@ -252,6 +252,8 @@ static void answer(exchange_t *x)
         exchange_allow_gzip(x);
         exchange_begin(x, 200, "application/json");
         continue_response(x);
+    } else if (api_status(self->env->api).withholds_data) {
+        exchange_respond_text(x, 503, api_error_text(API_WITHHELD));
     } else if (x->now_us >= self->due_us || x->is_draining) {
         exchange_respond_text(x, 503, "the list of services has not been loaded yet");
     } else {

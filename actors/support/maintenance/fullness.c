@@ -145,7 +145,9 @@ void fullness_put_problem(const maintenance_t *self, buf_t *out)
 static fullness_warning_t wanted_warning(const maintenance_t *self)
 {
     const fullness_t *fullness = &self->fullness;
-    if (!has_reached(&fullness->last, fullness->warning ? CALM_PERCENT : WARN_PERCENT)) {
+    /* A frozen store has seen no deletion or compaction, so its figures would lead to the wrong advice. */
+    if (self->overview.behind.cause == BEHIND_FULL ||
+        !has_reached(&fullness->last, fullness->warning ? CALM_PERCENT : WARN_PERCENT)) {
         return FULLNESS_FINE;
     }
     if (live_bytes(&fullness->last) >= share(&fullness->last, TARGET_PERCENT)) {

@@ -121,13 +121,29 @@ static void put_conflicts(const msg_conflict_t *conflict, buf_t *out)
     }
 }
 
+static char *space_remedy(const maintenance_t *self)
+{
+    return xasprintf(
+        "Free %" PRIu64
+        " MiB on that disk or enlarge it, and the member catches up automatically. %s%s",
+        (sum(self, METRIC_DISK_LACKING) >> 20) + 1,
+        self->overview.behind.would_reset_help
+            ? "Or stop it, run `quorald reset`, delete the previous data that this command names, "
+              "and start it. "
+            : "",
+        behind_remedy(BEHIND_FULL));
+}
+
 /* A stalled disk keeps a member from following or becoming a leader, so it is reported instead of "no leader". */
 static void put_availability(const maintenance_t *self, buf_t *out)
 {
     behind_t behind = self->overview.behind;
     if (behind.others_serve && !sum(self, METRIC_IN_REPAIR)) {
         char *what = xasprintf("it is behind, because %s", behind_reason(behind.cause));
-        put_problem(out, slice_str(what), behind_remedy(behind.cause));
+        char *remedy =
+            behind.cause == BEHIND_FULL ? space_remedy(self) : xstrdup(behind_remedy(behind.cause));
+        put_problem(out, slice_str(what), remedy);
+        free(remedy);
         free(what);
     } else if (behind.is_disk_stalled) {
         put_problem(out, slice_str(behind_reason(BEHIND_DISK)), behind_remedy(BEHIND_DISK));

@@ -14,17 +14,35 @@
 
 enum { FILE_MODE = 0600 };
 
+/* A member whose disk has just filled turns the call away, after a delay, until it has space or gives a final error. */
+static int stream(save_t *self, cli_t *cli, grpc_status_t *status)
+{
+    enum { ATTEMPTS = 200 };
+    Etcdserverpb__SnapshotRequest request = ETCDSERVERPB__SNAPSHOT_REQUEST__INIT;
+    bool is_limited = flags_changed(&cli->flags, "command-timeout");
+    int64_t end_ms = cli_now_ms() + cli_command_timeout_ms(cli);
+    for (int attempt = 1;; attempt++) {
+        int64_t left_ms = end_ms - cli_now_ms();
+        int rc = streams_read(cli->client, "/etcdserverpb.Maintenance/Snapshot", &request.base,
+                              !is_limited   ? GRPC_UNTIL_REFUSED
+                              : left_ms > 0 ? left_ms
+                                            : 0,
+                              save_message, self, status);
+        bool has_begun = self->bytes > 0 || self->pending.len > 0;
+        if (rc == 0 || has_begun || attempt == ATTEMPTS ||
+            !cli_is_error(status, API_RETRY_ELSEWHERE)) {
+            return rc;
+        }
+        grpc_status_deinit(status);
+    }
+}
+
 /* Streams the snapshot into self->fd. */
 static void receive(save_t *self, cli_t *cli)
 {
-    Etcdserverpb__SnapshotRequest request = ETCDSERVERPB__SNAPSHOT_REQUEST__INIT;
-    bool is_limited = flags_changed(&cli->flags, "command-timeout");
     grpc_status_t status = {0};
     save_begin(self);
-    if (!self->error &&
-        streams_read(cli->client, "/etcdserverpb.Maintenance/Snapshot", &request.base,
-                     is_limited ? cli_command_timeout_ms(cli) : GRPC_UNTIL_REFUSED, save_message,
-                     self, &status) != 0) {
+    if (!self->error && stream(self, cli, &status) != 0) {
         char name[GRPC_CODE_NAME_BYTES];
         self->error = xasprintf("rpc error: code = %s desc = %s", grpc_code_name(status.code, name),
                                 status.message);

@@ -62,7 +62,7 @@ int changes_read(cli_t *cli, const changes_query_t *wanted, int64_t *complete_p)
     self.request.through = wanted->through ? &through : NULL;
     bool is_limited = flags_changed(&cli->flags, "command-timeout");
     cli_call_t call = {run, &self, is_limited ? cli_command_timeout_ms(cli) : GRPC_UNTIL_REFUSED,
-                       RETRY_REPEATABLE};
+                       RETRY_BRIEFLY};
     char *error = NULL;
     int code = EXIT_DONE;
     if (cli_repeat(cli, cli->client, &call, &error) != 0) {

@@ -104,7 +104,7 @@ static int run_time_to_live(cli_t *cli, const strings_t *args)
     }
     if (cli_call(cli, cli->client, "/etcdserverpb.Lease/LeaseTimeToLive", &request.base,
                  &etcdserverpb__lease_time_to_live_response__descriptor, GRPC_UNTIL_REFUSED,
-                 RETRY_REPEATABLE, &answer, &error) != 0) {
+                 RETRY_BRIEFLY, &answer, &error) != 0) {
         return cli_report(cli, EXIT_BAD_CONNECTION, error);
     }
     code = PRINT(&cli->printer, lease_time_to_live,
@@ -125,7 +125,7 @@ static int run_list(cli_t *cli, const strings_t *args)
     }
     if (cli_call(cli, cli->client, "/etcdserverpb.Lease/LeaseLeases", &request.base,
                  &etcdserverpb__lease_leases_response__descriptor, GRPC_UNTIL_REFUSED,
-                 RETRY_REPEATABLE, &answer, &error) != 0) {
+                 RETRY_BRIEFLY, &answer, &error) != 0) {
         return cli_report(cli, EXIT_BAD_CONNECTION, error);
     }
     code = PRINT(&cli->printer, leases, (const Etcdserverpb__LeaseLeasesResponse *)answer);

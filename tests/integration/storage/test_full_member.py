@@ -1,7 +1,10 @@
 """A full disk is one member's problem while a majority of the voters is running and has space. Needs root."""
 
 import os
+import re
+import shutil
 import signal
+import subprocess
 import threading
 import time
 from collections.abc import Callable
@@ -11,7 +14,7 @@ from typing import Optional
 import grpc
 import pytest
 
-from harness import disks, released
+from harness import disks, released, support
 from harness.client import Client, Ctl, rpc
 from harness.cluster import Cluster
 from harness.disks import MIB
@@ -74,6 +77,17 @@ class Scene:
     def wait_for_alarm(self, member: Server) -> None:
         wait_until("the alarm is raised", lambda: any("NOSPACE" in e for e in self.cluster.status(member).errors))
         assert self.put_error(member) == NO_SPACE
+
+    def ctl(self, *members: Server) -> Ctl:
+        return Ctl(os.path.join(self.cluster.programs, "quoralctl"), *members,
+                   flags=["--credentials=" + self.cluster.credentials("root")])
+
+    def advice(self) -> str:
+        return str(self.ctl(self.b).run("endpoint", "overview").stdout)
+
+    def needed_mib(self) -> int:
+        found = re.search(r"because its disk is full. Free (\d+) MiB", self.advice())
+        return int(found[1]) if found else 0
 
     def wait_until_writable(self, member: Server) -> None:
         wait_until("writes are accepted", lambda: self.put_error(member) is None, interval=0.1)
@@ -235,3 +249,85 @@ def test_one_full_disk_raises_the_alarm_in_a_mixed_cluster(
     scene.wait_for_alarm(scene.b)
     scene.delete_and_compact(scene.a)
     assert not scene.a.log_entries("paused replication")
+
+
+def test_a_frozen_member_gives_no_client_old_data(new_cluster, directory: str, quoral) -> None:
+    support.need_programs("dig")
+    cluster = new_cluster(secret=True, join=True, start=False)
+    port = support.free_ports(1)[0]
+    cluster.members[0].extra += ["--listen-dns=127.0.0.1:%d" % port, "--dns-without-login"]
+    scene = Scene(cluster, directory)
+    frozen, snapshot = scene.a, os.path.join(directory, "snapshot.db")
+
+    def dig() -> str:
+        return subprocess.run(["dig", "@127.0.0.1", "-p", str(port), "web.service.quoral"], capture_output=True,
+                              text=True, check=False).stdout
+
+    cluster.administer("put", "/services/web/a", '{"address":"http://127.0.0.51:80"}')
+    wait_until("DNS lists the instance", lambda: "127.0.0.51" in dig())
+    pause(frozen, RESERVE)
+    scene.ctl(scene.b)("del", "/services/web/a")
+    assert "its disk is full: use another member" in scene.ctl(frozen).run("snapshot", "save", snapshot).stderr
+    assert not os.path.exists(snapshot)
+    wait_until("DNS fails", lambda: "SERVFAIL" in dig())
+    for _ in range(5):  # clients start at a random member
+        assert "DELETE" in scene.ctl(frozen, scene.b)("log", "--prefix", "/services/")
+    with quoral.Client([frozen.native, scene.b.native], credentials=cluster.credentials("root")) as client:
+        assert client.get("/services/web/a", serializable=True, timeout=support.PATIENCE_S) is None
+
+    scene.b.kill()
+    scene.c.kill()
+    wait_until("the last copy can be saved", lambda: not scene.ctl(frozen).run("snapshot", "save", snapshot).returncode)
+
+
+def test_no_membership_change_makes_writes_depend_on_a_frozen_member(new_scene: NewScene) -> None:
+    scene = new_scene()
+    pause(scene.a, RESERVE)
+    ctl = scene.ctl(scene.b)
+    learner, voter = ("--peer-urls=https://127.0.0.1:%d" % port for port in support.free_ports(2))
+    wait_until("the members count as connected",
+               lambda: not ctl.run("member", "add", "learner", "--learner", learner).returncode, interval=0.5)
+    assert "unhealthy cluster" in ctl.run("member", "add", "voter", voter).stderr
+    assert "unhealthy cluster" in ctl.run("member", "remove", "%x" % scene.cluster.id_of(scene.c)).stderr
+    ctl("member", "remove", "%x" % scene.cluster.id_of(scene.a))
+    scene.put(scene.b, "key")
+
+
+def test_a_member_stays_full_until_it_has_the_space_that_the_overview_asks_for(new_scene: NewScene) -> None:
+    scene = new_scene("--snapshot-catchup-entries=5")
+    ballast = pause(scene.a, RESERVE)
+    scene.write(scene.b, 80)
+    scene.cluster.lead(scene.c)  # it has kept no log for the full member
+
+    def free(mib: int) -> None:
+        os.truncate(ballast, os.path.getsize(ballast) - mib * MIB)
+
+    wait_until("it asks for the size of the store", lambda: 105 <= scene.needed_mib() < 120, interval=0.2)
+    free(25)
+    wait_until("it asks for less", lambda: 0 < scene.needed_mib() < 95, interval=0.2)
+    assert not scene.a.log_entries("resumed replication")
+    assert "reset" not in scene.advice()
+    free(scene.needed_mib())
+    scene.wait_until_writable(scene.a)
+
+
+def test_the_advice_works_after_a_compaction_that_cannot_reach_the_full_member(new_scene: NewScene) -> None:
+    scene = new_scene()
+    full = scene.a
+    scene.write(scene.b, 90)
+    scene.wait_until_current(full)
+    full.terminate()  # a flush would otherwise free the space of its WAL later
+    full.start()
+    pause(full, RESERVE - 10 * MIB)
+    for _ in range(25):  # more than it can fetch with its reserve
+        scene.put(scene.b, "data/1", MIB)
+    scene.cluster.call(scene.b, "KV/DeleteRange", rpc.DeleteRangeRequest(key=b"data/1", range_end=b"data/6"))
+    scene.cluster.call(scene.b, "KV/Compact", rpc.CompactionRequest(revision=scene.revision(scene.b)))
+    wait_until("the overview advises a reset", lambda: "run `quorald reset`, delete" in scene.advice(), interval=0.2)
+    wait_until("it stops advising a compaction", lambda: "m0: live data" not in scene.advice(), interval=0.2)
+    full.terminate()
+    printed = subprocess.check_output([full.binary, "reset", "--data-dir=" + full.data_dir], text=True)
+    shutil.rmtree(re.findall(r"previous data to (\S+)\. Delete", printed)[0])
+    full.start()
+    scene.cluster.wait_for_voters("m0", "m1", "m2")
+    scene.wait_until_writable(full)

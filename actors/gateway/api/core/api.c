@@ -86,6 +86,7 @@ api_status_t api_status(const api_t *self)
         .leader = self->role.leader,
         .behind = self->behind.cause,
         .is_current = self->role.leader != 0 && !self->behind.cause,
+        .withholds_data = api_withholds_data(self, 0),
         .term = self->role.term,
         .role = self->role.role,
         .is_learner = self->has_joined && self->is_learner,

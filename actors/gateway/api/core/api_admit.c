@@ -170,10 +170,8 @@ static api_error_t check_begin(const api_t *self, const api_call_t *info)
     if ((info->flags & CALL_REQUIRE_LEADER) && self->has_seen_leader && is_leaderless && !waits) {
         return API_NO_LEADER;
     }
-    if (api_moves_watch(self, method, info->local, info->flags)) {
-        return API_RETRY_ELSEWHERE;
-    }
-    return api_refusal_as_behind(self, method, info->flags);
+    refusal = info->local ? API_NONE : api_refusal_as_frozen(self, info->method, info->flags);
+    return refusal ? refusal : api_refusal_as_behind(self, method, info->flags);
 }
 
 void api_call_begin(api_t *self, uint64_t id, const api_call_t *info, uint64_t now_us)
@@ -269,6 +267,8 @@ static void take_request(api_t *self, call_t *call, bytes_t **message_p)
     } else if (rc == DECODE_TOO_LARGE) {
         api_fail(self, call, API_TOO_MANY_OPS);
     } else if (!self->rights || api_admits(self, call)) {
+        call->is_read_withheld = call->ops->withholds == WITHHOLD_READ && !call->local &&
+                                 api_withholds_data(self, call->flags);
         call->ops->handle(self, call, &request);
     }
     if (is_timed) {

@@ -24,7 +24,7 @@ static bool sheds_clients(const api_t *self)
 
 /* ZeroMQ libraries that do not resend a write still fail over after "no leader". Other clients, such as Patroni, fail
  * over only after a timeout, so they always wait. */
-static bool sheds(const api_t *self, unsigned flags)
+bool api_sheds(const api_t *self, unsigned flags)
 {
     bool retries = flags & CALL_RETRIES;
     return sheds_clients(self) && (flags & CALL_FAILS_OVER ? retries || self->behind.is_timed_out
@@ -38,32 +38,16 @@ bool api_is_unanswered(const api_t *self, const call_t *call)
     bool reopens = call->ops->is_endless && !call->local &&
                    (!call->half_closed || (call->flags & CALL_FAILS_OVER));
     return call->ops->asks_leader && self->behind.is_unanswered &&
-           sheds(self, call->flags | (reopens ? CALL_RETRIES : 0));
+           api_sheds(self, call->flags | (reopens ? CALL_RETRIES : 0));
 }
 
 bool api_turn_away(api_t *self, call_t *call)
 {
-    if (call->was_proposed || !(sheds(self, call->flags) || api_is_unanswered(self, call))) {
+    if (call->was_proposed || !(api_sheds(self, call->flags) || api_is_unanswered(self, call))) {
         return false;
     }
     api_fail(self, call, call->flags & CALL_FAILS_OVER ? API_NO_LEADER : API_RETRY_ELSEWHERE);
     return true;
-}
-
-/* A disk can stay full for days. etcd would exit, and all its clients would move. A client that only watches and makes
- * serializable reads, such as a Patroni standby, must not keep an old view for that long. ZeroMQ clients notice the
- * lack of progress notifications. */
-bool api_withholds_keys(const api_t *self, const local_call_t *local, unsigned flags)
-{
-    return self->behind.cause == BEHIND_FULL && sheds_clients(self) && !local &&
-           !(flags & CALL_FAILS_OVER) && (self->behind.is_timed_out || sheds(self, flags));
-}
-
-bool api_moves_watch(const api_t *self, const api_method_t *method, const local_call_t *local,
-                     unsigned flags)
-{
-    bool is_watch = method->is_endless && method->works_leaderless && method->uses_keys;
-    return is_watch && api_withholds_keys(self, local, flags);
 }
 
 api_error_t api_refusal_as_behind(const api_t *self, const api_method_t *method, unsigned flags)
@@ -77,7 +61,7 @@ api_error_t api_refusal_as_behind(const api_t *self, const api_method_t *method,
     if (!method->is_endless) {
         return API_NONE; /* it is left to api_turn_away */
     }
-    if (sheds(self, flags)) {
+    if (api_sheds(self, flags)) {
         return API_RETRY_ELSEWHERE; /* clientv3 would abandon a new watch after "no leader" */
     }
     return self->behind.is_timed_out ? API_NO_LEADER : API_NONE;
@@ -156,8 +140,9 @@ void api_turn_away_waiting(api_t *self)
 /* Returns true if it has ended the call. */
 static bool end_if_stuck(api_t *self, call_t *call)
 {
-    if (api_moves_watch(self, call->ops, call->local, call->flags)) {
-        api_fail(self, call, API_RETRY_ELSEWHERE);
+    api_error_t refusal = api_refusal_as_frozen(self, call->method, call->flags);
+    if (refusal && call->ops->is_endless && !call->local) {
+        api_fail(self, call, refusal);
         return true;
     }
     if (self->behind.is_timed_out && call->ops->is_endless &&

@@ -256,9 +256,9 @@ void api_clear_timeout(api_t *self, call_t *call)
 void api_read_soon(api_t *self, call_t *call, bool serializable)
 {
     bool waits_for_leader = (call->flags & CALL_REQUIRE_LEADER) && !self->has_seen_leader;
-    call_list_add(serializable && !waits_for_leader ? &self->core->reads_ready
-                                                    : &self->core->reads_next,
-                  call);
+    bool is_ready = serializable && !waits_for_leader && !call->is_read_withheld;
+    call->is_read_withheld = false; /* later reads only continue this one */
+    call_list_add(is_ready ? &self->core->reads_ready : &self->core->reads_next, call);
 }
 
 void api_read_activate(api_t *self, call_t *call)

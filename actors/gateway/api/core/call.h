@@ -57,6 +57,7 @@ struct call {
     bool is_prefetched;             /* its key has been passed to mvcc_expect, if it has one */
     bool is_own;                    /* the member's, which may do everything */
     bool is_permitted;              /* its user may make such a call */
+    bool is_read_withheld;          /* its next read is linearizable, whatever it asks for */
     bool has_request;
     bool has_taken_request; /* a handler has got one */
     bool half_closed;

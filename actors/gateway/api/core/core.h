@@ -208,8 +208,6 @@ void api_set_timeout(api_t *self, call_t *call, uint64_t since_us);
 void api_clear_timeout(api_t *self, call_t *call);
 /* Ends a call that is about to wait for the cluster, and returns true, if another member should serve it. */
 bool api_turn_away(api_t *self, call_t *call);
-/* Returns true if the disk is full, and such a call must not get keys that may be out of date. */
-bool api_withholds_keys(const api_t *self, const local_call_t *local, unsigned flags);
 /* Returns true if the call requires a leader, and such calls are being ended so that their clients fail over. */
 bool api_has_lost_leader(const api_t *self, const call_t *call);
 /* Starts timing the call for a histogram. The measurement ends with api_measured or with the call. */

@@ -327,15 +327,20 @@ api_error_t api_stop_refusal(const api_t *self, const api_call_t *info);
 void api_advance_stop(api_t *self);
 uint64_t api_stop_deadline(const api_t *self);
 
+/* ---- api_withhold.c ---- */
+/* Returns true if a client with these CALL_* flags must not get this member's data. */
+bool api_withholds_data(const api_t *self, unsigned flags);
+/* Returns the error for a client's call that is withheld as a whole, or API_NONE. */
+api_error_t api_refusal_as_frozen(const api_t *self, method_t method, unsigned flags);
+
 /* ---- api_behind.c ---- */
 void api_on_behind(api_t *self, behind_t behind);
 /* Returns true if the call needs a leader that does not answer, and another member should serve it. */
 bool api_is_unanswered(const api_t *self, const call_t *call);
 /* Applies api_turn_away to the calls that have begun to wait for a read index or for their user. */
 void api_turn_away_waiting(api_t *self);
-/* Returns true if such a call is a watch, and api_withholds_keys applies to it. */
-bool api_moves_watch(const api_t *self, const api_method_t *method, const local_call_t *local,
-                     unsigned flags);
+/* Returns true if a call with these flags is sent to another member instead of waiting. */
+bool api_sheds(const api_t *self, unsigned flags);
 /* Returns the error for a new call that requires a leader, although one may be known, or API_NONE. */
 api_error_t api_refusal_as_behind(const api_t *self, const api_method_t *method, unsigned flags);
 /* Returns true if the member is behind, but not yet for long enough to end calls that have begun. */

@@ -18,6 +18,13 @@ typedef void api_error_hook_t(api_t *self, call_t *call, api_error_t error);
 typedef int api_read_check_t(const api_t *self, const call_t *call, const rights_t *rights,
                              const principal_t *who);
 
+/* How a method avoids returning old data while a full disk has frozen the member (api_withhold.c). */
+typedef enum {
+    WITHHOLD_NOTHING, /* it needs the cluster anyway, or is about this member itself */
+    WITHHOLD_READ,    /* its read becomes linearizable */
+    WITHHOLD_CALL     /* it is refused, and ended if it is endless */
+} withhold_t;
+
 /* One RPC. Everything after `handle` is optional. */
 struct api_method {
     api_service_id_t service;
@@ -45,6 +52,7 @@ struct api_method {
     /* The call is ending for any reason, including cancellation. Frees call->state, which may be NULL. */
     api_call_hook_t *destroy;
 
+    withhold_t withholds;
     api_error_t timeout_error; /* replaces API_TIMEOUT for a call without a proposal */
     bool is_public;            /* it needs no credential, even with --secret */
     bool is_login;             /* with --allow-password-login, it needs neither a key nor a token */

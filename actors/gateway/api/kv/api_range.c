@@ -116,6 +116,5 @@ void api_on_range(api_t *self, call_t *call, request_t *request)
     call->range = request->range;
     call->request = bytes_take(&request->message);
     api_measure(self, call, HISTOGRAM_REQUEST_RANGE);
-    api_read_soon(self, call,
-                  call->range.serializable && !api_withholds_keys(self, call->local, call->flags));
+    api_read_soon(self, call, call->range.serializable);
 }

@@ -368,6 +368,8 @@ static void on_answer(api_t *self, lease_service_t *service, msg_lease_answer_t 
                              .ids = answer->ids,
                              .id_count = answer->id_count};
     answer->ids = NULL;
+    call->is_read_withheld =
+        call->is_read_withheld && call->lease.keys; /* the TTL is the leader's */
     api_read_soon(self, call, true);
 }
 

@@ -98,3 +98,23 @@ TEST(fast_writes_wait_once_before_a_member_pauses)
     assert_int_equal(next(SPACE_AMPLE, facts), SPACE_RECLAIMING);
     assert_int_equal(next(SPACE_PAUSED, facts), SPACE_PAUSED);
 }
+
+TEST(a_member_stays_frozen_until_the_snapshot_that_it_needs_fits)
+{
+    space_facts_t facts = follower(400, NEED_NONE, 0);
+    facts.leader.missing_bytes = SPACE_MISSING_UNKNOWN; /* the log may do */
+    assert_int_equal(next(SPACE_PAUSED, facts), SPACE_AMPLE);
+    facts.leader.missing_bytes = SPACE_MISSING_SNAPSHOT;
+    facts.disk.left += space_rule_lacking_bytes(&facts) - 1;
+    assert_int_equal(next(SPACE_PAUSED, facts), SPACE_PAUSED);
+    facts.disk.left++;
+    assert_int_equal(next(SPACE_PAUSED, facts), SPACE_AMPLE);
+}
+
+TEST(emptying_a_member_helps_only_if_the_store_has_shrunk_enough)
+{
+    space_facts_t facts = follower(100, NEED_NONE, 1000);
+    assert_false(space_rule_fits_if_emptied(&facts));
+    facts.leader.store_bytes = 400 * MIB;
+    assert_true(space_rule_fits_if_emptied(&facts));
+}
