@@ -17,7 +17,6 @@
 #include "actors/watch/watch.h"
 #include "base/prng.h"
 #include "base/xalloc.h"
-#include "messages/damage.h"
 #include "messages/limits.h"
 #include "messages/raft_log/configuration.h"
 #include "messages/raft_log/operations.h"
@@ -25,6 +24,7 @@
 #include "server/wiring/named_peers.h"
 #include "server/options/gates.h"
 #include "server/wiring/published_entry.h"
+#include "server/wiring/applied_check.h"
 
 /* Tests that repeatedly fill and empty a store are built with a shorter period. */
 #ifndef QUOTA_ALARM_CLEAR_US
@@ -173,44 +173,6 @@ static applier_t *new_applier(const cores_cfg_t *cfg, const gateway_origins_t *o
         applier.origins[gateway_number(grpc_gateway_at(i))] = grpc_origin(origins, i);
     }
     return applier_new(&applier, &cfg->metrics[ACTOR_APPLIER], error_p);
-}
-
-/* An applied entry is committed, so the log has it with the same term (Raft paper, figure 3, State Machine Safety).
- * For an entry that was evicted from memory only bounds are known: terms never decrease along a log. */
-static bool has_term_at(const wal_recovered_t *log, uint64_t index, uint64_t term)
-{
-    const wal_evicted_t *evicted = &log->evicted;
-    assert(index >= log->base_index && index <= wal_recovered_last_index(log));
-    if (index > evicted->index) {
-        return term == log->entries.items[index - evicted->index - 1].term;
-    }
-    uint64_t lowest = index == evicted->index ? evicted->term : log->base_term;
-    uint64_t highest = index == log->base_index ? log->base_term : evicted->term;
-    return term >= lowest && term <= highest;
-}
-
-/* Checks that the store is not ahead of the WAL, and that the WAL has every entry after the store's applied index. */
-static char *check_applied(const wal_recovered_t *log, const applier_t *applier)
-{
-    uint64_t last = wal_recovered_last_index(log);
-    uint64_t applied = applier_applied_index(applier);
-    if (applier_committed_index(applier) > last) {
-        return xasprintf("the store has applied entry %" PRIu64 " but the log ends at %" PRIu64
-                         ": the log was damaged or does not belong to this store" DAMAGE_REMEDY,
-                         applier_committed_index(applier), last);
-    }
-    if (applied < log->base_index) {
-        return xasprintf("the store has applied entry %" PRIu64 " but the log begins after %" PRIu64
-                         ": the store was damaged or does not belong to this log" DAMAGE_REMEDY,
-                         applied, log->base_index);
-    }
-    if (!has_term_at(log, applied, applier_applied_term(applier))) {
-        return xasprintf("the store has applied entry %" PRIu64 " of term %" PRIu64
-                         " but the log has another term there: the store does not belong to this "
-                         "log" DAMAGE_REMEDY,
-                         applied, applier_applied_term(applier));
-    }
-    return NULL;
 }
 
 static bool has_other_members(const wal_recovered_t *log)
@@ -544,7 +506,7 @@ char *cores_check(const cores_cfg_t *cfg)
     char *error = NULL;
     void *applier = new_applier(cfg, &(gateway_origins_t){.grpc = 3, .native = 1}, &error);
     if (applier) {
-        error = check_applied(cfg->log, applier);
+        error = applied_check(cfg->log, applier);
         applier_ops.destroy(&applier);
     }
     return error;
@@ -562,7 +524,7 @@ char *cores_new(const cores_cfg_t *cfg, cores_t *out)
         return error;
     }
     out->applied = applier_applied_index(applier);
-    error = check_applied(cfg->log, applier);
+    error = applied_check(cfg->log, applier);
     if (error) {
         void *core = applier;
         applier_ops.destroy(&core);
