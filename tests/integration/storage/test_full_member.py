@@ -312,12 +312,13 @@ def test_a_member_stays_full_until_it_has_the_space_that_the_overview_asks_for(n
 
 
 def test_the_advice_works_after_a_compaction_that_cannot_reach_the_full_member(new_scene: NewScene) -> None:
-    scene = new_scene()
+    scene = new_scene("--snapshot-catchup-entries=5")
     full = scene.a
+    full.terminate()  # it gets the data as a snapshot, so that it has no WAL whose space it could free
     scene.write(scene.b, 90)
-    scene.wait_until_current(full)
-    full.terminate()  # a flush would otherwise free the space of its WAL later
     full.start()
+    full.wait_for_log(SNAPSHOT)
+    scene.wait_until_current(full)
     pause(full, RESERVE - 10 * MIB)
     for _ in range(25):  # more than it can fetch with its reserve
         scene.put(scene.b, "data/1", MIB)

@@ -16,7 +16,7 @@ api_error_t api_refusal_as_frozen(const api_t *self, method_t method, unsigned f
 {
     const api_method_t *ops = &self->core->methods[method];
     /* Of the endless calls, only clientv3's watch is known to resume on another member. */
-    bool is_retried = !ops->is_endless || (method == METHOD_WATCH && !(flags & CALL_FAILS_OVER));
+    bool is_retried = !ops->is_endless || (ops->works_leaderless && !(flags & CALL_FAILS_OVER));
     if (ops->withholds != WITHHOLD_CALL || !api_withholds_data(self, is_retried ? flags : 0)) {
         return API_NONE;
     }
@@ -24,6 +24,6 @@ api_error_t api_refusal_as_frozen(const api_t *self, method_t method, unsigned f
         return API_NO_LEADER;
     }
     /* `etcdctl snapshot save` has one endpoint and no deadline, so it needs a final error. */
-    return method == METHOD_SNAPSHOT && self->behind.is_timed_out ? API_WITHHELD
-                                                                  : API_RETRY_ELSEWHERE;
+    bool is_download = !ops->is_endless && method_info(method)->type == RPC_SERVER_STREAM;
+    return is_download && self->behind.is_timed_out ? API_WITHHELD : API_RETRY_ELSEWHERE;
 }
