@@ -228,12 +228,11 @@ void archive_close(archive_t *self)
     (void)io_close(io_posix(), &self->lock); /* nothing was written */
 }
 
-char *archive_add(archive_t *self, archive_chain_t **chain_p, bool is_new_history, const char *from,
-                  const description_t *about)
+int archive_add(archive_t *self, archive_chain_t **chain_p, bool is_new_history, const char *from,
+                const description_t *about, char **error)
 {
     catalog_chain_t fresh = {0};
     const catalog_chain_t *listed = *chain_p ? &(*chain_p)->listed : &fresh;
-    char *error = NULL;
     if (!*chain_p) {
         time_text_t now =
             catalog_next_folder(self->newest ? &self->newest->listed : NULL, archive_now_ms());
@@ -241,25 +240,29 @@ char *archive_add(archive_t *self, archive_chain_t **chain_p, bool is_new_histor
                             ? xasprintf("%s/history-%s", self->path, now.text)
                             : xstrdup(self->newest->listed.history);
         fresh.path = xasprintf("%s/chain-%s", fresh.history, now.text);
-        (void)dir_make_path(io_posix(), fresh.path, &error);
+        int rc = dir_make_path(io_posix(), fresh.path, error);
+        if (rc) {
+            catalog_chain_deinit(&fresh);
+            return rc;
+        }
     }
     catalog_file_t file = {listed->count, {about->revision, about->time_ms}};
     char *path = catalog_file_path(listed->path, &file);
-    int rc = error ? 0 : io_rename(io_posix(), from, path);
-    rc = rc || error ? rc : io_sync_dir(io_posix(), listed->path);
+    int rc = io_rename(io_posix(), from, path);
+    rc = rc ? rc : io_sync_dir(io_posix(), listed->path);
     if (rc) {
-        (void)io_error(&error, rc, "cannot create %s", path);
+        (void)io_error(error, rc, "cannot create %s", path);
         (void)io_remove(io_posix(), path); /* the next attempt has another name */
     }
     free(path);
-    if (error) {
+    if (rc) {
         catalog_chain_deinit(&fresh);
-        return error;
+        return rc;
     }
     *chain_p = *chain_p ? *chain_p : push_chain(self, fresh);
     catalog_chain_add(&(*chain_p)->listed, file);
     (*chain_p)->uploaded += !self->command;
-    return NULL;
+    return 0;
 }
 
 static bool supersedes_older(const archive_chain_t *next)

@@ -39,9 +39,10 @@ typedef struct {
 char *archive_open(archive_t *self);
 /* Kills the running uploads, which the next run repeats. */
 void archive_close(archive_t *self);
-/* Moves a synced file into a chain. If *chain_p is NULL, it starts a new one, in the newest history or another. */
-char *archive_add(archive_t *self, archive_chain_t **chain_p, bool is_new_history, const char *from,
-                  const description_t *about);
+/* Moves a synced file into a chain. If *chain_p is NULL, it starts a new one, in the newest history or another.
+ * Returns 0, or a negative errno with a message in *error. */
+int archive_add(archive_t *self, archive_chain_t **chain_p, bool is_new_history, const char *from,
+                const description_t *about, char **error);
 /* Starts and reaps uploads, without waiting. */
 void archive_upload(archive_t *self);
 /* Returns the end of the chain's last uploaded file, or zeros. `chain` may be NULL. */

@@ -79,7 +79,10 @@ static char *store_full(copier_t *self, const bolt_t *file, const description_t 
 {
     bool is_new = !is_same_history(&self->last, about);
     char *error = backup_state_read(file, &self->state);
-    error = error ? error : archive_add(self->archive, &self->chain, is_new, self->download, about);
+    if (!error) {
+        self->disk_rc =
+            archive_add(self->archive, &self->chain, is_new, self->download, about, &error);
+    }
     if (error) {
         close_chain(self);
         return error;
@@ -141,9 +144,10 @@ static char *write_increment(copier_t *self, const bolt_t *file, const descripti
         backup_chain_rows(&(backup_chain_t){.bolt = *file}, ETCD_KEY, add_change, &writer);
     int rc = increment_end(&writer, hash);
     if (rc && !error) {
-        (void)io_error(&error, rc, "cannot write %s", path);
+        self->disk_rc = io_error(&error, rc, "cannot write %s", path);
+    } else if (!error) {
+        self->disk_rc = archive_add(self->archive, &self->chain, false, path, about, &error);
     }
-    error = error ? error : archive_add(self->archive, &self->chain, false, path, about);
     if (error) {
         (void)unlink(path);
     } else {
@@ -308,9 +312,7 @@ static int retry_later(copier_t *self, char *error)
                             ? archive_backoff_ms(RETRY_MS, self->aborted++, ABORTED_RETRY_MAX_MS)
                             : archive_backoff_ms(RETRY_MS, self->failures, self->interval_ms));
     self->failures++;
-    /* The writers of the files report only texts. A member's error may be about its own disk. */
-    self->lacks_space = !self->status.message && (strcasestr(error, strerror(ENOSPC)) ||
-                                                  strcasestr(error, strerror(EDQUOT)));
+    self->lacks_space = self->disk_rc == -ENOSPC || self->disk_rc == -EDQUOT;
     free(error);
     return EXIT_DONE;
 }
@@ -340,6 +342,7 @@ int copier_step(copier_t *self)
         return EXIT_DONE;
     }
     char *error = end_call(self);
+    self->disk_rc = self->save.rc;
     error = error ? error : store_response(self);
     (void)unlink(self->download);
     int code = EXIT_DONE;

@@ -31,6 +31,7 @@ typedef struct {
     save_t save;
     int64_t began_ms, heard_ms, due_ms, full_due_ms;
     int failures, aborted; /* in a row: all failed calls, and those that had received data */
+    int disk_rc;           /* the negative errno with which storing the response has failed, or 0 */
     bool lacks_space;      /* the last call failed on a full disk */
     char *warning;         /* the last one that was printed */
 } copier_t;

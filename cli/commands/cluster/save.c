@@ -20,6 +20,7 @@ enum { WRITEBACK_STEP_BYTES = 4 << 20, WRITEBACK_LAG_BYTES = 4 * WRITEBACK_STEP_
 
 const char *save_reason(save_t *self)
 {
+    self->rc = -errno;
     const char *text = strerror(errno);
     (void)snprintf(self->reason, sizeof self->reason, "%c%s", tolower((unsigned char)*text),
                    text + 1);

@@ -18,6 +18,7 @@ typedef struct {
     EVP_MD_CTX *digest; /* covers everything but the trailing hash */
     uint8_t last[SAVE_HASH_BYTES];
     size_t last_len;
+    int rc; /* the negative errno that `reason` describes, or 0 */
     char reason[128];
 } save_t;
 
@@ -27,5 +28,5 @@ void save_begin(save_t *self);
 bool save_message(void *arg, const uint8_t *message, size_t size);
 /* Writes the rest, and verifies it. The caller closes `fd`, and frees `error` and `version`. */
 void save_end(save_t *self);
-/* Returns the text of errno in Go's style, starting in lower case. */
+/* Records errno in `rc`, and returns its text in Go's style, starting in lower case. */
 const char *save_reason(save_t *self);
