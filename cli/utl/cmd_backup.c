@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/xalloc.h"
+#include "cli/utl/bucket.h"
 #include "cli/utl/utl.h"
 #include "store/etcd/backup_choice.h"
 #include "store/etcd/backup_reader.h"
@@ -64,12 +65,9 @@ static char *list_all(const cli_t *cli, const char *path)
 
 static char *check_moment(const cli_t *cli, const char *path, const char *text)
 {
-    backup_reader_t backup = {.needs_hash = true, .chain.progress = cli->out};
     moment_t at = {0};
     char *error = moment_parse(text, &at);
-    error = error ? error : backup_reader_open(&backup, path, at);
-    backup_chain_close(&backup.chain);
-    return error;
+    return error ? error : utl_check_backup(cli, path, at);
 }
 
 static int run_list(cli_t *cli, const strings_t *args)
@@ -102,30 +100,6 @@ static const command_t command_list = {
     .run = run_list,
 };
 
-/* A year of increments has about six million names. */
-enum { LISTING_LINES_MAX = 10000000, LISTING_LINE_BYTES = 256 };
-
-/* A longer line is read in pieces. None of the follower's names is that long. */
-static char *read_listing(FILE *in, catalog_t *catalog)
-{
-    strings_t paths = {0};
-    char line[LISTING_LINE_BYTES];
-    while (paths.n <= LISTING_LINES_MAX && fgets(line, sizeof line, in)) {
-        line[strcspn(line, "\r\n")] = 0;
-        strings_add(&paths, line);
-    }
-    catalog_from_paths(catalog, paths.items, paths.n);
-    strings_deinit(&paths);
-    return ferror(in) ? xstrdup("cannot read the listing")
-           : !feof(in)
-               ? xasprintf(
-                     "the listing has more than %d lines; list only the chains around the time",
-                     LISTING_LINES_MAX)
-           : catalog->count == 0 ? xstrdup("the listing has no files of `quoralctl backup follow`; "
-                                           "check the bucket's name and the passphrase")
-                                 : backup_check_one_history(catalog, "the listing");
-}
-
 static int run_select(cli_t *cli, const strings_t *args)
 {
     if (args->n || strcmp(flags_string(&cli->flags, "write-out"), "simple") != 0) {
@@ -136,7 +110,8 @@ static int run_select(cli_t *cli, const strings_t *args)
     catalog_t catalog = {0};
     moment_t at = {0};
     char *error = moment_parse(flags_string(&cli->flags, "at"), &at);
-    error = error ? error : read_listing(stdin, &catalog);
+    error = error ? error : bucket_read_listing(stdin, "", &catalog);
+    error = error ? error : backup_check_one_history(&catalog, "the listing");
     if (!error) {
         choice_download(&catalog, at);
     }
@@ -166,19 +141,18 @@ static const command_t command_select = {
     .text =
         "Reads the names of the uploaded files from the standard input, one per line, and prints\n"
         "those that a restore with the same --at needs. The names start with \"history-\" or "
-        "\"chain-\".\n\n"
-        "  rclone lsf -R safe: >all.txt\n"
-        "  quoralutl backup select --at 2027-01-05T14:03:00Z <all.txt >needed.txt\n"
-        "  rclone copy --files-from needed.txt safe: backups",
+        "\"chain-\".\n"
+        "Use it for a destination that \"backup fetch\" cannot reach through rclone.",
     .flags = select_flags,
     .run = run_select,
 };
 
-static const command_t *const children[] = {&command_list, &command_select, NULL};
+static const command_t *const children[] = {&command_backup_fetch, &command_backup_rehearse,
+                                            &command_list, &command_select, NULL};
 
 const command_t command_backup_files = {
     .name = "backup",
-    .summary = "Inspects continuous backups",
+    .summary = "Downloads, tests and inspects backups",
     .group = GROUP_FILES,
     .children = children,
 };

@@ -1,5 +1,7 @@
 #include "cli/utl/utl.h"
 
+#include <errno.h>
+#include <ftw.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <time.h>
@@ -8,8 +10,9 @@
 #include "base/xalloc.h"
 #include "cli/hints.h"
 #include "base/time/time_units.h"
+#include "store/etcd/backup_reader.h"
 
-enum { POLL_NS = 50000000 };
+enum { POLL_NS = 50000000, OPEN_DIRECTORIES_MAX = 16 };
 
 static const flag_def_t global_flags[] = {
     {"timeout", 0, FLAG_DURATION, "10s",
@@ -37,7 +40,7 @@ static const command_t root = {
     .text =
         "The offline tool for Quoral and etcd data files. It restores and inspects backups, "
         "checks\n"
-        "and salvages data directories, and creates certificates. It never connects to a server;\n"
+        "and salvages data directories, and creates certificates. It never connects to a member;\n"
         "use quoralctl for a running cluster.",
     .children = commands,
 };
@@ -97,6 +100,29 @@ int utl_open(cli_t *cli, const char *path, snapshot_file_t *file)
     }
     free(inside);
     return rc ? cli_report(cli, EXIT_ERROR, error) : EXIT_DONE;
+}
+
+char *utl_check_backup(const cli_t *cli, const char *path, moment_t at)
+{
+    backup_reader_t backup = {.needs_hash = true, .chain.progress = cli->out};
+    char *error = backup_reader_open(&backup, path, at);
+    backup_chain_close(&backup.chain);
+    return error;
+}
+
+static int remove_entry(const char *path, const struct stat *info, int kind, struct FTW *place)
+{
+    (void)info;
+    (void)kind;
+    (void)place;
+    return remove(path);
+}
+
+char *utl_remove_tree(const char *path)
+{
+    return nftw(path, remove_entry, OPEN_DIRECTORIES_MAX, FTW_DEPTH | FTW_PHYS) && errno != ENOENT
+               ? xasprintf("cannot delete %s: %s", path, strerror(errno))
+               : NULL;
 }
 
 const program_t program_quoralutl = {

@@ -1,8 +1,9 @@
 /* utl: quoralutl, the offline tool for snapshots, etcd databases and the data directories of stopped members. It never
- * contacts a server. Its commands, flags and output match etcdutl's, and it is also installed under that name. */
+ * contacts a member. Its commands, flags and output match etcdutl's, and it is also installed under that name. */
 #pragma once
 
 #include "cli/cli.h"
+#include "store/etcd/backup_catalog.h"
 #include "store/etcd/snapshot_file.h"
 
 /* Sleeps briefly before another attempt at a locked file. Returns false once --timeout has passed since `begin_us`. */
@@ -17,10 +18,18 @@ int utl_open(cli_t *cli, const char *path, snapshot_file_t *file)
 /* For commands that need a data directory. If `path` is a regular file, returns an error that includes any defect it
  * has as a backup, and that the caller frees. Otherwise returns NULL. */
 char *utl_refuse_backup(const char *path);
+/* Verifies the files that a restore of the moment needs, and prints its revision. Returns NULL, or an error that the
+ * caller frees. */
+char *utl_check_backup(const cli_t *cli, const char *path, moment_t at);
+/* Deletes a directory recursively, if it exists, without following links. Returns NULL, or an error that the caller
+ * frees. */
+char *utl_remove_tree(const char *path);
 
 extern const command_t command_defrag_dir;
 extern const command_t command_snapshot_file;
 extern const command_t command_backup_files;
+extern const command_t command_backup_fetch;
+extern const command_t command_backup_rehearse;
 extern const command_t command_restore_dir; /* snapshot restore */
 extern const command_t command_hashkv;
 extern const command_t command_verify;

@@ -12,6 +12,7 @@ def outline(output: str) -> list[str]:
     """The lines without what differs between runs: order, alignment, figures, IDs, and who leads or reports."""
     output = re.sub(r"(?m)^(\S+ +)(leader|follower) .*", r"\1voter", output)
     output = re.sub(r"(?m)^db\d(, db\d)+:|^db\d:(?= alarm)| \(last seen .* ago\)", "", output)
+    output = re.sub(r"(?<=age: )\d+m(?=\d)", "", output)
     output = re.sub(r"\b[0-9a-f]{4,}\b|(?<![a-z])\d[\d.]*( ?[kMG]?B\b|[mµ]?s\b)?", "#", output)
     return sorted(" ".join(line.split()) for line in output.splitlines() if line.strip("+-┌┬┐├┼┤└┴┘─ "))
 

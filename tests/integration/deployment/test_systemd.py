@@ -184,7 +184,7 @@ def test_the_backup_guide_restores_a_scheduled_backup(site: Site) -> None:
     site.ctl("put /app/color saved")
     for code, _ in steps("backup.md", "Take a snapshot"):
         site.type(code)
-    assert "saved" in site.type(block("backup.md", "Rehearse a restore", "unshare"))
+    assert "can be restored" in site.type(block("backup.md", "Rehearse a restore", "rehearse"))
     site.type("systemctl stop quorald; rm -f backup.db /var/backups/quoral/*.db; sed -i /^backup-/d {0}\n"
               "cat >>{0} <<END\n{1}END\nsystemctl start quorald".format(
                   CONFIG, block("backup.md", "Schedule backups", "backup-keep")))

@@ -1,0 +1,221 @@
+/* backup rehearse: restores a backup into a temporary directory, reads the restored store, and deletes it. */
+#include <errno.h>
+#include <fnmatch.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "base/text/go_value.h"
+#include "base/time/clock_shell.h"
+#include "base/time/time_units.h"
+#include "base/xalloc.h"
+#include "cli/environment.h"
+#include "cli/exec.h"
+#include "cli/utl/child.h"
+#include "cli/utl/utl.h"
+#include "net/bootstrap.h"
+#include "store/data_dir/generations.h"
+#include "store/data_dir/restore.h"
+#include "store/etcd/backup_reader.h"
+#include "store/etcd/file_status.h"
+#include "store/etcd/import.h"
+#include "store/mvcc/maintenance/mvcc_audit.h"
+
+/* The restored member needs an address, but is never started. */
+#define PEER_URL "http://127.0.0.1:2380"
+
+/* ---- the backup ---- */
+
+/* Returns the path of the directory's newest scheduled backup, whichever member has written it, or NULL. */
+static char *find_scheduled(const char *dir)
+{
+    char **names = NULL;
+    size_t count = 0;
+    const char *newest = NULL;
+    (void)io_list(io_posix(), dir, &names, &count); /* the reader reports a failure */
+    for (size_t i = 0; i < count; i++) {
+        if (fnmatch("*-????????T??????Z.db", names[i], FNM_PERIOD) == 0 &&
+            (!newest || strcmp(strrchr(names[i], '-'), strrchr(newest, '-')) > 0)) {
+            newest = names[i];
+        }
+    }
+    char *path = newest ? xasprintf("%s/%s", dir, newest) : NULL;
+    io_names_free(&names, count);
+    return path;
+}
+
+/* A cron job cannot know the name of the newest scheduled backup, or of the follower's current history. */
+static char *choose_backup(const char *path, moment_t at)
+{
+    catalog_t catalog;
+    free(catalog_read(&catalog, path)); /* the reader reports a failure */
+    char *newest = catalog.count == 0          ? find_scheduled(path)
+                   : at.revision || at.time_ms ? NULL
+                                               : xstrdup(catalog.chains[catalog.count - 1].history);
+    catalog_deinit(&catalog);
+    return newest ? newest : xstrdup(path);
+}
+
+/* ---- the rehearsal ---- */
+
+typedef struct {
+    backup_reader_t backup;
+    import_cfg_t import;
+    imported_t imported;
+    mvcc_audit_t audit;
+} rehearsal_t;
+
+static char *fill(void *context, kv_t *kv)
+{
+    rehearsal_t *self = context;
+    return import_chain(&self->backup.chain, &self->import, kv, &self->imported);
+}
+
+static char *restore(rehearsal_t *self, const char *data_dir)
+{
+    urls_t urls = {0};
+    bootstrap_t bootstrap = {0};
+    const bootstrap_cfg_t alone = {.name = "rehearsal",
+                                   .cluster = "rehearsal=" PEER_URL,
+                                   .token = "rehearsal",
+                                   .peer_urls = &urls};
+    char *error = urls_parse(&urls, PEER_URL);
+    error = error ? error : bootstrap_read(&alone, &bootstrap);
+    if (!error) {
+        bytes_t *configuration = bootstrap_configuration(&bootstrap);
+        self->import = (import_cfg_t){.revision = self->backup.revision,
+                                      .members = bytes_slice(configuration)};
+        const restore_cfg_t cfg = {
+            .data_dir = data_dir,
+            .identity = {.cluster_id = bootstrap.cluster_id, .member_id = bootstrap.own->id},
+            .configuration = configuration,
+            .fill = fill,
+            .context = self};
+        error = restore_member(io_posix(), &cfg);
+        bytes_unref(&configuration);
+    }
+    bootstrap_deinit(&bootstrap);
+    urls_deinit(&urls);
+    return error;
+}
+
+/* Opens the store as a starting member does, and reads every key. */
+static char *read_store(rehearsal_t *self, const char *data_dir)
+{
+    static const kv_damage_t no_damage;
+    data_dir_t *dir = NULL;
+    char *error = NULL;
+    if (data_dir_open(&dir, io_posix(), &(data_dir_cfg_t){.path = data_dir}, &error)) {
+        return error;
+    }
+    const generations_leveldb_cfg_t cfg = {.dir = dir};
+    generations_t *generations = generations_leveldb_new(&cfg);
+    shared_t *store = NULL;
+    if (generations_open(generations, 0, &store, &error) == 0) {
+        mvcc_audit_t *audit = &self->audit;
+        *audit = (mvcc_audit_t){.reader = kv_latest(shared_object(store)), .damage = &no_damage};
+        if (mvcc_head(audit->reader, &audit->head) || mvcc_audit_run(audit) || audit->losses ||
+            audit->keys != self->imported.keys) {
+            error = xstrdup("the backup was restored, but some of its keys cannot be read back");
+        }
+        shared_unref(&store);
+    }
+    generations_destroy(&generations);
+    data_dir_close(&dir);
+    return error;
+}
+
+static int rehearse(cli_t *cli, const char *given, moment_t at, const char *data_dir)
+{
+    rehearsal_t self = {.backup.needs_hash = true};
+    char *path = choose_backup(given, at);
+    char *error = backup_reader_open(&self.backup, path, at);
+    error = error ? error : file_check(&self.backup.chain.bolt);
+    error = error ? error : restore(&self, data_dir);
+    error = error ? error : read_store(&self, data_dir);
+    if (!error) {
+        /* etcd records no time, but keeps the description of a snapshot that it was restored from. */
+        const description_t *about = &self.backup.chain.last;
+        char age[GO_DURATION_BYTES] = "unknown";
+        if (about->time_ms && about->revision >= self.backup.revision) {
+            uint64_t time_ms = at.time_ms ? at.time_ms : about->time_ms;
+            int64_t age_ns = (int64_t)(clock_unix_us() * NS_PER_US - time_ms * NS_PER_MS);
+            go_format_duration(age_ns - age_ns % NS_PER_S, age);
+        }
+        (void)fprintf(cli->out,
+                      "%s can be restored (revision: %" PRId64 ", age: %s, keys: %" PRIu64 ").\n",
+                      path, self.audit.head.revision, age, self.audit.keys);
+    }
+    backup_chain_close(&self.backup.chain);
+    free(path);
+    return cli_report(cli, EXIT_ERROR, error);
+}
+
+/* A child process does the work, so that the unencrypted copy is also deleted if that is interrupted, runs out of
+ * memory, or gets SIGBUS from a failing disk. */
+static int rehearse_in_child(cli_t *cli, const char *path, moment_t at, const char *dir,
+                             const sigset_t *mask)
+{
+    (void)fflush(NULL);
+    pid_t child = fork();
+    if (child < 0) {
+        return cli_fail(cli, EXIT_ERROR, "cannot start the rehearsal: %s", strerror(errno));
+    }
+    if (child == 0) {
+        child_unblock_signals(mask);
+        int code = rehearse(cli, path, at, dir);
+        _exit(fflush(NULL) ? EXIT_ERROR : code);
+    }
+    int status = child_wait(child);
+    return WIFEXITED(status) ? WEXITSTATUS(status)
+                             : cli_report(cli, EXIT_ERROR, exec_status_text(status));
+}
+
+static int run_rehearse(cli_t *cli, const strings_t *args)
+{
+    if (args->n != 1 || strcmp(flags_string(&cli->flags, "write-out"), "simple") != 0) {
+        return cli_fail(
+            cli, EXIT_BAD_ARGS,
+            "backup rehearse takes one file or directory, and has only the simple format");
+    }
+    moment_t at = {0};
+    char *error = moment_parse(flags_string(&cli->flags, "at"), &at);
+    if (error) {
+        return cli_report(cli, EXIT_ERROR, error);
+    }
+    const char *parent = environment_get(cli->env, "TMPDIR");
+    parent = parent && *parent ? parent : "/var/tmp"; /* /tmp is often in memory */
+    char *dir = xasprintf("%s/quoral-rehearsal-XXXXXX", parent);
+    int code = EXIT_DONE;
+    sigset_t mask = child_block_signals();
+    if (mkdtemp(dir)) {
+        code = rehearse_in_child(cli, args->items[0], at, dir, &mask);
+        error = utl_remove_tree(dir);
+    } else {
+        error = xasprintf("cannot create a directory in %s: %s; set TMPDIR to another", parent,
+                          strerror(errno));
+    }
+    child_unblock_signals(&mask);
+    free(dir);
+    return error ? cli_report(cli, EXIT_ERROR, error) : code;
+}
+
+static const flag_def_t rehearse_flags[] = {
+    {"at", 0, FLAG_STRING, "latest", "the time or revision to restore"},
+    {0},
+};
+
+const command_t command_backup_rehearse = {
+    .name = "rehearse",
+    .arguments = "<snapshot file or directory>",
+    .summary = "Tests that a backup can be restored",
+    .text =
+        "Restores a backup into a private directory in TMPDIR (by default, /var/tmp), reads every\n"
+        "key, and deletes the directory. It prints the revision, age and number of keys, or exits\n"
+        "with 1. It uses no network, and does not affect a member on the same machine.\n\n"
+        "In a directory, it uses the newest scheduled backup, or a continuous backup's newest "
+        "history.",
+    .flags = rehearse_flags,
+    .run = run_rehearse,
+};
