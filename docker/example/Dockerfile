@@ -7,6 +7,7 @@ RUN apt-get update -qq \
     && apt-get clean
 COPY --from=library /python /opt/quoral-python
 ENV PYTHONPATH=/opt/quoral-python PYTHONUNBUFFERED=1
+ENV QUORAL_CREDENTIALS=/credentials/quoral.creds QUORAL_SECURE_WORKERS=true
 WORKDIR /app
 COPY --chown=1000 *.py ./
 # As process 1, Python ignores SIGTERM unless the program handles it.

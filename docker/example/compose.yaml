@@ -18,9 +18,6 @@ x-program: &program
   depends_on:
     credentials:
       condition: service_completed_successfully
-  environment:
-    QUORAL_CREDENTIALS: /credentials/quoral.creds
-    QUORAL_SECURE_WORKERS: "true"
 
 services:
   quoral1:

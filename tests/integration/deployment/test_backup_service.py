@@ -41,7 +41,7 @@ def test_systemd_runs_the_follower(request, build, s3, source):
     def check_upload(heading):
         revision = put(ctl, "value")
         guide.wait_for_upload(ctl)
-        sh("rm -rf backups; cp /etc/quoral-backup/rclone.conf .\n" + block(heading, "rclone.conf copy"))
+        sh("rm -rf backups; cp /etc/quoral-backup/rclone.conf .\n" + block(heading, "backup fetch"))
         sh("quoralutl backup list backups --at %d" % revision)
         support.wait_until("the copy is verified", lambda: "unverified" not in ctl("endpoint overview"), interval=1)
 
@@ -114,7 +114,7 @@ def test_compose_runs_the_follower_and_restores_its_bucket(s3, build, compose, d
     address = docker("inspect", "-f", "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}", bucket)
     folder.write_environment(QUORAL_BACKUP_CONFIG=directory + "/etc/quoral-backup")
     credential, start = guide.blocks("Use Compose", root=directory)
-    save_secret, restore_secret, *_ = commands(SECRET)
+    save_secret, restore_secret = commands(SECRET)
     for code in credential, guide.blocks("Prepare", "http://%s:9000" % address, directory)[1], start, save_secret:
         type_block(code)
     guide.wait_for_upload(ctl)
@@ -130,7 +130,7 @@ def test_compose_runs_the_follower_and_restores_its_bucket(s3, build, compose, d
     guide.wait_for_upload(ctl)
 
     type_block("PATH=%s:$PATH; cp ../etc/quoral-backup/rclone.conf .\n%s" % (
-        build.programs, block(RESTORE, "rclone.conf copy")))
+        build.programs, block(RESTORE, "backup fetch")))
     reader.type("cp -r backups damaged")
     max(pathlib.Path(folder.path).glob("damaged/*/*/*.inc")).write_bytes(b"")
     started = ("inspect", "-f", "{{.State.StartedAt}} {{.State.Status}}", container("quoral1"))
@@ -158,9 +158,12 @@ def test_compose_runs_the_follower_and_restores_its_bucket(s3, build, compose, d
     guide.wait_for_upload(ctl)
 
 
-def test_own_project_runs_the_follower_and_restores_its_bucket(s3, build, compose, directory):
+def test_own_project_is_restored_after_lost_volumes_and_a_mistaken_up(s3, build, compose, directory):
     def ctl(arguments):
         return docker("exec", member, *(CTL + arguments).split())
+
+    def secret():
+        return docker("exec", member, "sh", "-c", "cat $QUORAL_SECRET")
 
     support.need_root("giving the configuration to user 2379")
     project = OwnProject(build, compose, directory)
@@ -180,10 +183,25 @@ def test_own_project_runs_the_follower_and_restores_its_bucket(s3, build, compos
     guide.wait_for_upload(ctl)
     support.wait_until("the copy is verified", lambda: "unverified" not in ctl("endpoint overview"), interval=1)
 
-    project.type("PATH=%s:$PATH; cp etc/quoral-backup/rclone.conf .\n%s" % (build.programs, guide.download("latest")))
-    put(ctl, "not-downloaded")
-    project.type("./quoral-compose restore backups --at latest")
-    member = project.container("quoral1")  # only the restore may have recreated it
+    save, restore = commands(SECRET)
+    project.type(save + "; cp etc/quoral-backup/rclone.conf .")
+    copy = pathlib.Path(directory, "cluster.secret")
+    saved = copy.read_text("utf-8").strip()
+    assert saved == secret() and copy.stat().st_mode & 0o077 == 0
+
+    project.type("docker compose kill && docker compose rm --force -v")
+    docker("volume", "rm", *docker("volume", "ls", "-q", "--filter=name=%s_" % project.name).split())
+    project.type("docker compose up -d")
+    member = project.container("quoral1")
+    mistaken = secret()
+    assert ctl("get key") == "" and mistaken != saved
+    assert "may be the only copy" in project.type("! " + save)
+    assert "nothing was changed" in project.type("! %s backup.creds" % restore)
+
+    project.type("\n".join(["PATH=%s:$PATH" % build.programs, *guide.blocks("Restore with Compose")]))
+    member = project.container("quoral1")
+    assert secret() == saved
+    assert [file.read_text("utf-8").strip() for file in copy.parent.glob("cluster.secret.*")] == [mistaken]
     assert ctl("get key --print-value-only") == "saved"
     guide.wait_for_upload(ctl)
     project.check_programs()

@@ -145,6 +145,7 @@ def test_mistakes_neither_replace_the_secret_nor_open_the_cluster(reader):
     reader.type("docker compose down && docker volume rm %s_{secret,quoral1}" % folder.name)
     reader.type("docker compose run --rm quoral1 --version && docker compose up -d")
     reader.expect_refusal(SECRET, "quoral2", "quoral3")
+    assert "members refuse the secret" in reader.type("! %s other.secret" % save)
     reader.follow_section(NEW_SECRET)
     assert "hello" in reader.type("docker compose exec quoral1 quoralctl get /app/greeting")
     reader.type("! ETCDCTL_COMMAND_TIMEOUT=2s " + GET)

@@ -130,6 +130,7 @@ def test_example_is_what_the_guides_show():
 @pytest.mark.long
 def test_project_survives_an_edit_lost_volumes_and_a_reboot(project):
     assert docker("exec", project.container("worker"), "id", "-u") == "1000"
+    project.edit("python3 worker.py\n", "python3 worker.py\n    environment: {LOG_LEVEL: debug}\n")
     files = project.files()
     project.edit(" --read /flags/", " --reed /flags/")
     project.type("! docker compose up -d")
@@ -220,7 +221,7 @@ def test_project_is_upgraded_moved_and_uninstalled(project):
     project.check_programs()
     until("a member has made a scheduled backup", lambda: ".db" in project.type("./quoral-compose backups"))
 
-    save, *put_back, _ = commands(SECRET)
+    save, *put_back = commands(SECRET)
     project.type(save)
     others, files = project.processes(UNRELATED), project.files()
     for command in commands("Uninstall"):

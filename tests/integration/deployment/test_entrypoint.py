@@ -70,6 +70,11 @@ case "$*" in
         echo services:
         printf '  %s:\\n    image: %s\\n' app other quoral1 "$QUORAL_IMAGE" quoral2 "${FIXED:-$QUORAL_IMAGE}" ;;
     'compose up '*) [ "$STUCK" ] || : >upgraded ;;
+    'compose ps '*" $REMOVED") ;;
+    'compose ps '*) printf '%s\\n' one-off member ;;
+    *compose.oneoff*member) echo False ;;
+    *compose.oneoff*) echo True ;;
+    *one-off*) exit 1 ;;
     *State.Status*) echo running healthy ;;
     *RestartCount*) echo 0 ;;
     'inspect -f {{.Image}}'*) if [ -e upgraded ]; then echo new; else echo old; fi ;;
@@ -133,6 +138,10 @@ def test_member_keys_stay_private_while_they_are_renewed(manage, directory):
     code, said = manage("keys")
     assert code == 0, said
     assert os.path.getsize(os.path.join(directory, "exposed")) == 0
+
+
+def test_backup_skips_a_member_without_a_container(manage):
+    assert manage("backup", "now.db", REMOVED="quoral1") == (0, "== saved a snapshot of quoral2 to now.db\n")
 
 
 def test_backup_refuses_a_directory(manage, directory):
