@@ -73,8 +73,9 @@ static void check_response(const bridge_message_t *reply)
                               .headers = headers.items,
                               .headers_n = headers.n};
     buf_t out = {0};
-    bridge_proxy_write_response(&out, &result,
-                                &(bridge_message_t){.escaped_service = (char[]){"a"}}, "/token");
+    bridge_proxy_write_response(
+        &out, &result,
+        &(bridge_message_t){.escaped_service = (char[]){"a"}, .target = (char[]){""}}, "/token");
     bridge_message_t read = {0};
     if (feed(&read, false, buf_slice(&out), out.len) == BRIDGE_COMPLETE) {
         assert(read.status == reply->status && slice_equal(buf_slice(&read.body), result.body));
@@ -143,6 +144,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
                      "Quoral-Idempotent: true\r\nContent-Length: 3\r\n\r\njob";
     uint8_t reply[] = "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 404 No\r\n"
                       "Location: http://localhost:80/api/../a?b#c\r\nQuoral-Code: OK\r\n"
+                      "Set-Cookie: a=1; Path=/api/a; Domain=b\r\n"
                       "Transfer-Encoding: chunked\r\n\r\n4\r\ngone\r\n0\r\n\r\n";
     check_edits(true, call, sizeof call, slice(data, size));
     check_edits(false, reply, sizeof reply, slice(data, size));

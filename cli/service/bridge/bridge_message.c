@@ -258,7 +258,9 @@ static void read_target(bridge_message_t *self, const char *prefix, const http1_
 {
     size_t len = strlen(prefix);
     if (head->target.len < len || CRYPTO_memcmp(head->target.data, prefix, len) != 0) {
-        refuse(self, 403, "post to $QUORAL_URL/SERVICE; the URL changes at every start");
+        refuse(self, 403,
+               "the URL must start with $QUORAL_URL/SERVICE; QUORAL_URL has a path, and changes at "
+               "every start");
         return;
     }
     slice_t rest = slice_skip(head->target, len);

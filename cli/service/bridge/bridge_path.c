@@ -27,6 +27,12 @@ static slice_t base_path(const http_probe_target_t *program)
     return slice(base.data, base.len - (base.data[base.len - 1] == '/'));
 }
 
+static bool is_under(slice_t path, slice_t base)
+{
+    return slice_starts_with(path, base) &&
+           is_empty_or_starts_with(slice_skip(path, base.len), "/");
+}
+
 /* ---- requests ---- */
 
 /* Decodes one byte at the end of `text` from "%2E", "%u002E" or overlong UTF-8. Returns whether it did. */
@@ -173,7 +179,7 @@ void bridge_path_export_location(buf_t *out, const http_probe_target_t *program,
     buf_t path = resolve(program, target, &url);
     slice_t rest = buf_slice(&path);
     slice_t base = base_path(program);
-    if (slice_starts_with(rest, base) && is_empty_or_starts_with(slice_skip(rest, base.len), "/")) {
+    if (is_under(rest, base)) {
         rest = slice_skip(rest, base.len);
         while (slice_starts_with(rest, slice_str("//"))) { /* this would name a host */
             rest = slice_skip(rest, 1);
@@ -206,4 +212,63 @@ void bridge_path_import_location(buf_t *out, slice_t service_url, slice_t locati
     }
     append(out, url.query);
     append(out, url.fragment);
+}
+
+/* ---- cookies ---- */
+
+/* Removes the text up to and including `separator` from `rest`, and returns it without the separator. */
+static slice_t take_until(slice_t *rest, char separator)
+{
+    const uint8_t *end = rest->len ? memchr(rest->data, separator, rest->len) : NULL;
+    slice_t part = slice(rest->data, end ? (size_t)(end - rest->data) : rest->len);
+    *rest = slice_skip(*rest, part.len + (end != NULL));
+    return part;
+}
+
+/* Appends a Set-Cookie value without Path, and without Domain, for which a caller on loopback would reject it.
+ * Returns the path, which is empty if clients use their default (RFC 6265 section 5.2.4). */
+static slice_t append_unscoped(buf_t *out, slice_t cookie)
+{
+    slice_t path = {0};
+    append(out, take_until(&cookie, ';'));
+    while (cookie.len > 0) {
+        slice_t attribute = take_until(&cookie, ';');
+        slice_t value = attribute;
+        slice_t name = slice_trim(take_until(&value, '='), " \t");
+        if (http_is_word(name, "path")) {
+            path = slice_trim(value, " \t");
+        } else if (!http_is_word(name, "domain")) {
+            buf_byte(out, ';');
+            append(out, attribute);
+        }
+    }
+    return is_empty_or_starts_with(path, "/") ? path : (slice_t){0};
+}
+
+void bridge_path_export_cookie(buf_t *out, const http_probe_target_t *program, slice_t cookie)
+{
+    slice_t path = append_unscoped(out, cookie);
+    slice_t base = base_path(program);
+    if (path.len == 0) {
+        return;
+    }
+    buf_text(out, "; Path=");
+    if (is_under(base, slice(path.data, path.len - (path.data[path.len - 1] == '/')))) {
+        buf_byte(out, '/');
+    } else if (is_under(path, base)) {
+        append(out, slice_skip(path, base.len));
+    } else {
+        append_unreachable(out, path);
+    }
+}
+
+void bridge_path_import_cookie(buf_t *out, slice_t service_url, slice_t target, slice_t cookie)
+{
+    slice_t path = append_unscoped(out, cookie);
+    /* The default is the request's directory, which for the service's own URL contains all services. */
+    if (path.len > 0 || is_empty_or_starts_with(target, "?")) {
+        buf_text(out, "; Path=");
+        append(out, url_split(service_url).path);
+        append(out, path.len > 1 ? path : slice_str(""));
+    }
 }

@@ -1,4 +1,4 @@
-/* bridge_path: translates between a caller's targets and the program's URLs, for requests and redirects. Pure.
+/* bridge_path: translates between a caller's targets and the program's URLs, for requests, redirects and cookies. Pure.
  *
  * A target is what follows $QUORAL_URL/SERVICE, and what follows the URL of --proxy: nothing, "/PATH", "/PATH?QUERY" or
  * "?QUERY". It is passed on without decoding. */
@@ -16,3 +16,7 @@ void bridge_path_export_location(buf_t *out, const http_probe_target_t *program,
                                  slice_t location);
 /* Appends a worker's Location for the caller. One without a host cannot lead to another service. */
 void bridge_path_import_location(buf_t *out, slice_t service_url, slice_t location);
+/* Appends the program's Set-Cookie value, with its Path relative to the proxied path. */
+void bridge_path_export_cookie(buf_t *out, const http_probe_target_t *program, slice_t cookie);
+/* Appends the Set-Cookie value of a worker's response to `target`, with a Path inside that service. */
+void bridge_path_import_cookie(buf_t *out, slice_t service_url, slice_t target, slice_t cookie);

@@ -124,13 +124,16 @@ bridge_headers_t bridge_proxy_reply_headers(const bridge_message_t *reply,
     slice_t name;
     slice_t value;
     for (size_t at = 0; bridge_fields_next_of_response(&reply->fields, &at, &name, &value);) {
-        buf_t location = {0};
+        buf_t rewritten = {0};
         if (http_is_word(name, "location")) {
-            bridge_path_export_location(&location, program, slice_str(target), value);
-            value = buf_slice(&location);
+            bridge_path_export_location(&rewritten, program, slice_str(target), value);
+            value = buf_slice(&rewritten);
+        } else if (http_is_word(name, "set-cookie")) {
+            bridge_path_export_cookie(&rewritten, program, value);
+            value = buf_slice(&rewritten);
         }
         http_fields_add(&passed, name, value);
-        buf_deinit(&location);
+        buf_deinit(&rewritten);
     }
     value = http_fields_first(&reply->fields, "content-length");
     if (value.len > 0 && !reply->is_chunked && reply->status != 204) {
@@ -139,14 +142,19 @@ bridge_headers_t bridge_proxy_reply_headers(const bridge_message_t *reply,
     return to_headers(&passed);
 }
 
-static void write_location(buf_t *out, slice_t name, slice_t value, const bridge_message_t *call,
-                           const char *url)
+static void write_under_service(buf_t *out, slice_t name, slice_t value,
+                                const bridge_message_t *call, const char *url)
 {
     char *service_url = xasprintf("%s/%s", url, call->escaped_service);
-    buf_t location = {0};
-    bridge_path_import_location(&location, slice_str(service_url), value);
-    write_field(out, name, buf_slice(&location));
-    buf_deinit(&location);
+    buf_t rewritten = {0};
+    if (http_is_word(name, "location")) {
+        bridge_path_import_location(&rewritten, slice_str(service_url), value);
+    } else {
+        bridge_path_import_cookie(&rewritten, slice_str(service_url), slice_str(call->target),
+                                  value);
+    }
+    write_field(out, name, buf_slice(&rewritten));
+    buf_deinit(&rewritten);
     free(service_url);
 }
 
@@ -158,8 +166,8 @@ void bridge_proxy_write_response(buf_t *out, const bridge_result_t *result,
     slice_t name;
     slice_t value;
     for (size_t at = 0; bridge_fields_next_of_response(&fields, &at, &name, &value);) {
-        if (http_is_word(name, "location")) {
-            write_location(out, name, value, call, url);
+        if (http_is_word(name, "location") || http_is_word(name, "set-cookie")) {
+            write_under_service(out, name, value, call, url);
         } else {
             write_field(out, name, value);
         }

@@ -85,6 +85,9 @@ def fetch(base, method, path, body=None, headers=()):
     found = {name.lower(): response.headers.get_all(name) for name in response.headers if name.lower() not in ignored}
     if "location" in found:
         found["location"] = urllib.parse.urljoin(base + path, *found["location"]).removeprefix(base)
+    if "set-cookie" in found:  # the programs' cookies are for all their paths
+        scope = "Path=" + (url.path or "/")
+        found["set-cookie"] = [[part for part in one.split("; ") if part != scope] for one in found["set-cookie"]]
     return Response(response.status, found, content)
 
 

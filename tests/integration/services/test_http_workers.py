@@ -129,7 +129,8 @@ def test_a_proxy_passes_the_whole_request_and_response(world, url):
     assert "forged" not in seen and url.path not in seen
 
     busy = raw("HTTP/1.0 503\nSet-Cookie: a\nSet-Cookie: b\nQuoral-Code: OK\nKeep-Alive: 5\nContent-Length: 4\n\nbusy")
-    passed = [("Set-Cookie", "a"), ("Set-Cookie", "b"), ("Content-Length", "4")]
+    scope = "; Path=" + url.path + "web"
+    passed = [("Set-Cookie", "a" + scope), ("Set-Cookie", "b" + scope), ("Content-Length", "4")]
     assert fetch(url, busy) == (503, passed, b"busy")
     assert fetch(url, busy, method="HEAD") == (503, passed, b"")
     redirect = r"self.raw('HTTP/1.0 307\nLocation: http://%s/api/b?c\n\n' % self.headers['Host'])"

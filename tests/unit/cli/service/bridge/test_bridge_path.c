@@ -99,3 +99,47 @@ TEST(a_redirect_to_the_program_leads_through_the_callers_url)
     }
     http_probe_target_deinit(&program);
 }
+
+TEST(a_cookie_returns_only_to_its_own_service_and_path)
+{
+    static const char *const cases[][3] = {
+        {"/x", "a=1; Path=/; HttpOnly", "a=1; HttpOnly; Path=/t/s"},
+        {"/x", "a=1;pATH = /api/ ;Domain=example.com", "a=1; Path=/t/s"},
+        {"/x", "path=/1; Path=/; Path=/api/me/", "path=/1; Path=/t/s/me/"},
+        {"/x", "a=1; Path=/apis", "a=1; Path=/t/s/..%2Fapis"},
+        {"/x", "a=1; Path=/ap", "a=1; Path=/t/s/..%2Fap"},
+        {"/x", "a=1; Path=me", "a=1"},
+        {"?x", "a=1", "a=1; Path=/t/s"},
+        {"/x", "", ""},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        buf_t sent = {0};
+        buf_t out = {0};
+        bridge_path_export_cookie(&sent, &(http_probe_target_t){.path = (char[]){"/api"}},
+                                  slice_str(cases[i][1]));
+        bridge_path_import_cookie(&out, slice_str("http://own/t/s"), slice_str(cases[i][0]),
+                                  buf_slice(&sent));
+        assert_takes(&out, cases[i][2]);
+        buf_deinit(&sent);
+    }
+}
+
+TEST(no_attributes_take_a_cookie_out_of_its_service)
+{
+    static const char *const pieces[] = {";", "; Path=", ";path", "=", "/", " ", "x"};
+    for (uint64_t seed = 0; seed < 1000; seed++) {
+        prng_t prng = {seed};
+        buf_t cookie = {0};
+        buf_t out = {0};
+        for (uint64_t n = prng_below(&prng, 10); n > 0; n--) {
+            buf_text(&cookie, pieces[prng_below(&prng, sizeof pieces / sizeof *pieces)]);
+        }
+        bridge_path_import_cookie(&out, slice_str("/t/s"), slice_str(""), buf_slice(&cookie));
+        buf_text(&out, "/");
+        char *text = buf_take_text(&out);
+        assert_ptr_equal(strcasestr(text, "; path="), strrchr(text, ';'));
+        assert_non_null(strstr(text, "; Path=/t/s/"));
+        free(text);
+        buf_deinit(&cookie);
+    }
+}
