@@ -55,8 +55,8 @@ void hint_partial_hash(FILE *err, const char *path)
 
 void hint_unhealthy(FILE *err)
 {
-    fputs("Warning: the members must have been connected for 5 seconds; retry shortly, or run "
-          "\"endpoint health --cluster\"\n",
+    fputs("Warning: the members must have disk space, and have been connected for 5 seconds; "
+          "retry shortly, or run \"endpoint overview\"\n",
           err);
 }
 

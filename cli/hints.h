@@ -15,7 +15,7 @@ void hint_comparison(FILE *err);
 void hint_changed_file(FILE *err, const char *path);
 /* Reports that a backup has a complete database but a truncated checksum. */
 void hint_partial_hash(FILE *err, const char *path);
-/* Explains that members must have been connected for a while before a membership change. */
+/* Explains what a membership change requires of the members. */
 void hint_unhealthy(FILE *err);
 /* Explains that authentication is enabled and --user is required. */
 void hint_login(FILE *err);

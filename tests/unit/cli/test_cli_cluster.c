@@ -278,8 +278,8 @@ TEST(writes_are_not_repeated)
     expect("put k v", 1, "", "Error: etcdserver: request timed out\n");
     assert_int_equal(calls(0) + calls(1), 1);
     expect("member remove 1", 1, "",
-           "Warning: the members must have been connected for 5 seconds; retry shortly, or run \"endpoint health "
-           "--cluster\"\nError: etcdserver: unhealthy cluster\n");
+           "Warning: the members must have disk space, and have been connected for 5 seconds; retry shortly, or run "
+           "\"endpoint overview\"\nError: etcdserver: unhealthy cluster\n");
     assert_int_equal(calls(0) + calls(1), 2);
     stop_servers();
 }
