@@ -45,7 +45,7 @@ static void check_request(const bridge_message_t *call)
     quoral_head_t head = {call->method, call->target, headers.items, headers.n};
     buf_t out = {0};
     buf_t path = {0};
-    bridge_job_t job = {&program, "user", 1, call->body.len};
+    bridge_job_t job = {&program, "user", 1, buf_slice(&call->body)};
     assert(bridge_proxy_write_request(&out, &job, &head, &(bridge_message_t){0}));
     http1_request_t request;
     http_fields_t fields = {0};

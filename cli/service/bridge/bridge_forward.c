@@ -293,9 +293,9 @@ static bool write_head(const bridge_forward_t *self, forwarded_job_t *job, buf_t
     bridge_job_t details = {.program = &self->target,
                             .caller = quoral_answer_caller(answer),
                             .remaining_ms = quoral_answer_remaining_ms(answer),
-                            .body_bytes = job->unsent[1].iov_len};
+                            .body = slice(job->unsent[1].iov_base, job->unsent[1].iov_len)};
     if (!head) {
-        bridge_message_write_job(out, &details);
+        bridge_message_write_job(out, &details, &job->reply);
     } else if (!bridge_proxy_write_request(out, &details, head, &job->reply)) {
         fail(answer, bridge_message_code(job->reply.status),
              xasprintf("quoral: %s", job->reply.error));

@@ -170,20 +170,38 @@ bool bridge_message_check_request(bridge_message_t *self, const char *method, co
 
 /* ---- serving ---- */
 
-void bridge_message_write_job(buf_t *out, const bridge_job_t *job)
+void bridge_message_write_job(buf_t *out, const bridge_job_t *job, bridge_message_t *reply)
 {
     buf_text(out, "POST ");
     buf_text(out, job->program->path);
     buf_text(out, " HTTP/1.1\r\nHost: ");
     buf_text(out, job->program->authority);
     buf_text(out, "\r\nContent-Type: application/octet-stream\r\nContent-Length: ");
-    buf_number(out, job->body_bytes);
+    buf_number(out, job->body.len);
     buf_text(out, "\r\n");
-    bridge_message_end_job(out, job);
+    bridge_message_end_job(out, job, reply);
 }
 
-void bridge_message_end_job(buf_t *out, const bridge_job_t *job)
+/* A request line names its version, except in HTTP/0.9, which has only GET. */
+static bool may_contain_request(slice_t body)
 {
+    static const char version[] = "HTTP/";
+    static const char get[] = "GET";
+    bool is_found = body.len > 0 && memmem(body.data, body.len, version, strlen(version));
+    while (!is_found && body.len > 0) {
+        const uint8_t *word = memmem(body.data, body.len, get, strlen(get));
+        body = slice_skip(body, word ? (size_t)(word - body.data) + strlen(get) : body.len);
+        is_found = body.len > 0 && bridge_path_is_space(body.data[0]);
+    }
+    return is_found;
+}
+
+void bridge_message_end_job(buf_t *out, const bridge_job_t *job, bridge_message_t *reply)
+{
+    /* A server that leaves a body unread would parse it as the next request, whose path and headers are unchecked. */
+    reply->is_last = reply->is_last || may_contain_request(job->body);
+    reply->request_has_body = job->body.len > 0;
+    buf_text(out, reply->is_last ? "Connection: close\r\n" : "");
     if (job->remaining_ms != UINT32_MAX) {
         buf_text(out, "Quoral-Remaining-Ms: ");
         buf_number(out, job->remaining_ms);
@@ -197,6 +215,16 @@ void bridge_message_end_job(buf_t *out, const bridge_job_t *job)
 static bool drops_connections(const http_fields_t *reply)
 {
     return slice_starts_with(http_fields_first(reply, "server"), slice_str("gunicorn"));
+}
+
+/* Python's http.server does not discard a body that its handler has ignored, so the next caller's request would fail.
+ * A job that has only a body is assumed to have been read if it succeeds. */
+static bool may_leave_body(const bridge_message_t *reply)
+{
+    static const char mark[] = " Python/";
+    slice_t server = http_fields_first(&reply->fields, "server");
+    return reply->request_has_body && (reply->is_proxied || reply->status >= 300) &&
+           memmem(server.data, server.len, mark, strlen(mark));
 }
 
 bridge_progress_t bridge_message_read_reply(bridge_message_t *self, byte_queue_t *input)
@@ -225,7 +253,7 @@ bridge_progress_t bridge_message_read_reply(bridge_message_t *self, byte_queue_t
         self->ends_at_close = !head.chunked && !head.has_length;
         self->body_bytes = head.has_length ? head.body_bytes : 0;
         self->keep_alive = head.keep_alive && !self->ends_at_close && !self->is_last &&
-                           !drops_connections(&self->fields);
+                           !drops_connections(&self->fields) && !may_leave_body(self);
     }
     return read_body(self, input);
 }

@@ -28,7 +28,7 @@ typedef struct {
     bool is_idempotent, expects_continue;
 
     /* Only for a reply. These and `is_head` are set before it is read. */
-    bool is_proxied;
+    bool is_proxied, request_has_body;
     bool is_last; /* its connection must not be reused */
 
     bool is_chunked;
@@ -52,13 +52,13 @@ typedef struct {
     const http_probe_target_t *program;
     const char *caller;    /* may be NULL */
     uint32_t remaining_ms; /* UINT32_MAX if there is no deadline */
-    size_t body_bytes;
+    slice_t body;
 } bridge_job_t;
 
-/* Appends the head of a POST to the program, for a job that has only a body. */
-void bridge_message_write_job(buf_t *out, const bridge_job_t *job);
-/* Appends the job's Quoral- headers, and the empty line that ends its head. */
-void bridge_message_end_job(buf_t *out, const bridge_job_t *job);
+/* Appends the head of a POST to the program, for a job that has only a body, and prepares `reply`. */
+void bridge_message_write_job(buf_t *out, const bridge_job_t *job, bridge_message_t *reply);
+/* Appends the job's Connection and Quoral- headers and the empty line that ends its head, and prepares `reply`. */
+void bridge_message_end_job(buf_t *out, const bridge_job_t *job, bridge_message_t *reply);
 
 typedef struct {
     quoral_code_t code;

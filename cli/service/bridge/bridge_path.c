@@ -35,6 +35,12 @@ static bool is_under(slice_t path, slice_t base)
 
 /* ---- requests ---- */
 
+bool bridge_path_is_space(uint8_t byte)
+{
+    enum { NEXT_LINE = 0x85, NO_BREAK_SPACE = 0xa0 };
+    return byte <= ' ' || byte == NEXT_LINE || byte == NO_BREAK_SPACE;
+}
+
 /* Decodes one byte at the end of `text` from "%2E", "%u002E" or overlong UTF-8. Returns whether it did. */
 static bool decode_last(buf_t *text)
 {
@@ -77,7 +83,7 @@ static bool has_parent_segment(slice_t path)
         if (memchr(ends, text.data[i], sizeof ends)) {
             is_found = len == 2 && dots == 2;
             len = dots = 0;
-        } else if (text.data[i] > ' ') {
+        } else if (!bridge_path_is_space(text.data[i])) {
             len++;
             dots += text.data[i] == '.';
         }

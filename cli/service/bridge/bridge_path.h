@@ -8,6 +8,8 @@
 
 /* Returns NULL, or a static error if the target is malformed or some server could find a ".." segment in it. */
 const char *bridge_path_check(slice_t target);
+/* Returns whether a server may take the byte for white space. Python and Node read a request line as Latin-1. */
+bool bridge_path_is_space(uint8_t byte);
 /* Appends the program's own path and query for a checked target. */
 void bridge_path_join(buf_t *out, const http_probe_target_t *program, slice_t target);
 /* Appends the Location of the program's response to `target`. One that names the program itself becomes a target. If

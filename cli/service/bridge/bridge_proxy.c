@@ -95,7 +95,7 @@ bool bridge_proxy_write_request(buf_t *out, const bridge_job_t *job, const quora
     reply->is_head = strcmp(head->method, "HEAD") == 0;
     /* A server that ignores the body of a GET would read it as an unchecked request. A body that a server sends for a
      * HEAD would become the next caller's reply. */
-    reply->is_last = reply->is_head || (job->body_bytes > 0 && !expects_body(head->method));
+    reply->is_last = reply->is_head || (job->body.len > 0 && !expects_body(head->method));
     buf_text(out, head->method);
     buf_byte(out, ' ');
     bridge_path_join(out, job->program, slice_str(head->path));
@@ -106,11 +106,10 @@ bool bridge_proxy_write_request(buf_t *out, const bridge_job_t *job, const quora
     for (size_t at = 0; bridge_fields_next_of_request(&fields, &at, &name, &value);) {
         write_field(out, name, value);
     }
-    if (job->body_bytes > 0 || expects_body(head->method)) {
-        write_length(out, job->body_bytes);
+    if (job->body.len > 0 || expects_body(head->method)) {
+        write_length(out, job->body.len);
     }
-    buf_text(out, reply->is_last ? "Connection: close\r\n" : "");
-    bridge_message_end_job(out, job);
+    bridge_message_end_job(out, job, reply);
     http_fields_deinit(&fields);
     return true;
 }

@@ -153,6 +153,34 @@ def test_a_proxy_checks_the_requests_of_other_callers(world, quoral):
             pool.request(raw("HTTP/1.0 404\n\nan error page").encode())
 
 
+# It reads no body. Since it serves one connection at a time, a reply shows that the earlier ones are finished.
+IGNORING_SERVER = """
+import http.server, sys
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+
+    def do_POST(self):
+        print("handled", self.path)
+        self.send_response(%d)
+        self.send_header("Content-Length", "0")
+        self.end_headers()
+
+    do_GET = do_POST
+
+http.server.HTTPServer.request_queue_size = 128
+http.server.HTTPServer(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()
+"""
+
+
+@pytest.mark.parametrize("mode, status", [("proxy", 200), ("forward", 403)])
+def test_an_unread_body_is_no_request_and_does_not_fail_the_next(world, url, mode, status):
+    worker = start_worker(world, source=IGNORING_SERVER % status, mode=mode, base="/api")
+    bodies = ["{}", "POST /admin HTTP/1.1\r\n\r\n", "GET /admin\n\n", "GET\xa0/admin\n\n", "GET", ""]
+    assert {fetch(url, body)[0] for body in bodies} == {status}
+    assert re.findall(r"handled (/\w+)", worker.read()) == ["/api"] * len(bodies)
+
+
 def test_forward_exposes_one_route_and_no_headers(world, url):
     start_worker(world, base="/job?a")
     assert fetch(url, "self.path + str(self.headers['A'])", {"A": "b"}) == (

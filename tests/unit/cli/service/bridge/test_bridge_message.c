@@ -49,8 +49,10 @@ TEST(the_name_of_a_caller_cannot_add_a_header)
     buf_t out = {0};
     char text[] = "/";
     bridge_message_write_job(
-        &out, &(bridge_job_t){&(http_probe_target_t){.path = text, .authority = text},
-                              " a%\r\nB:\xff", UINT32_MAX, 3});
+        &out,
+        &(bridge_job_t){&(http_probe_target_t){.path = text, .authority = text}, " a%\r\nB:\xff",
+                        UINT32_MAX, slice_str("job")},
+        &(bridge_message_t){0});
     buf_byte(&out, 0);
     assert_string_equal(strstr((const char *)out.data, "Content-Length"),
                         "Content-Length: 3\r\nQuoral-Caller: %20a%25%0D%0AB:%FF\r\n\r\n");

@@ -35,9 +35,9 @@ TEST(a_target_is_appended_to_the_proxied_path)
 
 TEST(a_malformed_or_escaping_target_is_refused)
 {
-    static const char *const cases[] = {"-admin",  "http://a/", "/a b",     "/a\r\nB:c",
-                                        "/a#",     "/..",       "/..?a",    "/..%00",
-                                        "/.%09./", "/%u002e./", "/%c0%ae./"};
+    static const char *const cases[] = {
+        "-admin", "http://a/", "/a b",      "/a\r\nB:c", "/a#",     "/..",    "/..?a",
+        "/..%00", "/.%09./",   "/%u002e./", "/%c0%ae./", "/..\xa0", "/..\x85"};
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         assert_non_null(bridge_path_check(slice_str(cases[i])));
     }

@@ -29,8 +29,8 @@ TEST(a_caller_cannot_set_the_framing_or_a_trusted_header)
     http_probe_target_t program = {.path = (char[]){"/"}, .authority = (char[]){"own"}};
     bridge_message_t reply = {0};
     buf_t out = {0};
-    assert_true(bridge_proxy_write_request(&out, &(bridge_job_t){&program, "shop", UINT32_MAX, 3},
-                                           &head, &reply));
+    assert_true(bridge_proxy_write_request(
+        &out, &(bridge_job_t){&program, "shop", UINT32_MAX, slice_str("job")}, &head, &reply));
     assert_written(&out, "GET /a HTTP/1.1\r\nHost: own\r\nTest_Id: 1\r\nTest_Id: \r\n"
                          "Content-Length: 3\r\nConnection: close\r\nQuoral-Caller: shop\r\n\r\n");
     assert_true(reply.is_last);
