@@ -236,11 +236,35 @@ static void cancel_job(const bridge_forward_t *self, forwarded_job_t *job, quora
                        "quoral: outcome unknown: the program did not reply in time");
 }
 
+static const char unreachable[] = "the worker cannot connect to its program";
+
 static void hand_back(quoral_answer_t *answer, const char *reason)
 {
-    char *text = xasprintf("the worker cannot connect to its program: %s", reason);
+    char *text = xasprintf("%s: %s", unreachable, reason);
     client_answer_hand_back(answer, text);
     free(text);
+}
+
+/* Returns false after answering the job. While the program runs, a job without a head waits for the port and then
+ * fails: callers of --forward expect UNAVAILABLE, and a plain ZeroMQ caller cannot take a request back. */
+static bool connect_job(const bridge_forward_t *self, forwarded_job_t *job, quoral_answer_t *answer)
+{
+    bool has_head = client_answer_head(answer) != NULL;
+    uint64_t hand_back_us = has_head ? clock_monotonic_us() + HAND_BACK_US : DEADLINE_NONE;
+    job->fd = connect_until(self, earlier(give_up_us(job), hand_back_us));
+    if (job->fd >= 0) {
+        return true;
+    }
+    const char *reason = strerror(errno);
+    bool has_exited = poll(&(struct pollfd){.fd = self->cancel_fd, .events = POLLIN}, 1, 0) > 0;
+    if (has_head || has_exited) {
+        hand_back(answer, reason);
+    } else {
+        char *text = xasprintf("quoral: %s: %s", unreachable, reason);
+        client_answer_fail_retryable(answer, text);
+        free(text);
+    }
+    return false;
 }
 
 /* A caller that sent no head reads no status, so an error page must fail its request. */
@@ -313,16 +337,12 @@ void bridge_forward_handle(bridge_forward_t *self, const quoral_bytes_t *frames,
              xasprintf("quoral: an HTTP worker takes one frame, not %zu", frames_n));
         return;
     }
-    uint64_t now_us = clock_monotonic_us();
     uint64_t remaining_ms = quoral_answer_remaining_ms(answer);
     forwarded_job_t job = {.fd = take_idle(self),
-                           .deadline_us = now_us + remaining_ms * US_PER_MS,
+                           .deadline_us = clock_monotonic_us() + remaining_ms * US_PER_MS,
                            .unsent[1] = {(void *)(uintptr_t)frames->data, frames->len},
                            .is_writable = true};
-    job.fd = job.fd >= 0 ? job.fd
-                         : connect_until(self, earlier(give_up_us(&job), now_us + HAND_BACK_US));
-    if (job.fd < 0) {
-        hand_back(answer, strerror(errno));
+    if (job.fd < 0 && !connect_job(self, &job, answer)) {
         return;
     }
     buf_t head = {0};

@@ -198,10 +198,26 @@ def test_only_an_idempotent_request_is_retried_after_a_dropped_connection(world,
         assert reply.startswith("again" if is_retried else "503 UNAVAILABLE true ")
 
 
+CLOSE_PORT = "self.server.shutdown() or self.server.socket.close() or " + raw("HTTP/1.0 200\n\nclosed")
+
+
+def test_forward_reports_a_closed_port_as_unavailable(world, url):
+    serve_again = SERVER.splitlines()[-1]
+    worker = start_worker(world, source=SERVER + "while input(): " + serve_again)
+
+    def call_closed_port():
+        # Once the worker has noticed the closed port, it is unready, and a call times out instead.
+        assert call(url, CLOSE_PORT) == "closed"
+        reply = call(url, "1", {"Quoral-Timeout-Ms": "1000"})
+        worker.say("listen\n")
+        return reply.startswith("503 UNAVAILABLE true quoral: the worker cannot connect to its program: ")
+
+    wait_until("a call reaches the worker", call_closed_port)
+
+
 def test_a_request_that_the_program_never_got_goes_to_another_worker(world, url):
-    start_worker(world, source=SERVER + "input()")
-    close_port = "self.server.shutdown() or self.server.socket.close() or " + raw("HTTP/1.0 200\n\nclosed")
-    assert call(url, close_port) == "closed"
+    start_worker(world, source=SERVER + "input()", mode="proxy")
+    assert call(url, CLOSE_PORT) == "closed"
     waiting = send(url, "6 * 7", {"Quoral-Timeout-Ms": "4000000"})
     start_worker(world)
     assert receive(waiting) == "42"
