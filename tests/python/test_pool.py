@@ -414,6 +414,19 @@ class Failures(unittest.TestCase):
         world.ask()
         self.assertEqual(len({frames[0] for frames in world.inbox["a"]}), 3)
 
+    def test_requests_follow_a_last_attempt_that_goes_to_an_avoided_worker(self):
+        world = world_of("busy")
+        world.core.attempts = 2
+        world.ask()
+        world.put("crashing")
+        world.step()
+        last = world.ask(timeout=0.8, idempotent=True)
+        world.crash("crashing")
+        behind = world.ask()
+        self.assertEqual(world.where(behind), [])
+        world.wait(0.75)
+        self.assertEqual((world.where(last), world.where(behind)), (["crashing"] * 2, ["busy"]))
+
     def test_request_that_a_caller_sends_itself_is_no_last_attempt(self):
         world = world_of("a")
         world.links["a"].has_last_attempt = True  # from a request that has finished

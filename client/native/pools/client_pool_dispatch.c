@@ -142,6 +142,7 @@ void client_pool_dispatch(client_pool_t *self, uint64_t now_us)
     if (now_us >= self->search_us && can_send_urgent(self, now_us)) {
         uint64_t retries_us = send_urgent(self, &self->retries, now_us);
         self->search_us = earlier(retries_us, send_urgent(self, &self->queue, now_us));
+        send_in_order(self, now_us); /* a last attempt may have held up the other requests */
     }
     self->can_send_urgent = can_send_urgent(self, now_us);
 }

@@ -281,7 +281,10 @@ class PoolCore:
         self.workers.step(now, self.retries[:1] + self.queue[:1])
         deadline = self._send(now)
         if self.queue or self.retries:
+            retries = len(self.retries)
             deadline = min(deadline, self._send_urgent(now))
+            if len(self.retries) < retries:  # a last attempt may have held up the other requests
+                deadline = min(deadline, self._send(now))
         if self.was_denied and (self.queue or self.retries) and self.workers.are_denying():
             for request in self.retries + self.queue:
                 self._fail(request, Code.PERMISSION_DENIED,

@@ -11,7 +11,7 @@ static struct {
     client_filter_t filter;
     size_t links_max;
     uint64_t now_us;
-    const client_pool_worker_t *receiver;
+    client_pool_worker_t *receiver;
 } rig;
 
 static void *on_open(void *arg, client_pool_worker_t *worker)
@@ -129,4 +129,33 @@ TEST(a_failing_worker_is_chosen_if_no_other_connects)
         assert_non_null(rig.receiver);
         client_pool_deinit(&rig.pool);
     }
+}
+
+/* Returns the worker that gets the request at once, or NULL. */
+static client_pool_worker_t *submit(uint32_t timeout_ms)
+{
+    client_pool_submission_t job = {.frames = &(quoral_bytes_t){0},
+                                    .frames_n = 1,
+                                    .timeout_ms = timeout_ms,
+                                    .is_idempotent = true};
+    assert_non_null(client_pool_submit(&rig.pool, &job, rig.now_us, &(quoral_code_t){0},
+                                       &(const char *){NULL}));
+    rig.receiver = NULL;
+    client_pool_step(&rig.pool, rig.now_us);
+    return rig.receiver;
+}
+
+TEST(requests_follow_a_last_attempt_that_goes_to_an_avoided_worker)
+{
+    start(2, 0, 0);
+    rig.pool.workers.cfg.attempts = 2;
+    run_until(0, true);
+    const client_pool_worker_t *busy = submit(5000);
+    client_pool_worker_t *crashing = submit(800);
+    client_pool_lost(&rig.pool, crashing, "lost", rig.now_us);
+    assert_null(submit(5000));
+    run_until(750, true);
+    assert_int_equal(crashing->awaited, 1);
+    assert_int_equal(busy->awaited, 2);
+    client_pool_deinit(&rig.pool);
 }
