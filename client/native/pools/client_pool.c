@@ -258,7 +258,7 @@ static void take_failure(client_pool_t *self, client_pool_worker_t *worker,
     quoral_code_t code = is_error ? (quoral_code_t)header->code : QUORAL_UNKNOWN;
     client_pool_outliers_record(&self->workers, worker, client_pool_code_is_fault(code), now_us);
     blame(request, worker);
-    if (!slice_starts_with(header->extension, slice_str(CLIENT_POOL_LOST)) ||
+    if (!slice_starts_with(header->extension, slice_str(CLIENT_POOL_LOST_MARK)) ||
         !retry(self, request, false, now_us)) {
         finish(self, request, client_result_failed(code, text, true), text.len);
     }

@@ -26,7 +26,7 @@ enum { CLIENT_POOL_HEADER_BYTES_MAX = 23 + UINT8_MAX }; /* without an extension 
  * the request instead of running it. */
 #define CLIENT_POOL_STATS_SERVICE "/stats"
 /* The extension of a failure that was caused by the loss of the process or connection that ran the request. */
-#define CLIENT_POOL_LOST "LOST"
+#define CLIENT_POOL_LOST_MARK "LOST"
 
 typedef struct {
     client_pool_status_t status;

@@ -118,7 +118,7 @@ void client_answer_fail_retryable(quoral_answer_t *self, const char *text)
 {
     assert(self->code == QUORAL_OK);
     quoral_answer_fail(self, QUORAL_UNAVAILABLE, text);
-    buf_text(&self->extension, CLIENT_POOL_LOST);
+    buf_text(&self->extension, CLIENT_POOL_LOST_MARK);
 }
 
 client_serve_outcome_t client_answer_outcome(const quoral_answer_t *answer)
