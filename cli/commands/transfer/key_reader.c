@@ -39,7 +39,8 @@ static void require_size(key_reader_t *self, size_t bytes)
     }
 }
 
-/* YAML reads a JavaScript comment as part of the unquoted text beside it. The slashes of a URL are no comment. */
+/* YAML reads a JavaScript comment as part of the unquoted text beside it. In JSON, that text is a literal. Other
+ * text, such as a URL or a wildcard path, is YAML in brackets. */
 static bool has_comment(const char *text)
 {
     static const char *const words[] = {"true", "false", "null"};
@@ -47,12 +48,9 @@ static bool has_comment(const char *text)
     for (size_t i = 0; i < sizeof words / sizeof *words; i++) {
         literal += strncmp(text, words[i], strlen(words[i])) == 0 ? strlen(words[i]) : 0;
     }
-    for (const char *at = strchr(text, '/'); at; at = strchr(at + 1, '/')) {
-        if ((at[1] == '/' || at[1] == '*') && (at == text + literal || strchr(" \t\n", at[-1]))) {
-            return true;
-        }
-    }
-    return false;
+    const char *at = text + literal + strspn(text + literal, " \t\n");
+    return at[0] == '/' && (at[1] == '/' || at[1] == '*') &&
+           (literal || strpbrk(at, " \t\n") || strstr(at + 2, "*/"));
 }
 
 /* YAML allows white space anywhere in base64. */

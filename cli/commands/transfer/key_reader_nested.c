@@ -76,7 +76,8 @@ static void read_list(nested_t *self)
         reader->line = reader->event.line;
         key_reader_require(reader,
                            !reader->is_json || !reader->event.is_plain ||
-                               reader->event.end_line == reader->line,
+                               (reader->event.end_line == reader->line &&
+                                strncmp(reader->event.text, "//", 2) != 0),
                            "a comma is missing, or a comment begins with // instead of #");
         buf_printf(&self->path, "%zu", i);
         read_value(self, is_in_brackets);
