@@ -6,13 +6,15 @@
  * applied. A lease actor that has not heard of the leader yet answers "no leader": the question is asked
  * again a little later.
  *
- * Keepalives of one stream are answered in the order they came. */
+ * Keepalives of one stream are answered in the order they came, unless that would cost the client a lease. */
 #include "actors/gateway/api/lease/api_lease.h"
 
 #include <assert.h>
 #include <stdlib.h>
 
 #include "base/prng.h"
+#include "base/time/deadline.h"
+#include "base/time/time_units.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
 
@@ -20,7 +22,10 @@ enum {
     LISTED_LEASE_BYTES = 48, /* its id, and its entry in the response while that is built */
     KEEP_ALIVE_BYTES = 256,  /* an unanswered one, here and in the lease actor */
     UNSENT_FACTOR = 4,       /* a small response takes this multiple of its length */
-    ORPHANS_MIN = 1024
+    ORPHANS_MIN = 1024,
+    /* A renewal waits this long for the responses before it. The maximum is below the stream's timeout. */
+    HOLD_US_PER_TTL_S = US_PER_S / 5,
+    HOLD_MAX_US = 3 * US_PER_S,
 };
 
 /* A keepalive on its way. */
@@ -36,6 +41,8 @@ typedef struct {
     pending_keep_alive_t *items; /* in order, request ids growing */
     size_t count, capacity;
     size_t held_bytes;
+    uint64_t
+        overtake_us; /* when the renewals behind the first item stop waiting for it; 0 = none */
 } lease_stream_t;
 
 typedef struct {
@@ -225,6 +232,39 @@ static void hold_stream(api_t *self, call_t *call)
     api_hold(self, call, API_SHARE_KEEP_ALIVES, call_bytes + stream->held_bytes);
 }
 
+/* A lease that is not there is no error: its TTL is 0. */
+static void send_keep_alive(api_t *self, call_t *call, const pending_keep_alive_t *item)
+{
+    buf_t out = {0};
+    header_append(&self->header, &out, item->revision, self->role.term);
+    buf_field_u64(&out, PB_LEASE_KEEP_ALIVE_RESPONSE_ID, (uint64_t)item->id);
+    buf_field_u64(&out, PB_LEASE_KEEP_ALIVE_RESPONSE_TTL, (uint64_t)item->ttl_s);
+    bytes_t *message = buf_bytes(&out);
+    buf_deinit(&out);
+    api_send(self, call, &message);
+}
+
+/* A keepalive that clears a checkpoint waits behind large writes. clientv3 renews all leases on one stream, and gives
+ * one up if it gets no response within the TTL. It repeats its requests meanwhile, so this needs no timer, and a client
+ * that waits for its responses always gets them in order. The end of a lease never overtakes its renewal. */
+static void send_overdue_renewals(api_t *self, call_t *call)
+{
+    lease_stream_t *stream = call->state;
+    if (stream->overtake_us == 0 || self->now_us < stream->overtake_us) {
+        return;
+    }
+    size_t kept = 0;
+    for (size_t i = 0; i < stream->count; i++) {
+        if (stream->items[i].ttl_s > 0) {
+            send_keep_alive(self, call, &stream->items[i]);
+        } else {
+            stream->items[kept++] = stream->items[i];
+        }
+    }
+    stream->count = kept;
+    stream->overtake_us = 0;
+}
+
 void api_on_keep_alive(api_t *self, call_t *call, request_t *request)
 {
     if (self->rights && !api_may_keep_alive(self, call, request->lease.id)) {
@@ -235,6 +275,7 @@ void api_on_keep_alive(api_t *self, call_t *call, request_t *request)
     }
     lease_stream_t *stream = call->state;
     lease_service_t *service = call->service;
+    send_overdue_renewals(self, call);
     if (stream->count >= LIMIT_KEEP_ALIVES) {
         api_fail(self, call, API_TOO_MANY_REQUESTS);
         return;
@@ -287,18 +328,6 @@ static pending_keep_alive_t *find_keep_alive(lease_stream_t *stream, uint64_t re
     return &stream->items[low];
 }
 
-/* A lease that is not there is no error: its TTL is 0. */
-static void send_keep_alive(api_t *self, call_t *call, const pending_keep_alive_t *item)
-{
-    buf_t out = {0};
-    header_append(&self->header, &out, item->revision, self->role.term);
-    buf_field_u64(&out, PB_LEASE_KEEP_ALIVE_RESPONSE_ID, (uint64_t)item->id);
-    buf_field_u64(&out, PB_LEASE_KEEP_ALIVE_RESPONSE_TTL, (uint64_t)item->ttl_s);
-    bytes_t *message = buf_bytes(&out);
-    buf_deinit(&out);
-    api_send(self, call, &message);
-}
-
 static void send_answered(api_t *self, call_t *call)
 {
     lease_stream_t *stream = call->state;
@@ -310,6 +339,7 @@ static void send_answered(api_t *self, call_t *call)
         return;
     }
     stream->count -= sent;
+    stream->overtake_us = 0;
     hold_stream(self, call);
     if (stream->count) {
         memmove(stream->items, stream->items + sent, stream->count * sizeof *stream->items);
@@ -323,9 +353,15 @@ static void send_answered(api_t *self, call_t *call)
 
 static void on_keep_alive(api_t *self, call_t *call, const msg_lease_answer_t *answer)
 {
-    pending_keep_alive_t *item = find_keep_alive(call->state, answer->req_id);
+    lease_stream_t *stream = call->state;
+    pending_keep_alive_t *item = find_keep_alive(stream, answer->req_id);
     item->answered = true;
     item->ttl_s = answer->ttl_s;
+    if (item->ttl_s > 0) {
+        uint64_t due_us =
+            self->now_us + earlier((uint64_t)item->ttl_s * HOLD_US_PER_TTL_S, HOLD_MAX_US);
+        stream->overtake_us = stream->overtake_us ? earlier(stream->overtake_us, due_us) : due_us;
+    }
     send_answered(self, call);
 }
 

@@ -152,6 +152,38 @@ TEST(keepalives_are_answered_in_order)
     assert_int_equal(api_ops.deadline(rig->api), DEADLINE_NONE); /* an idle stream has no timeout */
 }
 
+static msg_lease_ask_t ask_to_renew(api_rig_t *rig, uint64_t call, int64_t id)
+{
+    keep_alive(rig, call, id);
+    api_rig_turn(rig);
+    return expect_ask(rig, LEASE_OP_KEEPALIVE);
+}
+
+TEST(a_renewal_overtakes_a_slow_keepalive_before_its_client_gives_up)
+{
+    api_rig_t *rig = *state;
+    uint64_t call = api_rig_begin(rig, METHOD_LEASE_KEEP_ALIVE);
+    msg_lease_ask_t slow = ask_to_renew(rig, call, 1);
+    msg_lease_ask_t ask = ask_to_renew(rig, call, 1);
+    answer(rig, &ask, API_NONE, 0, 0);
+    for (int i = 0; i < 2; i++) {
+        ask = ask_to_renew(rig, call, 2);
+        answer(rig, &ask, API_NONE, 5, 5);
+        api_rig_expect_open(rig, call);
+        rig->core.now_us += 500000;
+    }
+    ask = ask_to_renew(rig, call, 2);
+    expect_keep_alive(rig, call, 2, 5);
+    expect_keep_alive(rig, call, 2, 5);
+    answer(rig, &ask, API_NONE, 5, 5);
+    api_rig_expect_open(rig, call);
+    answer(rig, &slow, API_NONE, 600, 600);
+    expect_keep_alive(rig, call, 1, 600);
+    expect_keep_alive(rig, call, 1, 0);
+    expect_keep_alive(rig, call, 2, 5);
+    assert_int_equal(api_ops.deadline(rig->api), DEADLINE_NONE);
+}
+
 TEST(a_half_closed_stream_ends_with_its_last_answer)
 {
     api_rig_t *rig = *state;
@@ -383,7 +415,8 @@ TEST(the_smallest_voter_limits_the_number_of_leases)
     Etcdserverpb__LeaseGrantRequest request = ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
     rig->memory.smallest_limit = 128 << 20;
     metrics_set(&rig->lease_metrics, METRIC_LEASES, 131072);
-    api_rig_expect_error(rig, api_rig_unary(rig, METHOD_LEASE_GRANT, &request), API_LEASES_EXCEED_MEMORY);
+    api_rig_expect_error(rig, api_rig_unary(rig, METHOD_LEASE_GRANT, &request),
+                         API_LEASES_EXCEED_MEMORY);
     metrics_set(&rig->lease_metrics, METRIC_LEASES, 131071);
     api_rig_unary(rig, METHOD_LEASE_GRANT, &request);
     msg_t *msg = core_test_expect(&rig->core, ACTOR_REPLICATOR, MSG_PROPOSE);
