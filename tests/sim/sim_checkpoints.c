@@ -3,8 +3,8 @@
  *
  * 1. No checkpoint is shorter than what a keepalive has promised (sim_reference.c).
  * 2. If all members have the gate, a lease expires although no leader lasts for its TTL.
- * 3. Without the gate, an election, a restart or a long stall delays an expiry by at most two minutes plus the time
- *    without a leader, and leaves the lease at least a minute. A short stall delays nothing. */
+ * 3. Without the gate, an election, a restart or a long stall delays an expiry by at most two minutes or 5% of the
+ *    TTL, plus the time without a leader, and leaves the lease at least a minute. A short stall delays nothing. */
 #include "actors/lease/lease_private.h"
 #include "base/buf.h"
 #include "base/time/time_units.h"
@@ -19,6 +19,7 @@ enum {
     RESTART_INTERVAL_US = 6000000,
     RESTARTS_MAX = 30,
     DELAY_MAX_US = 120 * US_PER_S,
+    DELAY_PERCENT = 5,
     LEFT_MIN_US = 60 * US_PER_S,
     POLL_US = 100000,
     TOLERANCE_US = US_PER_S, /* for polling, and for the drift of clocks */
@@ -145,9 +146,9 @@ static void check_short_stall(sim_t *sim)
     }
 }
 
-static void check_default_bounds(sim_t *sim)
+/* Disturbs the cluster at a time when a restart of the full TTL would exceed the bound. Returns the time left. */
+static uint64_t check_delay(sim_t *sim, uint64_t ttl_s, uint64_t delay_max_us, uint64_t spread_s)
 {
-    uint64_t ttl_s = 140 + sim_below(sim, 120);
     for (unsigned tries = 0; !reference_lease(sim->reference, LONG_LEASE) && tries < RESTARTS_MAX;
          tries++) {
         if (latest_leader(sim)) {
@@ -155,18 +156,30 @@ static void check_default_bounds(sim_t *sim)
         }
         sim_run(sim, 0, ELECTION_US);
     }
-    sim_run(sim, 0, (125 + sim_below(sim, ttl_s - 135)) * US_PER_S);
+    sim_run(sim, 0, delay_max_us + (5 + sim_below(sim, spread_s)) * US_PER_S);
     check_short_stall(sim);
     uint64_t before_us = time_left_us(sim);
     disturb(sim);
     uint64_t after_us = time_left_us(sim);
-    if (after_us > before_us + DELAY_MAX_US) {
+    if (after_us > before_us + delay_max_us) {
         sim_fail(sim, "leader changes keep a lease alive for %.3f s more",
                  (double)(after_us - before_us) / 1e6);
     }
     if (after_us < LEFT_MIN_US) {
         sim_fail(sim, "a lease has only %.3f s after an outage", (double)after_us / 1e6);
     }
+    return after_us;
+}
+
+static void check_default_bounds(sim_t *sim)
+{
+    if (sim->seed % 8 == 6) { /* this lease is too long to wait for its expiry */
+        uint64_t long_s = 2400 + sim_below(sim, 1600);
+        (void)check_delay(sim, long_s, long_s * US_PER_S * DELAY_PERCENT / 100, 120);
+        return;
+    }
+    uint64_t ttl_s = 140 + sim_below(sim, 120);
+    uint64_t after_us = check_delay(sim, ttl_s, DELAY_MAX_US, ttl_s - 135);
     uint64_t term = latest_leader(sim)->leads;
     sim_run(sim, 0, after_us + TOLERANCE_US);
     if (!reference_lease(sim->reference, LONG_LEASE)->ended_us && latest_leader(sim) &&
