@@ -96,7 +96,7 @@ bool loss_text_entry(buf_t *out, const entry_t *entry)
         add_write(out, "put ", put.key, slice(NULL, 0));
     } else if (op == OP_DELETE_RANGE && op_delete_range_decode(envelope.request, &range) == 0) {
         add_write(out, "delete ", range.key, range.range_end);
-    } else if (op == OP_TXN) {
+    } else if (op == OP_TXN && envelope.request.len > 0) { /* members propose empty ones */
         add_txn(out, envelope.request);
     } else if (op == OP_LEASE_GRANT && op_numbers_decode(envelope.request, &numbers) == 0) {
         buf_printf(out, "grant lease %016" PRIx64, (uint64_t)numbers.second);
