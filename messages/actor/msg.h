@@ -240,7 +240,7 @@ typedef struct {
     size_t count;
     api_error_t error;
     bool is_lost; /* REJECTED: they were sent, but can never be committed */
-} msg_refusal_t; /* REJECTED, OUTCOME_UNKNOWN */
+} msg_refusal_t;  /* REJECTED, OUTCOME_UNKNOWN */
 typedef struct {
     uint64_t req_id;
     api_error_t error;

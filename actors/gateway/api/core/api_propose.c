@@ -216,7 +216,8 @@ void api_on_refusal(api_t *self, msg_kind_t kind, const msg_refusal_t *refusal)
         }
         api_write_lost(self, call, never_entered ? refusal : NULL);
         bool may_retry = never_entered && call->proposal;
-        if (may_retry && turn_away_if_full(self, call)) {
+        /* Its client resends a write that is turned away, so the order of a lost one is checked first. */
+        if (may_retry && !refusal->is_lost && turn_away_if_full(self, call)) {
             continue;
         }
         if (may_retry && api_has_no_leader(refusal->error)) {

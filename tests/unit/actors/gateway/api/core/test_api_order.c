@@ -30,7 +30,7 @@ static void put(api_rig_t *rig, uint64_t connection)
 {
     api_call_t info = {.method = METHOD_PUT,
                        .deadline_us = rig->core.now_us + TIMEOUT_US,
-                       .flags = connection == GRPC_CONNECTION ? 0 : CALL_FAILS_OVER,
+                       .flags = connection == GRPC_CONNECTION ? 0 : CALL_FAILS_OVER | CALL_RETRIES,
                        .connection = connection};
     uint64_t call = ++rig->last_call;
     api_call_begin(rig->api, call, &info, rig->core.now_us);
@@ -48,6 +48,7 @@ static void expect_sent(api_rig_t *rig, const uint64_t *calls)
     msg_t *msg = NULL;
     while ((msg = core_test_take(&rig->core, &to))) {
         for (size_t i = 0; msg->kind == MSG_PROPOSE && i < msg->u.propose.count; i++, calls++) {
+            assert_true(*calls != 0);
             assert_int_equal(msg->u.propose.items[i].req_id, request_ids[*calls]);
             assert_int_equal(msg->u.propose.known_term, rig->api->role.term);
         }
@@ -171,6 +172,21 @@ TEST(a_write_that_may_be_overtaken_gets_an_error_that_no_library_retries)
     report(rig, 1, LOST);
     expect_sent(rig, NO_CALLS);
     api_rig_expect_error(rig, 1, API_TIMEOUT_LEADER_FAIL);
+}
+
+TEST(a_full_member_turns_away_only_the_lost_writes_that_nothing_has_overtaken)
+{
+    api_rig_t *rig = with_two_writes(state, SESSION);
+    put(rig, SESSION);
+    expect_sent(rig, CALLS(3));
+    api_call_cancel(rig->api, 2);
+    api_rig_behind(rig, (behind_t){.cause = BEHIND_FULL, .others_serve = true});
+    report(rig, 1, LOST);
+    report(rig, 3, LOST);
+    expect_sent(rig, CALLS(3));
+    report(rig, 3, REFUSED);
+    api_rig_expect_error(rig, 1, API_TIMEOUT_LEADER_FAIL);
+    api_rig_expect_error(rig, 3, API_NO_LEADER);
 }
 
 TEST(concurrent_grpc_writes_have_no_order)
