@@ -6,7 +6,8 @@
  * 2. If a minority is full, it stops leading and applying entries, and the others take writes. If the quorum
  *    then needs a full member, that member stores entries in its WAL.
  * 3. If all members are full, they keep a leader and refuse puts for lack of space.
- * 4. When space is freed, the alarms clear, every member catches up, and every voter takes writes.
+ * 4. When space is freed, the alarms clear, every member catches up, and every voter takes writes. A member for
+ *    which too little is freed keeps reporting a full disk.
  *
  * Rules 2 to 4 are checked after all other faults have ended. */
 #include <inttypes.h>
@@ -111,12 +112,12 @@ void disks_observe(member_t *member, actor_id_t to, const msg_t *msg)
     }
 }
 
-/* The keeper may use half of the reserve for a snapshot, but measures with the reserve of a large disk. */
-static void publish_space(member_t *member)
+/* The keeper checks that half of a large disk's reserve remains. It is shown the space that a whole snapshot leaves. */
+static void publish_space(member_t *member, uint64_t snapshot_bytes)
 {
+    uint64_t offset = (LIMIT_DISK_RESERVE - reserve_bytes(member->sim)) / 2;
     generations_memory_limit(member->generations,
-                             free_bytes(member) +
-                                 (LIMIT_DISK_RESERVE - reserve_bytes(member->sim)) / 2);
+                             minus(free_bytes(member), snapshot_bytes) + offset);
     metrics_set(&member->metrics[ACTOR_WAL_WRITER], METRIC_WAL_FREE, member->space.wal_free_bytes);
 }
 
@@ -159,7 +160,7 @@ void disks_after_step(member_t *member)
     space->has_finished_writes = replicator_is_frozen(replicator);
     space->commit = replicator->commit;
     space->last_index = raft_log_last_index(&replicator->log);
-    publish_space(member);
+    publish_space(member, replicator->space.leader.store_bytes);
 }
 
 /* ---- rules 2 to 4 ---- */
@@ -230,6 +231,27 @@ static void check_needed(member_t *full, member_t *stopped)
     }
 }
 
+/* The freed space is enough to resume, but perhaps not for a snapshot. */
+static void check_partly_freed(member_t *full)
+{
+    sim_t *sim = full->sim;
+    for (size_t i = 0; i < SIM_MEMBERS_MAX; i++) { /* the next leader may lack the missed entries */
+        if (sim->members[i].up && api_status(sim->members[i].apis[0]).role == ROLE_LEADER) {
+            member_crash(&sim->members[i], CRASH_PROCESS);
+            member_start(&sim->members[i]);
+        }
+    }
+    sim_run(sim, 0, SETTLE_US);
+    uint64_t index = reference_index(sim->reference);
+    fill(full, reserve_bytes(sim) * 5 / 4 + sim_below(sim, full->space.store_bytes / 2),
+         RECOVER_US);
+    sim_run(sim, 0, SETTLE_US + LIMIT_SNAPSHOT_SILENCE_US);
+    api_status_t status = api_status(full->apis[0]);
+    if (status.applied_index < index && status.behind != BEHIND_FULL) {
+        sim_fail(sim, "m%u neither catches up nor reports a full disk", full->slot);
+    }
+}
+
 static void check_all_full(member_t *const *voters, size_t count)
 {
     sim_t *sim = voters[0]->sim;
@@ -238,8 +260,12 @@ static void check_all_full(member_t *const *voters, size_t count)
     }
     sim_run(sim, 0, SETTLE_US);
     for (size_t i = 0; i < count; i++) {
-        grpc_code_t code = try_put(voters[i]);
-        if (code != GRPC_RESOURCE_EXHAUSTED) {
+        const put_t *put = pipelines_put(sim->pipelines, voters[i], 0, 0);
+        grpc_code_t code = pipelines_await(sim->pipelines, put);
+        /* A member may have frozen while the others were still trying to reclaim space. */
+        bool is_turned_away =
+            put->is_refused && api_status(voters[i]->apis[0]).behind == BEHIND_FULL;
+        if (code != GRPC_RESOURCE_EXHAUSTED && !is_turned_away) {
             sim_fail(sim, "all disks are full, but a put at m%u ends with code %d", voters[i]->slot,
                      code);
         }
@@ -257,7 +283,9 @@ void disks_finish(sim_t *sim)
     if (count >= 3 && sim_chance(sim, 750)) {
         size_t full = sim_below(sim, count);
         check_minority(voters[full], voters[(full + 1) % count]);
-        if (count == 3) {
+        if (sim_chance(sim, 400)) {
+            check_partly_freed(voters[full]);
+        } else if (count == 3) {
             check_needed(voters[full], voters[(full + 2) % count]);
         }
     } else if (count > 0) {
