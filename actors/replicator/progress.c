@@ -127,6 +127,7 @@ void progress_snapshot_ended(progress_t *self, uint64_t index, uint64_t not_befo
     self->snapshot_id = 0;
     probe(self, index + 1);
     self->not_before_us = not_before_us;
+    self->snapshot_retry_us = not_before_us;
     self->keep_from = index ? index + 1 : 0;
 }
 

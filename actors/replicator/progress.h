@@ -46,6 +46,7 @@ typedef struct {
     uint64_t round_sent;        /* highest round that a heartbeat has asked it to confirm */
     uint64_t epoch_ms;          /* its clock, as replicator_time.c keeps it; 0 = not known */
     uint64_t not_before_us;     /* of the next probe */
+    uint64_t snapshot_retry_us; /* the end of the wait after a failed snapshot */
     bool is_repeated;           /* the next probe says again what has not been answered */
     uint64_t match_at_tick;     /* at the last heartbeat: whether appends in flight get anywhere */
     uint64_t refusals_at_match; /* probes after `match` refused since its last acknowledgement */

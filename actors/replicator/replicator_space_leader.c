@@ -143,11 +143,15 @@ void replicator_serve_full(replicator_t *self, progress_t *follower, outbox_t *o
     const peer_condition_t *condition = &follower->standing.condition;
     /* A paused follower acknowledges nothing to a new leader, but what it has applied is committed. */
     uint64_t held = follower->match > condition->applied ? follower->match : condition->applied;
-    follower->space = (peer_space_t){.need = follower->need,
-                                     .missing_bytes = space_is_full(condition->space)
-                                                          ? missing_bytes(self, follower, held)
-                                                          : SPACE_MISSING_UNKNOWN,
-                                     .store_bytes = replicator_store_bytes(self)};
+    /* A follower that reports space may still have too little for a snapshot. It is told between two attempts, when
+     * no partial copy is growing on its disk. */
+    bool has_snapshot_failed = self->now_us < follower->snapshot_retry_us;
+    bool may_lack_space = space_is_full(condition->space) || has_snapshot_failed;
+    follower->space =
+        (peer_space_t){.need = follower->need,
+                       .missing_bytes = may_lack_space ? missing_bytes(self, follower, held)
+                                                       : SPACE_MISSING_UNKNOWN,
+                       .store_bytes = replicator_store_bytes(self)};
     follower->space_sample =
         (catch_up_sample_t){self->now_us, self->lagging.appended_bytes, follower->acked_bytes};
     if (!space_is_frozen(condition->space) || follower->state == PROGRESS_SNAPSHOT) {

@@ -31,10 +31,16 @@ static uint64_t resume_bytes(disk_capacity_t disk)
     return disk.reserve + 2 * disk_capacity_margin(disk);
 }
 
-/* Returns the free space for a copy of the leader's store, whose size is an estimate. */
+/* The size of the leader's store is an estimate. */
+static uint64_t copy_bytes(const space_facts_t *facts)
+{
+    return facts->leader.store_bytes + facts->leader.store_bytes / 16;
+}
+
+/* Returns the free space for a copy of the leader's store. */
 static uint64_t snapshot_bytes(const space_facts_t *facts)
 {
-    return resume_bytes(facts->disk) + facts->leader.store_bytes + facts->leader.store_bytes / 16;
+    return resume_bytes(facts->disk) + copy_bytes(facts);
 }
 
 /* Entries help even if only some of them fit. A snapshot that does not fit would be sent again and again. */
@@ -42,6 +48,9 @@ static bool has_space(space_state_t state, const space_facts_t *facts)
 {
     bool needs_snapshot =
         facts->leader.missing_bytes == SPACE_MISSING_SNAPSHOT && !facts->is_leader;
+    if (needs_snapshot && copy_bytes(facts) > space_rule_borrowable_bytes(facts->disk)) {
+        return false; /* even if it has resumed or restarted meanwhile */
+    }
     uint64_t needed = needs_snapshot ? snapshot_bytes(facts) : resume_bytes(facts->disk);
     return disk_capacity_is_ample(facts->disk) &&
            (!space_is_frozen(state) || facts->disk.left >= needed - facts->disk.reserve);

@@ -112,12 +112,11 @@ void disks_observe(member_t *member, actor_id_t to, const msg_t *msg)
     }
 }
 
-/* The keeper checks that half of a large disk's reserve remains. It is shown the space that a whole snapshot leaves. */
+/* A snapshot may use half of the reserve. The keeper assumes a large disk's, so it is only shown whether one fits. */
 static void publish_space(member_t *member, uint64_t snapshot_bytes)
 {
-    uint64_t offset = (LIMIT_DISK_RESERVE - reserve_bytes(member->sim)) / 2;
-    generations_memory_limit(member->generations,
-                             minus(free_bytes(member), snapshot_bytes) + offset);
+    bool fits = free_bytes(member) >= snapshot_bytes + reserve_bytes(member->sim) / 2;
+    generations_memory_limit(member->generations, fits ? AMPLE_BYTES : 0);
     metrics_set(&member->metrics[ACTOR_WAL_WRITER], METRIC_WAL_FREE, member->space.wal_free_bytes);
 }
 
@@ -171,6 +170,12 @@ static grpc_code_t try_put(member_t *member)
     return pipelines_await(pipelines, pipelines_put(pipelines, member, 0, 0));
 }
 
+static void restart(member_t *member)
+{
+    member_crash(member, CRASH_PROCESS);
+    member_start(member);
+}
+
 static void expect_recovery(sim_t *sim)
 {
     disks_free(sim);
@@ -193,8 +198,7 @@ static void check_minority(member_t *full, member_t *other)
     sim_t *sim = full->sim;
     fill(full, sim_below(sim, reserve_bytes(sim) / 2), RECOVER_US);
     if (sim_chance(sim, 300)) {
-        member_crash(full, CRASH_PROCESS);
-        member_start(full);
+        restart(full);
     }
     sim_run(sim, 0, SETTLE_US);
     int64_t revision = reference_revision(sim->reference);
@@ -237,14 +241,16 @@ static void check_partly_freed(member_t *full)
     sim_t *sim = full->sim;
     for (size_t i = 0; i < SIM_MEMBERS_MAX; i++) { /* the next leader may lack the missed entries */
         if (sim->members[i].up && api_status(sim->members[i].apis[0]).role == ROLE_LEADER) {
-            member_crash(&sim->members[i], CRASH_PROCESS);
-            member_start(&sim->members[i]);
+            restart(&sim->members[i]);
         }
     }
     sim_run(sim, 0, SETTLE_US);
     uint64_t index = reference_index(sim->reference);
     fill(full, reserve_bytes(sim) * 5 / 4 + sim_below(sim, full->space.store_bytes / 2),
          RECOVER_US);
+    if (sim_chance(sim, 500)) {
+        restart(full);
+    }
     sim_run(sim, 0, SETTLE_US + LIMIT_SNAPSHOT_SILENCE_US);
     api_status_t status = api_status(full->apis[0]);
     if (status.applied_index < index && status.behind != BEHIND_FULL) {

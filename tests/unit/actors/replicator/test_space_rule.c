@@ -90,6 +90,15 @@ TEST(a_paused_member_fetches_a_compaction_that_is_within_reach)
     assert_int_equal(next(SPACE_PAUSED, facts), SPACE_BORROWING);
 }
 
+TEST(a_member_with_too_little_space_for_its_snapshot_pauses_again)
+{
+    space_facts_t facts = follower(540, NEED_NONE, 0);
+    facts.leader.missing_bytes = SPACE_MISSING_SNAPSHOT;
+    assert_int_equal(next(SPACE_AMPLE, facts), SPACE_PAUSED);
+    facts.leader.store_bytes = 450 * MIB;
+    assert_int_equal(next(SPACE_AMPLE, facts), SPACE_AMPLE);
+}
+
 TEST(fast_writes_wait_once_before_a_member_pauses)
 {
     space_facts_t facts = follower(100, NEED_NONE, 0);
