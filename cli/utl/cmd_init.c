@@ -64,7 +64,7 @@ static const char *add_host(init_endpoints_t *self, const char *entry)
     return flaw;
 }
 
-static char *read_hosts(const strings_t *args, credentials_file_t *secret)
+static char *read_hosts(const strings_t *args, credentials_file_t *secret, size_t *count_p)
 {
     init_endpoints_t endpoints = {0};
     char *error = NULL;
@@ -79,6 +79,7 @@ static char *read_hosts(const strings_t *args, credentials_file_t *secret)
         }
         free(copy);
     }
+    *count_p = endpoints.count;
     secret->endpoints = buf_take_text(&endpoints.grpc);
     secret->native_endpoints = buf_take_text(&endpoints.native);
     return error;
@@ -173,10 +174,16 @@ static int run_init(cli_t *cli, const strings_t *args)
 {
     credentials_file_t secret = {0};
     credentials_file_t root = {0};
-    char *error = read_hosts(args, &secret);
+    size_t hosts = 0;
+    char *error = read_hosts(args, &secret, &hosts);
     int code = error ? EXIT_BAD_ARGS : EXIT_ERROR;
     error = error ? error : generate(&secret, &root);
     error = error ? error : write_files(cli, &secret, &root);
+    if (!error && hosts == 2) {
+        fputs("Warning: a cluster of two founders survives no failure, because a quorum needs "
+              "both; use three\n",
+              cli->err);
+    }
     credentials_file_deinit(&secret);
     credentials_file_deinit(&root);
     return cli_report(cli, code, error);

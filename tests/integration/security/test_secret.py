@@ -47,6 +47,12 @@ def single(new_cluster):
 
 # ---- quoralutl init ----
 
+@pytest.mark.parametrize("hosts", ["a", "a,b", "a b", "a,b c"])
+def test_init_warns_of_two_founders(build, directory, hosts):
+    done = run(build.utl, "init", *hosts.split(), cwd=directory)
+    assert done.returncode == 0 and ("survives no failure" in done.stderr) == hosts.endswith("b")
+
+
 def test_init_writes_private_files_and_never_overwrites(build, directory):
     secret, root = (pathlib.Path(directory, name) for name in ("cluster.secret", "root.creds"))
     assert run(build.utl, "init", "db1,fd00::1", "[fd00::2]:3379", cwd=directory, umask=0).returncode == 0
