@@ -1,5 +1,5 @@
 /* service: instances of services under /services/<name>/<instance> (docs/guides/services.md): who is there, who comes
- * and goes, and what an operator does about it. What registers is in service_run.c. */
+ * and goes. What registers is in service_run.c. */
 #include "cli/service/service.h"
 
 #include <inttypes.h>
@@ -14,8 +14,6 @@
 #include "cli/service/service_overview.h"
 #include "cli/service/service_shards.h"
 #include "messages/services/instance.h"
-
-enum { DRAIN_ATTEMPTS = 5 };
 
 int service_check_name(cli_t *cli, const char *what, const char *name)
 {
@@ -61,26 +59,42 @@ static const flag_def_t list_flags[] = {
     {0},
 };
 
-static int check_ready(cli_t *cli, const char *name, const service_rows_t *rows)
+/* Returns what keeps a service from taking work, or NULL. */
+static const char *problem_of(const service_rows_t *rows)
 {
     const char *problem = rows->n ? "no ready instance" : "no instances";
     for (size_t i = 0; i < rows->n; i++) {
         const quoral_instance_t *instance = &rows->items[i].instance;
         if (instance->state == QUORAL_READY && instance->weight > 0) {
-            return EXIT_DONE;
+            return NULL;
         }
         if (instance->state == QUORAL_READY) {
             problem = "no ready instance with a weight above 0";
         }
     }
-    if (flags_bool(&cli->flags, "check")) {
-        return cli_fail(cli, EXIT_ERROR, "service %s has %s", name, problem);
+    return problem;
+}
+
+static int warn_unless_ready(cli_t *cli, const char *name, const service_rows_t *rows)
+{
+    const char *problem = problem_of(rows);
+    if (problem) {
+        fprintf(cli->err, "Warning: service %s has %s\n", name, problem);
     }
-    fprintf(cli->err, "Warning: service %s has %s\n", name, problem);
     return EXIT_DONE;
 }
 
-static int list_instances(cli_t *cli, quoral_client_t *client, const char *name)
+static int list_instances(cli_t *cli, const char *name, const service_rows_t *rows)
+{
+    service_print_instances(cli, rows);
+    const char *problem = flags_bool(&cli->flags, "check") ? problem_of(rows) : NULL;
+    return problem ? cli_fail(cli, EXIT_ERROR, "service %s has %s", name, problem)
+                   : warn_unless_ready(cli, name, rows);
+}
+
+/* Passes the current instances to `use`, and returns its exit code. */
+static int with_instances(cli_t *cli, quoral_client_t *client, const char *name,
+                          int (*use)(cli_t *cli, const char *name, const service_rows_t *rows))
 {
     int64_t revision = 0;
     int code = service_read_revision(cli, client, name, &revision);
@@ -94,12 +108,16 @@ static int list_instances(cli_t *cli, quoral_client_t *client, const char *name)
         code = cli_fail(cli, EXIT_BAD_CONNECTION, "%s", quoral_error());
     } else {
         service_rows_t rows = service_view_rows(view, 0);
-        service_print_instances(cli, &rows);
-        code = check_ready(cli, name, &rows);
+        code = use(cli, name, &rows);
         service_rows_deinit(&rows);
     }
     service_view_destroy(&view);
     return code;
+}
+
+int service_warn_unless_ready(cli_t *cli, quoral_client_t *client, const char *name)
+{
+    return with_instances(cli, client, name, warn_unless_ready);
 }
 
 static void add_name(strings_t *names, const char *name)
@@ -224,8 +242,8 @@ static int run_list(cli_t *cli, const strings_t *args)
     quoral_client_t *client = code == EXIT_DONE ? native_connect(cli, NATIVE_QUIET, &code) : NULL;
     code = client ? service_check_format(cli) : code;
     if (client && code == EXIT_DONE) {
-        code =
-            args->n == 1 ? list_instances(cli, client, args->items[0]) : list_services(cli, client);
+        code = args->n == 1 ? with_instances(cli, client, args->items[0], list_instances)
+                            : list_services(cli, client);
     }
     quoral_client_destroy(&client);
     return code;
@@ -279,127 +297,6 @@ static const flag_def_t watch_flags[] = {
     {0},
 };
 
-/* ---- drain, deregister ---- */
-
-static int check_two(cli_t *cli, const strings_t *args)
-{
-    if (args->n != 2) {
-        return cli_fail(cli, EXIT_BAD_ARGS,
-                        "service %s command needs 2 arguments: the service and its instance",
-                        cli->command);
-    }
-    int code = service_check_name(cli, "service", args->items[0]);
-    code = code ? code : service_check_name(cli, "instance", args->items[1]);
-    service_warn_of_format(cli);
-    return code;
-}
-
-static bool is_unchanged_then(quoral_txn_t *txn, quoral_client_t *client, const quoral_kv_t *kv,
-                              quoral_result_t **result)
-{
-    quoral_txn_if(txn, kv->key, QUORAL_IF_MODIFIED, QUORAL_EQUAL, kv->mod_revision);
-    *result = quoral_commit(client, txn, 0);
-    return quoral_result_is_ok(*result) && quoral_result_succeeded(*result);
-}
-
-typedef struct {
-    const strings_t *args; /* the service and the instance */
-    char *error;
-} foreign_search_t;
-
-static void match_foreign(void *arg, const layout_mapping_t *mapping, const layout_names_t *names)
-{
-    foreign_search_t *search = arg;
-    if (!search->error && strcmp(names->service, search->args->items[0]) == 0 &&
-        strcmp(names->instance, search->args->items[1]) == 0) {
-        search->error = xasprintf("the instance is read-only, because another framework registered "
-                                  "it (layout %s, under %s); stop its program to remove it",
-                                  mapping->layout->name, mapping->prefix);
-    }
-}
-
-/* Reports an instance that has no key under /services/. */
-static int fail_without_key(cli_t *cli, quoral_client_t *client, const strings_t *args)
-{
-    foreign_search_t search = {.args = args};
-    int code = service_layout_scan(cli, client, match_foreign, &search);
-    if (code == EXIT_DONE) {
-        code = cli_fail(cli, EXIT_ERROR, "%s",
-                        search.error ? search.error : "the instance does not exist");
-    }
-    free(search.error);
-    return code;
-}
-
-/* One attempt to change the instance as it is now. True: *code_p is the end of it. */
-static bool change(cli_t *cli, quoral_client_t *client, const strings_t *args, const char *key,
-                   bool drains, int *code_p)
-{
-    quoral_result_t *found = native_get(cli, client, key, &(quoral_get_options_t){0});
-    const quoral_kv_t *kv = quoral_result_kv(found, 0);
-    if (!quoral_result_is_ok(found)) {
-        *code_p = service_fail_with(cli, found);
-        return true;
-    }
-    quoral_txn_t *txn = quoral_txn_new();
-    buf_t value = {0};
-    bool is_over = true;
-    if (!kv) {
-        *code_p = fail_without_key(cli, client, args);
-    } else if (drains &&
-               instance_rewrite(&value, slice(kv->value.data, kv->value.len), INSTANCE_DRAINING)) {
-        *code_p = cli_fail(cli, EXIT_ERROR, "the value of %s is not a valid instance record", key);
-    } else {
-        if (drains) {
-            quoral_put_options_t options = {.lease = kv->lease};
-            quoral_txn_put(txn, QUORAL_THEN, kv->key, (quoral_bytes_t){value.data, value.len},
-                           &options);
-        } else {
-            quoral_txn_delete(txn, QUORAL_THEN, kv->key, NULL);
-        }
-        quoral_result_t *done = NULL;
-        bool is_done = is_unchanged_then(txn, client, kv, &done);
-        is_over = is_done || !quoral_result_is_ok(done); /* otherwise somebody was faster: again */
-        *code_p = is_done || quoral_result_is_ok(done) ? EXIT_DONE : service_fail_with(cli, done);
-        if (*code_p == EXIT_DONE) {
-            quoral_result_destroy(&done);
-        }
-    }
-    buf_deinit(&value);
-    quoral_txn_destroy(&txn);
-    quoral_result_destroy(&found);
-    return is_over;
-}
-
-static int change_instance(cli_t *cli, const strings_t *args, bool drains)
-{
-    int code = check_two(cli, args);
-    quoral_client_t *client = code == EXIT_DONE ? native_connect(cli, NATIVE_QUIET, &code) : NULL;
-    if (client) {
-        char *key = xasprintf("/services/%s/%s", args->items[0], args->items[1]);
-        int attempts = 0;
-        while (!change(cli, client, args, key, drains, &code) && ++attempts < DRAIN_ATTEMPTS) {
-        }
-        if (attempts == DRAIN_ATTEMPTS) {
-            code = cli_fail(cli, EXIT_ERROR,
-                            "the instance kept changing during the update; retry the command");
-        }
-        free(key);
-    }
-    quoral_client_destroy(&client);
-    return code;
-}
-
-static int run_drain(cli_t *cli, const strings_t *args)
-{
-    return change_instance(cli, args, true);
-}
-
-static int run_deregister(cli_t *cli, const strings_t *args)
-{
-    return change_instance(cli, args, false);
-}
-
 /* ---- the tree ---- */
 
 static const command_t command_service_run = {
@@ -437,21 +334,6 @@ static const command_t command_service_register = {
         "  service register --name web --addr 10.0.0.7:8080",
     .flags = service_run_flags,
     .run = service_run,
-};
-static const command_t command_service_drain = {
-    .name = "drain",
-    .arguments = "NAME INSTANCE",
-    .summary = "Drains an instance: clients stop choosing it, and then it deregisters",
-    .run = run_drain,
-};
-static const command_t command_service_deregister = {
-    .name = "deregister",
-    .arguments = "NAME INSTANCE",
-    .summary = "Deletes the registration of a dead instance",
-    .text =
-        "Deletes the registration of a dead instance without waiting for it to expire. A running\n"
-        "instance registers again automatically; use \"service drain\" to remove it.",
-    .run = run_deregister,
 };
 static const command_t command_service_list = {
     .name = "list",
@@ -497,19 +379,11 @@ static const command_t command_service_applied = {
 };
 
 static const command_t *const service_commands[] = {
-    &command_service_run,
-    &command_service_register,
-    &command_service_drain,
-    &command_service_deregister,
-    &command_service_list,
-    &command_service_watch,
-    &command_service_call,
-    &command_service_stats,
-    &command_service_shards,
-    &command_service_applied,
-    &command_service_render,
-    &command_service_layout,
-    NULL,
+    &command_service_run,    &command_service_register, &command_service_pause,
+    &command_service_resume, &command_service_drain,    &command_service_deregister,
+    &command_service_list,   &command_service_watch,    &command_service_call,
+    &command_service_stats,  &command_service_shards,   &command_service_applied,
+    &command_service_render, &command_service_layout,   NULL,
 };
 
 const command_t command_service = {

@@ -98,7 +98,9 @@ static const char *status_of(const client_survey_row_t *row)
         return row->is_denied ? "permission denied" : row->problem;
     }
     if (value->state != INSTANCE_READY) {
-        return value->state == INSTANCE_DRAINING ? "draining" : "unready";
+        return value->state == INSTANCE_DRAINING ? "draining"
+               : value->is_paused                ? "paused"
+                                                 : "unready";
     }
     return value->is_failing ? "failing" : "ok";
 }

@@ -17,6 +17,9 @@ int service_fail_with(cli_t *cli, quoral_result_t *result) __attribute__((warn_u
  * Returns 0 or an exit code. */
 int service_read_revision(cli_t *cli, quoral_client_t *client, const char *name,
                           int64_t *revision_p) __attribute__((warn_unused_result));
+/* Prints a warning if no instance of the service takes work. Returns 0, or an exit code if they cannot be read. */
+int service_warn_unless_ready(cli_t *cli, quoral_client_t *client, const char *name)
+    __attribute__((warn_unused_result));
 /* What is printed, by -w. 0 or an exit code: formats other than simple and json are refused. */
 int service_check_format(cli_t *cli) __attribute__((warn_unused_result));
 /* For commands that print nothing. Before cli_configure: a variable is meant for other commands. */
@@ -27,6 +30,10 @@ void service_print_names(cli_t *cli, const strings_t *names);
 void service_print_instances(cli_t *cli, const service_rows_t *rows);
 void service_print_event(cli_t *cli, const service_event_t *event);
 void service_print_freshness(cli_t *cli, bool stale, int64_t revision);
+
+/* In cmd_service_instance.c. */
+extern const command_t command_service_pause, command_service_resume, command_service_drain,
+    command_service_deregister;
 
 /* `service call`, in cmd_service_call.c. */
 extern const command_t command_service_call;

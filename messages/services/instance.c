@@ -38,6 +38,22 @@ static void write_resolver_address(json_writer_t *json, const char *address)
     }
 }
 
+/* A pause is also given as the reason for being unready, which readers of all versions display. */
+static void write_state(json_writer_t *json, const instance_t *instance)
+{
+    bool is_paused = instance->is_paused && instance->state != INSTANCE_DRAINING;
+    json_write_text(json, "state", state_names[is_paused ? INSTANCE_UNREADY : instance->state]);
+    if (is_paused) {
+        json_write_text(json, "health_error", "paused");
+        json_write_bool(json, "paused", true);
+    } else if (instance->state == INSTANCE_UNREADY && instance->health_error) {
+        json_write_text(json, "health_error", instance->health_error);
+    }
+    if (instance->is_pausable) {
+        json_write_bool(json, "pausable", true);
+    }
+}
+
 void instance_write(buf_t *out, const instance_t *instance)
 {
     json_writer_t json = {.out = out};
@@ -49,10 +65,7 @@ void instance_write(buf_t *out, const instance_t *instance)
     }
     json_write_close(&json, '}');
     json_write_u64(&json, "weight", instance->weight);
-    json_write_text(&json, "state", state_names[instance->state]);
-    if (instance->state == INSTANCE_UNREADY && instance->health_error) {
-        json_write_text(&json, "health_error", instance->health_error);
-    }
+    write_state(&json, instance);
     if (instance->has_suspect_ms) {
         json_write_u64(&json, "suspect_ms", instance->suspect_ms);
     }
@@ -168,6 +181,15 @@ static char *read_text(const json_t *value, size_t bytes_max)
     return text && text[0] ? xstrndup(text, strnlen(text, bytes_max)) : NULL;
 }
 
+static instance_request_t read_request(const json_t *root, instance_state_t state)
+{
+    const json_t *pause = json_object_get(root, "set_paused");
+    return state == INSTANCE_DRAINING ? INSTANCE_REQUEST_DRAIN
+           : json_is_true(pause)      ? INSTANCE_REQUEST_PAUSE
+           : json_is_false(pause)     ? INSTANCE_REQUEST_RESUME
+                                      : INSTANCE_REQUEST_NONE;
+}
+
 static const char *read_members(const json_t *root, instance_t *instance)
 {
     const char *address = json_string_value(json_object_get(root, "address"));
@@ -191,6 +213,9 @@ static const char *read_members(const json_t *root, instance_t *instance)
         instance->health_error =
             read_text(optional(root, "health_error"), INSTANCE_HEALTH_ERROR_BYTES_MAX);
     }
+    instance->request = read_request(root, instance->state);
+    instance->is_pausable = json_is_true(json_object_get(root, "pausable"));
+    instance->is_paused = json_is_true(json_object_get(root, "paused"));
     instance->is_failing = json_is_true(json_object_get(root, "failing"));
     instance->is_open = json_is_true(json_object_get(root, "open"));
     instance->has_stats = json_is_true(json_object_get(root, "answers_stats"));
@@ -234,7 +259,20 @@ const char *instance_problem(slice_t value)
     return problem;
 }
 
-int instance_rewrite(buf_t *out, slice_t value, instance_state_t state)
+/* A pause stops new work at once. A resumption leaves the state to the instance, which may be unhealthy. */
+static bool add_request(json_t *root, instance_request_t request)
+{
+    assert(request != INSTANCE_REQUEST_NONE);
+    if (request == INSTANCE_REQUEST_DRAIN) {
+        return json_object_set_new(root, "state", json_string(state_names[INSTANCE_DRAINING])) == 0;
+    }
+    bool pauses = request == INSTANCE_REQUEST_PAUSE;
+    return json_object_set_new(root, "set_paused", json_boolean(pauses)) == 0 &&
+           (!pauses ||
+            json_object_set_new(root, "state", json_string(state_names[INSTANCE_UNREADY])) == 0);
+}
+
+int instance_rewrite(buf_t *out, slice_t value, instance_request_t request)
 {
     instance_t instance;
     if (instance_read(value, &instance)) {
@@ -242,9 +280,7 @@ int instance_rewrite(buf_t *out, slice_t value, instance_state_t state)
     }
     instance_deinit(&instance);
     json_t *root = json_loadb((const char *)value.data, value.len, JSON_REJECT_DUPLICATES, NULL);
-    char *text = json_object_set_new(root, "state", json_string(state_names[state])) == 0
-                     ? json_dumps(root, JSON_COMPACT)
-                     : NULL;
+    char *text = add_request(root, request) ? json_dumps(root, JSON_COMPACT) : NULL;
     json_decref(root);
     if (!text) {
         return 1;

@@ -16,6 +16,15 @@ typedef enum {
     INSTANCE_DRAINING, /* finishing its work before it exits */
 } instance_state_t;
 
+/* What an operator asks of an instance, by rewriting its value under the same lease. The instance confirms a pause or a
+ * resumption by writing its own value again, which never has a request. */
+typedef enum {
+    INSTANCE_REQUEST_NONE,
+    INSTANCE_REQUEST_DRAIN,
+    INSTANCE_REQUEST_PAUSE,
+    INSTANCE_REQUEST_RESUME,
+} instance_request_t;
+
 enum {
     INSTANCE_BYTES_MAX = 65536, /* larger values are not treated as instances */
     INSTANCE_METADATA_MAX = 64,
@@ -43,6 +52,7 @@ typedef struct {
     uint64_t started_ms; /* when a worker started, by its own clock, since 1970; or 0 */
     uint32_t weight;     /* 0 means that it receives no work */
     instance_state_t state;
+    instance_request_t request; /* instance_write omits it; any draining value reads as a request */
     uint32_t suspect_ms; /* how long it is still offered after a mass expiry; 0 disables this */
     bool has_suspect_ms; /* set explicitly; otherwise suspect_ms is INSTANCE_SUSPECT_MS */
     bool has_stats;      /* the worker answers the question of `service stats` */
@@ -50,6 +60,8 @@ typedef struct {
     bool serves_http;    /* it takes the method and path too, and returns a status and headers */
     bool is_failing;     /* the worker's latest jobs have failed unexpectedly */
     bool is_open;        /* the worker accepts any caller, although its cluster is secured */
+    bool is_pausable;    /* it obeys requests to pause and resume */
+    bool is_paused;      /* it is written as unready, unless it drains */
 } instance_t;
 
 /* Copies one more entry into the metadata, which must have fewer than INSTANCE_METADATA_MAX. */
@@ -62,8 +74,8 @@ int instance_read(slice_t value, instance_t *instance) __attribute__((warn_unuse
 const char *instance_problem(slice_t value);
 void instance_deinit(instance_t *instance);
 instance_t instance_copy(const instance_t *instance);
-/* Appends a copy of `value` in which only the state is changed. Returns 0, or 1 if it is not a valid instance. */
-int instance_rewrite(buf_t *out, slice_t value, instance_state_t state)
+/* Appends a copy of `value` that carries the request. Returns 0, or 1 if it is not a valid instance. */
+int instance_rewrite(buf_t *out, slice_t value, instance_request_t request)
     __attribute__((warn_unused_result));
 
 /* Whether the text is a host name or IP address, a colon and a port, such as "10.0.0.7:80" or "[::1]:80". */

@@ -107,6 +107,42 @@ class AmendingTest(unittest.TestCase):
         self.assertEqual((min(self.states()), self.store.value), (ServiceState.PENDING, b"amended"))
 
 
+class PausingTest(unittest.TestCase):
+    states = AmendingTest.states
+
+    def setUp(self):
+        self.store, self.registration = Store(), Registration(KEY, TTL, b"/subscribers/s/", 10)
+        self.registration.set(VALUE)
+        self.states()
+
+    def test_a_change_of_health_does_not_erase_the_request(self):
+        self.store.write(b'{"address":"a","set_paused":true}', self.store.lease)
+        self.registration.set(BEGINNING)
+        self.states()
+        self.assertEqual((self.registration.is_paused, self.registration.entry.again), (True, 0))
+
+    def test_a_request_without_the_lease_is_ignored(self):
+        self.store.write(b'{"address":"a","set_paused":true}', 0)
+        self.registration.set(BEGINNING)
+        self.states()
+        self.assertEqual((self.registration.is_paused, self.store.value), (False, BEGINNING))
+
+    def test_health_changes_without_permission_to_read(self):
+        answer = self.store._answer
+
+        def deny_reads(method, body):
+            if method in ("Range", "Txn"):
+                raise Error(Code.PERMISSION_DENIED, "etcdserver: permission denied")
+            return answer(method, body)
+
+        self.store._answer = deny_reads
+        self.registration.set(BEGINNING)
+        for now in (1.0, 2.0):
+            self.registration.step(self.store, now)
+            self.store.answer(now)
+        self.assertEqual(self.store.value, BEGINNING)
+
+
 class FollowingTest(unittest.TestCase):
     def setUp(self):
         self.now, self.store = 1.0, Store()

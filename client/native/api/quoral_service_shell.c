@@ -17,6 +17,7 @@ enum {
     DESTROY_MS = 1000,
     ADDRESS_BYTES_MAX = 1023,
     REFRESH_BYTES_MAX = 128, /* "failing", and an IPv6 host in "address" and "Addr" */
+    REQUEST_BYTES_MAX = 19,  /* an operator adds "set_paused" */
     METADATA_BYTES_MAX = INSTANCE_BYTES_MAX / 8, /* escaped, an octet takes up to six */
 };
 
@@ -109,6 +110,7 @@ static instance_t value_of(const quoral_service_options_t *options,
                         .curve_key = extras->curve_key ? xstrdup(extras->curve_key) : NULL,
                         .host = extras->host ? xstrdup(extras->host) : NULL,
                         .started_ms = extras->started_ms,
+                        .is_pausable = true,
                         .is_open = extras->is_open,
                         .has_stats = extras->has_stats,
                         .reads_headers = extras->reads_headers,
@@ -195,11 +197,11 @@ static bool value_fits(const quoral_service_options_t *options, const quoral_ser
                        const client_service_extras_t *extras)
 {
     quoral_service_t sample = {.value = value_of(options, plan, extras)};
-    sample.value.state = INSTANCE_DRAINING; /* the longest name of a state */
+    sample.value.is_paused = true; /* the longest state */
     service_follows_init(&sample.follows, plan);
     buf_t text = {0};
     write_value(&sample, &text);
-    size_t bytes = text.len + (extras->refresh ? REFRESH_BYTES_MAX : 0);
+    size_t bytes = text.len + REQUEST_BYTES_MAX + (extras->refresh ? REFRESH_BYTES_MAX : 0);
     buf_deinit(&text);
     service_follows_deinit(&sample.follows);
     instance_deinit(&sample.value);
@@ -464,7 +466,7 @@ client_service_standing_t client_service_standing(const quoral_service_t *servic
     if (state >= QUORAL_SERVICE_TAKEN) {
         return CLIENT_SERVICE_LEAVING;
     }
-    if (!service->has_value || service->value.state != INSTANCE_READY) {
+    if (!service->has_value || service->value.state != INSTANCE_READY || service->value.is_paused) {
         return CLIENT_SERVICE_IDLE;
     }
     return state == QUORAL_SERVICE_REGISTERED ? CLIENT_SERVICE_WORKING : CLIENT_SERVICE_UNKNOWN;
@@ -498,8 +500,14 @@ static void ask_health(quoral_service_t *self, uint64_t now_us)
 
 static void refresh_value(quoral_service_t *self, uint64_t now_us, uint64_t *deadline_us)
 {
-    if (!self->refresh || self->object.is_dead || state_of(self) >= QUORAL_SERVICE_DRAINING ||
-        !self->refresh(self->arg, &self->value, now_us, deadline_us)) {
+    if (self->object.is_dead || state_of(self) >= QUORAL_SERVICE_DRAINING) {
+        return;
+    }
+    bool was_paused = self->value.is_paused;
+    self->value.is_paused = client_registration_is_paused(self->registration);
+    bool is_refreshed =
+        self->refresh && self->refresh(self->arg, &self->value, now_us, deadline_us);
+    if (!is_refreshed && self->value.is_paused == was_paused) {
         return;
     }
     follow(self);
@@ -508,6 +516,10 @@ static void refresh_value(quoral_service_t *self, uint64_t now_us, uint64_t *dea
         write_value(self, &text);
         client_registration_amend(self->registration, buf_slice(&text));
         buf_deinit(&text);
+    }
+    if (self->value.is_paused != was_paused) {
+        client_object_log(&self->object, xasprintf("instance %s of %s is %s", self->instance,
+                                                   self->name, was_paused ? "resumed" : "paused"));
     }
 }
 

@@ -26,6 +26,7 @@ struct client_registration {
     client_lease_calls_t lease_calls;
     client_follow_t follow;
     phase_t phase;
+    bool is_paused;
     client_entry_want_t key_asked;
     client_call_t key_call;
     bool replaces;           /* it is a put that replaces the last one, or does nothing */
@@ -84,12 +85,17 @@ void client_registration_set(client_registration_t *self, slice_t value)
     }
 }
 
+static bool was_put_under_this_lease(const client_entry_t *entry)
+{
+    return entry->put_number != 0 && entry->put_lease == entry->lease.id;
+}
+
 /* Returns whether the key is in the store, and lacks only an amendment. */
 static bool is_amending(const client_registration_t *self)
 {
     const client_entry_t *entry = &self->entry;
     return entry->state == CLIENT_ENTRY_PUTTING && entry->value_number == self->amended_number &&
-           entry->put_number != 0 && entry->put_lease == entry->lease.id;
+           was_put_under_this_lease(entry);
 }
 
 void client_registration_amend(client_registration_t *self, slice_t value)
@@ -155,17 +161,35 @@ static int next_kv(slice_t *rest, native_kv_t *kv)
     return rc;
 }
 
-/* Somebody else has written, and left the key under our lease, that this instance is to drain. */
-static bool is_drain_order(const client_registration_t *self, const native_kv_t *kv)
+static instance_request_t request_in(slice_t value)
 {
     instance_t instance;
-    bool is_order = kv->lease != 0 && kv->lease == self->entry.put_lease &&
-                    instance_read(kv->value, &instance) == 0;
-    if (is_order) {
-        is_order = instance.state == INSTANCE_DRAINING;
-        instance_deinit(&instance);
+    if (instance_read(value, &instance) != 0) {
+        return INSTANCE_REQUEST_NONE;
     }
-    return is_order;
+    instance_request_t request = instance.request;
+    instance_deinit(&instance);
+    return request;
+}
+
+/* Handles a read that found the key under this instance's lease, where an operator may have left a request. */
+static void on_own_key(client_registration_t *self, const native_kv_t *kv, uint64_t now_us)
+{
+    client_entry_t *entry = &self->entry;
+    instance_request_t request = request_in(kv->value);
+    entry->put_revision = kv->mod_revision; /* the next conditional write replaces what was read */
+    if (request == INSTANCE_REQUEST_DRAIN) {
+        client_registration_drain(self, kv->value, self->drain_us, now_us);
+        client_entry_adopt(entry, kv->mod_revision);
+    } else if (request != INSTANCE_REQUEST_NONE) {
+        /* Writing the value confirms the request, so it is written even if it stays the same. */
+        bool is_there = entry->state == CLIENT_ENTRY_THERE || is_amending(self);
+        bytes_t *value = bytes_ref(entry->value);
+        client_entry_set(entry, bytes_slice(value));
+        bytes_unref(&value);
+        self->amended_number = is_there ? entry->value_number : 0;
+        self->is_paused = request == INSTANCE_REQUEST_PAUSE;
+    }
 }
 
 static void on_key_done(client_call_t *call, uint64_t now_us)
@@ -186,9 +210,9 @@ static void on_key_done(client_call_t *call, uint64_t now_us)
         native_kv_t kv = {0};
         slice_t rest = call->answer;
         int rc = next_kv(&rest, &kv);
-        if (rc == 0 && self->phase == SERVING && is_drain_order(self, &kv)) {
-            client_registration_drain(self, kv.value, self->drain_us, now_us);
-            client_entry_adopt(&self->entry, kv.mod_revision);
+        if (rc == 0 && self->phase == SERVING && kv.lease != 0 &&
+            kv.lease == self->entry.put_lease) {
+            on_own_key(self, &kv, now_us);
         }
         if (rc == 0 || rc == WIRE_END) {
             client_entry_looked(&self->entry, now_us, rc == 0, kv.lease, kv.value);
@@ -223,6 +247,14 @@ static void write_replacement(const client_registration_t *self, buf_t *out)
     buf_deinit(&put);
 }
 
+/* An instance changes its value conditionally, or a flapping health check would erase an operator's request before it
+ * was read. A condition needs permission to read the key, so it is dropped after a refusal. */
+static bool may_have_request(const client_registration_t *self)
+{
+    bool is_instance = bytes_len(self->subscribers) > 0;
+    return is_instance && was_put_under_this_lease(&self->entry) && !self->refusal[0];
+}
+
 static void ask_key(client_registration_t *self, client_session_t *session, uint64_t now_us)
 {
     if (self->phase == SERVING) {
@@ -236,8 +268,9 @@ static void ask_key(client_registration_t *self, client_session_t *session, uint
     self->key_asked = want;
     buf_clear(&call->body);
     bool is_put = want == CLIENT_ENTRY_WANTS_PUT;
-    self->replaces = is_put && self->phase == SERVING &&
-                     (client_follow_replaces(&self->follow) || is_amending(self));
+    self->replaces =
+        is_put && self->phase == SERVING &&
+        (client_follow_replaces(&self->follow) || is_amending(self) || may_have_request(self));
     if (self->replaces) {
         write_replacement(self, &call->body);
     } else if (is_put) {
@@ -367,6 +400,11 @@ client_registration_state_t client_registration_state(const client_registration_
     case CLIENT_ENTRY_REMOVING: return CLIENT_REGISTRATION_LEAVING;
     default: return CLIENT_REGISTRATION_LEFT;
     }
+}
+
+bool client_registration_is_paused(const client_registration_t *self)
+{
+    return self->is_paused;
 }
 
 const char *client_registration_refusal(const client_registration_t *self)

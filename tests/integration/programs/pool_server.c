@@ -81,7 +81,7 @@ int main(int argc, char **argv)
     quoral_service_options_t service = {.name = argv[2],
                                         .instance = option(argv, "instance=", NULL),
                                         .weight = atoi(option(argv, "weight=", "0")),
-                                        .ttl_s = 600,
+                                        .ttl_s = atoi(option(argv, "ttl=", "600")),
                                         .drain_ms = 1000 * atoi(option(argv, "drain=", "600"))};
     quoral_worker_options_t options = {.size = sizeof options,
                                        .bind = option(argv, "bind=", "tcp://127.0.0.1:*"),

@@ -89,7 +89,8 @@ class Again:
         found = set()
         for kv in self.world.keys(PREFIX):
             name = kv.key[len(PREFIX):].decode()
-            if kv.lease and json.loads(kv.value) == {"address": name, "metadata": {}, "weight": 1, "state": "ready"}:
+            if kv.lease and json.loads(kv.value) == {"address": name, "metadata": {}, "weight": 1, "state": "ready",
+                                                     "pausable": True}:
                 found.add(name)
         return found
 

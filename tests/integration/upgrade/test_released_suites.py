@@ -130,6 +130,13 @@ def replace_product(root, build):
     (root / "tests/released/build").write_text('#!/bin/sh\nexec "%s/build" "$@"\n' % released.HOME, "utf-8")
 
 
+def allow_new_fields(root):
+    """Two tests compare an instance's whole value, although readers must ignore fields that they do not know."""
+    for name in ("services/test_services.py", "zeromq/test_libquoral.py"):
+        path, fields = root / "tests/integration" / name, '"weight": 1, "state": "ready"'
+        path.write_text(path.read_text("utf-8").replace(fields, fields + ', "pausable": True'), "utf-8")
+
+
 def build_programs(root, build):
     """Builds the release's users of libquoral. Its other test programs are tools, which this build provides."""
     examples, tests = root / "build/release/client/examples", root / "build/release/tests/integration"
@@ -154,6 +161,7 @@ def checkout(build):
         root.mkdir(exist_ok=True)
         released.unpack(name, root)
         replace_product(root, build)
+        allow_new_fields(root)
         build_programs(root, build)
         return root
 

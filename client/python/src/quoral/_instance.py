@@ -26,6 +26,7 @@ class Value(NamedTuple):
     is_failing: bool = False
     reads_headers: bool = False
     serves_http: bool = False  # it takes the method and path too, and returns a status and headers
+    set_paused: Optional[bool] = None  # an operator's request to pause or resume, which `write` omits
 
 
 class Extras(NamedTuple):
@@ -46,7 +47,7 @@ class Extras(NamedTuple):
     def fields(self) -> Dict[str, Any]:
         """Returns the constant fields, for `write`."""
         return {"open": self.is_open, "answers_stats": self.has_stats, "reads_headers": self.reads_headers,
-                "host": self.host, "started_ms": self.started_ms}
+                "host": self.host, "started_ms": self.started_ms, "pausable": True}
 
 
 def _host_and_port(address: str) -> Optional[str]:
@@ -56,13 +57,16 @@ def _host_and_port(address: str) -> Optional[str]:
     return text if match and len(text) <= 261 and 1 <= int(match.group(1)) <= 65535 else None
 
 
-def write(value: Value, follows: Tuple[List[str], List[str]] = ([], []), **fields: object) -> bytes:
+def write(value: Value, follows: Tuple[List[str], List[str]] = ([], []), is_paused: bool = False,
+          **fields: object) -> bytes:
     """Encodes a value as JSON. `follows` holds the followed prefixes and the followed single keys.
 
     `fields` are those that a worker adds. Empty ones are left out.
     """
     members: Dict[str, Any] = {"address": value.address, "metadata": value.metadata, "weight": value.weight,
                                "state": value.state}
+    if is_paused and value.state != "draining":
+        members.update(state="unready", health_error="paused", paused=True)
     if value.has_suspect_ms:
         members["suspect_ms"] = value.suspect_ms
     if value.curve_key:
@@ -160,7 +164,8 @@ def parse(data: bytes) -> Union[Value, str]:
     return Value(address, dict(texts[:METADATA_MAX]), weight, state.lower(),
                  SUSPECT_MS if suspect_ms is None else suspect_ms, suspect_ms is not None,
                  _curve_key(members["curve_key"]) if "curve_key" in members else "", members.get("failing") is True,
-                 members.get("reads_headers") is True, members.get("serves_http") is True)
+                 members.get("reads_headers") is True, members.get("serves_http") is True,
+                 members["set_paused"] if isinstance(members.get("set_paused"), bool) else None)
 
 
 def is_name(name: str) -> bool:

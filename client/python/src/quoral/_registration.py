@@ -51,6 +51,7 @@ class Registration:
         self.key, self.subscribers, self.drain_window = key, subscribers, drain
         self.entry, self.follow = Entry(ttl), Follow(ttl)
         self.phase = SERVING
+        self.is_paused = False  # by an operator; when it changes, the owner amends the value before the next step
         self.key_call: Optional[Call] = None
         self._refusal = ""
         self._amended_number = 0  # the entry's value_number after the last amendment
@@ -76,7 +77,10 @@ class Registration:
         """Returns whether the key is in the store, and lacks at most an amendment."""
         entry = self.entry
         return (entry.value_number == self._amended_number and entry.state in (EntryState.PUTTING, EntryState.THERE)
-                and entry.put_number != 0 and entry.put_lease == entry.lease.id)
+                and self._was_put_under_this_lease())
+
+    def _was_put_under_this_lease(self) -> bool:
+        return self.entry.put_number != 0 and self.entry.put_lease == self.entry.lease.id
 
     def leave(self, now: float) -> None:
         if self.phase != LEAVING:
@@ -95,13 +99,22 @@ class Registration:
 
     # ---- the key ----
 
+    def _may_have_request(self) -> bool:
+        """An instance changes its value conditionally, or a flapping health check would erase an operator's request.
+
+        A condition needs permission to read the key, so it is dropped after a refusal.
+        """
+        is_instance = bool(self.subscribers)
+        return is_instance and self._was_put_under_this_lease() and not self._refusal
+
     def _send_key_request(self, session: Session, now: float) -> None:
         if self.phase == SERVING:
             self.follow.update_value(self.entry)
         kind = self.entry.next_request(now)
         if not kind:
             return
-        replaces = kind == _entry.PUT and self.phase == SERVING and (self.follow.replaces or self._is_amending())
+        replaces = kind == _entry.PUT and self.phase == SERVING and (
+            self.follow.replaces or self._is_amending() or self._may_have_request())
         put = (_wire.delimited(_pb.PUT_REQUEST_KEY, self.key) + _wire.delimited(_pb.PUT_REQUEST_VALUE, self.entry.value)
                + _wire.number(_pb.PUT_REQUEST_LEASE, self.entry.lease.id))
         if replaces:  # write only if the key is unchanged since this instance's last put
@@ -145,13 +158,22 @@ class Registration:
             self.entry.checked(now, False)
             return
         kv = kvs[0]
-        value = _instance.read(kv.value)
-        # An operator requests a drain by writing the state "draining" and keeping our lease on the key.
-        is_request = kv.lease and kv.lease == self.entry.put_lease and value and value.state == "draining"
-        if is_request and self.phase == SERVING:
-            self.drain(kv.value, self.drain_window, now)
-            self.entry.adopt(kv.mod_revision)
+        if self.phase == SERVING and kv.lease and kv.lease == self.entry.put_lease:
+            self._on_own_key(kv, now)
         self.entry.checked(now, True, kv.lease, kv.value)
+
+    def _on_own_key(self, kv: KeyValue, now: float) -> None:
+        """Handles a read that found the key under this instance's lease, where an operator may have left a request."""
+        entry, value = self.entry, _instance.read(kv.value)
+        entry.put_revision = kv.mod_revision  # the next conditional write replaces what was read
+        if value and value.state == "draining":
+            self.drain(kv.value, self.drain_window, now)
+            entry.adopt(kv.mod_revision)
+        elif value and value.set_paused is not None:
+            is_there = entry.state == EntryState.THERE or self._is_amending()
+            entry.set(entry.value)  # the write confirms the request, even if the value stays the same
+            self._amended_number = entry.value_number if is_there else 0
+            self.is_paused = value.set_paused
 
     # ---- subscribers ----
 

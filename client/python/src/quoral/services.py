@@ -23,6 +23,7 @@ LEAVE_TIMEOUT = 1.0
 FOLLOWS_MAX, FOLLOWS_BYTES_MAX = 16, 4000
 ADDRESS_MAX, METADATA_BYTES_MAX = 1023, 8191
 REFRESH_BYTES_MAX = 128  # a worker may add "failing", and an IPv6 host in "address" and "Addr"
+REQUEST_BYTES_MAX = 19  # an operator adds "set_paused"
 Closing = Part  # earlier releases exposed it under this name
 FleetFeed = InstanceSetFeed  # earlier releases exposed it under this name
 
@@ -127,7 +128,7 @@ class Service(Part):
         self._health_at = math.inf if is_ready is None else 0.0
         self._notified_state = ServiceState.WAITING
         self._refusal = ""  # the last one that was logged
-        self._has_logged_slow_drain = self._is_unhealthy = False
+        self._has_logged_slow_drain = self._is_unhealthy = self._is_paused = False
         self._is_draining = False  # set by drain(), possibly before the client's thread has acted on it
         self._registration = Registration(_instance.prefix(name) + self.instance.encode(),
                                           _checks.whole("ttl", ttl, 1, TTL_MAX), _instance.subscribers(name),
@@ -157,16 +158,19 @@ class Service(Part):
         self._declared_revision = 0
 
     def _encode(self, value: _instance.Value) -> bytes:
-        return _instance.write(value, self._keys, failing=self._is_failing, **self._extras.fields())
+        return _instance.write(value, self._keys, self._is_paused, failing=self._is_failing, **self._extras.fields())
 
     def _refresh(self, now: float) -> float:
-        """Registers a worker's new address or failures. Returns when to check again."""
+        """Registers a pause, or a worker's new address or failures. Returns when to check again."""
         extras, registration = self._extras, self._registration
-        if not extras.address or registration.state >= ServiceState.DRAINING:
+        if registration.state >= ServiceState.DRAINING:
             return math.inf
-        address, address_at = extras.address(now)
+        address, address_at = extras.address(now) if extras.address else (self._value.address, math.inf)
         is_failing, failing_at = extras.is_failing(now) if extras.is_failing else (False, math.inf)
-        if (address, is_failing) != (self._value.address, self._is_failing):
+        was_paused, self._is_paused = self._is_paused, registration.is_paused
+        if self._is_paused != was_paused:
+            logger.warning("instance %s of %s is %s", self.instance, self.name, "resumed" if was_paused else "paused")
+        if (address, is_failing, was_paused) != (self._value.address, self._is_failing, self._is_paused):
             self._value, self._is_failing = self._value._replace(address=address), is_failing
             if self._follows:
                 registration.follow.initial_value = self._encode(self._value._replace(state="unready"))
@@ -330,8 +334,8 @@ def check_value(address: str, metadata: Mapping[str, str], weight: int, suspect:
     if suspect is not None:
         seconds = _checks.seconds("suspect", suspect, 0, _instance.SUSPECT_MS_MAX / 1000)
         value = value._replace(suspect_ms=int(seconds * 1000), has_suspect_ms=True)
-    longest = _instance.write(value._replace(state="draining"), keys, **extras.fields())
-    if len(longest) + (REFRESH_BYTES_MAX if extras.address else 0) > _instance.BYTES_MAX:
+    longest = _instance.write(value, keys, is_paused=True, **extras.fields())
+    if len(longest) + REQUEST_BYTES_MAX + (REFRESH_BYTES_MAX if extras.address else 0) > _instance.BYTES_MAX:
         raise refuse("the instance's JSON value exceeds %d bytes" % _instance.BYTES_MAX)
     return value
 

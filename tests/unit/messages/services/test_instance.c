@@ -132,11 +132,11 @@ TEST(another_state_leaves_the_rest_as_it_is)
 {
     buf_t out = {0};
     const char *value = "{\"later\":[1,{\"x\":null}],\"address\":\"a\"}";
-    assert_int_equal(instance_rewrite(&out, slice_str(value), INSTANCE_DRAINING), 0);
+    assert_int_equal(instance_rewrite(&out, slice_str(value), INSTANCE_REQUEST_DRAIN), 0);
     buf_byte(&out, '\0');
     assert_string_equal((char *)out.data,
                         "{\"later\":[1,{\"x\":null}],\"address\":\"a\",\"state\":\"draining\"}");
-    assert_int_equal(instance_rewrite(&out, slice_str("{}"), INSTANCE_DRAINING), 1);
+    assert_int_equal(instance_rewrite(&out, slice_str("{}"), INSTANCE_REQUEST_DRAIN), 1);
     buf_deinit(&out);
 }
 
