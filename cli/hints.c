@@ -53,6 +53,13 @@ void hint_partial_hash(FILE *err, const char *path)
             path);
 }
 
+void hint_unknown_member(FILE *err, const char *text)
+{
+    char *quoted = go_quoted(text, strlen(text));
+    fprintf(err, "Warning: %s is not the name of a member; see \"member list\"\n", quoted);
+    free(quoted);
+}
+
 void hint_unhealthy(FILE *err)
 {
     fputs("Warning: the members must have disk space, and have been connected for 5 seconds; "

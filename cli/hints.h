@@ -25,3 +25,5 @@ void hint_login_if_needed(FILE *err, const char *error);
 void hint_auth_management(FILE *err);
 /* Explains that a feature needs all members to be upgraded. */
 void hint_versions(FILE *err);
+/* An argument is neither an ID nor a member's name. */
+void hint_unknown_member(FILE *err, const char *text);

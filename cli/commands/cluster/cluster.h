@@ -9,6 +9,12 @@ int cluster_fetch_members(cli_t *cli, bool serializable,
                           Etcdserverpb__MemberListResponse **answer_p, char **error_p)
     __attribute__((warn_unused_result));
 
+/* Finds the member that a user means by an ID or a name. The ID wins if both match. Any text but a member's name goes
+ * to `parse_id`, so that the command keeps etcdctl's errors. Returns 0 or an exit code; the error is printed. */
+int cluster_find_member(cli_t *cli, const char *text,
+                        int (*parse_id)(cli_t *cli, const char *text, uint64_t *id_p),
+                        uint64_t *id_p) __attribute__((warn_unused_result));
+
 /* The endpoints that a command of the group `endpoint` asks one by one: those of --endpoints, or with
  * --cluster the client URLs of all members. 0 or an exit code; the error is printed. */
 int cluster_endpoints(cli_t *cli, strings_t *list) __attribute__((warn_unused_result));

@@ -33,22 +33,30 @@ static const flag_def_t list_flags[] = {
 
 /* ---- arguments ---- */
 
-static int parse_id(cli_t *cli, const strings_t *args, uint64_t *id_p)
+static int check_one(cli_t *cli, const strings_t *args)
 {
-    if (args->n != 1) {
-        return cli_fail(cli, EXIT_BAD_ARGS, "member ID is not provided");
-    }
-    const char *reason = go_parse_uint(args->items[0], 16, UINT64_MAX, id_p);
+    return args->n == 1 ? 0 : cli_fail(cli, EXIT_BAD_ARGS, "member ID is not provided");
+}
+
+static int parse_hex(cli_t *cli, const char *text, uint64_t *id_p)
+{
+    const char *reason = go_parse_uint(text, 16, UINT64_MAX, id_p);
     if (reason == NULL) {
         return 0;
     }
-    char *quoted = go_quoted(args->items[0], strlen(args->items[0]));
+    char *quoted = go_quoted(text, strlen(text));
     int code =
         cli_fail(cli, EXIT_BAD_ARGS,
                  "bad member ID arg (strconv.ParseUint: parsing %s: %s), expecting ID in Hex",
                  quoted, reason);
     free(quoted);
     return code;
+}
+
+static int parse_id(cli_t *cli, const strings_t *args, uint64_t *id_p)
+{
+    int code = check_one(cli, args);
+    return code != 0 ? code : parse_hex(cli, args->items[0], id_p);
 }
 
 /* The items of --peer-urls as they are. */
@@ -241,9 +249,12 @@ static int run_add(cli_t *cli, const strings_t *args)
 static int run_remove(cli_t *cli, const strings_t *args)
 {
     Etcdserverpb__MemberRemoveRequest request = ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
-    int code = parse_id(cli, args, &request.id);
+    int code = check_one(cli, args);
     if (code == 0) {
         code = cli_connect(cli);
+    }
+    if (code == 0) {
+        code = cluster_find_member(cli, args->items[0], parse_hex, &request.id);
     }
     return code != 0 ? code
                      : change(cli, "/etcdserverpb.Cluster/MemberRemove", &request.base,
@@ -327,9 +338,10 @@ static const command_t member_add = {
     .run = run_add};
 static const command_t member_remove = {
     .name = "remove",
-    .arguments = "<memberID>",
+    .arguments = "<name|memberID>",
     .summary = "Removes a member from the cluster",
-    .text = "Removes a member from the cluster permanently. To find its ID, run \"member list\".",
+    .text = "Removes a member from the cluster permanently. If the argument is one member's ID\n"
+            "and another's name, the ID wins.",
     .run = run_remove};
 static const command_t member_update = {
     .name = "update",

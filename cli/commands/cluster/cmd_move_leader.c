@@ -4,6 +4,7 @@
 
 #include "base/text/go_quote.h"
 #include "base/text/go_value.h"
+#include "cli/commands/cluster/cluster.h"
 #include "cli/commands/commands.h"
 
 /* One call to one endpoint, within what is left of the command's time. */
@@ -65,6 +66,18 @@ static int find_leader(cli_t *cli, int64_t deadline_ms, uint64_t *id_p)
     return no_leader(cli, endpoints);
 }
 
+static int parse_id(cli_t *cli, const char *text, uint64_t *id_p)
+{
+    const char *reason = go_parse_uint(text, 16, UINT64_MAX, id_p);
+    if (reason == NULL) {
+        return 0;
+    }
+    char *quoted = go_quoted(text, strlen(text));
+    int code = cli_fail(cli, EXIT_BAD_ARGS, "strconv.ParseUint: parsing %s: %s", quoted, reason);
+    free(quoted);
+    return code;
+}
+
 static int run_move_leader(cli_t *cli, const strings_t *args)
 {
     Etcdserverpb__MoveLeaderRequest request = ETCDSERVERPB__MOVE_LEADER_REQUEST__INIT;
@@ -73,18 +86,13 @@ static int run_move_leader(cli_t *cli, const strings_t *args)
     if (args->n != 1) {
         return cli_fail(cli, EXIT_BAD_ARGS, "move-leader command needs 1 argument");
     }
-    const char *reason = go_parse_uint(args->items[0], 16, UINT64_MAX, &request.targetid);
-    if (reason != NULL) {
-        char *quoted = go_quoted(args->items[0], strlen(args->items[0]));
-        int code =
-            cli_fail(cli, EXIT_BAD_ARGS, "strconv.ParseUint: parsing %s: %s", quoted, reason);
-        free(quoted);
-        return code;
-    }
     int code = cli_connect(cli);
     int64_t deadline_ms = cli_now_ms() + cli_command_timeout_ms(cli);
     if (code == 0) {
         code = find_leader(cli, deadline_ms, &leader);
+    }
+    if (code == 0) {
+        code = cluster_find_member(cli, args->items[0], parse_id, &request.targetid);
     }
     if (code == 0) {
         code = call(cli, cli->client, "/etcdserverpb.Maintenance/MoveLeader", &request.base,
@@ -101,13 +109,12 @@ static int run_move_leader(cli_t *cli, const strings_t *args)
 
 const command_t command_move_leader = {
     .name = "move-leader",
-    .arguments = "<transferee-member-id>",
+    .arguments = "<name|memberID>",
     .summary = "Transfers leadership to another member",
     .text = "Transfers leadership to another member, for example before you stop the leader. The "
             "leader\n"
-            "is the member that orders all writes. --endpoints must include the current leader. To "
-            "find\n"
-            "member IDs, run \"member list\".\n\n"
+            "is the member that orders all writes. --endpoints must include the current leader.\n"
+            "If the argument is one member's ID and another's name, the ID wins.\n\n"
             "The transfer overrides --leader-priority for 10 minutes.",
     .group = GROUP_CLUSTER,
     .run = run_move_leader,

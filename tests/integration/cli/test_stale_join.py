@@ -25,7 +25,7 @@ def test_removing_a_founder_warns_with_the_list_to_use(build, new_cluster):
     lost, kept = (member for member in cluster.members[:3] if member is not leader)
     ctl = Ctl(build.ctl, leader, kept, spare)
     assert warning(ctl, "member", "voters", "3") == ""
-    assert warning(ctl, "member", "remove", "%x" % cluster.id_of(extra)) == ""
+    assert warning(ctl, "member", "remove", extra.label) == ""
     assert "--join" not in ctl("endpoint", "overview")
 
     line = setting(*sorted((leader, kept, spare), key=lambda member: member.label))

@@ -107,9 +107,6 @@ class Machine:
     def ctl(self, words):
         return self.reader.run("quoralctl --credentials root.creds --endpoints %s:2379 %s" % (self.node.address, words))
 
-    def member_id(self):
-        return "%x" % json.loads(self.ctl("get x -w json"))["header"]["member_id"]
-
     def histories(self):
         members = json.loads(self.ctl("endpoint overview -w json"))["members"]
         return {member["history"] for member in members} - {""}

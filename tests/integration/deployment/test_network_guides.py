@@ -178,9 +178,8 @@ def test_a_static_cluster_is_resized_restored_and_switched_to_join(reader):
     cluster.start(start.code, [4])
     cluster.change(promote.replace("ID", added))
     cluster.check(check)
-    members, remove, check = steps("membership.md", "Remove or move a member")
-    assert added in reader.run(members.code)
-    cluster.change(remove.replace("ID", added))
+    remove, check = steps("membership.md", "Remove or move a member")
+    assert cluster.change(remove) == added
     cluster.check(check)
 
     reader.run("quoralctl put greeting hello && quoralctl snapshot save backup.db")

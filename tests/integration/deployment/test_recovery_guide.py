@@ -133,7 +133,7 @@ def test_the_corrupt_alarm_is_cleared_and_a_member_is_salvaged(machines):
     for machine in machines:
         machine.follow(save)
     for leader in others[0], correct:  # the second time, the command certainly runs on a follower
-        correct.follow(move.replace("ID", leader.member_id()))
+        correct.follow(move.replace("NAME", leader.name))
     for machine in others:
         machine.follow(replace)
         support.wait_until("the member votes", machine.has_three_voters, interval=0.2)

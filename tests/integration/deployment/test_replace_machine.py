@@ -67,12 +67,10 @@ def test_two_voters_are_added_and_removed(network, build, directory):
     first.follow(promote)
     first.check(check)
 
-    members, demote, remove, check = steps("cluster.md", "Remove a member")
-    ids = [machine.member_id() for machine in added]
-    first.follow(members)
+    demote, remove, check = steps("cluster.md", "Remove a member")
     first.follow(demote.replace("COUNT", "3"))
-    for member_id in ids:
-        first.follow(remove.replace("ID", member_id))
+    for machine in added:
+        first.follow(remove.replace("NAME", machine.name))
     first.check(check)
 
     added[0].member.wait()

@@ -267,11 +267,31 @@ TEST(reads_go_to_the_next_endpoint_when_one_cannot)
     stop_servers();
 }
 
+/* Their IDs count from 1. */
+static void lists_members(server_t *self)
+{
+    enum { COUNT = 7 };
+    static char names[COUNT][8] = {"3", "two", "three", "db1", "twin", "twin", ""};
+    Etcdserverpb__Member members[COUNT];
+    Etcdserverpb__Member *items[COUNT];
+    for (size_t i = 0; i < COUNT; i++) {
+        etcdserverpb__member__init(&members[i]);
+        members[i].id = i + 1;
+        members[i].name = names[i];
+        items[i] = &members[i];
+    }
+    Etcdserverpb__MemberListResponse list = ETCDSERVERPB__MEMBER_LIST_RESPONSE__INIT;
+    list.members = items;
+    list.n_members = COUNT;
+    answers(self, "/MemberList", &list.base);
+}
+
 TEST(writes_are_not_repeated)
 {
     for (size_t i = 0; i < 2; i++) {
         server_t *server = add_server();
         refuses(server, "/Put", unavailable, "etcdserver: request timed out");
+        lists_members(server);
         refuses(server, "/MemberRemove", unavailable, "etcdserver: unhealthy cluster");
     }
     start_servers();
@@ -280,7 +300,7 @@ TEST(writes_are_not_repeated)
     expect("member remove 1", 1, "",
            "Warning: the members must have disk space, and have been connected for 5 seconds; retry shortly, or run "
            "\"endpoint overview\"\nError: etcdserver: unhealthy cluster\n");
-    assert_int_equal(calls(0) + calls(1), 2);
+    assert_int_equal(calls(0) + calls(1), 3); /* with the list of members */
     stop_servers();
 }
 
@@ -366,16 +386,36 @@ TEST(the_leader_is_looked_for)
     server_t *leader = add_server();
     knows_leader(leader, 2);
     answers(leader, "/MoveLeader", &moved.base);
+    lists_members(leader);
     knows_leader(add_server(), 2);
     start_servers();
     expect("move-leader 3", 0, "Leadership transferred from 2 to 3\n", "");
     assert_int_equal(calls(0), 1);
-    assert_int_equal(calls(1), 2);
+    assert_int_equal(calls(1), 3);
     assert_int_equal(calls(2), 0); /* not asked once the leader is found */
     expect("move-leader 3 -w json", 0, "{}\n", "");
     expect("move-leader 3 -w table", 4, "",
            "Warning: --write-out for this command must be one of json, protobuf, simple\nError: table not "
            "supported as output format\n");
+    stop_servers();
+}
+
+TEST(a_member_is_found_by_its_name_unless_that_is_an_id)
+{
+    Etcdserverpb__MoveLeaderResponse moved = ETCDSERVERPB__MOVE_LEADER_RESPONSE__INIT;
+    server_t *leader = add_server();
+    knows_leader(leader, 1);
+    lists_members(leader);
+    answers(leader, "/MoveLeader", &moved.base);
+    start_servers();
+    expect("move-leader two", 0, "Leadership transferred from 1 to 2\n", "");
+    expect("move-leader db1", 0, "Leadership transferred from 1 to 4\n", "");
+    expect("move-leader 3", 0, "Leadership transferred from 1 to 3\n", "");
+    expect("member remove twin", 128, "",
+           "Error: 2 members have this name; use an ID from \"member list\"\n");
+    expect("move-leader tw", 128, "",
+           "Warning: \"tw\" is not the name of a member; see \"member list\"\n"
+           "Error: strconv.ParseUint: parsing \"tw\": invalid syntax\n");
     stop_servers();
 }
 
