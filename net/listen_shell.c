@@ -149,8 +149,10 @@ static bool is_covered(const urls_t *urls, size_t at)
     return false;
 }
 
-char *listen_on_all(const urls_t *urls, bool reuse_port, listen_take_t take, void *context)
+char *listen_on_all(const urls_t *urls, bool reuse_port, listen_take_t take, void *context,
+                    bool *is_taken_p)
 {
+    *is_taken_p = false;
     for (size_t i = 0; i < urls->count; i++) {
         const url_t *url = &urls->items[i];
         if (is_covered(urls, i)) {
@@ -159,6 +161,7 @@ char *listen_on_all(const urls_t *urls, bool reuse_port, listen_take_t take, voi
         char *reason = NULL;
         int fd = listen_on(url, reuse_port, &reason);
         if (fd < 0) {
+            *is_taken_p = errno == EADDRINUSE;
             char *error = xasprintf("cannot listen on %s: %s", url->text, reason);
             free(reason);
             return error;

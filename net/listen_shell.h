@@ -11,6 +11,7 @@ int listen_on(const url_t *url, bool reuse_port, char **error) __attribute__((wa
 typedef char *(*listen_take_t)(void *context, const url_t *url, int fd);
 
 /* Opens a socket for each URL and passes it to `take`, stopping at the first error. URLs that another one in the list
- * covers are skipped. Returns NULL, or an error that the caller frees. */
-char *listen_on_all(const urls_t *urls, bool reuse_port, listen_take_t take, void *context)
-    __attribute__((warn_unused_result));
+ * covers are skipped. Returns NULL, or an error that the caller frees. *is_taken_p tells whether the error is that an
+ * address is in use. */
+char *listen_on_all(const urls_t *urls, bool reuse_port, listen_take_t take, void *context,
+                    bool *is_taken_p) __attribute__((warn_unused_result));

@@ -1,5 +1,4 @@
 /* quorald: the server. Options, signals, and nothing else: node_shell.c puts the member together. */
-#include <errno.h>
 #include <czmq.h>
 #include <signal.h>
 #include <stdlib.h>
@@ -10,7 +9,6 @@
 
 #include "actors/runtime/wiring.h"
 #include "messages/limits.h"
-#include "messages/remedies.h"
 #include "messages/version.h"
 #include "base/containers/hash_shell.h"
 #include "server/joining/own_address_shell.h"
@@ -73,10 +71,9 @@ static void say_what_starts(const options_t *options, log_t *log)
 
 /* systemd repeats a start that ends before the member is ready, even with status 0. A removed member must stay down,
  * so it exits with the status in the unit's RestartPreventExitStatus=. Frees `reason`, which may be NULL. */
-static int exit_status(const log_t *log, char *reason, int usual)
+static int exit_status(const log_t *log, char *reason, bool is_removed, int usual)
 {
     const char *manager = getenv("NOTIFY_SOCKET");
-    bool is_removed = reason && (strstr(reason, REMOVED_MEMBER) || strstr(reason, REMOVED_NAME));
     if (is_removed) {
         notify_status(manager, slice_str(reason));
     }
@@ -86,10 +83,9 @@ static int exit_status(const log_t *log, char *reason, int usual)
 
 /* The member that the package configures must not wait for ports that are taken, usually by etcd. It would get them
  * when etcd restarts, and serve an empty store to etcd's clients. */
-static bool must_leave_ports(const options_t *options, const char *error)
+static bool must_leave_ports(const options_t *options)
 {
-    return getenv("NOTIFY_SOCKET") && error && strcasestr(error, strerror(EADDRINUSE)) &&
-           options->has_initial_cluster &&
+    return getenv("NOTIFY_SOCKET") && options->has_initial_cluster &&
            strcmp(options->initial_cluster, "default=http://127.0.0.1:2380") == 0;
 }
 
@@ -109,13 +105,15 @@ static int serve(char **argv, options_t *options, log_t *log)
         dir_permissions_check("wal-dir", options->wal_dir, log);
     }
     node_t *node = NULL;
-    char *error = node_start(options, log, &node);
+    node_failure_t failure = {0};
+    char *error = node_start(options, log, &node, &failure);
     if (error) {
         log_write(log, LEVEL_FATAL, LOG_HERE, error, NULL);
     }
     signals_end_startup();
     if (!node) {
-        return exit_status(log, error, must_leave_ports(options, error) ? EX_CONFIG : 1);
+        bool stays_down = failure.is_port_taken && must_leave_ports(options);
+        return exit_status(log, error, failure.is_removed, stays_down ? EX_CONFIG : 1);
     }
     periodic_task_t *trim = memory_shell_start(options, log);
     char *reason = signals_wait(log);
@@ -123,7 +121,7 @@ static int serve(char **argv, options_t *options, log_t *log)
     node_stop(&node);
     log_write(log, LEVEL_INFO, LOG_HERE, "stopped", NULL);
     zsys_shutdown();
-    return exit_status(log, reason, 0);
+    return exit_status(log, reason, reason != NULL, 0); /* only a removal has a reason */
 }
 
 static int recover(options_t *options)

@@ -438,10 +438,11 @@ static char *make_member(node_t *self)
 }
 
 /* With --join, this can wait indefinitely for the other members. */
-static char *open_data(node_t *self)
+static char *open_data(node_t *self, node_failure_t *failure)
 {
     const options_t *options = self->options;
-    const node_join_cfg_t join = join_cfg(self);
+    node_join_cfg_t join = join_cfg(self);
+    join.is_removed_p = &failure->is_removed;
     if (options->join.founders.count > 0 && options->listen_client.count > 0) {
         wait_reason_open(options->listen_client.items[0].port, options->name);
     }
@@ -450,7 +451,7 @@ static char *open_data(node_t *self)
     return error;
 }
 
-static char *assemble(node_t *self)
+static char *assemble(node_t *self, node_failure_t *failure)
 {
     char *error = NULL;
     data_dir_cfg_t dir = {.path = self->options->data_dir, .wal_path = self->options->wal_dir};
@@ -466,7 +467,7 @@ static char *assemble(node_t *self)
                                             &self->metrics[ACTOR_NONE], &self->peer_relay);
         error = error ? error : node_auth_key(self->options, &self->token_key);
         self->inbound = inbound_new(curve_domain(self->curve, CURVE_PEER), self->peer_relay);
-        error = error ? error : open_data(self);
+        error = error ? error : open_data(self, failure);
     }
     if (!error && self->secret.ca) {
         error = node_tls_issue(self->options, self->secret.ca, self->log, &self->tls);
@@ -504,7 +505,7 @@ static void start_by_stage(node_t *self)
     }
 }
 
-char *node_start(options_t *options, log_t *log, node_t **node_p)
+char *node_start(options_t *options, log_t *log, node_t **node_p, node_failure_t *failure)
 {
     node_t *self = xcalloc(1, sizeof *self);
     self->options = options;
@@ -515,7 +516,8 @@ char *node_start(options_t *options, log_t *log, node_t **node_p)
     for (int id = 1; id < self->actor_count; id++) {
         self->metrics[id].clock_us = clock_monotonic_us;
     }
-    char *error = assemble(self);
+    char *error = assemble(self, failure);
+    failure->is_port_taken = node_listeners_are_taken(self->listeners);
     if (error) {
         node_stop(&self);
         return error;

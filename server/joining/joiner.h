@@ -72,6 +72,7 @@ typedef enum {
  * members, so log it as a field. */
 typedef struct {
     joiner_action_kind_t kind;
+    bool is_removed; /* FAIL: the cluster has removed this member */
     /* SEND: urls_parse_each accepts it, and a bounded set of URLs is in use at any time. FOUND and JOIN: the one of
      * `nat_urls` that the member must advertise, or NULL. */
     const char *url;

@@ -360,6 +360,13 @@ static void finish_registration(joiner_t *self, const joiner_contact_t *view)
     }
 }
 
+/* Leaders of all versions mark a removal by how the reason begins, so those words are part of the protocol. */
+static bool is_removal(const char *reason)
+{
+    return strncmp(reason, REMOVED_MEMBER, strlen(REMOVED_MEMBER)) == 0 ||
+           strncmp(reason, REMOVED_NAME, strlen(REMOVED_NAME)) == 0;
+}
+
 static void follow_verdict(joiner_t *self, const joiner_contact_t *view)
 {
     const Quoral__JoinReply *reply = view->reply;
@@ -367,6 +374,7 @@ static void follow_verdict(joiner_t *self, const joiner_contact_t *view)
     case QUORAL__JOIN_REPLY__VERDICT__REFUSED:
         joiner_fail(self, xasprintf("cluster %" PRIx64 " refuses this member: %s",
                                     reply->cluster_id, reply->reason));
+        self->action.is_removed = is_removal(reply->reason);
         break;
     case QUORAL__JOIN_REPLY__VERDICT__WAIT:
         joiner_wait(self, xasprintf("cluster %" PRIx64 " cannot accept this member yet: %s",

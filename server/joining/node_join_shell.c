@@ -59,7 +59,7 @@ static char *run_joiner(const node_join_cfg_t *cfg, joiner_shell_t *shell,
         }
     }
     if (action.kind == JOINER_FAIL) {
-        return xstrdup(action.text);
+        return action.is_removed ? node_join_removed(cfg, action.text) : xstrdup(action.text);
     }
     assert(action.kind == JOINER_FOUND || action.kind == JOINER_JOIN);
     error = action.url ? keep_public_url(cfg, &action) : NULL;
@@ -169,4 +169,12 @@ char *node_join_restored(const node_join_cfg_t *cfg, const wal_recovered_t *reco
     error = run_joiner(cfg, shell, result);
     joiner_shell_destroy(&shell);
     return error;
+}
+
+char *node_join_removed(const node_join_cfg_t *cfg, const char *text)
+{
+    if (cfg->is_removed_p) {
+        *cfg->is_removed_p = true;
+    }
+    return xstrdup(text);
 }

@@ -14,7 +14,12 @@ typedef struct {
     data_dir_t *dir;
     node_listeners_t *listeners;
     inbound_t *inbound;
+    bool *is_removed_p; /* see node_join_removed; may be NULL */
 } node_join_cfg_t;
+
+/* Records that the start fails because the cluster has removed this member. Returns a copy of `text` as the error. */
+char *node_join_removed(const node_join_cfg_t *cfg, const char *text)
+    __attribute__((warn_unused_result));
 
 /* What is known about a member whose data is damaged. */
 typedef struct {

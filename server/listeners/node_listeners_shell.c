@@ -23,6 +23,7 @@ typedef struct {
     bool is_derived; /* the addresses are derived defaults, not configured */
     bool is_open;
     bool is_incomplete; /* at least one address could not be opened */
+    bool is_taken;      /* the last attempt failed because an address is in use */
     bound_socket_t *listeners;
     size_t count, capacity;
 } listen_group_t;
@@ -94,7 +95,7 @@ static void close_group(listen_group_t *group)
 /* If another member on this host holds one of the addresses as a derived ZeroMQ port, asks for it and tries again. */
 static char *open_configured(const node_listeners_t *self, listen_group_t *group)
 {
-    char *error = listen_on_all(group->urls, self->reuse_port, keep, group);
+    char *error = listen_on_all(group->urls, self->reuse_port, keep, group, &group->is_taken);
     if (group->flag == FLAG_LISTEN_NATIVE || group->flag == FLAG_LISTEN_PUBLISH) {
         return error; /* the other member's ZeroMQ clients would reach this one, maybe in another cluster */
     }
@@ -104,7 +105,7 @@ static char *open_configured(const node_listeners_t *self, listen_group_t *group
         close_group(group);
         char *refusal = port_handover_request(&group->urls->items[i % group->urls->count]);
         free(error);
-        error = listen_on_all(group->urls, self->reuse_port, keep, group);
+        error = listen_on_all(group->urls, self->reuse_port, keep, group, &group->is_taken);
         if (error && refusal) {
             char *explained =
                 xasprintf("%s (--%s): %s", error, flag_info(group->flag)->name, refusal);
@@ -144,6 +145,16 @@ char *node_listeners_probe(node_listeners_t *self)
     return error;
 }
 
+bool node_listeners_are_taken(const node_listeners_t *self)
+{
+    for (size_t i = 0; i < GROUPS; i++) {
+        if (self->groups[i].is_taken && !self->groups[i].is_derived) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static listen_group_t *find(node_listeners_t *self, flag_t flag)
 {
     size_t i = 0;
@@ -160,7 +171,8 @@ char *node_listeners_hand_over(node_listeners_t *self, flag_t flag, listen_take_
     listen_group_t *group = find(self, flag);
     /* Derived ports are bound last, so that two starting members never wait for each other's handover. They never
      * use SO_REUSEPORT, with which another member would share the port unnoticed. */
-    char *error = group->is_derived ? listen_on_all(group->urls, false, keep, group) : NULL;
+    char *error =
+        group->is_derived ? listen_on_all(group->urls, false, keep, group, &group->is_taken) : NULL;
     for (size_t i = 0; i < group->count && !error; i++) {
         int fd = group->listeners[i].fd;
         group->listeners[i].fd = -1;

@@ -19,6 +19,8 @@ char *node_listeners_open(node_listeners_t *self) __attribute__((warn_unused_res
 /* Checks that node_listeners_open would succeed, and closes the sockets again. A member that may wait long for its
  * cluster thereby fails early, and does not keep clients waiting. Returns NULL, or an error that the caller frees. */
 char *node_listeners_probe(node_listeners_t *self) __attribute__((warn_unused_result));
+/* Returns whether opening has failed because another process uses a configured address. */
+bool node_listeners_are_taken(const node_listeners_t *self);
 /* Opens the peer addresses and passes them to `inbound`, unless it has done so. Returns NULL, or an error that the
  * caller frees. */
 char *node_listeners_serve_peers(node_listeners_t *self, inbound_t *inbound)

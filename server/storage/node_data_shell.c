@@ -153,7 +153,7 @@ static char *check_conflicts(opening_t *self)
                          options->data_dir);
     }
     if (data->conflict == CONFLICT_REMOVED) {
-        return xstrdup(REMOVED_BY_FORCE_REMEDY);
+        return node_join_removed(self->wal.join, REMOVED_BY_FORCE_REMEDY);
     }
     return data->conflict < CONFLICT_COUNT
                ? NULL

@@ -65,7 +65,8 @@ static char *already_bootstrapped(uint64_t member_id)
 
 /* For a cluster that is already running: returns NULL if this process may still start as one of its initial members, or
  * else an error that the caller frees. */
-static char *check_initial_member(const bootstrap_t *bootstrap, const join_answer_t *answer)
+static char *check_initial_member(const node_wal_cfg_t *cfg, const bootstrap_t *bootstrap,
+                                  const join_answer_t *answer)
 {
     enum { FIRST_INDEX = 1 }; /* the index of the initial configuration */
     uint64_t own_id = bootstrap->own->id;
@@ -81,7 +82,7 @@ static char *check_initial_member(const bootstrap_t *bootstrap, const join_answe
         return already_bootstrapped(own_id);
     }
     if (is_removed) {
-        return xstrdup(is_added ? REMOVED_AND_ADDED_REMEDY : REMOVED_REMEDY);
+        return node_join_removed(cfg->join, is_added ? REMOVED_AND_ADDED_REMEDY : REMOVED_REMEDY);
     }
     return is_added ? xasprintf("this member was added to a running cluster as member %" PRIx64
                                 ": " REJOIN_START,
@@ -104,7 +105,7 @@ static char *check_not_bootstrapped(const node_wal_cfg_t *cfg, const bootstrap_t
     join_answer_t answer = {0};
     char *error = count ? peer_join_ask(&question, &answer) : NULL;
     free(error); /* the other members may not have started yet */
-    error = answer.cluster_id ? check_initial_member(bootstrap, &answer) : NULL;
+    error = answer.cluster_id ? check_initial_member(cfg, bootstrap, &answer) : NULL;
     if (!error && answer.cluster_id && answer.cluster_id != bootstrap->cluster_id) {
         log_write(cfg->log, LEVEL_WARN, LOG_HERE,
                   "the running members in --initial-cluster belong to a different cluster",
@@ -281,14 +282,14 @@ static char *repair(const char *dir, wal_recovered_t *recovered)
     return wal_repair(io_posix(), dir, recovered, &error) ? error : NULL;
 }
 
-static char *check_not_removed(const wal_recovered_t *log)
+static char *check_not_removed(const node_wal_cfg_t *cfg, const wal_recovered_t *log)
 {
     roster_t roster = {0};
     int rc = roster_decode(&roster, bytes_slice(wal_recovered_committed_configuration(log)));
     bool is_removed = rc == 0 && roster_has_removed(&roster, log->identity.member_id);
     const char *remedy = roster.is_managed ? REMOVED_MANAGED_REMEDY : REMOVED_REMEDY;
     roster_deinit(&roster);
-    return is_removed ? xstrdup(remedy) : NULL;
+    return is_removed ? node_join_removed(cfg->join, remedy) : NULL;
 }
 
 /* Logs that the bootstrap flags are ignored because the member has data. It is a warning if they describe another
@@ -412,7 +413,7 @@ static char *force_new_cluster(const node_wal_cfg_t *cfg, wal_recovered_t *recov
 
 char *node_wal_check_member(const node_wal_cfg_t *cfg, const wal_recovered_t *recovered)
 {
-    char *error = check_not_removed(recovered);
+    char *error = check_not_removed(cfg, recovered);
     if (!error) {
         log_already_initialized(cfg, recovered);
     }

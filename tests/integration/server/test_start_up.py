@@ -17,8 +17,8 @@ import urllib.request
 
 import pytest
 
-from harness import resources, support
-from harness.client import Client
+from harness import membership, resources, support
+from harness.client import Client, Ctl
 from harness.support import PATIENCE_S, check
 
 rpc, _ = support.load_messages()
@@ -373,3 +373,14 @@ def test_dev_logs_for_people_on_a_terminal(build, directory):
         check(('"msg":"starting"' if is_json else "\tstarting\t") in text, "./dev run %s: %s" % (more, text))
     check("format: console" in said_on(directory, ["cluster", "stop"], True), "./dev cluster on a terminal")
     check("format: \n" in said_on(directory, ["cluster", "stop"], False), "./dev cluster into a file")
+
+
+def test_systemd_does_not_retry_a_removed_member(build, new_cluster, directory, monkeypatch):
+    cluster = new_cluster(size=1, join=True)
+    removed = cluster.add("db2", "--replica")  # the name is also a hexadecimal number
+    Ctl(build.ctl, cluster.members[0])("member", "remove", "db2")
+    membership.ends(removed, membership.REMOVED, code=0)
+    monkeypatch.setenv("NOTIFY_SOCKET", directory + "/notify")
+    for _ in ("with its data", "empty"):
+        membership.ends(removed.start(wait=False), "removed", code=78)
+        shutil.rmtree(removed.data_dir)
