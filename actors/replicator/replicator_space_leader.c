@@ -72,10 +72,13 @@ void replicator_decide_needs(replicator_t *self)
     replicator_hear_space(self, (peer_space_t){.need = need_for(&all, own, quorum)});
     for (size_t i = 0; i < self->follower_count; i++) {
         progress_t *follower = &self->followers[i];
-        /* A replica has no vote to keep a reserve for, so it serves its clients for as long as it can. */
+        /* A replica has no vote to keep a reserve for, so it serves its clients for as long as it can. One that
+         * needs a snapshot cannot, and must wait until that fits. */
         bool is_replica = !follower->is_voter && replicator_is_managed(self);
+        bool may_wait = follower->space.missing_bytes == SPACE_MISSING_SNAPSHOT && !all.is_mixed;
+        space_need_t as_replica = may_wait ? NEED_NONE : NEED_ALWAYS;
         follower->need =
-            is_replica ? NEED_ALWAYS : need_for(&all, count_follower(self, follower), quorum);
+            is_replica ? as_replica : need_for(&all, count_follower(self, follower), quorum);
     }
 }
 
