@@ -18,7 +18,7 @@ STREAMED = {"on_change", "on_event", "on_revision", "on_stale"}
 COROUTINES = {
     "Client": {"call", "close", "delete", "delete_all", "get", "get_all", "login", "put", "run", "serve", "txn",
                "try_lock", "update"},
-    "Discovery": {"wait"}, "Lock": {"wait"}, "Pool": {"close", "request"}, "Prefix": {"wait"},
+    "Discovery": {"wait"}, "Lock": {"wait"}, "Pool": {"close", "http", "request"}, "Prefix": {"wait"},
     "Service": {"close", "drain", "wait"}, "Watch": {"next", "wait"}, "Worker": {"close", "running"},
 }
 
@@ -48,6 +48,14 @@ class ApisTest(unittest.TestCase):
         plain = {name for name in quoral.__all__ if hasattr(getattr(quoral, name), "__enter__")}
         self.assertEqual(plain, set(CLASSES))
         self.assertEqual(set(quoral.aio.__all__), {*CLASSES, "Stream"})
+
+    def test_a_star_import_keeps_names_that_were_free_in_earlier_releases(self):
+        names = ["Headers", "Response", "headers"]
+        program = dict.fromkeys(names, "own")
+        exec("from quoral import *", program)
+        for name in names:
+            self.assertEqual(program[name], "own")
+            self.assertTrue(callable(getattr(quoral, name)))
 
     def test_the_methods_and_properties_are_the_same(self):
         plain, aio = ({"%s.%s" % (name, one) for name in CLASSES for one in members(module, name)}

@@ -110,10 +110,16 @@ def class_entries(name: str, cls: type) -> Iterator[str]:
             yield python_entry(f"{name}.{member}()", item)
 
 
+def public_names(module: Any) -> list[str]:
+    """Returns the names in __all__, and those that the module exports with `import X as X`."""
+    aliases = (node for node in ast.walk(ast.parse(inspect.getsource(module))) if isinstance(node, ast.alias))
+    return [*module.__all__, *(alias.name for alias in aliases if alias.asname == alias.name)]
+
+
 def python_names() -> Iterator[str]:
     sys.path.insert(0, str(ROOT / "client/python/src"))
     for module in map(importlib.import_module, PYTHON_MODULES):
-        exports = {name: getattr(module, name) for name in sorted(module.__all__, key=str.lower)}
+        exports = {name: getattr(module, name) for name in sorted(public_names(module), key=str.lower)}
         yield f"\n## {module.__name__}"
         functions = [python_entry(f"{name}()", item) for name, item in exports.items() if not inspect.isclass(item)]
         if functions:
