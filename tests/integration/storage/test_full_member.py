@@ -280,6 +280,28 @@ def test_a_frozen_member_gives_no_client_old_data(new_cluster, directory: str, q
     wait_until("the last copy can be saved", lambda: not scene.ctl(frozen).run("snapshot", "save", snapshot).returncode)
 
 
+@pytest.mark.hunt
+def test_a_client_that_waits_for_a_lock_leaves_a_frozen_member_and_keeps_its_position(new_scene: NewScene) -> None:
+    scene = new_scene(secret=False)
+    client = Client(scene.b)
+
+    def lock(member: Server, lease: int) -> grpc.Future:
+        request = b"\x0a\x01l\x10" + bytes([lease])  # the name "l", and the lease
+        return scene.cluster.channels[member.target].unary("v3lockpb.Lock/Lock").future(request, support.PATIENCE_S)
+
+    for lease in (1, 2):
+        client.grant(600, ID=lease)
+    lock(scene.b, 1).result()
+    waiter = lock(scene.a, 2)
+    wait_until("it is queued", lambda: Client(scene.a).range("l/2").count)
+    position = client.range("l/2").kvs[0].create_revision
+    pause(scene.a, RESERVE)
+    client.delete("l/1")
+    assert waiter.details() == "etcdserver: no leader"
+    lock(scene.b, 2).result()
+    assert client.range("l/2").kvs[0].create_revision == position
+
+
 def test_no_membership_change_makes_writes_depend_on_a_frozen_member(new_scene: NewScene) -> None:
     scene = new_scene()
     pause(scene.a, RESERVE)

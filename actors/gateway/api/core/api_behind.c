@@ -50,9 +50,17 @@ bool api_turn_away(api_t *self, call_t *call)
     return true;
 }
 
+/* A frozen member never sees a lock's release, but renews the waiter's lease. The waiter would thus hold the lock
+ * without knowing it, and block all others. */
+static bool requires_leader(const api_t *self, const api_method_t *method, unsigned flags)
+{
+    bool waits_for_keys = method->is_endless && method->uses_keys && !method->works_leaderless;
+    return (flags & CALL_REQUIRE_LEADER) || (waits_for_keys && api_withholds_data(self, 0));
+}
+
 api_error_t api_refusal_as_behind(const api_t *self, const api_method_t *method, unsigned flags)
 {
-    if (!sheds_clients(self) || !(flags & CALL_REQUIRE_LEADER) || method->asks_leader) {
+    if (!sheds_clients(self) || !requires_leader(self, method, flags) || method->asks_leader) {
         return API_NONE;
     }
     if (flags & CALL_FAILS_OVER) {

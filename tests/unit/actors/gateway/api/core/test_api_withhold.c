@@ -21,6 +21,8 @@ static const struct {
     [METHOD_RANGE_STREAM] = {WITHHELD, SERIALIZABLE_RANGE},
     [METHOD_TXN] = {WITHHELD, "\x12\x07\x0a\x05" SERIALIZABLE_RANGE},
     [METHOD_WATCH] = {WITHHELD, "\x0a\x03" NAME},
+    [METHOD_LOCK] = {WITHHELD, NAME},
+    [METHOD_CAMPAIGN] = {WITHHELD, NAME},
     [METHOD_OBSERVE] = {WITHHELD, NAME},
     [METHOD_LEASE_TIME_TO_LIVE] = {WITHHELD, "\x08\x01\x10\x01"}, /* with its keys */
     [METHOD_LEASE_LEASES] = {WITHHELD, ""},
@@ -29,9 +31,7 @@ static const struct {
     [METHOD_NATIVE_EVENTS] = {WITHHELD, "\x0a\x02" "Ek"},
     [METHOD_PUT] = {NEEDS_CLUSTER, NAME},
     [METHOD_DELETE_RANGE] = {NEEDS_CLUSTER, NAME},
-    [METHOD_LOCK] = {NEEDS_CLUSTER, NAME},
     [METHOD_UNLOCK] = {NEEDS_CLUSTER, NAME},
-    [METHOD_CAMPAIGN] = {NEEDS_CLUSTER, NAME},
     [METHOD_LEADER] = {NEEDS_CLUSTER, NAME},
     [METHOD_AUTHENTICATE] = {NEEDS_CLUSTER, NAME},
     [METHOD_AUTH_USER_ADD] = {NEEDS_CLUSTER, NAME},
@@ -132,7 +132,8 @@ static bool is_as_listed(method_t method, unsigned flags)
     outcome_t frozen = try_call(FROZEN, method, request, flags);
     outcome_t behind = try_call(slow, method, request, flags);
     bool is_same = frozen.has_response == behind.has_response && frozen.code == behind.code;
-    bool is_turned_away = method == METHOD_OBSERVE && flags; /* by any member that is behind */
+    bool has_steps = method == METHOD_LOCK || method == METHOD_CAMPAIGN || method == METHOD_OBSERVE;
+    bool is_turned_away = has_steps && flags; /* by any member that is behind */
     switch (is_turned_away ? NEEDS_CLUSTER : methods[method].expected) {
     case WITHHELD: return !is_same && !frozen.has_response && behind.code == GRPC_OK;
     case NEEDS_CLUSTER: return is_same && !frozen.has_response;
@@ -164,6 +165,23 @@ TEST(nothing_is_withheld_without_a_leader)
                              GRPC_OK);
         }
     }
+}
+
+TEST(a_waiting_lock_ends_although_it_does_not_require_a_leader)
+{
+    (void)state;
+    api_rig_t *rig = api_rig_new_ready();
+    uint64_t call = rig->last_call = 100;
+    api_call_t info = {.method = METHOD_LOCK, .deadline_us = DEADLINE_NONE};
+    api_call_begin(rig->api, call, &info, rig->core.now_us);
+    api_rig_send_bytes(rig, call, NAME, strlen(NAME));
+    behind_t brief = FROZEN;
+    brief.is_timed_out = false;
+    api_rig_behind(rig, brief);
+    assert_int_equal(api_rig_call(rig, call)->code, GRPC_OK);
+    api_rig_behind(rig, FROZEN);
+    api_rig_expect_error(rig, call, API_NO_LEADER);
+    api_rig_free(&rig);
 }
 
 TEST(the_ttl_of_a_lease_is_still_served)
