@@ -70,10 +70,13 @@ static void end_remaining_calls(api_t *self)
     size_t at = 0;
     call_t *call = NULL;
     while ((call = id_map_next(&self->core->calls, &at))) {
-        bool had_no_effect = !call->has_taken_request || api_is_write_queued(self, call) ||
+        /* A library would resend a lost write, possibly after a later one of its session. */
+        bool may_be_overtaken = call->was_lost && (call->flags & CALL_FAILS_OVER);
+        bool is_repeatable = !call->has_taken_request ||
+                             (api_is_write_queued(self, call) && !may_be_overtaken) ||
                              (!call->was_proposed && api_waits_for_read_index(self, call));
         api_give_up(self, call,
-                    had_no_effect ? repeatable_error(call->local, call->flags) : API_STOPPED);
+                    is_repeatable ? repeatable_error(call->local, call->flags) : API_STOPPED);
         id_map_again(&at);
     }
 }

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 
 #include "actors/gateway/api/core/core_private.h"
+#include "actors/gateway/api/local_calls.h"
 #include "base/xalloc.h"
 
 enum {
@@ -69,6 +70,9 @@ static bool awaits_earlier_writes(const api_t *self, const call_t *call)
  * and the libraries then resend the write unless they have seen a later one succeed. */
 static api_error_t error_if_overtaken(const api_t *self, const call_t *call)
 {
+    if (call->was_lost && call->local && call->local->is_abandoned) {
+        return API_TIMEOUT_LEADER_FAIL; /* it could retake a lock that its client has released */
+    }
     if (!call->was_lost || !keeps_order(call)) {
         return API_NONE;
     }

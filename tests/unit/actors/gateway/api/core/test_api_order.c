@@ -189,6 +189,38 @@ TEST(a_full_member_turns_away_only_the_lost_writes_that_nothing_has_overtaken)
     api_rig_expect_error(rig, 3, API_NO_LEADER);
 }
 
+TEST(a_stopping_member_lets_no_library_resend_a_lost_write_out_of_order)
+{
+    api_rig_t *rig = with_two_writes(state, SESSION);
+    report(rig, 1, LOST);
+    msg_t *stop = msg_new(MSG_STOP);
+    core_test_send(&rig->core, ACTOR_NONE, &stop);
+    rig->core.now_us += TIMEOUT_US / 2;
+    api_rig_turn(rig);
+    api_rig_expect_error(rig, 1, API_STOPPED);
+}
+
+TEST(the_lost_step_of_a_lock_is_sent_again_only_while_its_client_waits)
+{
+    enum { STEP = 1, LOCK = 100 };
+    api_rig_t *rig = *state;
+    api_call_t info = {.method = METHOD_LOCK, .deadline_us = DEADLINE_NONE, .connection = SESSION};
+    rig->last_call = LOCK;
+    api_call_begin(rig->api, LOCK, &info, rig->core.now_us);
+    api_rig_send_bytes(rig, LOCK, "\x0a\x01k\x10\x01", 5);
+    api_rig_turn(rig);
+    msg_t *msg = core_test_expect(&rig->core, ACTOR_REPLICATOR, MSG_PROPOSE);
+    request_ids[STEP] = msg->u.propose.items[0].req_id;
+    msg_free(&msg);
+    report(rig, STEP, LOST);
+    expect_sent(rig, CALLS(STEP));
+    api_call_cancel(rig->api, LOCK);
+    report(rig, STEP, LOST);
+    rig->core.now_us += API_LEADER_RETRY_US;
+    api_rig_turn(rig);
+    expect_sent(rig, NO_CALLS);
+}
+
 TEST(concurrent_grpc_writes_have_no_order)
 {
     api_rig_t *rig = with_two_writes(state, GRPC_CONNECTION);
