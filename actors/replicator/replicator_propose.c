@@ -167,7 +167,9 @@ static void dispatch(replicator_t *self, batch_t *batch, outbox_t *out)
 {
     if (may_overtake(self, batch) || (self->lead && replicator_awaits_time(self))) {
         replicator_refuse(self, batch, API_NO_LEADER, out); /* they are proposed again */
-    } else if (self->lead) {
+        return;
+    }
+    if (self->lead) {
         append_batch(self, batch, out);
     } else if (self->leader && batch->from != ACTOR_PEER &&
                !replicator_lacks_space_to_forward(self, batch->from)) {
