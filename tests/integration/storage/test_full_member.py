@@ -354,3 +354,19 @@ def test_the_advice_works_after_a_compaction_that_cannot_reach_the_full_member(n
     full.start()
     scene.cluster.wait_for_voters("m0", "m1", "m2")
     scene.wait_until_writable(full)
+
+
+def test_an_emptied_member_reports_that_the_snapshot_does_not_fit(new_scene: NewScene) -> None:
+    scene = new_scene("--snapshot-catchup-entries=5")
+    scene.cluster.wipe(scene.a)
+    scene.write(scene.b, 80)
+    ballast = fill(scene.a, RESERVE + 30 * MIB)
+    scene.a.start(wait=False)
+    scene.a.wait_for_log("not enough disk space")
+    wait_until("the overview asks for space", scene.needed_mib, interval=0.2)
+    scene.put(scene.b, "key")
+    assert not scene.b.log_entries("an alarm has been raised")
+    os.unlink(ballast)
+    scene.a.wait_ready(support.PATIENCE_S)
+    scene.cluster.disconnect()
+    scene.cluster.wait_for_voters("m0", "m1", "m2")
