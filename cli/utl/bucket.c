@@ -53,14 +53,27 @@ static const char *remote_suffix(const bucket_t *self)
 /* A year of increments has about six million names. */
 enum { LISTING_LINES_MAX = 10000000, LISTING_LINE_BYTES = 256 };
 
+static char *explain_empty_listing(bool expects_age, bool has_age)
+{
+    return xasprintf("the listing has no files of `quoralctl backup follow`; %s",
+                     has_age && !expects_age
+                         ? "if they are encrypted with age, run `backup fetch` with --age-identity"
+                     : expects_age && !has_age
+                         ? "none ends with " AGE_SUFFIX
+                           ", so check the bucket's name, or omit --age-identity"
+                         : "check the bucket's name and the passphrase");
+}
+
 /* A longer line is read in pieces. None of the follower's names is that long. */
 char *bucket_read_listing(FILE *in, const char *suffix, catalog_t *catalog)
 {
     strings_t paths = {0};
     char line[LISTING_LINE_BYTES];
     size_t suffix_len = strlen(suffix);
+    bool has_age = false;
     while (paths.n <= LISTING_LINES_MAX && fgets(line, sizeof line, in)) {
         size_t len = strcspn(line, "\r\n");
+        has_age |= strstr(line, ".db" AGE_SUFFIX) != NULL;
         if (len >= suffix_len && memcmp(line + len - suffix_len, suffix, suffix_len) == 0) {
             line[len - suffix_len] = 0;
             strings_add(&paths, line);
@@ -73,8 +86,7 @@ char *bucket_read_listing(FILE *in, const char *suffix, catalog_t *catalog)
                ? xasprintf(
                      "the listing has more than %d lines; list only the chains around the time",
                      LISTING_LINES_MAX)
-           : catalog->count == 0 ? xstrdup("the listing has no files of `quoralctl backup follow`; "
-                                           "check the bucket's name and the passphrase")
+           : catalog->count == 0 ? explain_empty_listing(suffix_len > 0, has_age)
                                  : NULL;
 }
 
@@ -226,7 +238,7 @@ char *bucket_download(bucket_t *self, const catalog_t *wanted)
     strings_t names = {0};
     size_t total = 0;
     char *error = NULL;
-    char *staging = xasprintf("%s/.partial", self->dir);
+    char *staging = xasprintf("%s/.quoral-fetch", self->dir);
     for (size_t i = 0; !error && i < wanted->count; i++) {
         error = find_lacking(self, &wanted->chains[i], &names);
         total += wanted->chains[i].count;

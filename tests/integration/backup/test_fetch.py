@@ -49,10 +49,15 @@ def test_a_download_is_extended_repaired_and_rehearsed(world):
     fetched = files(world.top / "down:load")
     assert not any(file.stat().st_mode & 0o077 for file in fetched)
     damage(fetched[0])
-    assert "Downloading 3 of" in fetch(world)
+    os.mkdir("down:load/.partial")  # a common name for rsync's --partial-dir
+    assert "Downloading 3 of" in fetch(world) and os.path.exists("down:load/.partial")
     assert re.search(r"\(revision: %d, age: \w+s, keys: 4\)" % last, rehearse(world, "down:load"))
     assert "the passphrase" in fetch(world, remote="temporary", code=1)
     assert "cannot list" in fetch(world, remote="missing", code=1)
+    assert "omit --age-identity" in fetch(world, "--age-identity=/dev/null", code=1)
+    for file in files(world.bucket):
+        file.rename("%s.age" % file)
+    assert "with --age-identity" in fetch(world, code=1)
 
 
 def test_a_history_is_chosen_only_if_no_other_can_be_meant(world):
@@ -105,7 +110,7 @@ def test_an_interrupted_download_is_refused_until_it_is_resumed(world):
     fetch(world)
     last = world.copy("large", os.urandom(1 << 20))
     slow = Program(world.build.utl, "backup", "fetch", "bucket", "down:load", RCLONE_BWLIMIT="1k")
-    support.wait_until("rclone is copying", lambda: files(world.top / "down:load/.partial"))
+    support.wait_until("rclone is copying", lambda: files(world.top / "down:load/.quoral-fetch"))
     assert "is using it" in fetch(world, code=1)
     slow.signal(signal.SIGTERM)
     assert slow.wait() == -signal.SIGTERM
@@ -131,3 +136,11 @@ def test_a_rehearsal_takes_the_newest_scheduled_backup_and_always_cleans_up(worl
         support.wait_until("the store exists", lambda: list(world.top.glob("temporary/*/member")))
         process.terminate()
         assert process.wait() == -signal.SIGTERM and not os.listdir("temporary")
+
+    # Both outputs are closed, as after a lost SSH connection.
+    reader, writer = os.pipe()
+    os.close(reader)
+    with open(writer, "wb") as closed:
+        done = subprocess.run([world.build.utl, "backup", "rehearse", older], stdout=closed, stderr=closed,
+                              env=os.environ | {"TMPDIR": "temporary"}, check=False)
+    assert done.returncode != 0 and not os.listdir("temporary")
