@@ -47,15 +47,63 @@ static int no_leader(cli_t *cli, const strings_t *endpoints)
     return code;
 }
 
+static bool advertises(const Etcdserverpb__Member *member, const char *endpoint)
+{
+    for (size_t i = 0; i < member->n_clienturls; i++) {
+        const char *url = member->clienturls[i];
+        const char *address = strstr(url, "://");
+        if (strcmp(url, endpoint) == 0 ||
+            (address && strcmp(address + strlen("://"), endpoint) == 0)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Asks any member which endpoint is the leader's, and leaves *index_p unchanged if none is. 0 or an exit code. */
+static int locate_leader(cli_t *cli, const strings_t *endpoints, int64_t deadline_ms,
+                         size_t *index_p)
+{
+    bool is_connected = false;
+    uint64_t leader = 0;
+    int code = is_leader(cli, cli->client, deadline_ms, &is_connected, &leader);
+    if (code != 0) {
+        return code;
+    }
+    Etcdserverpb__MemberListResponse *list = NULL;
+    char *error = NULL;
+    if (cluster_fetch_members(cli, true, &list, &error) != 0) {
+        return cli_report(cli, EXIT_ERROR, error);
+    }
+    for (size_t i = 0; i < list->n_members; i++) {
+        for (size_t j = 0; list->members[i]->id == leader && j < endpoints->n; j++) {
+            if (advertises(list->members[i], endpoints->items[j])) {
+                *index_p = j;
+            }
+        }
+    }
+    etcdserverpb__member_list_response__free_unpacked(list, NULL);
+    return 0;
+}
+
 /* 0: cli->client talks to the leader, whose id is *id_p. */
 static int find_leader(cli_t *cli, int64_t deadline_ms, uint64_t *id_p)
 {
     const strings_t *endpoints = flags_strings(&cli->flags, "endpoints");
+    /* Like etcdctl's, this search fails at the first unreachable endpoint. A credentials file also lists members that
+     * are stopped or removed, so without --endpoints the search starts at the leader. */
+    size_t first = 0;
+    if (cli->has_default_endpoints && endpoints->n > 1) {
+        int code = locate_leader(cli, endpoints, deadline_ms, &first);
+        if (code != 0) {
+            return code;
+        }
+    }
     for (size_t i = 0; i < endpoints->n; i++) {
         bool found = false;
         int code = 0;
         grpc_client_destroy(&cli->client);
-        cli->client = cli_new_client(cli, &endpoints->items[i], 1, &code);
+        cli->client = cli_new_client(cli, &endpoints->items[(first + i) % endpoints->n], 1, &code);
         if (code == 0) {
             code = is_leader(cli, cli->client, deadline_ms, &found, id_p);
         }

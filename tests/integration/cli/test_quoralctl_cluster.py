@@ -277,3 +277,13 @@ def lines(program):
     """The complete lines that it has printed."""
     program.read()
     return program.text.split("\n")[:-1]
+
+
+def test_move_leader_skips_a_default_endpoint_that_is_down(build, new_cluster):
+    cluster = new_cluster(timing=CALM)
+    leader = cluster.leader()
+    stopped, target = (member for member in cluster.members if member is not leader)
+    stopped.kill()
+    endpoints = ",".join(member.target for member in (stopped, target, leader))
+    done = stores.run("env", "QUORAL_ENDPOINTS=" + endpoints, build.ctl, "move-leader", target.label)
+    assert done.stdout.endswith(" to %x\n" % cluster.id_of(target))

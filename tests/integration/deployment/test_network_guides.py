@@ -92,7 +92,7 @@ def test_machine_is_replaced_at_another_address(network, build, directory):
     assert new in reader.run(check)  # although root.creds still has the old address
     hint = "if a member's address has changed"
     impatient = "! ETCDCTL_COMMAND_TIMEOUT=1s quoralctl 2>&1 "
-    for command in ("endpoint health", "endpoint status", "defrag", "move-leader 1"):
+    for command in ("endpoint health", "endpoint status", "defrag"):
         assert hint in reader.run(impatient + command)
     assert hint not in reader.run(impatient + "endpoint health --endpoints %s:2379" % old)
     assert hint not in reader.run("! quoralctl get greeting --rev 999999 2>&1")
