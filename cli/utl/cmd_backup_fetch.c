@@ -37,6 +37,19 @@ static bool find_start(const catalog_t *history, moment_t *start)
     return false;
 }
 
+static char *explain_choices(moment_t at, const char *name, size_t matches, const char *choices)
+{
+    if (!*name && matches == 0 && (at.revision || at.time_ms)) {
+        return xasprintf("that moment is outside all of the backup's histories. Choose another, or "
+                         "replace --at with one of these flags to get a history's last moment:%s",
+                         choices);
+    }
+    return xasprintf("the backup has %s. Repeat the command with one of these flags:%s",
+                     *name ? "no usable history of that name"
+                           : "several histories, as after a restore, a recovery or a new follower",
+                     choices);
+}
+
 /* "latest" can mean any history, because the newest may be that of a cluster that was started empty by mistake. */
 static char *choose_history(const catalog_t *all, moment_t at, const char *name, catalog_t *chosen)
 {
@@ -64,14 +77,7 @@ static char *choose_history(const catalog_t *all, moment_t at, const char *name,
                    moment_time(end.time_ms).text, start.revision, end.revision);
     }
     char *choices = buf_take_text(&list);
-    char *error =
-        matches == 1
-            ? NULL
-            : xasprintf("the backup has %s. Repeat the command with one of these flags:%s",
-                        *name
-                            ? "no usable history of that name"
-                            : "several histories, as after a restore, a recovery or a new follower",
-                        choices);
+    char *error = matches == 1 ? NULL : explain_choices(at, name, matches, choices);
     free(choices);
     return error;
 }

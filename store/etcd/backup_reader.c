@@ -57,6 +57,14 @@ static bool may_follow_snapshot(const description_t *about, const catalog_chain_
     return at.time_ms >= since_ms && at.time_ms < about->time_ms;
 }
 
+/* `backup fetch` leaves an empty file for each one that it has yet to download. Reporting that as damage would lead the
+ * user to restore an earlier moment, and to lose writes that the bucket has. */
+static bool is_placeholder(const char *path)
+{
+    struct stat info;
+    return stat(path, &info) == 0 && info.st_size == 0;
+}
+
 char *backup_load_chain(backup_chain_t *chain, const catalog_chain_t *listed, moment_t at)
 {
     char *error = NULL;
@@ -64,10 +72,13 @@ char *backup_load_chain(backup_chain_t *chain, const catalog_chain_t *listed, mo
     for (size_t i = 0; !error && i <= last; i++) {
         const catalog_file_t *file = &listed->files[i];
         char *path = catalog_file_path(listed->path, file);
-        error = file->number > i ? xasprintf("the file %s/%05zu-* is missing", listed->path, i)
-                : i == 0
-                    ? backup_chain_open(chain, path, true)
-                    : backup_chain_add(chain, path, i == last && choice_compare(file->end, at) > 0);
+        error =
+            file->number > i ? xasprintf("the file %s/%05zu-* is missing", listed->path, i)
+            : is_placeholder(path)
+                ? xasprintf("%s is empty; if its download did not finish, repeat that first", path)
+            : i == 0
+                ? backup_chain_open(chain, path, true)
+                : backup_chain_add(chain, path, i == last && choice_compare(file->end, at) > 0);
         if (!error && (chain->last.revision != file->end.revision ||
                        chain->last.time_ms != file->end.time_ms)) {
             error = xasprintf("%s does not contain what its name says", path);

@@ -71,6 +71,7 @@ def test_a_history_is_chosen_only_if_no_other_can_be_meant(world):
     for history, (revision, at, last) in zip(histories, moments, strict=True):
         assert "revision %d," % revision in fetch(world, "--at", at, into=history)
         assert "revision %d," % last in fetch(world, "--history", history, into=history)
+    assert "outside all" in fetch(world, "--at=2100-01-01T00:00:00Z", code=1)
     assert "another history" in fetch(world, "--history", histories[0], into=histories[1], code=1)
     assert histories[1] in rehearse(world, "bucket")
 
@@ -114,7 +115,7 @@ def test_an_interrupted_download_is_refused_until_it_is_resumed(world):
     assert "is using it" in fetch(world, code=1)
     slow.signal(signal.SIGTERM)
     assert slow.wait() == -signal.SIGTERM
-    rehearse(world, "down:load", code=1)
+    assert "download did not finish" in rehearse(world, "down:load", code=1)
     assert "revision %d," % last in fetch(world)
 
 
