@@ -209,7 +209,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     sessions_attach(world->sessions, &world->api);
     sessions_set_ready(world->sessions, len % 2, world->now_us);
     run(world);
-    for (int i = 0; i < 10; i++) { /* silence */
+    sessions_set_ready(world->sessions, true, world->now_us); /* silence counts from WELCOME */
+    for (int i = 0; i < 10; i++) {                            /* silence */
         take_outputs(world, true);
         wait(world, 600000);
     }
