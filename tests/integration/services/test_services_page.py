@@ -43,9 +43,9 @@ def stop_worker(newcomer, worker):
 
 
 def test_every_section_with_code_is_tested():
-    """test_recipes.py runs the plain worker, and has the same check for the guide."""
+    """test_recipes.py runs the plain worker, and has the same check for the guide. "Heads" shows only a format."""
     assert list(sections(SUSPECTS[0])) == [SUSPECTS[1]]
-    assert list(sections(PLAIN_KEYS[0])) == ["A plain worker", PLAIN_KEYS[1]]
+    assert list(sections(PLAIN_KEYS[0])) == ["A plain worker", "Heads", PLAIN_KEYS[1]]
 
 
 @manual.sandboxed
