@@ -22,9 +22,6 @@ BLOCKS = [(language, code) for _, blocks in manual.sections(PAGE) for _, languag
 @manual.sandboxed
 def test_the_guide_works_as_printed(go, build):
     support.need_programs("go", "etcdctl")
-    # Unlike the fixture's build, `go run FILE` reads the go.mod of every module. The sandbox could not download them.
-    subprocess.run(["go", "mod", "graph"], cwd=PINNED, env={**os.environ, **GO_SETTINGS}, check=True,
-                   stdout=subprocess.DEVNULL)
     manual.enter_sandbox(*HOSTS)
     os.mkdir("hello")  # Go ignores a go.mod directly in TMPDIR
     os.chdir("hello")
