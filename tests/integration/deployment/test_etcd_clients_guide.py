@@ -27,6 +27,9 @@ def test_the_guide_works_as_printed(go, build):
     os.chdir("hello")
     reader = manual.Newcomer(build.programs)
     reader.environment.update(GO_SETTINGS)
+    # Debian's older Go may be installed too.
+    go_directory = os.path.dirname(os.path.realpath(shutil.which("go")))
+    reader.environment["PATH"] = go_directory + ":" + reader.environment["PATH"]
     start_cluster(reader)
     printed = ""
     for language, code in BLOCKS:
