@@ -2,17 +2,12 @@
 
 import pytest
 
-from partial.losses import FAILED, count_losses
+from partial.losses import count_losses
 from partial.routine import EVENTS
 
 
 def any_client(_loss):
     return True
-
-
-def locks_and_watches(loss):
-    """nginx sends a single GOAWAY, which can race with a new request."""
-    return loss.kind != FAILED
 
 
 def retrying_clients_with_all_endpoints(loss):
@@ -24,7 +19,7 @@ def retrying_clients_with_all_endpoints(loss):
     ("each member restarts", retrying_clients_with_all_endpoints),
     pytest.param("two leaders of five stop", retrying_clients_with_all_endpoints, marks=pytest.mark.hunt),
     pytest.param("distant clients reconnect", retrying_clients_with_all_endpoints, marks=pytest.mark.hunt),
-    pytest.param("nginx reloads", locks_and_watches, marks=pytest.mark.hunt),
+    pytest.param("nginx reloads", any_client, marks=pytest.mark.hunt),
 ])
 def test_clients_lose_nothing(new_clients, name, concerns):
     assert not list(filter(concerns, count_losses(new_clients(), *EVENTS[name])))
