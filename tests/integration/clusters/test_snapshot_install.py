@@ -52,7 +52,9 @@ class Watch(Worker):
 class Writer:
     """Puts through the leader, and what a watch must tell of them."""
 
-    def __init__(self, leader):
+    def __init__(self, leader, retries=True):
+        """A retried put can be applied twice, and `expected` then lacks its first event."""
+        self.retries = retries
         self.leader = Member(leader.label, leader.client_port)
         self.expected = []
         self.last = {}
@@ -61,7 +63,9 @@ class Writer:
         for _ in range(count):
             key = b"key%d" % random.randrange(KEYS)
             value = os.urandom(size)
-            revision = self.leader.ask("KV/Put", rpc.PutRequest(key=key, value=value), rpc.PutResponse).header.revision
+            request = rpc.PutRequest(key=key, value=value)
+            revision = (self.leader.ask("KV/Put", request, rpc.PutResponse).header.revision if self.retries
+                        else self.leader.put(key, value))
             self.expected.append((revision, key, value, self.last.get(key, 0)))
             self.last[key] = revision
 
@@ -106,7 +110,7 @@ def test_watch_misses_nothing_while_its_member_installs_a_snapshot(new_cluster, 
     cluster = new_cluster(*FLAGS, timing=CALM)
     leader, follower = roles(cluster)
     watch = Watch(follower)
-    writer = Writer(leader)
+    writer = Writer(leader, retries=False)
 
     def fall_behind_and_catch_up():
         follower.pause()
