@@ -212,22 +212,6 @@ static char *make_cores(node_t *self, cores_t *cores)
     return error;
 }
 
-/* If this fails, the member still does not serve, and its next process has to find the conflict again. */
-static void store_conflict(void *context, conflict_t conflict)
-{
-    const node_t *self = context;
-    const char *name = conflict_name(conflict);
-    char *error = NULL;
-    bool is_stored = data_dir_save_note(self->dir, NOTE_CONFLICT, slice_str(name), &error) == 0;
-    if (is_stored && conflict == CONFLICT_EMPTY) {
-        damage_restart(DAMAGE_NONE); /* the next process moves the data aside */
-    }
-    log_write(self->log, LEVEL_WARN, LOG_HERE,
-              is_stored ? "recorded the conflict in the data directory" : error,
-              LOG_FIELDS(log_text("conflict", name)));
-    free(error);
-}
-
 static peer_shell_t *new_peer_shell(node_t *self, const cores_t *cores)
 {
     peer_shell_cfg_t cfg = {.peer = cores->actors[ACTOR_PEER].core,
@@ -237,8 +221,8 @@ static peer_shell_t *new_peer_shell(node_t *self, const cores_t *cores)
                             .relay = self->peer_relay,
                             .log = log_for_actor,
                             .log_context = self->log,
-                            .store_conflict = store_conflict,
-                            .conflict_context = self,
+                            .store_conflict = node_notes_save_conflict,
+                            .conflict_context = &self->notes,
                             .election = &self->metrics[ACTOR_ELECTION],
                             .core = &cores->peer};
     return peer_shell_new(&cfg, &self->inbound);

@@ -3,8 +3,10 @@
 The simulator runs the same accidents with partitions.
 """
 
+import fcntl
 import os
 import shutil
+import signal
 import subprocess
 import urllib.error
 import urllib.request
@@ -95,6 +97,33 @@ def start(*members):
         member.wait_ready(support.PATIENCE_S)
 
 
+def bring_back(original, majority):
+    original.start()
+    take_lock([*majority, original], b"alice")
+    for member in majority:
+        support.wait_until("the original answers", lambda: member.log_entries("TCP streaming connection")[-1]["msg"]
+                           .startswith("established"))
+
+
+def test_a_member_does_not_wait_for_its_disk_to_record_a_conflict(new_cluster):
+    """The thread that finds the conflict also runs the replicator."""
+    cluster = new_cluster(join=True, timing=BRISK)
+    *majority, original = cluster.members
+    take_lock(cluster.members, b"free")
+    membership.kill(cluster, original)
+    copy = copy_of(cluster, original, True)
+    bring_back(original, majority)
+    note = os.open(os.path.join(copy.data_dir, "member", "CONFLICT.tmp"), os.O_RDONLY | os.O_CREAT)
+    try:
+        fcntl.fcntl(note, fcntl.F_SETSIG, signal.SIGURG)  # the default, SIGIO, would end this process
+        fcntl.fcntl(note, fcntl.F_SETLEASE, fcntl.F_RDLCK)  # the member's open() blocks while this lease exists
+        is_out_of_service(copy.start(wait=False), "a copy of this member's data directory")
+        assert not copy.log_entries(RECORDED)
+    finally:
+        os.close(note)
+    copy.wait_for_log(RECORDED)
+
+
 @BOTH_KINDS
 def test_copies_of_a_member_disturb_nobody(new_cluster, build, join):
     cluster = new_cluster(join=join, timing=BRISK if join else None)
@@ -104,11 +133,7 @@ def test_copies_of_a_member_disturb_nobody(new_cluster, build, join):
     copy = copy_of(cluster, original, join, FORCE).start(wait=False)
     membership.ends(copy, "its cluster is still running", code=1)
 
-    original.start()
-    take_lock(cluster.members, b"alice")
-    for member in majority:
-        support.wait_until("the original answers", lambda: member.log_entries("TCP streaming connection")[-1]["msg"]
-                           .startswith("established"))
+    bring_back(original, majority)
     copy.extra.remove(FORCE)
     copy.start(wait=False).wait_for_log(RECORDED)
     is_out_of_service(copy, "a copy of this member's data directory")
