@@ -52,6 +52,15 @@ def part_cores(servers):
     os.sched_setaffinity(0, cores[len(servers) * each:])
 
 
+def time_events(bench, row, *flags):
+    """Records the time from before a put until one receiver, which the flags describe, has its event."""
+    if bench.wanted(row):
+        samples = QUICK_WATCH_SAMPLES if bench.options.quick else WATCH_SAMPLES
+        got = bench.run_load("fanout", "--watchers", 1, "--streams", 1, "--connections", 1, "--inflight", 1,
+                             "--rate", WATCH_PUTS_PER_S, "--requests", samples, *flags, seconds=300)
+        bench.record(row, p50=got["p50_us"] / 1e3, p99=got["p99_us"] / 1e3)
+
+
 class ClusterRows:
     """The group of rows; `bench` is bench.Bench, whose recording and load it uses."""
 
@@ -100,8 +109,7 @@ class ClusterRows:
         # The rows with one request in flight come first, because the others leave background work behind.
         bench.requests_row("3 members: put @1", "put", 1)
         bench.requests_row(self.FORWARDED, "put", 1, "--endpoint", follower.target)
-        if bench.wanted(WATCH):
-            self.watch(follower)
+        time_events(bench, WATCH, "--watch-at", follower.target)
         bench.load_row(LOCK, "lock", "--inflight", MEMBERS, "--connections", MEMBERS,
                        "--endpoint", ",".join(m.target for m in members.members))
         for inflight in (1, 256):
@@ -120,15 +128,6 @@ class ClusterRows:
             bench.warm_up("--keys", bench.options.keys)
             bench.server = members.leader()
             bench.requests_row(RANDOM_PUTS, "put", 256, "--keys", bench.options.keys)
-
-    def watch(self, follower):
-        """From before a put to the leader until a watcher at a follower has its event."""
-        bench = self.bench
-        samples = QUICK_WATCH_SAMPLES if bench.options.quick else WATCH_SAMPLES
-        got = bench.run_load("fanout", "--watchers", 1, "--streams", 1, "--connections", 1, "--inflight", 1,
-                             "--rate", WATCH_PUTS_PER_S, "--requests", samples, "--watch-at", follower.target,
-                             seconds=300)
-        bench.record(WATCH, p50=got["p50_us"] / 1e3, p99=got["p99_us"] / 1e3)
 
     # ---- a follower that is too far behind ----
 

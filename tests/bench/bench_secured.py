@@ -1,7 +1,7 @@
 """The ./dev bench rows for a secured cluster: three members with TLS for clients and peers, and with authentication.
 
-The client's certificate identifies a user who may access only the benchmark's prefix. Requests go to the leader, and
-each picks one of a million keys at random.
+The client's certificate identifies a user who may access only the benchmark's prefix. Requests go to the leader unless
+the row names a follower, and each picks one of a million keys at random.
 """
 
 import contextlib
@@ -12,18 +12,18 @@ import tempfile
 
 import grpc
 
-from bench_cluster import part_cores
+from bench_cluster import part_cores, time_events
 from bench_fanout import Broken
 from bench_workloads import QUOTA_BYTES, TlsCalls, WorkloadCluster
 from harness import resources, support
 from harness.certificates import Pair
 from harness.client import rpc
-from harness.secret_cluster import SecretCluster
+from harness.secret_cluster import SecretCluster, curve_keys
 
 USER, PREFIX = "app", "bench/"
-# The 256 puts come last, because they leave background work behind.
-ROWS = {"secured: %s @%d" % work: work for work in (("put", 1), ("get", 256), ("put", 256))}
-GOALS = {("secured: put @256", "rate"): (">=", 4.0), ("secured: get @256", "rate"): (">=", 6.0)}
+PUT, FORWARDED, NOTIFIED, GETS, PUTS = ROWS = ["secured: " + name for name in (
+    "put @1", "put through a follower @1", "put to a subscriber on a follower", "get @256", "put @256")]
+GOALS = {(PUTS, "rate"): (">=", 4.0), (GETS, "rate"): (">=", 6.0)}
 
 
 class QuoralCluster(SecretCluster):
@@ -43,6 +43,12 @@ class QuoralCluster(SecretCluster):
         self.administer("credentials", "export", self.create(USER, "--readwrite", PREFIX), exported)
         return exported + "/ca.crt", Pair(exported + "/client.crt", exported + "/client.key")
 
+    def subscriber_flags(self, member):
+        """Returns the load generator's flags for the user's ZeroMQ subscribers on this member."""
+        (_, secret_key), server_key = curve_keys(self.credentials(USER))
+        return ["--subscribe", member.publish.removeprefix("tcp://"),
+                "--curve-keys", b",".join((secret_key, server_key)).decode()]
+
 
 class EtcdCluster(WorkloadCluster):
     """Authenticates clients by the common name of their certificate, and has a port that serves only gRPC."""
@@ -60,6 +66,10 @@ class EtcdCluster(WorkloadCluster):
         for command in (*commands, f"role grant-permission {USER} readwrite {PREFIX} --prefix", "auth enable"):
             subprocess.run(etcdctl + command.split(), check=True, stdout=subprocess.DEVNULL)
         return self.authority.cert, self.authority.issue(USER)
+
+    @staticmethod
+    def subscriber_flags(member):
+        return ["--watch-at", member.target]
 
 
 def check_permissions(member, ca, pair):
@@ -86,9 +96,14 @@ def run(bench):
         resources.defer(setattr, bench, "pids", None)
         ca, pair = members.add_user()
         check_permissions(bench.server, ca, pair)
-        flags = ["--keys", bench.options.keys, "--cacert", ca, "--cert", pair.cert, "--key", pair.key]
+        tls = ["--cacert", ca, "--cert", pair.cert, "--key", pair.key]
+        flags = ["--keys", bench.options.keys, *tls]
         bench.preload(*flags)
         bench.warm_up(*flags)
-        for row, (mode, inflight) in ROWS.items():
-            bench.server = members.leader()
-            bench.requests_row(row, mode, inflight, *flags)
+        bench.server = members.leader()
+        follower = next(member for member in members.members if member is not bench.server)
+        bench.requests_row(PUT, "put", 1, *flags)
+        bench.requests_row(FORWARDED, "put", 1, *flags, "--endpoint", follower.target)
+        time_events(bench, NOTIFIED, *tls, *members.subscriber_flags(follower))
+        bench.requests_row(GETS, "get", 256, *flags)
+        bench.requests_row(PUTS, "put", 256, *flags)  # last, because they leave background work behind

@@ -171,8 +171,7 @@ def events(bench, *more):
     if bench.system == "quorald":
         site = Site(bench)
         ca, pair = site.ca, site.pair
-        flags = ["--subscribe", site.member.publish.removeprefix("tcp://"),
-                 "--curve-keys", b",".join((site.keys[0][1], site.keys[1])).decode(), *more]
+        flags = [*site.cluster.subscriber_flags(site.member), *more]
     else:
         cluster = EtcdCluster(bench, new_directory(bench), size=1)
         bench.server = cluster.start().leader()
