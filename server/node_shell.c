@@ -288,7 +288,7 @@ static bool does_background_work(actor_id_t id)
     return id == ACTOR_KEEPER || id == ACTOR_BACKUP || id == ACTOR_MAINTENANCE;
 }
 
-/* Creates a thread for each core. The table lists the actors that need more than a mailbox. */
+/* Creates an actor for each core. The table lists the actors that need more than a mailbox. */
 static void make_actors(node_t *self, const cores_t *cores)
 {
     runtime_cfg_t cfgs[ACTORS_MAX] = {
@@ -312,6 +312,7 @@ static void make_actors(node_t *self, const cores_t *cores)
     for (int id = 1; id < self->actor_count; id++) {
         runtime_cfg_t *cfg = &cfgs[id];
         cfg->id = (actor_id_t)id;
+        cfg->host = self->actors[wiring_host(cfg->id)];
         cfg->extra_gateways = self->gateways.count - 1;
         cfg->memory = exhaustion_budget();
         cfg->ops = cores->actors[id].ops;

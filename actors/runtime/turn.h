@@ -5,7 +5,7 @@
  * 1. The clock is read for each step, after its message was received. With an older time, a timer that the message
  *    starts, such as a lease's TTL, would end early by the length of the stall.
  * 2. After a stall, the shell reads its mailboxes again before the core checks its deadlines, because a message that
- *    renews a timer may have arrived meanwhile. */
+ *    renews a timer may have arrived meanwhile. For the replicator, that includes the peer actor's sockets. */
 #pragma once
 
 #include "actors/runtime/step.h"

@@ -173,6 +173,12 @@ const wiring_edge_t wiring_edges[] = {
 /* clang-format on */
 const size_t wiring_edge_count = sizeof wiring_edges / sizeof *wiring_edges;
 
+/* Every message between members passes from the peer actor to the replicator or back, and neither of them blocks. */
+actor_id_t wiring_host(actor_id_t actor)
+{
+    return actor == PEER ? REPLICATOR : ACTOR_NONE;
+}
+
 unsigned wiring_stage(actor_id_t actor)
 {
     switch (actor) {
@@ -277,6 +283,13 @@ const char *wiring_policy_name(edge_policy_t policy)
 void wiring_print(FILE *out)
 {
     fprintf(out, "digraph quoral {\n  rankdir=LR;\n  node [shape=box];\n");
+    for (actor_id_t actor = ACTOR_NONE + 1; actor < ACTOR_COUNT; actor++) {
+        if (wiring_host(actor)) {
+            const char *host = actor_name(wiring_host(actor));
+            fprintf(out, "  subgraph cluster_%s { label=\"one thread\"; %s; %s; }\n", host, host,
+                    actor_name(actor));
+        }
+    }
     for (size_t i = 0; i < wiring_edge_count; i++) {
         const wiring_edge_t *edge = &wiring_edges[i];
         fprintf(out, "  %s -> %s [label=\"", actor_name(edge->from), actor_name(edge->to));

@@ -26,6 +26,9 @@ typedef struct {
 extern const wiring_edge_t wiring_edges[];
 extern const size_t wiring_edge_count;
 
+/* Returns the actor on whose thread this one runs, or ACTOR_NONE if it has its own. A host has a lower id. */
+actor_id_t wiring_host(actor_id_t actor);
+
 /* Actors start from stage 0 upwards and stop from the last stage down. */
 enum { WIRING_STAGES = 5 };
 unsigned wiring_stage(actor_id_t actor);

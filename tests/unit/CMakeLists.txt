@@ -7,7 +7,7 @@ compile_quickly()
 set(separate_modules
     console curve_shell directory_feed exchange gateway gateway_memory h2_conn h2_limits h2_sharing http1 intake keeper
     kv_leveldb_tables log_file native_parts native_pressure native_sessions pages_events pages_json pages_targets
-    peer_join peer_outbound peer_shell runtime)
+    peer_join peer_outbound peer_shell runtime shared_thread)
 set(libraries
     election replicator wal_writer lease applier keeper maintenance backup watch api web zmq_gateway runtime server
     utl cli client native_client etcd_files tls_shell test_support wal_writer_shell gateway_shell curve_shell

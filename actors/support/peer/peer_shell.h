@@ -1,6 +1,6 @@
 /* peer_shell: the peer actor's sockets and its loop: one ROUTER for what comes in, per other member one DEALER for
  * consensus and one for bulk. Touches sockets and the clock; what is said and to whom is the core's
- * business (peer.h).
+ * business (peer.h). The loop also runs the replicator, so nothing here may wait for a disk or a name.
  *
  * Owned by main until the actor starts, then by the actor's thread, then by main again. */
 #pragma once
@@ -23,7 +23,7 @@ typedef struct {
     void (*log)(void *context, log_level_t level, actor_id_t actor, const char *text,
                 const log_field_t *fields);
     void *log_context;
-    void (*store_conflict)(void *context, conflict_t conflict);
+    void (*store_conflict)(void *context, conflict_t conflict); /* must not block */
     void *conflict_context;
     const metrics_t
         *election; /* whether there is a leader; NULL = nobody is told why there is none */

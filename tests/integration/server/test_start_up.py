@@ -258,8 +258,7 @@ def test_log_damaged_in_the_middle_is_refused_with_file_and_offset(new_member):
           "the damage is not named by file and offset:\n%s" % server.tail())
 
 
-ACTORS = {"election", "replicator", "wal_writer", "applier", "keeper", "lease", "watch", "peer", "grpc_gateway",
-          "zmq_gateway"}
+ACTORS = {"election", "replicator", "wal_writer", "applier", "keeper", "lease", "watch", "grpc_gateway", "zmq_gateway"}
 
 
 def threads(pid):
