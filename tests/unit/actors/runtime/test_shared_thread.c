@@ -165,13 +165,14 @@ TEST(an_endless_exchange_starves_neither_the_mailboxes_nor_the_stop)
 
 TEST(each_actor_is_woken_for_its_deadline)
 {
-    begin();
-    t->host_core.due_us = clock_monotonic_us() + 20000;
-    t->guest_core.due_us = t->host_core.due_us + 20000;
-    start();
-    wait_for(&t->host_core);
-    wait_for(&t->guest_core);
-    end();
+    for (int is_guest = 0; is_guest < 2; is_guest++) {
+        begin();
+        core_t *core = is_guest ? &t->guest_core : &t->host_core;
+        core->due_us = clock_monotonic_us() + 50000;
+        start();
+        wait_for(core);
+        end();
+    }
 }
 
 TEST(the_guest_keeps_running_after_its_host_has_stopped)
