@@ -27,11 +27,13 @@ SECTIONS = {
         ("Get, one member", "get 1M random @256", "rate")],
     "Operations per second, one at a time, three members": [
         ("Put, TLS and auth", "secured: put @1", "rate"),
+        ("The same through a follower", "secured: put through a follower @1", "rate"),
         ("Put to the leader", "3 members: put @1", "rate"),
         ("Put through a follower", "3 members: put through a follower @1", "rate"),
         ("Lock handoff", "3 members: lock handoff", "rate")],
     "Ranges per second": [("1,000 keys, one member", "range 1000 keys", "rate")],
     "Milliseconds from a put to a watcher on a follower (lower is better)": [
+        ("Median, TLS and auth, over ZeroMQ", "secured: put to a subscriber on a follower", "p50"),
         ("Median", "3 members: put to a watcher on a follower", "p50"),
         ("p99", "3 members: put to a watcher on a follower", "p99")],
     "Allocated memory in MiB (lower is better)": [("A million keys", "memory with 1M values", "RssAnon MiB")],
