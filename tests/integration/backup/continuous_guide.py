@@ -1,4 +1,5 @@
-"""The commands of docs/guides/continuous_backup.md, with values in place of its placeholders."""
+"""The commands of docs/guides/continuous_backup.md and docs/reference/backup_follower.md, with values in place of their
+placeholders."""
 
 import json
 import os
@@ -8,6 +9,7 @@ import time
 from harness import manual, support
 
 PAGE = os.path.join(support.ROOT, "docs", "guides", "continuous_backup.md")
+REFERENCE = os.path.join(support.ROOT, "docs", "reference", "backup_follower.md")
 BUCKET = "offsite"
 
 
@@ -15,9 +17,10 @@ def blocks(heading, url="", root=""):
     """Returns a section's shell blocks. `root` is prepended to the system's directories."""
     values = {"URL": url, "REGION": "test", "KEY_ID": "id", "SECRET_KEY": "key", "BUCKET": BUCKET,
               "PASSPHRASE": "a-passphrase-that-looks-like-base64"}
+    sections = dict([*manual.sections(PAGE), *manual.sections(REFERENCE)])
     return [re.sub(r"\b[A-Z_]+\b", lambda word: values.get(word[0], word[0]), code.strip())
             .replace("/etc/", root + "/etc/").replace("/var/", root + "/var/")
-            for _, language, code in dict(manual.sections(PAGE))[heading] if language == "sh"]
+            for _, language, code in sections[heading] if language == "sh"]
 
 
 def download(at):

@@ -3,6 +3,7 @@
 import json
 import os
 import pathlib
+import re
 import signal
 import subprocess
 
@@ -13,6 +14,8 @@ from deployment.guide_steps import steps
 from harness import manual, netns, support
 from harness.cluster import TIMING
 from harness.machines import MachineCluster, Site
+
+OLD_DATA = "Moved the previous data to /var/lib/quoral/cluster/before-"
 
 
 class Machine:
@@ -44,18 +47,19 @@ def test_changes_are_undone_and_a_secured_cluster_is_restored(network, build, di
     first, *others = machines = start_cluster(network, build.programs, directory)
     first.ctl("credentials create app --readwrite /app/")
     saved = put("blue")
-    for step in steps("backup.md", "Take a snapshot"):
-        first.follow(step)
+    save, status = steps("backup.md", "Take a snapshot")
+    first.follow(save)
+    assert re.search(r"│ +%s │ +1 │.* 3\.6\.0 │" % saved, first.follow(status))  # revision, keys and version
     schedule, check = steps("backup.md", "Schedule backups")
     reconfigure(machines, schedule.code)
     first.check(check)
-    first.check(*steps("monitoring.md", "Check the cluster's status"))
+    first.check(steps("monitoring.md", "Check the cluster's status")[0])
 
     mistake = put("red")
     log, undo, check = steps("backup.md", "Undo changes")
     assert mistake in [line.split()[1] for line in first.follow(log).splitlines()]
     first.follow(undo.replace("REVISION", mistake))
-    first.follow(check)
+    assert first.follow(check) == "/app/color\nblue\n"
     put("red")
     for step in steps("backup.md", "Restore a prefix"):
         first.follow(step.replace("REVISION", saved))
@@ -68,11 +72,18 @@ def test_changes_are_undone_and_a_secured_cluster_is_restored(network, build, di
     put("green")
     first.follow(*steps("backup.md", "Rehearse a restore"))
     assert value() == "green"
-    *restore, check = steps("backup.md", "Restore a cluster from a backup")
-    for step, chosen in zip(restore, (machines, [first], others, machines), strict=True):
-        for machine in chosen:
-            machine.follow(step)
-    first.check(check)
+    stop, restore, reset, start, check = steps("backup.md", "Restore a cluster from a backup")
+    for machine in machines:
+        machine.follow(stop)
+    output = first.follow(restore)
+    assert OLD_DATA in output and "(keys: 1, leases: 0, " in output
+    assert re.findall(r'^  "(\w+)" \w+$', output, re.M) == ["app", "root"], "the valid credentials are listed"
+    for machine in others:
+        output = machine.follow(reset)
+        assert OLD_DATA in output and "is empty" in output
+    for machine in machines:
+        machine.follow(start)
+    first.check(check.healthy())
     assert value() == "blue"
 
 

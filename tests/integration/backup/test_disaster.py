@@ -79,7 +79,7 @@ class Site:
         return self.shell.run("quoralctl " + arguments)
 
     def follow(self):
-        command = guide.blocks("Start the service", root="machine")[1]
+        command, = guide.blocks("Run without systemd", root="machine")
         # With its own process namespace, killing the follower also kills its upload, as a power failure does.
         follower = self.shell.start(
             "unshare --pid --kill-child env QUORAL_CREDENTIALS=backup.creds %s --interval=2s" % command)

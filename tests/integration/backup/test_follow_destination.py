@@ -9,6 +9,7 @@ import pytest
 from backup import continuous_guide as guide
 from backup.test_follow import UPLOAD, World, files, world_fixture  # noqa: F401
 from backup.test_follow_faults import shifted_clock
+from deployment.guide_steps import steps
 from harness import disks, manual, released, stores, support
 from harness.program import Program
 from harness.support import wait_until
@@ -97,7 +98,7 @@ def test_only_the_default_upload_command_gets_the_default_check(s3: str, network
     Path("backup.creds").touch()
     stores.run("sh", "-ec", guide.blocks("Prepare", url, ".")[1])
     config = "etc/quoral-backup/rclone.conf"
-    upload = "--upload=" + guide.blocks("Start the service")[1].split("'")[1]
+    upload = "--upload=" + guide.blocks("Run without systemd")[0].split("'")[1]
     follower = world.follow(upload, "--interval=1s", RCLONE_CONFIG=config)
     follower.expect("found")
     for change in "password=another", "remote=%s" % world.bucket:
@@ -123,7 +124,7 @@ def test_the_guide_encrypts_with_age_and_reverts_a_change(s3: str, network: obje
     url = Program(s3, guide.BUCKET, "127.0.0.1:0").expect("(http.*)\n")[1]
     assert "Total objects: 0" in [shell.run(block) for block in guide.blocks("Prepare", url, ".")][-1]
     shutil.copy("etc/quoral-backup/rclone.conf", ".")
-    settings, download = guide.blocks("Encrypt with age instead")
+    settings, download = guide.blocks("Encrypt with age")
     upload, check = settings.replace("RECIPIENT", shell.run("age-keygen -o key.txt").split()[-1]).split("'")[1::2]
     world.local = Path("var/lib/quoral-backup")
     world.client.put("/app/color", "blue")
@@ -134,8 +135,10 @@ def test_the_guide_encrypts_with_age_and_reverts_a_change(s3: str, network: obje
     world.stop()
     assert "revision %d," % bad in shell.run(download)
     world.client.compact(bad, physical=True)
-    steps = "\n".join(guide.blocks("Revert an old change", root=".")).replace("REVISION", str(bad))
-    assert shell.run(steps).split()[-2:] == ["/app/color", "blue"]
+    log, = guide.blocks("Revert an old change", root=".")
+    _, undo, get = (step.code for step in steps("backup.md", "Undo changes"))
+    output = shell.run("\n".join([log, undo.replace("REVISION", '--from "$from" %d' % bad), get]))
+    assert " %d " % bad in output and output.split()[-2:] == ["/app/color", "blue"]
 
 
 @pytest.mark.hunt
@@ -208,7 +211,7 @@ def test_the_default_check_finds_a_hole_in_a_long_chain_before_it_is_deleted(wor
     lost.unlink()
     config = world.top / "rclone.conf"
     config.write_text("[safe]\ntype = alias\nremote = %s\n" % world.bucket)
-    upload = "--upload=" + guide.blocks("Start the service")[1].split("'")[1]
+    upload = "--upload=" + guide.blocks("Run without systemd")[0].split("'")[1]
     world.follow(upload, RCLONE_CONFIG=str(config)).expect("lacks %s;" % chain)
     wait_until("the chain is deleted", lambda: not chain.exists(), seconds=600)
     assert lost.exists()
