@@ -10,7 +10,7 @@ import pytest
 from backup import continuous_guide as guide
 from deployment import debian_machine, docker_engine, prebuilt_packages, systemd_site, test_archive
 from deployment.docker_engine import docker
-from deployment.test_compose_guide import SECRET, Reader, commands
+from deployment.test_compose_guide import RESTORE_SECRET, SAVE_SECRET, Reader, check_health, commands
 from deployment.test_compose_project import EXAMPLE, OwnProject
 from deployment.test_packages import EXPOSURE_MAX, INSTALL
 from harness import support
@@ -18,7 +18,7 @@ from harness import support
 pytestmark = [pytest.mark.hunt, pytest.mark.long, pytest.mark.xdist_group("docker")]
 
 archive = test_archive.archive
-RESTORE, AGE = "Restore a cluster", "Encrypt with age instead"
+RESTORE, AGE = "Restore a cluster", "Encrypt with age"
 CTL = "quoralctl --command-timeout=%ds " % support.PATIENCE_S
 
 
@@ -69,7 +69,7 @@ def test_systemd_runs_the_follower(request, build, s3, source):
     check_upload(RESTORE)
     main_pid = "systemctl show --value -p MainPID quoral-backup"
     arguments = "xargs -0 </proc/$(%s)/cmdline" % main_pid
-    shown = block("Start the service", "backup follow").replace(" '", "=").rstrip("'")
+    shown = block("Run without systemd", "backup follow").replace(" '", "=").rstrip("'")
     assert sh(arguments).endswith(shown + " --check=")
     sh("systemd-analyze security quoral-backup --threshold=%d" % (10 * EXPOSURE_MAX))
 
@@ -114,8 +114,7 @@ def test_compose_runs_the_follower_and_restores_its_bucket(s3, build, compose, d
     address = docker("inspect", "-f", "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}", bucket)
     folder.write_environment(QUORAL_BACKUP_CONFIG=directory + "/etc/quoral-backup")
     credential, start = guide.blocks("Use Compose", root=directory)
-    save_secret, restore_secret = commands(SECRET)
-    for code in credential, guide.blocks("Prepare", "http://%s:9000" % address, directory)[1], start, save_secret:
+    for code in credential, guide.blocks("Prepare", "http://%s:9000" % address, directory)[1], start, SAVE_SECRET:
         type_block(code)
     guide.wait_for_upload(ctl)
     first = put(ctl, "first")
@@ -143,7 +142,7 @@ def test_compose_runs_the_follower_and_restores_its_bucket(s3, build, compose, d
     reader.type("docker compose rm --stop --force && docker volume rm "
                 "%s_{quoral1,quoral2,quoral3,secret,backups,continuous-backup}" % folder.name)
     docker("image", "rm", image)
-    reader.type(restore_secret)
+    reader.type(RESTORE_SECRET)
     for arguments, value in ("backups", "last"), ("--at %d backups/history-*/" % first, "first"):
         reader.type("./quoral-compose restore " + arguments)
         support.wait_until("the cluster serves", lambda: docker_engine.answers(
@@ -183,8 +182,7 @@ def test_own_project_is_restored_after_lost_volumes_and_a_mistaken_up(s3, build,
     guide.wait_for_upload(ctl)
     support.wait_until("the copy is verified", lambda: "unverified" not in ctl("endpoint overview"), interval=1)
 
-    save, restore = commands(SECRET)
-    project.type(save + "; cp etc/quoral-backup/rclone.conf .")
+    project.type(SAVE_SECRET + "; cp etc/quoral-backup/rclone.conf .")
     copy = pathlib.Path(directory, "cluster.secret")
     saved = copy.read_text("utf-8").strip()
     assert saved == secret() and copy.stat().st_mode & 0o077 == 0
@@ -195,10 +193,10 @@ def test_own_project_is_restored_after_lost_volumes_and_a_mistaken_up(s3, build,
     member = project.container("quoral1")
     mistaken = secret()
     assert ctl("get key") == "" and mistaken != saved
-    assert "may be the only copy" in project.type("! " + save)
-    assert "nothing was changed" in project.type("! %s backup.creds" % restore)
+    assert "may be the only copy" in project.type("! " + SAVE_SECRET)
+    assert "nothing was changed" in project.type("! %s backup.creds" % RESTORE_SECRET)
 
-    project.type("\n".join(["PATH=%s:$PATH" % build.programs, *guide.blocks("Restore with Compose")]))
+    check_health(project.type("\n".join(["PATH=%s:$PATH" % build.programs, *guide.blocks("Restore with Compose")])))
     member = project.container("quoral1")
     assert secret() == saved
     assert [file.read_text("utf-8").strip() for file in copy.parent.glob("cluster.secret.*")] == [mistaken]

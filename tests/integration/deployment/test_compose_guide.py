@@ -17,24 +17,32 @@ from harness.support import wait_until
 pytestmark = [pytest.mark.hunt, pytest.mark.long, pytest.mark.xdist_group("docker")]
 
 SECRET = "Restore or replace the secret"
-NEW_SECRET = "Replace the secret"
 GET = "quoralctl --credentials app.creds get /app/greeting --print-value-only"
 
 
-def commands(heading):
-    found = [command for title, _, language, code in steps(PAGE) if (title, language) == (heading, "sh")
-             for command in manual.commands(code)]
+def blocks(heading, language="sh"):
+    found = [code for title, _, kind, code in steps(PAGE) if (title, kind) == (heading, language)]
     assert found, heading
     return found
 
 
+def commands(heading):
+    return [command for code in blocks(heading) for command in manual.commands(code)]
+
+
+SAVE_SECRET, RESTORE_SECRET, *REPLACE_SECRET = commands(SECRET)
+CHECK, = commands("Check the cluster")
+
+
 def check_output(heading, output):
-    """The output must contain every line that the section shows, apart from durations."""
-    shown = [line for title, _, language, code in steps(PAGE) if (title, language) == (heading, "text")
-             for line in code.splitlines()]
-    assert shown, heading
-    for line in shown:
-        assert line.partition("took = ")[0] in output, output
+    """The output must contain every line that the section shows."""
+    for line in "".join(blocks(heading, "text")).splitlines():
+        assert line in output, output
+
+
+def check_health(output):
+    for number in range(1, MEMBERS + 1):
+        assert "https://quoral%d:2379 is healthy: successfully committed proposal" % number in output, output
 
 
 class Reader:
@@ -93,6 +101,7 @@ def test_guide_secures_restores_and_upgrades_a_cluster(reader):
     for _ in range(2):  # `quorald restore` alone refuses the same file the second time
         reader.type("quoralctl --credentials app.creds put /app/greeting lost")
         reader.follow_section("Restore a backup")
+        check_health(reader.type(CHECK))
         assert reader.type(GET) == "hello\n"
 
     newer = folder.name + ":newer"
@@ -101,6 +110,41 @@ def test_guide_secures_restores_and_upgrades_a_cluster(reader):
     reader.follow(commands("Upgrade the members"))
     assert docker("inspect", "-f", "{{.Config.Image}}", *folder.containers()).split() == [newer] * (MEMBERS + 2)
     assert reader.type(GET) == "hello\n"
+
+
+def test_guide_changes_a_setting_and_rolls_back_an_upgrade(reader):
+    def started():
+        return docker("inspect", "-f", "{{.Id}} {{.State.StartedAt}}", *map(container, ("quoral2", "quoral3")))
+
+    def container(member):
+        return folder.say("ps", "-q", member).split()[-1]
+
+    def set_to(setting):
+        file.write_text(original.replace("x-join: &join\n", "x-join: &join\n  " + setting), "utf-8")
+        reader.type(restart)
+
+    folder = reader.folder
+    file = pathlib.Path(folder.path, "compose.yaml")
+    original = file.read_text("utf-8")
+    reader.follow_section("Secure the cluster")
+    (setting,), (restart,) = blocks("Change a setting", "yaml"), blocks("Change a setting")
+    others = started()
+    set_to(setting.replace("4GiB", "plenty"))
+    assert started() == others
+    set_to(setting)
+    check_health(reader.type(CHECK))
+    status = reader.type("docker compose exec quoral1 quoralctl endpoint status --cluster -w fields")
+    assert status.count('"DBSizeQuota" : %d' % (4 << 30)) == MEMBERS
+
+    newer = folder.name + ":newer"
+    docker_engine.extend_image(newer, folder.new, "LABEL quoral.test=newer\n")
+    reader.type("./quoral-compose upgrade " + newer)
+    backup = folder.read("before-upgrade.db")
+    reader.type("quoralctl --credentials app.creds put /app/greeting upgraded")
+    output = reader.follow(command.replace("quoral:OLD", folder.new) for command in commands("Roll back an upgrade"))
+    check_output("Roll back an upgrade", output.replace(folder.new, "quoral:OLD"))
+    assert docker("inspect", "-f", "{{.Config.Image}}", *folder.containers()).split() == [folder.new] * MEMBERS
+    assert reader.type(GET) == "upgraded\n" and folder.read("before-first-upgrade.db") == backup
 
 
 def test_script_recovers_only_after_quorum_loss_and_only_from_a_survivor(reader):
@@ -119,8 +163,7 @@ def test_script_recovers_only_after_quorum_loss_and_only_from_a_survivor(reader)
 
 def test_mistakes_neither_replace_the_secret_nor_open_the_cluster(reader):
     folder = reader.folder
-    save, *put_back = commands(SECRET)
-    reader.follow([*commands("Secure the cluster"), save])
+    reader.follow([*commands("Secure the cluster"), SAVE_SECRET])
     folder.wipe("quoral1")
     reader.follow(["docker compose up -d"])
 
@@ -138,14 +181,14 @@ def test_mistakes_neither_replace_the_secret_nor_open_the_cluster(reader):
 
     reader.type("docker compose down && docker volume rm %s_secret && docker compose up -d" % folder.name)
     reader.expect_refusal(SECRET, "quoral1", "quoral2", "quoral3")
-    reader.follow(put_back)
+    assert "restored the secret" in reader.follow([RESTORE_SECRET])
     assert reader.type(GET) == "hello\n"
 
     # An empty member cannot know that there was a secret, and generates one.
     reader.type("docker compose down && docker volume rm %s_{secret,quoral1}" % folder.name)
     reader.type("docker compose run --rm quoral1 --version && docker compose up -d")
     reader.expect_refusal(SECRET, "quoral2", "quoral3")
-    assert "members refuse the secret" in reader.type("! %s other.secret" % save)
-    reader.follow_section(NEW_SECRET)
+    assert "members refuse the secret" in reader.type("! %s other.secret" % SAVE_SECRET)
+    check_health(reader.follow([*REPLACE_SECRET, CHECK]))
     assert "hello" in reader.type("docker compose exec quoral1 quoralctl get /app/greeting")
     reader.type("! ETCDCTL_COMMAND_TIMEOUT=2s " + GET)

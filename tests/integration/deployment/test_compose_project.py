@@ -13,7 +13,8 @@ import pytest
 from deployment import docker_engine
 from deployment.docker_engine import docker, run
 from deployment.test_compose_folder import HEALTHY_S, PAGE
-from deployment.test_compose_guide import NEW_SECRET, SECRET, check_output, commands
+from deployment.test_compose_guide import (CHECK, REPLACE_SECRET, RESTORE_SECRET, SAVE_SECRET, check_health,
+                                           check_output, commands)
 from deployment.test_readme import steps
 from harness import released, support
 
@@ -77,11 +78,12 @@ class OwnProject(docker_engine.Project):
     def follow(self, heading):
         output = ""
         for command in commands(heading):
-            if "endpoint health" in command:
-                wait_for_members(self.container("quoral1"), MEMBERS)
-                command += " --command-timeout=%ds" % HEALTHY_S
             output += self.type(command.replace("quoral:VERSION", self.name + ":newer"))
         check_output(heading, output.replace(self.name + ":newer", "quoral:VERSION"))
+
+    def check_cluster(self):
+        wait_for_members(self.container("quoral1"), MEMBERS)
+        check_health(self.type(CHECK))
 
     def add_unrelated_services(self):
         self.edit("services:\n", "services:\n" + "".join(UNRELATED_SERVICE % name for name in UNRELATED))
@@ -171,6 +173,7 @@ def test_running_programs_get_new_files_after_a_restore_and_a_new_secret(project
     started = project.inspect("caller")["State"]["StartedAt"]
     others = project.processes(UNRELATED + PROGRAMS)
     project.follow("Restore a backup")
+    project.check_cluster()
     assert ctl(project.container("quoral3"), "get", "lost") == ""
     project.check_programs()
     assert project.processes(UNRELATED + PROGRAMS) == others
@@ -178,7 +181,7 @@ def test_running_programs_get_new_files_after_a_restore_and_a_new_secret(project
     assert [new == old for new, old in zip(project.files(), files)] == [True, False, True]
 
     project.say("stop", *MEMBERS)
-    for command in commands(NEW_SECRET)[1:3]:
+    for command in REPLACE_SECRET[1:]:  # without `down`, the programs keep running
         project.type(command)
     project.check_programs()
     assert not set(project.files()) & set(files)
@@ -200,6 +203,7 @@ def test_project_recovers_from_quorum_loss(project):
     project.say("up", "-d", *MEMBERS)
     until("the log has the remedy", lambda: "quorald recover" in docker("logs", project.container("quoral2")))
     project.follow("Recover from quorum loss")
+    project.check_cluster()
     assert project.processes(UNRELATED) == others
     wait_for_members(project.container("quoral3"), MEMBERS)
     assert "hello" in ctl(project.container("quoral3"), "get", "kept")
@@ -221,14 +225,13 @@ def test_project_is_upgraded_moved_and_uninstalled(project):
     project.check_programs()
     until("a member has made a scheduled backup", lambda: ".db" in project.type("./quoral-compose backups"))
 
-    save, *put_back = commands(SECRET)
-    project.type(save)
+    project.type(SAVE_SECRET)
     others, files = project.processes(UNRELATED), project.files()
     for command in commands("Uninstall"):
         project.type(command.replace("PROJECT", project.name))
     assert sorted(docker("volume", "ls", "-q", "--filter=name=%s_" % project.name).split()) == [
         project.name + "_" + name for name in sorted(PROGRAMS)]
-    for command in *put_back, "./quoral-compose restore before-upgrade.db":
+    for command in RESTORE_SECRET, "./quoral-compose restore before-upgrade.db":
         project.type(command)
     project.check_programs()
     assert (project.processes(UNRELATED), project.files()) == (others, files)
@@ -251,9 +254,10 @@ def test_project_of_0_20_0_is_left_unchanged_until_it_is_updated(build, compose,
     project.follow("Take a backup")
     before, files = project.processes(MEMBERS + PROGRAMS), project.files()
     for command in "upgrade %s:newer" % project.name, "restore now.db", "backups":
-        assert "Update an older project" in project.type("! ./quoral-compose " + command)
+        assert "Update an older Compose project" in project.type("! ./quoral-compose " + command)
     assert project.processes(MEMBERS + PROGRAMS) == before and not os.path.exists(directory + "/.env")
 
+    # These are the edits that the changelog lists for 0.21.0.
     project.edit("image: " + old, "image: ${QUORAL_IMAGE:-%s}" % old)
     project.edit("    QUORAL_JOIN", "    QUORAL_BACKUP_DIR: /var/lib/quoral-backups\n    QUORAL_JOIN")
     project.edit("quoral-secret]", "quoral-secret, quoral-backups:/var/lib/quoral-backups]")
