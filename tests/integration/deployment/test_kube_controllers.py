@@ -52,8 +52,12 @@ for (const url of process.argv.slice(1)) https.get(url, {ca, cert, key}, r => r.
 
 
 def guide(heading):
-    """The commands of a procedure. test_kubernetes.py compares the output of the checks."""
-    return "".join(step.code for step in steps("kubernetes.md", heading) if not step.output)
+    """The commands of a procedure, without the overview that checks it."""
+    return "".join(step.code for step in steps("kubernetes.md", heading) if "endpoint overview" not in step.code)
+
+
+def check_overview(kube):
+    steps("kubernetes.md", "Install")[-1].healthy("quoral-0", "quoral-1", "quoral-2").check(kube.run)
 
 
 @pytest.fixture(scope="session")
@@ -150,6 +154,7 @@ def kube(programs, network, build):
 
 def test_writes_continue_through_an_update_a_drain_and_a_lost_volume(kube):
     kube.run(guide("Install"))
+    check_overview(kube)
     create, _, check = steps("kubernetes.md", "Connect")
     worker, subscriber = kube.start_clients(create.code)
     kube.wait_until("the subscriber sees the worker", lambda: "added " + worker.name in subscriber.tail())
@@ -181,7 +186,8 @@ def back_up_and_restore(kube):
     kube.ctl("snapshot save /var/lib/quoral/saved.db")
     kube.run("kubectl exec quoral-0 -- cat /var/lib/quoral/saved.db >backup.db")
     kube.ctl("put greeting later")
-    kube.roll_out(guide("Restore a backup"))
+    _, stop, restore, _, start, _ = steps("kubernetes.md", "Restore or recover the cluster")
+    kube.roll_out(stop.code + restore.code + start.code)
     for name in kube.members():
         assert kube.ctl("get greeting --print-value-only", name) == "saved\n"
 
@@ -198,19 +204,19 @@ def test_failed_install_is_repaired_and_a_backup_is_restored(kube):
 
 
 def test_install_with_certificate_files(kube):
-    kube.run(guide("Certificate files"))
-    steps("kubernetes.md", "Certificate files")[-1].check(kube.run)
+    create, install, enable, connect, check = (step.code for step in steps("kubernetes.md", "Certificate files"))
+    kube.run(create + install)
+    check_overview(kube)
     assert all(".svc.cluster.local:" in member["clientURLs"][0] for member in kube.members().values())
 
-    kube.run(guide("Enable authentication"))
-    steps("kubernetes.md", "Enable authentication")[-1].check(kube.run)
+    kube.run(enable)
+    assert "Authentication Status: true" in kube.ctl("auth status")
     assert kube.ctl("user list").split() == ["app", "quoral", "root"]
 
-    kube.run(guide("Connect with certificate files"))
+    kube.run(connect)
     worker, subscriber = kube.container("worker"), kube.container("subscriber")
     kube.wait_until("the subscriber sees the worker", lambda: "added " + worker.name in subscriber.tail())
-    check = steps("kubernetes.md", "Connect with certificate files")[-1]
-    assert check.shows(kube.run(check.code).replace(worker.name, os.path.basename(check.output.strip())))
+    assert kube.run(check).split() == ["/services/resize/" + worker.name]
 
 
 def test_earlier_release_upgrades_in_place(before_secret, kube):

@@ -373,7 +373,7 @@ def test_one_pod_recovers_the_cluster_after_two_volumes_are_lost(network, build,
     pods.apply(pathlib.Path(manifest).read_text("utf-8"))
     pods.client(1)("put", "greeting", "kept")
     shell = manual.Newcomer(build.programs)
-    index, _, recover, _, check = steps("kubernetes.md", "Recover from quorum loss")
+    index, _, _, recover, _, check = steps("kubernetes.md", "Restore or recover the cluster")
     index.check(lambda code: shell.run(code.replace("kubectl exec quoral-1 --", exec_in(pods.pods["quoral-1"]))))
     pods.delete(1)
     assert "is running at" in shell.run("! %s quorald recover" % exec_in_stopped(pods.create(1)))
@@ -389,6 +389,7 @@ def test_one_pod_recovers_the_cluster_after_two_volumes_are_lost(network, build,
         pods.start(number)
     pods.ready()
     assert len(pods.voters()) == 3
+    check = check.healthy(*pods.pods)
     check.check(lambda code: shell.run(code.replace("kubectl exec quoral-0 --", exec_in(pods.pods["quoral-0"]))))
     for number in range(3):
         assert pods.client(number)("get", "greeting", "--print-value-only") == "kept\n"
