@@ -62,7 +62,8 @@ def start_both(build: Any, etcd: str | None = None) -> Site:
         site.type(start)
         assert site.type("systemctl show quorald --value -p SubState") == "failed", "it waits for etcd's ports"
     for code, shown in steps(PAGE, "Start an empty cluster"):
-        site.step(with_password(code).replace("\nEND\n", "\nbcrypt-cost: 4\nEND\n"), shown)
+        printed = site.step(with_password(code).replace("\nEND\n", "\nbcrypt-cost: 4\nEND\n"), shown)
+        assert "endpoint health" not in code or printed.count(":3379 is healthy") == 3, printed
     return site
 
 
