@@ -27,6 +27,20 @@ class Step:
         assert placeholder in self.code
         return dataclasses.replace(self, code=self.code.replace(placeholder, value))
 
+    def healthy(self, *members: str) -> "Step":
+        """The step with the output of a healthy cluster, which only the monitoring guide shows.
+
+        `members` replace that guide's three: names for the overview, and URLs for the health check.
+        """
+        overview, health = steps("monitoring.md", "Check the cluster's status")
+        shown, = (step.output for step, command in ((overview, "endpoint overview"), (health, "endpoint health"))
+                  if command in self.code)
+        if members:
+            titles = shown.splitlines(keepends=True)[:-3]
+            row = shown.splitlines(keepends=True)[-1].split(" ", 1)[1]
+            shown = "".join(titles + [member + " " + row for member in members])
+        return dataclasses.replace(self, output=shown)
+
     def shows(self, output: str) -> bool:
         """Whether the guide shows this output. An ellipsis stands for the rest of its line, and for other lines."""
         shown, real = outline(self.output), outline(output)
