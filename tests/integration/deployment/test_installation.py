@@ -3,12 +3,13 @@
 import filecmp
 import glob
 import os
+import re
 import subprocess
 
 import pytest
 
 from deployment import test_manual
-from deployment.systemd_site import block, shows, steps
+from deployment.systemd_site import block, steps
 from harness import manual, support
 
 PAGE = os.path.join(support.ROOT, "docs", "guides", "production.md")
@@ -23,10 +24,10 @@ def test_installation_from_source_works_as_printed(build):
     os.symlink(build.programs, "build/release")
     os.environ["HOME"] = manual.SCRATCH
     reader = manual.Newcomer()
-    (install, _), (check, shown) = steps("production.md", "Install from source")
+    (install, _), (check, _) = steps("production.md", "Install from source")
     for command in manual.commands(install):
         reader.run(command.replace("./dev build release", "cmake --build %s --target" % build.programs))
-    assert shows(reader.run(check), shown)
+    assert re.fullmatch(r"quoralctl version: [\d.]+\nAPI version: [\d.]+\n", reader.run(check))
     prefix = os.path.join(manual.SCRATCH, ".local")
     for program in ("quorald", "quoralctl", "quoralutl"):
         assert reader.run("command -v " + program) == "%s/bin/%s\n" % (prefix, program)

@@ -3,13 +3,15 @@
 The machines of the membership guide are addresses on the sandbox's loopback interface.
 """
 
+import dataclasses
 import os
+import pathlib
 import re
 import shutil
 
 import pytest
 
-from deployment.guide_steps import steps
+from deployment.guide_steps import Step, steps
 from harness import manual, netns, support
 
 
@@ -33,8 +35,10 @@ def start_member(reader, code):
     return reader.start(command)
 
 
-def cluster_blocks(heading):
-    return [code.replace("10.0.0.", netns.PREFIX) for code in code_blocks("cluster.md", heading)]
+def join_command():
+    """The command line at the top of the cluster guide."""
+    page = pathlib.Path(support.ROOT, "docs", "guides", "cluster.md").read_text("utf-8")
+    return manual.blocks(page)[0][2].replace("10.0.0.", netns.PREFIX)
 
 
 def on_new_machine(network, name, command):
@@ -55,12 +59,11 @@ def voters(reader):
 
 def start_cluster(reader, network, names):
     """Returns each machine's command."""
-    init, start, put, output = cluster_blocks("Start three members")
-    reader.run(init)
-    commands = [on_new_machine(network, name, start) for name in names]
+    reader.run(code_blocks("production.md", "Start the cluster")[0].replace("10.0.0.", netns.PREFIX))
+    commands = [on_new_machine(network, name, join_command()) for name in names]
     for member in [reader.start(command) for command in commands]:
         member.expect(manual.SERVING)
-    assert reader.run(put) == output
+    assert reader.run("export QUORAL_CREDENTIALS=$PWD/root.creds; quoralctl put greeting hello") == "OK\n"
     return commands
 
 
@@ -68,7 +71,7 @@ def test_every_machine_runs_the_same_command(network, build, directory):
     os.chdir(directory)
     reader = manual.Newcomer(build.programs)
     start_cluster(reader, network, "abcde")
-    reader.run(cluster_blocks("Add a member")[1].replace("/etc/quoral/", ""))
+    reader.run(code_blocks("cluster.md", "Change the number of voters")[0].replace("/etc/quoral/", ""))
     support.wait_until("all five members vote", lambda: set(voters(reader)) == set("abcde"), interval=0.3)
 
 
@@ -80,15 +83,13 @@ def test_machine_is_replaced_at_another_address(network, build, directory):
     old, new = netns.PREFIX + "1", netns.PREFIX + "4"
     lost, *others = start_cluster(reader, network, "abc")
     reader.stop(lost)
-    start = cluster_blocks("Start three members")[1]
-    reader.start(on_new_machine(network, "a", start.replace(old, new))).expect(manual.SERVING)
+    reader.start(on_new_machine(network, "a", join_command().replace(old, new))).expect(manual.SERVING)
     support.wait_until("the new machine votes", lambda: new in voters(reader).get("a", ""), interval=0.3)
     for command in others:
         reader.stop(command)
         reader.start(command.replace(old, new)).expect(manual.SERVING)
     assert reader.run("quoralctl --endpoints %s:2379 get greeting" % new) == "greeting\nhello\n"
-    upgrade = code_blocks("production.md", "Upgrade")[0]
-    check, = (line.removesuffix("|| break") for line in upgrade.splitlines() if line.endswith("|| break"))
+    _, check = manual.commands(code_blocks("upgrading.md", "Perform a rolling upgrade")[0])
     assert new in reader.run(check)  # although root.creds still has the old address
     hint = "if a member's address has changed"
     impatient = "! ETCDCTL_COMMAND_TIMEOUT=1s quoralctl 2>&1 "
@@ -103,9 +104,9 @@ def test_machine_is_replaced_at_another_address(network, build, directory):
 @manual.sandboxed
 def test_members_start_on_separate_machines(reader):
     """Starts a single member that listens on the network, and then a cluster of three."""
-    single, put, output = code_blocks("membership.md", "Start a single member")
+    single, = code_blocks("membership.md", "Start a single member")
     start_member(reader, single).expect(manual.SERVING)
-    assert reader.run(put) == output
+    assert reader.run("quoralctl --endpoints 10.0.0.1:2379 put greeting hello") == "OK\n"
     reader.stop(*manual.commands(single))
 
     first, member_list, output = code_blocks("membership.md", "Start three members")
@@ -120,11 +121,11 @@ def test_members_start_on_separate_machines(reader):
 
 @manual.sandboxed
 def test_tls_guide_protects_the_zeromq_ports(reader):
-    keygen, member, client, output = code_blocks("tls.md", "Protect the ZeroMQ ports")
+    keygen, member, client = code_blocks("tls.md", "Protect the ZeroMQ ports")
     for command in manual.commands(keygen):
         reader.run(command)
     start_member(reader, member).expect(manual.SERVING)
-    assert reader.run(client) == output
+    assert reader.run(client) == "connected\n"
     reader.run("! ETCDCTL_COMMAND_TIMEOUT=1s " + client.split(" --")[0])
 
 
@@ -163,6 +164,12 @@ class StaticCluster:
     def check(self, step):
         return step.check(self.attempt)
 
+    def check_members(self, step, listing):
+        return self.check(dataclasses.replace(step, output=listing))
+
+    def check_health(self, step):
+        return self.check(step.healthy(*("http://10.0.0.%d:2379" % number for number in (1, 2, 3))))
+
     def change(self, step):
         """Repeats a membership change while the cluster is not ready for it, and returns the member's ID."""
         return support.wait_until(step.code, lambda: re.search(r"^Member +(\w+) ", self.attempt(step.code), re.M),
@@ -177,19 +184,20 @@ def test_a_static_cluster_is_resized_restored_and_switched_to_join(reader):
     added = cluster.change(add)
     cluster.start(start.code, [4])
     cluster.change(promote.replace("ID", added))
-    cluster.check(check)
+    fourth = added + ", started, m4, http://10.0.0.4:2380, http://10.0.0.4:2379, false\n"
+    cluster.check_members(check, cluster.listing.output + fourth)
     remove, check = steps("membership.md", "Remove or move a member")
     assert cluster.change(remove) == added
-    cluster.check(check)
+    cluster.check_members(check, cluster.listing.output)
 
     reader.run("quoralctl put greeting hello && quoralctl snapshot save backup.db")
     cluster.stop()
     os.rename("data", "aside")
-    restore, check = steps("backup.md", "Restore without `--join`")
+    restore, check = steps("membership.md", "Restore without `--join`")
     outputs = [reader.run(cluster.for_member(number, restore.code)) for number in (1, 2, 3)]
     assert len({re.search(r"restore ID\W+\w+", output)[0] for output in outputs}) == 1
     cluster.start(cluster.command.code)
-    cluster.check(check)
+    cluster.check_health(check)
 
     cluster.roll(re.sub("--initial-cluster .*", "--join 10.0.0.1,10.0.0.2,10.0.0.3 --allow-open-join",
                         cluster.command.code))
@@ -209,7 +217,7 @@ def test_a_static_cluster_moves_to_tls(reader):
     for member_id, address in re.findall(r"^(\w+), .* http://(\S+:2380)", cluster.listing.output, re.M):
         reader.run(update.replace("ID", member_id).replace("10.0.0.1:2380", address).code)
     cluster.roll(re.sub(r"http(://[^:]+:2380)", r"https\1", command))
-    cluster.check(check)
+    cluster.check_members(check, re.sub(r"http(://[^:]+:2380)", r"https\1", cluster.listing.output))
 
 
 @pytest.mark.hunt
@@ -221,7 +229,7 @@ def test_a_static_cluster_moves_to_curve(reader):
     cluster.stop()
     flags = " --peer-curve-secret-key ${name}_secret --peer-curve-allowed-keys peers"
     cluster.start(cluster.command.code.strip() + flags)
-    cluster.check(*steps("tls.md", "Use CURVE between members"))
+    cluster.check_health(Step("", "quoralctl --endpoints 10.0.0.1:2379 endpoint health --cluster"))
 
 
 @pytest.mark.hunt
@@ -235,7 +243,7 @@ def test_certificates_are_renewed_and_revoked(reader):
     manual.save("start", start.code + "wait")
     reader.start("bash start").expect(manual.SERVING)
     before = reader.run(expiry.code)
-    assert before.split("=")[0] == expiry.output.split("=")[0]
+    assert before.startswith("notAfter=")
     support.wait_until("the date changes", lambda: reader.run(renew.code) and reader.run(expiry.code) != before,
                        interval=0.5)
     reader.run(refused.replace("alice", "root").code)

@@ -13,7 +13,27 @@ from deployment.systemd_site import Site, block, section, steps
 from harness import support
 
 PAGE = "production.md"
-APPLICATION = "Run a worker and a subscriber"
+APPLICATION = "Connect an application"
+# A worker, and a subscriber that sends it each value under /app/.
+PROGRAMS = """
+QUORAL_CREDENTIALS=app.creds python3 - <<END &
+import quoral
+
+with quoral.Client() as client:
+    client.serve("resize", lambda image: b"resized " + image, secure=True)
+END
+QUORAL_CREDENTIALS=app.creds python3 - <<END &
+import queue
+import quoral
+
+changes = queue.SimpleQueue()
+with quoral.Client() as client, client.prefix("/app/", changes.put):
+    workers = client.pool("resize", secure=True, timeout=60)
+    while change := changes.get():
+        if change.kv:
+            print(workers.request(change.kv.value).decode(), flush=True)
+END
+"""
 # A mail server that receives the alerts that the page's configuration sends to this machine.
 MAIL = """
 import asyncore, smtpd
@@ -39,8 +59,10 @@ def check_cluster(page):
 
 
 def check_application(page):
-    for code, _ in steps(PAGE, APPLICATION):
-        page.type(code)
+    page.follow(PAGE, APPLICATION)
+    assert page.ctl("get /app/greeting --print-value-only") == "hello"
+    page.type(PROGRAMS)
+    page.ctl("put /app/image cat.png")
     page.first.wait_until("the subscriber prints the worker's reply", "grep -q 'resized cat.png' /root/blocks/*.log")
     page.first.equal("stat -c '%U %a' /etc/quoral/cluster.secret /root/app.creds", "quoral 600\nroot 600")
     assert "credential" in page.first.sh("! quoralctl --insecure-skip-tls-verify get /app/image 2>&1")
@@ -74,7 +96,7 @@ def check_failover(page):
 def check_restore(page):
     """The page sends the reader to the backup guide. Here, its procedure runs under systemd with a live application."""
     check_cluster(page)
-    page.type("quoralctl snapshot save backup.db\n")
+    page.type("quoralctl --credentials root.creds snapshot save backup.db\n")
     page.ctl("put /app/greeting later")
     page.restore()
     check_cluster(page)
@@ -86,6 +108,18 @@ def check_restore(page):
         support.fail("the restored members differ")
     if page.ctl("get /app/greeting --print-value-only") != "again":
         support.fail("the restored cluster has other content than the backup")
+
+
+def check_upgrade(page):
+    """Installs the same version again. upgrade/ starts from older ones."""
+    (health, _), (install, _), (overview, _), (hashes, _) = steps("upgrading.md", "Perform a rolling upgrade")
+    for terminal in page.terminals:
+        assert page.type(health, [terminal]).count(" is healthy") == 3
+        page.type(install, [terminal])
+    version = page.first.sh("quorald --version | sed -n 's/^quorald Version: //p'")
+    assert page.type(overview).count(" %s " % version) == 3
+    check_cluster(page)
+    assert len({line.split(", ")[1] for line in page.type(hashes).splitlines()}) == 1
 
 
 def check_uninstall(machine):
@@ -119,11 +153,10 @@ def test_production_guide_works_as_printed(build, scale):
         page.first.sh(SHORTEN_DELAYS)
     check_failover(page)
     check_restore(page)
-    page.follow(PAGE, "Upgrade")
-    check_cluster(page)
+    check_upgrade(page)
 
     check_uninstall(page.machines[2])  # as if the machine were new
-    for code, _ in steps("cluster.md", "Replace a machine"):
+    for code, _ in steps("cluster.md", "Add or replace a machine"):
         # The page's new machine is the third one here, and the first one keeps running.
         page.type(code.replace("10.0.0.3", "10.0.0.1").replace("10.0.0.4", "10.0.0.3"), page.terminals[2:])
     check_cluster(page)

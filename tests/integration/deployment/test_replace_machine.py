@@ -1,5 +1,7 @@
 """Follows docs/guides/cluster.md to replace, restart, add and remove the machines of a secured cluster."""
 
+import dataclasses
+
 import pytest
 
 from deployment.guide_machine import Machine, start_cluster
@@ -7,6 +9,8 @@ from deployment.guide_steps import steps
 from harness import netns, support
 
 pytestmark = pytest.mark.hunt
+
+ADD_OR_REPLACE = "Add or replace a machine"
 
 
 @pytest.fixture
@@ -20,14 +24,20 @@ def survivors(network, build, directory):
     return others
 
 
+def with_warning(overview):
+    """The step with the table of a healthy cluster, followed by the guide's warning about `join`."""
+    warning, = steps("cluster.md", "Keep `join` up to date")
+    return dataclasses.replace(overview, output=overview.healthy().output + warning.output.replace("…\n", ""))
+
+
 def test_the_only_founder_is_replaced_at_a_new_address(network, survivors):
     new = Machine(survivors[0].reader, network, "db1")
-    *replacement, check = steps("cluster.md", "Replace a machine")
+    *replacement, check = steps("cluster.md", ADD_OR_REPLACE)
     for step in replacement:
         new.follow(step)
-    new.check(check)
+    new.check(with_warning(check))
 
-    warning, no_warning = steps("cluster.md", "Keep `join` up to date")
+    warning, = steps("cluster.md", "Keep `join` up to date")
     setting = new.check(warning).split('"')[1]
     assert setting in warning.output
     overview, restart, health = steps("cluster.md", "Restart a member")
@@ -35,46 +45,48 @@ def test_the_only_founder_is_replaced_at_a_new_address(network, survivors):
         machine.configure(setting)
         machine.follow(overview)
         machine.follow(restart)
-        machine.check(health)
-    new.check(no_warning)
+        machine.check(health.healthy())
+    new.check(warning.healthy())
     assert new.ctl("get greeting") == "greeting\nhello\n"
 
 
 def test_the_check_fails_if_the_new_machine_has_founded_a_cluster(network, survivors):
     """The reader puts only the new machine into `join`."""
     new = Machine(survivors[0].reader, network, "db1")
-    install, edit, start, check = steps("cluster.md", "Replace a machine")
+    install, edit, start, check = steps("cluster.md", ADD_OR_REPLACE)
     for step in install, edit.replace("10.0.0.2,10.0.0.3,", ""), start:
         new.follow(step)
     assert new.ctl("get greeting") == ""
-    assert not check.shows(new.run(check.code))
+    assert not with_warning(check).shows(new.run(check.code))
     support.wait_until("the histories differ", lambda: len(new.histories() | survivors[0].histories()) == 2)
 
     new.stop()
     new.run("quorald reset")
     new.follow(edit)
     new.follow(start)
-    new.check(check)
+    new.check(with_warning(check))
     assert new.ctl("get greeting") == "greeting\nhello\n"
 
 
 def test_two_voters_are_added_and_removed(network, build, directory):
     first, *_ = start_cluster(network, build.programs, directory)
     added = [Machine(first.reader, network, name) for name in ("db4", "db5")]
-    install, promote, check = steps("cluster.md", "Add a member")
+    install, _, start, check = steps("cluster.md", ADD_OR_REPLACE)
     for machine in added:
         machine.follow(install)
-    first.follow(promote)
-    first.check(check)
+        machine.follow(start)
+    voters, = steps("cluster.md", "Change the number of voters")
+    first.follow(voters)
+    added[-1].check(check.healthy("db1", "db2", "db3", "db4", "db5"))
 
-    demote, remove, check = steps("cluster.md", "Remove a member")
-    first.follow(demote.replace("COUNT", "3"))
+    first.follow(voters.replace("5", "3"))
+    remove, check = steps("cluster.md", "Remove a member")
     for machine in added:
         first.follow(remove.replace("NAME", machine.name))
-    first.check(check)
+    first.check(check.healthy())
 
     added[0].member.wait()
     added[0].stop()
-    first.run("quoralctl member add db4 --learner --peer-urls=https://10.0.0.4:2380")
+    first.ctl("member add db4 --learner --peer-urls=https://%s:2380" % added[0].node.address)
     added[0].run("quorald reset")
     added[0].restart()

@@ -287,6 +287,13 @@ server=$!
 until grep -qs "%s" server.log; do kill -0 $server; sleep 0.05; done
 """
 WAIT_FOR_CLUSTER = "for i in 1 2 3; do until grep -qs '%s' m$i.log; do sleep 0.05; done; done\n"
+# What "Use self-signed certificates" describes in words.
+SELF_SIGNED = """
+```sh
+quorald --listen-client-urls https://127.0.0.1:2379 --advertise-client-urls https://127.0.0.1:2379 --auto-tls
+quoralctl --endpoints https://127.0.0.1:2379 --insecure-skip-tls-verify put greeting hello
+```
+"""
 # The last server has a certificate of another CA. `service` must report that, not only a closed ZeroMQ port.
 EPILOGUE = """export ETCDCTL_ENDPOINTS=https://127.0.0.1:2379
 for ETCDCTL_COMMAND_TIMEOUT in 1s 10s 60s; do
@@ -332,8 +339,7 @@ def guides_in_reading_order():
     tls, authentication = (pathlib.Path(support.ROOT, "docs", "guides", name).read_text(encoding="utf-8")
                            for name in ("tls.md", "authentication.md"))
     setup = tls.split("## Certificate requirements")[0]
-    rest = tls.split("## Use self-signed certificates")[1].split("## Protect the ZeroMQ ports")[0]
-    text = setup + authentication.split("## Enable authentication")[1] + rest
+    text = setup + authentication.split("## Enable authentication")[1] + SELF_SIGNED
     return re.sub("^   ", "", text, flags=re.M)  # the indentation of numbered steps
 
 
