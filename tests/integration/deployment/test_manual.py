@@ -137,6 +137,7 @@ def product_strings():
         for path in files(os.path.join(support.ROOT, folder)):
             if path.endswith((".c", ".h", ".py")):
                 strings += re.findall(r'"(.*)"', re.sub(CONTINUED_STRING, "", read(path)))
+    strings += re.findall(r'"(.*)"', read(os.path.join(support.ROOT, "docker", "secure-entrypoint")))
     return "\n".join(strings)
 
 

@@ -22,12 +22,13 @@ def machines(network, build, directory):
 def recover(survivor, *others):
     """Returns the procedure's final check."""
     compare, stop, force, reset, start, check = steps("recovery.md", "Recover from quorum loss")
-    for step in compare, stop, force:
-        survivor.follow(step)
+    assert re.fullmatch(r'"RaftIndex" : \d+\n', survivor.follow(compare))
+    survivor.follow(stop)
+    assert "is now the only member of its cluster" in survivor.follow(force)
     for step in reset, start:
         for machine in others:
             machine.follow(step)
-    return check
+    return check.healthy()
 
 
 def strand_a_write(survivor, *others):
@@ -45,9 +46,10 @@ def discard(*losers):
     """Returns the directory with the last one's old data."""
     reset, start, check = steps("recovery.md", "Resolve a conflict")
     outputs = [machine.follow(reset) for machine in losers]
+    assert all("Moved the previous data to" in output and "is empty" in output for output in outputs)
     for machine in losers:
         machine.follow(start)
-    losers[0].check(check)
+    losers[0].check(check.healthy())
     return re.search(r"before-\w+", outputs[-1])[0]
 
 
@@ -61,7 +63,7 @@ def test_a_lost_quorum_is_restarted_or_recovered(machines):
     start, check = steps("recovery.md", "A member has no leader")
     for machine in machines[1:]:
         machine.follow(start)
-    machines[0].check(check)
+    machines[0].follow(check.healthy())
     for machine in machines[1:]:
         machine.stop()
     machines[2].check(recover(*machines))
@@ -103,10 +105,10 @@ def test_the_member_in_conflict_is_kept(machines):
         machine.follow(reset)
     late.follow(stop)
     late.run("quoralutl clear-conflict")
-    late.follow(force)
+    assert "is now the only member of its cluster" in late.follow(force)
     for machine in survivor, wiped:
         machine.follow(start)
-    late.check(check)
+    late.check(check.healthy())
     assert values(survivor) == ["1", "2"]
 
 
@@ -138,8 +140,7 @@ def test_the_corrupt_alarm_is_cleared_and_a_member_is_salvaged(machines):
         machine.follow(replace)
         support.wait_until("the member votes", machine.has_three_voters, interval=0.2)
     correct.follow(disarm)
-    correct.check(check)
+    correct.check(check.healthy())
     correct.ctl("put /app/later 3")
-    for step in steps("recovery.md", "Recover a damaged member"):
-        correct.follow(step)
+    assert "TOTAL KEYS" in [correct.follow(step) for step in steps("../reference/quoralutl.md", "salvage")][-1]
     assert json.loads(correct.run("quoralutl snapshot status saved.db -w json"))["totalKey"] == 2
