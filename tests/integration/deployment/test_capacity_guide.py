@@ -29,7 +29,7 @@ def test_a_noisy_client_is_cut_off(network, build, directory):
         return titles(report)[:len(shown)] == shown and re.search(r"^batch .* /jobs/", report, re.M)
 
     support.wait_until("top shows the user and its prefix", report_is_as_printed, interval=0.2)
-    machine.follow(revoke)
+    assert machine.follow(revoke) == "Role batch is revoked from user batch\n"
     assert "permission denied" in machine.run(LIST, may_fail=True)
     machine.ctl("user grant-role batch batch")
     assert "/jobs/17" in machine.run(LIST)
@@ -43,16 +43,17 @@ def test_a_full_store_is_compacted_and_its_quota_raised(network, build, director
     support.wait_until("the store is full", lambda: "database space exceeded" in first.run(fill, may_fail=True))
     overview, *remedy = steps("capacity.md", "Recover from a NOSPACE alarm")
     first.check(overview)
-    for step in remedy:
-        first.follow(step)
-    quota, check = steps("capacity.md", "Disk space")
+    assert [first.follow(step) for step in remedy][-1] == "OK\n"
+    quota, = steps("capacity.md", "Disk space")
     reconfigure(machines, quota.code)
-    assert first.check(check).count("of 8.6 GB") == check.output.count("of 8.6 GB") == 3
+    overview, _ = steps("monitoring.md", "Check the cluster's status")
+    assert first.check(overview).count("of 8.6 GB") == 3
 
 
 @pytest.mark.hunt
 def test_the_history_is_compacted_automatically(network, build, directory):
-    retention, check = steps("capacity.md", "Compact the history")
+    retention, = steps("capacity.md", "Compact the history")
     machine, *_ = start_cluster(network, build.programs, directory, settings=retention.replace("24h", "1s").code)
     machine.ctl("put /app/color blue")
-    machine.check(check)
+    support.wait_until("the first revision is gone", interval=0.3,
+                       condition=lambda: "has been compacted" in machine.ctl("get x --rev=1 || true"))
