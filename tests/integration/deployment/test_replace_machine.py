@@ -87,6 +87,6 @@ def test_two_voters_are_added_and_removed(network, build, directory):
 
     added[0].member.wait()
     added[0].stop()
-    first.ctl("member add db4 --learner --peer-urls=https://%s:2380" % added[0].node.address)
+    first.run("quoralctl member add db4 --learner --peer-urls=https://10.0.0.4:2380")
     added[0].run("quorald reset")
     added[0].restart()
