@@ -107,7 +107,7 @@ class Reader:
             elif language == "text":
                 self.see(code)
             else:
-                for command in re.findall(r"(?s:[^\n]*<<'END'.*?\nEND)|.+", code):
+                for command in re.findall(r"(?s:[^\n]*<<'END'.*?\nEND)|.+", code.replace("\\\n", "")):
                     self.run(re.sub(r"\s+# .*", "", command))
 
     def obey(self, text, may_switch):
@@ -139,6 +139,8 @@ class Reader:
         elif command.endswith(" worker.py &"):  # a person types the next command long after it has registered
             assert terminal.status() == 0
             self.terminals["2"].expect("^added ", manual.COMMAND_S)
+        elif " --proxy " in command:  # the same, and it runs until it is interrupted
+            terminal.expect("registered$", manual.COMMAND_S)
         elif command.endswith(" subscriber.py"):  # a person types the next command long after it has its state
             terminal.expect("^state ", manual.COMMAND_S)
         elif not re.fullmatch(RUNS_UNTIL_INTERRUPTED, command):
