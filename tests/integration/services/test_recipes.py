@@ -25,9 +25,9 @@ APPLIED = "Wait until every instance has applied a change"
 BUILD_LIBRARY = "./dev build release libquoral"
 # The sections with code that this file runs.
 SECTIONS = {
-    "services.md": [SETUP, "Python", "C", HEALTH],
+    "services.md": ["Python", "C", HEALTH],
     "subscribe.md": [CACHE, PLAIN, SECURED, "Distribute configuration", APPLIED],
-    "coordination.md": [SETUP, "Locks", "Leader election", "Shards", "Work queues"],
+    "coordination.md": ["Locks", "Leader election", "Shards", "Work queues"],
 }
 TESTED_ELSEWHERE = {
     "services.md": ["Secure the workers", "Go, curl and other languages",  # test_services_page.py
@@ -80,11 +80,13 @@ class Reader(manual.Newcomer):
         lines = pathlib.Path(support.ROOT, "docker", "Procfile").read_text(encoding="utf-8").splitlines()
         self.members = {re.search(r"127\.0\.0\.1:\d+", line)[0]: self.start(
             line.split(": ", 1)[1] + " --heartbeat-interval=200 --election-timeout=3000") for line in lines}
-        for command in self.prepare("services.md", SETUP):
+        *commands, check = self.prepare("everyday.md", SETUP)
+        for command in commands:
             if command not in ("./dev cluster", BUILD_LIBRARY):
                 self.run(command)
         for member in self.members.values():
             member.expect(manual.SERVING)
+        assert self.run(check) == "OK\n"
 
     def prepare(self, page, *headings):
         """Saves and builds the programs of these sections (by default, all), and returns their other commands."""
@@ -143,10 +145,7 @@ class Reader(manual.Newcomer):
 def reader(build):
     support.need_programs("cc", "cmake", "pkg-config", "curl")
     manual.enter_sandbox()
-    reader = Reader(build)
-    for command in reader.prepare("coordination.md", SETUP):
-        reader.run(command)
-    return reader
+    return Reader(build)
 
 
 @pytest.mark.parametrize("page", SECTIONS)
@@ -159,7 +158,7 @@ def test_library_builds_as_printed(build):
     """The other tests use the library that is already built."""
     if build.programs != os.path.join(support.ROOT, "build", "release"):
         support.skip("the guide is about build/release")
-    assert BUILD_LIBRARY in manual.commands(blocks("services.md", SETUP)[2][2])
+    assert BUILD_LIBRARY in manual.commands(blocks("everyday.md", SETUP)[2][2])
     manual.enter_sandbox()
     manual.put_layer_over(support.ROOT)
     os.chdir(support.ROOT)
@@ -176,32 +175,24 @@ def code(heading):
     return [text for _, _, text in blocks("subscribe.md", heading)]
 
 
-def new_subscriber(build, *addresses):
-    """Returns a reader of subscribe.md who has saved both programs and set the paths."""
-    manual.enter_sandbox(*addresses)
-    os.mkdir("build")
-    os.symlink(build.programs, "build/release")
-    os.symlink(os.path.join(support.ROOT, "client"), "client")
+def save_subscribers():
     manual.save("watch.py", code(CACHE)[0])
     manual.save("subscriber.py", code(PLAIN)[0])
-    reader = manual.Newcomer()
-    reader.run(manual.commands(code(CACHE)[1])[0])
-    return reader
 
 
 @manual.sandboxed
-def test_subscribers_get_the_keys_and_their_changes(build):
-    reader = new_subscriber(build)
-    reader.start("quorald --data-dir data").expect(manual.SERVING)
-    (_, commands, cache_output), (_, subscribe, plain_output) = code(CACHE), code(PLAIN)
-    _, put, watch = manual.commands(commands)
-    written = reader.run(put)
-    cache, plain = reader.start("env " + watch), reader.start(subscribe)
-    assert written + cache.expect(r"^.*\n")[0] == cache_output
-    assert plain.expect(r"^.*\n")[0] == plain_output
+def test_subscribers_get_the_keys_and_their_changes(reader):
+    save_subscribers()
+    programs = []
+    for _, commands, output in (code(CACHE), code(PLAIN)):
+        put, subscribe = manual.commands(commands)
+        written = reader.run(put)
+        programs.append(reader.start(subscribe))
+        assert written + programs[-1].expect(r"^.*\n")[0] == output
+    cache, plain = programs
     reader.run("quoralctl del /config/db")
-    cache.expect("^3 b'/config/db' deleted$")
-    plain.expect("^3 {}$")
+    cache.expect("^5 b'/config/db' deleted$")
+    plain.expect("^5 {}$")
     for value in ("small", "x" * 20000):  # the cache has to fetch the second
         reader.run("quoralctl put /config/db " + value)
         for program in (cache, plain):
@@ -211,7 +202,11 @@ def test_subscribers_get_the_keys_and_their_changes(build):
 @manual.sandboxed
 def test_subscribers_follow_a_secured_cluster(build):
     hosts = ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
-    reader = new_subscriber(build, *hosts)
+    manual.enter_sandbox(*hosts)
+    save_subscribers()
+    reader = manual.Newcomer(build.programs)
+    # The variables of the local cluster are still set.
+    reader.run(blocks("everyday.md", SETUP)[1][2].replace("$PWD/client", support.ROOT + "/client"))
     reader.run("quoralutl init " + ",".join(hosts))
     members = [reader.start(
         "quorald --join {1} --secret cluster.secret --name m{0} --data-dir {0} --listen-client-urls https://{0}:2379 "
@@ -219,14 +214,14 @@ def test_subscribers_follow_a_secured_cluster(build):
             host, ",".join(hosts))) for host in hosts]
     for member in members:
         member.expect(manual.SERVING)
-    prepare, for_cache, cache_output, lines, for_plain, plain_output = code(SECURED)
-    create, put, watch, subscribe = manual.commands(prepare + for_cache + for_plain)
-    after = re.search("`(context =.*)`", blocks("subscribe.md", SECURED)[3][0])[1] + "\n"
+    prepare, for_cache, lines, for_plain = code(SECURED)
+    *commands, watch, subscribe = manual.commands(prepare + for_cache + for_plain)
+    after = re.search("`(context =.*)`", blocks("subscribe.md", SECURED)[2][0])[1] + "\n"
     pathlib.Path("subscriber.py").write_text(code(PLAIN)[0].replace(after, after + lines), encoding="utf-8")
-    for command in (create, put):
+    for command in commands:
         reader.run(command)
     cache, plain = reader.start("env " + watch), reader.start(subscribe)
-    for program, output in ((cache, cache_output), (plain, plain_output)):
+    for program, output in ((cache, "2 b'/config/db' b'10.0.0.5'\n"), (plain, "2 {'/config/db': '10.0.0.5'}\n")):
         assert program.expect(r"^.*/config/db.*\n")[0] == output
 
     as_root = "quoralctl --credentials root.creds "
