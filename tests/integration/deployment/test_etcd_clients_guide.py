@@ -19,9 +19,17 @@ BLOCKS = [(language, code) for _, blocks in manual.sections(PAGE) for _, languag
 (DOWNLOAD,) = (code for _, code in BLOCKS if code.startswith("go mod init"))
 
 
+def export_credentials(reader):
+    """Follows the guide's links to authentication.md."""
+    sections = dict(manual.sections(os.path.join(os.path.dirname(PAGE), "authentication.md")))
+    printed = [reader.run("set -e\n" + code)
+               for heading in ("Create credentials", "Use other clients") for _, _, code in sections[heading]]
+    assert printed[-1] == "200\n"
+
+
 @manual.sandboxed
 def test_the_guide_works_as_printed(go, build):
-    support.need_programs("go", "etcdctl")
+    support.need_programs("go", "etcdctl", "curl")
     manual.enter_sandbox(*HOSTS)
     os.mkdir("hello")  # Go ignores a go.mod directly in TMPDIR
     os.chdir("hello")
@@ -31,8 +39,11 @@ def test_the_guide_works_as_printed(go, build):
     go_directory = os.path.dirname(os.path.realpath(shutil.which("go")))
     reader.environment["PATH"] = go_directory + ":" + reader.environment["PATH"]
     start_cluster(reader)
-    printed = ""
-    for language, code in BLOCKS:
+    export_credentials(reader)
+    (_, etcdctl), *rest = BLOCKS
+    printed = reader.run(etcdctl)
+    assert printed == "OK\n"
+    for language, code in rest:
         if code == PROGRAM:
             assert reader.run('"$(go env GOROOT)/bin/gofmt"', typed=code) == code
             manual.save("main.go", code.replace("10*time.Second", "%d*time.Second" % support.PATIENCE_S))

@@ -344,12 +344,17 @@ def test_commands_in_the_authentication_guide(build, cluster, directory):
     page = re.sub("(?m)^   ", "", page.split("## Enable authentication")[0])
     page = page.replace("https://10.0.0.1:2379", cluster.members[0].url)
     script = "".join(re.findall("^```sh\n(.*?)^```", page, flags=re.M | re.S))
+    script = script.replace(" --command-timeout 60s", "")  # it is an error to set both the flag and its variable
     script = script.replace(" ID\n", " $(quoralctl credentials list app | awk 'NR == 1 { print $2 }')\n")
     os.rename(edited(cluster.credentials("root"), directory, endpoints=[cluster.members[0].url]),
               directory + "/root.creds")
     code, output = run("bash", "-ec", script, cwd=directory, PATH=build.programs + ":" + os.environ["PATH"],
                        QUORALCTL_COMMAND_TIMEOUT="%ds" % PATIENCE_S)
     assert code == 0, output
-    varying = re.compile(r"\w{16} \(expires .*|took = .*")
+    varying = re.compile(r"\w{16} \(expires .*")
     for shown in re.findall("^```text\n(.*?)\n```", page, flags=re.M | re.S):
         assert varying.sub("", shown) in varying.sub("", output)
+    lines = output.splitlines()
+    assert lines.count("OK") == 2 and {"shop: create the file shop.creds", "Made 10 changes"} <= set(lines), output
+    assert {"No changes", "200"} <= set(lines) and "Revoked app " in output, output
+    assert output.count(" is healthy: ") == len(cluster.members), output
