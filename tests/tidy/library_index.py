@@ -16,6 +16,13 @@ from typing import Any, Iterable, Iterator
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 PYTHON_MODULES = ("quoral", "quoral.aio", "quoral.testing")
+ASYNC_RESULT = r"asyncio\.Future|Opening|Async"  # return types that are awaited, although the method is no coroutine
+
+
+def listed(label: str, parts: Iterable[str]) -> str:
+    """Returns a line that continues a list item, or nothing if there are no parts."""
+    names = ", ".join(f"`{part}`" for part in parts)
+    return f"  {label}: {names}." if names else ""
 
 
 def entry(name: str, path: pathlib.Path, text: str, label: str = "", parts: Iterable[str] = ()) -> str:
@@ -25,8 +32,7 @@ def entry(name: str, path: pathlib.Path, text: str, label: str = "", parts: Iter
     if not sentence:
         sys.exit(f"{source}: {name} is public, so it needs a comment or docstring that starts with a full sentence.")
     summary = re.sub(r"`[^`]*`|\*?\b\w+(?:\.\w+)*_\w+", lambda code: f"`{code[0].strip('`')}`", sentence[0])
-    names = ", ".join(f"`{part}`" for part in parts)
-    return f"- [`{name}`](../../{source}): {summary}" + (f"\n  {label}: {names}." if names else "")
+    return f"- [`{name}`](../../{source}): {summary}\n{listed(label, parts)}".rstrip()
 
 
 # ---- C ----
@@ -95,19 +101,50 @@ def python_entry(name: str, item: Any, label: str = "", parts: Iterable[str] = (
     return entry(name, pathlib.Path(inspect.getfile(inspect.unwrap(item))), text or "", label, parts)
 
 
+def members(cls: type) -> dict[str, Any]:
+    """Returns the public properties and methods by name. A method's name ends with parentheses."""
+    # dir() would leave out the methods of an enum.
+    names = {name for base in filter(is_ours, cls.__mro__) for name in vars(base) if not name.startswith("_")}
+    found = {}
+    for name in sorted(names):
+        item = getattr(cls, name)
+        if isinstance(item, property):
+            found[name] = item.fget
+        elif inspect.isroutine(item):
+            found[name + "()"] = item
+    return found
+
+
 def class_entries(name: str, cls: type) -> Iterator[str]:
     if issubclass(cls, enum.Enum):
         yield python_entry(name, cls, "Values", cls.__members__)
     else:
         yield python_entry(name, cls, "Attributes", attributes(cls))
-    # dir() would leave out the methods of an enum.
-    members = {member for base in filter(is_ours, cls.__mro__) for member in vars(base) if not member.startswith("_")}
-    for member in sorted(members):
-        item = getattr(cls, member)
-        if isinstance(item, property):
-            yield python_entry(f"{name}.{member}", item.fget)
-        elif inspect.isroutine(item):
-            yield python_entry(f"{name}.{member}()", item)
+    yield from (python_entry(f"{name}.{member}", item) for member, item in members(cls).items())
+
+
+def asyncio_entries(name: str, cls: type, synchronous: type) -> Iterator[str]:
+    """Lists only how an asyncio class differs from the synchronous class of the same name."""
+    own, others = members(cls), members(synchronous)
+    missing = [member for member in (*attributes(synchronous), *others) if member not in (*attributes(cls), *own)]
+    described, coroutines = [], []
+    for member, item in own.items():
+        if member not in others:
+            described.append(member)
+            continue
+        signature, other = inspect.signature(item), inspect.signature(others[member])
+        missing += [f"{member[:-2]}({argument}=)" for argument in other.parameters
+                    if argument not in signature.parameters and not argument.startswith("_")]
+        if inspect.iscoroutinefunction(item):
+            coroutines.append(member)
+        elif re.match(ASYNC_RESULT, str(signature.return_annotation)):
+            described.append(member)
+    added = [attribute for attribute in attributes(cls) if attribute not in attributes(synchronous)]
+    yield python_entry(name, cls, "Attributes", added)
+    yield from filter(None, [listed("Coroutines", coroutines), listed("Not available", missing)])
+    # Every member needs a docstring, also one that is not described here.
+    entries = {member: python_entry(f"{name}.{member}", item) for member, item in own.items()}
+    yield from (entries[member] for member in described)
 
 
 def public_names(module: Any) -> list[str]:
@@ -121,10 +158,16 @@ def python_names() -> Iterator[str]:
     for module in map(importlib.import_module, PYTHON_MODULES):
         exports = {name: getattr(module, name) for name in sorted(public_names(module), key=str.lower)}
         yield f"\n## {module.__name__}"
+        if module.__name__ == "quoral.aio":
+            yield "\nEach class has the members of its synchronous version above. Only the differences are listed."
         functions = [python_entry(f"{name}()", item) for name, item in exports.items() if not inspect.isclass(item)]
         if functions:
             yield from ["", *functions]
         for name, item in exports.items():
             if inspect.isclass(item):
                 yield f"\n### {module.__name__}.{name}\n"
-                yield from class_entries(name, item)
+                synchronous = getattr(sys.modules["quoral"], name, item) if module.__name__ == "quoral.aio" else item
+                if synchronous is item:
+                    yield from class_entries(name, item)
+                else:
+                    yield from asyncio_entries(name, item, synchronous)
