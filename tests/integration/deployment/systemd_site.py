@@ -25,8 +25,8 @@ trap 'failed_commands+="$BASH_COMMAND; "' ERR
 TYPED = """
 printf %s {commands} >{path}
 failed_commands=
-. {path} </dev/null >{path}.log 2>&1
-printf '%s\\0%s\\0' "$(<{path}.log)" "$failed_commands"
+{before}. {path} </dev/null >{path}.log 2>&1
+{after}printf '%s\\0%s\\0' "$(<{path}.log)" "$failed_commands"
 """
 
 
@@ -66,7 +66,9 @@ class Terminal:
     def type(self, commands: str) -> str:
         """Returns the commands' output. All of them must succeed."""
         self.blocks += 1
-        self.shell.say(TYPED.format(commands=shlex.quote(commands), path="/root/blocks/%d" % self.blocks))
+        before, after = manual.around_own_timeout(commands)
+        self.shell.say(TYPED.format(commands=shlex.quote(commands), path="/root/blocks/%d" % self.blocks,
+                                    before=before, after=after))
         printed, failed = self.shell.expect(r"([^\0]*)\0([^\0]*)\0", docker_engine.COMMAND_S).groups()
         print("$ %s\n%s" % (commands.strip(), printed[-1500:]), flush=True)
         assert not failed, "%s failed:\n%s" % (failed, printed[-4000:])

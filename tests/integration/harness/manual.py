@@ -72,6 +72,14 @@ def commands(text):
     return [re.sub(r"\s+", " ", re.sub(r"\s+# .*", "", line)).strip() for line in lines]
 
 
+def around_own_timeout(code):
+    """Returns the shell code to run before and after a block. The tests set ETCDCTL_COMMAND_TIMEOUT, but quoralctl
+    refuses that variable together with its flag."""
+    if "--command-timeout" not in code:
+        return "", ""
+    return "export -n ETCDCTL_COMMAND_TIMEOUT; ", "export ETCDCTL_COMMAND_TIMEOUT; "
+
+
 def save(name, text):
     """Creates an executable file."""
     with open(name, "x", encoding="utf-8") as file:
@@ -96,7 +104,8 @@ class Newcomer:
     def run(self, command, typed=""):
         """Runs a command that must succeed, and returns its output."""
         out, keep = os.pipe()
-        script = '%s\ncode=$?; env -0 >&%d; exit $code' % (command, keep)
+        before, after = around_own_timeout(command)
+        script = '%s%s\ncode=$?; %senv -0 >&%d; exit $code' % (before, command, after, keep)
         done = subprocess.run(["bash", "-c", script], input=typed, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
                               text=True, env=self.environment, pass_fds=[keep], timeout=COMMAND_S, check=False)
         os.close(keep)
