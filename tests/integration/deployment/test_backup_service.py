@@ -10,7 +10,7 @@ import pytest
 from backup import continuous_guide as guide
 from deployment import debian_machine, docker_engine, prebuilt_packages, systemd_site, test_archive
 from deployment.docker_engine import docker
-from deployment.test_compose_guide import RESTORE_SECRET, SAVE_SECRET, Reader, check_health, commands
+from deployment.test_compose_guide import CHECK, RESTORE_SECRET, SAVE_SECRET, Reader, commands
 from deployment.test_compose_project import EXAMPLE, OwnProject
 from deployment.test_packages import EXPOSURE_MAX, INSTALL
 from harness import support
@@ -196,7 +196,10 @@ def test_own_project_is_restored_after_lost_volumes_and_a_mistaken_up(s3, build,
     assert "may be the only copy" in project.type("! " + SAVE_SECRET)
     assert "nothing was changed" in project.type("! %s backup.creds" % RESTORE_SECRET)
 
-    check_health(project.type("\n".join(["PATH=%s:$PATH" % build.programs, *guide.blocks("Restore with Compose")])))
+    download, restore, check = guide.blocks("Restore with Compose")
+    project.type("\n".join(["PATH=%s:$PATH" % build.programs, download, restore]))
+    assert check == CHECK
+    project.check_cluster()
     member = project.container("quoral1")
     assert secret() == saved
     assert [file.read_text("utf-8").strip() for file in copy.parent.glob("cluster.secret.*")] == [mistaken]
