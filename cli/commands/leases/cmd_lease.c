@@ -102,9 +102,10 @@ static int run_time_to_live(cli_t *cli, const strings_t *args)
     if (code != 0) {
         return code;
     }
+    /* A full member withholds only the keys, because the TTL comes from the leader. */
     if (cli_call(cli, cli->client, "/etcdserverpb.Lease/LeaseTimeToLive", &request.base,
                  &etcdserverpb__lease_time_to_live_response__descriptor, GRPC_UNTIL_REFUSED,
-                 RETRY_BRIEFLY, &answer, &error) != 0) {
+                 request.keys ? RETRY_BRIEFLY : RETRY_REPEATABLE, &answer, &error) != 0) {
         return cli_report(cli, EXIT_BAD_CONNECTION, error);
     }
     code = PRINT(&cli->printer, lease_time_to_live,

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/un.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "base/xalloc.h"
@@ -44,6 +45,7 @@ typedef struct {
     connection_t connections[CONNECTIONS_MAX];
     size_t n;
     size_t calls;
+    size_t behind_s; /* first it turns away this many calls, each after a second */
 } server_t;
 
 static server_t servers[SERVERS_MAX];
@@ -108,6 +110,12 @@ static void answer(server_t *self, h2_server_t *h2, h2_server_stream_t *stream)
             return;
         }
         h2_server_headers(h2, stream);
+        if (self->behind_s > 0) {
+            self->behind_s--;
+            nanosleep(&(struct timespec){.tv_sec = 1}, NULL);
+            h2_server_trailers(h2, stream, unavailable, "there is no connection available");
+            return;
+        }
         if (rule->status == NULL) {
             grpc_frame_append(&stream->out, rule->answer, rule->answer_size);
         }
@@ -314,6 +322,26 @@ TEST(what_a_server_has_not_begun_is_repeated)
         expect("put k v", 0, "OK\n", "");
     }
     assert_int_equal(calls(1), 4);
+    stop_servers();
+}
+
+TEST(a_command_without_a_deadline_gives_up_only_on_what_a_full_member_withholds)
+{
+    Etcdserverpb__LeaseTimeToLiveResponse lease = ETCDSERVERPB__LEASE_TIME_TO_LIVE_RESPONSE__INIT;
+    Etcdserverpb__LeaseLeasesResponse list = ETCDSERVERPB__LEASE_LEASES_RESPONSE__INIT;
+    server_t *server = add_server();
+    answers(server, "/LeaseTimeToLive", &lease.base);
+    answers(server, "/LeaseLeases", &list.base);
+    start_servers();
+    static const char *const lines[] = {"lease timetolive 1", "lease timetolive 1 --keys",
+                                        "lease list"};
+    for (size_t i = 0; i < sizeof lines / sizeof *lines; i++) {
+        server->behind_s = 30;
+        result_t result = run(lines[i]);
+        assert_int_equal(result.code, i == 0 ? EXIT_DONE : EXIT_BAD_CONNECTION);
+        free(result.out);
+        free(result.err);
+    }
     stop_servers();
 }
 
