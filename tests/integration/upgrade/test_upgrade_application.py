@@ -5,6 +5,8 @@ changes the configuration, so the added keys record what every subscriber must h
 """
 
 import concurrent.futures
+import contextlib
+import http.client
 import itertools
 import json
 import os
@@ -14,6 +16,7 @@ import subprocess
 import sys
 import threading
 import time
+import urllib.parse
 
 import grpc
 import pytest
@@ -25,6 +28,7 @@ from harness.client import prefix_end, rpc
 from harness.machines import Machine, MachineCluster, Site
 from harness.secret_cluster import curve_keys
 from harness.support import wait_until
+from services.world import LONG_TTL_S, with_stderr
 
 pytestmark = [pytest.mark.hunt, pytest.mark.long]
 MIB = 1 << 20
@@ -32,6 +36,18 @@ BALLAST_KEYS = 24  # of 1 MiB each, so that a snapshot fills the sender's window
 KEPT_ENTRIES = 500
 FLAGS = ["--quota-backend-bytes=%d" % (48 * MIB), "--snapshot-catchup-entries=%d" % KEPT_ENTRIES]
 NEW_FLAGS = ["--compact-when-full", "--allow-password-login"]
+TTL_S = 3
+# It answers with its port and the request's body.
+HTTP_SERVER = """
+import http.server, sys
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_POST(self):
+        body = self.rfile.read(int(self.headers["Content-Length"]))
+        self.wfile.write(b"HTTP/1.0 200 OK\\r\\n\\r\\n%s %s" % (sys.argv[1].encode(), body))
+
+http.server.ThreadingHTTPServer(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()
+"""
 
 
 class MixedApplication(Application):
@@ -201,6 +217,83 @@ class Follower:
         return machine.start()
 
 
+class Everyday:
+    """An HTTP worker that changes its version with the cluster, and both versions' HTTP callers and expiring keys."""
+
+    def __init__(self, cluster, old, new):
+        self.cluster, self.old, self.credentials = cluster, old, str(cluster.site.new_path("web.creds"))
+        cluster.administer("credentials", "create", "web", "--serve=web", "--call=web", "--readwrite=/ttl/",
+                           "--output=" + self.credentials)
+        self.answered, self.expired, self.is_stopping = set(), set(), threading.Event()
+        self.start_worker(old)
+        pool = concurrent.futures.ThreadPoolExecutor(4)
+        self.threads = []
+        for version in old, new:
+            caller = self.start(version, "service", "run", "--", "sh", "-c", "echo $QUORAL_URL/web; exec cat")
+            url = urllib.parse.urlsplit(caller.expect(r"^(http://\S+)\n")[1])
+            self.threads += [pool.submit(self.call, version, url), pool.submit(self.expire_keys, version)]
+        resources.defer(self.is_stopping.set)
+
+    def start(self, version, *words):
+        return program.Program(*with_stderr(version.ctl, "--command-timeout=%ds" % support.PATIENCE_S, *words),
+                               QUORAL_CREDENTIALS=self.credentials)
+
+    def start_worker(self, version):
+        self.port = support.free_ports(1)[0]
+        target = "--%s=http://127.0.0.1:%d" % ("forward" if version is self.old else "proxy", self.port)
+        self.worker = self.start(version, "service", "run", "--name=web", target, "--ttl=%d" % LONG_TTL_S, "--drain=1h",
+                                 "--", sys.executable, "-c", HTTP_SERVER, str(self.port))
+        self.worker.expect(" registered$")
+
+    def replace_worker(self, version):
+        previous = self.worker
+        self.start_worker(version)
+        previous.signal(signal.SIGTERM)
+        assert previous.wait() == 128 + signal.SIGTERM, previous.text
+
+    def call(self, version, url):
+        """These requests are not idempotent, so no retry hides a failure."""
+        while not self.is_stopping.wait(0.02):
+            with contextlib.closing(http.client.HTTPConnection(url.netloc)) as connection:
+                connection.request("POST", url.path, b"job")
+                response = connection.getresponse()
+                port, _, body = response.read().partition(b" ")
+            assert (response.status, body) == (200, b"job"), (version.ctl, port, body)
+            self.answered.add((version, int(port)))
+
+    def expire_keys(self, version):
+        """Each key must expire, but not early. A put may fail, because its member may be stopping."""
+        def run(*words):
+            return subprocess.run([version.ctl, "--credentials=" + self.credentials, *words], capture_output=True,
+                                  check=False)
+
+        def is_gone():
+            done = run("get", key)
+            return done.returncode == 0 and not done.stdout
+
+        while not self.is_stopping.wait(0.1):
+            key, written_at = "/ttl/" + os.urandom(8).hex(), time.monotonic()
+            if run("put", key, "token", "--ttl=%d" % TTL_S).returncode == 0:
+                wait_until(key + " expires", is_gone, interval=0.3)
+                assert time.monotonic() - written_at >= TTL_S, key + " has expired early"
+                self.expired.add(version)
+
+    def check(self):
+        """Only what happens from now on counts."""
+        def has_progressed():
+            for thread in filter(concurrent.futures.Future.done, self.threads):
+                thread.result()
+            return len(self.expired) == sum(port == self.port for _, port in list(self.answered)) == 2
+
+        self.answered, self.expired = set(), set()
+        wait_until("both versions have called the worker, and their keys have expired", has_progressed)
+
+    def stop(self):
+        self.is_stopping.set()
+        for thread in self.threads:
+            thread.result()
+
+
 def guide_blocks(command):
     """The guide's shell blocks that contain this command, wherever they are on the page."""
     found = [code for _, blocks in manual.sections(support.ROOT + "/docs/guides/upgrading.md")
@@ -227,6 +320,7 @@ class Operator:
         self.load.start()
         self.application.is_loaded = True
         self.follower = None if self.old.name == "0.16.1" else Follower(self.cluster)
+        self.everyday = None if self.old.name == "0.16.1" else Everyday(self.cluster, self.old, new)
         self.stages = []  # a revision from each rolling restart
 
     def read(self, *words):
@@ -265,6 +359,8 @@ class Operator:
         assert len(hashes) == 3 and len({each["HashKV"]["hash"] for each in hashes}) == 1, hashes
         assert not self.read("alarm", "list")
         self.application.check()
+        if self.everyday:
+            self.everyday.check()
         if self.site.build is self.new:
             self.load.wait_for_state(revision)
         self.check()
@@ -290,6 +386,8 @@ class Operator:
             self.stages.append(self.load.history(self.machines[0])[-1][0])
             self.follower.catch_up_and_stop()
             self.follower.start()
+        if self.everyday:
+            self.everyday.replace_worker(version)
         self.check_all()
 
     def use_new_features(self):
@@ -327,6 +425,8 @@ class Operator:
         self.check_all()
 
     def check_subscribers(self):
+        if self.everyday:
+            self.everyday.stop()
         self.load.stop()
         self.application.is_loaded = False
         self.application.check()
