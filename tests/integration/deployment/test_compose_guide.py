@@ -144,7 +144,8 @@ def test_guide_changes_a_setting_and_rolls_back_an_upgrade(reader):
     output = reader.follow(command.replace("quoral:OLD", folder.new) for command in commands("Roll back an upgrade"))
     check_output("Roll back an upgrade", output.replace(folder.new, "quoral:OLD"))
     assert docker("inspect", "-f", "{{.Config.Image}}", *folder.containers()).split() == [folder.new] * MEMBERS
-    assert reader.type(GET) == "upgraded\n" and folder.read("before-first-upgrade.db") == backup
+    assert reader.type(GET) == "upgraded\n"
+    assert [path.read_bytes() for path in file.parent.glob("before-upgrade-*.db")] == [backup]
 
 
 def test_script_recovers_only_after_quorum_loss_and_only_from_a_survivor(reader):
