@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Measures Quoral beside NATS and ZooKeeper, and prints the table for docs/BENCHMARKS.md, which explains the method.
+"""Measures Quoral beside NATS and ZooKeeper, for the ratios in docs/BENCHMARKS.md. README.md explains the method.
 
 Run it with ./dev bench peers. Single results go to standard error. It exits with 1 if a measurement has failed.
 """
