@@ -25,6 +25,9 @@ def pytest_configure(config):
     # A shell ignores SIGINT in background jobs, and the programs under test would inherit that.
     if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.default_int_handler)
+    # nohup ignores SIGHUP. Programs do not inherit a handler, and this one still lets the tests survive a hangup.
+    if signal.getsignal(signal.SIGHUP) == signal.SIG_IGN:
+        signal.signal(signal.SIGHUP, lambda *_: None)
 
 
 @pytest.hookimpl(tryfirst=True)
