@@ -173,7 +173,7 @@ const wiring_edge_t wiring_edges[] = {
 /* clang-format on */
 const size_t wiring_edge_count = sizeof wiring_edges / sizeof *wiring_edges;
 
-/* Every message between members passes from the peer actor to the replicator or back, and neither of them blocks. */
+/* Most messages between members pass from the peer actor to the replicator or back, and neither of them blocks. */
 actor_id_t wiring_host(actor_id_t actor)
 {
     return actor == PEER ? REPLICATOR : ACTOR_NONE;
