@@ -174,7 +174,8 @@ def test_clientv3_moves_to_a_cluster_with_a_secret(go, network, build, directory
     endpoint = direct
     if route == "balancer":
         copy = site.first.start(blocks("Copy and switch")[0].strip() + FROM_TLS)
-        copy.expect("Copying etcd")  # from here on, Quoral fails the balancer's checks
+        # A member of etcd may still be catching up with that data, and a call to it waits for the command's timeout.
+        copy.expect("Copying etcd", COPY_S)  # from here on, Quoral fails the balancer's checks
         copy.process.kill()
         endpoint = start_balancer(site)
     application = Program(go, "application", endpoint, str(trusted), str(scale(100, hunt=1000)))
