@@ -93,12 +93,15 @@ class Subscribers:
         self.meanwhile()
 
     def until(self, what, is_done, seconds):
-        end = time.monotonic() + seconds
-        waiting = self.all
+        """Fails after `seconds` without progress. One pass over thousands of connections can take several seconds."""
+        waiting, progress = self.all, None
         while waiting:
             self.receive(0.1)
             waiting = [one for one in waiting if not is_done(one)]
-            if time.monotonic() > end:
+            previous, progress = progress, (len(waiting), sum(one.events for one in waiting))
+            if progress != previous:
+                end = time.monotonic() + seconds
+            elif time.monotonic() > end:
                 support.fail("%d of %d subscribers: %s within %g s" % (len(waiting), len(self.all), what, seconds))
 
     def close(self, but=0):
