@@ -12,7 +12,7 @@ from harness import netns, released, resources, stores
 from harness.client import Ctl
 from harness.cluster import BRISK
 from harness.program import Program, python_program
-from harness.support import wait_until
+from harness.support import PATIENCE_S, wait_until
 from zeromq.test_watch_only import placed
 
 PREFIX = "/app/"
@@ -70,9 +70,10 @@ class Site:
         for batch in range(20):
             self.put(**{"%s%d_%d" % ("k" * 40, batch, i): b"v" for i in range(100)})
 
-    def expect(self, readers, first=0):
+    def expect(self, readers, first=0, seconds=PATIENCE_S):
         for reader in readers:
-            wait_until("the last change arrives", lambda r=reader: self.lines[-1] in r.read() or "ended" in r.text)
+            wait_until("the last change arrives", lambda r=reader: self.lines[-1] in r.read() or "ended" in r.text,
+                       seconds)
             assert reader.text.splitlines() == ["started", *self.lines[first:]]
 
 
@@ -206,7 +207,8 @@ def check_slow_readers(site):
     for i in range(100):
         site.put(**{"large%d" % i: bytes([i + 1]) * MIB})
     site.delete_all()
-    site.expect(readers)
+    # 0.6.0 sends nothing for several seconds of CPU time, so there is no progress to wait for.
+    site.expect(readers, seconds=10 * PATIENCE_S)
     if not site.build.sanitizers:
         assert all(peak_bytes(reader) - peak < 50 * MIB for reader, peak in zip(readers, before))
     for reader in readers:
