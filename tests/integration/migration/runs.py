@@ -207,7 +207,7 @@ class Move:
         return run
 
     def check_switched(self, run: Run) -> None:
-        run.expect("^Switched at revision")
+        run.expect("^Switched at revision", seconds=600)  # it first hashes a snapshot, which may have a million keys
         assert contents(self.new) == contents(self.old)
         assert (accepts_writes(self.old), accepts_writes(self.new)) == (False, True)
 
