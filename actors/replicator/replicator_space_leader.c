@@ -44,6 +44,66 @@ static space_need_t need_for(const census_t *all, census_t one, size_t quorum)
     return all->storing - one.storing >= quorum ? NEED_SPACE : NEED_QUORUM;
 }
 
+static uint64_t bytes_above(const replicator_t *self, uint64_t index)
+{
+    return raft_log_bytes_above(&self->log, index) +
+           (raft_log_last_index(&self->log) - index) * LIMIT_ENTRY_OVERHEAD_BYTES;
+}
+
+/* A paused follower acknowledges nothing to a new leader, but what it has applied is committed. */
+static uint64_t held_index(const progress_t *follower)
+{
+    uint64_t applied = follower->standing.condition.applied;
+    return follower->match > applied ? follower->match : applied;
+}
+
+/* Entries that have left memory are estimated from what has been appended since the last heartbeat. */
+static uint64_t missing_bytes(const replicator_t *self, const progress_t *follower)
+{
+    /* A follower that reports space may still have too little for a snapshot. It is told between two attempts, when
+     * no partial copy is growing on its disk. */
+    bool has_snapshot_failed = self->now_us < follower->snapshot_retry_us;
+    if (!space_is_full(follower->standing.condition.space) && !has_snapshot_failed) {
+        return SPACE_MISSING_UNKNOWN;
+    }
+    uint64_t held = held_index(follower);
+    if (held >= self->commit) {
+        return 0;
+    }
+    if (held >= self->log.base_index) {
+        return bytes_above(self, held) - bytes_above(self, self->commit);
+    }
+    if (!replicator_can_send_after(self, follower, held)) {
+        return SPACE_MISSING_SNAPSHOT;
+    }
+    uint64_t sum = follower->space.missing_bytes + self->lagging.appended_bytes -
+                   follower->space_sample.appended_bytes;
+    uint64_t acked = follower->acked_bytes - follower->space_sample.acked_bytes;
+    bool is_known =
+        follower->space_sample.now_us && follower->space.missing_bytes < SPACE_MISSING_UNKNOWN;
+    return !is_known ? SPACE_MISSING_UNKNOWN : sum > acked ? sum - acked : 1;
+}
+
+static space_need_t need_of_follower(const replicator_t *self, const census_t *all,
+                                     const progress_t *follower)
+{
+    if (all->is_mixed) {
+        return NEED_ALWAYS;
+    }
+    /* A decision replaces all that the previous leader has said. Without the follower's position, it could not say
+     * that a snapshot is needed, and a frozen follower would resume without the space for one. */
+    if (!follower->was_heard) {
+        return NEED_UNDECIDED;
+    }
+    /* A replica has no vote to keep a reserve for, so it serves its clients for as long as it can. One that needs a
+     * snapshot cannot, and must wait until that fits. */
+    if (!follower->is_voter && replicator_is_managed(self)) {
+        return missing_bytes(self, follower) == SPACE_MISSING_SNAPSHOT ? NEED_NONE : NEED_ALWAYS;
+    }
+    return need_for(all, count_follower(self, follower),
+                    configuration_quorum(&self->configuration));
+}
+
 void replicator_decide_needs(replicator_t *self)
 {
     assert(self->lead != 0);
@@ -71,14 +131,7 @@ void replicator_decide_needs(replicator_t *self)
         self->follower_count > 0 && all.ample >= quorum && !all.is_mixed && !all.is_reclaiming;
     replicator_hear_space(self, (peer_space_t){.need = need_for(&all, own, quorum)});
     for (size_t i = 0; i < self->follower_count; i++) {
-        progress_t *follower = &self->followers[i];
-        /* A replica has no vote to keep a reserve for, so it serves its clients for as long as it can. One that
-         * needs a snapshot cannot, and must wait until that fits. */
-        bool is_replica = !follower->is_voter && replicator_is_managed(self);
-        bool may_wait = follower->space.missing_bytes == SPACE_MISSING_SNAPSHOT && !all.is_mixed;
-        space_need_t as_replica = may_wait ? NEED_NONE : NEED_ALWAYS;
-        follower->need =
-            is_replica ? as_replica : need_for(&all, count_follower(self, follower), quorum);
+        self->followers[i].need = need_of_follower(self, &all, &self->followers[i]);
     }
 }
 
@@ -114,47 +167,13 @@ bool replicator_would_need_frozen(replicator_t *self, const bytes_t *encoded)
     return has_frozen && after < 0 && after < before;
 }
 
-static uint64_t bytes_above(const replicator_t *self, uint64_t index)
-{
-    return raft_log_bytes_above(&self->log, index) +
-           (raft_log_last_index(&self->log) - index) * LIMIT_ENTRY_OVERHEAD_BYTES;
-}
-
-/* Entries that have left memory are estimated from what has been appended since the last call. */
-static uint64_t missing_bytes(const replicator_t *self, progress_t *follower, uint64_t held)
-{
-    if (held >= self->commit) {
-        return 0;
-    }
-    if (held >= self->log.base_index) {
-        return bytes_above(self, held) - bytes_above(self, self->commit);
-    }
-    if (!replicator_can_send_after(self, follower, held)) {
-        return SPACE_MISSING_SNAPSHOT;
-    }
-    uint64_t sum = follower->space.missing_bytes + self->lagging.appended_bytes -
-                   follower->space_sample.appended_bytes;
-    uint64_t acked = follower->acked_bytes - follower->space_sample.acked_bytes;
-    bool is_known =
-        follower->space_sample.now_us && follower->space.missing_bytes < SPACE_MISSING_UNKNOWN;
-    return !is_known ? SPACE_MISSING_UNKNOWN : sum > acked ? sum - acked : 1;
-}
-
 void replicator_serve_full(replicator_t *self, progress_t *follower, outbox_t *out)
 {
     assert(self->lead != 0);
     const peer_condition_t *condition = &follower->standing.condition;
-    /* A paused follower acknowledges nothing to a new leader, but what it has applied is committed. */
-    uint64_t held = follower->match > condition->applied ? follower->match : condition->applied;
-    /* A follower that reports space may still have too little for a snapshot. It is told between two attempts, when
-     * no partial copy is growing on its disk. */
-    bool has_snapshot_failed = self->now_us < follower->snapshot_retry_us;
-    bool may_lack_space = space_is_full(condition->space) || has_snapshot_failed;
-    follower->space =
-        (peer_space_t){.need = follower->need,
-                       .missing_bytes = may_lack_space ? missing_bytes(self, follower, held)
-                                                       : SPACE_MISSING_UNKNOWN,
-                       .store_bytes = replicator_store_bytes(self)};
+    follower->space = (peer_space_t){.need = follower->need,
+                                     .missing_bytes = missing_bytes(self, follower),
+                                     .store_bytes = replicator_store_bytes(self)};
     follower->space_sample =
         (catch_up_sample_t){self->now_us, self->lagging.appended_bytes, follower->acked_bytes};
     if (!space_is_frozen(condition->space) || follower->state == PROGRESS_SNAPSHOT) {
@@ -162,7 +181,7 @@ void replicator_serve_full(replicator_t *self, progress_t *follower, outbox_t *o
     }
     /* The entries may fit into its reserve when a snapshot does not. Writes are not slowed for it. */
     bool may_fit = follower->space.missing_bytes < LIMIT_DISK_RESERVE;
-    follower->keep_from = may_fit ? held + 1 : 0;
+    follower->keep_from = may_fit ? held_index(follower) + 1 : 0;
     follower->progress_us = self->now_us;
     catch_up_reset(&follower->catch_up, follower->space_sample);
     if (condition->space == SPACE_WANTS_SNAPSHOT && self->now_us >= follower->repair_after_us) {

@@ -327,6 +327,9 @@ def test_a_member_stays_full_until_it_has_the_space_that_the_overview_asks_for(n
     wait_until("it asks for the size of the store", lambda: 105 <= scene.needed_mib() < 120, interval=0.2)
     free(25)
     wait_until("it asks for less", lambda: 0 < scene.needed_mib() < 95, interval=0.2)
+    for leader in (scene.b, scene.c) * 3:  # a new leader may hear the other voter first
+        scene.cluster.lead(leader)
+        scene.put(leader, "key")
     assert not scene.a.log_entries("resumed replication")
     assert "reset" not in scene.advice()
     free(scene.needed_mib())
