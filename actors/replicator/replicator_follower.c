@@ -100,7 +100,10 @@ void replicator_on_heartbeat(replicator_t *self, const msg_peer_t *peer, outbox_
     see_round(self, heartbeat->round);
     learn_commit(self, heartbeat->commit);
     self->commit_was_told = true;
-    replicator_hear_space(self, heartbeat->space);
+    /* A decision about the previous process may freeze this one, but must not resume it. */
+    if (is_accepted || !space_is_frozen(self->space.state)) {
+        replicator_hear_space(self, heartbeat->space);
+    }
     replicator_set_smallest_budget(self, heartbeat->budgets.smallest_bytes);
     replicator_observe_time(self, heartbeat->clock_ms);
     slowness_hear_leader(&self->slowness, self->open, heartbeat->typical, heartbeat->may_be_unready,

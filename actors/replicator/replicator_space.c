@@ -117,12 +117,27 @@ void replicator_check_space(replicator_t *self, outbox_t *out)
     }
 }
 
+static bool waits_for_snapshot(const replicator_t *self)
+{
+    const own_space_t *space = &self->space;
+    return space_is_frozen(space->state) && space->leader.missing_bytes == SPACE_MISSING_SNAPSHOT &&
+           self->commit == space->commit_then;
+}
+
 void replicator_hear_space(replicator_t *self, peer_space_t space)
 {
-    if (space.need != NEED_UNDECIDED) {
-        self->space.leader = space;
-        self->space.has_decision = true;
+    if (space.need == NEED_UNDECIDED) {
+        return;
     }
+    /* A new leader learns that entries have left its WAL only when it tries to read them. That attempt can cost this
+     * member half of its reserve, which is worthwhile only if the cluster needs it. */
+    if (space.need == NEED_NONE && space.missing_bytes == SPACE_MISSING_UNKNOWN &&
+        waits_for_snapshot(self)) {
+        space.missing_bytes = SPACE_MISSING_SNAPSHOT;
+    }
+    self->space.leader = space;
+    self->space.commit_then = self->commit;
+    self->space.has_decision = true;
 }
 
 /* The writes that this member has already forwarded get their results, if the reserve allows it. */

@@ -332,7 +332,7 @@ def test_a_member_stays_full_until_it_has_the_space_that_the_overview_asks_for(n
         scene.put(leader, "key")
     assert not scene.a.log_entries("resumed replication")
     assert "reset" not in scene.advice()
-    free(scene.needed_mib())
+    free(wait_until("it asks again", scene.needed_mib) + 2)  # the leader measures its store only once a second
     scene.wait_until_writable(scene.a)
 
 

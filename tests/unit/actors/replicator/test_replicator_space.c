@@ -1,15 +1,17 @@
-/* What a leader tells the members whose disks are full. */
+/* What a leader tells a member whose disk is full, and which of its decisions that member accepts. */
 #include "tests/support/managed_sample.h"
 #include "tests/support/replicator_rig.h"
 #include "tests/support/test.h"
 
 enum { AMPLE_VOTER = 2, VOTER = 3, REPLICA = 4 };
-enum { TERM = 3, BASE = 50, BEFORE_LOG = 7 };
+enum { TERM = 3, BASE = 50, BEFORE_LOG = 7, INCARNATION = 5 };
+enum { RESERVE = 100 << 20, STORE_BYTES = 500 << 20 };
 
-static disk_capacity_t ample_disk(void *context)
+static disk_capacity_t disk;
+
+static disk_capacity_t measure(void *context)
 {
-    (void)context;
-    return (disk_capacity_t){.left = 1 << 30, .reserve = 1 << 20};
+    return *(const disk_capacity_t *)context;
 }
 
 static void report(repl_t *repl, uint64_t member, space_state_t space, uint64_t applied)
@@ -21,9 +23,10 @@ static void report(repl_t *repl, uint64_t member, space_state_t space, uint64_t 
     repl_flush(repl);
 }
 
-/* Returns a leader whose log begins after BASE. It has sent heartbeats since it heard that a majority has space. */
-static repl_t *new_leader(void)
+/* Returns a member whose log begins after BASE. */
+static repl_t *new_member(uint64_t bytes_left)
 {
+    disk = (disk_capacity_t){.left = bytes_left, .reserve = RESERVE};
     bytes_t *configuration = managed_sample_configuration("1f 2f 3f 4rn /3");
     entries_t none = {0};
     replicator_cfg_t cfg = {.term = TERM - 1,
@@ -35,9 +38,18 @@ static repl_t *new_leader(void)
                             .configuration_index = 1,
                             .entries = &none,
                             .catchup_entries = 1,
-                            .disk = ample_disk};
+                            .incarnation = INCARNATION,
+                            .disk = measure,
+                            .disk_context = &disk};
     repl_t *repl = repl_new_with(&cfg);
     bytes_unref(&configuration);
+    return repl;
+}
+
+/* Returns a leader that has sent heartbeats since it heard that a majority has space. */
+static repl_t *new_leader(void)
+{
+    repl_t *repl = new_member(RESERVE);
     repl_lead(repl, TERM);
     report(repl, AMPLE_VOTER, SPACE_AMPLE, BASE);
     repl_advance(repl, REPL_HEARTBEAT_US);
@@ -81,5 +93,63 @@ TEST(a_full_replica_that_the_log_can_serve_must_not_pause)
     repl_t *repl = new_leader();
     report(repl, REPLICA, SPACE_PAUSED, BASE);
     assert_int_equal(first_decision(repl, REPLICA).need, NEED_ALWAYS);
+    repl_destroy(&repl);
+}
+
+static repl_t *new_follower(uint64_t bytes_left)
+{
+    repl_t *repl = new_member(bytes_left);
+    repl_open(repl, TERM);
+    repl_flush(repl);
+    return repl;
+}
+
+/* Sends a decision about one process of the follower, and returns whether the follower is frozen afterward. */
+static bool decide(repl_t *repl, uint64_t incarnation, space_need_t need, uint64_t missing_bytes)
+{
+    peer_msg_t *heartbeat = peer_msg_new(PEER_HEARTBEAT, TERM);
+    heartbeat->u.heartbeat.heard_incarnation = incarnation;
+    heartbeat->u.heartbeat.space = (peer_space_t){need, missing_bytes, STORE_BYTES};
+    repl_hear(repl, AMPLE_VOTER, &heartbeat);
+    repl_advance(repl, REPL_HEARTBEAT_US);
+    return metrics_get(&repl->metrics, METRIC_DISK_FROZEN);
+}
+
+TEST(a_decision_about_the_previous_process_does_not_resume_a_member)
+{
+    repl_t *repl = new_follower(0);
+    assert_true(decide(repl, INCARNATION - 1, NEED_ALWAYS, SPACE_MISSING_UNKNOWN));
+    assert_false(decide(repl, INCARNATION, NEED_ALWAYS, SPACE_MISSING_UNKNOWN));
+    repl_destroy(&repl);
+}
+
+TEST(a_restarted_member_learns_at_once_that_its_snapshot_does_not_fit)
+{
+    repl_t *repl = new_follower(RESERVE);
+    assert_true(decide(repl, INCARNATION - 1, NEED_NONE, SPACE_MISSING_SNAPSHOT));
+    repl_destroy(&repl);
+}
+
+/* Returns a follower that needs a snapshot, and has enough space only for entries. */
+static repl_t *new_waiting_follower(void)
+{
+    repl_t *repl = new_follower(0);
+    assert_true(decide(repl, INCARNATION, NEED_NONE, SPACE_MISSING_SNAPSHOT));
+    disk.left = RESERVE;
+    return repl;
+}
+
+TEST(a_member_needs_its_snapshot_until_a_leader_has_the_entries)
+{
+    repl_t *repl = new_waiting_follower();
+    assert_true(decide(repl, INCARNATION, NEED_NONE, SPACE_MISSING_UNKNOWN));
+    assert_false(decide(repl, INCARNATION, NEED_NONE, 1000));
+    repl_destroy(&repl);
+}
+
+TEST(a_member_that_the_quorum_needs_tries_the_log)
+{
+    repl_t *repl = new_waiting_follower();
+    assert_false(decide(repl, INCARNATION, NEED_QUORUM, SPACE_MISSING_UNKNOWN));
     repl_destroy(&repl);
 }
