@@ -455,6 +455,8 @@ void damage_check_answer(const member_t *member, uint64_t call);
 bool damage_is_in(const member_t *member);
 /* All have the same, or people have to decide. */
 bool damage_is_over(const sim_t *sim);
+/* Whether the CORRUPT alarm has stopped all writes, or will stop them after the next check. */
+bool damage_needs_operator(const sim_t *sim);
 
 /* ---- loss ---- */
 loss_t *loss_new(sim_t *sim);

@@ -177,10 +177,19 @@ static damage_tally_t count_members(const sim_t *sim)
     return tally;
 }
 
+static bool is_split(damage_tally_t tally)
+{
+    return 2 * tally.changed_voters == tally.voters;
+}
+
 bool damage_is_over(const sim_t *sim)
 {
     damage_tally_t tally = count_members(sim);
-    bool is_split = 2 * tally.changed_voters == tally.voters;
     return tally.in_repair == 0 &&
-           (tally.changed == 0 || tally.changed == tally.members || is_split);
+           (tally.changed == 0 || tally.changed == tally.members || is_split(tally));
+}
+
+bool damage_needs_operator(const sim_t *sim)
+{
+    return reference_is_corrupt(sim->reference) || is_split(count_members(sim));
 }

@@ -280,7 +280,7 @@ static void check_all_full(member_t *const *voters, size_t count)
 
 void disks_finish(sim_t *sim)
 {
-    if (!sim->options.has_full_disks || reference_is_corrupt(sim->reference)) {
+    if (!sim->options.has_full_disks || damage_needs_operator(sim)) {
         return;
     }
     expect_recovery(sim);

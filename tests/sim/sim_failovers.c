@@ -222,7 +222,7 @@ static void run_round(member_t *leader, member_t *follower)
 
 void failovers_finish(sim_t *sim)
 {
-    if (!sim->options.has_pipelines || reference_is_corrupt(sim->reference)) {
+    if (!sim->options.has_pipelines || damage_needs_operator(sim)) {
         return;
     }
     sim_run(sim, 0, SETTLE_US);
