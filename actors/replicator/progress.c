@@ -27,6 +27,14 @@ static void probe(progress_t *self, uint64_t next)
     forget_window(self);
 }
 
+/* Returns where to probe after what was in flight has been lost. A `match` of 0 means only that the follower has
+ * acknowledged nothing in this term, and starting there would cost a snapshot. Any guess is safe, because the follower
+ * refuses an append that does not continue its log (Raft paper, section 5.3). */
+static uint64_t next_after_loss(const progress_t *self)
+{
+    return self->match ? self->match + 1 : self->next;
+}
+
 bool progress_may_send(const progress_t *self, uint64_t now_us)
 {
     switch (self->state) {
@@ -63,7 +71,7 @@ bool progress_heard(progress_t *self, uint64_t incarnation, uint64_t now_us)
     bool is_other = self->incarnation != 0 && self->incarnation != incarnation;
     self->incarnation = incarnation;
     if (is_other) {
-        probe(self, self->match + 1);
+        probe(self, next_after_loss(self));
         self->repair_failures = 0; /* people may have made room for it */
         self->repair_after_us = 0;
     }
@@ -125,7 +133,7 @@ void progress_snapshot_ended(progress_t *self, uint64_t index, uint64_t not_befo
 {
     assert(self->state == PROGRESS_SNAPSHOT);
     self->snapshot_id = 0;
-    probe(self, index + 1);
+    probe(self, index ? index + 1 : next_after_loss(self));
     self->not_before_us = not_before_us;
     self->snapshot_retry_us = not_before_us;
     self->keep_from = index ? index + 1 : 0;

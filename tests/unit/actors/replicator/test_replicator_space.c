@@ -96,6 +96,43 @@ TEST(a_full_replica_that_the_log_can_serve_must_not_pause)
     repl_destroy(&repl);
 }
 
+/* A paused member acknowledges no append, so the leader does not know yet where their logs agree. */
+static void expect_log_instead_of_snapshot(repl_t *repl)
+{
+    repl_clear(repl);
+    report(repl, VOTER, SPACE_AMPLE, BASE);
+    repl_expect_none(repl, ACTOR_KEEPER, MSG_SNAP_READ);
+    msg_t *msg = repl_expect_peer(repl, VOTER, PEER_APPEND);
+    assert_int_equal(msg->u.peer.content->u.append.prev_index, BASE);
+    msg_free(&msg);
+}
+
+TEST(a_paused_member_catches_up_from_the_log_after_a_restart)
+{
+    repl_t *repl = new_leader();
+    report(repl, VOTER, SPACE_PAUSED, BASE);
+    repl->incarnation++;
+    expect_log_instead_of_snapshot(repl);
+    repl_destroy(&repl);
+}
+
+TEST(a_paused_member_catches_up_from_the_log_after_a_failed_snapshot)
+{
+    repl_t *repl = new_leader();
+    report(repl, VOTER, SPACE_WANTS_SNAPSHOT, BASE);
+    msg_t *read = repl_expect(repl, ACTOR_KEEPER, MSG_SNAP_READ);
+    msg_t *done = msg_new(MSG_SNAP_DONE);
+    done->u.snap = (msg_snap_t){.id = read->u.snap.id, .member = VOTER, .failed = true};
+    msg_free(&read);
+    repl_send(repl, ACTOR_KEEPER, &done);
+    for (uint64_t passed = 0; passed < REPL_ELECTION_US; passed += REPL_HEARTBEAT_US) {
+        report(repl, VOTER, SPACE_PAUSED, BASE);
+        repl_advance(repl, REPL_HEARTBEAT_US);
+    }
+    expect_log_instead_of_snapshot(repl);
+    repl_destroy(&repl);
+}
+
 static repl_t *new_follower(uint64_t bytes_left)
 {
     repl_t *repl = new_member(bytes_left);
