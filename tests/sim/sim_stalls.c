@@ -22,7 +22,8 @@ uint64_t stalls_hold_until_us(member_t *member, const occurrence_t *event)
 {
     sim_t *sim = member->sim;
     actor_id_t id = actor_of(event);
-    if (id == ACTOR_NONE) {
+    bool is_void = event->life != 0 && event->life != member->life; /* `id` may mean nothing */
+    if (id == ACTOR_NONE || is_void) {
         return 0;
     }
     sim_actor_t *actor = &member->actors[id];
