@@ -135,8 +135,11 @@ void replicator_hear_space(replicator_t *self, peer_space_t space)
         waits_for_snapshot(self)) {
         space.missing_bytes = SPACE_MISSING_SNAPSHOT;
     }
+    /* The leader repeats that a snapshot is needed until it has heard of the installation. */
+    if (self->space.leader.missing_bytes != SPACE_MISSING_SNAPSHOT) {
+        self->space.commit_then = self->commit;
+    }
     self->space.leader = space;
-    self->space.commit_then = self->commit;
     self->space.has_decision = true;
 }
 

@@ -11,7 +11,7 @@ typedef struct {
     uint64_t measured_us;
     peer_space_t leader;        /* from the last heartbeat, or this leader's view of itself */
     bool has_decision;          /* a leader has set `leader.need` since the start */
-    uint64_t commit_then;       /* the commit index when `leader` was set */
+    uint64_t commit_then;       /* the commit index when `leader` first required a snapshot */
     uint64_t ample_us;          /* when the disk last had space */
     uint64_t serving_us;        /* when the member last was neither frozen nor about to hand over */
     uint64_t wal_bytes, wal_us; /* the start of the current measurement of the write rate */

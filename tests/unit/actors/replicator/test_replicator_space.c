@@ -1,4 +1,8 @@
 /* What a leader tells a member whose disk is full, and which of its decisions that member accepts. */
+#include <stdlib.h>
+
+#include "base/memory/shared.h"
+#include "base/xalloc.h"
 #include "tests/support/managed_sample.h"
 #include "tests/support/replicator_rig.h"
 #include "tests/support/test.h"
@@ -6,6 +10,8 @@
 enum { AMPLE_VOTER = 2, VOTER = 3, REPLICA = 4 };
 enum { TERM = 3, BASE = 50, BEFORE_LOG = 7, INCARNATION = 5 };
 enum { RESERVE = 100 << 20, STORE_BYTES = 500 << 20 };
+
+static const char MEMBERS[] = "1f 2f 3f 4rn /3";
 
 static disk_capacity_t disk;
 
@@ -27,7 +33,7 @@ static void report(repl_t *repl, uint64_t member, space_state_t space, uint64_t 
 static repl_t *new_member(uint64_t bytes_left)
 {
     disk = (disk_capacity_t){.left = bytes_left, .reserve = RESERVE};
-    bytes_t *configuration = managed_sample_configuration("1f 2f 3f 4rn /3");
+    bytes_t *configuration = managed_sample_configuration(MEMBERS);
     entries_t none = {0};
     replicator_cfg_t cfg = {.term = TERM - 1,
                             .commit = BASE,
@@ -188,5 +194,36 @@ TEST(a_member_that_the_quorum_needs_tries_the_log)
 {
     repl_t *repl = new_waiting_follower();
     assert_false(decide(repl, INCARNATION, NEED_QUORUM, SPACE_MISSING_UNKNOWN));
+    repl_destroy(&repl);
+}
+
+static void install_snapshot(repl_t *repl)
+{
+    enum { ID = 1, INDEX = BASE + 100 };
+    peer_msg_t *offer = peer_msg_new(PEER_SNAP_META, TERM);
+    offer->u.snap_meta = (peer_snap_meta_t){.id = ID,
+                                            .index = INDEX,
+                                            .log_term = TERM,
+                                            .configuration = managed_sample_configuration(MEMBERS)};
+    repl_hear(repl, AMPLE_VOTER, &offer);
+    msg_t *msg = msg_new(MSG_SNAP_RECEIVED);
+    msg->u.snap = (msg_snap_t){
+        .id = ID, .member = AMPLE_VOTER, .index = INDEX, .store = shared_new(xmalloc(1), free)};
+    repl_send(repl, ACTOR_KEEPER, &msg);
+    repl_flush(repl);
+    repl_durable(repl, 0);
+    msg = msg_new(MSG_SNAP_INSTALLED);
+    msg->u.snap = (msg_snap_t){.index = INDEX};
+    repl_send(repl, ACTOR_APPLIER, &msg);
+    repl_flush(repl);
+    assert_int_equal(metrics_get(&repl->metrics, METRIC_PROPOSALS_COMMITTED), INDEX);
+}
+
+TEST(a_member_that_has_installed_its_snapshot_waits_for_no_other)
+{
+    repl_t *repl = new_waiting_follower();
+    install_snapshot(repl);
+    assert_true(decide(repl, INCARNATION, NEED_NONE, SPACE_MISSING_SNAPSHOT)); /* a stale one */
+    assert_false(decide(repl, INCARNATION, NEED_NONE, SPACE_MISSING_UNKNOWN));
     repl_destroy(&repl);
 }
