@@ -16,7 +16,8 @@ extended_packages=("${lint_packages[@]}" "${image_packages[@]}" g++ clang libcla
 hunt_packages=(uwsgi-plugin-python3 valgrind patroni python3-etcd python3-cryptography postgresql debootstrap rsync
     runsc strace age python3-flask python3-fastapi python3-uvicorn python3-celery)
 arm64_packages=(gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user)
-bench_packages=(nghttp2-client wrk nginx-light patroni python3-etcd)
+bench_packages=(nghttp2-client wrk nginx-light patroni python3-etcd iptables e2fsprogs
+    node-diff) # to build the libraries of 0.19.4, which run beside a sick member
 
 export LDFLAGS=${LDFLAGS:--fuse-ld=lld} # lld links the test programs about four times as fast
 unset PYTHONDONTWRITEBYTECODE # container images often set it, and each test program would compile its modules again
