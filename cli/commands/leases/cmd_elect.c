@@ -74,6 +74,10 @@ static void on_done(void *arg, const grpc_status_t *status)
     self->has_failed = status->code != GRPC_UNAVAILABLE && !may_be_restoring;
     self->is_reconnecting = self->printed != 0 && !self->has_failed;
     self->needs_login = login_can_renew(cli, cli->client, status->message);
+    /* The error itself is etcdctl's, which names no cause. */
+    if (self->has_failed && !self->needs_login && status->message && *status->message) {
+        fprintf(cli->err, "Warning: %s\n", status->message);
+    }
 }
 
 static int observe(cli_session_t *session, char *name)

@@ -181,6 +181,13 @@ def test_commands_continue(world):
     assert watcher.wait() != 0 and "revoked" in watcher.read()
 
 
+def test_an_election_observer_says_why_it_was_refused(world):
+    world.members.create("outsider", "--read=/outside/")
+    observer = start_ctl(world, "outsider", "elect", "-l", "/script/vote")
+    assert observer.wait() != 0
+    assert observer.read().splitlines() == ["Warning: etcdserver: permission denied", "Error: elect: observer lost"]
+
+
 def test_command_waits_for_a_usable_file_and_needs_no_refusal(world):
     cluster = world.members
     path = cluster.create("early", "--read=/early")
