@@ -45,16 +45,19 @@ static char *find_scheduled(const char *dir)
     return path;
 }
 
-/* A cron job cannot know the name of the newest scheduled backup, or of the follower's current history. */
+/* A cron job cannot know the name of the newest scheduled backup, or of the follower's current history. Returns NULL
+ * for a directory that has neither. */
 static char *choose_backup(const char *path, moment_t at)
 {
     catalog_t catalog;
-    free(catalog_read(&catalog, path)); /* the reader reports a failure */
+    char *error = catalog_read(&catalog, path);
+    bool has_no_chain = !error && catalog.count == 0 && backup_is_directory(path);
+    free(error); /* the reader reports it */
     char *newest = catalog.count == 0          ? find_scheduled(path)
                    : at.revision || at.time_ms ? NULL
                                                : xstrdup(catalog.chains[catalog.count - 1].history);
     catalog_deinit(&catalog);
-    return newest ? newest : xstrdup(path);
+    return newest || has_no_chain ? newest : xstrdup(path);
 }
 
 /* ---- the rehearsal ---- */
@@ -130,6 +133,9 @@ static int rehearse(cli_t *cli, const char *given, moment_t at, const char *data
 {
     rehearsal_t self = {.backup.needs_hash = true};
     char *path = choose_backup(given, at);
+    if (!path) {
+        return cli_fail(cli, EXIT_ERROR, "%s contains no scheduled or continuous backup", given);
+    }
     char *error = backup_reader_open(&self.backup, path, at);
     error = error ? error : file_check(&self.backup.chain.bolt);
     error = error ? error : restore(&self, data_dir);

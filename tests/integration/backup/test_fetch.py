@@ -125,6 +125,8 @@ def test_a_rehearsal_takes_the_newest_scheduled_backup_and_always_cleans_up(worl
         world.client.put(name, "v")
         world.ctl("snapshot", "save", str(world.top / name))
     assert "keys: 2)" in rehearse(world, ".")
+    os.mkdir("empty")
+    assert "empty contains no scheduled or continuous backup" in rehearse(world, "empty", code=1)
     damage(pathlib.Path(newer))
     assert "checksum" in rehearse(world, ".", code=1)
 
