@@ -83,8 +83,9 @@ static char *update_list(curve_keys_job_t *self, const curve_listed_key_t *clien
 static char *read_list(curve_keys_job_t *self)
 {
     if (!pki_exists(self->dir, MEMBERS_YAML_KEY_LIST)) {
-        buf_text(&self->list, "# The CURVE public keys that may connect, and their users. Delete a "
-                              "line to revoke a key.\n");
+        buf_text(&self->list, "# The CURVE public keys that may connect, and their users.\n"
+                              "# To revoke a key, delete its line in the list beside ca.key,\n"
+                              "# and copy that list to the members.\n");
         return NULL;
     }
     char *path = xasprintf("%s/" MEMBERS_YAML_KEY_LIST, self->dir);
