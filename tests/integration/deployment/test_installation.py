@@ -42,6 +42,7 @@ def check_manual(copy):
     for path in [os.path.join(support.ROOT, "README.md"), *test_manual.files(os.path.join(support.ROOT, "docs"))]:
         assert os.path.isfile(os.path.join(copy, os.path.relpath(path, support.ROOT))), path
     assert test_manual.broken_links(copy) == []
+    assert os.access(os.path.join(copy, "client/examples/recipes/shard_worker.sh"), os.X_OK)
 
 
 def test_copy_of_the_manual_is_complete(directory):
