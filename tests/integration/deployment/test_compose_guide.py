@@ -121,7 +121,7 @@ def test_guide_changes_a_setting_and_rolls_back_an_upgrade(reader):
 
     def set_to(setting):
         file.write_text(original.replace("x-join: &join\n", "x-join: &join\n  " + setting), "utf-8")
-        reader.type(restart)
+        return reader.type(restart)
 
     folder = reader.folder
     file = pathlib.Path(folder.path, "compose.yaml")
@@ -129,7 +129,7 @@ def test_guide_changes_a_setting_and_rolls_back_an_upgrade(reader):
     reader.follow_section("Secure the cluster")
     (setting,), (restart,) = blocks("Change a setting", "yaml"), blocks("Change a setting")
     others = started()
-    set_to(setting.replace("4GiB", "plenty"))
+    assert "quoral1 is not healthy" in set_to(setting.replace("4GiB", "plenty"))
     assert started() == others
     set_to(setting)
     check_health(reader.type(CHECK))
