@@ -53,6 +53,10 @@ static char *explain_choices(moment_t at, const char *name, size_t matches, cons
 /* "latest" can mean any history, because the newest may be that of a cluster that was started empty by mistake. */
 static char *choose_history(const catalog_t *all, moment_t at, const char *name, catalog_t *chosen)
 {
+    /* A scheduled rehearsal that named one history would keep passing after that history has ended. */
+    if (strcmp(name, "newest") == 0 && all->count) {
+        name = all->chains[all->count - 1].history;
+    }
     buf_t list = {0};
     size_t matches = 0;
     catalog_t history = {0};
@@ -254,7 +258,7 @@ static const flag_def_t fetch_flags[] = {
     {"age-identity", 0, FLAG_STRING, "",
      "key file for a backup whose files were encrypted with age, and end with .age"},
     {"at", 0, FLAG_STRING, "latest", "the time or revision to restore"},
-    {"history", 0, FLAG_STRING, "", "the history to use, if the command lists several"},
+    {"history", 0, FLAG_STRING, "", "the history to use if the command lists several, or 'newest'"},
     {0},
 };
 

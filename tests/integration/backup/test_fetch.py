@@ -71,6 +71,7 @@ def test_a_history_is_chosen_only_if_no_other_can_be_meant(world):
     for history, (revision, at, last) in zip(histories, moments, strict=True):
         assert "revision %d," % revision in fetch(world, "--at", at, into=history)
         assert "revision %d," % last in fetch(world, "--history", history, into=history)
+    assert "revision %d," % moments[-1][-1] in fetch(world, "--history=newest", into="newest")
     assert "outside all" in fetch(world, "--at=2100-01-01T00:00:00Z", code=1)
     assert "another history" in fetch(world, "--history", histories[0], into=histories[1], code=1)
     assert histories[1] in rehearse(world, "bucket")
