@@ -73,20 +73,34 @@ def test_web_servers(app, command):
 @pytest.mark.hunt
 @pytest.mark.usefixtures("app")
 def test_uwsgi_without_threads_gets_the_remedy():
-    os.environ["ONLY_CLIENT"] = "1"
-    assert next(responses(UWSGI)).endswith("start uWSGI with --enable-threads")
+    os.environ["BUSY"] = "1"
+    for response in responses(UWSGI):
+        assert response.endswith("start uWSGI with --enable-threads")
 
 
 @pytest.mark.hunt
-def test_uwsgi_needs_its_fork_hooks_only_for_a_client_that_is_used_on_import(app, tmp_path):
-    log, remedy = tmp_path / "log", "--py-call-uwsgi-fork-hooks or --lazy-apps"
-    command = UWSGI + " --enable-threads --logto=%s" % log
-    os.environ["ONLY_CLIENT"] = "1"
-    check(app, responses(command), locks=0)
-    assert remedy not in log.read_text()
-    del os.environ["ONLY_CLIENT"]
-    serve(command)
-    support.wait_until("the client warns", lambda: remedy in log.read_text())
+@pytest.mark.parametrize("flags", ["--enable-threads", "--threads=2 --cheaper=1"])
+def test_uwsgi_forks_while_the_clients_thread_is_busy(app, tmp_path, flags):
+    os.environ["BUSY"], log = "1", tmp_path / "log"
+    check(app, responses("%s %s --logto=%s" % (UWSGI, flags, log)))
+    assert "can hang" not in log.read_text()
+
+
+@pytest.mark.hunt
+@pytest.mark.parametrize("flag", ["--mule", "--mount=/other=wsgiref.simple_server:demo_app"])
+def test_uwsgi_gets_no_fork_hooks_that_would_crash_it(app, tmp_path, flag):
+    os.environ["ONLY_CLIENT"], log = "1", tmp_path / "log"
+    os.environ["CLOSED_CLIENT"] = "1"
+    check(app, responses("%s --enable-threads %s --logto=%s" % (UWSGI, flag, log)), locks=0)
+    assert "Segmentation" not in log.read_text()
+    assert log.read_text().count("can hang") == 1, "only the parent warns, because no thread runs when it forks"
+
+
+@pytest.mark.hunt
+def test_uwsgi_workers_log_the_remedy_if_a_process_can_hang(app, tmp_path):
+    log = tmp_path / "log"
+    check(app, responses("%s --enable-threads --spooler=%s --logto=%s" % (UWSGI, tmp_path, log)))
+    assert log.read_text().count("--enable-threads and --lazy-apps") > len(COLORS)
 
 
 @pytest.mark.hunt

@@ -32,8 +32,8 @@ from ._credentials import Credentials
 from ._expiry import Expiring
 from ._feed import Feeds
 from ._frames import Wakeup
-from ._process import (ChildExit, ProcessBound, check_child_threads, check_process, fork_error, is_forked_without_hooks,
-                       warn_about_fork_hooks)
+from ._process import (ChildExit, ProcessBound, check_child_threads, check_process, fork_error, is_uwsgi_parent,
+                       protect_uwsgi_workers)
 from ._rotation import Rotation
 from ._scoped import closed_on_error
 from ._session import Session
@@ -310,7 +310,7 @@ class Engine:
         self.pool_threads: List[threading.Thread] = []  # replaced rather than modified, because `stop` reads it
         self.thread = CallbackThread(target=self._run, name="quoral", daemon=True)
         self.start_lock = threading.Lock()
-        if not is_forked_without_hooks():  # otherwise, it starts only if this process uses the client
+        if not is_uwsgi_parent():  # otherwise, it starts only if this process uses the client
             self.start()
         live_engines.add(self)
         child_exit.arm()
@@ -320,9 +320,9 @@ class Engine:
     def start(self) -> None:
         """Starts the thread, unless that has been done. The lock is never released, so only one caller gets it."""
         if self.thread.ident is None and self.start_lock.acquire(blocking=False):
+            if is_uwsgi_parent() and not self.is_stopping:
+                protect_uwsgi_workers(has_running_engine)
             self.thread.start()
-            if is_forked_without_hooks() and not self.is_stopping:
-                warn_about_fork_hooks()
 
     def is_own_thread(self) -> bool:
         return threading.current_thread() is self.thread
@@ -751,6 +751,11 @@ def decode(future: Future[T], operation: Operation[T], call: Call) -> Callable[[
 
 # Stopped at exit, so that a program that exits normally revokes its leases.
 live_engines: weakref.WeakSet[Engine] = weakref.WeakSet()
+
+
+def has_running_engine() -> bool:
+    """Also counts those that were running in the parent when it forked this process."""
+    return any(engine.thread.ident and not engine.is_over for engine in list(live_engines))
 
 
 @atexit.register

@@ -16,6 +16,9 @@ SelfT = TypeVar("SelfT", bound="ProcessBound")
 CLOSERS = ("close", "__exit__", "__aexit__")
 PROTOCOLS = ("__enter__", "__aenter__", "__iter__", "__aiter__", "__anext__", "__await__")
 UWSGI_TEXT = "uWSGI stops the client's thread between requests; start uWSGI with --enable-threads"
+HANG_TEXT = ("a process can hang if uWSGI forks it while a client that was used on import is open; start uWSGI with "
+             "--enable-threads and --lazy-apps")
+FORK_HOOKS = "py-call-uwsgi-fork-hooks"
 
 process_locks: Dict[int, threading.RLock] = {}
 
@@ -142,18 +145,59 @@ def warn_about_uwsgi() -> None:
     logging.getLogger("quoral").warning("leases and locks will expire and caches go stale, because %s", UWSGI_TEXT)
 
 
-def is_forked_without_hooks() -> bool:
-    """Returns whether uWSGI will fork this process without taking the GIL. A worker hangs if a thread was using it."""
+def is_uwsgi_parent() -> bool:
+    """Returns whether uWSGI will fork its workers from this process."""
     uwsgi = sys.modules.get("uwsgi")
     return bool(uwsgi and hasattr(uwsgi, "worker_id") and not uwsgi.worker_id()
-                and uwsgi.masterpid() in (0, os.getpid()) and "py-call-uwsgi-fork-hooks" not in uwsgi.opt)
+                and uwsgi.masterpid() in (0, os.getpid()))
+
+
+def enable_uwsgi_option(name: str) -> bool:
+    """Sets an option as if it were on uWSGI's command line. Returns false if this uWSGI does not have it."""
+    try:
+        import ctypes  # some builds of Python lack it
+        return bool(ctypes.PyDLL(None).uwsgi_manage_opt(name.encode(), None))
+    except (ImportError, OSError, AttributeError):
+        return False
+
+
+def enable_uwsgi_fork_hooks(uwsgi: Any) -> bool:
+    """Returns whether every child is now safe from hanging.
+
+    While uWSGI imports the application, its main thread holds the GIL with or without the hooks, so that thread can
+    still turn them on. With the hooks, uWSGI would run mounts and mules without the GIL, and crash.
+    """
+    may_enable = (threading.current_thread() is threading.main_thread()
+                  and not uwsgi.opt.keys() & {"mount", "worker-mount", "mule", "mules"})
+    if not uwsgi.has_threads:
+        # uWSGI keeps the GIL, so a reset is enough. Without a master, it would also reset the parent.
+        return may_enable and uwsgi.masterpid() != 0 and enable_uwsgi_option("py-call-osafterfork")
+    has_hooks = FORK_HOOKS in uwsgi.opt or (may_enable and enable_uwsgi_option(FORK_HOOKS))
+    return has_hooks and "spooler" not in uwsgi.opt  # uWSGI forks a spooler without them
 
 
 @functools.lru_cache(maxsize=None)
-def warn_about_fork_hooks() -> None:
-    logging.getLogger("quoral").warning(
-        "a worker can hang if uWSGI forks it while a client that was used on import is open; start uWSGI with "
-        "--enable-threads, and with --py-call-uwsgi-fork-hooks or --lazy-apps")
+def protect_uwsgi_workers(has_running_client: Callable[[], bool]) -> None:
+    """Call this before a thread starts in uWSGI's parent process.
+
+    By default, uWSGI neither takes the GIL for a fork nor resets it in the child. If another thread holds the GIL or
+    waits for it at that moment, the child waits for that thread forever.
+    """
+    uwsgi: Any = sys.modules["uwsgi"]
+    if not (uwsgi.masterpid() or uwsgi.numproc > 1):
+        return  # this process becomes the only worker
+    if enable_uwsgi_fork_hooks(uwsgi):
+        return
+    previous = getattr(uwsgi, "post_fork_hook", None)
+
+    def after_fork() -> None:
+        if has_running_client():
+            logging.getLogger("quoral").error(HANG_TEXT)
+        if previous:
+            previous()
+
+    logging.getLogger("quoral").warning(HANG_TEXT)  # a child that hangs cannot log
+    uwsgi.post_fork_hook = after_fork
 
 
 def other_threads() -> List[threading.Thread]:

@@ -2,6 +2,7 @@
 
 import functools
 import os
+import threading
 
 import quoral
 
@@ -16,6 +17,20 @@ def objects():
 if not os.environ.get("ONLY_CLIENT"):
     objects()
     client.lock("/app/lock", ttl=3600).__enter__()
+
+if os.environ.get("CLOSED_CLIENT"):
+    with quoral.Client(timeout=60) as closed:
+        closed.get("/app/config/color")
+
+if os.environ.get("BUSY"):  # a client's thread always holds the GIL or waits for it
+    def spin(*_):
+        is_spinning.set()
+        while True:
+            pass
+
+    is_spinning = threading.Event()
+    quoral.Client(timeout=60).prefix("/app/config/", on_change=spin)
+    is_spinning.wait()
 
 
 def work(value):
