@@ -15,8 +15,9 @@ typedef struct quoral_client quoral_client_t;
  * credentials file. */
 typedef struct {
     /* The members' ZeroMQ request sockets, separated by commas: "tcp://10.0.0.1:2381,10.0.0.2:2381,ipc:///run/q". The
-     * client tries them in order, starting at a random one. See also quoral_client_learn_endpoints. NULL means the
-     * environment variable QUORAL_NATIVE_ENDPOINTS, or else the endpoints in the credentials file. */
+     * client tries them in order, starting at a random one. For failovers, it shuffles that order once. See also
+     * quoral_client_learn_endpoints. NULL means the environment variable QUORAL_NATIVE_ENDPOINTS, or else the endpoints
+     * in the credentials file. */
     const char *endpoints;
     uint32_t timeout_ms; /* default timeout of requests; 0 means 5000 */
     /* How long to wait for a member's first response before trying the next member. 0 means 1000. For a host that

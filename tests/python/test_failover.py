@@ -1,5 +1,6 @@
 """Learned endpoints, tested through Session against scripted servers, like libquoral's test_client_failover.c."""
 
+import itertools
 import os
 import random
 import unittest
@@ -7,7 +8,7 @@ from collections import Counter
 from unittest import mock
 
 import quoral
-from quoral import _failover, _native, _wire
+from quoral import _dial, _failover, _native, _wire
 from quoral._call import NO_USER_TEXT, Call
 from quoral._session import AUTHENTICATE, Session
 from quoral.errors import Code
@@ -225,6 +226,39 @@ class FailoverTest(unittest.TestCase):
         rig.ids[HOME] = (8, 1)
         rig.run_for(1)
         self.assertEqual((rig.on, rig.session.failover.endpoints()), (HOME, [HOME]))
+
+    def dials(self, seed, losses):
+        """Returns the indexes of the four endpoints that a client dials, as its connections end in these ways."""
+        failover, dialed = _failover.Failover(URLS[:4], 1, 1.0, seed), ""
+        for now, loss in enumerate(losses.split()):
+            self.assertTrue(failover.next(now)[0])
+            dialed += str(URLS.index(failover.url))
+            failover.lost(_failover.Loss[loss], False, now)
+        self.assertEqual(failover.endpoints(), URLS[:4])
+        return dialed
+
+    def test_each_client_fails_over_in_an_order_of_its_own(self):
+        for loss in ("BROKEN ", "UNUSABLE "):
+            self.assertEqual({self.dials(seed, loss * 8) for seed in range(50)},
+                             {order * 2 for order in ("1023", "1032", "1203", "1230", "1302", "1320")})
+
+    def test_a_new_client_completes_its_round_in_the_configured_order(self):
+        self.assertEqual({self.dials(seed, "FAILED UNUSABLE FAILED FAILED") for seed in range(50)}, {"1230"})
+
+    def test_addresses_are_shuffled_within_their_family_however_the_name_server_sorts_them(self):
+        urls, orders = ["tcp://127.0.0.1:1", "tcp://127.0.0.2:1", "tcp://127.0.0.3:1", "tcp://[::1]:1"], set()
+        for order in map(_dial.AddressOrder, range(50)):
+            self.assertEqual(order.shuffled(urls[::-1]), order.shuffled(urls))
+            orders.add(tuple(order.shuffled(urls)))
+        self.assertEqual(orders, {(*first, urls[3]) for first in itertools.permutations(urls[:3])})
+
+    def test_a_learned_name_starts_at_its_next_address_after_a_failure(self):
+        failover = _failover.Failover([HOME], 0, 1.0, 7)
+        failover.learn(entry(2, M2), 0.0)
+        for now, url in itertools.product(range(3), (HOME, M2)):
+            failover.next(now)
+            self.assertEqual((failover.url, failover.address_order), (url, (7, now)))
+            failover.lost(_failover.Loss.FAILED, False, now)
 
     def test_clients_spread_over_the_active_members(self):
         chosen = Counter()

@@ -226,10 +226,10 @@ static void begin_link(client_sockets_t *self, uint64_t number, const char *url,
     self->requests.number = number;
     /* libzmq is for keys, and for addresses that only it knows. */
     if (number && (self->keys.server[0] || !client_stream_supports(url))) {
-        client_target_init(&self->requests.target, url);
+        client_target_init(&self->requests.target, url, self->order);
     } else if (number) {
         snprintf(self->requests.url, sizeof self->requests.url, "%s", url);
-        client_stream_open(&self->stream, url);
+        client_stream_open(&self->stream, url, self->order);
     }
 }
 
@@ -238,6 +238,7 @@ static void follow_session(client_sockets_t *self, client_session_t *session, ui
     client_socket_t *of = &self->requests;
     uint64_t number = client_session_link(session).number;
     if (number != of->number) {
+        self->order = client_session_address_order(session);
         begin_link(self, number, client_session_endpoint(session), now_us);
     }
     if (of->target.url && !of->end.socket && !open_next(self, of)) {
@@ -257,7 +258,7 @@ static void follow_feeds(client_sockets_t *self, client_feeds_t *feeds, uint64_t
         close_socket(&self->events);
         self->events.number = link->number;
         if (link->number) {
-            client_target_init(&self->events.target, link->url);
+            client_target_init(&self->events.target, link->url, self->order);
         }
     }
     if (link->number && !self->events.end.socket && !open_next(self, &self->events)) {

@@ -45,6 +45,7 @@ typedef struct {
     uint64_t patience_us;       /* for a member's first word, before there is a look */
     client_received_t *heard;   /* what the session is being told of; NULL: nothing */
     client_credentials_t keys;  /* of the current link; empty without CURVE */
+    client_dial_order_t order;  /* of the current link's addresses */
 } client_sockets_t;
 
 void client_sockets_init(client_sockets_t *self, uint64_t dial_timeout_us,

@@ -1,4 +1,4 @@
-/* client_dial: how long a connection attempt may take. Pure. Keep it equal to the Python package's _dial.py.
+/* client_dial: a connection attempt's timeout and order of addresses. Pure. Keep it equal to Python's _dial.py.
  *
  * With a fixed timeout, a distant client would never connect, and clients that are short of CPU time would keep each
  * other from connecting with handshakes that they then abandon. */
@@ -10,6 +10,13 @@ enum {
     CLIENT_DIAL_GROWN_MAX_US = 8000000, /* bounds what a frozen peer costs */
     CLIENT_DIAL_ROUND_TRIPS = 8,        /* a secured session needs up to five after TCP's own */
 };
+
+/* The order in which a client tries the addresses of a host name. Its seed shuffles them. A silent address uses up the
+ * whole attempt, so `first` advances whenever the client gives the endpoint up. */
+typedef struct {
+    uint64_t seed;
+    uint64_t first; /* modulo the number of addresses */
+} client_dial_order_t;
 
 /* Returns `first_us`, doubled for each failure. A first timeout above the limit stays as it is. */
 static inline uint64_t client_dial_grown_us(uint64_t first_us, unsigned failures)

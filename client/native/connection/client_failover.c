@@ -6,7 +6,6 @@
 
 #include "base/time/deadline.h"
 #include "base/xalloc.h"
-#include "client/native/connection/client_dial.h"
 
 enum {
     PAUSE_FIRST_US = 100000, /* after all configured endpoints have failed in turn; doubles */
@@ -25,9 +24,13 @@ void client_failover_init(client_failover_t *self, char *const *configured, size
     *self = (client_failover_t){.configured = configured,
                                 .configured_n = configured_n,
                                 .dial_timeout_us = dial_timeout_us,
+                                .seed = seed,
                                 .random = {seed},
                                 .at = first,
                                 .return_us = DEADLINE_NONE};
+    for (size_t i = 0; i < configured_n; i++) {
+        self->after[i] = (i + 1) % configured_n;
+    }
 }
 
 void client_failover_deinit(client_failover_t *self)
@@ -98,6 +101,8 @@ bool client_failover_next(client_failover_t *self, uint64_t now_us, uint64_t *un
     }
     self->is_learned = member != NULL;
     self->member_id = member ? member->id : 0;
+    self->address_order = (client_dial_order_t){
+        .seed = self->seed, .first = member ? member->failures : self->losses[self->at]};
     snprintf(self->url, sizeof self->url, "%s", member ? member->url : self->configured[self->at]);
     return true;
 }
@@ -209,6 +214,18 @@ uint64_t client_failover_reached(const client_failover_t *self, uint64_t round_t
     return grown_us > until_us ? grown_us : until_us;
 }
 
+/* Makes `after` a random cycle, by inserting each endpoint after one of the earlier ones. */
+static void shuffle(client_failover_t *self)
+{
+    self->after[0] = 0;
+    for (size_t i = 1; i < self->configured_n; i++) {
+        size_t previous = prng_below(&self->random, i);
+        self->after[i] = self->after[previous];
+        self->after[previous] = i;
+    }
+    self->is_shuffled = true;
+}
+
 static void lose_configured(client_failover_t *self, client_loss_t loss, bool stay, uint64_t now_us)
 {
     if (loss != CLIENT_LOSS_FAILED && now_us >= self->connected_us + STABLE_US) {
@@ -217,7 +234,14 @@ static void lose_configured(client_failover_t *self, client_loss_t loss, bool st
     }
     self->failures = loss == CLIENT_LOSS_FAILED ? self->failures + 1 : 0;
     self->departures = loss == CLIENT_LOSS_BROKEN ? 0 : self->departures + 1;
-    self->at = stay ? self->at : (self->at + 1) % self->configured_n;
+    /* A shuffle later in a round would repeat some endpoints and skip others. */
+    if (!self->is_shuffled && loss != CLIENT_LOSS_FAILED && self->departures <= 1) {
+        shuffle(self);
+    }
+    if (!stay) {
+        self->losses[self->at]++;
+        self->at = self->after[self->at];
+    }
     uint64_t pause_us = next_pause(self);
     self->pause_until_us = now_us + pause_us;
     /* A member that responds but cannot serve may be in a minority partition. Finding that out again takes seconds, so
@@ -234,8 +258,8 @@ static void lose_configured(client_failover_t *self, client_loss_t loss, bool st
  * because one that has lost its data comes back with a new ID. */
 static size_t find_active_configured(const client_failover_t *self)
 {
-    for (size_t offset = 0; offset < self->configured_n; offset++) {
-        size_t at = (self->at + offset) % self->configured_n;
+    size_t at = self->at;
+    for (size_t tried = 0; tried < self->configured_n; tried++, at = self->after[at]) {
         for (size_t i = 0; self->names[at] && i < self->learned.n; i++) {
             const client_learned_member_t *member = &self->learned.members[i];
             if (member->is_active && strcmp(member->name, self->names[at]) == 0) {

@@ -5,12 +5,16 @@
  * tried only in a *fallback period*, which normally is that pause. They may be unreachable from where the client runs,
  * and this way they do not delay a reconnect to a configured endpoint.
  *
+ * A new client follows the order of the configured list, as quoral.h promises. It shuffles that order once, when it
+ * leaves a member. Otherwise, that member's clients would all move to the same one.
+ *
  * Another cluster ID at a learned endpoint means either a neighbor that has reused the address, or a restore. Keys do
  * not tell the two apart, because clusters may share a secret. See is_successor. */
 #pragma once
 
 #include "base/buf.h"
 #include "base/prng.h"
+#include "client/native/connection/client_dial.h"
 #include "client/native/connection/client_endpoints.h"
 #include "client/native/connection/client_learned.h"
 
@@ -26,7 +30,12 @@ typedef struct {
     char *const *configured; /* borrowed */
     size_t configured_n;
     uint64_t dial_timeout_us;
+    uint64_t seed;
     prng_t random;
+
+    size_t after[CLIENT_ENDPOINTS_MAX];  /* the configured endpoint to try after each one */
+    size_t losses[CLIENT_ENDPOINTS_MAX]; /* how often the client has given each one up */
+    bool is_shuffled;
 
     size_t at;         /* the configured endpoint in use, or the next one to try */
     size_t failures;   /* consecutive configured endpoints that failed */
@@ -35,6 +44,7 @@ typedef struct {
     uint64_t fallback_until_us;
 
     char url[CLIENT_LEARNED_URL_BYTES]; /* of the latest connection */
+    client_dial_order_t address_order;  /* for the host name in `url` */
     bool is_learned;                    /* `url` is not a configured endpoint */
     uint64_t member_id;                 /* of the member at `url`; 0 if unknown */
     uint64_t dialed_us;                 /* when `url` was dialed */

@@ -6,6 +6,7 @@
 #include <sys/queue.h>
 #include <unistd.h>
 
+#include "base/containers/hash.h"
 #include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "client/native/client_thread_shell.h"
@@ -131,6 +132,53 @@ char *client_lookup_to_url(const char *url, const struct addrinfo *addresses, si
         }
     }
     return NULL;
+}
+
+typedef struct {
+    uint64_t rank;
+    struct sockaddr_in6 address;
+} ranked_address_t;
+
+static int compare_ranks(const void *left, const void *right)
+{
+    const ranked_address_t *a = left;
+    const ranked_address_t *b = right;
+    return (a->rank > b->rank) - (a->rank < b->rank);
+}
+
+static uint64_t rank_of(struct sockaddr_in6 address, uint64_t seed)
+{
+    address.sin6_port = 0;
+    return hash_u64(seed ^ hash_slice_stable(slice(&address, sizeof address)));
+}
+
+static void shuffle_family(struct addrinfo *list, int family, client_dial_order_t order)
+{
+    ranked_address_t *ranked = NULL;
+    size_t n = 0;
+    for (struct addrinfo *item = list; item; item = item->ai_next) {
+        if (item->ai_family == family) {
+            struct sockaddr_in6 address = ((lookup_address_t *)item)->address;
+            ranked = xrealloc(ranked, (n + 1) * sizeof *ranked);
+            ranked[n++] = (ranked_address_t){rank_of(address, order.seed), address};
+        }
+    }
+    if (n == 0) {
+        return;
+    }
+    qsort(ranked, n, sizeof *ranked, compare_ranks);
+    for (struct addrinfo *item = list; item; item = item->ai_next) {
+        if (item->ai_family == family) {
+            ((lookup_address_t *)item)->address = ranked[order.first++ % n].address;
+        }
+    }
+    free(ranked);
+}
+
+void client_lookup_shuffle(struct addrinfo *addresses, client_dial_order_t order)
+{
+    shuffle_family(addresses, AF_INET, order);
+    shuffle_family(addresses, AF_INET6, order);
 }
 
 /* ---- the cache ---- */

@@ -12,6 +12,8 @@
 #include <netdb.h>
 #include <stdbool.h>
 
+#include "client/native/connection/client_dial.h"
+
 typedef struct client_lookup client_lookup_t;
 
 /* Starts a lookup. For a numeric address, returns NULL and sets *addresses_p immediately. Returns NULL with
@@ -32,6 +34,8 @@ int client_lookup_fd(const client_lookup_t *self);
 bool client_lookup_is_done(const client_lookup_t *self);
 /* Returns the addresses of a finished lookup, or NULL if the name did not resolve. */
 struct addrinfo *client_lookup_take(client_lookup_t *self);
+/* Reorders the addresses of each family in a lookup's list. Neither their port nor their old order has an effect. */
+void client_lookup_shuffle(struct addrinfo *addresses, client_dial_order_t order);
 /* Returns `url` with one of the addresses as its host, or NULL if `index` is past the last one. The caller frees it.
  * IPv4 addresses come first, because ZeroMQ sockets bind only those by default. */
 char *client_lookup_to_url(const char *url, const struct addrinfo *addresses, size_t index);

@@ -4,8 +4,9 @@
 #include <stdlib.h>
 #include <zmq.h>
 
+#include "base/xalloc.h"
 #include "client/native/client_thread_shell.h"
-#include "client/native/connection/client_target_shell.h"
+#include "client/native/connection/client_lookup_shell.h"
 
 enum { ID_BYTES_MAX = 255, CONNECT_TIMEOUT_MS = 5000 };
 
@@ -64,14 +65,19 @@ client_port_kind_t client_port_receive(client_port_probe_t *self)
 /* Returns the URL with a numeric host, which the caller frees, or NULL if there is none within the timeout. */
 static char *resolve(const char *url, int timeout_ms)
 {
-    client_target_t target;
-    client_target_init(&target, url);
-    if (target.lookup) {
-        struct pollfd item = {.fd = client_lookup_fd(target.lookup), .events = POLLIN};
-        (void)poll(&item, 1, timeout_ms);
+    if (!client_lookup_is_needed(url)) {
+        return xstrdup(url);
     }
-    char *numeric = client_target_next(&target);
-    client_target_deinit(&target);
+    struct addrinfo *addresses = NULL;
+    client_lookup_t *lookup = client_lookup_url(url, &addresses);
+    if (lookup) {
+        struct pollfd item = {.fd = client_lookup_fd(lookup), .events = POLLIN};
+        (void)poll(&item, 1, timeout_ms);
+        addresses = client_lookup_is_done(lookup) ? client_lookup_take(lookup) : NULL;
+    }
+    char *numeric = client_lookup_to_url(url, addresses, 0);
+    client_lookup_destroy(&lookup);
+    free(addresses);
     return numeric;
 }
 

@@ -11,6 +11,7 @@
 #pragma once
 
 #include "client/native/calls/client_call.h"
+#include "client/native/connection/client_dial.h"
 #include "client/native/connection/client_login.h"
 #include "messages/zmq/native_frame.h"
 
@@ -104,6 +105,8 @@ uint64_t client_session_deadline(const client_session_t *self);
 client_link_t client_session_link(const client_session_t *self);
 /* Returns the address of the current or latest link. It is overwritten when the next link is made. */
 const char *client_session_endpoint(const client_session_t *self);
+/* Returns that link's order of addresses. The event socket uses it too, so that it reaches the same member. */
+client_dial_order_t client_session_address_order(const client_session_t *self);
 /* Turning learning off drops the learned endpoints, and leaves one that is in use. */
 void client_session_set_learning(client_session_t *self, bool learns, uint64_t now_us);
 /* Appends the configured endpoints and then the learned ones, separated by commas. */

@@ -63,3 +63,8 @@ const char *client_session_endpoint(const client_session_t *self)
 {
     return self->failover.url;
 }
+
+client_dial_order_t client_session_address_order(const client_session_t *self)
+{
+    return self->failover.address_order;
+}

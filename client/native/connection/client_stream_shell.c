@@ -93,9 +93,10 @@ static bool try_next(client_stream_t *self)
     return false;
 }
 
-void client_stream_open(client_stream_t *self, const char *url)
+void client_stream_open(client_stream_t *self, const char *url, client_dial_order_t order)
 {
-    *self = (client_stream_t){.is_open = true, .fd = -1, .failure = CLIENT_STREAM_REFUSED};
+    *self = (client_stream_t){
+        .is_open = true, .fd = -1, .failure = CLIENT_STREAM_REFUSED, .order = order};
     const char *path = after(url, "ipc://");
     if (path) {
         struct sockaddr_un address = {.sun_family = AF_UNIX};
@@ -119,6 +120,7 @@ void client_stream_open(client_stream_t *self, const char *url)
 static client_stream_event_t step_lookup(client_stream_t *self)
 {
     self->addresses = client_lookup_take(self->lookup);
+    client_lookup_shuffle(self->addresses, self->order);
     self->next = self->addresses;
     self->fd = -1;
     client_lookup_destroy(&self->lookup);

@@ -22,6 +22,7 @@ typedef struct {
     client_stream_event_t failure; /* the event to report when all addresses have failed */
     client_lookup_t *lookup;       /* the name lookup in progress, or NULL */
     struct addrinfo *addresses;
+    client_dial_order_t order;
     struct addrinfo current;     /* the address in use, as a list of one; zero for ipc:// */
     const struct addrinfo *next; /* the address to try if the current one fails */
     client_dealer_t dealer;
@@ -29,7 +30,7 @@ typedef struct {
 
 /* Returns whether client_stream_open supports this URL. Other URLs need libzmq. */
 bool client_stream_supports(const char *url);
-void client_stream_open(client_stream_t *self, const char *url);
+void client_stream_open(client_stream_t *self, const char *url, client_dial_order_t order);
 void client_stream_close(client_stream_t *self);
 /* Replaces the host in `url`, with which the stream was opened, with the IP address in use. */
 void client_stream_peer_url(const client_stream_t *self, char *url, size_t size);

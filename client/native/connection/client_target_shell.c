@@ -4,9 +4,10 @@
 
 #include "base/xalloc.h"
 
-void client_target_init(client_target_t *self, const char *url)
+void client_target_init(client_target_t *self, const char *url, client_dial_order_t order)
 {
-    *self = (client_target_t){.url = xstrdup(url), .is_name = client_lookup_is_needed(url)};
+    *self = (client_target_t){
+        .url = xstrdup(url), .is_name = client_lookup_is_needed(url), .order = order};
     if (self->is_name) {
         self->lookup = client_lookup_url(url, &self->addresses);
     }
@@ -24,6 +25,7 @@ char *client_target_next(client_target_t *self)
 {
     if (self->lookup && client_lookup_is_done(self->lookup)) {
         self->addresses = client_lookup_take(self->lookup);
+        client_lookup_shuffle(self->addresses, self->order);
         client_lookup_destroy(&self->lookup);
     }
     if (self->lookup || !self->url) {

@@ -3,6 +3,7 @@
 import json
 import subprocess
 import sys
+from socket import create_server
 
 import pytest
 import zmq
@@ -102,6 +103,61 @@ def test_clients_try_every_address_and_follow_a_name_that_moves(dns, setup, buil
     for program in programs:
         program.say("put\n")
         program.expect("^put ok")
+
+
+def listen_everywhere(member):
+    """Restarts the member with its ZeroMQ ports on every IPv4 address."""
+    member.kill()
+    command = member.command
+    member.command = lambda: [word.replace("tcp://127.0.0.1", "tcp://0.0.0.0") for word in command()]
+    return member.start()
+
+
+def connected_hosts(url):
+    lines = subprocess.check_output(["ss", "-Htn", "state", "established", "dport", url.rpartition(":")[2]], text=True)
+    return {line.split()[3].split(":")[-2].rstrip("]") for line in lines.splitlines()}
+
+
+@pytest.mark.ci_only("secured")
+@pytest.mark.parametrize("language", ["c", "python"])
+def test_clients_spread_over_the_addresses_of_a_name(dns, setup, build, language):
+    member, firsts = listen_everywhere(setup.member()), set()
+    dns.addresses["good.q"] = " ".join("127.0.0.%d" % i for i in range(2, 22))
+    path = build.test_program("learning_client") if language == "c" else python_program("learning_client")
+
+    def address_in_use():
+        wait_for_subscribers(member, 1)
+        host, = connected_hosts(member.native)
+        assert connected_hosts(member.publish) == {host}, "events must come from the same member"
+        return host
+
+    for _ in range(10):
+        program = Program(path, named(member.native, "good.q"), language)
+        program.expect("^ready")
+        firsts.add(address_in_use())
+        assert program.end() == 0
+        if len(firsts) > 1:
+            return
+        wait_for_subscribers(member, 0)
+    pytest.fail("all clients chose %s" % firsts)
+
+
+@pytest.mark.ci_only("secured")
+def test_a_silent_address_does_not_keep_clients_from_the_others(dns, setup, build):
+    member = setup.member()
+    dns.addresses["good.q"] = "127.0.0.1 127.0.0.2"
+    port = int(member.native.rpartition(":")[2])
+    with create_server(("127.0.0.2", port)):
+        programs = start_clients(build, named(member.native, "good.q"))
+    # The addresses swap their roles, so each client's first choice is silent once.
+    member.kill()
+    command = member.command
+    member.command = lambda: [word.replace("tcp://127.0.0.1", "tcp://127.0.0.2") for word in command()]
+    with create_server(("127.0.0.1", port)):
+        wait_for_subscribers(member.start(), 2)
+        for program in programs:
+            program.say("put\n")
+            program.expect("^put ok")
 
 
 def test_quoralctl_does_not_wait_for_a_hanging_name(dns, member, build):

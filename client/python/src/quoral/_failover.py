@@ -4,6 +4,9 @@ The configured endpoints are tried in turn, with a growing pause after each roun
 tried only in a *fallback period*, which normally is that pause. They may be unreachable from where the client runs, and
 this way they do not delay a reconnect to a configured endpoint.
 
+A new client follows the order of the configured list. It shuffles that order once, when it leaves a member. Otherwise,
+that member's clients would all move to the same one.
+
 Another cluster ID at a learned endpoint means either a neighbor that has reused the address, or a restore. Keys do not
 tell the two apart, because clusters may share a secret. See `_is_successor`.
 """
@@ -19,7 +22,7 @@ from typing import Dict, List, Optional, Sequence, Tuple
 
 from . import _pb, _wire
 from ._call import backoff
-from ._dial import grown_timeout, handshake_time
+from ._dial import AddressOrder, grown_timeout, handshake_time
 
 PAUSE_FIRST, PAUSE_MAX = 0.1, 2.0  # after all configured endpoints have failed in turn; doubles
 STABLE = 30.0  # a session that lasts this long shows that its endpoint works
@@ -74,11 +77,15 @@ class Failover:
 
     def __init__(self, configured: Sequence[str], first: int, dial_timeout: float, seed: int):
         self.configured, self.dial_timeout, self.random = list(configured), dial_timeout, random.Random(seed)
+        self.seed, self.is_shuffled = seed, False
+        self.after = [*range(1, len(configured)), 0]  # the configured endpoint to try after each one
+        self.losses = [0] * len(configured)  # how often the client has given each one up
         self.at = first  # the configured endpoint in use, or the next one to try
         self.failures = 0  # consecutive configured endpoints that failed
         self.departures = 0  # consecutive configured endpoints that failed or were unusable
         self.pause_until = self.fallback_until = 0.0
         self.url, self.is_learned = "", False  # of the latest connection
+        self.address_order = AddressOrder()  # for the host name in `url`
         self.member_id = 0  # of the member at `url`; 0 if unknown
         self.dialed_at = self.connected_at = 0.0
         self.learned: List[Learned] = []  # replaced rather than modified, because other threads read it
@@ -123,10 +130,12 @@ class Failover:
             member = min(untried, key=lambda member: (member.penalty, self.random.random()))
             member.is_tried, member.found = True, (0, 0)
             self.url, self.is_learned, self.member_id = member.url, True, member.id
+            self.address_order = AddressOrder(self.seed, member.failures)
             return True, min(now + self.dial_timeout, self.fallback_until)
         if now < self.pause_until:
             return False, self.pause_until
         self.url, self.is_learned, self.member_id, self.fallback_until = self.configured[self.at], False, 0, 0.0
+        self.address_order = AddressOrder(self.seed, self.losses[self.at])
         return True, now + self.dial_timeout
 
     def reached(self, round_trip: float, now: float) -> float:
@@ -186,13 +195,24 @@ class Failover:
         rounds = self.failures // len(self.configured)
         return backoff(rounds - 1, PAUSE_FIRST, PAUSE_MAX) if self._ends_round(self.failures) else 0.0
 
+    def _shuffle(self) -> None:
+        """Makes `after` a random cycle, by inserting each endpoint after one of the earlier ones."""
+        self.after[0], self.is_shuffled = 0, True
+        for at in range(1, len(self.configured)):
+            previous = self.random.randrange(at)
+            self.after[at], self.after[previous] = self.after[previous], at
+
     def _lose_configured(self, loss: Loss, stay: bool, now: float) -> None:
         if loss != Loss.FAILED and now >= self.connected_at + STABLE:
             self.departures = self.returns = 0
         self.failures = self.failures + 1 if loss == Loss.FAILED else 0
         self.departures = 0 if loss == Loss.BROKEN else self.departures + 1
+        # A shuffle later in a round would repeat some endpoints and skip others.
+        if not self.is_shuffled and loss != Loss.FAILED and self.departures <= 1:
+            self._shuffle()
         if not stay:
-            self.at = (self.at + 1) % len(self.configured)
+            self.losses[self.at] += 1
+            self.at = self.after[self.at]
         pause = self._next_pause()
         self.pause_until = now + pause
         # A member that responds but cannot serve may be in a minority partition. Finding that out again takes seconds,
@@ -209,8 +229,10 @@ class Failover:
         Members are compared by name, because one that has lost its data comes back with a new ID.
         """
         active = {member.name for member in self.learned if member.is_active}
-        return sorted((at for at, name in self.names.items() if name in active),
-                      key=lambda at: (at - self.at) % len(self.configured))
+        order = [self.at]
+        while len(order) < len(self.configured):
+            order.append(self.after[order[-1]])
+        return [at for at in order if self.names.get(at) in active]
 
     def lost(self, loss: Loss, stay: bool, now: float) -> None:
         """Reports the end of the connection. With `stay`, the same member is worth another try."""

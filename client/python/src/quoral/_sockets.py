@@ -9,6 +9,7 @@ from typing import Callable, List, NamedTuple, Optional
 
 import zmq
 
+from ._dial import AddressOrder
 from ._feed import Feeds
 from ._lookup import Lookup
 from ._pool_probe import query
@@ -151,6 +152,7 @@ class Sockets:
     def __init__(self, keys: Optional[Keys], wake: Callable[[], None] = lambda: None):
         self.keys, self.wake = keys, wake  # `wake` is called on another thread when `follow` has work to do
         self.link_number = 0  # of the session's link that `requests` or `lookup` is for
+        self.order = AddressOrder()  # of that link; both sockets use it, so that they reach the same member
         self.lookup: Optional[Lookup] = None
         self.context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
         self.poller = zmq.Poller()
@@ -191,13 +193,14 @@ class Sockets:
             if self.requests:
                 self.requests.close()
             self.link_number, self.requests, self.unsent = link.number, None, None
+            self.order = session.failover.address_order
             self.lookup = Lookup(link.endpoint, self.wake) if link.number else None
             session.note_progress(link.number, NO_ADDRESS if link.number else "")
             if link.number == 1:  # so that a failover finds a last answer
                 for endpoint in session.endpoints:
                     Lookup(endpoint)
         if self.lookup and self.lookup.is_done:
-            urls, self.lookup = self.lookup.urls, None
+            urls, self.lookup = self.order.shuffled(self.lookup.urls), None
             self._open_requests(session, urls, now)
 
     def _open_events(self, feeds: Feeds, urls: List[str], now: float) -> None:
@@ -214,7 +217,7 @@ class Sockets:
             self.events_number, self.events = feeds.number, None
             self.events_lookup = Lookup(feeds.url, self.wake) if feeds.number else None
         if self.events_lookup and self.events_lookup.is_done:
-            urls, self.events_lookup = self.events_lookup.urls, None
+            urls, self.events_lookup = self.order.shuffled(self.events_lookup.urls), None
             self._open_events(feeds, urls, now)
         if self.events and not self.events.fallbacks:
             for subscribe, topic in feeds.topics:

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "base/prng.h"
-#include "client/native/connection/client_learned.h"
+#include "client/native/connection/client_failover.h"
 #include "client/native/connection/client_session.h"
 #include "messages/field_numbers.h"
 #include "tests/support/test.h"
@@ -355,6 +355,55 @@ TEST(another_cluster_at_a_configured_endpoint_replaces_the_list)
     expect_on(&rig, 0);
     expect_list(&rig, "tcp://localhost:1");
     end(&rig);
+}
+
+/* Returns the index of the endpoint that is dialed next, and ends that connection. */
+static size_t dial_and_lose(client_failover_t *failover, client_loss_t loss)
+{
+    uint64_t until_us = 0;
+    assert_true(client_failover_next(failover, 0, &until_us));
+    size_t at = failover->at;
+    assert_string_equal(failover->url, urls[at]);
+    client_failover_lost(failover, loss, false, 0);
+    return at;
+}
+
+TEST(each_client_fails_over_in_an_order_of_its_own)
+{
+    for (client_loss_t loss = CLIENT_LOSS_BROKEN; loss <= CLIENT_LOSS_UNUSABLE; loss++) {
+        unsigned orders = 0;
+        for (uint64_t seed = 0; seed < 50; seed++) {
+            client_failover_t failover;
+            client_failover_init(&failover, urls, 4, 1, SECOND_US, seed);
+            size_t at[8];
+            for (size_t i = 0; i < 8; i++) {
+                at[i] = dial_and_lose(&failover, loss);
+            }
+            assert_int_equal(1 << at[0] | 1 << at[1] | 1 << at[2] | 1 << at[3], 15);
+            assert_memory_equal(at, at + 4, sizeof at / 2);
+            orders |= 1u << (4 * at[1] + at[2]);
+            buf_t list = {0};
+            client_failover_list(&failover, &list);
+            buf_append(&list, "", 1);
+            assert_string_equal((char *)list.data, "tcp://localhost:1,tcp://m1:1,tcp://m2:1,tcp://m3:1");
+            buf_deinit(&list);
+            client_failover_deinit(&failover);
+        }
+        assert_int_equal(__builtin_popcount(orders), 6);
+    }
+}
+
+TEST(a_new_client_completes_its_round_in_the_configured_order)
+{
+    for (uint64_t seed = 0; seed < 50; seed++) {
+        client_failover_t failover;
+        client_failover_init(&failover, urls, 4, 1, SECOND_US, seed);
+        assert_int_equal(dial_and_lose(&failover, CLIENT_LOSS_FAILED), 1);
+        assert_int_equal(dial_and_lose(&failover, CLIENT_LOSS_UNUSABLE), 2);
+        assert_int_equal(dial_and_lose(&failover, CLIENT_LOSS_FAILED), 3);
+        assert_int_equal(dial_and_lose(&failover, CLIENT_LOSS_FAILED), 0);
+        client_failover_deinit(&failover);
+    }
 }
 
 TEST(clients_spread_over_the_active_members)
