@@ -45,6 +45,9 @@ endforeach()
 set_source_files_properties(client/native/cache/test_client_cache.c client/native/services/test_client_shards.c
     store/mvcc/write/test_mvcc_load.c store/migrate/test_legacy_repair.c actors/gateway/zmq/test_native_gaps.c
     store/record_log/test_record_log_model.c PROPERTIES COMPILE_OPTIONS -O1)
+set_property(SOURCE actors/gateway/api/core/test_api_verdicts.c PROPERTY COMPILE_DEFINITIONS
+    EXPECTED_TABLE="${CMAKE_CURRENT_SOURCE_DIR}/actors/gateway/api/core/verdicts.txt"
+    ACTUAL_TABLE="${CMAKE_CURRENT_BINARY_DIR}/verdicts.txt")
 set_tests_properties(unit.peer_shell unit.peer_join unit.peer_outbound unit.curve_shell unit.tls_relay
     PROPERTIES ENVIRONMENT "${TSAN_TCP}")
 

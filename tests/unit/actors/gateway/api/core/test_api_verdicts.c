@@ -1,0 +1,380 @@
+/* Tries each kind of call, from each kind of client, on a member in each state, and compares what happens with the table
+ * in verdicts.txt. A change to the gateway's refusal rules therefore shows as a change to that table. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "actors/gateway/api/core/core_private.h"
+#include "actors/gateway/api/local_calls.h"
+#include "base/xalloc.h"
+#include "tests/support/api_rig.h"
+#include "tests/support/test.h"
+
+#define COUNT(array) (sizeof(array) / sizeof *(array))
+
+enum { LEADER = 2, CALL = 1000, DEADLINE_US = 5000000, OBSERVED_US = 4000000, CELL = 17, WIDTH = 160 };
+
+static const char legend[] =
+    "What a member does with a call. test_api_verdicts.c checks this file, and says how to update it.\n"
+    "\n"
+    "The test observes each call for 4 s, in which no other member answers. Calls have a deadline of 5 s.\n"
+    "\n"
+    "  serve       the member answers by itself, or keeps the stream open\n"
+    "  wait        the call waits for the cluster\n"
+    "  elsewhere   \"there is no connection available\", after which clientv3 resends even a write\n"
+    "  no leader   \"etcdserver: no leader\", after which Quoral's libraries do the same\n"
+    "  a number    the seconds that pass first\n"
+    "\n"
+    "A new call arrives in the state. An open one arrived just before, so an open write has been proposed.\n"
+    "A call with * requires a leader. Each state lists only the calls that differ from a healthy member's.\n";
+
+/* ---- clients ---- */
+
+typedef struct {
+    const char *name;
+    unsigned flags;
+    bool is_local;
+} client_t;
+
+static const client_t clients[] = {
+    {.name = "other"},
+    {.name = "clientv3", .flags = CALL_RETRIES},
+    {.name = "old library", .flags = CALL_FAILS_OVER},
+    {.name = "library", .flags = CALL_FAILS_OVER | CALL_RETRIES},
+    {.name = "member itself", .is_local = true},
+};
+
+/* ---- calls ---- */
+
+/* What has happened to an open call before the member enters its state. */
+typedef enum {
+    NOTHING,
+    REJECTED, /* the replicator has handed its proposal back */
+    LOST,     /* the log has proved that its proposal was lost */
+    WRITTEN,  /* it reads again after a proposal, as a login does whose user has changed */
+    UNSENT    /* its request has not arrived */
+} past_t;
+
+typedef struct {
+    const char *name;
+    const char *request; /* in protobuf's encoding */
+    method_t method;
+    unsigned flags;
+    past_t past;
+    bool stays_open; /* its client does not half-close it */
+} kind_t;
+
+#define KEY   "\x0a\x01k"
+#define LEASE "\x08\x01"
+
+static const kind_t kinds[] = {
+    {"put", KEY, .method = METHOD_PUT},
+    {"put*", KEY, METHOD_PUT, .flags = CALL_REQUIRE_LEADER},
+    {"rejected put", KEY, METHOD_PUT, .past = REJECTED},
+    {"lost put", KEY, METHOD_PUT, .past = LOST},
+    {"upload", KEY, METHOD_PUT, .past = UNSENT},
+    {"grant", "\x08\x3c", .method = METHOD_LEASE_GRANT},
+    {"member update", "\x08\x05\x12\x0ahttp://h:1", .method = METHOD_MEMBER_UPDATE},
+    {"get", KEY, .method = METHOD_RANGE},
+    {"read after a write", KEY, METHOD_RANGE, .past = WRITTEN},
+    {"range stream", KEY, .method = METHOD_RANGE_STREAM},
+    {"serializable get", KEY "\x38\x01", .method = METHOD_RANGE},
+    {"serializable get*", KEY "\x38\x01", METHOD_RANGE, .flags = CALL_REQUIRE_LEADER},
+    {"watch", "\x0a\x03" KEY, METHOD_WATCH, .stays_open = true},
+    {"watch*", "\x0a\x03" KEY, METHOD_WATCH, CALL_REQUIRE_LEADER, .stays_open = true},
+    {"keepalives", LEASE, METHOD_LEASE_KEEP_ALIVE, .stays_open = true},
+    {"keepalives*", LEASE, METHOD_LEASE_KEEP_ALIVE, CALL_REQUIRE_LEADER, .stays_open = true},
+    {"one keepalive", LEASE, .method = METHOD_LEASE_KEEP_ALIVE},
+    {"time to live", LEASE, .method = METHOD_LEASE_TIME_TO_LIVE},
+    {"lease list", "", .method = METHOD_LEASE_LEASES},
+    {"lock", KEY "\x10\x01", .method = METHOD_LOCK},
+    {"lock*", KEY "\x10\x01", METHOD_LOCK, .flags = CALL_REQUIRE_LEADER},
+    {"observe", KEY, .method = METHOD_OBSERVE},
+    {"snapshot", "", .method = METHOD_SNAPSHOT},
+    {"status", "", .method = METHOD_STATUS},
+    {"status*", "", METHOD_STATUS, .flags = CALL_REQUIRE_LEADER},
+    {"health check", "", .method = METHOD_HEALTH_CHECK},
+    {"probe", KEY, METHOD_RANGE, .flags = CALL_HEALTH_CHECK},
+    {"endpoints", "", .method = METHOD_NATIVE_ENDPOINTS},
+};
+
+/* ---- members ---- */
+
+typedef struct {
+    const char *name;
+    uint64_t age_us; /* of the state when a new call arrives; if set, no open calls are tried */
+    behind_t behind;
+    bool is_leaderless, is_joining, is_in_conflict, is_stopping, has_clients;
+} state_t;
+
+#define BEHIND(why)    .cause = (why), .others_serve = true
+#define SUSTAINED(why) BEHIND(why), .is_sustained = true
+#define TIMED_OUT(why) SUSTAINED(why), .is_timed_out = true
+
+static const state_t states[] = {
+    {.name = "Healthy"},
+    {"Has just lost its leader", .is_leaderless = true},
+    {"Without a leader for 5 s", .age_us = 5000000, .is_leaderless = true},
+    {"Just behind", .behind = {BEHIND(BEHIND_DISK)}},
+    {"Behind for an election timeout", .behind = {SUSTAINED(BEHIND_DISK)}},
+    {"Behind for the request timeout", .behind = {TIMED_OUT(BEHIND_DISK)}},
+    {"Just behind, and hears a leader that it cannot follow", .behind = {BEHIND(BEHIND_DISK)},
+     .is_leaderless = true},
+    {"Behind for an election timeout, because the leader does not answer",
+     .behind = {SUSTAINED(BEHIND_UNANSWERED), .is_unanswered = true}},
+    {"Just frozen by a full disk", .behind = {BEHIND(BEHIND_FULL)}},
+    {"Frozen for an election timeout", .behind = {SUSTAINED(BEHIND_FULL)}},
+    {"Frozen for the request timeout", .behind = {TIMED_OUT(BEHIND_FULL)}},
+    {"Frozen for the request timeout, but the others do not serve",
+     .behind = {.cause = BEHIND_FULL, .is_sustained = true, .is_timed_out = true}},
+    {"Frozen for the request timeout, and in conflict", .behind = {TIMED_OUT(BEHIND_FULL)},
+     .is_in_conflict = true},
+    {"Joining, and behind for the request timeout", .behind = {TIMED_OUT(BEHIND_LINK)},
+     .is_joining = true},
+    {"Stopping, while its clients leave", .is_stopping = true, .has_clients = true},
+    {"Stopping, after its clients have left", .is_stopping = true},
+    {"Stopping, without a leader", .is_leaderless = true, .is_stopping = true, .has_clients = true},
+};
+
+static void enter(api_rig_t *rig, const state_t *state)
+{
+    if (state->is_leaderless) {
+        api_rig_role(rig, ROLE_FOLLOWER, 0);
+    }
+    if (state->is_in_conflict) {
+        msg_t *msg = msg_new(MSG_CONFLICT);
+        msg->u.conflict.own = CONFLICT_RIVAL;
+        core_test_send(&rig->core, ACTOR_PEER, &msg);
+    }
+    api_rig_behind(rig, state->behind);
+    if (state->is_stopping) {
+        api_set_has_clients(rig->api, state->has_clients);
+        msg_t *msg = msg_new(MSG_STOP);
+        core_test_send(&rig->core, ACTOR_NONE, &msg);
+    }
+    rig->core.now_us += state->age_us;
+}
+
+/* ---- one trial ---- */
+
+typedef struct {
+    api_rig_t *rig;
+    local_call_t local;
+    uint64_t served_us; /* DEADLINE_NONE = not yet */
+} trial_t;
+
+static void note_served(trial_t *trial)
+{
+    trial->served_us = earlier(trial->served_us, trial->rig->core.now_us);
+}
+
+static void on_local_message(void *context, slice_t message)
+{
+    (void)message;
+    note_served(context);
+}
+
+static void on_local_finish(void *context, grpc_code_t code, const char *text)
+{
+    const api_sink_t *sink = &((trial_t *)context)->rig->api->sink;
+    sink->finish(sink->context, CALL, code, text);
+}
+
+static void turn(trial_t *trial)
+{
+    api_rig_turn(trial->rig);
+    actor_id_t to = ACTOR_NONE;
+    for (msg_t *msg = NULL; (msg = core_test_take(&trial->rig->core, &to)); msg_free(&msg)) {
+        if (to == ACTOR_WATCH || to == ACTOR_KEEPER) {
+            note_served(trial);
+        }
+    }
+    if (trial->rig->calls[CALL].count) {
+        note_served(trial);
+    }
+}
+
+static void begin(trial_t *trial, const kind_t *kind, const client_t *client)
+{
+    api_rig_t *rig = trial->rig;
+    trial->local = (local_call_t){
+        .context = trial, .message = on_local_message, .finish = on_local_finish, .id = CALL};
+    api_call_t info = {.method = kind->method,
+                       .deadline_us = rig->core.now_us + DEADLINE_US,
+                       .flags = kind->flags | client->flags,
+                       .local = client->is_local ? &trial->local : NULL,
+                       .connection = !client->is_local};
+    rig->last_call = CALL;
+    api_call_begin(rig->api, CALL, &info, rig->core.now_us);
+    if (kind->past != UNSENT) {
+        api_rig_send_bytes(rig, CALL, kind->request, strlen(kind->request));
+    }
+    if (kind->past != UNSENT && !kind->stays_open) {
+        api_call_half_close(rig->api, CALL, rig->core.now_us);
+    }
+    turn(trial);
+    if (kind->past == WRITTEN) {
+        api_find_call(rig->api, CALL)->was_proposed = true;
+    }
+}
+
+static void hand_back(api_rig_t *rig, past_t past)
+{
+    const call_t *call = api_find_call(rig->api, CALL);
+    if (call && (past == REJECTED || past == LOST)) {
+        msg_t *msg = msg_new(MSG_REJECTED);
+        msg->u.refusal = (msg_refusal_t){.req_ids = xmemdup(&call->request_id, sizeof(uint64_t)),
+                                         .count = 1,
+                                         .error = API_NO_LEADER,
+                                         .is_lost = past == LOST};
+        core_test_send(&rig->core, ACTOR_REPLICATOR, &msg);
+    }
+}
+
+static const char *error_name(const char *text)
+{
+    static const char *const names[] = {
+        [API_RETRY_ELSEWHERE] = "elsewhere", [API_NO_LEADER] = "no leader",
+        [API_STOPPED] = "stopped",           [API_TIMEOUT] = "timed out",
+        [API_UNHEALTHY] = "unhealthy",       [API_WITHHELD] = "out of date"};
+    for (size_t i = 0; i < COUNT(names); i++) {
+        if (names[i] && slice_starts_with(slice_str(text), slice_str(api_error_text(i)))) {
+            return names[i];
+        }
+    }
+    return text;
+}
+
+/* Gives the core a turn only when it asks for one, so that a missing deadline changes the table too. */
+static void observe(trial_t *trial, buf_t *row)
+{
+    api_rig_t *rig = trial->rig;
+    const rig_call_t *call = &rig->calls[CALL];
+    uint64_t since_us = rig->core.now_us;
+    turn(trial);
+    for (int turns = 0; !call->finished && api_ops.deadline(rig->api) < since_us + OBSERVED_US;
+         turns++) {
+        assert_true(turns < 1000);
+        uint64_t due_us = api_ops.deadline(rig->api);
+        rig->core.now_us = due_us > rig->core.now_us ? due_us : rig->core.now_us;
+        turn(trial);
+    }
+    bool has_failed = call->finished && call->code != GRPC_OK;
+    uint64_t at_us = has_failed ? rig->core.now_us : trial->served_us;
+    size_t end = row->len + CELL;
+    buf_text(row, has_failed ? error_name(call->text) : at_us == DEADLINE_NONE ? "wait" : "serve");
+    if (at_us != DEADLINE_NONE && at_us > since_us) {
+        buf_printf(row, " %g", (double)(at_us - since_us) / 1e6);
+    }
+    buf_printf(row, "%*s", row->len < end ? (int)(end - row->len) : 1, "");
+}
+
+/* Returns one cell for each client, or an empty text if there is no such call. */
+static char *try_clients(const state_t *state, const kind_t *kind, bool is_open)
+{
+    buf_t row = {0};
+    bool exists = is_open ? !state->age_us : kind->past == NOTHING;
+    for (size_t i = 0; exists && i < COUNT(clients); i++) {
+        trial_t trial = {.rig = api_rig_new(&(rig_options_t){.unpublished = state->is_joining}),
+                         .served_us = DEADLINE_NONE};
+        api_rig_role(trial.rig, ROLE_FOLLOWER, LEADER);
+        api_rig_restored(trial.rig);
+        turn(&trial);
+        if (is_open) {
+            begin(&trial, kind, &clients[i]);
+            enter(trial.rig, state);
+            hand_back(trial.rig, kind->past);
+        } else {
+            enter(trial.rig, state);
+            turn(&trial);
+            begin(&trial, kind, &clients[i]);
+        }
+        observe(&trial, &row);
+        api_rig_free(&trial.rig);
+    }
+    return buf_take_text(&row);
+}
+
+/* ---- the table ---- */
+
+/* Prints rows[first], with the names of all calls that have the same row, and empties those rows. */
+static void print_row(buf_t *out, char **rows, size_t first, const char *phase)
+{
+    size_t line = out->len;
+    buf_printf(out, "%s%-5s %s", rows[first], phase, kinds[first].name);
+    for (size_t i = first + 1; i < COUNT(kinds); i++) {
+        if (strcmp(rows[i], rows[first]) != 0) {
+            continue;
+        }
+        buf_text(out, ",");
+        if (out->len - line + strlen(kinds[i].name) >= WIDTH) {
+            line = out->len;
+            buf_printf(out, "\n%*s", (int)(CELL * COUNT(clients) + strlen("open:")), "");
+        }
+        buf_printf(out, " %s", kinds[i].name);
+        rows[i][0] = '\0';
+    }
+    buf_text(out, "\n");
+}
+
+static void print_calls(buf_t *out, const state_t *state, bool is_open, char **healthy)
+{
+    char *rows[COUNT(kinds)];
+    for (size_t i = 0; i < COUNT(kinds); i++) {
+        rows[i] = try_clients(state, &kinds[i], is_open);
+        if (!healthy[i]) {
+            healthy[i] = xstrdup(rows[i]);
+        } else if (strcmp(rows[i], healthy[i]) == 0) {
+            rows[i][0] = '\0';
+        }
+    }
+    for (size_t i = 0; i < COUNT(kinds); i++) {
+        if (rows[i][0]) {
+            print_row(out, rows, i, is_open ? "open:" : "new:");
+        }
+        free(rows[i]);
+    }
+}
+
+static char *print_table(void)
+{
+    char *healthy_new[COUNT(kinds)] = {0};
+    char *healthy_open[COUNT(kinds)] = {0};
+    buf_t out = {0};
+    buf_text(&out, legend);
+    for (size_t i = 0; i < COUNT(states); i++) {
+        buf_printf(&out, "\n== %s\n", states[i].name);
+        for (size_t client = 0; client < COUNT(clients); client++) {
+            buf_printf(&out, "%-*s", CELL, clients[client].name);
+        }
+        buf_text(&out, "calls\n");
+        print_calls(&out, &states[i], false, healthy_new);
+        print_calls(&out, &states[i], true, healthy_open);
+    }
+    for (size_t i = 0; i < COUNT(kinds); i++) {
+        free(healthy_new[i]);
+        free(healthy_open[i]);
+    }
+    return buf_take_text(&out);
+}
+
+TEST(members_do_what_the_table_says)
+{
+    char *actual = print_table();
+    FILE *file = fopen(ACTUAL_TABLE, "w");
+    assert_non_null(file);
+    assert_true(fputs(actual, file) >= 0 && fclose(file) == 0);
+
+    size_t len = strlen(actual);
+    char *expected = xmalloc(len + 1);
+    file = fopen(EXPECTED_TABLE, "r");
+    assert_non_null(file);
+    bool is_equal = fread(expected, 1, len + 1, file) == len && memcmp(expected, actual, len) == 0;
+    assert_int_equal(fclose(file), 0);
+    free(expected);
+    free(actual);
+    if (!is_equal) {
+        fail_msg("the table has changed. Run `diff %s %s`, and copy the second file over the first if "
+                 "the change is intended",
+                 EXPECTED_TABLE, ACTUAL_TABLE);
+    }
+}
