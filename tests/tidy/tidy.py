@@ -276,11 +276,14 @@ def check_api_source(name, text):
         complain(f"{name}: only the request core may include core_private.h")
 
 
-def check_api_core_order(build):
+def check_api_core_order(root, build):
     """The request core's files call each other in the order that core_private.h explains."""
-    order = ("api pages timeout join read read_turns admit level write propose access keys "
-             "calls,write_turns,respond members siblings load state")
+    order = ("api pages stop behind timeout join read read_turns admit level write propose access keys logins "
+             "calls,write_turns,respond delay members siblings load state whole_bytes verdict")
     ranks = {name: rank for rank, names in enumerate(order.split()) for name in names.split(",")}
+    for path in sorted((root / API_CORE).glob("api_*.c")):
+        if path.stem.removeprefix("api_") not in ranks:
+            complain(f"{API_CORE}/{path.name}: add it to the order in core_private.h and check_api_core_order")
     library = build / f"{API_LIBRARIES[API_CORE]}.a"
     text = subprocess.check_output(["nm", "-gA", str(library)], text=True) if library.exists() else ""
     symbols = re.findall(r":(?:api_)?(\w+)\.c\.o:\s*\w* ([TU]) (\w+)$", text, re.M)
@@ -481,7 +484,7 @@ def main():
     check_state_machine(build)
     check_libc_symbols(root, build)
     check_api_symbols(build)
-    check_api_core_order(build)
+    check_api_core_order(root, build)
     check_messages(root)
     check_type_names(root)
     check_executable(root)

@@ -199,12 +199,9 @@ static void fence(api_t *self)
     size_t at = 0;
     call_t *call = NULL;
     while ((call = id_map_next(&self->core->calls, &at))) {
-        bool needs_cluster = call->list == &self->core->join.calls ||
-                             api_waits_for_read_index(self, call) ||
-                             call->list == &self->core->reads_applying;
-        if (needs_cluster || api_is_refused_as_fenced(self, call->ops)) {
-            api_give_up(self, call,
-                        call->proposal || call->request_id ? API_TIMEOUT : API_UNHEALTHY);
+        api_error_t error = api_verdict_on_fence(self, call);
+        if (error) {
+            api_give_up(self, call, error);
             id_map_again(&at);
         }
     }

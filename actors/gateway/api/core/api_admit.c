@@ -34,7 +34,6 @@ static api_share_t share_of(const api_method_t *method)
     return method->is_endless ? API_SHARE_STREAMS : API_SHARE_REQUESTS;
 }
 
-/* A local call works for the member, or for a client that has been admitted. It may be cleaning up. */
 /* A transport copies the response. A client that is behind with reading must leave the memory to others. */
 void api_answer_list(api_t *self, call_t *call, buf_t *out)
 {
@@ -51,6 +50,7 @@ void api_answer_list(api_t *self, call_t *call, buf_t *out)
     }
 }
 
+/* A local call works for the member, or for a client that has been admitted. It may be cleaning up. */
 bool api_may_keep(api_t *self, call_t *call, size_t bytes)
 {
     api_share_t share = call->shares[API_SHARE_HELD] ? API_SHARE_REQUESTS : share_of(call->ops);
@@ -114,12 +114,6 @@ void api_on_first_leader(api_t *self)
     self->has_seen_leader = true;
 }
 
-static bool is_refused_as_learner(const api_t *self, const api_method_t *method)
-{
-    /* A joining voter is a learner in its initial configuration, so the role means nothing yet. */
-    return self->has_joined && self->is_learner && !method->for_learners;
-}
-
 /* Credentials are kept even while authentication is disabled, because it may be enabled during a stream. */
 static void note_caller(call_t *call, const api_call_t *info)
 {
@@ -146,34 +140,6 @@ static call_t *new_call(api_t *self)
     return call;
 }
 
-/* Returns API_NONE, or the reason why the call may not start. Clients abandon a watch that is rejected for lack of a
- * leader, so that must not happen right after the member has started or during an election. */
-static api_error_t check_begin(const api_t *self, const api_call_t *info)
-{
-    const api_method_t *method = &self->core->methods[info->method];
-    api_error_t refusal = api_stop_refusal(self, info);
-    if (refusal) {
-        return refusal;
-    }
-    if (!info->local && is_refused_as_learner(self, method)) {
-        return API_NOT_SUPPORTED_FOR_LEARNER;
-    }
-    if (api_is_refused_as_fenced(self, method)) {
-        return API_UNHEALTHY;
-    }
-    if (method->is_endless && api_is_refused_as_copying(self, method)) {
-        return API_COPYING; /* other calls are refused when they read or write */
-    }
-    bool waits = method->works_leaderless && self->core->leaderless_due_us != DEADLINE_NONE;
-    /* A member whose disk hangs can hear a leader without being able to follow it. */
-    bool is_leaderless = self->role.leader == 0 && !self->behind.others_serve;
-    if ((info->flags & CALL_REQUIRE_LEADER) && self->has_seen_leader && is_leaderless && !waits) {
-        return API_NO_LEADER;
-    }
-    refusal = info->local ? API_NONE : api_refusal_as_frozen(self, info->method, info->flags);
-    return refusal ? refusal : api_refusal_as_behind(self, method, info->flags);
-}
-
 void api_call_begin(api_t *self, uint64_t id, const api_call_t *info, uint64_t now_us)
 {
     self->now_us = now_us;
@@ -182,7 +148,7 @@ void api_call_begin(api_t *self, uint64_t id, const api_call_t *info, uint64_t n
         rpc_metrics_client(&self->core->rpc, info->client_version, info->method);
     }
     api_client_t *client = clients_open(&self->core->clients, info->connection);
-    api_error_t error = check_begin(self, info);
+    api_error_t error = api_verdict_on_begin(self, info);
     api_share_t share = share_of(&self->core->methods[info->method]);
     if (!error && !info->local && !clients_admit(&self->core->clients, client, share, CALL_BYTES)) {
         api_count_refusal(self);
@@ -436,7 +402,7 @@ void api_resume_joined(api_t *self)
 {
     call_t *call = NULL;
     while ((call = call_list_take(&self->core->join.calls))) {
-        if (is_refused_as_learner(self, call->ops)) {
+        if (api_is_refused_as_learner(self, call->ops)) {
             api_fail(self, call, API_NOT_SUPPORTED_FOR_LEARNER);
         } else {
             start_timeout(self, call);

@@ -204,12 +204,13 @@ call_t *api_next_call(const api_t *self, size_t *at)
     return id_map_next(&self->core->calls, at);
 }
 
-bool api_has_lost_leader(const api_t *self, const call_t *call)
+bool api_turn_away(api_t *self, call_t *call)
 {
-    bool is_leaderless = self->has_seen_leader && self->role.leader == 0 &&
-                         self->core->leaderless_due_us == DEADLINE_NONE;
-    return ((call->flags & CALL_REQUIRE_LEADER) && is_leaderless) ||
-           api_refusal_as_behind(self, call->ops, call->flags) != API_NONE;
+    api_error_t error = api_verdict_on_wait(self, call);
+    if (error) {
+        api_fail(self, call, error);
+    }
+    return error != API_NONE;
 }
 
 void api_call_cancel(api_t *self, uint64_t id)

@@ -122,15 +122,6 @@ static read_round_t *next_round(api_t *self)
     return self->core->reads_next.count >= in_flight / ROUNDS_PER_ROUND_TRIP ? unused : NULL;
 }
 
-bool api_waits_for_read_index(const api_t *self, const call_t *call)
-{
-    bool waits = call->list == &self->core->reads_next;
-    for (size_t i = 0; i < LIMIT_READ_ROUNDS; i++) {
-        waits = waits || call->list == &self->core->rounds[i].calls;
-    }
-    return waits;
-}
-
 void api_on_recall(api_t *self)
 {
     self->core->skips_read_index = false;

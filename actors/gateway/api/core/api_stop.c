@@ -5,61 +5,22 @@
  * when the last one has ended. */
 #include "actors/gateway/api/core/core_private.h"
 
-enum {
-    /* With the leader's handover, a stop stays well within the ten seconds that Docker allows. */
-    STOP_GRACE_US = 2000000,
-    /* A keepalive, Lock or Campaign that is older than this counts as a stream. */
-    SHORT_CALL_US = 500000
-};
+/* With the leader's handover, a stop stays well within the ten seconds that Docker allows. */
+enum { STOP_GRACE_US = 2000000 };
 
 void api_set_has_clients(api_t *self, bool has_clients)
 {
     self->core->stop.has_clients = has_clients;
 }
 
-/* Both texts promise that the call had no effect, so clients send even a write to another member. */
-static api_error_t repeatable_error(const local_call_t *local, unsigned flags)
-{
-    return local ? API_STOPPED : flags & CALL_FAILS_OVER ? API_NO_LEADER : API_RETRY_ELSEWHERE;
-}
-
-/* A single renewal, or a request for a free lock, is short although its method may last for ever. */
-static bool may_be_short(const api_t *self, method_t method, uint64_t started_us)
-{
-    return (self->core->methods[method].asks_leader || method_info(method)->type == RPC_UNARY) &&
-           self->now_us < earlier(started_us, self->core->stop.since_us) + SHORT_CALL_US;
-}
-
-/* Local streams stay until the core closes, because clients' calls may depend on them. */
-static bool must_end(const api_t *self, method_t method, const local_call_t *local,
-                     uint64_t started_us)
-{
-    return self->core->methods[method].is_endless &&
-           (self->core->stop.is_closed || (!local && !may_be_short(self, method, started_us)));
-}
-
-api_error_t api_stop_refusal(const api_t *self, const api_call_t *info)
-{
-    if (!self->is_stopping) {
-        return API_NONE;
-    }
-    if ((info->flags & CALL_HEALTH_CHECK) || self->core->methods[info->method].checks_health) {
-        return API_STOPPED;
-    }
-    bool is_refused =
-        self->core->stop.is_closed || must_end(self, info->method, info->local, self->now_us);
-    return is_refused ? repeatable_error(info->local, info->flags) : API_NONE;
-}
-
-/* The libraries of 0.20.0 know no stop notice. But they keep Native/Endpoints open, and fail over after "no leader". */
 static void end_streams(api_t *self)
 {
     size_t at = 0;
     call_t *call = NULL;
     while ((call = id_map_next(&self->core->calls, &at))) {
-        if (must_end(self, call->method, call->local, call->started_us)) {
-            bool is_notice = call->ops->lists_endpoints && (call->flags & CALL_FAILS_OVER);
-            api_fail(self, call, is_notice ? API_NO_LEADER : API_STOPPED);
+        api_error_t error = api_verdict_on_stop(self, call);
+        if (error) {
+            api_fail(self, call, error);
             id_map_again(&at);
         }
     }
@@ -70,13 +31,7 @@ static void end_remaining_calls(api_t *self)
     size_t at = 0;
     call_t *call = NULL;
     while ((call = id_map_next(&self->core->calls, &at))) {
-        /* A library would resend a lost write, possibly after a later one of its session. */
-        bool may_be_overtaken = call->was_lost && (call->flags & CALL_FAILS_OVER);
-        bool is_repeatable = !call->has_taken_request ||
-                             (api_is_write_queued(self, call) && !may_be_overtaken) ||
-                             (!call->was_proposed && api_waits_for_read_index(self, call));
-        api_give_up(self, call,
-                    is_repeatable ? repeatable_error(call->local, call->flags) : API_STOPPED);
+        api_give_up(self, call, api_verdict_after_grace(self, call));
         id_map_again(&at);
     }
 }

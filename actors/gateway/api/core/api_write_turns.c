@@ -49,12 +49,6 @@ static bool takes_turns(const call_t *call)
     return call->client && !call->is_change;
 }
 
-bool api_is_write_queued(const api_t *self, const call_t *call)
-{
-    return call->list == &self->core->writes.batch ||
-           (call->client && call->list == &call->client->writes);
-}
-
 static bool keeps_order(const call_t *call)
 {
     return (call->flags & CALL_FAILS_OVER) && !call->local && takes_turns(call);

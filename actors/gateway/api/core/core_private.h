@@ -6,10 +6,10 @@
  *
  * Each api_*.c file calls only those that follow it here:
  *
- *     the turn    api.c, pages, timeout, join, read, read_turns
- *     a request   admit, level, write, propose, access, keys
+ *     the turn    api.c, pages, stop, behind, timeout, join, read, read_turns
+ *     a request   admit, level, write, propose, access, keys, logins
  *     the call    calls, write_turns, respond
- *     state       members, siblings, load, state
+ *     state       delay, members, siblings, load, state, whole_bytes, verdict
  *
  * The exception is the third row: a queued write or a response can end its call, and a call that ends frees both. */
 #pragma once
@@ -291,15 +291,6 @@ void api_members_changed(api_t *self, uint64_t index);
 void api_refresh_members(api_t *self);
 /* Returns true if a held call keeps waiting after the request timeout. */
 bool api_keeps_holding(const api_t *self, const call_t *call);
-static inline bool api_is_refused_as_fenced(const api_t *self, const api_method_t *method)
-{
-    return (self->is_in_repair && !method->in_repair) || (self->conflict && !method->in_conflict);
-}
-
-static inline bool api_is_refused_as_copying(const api_t *self, const api_method_t *method)
-{
-    return self->is_copying && method->uses_keys;
-}
 
 /* ---- api_members.c ---- */
 void api_on_peer_status(api_t *self, const msg_peer_status_t *status);
@@ -321,30 +312,43 @@ void api_note_alarms(api_t *self, uint64_t level, alarm_types_t alarms);
 
 /* ---- api_stop.c ---- */
 void api_on_stop(api_t *self);
-/* Returns API_NONE, or the error for a call that may not begin because the member is stopping. */
-api_error_t api_stop_refusal(const api_t *self, const api_call_t *info);
 /* Runs at the end of a turn. */
 void api_advance_stop(api_t *self);
 uint64_t api_stop_deadline(const api_t *self);
 
-/* ---- api_withhold.c ---- */
+/* ---- api_verdict.c ---- */
+/* On a stopping member, a keepalive, Lock or Campaign that is older than this counts as a stream. */
+enum { SHORT_CALL_US = 500000 };
+/* Each verdict is the error with which the call must end, or API_NONE. This one is for a new call. */
+api_error_t api_verdict_on_begin(const api_t *self, const api_call_t *info);
+/* For a call that is about to wait for the cluster. */
+api_error_t api_verdict_on_wait(const api_t *self, const call_t *call);
+/* These are for every open call: when self->behind changes while the member sheds clients, when the member is fenced,
+ * at each stage of a stop, and when the stop's grace period is over. The last never returns API_NONE. */
+api_error_t api_verdict_on_stuck(const api_t *self, const call_t *call);
+api_error_t api_verdict_on_fence(const api_t *self, const call_t *call);
+api_error_t api_verdict_on_stop(const api_t *self, const call_t *call);
+api_error_t api_verdict_after_grace(const api_t *self, const call_t *call);
+bool api_is_refused_as_learner(const api_t *self, const api_method_t *method);
+bool api_is_refused_as_copying(const api_t *self, const api_method_t *method);
+/* Returns true if the member is behind, and its clients have somewhere else to go. */
+bool api_sheds_clients(const api_t *self);
+/* Returns true if the member is behind, but not yet for long enough to end calls that have begun. */
+bool api_may_be_pausing(const api_t *self);
 /* Returns true if a client with these CALL_* flags must not get this member's data. */
 bool api_withholds_data(const api_t *self, unsigned flags);
-/* Returns the error for a client's call that is withheld as a whole, or API_NONE. */
-api_error_t api_refusal_as_frozen(const api_t *self, method_t method, unsigned flags);
+/* Returns true if the call needs a leader that does not answer, and another member should serve it. */
+bool api_is_unanswered(const api_t *self, const call_t *call);
+bool api_is_write_queued(const api_t *self, const call_t *call);
+/* Returns true if the call waits for a read index, whether or not it has been requested yet. */
+bool api_waits_for_read_index(const api_t *self, const call_t *call);
 
 /* ---- api_behind.c ---- */
 void api_on_behind(api_t *self, behind_t behind);
-/* Returns true if the call needs a leader that does not answer, and another member should serve it. */
-bool api_is_unanswered(const api_t *self, const call_t *call);
 /* Applies api_turn_away to the calls that have begun to wait for a read index or for their user. */
 void api_turn_away_waiting(api_t *self);
-/* Returns true if a call with these flags is sent to another member instead of waiting. */
-bool api_sheds(const api_t *self, unsigned flags);
-/* Returns the error for a new call that requires a leader, although one may be known, or API_NONE. */
-api_error_t api_refusal_as_behind(const api_t *self, const api_method_t *method, unsigned flags);
-/* Returns true if the member is behind, but not yet for long enough to end calls that have begun. */
-bool api_may_be_pausing(const api_t *self);
+
+/* ---- api_delay.c ---- */
 /* Returns true if this status of a client's call is a refusal that api_send_delayed_refusals will send. */
 bool api_delay_refusal(const api_t *self, uint64_t id, const char *text);
 void api_send_delayed_refusals(api_t *self);
@@ -370,7 +374,6 @@ uint64_t api_leader_retry_deadline(const api_t *self);
 void api_queue_write(api_t *self, call_t *call);
 /* Queues a proposal again that has had no effect, and never will. */
 void api_requeue_write(api_t *self, call_t *call);
-bool api_is_write_queued(const api_t *self, const call_t *call);
 /* Detaches the call from its proposal. One that has been sent keeps using the window until its result arrives. */
 void api_withdraw_write(api_t *self, call_t *call);
 /* A result has arrived. `call` is NULL if it has ended. */
@@ -399,8 +402,6 @@ void api_on_read_fail(api_t *self, const msg_read_t *read);
 /* Handles RECALL: a member is about to be added, so reads need read indexes again. */
 void api_on_recall(api_t *self);
 void api_on_applied(api_t *self, uint64_t index);
-/* Returns true if the call waits for a read index, whether or not it has been requested yet. */
-bool api_waits_for_read_index(const api_t *self, const call_t *call);
 /* Handles a call whose timer has expired. Returns true if it is a health check that has not timed out. */
 bool api_poll_health_check(api_t *self, call_t *call);
 /* Requests read indexes and runs the reads that are ready. */

@@ -18,7 +18,7 @@ typedef void api_error_hook_t(api_t *self, call_t *call, api_error_t error);
 typedef int api_read_check_t(const api_t *self, const call_t *call, const rights_t *rights,
                              const principal_t *who);
 
-/* How a method avoids returning old data while a full disk has frozen the member (api_withhold.c). */
+/* How a method avoids returning old data while a full disk has frozen the member (api_verdict.c). */
 typedef enum {
     WITHHOLD_NOTHING, /* it needs the cluster anyway, or is about this member itself */
     WITHHOLD_READ,    /* its read becomes linearizable */

@@ -1,0 +1,264 @@
+/* Decides which calls a member refuses or ends because of its own state, and with which error. This file changes
+ * nothing, and calls nothing else in the core. tests/unit/actors/gateway/api/core/verdicts.txt shows the results. */
+#include "actors/gateway/api/core/core_private.h"
+
+/* Both texts promise that the call had no effect, so clients send even a write to another member. */
+static api_error_t repeatable_error(const local_call_t *local, unsigned flags)
+{
+    return local ? API_STOPPED : flags & CALL_FAILS_OVER ? API_NO_LEADER : API_RETRY_ELSEWHERE;
+}
+
+bool api_is_write_queued(const api_t *self, const call_t *call)
+{
+    return call->list == &self->core->writes.batch ||
+           (call->client && call->list == &call->client->writes);
+}
+
+bool api_waits_for_read_index(const api_t *self, const call_t *call)
+{
+    bool waits = call->list == &self->core->reads_next;
+    for (size_t i = 0; i < LIMIT_READ_ROUNDS; i++) {
+        waits = waits || call->list == &self->core->rounds[i].calls;
+    }
+    return waits;
+}
+
+static bool waits_to_read(const api_t *self, const call_t *call)
+{
+    return api_waits_for_read_index(self, call) || call->list == &self->core->reads_applying;
+}
+
+/* ---- a member that is behind (messages/behind.h), while the others serve ----
+ *
+ * A call is turned away only where it would wait for the cluster, so serializable reads and status calls still work.
+ * ZeroMQ clients get "no leader", and gRPC clients get API_RETRY_ELSEWHERE.
+ *
+ * Until the request timeout, the fault may be a pause, which must cause only delay. The member then turns away only
+ * what the client will resend, and ends nothing that has begun. Lease renewals are the exception, because a lease can
+ * expire within that time. */
+
+/* A joining member holds its requests until it has caught up, and a fenced one has errors of its own. */
+bool api_sheds_clients(const api_t *self)
+{
+    return self->behind.others_serve && self->has_joined && !api_is_fenced(self);
+}
+
+/* ZeroMQ libraries that do not resend a write still fail over after "no leader". Other clients, such as Patroni, fail
+ * over only after a timeout, so they always wait. */
+static bool sheds(const api_t *self, unsigned flags)
+{
+    bool retries = flags & CALL_RETRIES;
+    return api_sheds_clients(self) &&
+           (flags & CALL_FAILS_OVER ? retries || self->behind.is_timed_out
+                                    : retries && self->behind.is_sustained);
+}
+
+/* A keepalive needs only the leader's answer. Refusing it would cost a client with one endpoint its lease. Any client
+ * that keeps its keepalive stream open has to reopen it after an error, and every ZeroMQ library retries a renewal. */
+bool api_is_unanswered(const api_t *self, const call_t *call)
+{
+    bool reopens = call->ops->is_endless && !call->local &&
+                   (!call->half_closed || (call->flags & CALL_FAILS_OVER));
+    return call->ops->asks_leader && self->behind.is_unanswered &&
+           sheds(self, call->flags | (reopens ? CALL_RETRIES : 0));
+}
+
+/* A frozen member never sees a lock's release, but renews the waiter's lease. The waiter would thus hold the lock
+ * without knowing it, and block all others. */
+static bool requires_leader(const api_t *self, const api_method_t *method, unsigned flags)
+{
+    bool waits_for_keys = method->is_endless && method->uses_keys && !method->works_leaderless;
+    return (flags & CALL_REQUIRE_LEADER) || (waits_for_keys && api_withholds_data(self, 0));
+}
+
+static api_error_t refusal_as_behind(const api_t *self, const api_method_t *method, unsigned flags)
+{
+    if (!api_sheds_clients(self) || !requires_leader(self, method, flags) || method->asks_leader) {
+        return API_NONE;
+    }
+    if (flags & CALL_FAILS_OVER) {
+        return API_NO_LEADER; /* a cache would take a response as proof that it is current */
+    }
+    if (!method->is_endless) {
+        return API_NONE; /* it is left to api_turn_away */
+    }
+    if (sheds(self, flags)) {
+        return API_RETRY_ELSEWHERE; /* clientv3 would abandon a new watch after "no leader" */
+    }
+    return self->behind.is_timed_out ? API_NO_LEADER : API_NONE;
+}
+
+bool api_may_be_pausing(const api_t *self)
+{
+    return api_sheds_clients(self) && !self->behind.is_timed_out;
+}
+
+api_error_t api_verdict_on_wait(const api_t *self, const call_t *call)
+{
+    if (call->was_proposed || !(sheds(self, call->flags) || api_is_unanswered(self, call))) {
+        return API_NONE;
+    }
+    return call->flags & CALL_FAILS_OVER ? API_NO_LEADER : API_RETRY_ELSEWHERE;
+}
+
+bool api_has_lost_leader(const api_t *self, const call_t *call)
+{
+    bool is_leaderless = self->has_seen_leader && self->role.leader == 0 &&
+                         self->core->leaderless_due_us == DEADLINE_NONE;
+    return ((call->flags & CALL_REQUIRE_LEADER) && is_leaderless) ||
+           refusal_as_behind(self, call->ops, call->flags) != API_NONE;
+}
+
+/* ---- a member that a full disk has frozen; the method table says which calls would reveal its data ----
+ *
+ * A disk can stay full for days. etcd would exit, and all its clients would move. This member keeps running in order to
+ * vote, so it must not let a client, such as a Patroni standby or a backup job, take its store for a current one.
+ * Without a leader it withholds nothing, because its copy may be the best one left. */
+
+/* A client that would not retry elsewhere is served until the request timeout, because the fault may be brief. */
+bool api_withholds_data(const api_t *self, unsigned flags)
+{
+    return self->behind.cause == BEHIND_FULL && self->behind.others_serve && !api_is_fenced(self) &&
+           (self->behind.is_timed_out || sheds(self, flags));
+}
+
+static api_error_t refusal_as_frozen(const api_t *self, method_t method, unsigned flags)
+{
+    const api_method_t *ops = &self->core->methods[method];
+    /* Of the endless calls, only clientv3's watch is known to resume on another member. */
+    bool is_retried = !ops->is_endless || (ops->works_leaderless && !(flags & CALL_FAILS_OVER));
+    if (ops->withholds != WITHHOLD_CALL || !api_withholds_data(self, is_retried ? flags : 0)) {
+        return API_NONE;
+    }
+    if (flags & CALL_FAILS_OVER) {
+        return API_NO_LEADER;
+    }
+    /* `etcdctl snapshot save` has one endpoint and no deadline, so it needs a final error. */
+    bool is_download = !ops->is_endless && method_info(method)->type == RPC_SERVER_STREAM;
+    return is_download && self->behind.is_timed_out ? API_WITHHELD : API_RETRY_ELSEWHERE;
+}
+
+api_error_t api_verdict_on_stuck(const api_t *self, const call_t *call)
+{
+    api_error_t refusal = refusal_as_frozen(self, call->method, call->flags);
+    if (refusal && call->ops->is_endless && !call->local) {
+        return refusal;
+    }
+    if (self->behind.is_timed_out && call->ops->is_endless &&
+        refusal_as_behind(self, call->ops, call->flags)) {
+        return API_NO_LEADER;
+    }
+    /* A library fails over only after its writes have ended. Their outcome is unknown, so it never resends them. */
+    if (call->proposal && (call->flags & CALL_FAILS_OVER) && self->behind.is_timed_out) {
+        return API_TIMEOUT;
+    }
+    bool waits = waits_to_read(self, call) || api_is_unanswered(self, call);
+    return waits ? api_verdict_on_wait(self, call) : API_NONE;
+}
+
+/* ---- a member that is stopping ---- */
+
+/* A single renewal, or a request for a free lock, is short although its method may last for ever. */
+static bool may_be_short(const api_t *self, method_t method, uint64_t started_us)
+{
+    return (self->core->methods[method].asks_leader || method_info(method)->type == RPC_UNARY) &&
+           self->now_us < earlier(started_us, self->core->stop.since_us) + SHORT_CALL_US;
+}
+
+/* Local streams stay until the core closes, because clients' calls may depend on them. */
+static bool must_end(const api_t *self, method_t method, const local_call_t *local,
+                     uint64_t started_us)
+{
+    return self->core->methods[method].is_endless &&
+           (self->core->stop.is_closed || (!local && !may_be_short(self, method, started_us)));
+}
+
+static api_error_t refusal_as_stopping(const api_t *self, const api_call_t *info)
+{
+    if (!self->is_stopping) {
+        return API_NONE;
+    }
+    if ((info->flags & CALL_HEALTH_CHECK) || self->core->methods[info->method].checks_health) {
+        return API_STOPPED;
+    }
+    bool is_refused =
+        self->core->stop.is_closed || must_end(self, info->method, info->local, self->now_us);
+    return is_refused ? repeatable_error(info->local, info->flags) : API_NONE;
+}
+
+/* The libraries of 0.20.0 know no stop notice. But they keep Native/Endpoints open, and fail over after "no leader". */
+api_error_t api_verdict_on_stop(const api_t *self, const call_t *call)
+{
+    if (!must_end(self, call->method, call->local, call->started_us)) {
+        return API_NONE;
+    }
+    bool is_notice = call->ops->lists_endpoints && (call->flags & CALL_FAILS_OVER);
+    return is_notice ? API_NO_LEADER : API_STOPPED;
+}
+
+api_error_t api_verdict_after_grace(const api_t *self, const call_t *call)
+{
+    /* A library would resend a lost write, possibly after a later one of its session. */
+    bool may_be_overtaken = call->was_lost && (call->flags & CALL_FAILS_OVER);
+    bool is_repeatable = !call->has_taken_request ||
+                         (api_is_write_queued(self, call) && !may_be_overtaken) ||
+                         (!call->was_proposed && api_waits_for_read_index(self, call));
+    return is_repeatable ? repeatable_error(call->local, call->flags) : API_STOPPED;
+}
+
+/* ---- a member whose store clients must not use ---- */
+
+bool api_is_refused_as_learner(const api_t *self, const api_method_t *method)
+{
+    /* A joining voter is a learner in its initial configuration, so the role means nothing yet. */
+    return self->has_joined && self->is_learner && !method->for_learners;
+}
+
+static bool is_refused_as_fenced(const api_t *self, const api_method_t *method)
+{
+    return (self->is_in_repair && !method->in_repair) || (self->conflict && !method->in_conflict);
+}
+
+bool api_is_refused_as_copying(const api_t *self, const api_method_t *method)
+{
+    return self->is_copying && method->uses_keys;
+}
+
+api_error_t api_verdict_on_fence(const api_t *self, const call_t *call)
+{
+    bool needs_cluster = call->list == &self->core->join.calls || waits_to_read(self, call);
+    if (!needs_cluster && !is_refused_as_fenced(self, call->ops)) {
+        return API_NONE;
+    }
+    return call->proposal || call->request_id ? API_TIMEOUT : API_UNHEALTHY;
+}
+
+/* ---- a new call ---- */
+
+/* Clients abandon a watch that is rejected for lack of a leader, so that must not happen right after the member has
+ * started or during an election. */
+api_error_t api_verdict_on_begin(const api_t *self, const api_call_t *info)
+{
+    const api_method_t *method = &self->core->methods[info->method];
+    api_error_t refusal = refusal_as_stopping(self, info);
+    if (refusal) {
+        return refusal;
+    }
+    if (!info->local && api_is_refused_as_learner(self, method)) {
+        return API_NOT_SUPPORTED_FOR_LEARNER;
+    }
+    if (is_refused_as_fenced(self, method)) {
+        return API_UNHEALTHY;
+    }
+    if (method->is_endless && api_is_refused_as_copying(self, method)) {
+        return API_COPYING; /* other calls are refused when they read or write */
+    }
+    bool waits = method->works_leaderless && self->core->leaderless_due_us != DEADLINE_NONE;
+    /* A member whose disk hangs can hear a leader without being able to follow it. */
+    bool is_leaderless = self->role.leader == 0 && !self->behind.others_serve;
+    if ((info->flags & CALL_REQUIRE_LEADER) && self->has_seen_leader && is_leaderless && !waits) {
+        return API_NO_LEADER;
+    }
+    refusal = info->local ? API_NONE : refusal_as_frozen(self, info->method, info->flags);
+    return refusal ? refusal : refusal_as_behind(self, method, info->flags);
+}
