@@ -13,6 +13,13 @@ void gateway_client_address(const void *conn, char text[CLIENT_ADDRESS_BYTES])
     memcpy(text, client->address, CLIENT_ADDRESS_BYTES);
 }
 
+/* The kernel is asked too, because the gateway may have stopped reading, or may not have reached the end yet. */
+bool gateway_client_has_hung_up(const conn_t *conn)
+{
+    const client_t *client = conn->owner;
+    return client->read_ended || stream_has_hung_up(&client->stream);
+}
+
 static void log_close_reason(gateway_t *self, client_t *client)
 {
     if (client->conn->close_reason && !client->is_close_logged) {

@@ -59,6 +59,8 @@ void gateway_add_listener(gateway_t *self, listener_kind_t kind, listener_tls_mo
 void gateway_add_dns(gateway_t *self, dns_sockets_t **dns_p);
 /* Writes the address of a connection's client: "127.0.0.1:41636", or "@" for a Unix socket. */
 void gateway_client_address(const void *conn, char text[CLIENT_ADDRESS_BYTES]);
+/* Returns true if a connection's client has closed or half-closed it. */
+bool gateway_client_has_hung_up(const conn_t *conn);
 /* The actor's loop (runtime_cfg_t.loop, with the gateway as .loop_context). Closes all connections before it
  * returns. */
 void gateway_loop(runtime_t *runtime, void *gateway);

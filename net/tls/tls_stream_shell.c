@@ -4,6 +4,7 @@
 #include <assert.h>
 #include <errno.h>
 #include <netdb.h>
+#include <poll.h>
 #include <stdio.h>
 #include <sys/socket.h>
 #include <sys/uio.h>
@@ -97,6 +98,11 @@ stream_result_t stream_write_parts(stream_t *self, const slice_t *parts, size_t 
 bool stream_has_too_much_output(const stream_t *self)
 {
     return self->tls && tls_session_output(self->tls).len > (size_t)2 * CHUNK_BYTES;
+}
+
+bool stream_has_hung_up(const stream_t *self)
+{
+    return poll(&(struct pollfd){.fd = self->fd, .events = POLLRDHUP}, 1, 0) > 0;
 }
 
 void stream_address(const stream_t *self, char *text, size_t size)

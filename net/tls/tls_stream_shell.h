@@ -28,6 +28,8 @@ stream_result_t stream_flush(stream_t *self);
 /* Returns true if too much TLS output is pending. TLS responds to some messages automatically, so the owner must stop
  * reading from a peer that does not read those responses. */
 bool stream_has_too_much_output(const stream_t *self);
+/* Returns true if the peer has closed or half-closed the connection, even if input is still unread. */
+bool stream_has_hung_up(const stream_t *self);
 /* Formats the remote address: "127.0.0.1:41636", or "@" for a Unix socket. */
 void stream_address(const stream_t *self, char *text, size_t size);
 /* Closes the connection gracefully, so that the peer can read our last output. Unread input is discarded into

@@ -275,6 +275,12 @@ void zmtp_sockets_pause(const zmtp_sockets_t *self, zmtp_client_t *client, bool 
     update_events(self, client->connection);
 }
 
+bool zmtp_sockets_has_hung_up(const zmtp_client_t *client)
+{
+    const zmtp_connection_t *connection = client->connection;
+    return stream_has_hung_up(&connection->stream);
+}
+
 static void await_writable(const zmtp_sockets_t *self, zmtp_connection_t *connection, bool waits)
 {
     if (connection->awaits_writable != waits) {

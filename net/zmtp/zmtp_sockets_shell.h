@@ -53,6 +53,8 @@ void zmtp_sockets_shake_hands(zmtp_sockets_t *self, uint64_t now_us);
 bool zmtp_sockets_send(zmtp_sockets_t *self);
 /* Stops or resumes reading from a client, so that TCP's flow control slows it down. */
 void zmtp_sockets_pause(const zmtp_sockets_t *self, zmtp_client_t *client, bool is_paused);
+/* See stream_has_hung_up. */
+bool zmtp_sockets_has_hung_up(const zmtp_client_t *client);
 uint64_t zmtp_sockets_deadline(const zmtp_sockets_t *self);
 /* Writes the client's address: "127.0.0.1:41636", or "@" for a Unix socket. */
 void zmtp_sockets_address(const zmtp_client_t *client, char *text, size_t size);

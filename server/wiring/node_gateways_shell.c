@@ -18,6 +18,7 @@ void node_gateways_init(node_gateways_t *self, unsigned count)
     for (unsigned i = 0; i < count; i++) {
         self->calls[i] = calls_new();
         calls_set_address(self->calls[i], gateway_client_address);
+        calls_set_hangup_check(self->calls[i], gateway_client_has_hung_up);
         if (self->siblings) {
             calls_set_gateway(self->calls[i], i);
         }

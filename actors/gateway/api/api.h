@@ -55,7 +55,7 @@ typedef struct {
     void (*resume)(void *context, uint64_t connection);
     /* The call's client has no key, and has shown a valid token. May be NULL. */
     void (*logged_in)(void *context, uint64_t call);
-    /* Returns true if the call's client has gone. NULL = the protocol cancels all such calls. */
+    /* Returns true if the call's client has closed or half-closed its connection. May be NULL. */
     bool (*is_abandoned)(void *context, uint64_t call);
 } api_sink_t;
 

@@ -17,7 +17,7 @@ struct local_call {
     void (*take)(void *context, bytes_t **message_p);
     void (*finish)(void *context, grpc_code_t code, const char *text);
     uint64_t id;         /* for api_call_*; 0 = no call is open */
-    bool is_abandoned;   /* its client has gone, so a lost write is not proposed again */
+    uint64_t parent;     /* the call of which it is a step; 0 = none */
     bool is_own;         /* the member's own call, which has all permissions */
     caller_t *caller;    /* otherwise its credentials; borrowed, NULL = anonymous */
     unsigned flags;      /* CALL_* flags */

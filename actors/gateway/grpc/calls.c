@@ -30,6 +30,7 @@ struct calls {
     bool touched;
     pool_t *pool;
     void (*address)(const void *conn, char text[CLIENT_ADDRESS_BYTES]); /* NULL = nobody knows */
+    bool (*has_hung_up)(const conn_t *conn);                            /* may be NULL */
 };
 
 calls_t *calls_new(void)
@@ -213,6 +214,19 @@ void calls_set_address(calls_t *self,
     self->address = address;
 }
 
+void calls_set_hangup_check(calls_t *self, bool (*has_hung_up)(const conn_t *conn))
+{
+    self->has_hung_up = has_hung_up;
+}
+
+static bool sink_is_abandoned(void *context, uint64_t call)
+{
+    const calls_t *self = context;
+    int32_t stream = 0;
+    const conn_t *conn = calls_find(self, call, &stream);
+    return !conn || (self->has_hung_up && self->has_hung_up(conn));
+}
+
 api_sink_t calls_sink(calls_t *self)
 {
     return (api_sink_t){.context = self,
@@ -222,7 +236,8 @@ api_sink_t calls_sink(calls_t *self)
                         .finish = sink_finish,
                         .address = sink_address,
                         .resume = sink_resume,
-                        .logged_in = sink_logged_in};
+                        .logged_in = sink_logged_in,
+                        .is_abandoned = sink_is_abandoned};
 }
 
 void conn_tell_if_slow(const conn_env_t *env, const conn_t *conn, completed_call_t *call,

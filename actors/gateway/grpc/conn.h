@@ -114,6 +114,8 @@ void calls_set_address(calls_t *self,
                        void (*address)(const void *conn, char text[CLIENT_ADDRESS_BYTES]));
 /* Appends where it is; nothing if nobody knows. */
 void calls_address(const calls_t *self, const conn_t *conn, buf_t *out);
+/* Sets the function that tells whether a client has closed or half-closed its connection. */
+void calls_set_hangup_check(calls_t *self, bool (*has_hung_up)(const conn_t *conn));
 /* Leads the api's answers to their connections and marks those dirty. Answers to calls that are
  * gone are dropped. */
 api_sink_t calls_sink(calls_t *self);

@@ -38,7 +38,10 @@ void sessions_left(sessions_t *self, slice_t route)
 bool sessions_is_abandoned(const sessions_t *self, uint64_t id)
 {
     const session_call_t *call = session_call_find(self, id);
-    return !call || call->session->is_abandoned;
+    const sessions_transport_t *transport = &self->transport;
+    return !call || call->session->is_abandoned ||
+           (transport->has_hung_up &&
+            transport->has_hung_up(transport->context, bytes_slice(call->session->route)));
 }
 
 void sessions_drop(sessions_t *self, slice_t route)

@@ -53,6 +53,8 @@ typedef struct {
     void (*pause)(void *context, slice_t route, bool is_paused);
     /* Returns true if its next frame is not being read. */
     bool (*awaits_memory)(void *context, slice_t route);
+    /* Returns true if the client has closed the connection, which may not have been read to its end yet. */
+    bool (*has_hung_up)(void *context, slice_t route);
     void (*close)(void *context, slice_t route);
     void *context;
 } sessions_transport_t;

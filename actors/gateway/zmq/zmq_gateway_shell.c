@@ -89,6 +89,13 @@ static bool awaits_memory(void *context, slice_t route)
     return client && zmtp_server_read_limit(router_server(self->router), client) == 0;
 }
 
+static bool has_hung_up(void *context, slice_t route)
+{
+    const zmq_gateway_shell_t *self = context;
+    const zmtp_client_t *client = router_client(self->router, route);
+    return !client || zmtp_sockets_has_hung_up(client);
+}
+
 static void close_route(void *context, slice_t route)
 {
     const zmq_gateway_shell_t *self = context;
@@ -110,6 +117,7 @@ void zmq_gateway_shell_attach(zmq_gateway_shell_t *self, zmq_gateway_t *core)
     const sessions_transport_t transport = {.unsent = unsent_to,
                                             .pause = pause_route,
                                             .awaits_memory = awaits_memory,
+                                            .has_hung_up = has_hung_up,
                                             .close = close_route,
                                             .context = self};
     sessions_set_transport(zmq_gateway_sessions(core), &transport);

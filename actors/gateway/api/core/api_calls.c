@@ -199,6 +199,15 @@ call_t *api_find_call(const api_t *self, uint64_t call_id)
     return id_map_get(&self->core->calls, call_id);
 }
 
+bool api_is_abandoned(const api_t *self, const call_t *call)
+{
+    if (call->local && call->local->parent) {
+        call = api_find_call(self, call->local->parent);
+    }
+    return !call || (call->id && !call->local && self->sink.is_abandoned &&
+                     self->sink.is_abandoned(self->sink.context, call->id));
+}
+
 call_t *api_next_call(const api_t *self, size_t *at)
 {
     return id_map_next(&self->core->calls, at);

@@ -251,7 +251,7 @@ static bool propose_again(api_t *self, call_t *call)
     }
     const rights_t *rights = self->rights ? shared_object(self->rights) : NULL;
     principal_t who;
-    if (!rights || api_identify(self, call, rights, &who) ||
+    if (!rights || api_is_abandoned(self, call) || api_identify(self, call, rights, &who) ||
         who.revision != rights_revision(rights)) {
         return false;
     }

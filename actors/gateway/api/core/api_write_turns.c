@@ -64,16 +64,13 @@ static bool awaits_earlier_writes(const api_t *self, const call_t *call)
  * and the libraries then resend the write unless they have seen a later one succeed. */
 static api_error_t error_if_overtaken(const api_t *self, const call_t *call)
 {
-    if (call->was_lost && call->local && call->local->is_abandoned) {
-        return API_TIMEOUT_LEADER_FAIL; /* it could retake a lock that its client has released */
+    if (call->was_lost && api_is_abandoned(self, call)) {
+        return API_TIMEOUT_LEADER_FAIL;
     }
     if (!call->was_lost || !keeps_order(call)) {
         return API_NONE;
     }
-    /* A client that has gone may have written through another member since. */
-    bool is_abandoned =
-        self->sink.is_abandoned && self->sink.is_abandoned(self->sink.context, call->id);
-    if (is_abandoned || call->client->newest_unknown > call->request_id) {
+    if (call->client->newest_unknown > call->request_id) {
         return API_TIMEOUT_LEADER_FAIL;
     }
     return call->client->newest_answered > call->request_id ? API_NO_LEADER : API_NONE;

@@ -152,6 +152,9 @@ void api_propose_change(api_t *self, call_t *call, bytes_t **change_p);
 void api_propose_own(api_t *self, call_t *owner, uint32_t op, slice_t request);
 /* Like api_propose_own, but the entry is only appended if this member still leads the current term. */
 void api_propose_leading(api_t *self, call_t *owner, uint32_t op, slice_t request);
+/* Returns true if the client for which the call works has gone. Its write must not be proposed again, because the
+ * client may since have written the key, or released the lock, through another member. */
+bool api_is_abandoned(const api_t *self, const call_t *call);
 /* Returns true while a result is expected for this value of call->flight, even if the call has ended. */
 bool api_is_in_flight(const api_t *self, uint64_t flight);
 

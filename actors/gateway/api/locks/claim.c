@@ -433,7 +433,7 @@ static bool should_retry(const claim_t *self)
     if (!steps[self->state].writes) {
         return !api->is_stopping;
     }
-    return composite_is_retryable(step) &&
+    return composite_is_retryable(step) && !api_is_abandoned(api, step->call) &&
            api->now_us < step->call->started_us + api->cfg.request_timeout_us;
 }
 

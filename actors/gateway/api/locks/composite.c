@@ -162,7 +162,7 @@ void composite_call(composite_t *self, method_t method, const ProtobufCMessage *
 {
     bytes_t *bytes = pack(request);
     message_queue_clear(&self->messages);
-    self->step.is_abandoned = false; /* a cleanup needs no client */
+    self->step.parent = self->call ? self->call->id : 0; /* a cleanup needs no client */
     local_call_unary(&self->step, self->api, method, &bytes, self->api->now_us);
 }
 
@@ -268,7 +268,6 @@ void api_composite_destroy(api_t *self, call_t *call)
     if (composite) {
         composite->is_failing_over = self->is_stopping || api_has_lost_leader(self, call);
         composite->call = NULL;
-        composite->step.is_abandoned = true;
         composite_wake(composite);
     }
 }

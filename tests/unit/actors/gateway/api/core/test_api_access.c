@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "actors/gateway/api/core/core.h"
 #include "actors/gateway/api/key_user.h"
 #include "base/buf.h"
 #include "base/xalloc.h"
@@ -659,6 +660,24 @@ TEST(an_early_client_is_identified_once_the_store_is_open)
     msg_free(&msg);
     assert_int_equal(api_rig_call(rig, stream)->count, 0);
     api_rig_free(&rig);
+}
+
+static bool has_gone(void *context, uint64_t call)
+{
+    (void)context, (void)call;
+    return true;
+}
+
+TEST(a_write_that_a_change_of_users_overtook_is_not_proposed_again_without_its_client)
+{
+    api_rig_t *rig = *state;
+    uint64_t call = api_rig_begin_as(rig, METHOD_PUT, NULL, "writer");
+    api_rig_send_bytes(rig, call, "\x0a\003a/x", 5);
+    Etcdserverpb__InternalRaftRequest *entry = next_proposal(rig);
+    rig->api->sink.is_abandoned = has_gone;
+    apply_proposal(rig, entry, API_AUTH_OLD_REVISION);
+    assert_null(next_proposal(rig));
+    api_rig_expect_error(rig, call, API_AUTH_OLD_REVISION);
 }
 
 TEST(a_write_that_a_change_of_users_overtook_is_proposed_again_if_its_credentials_are_valid)

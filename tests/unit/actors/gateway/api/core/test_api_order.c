@@ -155,6 +155,18 @@ TEST(a_client_that_has_gone_gets_its_refused_writes_sent_but_not_its_lost_ones)
     api_rig_expect_error(rig, 1, API_TIMEOUT_LEADER_FAIL);
 }
 
+TEST(a_client_that_has_half_closed_gets_a_result_but_no_second_attempt)
+{
+    api_rig_t *rig = *state;
+    rig->api->sink.is_abandoned = is_abandoned;
+    with_two_writes(state, GRPC_CONNECTION);
+    apply(rig, 1);
+    report(rig, 2, LOST);
+    expect_sent(rig, NO_CALLS);
+    assert_int_equal(api_rig_call(rig, 1)->count, 1);
+    api_rig_expect_error(rig, 2, API_TIMEOUT_LEADER_FAIL);
+}
+
 TEST(an_overtaken_write_fails_as_not_applied)
 {
     api_rig_t *rig = with_two_writes(state, SESSION);

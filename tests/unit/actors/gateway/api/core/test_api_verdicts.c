@@ -1,5 +1,5 @@
-/* Tries each kind of call, from each kind of client, on a member in each state, and compares what happens with the table
- * in verdicts.txt. A change to the gateway's refusal rules therefore shows as a change to that table. */
+/* Tries each kind of call, from each kind of client, on a member in each state, and compares what happens with the
+ * table in verdicts.txt. A change to the gateway's refusal rules therefore shows as a change to that table. */
 #include <stdio.h>
 #include <stdlib.h>
 
