@@ -11,12 +11,13 @@
 
 #define COUNT(array) (sizeof(array) / sizeof *(array))
 
-enum { LEADER = 2, CALL = 1000, DEADLINE_US = 5000000, OBSERVED_US = 4000000, CELL = 17, WIDTH = 160 };
+enum { LEADER = 2, FOLLOWER = 3, CALL = 1000 };
+enum { DEADLINE_US = 5000000, OBSERVED_US = 4000000, CELL = 17, WIDTH = 160 };
 
 static const char legend[] =
     "What a member does with a call. test_api_verdicts.c checks this file, and says how to update it.\n"
     "\n"
-    "The test observes each call for 4 s, in which no other member answers. Calls have a deadline of 5 s.\n"
+    "The test observes each call for 4 s, in which no other member answers. The deadline is 5 s, unless stated.\n"
     "\n"
     "  serve       the member answers by itself, or keeps the stream open\n"
     "  wait        the call waits for the cluster\n"
@@ -60,6 +61,7 @@ typedef struct {
     method_t method;
     unsigned flags;
     past_t past;
+    uint64_t timeout_us; /* 0 = DEADLINE_US */
     bool stays_open; /* its client does not half-close it */
 } kind_t;
 
@@ -95,6 +97,10 @@ static const kind_t kinds[] = {
     {"health check", "", .method = METHOD_HEALTH_CHECK},
     {"probe", KEY, METHOD_RANGE, .flags = CALL_HEALTH_CHECK},
     {"endpoints", "", .method = METHOD_NATIVE_ENDPOINTS},
+    {"get*", KEY, METHOD_RANGE, .flags = CALL_REQUIRE_LEADER},
+    {"4 s put", KEY, METHOD_PUT, .timeout_us = 4000000},
+    {"60 s put", KEY, METHOD_PUT, .timeout_us = 60000000},
+    {"60 s get", KEY, METHOD_RANGE, .timeout_us = 60000000},
 };
 
 /* ---- members ---- */
@@ -103,6 +109,7 @@ typedef struct {
     const char *name;
     uint64_t age_us; /* of the state when a new call arrives; if set, no open calls are tried */
     behind_t behind;
+    bool reaches_quorum;
     bool is_leaderless, is_joining, is_in_conflict, is_stopping, has_clients;
 } state_t;
 
@@ -114,6 +121,10 @@ static const state_t states[] = {
     {.name = "Healthy"},
     {"Has just lost its leader", .is_leaderless = true},
     {"Without a leader for 5 s", .age_us = 5000000, .is_leaderless = true},
+    {"Without a leader for 2 s, but reaches a majority", .age_us = 2000000, .is_leaderless = true,
+     .reaches_quorum = true},
+    {"Without a leader for 8 s, but reaches a majority", .age_us = 8000000, .is_leaderless = true,
+     .reaches_quorum = true},
     {"Just behind", .behind = {BEHIND(BEHIND_DISK)}},
     {"Behind for an election timeout", .behind = {SUSTAINED(BEHIND_DISK)}},
     {"Behind for the request timeout", .behind = {TIMED_OUT(BEHIND_DISK)}},
@@ -135,10 +146,26 @@ static const state_t states[] = {
     {"Stopping, without a leader", .is_leaderless = true, .is_stopping = true, .has_clients = true},
 };
 
+static api_rig_t *new_follower(bool is_joining)
+{
+    const rig_member_t members[] = {
+        {.id = LEADER}, {.id = FOLLOWER}, {.name = is_joining ? NULL : "m1"}};
+    api_rig_t *rig = api_rig_new(&(rig_options_t){.unpublished = is_joining});
+    api_rig_role(rig, ROLE_FOLLOWER, LEADER);
+    api_rig_restored(rig);
+    api_rig_members(rig, members, COUNT(members));
+    return rig;
+}
+
 static void enter(api_rig_t *rig, const state_t *state)
 {
     if (state->is_leaderless) {
         api_rig_role(rig, ROLE_FOLLOWER, 0);
+    }
+    if (state->reaches_quorum) {
+        msg_t *msg = msg_new(MSG_PEER_STATUS);
+        msg->u.peer_status = (msg_peer_status_t){.member = FOLLOWER, .is_active = true};
+        core_test_send(&rig->core, ACTOR_PEER, &msg);
     }
     if (state->is_in_conflict) {
         msg_t *msg = msg_new(MSG_CONFLICT);
@@ -151,7 +178,6 @@ static void enter(api_rig_t *rig, const state_t *state)
         msg_t *msg = msg_new(MSG_STOP);
         core_test_send(&rig->core, ACTOR_NONE, &msg);
     }
-    rig->core.now_us += state->age_us;
 }
 
 /* ---- one trial ---- */
@@ -199,7 +225,7 @@ static void begin(trial_t *trial, const kind_t *kind, const client_t *client)
     trial->local = (local_call_t){
         .context = trial, .message = on_local_message, .finish = on_local_finish, .id = CALL};
     api_call_t info = {.method = kind->method,
-                       .deadline_us = rig->core.now_us + DEADLINE_US,
+                       .deadline_us = rig->core.now_us + (kind->timeout_us ? kind->timeout_us : DEADLINE_US),
                        .flags = kind->flags | client->flags,
                        .local = client->is_local ? &trial->local : NULL,
                        .connection = !client->is_local};
@@ -274,10 +300,7 @@ static char *try_clients(const state_t *state, const kind_t *kind, bool is_open)
     buf_t row = {0};
     bool exists = is_open ? !state->age_us : kind->past == NOTHING;
     for (size_t i = 0; exists && i < COUNT(clients); i++) {
-        trial_t trial = {.rig = api_rig_new(&(rig_options_t){.unpublished = state->is_joining}),
-                         .served_us = DEADLINE_NONE};
-        api_rig_role(trial.rig, ROLE_FOLLOWER, LEADER);
-        api_rig_restored(trial.rig);
+        trial_t trial = {.rig = new_follower(state->is_joining), .served_us = DEADLINE_NONE};
         turn(&trial);
         if (is_open) {
             begin(&trial, kind, &clients[i]);
@@ -285,6 +308,8 @@ static char *try_clients(const state_t *state, const kind_t *kind, bool is_open)
             hand_back(trial.rig, kind->past);
         } else {
             enter(trial.rig, state);
+            turn(&trial);
+            trial.rig->core.now_us += state->age_us;
             turn(&trial);
             begin(&trial, kind, &clients[i]);
         }
