@@ -34,9 +34,9 @@ LIMITS = {FAILED_PUTS: 1, "s until progress stops": 5, "clientv3: s of stale wat
 for _name, _seconds in (("libraries", 10), ("released libraries", 15)):
     LIMITS |= {_name + ": s without writes": _seconds, _name + ": s of stale cache": _seconds - 5,
                _name + ": s of stale watch": _seconds, _name + ": workers lost": 0}
-# A partitioned member cannot know that the others serve, so it does not turn clientv3 away.
+# A partitioned member cannot know that the others serve, so it does not end clientv3's keepalives early.
 OWN_GOALS = {(row, measure): ("<=", limit) for row in ROWS for measure, limit in LIMITS.items()
-             if row != PARTITIONED or measure not in (FAILED_PUTS, "clientv3: workers lost")}
+             if row != PARTITIONED or measure != "clientv3: workers lost"}
 
 
 class Trial:

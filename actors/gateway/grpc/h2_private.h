@@ -130,7 +130,8 @@ typedef struct {
     nghttp2_rcbuf *client_version; /* metadata client-api-version, the first */
     nghttp2_rcbuf *token, *authorization;
     bool has_leader;
-    bool is_by_proxy; /* metadata grpcgateway-accept: of JSON, for others */
+    bool is_quoralctl; /* by its user-agent */
+    bool is_by_proxy;  /* metadata grpcgateway-accept: of JSON, for others */
     size_t bytes;
     unsigned count;
 } h2_headers_t;

@@ -91,6 +91,11 @@ int h2_request_header(h2_conn_t *conn, nghttp2_rcbuf *name_buf, nghttp2_rcbuf *v
             headers->has_leader = slice_equal(value, slice_str("true"));
         }
         break;
+    case 10:
+        if (is(name, "user-agent")) {
+            headers->is_quoralctl = slice_equal(value, slice_str("quoral-client"));
+        }
+        break;
     case 12:
         if (is(name, "content-type")) {
             keep(&headers->content_type, value_buf);
@@ -236,6 +241,7 @@ static void begin_call(h2_conn_t *conn, h2_stream_t *stream)
                        .deadline_us = deadline_us,
                        .flags = CALL_TIMES_UPLOAD |
                                 (conn->headers.has_leader ? CALL_REQUIRE_LEADER : 0) |
+                                (conn->headers.is_quoralctl ? CALL_SEEKS_LEADER : 0) |
                                 (conn->headers.client_version ? CALL_RETRIES : 0),
                        .client_version = conn->headers.client_version ? version : slice(NULL, 0),
                        .token = h2_stream_token(stream),

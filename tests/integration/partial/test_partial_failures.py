@@ -130,7 +130,8 @@ TABLE = {
     "full_disk": (faults.FULL_DISK, BOTH, SICK),
     "cannot_dial": (faults.CANNOT_DIAL, BOTH, SICK),
     "slow_link": (faults.SLOW_LINK, ["follower"], SICK),  # a leader's slow link slows all members equally
-    "partition": (faults.PARTITION, BOTH, [all_clients_work, progress_stops, library_workers_stay]),
+    "partition": (faults.PARTITION, BOTH,
+                  [all_clients_work, no_clientv3_put_fails, progress_stops, library_workers_stay]),
     "power_loss": (faults.POWER_LOSS, BOTH, [libraries_work, library_workers_stay]),
     "flapping_last_link": (faults.FLAPPING_LAST_LINK, BOTH, [all_clients_work]),
     "pausing_shared_disk": (faults.PAUSING_SHARED_DISK, ["leader"], [*UNAFFECTED, no_leader_steps_down_for_its_disk]),

@@ -1,4 +1,4 @@
-"""What etcd's clients see when a member that is behind turns requests away.
+"""What etcd's clients see when a member that is behind or cut off turns requests away.
 
 clientv3 repeats even a write after this error, so a member must never send it for a request that it may have proposed.
 """
@@ -80,7 +80,8 @@ def test_clientv3_stays_linearizable_while_members_get_sick_and_recover(new_clie
     pinned = {member: clients.add_requests(rate=5, endpoints=[member]) for member in members.all}
     # A follower whose disk hangs still forwards writes, so those that it holds when it gets sick have been applied.
     steps = [(faults.HUNG_DISK, "follower"), (faults.CANNOT_DIAL, "leader")]
-    steps += [(random.choice([faults.HUNG_DISK, faults.CANNOT_DIAL]), random.choice(["leader", "follower"]))
+    steps += [(random.choice([faults.HUNG_DISK, faults.CANNOT_DIAL, faults.PARTITION]),
+               random.choice(["leader", "follower"]))
               for _ in range(scale(0, hunt=12))]
     for fault, role in steps:
         victim = members.in_role(role)
@@ -125,9 +126,32 @@ def test_clients_with_one_endpoint_get_an_error_and_keep_local_reads(new_clients
     assert python.get("key") == b"old"
 
 
+def test_a_member_that_is_cut_off_sends_clients_to_the_others(new_clients, quoral):
+    clients = new_clients()
+    members = clients.members
+    victim = members.start().wait_ready().in_role("follower")
+    python = grpc_client(members, victim)
+    rotating = clients.add_requests()
+    with quoral.Client("tcp://%s:2381" % victim.host, credentials=members.credentials,
+                       timeout=support.PATIENCE_S) as library:
+        library.put("key", "old")
+        support.wait_until("the library has learned the other members", lambda: len(library.endpoints) == 3)
+        with faults.PARTITION.inject(clients, victim):
+            wait_for_put("a write that was turned away succeeds elsewhere", rotating,
+                         lambda put: put.revision and attempts(put).refused)
+            assert error_as_clientv3(python, "KV/Put", rpc.PutRequest(key=b"refused")) == REFUSAL
+            library.put("key", "new")
+            assert python.get("key", serializable=True) == b"old"
+            error = members.ctl(victim, "--command-timeout=1s", "put", "key", "late").stderr
+            assert "deadline exceeded" in error and "is behind" not in error
+            assert error_of(python.call, "KV/Put", rpc.PutRequest(key=b"other"), timeout=1) not in (None, REFUSAL)
+    members.wait_ready()
+    assert python.get("refused") is None
+
+
 @pytest.mark.hunt
 @pytest.mark.parametrize("role, was_behind", [("leader", False), ("follower", False), ("follower", True)])
-def test_a_member_without_a_quorum_turns_nothing_away(new_clients, role, was_behind):
+def test_a_member_without_a_quorum_turns_away_only_what_clientv3_resends(new_clients, role, was_behind):
     clients = new_clients()
     members = clients.members
     survivor = members.start().wait_ready().in_role(role)
@@ -144,7 +168,7 @@ def test_a_member_without_a_quorum_turns_nothing_away(new_clients, role, was_beh
     support.wait_until("the member has no leader", lambda: not python.status().leader)
     support.wait_until("a write times out", lambda: TIMED_OUT[1] in error_of(python.put, "key")[1])
     # The member has held that write for its request timeout, which is longer than it takes to turn requests away.
-    assert TIMED_OUT[1] in error_as_clientv3(python, "KV/Put", rpc.PutRequest(key=b"key"))[1]
+    assert error_as_clientv3(python, "KV/Put", rpc.PutRequest(key=b"key")) == REFUSAL
     assert error_as_clientv3(python, "KV/Range", rpc.RangeRequest(key=b"key")) == TIMED_OUT
     assert python.get("key", serializable=True) == b"old"
     assert list(python.status().errors) == ["etcdserver: no leader"]

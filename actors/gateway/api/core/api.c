@@ -46,6 +46,7 @@ api_t *api_core_new(const api_cfg_t *cfg, const api_sink_t *sink, metrics_t *met
     header_init(&self->header, cfg->cluster_id, cfg->member_id);
     self->core->election_timeout_us = election_timeout(cfg);
     self->core->leaderless_due_us = DEADLINE_NONE;
+    self->core->cut_off.since_us = DEADLINE_NONE;
     self->revision = 1;
     self->core->compacted = -1;
     self->cfg.tokens.memory = self->core->clients.memory = cfg->memory;
@@ -355,6 +356,7 @@ static void end_of_turn(api_t *self)
     RUN_HOOKS(self, after_reads);
     api_flush_proposals(self); /* of writes that have waited for a read index */
     RUN_HOOKS(self, end_turn);
+    api_turn_away_if_cut_off(self);
     api_send_delayed_refusals(self);
     clients_resume(&self->core->clients, &self->sink);
     report_queues(self);
@@ -392,7 +394,7 @@ static uint64_t deadline(const void *state)
     due_us = earlier(due_us, earlier(api_write_deadline(self), api_space_deadline(self)));
     due_us = earlier(due_us, earlier(api_leader_retry_deadline(self), api_level_deadline(self)));
     due_us = earlier(due_us, api_responses_deadline(self));
-    due_us = earlier(due_us, api_load_deadline(self));
+    due_us = earlier(due_us, earlier(api_load_deadline(self), api_cut_off_deadline(self)));
     due_us = earlier(due_us, earlier(api_keys_deadline(self), api_delayed_refusals_deadline(self)));
     due_us = self->cfg.siblings ? earlier(due_us, api_siblings_deadline(self)) : due_us;
     for (size_t id = 0; id < API_SERVICE_COUNT; id++) {
@@ -441,6 +443,7 @@ static void destroy(void **self_p)
     id_map_deinit(&self->core->requests);
     heap_deinit(&self->core->heap);
     free(self->core->delayed.items);
+    free(self->core->cut_off.attempts);
     view_retire(&self->view);
     shared_unref(&self->store);
     for (size_t i = 0; i < self->cfg.client_url_count; i++) {

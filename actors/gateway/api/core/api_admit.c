@@ -219,6 +219,7 @@ static void take_request(api_t *self, call_t *call, bytes_t **message_p)
     if (!call->has_taken_request && !admit_request(self, call, bytes_len(*message_p))) {
         return;
     }
+    api_count_attempt(self, call, bytes_slice(*message_p));
     method_t method = call->method; /* the call may end below */
     request_t request; /* not zeroed: it is large, and the decoder initializes its part */
     request.message = bytes_take(message_p);

@@ -19,7 +19,9 @@ static api_error_t timeout_error(const api_t *self, const call_t *call)
         metrics_add(self->metrics, METRIC_NATIVE_BEHIND, 1);
         return API_BEHIND;
     }
-    if (call->ops->asks_leader && self->role.leader == 0) {
+    bool names_leader =
+        call->ops->asks_leader || (call->is_last_attempt && api_is_unsent(self, call));
+    if (names_leader && self->role.leader == 0) {
         return API_NO_LEADER;
     }
     if (call->list == &self->core->level_waiters) {

@@ -95,10 +95,9 @@ bool api_may_be_pausing(const api_t *self)
 
 api_error_t api_verdict_on_wait(const api_t *self, const call_t *call)
 {
-    if (call->was_proposed || !(sheds(self, call->flags) || api_is_unanswered(self, call))) {
-        return API_NONE;
-    }
-    return call->flags & CALL_FAILS_OVER ? API_NO_LEADER : API_RETRY_ELSEWHERE;
+    bool is_refused = sheds(self, call->flags) || api_is_unanswered(self, call) ||
+                      (call->flags & CALL_FOLLOWS_REFUSAL);
+    return is_refused && !call->was_proposed ? repeatable_error(NULL, call->flags) : API_NONE;
 }
 
 bool api_has_lost_leader(const api_t *self, const call_t *call)
@@ -154,6 +153,72 @@ api_error_t api_verdict_on_stuck(const api_t *self, const call_t *call)
     }
     bool waits = waits_to_read(self, call) || api_is_unanswered(self, call);
     return waits ? api_verdict_on_wait(self, call) : API_NONE;
+}
+
+/* ---- a member that is cut off ----
+ *
+ * It cannot know whether the others serve, so a refusal must cost a client nothing if they do not. It turns away only
+ * what the client resends at least for as long as the call would have waited here. */
+
+/* A member that reaches a majority is probably in a slow election, and a retry could go to the dead leader. */
+uint64_t api_cut_off_from_us(const api_t *self)
+{
+    const cut_off_t *state = &self->core->cut_off;
+    if (state->since_us == DEADLINE_NONE || self->behind.others_serve || self->is_stopping) {
+        return DEADLINE_NONE;
+    }
+    return state->since_us +
+           (state->reaches_quorum ? self->cfg.request_timeout_us : self->core->election_timeout_us);
+}
+
+uint64_t api_refusal_pace_us(const api_t *self)
+{
+    return self->cfg.request_timeout_us / REFUSALS_PER_TIMEOUT;
+}
+
+bool api_is_unsent(const api_t *self, const call_t *call)
+{
+    return call->proposal ? api_is_write_queued(self, call) && !call->was_lost && !call->is_change
+                          : !call->was_proposed && api_waits_for_read_index(self, call);
+}
+
+/* The retry of a call that requires a leader would fail at once. */
+static bool is_resent(const call_t *call)
+{
+    return (call->flags & (CALL_RETRIES | CALL_SEEKS_LEADER | CALL_REQUIRE_LEADER)) ==
+               CALL_RETRIES &&
+           method_info(call->method)->type == RPC_UNARY;
+}
+
+/* Returns true if clientv3 could run out of attempts before the call's deadline. */
+static bool is_patient(const api_t *self, const call_t *call)
+{
+    return !(call->flags & CALL_FAILS_OVER) &&
+           call->client_due_us > call->started_us + 2 * self->cfg.request_timeout_us;
+}
+
+bool api_is_patient_write(const api_t *self, const call_t *call)
+{
+    return is_resent(call) && is_patient(self, call) && call->ops->fails_on_timeout;
+}
+
+api_error_t api_verdict_on_cut_off(const api_t *self, const call_t *call)
+{
+    /* A library may dial each dead member for a second before it returns to this one. */
+    enum { LIBRARY_RETURN_US = 4000000 };
+    uint64_t pace_us = api_refusal_pace_us(self);
+    uint64_t return_us = call->flags & CALL_FAILS_OVER ? LIBRARY_RETURN_US : pace_us;
+    if (!is_resent(call) || !api_is_unsent(self, call) || call->is_last_attempt ||
+        self->now_us < call->started_us + pace_us ||
+        self->now_us + return_us > call->client_due_us) {
+        return API_NONE;
+    }
+    /* clientv3 retries a read or a lease grant after each timeout. It thus survives 100 request timeouts without a
+     * quorum, which refusals would shorten. */
+    if (is_patient(self, call) && !call->ops->fails_on_timeout) {
+        return API_NONE;
+    }
+    return repeatable_error(call->local, call->flags);
 }
 
 /* ---- a member that is stopping ---- */

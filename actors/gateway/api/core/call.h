@@ -61,6 +61,7 @@ struct call {
     bool has_request;
     bool has_taken_request; /* a handler has got one */
     bool half_closed;
+    bool is_last_attempt; /* it has been turned away often enough (api_cut_off.c) */
     bool was_proposed;    /* it may have an effect, so no error may claim otherwise */
     message_queue_t held; /* not passed to the handler yet (api_admit.c) */
     uint64_t started_us;

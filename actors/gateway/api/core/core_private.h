@@ -7,7 +7,7 @@
  * Each api_*.c file calls only those that follow it here:
  *
  *     the turn    api.c, pages, stop, behind, timeout, join, read, read_turns
- *     a request   admit, level, write, propose, access, keys, logins
+ *     a request   admit, cut_off, level, write, propose, access, keys, logins
  *     the call    calls, write_turns, respond
  *     state       delay, members, siblings, load, state, whole_bytes, verdict
  *
@@ -134,6 +134,14 @@ typedef struct {
     bool is_confirmed;
 } stop_state_t;
 
+typedef struct {
+    uint64_t
+        since_us; /* when the member lost its leader, or started without one; DEADLINE_NONE = it has one */
+    bool reaches_quorum;
+    uint64_t check_us;         /* the calls are not checked again before this time */
+    struct attempts *attempts; /* NULL until it is needed */
+} cut_off_t;
+
 struct api_core {
     const api_method_t *methods;
     const api_service_t *const *services;
@@ -157,6 +165,7 @@ struct api_core {
     uint64_t election_timeout_us;
     uint64_t again_us; /* after a "no leader" response, nothing is retried before this time */
     member_tracking_t members;
+    cut_off_t cut_off;
 
     /* Admission. */
     access_state_t users;
@@ -342,6 +351,24 @@ bool api_is_unanswered(const api_t *self, const call_t *call);
 bool api_is_write_queued(const api_t *self, const call_t *call);
 /* Returns true if the call waits for a read index, whether or not it has been requested yet. */
 bool api_waits_for_read_index(const api_t *self, const call_t *call);
+/* Returns true if the call waits for a leader, and no log has ever had its write. */
+bool api_is_unsent(const api_t *self, const call_t *call);
+/* Returns from when the member counts as cut off, or DEADLINE_NONE. The verdict then applies to every open call. */
+uint64_t api_cut_off_from_us(const api_t *self);
+api_error_t api_verdict_on_cut_off(const api_t *self, const call_t *call);
+/* Returns how long such a member holds a call first: 250 ms by default, so that clientv3's 100 attempts last for more
+ * than three request timeouts. */
+enum { REFUSALS_PER_TIMEOUT = 28 };
+uint64_t api_refusal_pace_us(const api_t *self);
+/* Returns true for a call that is turned away although clientv3 could run out of attempts before its deadline. */
+bool api_is_patient_write(const api_t *self, const call_t *call);
+
+/* ---- api_cut_off.c ---- */
+/* Sets call->is_last_attempt. */
+void api_count_attempt(api_t *self, call_t *call, slice_t request);
+/* Runs at the end of a turn. */
+void api_turn_away_if_cut_off(api_t *self);
+uint64_t api_cut_off_deadline(const api_t *self);
 
 /* ---- api_behind.c ---- */
 void api_on_behind(api_t *self, behind_t behind);

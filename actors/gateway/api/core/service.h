@@ -66,6 +66,7 @@ struct api_method {
     bool is_endless;           /* it has no natural end, so shutdown does not wait for it */
     bool works_leaderless; /* a stream that needs no leader, and so may start during an election */
     bool asks_leader;      /* a timeout without a leader is reported as API_NO_LEADER */
+    bool fails_on_timeout; /* clientv3 is known not to retry it after a timeout */
     bool is_urgent;        /* it times out even while a joining member is catching up */
     bool checks_health;    /* it fails as soon as the member is stopping */
     bool lists_endpoints;  /* ZeroMQ libraries keep this stream open */

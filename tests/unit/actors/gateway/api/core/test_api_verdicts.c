@@ -146,12 +146,20 @@ static const state_t states[] = {
     {"Stopping, without a leader", .is_leaderless = true, .is_stopping = true, .has_clients = true},
 };
 
+/* The table shows a library that has nothing to lose. test_native_sessions.c has the others. */
+static bool send_away(void *context, uint64_t call, uint64_t now_us)
+{
+    (void)context, (void)call, (void)now_us;
+    return true;
+}
+
 static api_rig_t *new_follower(bool is_joining)
 {
     const rig_member_t members[] = {
         {.id = LEADER}, {.id = FOLLOWER}, {.name = is_joining ? NULL : "m1"}};
     api_rig_t *rig = api_rig_new(&(rig_options_t){.unpublished = is_joining});
     api_rig_role(rig, ROLE_FOLLOWER, LEADER);
+    rig->api->sink.send_away = send_away;
     api_rig_restored(rig);
     api_rig_members(rig, members, COUNT(members));
     return rig;
@@ -402,4 +410,60 @@ TEST(members_do_what_the_table_says)
                  "the change is intended",
                  EXPECTED_TABLE, ACTUAL_TABLE);
     }
+}
+
+/* ---- sequences on a member that is cut off ---- */
+
+static trial_t cut_off(void)
+{
+    trial_t trial = {.rig = new_follower(false)};
+    api_rig_role(trial.rig, ROLE_FOLLOWER, 0);
+    turn(&trial);
+    trial.rig->core.now_us += 1000000;
+    return trial;
+}
+
+/* Resends a put as clientv3 does with one endpoint, and returns the number of attempts. */
+static int put_until_it_fails(trial_t *trial, unsigned flags, uint64_t timeout_us)
+{
+    api_rig_t *rig = trial->rig;
+    uint64_t deadline_us = rig->core.now_us + timeout_us;
+    int attempts = 0;
+    do {
+        kind_t put = {"put", KEY, METHOD_PUT, flags, .timeout_us = deadline_us - rig->core.now_us};
+        rig->calls[CALL].finished = false;
+        begin(trial, &put, &(client_t){.flags = CALL_RETRIES});
+        while (!rig->calls[CALL].finished) {
+            rig->core.now_us = api_ops.deadline(rig->api);
+            turn(trial);
+        }
+    } while (++attempts < 100 && strcmp(error_name(rig->calls[CALL].text), "elsewhere") == 0);
+    return attempts;
+}
+
+TEST(clientv3_retries_until_its_deadline_or_learns_that_there_is_no_leader)
+{
+    for (uint64_t timeout_s = 1; timeout_s < 60; timeout_s++) {
+        trial_t trial = cut_off();
+        uint64_t since_us = trial.rig->core.now_us;
+        assert_in_range(put_until_it_fails(&trial, 0, timeout_s * 1000000), 2, 99);
+        assert_true(trial.rig->core.now_us - since_us >= earlier(timeout_s, 7) * 1000000);
+        api_rig_expect_error(trial.rig, CALL, timeout_s <= 20 ? API_DEADLINE_EXCEEDED : API_NO_LEADER);
+        api_rig_free(&trial.rig);
+    }
+}
+
+TEST(quoralctl_is_not_turned_away)
+{
+    trial_t trial = cut_off();
+    assert_int_equal(put_until_it_fails(&trial, CALL_SEEKS_LEADER, DEADLINE_US), 1);
+    api_rig_free(&trial.rig);
+}
+
+TEST(a_write_that_follows_a_refusal_is_refused_although_the_leader_is_back)
+{
+    trial_t trial = {.rig = new_follower(false)};
+    put_until_it_fails(&trial, CALL_FAILS_OVER | CALL_FOLLOWS_REFUSAL, DEADLINE_US);
+    api_rig_expect_error(trial.rig, CALL, API_NO_LEADER);
+    api_rig_free(&trial.rig);
 }
