@@ -1,4 +1,5 @@
 /* import: writes the keys of a file in one revision. */
+#include <assert.h>
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
@@ -74,14 +75,27 @@ static int load(cli_t *cli, const char *path, key_file_t *file)
     return code;
 }
 
+/* --under ends its prefix with a slash. A --prefix that names the same one gets the slash too, or an import under /app
+ * would delete /app-staging/. The caller frees the result. */
+static char *prefix_to_delete(const flags_t *flags)
+{
+    const char *prefix = flags_string(flags, "prefix");
+    const char *under = flags_string(flags, "under");
+    size_t len = strlen(prefix);
+    assert(len > 0);
+    bool is_same =
+        strncmp(under, prefix, len) == 0 && (!under[len] || strcmp(under + len, "/") == 0);
+    return xasprintf("%s%s", prefix, is_same && prefix[len - 1] != '/' ? "/" : "");
+}
+
 /* Returns false if another client changed one of the keys first, in which case nothing was written or printed. */
 static bool try_import(cli_t *cli, const key_file_t *file, int *code_p)
 {
     const flags_t *flags = &cli->flags;
+    char *delete_prefix = flags_bool(flags, "delete") ? prefix_to_delete(flags) : NULL;
     import_plan_t plan = {.cli = cli,
                           .file = file,
-                          .delete_prefix =
-                              flags_bool(flags, "delete") ? flags_string(flags, "prefix") : NULL,
+                          .delete_prefix = delete_prefix,
                           .only_missing = flags_bool(flags, "only-missing")};
     *code_p = import_plan_make(&plan);
     int64_t revision = 0;
@@ -98,6 +112,7 @@ static bool try_import(cli_t *cli, const key_file_t *file, int *code_p)
     }
     free(error);
     restore_call_deinit(&plan.request);
+    free(delete_prefix);
     return !has_conflict;
 }
 

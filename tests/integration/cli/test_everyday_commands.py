@@ -199,6 +199,18 @@ def test_a_nested_file_is_imported_under_a_prefix(app):
     assert app("export", "--prefix=/app/", "-w", "yaml") == "/app/db/hosts/0: a\n/app/db/hosts/1: b\n"
 
 
+def test_an_import_under_a_prefix_deletes_nothing_beside_it(app):
+    neighbors = ["/app/a", "/app/a-staging/port"]
+    for under, prefix, kept in [("a", "a", neighbors), ("a/", "a", neighbors), ("a", "a/", neighbors),
+                                ("a/b", "a", []), ("ab", "a", [])]:  # a wider prefix is taken as it is
+        for key in [*neighbors, "/app/a/old"]:
+            app("put", key, "1")
+        app("import", "-", "--under=/app/" + under, "--prefix=/app/" + prefix, "--delete", stdin="port: 80")
+        assert app("get", "/app/a", "--prefix", "--keys-only").split() == [*kept, "/app/%s/port" % under.rstrip("/")]
+    for under in ("", "/"):
+        assert "not empty" in app.run("import", "-", "--under=" + under, "--prefix=", "--delete", stdin="a: 1").stderr
+
+
 @pytest.mark.hunt
 @pytest.mark.parametrize("keys, cause", [(1, "--max-request-bytes"), (400, "32 MiB"), (10**6, "500,000 keys")])
 def test_a_file_of_43_megabytes_is_refused_in_256_mebibytes(app, keys, cause):
