@@ -153,7 +153,8 @@ typedef struct {
     bool initial_corrupt_check;     /* also check before this member serves clients */
     uint32_t gates;                 /* --feature-gates, in the form of gates_values */
     bool sets_checkpoint_gate;      /* LeaseCheckpoint is given, as true or as false */
-    char *backup_dir;               /* NULL disables scheduled backups */
+    bool keeps_checkpoints; /* it is true, so snapshots, restores and recoveries keep them */
+    char *backup_dir;       /* NULL disables scheduled backups */
     uint64_t backup_interval_us;
     size_t backup_keep;  /* 0 = keep all */
     int64_t quota_bytes; /* 0 = the default quota, if one applies; negative = none */

@@ -10,6 +10,8 @@ char *options_check_gates(const flag_set_t *flags, options_t *self)
     self->gates = gates_values(flags->values[FLAG_FEATURE_GATES].text);
     self->sets_checkpoint_gate =
         gates_sets(flags->values[FLAG_FEATURE_GATES].text, "LeaseCheckpoint");
+    self->keeps_checkpoints =
+        self->sets_checkpoint_gate && gates_has(self->gates, "LeaseCheckpoint");
     const char *conflict = gates_conflict(self->gates);
     if (conflict) {
         return xstrdup(conflict);

@@ -111,7 +111,7 @@ static char *find_locks(recover_command_t *self, entries_t *endings, uint64_t *k
     wal_reader_destroy(&reader);
     kv_t *kv = shared_object(self->data.store);
     uint64_t time_ms = entry_time_now(applier);
-    bool clears = !self->member.options->sets_checkpoint_gate;
+    bool clears = !self->member.options->keeps_checkpoints;
     if (!error && (recover_locks_entries(kv_latest(kv), time_ms, endings, keys) != 0 ||
                    (clears && recover_leases_entries(kv_latest(kv), time_ms, endings) != 0))) {
         error = xstrdup(kv_error_or(kv, DAMAGE_MALFORMED));

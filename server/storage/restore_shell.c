@@ -88,6 +88,7 @@ static char *read_backup(restore_command_t *self)
     }
     self->import.revision = self->backup.revision;
     self->import.newest = self->backup.newest;
+    self->import.keeps_checkpoints = options->keeps_checkpoints;
     memcpy(self->identity, self->backup.chain.hash.data, sizeof self->identity);
     if (options->restore_at) {
         write_be(self->identity, at.time_ms | (uint64_t)at.revision, sizeof(uint64_t));

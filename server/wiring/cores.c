@@ -22,7 +22,6 @@
 #include "messages/raft_log/operations.h"
 #include "server/joining/joiner.h"
 #include "server/wiring/named_peers.h"
-#include "server/options/gates.h"
 #include "server/wiring/published_entry.h"
 #include "server/wiring/applied_check.h"
 
@@ -44,7 +43,7 @@ static checkpoint_mode_t checkpoint_mode(const options_t *options)
     if (!options->sets_checkpoint_gate) {
         return CHECKPOINT_LONG;
     }
-    return gates_has(options->gates, "LeaseCheckpoint") ? CHECKPOINT_ALL : CHECKPOINT_NONE;
+    return options->keeps_checkpoints ? CHECKPOINT_ALL : CHECKPOINT_NONE;
 }
 
 static bool uses_join(const options_t *options)
@@ -260,7 +259,7 @@ static keeper_t *new_keeper(const cores_cfg_t *cfg)
                            .by_member = cfg->snapshot_metrics,
                            .continuous_backup = cfg->continuous_backup,
                            .member_id = cfg->log->identity.member_id,
-                           .exports_checkpoints = checkpoint_mode(cfg->options) == CHECKPOINT_ALL,
+                           .exports_checkpoints = cfg->options->keeps_checkpoints,
                            .compares_first = cfg->options->initial_corrupt_check};
     return keeper_new(&keeper, &cfg->metrics[ACTOR_KEEPER]);
 }
@@ -279,8 +278,8 @@ static lease_t *new_lease(const cores_cfg_t *cfg, uint64_t first_forward)
                          .request_timeout_us = request_timeout_us(cfg->options),
                          .first_forward = first_forward,
                          .checkpoints = checkpoint_mode(cfg->options),
-                         .may_lack_clears = cfg->options->force_new_cluster &&
-                                            !cfg->options->sets_checkpoint_gate};
+                         .may_lack_clears =
+                             cfg->options->force_new_cluster && !cfg->options->keeps_checkpoints};
     return lease_new(&lease, &cfg->metrics[ACTOR_LEASE]);
 }
 
@@ -291,7 +290,7 @@ static backup_t *new_backup(const cores_cfg_t *cfg)
                            .member_id = cfg->log->identity.member_id,
                            .interval_us = cfg->options->backup_interval_us,
                            .keep = cfg->options->backup_keep,
-                           .exports_checkpoints = checkpoint_mode(cfg->options) == CHECKPOINT_ALL,
+                           .exports_checkpoints = cfg->options->keeps_checkpoints,
                            .continuous_backup = cfg->continuous_backup,
                            .clock = cfg->clock,
                            .maintenance = &cfg->metrics[ACTOR_MAINTENANCE],

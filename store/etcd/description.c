@@ -52,3 +52,9 @@ uint64_t description_backup_epoch(const bolt_t *file)
                      row.len == sizeof(uint64_t);
     return (has_epoch ? read_be(row.data, row.len) : 0) | is_from_follower;
 }
+
+bool description_keeps_checkpoints(const bolt_t *file)
+{
+    slice_t row = {0};
+    return bolt_get(file, QUORAL_BUCKET, slice_str(CHECKPOINTS_ROW), &row) == 0;
+}

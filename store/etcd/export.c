@@ -211,6 +211,9 @@ static int add_description(etcd_export_t *self)
         write_be(epoch, self->backup_epoch, sizeof epoch);
         bolt_writer_add(self->writer, slice_str(EPOCH_ROW), slice(epoch, sizeof epoch));
     }
+    if (self->has_checkpoints && !self->is_for_follower) {
+        bolt_writer_add(self->writer, slice_str(CHECKPOINTS_ROW), slice(NULL, 0));
+    }
     buf_deinit(&row);
     return rc;
 }

@@ -11,6 +11,7 @@
 #include "messages/limits.h"
 #include "messages/zmq/native_event.h"
 #include "messages/version.h"
+#include "store/etcd/description.h"
 #include "store/etcd/history.h"
 #include "store/etcd/import_locks.h"
 #include "store/mvcc/meta/mvcc_alarm.h"
@@ -35,6 +36,7 @@ struct etcd_import {
     int64_t latest, latest_sub; /* the revision of the last row read */
     int64_t compacted;
     uint32_t checksum; /* of everything loaded so far */
+    bool keeps_checkpoints;
     imported_t *out;
 };
 
@@ -166,8 +168,8 @@ static char *written(etcd_import_t *self, int rc)
     return rc ? store_error(self, rc) : NULL;
 }
 
-/* Versions before 0.8.0 drop checkpoints. A store without them must get another restore id, because its member would
- * not clear them on renewal, and the lease could then expire early under another leader. */
+/* Versions differ in which checkpoints they drop. A store without this checkpoint must get another restore
+ * id, because its member would not clear it on renewal, and the lease could then expire early under another leader. */
 static int take_checkpoint(etcd_import_t *self, int64_t id, int64_t remaining_s)
 {
     sum_number(self, (uint64_t)remaining_s);
@@ -197,7 +199,7 @@ static char *take_lease(etcd_import_t *self, const backup_row_t *row)
     sum_number(self, (uint64_t)id);
     sum_number(self, (uint64_t)ttl_s);
     rc = mvcc_lease_grant(self->mvcc, id, ttl_s);
-    if (rc == 0 && remaining_s > 0 && remaining_s < ttl_s) {
+    if (rc == 0 && self->keeps_checkpoints && remaining_s > 0 && remaining_s < ttl_s) {
         rc = take_checkpoint(self, id, remaining_s);
     }
     return written(self, rc);
@@ -340,6 +342,9 @@ char *import_database(const bolt_t *file, const import_cfg_t *cfg, kv_t *kv, imp
 char *import_chain(const backup_chain_t *chain, const import_cfg_t *cfg, kv_t *kv, imported_t *out)
 {
     etcd_import_t self = {.chain = chain, .cfg = cfg, .kv = kv, .out = out};
+    /* A lease may have been renewed since the backup, so its checkpoint is used only on request. Members before 0.22.0
+     * also save the checkpoints that a newer leader has recorded by default. */
+    self.keeps_checkpoints = cfg->keeps_checkpoints || description_keeps_checkpoints(&chain->bolt);
     *out = (imported_t){0};
     char *error = read_compacted(&self);
     if (error || mvcc_new(&self.mvcc, kv, &error)) {

@@ -12,7 +12,8 @@ typedef struct {
     int64_t
         clock_revision; /* if positive, raise the revision to this, compact, and end all locks */
     bool disables_auth;
-    slice_t members; /* the new cluster's quoral.Configuration */
+    bool keeps_checkpoints; /* of leases, even if the file does not ask for that */
+    slice_t members;        /* the new cluster's quoral.Configuration */
 } import_cfg_t;
 
 typedef struct {

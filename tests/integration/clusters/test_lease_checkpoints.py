@@ -15,6 +15,7 @@ from harness.client import Client, rpc
 from harness.support import PATIENCE_S, wait_until
 
 GATES = "--feature-gates=LeaseCheckpoint=true,LeaseCheckpointPersist=true"
+GATE_OFF = "--feature-gates=LeaseCheckpoint=false"
 TTL_S = 600
 
 
@@ -67,9 +68,10 @@ def test_leases_in_a_store_of_format_7_get_checkpoints(new_member, directory):
     contents.verify(member.start(), sample.expected)
 
 
-@pytest.mark.parametrize("event", ["snapshot", "recover", "force", "nospace"])
-def test_without_the_gate_no_outdated_checkpoint_survives(new_member, directory, event):
-    member = new_member(data_dir=released.sample("0.8.0-checkpoints", directory).data_dir)
+@pytest.mark.parametrize("event, flags", [("snapshot", []), ("recover", []), ("force", []), ("nospace", []),
+                                          ("recover", [GATE_OFF]), ("force", [GATE_OFF])])
+def test_without_the_gate_no_outdated_checkpoint_survives(new_member, directory, event, flags):
+    member = new_member(*flags, data_dir=released.sample("0.8.0-checkpoints", directory).data_dir)
     assert contents.lease_age(Client(member)) >= contents.CHECKPOINT_AGE_S
     started_at = time.monotonic()
     if event == "snapshot":
@@ -87,10 +89,28 @@ def test_without_the_gate_no_outdated_checkpoint_survives(new_member, directory,
     assert contents.lease_age(Client(member)) <= time.monotonic() - started_at + 1
 
 
+@pytest.mark.parametrize("program, flags", [("quoralutl", []), ("quorald", []), ("quorald", [GATE_OFF]),
+                                            ("quorald", [GATES])])
+def test_the_checkpoints_of_an_older_member_are_restored_only_on_request(build, new_member, directory, program, flags):
+    snapshot = released.sample("0.21.0", directory).snapshot
+    started_at = time.monotonic()
+    if program == "quoralutl":
+        member = stores.quorald_from(build, snapshot, directory, "restored")
+    else:
+        member = new_member(*flags, start=False)
+        run(member, "restore", snapshot)
+        member.start()
+    age_s = contents.lease_age(Client(member))
+    if GATES in flags:
+        assert age_s >= contents.CHECKPOINT_AGE_S
+    else:
+        assert age_s <= time.monotonic() - started_at + 1
+
+
 @pytest.mark.hunt
 def test_default_checkpoints_stay_out_of_etcd_and_survive_a_rollback(new_cluster, new_member, directory):
     old = released.version("0.21.0")
-    disabled = new_member("--feature-gates=LeaseCheckpoint=false")
+    disabled = new_member(GATE_OFF)
     Client(disabled).grant(TTL_S)
     cluster = new_cluster(join=True)
     granted_at = time.monotonic()

@@ -162,7 +162,7 @@ def describe(client, level, compacted, revision=None):
     return found
 
 
-def verify(member, expected, is_sample=True):
+def verify(member, expected, has_checkpoints=True):
     """Asserts that a running member reports what `expected` describes, and returns a client that may do everything.
     The details of changes are compared only if the member has ZeroMQ ports."""
     client = Client(member)
@@ -178,7 +178,7 @@ def verify(member, expected, is_sample=True):
     for name, value in expected.items():
         assert found[name] == value, name
     # write_sample enables checkpoints. Without its checkpoint, the lease would start with its full TTL.
-    if is_sample and expected["level"] >= LEVEL_CHECKPOINTS:
+    if has_checkpoints and expected["level"] >= LEVEL_CHECKPOINTS:
         assert lease_age(client) >= CHECKPOINT_AGE_S
     return client
 

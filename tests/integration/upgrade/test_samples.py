@@ -41,4 +41,5 @@ def test_snapshot_file_is_restored(build, new_member, directory, name):
     expected = {name: value for name, value in sample.expected.items() if name != "details"}
     if expected["level"] >= contents.LEVEL_JOIN:  # a restore derives the IDs from its flags, but --join does not
         del expected["members"]
-    contents.verify_writable(contents.verify(new_member(data_dir=restored), expected), sample.revision)
+    client = contents.verify(new_member(data_dir=restored), expected, has_checkpoints=False)
+    contents.verify_writable(client, sample.revision)

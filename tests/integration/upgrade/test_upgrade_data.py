@@ -62,7 +62,7 @@ def test_data_opens_after_a_clean_shutdown(build, new_member, seed, name):
     member.binary = build.server
     for _ in range(2):  # the second start finds whatever the first one has migrated
         member.terminate()
-        contents.verify(member.start(), expected, is_sample=False)
+        contents.verify(member.start(), expected, has_checkpoints=False)
     verify_writable(member, expected["revision"], rng)
 
 
@@ -80,6 +80,6 @@ def test_data_opens_after_a_crash_and_interrupted_first_starts(build, new_member
             time.sleep(rng.random() * 0.2)  # any moment is valid
             member.kill()
         ledger.check(member.start().target, load)
-        contents.verify(member, expected, is_sample=False)
+        contents.verify(member, expected, has_checkpoints=False)
         verify_writable(member, ledger.base, rng)
         member.kill()

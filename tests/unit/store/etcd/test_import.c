@@ -261,7 +261,7 @@ TEST(leases_keep_their_ttl_and_checkpoint_within_bounds)
     for (size_t i = 0; i < sizeof leases / sizeof *leases; i++) {
         add_lease(&sample, leases[i].id, leases[i].in);
     }
-    import(&sample, &(import_cfg_t){0});
+    import(&sample, &(import_cfg_t){.keeps_checkpoints = true});
     assert_null(sample.error);
     assert_int_equal(sample.imported.leases, 4);
     for (size_t i = 0; i < sizeof leases / sizeof *leases; i++) {
@@ -271,6 +271,27 @@ TEST(leases_keep_their_ttl_and_checkpoint_within_bounds)
         assert_int_equal(lease.remaining_s, leases[i].remaining_s);
     }
     deinit(&sample);
+}
+
+TEST(a_checkpoint_is_dropped_unless_the_file_or_the_caller_asks_for_it)
+{
+    enum { NOBODY, THE_FILE, THE_CALLER, CASES };
+    uint32_t ids[CASES];
+    for (int asks = 0; asks < CASES; asks++) {
+        sample_t sample = {0};
+        add_lease(&sample, 1, 60);
+        if (asks == THE_FILE) {
+            add_text(&sample, "quoral", "lease_checkpoints", "");
+        }
+        import(&sample, &(import_cfg_t){.keeps_checkpoints = asks == THE_CALLER});
+        mvcc_lease_t lease;
+        assert_int_equal(mvcc_lease_get(kv_latest(sample.kv), 1, &lease), 0);
+        assert_int_equal(lease.remaining_s, asks == NOBODY ? 0 : 5);
+        ids[asks] = sample.imported.restore_id;
+        deinit(&sample);
+    }
+    assert_int_equal(ids[THE_FILE], ids[THE_CALLER]);
+    assert_int_not_equal(ids[THE_FILE], ids[NOBODY]);
 }
 
 static int same(void *context, slice_t name, slice_t value)
