@@ -35,7 +35,7 @@ OLDEST, NEWEST = NAMES[0], NAMES[-1]
 LIVE = [pytest.param(name, marks=[] if name in (OLDEST, NEWEST) else [pytest.mark.hunt]) for name in NAMES]
 MIXED = [pytest.param(name, marks=[] if name == NEWEST else [pytest.mark.hunt]) for name in NAMES]
 # The versions whose examples, manual and client tests run with this version's libraries.
-WITH_PROGRAMS = ["0.16.1", "0.19.4", "0.20.0", "0.21.0"]
+WITH_PROGRAMS = ["0.16.1", "0.19.4", "0.20.0", "0.21.0", "0.22.0"]
 
 
 def levels_in_ci(names):

@@ -6,7 +6,6 @@ import signal
 
 import pytest
 
-from harness import released
 from harness.client import rpc
 from harness.support import wait_until
 from services.pool_programs import Launcher, Service, Worker
@@ -119,8 +118,9 @@ def test_a_draining_instance_is_left_alone(world):
     worker.program.process.kill()
 
 
-def test_nothing_is_written_for_a_released_worker(world):
-    worker = Service(Launcher(world), "c", "python@" + released.NEWEST).worker()
+@pytest.mark.hunt
+def test_nothing_is_written_for_a_worker_that_cannot_pause(world):
+    worker = Service(Launcher(world), "c", "python@0.21.0").worker()
     wait_for_state(worker, "ready")
     before = world.keys(worker.key)
     for verb in ("pause", "resume"):

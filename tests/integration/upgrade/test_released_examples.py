@@ -21,7 +21,7 @@ SERVICES, SUBSCRIBE, COORDINATION = ("docs/guides/%s.md:" % page for page in ("s
 TUTORIAL, REFERENCE, EVERYDAY = "docs/tutorial.md:", "docs/reference/", "docs/guides/everyday.md:"
 NOT_RUN = {
     "docs/internals/testing.md:1",  # a test
-    REFERENCE + "libquoral.md:2", SUBSCRIBE + "3",  # fragments
+    REFERENCE + "libquoral.md:2", REFERENCE + "libquoral.md:3", SUBSCRIBE + "3",  # fragments
     EXAMPLES + "native.py",  # uses no library, and test_upgrade_programs.py runs it
 }
 

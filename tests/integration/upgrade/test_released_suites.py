@@ -56,6 +56,15 @@ SUITES = {
                                 "services_page",
         "integration/cli": "everyday_commands overview",
     },
+    # Only the files that have changed since 0.21.0.
+    "0.22.0": {
+        "python": "apis everyday fork",
+        "integration/zeromq": "forking_servers libquoral processes python_client watch",
+        "integration/services": "http_frameworks http_workers pool_heads python_pool recipes service_pause services "
+                                "services_page",
+        "integration/deployment": "readme",
+        "integration/cli": "everyday_commands quoralctl_cluster",
+    },
 }
 FILES = [(name, "%s/test_%s.py" % (folder, stem)) for name in released.WITH_PROGRAMS
          for folder, stems in SUITES[name].items() for stem in stems.split()]
