@@ -6,7 +6,7 @@ foreach(source ${python_tests})
     get_filename_component(name ${source} NAME_WE)
     string(REPLACE "test_" "" module ${name})
     if(QUORAL_PYTHON)
-        add_test(NAME python.${module} COMMAND ${QUORAL_PYTHON} ${source})
+        add_test(NAME python.${module} COMMAND ${QUORAL_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/run.py ${name})
         set_tests_properties(python.${module} PROPERTIES TIMEOUT ${TEST_TIMEOUT}
             ENVIRONMENT "PYTHONPATH=${PROJECT_SOURCE_DIR}/client/python/src;QUORAL_PROGRAMS=${CMAKE_CURRENT_BINARY_DIR}")
     else()

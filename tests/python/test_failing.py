@@ -17,3 +17,7 @@ class FailingTest(unittest.TestCase):
             failing.note(Code.NOT_FOUND)
             self.assertEqual(failing.step(now), (True, GAP))
         self.assertEqual(failing.step(GAP), (False, math.inf))
+
+
+if __name__ == "__main__":
+    unittest.main()

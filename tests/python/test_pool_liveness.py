@@ -67,3 +67,7 @@ class LivenessTest(unittest.TestCase):
                 link.send(bytes(64 << 20), socket.MSG_DONTWAIT)
                 self.assertTrue(traffic(link.fileno()).has_backlog)
         self.assertEqual(traffic(-1), Traffic())
+
+
+if __name__ == "__main__":
+    unittest.main()

@@ -96,3 +96,7 @@ class Pools(unittest.TestCase):
             world.answer_all()
             world.wait(61)
             self.assertEqual((len(world.links), world.deadline), (64, math.inf))
+
+
+if __name__ == "__main__":
+    unittest.main()

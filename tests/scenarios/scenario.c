@@ -447,6 +447,9 @@ int main(int argc, char **argv)
                 perror(argv[i]);
                 return 2;
             }
+        } else if (!strstr(content, "\n----\n")) {
+            fprintf(stderr, "%s runs no test: add ---- and the expected trace\n", argv[i]);
+            failed++;
         } else {
             failed += !compare(argv[i], content, told);
         }

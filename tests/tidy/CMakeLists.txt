@@ -11,6 +11,12 @@ else()
     skipped_test(tidy.rules "python3 is not installed" lint)
 endif()
 
+if(TIDY_PYTHON)
+    add_test(NAME tidy.orphans COMMAND ${TIDY_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/orphans.py)
+else()
+    skipped_test(tidy.orphans "python3 is not installed" lint)
+endif()
+
 find_program(FLAKE8 flake8)
 find_program(MYPY mypy)
 if(TIDY_PYTHON AND FLAKE8 AND MYPY)

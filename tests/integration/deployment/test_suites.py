@@ -1,6 +1,7 @@
-"""Tests how ./dev resumes the hunt, treats missing prerequisites and selects the files to lint."""
+"""Tests how ./dev resumes the hunt, treats missing prerequisites and empty tests, and selects the files to lint."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -103,6 +104,45 @@ def test_a_missing_prerequisite_fails_only_in_ci(tmp_path, work):
     local, in_ci = (run(tmp_path, "./dev", "test", CI=value, PYTHONPATH=support.HERE) for value in ("", "true"))
     assert local.returncode == 0 and "skipped" in local.stdout
     assert in_ci.returncode == 1 and "CI=true requires every prerequisite" in in_ci.stdout
+
+
+def test_a_python_unit_file_passes_only_if_it_runs_a_test(tmp_path):
+    copy(tmp_path, "tests/python/run.py")
+    for method, status in [("test_it(self): pass", 0), ("test_it(self): self.fail()", 1), ("it(self): pass", 1),
+                           ("test_it(self): self.skipTest('')", 1)]:
+        (tmp_path / "tests/python/test_it.py").write_text(
+            "import unittest\nclass It(unittest.TestCase):\n    def " + method)
+        assert run(tmp_path, sys.executable, "-B", "tests/python/run.py", "test_it").returncode == status, method
+
+
+def test_a_pytest_file_that_runs_no_test_fails(tmp_path):
+    shutil.copy(os.path.join(support.HERE, "pytest.ini"), tmp_path)
+    empty = {"test_class.py": "class TestIt: pass", "test_name.py": "def check_it(): pass",
+             "test_rows.py": "import pytest\n@pytest.mark.parametrize('row', [])\ndef test_it(row): pass"}
+    for name, text in {**empty, "test_good.py": "def test_it(): pass"}.items():
+        (tmp_path / name).write_text(text)
+    done = run(tmp_path, sys.executable, "-m", "pytest", "-p", "harness.selection", PYTHONPATH=support.HERE)
+    assert done.returncode != 0 and re.findall(r"^ERROR (\w+\.py)", done.stdout, re.M) == list(empty)
+
+
+def test_a_scenario_without_a_trace_fails(build, tmp_path):
+    (tmp_path / "empty.txt").touch()
+    done = run(tmp_path, os.path.join(build.programs, "tests/scenarios/scenario"), "empty.txt")
+    assert done.returncode == 1 and "runs no test" in done.stderr
+
+
+def test_a_test_file_that_nothing_runs_is_reported(tmp_path):
+    copy(tmp_path, "tests/tidy/orphans.py", "tests/tidy/files.py", "tests/unit/CMakeLists.txt")
+    orphans = {"integration/it.py": "def test_it(): pass", "unit/lease.c": "TEST(it)",
+               "unit/client/native/libquoral_it.c": "TEST(it)",
+               "python/it.py": "class It(TestCase):\n\n    def test_it(self): pass",
+               **dict.fromkeys(["python/more/test_it.py", "sim/test_it.c", "unit/fuzz_it.c", "it_test.go", "it.test.js",
+                                "test_it.sh", "scenarios/files/it"], "")}
+    for name, text in {**orphans, "unit/base/test_it.c": "TEST(it)"}.items():
+        (tmp_path / "tests" / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / "tests" / name).write_text(text)
+    done = run(tmp_path, sys.executable, "tests/tidy/orphans.py")
+    assert done.returncode == 1 and re.findall(r"^tests/(\S+):", done.stdout, re.M) == sorted(orphans)
 
 
 def test_the_summary_has_one_line_for_all_tests_that_need_go(tmp_path):

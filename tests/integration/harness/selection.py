@@ -30,6 +30,15 @@ def pytest_configure(config):
         signal.signal(signal.SIGHUP, lambda *_: None)
 
 
+@pytest.hookimpl(hookwrapper=True)
+def pytest_make_collect_report(collector):
+    """Pytest would silently pass over a test file or class in which it finds no test."""
+    report = (yield).get_result()
+    is_file_or_class = isinstance(collector, (pytest.Module, pytest.Class)) and collector.path.name != "__init__.py"
+    if is_file_or_class and report.passed and not report.result:
+        report.outcome, report.longrepr = "failed", collector.nodeid + " runs no test"
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config, items):
     for item in items:
