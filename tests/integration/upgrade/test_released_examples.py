@@ -84,12 +84,17 @@ def keys(old, client):
 def everyday(old, _client):
     if EVERYDAY + "1" not in old.unused:  # before 0.21.0
         return
-    outputs = {1: "True\nFalse\n", 2: "b'/app/users/bob' Bob\nb'/app/users/eve' Eve\n", 3: "1\n",
-               4: "a second attempt gets None\n", 5: "",  # this member denies nothing
-               7: "written\n/app/codes/ann\nno more keys\nheld\n"}
-    for number, output in outputs.items():
-        assert old.run(old.command(EVERYDAY + str(number))) == output
-    os.replace(old.command(EVERYDAY + "6").split()[1], "test_app.py")
+    outputs = ["True\nFalse\n", "b'/app/users/bob' Bob\nb'/app/users/eve' Eve\n", "1\n", "allowed\n",
+               "a second attempt gets None\n", "",  # this member denies nothing
+               None, "written\n/app/codes/ann\nno more keys\nheld\n"]  # None stands for the pytest file
+    if old.name == "0.21.0":
+        outputs.remove("allowed\n")
+    for number, output in enumerate(outputs, 1):
+        command = old.command(EVERYDAY + str(number))
+        if output is None:
+            os.replace(command.split()[1], "test_app.py")
+        else:
+            assert old.run(command) == output
     assert "1 passed" in old.run("python3 -m pytest -q test_app.py")
 
 
