@@ -1,7 +1,7 @@
 /* Decides whether a member that is cut off may send a session's client away.
  *
- * A library that gets "no leader" leaves the member, although the others may be down. That must cost it nothing. It
- * could not log in again without a quorum, could not renew leases while it dials, and would give up its other writes.
+ * A library that gets "no leader" leaves the member, although the others may be down. It could not log in again without
+ * a quorum, could not renew leases while it dials, and would give up its other writes.
  * Such a client stays until it notices the missing leader itself, through a timeout or a stream that ends. */
 #include "actors/gateway/zmq/sessions_private.h"
 

@@ -49,6 +49,32 @@ uint64_t api_cut_off_deadline(const api_t *self)
     return from_us > core->cut_off.check_us ? from_us : core->cut_off.check_us;
 }
 
+/* Returns when the other member fell silent, or 0 unless it is a silent voter. */
+static uint64_t silent_since_us(const api_t *self, const reachable_t *other)
+{
+    const Quoral__ConfigurationMember *member = configuration_member(self->members, other->id);
+    return member && !member->learner && !other->since_us && !other->has_closed ? other->lost_us
+                                                                                : 0;
+}
+
+/* In a partition, a majority of the voters falls silent together. In a slow election, or after members have exited or
+ * failed one by one, nobody else serves either. A retry could then go to a machine without power, and hang there. */
+static bool looks_partitioned(const api_t *self)
+{
+    const member_tracking_t *members = &self->core->members;
+    uint64_t last_us = 0;
+    for (size_t i = 0; i < members->other_count; i++) {
+        uint64_t since_us = silent_since_us(self, &members->others[i]);
+        last_us = since_us > last_us ? since_us : last_us;
+    }
+    size_t silent = 0;
+    for (size_t i = 0; i < members->other_count; i++) {
+        uint64_t since_us = silent_since_us(self, &members->others[i]);
+        silent += since_us && last_us - since_us < self->cfg.request_timeout_us;
+    }
+    return silent >= api_quorum(members_count_roles(self->members).voters);
+}
+
 static bool may_leave(const api_t *self, const call_t *call)
 {
     return !(call->flags & CALL_FAILS_OVER) ||
@@ -64,8 +90,7 @@ void api_turn_away_if_cut_off(api_t *self)
         return;
     }
     state->since_us = earlier(state->since_us, self->now_us);
-    voters_t voters = api_count_voters(self, 0, DEADLINE_NONE);
-    state->reaches_quorum = voters.reached >= api_quorum(voters.all);
+    state->looks_partitioned = looks_partitioned(self);
     if (self->now_us < api_cut_off_deadline(self)) {
         return;
     }

@@ -157,18 +157,17 @@ api_error_t api_verdict_on_stuck(const api_t *self, const call_t *call)
 
 /* ---- a member that is cut off ----
  *
- * It cannot know whether the others serve, so a refusal must cost a client nothing if they do not. It turns away only
- * what the client resends at least for as long as the call would have waited here. */
+ * It cannot know whether the others serve. So it turns away only what the client resends at least for as long as the
+ * call would have waited here. */
 
-/* A member that reaches a majority is probably in a slow election, and a retry could go to the dead leader. */
 uint64_t api_cut_off_from_us(const api_t *self)
 {
     const cut_off_t *state = &self->core->cut_off;
-    if (state->since_us == DEADLINE_NONE || self->behind.others_serve || self->is_stopping) {
+    if (state->since_us == DEADLINE_NONE || !state->looks_partitioned ||
+        self->behind.others_serve || self->is_stopping) {
         return DEADLINE_NONE;
     }
-    return state->since_us +
-           (state->reaches_quorum ? self->cfg.request_timeout_us : self->core->election_timeout_us);
+    return state->since_us + self->core->election_timeout_us;
 }
 
 uint64_t api_refusal_pace_us(const api_t *self)

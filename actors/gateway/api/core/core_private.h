@@ -32,6 +32,7 @@ typedef struct {
     uint64_t id;
     uint64_t since_us; /* reachable since then; 0 = unreachable */
     uint64_t lost_us;  /* while unreachable: since when; 0 = it has not been reached yet */
+    bool has_closed;   /* while unreachable: it closed its connection before it fell silent */
 } reachable_t;
 
 typedef struct {
@@ -135,9 +136,8 @@ typedef struct {
 } stop_state_t;
 
 typedef struct {
-    uint64_t
-        since_us; /* when the member lost its leader, or started without one; DEADLINE_NONE = it has one */
-    bool reaches_quorum;
+    uint64_t since_us;         /* when the member lost its leader; DEADLINE_NONE = it has one */
+    bool looks_partitioned;    /* see api_cut_off.c */
     uint64_t check_us;         /* the calls are not checked again before this time */
     struct attempts *attempts; /* NULL until it is needed */
 } cut_off_t;

@@ -105,11 +105,14 @@ static const kind_t kinds[] = {
 
 /* ---- members ---- */
 
+/* How a member without a leader has lost the two others. */
+typedef enum { BOTH_SILENT, ONLY_LEADER_SILENT, SILENT_IN_TURN, LEADER_EXITED } loss_t;
+
 typedef struct {
     const char *name;
     uint64_t age_us; /* of the state when a new call arrives; if set, no open calls are tried */
     behind_t behind;
-    bool reaches_quorum;
+    loss_t loss;
     bool is_leaderless, is_joining, is_in_conflict, is_stopping, has_clients;
 } state_t;
 
@@ -119,12 +122,13 @@ typedef struct {
 
 static const state_t states[] = {
     {.name = "Healthy"},
-    {"Has just lost its leader", .is_leaderless = true},
-    {"Without a leader for 5 s", .age_us = 5000000, .is_leaderless = true},
-    {"Without a leader for 2 s, but reaches a majority", .age_us = 2000000, .is_leaderless = true,
-     .reaches_quorum = true},
-    {"Without a leader for 8 s, but reaches a majority", .age_us = 8000000, .is_leaderless = true,
-     .reaches_quorum = true},
+    {"Has just lost its leader in a partition", .is_leaderless = true},
+    {"Partitioned for 5 s", .age_us = 5000000, .is_leaderless = true},
+    {"In an election for 8 s", .age_us = 8000000, .is_leaderless = true, .loss = ONLY_LEADER_SILENT},
+    {"Without a quorum for 8 s, after the others fell silent in turn", .age_us = 8000000,
+     .is_leaderless = true, .loss = SILENT_IN_TURN},
+    {"Without a quorum for 8 s, after one of the others exited", .age_us = 8000000,
+     .is_leaderless = true, .loss = LEADER_EXITED},
     {"Just behind", .behind = {BEHIND(BEHIND_DISK)}},
     {"Behind for an election timeout", .behind = {SUSTAINED(BEHIND_DISK)}},
     {"Behind for the request timeout", .behind = {TIMED_OUT(BEHIND_DISK)}},
@@ -165,15 +169,29 @@ static api_rig_t *new_follower(bool is_joining)
     return rig;
 }
 
+static void report_peer(api_rig_t *rig, msg_peer_status_t status)
+{
+    msg_t *msg = msg_new(MSG_PEER_STATUS);
+    msg->u.peer_status = status;
+    msg->u.peer_status.since_us = rig->core.now_us;
+    core_test_send(&rig->core, ACTOR_PEER, &msg);
+}
+
+static void lose_leader(api_rig_t *rig, loss_t loss)
+{
+    report_peer(rig, (msg_peer_status_t){.member = LEADER, .is_active = true});
+    report_peer(rig, (msg_peer_status_t){.member = FOLLOWER, .is_active = true});
+    report_peer(rig, (msg_peer_status_t){.member = FOLLOWER, .is_active = loss == ONLY_LEADER_SILENT});
+    rig->core.now_us += loss == SILENT_IN_TURN ? 10000000 : 0;
+    report_peer(rig, (msg_peer_status_t){.member = LEADER, .has_closed = loss == LEADER_EXITED});
+    report_peer(rig, (msg_peer_status_t){.member = LEADER}); /* silence follows an exit too */
+    api_rig_role(rig, ROLE_FOLLOWER, 0);
+}
+
 static void enter(api_rig_t *rig, const state_t *state)
 {
     if (state->is_leaderless) {
-        api_rig_role(rig, ROLE_FOLLOWER, 0);
-    }
-    if (state->reaches_quorum) {
-        msg_t *msg = msg_new(MSG_PEER_STATUS);
-        msg->u.peer_status = (msg_peer_status_t){.member = FOLLOWER, .is_active = true};
-        core_test_send(&rig->core, ACTOR_PEER, &msg);
+        lose_leader(rig, state->loss);
     }
     if (state->is_in_conflict) {
         msg_t *msg = msg_new(MSG_CONFLICT);
@@ -417,7 +435,7 @@ TEST(members_do_what_the_table_says)
 static trial_t cut_off(void)
 {
     trial_t trial = {.rig = new_follower(false)};
-    api_rig_role(trial.rig, ROLE_FOLLOWER, 0);
+    lose_leader(trial.rig, BOTH_SILENT);
     turn(&trial);
     trial.rig->core.now_us += 1000000;
     return trial;
