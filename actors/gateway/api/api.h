@@ -57,9 +57,9 @@ typedef struct {
     void (*logged_in)(void *context, uint64_t call);
     /* Returns true if the call's client has closed or half-closed its connection. May be NULL. */
     bool (*is_abandoned)(void *context, uint64_t call);
-    /* Asked before a member that is cut off turns away a call with CALL_FAILS_OVER. Returns false if its client has
-     * something to lose by leaving. NULL = all do. */
-    bool (*send_away)(void *context, uint64_t call, uint64_t now_us);
+    /* For a call with CALL_FAILS_OVER on a member that is cut off. Returns true if its client has nothing to lose by
+     * leaving. May be NULL. */
+    bool (*may_leave)(void *context, uint64_t call);
 } api_sink_t;
 
 typedef struct {
@@ -124,9 +124,7 @@ enum {
     CALL_FAILS_OVER = 8, /* a ZeroMQ client's, which leaves a member that has no leader */
     CALL_RETRIES = 16,   /* its client is known to resend a request that is turned away */
     /* quoralctl looks for a member with a leader by itself, and its older releases do not resend a write. */
-    CALL_SEEKS_LEADER = 32,
-    /* An earlier call of its session has just been turned away, and a write must not overtake that one. */
-    CALL_FOLLOWS_REFUSAL = 64
+    CALL_SEEKS_LEADER = 32
 };
 typedef struct {
     method_t method;

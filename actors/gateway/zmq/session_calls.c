@@ -294,7 +294,8 @@ void session_deliver(sessions_t *self, session_request_t *request)
         } else {
             api_call_t info = {.method = call->method,
                                .deadline_us = call->deadline_us,
-                               .flags = call->flags | session_call_flags(self, call->session),
+                               .flags = call->flags | CALL_FAILS_OVER |
+                                        (call->session->retries ? CALL_RETRIES : 0),
                                .client_version = bytes_slice(call->session->client_version),
                                .token = bytes_slice(call->session->token),
                                .common_name = call->session->user,

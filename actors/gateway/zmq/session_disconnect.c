@@ -44,6 +44,26 @@ bool sessions_is_abandoned(const sessions_t *self, uint64_t id)
             transport->has_hung_up(transport->context, bytes_slice(call->session->route)));
 }
 
+/* A library that gets "no leader" leaves the member, although the others may be down. It could not log in again without
+ * a quorum, could not renew leases while it dials, and would give up its other writes. */
+bool sessions_may_leave(const sessions_t *self, uint64_t id)
+{
+    const session_call_t *call = session_call_find(self, id);
+    const session_t *session = call ? call->session : NULL;
+    if (!session || session->is_abandoned || session->token || session->has_leases) {
+        return false;
+    }
+    size_t at = 0;
+    void *known = NULL;
+    while ((known = id_map_next(&session->calls, &at))) {
+        const session_call_t *other = &self->slots[(uintptr_t)known - 1];
+        if (other != call && other->method != METHOD_NATIVE_ENDPOINTS) {
+            return false;
+        }
+    }
+    return session->upload.id == 0;
+}
+
 void sessions_drop(sessions_t *self, slice_t route)
 {
     session_t *session = session_find(self, route);

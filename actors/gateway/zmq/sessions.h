@@ -76,8 +76,8 @@ void sessions_drop(sessions_t *self, slice_t route);
 void sessions_disconnect_all(const sessions_t *self, bool only_with_leases);
 /* Returns true if the call has outlived its client's connection. */
 bool sessions_is_abandoned(const sessions_t *self, uint64_t id);
-/* Implements api_sink_t.send_away. */
-bool sessions_send_away(sessions_t *self, uint64_t id, uint64_t now_us);
+/* Implements api_sink_t.may_leave. */
+bool sessions_may_leave(const sessions_t *self, uint64_t id);
 /* Starts sending all clients away, because the member stops. sessions_present tells when they have left. */
 void sessions_stop(sessions_t *self, uint64_t now_us);
 /* Heartbeats that are due, clients that are gone. */

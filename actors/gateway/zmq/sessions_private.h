@@ -88,12 +88,11 @@ struct session {
     uint64_t route_hash;
     size_t index; /* in sessions->list */
     uint64_t hello;
-    bool greeted;          /* WELCOME is on its way */
-    bool awaits_history;   /* it wants another WELCOME once the cluster has a history ID */
-    bool leaves_on_stop;   /* it wants another WELCOME when the member stops */
-    uint64_t used_us;      /* the time of its latest HELLO or CALL */
-    uint64_t leave_by_us;  /* set when the member stops; 0 = at once */
-    uint64_t sent_away_us; /* see sessions_send_away; 0 = never */
+    bool greeted;         /* WELCOME is on its way */
+    bool awaits_history;  /* it wants another WELCOME once the cluster has a history ID */
+    bool leaves_on_stop;  /* it wants another WELCOME when the member stops */
+    uint64_t used_us;     /* the time of its latest HELLO or CALL */
+    uint64_t leave_by_us; /* set when the member stops; 0 = at once */
     uint64_t heartbeat_us, heard_us, asked_us;
     bytes_t *client_version; /* or NULL */
     bytes_t *user;           /* of its certificate, or NULL */
@@ -314,7 +313,3 @@ void session_uploads_advance(sessions_t *self);
 /* Sends the PONGs that need no longer be delayed, and pauses or resumes the connection. */
 void session_update_pressure(sessions_t *self, session_t *session);
 void session_drop_waiting(sessions_t *self, session_t *session);
-
-/* ---- session_cut_off.c ---- */
-/* Returns the CALL_* flags that a new call gets from its session. */
-unsigned session_call_flags(const sessions_t *self, const session_t *session);

@@ -78,10 +78,10 @@ static bool is_abandoned(void *context, uint64_t call)
     return sessions_is_abandoned(self->sessions, call);
 }
 
-static bool send_away(void *context, uint64_t call, uint64_t now_us)
+static bool may_leave(void *context, uint64_t call)
 {
     const zmq_gateway_t *self = context;
-    return sessions_send_away(self->sessions, call, now_us);
+    return sessions_may_leave(self->sessions, call);
 }
 
 static void on_address(void *context, uint64_t call, buf_t *out)
@@ -144,7 +144,7 @@ zmq_gateway_t *zmq_gateway_new(const zmq_gateway_cfg_t *cfg, const publisher_sin
                           .address = on_address,
                           .refuses = refuses,
                           .is_abandoned = is_abandoned,
-                          .send_away = send_away,
+                          .may_leave = may_leave,
                           .resume = on_resume};
     self->api = api_new(&cfg->api, &answers, metrics);
     sessions_cfg_t sessions = cfg->sessions;

@@ -139,14 +139,11 @@ def test_a_member_that_is_cut_off_sends_clients_to_the_others(new_clients, quora
         with faults.PARTITION.inject(clients, victim):
             wait_for_put("a write that was turned away succeeds elsewhere", rotating,
                          lambda put: put.revision and attempts(put).refused)
-            assert error_as_clientv3(python, "KV/Put", rpc.PutRequest(key=b"refused")) == REFUSAL
             library.put("key", "new")
             assert python.get("key", serializable=True) == b"old"
             error = members.ctl(victim, "--command-timeout=1s", "put", "key", "late").stderr
             assert "deadline exceeded" in error and "is behind" not in error
             assert error_of(python.call, "KV/Put", rpc.PutRequest(key=b"other"), timeout=1) not in (None, REFUSAL)
-    members.wait_ready()
-    assert python.get("refused") is None
 
 
 @pytest.mark.hunt

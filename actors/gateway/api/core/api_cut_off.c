@@ -1,42 +1,57 @@
 /* Turns calls away while the member is cut off. api_verdict.c decides which.
  *
- * This file also counts the attempts of clientv3's writes that have no deadline, or a distant one. After 100 refusals,
- * clientv3 would report the text of API_RETRY_ELSEWHERE, which does not name the cause. So a request that keeps coming
- * back waits for the request timeout instead, and then fails with "no leader". An error in the count is harmless: a
- * call then waits as other clients' calls do, or ends with that text. */
+ * This file also recognizes the retries of clientv3's writes that have no deadline, or a distant one. With one
+ * endpoint, 100 attempts would each wait here, and end with an error that does not name the cause. So a request that
+ * comes back is turned away quickly, and if it keeps coming back, it times out with "no leader". That last attempt
+ * waits in full, because an equal request may belong to a new call. */
 #include "actors/gateway/api/core/core_private.h"
 
 #include "base/containers/hash.h"
 #include "base/xalloc.h"
 
 enum {
-    CHECKS_PER_PACE = 5,
+    CHECK_US = 20000,
+    RETURN_US = 1000000,
     ATTEMPT_SLOTS = 4096,
-    RETURN_PACES = 5 /* a retry may first visit the other members, which may be cut off too */
+    RETURNS_MAX = 10 /* with three endpoints, each retry comes back with a chance of a third */
 };
 
 struct attempts {
-    uint64_t request_hash, last_us;
-    unsigned count;
+    uint64_t request_hash, refused_us;
+    unsigned count; /* of its refusals */
 };
 
-void api_count_attempt(api_t *self, call_t *call, slice_t request)
+static struct attempts *slot_of(api_t *self, const call_t *call)
 {
-    if (self->now_us < api_cut_off_from_us(self) || !api_is_patient_write(self, call)) {
-        return;
-    }
     cut_off_t *state = &self->core->cut_off;
     if (!state->attempts) {
         state->attempts = xcalloc(ATTEMPT_SLOTS, sizeof *state->attempts);
     }
-    uint64_t hash = hash_slice(request) ^ hash_u64(call->connection);
-    struct attempts *slot = &state->attempts[hash % ATTEMPT_SLOTS];
-    if (slot->request_hash != hash ||
-        self->now_us > slot->last_us + RETURN_PACES * api_refusal_pace_us(self)) {
-        *slot = (struct attempts){.request_hash = hash};
+    return &state->attempts[call->request_hash % ATTEMPT_SLOTS];
+}
+
+void api_count_attempt(api_t *self, call_t *call, slice_t request)
+{
+    if (self->role.leader || !api_is_patient_write(self, call)) {
+        return;
     }
-    slot->last_us = self->now_us;
-    call->is_last_attempt = ++slot->count % REFUSALS_PER_TIMEOUT == 0;
+    call->request_hash = hash_slice(request) ^ hash_u64(call->connection);
+    const struct attempts *slot = slot_of(self, call);
+    /* The first retry may have waited on two other members that are cut off too. */
+    uint64_t within_us = slot->count == 1 ? 2 * self->cfg.request_timeout_us : RETURN_US;
+    if (slot->request_hash == call->request_hash && self->now_us < slot->refused_us + within_us) {
+        call->attempt = slot->count > RETURNS_MAX ? ATTEMPT_LAST : ATTEMPT_RETURNED;
+    }
+}
+
+static void note_refusal(api_t *self, const call_t *call)
+{
+    if (call->request_hash) {
+        struct attempts *slot = slot_of(self, call);
+        *slot = (struct attempts){.request_hash = call->request_hash,
+                                  .refused_us = self->now_us,
+                                  .count = call->attempt == ATTEMPT_FIRST ? 1 : slot->count + 1};
+    }
 }
 
 uint64_t api_cut_off_deadline(const api_t *self)
@@ -58,7 +73,7 @@ static uint64_t silent_since_us(const api_t *self, const reachable_t *other)
 }
 
 /* In a partition, a majority of the voters falls silent together. In a slow election, or after members have exited or
- * failed one by one, nobody else serves either. A retry could then go to a machine without power, and hang there. */
+ * failed one by one, nobody else serves either. */
 static bool looks_partitioned(const api_t *self)
 {
     const member_tracking_t *members = &self->core->members;
@@ -78,8 +93,7 @@ static bool looks_partitioned(const api_t *self)
 static bool may_leave(const api_t *self, const call_t *call)
 {
     return !(call->flags & CALL_FAILS_OVER) ||
-           (self->sink.send_away &&
-            self->sink.send_away(self->sink.context, call->id, self->now_us));
+           (self->sink.may_leave && self->sink.may_leave(self->sink.context, call->id));
 }
 
 void api_turn_away_if_cut_off(api_t *self)
@@ -94,14 +108,14 @@ void api_turn_away_if_cut_off(api_t *self)
     if (self->now_us < api_cut_off_deadline(self)) {
         return;
     }
-    state->check_us = self->now_us + api_refusal_pace_us(self) / CHECKS_PER_PACE;
+    state->check_us = self->now_us + CHECK_US;
     size_t at = 0;
     call_t *call = NULL;
     while ((call = id_map_next(&self->core->calls, &at))) {
         api_error_t error = api_verdict_on_cut_off(self, call);
         if (error && may_leave(self, call)) {
-            bytes_unref(
-                &call->proposal); /* it was never made, so the metrics must not count it as failed */
+            note_refusal(self, call);
+            bytes_unref(&call->proposal); /* or the metrics would count it as failed */
             api_fail(self, call, error);
             id_map_again(&at);
         }

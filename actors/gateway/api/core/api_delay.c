@@ -3,11 +3,7 @@
 
 #include "base/xalloc.h"
 
-enum {
-    /* clientv3 makes 100 attempts, 25 ms apart. With this delay, they last longer than a pause. */
-    REFUSAL_DELAY_US = 50000,
-    DELAYED_REFUSALS_MAX = 4096 /* further ones are sent at once */
-};
+enum { DELAYED_REFUSALS_MAX = 4096 }; /* further ones are sent at once */
 
 bool api_delay_refusal(const api_t *self, uint64_t id, const char *text)
 {

@@ -20,7 +20,7 @@ static api_error_t timeout_error(const api_t *self, const call_t *call)
         return API_BEHIND;
     }
     bool names_leader =
-        call->ops->asks_leader || (call->is_last_attempt && api_is_unsent(self, call));
+        call->ops->asks_leader || (call->attempt == ATTEMPT_LAST && api_is_unsent(self, call));
     if (names_leader && self->role.leader == 0) {
         return API_NO_LEADER;
     }

@@ -95,8 +95,7 @@ bool api_may_be_pausing(const api_t *self)
 
 api_error_t api_verdict_on_wait(const api_t *self, const call_t *call)
 {
-    bool is_refused = sheds(self, call->flags) || api_is_unanswered(self, call) ||
-                      (call->flags & CALL_FOLLOWS_REFUSAL);
+    bool is_refused = sheds(self, call->flags) || api_is_unanswered(self, call);
     return is_refused && !call->was_proposed ? repeatable_error(NULL, call->flags) : API_NONE;
 }
 
@@ -157,8 +156,8 @@ api_error_t api_verdict_on_stuck(const api_t *self, const call_t *call)
 
 /* ---- a member that is cut off ----
  *
- * It cannot know whether the others serve. So it turns away only what the client resends at least for as long as the
- * call would have waited here. */
+ * It cannot know whether the others serve. If they have lost power, a retry hangs on one of them, although the call
+ * would have succeeded here after their restart. So a call is turned away only when it is about to time out. */
 
 uint64_t api_cut_off_from_us(const api_t *self)
 {
@@ -168,11 +167,6 @@ uint64_t api_cut_off_from_us(const api_t *self)
         return DEADLINE_NONE;
     }
     return state->since_us + self->core->election_timeout_us;
-}
-
-uint64_t api_refusal_pace_us(const api_t *self)
-{
-    return self->cfg.request_timeout_us / REFUSALS_PER_TIMEOUT;
 }
 
 bool api_is_unsent(const api_t *self, const call_t *call)
@@ -189,11 +183,11 @@ static bool is_resent(const call_t *call)
            method_info(call->method)->type == RPC_UNARY;
 }
 
-/* Returns true if clientv3 could run out of attempts before the call's deadline. */
+/* Returns true for a call of clientv3 that the request timeout would end before its own deadline. */
 static bool is_patient(const api_t *self, const call_t *call)
 {
     return !(call->flags & CALL_FAILS_OVER) &&
-           call->client_due_us > call->started_us + 2 * self->cfg.request_timeout_us;
+           call->client_due_us > call->started_us + self->cfg.request_timeout_us;
 }
 
 bool api_is_patient_write(const api_t *self, const call_t *call)
@@ -203,17 +197,16 @@ bool api_is_patient_write(const api_t *self, const call_t *call)
 
 api_error_t api_verdict_on_cut_off(const api_t *self, const call_t *call)
 {
-    /* A library may dial each dead member for a second before it returns to this one. */
-    enum { LIBRARY_RETURN_US = 4000000 };
-    uint64_t pace_us = api_refusal_pace_us(self);
-    uint64_t return_us = call->flags & CALL_FAILS_OVER ? LIBRARY_RETURN_US : pace_us;
-    if (!is_resent(call) || !api_is_unsent(self, call) || call->is_last_attempt ||
-        self->now_us < call->started_us + pace_us ||
-        self->now_us + return_us > call->client_due_us) {
+    /* This is enough for several retries, but rarely for reconnecting to the others and finding a leader. */
+    enum { LAST_CHANCE_US = 500000 };
+    bool is_due =
+        call->attempt == ATTEMPT_RETURNED || self->now_us + LAST_CHANCE_US >= call->due_us;
+    if (!is_due || call->attempt == ATTEMPT_LAST ||
+        self->now_us < call->started_us + REFUSAL_DELAY_US || !is_resent(call) ||
+        !api_is_unsent(self, call)) {
         return API_NONE;
     }
-    /* clientv3 retries a read or a lease grant after each timeout. It thus survives 100 request timeouts without a
-     * quorum, which refusals would shorten. */
+    /* clientv3 retries a read or a lease grant after the timeout anyway. */
     if (is_patient(self, call) && !call->ops->fails_on_timeout) {
         return API_NONE;
     }

@@ -328,6 +328,8 @@ uint64_t api_stop_deadline(const api_t *self);
 /* ---- api_verdict.c ---- */
 /* On a stopping member, a keepalive, Lock or Campaign that is older than this counts as a stream. */
 enum { SHORT_CALL_US = 500000 };
+/* clientv3 makes 100 attempts, 25 ms apart. With this delay, they last longer than the default request timeout. */
+enum { REFUSAL_DELAY_US = 50000 };
 /* Each verdict is the error with which the call must end, or API_NONE. This one is for a new call. */
 api_error_t api_verdict_on_begin(const api_t *self, const api_call_t *info);
 /* For a call that is about to wait for the cluster. */
@@ -356,15 +358,11 @@ bool api_is_unsent(const api_t *self, const call_t *call);
 /* Returns from when the member counts as cut off, or DEADLINE_NONE. The verdict then applies to every open call. */
 uint64_t api_cut_off_from_us(const api_t *self);
 api_error_t api_verdict_on_cut_off(const api_t *self, const call_t *call);
-/* Returns how long such a member holds a call first: 250 ms by default, so that clientv3's 100 attempts last for more
- * than three request timeouts. */
-enum { REFUSALS_PER_TIMEOUT = 28 };
-uint64_t api_refusal_pace_us(const api_t *self);
-/* Returns true for a call that is turned away although clientv3 could run out of attempts before its deadline. */
+/* Returns true for a call that clientv3 would keep resending for many request timeouts. */
 bool api_is_patient_write(const api_t *self, const call_t *call);
 
 /* ---- api_cut_off.c ---- */
-/* Sets call->is_last_attempt. */
+/* Sets call->attempt and call->request_hash. */
 void api_count_attempt(api_t *self, call_t *call, slice_t request);
 /* Runs at the end of a turn. */
 void api_turn_away_if_cut_off(api_t *self);

@@ -845,34 +845,20 @@ TEST(slow_calls_are_told_of_with_their_clients_address)
     assert_false(told.has_response);
 }
 
-TEST(a_client_is_sent_away_once_together_with_the_writes_that_it_has_already_sent)
-{
-    rig_t *rig = rig_of(state);
-    greet(rig, "a");
-    rig->api->hold = true;
-    call_with(rig, "a", 1, "quoral.Native/Endpoints", "", NATIVE_FLAG_END);
-    for (unsigned id = 2; id <= 4; id++) {
-        put(rig, "a", id, "x");
-        assert_int_equal((last_call(rig)->info.flags & CALL_FOLLOWS_REFUSAL) != 0, id == 3);
-        assert_int_equal(sessions_send_away(rig->sessions, last_call(rig)->id, rig->now_us), id == 2);
-        fake_finish(rig->api, last_call(rig)->id, GRPC_UNAVAILABLE, "");
-        rig->now_us += SECOND / 8;
-    }
-}
-
 TEST(a_client_with_a_login_a_lease_or_another_call_is_not_sent_away)
 {
-    static const char *const routes[] = {"a", "b", "c"};
     static const char *const methods[] = {"etcdserverpb.Auth/Authenticate",
-                                          "etcdserverpb.Lease/LeaseGrant", "etcdserverpb.KV/Put"};
+                                          "etcdserverpb.Lease/LeaseGrant", "etcdserverpb.KV/Put",
+                                          "quoral.Native/Endpoints"};
     rig_t *rig = rig_of(state);
-    for (size_t i = 0; i < 3; i++) {
-        greet(rig, routes[i]);
-        rig->api->hold = i == 2;
-        call_with(rig, routes[i], 1, methods[i], "\x12\x03key", NATIVE_FLAG_END);
+    for (size_t i = 0; i < 4; i++) {
+        greet(rig, "a");
+        rig->api->hold = i >= 2;
+        call_with(rig, "a", 1, methods[i], "\x12\x03key", NATIVE_FLAG_END);
         hear_all(rig);
         rig->api->hold = true;
-        put(rig, routes[i], 2, "x");
-        assert_false(sessions_send_away(rig->sessions, last_call(rig)->id, rig->now_us));
+        put(rig, "a", 2, "x");
+        assert_int_equal(sessions_may_leave(rig->sessions, last_call(rig)->id), i == 3);
+        sessions_drop(rig->sessions, slice_str("a"));
     }
 }

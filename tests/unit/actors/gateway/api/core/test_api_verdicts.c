@@ -12,12 +12,12 @@
 #define COUNT(array) (sizeof(array) / sizeof *(array))
 
 enum { LEADER = 2, FOLLOWER = 3, CALL = 1000 };
-enum { DEADLINE_US = 5000000, OBSERVED_US = 4000000, CELL = 17, WIDTH = 160 };
+enum { DEADLINE_US = 5000000, OBSERVED_US = 6900000, CELL = 17, WIDTH = 160 };
 
 static const char legend[] =
     "What a member does with a call. test_api_verdicts.c checks this file, and says how to update it.\n"
     "\n"
-    "The test observes each call for 4 s, in which no other member answers. The deadline is 5 s, unless stated.\n"
+    "The test observes each call until it would time out. No other member answers. The deadline is 5 s, unless stated.\n"
     "\n"
     "  serve       the member answers by itself, or keeps the stream open\n"
     "  wait        the call waits for the cluster\n"
@@ -75,7 +75,7 @@ static const kind_t kinds[] = {
     {"lost put", KEY, METHOD_PUT, .past = LOST},
     {"upload", KEY, METHOD_PUT, .past = UNSENT},
     {"grant", "\x08\x3c", .method = METHOD_LEASE_GRANT},
-    {"member update", "\x08\x05\x12\x0ahttp://h:1", .method = METHOD_MEMBER_UPDATE},
+    {"60 s member update", "\x08\x05\x12\x0ahttp://h:1", METHOD_MEMBER_UPDATE, .timeout_us = 60000000},
     {"get", KEY, .method = METHOD_RANGE},
     {"read after a write", KEY, METHOD_RANGE, .past = WRITTEN},
     {"range stream", KEY, .method = METHOD_RANGE_STREAM},
@@ -98,7 +98,6 @@ static const kind_t kinds[] = {
     {"probe", KEY, METHOD_RANGE, .flags = CALL_HEALTH_CHECK},
     {"endpoints", "", .method = METHOD_NATIVE_ENDPOINTS},
     {"get*", KEY, METHOD_RANGE, .flags = CALL_REQUIRE_LEADER},
-    {"4 s put", KEY, METHOD_PUT, .timeout_us = 4000000},
     {"60 s put", KEY, METHOD_PUT, .timeout_us = 60000000},
     {"60 s get", KEY, METHOD_RANGE, .timeout_us = 60000000},
 };
@@ -151,9 +150,9 @@ static const state_t states[] = {
 };
 
 /* The table shows a library that has nothing to lose. test_native_sessions.c has the others. */
-static bool send_away(void *context, uint64_t call, uint64_t now_us)
+static bool may_leave(void *context, uint64_t call)
 {
-    (void)context, (void)call, (void)now_us;
+    (void)context, (void)call;
     return true;
 }
 
@@ -163,7 +162,7 @@ static api_rig_t *new_follower(bool is_joining)
         {.id = LEADER}, {.id = FOLLOWER}, {.name = is_joining ? NULL : "m1"}};
     api_rig_t *rig = api_rig_new(&(rig_options_t){.unpublished = is_joining});
     api_rig_role(rig, ROLE_FOLLOWER, LEADER);
-    rig->api->sink.send_away = send_away;
+    rig->api->sink.may_leave = may_leave;
     api_rig_restored(rig);
     api_rig_members(rig, members, COUNT(members));
     return rig;
@@ -212,6 +211,7 @@ typedef struct {
     api_rig_t *rig;
     local_call_t local;
     uint64_t served_us; /* DEADLINE_NONE = not yet */
+    uint64_t deadline_us;
 } trial_t;
 
 static void note_served(trial_t *trial)
@@ -256,6 +256,7 @@ static void begin(trial_t *trial, const kind_t *kind, const client_t *client)
                        .local = client->is_local ? &trial->local : NULL,
                        .connection = !client->is_local};
     rig->last_call = CALL;
+    trial->deadline_us = info.deadline_us;
     api_call_begin(rig->api, CALL, &info, rig->core.now_us);
     if (kind->past != UNSENT) {
         api_rig_send_bytes(rig, CALL, kind->request, strlen(kind->request));
@@ -303,8 +304,8 @@ static void observe(trial_t *trial, buf_t *row)
     const rig_call_t *call = &rig->calls[CALL];
     uint64_t since_us = rig->core.now_us;
     turn(trial);
-    for (int turns = 0; !call->finished && api_ops.deadline(rig->api) < since_us + OBSERVED_US;
-         turns++) {
+    uint64_t until_us = earlier(trial->deadline_us, since_us + OBSERVED_US);
+    for (int turns = 0; !call->finished && api_ops.deadline(rig->api) < until_us; turns++) {
         assert_true(turns < 1000);
         uint64_t due_us = api_ops.deadline(rig->api);
         rig->core.now_us = due_us > rig->core.now_us ? due_us : rig->core.now_us;
@@ -464,9 +465,9 @@ TEST(clientv3_retries_until_its_deadline_or_learns_that_there_is_no_leader)
     for (uint64_t timeout_s = 1; timeout_s < 60; timeout_s++) {
         trial_t trial = cut_off();
         uint64_t since_us = trial.rig->core.now_us;
-        assert_in_range(put_until_it_fails(&trial, 0, timeout_s * 1000000), 2, 99);
+        assert_in_range(put_until_it_fails(&trial, 0, timeout_s * 1000000), 2, 25);
         assert_true(trial.rig->core.now_us - since_us >= earlier(timeout_s, 7) * 1000000);
-        api_rig_expect_error(trial.rig, CALL, timeout_s <= 20 ? API_DEADLINE_EXCEEDED : API_NO_LEADER);
+        api_rig_expect_error(trial.rig, CALL, timeout_s <= 14 ? API_DEADLINE_EXCEEDED : API_NO_LEADER);
         api_rig_free(&trial.rig);
     }
 }
@@ -475,13 +476,5 @@ TEST(quoralctl_is_not_turned_away)
 {
     trial_t trial = cut_off();
     assert_int_equal(put_until_it_fails(&trial, CALL_SEEKS_LEADER, DEADLINE_US), 1);
-    api_rig_free(&trial.rig);
-}
-
-TEST(a_write_that_follows_a_refusal_is_refused_although_the_leader_is_back)
-{
-    trial_t trial = {.rig = new_follower(false)};
-    put_until_it_fails(&trial, CALL_FAILS_OVER | CALL_FOLLOWS_REFUSAL, DEADLINE_US);
-    api_rig_expect_error(trial.rig, CALL, API_NO_LEADER);
     api_rig_free(&trial.rig);
 }
