@@ -199,6 +199,10 @@ static void fail_decode(api_t *self, call_t *call)
 /* Invalid credentials leave the call with its connection. The request's permission check reports them. */
 static void assign_user(api_t *self, call_t *call)
 {
+    /* Writes from before `auth enable` are in the connection's queue, and their session must not overtake them. */
+    if (call->client->newest_call && api_find_call(self, call->client->newest_call)) {
+        return;
+    }
     principal_t who;
     if (!call->client->user && !call->list &&
         api_identify(self, call, shared_object(self->rights), &who) == API_NONE && who.revision) {

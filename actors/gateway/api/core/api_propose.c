@@ -85,6 +85,7 @@ static void make_proposal(api_t *self, call_t *call, uint32_t field, slice_t req
     measure(self, call, field);
     uint64_t request_id = api_request_id(self, call);
     slice_t header_fields = self->rights ? api_caller_fields(self, call) : slice(NULL, 0);
+    call->auth_revision = header_fields.len ? call->caller->revision : 0;
     call->proposal = wrap(self->cfg.origin, field, request, request_id, header_fields);
     assert(operation_level(bytes_slice(call->proposal)) <= self->level ||
            field == OP_FEATURE_LEVEL_SET);
@@ -263,6 +264,7 @@ static bool propose_again(api_t *self, call_t *call)
     api_end_request(self, call);
     call->proposal = wrap(self->cfg.origin, operation.number, operation.data,
                           api_request_id(self, call), api_caller_fields(self, call));
+    call->auth_revision = who.revision;
     bytes_unref(&rejected);
     api_requeue_write(self, call);
     return true;
@@ -298,7 +300,10 @@ void api_on_result(api_t *self, msg_result_t *result)
             api_clear_timeout(self, call); /* it takes what it takes, as in etcd */
             continue;
         }
-        if (item->error == API_AUTH_OLD_REVISION && call->proposal && propose_again(self, call)) {
+        /* A gateway that had not applied `auth enable` yet has proposed the write without its user. */
+        bool is_outdated = item->error == API_AUTH_OLD_REVISION ||
+                           (item->error == API_USER_EMPTY && !call->auth_revision);
+        if (is_outdated && call->proposal && propose_again(self, call)) {
             continue;
         }
         api_measured(self, call, true); /* also an error is what the log has answered */

@@ -4,8 +4,9 @@
  * they wait in their client's queue, and the clients take turns by size. The member's own proposals and membership
  * changes are few and small, so they always join the batch.
  *
- * A lost write must not be applied after a later write of its ZeroMQ session. So after a change of term or a missing
- * leader, a session sends nothing until its writes in flight have ended or come back, and then continues in order. */
+ * A lost write must not be applied after a later write of its ZeroMQ session. Neither must one that a change of users
+ * has overtaken. So after a change of term or users, or a missing leader, a session sends nothing until its writes in
+ * flight have ended or come back, and then continues in order. */
 #include <stdlib.h>
 
 #include "actors/gateway/api/core/core_private.h"
@@ -57,7 +58,8 @@ static bool keeps_order(const call_t *call)
 static bool awaits_earlier_writes(const api_t *self, const call_t *call)
 {
     return keeps_order(call) && call->client->writes_in_flight > 0 &&
-           call->client->write_term != self->role.term;
+           (call->client->write_term != self->role.term ||
+            call->client->write_auth_revision != call->auth_revision);
 }
 
 /* Returns API_NONE unless the write was lost, and a later one may have been applied. "No leader" means "not applied",
@@ -70,10 +72,10 @@ static api_error_t error_if_overtaken(const api_t *self, const call_t *call)
     if (!call->was_lost || !keeps_order(call)) {
         return API_NONE;
     }
-    if (call->client->newest_unknown > call->request_id) {
+    if (call->client->newest_unknown > call->sequence) {
         return API_TIMEOUT_LEADER_FAIL;
     }
-    return call->client->newest_answered > call->request_id ? API_NO_LEADER : API_NONE;
+    return call->client->newest_answered > call->sequence ? API_NO_LEADER : API_NONE;
 }
 
 static void update_turn(api_client_t *client)
@@ -85,11 +87,11 @@ static void update_turn(api_client_t *client)
     }
 }
 
-/* Request ids give the order of arrival. A new proposal belongs at the end, and a refused one near the front. */
+/* A new proposal belongs at the end, and a refused one near the front. */
 static void insert_in_order(call_list_t *list, call_t *call)
 {
-    call_t *next = list->last && list->last->request_id > call->request_id ? list->first : NULL;
-    while (next && next->request_id < call->request_id) {
+    call_t *next = list->last && list->last->sequence > call->sequence ? list->first : NULL;
+    while (next && next->sequence < call->sequence) {
         next = next->next;
     }
     call_list_insert(list, call, next);
@@ -146,6 +148,10 @@ void api_queue_write(api_t *self, call_t *call)
 {
     write_turns_t *writes = &self->core->writes;
     call_list_leave(call);
+    call->sequence = call->request_id;
+    if (keeps_order(call)) {
+        call->client->newest_call = call->id;
+    }
     const api_clients_t *clients = &self->core->clients;
     bool has_room = self->role.leader != 0 && clients->write_count == 0 &&
                     tally_others(&clients->backlogged_tally) == 0 &&
@@ -169,7 +175,7 @@ static void end_flight(call_t *call)
 
 static void note_newest(uint64_t *newest, const call_t *call)
 {
-    *newest = call->request_id > *newest ? call->request_id : *newest;
+    *newest = call->sequence > *newest ? call->sequence : *newest;
 }
 
 void api_withdraw_write(api_t *self, call_t *call)
@@ -271,6 +277,7 @@ static void send(api_t *self, call_t *call, msg_propose_t *propose, size_t *capa
         call->progress_us = writes->progress_us;
         if (call->client->writes_in_flight++ == 0) {
             call->client->write_term = self->role.term;
+            call->client->write_auth_revision = call->auth_revision;
         }
     }
 }
@@ -279,7 +286,8 @@ static void send_batch(api_t *self, msg_propose_t *propose, size_t *capacity)
 {
     call_t *call = NULL;
     while ((call = self->core->writes.batch.first)) {
-        if (awaits_earlier_writes(self, call)) {
+        if (awaits_earlier_writes(self, call) ||
+            (keeps_order(call) && call->client->writes.first)) {
             leave_queue(self, call);
             wait_for_turn(self, call);
         } else {

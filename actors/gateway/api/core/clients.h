@@ -38,10 +38,12 @@ struct api_client {
     bool is_paused;
 
     fair_node_t write_turn, read_turn;
-    call_list_t writes;      /* proposals that have not been sent, in order of their request ids */
-    size_t writes_in_flight; /* calls whose proposals have been sent */
-    uint64_t write_term;     /* in which those were sent; 0 = one has come back since */
-    /* The highest request ids of the sent writes that have ended with a result, and without one. */
+    call_list_t writes;           /* proposals that have not been sent, in order of arrival */
+    size_t writes_in_flight;      /* calls whose proposals have been sent */
+    uint64_t write_term;          /* in which those were sent; 0 = one has come back since */
+    uint64_t write_auth_revision; /* that those carry */
+    uint64_t newest_call;         /* the id of the call that has queued the last write */
+    /* The highest sequence numbers of the sent writes that have ended with a result, and without one. */
     uint64_t newest_answered, newest_unknown;
     uint64_t
         work_us; /* a moving average of the applier's time for its writes other than puts; 0 = not known */
