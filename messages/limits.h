@@ -153,6 +153,11 @@
     (512u << 10) /* with more than this unsent a client gets no further piece */
 
 /* ---- reads ---- */
+/* A member tries this long to catch up before it answers from its own copy: longer than a distant round trip. */
+#define LIMIT_RECHECK_US 250000
+/* With more requests than this in that wait, watch streams stop waiting, so that their queue has room for all. */
+#define LIMIT_RECHECK_REQUESTS (LIMIT_WATCH_WAITING / 4)
+
 #define LIMIT_WATCH_WAITING 16384 /* watch requests without room on their edge, per protocol */
 #define LIMIT_LEASE_QUESTIONS                                                                      \
     100000                  /* open in the lease actor, and as many passed on to the leader */

@@ -428,6 +428,16 @@ static void serve_proposal(api_rig_t *self, const proposal_t *proposal)
     core_test_send(&self->core, ACTOR_APPLIER, &msg);
 }
 
+void api_rig_catch_up(api_rig_t *self)
+{
+    msg_t *read = core_test_expect(&self->core, ACTOR_REPLICATOR, MSG_READ);
+    msg_t *answer = msg_new(MSG_READ_AT);
+    answer->u.read = (msg_read_t){.read_id = read->u.read.read_id, .index = self->index};
+    msg_free(&read);
+    core_test_send(&self->core, ACTOR_REPLICATOR, &answer);
+    api_rig_turn(self);
+}
+
 void api_rig_serve(api_rig_t *self)
 {
     actor_id_t to = ACTOR_NONE;

@@ -111,6 +111,8 @@ uint64_t api_rig_unary(api_rig_t *self, method_t method, const void *message);
 /* Reports all that the call has got as sent. */
 void api_rig_read(api_rig_t *self, uint64_t call);
 void api_rig_turn(api_rig_t *self);
+/* The next message must be a READ. Answers it with the applied index, and ends the turn. */
+void api_rig_catch_up(api_rig_t *self);
 /* Plays replicator and applier for puts, and the replicator for reads, until nothing is left to do. */
 void api_rig_serve(api_rig_t *self);
 

@@ -47,6 +47,7 @@ api_t *api_core_new(const api_cfg_t *cfg, const api_sink_t *sink, metrics_t *met
     self->core->election_timeout_us = election_timeout(cfg);
     self->core->leaderless_due_us = DEADLINE_NONE;
     self->core->cut_off.since_us = DEADLINE_NONE;
+    self->core->recheck.pass = 1;
     self->revision = 1;
     self->core->compacted = -1;
     self->cfg.tokens.memory = self->core->clients.memory = cfg->memory;
@@ -348,6 +349,7 @@ static void end_of_turn(api_t *self)
     api_refresh_members(self);
     api_resume_level_waiters(self);
     api_resume_space_waiters(self);
+    api_resume_rechecks(self, api_handle_request);
     RUN_HOOKS(self, before_flush);
     api_flush_proposals(self);
     api_run_responses(self);
@@ -356,6 +358,7 @@ static void end_of_turn(api_t *self)
     RUN_HOOKS(self, after_reads);
     api_flush_proposals(self); /* of writes that have waited for a read index */
     RUN_HOOKS(self, end_turn);
+    api_ask_for_rechecks(self);
     api_turn_away_if_cut_off(self);
     api_send_delayed_refusals(self);
     clients_resume(&self->core->clients, &self->sink);
@@ -393,7 +396,7 @@ static uint64_t deadline(const void *state)
     uint64_t due_us = earlier(first ? first->due_us : DEADLINE_NONE, self->core->leaderless_due_us);
     due_us = earlier(due_us, earlier(api_write_deadline(self), api_space_deadline(self)));
     due_us = earlier(due_us, earlier(api_leader_retry_deadline(self), api_level_deadline(self)));
-    due_us = earlier(due_us, api_responses_deadline(self));
+    due_us = earlier(due_us, earlier(api_responses_deadline(self), api_recheck_deadline(self)));
     due_us = earlier(due_us, earlier(api_load_deadline(self), api_cut_off_deadline(self)));
     due_us = earlier(due_us, earlier(api_keys_deadline(self), api_delayed_refusals_deadline(self)));
     due_us = self->cfg.siblings ? earlier(due_us, api_siblings_deadline(self)) : due_us;
@@ -443,6 +446,7 @@ static void destroy(void **self_p)
     id_map_deinit(&self->core->requests);
     heap_deinit(&self->core->heap);
     free(self->core->delayed.items);
+    free(self->core->recheck.waiters);
     free(self->core->cut_off.attempts);
     view_retire(&self->view);
     shared_unref(&self->store);

@@ -152,8 +152,20 @@ void api_log_denied(api_t *self, const call_t *call, api_error_t error, const de
     bytes_unref(&address);
 }
 
+/* Returns true if a change that this member has not applied yet could lift the refusal. With --secret, authentication
+ * cannot be disabled. */
+static bool may_be_outdated(const api_t *self, int error)
+{
+    return error == API_PERMISSION_DENIED || error == API_USER_NOT_FOUND ||
+           (error == API_USER_EMPTY && !self->cfg.secret);
+}
+
 void api_deny(api_t *self, call_t *call, api_error_t error)
 {
+    if (may_be_outdated(self, (int)error) && method_takes_one_message(call->method) &&
+        api_recheck_request(self, call)) {
+        return;
+    }
     api_log_denied(self, call, error, &self->core->users.denial);
     api_fail(self, call, error);
 }
@@ -296,18 +308,36 @@ bool api_may_read(api_t *self, call_t *call)
     const rights_t *rights = rights_of(self->view->rights);
     principal_t who;
     int rc = (int)api_identify(self, call, rights, &who);
-    return accept_result(self, call, rc ? rc : check_read(self, call, rights, &who));
+    rc = rc ? rc : check_read(self, call, rights, &who);
+    return !(may_be_outdated(self, rc) && api_recheck_read(self, call)) &&
+           accept_result(self, call, rc);
 }
 
-api_error_t api_may_watch(api_t *self, const call_t *call, const mvcc_interval_t *keys)
+static int check_watch(api_t *self, const call_t *call, const mvcc_interval_t *keys)
 {
     principal_t who;
     int rc = 0;
     if (must_check(self, call, &who, &rc) && rc == 0) {
         rc = (int)rights_check(rights_of(self->rights), &who, ACCESS_READ, keys);
     }
-    api_log_denied(self, call, (api_error_t)rc, &self->core->users.denial);
-    return (api_error_t)rc;
+    return rc;
+}
+
+/* A token suggests that authentication has just been enabled. That change would end the watch before its login is
+ * applied. */
+bool api_catches_up_to_watch(api_t *self, call_t *call, slice_t key, slice_t range_end)
+{
+    const mvcc_interval_t keys = {.key = key, .range_end = range_end};
+    bool is_doubtful = self->rights ? may_be_outdated(self, check_watch(self, call, &keys))
+                                    : call->caller && call->caller->token;
+    return is_doubtful && api_recheck_request(self, call);
+}
+
+api_error_t api_may_watch(api_t *self, const call_t *call, const mvcc_interval_t *keys)
+{
+    api_error_t error = (api_error_t)check_watch(self, call, keys);
+    api_log_denied(self, call, error, &self->core->users.denial);
+    return error;
 }
 
 /* ---- changes of users and roles ---- */

@@ -210,6 +210,37 @@ static void assign_user(api_t *self, call_t *call)
     }
 }
 
+void api_handle_request(api_t *self, call_t *call, bytes_t **message_p, bool is_new)
+{
+    method_t method = call->method; /* the call may end below */
+    request_t request; /* not zeroed: it is large, and the decoder initializes its part */
+    request.message = bytes_take(message_p);
+    bool is_timed = bytes_len(request.message) >= LOAD_TIMED_BYTES;
+    if (is_timed) {
+        api_load_start(self, call);
+    }
+    int rc = call->ops->decode(bytes_slice(request.message), &request);
+    if (is_new) {
+        api_load_on_request(self, call, rc == 0 ? &request : NULL);
+    }
+    handled_request_t outer = self->core->recheck.handled; /* a handler can make a local call */
+    self->core->recheck.handled = (handled_request_t){.call = call, .request = &request};
+    if (rc == DECODE_MALFORMED) {
+        fail_decode(self, call);
+    } else if (rc == DECODE_TOO_LARGE) {
+        api_fail(self, call, API_TOO_MANY_OPS);
+    } else if (!self->rights || api_admits(self, call)) {
+        call->is_read_withheld = call->ops->withholds == WITHHOLD_READ && !call->local &&
+                                 api_withholds_data(self, call->flags);
+        call->ops->handle(self, call, &request);
+    }
+    self->core->recheck.handled = outer;
+    if (is_timed) {
+        api_load_stop(self);
+    }
+    method_release_request(method, &request.message);
+}
+
 static void take_request(api_t *self, call_t *call, bytes_t **message_p)
 {
     api_error_t error = api_resolve_key(self, call);
@@ -224,28 +255,9 @@ static void take_request(api_t *self, call_t *call, bytes_t **message_p)
         return;
     }
     api_count_attempt(self, call, bytes_slice(*message_p));
-    method_t method = call->method; /* the call may end below */
-    request_t request; /* not zeroed: it is large, and the decoder initializes its part */
-    request.message = bytes_take(message_p);
-    bool is_timed = bytes_len(request.message) >= LOAD_TIMED_BYTES;
-    if (is_timed) {
-        api_load_start(self, call);
+    if (!api_queue_if_blocked(self, call, message_p)) {
+        api_handle_request(self, call, message_p, true);
     }
-    int rc = call->ops->decode(bytes_slice(request.message), &request);
-    api_load_on_request(self, call, rc == 0 ? &request : NULL);
-    if (rc == DECODE_MALFORMED) {
-        fail_decode(self, call);
-    } else if (rc == DECODE_TOO_LARGE) {
-        api_fail(self, call, API_TOO_MANY_OPS);
-    } else if (!self->rights || api_admits(self, call)) {
-        call->is_read_withheld = call->ops->withholds == WITHHOLD_READ && !call->local &&
-                                 api_withholds_data(self, call->flags);
-        call->ops->handle(self, call, &request);
-    }
-    if (is_timed) {
-        api_load_stop(self);
-    }
-    method_release_request(method, &request.message);
 }
 
 static void dispatch_half_close(api_t *self, call_t *call)

@@ -25,8 +25,8 @@ void api_release_call(api_t *self, call_t *call)
     if (call->ops->destroy) {
         call->ops->destroy(self, call);
     }
-    while (call->held.count) {
-        bytes_t *message = message_queue_take(&call->held);
+    while (call->held.count || call->rechecked.count) {
+        bytes_t *message = message_queue_take(call->held.count ? &call->held : &call->rechecked);
         method_release_request(call->method, &message);
     }
     caller_unref(&call->caller);

@@ -169,6 +169,9 @@ void api_on_read_at(api_t *self, const msg_read_t *read)
         self->core->skips_read_index = true;
         self->core->skips_from_index = read->index;
     }
+    if (api_recheck_on_read_at(self, read)) {
+        return;
+    }
     read_round_t *round = round_of(self, read->read_id);
     if (!round) { /* all its calls have ended */
         metrics_add(self->metrics, METRIC_READ_INDEXES_SLOW, 1);
@@ -189,6 +192,7 @@ void api_on_read_at(api_t *self, const msg_read_t *read)
  * behind those that came meanwhile. */
 void api_on_read_fail(api_t *self, const msg_read_t *read)
 {
+    api_recheck_on_read_fail(self);
     read_round_t *round = round_of(self, read->read_id);
     if (!round) {
         return;

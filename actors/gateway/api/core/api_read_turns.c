@@ -70,6 +70,7 @@ static size_t start_read(api_t *self, call_list_t *list, bool *has_held_calls)
     } else if (call->held_op) {
         api_write_resume(self, call); /* its permission is checked when it is applied */
     } else if ((!self->view->rights && !self->cfg.secret) || api_may_read(self, call)) {
+        call->skips_recheck = true; /* a later denial is a revocation */
         call->ops->read(self, call);
     }
     api_load_stop(self);

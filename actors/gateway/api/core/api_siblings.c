@@ -81,7 +81,7 @@ uint64_t api_siblings_begin_flush(api_t *self)
 static bool needs_every_span(const api_core_t *core)
 {
     return core->reads_applying.count || core->reads_behind.count || core->users.held_count ||
-           core->clients.write_count;
+           core->recheck.count || core->clients.write_count;
 }
 
 static void update_subscription(api_t *self)

@@ -63,6 +63,10 @@ struct call {
     bool half_closed;
     bool was_proposed;    /* it may have an effect, so no error may claim otherwise */
     message_queue_t held; /* not passed to the handler yet (api_admit.c) */
+    /* These three belong to api_recheck.c. */
+    message_queue_t rechecked; /* requests that wait until the member has caught up */
+    uint64_t blocked_pass;
+    bool skips_recheck; /* it has waited, or has begun to read */
     uint64_t started_us;
     uint64_t waits_since_us; /* the start of its current request timeout */
     uint64_t measured_us;    /* when what api_measure measures began */

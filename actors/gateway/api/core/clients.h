@@ -36,6 +36,7 @@ struct api_client {
     size_t queued_bytes; /* API_SHARE_WRITES of the whole connection */
     size_t wanted_bytes; /* the size of the request for which it is paused */
     bool is_paused;
+    uint64_t blocked_pass; /* see api_recheck.c */
 
     fair_node_t write_turn, read_turn;
     call_list_t writes;           /* proposals that have not been sent, in order of arrival */

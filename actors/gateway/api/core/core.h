@@ -89,6 +89,12 @@ static inline bool api_is_restoring(const api_t *self)
 /* Checks that the cluster has the feature level. If it is expected to reach it, the request is held and later passed
  * to the handler again. */
 bool api_require_level(api_t *self, call_t *call, request_t *request, uint64_t level);
+/* For a handler that has done nothing yet. Unlike the checks, these return true if the request may not proceed: it
+ * waits briefly until the member has applied what others have acknowledged, and is then passed to the handler again.
+ * The second waits only if the store lacks `revision`, and the third only if the watch would be denied. */
+bool api_catches_up(api_t *self, call_t *call);
+bool api_catches_up_to(api_t *self, call_t *call, int64_t revision);
+bool api_catches_up_to_watch(api_t *self, call_t *call, slice_t key, slice_t range_end);
 /* Checks that the client has the root role. Authentication must be enabled. */
 bool api_admits_root(api_t *self, call_t *call);
 /* These check the client's permission to write. The applier checks it again. */

@@ -7,7 +7,7 @@
  * Each api_*.c file calls only those that follow it here:
  *
  *     the turn    api.c, pages, stop, behind, timeout, join, read, read_turns
- *     a request   admit, cut_off, level, write, propose, access, keys, logins
+ *     a request   admit, cut_off, level, write, propose, access, keys, logins, recheck
  *     the call    calls, write_turns, respond
  *     state       delay, members, siblings, load, state, whole_bytes, verdict
  *
@@ -142,6 +142,24 @@ typedef struct {
     struct attempts *attempts; /* NULL until it is needed */
 } cut_off_t;
 
+typedef struct {
+    const call_t *call; /* NULL = no handler is running */
+    request_t *request;
+} handled_request_t;
+
+typedef struct recheck_waiter recheck_waiter_t;
+typedef struct {
+    recheck_waiter_t *waiters; /* in order of arrival */
+    size_t count, capacity;
+    size_t answered;        /* those before this position have their index */
+    uint64_t pass;          /* starts at 1 */
+    uint64_t due_us, index; /* the next pass runs at this time, or when this index is applied */
+    uint64_t wanted_id,
+        ask_us; /* a READ with this id is needed, but is not sent before this time */
+    handled_request_t handled;
+    const recheck_waiter_t *resumed; /* NULL outside a pass */
+} recheck_t;
+
 struct api_core {
     const api_method_t *methods;
     const api_service_t *const *services;
@@ -170,6 +188,7 @@ struct api_core {
     /* Admission. */
     access_state_t users;
     join_state_t join;
+    recheck_t recheck;
     call_list_t level_waiters; /* held until the feature level rises */
     bool is_in_use;   /* the store has keys of its own, so it can never become a copy of etcd */
     bool was_copying; /* at the end of the last turn */
@@ -218,7 +237,24 @@ uint64_t api_siblings_deadline(const api_t *self);
 /* Returns how far the write queue's clock may advance before this gateway must yield. Writes must be queued. */
 uint64_t api_siblings_write_credit(api_t *self);
 
+/* ---- api_recheck.c ---- */
+/* These return true if the call now waits. The first is for a request that its handler would deny, the second for a
+ * denied read, and the third for a new request, which it then takes. */
+bool api_recheck_request(api_t *self, call_t *call);
+bool api_recheck_read(api_t *self, call_t *call);
+bool api_queue_if_blocked(api_t *self, call_t *call, bytes_t **message_p);
+/* Takes every READ_AT, and returns true if no round of reads has asked for it. */
+bool api_recheck_on_read_at(api_t *self, const msg_read_t *read);
+void api_recheck_on_read_fail(api_t *self);
+/* Passes an admitted request to its handler. `is_new` is false if the handler has already seen it. */
+typedef void api_resume_t(api_t *self, call_t *call, bytes_t **message_p, bool is_new);
+/* These two run at the end of a turn, before and after its proposals and reads. */
+void api_resume_rechecks(api_t *self, api_resume_t *handle);
+void api_ask_for_rechecks(api_t *self);
+uint64_t api_recheck_deadline(const api_t *self);
+
 /* ---- api_admit.c ---- */
+api_resume_t api_handle_request;
 /* Dispatches the requests that were held until the member joined. */
 void api_resume_joined(api_t *self);
 /* Dispatches the held requests that no longer have to wait. */
@@ -265,7 +301,7 @@ uint64_t api_responses_deadline(const api_t *self);
 void api_review_calls(api_t *self);
 /* Returns the fields of OP_HEADER that identify the call's user. They are empty for an anonymous call. */
 slice_t api_caller_fields(api_t *self, const call_t *call);
-/* Fails the call because of who its client is, and logs that. */
+/* Fails the call because of who its client is, and logs that. Its request may wait for a recheck instead. */
 void api_deny(api_t *self, call_t *call, api_error_t error);
 /* Checks the method's `needs` while authentication is enabled. Returns false if the call has failed. */
 bool api_admits(api_t *self, call_t *call);

@@ -113,6 +113,9 @@ void api_on_range(api_t *self, call_t *call, request_t *request)
         api_fail(self, call, error);
         return;
     }
+    if (request->range.serializable && api_catches_up_to(self, call, request->range.revision)) {
+        return;
+    }
     call->range = request->range;
     call->request = bytes_take(&request->message);
     api_measure(self, call, HISTOGRAM_REQUEST_RANGE);

@@ -276,6 +276,9 @@ void api_on_range_stream(api_t *self, call_t *call, request_t *request)
         api_fail(self, call, error);
         return;
     }
+    if (range->serializable && api_catches_up_to(self, call, range->revision)) {
+        return;
+    }
     call->range = *range;
     call->request = bytes_take(&request->message);
     api_read_soon(self, call, range->serializable);

@@ -52,6 +52,7 @@ void api_txn_destroy(api_t *self, call_t *call)
 typedef struct {
     bool reads_only;
     bool serializable;
+    int64_t revision; /* the highest that a serializable range asks for */
 } txn_kind_t;
 
 static void look_at(txn_kind_t *kind, Etcdserverpb__RequestOp *const *ops, size_t count)
@@ -61,6 +62,8 @@ static void look_at(txn_kind_t *kind, Etcdserverpb__RequestOp *const *ops, size_
             kind->reads_only = false;
         } else if (!ops[i]->request_range->serializable) {
             kind->serializable = false;
+        } else if (ops[i]->request_range->revision > kind->revision) {
+            kind->revision = ops[i]->request_range->revision;
         }
     }
 }
@@ -260,7 +263,7 @@ void api_on_txn(api_t *self, call_t *call, request_t *request)
         if (api_may_txn(self, call, txn_request(txn))) {
             write_or_measure(self, call, &txn);
         }
-    } else {
+    } else if (!kind.serializable || !api_catches_up_to(self, call, kind.revision)) {
         start_job(self, call, &txn, NULL, kind.serializable);
     }
     txn_destroy(&txn);

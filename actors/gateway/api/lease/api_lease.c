@@ -211,6 +211,9 @@ static void ask_for_reply(api_t *self, call_t *call, lease_op_t op, int64_t id)
 
 void api_on_time_to_live(api_t *self, call_t *call, request_t *request)
 {
+    if (request->lease.keys && api_catches_up(self, call)) {
+        return;
+    }
     call->lease = request->lease;
     ask_for_reply(self, call, LEASE_OP_TIME_TO_LIVE, call->lease.id);
 }
@@ -218,6 +221,9 @@ void api_on_time_to_live(api_t *self, call_t *call, request_t *request)
 void api_on_leases(api_t *self, call_t *call, request_t *request)
 {
     (void)request;
+    if (api_catches_up(self, call)) {
+        return;
+    }
     ask_for_reply(self, call, LEASE_OP_LIST, 0);
 }
 

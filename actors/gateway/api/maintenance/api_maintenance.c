@@ -112,6 +112,9 @@ static void ask_keeper(api_t *self, call_t *call, uint64_t revision)
 
 void api_on_hash_kv(api_t *self, call_t *call, request_t *request)
 {
+    if (api_catches_up_to(self, call, (int64_t)request->number)) {
+        return;
+    }
     ask_keeper(self, call, request->number);
 }
 

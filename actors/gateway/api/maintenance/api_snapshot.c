@@ -56,7 +56,7 @@ static api_export_t *begin_export(api_t *self, call_t *call)
 void api_on_snapshot(api_t *self, call_t *call, request_t *request)
 {
     (void)request;
-    if (begin_export(self, call)) {
+    if (!api_catches_up(self, call) && begin_export(self, call)) {
         api_clear_timeout(self, call);
     }
 }

@@ -274,6 +274,9 @@ static void on_create(api_t *self, call_t *call, watch_create_request_t *create)
     if (create->key.len == 0) {
         create->key = slice("\0", 1);
     }
+    if (api_catches_up_to_watch(self, call, create->key, create->range_end)) {
+        return;
+    }
     const char *reason = check_create(self, call, create);
     size_t cost = WATCH_COST_BYTES + create->key.len + create->range_end.len;
     if (!reason && !call->is_own &&

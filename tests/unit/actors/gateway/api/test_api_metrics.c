@@ -184,6 +184,7 @@ TEST(a_range_is_measured_twice)
     assert_int_equal(core_test_observed_sum(&rig->metrics, HISTOGRAM_RANGE), CORE_TEST_TICK_US);
     assert_int_equal(core_test_observed_sum(&rig->metrics, HISTOGRAM_REQUEST_RANGE), 3000);
     get(rig, "a", 99, true);
+    api_rig_catch_up(rig);
     expect_outcomes(rig, HISTOGRAM_RANGE, 1, 1);
     expect_outcomes(rig, HISTOGRAM_REQUEST_RANGE, 1, 1);
     get(rig, "a", 2, true); /* by a cursor */

@@ -535,6 +535,8 @@ TEST(a_read_sees_enabled_authentication_before_it_is_announced)
     uint64_t call = api_rig_begin(rig, METHOD_RANGE);
     api_rig_send(rig, call, &range);
     api_rig_turn(rig);
+    rig->core.now_us += LIMIT_RECHECK_US;
+    api_rig_turn(rig);
     api_rig_expect_error(rig, call, NU);
     api_rig_free(&rig);
 }
@@ -614,6 +616,7 @@ TEST(no_request_bypasses_authentication_before_the_store_is_open)
     assert_false(api_knows_users(rig->api));
     api_rig_restored(rig);
     api_rig_turn(rig);
+    serve(rig);
     assert_true(api_knows_users(rig->api));
     for (size_t i = 0; i < CALLS; i++) {
         api_rig_expect_error(rig, calls[i], NU);

@@ -189,8 +189,8 @@ TEST(a_held_request_is_checked_against_the_permissions_of_its_token)
     uint64_t call = ask(rig, METHOD_RANGE, REVISION + 1, SERIALIZABLE);
     apply_auth_change(rig, REVISION + 1, false);
     api_rig_turn(rig);
+    assert_int_equal(answer_reads(rig, rig->index).reads, 2); /* for the token, and for the denial */
     api_rig_expect_error(rig, call, API_PERMISSION_DENIED);
-    assert_int_equal(answer_reads(rig, rig->index).reads, 1); /* the late answer is harmless */
 }
 
 TEST(a_token_is_refused_if_the_member_catches_up_without_reaching_its_revision)

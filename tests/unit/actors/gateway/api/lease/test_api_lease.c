@@ -315,6 +315,9 @@ static Etcdserverpb__LeaseTimeToLiveResponse *time_to_live(api_rig_t *rig, int64
     request.id = id;
     request.keys = keys;
     uint64_t call = api_rig_unary(rig, METHOD_LEASE_TIME_TO_LIVE, &request);
+    if (keys) {
+        api_rig_catch_up(rig);
+    }
     msg_lease_ask_t ask = expect_ask(rig, LEASE_OP_TIME_TO_LIVE);
     assert_int_equal(ask.id, id);
     answer(rig, &ask, API_NONE, ttl, granted);
@@ -337,6 +340,7 @@ TEST(the_keys_of_a_large_lease_are_streamed)
     request.id = 7;
     request.keys = true;
     uint64_t call = api_rig_unary(rig, METHOD_LEASE_TIME_TO_LIVE, &request);
+    api_rig_catch_up(rig);
     msg_lease_ask_t ask = expect_ask(rig, LEASE_OP_TIME_TO_LIVE);
     answer(rig, &ask, API_NONE, 59, 60);
     api_rig_serve(rig);
@@ -388,6 +392,7 @@ TEST(leases_are_listed_as_the_actor_sorts_them)
     api_rig_t *rig = *state;
     Etcdserverpb__LeaseLeasesRequest request = ETCDSERVERPB__LEASE_LEASES_REQUEST__INIT;
     uint64_t call = api_rig_unary(rig, METHOD_LEASE_LEASES, &request);
+    api_rig_catch_up(rig);
     msg_lease_ask_t ask = expect_ask(rig, LEASE_OP_LIST);
     msg_t *msg = msg_new(MSG_LEASE_ANSWER);
     msg->u.lease_answer.req_id = ask.req_id;
@@ -431,7 +436,9 @@ TEST(long_lists_of_leases_wait_for_memory_and_for_each_other)
     metrics_set(&rig->lease_metrics, METRIC_LEASES, 100000);
     rig->memory.limit = 1 << 20;
     api_rig_unary(rig, METHOD_LEASE_LEASES, &request);
+    api_rig_catch_up(rig);
     api_rig_unary(rig, METHOD_LEASE_LEASES, &request);
+    api_rig_catch_up(rig);
     assert_int_equal(api_ops.deadline(rig->api), rig->core.now_us + MEMORY_RETRY_US);
     rig->memory.limit = SIZE_MAX;
     for (int i = 0; i < 2; i++) {

@@ -150,7 +150,11 @@ static uint64_t hash_kv(api_rig_t *rig, int64_t revision)
 {
     Etcdserverpb__HashKVRequest request = ETCDSERVERPB__HASH_KVREQUEST__INIT;
     request.revision = revision;
-    return api_rig_unary(rig, METHOD_HASH_KV, &request);
+    uint64_t call = api_rig_unary(rig, METHOD_HASH_KV, &request);
+    if (revision > mvcc_current(rig->mvcc)->revision) {
+        api_rig_catch_up(rig);
+    }
+    return call;
 }
 
 static void hashed(api_rig_t *rig, const msg_hash_t *hash)

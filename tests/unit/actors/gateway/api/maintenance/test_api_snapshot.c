@@ -21,7 +21,9 @@ static int teardown(void **state)
 static uint64_t begin(api_rig_t *rig)
 {
     Etcdserverpb__SnapshotRequest request = ETCDSERVERPB__SNAPSHOT_REQUEST__INIT;
-    return api_rig_unary(rig, METHOD_SNAPSHOT, &request);
+    uint64_t call = api_rig_unary(rig, METHOD_SNAPSHOT, &request);
+    api_rig_catch_up(rig);
+    return call;
 }
 
 static uint64_t expect_request(api_rig_t *rig, bool is_over)
