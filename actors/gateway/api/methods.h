@@ -47,22 +47,23 @@ typedef enum {
       .withholds = WITHHOLD_READ) \
     X(PUT, "etcdserverpb.KV", "Put", RPC_UNARY, NEEDS_RIGHTS, decode_put, \
       KV, api_on_put, .slice = api_response_slice, .costs_its_size = true, .uses_keys = true, \
-      .fails_on_timeout = true) \
+      .fails_on_timeout = true, .writes = true) \
     X(DELETE_RANGE, "etcdserverpb.KV", "DeleteRange", RPC_UNARY, NEEDS_RIGHTS, decode_delete_range, \
-      KV, api_on_delete_range, .slice = api_response_slice, .uses_keys = true, .fails_on_timeout = true) \
+      KV, api_on_delete_range, .slice = api_response_slice, .uses_keys = true, .fails_on_timeout = true, \
+      .writes = true) \
     X(TXN, "etcdserverpb.KV", "Txn", RPC_UNARY, NEEDS_RIGHTS, decode_txn, \
       KV, api_on_txn, .check_read = api_txn_check_read, .read = api_txn_read, .slice = api_txn_slice, \
       .destroy = api_txn_destroy, .unpacks = true, .uses_keys = true, .withholds = WITHHOLD_READ, \
-      .fails_on_timeout = true) \
+      .fails_on_timeout = true, .writes = true) \
     X(COMPACT, "etcdserverpb.KV", "Compact", RPC_UNARY, NEEDS_ROOT, decode_compaction, \
-      KV, api_on_compact, .uses_keys = true) \
+      KV, api_on_compact, .uses_keys = true, .writes = true) \
     X(WATCH, "etcdserverpb.Watch", "Watch", RPC_BIDI_STREAM, NEEDS_RIGHTS, decode_watch, \
       WATCH, api_on_watch, .sent = api_watch_sent, .destroy = api_watch_destroy, .is_endless = true, \
       .works_leaderless = true, .refuses_tokens = true, .uses_keys = true, .withholds = WITHHOLD_CALL) \
     X(LEASE_GRANT, "etcdserverpb.Lease", "LeaseGrant", RPC_UNARY, NEEDS_USER, decode_lease_grant, \
-      LEASE, api_on_lease_grant, .uses_keys = true) \
+      LEASE, api_on_lease_grant, .uses_keys = true, .writes = true) \
     X(LEASE_REVOKE, "etcdserverpb.Lease", "LeaseRevoke", RPC_UNARY, NEEDS_USER, decode_lease, \
-      LEASE, api_on_lease_revoke, .uses_keys = true) \
+      LEASE, api_on_lease_revoke, .uses_keys = true, .writes = true) \
     X(LEASE_KEEP_ALIVE, "etcdserverpb.Lease", "LeaseKeepAlive", RPC_BIDI_STREAM, NEEDS_USER, decode_lease, \
       LEASE, api_on_keep_alive, .half_closed = api_keep_alive_half_closed, .destroy = api_keep_alive_destroy, \
       .is_endless = true, .asks_leader = true, .is_urgent = true, .uses_keys = true) \
@@ -107,55 +108,55 @@ typedef enum {
     X(HASH_KV, "etcdserverpb.Maintenance", "HashKV", RPC_UNARY, NEEDS_ROOT, decode_number, \
       MAINTENANCE, api_on_hash_kv, .in_repair = true, .in_conflict = true) \
     X(LOCK, "v3lockpb.Lock", "Lock", RPC_UNARY, NEEDS_RIGHTS, decode_lock, \
-      LOCKS, api_on_lock, .destroy = api_composite_destroy, .is_endless = true, .uses_keys = true) \
+      LOCKS, api_on_lock, .destroy = api_composite_destroy, .is_endless = true, .uses_keys = true, .writes = true) \
     X(UNLOCK, "v3lockpb.Lock", "Unlock", RPC_UNARY, NEEDS_RIGHTS, decode_lock, \
-      LOCKS, api_on_unlock, .destroy = api_composite_destroy) \
+      LOCKS, api_on_unlock, .destroy = api_composite_destroy, .writes = true) \
     X(CAMPAIGN, "v3electionpb.Election", "Campaign", RPC_UNARY, NEEDS_RIGHTS, decode_lock, \
-      LOCKS, api_on_campaign, .destroy = api_composite_destroy, .is_endless = true, .uses_keys = true) \
+      LOCKS, api_on_campaign, .destroy = api_composite_destroy, .is_endless = true, .uses_keys = true, .writes = true) \
     X(PROCLAIM, "v3electionpb.Election", "Proclaim", RPC_UNARY, NEEDS_RIGHTS, decode_leader, \
-      LOCKS, api_on_proclaim, .destroy = api_composite_destroy) \
+      LOCKS, api_on_proclaim, .destroy = api_composite_destroy, .writes = true) \
     X(LEADER, "v3electionpb.Election", "Leader", RPC_UNARY, NEEDS_RIGHTS, decode_lock, \
       LOCKS, api_on_leader, .destroy = api_composite_destroy) \
     X(OBSERVE, "v3electionpb.Election", "Observe", RPC_SERVER_STREAM, NEEDS_RIGHTS, decode_lock, \
       LOCKS, api_on_observe, .sent = api_composite_sent, .destroy = api_composite_destroy, .is_endless = true, \
       .uses_keys = true, .withholds = WITHHOLD_CALL) \
     X(RESIGN, "v3electionpb.Election", "Resign", RPC_UNARY, NEEDS_RIGHTS, decode_leader, \
-      LOCKS, api_on_resign, .destroy = api_composite_destroy) \
+      LOCKS, api_on_resign, .destroy = api_composite_destroy, .writes = true) \
     X(AUTH_ENABLE, "etcdserverpb.Auth", "AuthEnable", RPC_UNARY, NEEDS_ROOT, decode_empty, \
-      AUTH, api_on_auth_change) \
+      AUTH, api_on_auth_change, .writes = true) \
     X(AUTH_DISABLE, "etcdserverpb.Auth", "AuthDisable", RPC_UNARY, NEEDS_ROOT, decode_empty, \
-      AUTH, api_on_auth_change) \
+      AUTH, api_on_auth_change, .writes = true) \
     X(AUTH_STATUS, "etcdserverpb.Auth", "AuthStatus", RPC_UNARY, NEEDS_NOTHING, decode_empty, \
       AUTH, api_on_auth_read, .read = api_auth_status_read) \
     X(AUTHENTICATE, "etcdserverpb.Auth", "Authenticate", RPC_UNARY, NEEDS_NOTHING, decode_auth_texts, \
       AUTH, api_on_authenticate, .read = api_authenticate_read, .destroy = api_password_destroy, \
       .applied = api_retry_stale_login, .is_login = true) \
     X(AUTH_USER_ADD, "etcdserverpb.Auth", "UserAdd", RPC_UNARY, NEEDS_ROOT, decode_auth_texts, \
-      AUTH, api_on_new_password, .destroy = api_password_destroy) \
+      AUTH, api_on_new_password, .destroy = api_password_destroy, .writes = true) \
     X(AUTH_USER_GET, "etcdserverpb.Auth", "UserGet", RPC_UNARY, NEEDS_RIGHTS, decode_auth_texts, \
       AUTH, api_on_auth_read, .check_read = api_auth_check_get, .read = api_auth_user_read) \
     X(AUTH_USER_LIST, "etcdserverpb.Auth", "UserList", RPC_UNARY, NEEDS_ROOT, decode_empty, \
       AUTH, api_on_auth_read, .read = api_auth_list_read) \
     X(AUTH_USER_DELETE, "etcdserverpb.Auth", "UserDelete", RPC_UNARY, NEEDS_ROOT, decode_auth_texts, \
-      AUTH, api_on_auth_change) \
+      AUTH, api_on_auth_change, .writes = true) \
     X(AUTH_USER_CHANGE_PASSWORD, "etcdserverpb.Auth", "UserChangePassword", RPC_UNARY, NEEDS_ROOT, decode_auth_texts, \
-      AUTH, api_on_new_password, .destroy = api_password_destroy) \
+      AUTH, api_on_new_password, .destroy = api_password_destroy, .writes = true) \
     X(AUTH_USER_GRANT_ROLE, "etcdserverpb.Auth", "UserGrantRole", RPC_UNARY, NEEDS_ROOT, decode_auth_texts, \
-      AUTH, api_on_auth_change) \
+      AUTH, api_on_auth_change, .writes = true) \
     X(AUTH_USER_REVOKE_ROLE, "etcdserverpb.Auth", "UserRevokeRole", RPC_UNARY, NEEDS_ROOT, decode_auth_texts, \
-      AUTH, api_on_auth_change) \
+      AUTH, api_on_auth_change, .writes = true) \
     X(AUTH_ROLE_ADD, "etcdserverpb.Auth", "RoleAdd", RPC_UNARY, NEEDS_ROOT, decode_auth_texts, \
-      AUTH, api_on_auth_change) \
+      AUTH, api_on_auth_change, .writes = true) \
     X(AUTH_ROLE_GET, "etcdserverpb.Auth", "RoleGet", RPC_UNARY, NEEDS_RIGHTS, decode_auth_texts, \
       AUTH, api_on_auth_read, .check_read = api_auth_check_get, .read = api_auth_role_read) \
     X(AUTH_ROLE_LIST, "etcdserverpb.Auth", "RoleList", RPC_UNARY, NEEDS_ROOT, decode_empty, \
       AUTH, api_on_auth_read, .read = api_auth_list_read) \
     X(AUTH_ROLE_DELETE, "etcdserverpb.Auth", "RoleDelete", RPC_UNARY, NEEDS_ROOT, decode_auth_texts, \
-      AUTH, api_on_auth_change) \
+      AUTH, api_on_auth_change, .writes = true) \
     X(AUTH_ROLE_GRANT_PERMISSION, "etcdserverpb.Auth", "RoleGrantPermission", RPC_UNARY, NEEDS_ROOT, decode_auth_grant, \
-      AUTH, api_on_auth_change) \
+      AUTH, api_on_auth_change, .writes = true) \
     X(AUTH_ROLE_REVOKE_PERMISSION, "etcdserverpb.Auth", "RoleRevokePermission", RPC_UNARY, NEEDS_ROOT, decode_auth, \
-      AUTH, api_on_auth_change) \
+      AUTH, api_on_auth_change, .writes = true) \
     X(HEALTH_CHECK, "grpc.health.v1.Health", "Check", RPC_UNARY, NEEDS_NOTHING, decode_health, \
       STATUS, api_on_health_check, .while_joining = true, .in_repair = true, .in_conflict = true, \
       .is_public = true, .checks_health = true) \
@@ -174,7 +175,7 @@ typedef enum {
       .slice = api_native_events_slice, .destroy = api_native_events_destroy, .uses_keys = true, \
       .withholds = WITHHOLD_READ) \
     X(NATIVE_RESTORE, "quoral.Native", "Restore", RPC_UNARY, NEEDS_RIGHTS, decode_restore, \
-      KV, api_on_restore, .uses_keys = true) \
+      KV, api_on_restore, .uses_keys = true, .writes = true) \
     X(NATIVE_REPORT, "quoral.Native", "Report", RPC_UNARY, NEEDS_RIGHTS, decode_report, \
       REPORTS, api_on_report, .check_read = api_report_check_read, .read = api_report_read, .uses_keys = true) \
     X(NATIVE_APPLIED, "quoral.Native", "Applied", RPC_UNARY, NEEDS_RIGHTS, decode_applied, \
@@ -191,11 +192,11 @@ typedef enum {
       CLUSTER, api_on_native_voters, .read = api_voters_read, .applied = api_change_applied, \
       .in_doubt = api_change_in_doubt) \
     X(NATIVE_CREDENTIAL_CREATE, "quoral.Native", "CredentialCreate", RPC_UNARY, NEEDS_ROOT, decode_credential, \
-      AUTH, api_on_credential_create) \
+      AUTH, api_on_credential_create, .writes = true) \
     X(NATIVE_CREDENTIAL_LIST, "quoral.Native", "CredentialList", RPC_UNARY, NEEDS_ROOT, decode_number, \
       MAINTENANCE, api_on_credential_list, .read = api_credential_list_read) \
     X(NATIVE_CREDENTIAL_REVOKE, "quoral.Native", "CredentialRevoke", RPC_UNARY, NEEDS_ROOT, decode_auth_texts, \
-      AUTH, api_on_credential_revoke) \
+      AUTH, api_on_credential_revoke, .writes = true) \
     X(NATIVE_CALLERS, "quoral.Native", "Callers", RPC_UNARY, NEEDS_RIGHTS, decode_auth, \
       AUTH, api_on_callers, .check_read = api_callers_check_read, .read = api_callers_read) \
     X(NATIVE_MIGRATE, "quoral.Native", "Migrate", RPC_UNARY, NEEDS_ROOT, decode_empty, \

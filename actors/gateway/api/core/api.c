@@ -349,6 +349,7 @@ static void end_of_turn(api_t *self)
     api_refresh_members(self);
     api_resume_level_waiters(self);
     api_resume_space_waiters(self);
+    api_update_queued_writes(self);
     api_resume_rechecks(self, api_handle_request);
     RUN_HOOKS(self, before_flush);
     api_flush_proposals(self);

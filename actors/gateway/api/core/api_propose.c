@@ -239,6 +239,44 @@ void api_on_refusal(api_t *self, msg_kind_t kind, const msg_refusal_t *refusal)
     }
 }
 
+static bool has_current_user(api_t *self, const call_t *call)
+{
+    const rights_t *rights = self->rights ? shared_object(self->rights) : NULL;
+    principal_t who;
+    return rights && !api_identify(self, call, rights, &who) &&
+           who.revision == rights_revision(rights);
+}
+
+/* Takes an earlier proposal, and makes its operation the call's proposal, with the current user and request id. */
+static void rewrap(api_t *self, call_t *call, bytes_t *previous)
+{
+    slice_t rest = bytes_slice(previous);
+    wire_field_t operation = {.number = OP_ID};
+    while (operation.number == OP_ID && wire_next(&rest, &operation) == 0) {
+    }
+    call->proposal = wrap(self->cfg.origin, operation.number, operation.data, call->request_id,
+                          api_caller_fields(self, call));
+    call->auth_revision = call->caller->revision;
+    bytes_unref(&previous);
+}
+
+/* A session sends only writes with the same auth revision together. While users keep changing, each outdated group
+ * would cost it a round trip, and its queue would grow. */
+void api_update_queued_writes(api_t *self)
+{
+    api_core_t *core = self->core;
+    bool is_due = core->writes.generation != core->users.generation && core->clients.write_count;
+    core->writes.generation = core->users.generation;
+    size_t at = 0;
+    call_t *call = NULL;
+    while (is_due && (call = api_next_call(self, &at))) {
+        if ((call->flags & CALL_FAILS_OVER) && call->list == &call->client->writes &&
+            has_current_user(self, call)) {
+            rewrap(self, call, call->proposal);
+        }
+    }
+}
+
 /* The applier rejects every write that was proposed before the latest change of users or roles, whoever that change
  * concerned. etcd's clients recover by logging in again, which a client with a certificate or CURVE key cannot do. So
  * the write is proposed again if the caller's credentials are still valid, and the applier then checks it against the
@@ -250,22 +288,13 @@ static bool propose_again(api_t *self, call_t *call)
         api_broken(self, rc);
         return false;
     }
-    const rights_t *rights = self->rights ? shared_object(self->rights) : NULL;
-    principal_t who;
-    if (!rights || api_is_abandoned(self, call) || api_identify(self, call, rights, &who) ||
-        who.revision != rights_revision(rights)) {
+    if (api_is_abandoned(self, call) || !has_current_user(self, call)) {
         return false;
-    }
-    slice_t rest = bytes_slice(call->proposal);
-    wire_field_t operation = {.number = OP_ID};
-    while (operation.number == OP_ID && wire_next(&rest, &operation) == 0) {
     }
     bytes_t *rejected = bytes_take(&call->proposal);
     api_end_request(self, call);
-    call->proposal = wrap(self->cfg.origin, operation.number, operation.data,
-                          api_request_id(self, call), api_caller_fields(self, call));
-    call->auth_revision = who.revision;
-    bytes_unref(&rejected);
+    api_request_id(self, call);
+    rewrap(self, call, rejected);
     api_requeue_write(self, call);
     return true;
 }

@@ -54,13 +54,10 @@ static bool is_stream(const call_t *call)
     return !method_takes_one_message(call->method);
 }
 
-/* Methods that learners or anonymous clients may call write nothing. */
 static bool is_blocked(const api_t *self, const call_t *call)
 {
     uint64_t pass = self->core->recheck.pass;
-    bool is_session_write = (call->flags & CALL_FAILS_OVER) &&
-                            method_info(call->method)->type == RPC_UNARY &&
-                            !call->ops->for_learners && !call->ops->is_public;
+    bool is_session_write = (call->flags & CALL_FAILS_OVER) && call->ops->writes;
     return call->blocked_pass == pass ||
            (is_session_write && call->client->head->blocked_pass == pass);
 }
@@ -74,7 +71,9 @@ static recheck_waiter_t waiter_for(const api_t *self, const call_t *call)
     if (resumed && resumed->call_id == call->id) {
         return *resumed;
     }
-    uint64_t left_us = call->client_due_us - earlier(call->client_due_us, self->now_us);
+    const call_t *parent = call->local ? api_find_call(self, call->local->parent) : NULL;
+    uint64_t deadline_us = (parent ? parent : call)->client_due_us;
+    uint64_t left_us = deadline_us - earlier(deadline_us, self->now_us);
     return (recheck_waiter_t){.call_id = call->id,
                               .due_us = self->now_us + earlier(LIMIT_RECHECK_US, left_us / 2),
                               .read_id = self->core->last_read_id + 1,
@@ -92,12 +91,20 @@ static void add(api_t *self, call_t *call, recheck_waiter_t waiter)
     state->waiters = xgrow(state->waiters, &state->capacity, state->count + 1, sizeof waiter);
     state->waiters[state->count++] = waiter;
     state->wanted_id = waiter.read_id > state->wanted_id ? waiter.read_id : state->wanted_id;
-    if (waiter.kind != WAIT_QUEUED) {
+    if (waiter.kind == WAIT_QUEUED && !is_stream(call)) {
+        /* Its own deadline may be shorter than that of the write before it. */
+        recheck_waiter_t *blocker = &state->waiters[call->client->head->blocker];
+        blocker->due_us = earlier(blocker->due_us, waiter.due_us);
+        state->due_us = earlier(state->due_us, waiter.due_us);
+    } else if (waiter.kind != WAIT_QUEUED) {
         state->due_us = earlier(state->due_us, waiter.due_us);
         state->index = earlier(state->index, waiter.index);
     }
-    if (waiter.kind == WAIT_ORDERED) {
-        *(is_stream(call) ? &call->blocked_pass : &call->client->head->blocked_pass) = state->pass;
+    if (waiter.kind == WAIT_ORDERED && is_stream(call)) {
+        call->blocked_pass = state->pass;
+    } else if (waiter.kind == WAIT_ORDERED) {
+        call->client->head->blocked_pass = state->pass;
+        call->client->head->blocker = state->count - 1;
     }
 }
 
@@ -156,7 +163,7 @@ bool api_catches_up_to(api_t *self, call_t *call, int64_t revision)
 
 bool api_recheck_request(api_t *self, call_t *call)
 {
-    return defer(self, call, WAIT_ORDERED);
+    return defer(self, call, is_stream(call) || call->ops->writes ? WAIT_ORDERED : WAIT_REQUEST);
 }
 
 bool api_recheck_read(api_t *self, call_t *call)

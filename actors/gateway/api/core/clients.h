@@ -37,6 +37,7 @@ struct api_client {
     size_t wanted_bytes; /* the size of the request for which it is paused */
     bool is_paused;
     uint64_t blocked_pass; /* see api_recheck.c */
+    size_t blocker;        /* the position of the waiter that has set it */
 
     fair_node_t write_turn, read_turn;
     call_list_t writes;           /* proposals that have not been sent, in order of arrival */

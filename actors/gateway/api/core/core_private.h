@@ -103,6 +103,7 @@ typedef struct {
     uint64_t term;        /* in which the window's proposals were sent */
     uint64_t retry_us;    /* after an overloaded leader has refused proposals; 0 = it has not */
     uint64_t progress_us; /* when the last result arrived */
+    uint64_t generation;  /* of the rights, at the last api_update_queued_writes */
 } write_turns_t;
 
 typedef struct {
@@ -417,6 +418,8 @@ uint64_t api_delayed_refusals_deadline(const api_t *self);
 
 /* ---- api_propose.c ---- */
 void api_on_result(api_t *self, msg_result_t *result);
+/* Gives the queued writes of ZeroMQ sessions the current auth revision. Runs before they are sent. */
+void api_update_queued_writes(api_t *self);
 /* Handles REJECTED and OUTCOME_UNKNOWN. */
 void api_on_refusal(api_t *self, msg_kind_t kind, const msg_refusal_t *refusal);
 /* Returns true if the call is a membership change that may be in the log. */

@@ -67,12 +67,14 @@ struct api_method {
     bool works_leaderless; /* a stream that needs no leader, and so may start during an election */
     bool asks_leader;      /* a timeout without a leader is reported as API_NO_LEADER */
     bool fails_on_timeout; /* clientv3 is known not to retry it after a timeout */
-    bool is_urgent;        /* it times out even while a joining member is catching up */
-    bool checks_health;    /* it fails as soon as the member is stopping */
-    bool lists_endpoints;  /* ZeroMQ libraries keep this stream open */
-    bool costs_its_size;   /* a write whose size says how long it takes to apply */
-    bool unpacks;          /* decoding a request can take many times its size */
-    bool prefetches;       /* if call->range is a single key, the core prefetches its record */
+    bool
+        writes; /* it may change keys, leases or users, so it keeps its place in a ZeroMQ session */
+    bool is_urgent;       /* it times out even while a joining member is catching up */
+    bool checks_health;   /* it fails as soon as the member is stopping */
+    bool lists_endpoints; /* ZeroMQ libraries keep this stream open */
+    bool costs_its_size;  /* a write whose size says how long it takes to apply */
+    bool unpacks;         /* decoding a request can take many times its size */
+    bool prefetches;      /* if call->range is a single key, the core prefetches its record */
 };
 
 /* Changes of the fields of api_t that services can react to. */

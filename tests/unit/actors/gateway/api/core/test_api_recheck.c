@@ -173,14 +173,25 @@ TEST(only_this_wait_falls_back_to_the_members_own_copy)
     }
 }
 
-TEST(the_wait_ends_before_a_short_deadline)
+TEST(the_wait_ends_before_the_deadline_of_a_call_a_lock_or_a_queued_write)
 {
-    api_rig_t *rig = *state;
-    uint64_t call = api_rig_begin_as(rig, METHOD_PUT, NULL, "app");
-    api_find_call(rig->api, call)->client_due_us = rig->core.now_us + 100000;
-    api_rig_send_bytes(rig, call, DENIED, strlen(DENIED));
-    lag(rig);
-    assert_int_equal(api_ops.deadline(rig->api), rig->core.now_us + 50000);
+    enum { PUT, UNLOCK, QUEUED, CASES };
+    for (int kind = 0; kind < CASES; kind++) {
+        api_rig_t *rig = new_rig(true);
+        rig->last_call = 100; /* above the ids of local calls */
+        uint64_t first = kind == QUEUED ? start(rig, METHOD_PUT, LIBRARY, DENIED) : 0;
+        uint64_t id = api_rig_begin_as(rig, kind == UNLOCK ? METHOD_UNLOCK : METHOD_PUT, NULL, "app");
+        api_find_call(rig->api, id)->client_due_us = rig->core.now_us + 100000;
+        api_find_call(rig->api, id)->flags = LIBRARY;
+        api_rig_send_bytes(rig, id, DENIED, strlen(DENIED));
+        lag(rig);
+        rig->core.now_us += 50000;
+        assert_int_equal(api_ops.deadline(rig->api), rig->core.now_us);
+        api_rig_turn(rig);
+        assert_string_equal(api_rig_call(rig, id)->text, api_error_text(API_PERMISSION_DENIED));
+        assert_true(!first || api_rig_call(rig, first)->finished);
+        api_rig_free(&rig);
+    }
 }
 
 TEST(only_the_writes_of_the_same_zeromq_session_queue_behind_a_denied_one)
@@ -189,7 +200,7 @@ TEST(only_the_writes_of_the_same_zeromq_session_queue_behind_a_denied_one)
     start(rig, METHOD_PUT, LIBRARY, DENIED);
     start(rig, METHOD_PUT, LIBRARY, ALLOWED);
     api_call_cancel(rig->api, start(rig, METHOD_PUT, LIBRARY, ALLOWED));
-    uint64_t get = start(rig, METHOD_RANGE, LIBRARY, ALLOWED "\x38\x01");
+    uint64_t get = start(rig, METHOD_MEMBER_LIST, LIBRARY, "");
     lag(rig);
     assert_int_equal(api_rig_call(rig, get)->count, 1);
     assert_true(rig->api->core->clients.used[API_SHARE_WRITES] > 0);
@@ -215,6 +226,7 @@ TEST(a_session_keeps_its_order_when_a_change_of_users_overtakes_its_writes)
         start(rig, METHOD_PUT, LIBRARY, ALLOWED);
         refuse(rig, 1, error);
         expect_proposed(rig, "");
+        set_role(rig, "root", 4); /* the queued writes must not go out with an outdated revision */
         refuse(rig, 2, error);
         expect_proposed(rig, "123");
         refuse(rig, 1, API_USER_EMPTY); /* with a user, this error is about the request */
