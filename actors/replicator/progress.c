@@ -5,10 +5,8 @@
 void progress_init(progress_t *self, uint64_t member, uint64_t next)
 {
     assert(next > 0);
-    *self = (progress_t){.member = member,
-                         .next = next,
-                         .is_watched = true,
-                         .window_bytes_max = LIMIT_PEER_INFLIGHT_BYTES};
+    *self =
+        (progress_t){.member = member, .next = next, .window_bytes_max = LIMIT_PEER_INFLIGHT_BYTES};
 }
 
 static void forget_window(progress_t *self)

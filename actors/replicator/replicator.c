@@ -42,7 +42,6 @@ replicator_t *replicator_new(const replicator_cfg_t *cfg, metrics_t *metrics)
     self->applied = cfg->applied;
     self->delivered = cfg->applied;
     self->replay.last = cfg->base_index;
-    self->is_watched = true; /* as watch has it, until it says that nobody does */
     self->unapplied_bytes = raft_log_bytes_above(&self->log, self->applied);
     self->lsn = cfg->last_lsn;
     self->forward_id = peer_first_id(hash_u64(cfg->incarnation));
@@ -240,7 +239,6 @@ static void replicator_step(void *context, const step_in_t *in, outbox_t *out)
     case MSG_SNAP_DONE: replicator_on_snap_done(self, &msg->u.snap); break;
     case MSG_SNAP_RECEIVED: replicator_on_snap_received(self, &msg->u.snap, out); break;
     case MSG_SNAP_INSTALLED: replicator_on_snap_installed(self, &msg->u.snap); break;
-    case MSG_SUBSCRIBE_EVENTS: replicator_on_interest(self, &msg->u.subscribe_events); break;
     case MSG_TRANSFER: replicator_on_transfer(self, msg, out); break;
     case MSG_APPLICATION: replicator_on_application(self, &msg->u.application); break;
     case MSG_STOP: replicator_on_stop(self, out); break;
@@ -258,7 +256,6 @@ static uint64_t replicator_deadline(const void *context)
         due_us = earlier(due_us, replicator_held_due_us(self));
         return earlier(due_us, replicator_lead_due_us(self));
     }
-    due_us = earlier(due_us, replicator_delivery_due_us(self));
     due_us = earlier(due_us, replicator_leader_due_us(self));
     due_us = earlier(due_us, replicator_proof_due_us(self));
     return earlier(due_us, replicator_reads_due_us(self));

@@ -99,7 +99,6 @@ void replicator_on_heartbeat(replicator_t *self, const msg_peer_t *peer, outbox_
     self->outcomes.bound_term = heartbeat->binds_forwards ? self->open : 0;
     see_round(self, heartbeat->round);
     learn_commit(self, heartbeat->commit);
-    self->commit_was_told = true;
     /* A decision about the previous process may freeze this one, but must not resume it. */
     if (is_accepted || !space_is_frozen(self->space.state)) {
         replicator_hear_space(self, heartbeat->space);
@@ -166,7 +165,7 @@ static void refuse(replicator_t *self, const msg_peer_t *peer, outbox_t *out)
     assert(is_known);
     (void)is_known;
     ack->round = self->round_seen;
-    ack->is_watched = self->is_watched;
+    ack->is_watched = true;
     ack->repair_above = replicator_repair_above(self);
     ack->condition = replicator_condition(self);
     ack->budgets = replicator_budgets(self);
@@ -242,7 +241,6 @@ void replicator_on_append(replicator_t *self, const msg_peer_t *peer, outbox_t *
     uint64_t last = prev + append->entries.count;
     self->match = last > self->match ? last : self->match;
     learn_commit(self, append->commit);
-    self->commit_was_told = false;
     self->ack_due |= !is_new; /* else once it is on the disk */
 }
 
@@ -257,7 +255,7 @@ static void acknowledge(replicator_t *self, outbox_t *out)
         .ok = true,
         .index = self->match < self->durable ? self->match : self->durable,
         .round = self->round_seen,
-        .is_watched = self->is_watched,
+        .is_watched = true,
         .clock_ms = wall_clock_ms(&self->cfg.clock),
         .repair_above = replicator_repair_above(self),
         .condition = replicator_condition(self),
@@ -276,7 +274,7 @@ static void acknowledge_heartbeat(replicator_t *self, outbox_t *out)
 {
     peer_msg_t *answer = peer_msg_new(PEER_HB_ACK, self->open);
     answer->u.heartbeat.round = self->round_seen;
-    answer->u.heartbeat.is_watched = self->is_watched;
+    answer->u.heartbeat.is_watched = true;
     answer->u.heartbeat.clock_ms = wall_clock_ms(&self->cfg.clock);
     answer->u.heartbeat.repair_above = replicator_repair_above(self);
     answer->u.heartbeat.condition = replicator_condition(self);
@@ -285,13 +283,6 @@ static void acknowledge_heartbeat(replicator_t *self, outbox_t *out)
     self->round_acked = self->round_seen;
     self->heartbeat_ack_due = false;
     replicator_say(self->leader, &answer, out);
-}
-
-/* Whoever begins to watch should not wait for the next heartbeat before the leader hurries. */
-void replicator_on_interest(replicator_t *self, const msg_subscribe_events_t *interest)
-{
-    self->is_watched = interest->is_wanted;
-    self->heartbeat_ack_due |= interest->is_wanted && self->leader != 0;
 }
 
 uint64_t replicator_leader_due_us(const replicator_t *self)

@@ -264,42 +264,13 @@ static void send_heartbeat(replicator_t *self, progress_t *follower, outbox_t *o
     replicator_say(follower->member, &content, out);
 }
 
-/* How long the commit index waits for an append to carry it when nobody is known to wait for it there. By itself
- * it costs two frames and ten wake-ups. */
-enum { COMMIT_WAITS_US = 2000 };
-
-/* A follower needs the commit index at once if it has forwarded a proposal, asked for a read index, or has watchers. */
+/* A follower applies an entry once it learns that the entry is committed (Raft paper, section 5.3). A client's next
+ * call may go to any member, so the commit index does not wait for the next append. */
 static void tell_commit(replicator_t *self, progress_t *follower, outbox_t *out)
 {
-    uint64_t committed = committed_there(self, follower);
-    if (follower->state != PROGRESS_REPLICATE || committed <= follower->commit_told) {
-        follower->untold_us = 0;
-        return;
-    }
-    follower->untold_us = follower->untold_us ? follower->untold_us : self->now_us;
-    bool is_awaited = follower->awaited > follower->commit_told || follower->is_watched;
-    bool is_due = self->now_us - follower->untold_us >= COMMIT_WAITS_US;
-    if ((is_awaited || is_due) && outbox_room(out, ACTOR_PEER)) {
+    if (follower->state == PROGRESS_REPLICATE &&
+        committed_there(self, follower) > follower->commit_told && outbox_room(out, ACTOR_PEER)) {
         send_heartbeat(self, follower, out);
-        follower->untold_us = 0;
-    }
-}
-
-/* Without room it is tried at the next tick. */
-static uint64_t tell_due_us(const replicator_t *self, const progress_t *follower)
-{
-    if (follower->untold_us == 0) {
-        return DEADLINE_NONE;
-    }
-    uint64_t due_us = follower->untold_us + COMMIT_WAITS_US;
-    return due_us > self->now_us ? due_us : DEADLINE_NONE;
-}
-
-void replicator_awaits(replicator_t *self, uint64_t member, uint64_t index)
-{
-    progress_t *follower = replicator_find_follower(self, member);
-    if (follower && index > follower->awaited) {
-        follower->awaited = index;
     }
 }
 
@@ -323,11 +294,7 @@ static uint64_t tick_due_us(const replicator_t *self)
 
 uint64_t replicator_lead_due_us(const replicator_t *self)
 {
-    uint64_t due_us = earlier(tick_due_us(self), replicator_round_due_us(self));
-    for (size_t i = 0; i < self->follower_count; i++) {
-        due_us = earlier(due_us, tell_due_us(self, &self->followers[i]));
-    }
-    return due_us;
+    return earlier(tick_due_us(self), replicator_round_due_us(self));
 }
 
 static void lead_follower(replicator_t *self, progress_t *follower, bool is_tick, bool is_notified,
@@ -389,7 +356,7 @@ void replicator_lead(replicator_t *self, bool notifies_voters, outbox_t *out)
 
 /* Everything of the term that is led proves that the member follows. NULL: none of its followers, or nonsense. */
 static progress_t *heard(replicator_t *self, const msg_peer_t *peer, uint64_t round,
-                         bool is_watched, uint64_t clock_ms, outbox_t *out)
+                         uint64_t clock_ms, outbox_t *out)
 {
     if (self->lead == 0 || self->lead != peer->content->term) {
         return NULL; /* late: acknowledgements of a term that nobody leads any more count for nothing */
@@ -409,7 +376,6 @@ static progress_t *heard(replicator_t *self, const msg_peer_t *peer, uint64_t ro
         follower->round = round;
         follower->round_order = ++self->round_acks;
     }
-    follower->is_watched = is_watched;
     follower->epoch_ms = clock_ms ? replicator_epoch_of(self, clock_ms) : follower->epoch_ms;
     return follower;
 }
@@ -446,7 +412,7 @@ static void on_refusal(const replicator_t *self, progress_t *follower, const pee
 void replicator_on_append_ack(replicator_t *self, const msg_peer_t *peer, outbox_t *out)
 {
     const peer_append_ack_t *ack = &peer->content->u.append_ack;
-    progress_t *follower = heard(self, peer, ack->round, ack->is_watched, ack->clock_ms, out);
+    progress_t *follower = heard(self, peer, ack->round, ack->clock_ms, out);
     if (!follower) {
         return;
     }
@@ -472,7 +438,7 @@ void replicator_on_append_ack(replicator_t *self, const msg_peer_t *peer, outbox
 void replicator_on_heartbeat_ack(replicator_t *self, const msg_peer_t *peer, outbox_t *out)
 {
     const peer_heartbeat_t *ack = &peer->content->u.heartbeat;
-    progress_t *follower = heard(self, peer, ack->round, ack->is_watched, ack->clock_ms, out);
+    progress_t *follower = heard(self, peer, ack->round, ack->clock_ms, out);
     if (follower) {
         follower->repair_above = ack->repair_above;
         follower->standing.condition = ack->condition;

@@ -28,7 +28,6 @@ enum { ROUND_PATIENCE_US = 1000 };
 static void answer_member(replicator_t *self, const waiting_read_t *read, uint64_t index,
                           api_error_t error, outbox_t *out)
 {
-    replicator_awaits(self, read->member, index);
     peer_msg_t *answer = peer_msg_new(PEER_READ_FWD_AT, self->open);
     answer->u.read = (peer_read_t){.id = read->read_id, .index = index, .error = error};
     replicator_say(read->member, &answer, out);
@@ -44,7 +43,6 @@ static void answer_read(replicator_t *self, const waiting_read_t *read, uint64_t
     msg_t *msg = msg_new(error ? MSG_READ_FAIL : MSG_READ_AT);
     msg->u.read = (msg_read_t){.read_id = read->read_id, .index = index, .error = error};
     msg->u.read.time_ms = error ? 0 : replicator_clock_ms(self);
-    self->read_told = index > self->read_told ? index : self->read_told;
     msg->u.read.is_free = !error && replicator_grant_local_reads(self, read->from);
     if (!error && read->from == ACTOR_LEASE && self->lead && !self->is_in_repair) {
         msg->u.read.revokes =

@@ -218,9 +218,6 @@ struct replicator {
     bool stalled;
     uint64_t majority_index; /* leader: an entry that a majority has synced; 0 = none */
     uint64_t majority_us;    /* when the leader noticed that */
-    uint64_t undelivered_us; /* since when something committed waits for more; 0 = nothing does */
-    bool commit_was_told;    /* by itself: no append follows that the store could wait for */
-    uint64_t read_told;      /* the highest read index that an actor here was given */
     size_t unapplied_bytes;  /* of entries above `applied`: proposals wait above the limit */
     uint64_t level;          /* the feature level in force, as the store says */
     bool is_in_repair; /* the store differs, and is to be replaced by one above the commit index */
@@ -263,7 +260,6 @@ struct replicator {
     uint64_t acked_us;    /* when the last acknowledgment was sent */
     uint64_t acked_term;  /* highest term acknowledged in */
     bool ack_due, heartbeat_ack_due;
-    bool is_watched; /* somebody waits for events of this member */
     install_t install;
 
     /* Of one who leads. */
@@ -348,8 +344,6 @@ bool replicator_awaits_time(replicator_t *self);
 
 /* ---- replicator_store.c ---- */
 void replicator_deliver(replicator_t *self, outbox_t *out);
-/* What is committed and waits for more goes to the applier then. */
-uint64_t replicator_delivery_due_us(const replicator_t *self);
 void replicator_on_applied(replicator_t *self, const msg_applied_t *applied);
 void replicator_raise_commit(replicator_t *self, uint64_t index);
 /* True if so much is committed and not yet applied that a follower should not be sent more. */
@@ -570,9 +564,7 @@ uint64_t replicator_quorum_epoch(replicator_t *self, uint64_t own_ms);
 uint64_t replicator_quorum_epoch_bound(replicator_t *self, uint64_t own_ms);
 void replicator_on_append_ack(replicator_t *self, const msg_peer_t *peer, outbox_t *out);
 void replicator_on_heartbeat_ack(replicator_t *self, const msg_peer_t *peer, outbox_t *out);
-/* Somebody at that member waits for the index to be committed: it hears of it at once. */
-void replicator_awaits(replicator_t *self, uint64_t member, uint64_t index);
-/* When there is something to say without being asked: heartbeats, a commit index. */
+/* When the next heartbeats are due, for the interval or for a read round. */
 uint64_t replicator_lead_due_us(const replicator_t *self);
 
 /* ---- replicator_follower.c ---- */
@@ -580,6 +572,5 @@ uint64_t replicator_lead_due_us(const replicator_t *self);
 bool replicator_heard_leader(replicator_t *self, const msg_peer_t *peer, outbox_t *out);
 void replicator_on_append(replicator_t *self, const msg_peer_t *peer, outbox_t *out);
 void replicator_on_heartbeat(replicator_t *self, const msg_peer_t *peer, outbox_t *out);
-void replicator_on_interest(replicator_t *self, const msg_subscribe_events_t *interest);
 void replicator_follow(replicator_t *self, outbox_t *out);
 uint64_t replicator_leader_due_us(const replicator_t *self);

@@ -14,42 +14,10 @@ void replicator_raise_commit(replicator_t *self, uint64_t index)
     metrics_set(self->metrics, METRIC_PROPOSALS_COMMITTED, self->commit);
 }
 
-/* What is committed is applied at leisure where nobody waits for it: a follower's applier and gateways wake for
- * several entries at a time. Lone puts come with the commit index of the one before; after the last of them the leader
- * says it by itself. */
-enum { DELIVERY_WAITS_US = 5000, DELIVERY_WAITS_ENTRIES = 64 };
-
-static bool is_awaited(const replicator_t *self)
-{
-    return self->lead || self->leader == 0 || self->is_watched || self->commit_was_told ||
-           self->delivered < self->read_told || self->pending.count || self->forwarded.count ||
-           self->forwarded_change_count || self->install.state != INSTALL_NONE;
-}
-
-static bool may_wait(replicator_t *self, uint64_t last)
-{
-    if (self->delivered >= last || is_awaited(self) ||
-        last - self->delivered >= DELIVERY_WAITS_ENTRIES) {
-        self->undelivered_us = 0;
-        return false;
-    }
-    self->undelivered_us = self->undelivered_us ? self->undelivered_us : self->now_us;
-    if (self->now_us - self->undelivered_us < DELIVERY_WAITS_US) {
-        return true;
-    }
-    self->undelivered_us = 0;
-    return false;
-}
-
-uint64_t replicator_delivery_due_us(const replicator_t *self)
-{
-    return self->undelivered_us ? self->undelivered_us + DELIVERY_WAITS_US : DEADLINE_NONE;
-}
-
 void replicator_deliver(replicator_t *self, outbox_t *out)
 {
     uint64_t last = self->commit < self->durable ? self->commit : self->durable;
-    if (replicator_replay(self, out) || may_wait(self, last)) {
+    if (replicator_replay(self, out)) {
         return;
     }
     while (self->delivered < last && outbox_room(out, ACTOR_APPLIER)) {

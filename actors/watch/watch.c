@@ -190,12 +190,12 @@ watch_item_t *watch_deliver(watch_t *self, watcher_t *watcher, const bytes_t *ev
 
 /* ---- does anybody watch? ---- */
 
-static void subscribe(const watch_t *self, actor_id_t to, outbox_t *out)
+static void subscribe(const watch_t *self, outbox_t *out)
 {
     msg_t *msg = msg_new(MSG_SUBSCRIBE_EVENTS);
     msg->u.subscribe_events = (msg_subscribe_events_t){
         .number = self->asked, .is_wanted = self->is_wanted, .with_previous = self->with_previous};
-    outbox_put(out, to, &msg);
+    outbox_put(out, ACTOR_APPLIER, &msg);
 }
 
 static void ask_for_events(watch_t *self, bool is_wanted, outbox_t *out)
@@ -204,8 +204,7 @@ static void ask_for_events(watch_t *self, bool is_wanted, outbox_t *out)
     self->is_told = false;
     self->quiet_spans = 0;
     self->asked++;
-    subscribe(self, ACTOR_APPLIER, out);
-    subscribe(self, ACTOR_REPLICATOR, out);
+    subscribe(self, out);
 }
 
 /* A watcher that needs previous values reads from history the spans that were applied without them. */
@@ -213,7 +212,7 @@ static void ask_for_previous(watch_t *self, bool with_previous, outbox_t *out)
 {
     if (self->with_previous != with_previous) {
         self->with_previous = with_previous;
-        subscribe(self, ACTOR_APPLIER, out);
+        subscribe(self, out);
     }
 }
 

@@ -39,7 +39,7 @@
     X(APPLIED)           /* applier to those who follow its position: it has reached this index */ \
     X(SUBSCRIBE_APPLIED) /* zmq_gateway to applier: tell me APPLIED of every span, or stop that */ \
     X(NOTIFY_APPLIED_AT) /* lease to applier: tell me APPLIED once this index is reached */ \
-    X(SUBSCRIBE_EVENTS)  /* watch to applier: send me EVENTS, or stop that; to replicator: somebody watches here */ \
+    X(SUBSCRIBE_EVENTS)  /* watch to applier: send me EVENTS, or stop that */ \
     X(EVENTS)            /* applier to watch: what a span has changed */ \
     X(RESTORED)          /* applier to all that read it: this is the store now */ \
     X(FLUSH)             /* applier to keeper: make the store durable up to this index */ \

@@ -127,7 +127,7 @@ typedef struct {
     bool wanted;
 } msg_subscribe_applied_t;
 /* SUBSCRIBE_EVENTS, from watch: does anybody watch? If so, the applier answers with EVENTS of its position, and then
- * of every span; else it sends none. The replicator of a follower tells the leader. */
+ * of every span; else it sends none. */
 typedef struct {
     uint64_t number; /* grows whenever is_wanted changes */
     bool is_wanted;

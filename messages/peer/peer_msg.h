@@ -112,7 +112,7 @@ typedef struct {
         index; /* ok: the log matches the leader's up to here, durably; else: prev_index refused */
     uint64_t hint_index, hint_term; /* not ok: the last place where the logs may agree */
     uint64_t round;
-    bool is_watched;   /* somebody there waits for events: the commit index is wanted soon */
+    bool is_watched;   /* always set, or leaders before 0.23.0 would delay the commit index */
     uint64_t clock_ms; /* the sender's, since 1970; 0 = not known */
     uint64_t
         repair_above; /* it is being repaired: it needs a store above this index; 0 = it is not */

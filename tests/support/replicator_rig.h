@@ -9,7 +9,6 @@ enum {
     REPL_SENT_MAX = 4096,
     REPL_HEARTBEAT_US = 100000,
     REPL_ELECTION_US = 1000000,
-    REPL_COMMIT_WAITS_US = 2000, /* for an append, when nobody is known to wait */
     REPL_ROUND_PATIENCE_US = 1000,
 };
 
@@ -25,7 +24,6 @@ typedef struct {
     size_t sent_count;
     uint64_t lsn;         /* last record handed to the disk */
     uint64_t incarnation; /* of the members that speak */
-    bool is_watched;      /* what they say about themselves */
     uint64_t clock_ms;    /* the time of day here, which stands still; 0 = not known */
     uint64_t level;       /* the feature level in force, told with repl_applied */
 } repl_t;

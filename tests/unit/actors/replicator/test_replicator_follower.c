@@ -411,39 +411,21 @@ TEST(another_entry_where_the_log_begins_is_dropped)
     expect_nonsense(repl, 5);
 }
 
-static void interest(repl_t *repl, bool is_wanted)
-{
-    msg_t *msg = msg_new(MSG_SUBSCRIBE_EVENTS);
-    msg->u.subscribe_events.is_wanted = is_wanted;
-    repl_send(repl, ACTOR_WATCH, &msg);
-    repl_flush(repl);
-}
-
-static bool take_heartbeat_ack(repl_t *repl)
-{
-    msg_t *msg = repl_expect_peer(repl, 2, PEER_HB_ACK);
-    bool is_watched = msg->u.peer.content->u.heartbeat.is_watched;
-    msg_free(&msg);
-    return is_watched;
-}
-
-/* So that it hurries with the commit index. */
-TEST(the_leader_hears_at_once_that_somebody_watches)
+TEST(every_answer_asks_an_older_leader_not_to_delay_the_commit_index)
 {
     repl_t *repl = follower_of(2, NULL, 0);
-    interest(repl, true); /* there is no leader to be told */
-    repl_expect_no_peer(repl, 2, PEER_HB_ACK);
     repl_hear_heartbeat(repl, 2, 2, 0, 0);
-    assert_true(take_heartbeat_ack(repl));
-    interest(repl, false); /* the next answer says so */
-    repl_expect_no_peer(repl, 2, PEER_HB_ACK);
-    repl_hear_heartbeat(repl, 2, 2, 0, 0);
-    assert_false(take_heartbeat_ack(repl));
-    interest(repl, true);
-    assert_true(take_heartbeat_ack(repl));
+    msg_t *msg = repl_expect_peer(repl, 2, PEER_HB_ACK);
+    assert_true(msg->u.peer.content->u.heartbeat.is_watched);
+    msg_free(&msg);
+    repl_hear_append(repl, 2, 2, 5, 2, NULL, 0);
+    msg = repl_expect_peer(repl, 2, PEER_APPEND_ACK);
+    assert_false(msg->u.peer.content->u.append_ack.ok);
+    assert_true(msg->u.peer.content->u.append_ack.is_watched);
+    msg_free(&msg);
     repl_hear_append(repl, 2, 2, 0, 0, TERMS(2), 0);
     repl_durable(repl, 0);
-    msg_t *msg = repl_expect_peer(repl, 2, PEER_APPEND_ACK);
+    msg = repl_expect_peer(repl, 2, PEER_APPEND_ACK);
     assert_true(msg->u.peer.content->u.append_ack.is_watched);
     msg_free(&msg);
     repl_destroy(&repl);
@@ -457,33 +439,13 @@ static uint64_t take_committed(repl_t *repl)
     return last;
 }
 
-TEST(the_store_hears_at_leisure_of_what_nobody_waits_for)
+TEST(the_applier_gets_committed_entries_at_once)
 {
-    repl_t *repl = follower_of(2, TERMS(2, 2, 2, 2, 2), 0);
-    interest(repl, false);
-    repl_hear_append(repl, 2, 2, 5, 2, NULL, 1);
-    repl_expect_none(repl, ACTOR_APPLIER, MSG_COMMITTED);
-    repl_hear_heartbeat(repl, 2, 2, 2, 0); /* no append follows that it could wait for */
+    repl_t *repl = follower_of(2, TERMS(2, 2), 0);
+    repl_hear_append(repl, 2, 2, 2, 2, NULL, 1);
+    assert_int_equal(take_committed(repl), 1);
+    repl_hear_heartbeat(repl, 2, 2, 2, 0);
     assert_int_equal(take_committed(repl), 2);
-    repl_hear_append(repl, 2, 2, 5, 2, NULL, 3);
-    repl_expect_none(repl, ACTOR_APPLIER, MSG_COMMITTED);
-    repl_advance(repl, 5000); /* the heartbeat was lost */
-    assert_int_equal(take_committed(repl), 3);
-    repl_hear_append(repl, 2, 2, 5, 2, NULL, 4);
-    repl_read(repl, 11);
-    repl_flush(repl);
-    repl_expect_none(repl, ACTOR_APPLIER, MSG_COMMITTED);
-    peer_msg_t *answer = peer_msg_new(PEER_READ_FWD_AT, 2);
-    msg_t *question = repl_expect_peer(repl, 2, PEER_READ_FWD);
-    answer->u.read = (peer_read_t){.id = question->u.peer.content->u.read.id, .index = 4};
-    msg_free(&question);
-    repl_hear(repl, 2, &answer);
-    repl_flush(repl);
-    assert_int_equal(take_committed(repl), 4); /* a client waits for it */
-    repl_hear_append(repl, 2, 2, 5, 2, NULL, 5);
-    repl_expect_none(repl, ACTOR_APPLIER, MSG_COMMITTED);
-    interest(repl, true);
-    assert_int_equal(take_committed(repl), 5);
     repl_destroy(&repl);
 }
 

@@ -252,11 +252,10 @@ TEST(heartbeats_carry_what_the_follower_may_commit)
 {
     repl_t *repl = leader(3);
     repl_hear_ack(repl, 2, 2, 2, 0);
-    repl_advance(repl, REPL_COMMIT_WAITS_US); /* what is committed is told by itself */
     repl_clear(repl);
     assert_int_equal(replicator_ops.deadline(repl->core.core),
-                     repl->core.now_us + REPL_HEARTBEAT_US - REPL_COMMIT_WAITS_US);
-    repl_advance(repl, REPL_HEARTBEAT_US - REPL_COMMIT_WAITS_US);
+                     repl->core.now_us + REPL_HEARTBEAT_US);
+    repl_advance(repl, REPL_HEARTBEAT_US);
     msg_t *msg = repl_expect_peer(repl, 2, PEER_HEARTBEAT);
     assert_int_equal(msg->u.peer.content->u.heartbeat.commit, 2);
     msg_free(&msg);
@@ -274,8 +273,7 @@ static void expect_commit_notice(repl_t *repl, uint64_t member, uint64_t commit)
     repl_expect_no_peer(repl, member, PEER_HEARTBEAT);
 }
 
-/* As long as nobody there is known to wait for it. */
-TEST(a_follower_hears_soon_what_is_committed)
+TEST(a_follower_hears_at_once_what_is_committed)
 {
     repl_t *repl = followed_leader(3);
     repl_propose(repl, 5, "a");
@@ -283,107 +281,19 @@ TEST(a_follower_hears_soon_what_is_committed)
     repl_durable(repl, 0);
     repl_clear(repl);
     repl_hear_ack(repl, 2, 2, 3, 0);
-    repl_advance(repl, REPL_COMMIT_WAITS_US - 400);
-    repl_expect_no_peer(repl, 2, PEER_HEARTBEAT); /* an append may carry it */
-    uint64_t due_us = replicator_ops.deadline(repl->core.core);
-    assert_int_equal(due_us, repl->core.now_us + 400);
-    repl_advance(repl, 400);
     expect_commit_notice(repl, 2, 3);
-    repl_expect_no_peer(repl, 3, PEER_HEARTBEAT); /* it has told of no entry yet */
+    repl_expect_no_peer(repl, 3, PEER_HEARTBEAT); /* it has not acknowledged the entry */
     repl_hear_ack(repl, 3, 2, 3, 0);
-    repl_advance(repl, REPL_COMMIT_WAITS_US);
     expect_commit_notice(repl, 3, 3);
     repl_hear_ack(repl, 3, 2, 3, 0); /* no news */
-    repl_advance(repl, REPL_COMMIT_WAITS_US);
     repl_expect_no_peer(repl, 3, PEER_HEARTBEAT);
-    repl_destroy(&repl);
-}
-
-/* A client of the follower waits there for its put. */
-TEST(who_forwarded_a_proposal_hears_at_once_that_it_is_committed)
-{
-    repl_t *repl = followed_leader(3);
-    peer_msg_t *content = peer_msg_new(PEER_PROPOSE_FWD, 2);
-    content->u.propose.id = 70;
-    content->u.propose.count = 1;
-    content->u.propose.items = xcalloc(1, sizeof(proposal_t));
-    content->u.propose.items[0].payload = bytes_new("a", 1);
-    repl_hear(repl, 3, &content);
-    repl_durable(repl, 0);
-    repl_clear(repl);
-    repl_hear_ack(repl, 2, 2, 3, 0);
-    repl_hear_ack(repl, 3, 2, 3, 0);
-    expect_commit_notice(repl, 3, 3);
-    repl_expect_no_peer(repl, 2, PEER_HEARTBEAT);
-    repl_destroy(&repl);
-}
-
-TEST(who_asked_for_a_read_index_hears_at_once_that_it_is_committed)
-{
-    repl_t *repl = followed_leader(3);
-    repl_propose(repl, 5, "a");
-    repl_flush(repl);
-    repl_durable(repl, 0);
-    repl_hear_ack(repl, 2, 2, 3, 0);
-    repl_hear_ack(repl, 3, 2, 3, 0);
-    repl_clear(repl);
-    peer_msg_t *content = peer_msg_new(PEER_READ_FWD, 2);
-    content->u.read.id = 33;
-    repl_hear(repl, 3, &content);
-    expect_commit_notice(repl, 3, 3);
-    repl_expect_no_peer(repl, 2, PEER_HEARTBEAT);
-    repl_destroy(&repl);
-}
-
-/* The next attempt is the tick's: a full edge must not keep the actor awake. */
-TEST(without_room_a_commit_index_waits)
-{
-    repl_t *repl = followed_leader(3);
-    repl_propose(repl, 5, "a");
-    repl_flush(repl);
-    repl_durable(repl, 0);
-    repl_hear_ack(repl, 2, 2, 3, 0);
-    assert_true(replicator_ops.deadline(repl->core.core) <=
-                repl->core.now_us + REPL_COMMIT_WAITS_US);
-    repl->core.now_us += REPL_COMMIT_WAITS_US;
-    while (outbox_room(repl->core.outbox, ACTOR_PEER)) {
-        msg_t *msg = msg_new(MSG_PEER);
-        msg->u.peer = (msg_peer_t){.member = 9, .content = peer_msg_new(PEER_PING, 1)};
-        outbox_put(repl->core.outbox, ACTOR_PEER, &msg);
-    }
-    step_in_t in = {.now_us = repl->core.now_us};
-    replicator_ops.step(repl->core.core, &in, repl->core.outbox);
-    assert_true(replicator_ops.deadline(repl->core.core) >
-                repl->core.now_us + REPL_COMMIT_WAITS_US);
-    repl_destroy(&repl);
-}
-
-/* Events wait there for it. */
-TEST(where_somebody_watches_it_is_told_at_once)
-{
-    repl_t *repl = followed_leader(3);
-    repl->is_watched = true;
-    repl_propose(repl, 5, "a");
-    repl_flush(repl);
-    repl_durable(repl, 0);
-    repl_clear(repl);
-    repl_hear_ack(repl, 2, 2, 3, 0);
-    expect_commit_notice(repl, 2, 3);
-    repl_expect_no_peer(repl, 3, PEER_HEARTBEAT);
-    repl->is_watched = false;
-    repl_hear_ack(repl, 3, 2, 3, 0);
-    repl_expect_no_peer(repl, 3, PEER_HEARTBEAT);
-    repl->is_watched = true;
-    repl_hear_heartbeat_ack(repl, 3, 2, 0);
-    expect_commit_notice(repl, 3, 3);
     repl_destroy(&repl);
 }
 
 /* On a long link, some append is always unacknowledged. */
-TEST(watchers_do_not_wait_for_the_next_append)
+TEST(the_commit_index_does_not_wait_for_the_next_append)
 {
     repl_t *repl = followed_leader(3);
-    repl->is_watched = true;
     repl_propose(repl, 5, "a");
     repl_flush(repl);
     repl_propose(repl, 6, "b");

@@ -286,14 +286,11 @@ enum { QUIET_SPANS = 16 };
 
 static void expect_interest(rig_t *rig, bool is_wanted)
 {
-    static const actor_id_t told[] = {ACTOR_APPLIER, ACTOR_REPLICATOR};
     rig->asked++;
-    for (size_t i = 0; i < 2; i++) {
-        msg_t *msg = core_test_expect(&rig->core, told[i], MSG_SUBSCRIBE_EVENTS);
-        assert_int_equal(msg->u.subscribe_events.number, rig->asked);
-        assert_int_equal(msg->u.subscribe_events.is_wanted, is_wanted);
-        msg_free(&msg);
-    }
+    msg_t *msg = core_test_expect(&rig->core, ACTOR_APPLIER, MSG_SUBSCRIBE_EVENTS);
+    assert_int_equal(msg->u.subscribe_events.number, rig->asked);
+    assert_int_equal(msg->u.subscribe_events.is_wanted, is_wanted);
+    msg_free(&msg);
     expect(rig, "");
 }
 
