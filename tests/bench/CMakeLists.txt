@@ -37,4 +37,8 @@ target_link_libraries(pool_load PRIVATE quoral PkgConfig::ZMQ m)
 add_executable(tls_load tls_load.c)
 target_link_libraries(tls_load PRIVATE tls_shell)
 
-ci_program(load native_load client_load flood_load pool_load tls_load)
+# Gives a member's syncs the duration of a real disk's, for bench_datacenter.py.
+add_executable(emulate_syncs emulate_syncs.c)
+target_compile_definitions(emulate_syncs PRIVATE _GNU_SOURCE)
+
+ci_program(load native_load client_load flood_load pool_load tls_load emulate_syncs)

@@ -25,6 +25,7 @@ ROOT = os.path.dirname(os.path.dirname(HERE))
 sys.path.insert(0, os.path.join(ROOT, "tests", "integration"))
 import bench_backup  # noqa: E402  pylint: disable=wrong-import-position
 import bench_cluster  # noqa: E402  pylint: disable=wrong-import-position
+import bench_datacenter  # noqa: E402  pylint: disable=wrong-import-position
 import bench_fanout  # noqa: E402  pylint: disable=wrong-import-position
 import bench_heartbeats  # noqa: E402  pylint: disable=wrong-import-position
 import bench_json  # noqa: E402  pylint: disable=wrong-import-position
@@ -83,6 +84,7 @@ GOALS = {
     **bench_heartbeats.GOALS,
     **bench_registry.GOALS,
     **bench_network.GOALS,
+    **bench_datacenter.GOALS,
     **bench_startup.GOALS,
 }
 # Goals for quorald's own value, whatever etcd's is.
@@ -372,6 +374,7 @@ class Bench:
                       "json": bench_json.JsonRows(self).run, "noisy": bench_noisy.NoisyRows(self).run,
                       "heartbeats": lambda: bench_heartbeats.run(self), "registry": lambda: bench_registry.run(self),
                       "slow_disk": lambda: bench_slow_disk.run(self), "network": lambda: bench_network.run(self),
+                      "datacenter": lambda: bench_datacenter.run(self),
                       "sick_member": lambda: bench_sick_member.run(self), "startup": lambda: bench_startup.run(self),
                       "backup": lambda: bench_backup.run(self), "routine": lambda: bench_routine.run(self),
                       "large": bench_large.LargeRows(self).run, "limited": bench_large.LimitedRows(self).run}

@@ -67,6 +67,7 @@ class DistantCluster(cluster.Cluster):
 
     load_flags: Sequence[str] = ()
     joins = False
+    server_type = netns.PlacedServer
 
     def __init__(self, binary: str, directory: str) -> None:
         before = netns.here()
@@ -81,7 +82,7 @@ class DistantCluster(cluster.Cluster):
         super().__init__(binary, directory, timing=[], join=self.joins)
 
     def new_server(self, name: str) -> support.Server:
-        return netns.PlacedServer(self.free_nodes.pop(0), self.binary, os.path.join(self.directory, name), name)
+        return self.server_type(self.free_nodes.pop(0), self.binary, os.path.join(self.directory, name), name)
 
     def connect(self, member: support.Server) -> http.client.HTTPConnection:
         return http.client.HTTPConnection(member.target, timeout=support.PATIENCE_S)
@@ -240,9 +241,9 @@ def measure_catch_up(bench, members: DistantCluster, row: str) -> None:
 
 
 @contextlib.contextmanager
-def running(bench, kind: type[DistantCluster]) -> Iterator[DistantCluster]:
+def running(bench, kind: type[DistantCluster], parent: str | None = None) -> Iterator[DistantCluster]:
     with resources.scope():
-        directory = tempfile.mkdtemp(prefix="network-", dir=bench.scratch)
+        directory = tempfile.mkdtemp(prefix="network-", dir=parent or bench.scratch)
         resources.defer(shutil.rmtree, directory, ignore_errors=True)
         members = kind(bench.binaries[bench.system], directory).start()
         bench.pids = [member.process.pid for member in members.members]
@@ -250,10 +251,15 @@ def running(bench, kind: type[DistantCluster]) -> Iterator[DistantCluster]:
         yield members
 
 
+def why_not() -> str | None:
+    """Returns the reason why this machine cannot delay packets, if there is one."""
+    return netns.why_not() or (None if os.path.exists("/dev/net/tun") else "/dev/net/tun is missing")
+
+
 def run(bench) -> None:
     if not bench.wanted(*ROWS, SECURED_CATCH_UP):
         return
-    if reason := netns.why_not() or (not os.path.exists("/dev/net/tun") and "/dev/net/tun is missing"):
+    if reason := why_not():
         print("    %-8s network: skipped: %s" % (bench.column, reason), flush=True)
         return
     if bench.wanted(*ROWS):
