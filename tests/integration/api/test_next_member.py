@@ -18,7 +18,7 @@ import pytest
 import zmq.auth
 
 from api.diff_canon import rpc
-from api.next_member import CALLERS, WAIT_S, Caller, GrpcCaller, JsonCaller, Lagging, Refused, ZeromqCaller
+from api.next_member import CALLERS, HOLD_S, WAIT_S, Caller, GrpcCaller, JsonCaller, Lagging, Refused, ZeromqCaller
 from harness import native_client, resources, support
 from harness.client import prefix_end
 from harness.cluster import CALM
@@ -256,8 +256,12 @@ def enable(site: Lagging, caller: Caller, data: Data) -> None:
 
 
 def enable_and_log_in(site: Lagging, caller: Caller, data: Data) -> None:
-    enable(site, caller, data)
-    caller.token = site.root("auth/authenticate", name="app", password=PASSWORD).token
+    data.create(site.root)
+    site.root("auth/disable")
+    with site.holding(caller):
+        turn_on(site)
+        site.relay.delay(2 * HOLD_S)  # so that the follower applies the two changes separately
+        caller.token = site.root("auth/authenticate", name="app", password=PASSWORD).token
 
 
 def log_in(site: Lagging, caller: Caller, data: Data) -> None:
@@ -383,7 +387,7 @@ def test_certificates(certificates: WithCertificates, protocol: str) -> None:
 
 @json_in_hunt
 def test_passwords(passwords: Lagging, protocol: str) -> None:
-    with_tokens = [] if protocol == "zeromq" else [*CHECKED, "grant", "keepalive"]
+    with_tokens = [] if protocol == "zeromq" else [*CHECKED, "grant", "keepalive", "time to live"]
     check(passwords, CALLERS[protocol](passwords.follower), {
         disable: [*CHECKED, "grant", "status", "member list", "snapshot"],  # first, while the caller is anonymous
         enable: ["login as app"], add_user: ["login"], change_password: ["login"],

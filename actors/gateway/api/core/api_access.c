@@ -309,7 +309,11 @@ bool api_may_read(api_t *self, call_t *call)
     principal_t who;
     int rc = (int)api_identify(self, call, rights, &who);
     rc = rc ? rc : check_read(self, call, rights, &who);
-    return !(may_be_outdated(self, rc) && api_recheck_read(self, call)) &&
+    /* Admission has not waited for the token's login if authentication was still disabled here. */
+    bool awaits_login = rc == API_INVALID_AUTH_TOKEN && !call->caller->confirmed_index &&
+                        tokens_index(self->core->users.tokens, bytes_slice(call->caller->token)) >
+                            self->applied_index;
+    return !((awaits_login || may_be_outdated(self, rc)) && api_recheck_read(self, call)) &&
            accept_result(self, call, rc);
 }
 
