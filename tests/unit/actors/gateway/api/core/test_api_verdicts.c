@@ -17,7 +17,7 @@ enum { DEADLINE_US = 5000000, OBSERVED_US = 6900000, CELL = 17, WIDTH = 160 };
 static const char legend[] =
     "What a member does with a call. test_api_verdicts.c checks this file, and says how to update it.\n"
     "\n"
-    "The test observes each call until it would time out. No other member answers. The deadline is 5 s, unless stated.\n"
+    "The test observes each call until it would time out. No other member answers. Deadlines default to 5 s.\n"
     "\n"
     "  serve       the member answers by itself, or keeps the stream open\n"
     "  wait        the call waits for the cluster\n"
