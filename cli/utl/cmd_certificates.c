@@ -40,6 +40,59 @@ typedef struct {
     unsigned days;
 } certificates_job_t;
 
+/* ---- the record of issued certificates ---- */
+
+/* Stores the certificate under the first free number, unless `dir` already has it. */
+static char *store_once(const char *dir, slice_t certificate)
+{
+    char *error = NULL;
+    bool is_stored = false;
+    for (unsigned number = 1; !is_stored && !error; number++) {
+        char *name = xasprintf("%u.crt", number);
+        char *path = xasprintf("%s/%s", dir, name);
+        buf_t stored = {0};
+        if (pki_exists(dir, name)) {
+            error = pki_read(path, PEM_BYTES_MAX, &stored);
+            is_stored = slice_equal(buf_slice(&stored), certificate);
+        } else {
+            error = pki_write(dir, name, PKI_MODE_PUBLIC, certificate);
+            is_stored = true;
+        }
+        buf_deinit(&stored);
+        free(path);
+        free(name);
+    }
+    return error;
+}
+
+/* A replaced certificate stays valid, and revoking it requires a copy. The copies are outside the owner's directory,
+ * which may be moved or deleted. No member or client has a name that starts with a dot. */
+static char *record(const certificates_job_t *self, const char *name, slice_t certificate)
+{
+    char *parent = xasprintf("%s/.issued", self->dir);
+    char *dir = xasprintf("%s/%s", parent, name);
+    char *error = pki_make_dir(parent);
+    error = error ? error : pki_make_dir(dir);
+    error = error ? error : store_once(dir, certificate);
+    free(dir);
+    free(parent);
+    return error;
+}
+
+/* The certificate that is about to be replaced may come from a release that kept no record. */
+static char *record_previous(const certificates_job_t *self, const char *name, const char *file)
+{
+    char *path = xasprintf("%s/%s/%s", self->dir, name, file);
+    buf_t previous = {0};
+    char *error = access(path, F_OK) == 0 ? pki_read(path, PEM_BYTES_MAX, &previous) : NULL;
+    if (!error && previous.len > 0) {
+        error = record(self, name, buf_slice(&previous));
+    }
+    buf_deinit(&previous);
+    free(path);
+    return error;
+}
+
 /* ---- signing ---- */
 
 /* `kind` is the base name of the files: "member" or "client". */
@@ -54,6 +107,8 @@ static char *sign(const certificates_job_t *self, const char *kind, const char *
     char *key_name = xasprintf("%s.key", kind);
     tls_ca_sign(self->authority, &subject, &certificate, &key);
     char *error = pki_make_dir(dir);
+    error = error ? error : record_previous(self, name, certificate_name);
+    error = error ? error : record(self, name, buf_slice(&certificate));
     error = error ? error : pki_write(dir, "ca.crt", PKI_MODE_PUBLIC, self->authority_pem);
     error =
         error ? error
@@ -204,7 +259,7 @@ static char *sign_all(cli_t *cli, const members_yaml_t *members)
     for (size_t i = 0; i < clients->n && !error; i++) {
         error = sign(&self, "client", clients->items[i], "");
     }
-    error = error ? error : curve_keys_update(self.dir, clients, cli->out);
+    error = error ? error : curve_keys_update(self.dir, clients, cli->out, cli->err);
     tls_ca_destroy(&authority);
     buf_deinit(&certificate);
     return error;
@@ -231,9 +286,10 @@ const command_t command_certificates = {
         "a certificate for each member and client. Each gets a directory with its name, "
         "containing\n"
         "ca.crt and either member.crt and member.key, or client.crt and client.key. Existing\n"
-        "certificates are replaced, so run the command again to renew them.\n\n"
-        "The directories also get CURVE keys for the ZeroMQ ports; existing CURVE keys are kept. "
-        "A\n"
+        "certificates are replaced, so run the command again to renew them. A replaced\n"
+        "certificate stays valid, so .issued/NAME keeps a copy of each one for revocation.\n\n"
+        "The directories also get CURVE keys for the ZeroMQ ports. Existing keys are kept,\n"
+        "but a client whose key was deleted from native-clients.keys gets a new pair. A\n"
         "client needs only its directory: pass it with --credentials or QUORAL_CREDENTIALS. After\n"
         "adding a client, copy native-clients.keys to every member.\n\n"
         "A member's addresses are the host names and IP addresses at which others reach it. If "

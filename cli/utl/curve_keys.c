@@ -15,9 +15,11 @@
 
 typedef struct {
     const char *dir;
-    FILE *out;
+    FILE *out, *err;
     curve_certificate_t server;
-    buf_t list; /* the text of the list of allowed keys */
+    buf_t list;                /* the text of the list of allowed keys */
+    curve_key_list_t new_keys; /* created in this run; has a slot for each client */
+    bool has_added_old_key;    /* to a member's copy, from which someone may have deleted it */
 } curve_keys_job_t;
 
 /* ---- key pairs ---- */
@@ -37,6 +39,13 @@ static char *load(const char *dir, const char *name, curve_certificate_t *pair)
     return error;
 }
 
+static char *create_pair(const char *dir, const char *secret_name, curve_certificate_t *pair)
+{
+    *pair = (curve_certificate_t){.name = xstrdup(""), .peer_urls = xstrdup("")};
+    char *error = pki_generate_curve(pair);
+    return error ? error : pki_write_curve(dir, secret_name, PKI_MODE_OWNER, pair);
+}
+
 /* Loads the pair from NAME_secret, or creates it, and writes the public key to NAME, as `quoralctl keygen` does. */
 static char *ensure_pair(const char *dir, const char *name, curve_certificate_t *pair)
 {
@@ -49,9 +58,7 @@ static char *ensure_pair(const char *dir, const char *name, curve_certificate_t 
                           "public key to get a new pair",
                           dir, name, secret_name);
     } else {
-        *pair = (curve_certificate_t){.name = xstrdup(""), .peer_urls = xstrdup("")};
-        error = pki_generate_curve(pair);
-        error = error ? error : pki_write_curve(dir, secret_name, PKI_MODE_OWNER, pair);
+        error = create_pair(dir, secret_name, pair);
     }
     error = error ? error : pki_write_curve(dir, name, PKI_MODE_PUBLIC, pair);
     free(secret_name);
@@ -94,14 +101,72 @@ static char *read_list(curve_keys_job_t *self)
     return error;
 }
 
+/* An invalid list revokes nothing, because update_list rejects it. */
+static bool is_revoked(const curve_keys_job_t *self, const curve_certificate_t *pair)
+{
+    curve_key_list_t list;
+    char *why = curve_key_list_parse(buf_slice(&self->list), &list);
+    bool is_missing = !why && !curve_key_list_find(&list, pair->public_key);
+    free(why);
+    curve_key_list_deinit(&list);
+    return is_missing && pki_exists(self->dir, MEMBERS_YAML_KEY_LIST);
+}
+
+/* Names the keys that a member's copy lacks. Whatever cannot be read in that copy counts as missing. */
+static void report_added_keys(curve_keys_job_t *self, const char *dir)
+{
+    char *path = xasprintf("%s/" MEMBERS_YAML_KEY_LIST, dir);
+    buf_t text = {0};
+    curve_key_list_t copy;
+    curve_key_list_t list;
+    free(pki_read(path, CURVE_KEY_LIST_BYTES_MAX + 1, &text));
+    free(curve_key_list_parse(buf_slice(&text), &copy));
+    free(curve_key_list_parse(buf_slice(&self->list), &list));
+    for (size_t i = 0; i < list.count; i++) {
+        const curve_listed_key_t *item = &list.items[i];
+        if (!curve_key_list_find(&copy, item->key)) {
+            char key[CURVE_KEY_TEXT + 1];
+            char *user = xstrndup((const char *)item->user.data, item->user.len);
+            curve_key_encode(item->key, key);
+            fprintf(self->err, "%s: adding the key of %s, %s\n", path, user, key);
+            self->has_added_old_key |= !curve_key_list_find(&self->new_keys, item->key);
+            free(user);
+        }
+    }
+    curve_key_list_deinit(&list);
+    curve_key_list_deinit(&copy);
+    buf_deinit(&text);
+    free(path);
+}
+
 /* ---- directories ---- */
+
+static char *ensure_client_pair(curve_keys_job_t *self, const char *dir, curve_certificate_t *pair)
+{
+    bool is_new = !pki_exists(dir, CREDENTIALS_SECRET_FILE);
+    char *error = ensure_pair(dir, "native", pair);
+    if (!error && !is_new && is_revoked(self, pair)) {
+        fprintf(self->err,
+                "%s: replacing the CURVE key pair, which is not in " MEMBERS_YAML_KEY_LIST
+                "; give the client this directory only if it should have access\n",
+                dir);
+        is_new = true;
+        curve_certificate_deinit(pair);
+        error = create_pair(dir, CREDENTIALS_SECRET_FILE, pair);
+        error = error ? error : pki_write_curve(dir, "native", PKI_MODE_PUBLIC, pair);
+    }
+    if (!error && is_new) {
+        memcpy(self->new_keys.items[self->new_keys.count++].key, pair->public_key, CURVE_KEY_BYTES);
+    }
+    return error;
+}
 
 static char *update_client(curve_keys_job_t *self, const char *name)
 {
     curve_certificate_t pair = {0};
     curve_listed_key_t listed = {.user = slice_str(name)};
     char *dir = xasprintf("%s/%s", self->dir, name);
-    char *error = ensure_pair(dir, "native", &pair);
+    char *error = ensure_client_pair(self, dir, &pair);
     memcpy(listed.key, pair.public_key, CURVE_KEY_BYTES);
     error = error ? error : update_list(self, &listed);
     if (!error) {
@@ -117,7 +182,7 @@ static char *update_client(curve_keys_job_t *self, const char *name)
 }
 
 /* Refuses to replace a secret key in a member's directory: it may be the only copy, and clients may depend on it. */
-static char *check_member(const curve_keys_job_t *self, const char *dir)
+static char *check_member(curve_keys_job_t *self, const char *dir)
 {
     if (!pki_exists(dir, CREDENTIALS_SECRET_FILE)) {
         return NULL;
@@ -134,8 +199,11 @@ static char *check_member(const curve_keys_job_t *self, const char *dir)
     return error;
 }
 
-static char *update_member(const curve_keys_job_t *self, const char *dir)
+static char *update_member(curve_keys_job_t *self, const char *dir)
 {
+    if (pki_exists(dir, MEMBERS_YAML_KEY_LIST)) {
+        report_added_keys(self, dir);
+    }
     char *error = pki_write_curve(dir, CREDENTIALS_SECRET_FILE, PKI_MODE_GROUP, &self->server);
     if (!error) {
         error = pki_write(dir, MEMBERS_YAML_KEY_LIST, PKI_MODE_PUBLIC, buf_slice(&self->list));
@@ -147,8 +215,8 @@ static char *update_member(const curve_keys_job_t *self, const char *dir)
 }
 
 /* This includes the members of earlier runs, which must accept new clients too. */
-static char *for_each_member(const curve_keys_job_t *self,
-                             char *(*visit)(const curve_keys_job_t *self, const char *dir))
+static char *for_each_member(curve_keys_job_t *self,
+                             char *(*visit)(curve_keys_job_t *self, const char *dir))
 {
     struct dirent **entries = NULL;
     int count = scandir(self->dir, &entries, NULL, alphasort);
@@ -167,9 +235,10 @@ static char *for_each_member(const curve_keys_job_t *self,
     return error;
 }
 
-char *curve_keys_update(const char *dir, const strings_t *clients, FILE *out)
+char *curve_keys_update(const char *dir, const strings_t *clients, FILE *out, FILE *err)
 {
-    curve_keys_job_t self = {.dir = dir, .out = out};
+    curve_keys_job_t self = {.dir = dir, .out = out, .err = err};
+    self.new_keys.items = xcalloc(clients->n + 1, sizeof *self.new_keys.items);
     char *error =
         pki_exists(dir, SERVER_SECRET_FILE) ? load(dir, SERVER_SECRET_FILE, &self.server) : NULL;
     error = error ? error : for_each_member(&self, check_member);
@@ -184,6 +253,14 @@ char *curve_keys_update(const char *dir, const strings_t *clients, FILE *out)
         error = pki_write(dir, MEMBERS_YAML_KEY_LIST, PKI_MODE_PUBLIC, buf_slice(&self.list));
     }
     error = error ? error : for_each_member(&self, update_member);
+    if (self.has_added_old_key) {
+        fprintf(
+            err,
+            "Warning: a member's list lacked an existing key, which was added. To revoke a key, "
+            "delete its line in %s/" MEMBERS_YAML_KEY_LIST ", and copy that list to the members\n",
+            dir);
+    }
+    curve_key_list_deinit(&self.new_keys);
     curve_certificate_deinit(&self.server);
     buf_deinit(&self.list);
     return error;

@@ -213,10 +213,12 @@ def test_a_static_cluster_moves_to_tls(reader):
     command = cluster.command.code.strip() + (" --peer-cert-file {0}/member.crt --peer-key-file {0}/member.key "
                                               "--peer-trusted-ca-file {0}/ca.crt").format("certificates/all")
     cluster.roll(command.replace("--listen-peer-urls ", "--listen-peer-urls https://$ip:2380,"))
-    update, check = steps("tls.md", "Enable TLS on a running cluster")
+    update, check, plain = steps("tls.md", "Enable TLS on a running cluster")
     for member_id, address in re.findall(r"^(\w+), .* http://(\S+:2380)", cluster.listing.output, re.M):
         reader.run(update.replace("ID", member_id).replace("10.0.0.1:2380", address).code)
+    assert "HTTP/0.9" in reader.run("! " + plain.code)
     cluster.roll(re.sub(r"http(://[^:]+:2380)", r"https\1", command))
+    assert re.search("Empty reply|reset", reader.run("! " + plain.code))
     cluster.check_members(check, re.sub(r"http(://[^:]+:2380)", r"https\1", cluster.listing.output))
 
 
@@ -236,9 +238,10 @@ def test_a_static_cluster_moves_to_curve(reader):
 @manual.sandboxed
 def test_certificates_are_renewed_and_revoked(reader):
     issue, start, *_ = steps("tls.md", "Start an encrypted cluster")
-    revoke, refused = steps("tls.md", "Revoke a certificate")
+    revoke, unlist, covered, refused, key_refused = steps("tls.md", "Revoke a certificate")
     renew, expiry = steps("tls.md", "Renew certificates")
-    reader.run(issue.code + revoke.code)
+    reader.run(issue.code + "cp -a certificates/alice lost\n" + issue.code + revoke.code + unlist.code)
+    assert reader.run("! " + covered.code).count("certificate revoked") == 2
     start = start.replace("> m$i.log 2>&1", "--client-crl-file revoked.pem --peer-crl-file revoked.pem")
     manual.save("start", start.code + "wait")
     reader.start("bash start").expect(manual.SERVING)
@@ -247,4 +250,8 @@ def test_certificates_are_renewed_and_revoked(reader):
     support.wait_until("the date changes", lambda: reader.run(renew.code) and reader.run(expiry.code) != before,
                        interval=0.5)
     reader.run(refused.replace("alice", "root").code)
-    refused.check(lambda code: reader.run("! ETCDCTL_COMMAND_TIMEOUT=5s " + code))
+    reader.run(key_refused.replace("alice", "root").code)
+    for step in refused, refused.replace("certificates/alice", "lost"):
+        step.check(lambda code: reader.run("! ETCDCTL_COMMAND_TIMEOUT=5s " + code))
+    support.wait_until("the key is refused", lambda: "the server refuses this client's key" in reader.run(
+        "! ETCDCTL_COMMAND_TIMEOUT=2s " + key_refused.code))

@@ -2,6 +2,7 @@
 
 import os
 import pathlib
+import shutil
 import subprocess
 
 import pytest
@@ -78,6 +79,36 @@ def test_running_member_picks_up_added_and_revoked_clients(secured):
     keys.write_bytes(b"".join(line for line in keys.read_bytes().splitlines(True) if not line.endswith(b" late\n")))
     secured.issue("--clients=root")
     wait_until("the revoked key is refused", lambda: "refuses this client's key" in list_service()[1])
+
+
+def issue(build, path, clients):
+    return subprocess.run([build.utl, "certificates", "m", "--dir", path, "--clients", clients], capture_output=True,
+                          text=True, check=True).stderr
+
+
+def test_every_certificate_is_kept_for_revocation(build, tmp_path):
+    issued = []
+    for lost in ".issued", None, "app", "app":  # earlier releases wrote no .issued
+        issue(build, tmp_path, "app")
+        issued.append((tmp_path / "app/client.crt").read_bytes())
+        if lost:
+            shutil.rmtree(tmp_path / lost)
+    assert sorted(path.read_bytes() for path in tmp_path.glob(".issued/app/*.crt")) == sorted(issued)
+
+
+def test_revoked_curve_key_does_not_return_unnoticed(build, tmp_path):
+    keys, copy = tmp_path / "native-clients.keys", tmp_path / "m/native-clients.keys"
+    assert issue(build, tmp_path, "root,app") + issue(build, tmp_path, "root,app") == ""
+    *others, line = keys.read_text().splitlines(True)
+    copy.write_text("".join(others))
+    printed = issue(build, tmp_path, "root")
+    assert "adding the key of app, " + line[:40] in printed and printed.count("Warning") == 1
+    keys.write_text("".join(others))
+    printed = issue(build, tmp_path, "root,app")
+    assert "replacing" in printed and "adding the key of app" in printed and "Warning" not in printed
+    *kept, new = copy.read_text().splitlines(True)
+    assert kept == others and new != line
+    assert all(new[:40] in (tmp_path / "app" / name).read_text() for name in ("native", "native_secret"))
 
 
 def test_closed_zeromq_ports_are_explained(secured):

@@ -314,7 +314,8 @@ certificates/m3: native_secret, native-clients.keys
 OK
 greeting
 hello
-{"health":"true","reason":""}User root created
+{"health":"true","reason":""}refused
+User root created
 Role app created
 Role app updated
 User alice created
