@@ -8,7 +8,9 @@
 # replicas need quoral-replica/, with a certificate for `replica` and `*.docker_cluster` (the Compose network).
 #
 # The ZeroMQ ports stay closed without compose.native.yaml, which `quoral-compose keys --native CLIENT...` adds to an
-# existing setup. To revoke a client's CURVE key, delete certificates/quoral*/native-clients/CLIENT.
+# existing setup. To revoke a client's CURVE key, delete certificates/quoral*/native-clients/CLIENT. A later
+# `keys CLIENT` creates a new key pair. The client's certificates stay valid until you revoke them too, as described in
+# docs/guides/tls.md.
 
 x-environment: &environment
   QUORAL_ALLOW_OPEN_JOIN: "" # joining requires a certificate for one of the allowed host names

@@ -6,6 +6,7 @@ a program here that prints how it was called. For quoral-compose the engine is a
 """
 
 import os
+import pathlib
 import re
 import shutil
 import stat
@@ -138,6 +139,22 @@ def test_member_keys_stay_private_while_they_are_renewed(manage, directory):
     code, said = manage("keys")
     assert code == 0, said
     assert os.path.getsize(os.path.join(directory, "exposed")) == 0
+
+
+@pytest.mark.parametrize("members", ["quoral*", "quoral2"])
+def test_keys_never_lists_a_revoked_key_again(manage, directory, build, members):
+    support.need_root("changing the owner of files")
+    pathlib.Path(directory, "quoralutl").write_text('#!/bin/sh\nexec %s "$@"\n' % build.utl)
+    keys = pathlib.Path(directory, "certificates")
+    manage("keys", "root", "an app")
+    before = {name: (keys / name / "native").read_text() for name in ("root", "an app")}
+    for path in keys.glob(members + "/native-clients/an app"):
+        path.unlink()
+    code, said = manage("keys", "root", "an app")
+    assert code == 0 and "quoral1/native-clients: adding the key of an app" in said and "key of root" not in said
+    listed = {path.read_text() for path in keys.glob("*/native-clients/*")}
+    assert listed == {before["root"], (keys / "an app/native").read_text()} and before["an app"] not in listed
+    assert (keys / "native-clients.keys").read_text().count(" an app\n") == 1
 
 
 def test_backup_skips_a_member_without_a_container(manage):
