@@ -6,6 +6,7 @@
 
 #include "base/time/time_units.h"
 #include "cli/commands/auth/credentials.h"
+#include "cli/commands/auth/managed_users.h"
 #include "cli/commands/commands.h"
 #include "cli/print/json.h"
 #include "cli/print/screen_text.h"
@@ -193,6 +194,20 @@ static int run_list(cli_t *cli, const strings_t *args)
     return code ? code : print_list(cli, "", args->n ? args->items[0] : NULL, all);
 }
 
+/* The cluster lists credentials oldest first. */
+static int find_is_newest(cli_t *cli, const char *user, const char *id, bool *is_newest_p)
+{
+    Quoral__CredentialListResponse *all = NULL;
+    int code = credentials_fetch(cli, &all);
+    for (size_t i = 0; !code && i < all->n_credentials; i++) {
+        if (strcmp(all->credentials[i]->user, user) == 0) {
+            *is_newest_p = strcmp(all->credentials[i]->id, id) == 0;
+        }
+    }
+    quoral__credential_list_response__free_unpacked(all, NULL);
+    return code;
+}
+
 static int run_revoke(cli_t *cli, const strings_t *args)
 {
     /* An unset shell variable in place of the ID must not revoke all credentials. */
@@ -201,13 +216,20 @@ static int run_revoke(cli_t *cli, const strings_t *args)
                         "credentials revoke takes a user name and an optional ID, "
                         "which must not be empty");
     }
+    const char *user = args->items[0];
+    const char *id = args->n == 2 ? args->items[1] : "";
+    bool revokes_newest = true;
     Quoral__CredentialListResponse *revoked = NULL;
     int code = cli_connect(cli);
     code = code ? code : service_check_format(cli);
-    code = code ? code
-                : credentials_revoke(cli, args->items[0], args->n == 2 ? args->items[1] : "",
-                                     &revoked);
-    return code ? code : print_list(cli, "Revoked ", NULL, revoked);
+    code = code || !id[0] ? code : find_is_newest(cli, user, id, &revokes_newest);
+    code = code ? code : credentials_revoke(cli, user, id, &revoked);
+    code = code ? code : print_list(cli, "Revoked ", NULL, revoked);
+    /* Revoking an older credential completes a rotation, which a list does not undo. */
+    if (!code && revokes_newest) {
+        managed_users_warn_of_return(cli, user, false);
+    }
+    return code;
 }
 
 static const flag_def_t list_flags[] = {

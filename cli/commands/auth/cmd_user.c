@@ -4,6 +4,7 @@
 
 #include "base/xalloc.h"
 #include "cli/commands/auth/auth_calls.h"
+#include "cli/commands/auth/managed_users.h"
 #include "cli/commands/commands.h"
 #include "cli/login.h"
 #include "base/buf.h"
@@ -105,8 +106,12 @@ static int run_delete(cli_t *cli, const strings_t *args)
         return cli_fail(cli, EXIT_BAD_ARGS,
                         "user delete command requires user name as its argument");
     }
-    return change(cli, "UserDelete", args->items[0], "",
-                  xasprintf("User %s deleted\n", args->items[0]));
+    int code = change(cli, "UserDelete", args->items[0], "",
+                      xasprintf("User %s deleted\n", args->items[0]));
+    if (code == EXIT_DONE) {
+        managed_users_warn_of_return(cli, args->items[0], true);
+    }
+    return code;
 }
 
 static int run_passwd(cli_t *cli, const strings_t *args)

@@ -43,6 +43,7 @@ typedef struct {
     program_list_t list;
     program_file_t *files; /* one for each program */
     managed_users_t users;
+    strings_t skipped;            /* the listed users that are cut off */
     credentials_file_t endpoints; /* has no other fields */
 } apply_job_t;
 
@@ -185,9 +186,18 @@ static int read_cluster(apply_job_t *self)
 
 static int check_ownership(apply_job_t *self, const char *user, const program_file_t *file)
 {
-    bool is_foreign = false;
-    int code = managed_users_is_foreign(&self->users, user, &is_foreign);
-    if (!code && is_foreign) {
+    ownership_t ownership = OWNERSHIP_FOREIGN;
+    int code = managed_users_find_ownership(&self->users, user, &ownership);
+    if (!code && ownership == OWNERSHIP_CUT_OFF) {
+        (void)fprintf(
+            self->cli->err,
+            "Warning: skipping the user \"%s\", because it lacks the role %s%s. To let the "
+            "program back in, grant that role with `user grant-role`\n",
+            user, self->users.role_prefix, user);
+        strings_add(&self->skipped, user);
+        return EXIT_DONE;
+    }
+    if (!code && ownership == OWNERSHIP_FOREIGN) {
         return cli_fail(
             self->cli, EXIT_BAD_ARGS,
             "the user \"%s\" exists, but this list did not create it: choose another name, "
@@ -195,13 +205,19 @@ static int check_ownership(apply_job_t *self, const char *user, const program_fi
             user);
     }
     if (!code && file->old.user && strcmp(file->old.user, user) != 0) {
-        code = managed_users_is_foreign(&self->users, file->old.user, &is_foreign);
+        code = managed_users_find_ownership(&self->users, file->old.user, &ownership);
     }
-    return code || !is_foreign ? code
-                               : cli_fail(self->cli, EXIT_BAD_ARGS,
-                                          "%s belongs to a user that this list did not create: "
-                                          "move it, or choose another file",
-                                          file->path);
+    return code || ownership == OWNERSHIP_MANAGED
+               ? code
+               : cli_fail(self->cli, EXIT_BAD_ARGS,
+                          "%s belongs to a user that this list does not manage: "
+                          "move it, or choose another file",
+                          file->path);
+}
+
+static bool is_skipped(const apply_job_t *self, const char *user)
+{
+    return strings_contain(self->skipped.items, self->skipped.n, user);
 }
 
 /* ---- files ---- */
@@ -280,6 +296,7 @@ static int remove_expired(apply_job_t *self, uint64_t now_s)
         const Quoral__Credential *old = self->users.credentials->credentials[i];
         Quoral__CredentialListResponse *revoked = NULL;
         if (old->expires_s <= now_s && program_list_has(&self->list, old->user) &&
+            !is_skipped(self, old->user) &&
             managed_users_announce(&self->users, old->user, "remove the expired credential",
                                    old->id)) {
             code = credentials_revoke(self->cli, old->user, old->id, &revoked);
@@ -341,6 +358,9 @@ static int apply(apply_job_t *self)
         code = check_ownership(self, self->list.items[i].user, &self->files[i]);
     }
     for (size_t i = 0; !code && i < self->list.count; i++) {
+        if (is_skipped(self, self->list.items[i].user)) {
+            continue;
+        }
         code = managed_users_update(&self->users, &self->list.items[i]);
         code = code ? code : update_file(self, &self->list.items[i], &self->files[i]);
     }
@@ -374,6 +394,7 @@ static int run(cli_t *cli, const strings_t *args)
         credentials_file_deinit(&self.files[i].old);
     }
     free(self.files);
+    strings_deinit(&self.skipped);
     credentials_file_deinit(&self.endpoints);
     managed_users_deinit(&self.users);
     program_list_deinit(&self.list);

@@ -7,13 +7,16 @@
 #include "cli/kv_requests.h"
 #include "cli/print/screen_text.h"
 
+#define ROLE_PREFIX "apply/"
+
 typedef Etcdserverpb__AuthPermission permission_message_t;
 typedef Etcdserverpb__AuthRoleGetResponse role_message_t;
 
 int managed_users_init(managed_users_t *self, cli_t *cli, const char *list_name, bool is_dry_run)
 {
-    *self = (managed_users_t){
-        .cli = cli, .is_dry_run = is_dry_run, .role_prefix = xasprintf("apply/%s/", list_name)};
+    *self = (managed_users_t){.cli = cli,
+                              .is_dry_run = is_dry_run,
+                              .role_prefix = xasprintf(ROLE_PREFIX "%s/", list_name)};
     int code = credentials_fetch(cli, &self->credentials);
     code = code ? code : auth_names(cli, "UserList", NULL, &self->users);
     return code ? code : auth_names(cli, "RoleList", NULL, &self->roles);
@@ -76,26 +79,66 @@ bool managed_users_was_listed(const managed_users_t *self, const char *user)
     return exists;
 }
 
-int managed_users_is_foreign(managed_users_t *self, const char *user, bool *is_foreign_p)
+int managed_users_find_ownership(managed_users_t *self, const char *user, ownership_t *ownership_p)
 {
     char *role = xasprintf("%s%s", self->role_prefix, user);
     Etcdserverpb__AuthResponse *held = NULL;
     role_message_t *content = NULL;
     int code = EXIT_DONE;
-    *is_foreign_p = has_name(self->users, user);
-    if (*is_foreign_p && has_name(self->roles, role) &&
+    *ownership_p = has_name(self->users, user) ? OWNERSHIP_FOREIGN : OWNERSHIP_MANAGED;
+    if (*ownership_p == OWNERSHIP_FOREIGN && has_name(self->roles, role) &&
         !(code = role_fetch(self->cli, role, &content)) &&
         !(code = auth_names(self->cli, "UserGet", user, &held))) {
-        /* The role alone is no proof, because someone may have deleted the user and reused its name. A run that
+        /* Someone may have revoked the role, or deleted the user and reused its name. In contrast, a run that
          * stopped before it granted the role has also left the role empty. */
         bool is_unfinished =
             content->n_perm == 0 && held->n_names == 0 && !has_credentials(self, user);
-        *is_foreign_p = !has_name(held, role) && !is_unfinished;
+        *ownership_p =
+            has_name(held, role) || is_unfinished ? OWNERSHIP_MANAGED : OWNERSHIP_CUT_OFF;
     }
     etcdserverpb__auth_role_get_response__free_unpacked(content, NULL);
     etcdserverpb__auth_response__free_unpacked(held, NULL);
     free(role);
     return code;
+}
+
+static bool is_role_of(const char *role, const char *user)
+{
+    const char *slash = slice_starts_with(slice_str(role), slice_str(ROLE_PREFIX))
+                            ? strchr(role + strlen(ROLE_PREFIX), '/')
+                            : NULL;
+    return slash && strcmp(slash + 1, user) == 0;
+}
+
+void managed_users_warn_of_return(cli_t *cli, const char *user, bool is_deleted)
+{
+    if (cli->credentials.user && strcmp(cli->credentials.user, user) == 0) {
+        return; /* the caller may have just lost its own access */
+    }
+    Etcdserverpb__AuthRequest request = ETCDSERVERPB__AUTH_REQUEST__INIT;
+    ProtobufCMessage *response = NULL;
+    char *error = NULL;
+    request.name = (char *)(uintptr_t)(is_deleted ? "" : user);
+    /* The command has already succeeded, so a failure here is not its error. */
+    if (cli_call(cli, cli->client,
+                 is_deleted ? "/etcdserverpb.Auth/RoleList" : "/etcdserverpb.Auth/UserGet",
+                 &request.base, &etcdserverpb__auth_response__descriptor,
+                 cli_command_timeout_ms(cli), RETRY_REPEATABLE, &response, &error) != 0) {
+        free(error);
+        return;
+    }
+    const Etcdserverpb__AuthResponse *roles = (const Etcdserverpb__AuthResponse *)response;
+    for (size_t i = 0; i < roles->n_names; i++) {
+        if (is_role_of(roles->names[i], user)) {
+            (void)fprintf(
+                cli->err,
+                "Warning: \"%s\" comes from a list of programs (role %s), so the next "
+                "`credentials apply` or `docker compose up` lets it back in with a new file. "
+                "To cut it off, delete its line from the list, and apply the list\n",
+                user, roles->names[i]);
+        }
+    }
+    protobuf_c_message_free_unpacked(response, NULL);
 }
 
 /* ---- permissions ---- */
@@ -222,9 +265,16 @@ int managed_users_update(managed_users_t *self, const program_entry_t *program)
 
 static int delete_program(managed_users_t *self, const char *user, const char *role)
 {
-    bool is_foreign = false;
-    int code = managed_users_is_foreign(self, user, &is_foreign);
-    if (!code && !is_foreign && has_name(self->users, user) &&
+    ownership_t ownership = OWNERSHIP_FOREIGN;
+    int code = managed_users_find_ownership(self, user, &ownership);
+    if (!code && ownership == OWNERSHIP_CUT_OFF) {
+        (void)fprintf(
+            self->cli->err,
+            "Warning: keeping the user \"%s\" and its credentials, because it lacks the role %s. "
+            "To remove it, use `user delete`\n",
+            user, role);
+    }
+    if (!code && ownership == OWNERSHIP_MANAGED && has_name(self->users, user) &&
         managed_users_announce(self, user, "delete", "the user and its credentials")) {
         code = credentials_change_named(self->cli, "UserDelete", user, "");
     }

@@ -7,6 +7,12 @@
 
 #include "cli/commands/auth/credentials.h"
 
+typedef enum {
+    OWNERSHIP_MANAGED, /* the list created the user, or may create it */
+    OWNERSHIP_CUT_OFF, /* the list's role exists, but the user lacks it */
+    OWNERSHIP_FOREIGN, /* the user exists, and the list has no role for it */
+} ownership_t;
+
 typedef struct {
     cli_t *cli;
     bool is_dry_run;
@@ -25,9 +31,11 @@ bool managed_users_announce(managed_users_t *self, const char *user, const char 
                             const char *object);
 /* Returns whether an earlier run of this list had the program. */
 bool managed_users_was_listed(const managed_users_t *self, const char *user);
-/* Finds out whether a user of this name exists that the list did not create. */
-int managed_users_is_foreign(managed_users_t *self, const char *user, bool *is_foreign_p);
-/* Ensures that the program's user, which must not be foreign, exists and has exactly its permissions. */
+/* Finds out whether the list may change the user of this name. */
+int managed_users_find_ownership(managed_users_t *self, const char *user, ownership_t *ownership_p);
+/* Ensures that the program's user, which must be managed, exists and has exactly its permissions. */
 int managed_users_update(managed_users_t *self, const program_entry_t *program);
 /* Deletes the managed users that are no longer listed, with their credentials. */
 int managed_users_prune(managed_users_t *self, const program_list_t *list);
+/* Warns if a list will let the user back in, after its deletion or the revocation of its credentials. */
+void managed_users_warn_of_return(cli_t *cli, const char *user, bool is_deleted);

@@ -20,7 +20,8 @@ def titles(report):
 def test_a_noisy_client_is_cut_off(network, build, directory):
     machine, = start_cluster(network, build.programs, directory, size=1)
     top, revoke = steps("capacity.md", "Find a noisy client")
-    machine.ctl("credentials create batch --readwrite /jobs/")
+    apply = "credentials apply - <<<'batch --readwrite /jobs/ -o batch.creds'"
+    machine.ctl(apply)
     machine.turn_to(top)
 
     def report_is_as_printed():
@@ -29,9 +30,10 @@ def test_a_noisy_client_is_cut_off(network, build, directory):
         return titles(report)[:len(shown)] == shown and re.search(r"^batch .* /jobs/", report, re.M)
 
     support.wait_until("top shows the user and its prefix", report_is_as_printed, interval=0.2)
-    assert machine.follow(revoke) == "Role batch is revoked from user batch\n"
+    assert machine.follow(revoke) == "Role apply/default/batch is revoked from user batch\n"
+    machine.ctl(apply)
     assert "permission denied" in machine.run(LIST, may_fail=True)
-    machine.ctl("user grant-role batch batch")
+    machine.ctl("user grant-role batch apply/default/batch")
     assert "/jobs/17" in machine.run(LIST)
 
 

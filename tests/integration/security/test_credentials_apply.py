@@ -129,6 +129,36 @@ def test_interrupted_run_is_finished_but_a_reused_name_is_left_alone(site):
     assert site.may(site.a, "get", "/a/1") and site.cluster.ctl("get", "k", user=site.b)[0] == 0
 
 
+def test_program_without_its_role_is_skipped(site):
+    role, text = "apply/%s/%s" % (site.name, site.a), "{a} --read /a/\n{b} --read /b/"
+    assert "skipping" not in site.apply("{a} --read /a/")
+    site.cluster.administer("user", "revoke-role", site.a, role)
+    assert site.apply(text).count("lacks the role " + role) == 1
+    assert site.may(site.b, "get", "/b/1") and not site.may(site.a, "get", "/a/1")
+    assert "Warning" not in site.cluster.ctl("credentials", "revoke", site.a)[1]
+    before = site.state()
+    assert site.apply(text).endswith(UNCHANGED) and site.state() == before
+    assert "keeping the user" in site.apply("{b} --read /b/", "--dry-run")
+    site.cluster.administer("user", "grant-role", site.a, role)
+    assert "skipping" not in site.apply(text) and site.may(site.a, "get", "/a/1")
+
+
+def test_commands_that_the_list_undoes_say_so(site):
+    def warns(*words):
+        code, printed = site.cluster.ctl(*words)
+        assert code == 0, printed
+        return "delete its line" in printed
+
+    for lifetime in "3h", "2h", "1h":
+        site.apply("{a} --read /a/ --expires " + lifetime)
+    ids = [line.split()[1] for line in site.cluster.ctl("credentials", "list", site.a)[1].splitlines()]
+    assert not warns("credentials", "revoke", site.a, ids[0])  # the end of a rotation
+    assert warns("credentials", "revoke", site.a, ids[2])
+    site.cluster.create(site.b, "--read-all")
+    for command in ("credentials", "revoke"), ("user", "delete"):
+        assert warns(*command, site.a) and not warns(*command, site.b)
+
+
 def test_link_in_a_programs_directory_is_not_followed(site):
     notes = pathlib.Path(site.cluster.keys, site.name + ".txt")
     notes.write_text("keep", "utf-8")
@@ -185,7 +215,7 @@ def test_password_user_with_a_deleted_programs_name_is_left_alone(site):
     for user in (site.a, site.b):
         site.cluster.administer("user", "delete", user)
     site.cluster.administer("user", "add", site.b + ":password")
-    assert "did not create it" in site.apply(text, code=128)
+    assert "skipping" in site.apply(text) and "apply/" not in site.cluster.ctl("user", "get", site.b)[1]
     preview = site.apply("{a} --read /a/", "--dry-run")
     assert site.apply("{a} --read /a/") == preview.replace("Would make", "Made")
     assert site.may(site.a, "get", "/a/1") and site.cluster.ctl("user", "get", site.b)[0] == 0
