@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "cli/commands/transfer/key_file.h"
+#include "messages/yaml/json_comments.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 
@@ -41,8 +42,24 @@ static void read_or_reject(slice_t text, const char *under)
     free(error);
 }
 
+/* Erasing comments only blanks bytes, keeps the lines, and leaves no comment behind. */
+static void erase_comments(slice_t text)
+{
+    buf_t erased = {0};
+    buf_append(&erased, text.data, text.len);
+    if (json_comments_erase(&erased)) {
+        for (size_t i = 0; i < text.len; i++) {
+            assert(erased.data[i] == text.data[i] || (erased.data[i] == ' ' && text.data[i] != '\n'));
+        }
+        bool has_more = json_comments_erase(&erased);
+        assert(!has_more);
+    }
+    buf_deinit(&erased);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
+    erase_comments(slice(data, len));
     read_or_reject(slice(data, len), NULL);
     read_or_reject(slice(data, len), "/app/");
     if (len > 0) {

@@ -55,6 +55,35 @@ static char *check_file(const flags_t *flags, const key_file_t *file)
                : NULL;
 }
 
+static void print_warnings(FILE *err, const char *name, const key_file_t *file)
+{
+    if (file->has_flags || file->count == 0) {
+        (void)fprintf(err, "Warning: %s: %s\n", name,
+                      file->count ? "Consul's flags are not imported"
+                                  : "there are no keys to import");
+    }
+    if (file->has_comment_as_data) {
+        (void)fprintf(err,
+                      "Warning: %s: text after // or /* is imported as data, because it is valid "
+                      "YAML; remove it if it is a comment, or else put it in quotes\n",
+                      name);
+    }
+    buf_t keys = {0};
+    for (size_t i = 0; i < file->count; i++) {
+        if (file->entries[i].is_null) {
+            buf_text(&keys, keys.len ? ", " : "");
+            buf_go_quoted(&keys, bytes_slice(file->entries[i].key));
+        }
+    }
+    if (keys.len) {
+        (void)fprintf(err,
+                      "Note: null and ~ are imported as text in %.*s; write \"\" for an empty "
+                      "value, or put the text in quotes\n",
+                      (int)keys.len, (const char *)keys.data);
+    }
+    buf_deinit(&keys);
+}
+
 static int load(cli_t *cli, const char *path, key_file_t *file)
 {
     bool is_stdin = strcmp(path, "-") == 0;
@@ -66,10 +95,8 @@ static int load(cli_t *cli, const char *path, key_file_t *file)
     }
     error = error ? error : check_file(&cli->flags, file);
     int code = error ? cli_fail(cli, EXIT_INVALID_INPUT, "%s: %s", name, error) : EXIT_DONE;
-    if (!error && (file->has_flags || file->count == 0)) {
-        (void)fprintf(cli->err, "Warning: %s: %s\n", name,
-                      file->count ? "Consul's flags are not imported"
-                                  : "there are no keys to import");
+    if (!error) {
+        print_warnings(cli->err, name, file);
     }
     free(error);
     return code;

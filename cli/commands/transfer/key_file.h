@@ -18,13 +18,15 @@ typedef struct {
     bytes_t *key, *value;
     size_t line;
     bool is_leased; /* only etcdctl's output has such keys */
+    bool is_null;   /* the value is text here, but null in YAML and JSON */
 } key_file_entry_t;
 
 typedef struct {
     key_file_entry_t *entries; /* sorted by key, without duplicates */
     size_t count, capacity;
     size_t leased_count;
-    bool has_flags; /* a key from Consul has flags, which Quoral cannot store */
+    bool has_flags;           /* a key from Consul has flags, which Quoral cannot store */
+    bool has_comment_as_data; /* what JSON takes for a comment was read as YAML */
 } key_file_t;
 
 typedef struct {

@@ -4,6 +4,7 @@
 #include "base/text/text.h"
 #include "base/text/text_lines.h"
 #include "base/xalloc.h"
+#include "messages/yaml/json_comments.h"
 #include "cli/commands/transfer/key_reader.h"
 #include "messages/yaml/yaml_diagnose.h"
 #include "messages/yaml/yaml_json.h"
@@ -26,7 +27,8 @@ static void read_stream(key_reader_t *self, slice_t text, bool is_nested)
     while (key_reader_next_until(self, YAML_STREAM_END_EVENT) &&
            key_reader_next_until(self, YAML_NO_EVENT)) {
         key_reader_require(self, self->file->count == 0 || key_reader_is_scalar(self, ""),
-                           "a second document begins here: remove the --- before it");
+                           "a second document begins here: put each document in its own file, and "
+                           "import each with a different prefix in --under");
         self->is_json = self->event.is_flow;
         if (is_nested && self->event.type != YAML_SCALAR_EVENT) {
             key_reader_nested(self, text);
@@ -73,8 +75,7 @@ static void replace(buf_t *text, buf_t *next)
     *next = (buf_t){0};
 }
 
-/* Each step frees its input, so that there are at most two copies of a large file. */
-static char *normalize(buf_t *text)
+static char *decode(buf_t *text)
 {
     if (text->len > KEY_FILE_BYTES_MAX) {
         return xasprintf("the file is larger than %d MiB: split it", KEY_FILE_BYTES_MAX >> 20);
@@ -87,7 +88,18 @@ static char *normalize(buf_t *text)
     }
     slice_t mark = slice_str("\ufeff"); /* a conversion to UTF-16 may have added a second one */
     slice_t decoded = buf_slice(text);
-    yaml_from_json(slice_skip(decoded, slice_starts_with(decoded, mark) ? mark.len : 0), &next);
+    if (slice_starts_with(decoded, mark)) {
+        buf_append(&next, decoded.data + mark.len, decoded.len - mark.len);
+        replace(text, &next);
+    }
+    return NULL;
+}
+
+/* Each step frees its input, so that it needs only two copies of a large file. */
+static char *normalize(buf_t *text)
+{
+    buf_t next = {0};
+    yaml_from_json(buf_slice(text), &next);
     replace(text, &next);
     char *error = text_lines_utf8(buf_slice(text), &next);
     replace(text, &next);
@@ -103,9 +115,8 @@ static void read_again(key_reader_t *self, slice_t text, bool is_nested)
     read_stream(self, text, is_nested);
 }
 
-char *key_file_read(key_file_t *self, buf_t *content, const key_file_options_t *options)
+static char *read_text(key_file_t *self, buf_t *content, const key_file_options_t *options)
 {
-    *self = (key_file_t){0};
     key_reader_t reader = {.file = self, .options = options, .error = normalize(content)};
     bool may_be_nested = options->under && !reader.error;
     read_stream(&reader, buf_slice(content), false);
@@ -117,6 +128,42 @@ char *key_file_read(key_file_t *self, buf_t *content, const key_file_options_t *
     }
     buf_deinit(content);
     return reader.error ? reader.error : sort_entries(self);
+}
+
+/* A text such as {//a: 1<newline>} is both YAML and JSON with a comment. YAML wins, so that it keeps its meaning. */
+static char *read_commented(key_file_t *self, buf_t *content, buf_t *uncommented,
+                            const key_file_options_t *options)
+{
+    key_file_t json = {0};
+    char *json_error = read_text(&json, uncommented, options);
+    char *yaml_error = read_text(self, content, options);
+    if (yaml_error) {
+        free(yaml_error);
+        key_file_deinit(self);
+        *self = json;
+        return json_error;
+    }
+    self->has_comment_as_data = !json_error;
+    free(json_error);
+    key_file_deinit(&json);
+    return NULL;
+}
+
+char *key_file_read(key_file_t *self, buf_t *content, const key_file_options_t *options)
+{
+    *self = (key_file_t){0};
+    char *error = decode(content);
+    if (error) {
+        buf_deinit(content);
+        return error;
+    }
+    buf_t uncommented = {0};
+    buf_append(&uncommented, content->data, content->len);
+    if (json_comments_erase(&uncommented)) {
+        return read_commented(self, content, &uncommented, options);
+    }
+    buf_deinit(&uncommented);
+    return read_text(self, content, options);
 }
 
 void key_file_deinit(key_file_t *self)

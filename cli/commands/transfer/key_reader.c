@@ -132,6 +132,13 @@ static bytes_t *key_under(const char *under, slice_t path)
     return bytes;
 }
 
+static bool is_null(const key_reader_t *self)
+{
+    return self->event.is_plain && self->event.tag == YAML_ITEM_TEXT &&
+           (key_reader_is_scalar(self, "~") || key_reader_is_scalar(self, "null") ||
+            key_reader_is_scalar(self, "Null") || key_reader_is_scalar(self, "NULL"));
+}
+
 void key_reader_add(key_reader_t *self, const buf_t *path, const buf_t *value, bool is_leased)
 {
     key_file_t *file = self->file;
@@ -144,7 +151,8 @@ void key_reader_add(key_reader_t *self, const buf_t *path, const buf_t *value, b
     key_reader_require(self, file->count < KEY_FILE_KEYS_MAX,
                        "more than 500,000 keys: split the file");
     file->entries = xgrow(file->entries, &file->capacity, file->count + 1, sizeof *file->entries);
-    file->entries[file->count++] = (key_file_entry_t){key, buf_bytes(value), self->line, is_leased};
+    file->entries[file->count++] =
+        (key_file_entry_t){key, buf_bytes(value), self->line, is_leased, is_null(self)};
     file->leased_count += is_leased;
 }
 

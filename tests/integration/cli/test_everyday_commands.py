@@ -199,6 +199,19 @@ def test_a_nested_file_is_imported_under_a_prefix(app):
     assert app("export", "--prefix=/app/", "-w", "yaml") == "/app/db/hosts/0: a\n/app/db/hosts/1: b\n"
 
 
+def test_an_import_names_what_it_takes_for_text(app):
+    def notes(text):
+        done = app.run("import", "-", "--under=/app/", stdin=text)
+        assert done.returncode == 0, done.stderr
+        return done.stderr
+
+    assert ' text in "/app/a", "/app/b/0"; ' in notes("<<: {c: null}\na: null\nb: [~]\nc: 'null'\nd:\n")
+    assert app("get", "/app/b/0", "--print-value-only") == "~\n"
+    assert not app.run("import", "-", stdin=app("export", "--prefix=/app/")).stderr
+    assert not notes('{"a": 1 // a comment\n}')
+    assert "is imported as data" in notes('{"a": 1,\n//b: 2\n}')
+
+
 def test_an_import_under_a_prefix_deletes_nothing_beside_it(app):
     neighbors = ["/app/a", "/app/a-staging/port"]
     for under, prefix, kept in [("a", "a", neighbors), ("a/", "a", neighbors), ("a", "a/", neighbors),

@@ -5,6 +5,7 @@
 #include "base/prng.h"
 #include "base/xalloc.h"
 #include "cli/commands/transfer/key_file.h"
+#include "messages/json/json_scan.h"
 #include "tests/support/test.h"
 
 #define RECORD "{\"key\":\"YQ==\",\"mod_revision\":2,\"value\":\"Yg==\"}"
@@ -150,15 +151,19 @@ TEST(doubtful_file_is_rejected)
         {"a: !vault x", "begins with !"},
         {"a: !!binary ?x", "base64"},
         {"'': 1", "must not be empty"},
-        {"a: 1\n---\nb: 2", "second document"},
+        {"a: 1\n---\nb: 2", "each document in its own file"},
         {"PORT=1", "environment variable"},
         {"{\"a\": \"\\ud83d\"}", "invalid Unicode"},
         {"{\"a\": 1,", "line "},
-        {"{/* x */ \"a\": 1}", "comments begin"},
+        {"{/* x */ \"a\": b}", "comments begin"},
+        {"{\"a\": http://b\n, \"c\": 1 // d\n}", "comments begin"},
+        {"{\"a\": 1} /*/", "line 1"},
+        {"// nothing else", "comments begin"},
+        {"{/* x\r\ny */ \"a\": 1, // z\n\"a\": 2}", "line 3: duplicate key \"a\", which is also in line 2"},
         {"- key: a\n  value: test", "expected KEY: VALUE"},
-        {"{\"a\": 30 // seconds\n}", "comments begin"},
-        {"{\"a\": true/* x */}", "comments begin"},
-        {"{\"a\": 30\n\n// seconds\n}", "comments begin"},
+        {"{a: 30 // seconds\n}", "comments begin"},
+        {"{a: true/* x */}", "comments begin"},
+        {"{a: 30\n\n// seconds\n}", "comments begin"},
         {"{a: /*x*/30}", "comments begin"},
         {"{a: //x\n30}", "comments begin"},
         {"a: */5 * * * *", "in quotes"},
@@ -232,8 +237,8 @@ TEST(doubtful_nested_file_is_rejected)
         {"<<: 1", "needs a mapping"},
         {"<<: {}\n<<: {}", "twice"},
         {"[1\n2]", "comma"},
-        {"[1, //x\n]", "a comment begins"},
-        {"{\"a\": [1 /* x */, 2]}", "comments begin"},
+        {"[a, //x\n]", "a comment begins"},
+        {"{a: [1 /* x */, 2]}", "comments begin"},
         {"a: &a [*a]", "contains itself"},
         {"[[[[[[[[[[[[[[[[[[[[", "too deeply"},
         {"{\"kvs\":[" RECORD "],\"more\":true}", "--limit"},
@@ -296,4 +301,55 @@ TEST(each_leaf_of_a_random_tree_becomes_one_key)
         json_decref(tree);
         buf_deinit(&expected);
     }
+}
+
+/* ---- comments in JSON ---- */
+
+static void append_comment(prng_t *random, buf_t *out)
+{
+    static const char *const pieces[] = {
+        "a", " ", "\t", "\"", "'", "\\", " //", " /*", "*", "#", ": ", ",", "}", "\xe9"};
+    static const char *const forms[][2] = {
+        {"//", "\n"}, {"\t// ", "\r\n"}, {"//", "\r"}, {"/*", "*/"}, {" /*\n", "*/"}};
+    const char *const *form = forms[prng_below(random, sizeof forms / sizeof *forms)];
+    buf_text(out, form[0]);
+    for (uint64_t i = prng_below(random, 5); i > 0; i--) {
+        buf_text(out, pieces[prng_below(random, sizeof pieces / sizeof *pieces)]);
+    }
+    buf_text(out, form[1]);
+}
+
+TEST(random_comments_change_no_key)
+{
+    for (uint64_t seed = 1; seed <= 1000; seed++) {
+        prng_t random = {seed};
+        buf_t expected = {0};
+        buf_t text = {0};
+        json_t *tree = json_pack("{sos[sbf]}", "a", random_tree(&random, "/a", 2, &expected), "b/*",
+                                 "\"http://*/\U0001f600\\", 1, -1.5);
+        buf_text(&expected, "/b/*/0=\"http://*/\U0001f600\\ /b/*/1=true /b/*/2=-1.5 ");
+        char *plain = json_dumps(tree, JSON_ENSURE_ASCII);
+        json_scan_t scan = {0};
+        for (slice_t token; (token = json_next_token(&scan, slice_str(plain))).len;) {
+            if (token.data[0] != ':' && prng_below(&random, 3) == 0) { /* YAML needs a colon on its name's line */
+                append_comment(&random, &text);
+            }
+            buf_append(&text, token.data, token.len);
+        }
+        buf_text(&text, "\n// This line keeps the file from being valid YAML.");
+        buf_byte(&text, 0);
+        buf_byte(&expected, 0);
+        assert_keys((const char *)text.data, "/", (const char *)expected.data);
+        free(plain);
+        json_decref(tree);
+        buf_deinit(&text);
+        buf_deinit(&expected);
+    }
+}
+
+TEST(yaml_that_resembles_a_comment_keeps_its_meaning)
+{
+    assert_keys("{\"a\": 1,\n//b: 2\n}", "", "//b=2 a=1 ");
+    assert_keys("{\"a\": //b/c\n}", "", "a=//b/c ");
+    assert_keys("[/*, a*/]", "", "0=/* 1=a*/ ");
 }
