@@ -184,6 +184,12 @@ int64_t cli_command_timeout_ms(const cli_t *self)
     return duration_ms(self, "command-timeout");
 }
 
+int64_t cli_explicit_timeout_ms(const cli_t *self, int64_t default_ms)
+{
+    const cli_flag_t *flag = flags_find(&self->flags, "command-timeout", strlen("command-timeout"));
+    return flag->changed && !flag->is_from_environment ? cli_command_timeout_ms(self) : default_ms;
+}
+
 int64_t cli_refused_ms(const cli_t *self)
 {
     return flags_changed(&self->flags, "dial-timeout") ? duration_ms(self, "dial-timeout") : 0;

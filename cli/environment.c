@@ -69,6 +69,7 @@ static char *apply_variable(cli_flag_t *flag, bool on_command_line, const char *
                          "conflicting environment variables: QUORALCTL_ and ETCDCTL_ both set --%s",
                          flag->def->name);
     }
+    flag->is_from_environment = true;
     char *reason = flags_set(flag, value);
     if (reason == NULL) {
         return NULL;

@@ -39,6 +39,7 @@ bool strings_contain(char *const *items, size_t n, const char *text);
 typedef struct flag {
     const flag_def_t *def;
     bool changed;
+    bool is_from_environment;
     bool yes;          /* FLAG_BOOL */
     int64_t number;    /* FLAG_INT; FLAG_DURATION in nanoseconds */
     char *text;        /* FLAG_STRING */

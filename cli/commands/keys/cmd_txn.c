@@ -236,11 +236,12 @@ static int commit(cli_t *cli, const Etcdserverpb__TxnRequest *txn, bool is_waite
 {
     ProtobufCMessage *answer = NULL;
     char *error = NULL;
-    /* Without a deadline, as etcdctl; and what was typed in must not be lost to a short outage. */
+    /* No deadline by default, as etcdctl; and what was typed in must not be lost to a short outage. */
     bool typed = flags_bool(&cli->flags, "interactive") || isatty(fileno(cli->in));
     if (cli_call(cli, cli->client, "/etcdserverpb.KV/Txn", &txn->base,
                  &etcdserverpb__txn_response__descriptor,
-                 typed ? GRPC_NO_TIMEOUT : GRPC_UNTIL_REFUSED, RETRY_NEVER, &answer, &error) != 0) {
+                 cli_explicit_timeout_ms(cli, typed ? GRPC_NO_TIMEOUT : GRPC_UNTIL_REFUSED),
+                 RETRY_NEVER, &answer, &error) != 0) {
         return cli_report(cli, EXIT_ERROR, error);
     }
     ignored_input_warn_txn(cli, txn);
