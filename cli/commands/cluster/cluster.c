@@ -53,15 +53,10 @@ int cluster_find_member(cli_t *cli, const char *text,
     return is_id || named == 0 ? parse_id(cli, text, id_p) : EXIT_DONE;
 }
 
-int cluster_endpoints(cli_t *cli, strings_t *list)
+int cluster_member_endpoints(cli_t *cli, bool only_voters, strings_t *list,
+                             cluster_voters_t *voters)
 {
     const strings_t *given = flags_strings(&cli->flags, "endpoints");
-    if (!flags_bool(&cli->flags, "cluster")) {
-        for (size_t i = 0; i < given->n; i++) {
-            strings_add(list, given->items[i]);
-        }
-        return 0;
-    }
     int code = 0;
     cli->client = cli_new_client(cli, given->items, given->n, &code);
     if (cli->client == NULL) {
@@ -76,10 +71,28 @@ int cluster_endpoints(cli_t *cli, strings_t *list)
         return code;
     }
     for (size_t i = 0; i < answer->n_members; i++) {
-        for (size_t k = 0; k < answer->members[i]->n_clienturls; k++) {
-            strings_add(list, answer->members[i]->clienturls[k]);
+        const Etcdserverpb__Member *member = answer->members[i];
+        if (only_voters && member->islearner) {
+            continue;
+        }
+        voters->listed += !member->islearner;
+        voters->unstarted += !member->islearner && member->n_clienturls == 0;
+        for (size_t k = 0; k < member->n_clienturls; k++) {
+            strings_add(list, member->clienturls[k]);
         }
     }
     etcdserverpb__member_list_response__free_unpacked(answer, NULL);
+    return 0;
+}
+
+int cluster_endpoints(cli_t *cli, strings_t *list)
+{
+    if (flags_bool(&cli->flags, "cluster")) {
+        return cluster_member_endpoints(cli, false, list, &(cluster_voters_t){0});
+    }
+    const strings_t *given = flags_strings(&cli->flags, "endpoints");
+    for (size_t i = 0; i < given->n; i++) {
+        strings_add(list, given->items[i]);
+    }
     return 0;
 }

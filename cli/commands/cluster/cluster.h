@@ -20,6 +20,19 @@ int cluster_find_member(cli_t *cli, const char *text,
 int cluster_endpoints(cli_t *cli, strings_t *list) __attribute__((warn_unused_result));
 
 typedef struct {
+    uint32_t listed;
+    uint32_t unstarted; /* those of them that have never served, and so have no client URL */
+} cluster_voters_t;
+/* Adds the members' client URLs to `list`, and counts the voters. Returns 0 or an exit code; the error is printed. */
+int cluster_member_endpoints(cli_t *cli, bool only_voters, strings_t *list,
+                             cluster_voters_t *voters) __attribute__((warn_unused_result));
+/* Asks for the number of voters that the cluster maintains, which is 0 without --join, and for etcd. Returns false if
+ * the member does not answer. */
+bool cluster_voters_target(cli_t *cli, grpc_client_t *client, uint32_t *target_p);
+/* Prints a line that begins with `start`, and advises what to do, if there are fewer voters than the target. */
+void cluster_print_missing_voters(FILE *out, const char *start, uint32_t voters, uint32_t target);
+
+typedef struct {
     bool uses_join, is_open;
 } cluster_joining_t;
 /* Asks how members join the cluster. The result is only used for advice, so both fields are false after an error. */

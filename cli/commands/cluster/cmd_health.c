@@ -165,14 +165,49 @@ static void run_probes(health_run_t *run)
     free(busy);
 }
 
+/* Warns of voters that no probe could check. Returns NULL, or the error for --all-voters. */
+static const char *check_voters(const health_run_t *run, cluster_voters_t voters)
+{
+    uint32_t target = 0;
+    const char *error = NULL;
+    /* A member that has completed the read knows the current target, unlike one that is still joining. */
+    for (size_t i = 0; i < run->n; i++) {
+        if (run->probes[i].alarms != NULL) {
+            if (!cluster_voters_target(run->cli, run->probes[i].client, &target)) {
+                error =
+                    "a member did not report how many voters the cluster should have; try again";
+            }
+            break;
+        }
+    }
+    fflush(run->cli->out);
+    cluster_print_missing_voters(run->cli->err, "Warning: the", voters.listed, target);
+    if (voters.unstarted > 0) {
+        fprintf(
+            run->cli->err,
+            "Warning: only %u of %u voters have served since they were added or restored. Start "
+            "the others, which have no client URL in `quoralctl member list`.\n",
+            voters.listed - voters.unstarted, voters.listed);
+    }
+    /* docker/quoral-compose matches the start of this error. */
+    return voters.listed < target || voters.unstarted > 0
+               ? "voters are missing, so stopping a member could cost the cluster its quorum"
+               : error;
+}
+
 static int run_health(cli_t *cli, const strings_t *args)
 {
     (void)args;
     strings_t endpoints = {0};
     health_run_t run = {.cli = cli};
+    cluster_voters_t voters = {0};
+    bool is_cluster = flags_bool(&cli->flags, "cluster");
+    bool needs_voters = flags_bool(&cli->flags, "all-voters");
     int code = cli_configure(cli);
     if (code == 0) {
-        code = cluster_endpoints(cli, &endpoints);
+        code = is_cluster || needs_voters
+                   ? cluster_member_endpoints(cli, !is_cluster, &endpoints, &voters)
+                   : cluster_endpoints(cli, &endpoints);
     }
     run.probes = xcalloc(endpoints.n + 1, sizeof *run.probes);
     run.results = xcalloc(endpoints.n + 1, sizeof *run.results);
@@ -192,6 +227,10 @@ static int run_health(cli_t *cli, const strings_t *args)
         }
         code = PRINT(&cli->printer, health, run.results, run.results_n);
     }
+    const char *error = code == 0 && voters.listed > 0 ? check_voters(&run, voters) : NULL;
+    if (error != NULL && needs_voters) {
+        code = cli_fail(cli, EXIT_ERROR, "%s", error);
+    }
     for (size_t i = 0; i < run.n; i++) {
         if (code == 0 && run.probes[i].error != NULL) {
             hint_login_if_needed(cli->err, run.probes[i].error);
@@ -209,11 +248,20 @@ static int run_health(cli_t *cli, const strings_t *args)
     return code;
 }
 
+static const flag_def_t health_flags[] = {
+    {"all-voters", 0, FLAG_BOOL, "false", "check every voter, and fail if the cluster has too few"},
+    {0},
+};
+
 const command_t endpoint_health = {
     .name = "health",
     .summary = "Checks whether each endpoint is healthy",
     .text =
         "Checks whether each member in --endpoints is healthy: it must complete a read that needs "
         "a\n"
-        "quorum, and there must be no active alarm. The exit code is 1 if any member is unhealthy.",
+        "quorum, and there must be no active alarm. The exit code is 1 if any member is "
+        "unhealthy.\n\n"
+        "--cluster only warns if the cluster has too few voters, as it does during a restore.\n"
+        "Before a planned restart, add --all-voters, which makes that an error.",
+    .flags = health_flags,
     .run = run_health};

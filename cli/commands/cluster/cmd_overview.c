@@ -228,21 +228,26 @@ static void print_problems(FILE *out, const Quoral__OverviewResponse *answer, si
     }
 }
 
+void cluster_print_missing_voters(FILE *out, const char *start, uint32_t voters, uint32_t target)
+{
+    if (voters < target) {
+        (void)fprintf(
+            out,
+            "%s cluster has %" PRIu32 " of %" PRIu32
+            " voters. Members without --replica are promoted once they have caught up. If "
+            "there are too few, start more, or lower the target with `quoralctl member "
+            "voters`.\n",
+            start, voters, target);
+    }
+}
+
 static void print_missing_voters(FILE *out, const Quoral__OverviewResponse *answer)
 {
     uint32_t voters = 0;
     for (size_t i = 0; i < answer->n_members; i++) {
         voters += !answer->members[i]->is_learner;
     }
-    if (voters < answer->voters_target) {
-        (void)fprintf(
-            out,
-            "The cluster has %" PRIu32 " of %" PRIu32
-            " voters. Members without --replica are promoted once they have caught up. If "
-            "there are too few, start more, or lower the target with `quoralctl member "
-            "voters`.\n",
-            voters, answer->voters_target);
-    }
+    cluster_print_missing_voters(out, "The", voters, answer->voters_target);
 }
 
 /* Members before 0.21.0 cannot tell, so the latest report to one of the others counts. */
@@ -305,17 +310,34 @@ static void print(cli_t *cli, const Quoral__OverviewResponse *answer)
 enum { ADVICE_TIMEOUT_MS = 2000 };
 
 /* Returns the overview of only the member that answers, or NULL after any error. The caller frees it. */
-static Quoral__OverviewResponse *fetch_own(cli_t *cli)
+static Quoral__OverviewResponse *fetch_from(grpc_client_t *client, int64_t timeout_ms,
+                                            grpc_status_t *status)
 {
     Quoral__OverviewRequest request = QUORAL__OVERVIEW_REQUEST__INIT;
     ProtobufCMessage *message = NULL;
-    grpc_status_t status = {0};
     request.only_this_member = true;
-    int rc = grpc_client_call(cli->client, "/quoral.Native/Overview", &request.base,
-                              &quoral__overview_response__descriptor, ADVICE_TIMEOUT_MS, &message,
-                              &status);
-    grpc_status_deinit(&status);
+    int rc = grpc_client_call(client, "/quoral.Native/Overview", &request.base,
+                              &quoral__overview_response__descriptor, timeout_ms, &message, status);
     return rc == 0 ? (Quoral__OverviewResponse *)message : NULL;
+}
+
+static Quoral__OverviewResponse *fetch_own(cli_t *cli)
+{
+    grpc_status_t status = {0};
+    Quoral__OverviewResponse *answer = fetch_from(cli->client, ADVICE_TIMEOUT_MS, &status);
+    grpc_status_deinit(&status);
+    return answer;
+}
+
+bool cluster_voters_target(cli_t *cli, grpc_client_t *client, uint32_t *target_p)
+{
+    grpc_status_t status = {0};
+    Quoral__OverviewResponse *answer = fetch_from(client, cli_command_timeout_ms(cli), &status);
+    bool is_known = answer || status.code == GRPC_UNIMPLEMENTED;
+    *target_p = answer ? answer->voters_target : 0;
+    quoral__overview_response__free_unpacked(answer, NULL);
+    grpc_status_deinit(&status);
+    return is_known;
 }
 
 cluster_joining_t cluster_joining(cli_t *cli)

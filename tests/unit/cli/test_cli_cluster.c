@@ -201,12 +201,12 @@ typedef struct {
     char *err;
 } result_t;
 
-/* Runs `quoralctl --endpoints=all of them line`. */
-static result_t run(const char *line)
+/* Runs `quoralctl --endpoints=all of them line`. `variable` and `in` may be NULL. */
+static result_t run_with(const char *line, char *variable, FILE *in)
 {
     result_t result = {0};
     size_t size = 0;
-    char *env[] = {NULL};
+    char *env[] = {variable, NULL};
     strings_t words = {0};
     char *copy = strdup(line);
     char *endpoints = xstrdup("--endpoints=");
@@ -222,13 +222,18 @@ static result_t run(const char *line)
     }
     FILE *out = open_memstream(&result.out, &size);
     FILE *err = open_memstream(&result.err, &size);
-    result.code = cli_run(words.items, words.n, env, NULL, out, err);
+    result.code = cli_run(words.items, words.n, env, in, out, err);
     fclose(out);
     fclose(err);
     strings_deinit(&words);
     free(endpoints);
     free(copy);
     return result;
+}
+
+static result_t run(const char *line)
+{
+    return run_with(line, NULL, NULL);
 }
 
 static void expect(const char *line, int code, const char *out, const char *err)
@@ -343,6 +348,75 @@ TEST(a_command_without_a_deadline_gives_up_only_on_what_a_full_member_withholds)
         free(result.err);
     }
     stop_servers();
+}
+
+TEST(only_a_timeout_on_the_command_line_limits_a_command_without_a_deadline)
+{
+    static char variable[] = "ETCDCTL_COMMAND_TIMEOUT=3s";
+    static const struct {
+        const char *line;
+        char *variable;
+        int code;
+    } cases[] = {
+        {"txn", NULL, EXIT_DONE},
+        {"txn", variable, EXIT_DONE},
+        {"txn --command-timeout=3s", NULL, EXIT_ERROR},
+        {"txn -i --command-timeout=3s", NULL, EXIT_ERROR},
+        {"lease timetolive 1 --command-timeout=3s", NULL, EXIT_BAD_CONNECTION},
+        {"lease list --command-timeout=3s", NULL, EXIT_BAD_CONNECTION},
+    };
+    Etcdserverpb__TxnResponse empty = ETCDSERVERPB__TXN_RESPONSE__INIT;
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        server_t *server = add_server();
+        answers(server, "/Txn", &empty.base);
+        answers(server, "/LeaseTimeToLive", &empty.base);
+        answers(server, "/LeaseLeases", &empty.base);
+        server->behind_s = 7;
+        start_servers();
+        char input[] = "\nget a\n\n\n";
+        FILE *in = fmemopen(input, strlen(input), "r");
+        result_t result = run_with(cases[i].line, cases[i].variable, in);
+        assert_int_equal(result.code, cases[i].code);
+        fclose(in);
+        free(result.out);
+        free(result.err);
+        stop_servers();
+    }
+}
+
+/* The first of the voters is healthy, and the others have never served. */
+static void expect_health(size_t voters, const char *overview_status, const char *line, int code, const char *err)
+{
+    server_t *server = add_server();
+    char *url = xasprintf("unix://%s", server->path);
+    Etcdserverpb__Member started = ETCDSERVERPB__MEMBER__INIT;
+    Etcdserverpb__Member unstarted = ETCDSERVERPB__MEMBER__INIT;
+    Etcdserverpb__MemberListResponse list = ETCDSERVERPB__MEMBER_LIST_RESPONSE__INIT;
+    answers(server, "/Range", &list.base);
+    answers(server, "/Alarm", &list.base);
+    started.n_clienturls = 1;
+    started.clienturls = &url;
+    list.n_members = voters;
+    list.members = (Etcdserverpb__Member *[]){&started, &unstarted};
+    answers(server, "/MemberList", &list.base);
+    refuses(server, "/Overview", overview_status, "");
+    start_servers();
+    result_t result = run(line);
+    assert_int_equal(result.code, code);
+    assert_true(*err ? strstr(result.err, err) != NULL : !*result.err);
+    free(result.out);
+    free(result.err);
+    free(url);
+    stop_servers();
+}
+
+TEST(all_voters_fails_unless_each_voter_was_checked)
+{
+    expect_health(1, unimplemented, "endpoint health --all-voters", 0, "");
+    expect_health(2, unimplemented, "endpoint health --cluster", 0, "Warning: only 1 of 2 voters");
+    expect_health(2, unimplemented, "endpoint health --all-voters", 1, "Error: voters are missing");
+    expect_health(1, unavailable, "endpoint health --cluster", 0, "");
+    expect_health(1, unavailable, "endpoint health --all-voters", 1, "did not report");
 }
 
 TEST(voters_answer_for_learners)
