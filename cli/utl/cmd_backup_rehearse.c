@@ -27,6 +27,8 @@
 
 /* ---- the backup ---- */
 
+#define SCHEDULED_SUFFIX "-????????T??????Z.db"
+
 /* Returns the path of the directory's newest scheduled backup, whichever member has written it, or NULL. */
 static char *find_scheduled(const char *dir)
 {
@@ -35,7 +37,7 @@ static char *find_scheduled(const char *dir)
     const char *newest = NULL;
     (void)io_list(io_posix(), dir, &names, &count); /* the reader reports a failure */
     for (size_t i = 0; i < count; i++) {
-        if (fnmatch("*-????????T??????Z.db", names[i], FNM_PERIOD) == 0 &&
+        if (fnmatch("*" SCHEDULED_SUFFIX, names[i], FNM_PERIOD) == 0 &&
             (!newest || strcmp(strrchr(names[i], '-'), strrchr(newest, '-')) > 0)) {
             newest = names[i];
         }
@@ -58,6 +60,37 @@ static char *choose_backup(const char *path, moment_t at)
                                                : xstrdup(catalog.chains[catalog.count - 1].history);
     catalog_deinit(&catalog);
     return newest || has_no_chain ? newest : xstrdup(path);
+}
+
+/* Returns the time in a scheduled backup's name, which begins with a member ID, or else 0. */
+static uint64_t scheduled_time_ms(const char *path)
+{
+    const char *slash = strrchr(path, '/');
+    const char *name = slash ? slash + 1 : path;
+    const char *end = name + strspn(name, "0123456789abcdef");
+    moment_t named = {0};
+    if (fnmatch(SCHEDULED_SUFFIX, end, 0) == 0) {
+        char *text =
+            xasprintf("%.4s-%.2s-%.5s:%.2s:%.3s", end + 1, end + 5, end + 7, end + 12, end + 14);
+        char *error = moment_parse(text, &named);
+        named.time_ms = error ? 0 : named.time_ms;
+        free(error);
+        free(text);
+    }
+    return named.time_ms;
+}
+
+/* Returns the time up to which the backup has every write, or 0 if that is unknown. A snapshot records only the time of
+ * its last change, so an idle cluster's scheduled backup needs its name to count as current. */
+static uint64_t backup_time_ms(const backup_reader_t *backup, const char *path)
+{
+    /* etcd records no time, but keeps the description of a snapshot that it was restored from. */
+    const description_t *about = &backup->chain.last;
+    if (about->revision < backup->revision) {
+        return 0;
+    }
+    uint64_t named_ms = scheduled_time_ms(path);
+    return named_ms > about->time_ms ? named_ms : about->time_ms;
 }
 
 /* ---- the rehearsal ---- */
@@ -129,6 +162,43 @@ static char *read_store(rehearsal_t *self, const char *data_dir)
     return error;
 }
 
+/* Prints the result, or returns an error if the backup is outside the limits in the flags. */
+static char *report(const cli_t *cli, const rehearsal_t *self, const char *path, moment_t at)
+{
+    int64_t max_age_ns = flags_duration_ns(&cli->flags, "max-age");
+    uint64_t time_ms = at.time_ms ? at.time_ms : backup_time_ms(&self->backup, path);
+    char age[GO_DURATION_BYTES] = "unknown";
+    int64_t age_ns = 0;
+    if (time_ms) {
+        age_ns = (int64_t)(clock_unix_us() * NS_PER_US - time_ms * NS_PER_MS);
+        go_format_duration(age_ns - age_ns % NS_PER_S, age);
+    } else if (max_age_ns) {
+        return xasprintf("%s does not record its time, so its age is unknown; rehearse a scheduled "
+                         "or continuous backup, or omit --max-age",
+                         path);
+    }
+    if (max_age_ns && age_ns > max_age_ns) {
+        return xasprintf("%s is older than --max-age (age: %s); check that backups are still taken "
+                         "and copied here",
+                         path, age);
+    }
+    /* A clock that was far ahead would otherwise hide that the backups have stopped. */
+    if (max_age_ns && age_ns < -max_age_ns) {
+        return xasprintf(
+            "%s is dated in the future (age: %s); check the clocks of this machine and the members",
+            path, age);
+    }
+    if (self->audit.keys < (uint64_t)flags_int(&cli->flags, "min-keys")) {
+        return xasprintf("%s has fewer keys than --min-keys (keys: %" PRIu64
+                         "); check that the cluster has its data, and keep the earlier backups",
+                         path, self->audit.keys);
+    }
+    (void)fprintf(cli->out,
+                  "%s can be restored (revision: %" PRId64 ", age: %s, keys: %" PRIu64 ").\n", path,
+                  self->audit.head.revision, age, self->audit.keys);
+    return NULL;
+}
+
 static int rehearse(cli_t *cli, const char *given, moment_t at, const char *data_dir)
 {
     rehearsal_t self = {.backup.needs_hash = true};
@@ -140,19 +210,7 @@ static int rehearse(cli_t *cli, const char *given, moment_t at, const char *data
     error = error ? error : file_check(&self.backup.chain.bolt);
     error = error ? error : restore(&self, data_dir);
     error = error ? error : read_store(&self, data_dir);
-    if (!error) {
-        /* etcd records no time, but keeps the description of a snapshot that it was restored from. */
-        const description_t *about = &self.backup.chain.last;
-        char age[GO_DURATION_BYTES] = "unknown";
-        if (about->time_ms && about->revision >= self.backup.revision) {
-            uint64_t time_ms = at.time_ms ? at.time_ms : about->time_ms;
-            int64_t age_ns = (int64_t)(clock_unix_us() * NS_PER_US - time_ms * NS_PER_MS);
-            go_format_duration(age_ns - age_ns % NS_PER_S, age);
-        }
-        (void)fprintf(cli->out,
-                      "%s can be restored (revision: %" PRId64 ", age: %s, keys: %" PRIu64 ").\n",
-                      path, self.audit.head.revision, age, self.audit.keys);
-    }
+    error = error ? error : report(cli, &self, path, at);
     backup_chain_close(&self.backup.chain);
     free(path);
     return cli_report(cli, EXIT_ERROR, error);
@@ -185,6 +243,12 @@ static int run_rehearse(cli_t *cli, const strings_t *args)
             cli, EXIT_BAD_ARGS,
             "backup rehearse takes one file or directory, and has only the simple format");
     }
+    if (flags_changed(&cli->flags, "max-age") && flags_duration_ns(&cli->flags, "max-age") <= 0) {
+        return cli_fail(cli, EXIT_BAD_ARGS, "--max-age must be positive, such as 26h");
+    }
+    if (flags_int(&cli->flags, "min-keys") < 0) {
+        return cli_fail(cli, EXIT_BAD_ARGS, "--min-keys must not be negative");
+    }
     moment_t at = {0};
     char *error = moment_parse(flags_string(&cli->flags, "at"), &at);
     if (error) {
@@ -209,6 +273,9 @@ static int run_rehearse(cli_t *cli, const strings_t *args)
 
 static const flag_def_t rehearse_flags[] = {
     {"at", 0, FLAG_STRING, "latest", "the time or revision to restore"},
+    {"max-age", 0, FLAG_DURATION, "0s",
+     "fail if the backup is older than this, or its age is unknown"},
+    {"min-keys", 0, FLAG_INT, "0", "fail if the backup has fewer keys than this"},
     {0},
 };
 

@@ -3,6 +3,7 @@
 
 #include "base/xalloc.h"
 #include "cli/utl/utl.h"
+#include "store/etcd/backup_reader.h"
 #include "store/etcd/file_status.h"
 
 static int run_status(cli_t *cli, const strings_t *args)
@@ -28,6 +29,14 @@ static int run_status(cli_t *cli, const strings_t *args)
         error =
             xasprintf("%s does not match its checksum, so it cannot be restored: it is damaged, "
                       "or was modified, for example by \"etcdutl hashkv\"",
+                      args->items[0]);
+    }
+    /* etcd's own database has no checksum, but every snapshot that Quoral writes has one. */
+    if (!error && !has_hash && !backup_is_directory(args->items[0]) &&
+        description_read(&bolt, &(description_t){0})) {
+        (void)fprintf(cli->err,
+                      "Warning: %s has no checksum, so it was not verified, and a restore refuses "
+                      "it; copy or save the snapshot again\n",
                       args->items[0]);
     }
     snapshot_file_close(&file);

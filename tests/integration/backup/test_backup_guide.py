@@ -70,7 +70,9 @@ def test_changes_are_undone_and_a_secured_cluster_is_restored(network, build, di
     assert value() == "blue"
 
     put("green")
-    first.follow(*steps("backup.md", "Rehearse a restore"))
+    rehearse, cron = steps("backup.md", "Rehearse a restore")
+    first.follow(rehearse)
+    assert not first.run(cron.code.split(" root ")[1])
     assert value() == "green"
     stop, restore, reset, start, check = steps("backup.md", "Restore a cluster from a backup")
     for machine in machines:

@@ -6,6 +6,7 @@ import re
 import shutil
 import signal
 import subprocess
+import time
 
 import pytest
 
@@ -118,6 +119,23 @@ def test_an_interrupted_download_is_refused_until_it_is_resumed(world):
     assert slow.wait() == -signal.SIGTERM
     assert "download did not finish" in rehearse(world, "down:load", code=1)
     assert "revision %d," % last in fetch(world)
+
+
+def test_a_rehearsal_fails_outside_its_limits(world):
+    world.ctl("snapshot", "save", "empty.db")
+    assert "age: unknown, keys: 0)" in rehearse(world, "empty.db")
+    assert "fewer keys" in rehearse(world, "empty.db", "--min-keys=1", code=1)
+    assert "age is unknown" in rehearse(world, "empty.db", "--max-age=26h", code=1)
+    # A scheduled backup is as old as its name says, even without a recent change.
+    for hours, code, text in (25, 0, "age: 25h"), (27, 1, "older than --max-age"), (-27, 1, "in the future"):
+        name = time.strftime("a1-%Y%m%dT%H%M%SZ.db", time.gmtime(time.time() - hours * 3600))
+        assert text in rehearse(world, shutil.copy("empty.db", name), "--max-age=26h", code=code)
+    world.client.put("k", "v")
+    world.ctl("snapshot", "save", "one.db")
+    rehearse(world, "one.db", "--max-age=26h", "--min-keys=1")
+    assert "older than --max-age" in rehearse(world, "one.db", "--max-age=1ns", code=1)
+    for flag in "--max-age=0", "--min-keys=-1":
+        rehearse(world, "one.db", flag, code=128)
 
 
 def test_a_rehearsal_takes_the_newest_scheduled_backup_and_always_cleans_up(world):

@@ -58,6 +58,10 @@ def test_cause_is_named(build, member, directory, source):
     path.write_bytes(content[:-1])
     for command, code in [(reader, 0) for reader in readers[1:]] + [(readers[0], 1), (restore, 1)]:
         assert "truncated inside its checksum" in stores.run(*command, str(path), code=code).stderr
+    path.write_bytes(content[:-32])
+    assert ("has no checksum" in stores.run(*readers[0], str(path)).stderr) == (source == "quoral")
+    path.write_bytes(content)
+    assert not stores.run(*readers[0], str(path)).stderr
 
 
 def test_status_finds_a_flipped_bit_in_a_value(build, member, client, directory):
