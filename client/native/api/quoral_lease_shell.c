@@ -69,6 +69,13 @@ static void turn(quoral_lease_t *self, uint64_t now_us)
     client_lease_step(&self->lease, now_us);
     client_lease_calls_ask(&self->calls, client_lease_want(&self->lease, now_us), session, now_us);
     quoral_lease_state_t state = state_of(self);
+    if (state == QUORAL_LEASE_LOST && state != self->told) {
+        client_object_log(
+            &self->object,
+            xasprintf("lease %016" PRIx64
+                      " is lost, and its keys are deleted; create a new lease and write them again",
+                      (uint64_t)self->lease.id));
+    }
     if (!self->object.is_dead && state != self->told) {
         self->told = state;
         pthread_cond_broadcast(&self->object.client->changed);

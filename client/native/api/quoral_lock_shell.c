@@ -128,6 +128,12 @@ _Static_assert((int)QUORAL_LOCK_WAITING == (int)CLIENT_LOCK_WAITING &&
 static void notify_state(quoral_lock_t *self, uint64_t now_us)
 {
     quoral_lock_state_t state = state_of(self, now_us);
+    if (state == QUORAL_LOCK_LOST && state != self->notified_state) {
+        client_object_log(&self->object,
+                          xasprintf("%s is lost, and another process may hold it; stop the work "
+                                    "that it protects, and acquire it again",
+                                    self->description));
+    }
     if (self->object.is_dead || state == self->notified_state) {
         return;
     }

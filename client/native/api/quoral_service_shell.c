@@ -526,6 +526,12 @@ static void refresh_value(quoral_service_t *self, uint64_t now_us, uint64_t *dea
 static void tell_state(quoral_service_t *self)
 {
     quoral_service_state_t state = state_of(self);
+    if (state == QUORAL_SERVICE_TAKEN && state != self->told) {
+        char *line = xasprintf("instance %s of %s is taken by another process, so callers cannot "
+                               "find this one; give each process its own instance name",
+                               self->instance, self->name);
+        client_object_log(&self->object, line);
+    }
     if (self->object.is_dead || state == self->told) {
         return;
     }

@@ -64,6 +64,9 @@ class Lock(Part):
     def _notify_state(self, now: float) -> None:
         state = LockState.LOST if self._has_ended else self._keeper.state(now)
         if state != self._notified_state:
+            if state == LockState.LOST and not self._has_ended:
+                logger.warning("%s is lost, and another process may hold it; stop the work that it protects, and "
+                               "acquire it again", self._description)
             self._notified_state = state
             self._notify(self._on_state, state)
 

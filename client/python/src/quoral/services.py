@@ -50,6 +50,9 @@ class Lease(Part):
     def _notify_state(self, now: float) -> None:
         state = self._state(now)
         if state != self._notified_state:
+            if state == LeaseState.LOST and not self._has_ended:
+                logger.warning("lease %016x is lost, and its keys are deleted; create a new lease and write them again",
+                               self._keeper.id)
             self._notified_state = state
             self._notify(self._on_state, state)
 
@@ -233,6 +236,9 @@ class Service(Part):
     def _notify_state(self, now: float) -> None:
         state = self.state
         if state != self._notified_state:
+            if state == ServiceState.TAKEN and not self._has_ended:
+                logger.warning("instance %s of %s is taken by another process, so callers cannot find this one; give "
+                               "each process its own instance name", self.instance, self.name)
             self._notified_state = state
             self._notify(self._on_state, state)
 
