@@ -3,6 +3,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/text/json_writer.h"
+#include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "client/native/api/client_shell.h"
 #include "messages/limits.h"
@@ -26,6 +28,7 @@ struct quoral_cache {
     client_told_t told;
     client_cache_listener_t *listener;
     void *listener_arg;
+    bool has_logged_outside_key;
 };
 
 quoral_cache_t *client_caches_add(quoral_client_t *client, quoral_bytes_t key,
@@ -312,6 +315,34 @@ static quoral_result_t *new_result(const client_feed_t *feed)
                : client_result_failed((quoral_code_t)denial, client_feed_refusal(feed), false);
 }
 
+/* Logs the first lookup that the cache can never answer. Call it under the lock. */
+static void log_outside_key(quoral_cache_t *self, slice_t key)
+{
+    enum { LOGGED_BYTES = 200 };
+    quoral_client_t *client = self->object.client;
+    bool is_exact = false;
+    slice_t own = client_cache_key(self, &is_exact);
+    if (!client->on_log || self->has_logged_outside_key ||
+        (is_exact ? slice_equal(key, own) : slice_starts_with(key, own))) {
+        return;
+    }
+    self->has_logged_outside_key = true;
+    buf_t line = {0};
+    buf_text(&line, "the key ");
+    json_write_slice(&(json_writer_t){.out = &line}, NULL,
+                     slice(key.data, earlier(key.len, LOGGED_BYTES)));
+    buf_text(&line, " is outside the cache of ");
+    json_write_slice(&(json_writer_t){.out = &line}, NULL,
+                     slice(own.data, earlier(own.len, LOGGED_BYTES)));
+    client_list_add(
+        &client->log_lines,
+        xasprintf(
+            "%.*s, so it appears missing; pass the whole key, or cache a prefix that covers it",
+            (int)line.len, (const char *)line.data));
+    buf_deinit(&line);
+    client_wake(client);
+}
+
 quoral_result_t *quoral_cache_get(quoral_cache_t *self, quoral_bytes_t key)
 {
     quoral_result_t *refusal = refuse(self, key);
@@ -324,6 +355,8 @@ quoral_result_t *quoral_cache_get(quoral_cache_t *self, quoral_bytes_t key)
     const keymap_item_t *item = keymap_get(client_cache_map(cache), slice_of(key));
     if (item) {
         client_result_add(result, item);
+    } else {
+        log_outside_key(self, slice_of(key));
     }
     pthread_mutex_unlock(&self->object.client->lock);
     return result;

@@ -85,14 +85,19 @@ class CallbackThread(threading.Thread):
         super().start()
 
 
+def is_in_callback() -> bool:
+    """Returns true on the threads that run the callbacks of any client."""
+    # After a fork by C code, Python mistakes a new thread for the parent's thread that had the same ID.
+    thread = threading.current_thread()
+    return isinstance(thread, CallbackThread) and thread.pid == os.getpid()
+
+
 def may_block() -> bool:
     """Returns false in a callback of any client, and in a running event loop."""
     try:
         asyncio.get_running_loop()
     except RuntimeError:
-        # After a fork by C code, Python mistakes a new thread for the parent's thread that had the same ID.
-        thread = threading.current_thread()
-        return not (isinstance(thread, CallbackThread) and thread.pid == os.getpid())
+        return not is_in_callback()
     return False
 
 

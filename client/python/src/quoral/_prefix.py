@@ -8,7 +8,8 @@ import threading
 from typing import Any, Callable, ItemsView, Iterator, KeysView, List, Mapping, Optional, TypeVar, ValuesView, overload
 
 from . import _cache, _checks, _native
-from ._engine import Engine, Part, clock, logger
+from ._cached_keys import CachedKeys
+from ._engine import Engine, Part, clock, is_in_callback, logger
 from ._failures import Failures
 from ._feed import Feed
 from ._process import fork_error
@@ -102,6 +103,8 @@ class Prefix(Part, View):
         self._on_stale = _checks.callback("on_stale", on_stale)
         self._cache = _cache.Cache(self.key, exact)
         self._feed = Feed(self._cache)
+        self._cached_keys = CachedKeys(self.key, exact)
+        self._has_logged_empty = False
         self._was_stale = True
         self._snapshot: Optional[Snapshot] = None
         # The last revision whose callbacks have finished; the last such revision with changes.
@@ -246,6 +249,7 @@ class Prefix(Part, View):
 
     def _log_late_start(self) -> None:
         if self._is_loading() and not self._was_loaded:
+            self._has_logged_empty = True
             logger.warning("continuing before %r is loaded, so it appears empty: %s",
                            self.key.decode(errors="replace"), self._why_late(1).text.removeprefix("quoral: "))
 
@@ -260,12 +264,22 @@ class Prefix(Part, View):
     def _has_reached(self, revision: int) -> bool:
         return self._cache.has_reached(revision)
 
+    def _contents(self) -> Snapshot:
+        """Call it with the lock held. A callback gets no warning, because a health check may test for the keys."""
+        if self._is_loading() and not self._has_logged_empty and not is_in_callback():
+            self._has_logged_empty = True
+            logger.warning("reading %r before it is loaded, so it appears empty; under asyncio, first call the "
+                           "cache's wait() or enter its `with` block", self.key.decode(errors="replace"))
+        contents = Snapshot(revision=self._cache.revision, kvs=self._cache.map)
+        contents._cached_keys = self._cached_keys
+        return contents
+
     def _read(self, read: Callable[[Snapshot], T]) -> T:
         self._enter_process()
         self._await_contents()
         with self._engine.lock:
             self._check_access()
-            return read(Snapshot(self._cache.map, self._cache.revision))
+            return read(self._contents())
 
     def snapshot(self) -> Snapshot:
         """Returns an immutable view of the cache at its current revision. No data is copied until the cache changes."""
@@ -275,7 +289,7 @@ class Prefix(Part, View):
             found = self._snapshot
             # Repeats if a signal handler released the lock and the cache advanced in the meantime.
             while found is None or found._kvs is not self._cache.map or found.revision != self._cache.revision:
-                found = Snapshot(revision=self._cache.revision, kvs=self._cache.map)
+                found = self._contents()
                 self._cache.is_shared = True
             self._snapshot = found
             return found

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Callable, Dict, Iterator, List, Mapping, NamedTuple, Optional, Union, overload
 
+from ._cached_keys import CachedKeys
 from ._checks import refuse
 
 Text = Union[str, bytes]  # a str is encoded as UTF-8
@@ -62,6 +63,8 @@ class Change(NamedTuple):
 class Snapshot(Mapping[bytes, bytes]):
     """An immutable mapping of keys to values, sorted by key: the contents of a watch cache at `revision`."""
 
+    _cached_keys: Optional[CachedKeys] = None
+
     def __init__(self, kvs: Dict[bytes, KeyValue], revision: int):
         self._kvs = kvs
         self._sorted: Optional[List[bytes]] = None
@@ -69,7 +72,10 @@ class Snapshot(Mapping[bytes, bytes]):
 
     def kv(self, key: Text) -> Optional[KeyValue]:
         """Returns the key's KeyValue, which includes its revisions and lease, or None if the key does not exist."""
-        return self._kvs.get(to_bytes(key))
+        found = self._kvs.get(to_bytes(key))
+        if found is None and self._cached_keys:
+            self._cached_keys.check(to_bytes(key))
+        return found
 
     def kvs(self) -> List[KeyValue]:
         """Returns all key-values, sorted by key."""
