@@ -23,7 +23,8 @@ static const struct {
      "callers reach only one of the instances that share an address; unless one has just "
      "restarted, give each its own, for example with QUORAL_WORKER_ADDRESS"},
     {"open", "open",
-     "an open worker accepts any caller; set QUORAL_SECURE_WORKERS=true to secure it"},
+     "an open worker accepts any caller; set QUORAL_SECURE_WORKERS=true to secure it, or use CURVE "
+     "and a ZAP handler if the program runs its own socket"},
 };
 
 /* A missing field, or one of another type, reads as empty or 0. */

@@ -234,6 +234,12 @@ static int make_service(runner_t *self)
         free(metadata);
         return code;
     }
+    const char *secure = environment_get(self->cli->env, "QUORAL_SECURE_WORKERS");
+    if (secure && strcmp(secure, "true") == 0) {
+        fputs("Warning: QUORAL_SECURE_WORKERS does not apply to --addr, so the program must check "
+              "its own callers. To secure an HTTP program, use --proxy instead\n",
+              self->cli->err);
+    }
     self->service = quoral_service_new_with(self->client, &options, &plan);
     free(metadata);
     return self->service ? EXIT_DONE : cli_fail(self->cli, EXIT_BAD_ARGS, "%s", quoral_error());

@@ -294,6 +294,18 @@ static bool start(quoral_worker_t *self, const quoral_service_options_t *service
     return is_started;
 }
 
+static void warn_if_security_is_expected(quoral_client_t *client, const char *name)
+{
+    const char *value = secure_getenv("QUORAL_SECURE_WORKERS");
+    if (value && strcmp(value, "true") == 0) {
+        client_borrowed_log(client,
+                            "the socket of %s accepts any caller, because QUORAL_SECURE_WORKERS "
+                            "does not apply to quoral_worker_new; use quoral_serve, or protect the "
+                            "socket with CURVE and a ZAP handler",
+                            name);
+    }
+}
+
 quoral_worker_t *client_worker_new(quoral_client_t *client, void *socket,
                                    const quoral_service_options_t *service,
                                    const quoral_worker_options_t *given,
@@ -325,13 +337,15 @@ quoral_worker_t *client_worker_new(quoral_client_t *client, void *socket,
     self->drain_ms = service->drain_ms ? service->drain_ms : DRAIN_MS;
     self->socket = socket;
     self->monitor = traits->monitor;
+    bool is_unprotected = traits->is_own_socket && !options.secret_key &&
+                          client_borrowed_get(socket, ZMQ_MECHANISM) == ZMQ_NULL;
     struct timespec now;
     clock_gettime(CLOCK_REALTIME, &now);
     self->extras = (client_service_extras_t){
         .curve_key = traits->curve_key,
         .host = gethostname(self->host, sizeof self->host - 1) == 0 ? self->host : NULL,
         .started_ms = (uint64_t)now.tv_sec * MS_PER_S + (uint64_t)now.tv_nsec / NS_PER_MS,
-        .is_open = traits->is_open,
+        .is_open = traits->is_open || (is_unprotected && client->has_keys),
         .reads_headers = traits->reads_headers,
         .serves_http = traits->serves_http,
         .has_stats = traits->monitor != NULL,
@@ -342,6 +356,8 @@ quoral_worker_t *client_worker_new(quoral_client_t *client, void *socket,
     self->gone_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     if (!start(self, service, &options)) {
         quoral_worker_destroy(&self);
+    } else if (is_unprotected) {
+        warn_if_security_is_expected(client, service->name);
     }
     return self;
 }
@@ -350,8 +366,8 @@ quoral_worker_t *quoral_worker_new(quoral_client_t *client, void *socket,
                                    const quoral_service_options_t *service,
                                    const quoral_worker_options_t *options)
 {
-    quoral_worker_t *self =
-        client_worker_new(client, socket, service, options, &(client_worker_traits_t){0});
+    quoral_worker_t *self = client_worker_new(client, socket, service, options,
+                                              &(client_worker_traits_t){.is_own_socket = true});
     client_refusal_keep(CLIENT_MISSING_WORKER);
     return self;
 }

@@ -12,6 +12,7 @@ enum { CLIENT_WORKER_LINGER_MS = 5000 };
 typedef struct {
     const char *curve_key; /* may be NULL */
     bool is_open, reads_headers, serves_http;
+    bool is_own_socket; /* the application runs the socket, so the library checks no callers */
     client_monitor_t *monitor; /* has its statistics, and must outlive the worker; may be NULL */
 } client_worker_traits_t;
 

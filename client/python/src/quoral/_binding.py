@@ -135,9 +135,18 @@ class Binding:
             if host == "*":  # the socket is bound only once, so it accepts both families if in doubt
                 self._is_ipv6 = self._hint.is_unknown or self._hint.family == socket.AF_INET6
 
-    def extend(self, options: Mapping[str, Any]) -> Dict[str, Any]:
+    def _own_socket_extras(self, target: zmq.Socket[Any], name: str) -> Extras:
+        """Marks a socket that the program runs as open, unless it has a security mechanism."""
+        is_unprotected = not self._secret_key and target.getsockopt(zmq.MECHANISM) == zmq.NULL
+        if is_unprotected and os.environ.get("QUORAL_SECURE_WORKERS") == "true":
+            logger.warning("the socket of %s accepts any caller, because QUORAL_SECURE_WORKERS does not apply to "
+                           "bind(); use serve(), or protect the socket with CURVE and a ZAP handler", name)
+        return Extras(is_open=is_unprotected and bool(self._engine.sockets.keys))
+
+    def extend(self, options: Mapping[str, Any], target: zmq.Socket[Any], name: str) -> Dict[str, Any]:
         """Returns options for `Client.service` with which the registration follows the address."""
-        return {**options, "_extras": options.get("_extras", Extras())._replace(
+        extras: Extras = options.get("_extras") or self._own_socket_extras(target, name)  # `serve` brings its own
+        return {**options, "_extras": extras._replace(
             address=self._check, host=socket.gethostname().encode(errors="replace").decode(),
             started_ms=int(time.time() * 1000))}
 

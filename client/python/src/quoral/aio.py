@@ -265,7 +265,7 @@ class Client(AsyncScoped):
             raise _checks.refuse("exit_timeout applies after a signal, so it cannot be combined with stop")
         options = with_zone(options, zone)
         binding = await in_thread(lambda: Binding(self._engine, bind, address, secret_key))
-        options = binding.extend(options)
+        options = binding.extend(options, socket, name)
         return binding.register(
             socket, lambda public: Worker(socket, self.service(name, public, **options), stop, limit))
 

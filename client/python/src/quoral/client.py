@@ -394,7 +394,7 @@ class Client(Scoped):
         if not options.get("applies_itself"):
             self._engine.await_loads()  # before the socket accepts any request
         binding = Binding(self._engine, bind, address, secret_key)
-        options = binding.extend(options)
+        options = binding.extend(options, socket, name)
         return binding.register(socket, lambda public: Worker(socket, self.service(name, public, **options), stop))
 
     @overload  # type: ignore[misc]  # a single overload spells out `options` for type checkers

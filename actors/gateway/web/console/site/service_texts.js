@@ -96,7 +96,9 @@ export const SERVICE_TEXTS = {
         + ' give each its own, for example with QUORAL_WORKER_ADDRESS.',
     '调用方在每个地址上只能访问到一个实例。若非实例刚刚重启，请为各实例设置不同的地址，例如使用 QUORAL_WORKER_ADDRESS。'],
     'warning-open-says': ['An open worker answers callers without credentials. Set QUORAL_SECURE_WORKERS=true to'
-        + ' secure it.', '此类实例会响应没有凭据的调用方。设置 QUORAL_SECURE_WORKERS=true 即可启用认证。'],
+        + ' secure it, or use CURVE and a ZAP handler if the program runs its own socket.',
+        '此类实例会响应没有凭据的调用方。设置 QUORAL_SECURE_WORKERS=true 即可启用认证；'
+        + '如果程序使用自己的套接字，请改用 CURVE 和 ZAP 处理程序。'],
 
     /* changes */
     'recent-changes': ['Recent changes', '最近变更'],
