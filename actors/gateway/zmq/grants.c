@@ -51,6 +51,12 @@ static api_error_t resolve(const grants_t *self, slice_t *user)
     return error;
 }
 
+slice_t grants_user(const grants_t *self, slice_t key_name)
+{
+    slice_t user = key_name;
+    return resolve(self, &user) == API_NONE ? user : slice_str("");
+}
+
 /* Stores the subscription's key range in the two buffers. */
 static void read_interval(slice_t subscription, buf_t *key, buf_t *range_end)
 {

@@ -31,5 +31,8 @@ void grants_set_time(grants_t *self, uint64_t now_us);
 /* Decides by these permissions from now on, and grants or withdraws the subscriptions that they affect. `rights` comes
  * from api_rights, and is borrowed until the next call. */
 void grants_review(grants_t *self, const shared_t *rights);
+/* Returns the user of a subscriber's key, or an empty slice if the key is refused. Call it only while guarding. The
+ * result is valid until the next review. */
+slice_t grants_user(const grants_t *self, slice_t key_name);
 /* Returns true if no current subscription depends on permissions. */
 bool grants_are_empty(const grants_t *self);

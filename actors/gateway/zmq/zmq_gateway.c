@@ -277,7 +277,7 @@ static void follow_rights(zmq_gateway_t *self)
     }
     self->awaits_secret = awaits_secret;
     self->next_expiry_s = api_next_expiry(self->api);
-    shared_unref(&self->rights);
+    shared_t *previous = self->rights; /* `grants` borrows them until its review */
     self->rights = rights ? shared_ref(rights) : NULL;
     publish_mode_t mode = !api_enforces_users(self->api) ? PUBLISH_OPEN
                           : self->sink.has_curve         ? PUBLISH_PER_USER
@@ -293,6 +293,7 @@ static void follow_rights(zmq_gateway_t *self)
         }
     }
     grants_review(self->grants, self->rights);
+    shared_unref(&previous);
 }
 
 /* Returns false if the permissions at `revision` are not known. */

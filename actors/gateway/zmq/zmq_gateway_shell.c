@@ -239,7 +239,7 @@ static void on_subscription(void *context, slice_t message)
 
 /* The topic's first byte is its space. A plain topic continues with a prefix and '*', and any other with a key and a
  * terminator that starts with a zero byte. */
-static void keep_events(load_sketch_t *sketch, load_measure_t measure, uint64_t amount,
+static void keep_events(const zmq_gateway_shell_t *self, load_measure_t measure, uint64_t amount,
                         const zmtp_client_t *client, slice_t topic)
 {
     char address[CLIENT_ADDRESS_BYTES];
@@ -249,7 +249,10 @@ static void keep_events(load_sketch_t *sketch, load_measure_t measure, uint64_t 
     load_source_t source = {.client = slice_str(address),
                             .scope = is_plain ? LOAD_KEY_PREFIX : LOAD_ONE_KEY,
                             .key = slice(topic.data + 1, len)};
-    load_sketch_keep(sketch, measure, amount, &source);
+    if (self->mode == PUBLISH_PER_USER) {
+        source.user = grants_user(zmq_gateway_grants(self->core), slice_str(client->user));
+    }
+    load_sketch_keep(zmq_gateway_load_sketch(self->core), measure, amount, &source);
 }
 
 /* Counts events for Native/Top. */
@@ -262,14 +265,14 @@ static void count_events(void *context, const zmtp_client_t *client, slice_t top
         return;
     }
     if (load_sketch_offer(sketch, LOAD_WATCH_EVENTS, events)) {
-        keep_events(sketch, LOAD_WATCH_EVENTS, events, client, topic);
+        keep_events(self, LOAD_WATCH_EVENTS, events, client, topic);
     }
     if (load_sketch_offer(sketch, LOAD_READ_BYTES, bytes)) {
-        keep_events(sketch, LOAD_READ_BYTES, bytes, client, topic);
+        keep_events(self, LOAD_READ_BYTES, bytes, client, topic);
     }
     uint64_t time_us = load_events_us(events, bytes);
     if (load_sketch_offer(sketch, LOAD_TIME_US, time_us)) {
-        keep_events(sketch, LOAD_TIME_US, time_us, client, topic);
+        keep_events(self, LOAD_TIME_US, time_us, client, topic);
     }
 }
 
