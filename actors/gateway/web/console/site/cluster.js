@@ -119,10 +119,16 @@ function row(member, redraw) {
     ]};
 }
 
-/** Returns links to the consoles of these members, built from their client URLs. */
+/**
+ * Returns links to the consoles of these members, built from their client URLs. A browser that came without TLS, as
+ * through `quoralctl console`, lacks the certificates for a member with TLS, so it gets the command instead.
+ */
 export function consoles(members) {
     return joined(members.flatMap((each) => {
         const url = each.urls.find((one) => /^https?:\/\//i.test(one));
+        if (url && /^https:/i.test(url) && location.protocol !== 'https:') {
+            return [h('code', null, safeText('quoralctl console --endpoints=' + url))];
+        }
         return url ? [h('a', {href: url, rel: 'noreferrer'}, safeText(each.name || url))] : [];
     }));
 }
