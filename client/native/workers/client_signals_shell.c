@@ -16,6 +16,7 @@ static const int signals[SIGNALS_N] = {SIGTERM, SIGINT};
 static pthread_mutex_t setup_lock = PTHREAD_MUTEX_INITIALIZER;
 static pthread_t thread;
 static struct sigaction earlier[SIGNALS_N];
+static bool expects_sigterm; /* its handler was installed, and no replacement has been reported */
 static pthread_once_t prepared = PTHREAD_ONCE_INIT;
 
 static pthread_mutex_t listeners_lock = PTHREAD_MUTEX_INITIALIZER;
@@ -60,12 +61,17 @@ static void *notify_listeners(void *arg)
     return arg;
 }
 
+static bool is_handled(int number)
+{
+    struct sigaction current;
+    sigaction(number, NULL, &current);
+    return current.sa_handler == handle_signal;
+}
+
 /* Restores the earlier action of signals[i]. Returns false if the application has replaced the library's handler. */
 static bool restore(size_t i)
 {
-    struct sigaction current;
-    sigaction(signals[i], NULL, &current);
-    return current.sa_handler == handle_signal && sigaction(signals[i], &earlier[i], NULL) == 0;
+    return is_handled(signals[i]) && sigaction(signals[i], &earlier[i], NULL) == 0;
 }
 
 /* Runs in the child of a fork, which has neither the thread nor those that may have held the locks. */
@@ -104,6 +110,7 @@ static bool install(void)
             sigaction(signals[i], &action, NULL);
         }
     }
+    expects_sigterm = is_handled(SIGTERM);
     return is_started;
 }
 
@@ -111,6 +118,7 @@ static bool install(void)
  * the response to the signal, and the application should exit normally. */
 static int uninstall(void)
 {
+    expects_sigterm = false;
     int owed = 0;
     for (size_t i = 0; i < SIGNALS_N; i++) {
         if (restore(i) && last_signal == signals[i] && earlier[i].sa_handler != SIG_DFL) {
@@ -155,4 +163,16 @@ void client_signals_remove(client_signal_listener_t *listener)
     if (owed) {
         kill(getpid(), owed);
     }
+}
+
+bool client_signals_note_replacement(void)
+{
+    /* Waiting could deadlock, because the holder may call a listener that needs the caller's lock. */
+    if (pthread_mutex_trylock(&setup_lock) != 0) {
+        return false;
+    }
+    bool is_replaced = expects_sigterm && !is_handled(SIGTERM) && handled_n == 0;
+    expects_sigterm = expects_sigterm && !is_replaced;
+    pthread_mutex_unlock(&setup_lock);
+    return is_replaced;
 }

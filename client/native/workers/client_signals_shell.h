@@ -23,3 +23,6 @@ typedef struct client_signal_listener {
 bool client_signals_add(client_signal_listener_t *listener) __attribute__((warn_unused_result));
 /* Removes a listener. Its function is not running when this returns. An inherited listener is ignored. */
 void client_signals_remove(client_signal_listener_t *listener);
+/* Returns true, once, if the application has replaced the handler of SIGTERM. It never blocks. SIGINT does not count,
+ * because system() replaces its handler for the duration of each command. */
+bool client_signals_note_replacement(void);

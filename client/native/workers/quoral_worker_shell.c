@@ -8,6 +8,7 @@
 #include <unistd.h>
 #include <zmq.h>
 
+#include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "client/native/sockets/client_address.h"
 #include "client/native/sockets/client_borrowed_shell.h"
@@ -25,6 +26,7 @@ enum {
     /* A PUSH socket confirms a drain when it disconnects, and flushes its queue after that. */
     PULL_QUIET_MS = 1000,
     KEY_CHARACTERS = 40,
+    SIGNAL_CHECK_US = 1000000,
 };
 
 _Static_assert(offsetof(quoral_worker_options_t, concurrency) % _Alignof(quoral_worker_options_t) ==
@@ -45,6 +47,7 @@ struct quoral_worker {
     atomic_ullong gone_us; /* when the instance deregistered, or 0 */
 
     client_signal_listener_t listener; /* unused if its `arg` is NULL */
+    uint64_t signal_check_us;          /* only for the client's thread */
     atomic_uint signals_n;
     atomic_bool
         has_service; /* the listener comes first, so that a registered instance always drains */
@@ -75,9 +78,27 @@ static void on_state(void *arg, quoral_service_t *service, quoral_service_state_
     }
 }
 
+static void check_signal_handler(quoral_worker_t *self, uint64_t now_us, uint64_t *deadline_us)
+{
+    if (!self->listener.arg || !self->client->on_log) {
+        return;
+    }
+    if (now_us >= self->signal_check_us) {
+        self->signal_check_us = now_us + SIGNAL_CHECK_US;
+        if (client_signals_note_replacement()) {
+            client_list_add(&self->client->log_lines,
+                            xstrdup("the worker's signal handler was replaced, so SIGTERM will not "
+                                    "drain it; with CZMQ, call zsys_init before you start the "
+                                    "worker, or set no_signals to handle signals yourself"));
+        }
+    }
+    *deadline_us = earlier(*deadline_us, self->signal_check_us);
+}
+
 static bool refresh(void *arg, instance_t *value, uint64_t now_us, uint64_t *deadline_us)
 {
     quoral_worker_t *self = arg;
+    check_signal_handler(self, now_us, deadline_us);
     char *line = self->monitor
                      ? client_monitor_check(self->monitor, &self->failing, now_us, deadline_us)
                      : NULL;
