@@ -64,6 +64,10 @@ target_compile_options(watch_reader PRIVATE -Wall -Wextra ${WERROR})
 add_executable(socket_peer programs/socket_peer.c)
 target_link_libraries(socket_peer PRIVATE quoral PkgConfig::CZMQ PkgConfig::ZMQ)
 target_compile_options(socket_peer PRIVATE -Wall -Wextra ${WERROR})
+# For test_warnings.py.
+add_executable(warned_client programs/warned_client.c)
+target_link_libraries(warned_client PRIVATE quoral PkgConfig::CZMQ PkgConfig::ZMQ)
+target_compile_options(warned_client PRIVATE -Wall -Wextra ${WERROR})
 # For test_curve_libraries.py.
 add_executable(czmq_client programs/czmq_client.c)
 target_link_libraries(czmq_client PRIVATE PkgConfig::CZMQ)

@@ -9,6 +9,7 @@ import zmq
 
 from harness import protocols, released, resources, support
 from harness.client import Client, prefix_end, rpc
+from harness.secret_cluster import read_credentials
 from harness.support import wait_until
 
 native = support.load_native()
@@ -130,6 +131,25 @@ def test_users_are_named_and_only_root_may_ask(new_cluster):
         "the user shows", lambda: native.TopResponse.FromString(root.call("quoral.Native/Top", b"")),
         lambda: app.call("etcdserverpb.KV/Put", rpc.PutRequest(key=b"app/x", value=VALUE).SerializeToString()),
         is_named)
+
+
+@pytest.mark.parametrize("topic", ["Japp/*", "Kapp/*"])
+def test_events_are_charged_to_the_subscribers_user(new_cluster, topic):
+    members = new_cluster(secret=True, size=1)
+    members.create("app", "--read=app/")
+    member = members.members[0]
+    root = connect("ZeroMQ", member, members.credentials("root")).client
+    subscriber, fields = zmq.Context.instance().socket(zmq.SUB), read_credentials(members.credentials("app"))
+    resources.defer(subscriber.close, 0)
+    for key in "server", "public", "secret":
+        setattr(subscriber, "curve_%skey" % key, fields["curve_%s_key" % key].encode())
+    subscriber.connect(member.publish)
+    subscriber.subscribe(topic)
+    response = wait_for_top(
+        "the events show", lambda: native.TopResponse.FromString(root.call("quoral.Native/Top", b"")),
+        lambda: root.call("etcdserverpb.KV/Put", rpc.PutRequest(key=b"app/x", value=b"1").SerializeToString()),
+        lambda response: leader_by(response.clients, "watch_events").load.watch_events)
+    assert [user.name for user in response.users if user.load.watch_events] == [b"app"]
 
 
 @pytest.mark.parametrize("protocol", ["gRPC", "ZeroMQ"])

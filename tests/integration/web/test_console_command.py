@@ -72,6 +72,18 @@ def single(build: Any, directory: str) -> Any:
     return SecretCluster(build.server, directory, 1, BRISK, join=True).start()
 
 
+@pytest.mark.hunt
+def test_the_hint_for_the_leaders_console_works(network: Any, build: Any, directory: str) -> None:
+    cluster = SecretCluster(build.server, directory, 2, join=True).start()
+    page, credentials = Browser(), "--credentials=" + cluster.credentials("root")
+    leader = cluster.leader()
+    page.open(Proxy(*command(build, [one for one in cluster.members if one is not leader], credentials)).link)
+    page.see("quoralctl console --endpoints=" + leader.url)
+    assert not page.driver.find_elements("css selector", "a[href^=https]")
+    page.open(Proxy(*command(build, [leader], credentials)).link)
+    page.see("Make leader")
+
+
 def test_a_browser_keeps_working_through_failover_and_rotation(network: Any, build: Any, directory: str) -> None:
     cluster = SecretCluster(build.server, directory, 3, join=True).start()
     cluster.create("app", "--readwrite=/app/")
