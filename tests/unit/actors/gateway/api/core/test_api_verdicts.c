@@ -289,7 +289,7 @@ static const char *error_name(const char *text)
         [API_RETRY_ELSEWHERE] = "elsewhere", [API_NO_LEADER] = "no leader",
         [API_STOPPED] = "stopped",           [API_TIMEOUT] = "timed out",
         [API_UNHEALTHY] = "unhealthy",       [API_WITHHELD] = "out of date"};
-    for (size_t i = 0; i < COUNT(names); i++) {
+    for (api_error_t i = 0; i < COUNT(names); i++) {
         if (names[i] && slice_starts_with(slice_str(text), slice_str(api_error_text(i)))) {
             return names[i];
         }
