@@ -149,13 +149,16 @@ def test_keys_never_lists_a_revoked_key_again(manage, directory, build, members)
     keys = pathlib.Path(directory, "certificates")
     manage("keys", "root", "an app")
     before = {name: (keys / name / "native").read_text() for name in ("root", "an app")}
-    for path in keys.glob(members + "/native-clients/an app"):
+    for path in [*keys.glob(members + "/native-clients/an app"), keys / "an app/native"]:
         path.unlink()
+    (keys / "native-clients.keys").write_text("# An earlier release's list, which lacks root.\n")
     code, said = manage("keys", "root", "an app")
     assert code == 0 and "quoral1/native-clients: adding the key of an app" in said and "key of root" not in said
     listed = {path.read_text() for path in keys.glob("*/native-clients/*")}
     assert listed == {before["root"], (keys / "an app/native").read_text()} and before["an app"] not in listed
-    assert (keys / "native-clients.keys").read_text().count(" an app\n") == 1
+    for path in keys.glob("*/native-clients"):
+        shutil.rmtree(path)
+    assert manage("keys", "root")[0] == 0 and (keys / "quoral1/native-clients/root").read_text() != before["root"]
 
 
 def test_backup_skips_a_member_without_a_container(manage):
