@@ -134,7 +134,8 @@ void managed_users_warn_of_return(cli_t *cli, const char *user, bool is_deleted)
                 cli->err,
                 "Warning: \"%s\" comes from a list of programs (role %s), so the next "
                 "`credentials apply` or `docker compose up` lets it back in with a new file. "
-                "To cut it off, delete its line from the list, and apply the list\n",
+                "To cut it off, delete its line from the list, and apply the list unless it is "
+                "then empty\n",
                 user, roles->names[i]);
         }
     }

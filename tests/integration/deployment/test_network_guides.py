@@ -4,6 +4,8 @@ The machines of the membership guide are addresses on the sandbox's loopback int
 """
 
 import dataclasses
+import filecmp
+import glob
 import os
 import pathlib
 import re
@@ -240,7 +242,11 @@ def test_certificates_are_renewed_and_revoked(reader):
     issue, start, *_ = steps("tls.md", "Start an encrypted cluster")
     revoke, unlist, covered, refused, key_refused = steps("tls.md", "Revoke a certificate")
     renew, expiry = steps("tls.md", "Renew certificates")
-    reader.run(issue.code + "cp -a certificates/alice lost\n" + issue.code + revoke.code + unlist.code)
+    reader.run(issue.code + "cp -a certificates/alice lost\n" + issue.code)
+    for path in glob.glob("certificates/.issued/alice/*"):  # as if an earlier release had made the renewal
+        if filecmp.cmp(path, "certificates/alice/client.crt", shallow=False):
+            os.remove(path)
+    reader.run(revoke.code + unlist.code)
     assert reader.run("! " + covered.code).count("certificate revoked") == 2
     start = start.replace("> m$i.log 2>&1", "--client-crl-file revoked.pem --peer-crl-file revoked.pem")
     manual.save("start", start.code + "wait")
