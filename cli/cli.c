@@ -187,7 +187,8 @@ int64_t cli_command_timeout_ms(const cli_t *self)
 int64_t cli_explicit_timeout_ms(const cli_t *self, int64_t default_ms)
 {
     const cli_flag_t *flag = flags_find(&self->flags, "command-timeout", strlen("command-timeout"));
-    return flag->changed && !flag->is_from_environment ? cli_command_timeout_ms(self) : default_ms;
+    bool is_given = flag->changed && !flag->is_from_environment && flag->number > 0;
+    return is_given ? cli_command_timeout_ms(self) : default_ms;
 }
 
 int64_t cli_refused_ms(const cli_t *self)

@@ -66,8 +66,8 @@ grpc_client_t *cli_new_client(cli_t *self, char *const *endpoints, size_t n, int
 grpc_client_t *cli_new_client_with(cli_t *self, grpc_tls_t *tls, char *const *endpoints, size_t n,
                                    int *code_p);
 int64_t cli_command_timeout_ms(const cli_t *self);
-/* For calls that etcdctl never times out. Returns --command-timeout if it is on the command line, and otherwise
- * `default_ms`. A variable does not count, because scripts set it for their other commands. */
+/* For calls that etcdctl never times out. Returns --command-timeout if it is positive and on the command line,
+ * and otherwise `default_ms`. A variable does not count, because scripts set it for their other commands. */
 int64_t cli_explicit_timeout_ms(const cli_t *self, int64_t default_ms);
 /* How long a server that is not there is waited for, by --dial-timeout; 0: until the command's timeout. */
 int64_t cli_refused_ms(const cli_t *self);

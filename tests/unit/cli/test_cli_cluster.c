@@ -360,6 +360,7 @@ TEST(only_a_timeout_on_the_command_line_limits_a_command_without_a_deadline)
     } cases[] = {
         {"txn", NULL, EXIT_DONE},
         {"txn", variable, EXIT_DONE},
+        {"txn --command-timeout=0", NULL, EXIT_DONE},
         {"txn --command-timeout=3s", NULL, EXIT_ERROR},
         {"txn -i --command-timeout=3s", NULL, EXIT_ERROR},
         {"lease timetolive 1 --command-timeout=3s", NULL, EXIT_BAD_CONNECTION},
