@@ -268,8 +268,8 @@ class Prefix(Part, View):
         """Call it with the lock held. A callback gets no warning, because a health check may test for the keys."""
         if self._is_loading() and not self._has_logged_empty and not is_in_callback():
             self._has_logged_empty = True
-            logger.warning("reading %r before it is loaded, so it appears empty; under asyncio, first call the "
-                           "cache's wait() or enter its `with` block", self.key.decode(errors="replace"))
+            logger.warning("reading %r before it is loaded, so it appears empty; under asyncio, first use "
+                           "`await cache.wait()` or `async with cache`", self.key.decode(errors="replace"))
         contents = Snapshot(revision=self._cache.revision, kvs=self._cache.map)
         contents._cached_keys = self._cached_keys
         return contents
