@@ -104,8 +104,7 @@ static int run_time_to_live(cli_t *cli, const strings_t *args)
     }
     /* A full member withholds only the keys, because the TTL comes from the leader. */
     if (cli_call(cli, cli->client, "/etcdserverpb.Lease/LeaseTimeToLive", &request.base,
-                 &etcdserverpb__lease_time_to_live_response__descriptor,
-                 cli_explicit_timeout_ms(cli, GRPC_UNTIL_REFUSED),
+                 &etcdserverpb__lease_time_to_live_response__descriptor, GRPC_UNTIL_REFUSED,
                  request.keys ? RETRY_BRIEFLY : RETRY_REPEATABLE, &answer, &error) != 0) {
         return cli_report(cli, EXIT_BAD_CONNECTION, error);
     }
@@ -126,9 +125,8 @@ static int run_list(cli_t *cli, const strings_t *args)
         return code;
     }
     if (cli_call(cli, cli->client, "/etcdserverpb.Lease/LeaseLeases", &request.base,
-                 &etcdserverpb__lease_leases_response__descriptor,
-                 cli_explicit_timeout_ms(cli, GRPC_UNTIL_REFUSED), RETRY_BRIEFLY, &answer,
-                 &error) != 0) {
+                 &etcdserverpb__lease_leases_response__descriptor, GRPC_UNTIL_REFUSED,
+                 RETRY_BRIEFLY, &answer, &error) != 0) {
         return cli_report(cli, EXIT_BAD_CONNECTION, error);
     }
     code = PRINT(&cli->printer, leases, (const Etcdserverpb__LeaseLeasesResponse *)answer);

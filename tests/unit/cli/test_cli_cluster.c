@@ -350,7 +350,7 @@ TEST(a_command_without_a_deadline_gives_up_only_on_what_a_full_member_withholds)
     stop_servers();
 }
 
-TEST(only_a_timeout_on_the_command_line_limits_a_command_without_a_deadline)
+TEST(only_a_timeout_on_the_command_line_limits_a_txn_and_none_limits_a_lease_query)
 {
     static char variable[] = "ETCDCTL_COMMAND_TIMEOUT=3s";
     static const struct {
@@ -363,8 +363,8 @@ TEST(only_a_timeout_on_the_command_line_limits_a_command_without_a_deadline)
         {"txn --command-timeout=0", NULL, EXIT_DONE},
         {"txn --command-timeout=3s", NULL, EXIT_ERROR},
         {"txn -i --command-timeout=3s", NULL, EXIT_ERROR},
-        {"lease timetolive 1 --command-timeout=3s", NULL, EXIT_BAD_CONNECTION},
-        {"lease list --command-timeout=3s", NULL, EXIT_BAD_CONNECTION},
+        {"lease timetolive 1 --command-timeout=3s", NULL, EXIT_DONE},
+        {"lease list --command-timeout=3s", NULL, EXIT_DONE},
     };
     Etcdserverpb__TxnResponse empty = ETCDSERVERPB__TXN_RESPONSE__INIT;
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
