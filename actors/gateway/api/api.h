@@ -123,7 +123,7 @@ enum {
     CALL_HEALTH_CHECK = 4,
     CALL_FAILS_OVER = 8, /* a ZeroMQ client's, which leaves a member that has no leader */
     CALL_RETRIES = 16,   /* its client is known to resend a request that is turned away */
-    /* quoralctl looks for a member with a leader by itself, and its older releases do not resend a write. */
+    /* quoralctl automatically finds a member with a leader, and its older releases do not resend a write. */
     CALL_SEEKS_LEADER = 32
 };
 typedef struct {

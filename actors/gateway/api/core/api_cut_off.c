@@ -73,7 +73,7 @@ static uint64_t silent_since_us(const api_t *self, const reachable_t *other)
 }
 
 /* In a partition, a majority of the voters falls silent together. In a slow election, or after members have exited or
- * failed one by one, nobody else serves either. */
+ * failed one by one, no other member has a leader either. */
 static bool looks_partitioned(const api_t *self)
 {
     const member_tracking_t *members = &self->core->members;
