@@ -2,6 +2,7 @@
 
 #include <arpa/inet.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <linux/inet_diag.h>
 #include <linux/netlink.h>
 #include <linux/sock_diag.h>
@@ -91,15 +92,103 @@ int bridge_socket_connect(const char *host, uint16_t port)
     return fd;
 }
 
-int bridge_socket_listen(uint16_t *port_p)
+static bool has_file(const bridge_address_t *address)
+{
+    return address->path[0] && address->path[0] != '@';
+}
+
+/* Returns a Unix socket that listens on the address or is connected to it, or -1 with errno set. */
+static int open_path(const bridge_address_t *address, bool listens)
+{
+    struct sockaddr_un name = {.sun_family = AF_UNIX};
+    memcpy(name.sun_path, address->path, sizeof name.sun_path);
+    if (!has_file(address)) {
+        name.sun_path[0] = '\0';
+    }
+    socklen_t len = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + strlen(address->path));
+    int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    if (fd < 0) {
+        return -1;
+    }
+    bool is_open = listens
+                       ? bind(fd, (struct sockaddr *)&name, len) == 0 && listen(fd, SOMAXCONN) == 0
+                       : connect(fd, (struct sockaddr *)&name, len) == 0;
+    return is_open ? fd : close_with_error(fd, errno);
+}
+
+int bridge_socket_connect_to(const bridge_address_t *address)
+{
+    if (!address->path[0]) {
+        return bridge_socket_connect(address->host, address->port);
+    }
+    int fd = open_path(address, false);
+    if (fd < 0 && (errno == ENOENT || errno == EAGAIN)) {
+        errno = errno == ENOENT ? ECONNREFUSED : ETIMEDOUT;
+    }
+    return fd;
+}
+
+const char *bridge_socket_check_unused(const bridge_address_t *address)
+{
+    struct stat status;
+    if (has_file(address) && lstat(address->path, &status) == 0 && !S_ISSOCK(status.st_mode)) {
+        return "that file exists, and is not a socket";
+    }
+    int fd = bridge_socket_connect_to(address);
+    if (fd >= 0) {
+        close(fd);
+    } else if (errno != ETIMEDOUT) {
+        return address->path[0] && errno != ECONNREFUSED ? strerror(errno) : NULL;
+    }
+    return "another process already listens there, and would receive the requests";
+}
+
+void bridge_socket_remove_stale(const bridge_address_t *address)
+{
+    if (has_file(address) && !bridge_socket_check_unused(address)) {
+        (void)unlink(address->path);
+    }
+}
+
+/* For port 0, the kernel chooses one. A given port must not be blocked by the last run's connections in TIME_WAIT. */
+static int listen_on_port(const char *host, uint16_t *port_p)
 {
     loopback_address_t address;
-    int fd = parse_address("127.0.0.1", 0, &address) ? open_socket(&address) : -1;
-    if (fd >= 0 && (bind(fd, &address.any, sizeof address) != 0 || listen(fd, SOMAXCONN) != 0 ||
-                    getsockname(fd, &address.any, &(socklen_t){sizeof address}) != 0)) {
+    int fd = parse_address(host, *port_p, &address) ? open_socket(&address) : -1;
+    if (fd >= 0 &&
+        (setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &(int){*port_p != 0}, sizeof(int)) != 0 ||
+         bind(fd, &address.any, sizeof address) != 0 || listen(fd, SOMAXCONN) != 0 ||
+         getsockname(fd, &address.any, &(socklen_t){sizeof address}) != 0)) {
         return close_with_error(fd, errno);
     }
     *port_p = ntohs(address.v4.sin_port);
+    return fd;
+}
+
+int bridge_socket_listen(uint16_t *port_p)
+{
+    *port_p = 0;
+    return listen_on_port("127.0.0.1", port_p);
+}
+
+int bridge_socket_listen_on(const bridge_address_t *address, const char **error_p)
+{
+    *error_p = strchr(address->host, ':')
+                   ? "the calling user cannot be checked over IPv6; use 127.0.0.1"
+                   : bridge_socket_check_unused(address);
+    if (*error_p) {
+        return -1;
+    }
+    bridge_socket_remove_stale(address);
+    const char *host = strcmp(address->host, "localhost") == 0 ? "127.0.0.1" : address->host;
+    int fd = address->path[0] ? open_path(address, true)
+                              : listen_on_port(host, &(uint16_t){address->port});
+    if (fd < 0) {
+        *error_p = strerror(errno);
+    } else if (has_file(address)) {
+        /* The program may switch to another user. As with TCP, bridge_socket_check_user decides who may call. */
+        (void)fchmodat(AT_FDCWD, address->path, DEFFILEMODE, AT_SYMLINK_NOFOLLOW);
+    }
     return fd;
 }
 
@@ -181,6 +270,13 @@ static bool runs_as(pid_t program, uid_t user)
            status.st_uid == user;
 }
 
+static const char *check_uid(uid_t user, pid_t program)
+{
+    return user == geteuid() || runs_as(program, user)
+               ? NULL
+               : "only the user who runs quoralctl or its program may use the URL";
+}
+
 const char *bridge_socket_check_user(int fd, pid_t program)
 {
     loopback_address_t here = {0};
@@ -188,6 +284,12 @@ const char *bridge_socket_check_user(int fd, pid_t program)
     if (getsockname(fd, &here.any, &(socklen_t){sizeof here}) != 0 ||
         getpeername(fd, &there.any, &(socklen_t){sizeof there}) != 0) {
         return "";
+    }
+    if (here.any.sa_family == AF_UNIX) {
+        struct ucred owner;
+        return getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &owner, &(socklen_t){sizeof owner}) == 0
+                   ? check_uid(owner.uid, program)
+                   : "cannot identify the calling user; quoralctl needs SO_PEERCRED";
     }
     struct inet_diag_msg peer;
     if (!find_by_netlink(here, there, &peer) && !find_in_proc(here, there, false, &peer) &&
@@ -198,9 +300,7 @@ const char *bridge_socket_check_user(int fd, pid_t program)
     if (peer.idiag_inode == 0 || peer.idiag_state == TCP_LISTEN) {
         return "";
     }
-    return peer.idiag_uid == geteuid() || runs_as(program, peer.idiag_uid)
-               ? NULL
-               : "only the user who runs quoralctl or its program may use the URL";
+    return check_uid(peer.idiag_uid, program);
 }
 
 ssize_t bridge_socket_read(int fd, byte_queue_t *input)

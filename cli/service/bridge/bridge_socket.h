@@ -1,14 +1,25 @@
-/* bridge_socket: the bridge's non-blocking TCP sockets on the loopback interface. Stateless. */
+/* bridge_socket: the bridge's non-blocking sockets: TCP on the loopback interface, and Unix. Stateless. */
 #pragma once
 
 #include <sys/types.h>
 
 #include "base/containers/byte_queue.h"
+#include "cli/service/bridge/bridge_address.h"
 
 /* Returns whether the host is "localhost" or a loopback address. */
 bool bridge_socket_is_loopback(const char *host);
 /* Connects to such a host. Returns a socket, or -1 with errno set: ECONNREFUSED if nothing listens. */
 int bridge_socket_connect(const char *host, uint16_t port);
+/* The same for an address of either kind. A missing file is ECONNREFUSED too, and a full accept queue ETIMEDOUT. */
+int bridge_socket_connect_to(const bridge_address_t *address);
+/* Returns NULL if a server may bind the address, or else a static error. A stale socket file is no obstacle, but any
+ * other file is, because libzmq would delete it. */
+const char *bridge_socket_check_unused(const bridge_address_t *address);
+/* Listens on an unused address. Returns a socket, or -1 with a static error. It refuses IPv6, where
+ * bridge_socket_check_user does not work. */
+int bridge_socket_listen_on(const bridge_address_t *address, const char **error_p);
+/* Removes the address's socket file if nothing listens there. Call it after closing the listener. */
+void bridge_socket_remove_stale(const bridge_address_t *address);
 /* Listens on a free port of 127.0.0.1. Returns a socket, or -1 with errno set. */
 int bridge_socket_listen(uint16_t *port_p);
 /* Returns NULL if the user of this process or of `program` owns the other end of an accepted connection, or else a

@@ -1,0 +1,53 @@
+#include "cli/service/bridge/bridge_address.h"
+
+#include "cli/service/bridge/bridge_socket.h"
+#include "net/http/http_probe.h"
+
+static const char not_local[] =
+    "it must be a loopback address with a port, such as tcp://127.0.0.1:5555, or ipc://PATH";
+
+static bool has_scheme(const char *text, const char *scheme)
+{
+    return slice_starts_with(slice_str(text), slice_str(scheme));
+}
+
+bool bridge_address_is_zeromq(const char *text)
+{
+    return has_scheme(text, "tcp://") || has_scheme(text, "ipc://");
+}
+
+const char *bridge_address_init(bridge_address_t *self, const char *host, uint16_t port)
+{
+    *self = (bridge_address_t){.port = port};
+    if (strlen(host) >= sizeof self->host || !bridge_socket_is_loopback(host)) {
+        return "the host must be on the loopback interface, such as 127.0.0.1";
+    }
+    memcpy(self->host, host, strlen(host) + 1);
+    return NULL;
+}
+
+static const char *parse_path(bridge_address_t *self, const char *path)
+{
+    /* For a leading '*', libzmq chooses a path of its own. */
+    if (!path[0] || path[0] == '*' || strcmp(path, "@") == 0) {
+        return "ipc:// needs a path, such as ipc:///run/app/resize";
+    }
+    if (strlen(path) >= sizeof self->path) {
+        return "the path of a Unix socket can have at most 107 bytes";
+    }
+    memcpy(self->path, path, strlen(path) + 1);
+    return NULL;
+}
+
+const char *bridge_address_parse(bridge_address_t *self, const char *text)
+{
+    *self = (bridge_address_t){0};
+    if (has_scheme(text, "ipc://")) {
+        return parse_path(self, text + strlen("ipc://"));
+    }
+    http_probe_target_t target = {0};
+    bool is_valid = has_scheme(text, "tcp://") && !http_probe_parse_address(text, &target) &&
+                    !bridge_address_init(self, target.host, target.port);
+    http_probe_target_deinit(&target);
+    return is_valid ? NULL : not_local;
+}
