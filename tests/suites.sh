@@ -14,7 +14,7 @@ extended_packages=("${lint_packages[@]}" "${image_packages[@]}" g++ clang libcla
     python3-websocket unbound prometheus rclone fuse3 node-express gunicorn
     node-diff) # to build the releases up to 0.19.4
 hunt_packages=(uwsgi-plugin-python3 valgrind patroni python3-etcd python3-cryptography postgresql debootstrap rsync
-    runsc strace age python3-flask python3-fastapi python3-uvicorn python3-celery)
+    runsc strace age python3-flask python3-fastapi python3-uvicorn python3-celery python3-django)
 arm64_packages=(gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user)
 bench_packages=(nghttp2-client wrk nginx-light patroni python3-etcd iptables e2fsprogs
     node-diff) # to build the libraries of 0.19.4, which run beside a sick member
