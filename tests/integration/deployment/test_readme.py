@@ -181,6 +181,9 @@ def test_readme_subscriber_and_workers(reader):
     reader.follow(step for step in steps(README) if step[0] != COMPOSE)
     reader.run("/usr/bin/python3 caller.py")  # the other worker keeps answering
     reader.see("b'IMAGE 17'")
+    clean_up = pathlib.Path(README).read_text("utf-8").split("\n## Clean up\n")[1].split("\n## ")[0]
+    reader.obey(clean_up.replace("\n", " "), may_switch=False)
+    reader.run('test -z "$(jobs -pr)"')
 
 
 @sandboxed

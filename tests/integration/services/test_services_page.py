@@ -97,6 +97,10 @@ def test_secured_workers_answer_only_permitted_callers(build):
     source, serving, calling, _ = blocks("guides/services.md", "Go, curl and other languages")
     (compiling, serve), (curl,) = manual.commands(serving), manual.commands(calling)
     assert len(source.splitlines()) <= 15
+    # "Secure the workers" describes these changes.
+    serve = serve.replace("quoralctl", "quoralctl --credentials resizer.creds")
+    curl = curl.replace("quoralctl", "quoralctl --credentials shop.creds")
+    source = source.replace('%s", os.Getpid(), job', '%s for %s", os.Getpid(), job, r.Header.Get("Quoral-Caller")')
     assert re.search(r"worker \d+ finished job 1$", reader.run(curl), re.M)
     manual.save("worker.go", source)
     reader.run(compiling)
@@ -107,6 +111,18 @@ def test_secured_workers_answer_only_permitted_callers(build):
         program.process.kill()
         program.wait()
     assert "finished job 1 for shop" in reader.run(curl)
+
+
+@manual.sandboxed
+def test_three_secured_members_run_on_one_host(build):
+    manual.enter_sandbox()
+    reader = manual.Newcomer(build.programs)
+    start, check = blocks("reference/configuration.md", "Several members on one host")
+    manual.save("start.sh", "#!/bin/sh -e\n%swait\n" % start)
+    members = reader.start("./start.sh")
+    for _ in range(3):
+        members.expect(manual.SERVING)
+    assert reader.run(check).count("is healthy") == 3
 
 
 def test_systemd_accepts_the_unit(tmp_path):
