@@ -93,13 +93,14 @@ static applied_reply_t query_once(const applied_t *self, int64_t wait_ms)
     }
     ProtobufCMessage *answer = NULL;
     applied_reply_t reply = {0};
-    if (cli_call(self->cli, self->cli->client, "/quoral.Native/Applied", &request.base,
-                 &quoral__applied_response__descriptor, timeout_ms, RETRY_REPEATABLE, &answer,
-                 &reply.error) == 0) {
+    int rc = cli_call(self->cli, self->cli->client, "/quoral.Native/Applied", &request.base,
+                      &quoral__applied_response__descriptor, timeout_ms, RETRY_REPEATABLE, &answer,
+                      &reply.error);
+    if (rc == 0) {
         reply.answer = (Quoral__AppliedResponse *)answer;
     } else {
-        reply.is_unknown = strstr(reply.error, "code = Unimplemented") != NULL;
-        reply.is_late = strcmp(reply.error, api_error_text(API_DEADLINE_EXCEEDED)) == 0;
+        reply.is_unknown = rc == GRPC_UNIMPLEMENTED;
+        reply.is_late = rc == GRPC_DEADLINE_EXCEEDED;
     }
     return reply;
 }

@@ -360,8 +360,9 @@ int cli_repeat(cli_t *self, grpc_client_t *client, const cli_call_t *call, char 
     }
     diagnosis_explain(self, client, &status);
     *error_p = cli_status_text(&status);
+    int code = status.code != GRPC_OK ? (int)status.code : GRPC_UNKNOWN;
     grpc_status_deinit(&status);
-    return 1;
+    return code;
 }
 
 typedef struct unary {

@@ -90,8 +90,8 @@ typedef struct cli_call {
     int64_t timeout_ms; /* for all attempts; as grpc_client_call's */
     retry_t retry;
 } cli_call_t;
-/* A call, at one endpoint after the other as long as it may be sent again. 0, or 1: *error_p is a fresh text for
- * people, and what is wrong with the servers has been said. */
+/* A call, at one endpoint after the other as long as it may be sent again. Returns 0, or the failure's grpc_code_t:
+ * *error_p is then a fresh text for people, and what is wrong with the servers has been said. */
 int cli_repeat(cli_t *self, grpc_client_t *client, const cli_call_t *call, char **error_p)
     __attribute__((warn_unused_result));
 /* The same with one unary call. 0: *answer_p is the caller's. */

@@ -1,6 +1,6 @@
 /* errors: what a client can be told, with etcd's codes and texts. Pure.
  * Clients map errors by their text, so the texts are part of the interface.
- * Members send each other errors by number, so add new ones only at the end. */
+ * Members send each other the text too, and read one that they do not know as UNHEALTHY. */
 #pragma once
 
 typedef enum {

@@ -119,6 +119,7 @@ typedef struct grpc_trouble {
     bool is_zmtp;         /* it is a port of another protocol of Quoral's, most likely */
     bool is_refused;      /* the port is closed, or a retry cannot succeed */
     bool is_hopeless;     /* trying again changes nothing */
+    bool is_rejected;     /* the server has rejected the TLS handshake with an alert */
     bool has_goaway;      /* the server announced the end of the latest connection */
 } grpc_trouble_t;
 /* Why an endpoint cannot be reached. False: it can, or was never tried; *trouble is filled in either way. */

@@ -12,6 +12,7 @@ bool grpc_client_trouble(const grpc_client_t *self, size_t i, grpc_trouble_t *tr
         .is_zmtp = connection->stranger == GRPC_PROTOCOL_ZMTP,
         .is_refused = connection->is_refused,
         .is_hopeless = connection->is_hopeless,
+        .is_rejected = connection->is_rejected,
         .has_goaway = connection->has_goaway,
     };
     return trouble->reason != NULL;

@@ -117,6 +117,7 @@ static void dial_failed(grpc_connection_t *self, const char *reason)
     note_trouble(self, reason);
     self->is_refused = false;
     self->is_hopeless = false;
+    self->is_rejected = false;
     self->stranger = GRPC_PROTOCOL_EXPECTED;
     self->retry_at_ms =
         grpc_now_ms() + (int64_t)backoff_delay(self->failures++, BACKOFF_FIRST_MS, BACKOFF_MAX_MS);
@@ -164,13 +165,15 @@ static void lose_mute(grpc_connection_t *self)
 static void lose_tls(grpc_connection_t *self)
 {
     char *reason = xstrdup(tls_session_error(self->tls)); /* outlives the session */
+    tls_failure_t failure = tls_session_failure(self->tls);
     if (self->state == GRPC_CONNECTED) {
         lose(self, reason);
-    } else if (self->state == GRPC_SECURING && strstr(reason, "does not look like") != NULL) {
+    } else if (self->state == GRPC_SECURING && failure == TLS_FAILURE_NOT_TLS) {
         lose_mute(self);
     } else {
         dial_failed(self, reason);
-        self->is_hopeless = strstr(reason, "internal error") == NULL;
+        self->is_hopeless = failure != TLS_FAILURE_INTERNAL;
+        self->is_rejected = failure == TLS_FAILURE_OWN_CERTIFICATE || failure == TLS_FAILURE_ALERT;
         self->is_refused = self->is_hopeless;
     }
     free(reason);

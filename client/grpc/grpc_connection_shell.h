@@ -49,6 +49,7 @@ struct grpc_connection {
     char *trouble;    /* why the last one failed, or NULL; TLS errors can be of any length */
     bool is_refused;  /* nobody listens, or it is hopeless */
     bool is_hopeless; /* trying again changes nothing */
+    bool is_rejected; /* the server has rejected the TLS handshake with an alert */
     grpc_protocol_t stranger; /* who it was that answered */
     bool is_mute;             /* it closed the last connection without a word */
     bool has_goaway;          /* the server announced the end of the latest connection */

@@ -147,6 +147,8 @@ static void report_failure(tls_handshaker_t *self, const handshake_t *handshake,
     if (tls) {
         tls_session_refused_names(tls, &item->result.certificate_names);
     }
+    bool has_failed = tls && tls_session_state(tls) == TLS_FAILED;
+    item->result.failure = has_failed ? tls_session_failure(tls) : TLS_FAILURE_OTHER;
     item->result.error = error ? xstrdup(error) : NULL;
     item->result.server_name = xstrdup(tls ? tls_session_server_name(tls) : "");
     wake_queue_push(&self->results, &item->link);

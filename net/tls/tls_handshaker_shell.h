@@ -42,6 +42,7 @@ typedef struct {
     buf_t text; /* the plaintext that has already been received */
     /* The rest describes a failure. The worker closes the socket after the peer has had time to read the alert. */
     char *error; /* "remote error: tls: bad certificate"; NULL if the peer just went away */
+    tls_failure_t failure;           /* TLS_FAILURE_OTHER unless the session has failed */
     char address[TLS_ADDRESS_BYTES]; /* "127.0.0.1:41636" */
     char *server_name;               /* the requested name (SNI), or "" */
     buf_t certificate_names;         /* see tls_session_refused_names */

@@ -80,17 +80,19 @@ static tls_log_peer_t *find_or_add_peer(tls_log_t *self, const char *url, const 
 /* This logs changes of state, which a log limiter would hide: an error that returns after a successful attempt is
  * logged at once. Only an unchanged error waits for REPEAT_US. */
 void tls_log_connect_result(tls_log_t *self, const char *url, const char *address,
-                            const char *error, bool is_tls)
+                            const char *error, tls_failure_t failure)
 {
     uint64_t now_us = clock_monotonic_us();
     pthread_mutex_lock(&self->lock);
     tls_log_peer_t *peer = find_or_add_peer(self, url, address);
     bool is_unchanged = peer->error && error && strcmp(peer->error, error) == 0;
-    bool should_log = error && is_tls && (!is_unchanged || peer->next_log_us <= now_us);
+    bool should_log =
+        error && failure != TLS_FAILURE_NONE && (!is_unchanged || peer->next_log_us <= now_us);
     if (!is_unchanged) {
         free(peer->error);
         peer->error = error ? xstrdup(error) : NULL;
     }
+    peer->failure = failure;
     peer->next_log_us = should_log ? now_us + REPEAT_US : peer->next_log_us;
     pthread_mutex_unlock(&self->lock);
     if (should_log) {
@@ -106,4 +108,13 @@ char *tls_log_last_error(tls_log_t *self, const char *url, const char *address)
     char *error = peer && peer->error ? xstrdup(peer->error) : NULL;
     pthread_mutex_unlock(&self->lock);
     return error;
+}
+
+tls_failure_t tls_log_last_failure(tls_log_t *self, const char *url, const char *address)
+{
+    pthread_mutex_lock(&self->lock);
+    const tls_log_peer_t *peer = find_peer(self, url, address);
+    tls_failure_t failure = peer ? peer->failure : TLS_FAILURE_NONE;
+    pthread_mutex_unlock(&self->lock);
+    return failure;
 }

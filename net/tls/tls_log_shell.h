@@ -5,12 +5,14 @@
 #include <pthread.h>
 
 #include "messages/log_limiter.h"
+#include "net/tls/tls_failure.h"
 #include "net/tls/tls_files_shell.h"
 
 /* The result of the last connection attempt to one address of a peer URL. */
 typedef struct {
-    char *url, *address;  /* NULL if the slot is unused */
-    char *error;          /* NULL if the attempt succeeded */
+    char *url, *address; /* NULL if the slot is unused */
+    char *error;         /* NULL if the attempt succeeded */
+    tls_failure_t failure;
     uint64_t next_log_us; /* the same error is not logged again before this time */
 } tls_log_peer_t;
 
@@ -30,9 +32,11 @@ void tls_log_deinit(tls_log_t *self);
  * output of tls_session_refused_names. */
 void tls_log_rejected(tls_log_t *self, const char *address, const char *server_name,
                       slice_t certificate_names, const char *error);
-/* Records the result of an outgoing connection attempt; `error` is NULL on success. Only TLS errors (`is_tls`) are
+/* Records the result of an outgoing connection attempt; `error` is NULL on success. Only TLS failures are
  * logged, because the peer actor already reports members that are down. */
 void tls_log_connect_result(tls_log_t *self, const char *url, const char *address,
-                            const char *error, bool is_tls);
+                            const char *error, tls_failure_t failure);
 /* Returns the error of the last attempt to connect to `url`, or NULL if there is none. The caller frees it. */
 char *tls_log_last_error(tls_log_t *self, const char *url, const char *address);
+/* Returns the kind of that error. */
+tls_failure_t tls_log_last_failure(tls_log_t *self, const char *url, const char *address);

@@ -33,12 +33,15 @@ struct tls_session {
     char *host;        /* the expected server name; NULL on a server */
     char *refusal;     /* why the other side's certificate was rejected, or NULL */
     char *error;
+    tls_failure_t failure;
     X509 *refused;     /* the rejected certificate */
     tls_rules_t rules; /* the rules that accepted the other side's certificate */
 };
 
 /* For SSL_CTX_set_cert_verify_callback. */
 int tls_verify(X509_STORE_CTX *store, void *context);
+/* Returns the kind of the session's failure. Call it before tls_reason. */
+tls_failure_t tls_classify(const tls_session_t *self);
 /* Describes why the session has failed, and clears OpenSSL's error queue. The caller frees the result. */
 char *tls_reason(const tls_session_t *self);
 /* Appends the subject's common name (CN), as Go reads it. Returns false if there is none. */

@@ -1,4 +1,4 @@
-/* Translates OpenSSL's errors to Go's texts, which etcd's users know and search for. */
+/* Translates OpenSSL's errors to a tls_failure_t, and to Go's texts, which etcd's users know and search for. */
 #include <openssl/err.h>
 
 #include "base/xalloc.h"
@@ -80,4 +80,46 @@ char *tls_reason(const tls_session_t *self)
         }
     }
     return xasprintf("tls: %s", text ? text : "the connection is broken");
+}
+
+static tls_failure_t classify_alert(int alert)
+{
+    switch (alert) {
+    case SSL_AD_BAD_CERTIFICATE:
+    case SSL_AD_UNSUPPORTED_CERTIFICATE:
+    case SSL_AD_CERTIFICATE_REVOKED:
+    case SSL_AD_CERTIFICATE_EXPIRED:
+    case SSL_AD_CERTIFICATE_UNKNOWN:
+    case SSL_AD_UNKNOWN_CA:
+    case SSL_AD_CERTIFICATE_REQUIRED: return TLS_FAILURE_OWN_CERTIFICATE;
+    case SSL_AD_INTERNAL_ERROR: return TLS_FAILURE_INTERNAL;
+    default: return TLS_FAILURE_ALERT;
+    }
+}
+
+tls_failure_t tls_classify(const tls_session_t *self)
+{
+    unsigned long code = ERR_peek_error();
+    int reason = ERR_GET_REASON(code);
+    if (self->refusal) {
+        return TLS_FAILURE_PEER_CERTIFICATE;
+    }
+    if (ERR_GET_LIB(code) != ERR_LIB_SSL) {
+        return reason == ERR_R_INTERNAL_ERROR ? TLS_FAILURE_INTERNAL : TLS_FAILURE_OTHER;
+    }
+    if (reason > SSL_AD_REASON_OFFSET) {
+        return classify_alert(reason - SSL_AD_REASON_OFFSET);
+    }
+    switch (reason) {
+    case SSL_R_HTTP_REQUEST:
+    case SSL_R_HTTPS_PROXY_REQUEST:
+    case SSL_R_WRONG_VERSION_NUMBER: return TLS_FAILURE_NOT_TLS;
+    case SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE:
+    case SSL_R_EXCESSIVE_MESSAGE_SIZE:
+    case SSL_R_CERTIFICATE_VERIFY_FAILED:
+    case SSL_R_SIGNATURE_FOR_NON_SIGNING_CERTIFICATE:
+    case SSL_R_UNKNOWN_CERTIFICATE_TYPE:
+    case SSL_R_WRONG_CERTIFICATE_TYPE: return TLS_FAILURE_PEER_CERTIFICATE;
+    default: return TLS_FAILURE_OTHER;
+    }
 }

@@ -40,9 +40,10 @@ static void back_off(tls_relay_t *self, relay_target_t *target)
 }
 
 /* Reports a failed attempt to libzmq as a connection that closes at once, so that the socket's monitor sees it. */
-static void fail(tls_relay_t *self, relay_target_t *target, const char *reason, bool is_tls)
+static void fail(tls_relay_t *self, relay_target_t *target, const char *reason,
+                 tls_failure_t failure)
 {
-    tls_log_connect_result(&self->log, target->url, target->address, reason, is_tls);
+    tls_log_connect_result(&self->log, target->url, target->address, reason, failure);
     int fd = private_socket_connect(&target->local);
     if (fd >= 0) {
         close(fd);
@@ -138,17 +139,21 @@ static void free_target(relay_target_t *target)
 
 /* ---- links ---- */
 
-static const char *explain_missing_greeting(const tls_relay_t *self, const relay_target_t *target)
+static void fail_without_greeting(tls_relay_t *self, relay_target_t *target)
 {
     const tls_session_t *tls = target->link->pair.outer.tls;
-    const char *error = tls ? tls_session_error(tls) : NULL;
-    if (error) {
-        return error;
+    if (tls && tls_session_error(tls)) {
+        fail(self, target, tls_session_error(tls), tls_session_failure(tls));
+    } else if (self->now_us >= target->due_us) {
+        fail(self, target,
+             "the server does not respond to the peer protocol: check that this is a peer URL",
+             TLS_FAILURE_OTHER);
+    } else { /* a member checks a certificate's addresses after the handshake, and sends no alert */
+        fail(self, target,
+             "the peer closed the connection after the TLS handshake: see its log for the "
+             "reason, such as a certificate that is not valid for this member's address",
+             TLS_FAILURE_OWN_CERTIFICATE);
     }
-    return self->now_us >= target->due_us
-               ? "the server does not respond to the peer protocol: check that this is a peer URL"
-               : "the peer closed the connection after the TLS handshake: see its log for the "
-                 "reason, such as a certificate that is not valid for this member's address";
 }
 
 static void close_link(tls_relay_t *self, relay_link_t *link)
@@ -157,7 +162,7 @@ static void close_link(tls_relay_t *self, relay_link_t *link)
     link->is_closed = true;
     self->has_closed = true;
     if (target && !target->is_closed && target->state == TARGET_AWAITING_GREETING) {
-        fail(self, target, explain_missing_greeting(self, target), true);
+        fail_without_greeting(self, target);
     } else if (target) {
         target->backoff_us = BACKOFF_US;
         back_off(self, target);
@@ -187,7 +192,7 @@ static bool check_greeting(tls_relay_t *self, relay_link_t *link)
     if (!target || target->state != TARGET_AWAITING_GREETING || link->pair.inward.len == 0) {
         return true;
     }
-    tls_log_connect_result(&self->log, target->url, target->address, NULL, true);
+    tls_log_connect_result(&self->log, target->url, target->address, NULL, TLS_FAILURE_NONE);
     target->state = TARGET_CONNECTED;
     target->due_us = UINT64_MAX;
     return connect_to_libzmq(self, link, &target->local);
@@ -336,7 +341,7 @@ static void finish_outbound_handshake(tls_relay_t *self, relay_target_t *target,
         }
     } else {
         char *reason = explain_handshake(self, connection->error);
-        fail(self, target, reason, true);
+        fail(self, target, reason, connection->failure);
         free(reason);
     }
 }
@@ -375,7 +380,7 @@ static void finish_dial(tls_relay_t *self, relay_dial_t *dial)
         return;
     }
     if (dial->fd < 0) {
-        fail(self, target, dial->error, false);
+        fail(self, target, dial->error, TLS_FAILURE_NONE);
     } else {
         target->state = TARGET_HANDSHAKING;
         tls_handshaker_submit(self->handshakes, dial->fd, &self->outbound_handshake_cfg,

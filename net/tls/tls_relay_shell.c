@@ -137,6 +137,12 @@ char *tls_relay_last_error(tls_relay_t *self, const char *url, const char *addre
     return tls_log_last_error(&self->log, url, address);
 }
 
+bool tls_relay_is_rejected(tls_relay_t *self, const char *url, const char *address)
+{
+    tls_failure_t failure = tls_log_last_failure(&self->log, url, address);
+    return failure == TLS_FAILURE_OWN_CERTIFICATE || failure == TLS_FAILURE_PEER_CERTIFICATE;
+}
+
 void tls_relay_destroy(tls_relay_t **self_p)
 {
     tls_relay_t *self = *self_p;

@@ -54,3 +54,5 @@ bool tls_relay_is_required(const tls_relay_t *self);
 int tls_relay_connect(tls_relay_t *self, const char *url, const char *address, bool is_spare);
 /* Returns why the last attempt to connect there failed, or NULL if none did. The caller frees it. Thread-safe. */
 char *tls_relay_last_error(tls_relay_t *self, const char *url, const char *address);
+/* Returns whether either side rejected the other's certificate in that attempt. Thread-safe. */
+bool tls_relay_is_rejected(tls_relay_t *self, const char *url, const char *address);

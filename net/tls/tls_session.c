@@ -137,6 +137,7 @@ static tls_session_t *session_new(tls_context_t *context, unsigned protocols)
 static void fail(tls_session_t *self)
 {
     self->state = TLS_FAILED;
+    self->failure = tls_classify(self);
     self->error = tls_reason(self);
     self->in = (slice_t){0};
 }
@@ -315,6 +316,11 @@ tls_state_t tls_session_state(const tls_session_t *self)
 const char *tls_session_error(const tls_session_t *self)
 {
     return self->error;
+}
+
+tls_failure_t tls_session_failure(const tls_session_t *self)
+{
+    return self->failure;
 }
 
 const char *tls_session_server_name(const tls_session_t *self)

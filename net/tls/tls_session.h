@@ -11,6 +11,7 @@
 
 #include "base/buf.h"
 #include "net/tls/tls_context.h"
+#include "net/tls/tls_failure.h"
 
 typedef struct tls_session tls_session_t;
 
@@ -53,6 +54,8 @@ unsigned tls_session_protocol(const tls_session_t *self);
 bool tls_session_offers_http1(const tls_session_t *self);
 /* Returns the error in Go's wording, such as "remote error: tls: bad certificate", or NULL. The text is borrowed. */
 const char *tls_session_error(const tls_session_t *self);
+/* Returns the kind of that error. */
+tls_failure_t tls_session_failure(const tls_session_t *self);
 /* Returns the name that the client has requested (SNI), or "". The text is borrowed. */
 const char *tls_session_server_name(const tls_session_t *self);
 /* Whether a peer's certificate matches the source address of its connection. etcd has the same check. */

@@ -118,10 +118,8 @@ static char *relay_error(const contact_t *self)
 
 bool contact_is_rejected(const contact_t *self)
 {
-    char *error = relay_error(self);
-    bool is_rejected = self->has_wrong_keys || (error && strstr(error, "certificate"));
-    free(error);
-    return is_rejected;
+    return self->has_wrong_keys ||
+           (self->env->relay && tls_relay_is_rejected(self->env->relay, self->url, self->address));
 }
 
 static char *known_reason(const contact_t *self)

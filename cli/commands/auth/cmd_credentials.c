@@ -23,10 +23,10 @@ static int call(cli_t *cli, const char *path, const ProtobufCMessage *request, r
         cli_call(cli, cli->client, path, request, &quoral__credential_list_response__descriptor,
                  cli_command_timeout_ms(cli), retry, &response, &error);
     *response_p = (Quoral__CredentialListResponse *)response;
-    if (rc != 0 && strstr(error, "Unimplemented")) {
+    if (rc == GRPC_UNIMPLEMENTED) {
         (void)fputs("Warning: credentials need a server that runs Quoral 0.15.0 or later\n",
                     cli->err);
-    } else if (rc != 0 && strstr(error, "NotFound")) {
+    } else if (rc == GRPC_NOT_FOUND) {
         (void)fputs("Warning: nothing was revoked; `credentials list` shows the users and IDs\n",
                     cli->err);
     }

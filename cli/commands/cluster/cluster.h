@@ -4,7 +4,7 @@
 #include "cli/cli.h"
 
 /* The member list as the servers of cli->client know it. 0: *answer_p is the caller's;
- * 1: *error_p is a fresh text. */
+ * Otherwise *error_p is a fresh text. */
 int cluster_fetch_members(cli_t *cli, bool serializable,
                           Etcdserverpb__MemberListResponse **answer_p, char **error_p)
     __attribute__((warn_unused_result));

@@ -68,7 +68,7 @@ static int fetch(cli_t *cli, uint32_t target, ProtobufCMessage **response_p)
     int rc = cli_call(cli, cli->client, "/quoral.Native/Voters", &request.base,
                       &quoral__voters_response__descriptor, cli_command_timeout_ms(cli),
                       target ? RETRY_NEVER : RETRY_REPEATABLE, response_p, &error);
-    if (rc != 0 && strstr(error, "code = Unimplemented")) {
+    if (rc == GRPC_UNIMPLEMENTED) {
         (void)fputs("Warning: member voters needs a server that runs Quoral 0.10.0 or later\n",
                     cli->err);
     }

@@ -65,10 +65,10 @@ int changes_read(cli_t *cli, const changes_query_t *wanted, int64_t *complete_p)
                        RETRY_BRIEFLY};
     char *error = NULL;
     int code = EXIT_DONE;
-    if (cli_repeat(cli, cli->client, &call, &error) != 0) {
-        bool is_unknown = strstr(error, "Unimplemented") != NULL;
+    int rc = cli_repeat(cli, cli->client, &call, &error);
+    if (rc != 0) {
         code = cli_fail(cli, EXIT_ERROR, "%s%s", error,
-                        is_unknown ? " (this command needs a Quoral server)" : "");
+                        rc == GRPC_UNIMPLEMENTED ? " (this command needs a Quoral server)" : "");
         free(error);
     }
     if (self.compacted && wanted->since_ms > CHANGES_ALL_TIME) {

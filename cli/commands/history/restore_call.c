@@ -63,12 +63,13 @@ char *restore_call_send(cli_t *cli, const Quoral__RestoreRequest *request, int64
     char *error = NULL;
     int64_t timeout_ms = flags_changed(&cli->flags, "command-timeout") ? cli_command_timeout_ms(cli)
                                                                        : GRPC_NO_TIMEOUT;
-    if (cli_call(cli, cli->client, "/quoral.Native/Restore", &request->base,
-                 &quoral__restore_response__descriptor, timeout_ms, RETRY_NEVER, &answer,
-                 &error) == 0) {
+    int rc =
+        cli_call(cli, cli->client, "/quoral.Native/Restore", &request->base,
+                 &quoral__restore_response__descriptor, timeout_ms, RETRY_NEVER, &answer, &error);
+    if (rc == 0) {
         *revision_p = ((const Quoral__RestoreResponse *)answer)->header->revision;
         protobuf_c_message_free_unpacked(answer, NULL);
-    } else if (strstr(error, "Unimplemented")) {
+    } else if (rc == GRPC_UNIMPLEMENTED) {
         char *cause = error;
         error = xasprintf("%s (all members must run Quoral %s or later)", cause,
                           request->only_changes ? "0.5.0" : "0.4.0");

@@ -31,8 +31,9 @@ static bool etcd_has_tls(const migrator_t *self)
 }
 
 /* Connects to each endpoint in `flag` with other TLS settings. Returns why one of them rejects those, which the caller
- * frees, or NULL. An endpoint that is down does not count. */
-static char *find_rejection(const migrator_t *self, const char *flag, grpc_tls_t *tls)
+ * frees, or NULL. An endpoint that is down does not count. The optional *is_alert_p is set if it sent a TLS alert. */
+static char *find_rejection(const migrator_t *self, const char *flag, grpc_tls_t *tls,
+                            bool *is_alert_p)
 {
     const strings_t *endpoints = flags_strings(&self->cli->flags, flag);
     int64_t timeout_ms = cli_command_timeout_ms(self->cli);
@@ -45,6 +46,9 @@ static char *find_rejection(const migrator_t *self, const char *flag, grpc_tls_t
         if (client && leader_query(client, timeout_ms, &(leader_state_t){0}, &status) &&
             grpc_client_trouble(client, 0, &trouble) && trouble.is_hopeless) {
             reason = xasprintf("%s: %s", trouble.endpoint, trouble.reason);
+            if (is_alert_p) {
+                *is_alert_p = trouble.is_rejected;
+            }
         }
         grpc_status_deinit(&status);
         grpc_client_destroy(&client);
@@ -58,8 +62,8 @@ static bool requires_certificate(const migrator_t *self, const char *flag)
     char *error = NULL;
     grpc_tls_t tls = {.is_wanted = true,
                       .files = tls_files_new(&(tls_paths_t){0}, &(tls_cfg_t){0}, &error)};
-    char *reason = tls.files ? find_rejection(self, flag, &tls) : NULL;
-    bool is_required = reason && strstr(reason, "remote error: tls:");
+    bool is_required = false;
+    char *reason = tls.files ? find_rejection(self, flag, &tls, &is_required) : NULL;
     grpc_tls_deinit(&tls);
     free(reason);
     free(error);
@@ -70,7 +74,7 @@ static void check_tls(migrator_t *self)
 {
     bool has_tls = etcd_has_tls(self);
     self->etcd_tls.is_wanted = has_tls; /* the probes' addresses have no scheme */
-    char *reason = find_rejection(self, "endpoints", &self->etcd_tls);
+    char *reason = find_rejection(self, "endpoints", &self->etcd_tls, NULL);
     if (reason) {
         WARN(self,
              "clients that connect %s cannot connect to Quoral (%s). Give Quoral etcd's client "

@@ -62,8 +62,9 @@ static int compare_prefix(import_plan_t *self)
     return code;
 }
 
-/* Returns NULL, or an error that the caller frees. */
-static char *compare_batch(import_plan_t *self, const key_file_entry_t *entries, size_t count)
+/* Returns the same as cli_call. */
+static int compare_batch(import_plan_t *self, const key_file_entry_t *entries, size_t count,
+                         char **error_p)
 {
     Etcdserverpb__RangeRequest ranges[BATCH_KEYS];
     Etcdserverpb__RequestOp ops[BATCH_KEYS];
@@ -79,11 +80,11 @@ static char *compare_batch(import_plan_t *self, const key_file_entry_t *entries,
     txn.success = list;
     txn.n_success = count;
     ProtobufCMessage *answer = NULL;
-    char *error = NULL;
-    if (cli_call(self->cli, self->cli->client, "/etcdserverpb.KV/Txn", &txn.base,
-                 &etcdserverpb__txn_response__descriptor, cli_command_timeout_ms(self->cli),
-                 RETRY_REPEATABLE, &answer, &error) != 0) {
-        return error;
+    int rc = cli_call(self->cli, self->cli->client, "/etcdserverpb.KV/Txn", &txn.base,
+                      &etcdserverpb__txn_response__descriptor, cli_command_timeout_ms(self->cli),
+                      RETRY_REPEATABLE, &answer, error_p);
+    if (rc != 0) {
+        return rc;
     }
     const Etcdserverpb__TxnResponse *response = (const void *)answer;
     if (self->request.unchanged_since == 0 && response->header) {
@@ -93,7 +94,7 @@ static char *compare_batch(import_plan_t *self, const key_file_entry_t *entries,
         compare(self, &entries[i], kv_txn_key(response, i));
     }
     protobuf_c_message_free_unpacked(answer, NULL);
-    return NULL;
+    return 0;
 }
 
 /* Reads only the file's keys. A range around them could be huge, or exceed the user's permissions. Halving the
@@ -103,13 +104,14 @@ static int compare_keys(import_plan_t *self)
     size_t batch = BATCH_KEYS;
     for (size_t at = 0; at < self->file->count;) {
         size_t count = self->file->count - at < batch ? self->file->count - at : batch;
-        char *error = compare_batch(self, &self->file->entries[at], count);
+        char *error = NULL;
+        int rc = compare_batch(self, &self->file->entries[at], count, &error);
         bool is_denied = error && strcmp(error, api_error_text(API_PERMISSION_DENIED)) == 0;
         if (!error) {
             at += count;
         } else if (count > 1 &&
                    (is_denied || strcmp(error, api_error_text(API_TOO_MANY_OPS)) == 0 ||
-                    strstr(error, "ResourceExhausted"))) {
+                    rc == GRPC_RESOURCE_EXHAUSTED)) {
             batch = count / 2;
             free(error);
         } else {
