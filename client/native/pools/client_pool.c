@@ -116,6 +116,44 @@ quoral_result_t *client_pool_next(client_pool_t *self, void **tag_p)
     return client_pool_collect(self, &request);
 }
 
+/* ---- canceling ---- */
+
+static void fail_canceled(client_pool_t *self, client_pool_request_t *request)
+{
+    fail(self, request, QUORAL_CANCELLED, xstrdup("the caller has withdrawn the request"));
+}
+
+static bool cancel_queued(client_pool_t *self, client_pool_list_t *list, const void *tag,
+                          uint64_t now_us)
+{
+    client_pool_request_t *request = NULL;
+    TAILQ_FOREACH (request, list, link) {
+        if (request->tag == tag) {
+            client_pool_dequeue(self, list, request, now_us);
+            fail_canceled(self, request);
+            return true;
+        }
+    }
+    return false;
+}
+
+void client_pool_cancel(client_pool_t *self, const void *tag, uint64_t now_us)
+{
+    if (cancel_queued(self, &self->retries, tag, now_us) ||
+        cancel_queued(self, &self->queue, tag, now_us)) {
+        return;
+    }
+    for (size_t i = 0; i < self->workers.linked_n; i++) {
+        client_pool_attempt_t *attempt = NULL;
+        TAILQ_FOREACH (attempt, &self->workers.linked[i]->attempts, link) {
+            if (attempt->request && attempt->request->tag == tag) {
+                attempt->request->is_canceled = true;
+                return;
+            }
+        }
+    }
+}
+
 /* ---- life cycle ---- */
 
 void client_pool_init(client_pool_t *self, const client_pool_cfg_t *cfg)
@@ -182,7 +220,7 @@ static void record_answer(client_pool_t *self, const client_pool_attempt_t *atte
     bool is_quick =
         4 * us < (uint64_t)request->timeout_ms * US_PER_MS || 4 * us < 5 * worker->alone_us;
     if (attempt->position >= worker->limit && is_quick) {
-        worker->limit = (uint32_t)earlier(attempt->position + 1, self->workers.cfg.in_flight);
+        worker->limit = (uint32_t)earlier(attempt->position + 1, self->workers.in_flight_max);
     }
 }
 
@@ -241,7 +279,7 @@ static client_pool_request_t *match(client_pool_t *self, client_pool_worker_t *w
 static bool retry(client_pool_t *self, client_pool_request_t *request, bool has_lost_worker,
                   uint64_t now_us)
 {
-    if (!request->is_idempotent || request->attempts_n >= self->workers.cfg.attempts) {
+    if (!request->is_idempotent || request->is_canceled || request->attempts_n >= self->workers.cfg.attempts) {
         return false;
     }
     request->has_lost_worker = has_lost_worker;
@@ -287,7 +325,11 @@ void client_pool_reply(client_pool_t *self, client_pool_worker_t *worker, const 
     if (request && is_refusal(header.status)) {
         client_stats_add(self->workers.cfg.stats, QUORAL_STAT_REFUSALS, 1);
         request->attempts_n--;
-        client_pool_enqueue(self, request, now_us);
+        if (request->is_canceled) {
+            fail_canceled(self, request);
+        } else {
+            client_pool_enqueue(self, request, now_us);
+        }
         if (header.status == CLIENT_POOL_REJECTED) {
             client_pool_workers_failed(&self->workers, worker, now_us);
         }

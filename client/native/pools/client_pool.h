@@ -18,6 +18,7 @@ struct client_pool_request {
     quoral_result_t *result; /* NULL until the request has finished */
     bool is_idempotent;
     bool is_blocking;
+    bool is_canceled; /* a worker has it, and it must not be sent again */
     bool needs_http;      /* only a worker that serves HTTP may get it */
     bool has_lost_worker; /* its latest attempt ended with the loss of a whole worker */
     uint64_t number;      /* in the order of submission; the low 32 bits are the request ID */
@@ -80,6 +81,9 @@ client_pool_request_t *client_pool_submit(client_pool_t *self,
                                           const client_pool_submission_t *submission,
                                           uint64_t now_us, quoral_code_t *code,
                                           const char **error_p);
+/* Fails the request with this tag with QUORAL_CANCELLED if it is queued, or once its worker hands it back. Otherwise,
+ * its present attempt decides the result. Does nothing if the request has finished. */
+void client_pool_cancel(client_pool_t *self, const void *tag, uint64_t now_us);
 /* Frees a blocking request that has finished, and returns its result. */
 quoral_result_t *client_pool_collect(client_pool_t *self, client_pool_request_t **request_p);
 /* Returns the oldest result of a request that is not blocking, or NULL. */

@@ -35,7 +35,7 @@ static bool can_take(const client_pool_workers_t *self, const client_pool_worker
     if (worker->awaited > 0 && (is_last_attempt || worker->has_last_attempt)) {
         return false;
     }
-    return worker->outstanding < self->cfg.in_flight && worker->outstanding < worker->window &&
+    return worker->outstanding < self->in_flight_max && worker->outstanding < worker->window &&
            worker->awaited < worker->limit;
 }
 

@@ -25,6 +25,7 @@ enum {
 void client_pool_workers_init(client_pool_workers_t *self, const client_pool_cfg_t *cfg)
 {
     *self = (client_pool_workers_t){.cfg = *cfg, .plan_us = DEADLINE_NONE};
+    self->in_flight_max = cfg->follows_window ? LIMIT_POOL_IN_FLIGHT : cfg->in_flight;
     self->first_choice_us = cfg->seed % FAILING_ODDS ? DEADLINE_NONE : 0;
 }
 
@@ -216,7 +217,7 @@ void client_pool_workers_connected(client_pool_workers_t *self, client_pool_work
     worker->problem = NULL;
     worker->is_denied = false;
     worker->window = self->cfg.in_flight;
-    worker->limit = self->cfg.in_flight;
+    worker->limit = self->in_flight_max;
     self->plan_us = 0;
 }
 

@@ -9,7 +9,6 @@
 #include "client/native/pools/quoral_pool_shell.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
@@ -17,7 +16,7 @@
 #include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "client/native/workers/client_guard_shell.h"
-#include "client/native/pools/client_pool_links_shell.h"
+#include "client/native/pools/quoral_pool_private_shell.h"
 #include "client/native/pools/client_pool_options_shell.h"
 #include "client/native/api/client_shell.h"
 #include "client/native/client_thread_shell.h"
@@ -30,113 +29,11 @@ enum {
     POLL_AGAIN_US = 1000,    /* a thread that only sends polls the sockets this often */
     UNKNOWN_US = 100000,     /* how often to ask why the instances are not known yet */
     CREDENTIAL_US = 2000000, /* an idle pool notices a new credential within this time */
-    /* Reading the instances of a large service that keeps changing takes about a tenth of the time. */
-    REFRESH_SHARE = 10,
-    REFRESH_DELAY_MAX_US = 100000,
     /* A timeout that is handled this late means that the process was suspended. libzmq then gets some time to read
      * the replies that the kernel holds. */
     SUSPENDED_US = 100000,
     CATCH_UP_US = 50000,
 };
-
-struct quoral_pool {
-    quoral_client_t *client;
-    char *name;
-    const char *only_instance; /* borrowed; NULL in an ordinary pool */
-    client_filter_t filter;
-    uint32_t timeout_ms;
-    bool announces;
-    atomic_bool fails_while_denied;
-    quoral_discovery_t *discovery;
-    atomic_bool is_changed;   /* the discovery has instances that the core has not seen */
-    _Atomic int64_t reported; /* the last revision passed to on_revision */
-    pthread_t thread;
-    bool has_thread;
-    int thread_fd;  /* wakes the pool's thread */
-    int leader_fd;  /* wakes the leader; only the leader resets it */
-    int results_fd; /* readable while `is_results_fd_set` */
-    int public_fd;  /* an epoll descriptor for `results_fd` and the links */
-
-    pthread_mutex_t lock;
-    pthread_cond_t changed; /* a request has finished, or the leader has left */
-    client_pool_t core;
-    client_pool_links_t links;
-    bool is_stopping;
-    bool is_thread_idle; /* the pool's thread sleeps until an event or its deadline */
-    bool has_leader;
-    bool is_leader_fd_set;
-    size_t followers_n;
-    bool is_public; /* the application has asked for `public_fd` */
-    bool is_results_fd_set;
-    uint64_t notified;    /* `core.finished` when waiting threads were last woken */
-    uint64_t polled_us;   /* when the application last polled the links */
-    uint64_t refresh_us;  /* the instances are not read again before this time */
-    uint64_t catch_up_us; /* timeouts wait until this time; 0 if they do not wait */
-};
-
-/* ---- discovery ---- */
-
-static void mark_changed(quoral_pool_t *self)
-{
-    if (!atomic_exchange(&self->is_changed, true)) {
-        client_signal(self->thread_fd);
-    }
-}
-
-static void on_event(void *arg, quoral_discovery_t *discovery, quoral_event_t event,
-                     const quoral_instance_t *instance)
-{
-    (void)discovery, (void)event, (void)instance;
-    mark_changed(arg);
-}
-
-static void on_revision(void *arg, quoral_discovery_t *discovery, int64_t revision)
-{
-    (void)discovery;
-    quoral_pool_t *self = arg;
-    self->reported = revision;
-    mark_changed(self);
-}
-
-static void refresh(quoral_pool_t *self)
-{
-    self->is_changed = false;
-    quoral_instances_t *list = quoral_discovery_instances(self->discovery);
-    uint64_t start_us = client_now_us();
-    size_t n = quoral_instances_size(list);
-    const service_instance_t **instances = xcalloc(n + 1, sizeof(void *));
-    for (size_t i = 0; i < n; i++) {
-        instances[i] = client_listed_instance(list, i);
-    }
-    service_instance_t only;
-    if (self->only_instance) {
-        n = client_filter_keep_only(self->only_instance, instances, n, &only);
-    }
-    client_pool_workers_update(&self->core.workers, instances, n, quoral_instances_revision(list),
-                               start_us);
-    free(instances);
-    quoral_instances_destroy(&list);
-    self->refresh_us =
-        start_us + earlier((client_now_us() - start_us) * REFRESH_SHARE, REFRESH_DELAY_MAX_US);
-}
-
-/* Records why the instances are not known yet. */
-static void check_discovery(quoral_pool_t *self)
-{
-    client_pool_workers_t *workers = &self->core.workers;
-    snprintf(workers->unknown, sizeof workers->unknown, "%s",
-             quoral_discovery_wait(self->discovery, 1, 0) ? "" : quoral_error());
-    workers->is_discovery_denied =
-        self->fails_while_denied && strstr(workers->unknown, "permission denied");
-    workers->was_denied |= workers->is_discovery_denied;
-}
-
-void client_pool_fail_while_denied(quoral_pool_t *self)
-{
-    if (self) {
-        self->fails_while_denied = true;
-    }
-}
 
 /* ---- one turn, under the lock ---- */
 
@@ -194,7 +91,7 @@ static void step(quoral_pool_t *self, uint64_t now_us)
     }
     bool has_retired = client_pool_links_follow_credential(&self->links, &self->core.workers);
     if (has_retired || (self->is_changed && now_us >= self->refresh_us)) {
-        refresh(self);
+        client_pool_refresh(self);
     }
     if (!is_catching_up(self, now_us)) {
         client_pool_step(&self->core, now_us);
@@ -260,7 +157,7 @@ static void *run(void *arg)
     pthread_mutex_lock(&self->lock);
     while (!self->is_stopping) {
         if (self->core.workers.revision == 0) {
-            check_discovery(self);
+            client_pool_check_discovery(self);
         }
         uint64_t now_us = client_now_us();
         /* A leader does the I/O itself. Once it has waited long, this thread sleeps until it polls again. */
@@ -458,6 +355,16 @@ quoral_result_t *quoral_pool_receive(quoral_pool_t *self, uint32_t timeout_ms, v
     return result;
 }
 
+void client_pool_withdraw(quoral_pool_t *self, const void *tag)
+{
+    pthread_mutex_lock(&self->lock);
+    uint64_t now_us = client_now_us();
+    client_pool_cancel(&self->core, tag, now_us);
+    step(self, now_us);
+    wake_idle_thread(self); /* the deadline may have moved */
+    unlock(self);
+}
+
 static int add_fd(int epoll_fd, int fd)
 {
     return epoll_ctl(epoll_fd, EPOLL_CTL_ADD, fd, &(struct epoll_event){.events = EPOLLIN});
@@ -499,13 +406,15 @@ static bool start_thread(quoral_pool_t *self)
 }
 
 static bool start(quoral_pool_t *self, quoral_client_t *client,
-                  const quoral_pool_options_t *options)
+                  const quoral_pool_options_t *options, bool is_bridge)
 {
     client_pool_init(&self->core,
                      &(client_pool_cfg_t){.io = client_pool_links_io(&self->links),
                                           .service = self->name,
                                           .filter = &self->filter,
                                           .in_flight = options->in_flight,
+.follows_window = is_bridge,
+.owner_limits_bytes = is_bridge,
                                           .attempts = (unsigned)options->attempts,
                                           .stats = options->stats,
                                           .connect_timeout_us =
@@ -516,17 +425,10 @@ static bool start(quoral_pool_t *self, quoral_client_t *client,
         return false;
     }
     self->filter.is_secure = options->secure;
-    quoral_discovery_options_t callbacks = {
-        .on_event = on_event, .on_revision = on_revision, .arg = self};
-    self->discovery = quoral_discovery_new(client, self->name, &callbacks);
-    if (self->discovery && self->announces) {
-        quoral_discovery_announce(self->discovery, 0);
-    }
-    return self->discovery && start_thread(self);
+    return client_pool_start_discovery(self) && start_thread(self);
 }
 
-quoral_pool_t *client_pool_for_instance(quoral_client_t *client, const char *name,
-                                        const char *instance, const quoral_pool_options_t *given)
+static quoral_pool_t *create(quoral_client_t *client, const char *name, const char *instance, const quoral_pool_options_t *given, bool is_bridge)
 {
     quoral_pool_options_t options;
     if (!client_check(client)) {
@@ -543,12 +445,24 @@ quoral_pool_t *client_pool_for_instance(quoral_client_t *client, const char *nam
     self->only_instance = instance;
     self->timeout_ms = client->timeout_ms;
     self->announces = !options.unannounced;
+    self->fails_while_denied = is_bridge;
     pthread_mutex_init(&self->lock, NULL);
     client_cond_init(&self->changed);
-    if (!start(self, client, &options)) {
+    if (!start(self, client, &options, is_bridge)) {
         quoral_pool_destroy(&self);
     }
     return self;
+}
+
+quoral_pool_t *client_pool_for_instance(quoral_client_t *client, const char *name,
+                                        const char *instance, const quoral_pool_options_t *given)
+{
+    return create(client, name, instance, given, false);
+}
+
+quoral_pool_t *client_pool_for_bridge(quoral_client_t *client, const char *name)
+{
+    return create(client, name, NULL, NULL, true);
 }
 
 quoral_pool_t *quoral_pool_new(quoral_client_t *client, const char *name,

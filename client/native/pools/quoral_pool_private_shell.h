@@ -1,0 +1,48 @@
+/* quoral_pool_private_shell: the state of a quoral_pool_t, which quoral_pool_shell.c shares with
+ * quoral_pool_discovery_shell.c. */
+#pragma once
+
+#include "client/native/api/client_shell.h"
+#include "client/native/pools/client_pool_links_shell.h"
+
+struct quoral_pool {
+    quoral_client_t *client;
+    char *name;
+    const char *only_instance; /* borrowed; NULL in an ordinary pool */
+    client_filter_t filter;
+    uint32_t timeout_ms;
+    bool announces;
+    atomic_bool fails_while_denied;
+    quoral_discovery_t *discovery;
+    atomic_bool is_changed;   /* the discovery has instances that the core has not seen */
+    _Atomic int64_t reported; /* the last revision passed to on_revision */
+    pthread_t thread;
+    bool has_thread;
+    int thread_fd;  /* wakes the pool's thread */
+    int leader_fd;  /* wakes the leader; only the leader resets it */
+    int results_fd; /* readable while `is_results_fd_set` */
+    int public_fd;  /* an epoll descriptor for `results_fd` and the links */
+
+    pthread_mutex_t lock;
+    pthread_cond_t changed; /* a request has finished, or the leader has left */
+    client_pool_t core;
+    client_pool_links_t links;
+    bool is_stopping;
+    bool is_thread_idle; /* the pool's thread sleeps until an event or its deadline */
+    bool has_leader;
+    bool is_leader_fd_set;
+    size_t followers_n;
+    bool is_public; /* the application has asked for `public_fd` */
+    bool is_results_fd_set;
+    uint64_t notified;    /* `core.finished` when waiting threads were last woken */
+    uint64_t polled_us;   /* when the application last polled the links */
+    uint64_t refresh_us;  /* the instances are not read again before this time */
+    uint64_t catch_up_us; /* timeouts wait until this time; 0 if they do not wait */
+};
+
+/* Starts to discover the service's instances. Returns false after setting quoral_error. */
+bool client_pool_start_discovery(quoral_pool_t *self);
+/* Passes the current instances to the core. Call it under the lock. */
+void client_pool_refresh(quoral_pool_t *self);
+/* Records why the instances are not known yet. Call it under the lock. */
+void client_pool_check_discovery(quoral_pool_t *self);
