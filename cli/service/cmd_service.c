@@ -314,11 +314,13 @@ static const command_t command_service_run = {
         "The exit code is the program's. If quoralctl is killed, the program is stopped too.\n"
         "SIGHUP, SIGUSR1 and SIGUSR2 are forwarded at once.\n\n"
         "With --proxy, the instance is a worker: its callers' requests are passed to the\n"
-        "program's HTTP server. To call a worker, use the base URL $QUORAL_URL/SERVICE.\n"
+        "program's HTTP server. With --upstream, the program calls a service at a local address.\n"
+        "Those calls time out after 60s, unless --command-timeout is set. It can also call any\n"
+        "service at the base URL $QUORAL_URL/SERVICE.\n"
         "Without --name, it only calls, and nothing is registered.\n\n"
         "  service run --name web --addr 10.0.0.7:8080 -- ./server --port 8080\n"
         "  service run --name resize --proxy http://127.0.0.1:8080 -- ./worker\n"
-        "  service run -- sh -c 'curl -d job $QUORAL_URL/resize'",
+        "  service run --upstream resize=http://127.0.0.1:9001 -- curl -d job 127.0.0.1:9001",
     .flags = service_run_flags,
     .shared_flags = service_shards_flags,
     .run = service_run,

@@ -13,7 +13,6 @@
 #include "base/xalloc.h"
 #include "cli/environment.h"
 #include "cli/native.h"
-#include "cli/service/bridge/bridge_calls.h"
 #include "cli/service/bridge/bridge_worker.h"
 #include "cli/service/service.h"
 #include "cli/service/service_descendants.h"
@@ -21,6 +20,7 @@
 #include "cli/service/service_hangup.h"
 #include "cli/service/service_health.h"
 #include "cli/service/service_process.h"
+#include "cli/service/service_run_calls.h"
 #include "cli/service/service_run_flags.h"
 #include "cli/service/service_shards.h"
 #include "base/time/time_units.h"
@@ -38,7 +38,7 @@ typedef struct {
     quoral_client_t *client;
     bool only_calls; /* nothing is registered, so `service` stays NULL */
     quoral_service_t *service;
-    bridge_calls_t *calls;
+    service_run_calls_t calls;
     bridge_forward_t *forward;         /* NULL without --proxy or --forward */
     bridge_worker_t *worker;           /* owns `service` if there is one */
     service_descendants_t descendants; /* only for a worker */
@@ -372,8 +372,8 @@ static int start_program(runner_t *self, const strings_t *args)
                                             grace_ms < GRACE_MAX_MS ? grace_ms : GRACE_MAX_MS);
     int error = self->program < 0 ? errno : 0;
     free(argv);
-    if (error == 0 && self->calls) { /* after a failure, the program ends with this process */
-        error = bridge_calls_start(self->calls, self->client, self->program);
+    if (error == 0) { /* after a failure, the program ends with this process */
+        error = service_run_calls_start(&self->calls, self->client, self->program);
     }
     return error ? cli_fail(self->cli, EXIT_ERROR, "cannot start %s: %s", args->items[0],
                             strerror(error))
@@ -410,9 +410,10 @@ static int run_all(runner_t *self, const strings_t *args, const sigset_t *signal
 
 /* ---- what was typed ---- */
 
-static bool has_any_flag(const cli_t *cli, const flag_def_t *defs)
+static bool has_instance_flag(const cli_t *cli, const flag_def_t *defs)
 {
-    while (defs->name && !flags_changed(&cli->flags, defs->name)) {
+    while (defs->name &&
+           (!flags_changed(&cli->flags, defs->name) || strcmp(defs->name, "upstream") == 0)) {
         defs++;
     }
     return defs->name != NULL;
@@ -446,22 +447,6 @@ static int prepare_forward(runner_t *self, bool is_run)
     return self->forward ? EXIT_DONE : cli_fail(cli, EXIT_BAD_ARGS, "--%s: %s", flag, error);
 }
 
-/* A registered program may never call, so it also runs where listening is forbidden, and it may use the name
- * QUORAL_URL for a setting of its own. */
-static int prepare_calls(runner_t *self)
-{
-    const char *inherited = environment_get(self->cli->env, "QUORAL_URL");
-    if (inherited && !bridge_calls_is_url(inherited) && !self->only_calls && !self->forward) {
-        return EXIT_DONE;
-    }
-    self->calls = bridge_calls_new(self->cli->err);
-    if (!self->calls) {
-        fprintf(self->cli->err, "%s: cannot listen on 127.0.0.1 for QUORAL_URL: %s\n",
-                self->only_calls ? "Error" : "Warning", strerror(errno));
-    }
-    return !self->calls && self->only_calls ? EXIT_ERROR : EXIT_DONE;
-}
-
 int service_run(cli_t *cli, const strings_t *args)
 {
     runner_t self = {.cli = cli,
@@ -472,19 +457,24 @@ int service_run(cli_t *cli, const strings_t *args)
         return cli_fail(cli, EXIT_BAD_ARGS, "service %s command needs %s", cli->command,
                         is_run ? "a program" : "no arguments");
     }
-    if (!is_run && flags_changed(&cli->flags, "follow")) {
+    const char *run_flag = flags_changed(&cli->flags, "follow") ? "follow" : "upstream";
+    if (!is_run && flags_changed(&cli->flags, run_flag)) {
         return cli_fail(cli, EXIT_BAD_ARGS,
-                        "--follow needs a program, so it works only with service run");
+                        "--%s needs a program, so it works only with service run", run_flag);
     }
-    self.only_calls =
-        is_run && !has_any_flag(cli, service_run_flags) && !has_any_flag(cli, service_shards_flags);
+    self.only_calls = is_run && !has_instance_flag(cli, service_run_flags) &&
+                      !has_instance_flag(cli, service_shards_flags);
     int code = self.only_calls ? EXIT_DONE : service_run_flags_check_texts(cli);
     service_warn_of_format(cli);
     code = code == EXIT_DONE ? service_run_flags_check_numbers(cli, self.drain_ms) : code;
     code = code == EXIT_DONE ? service_health_init(&self.health, cli) : code;
     code = code == EXIT_DONE ? service_run_flags_check_suspicion(cli, self.suspect_ms) : code;
+    if (code == EXIT_DONE && is_run) { /* first, so that --proxy finds an upstream's port in use */
+        code = service_run_calls_init(&self.calls, cli, self.only_calls);
+    }
     code = code == EXIT_DONE ? prepare_forward(&self, is_run) : code;
     if (code != EXIT_DONE) {
+        service_run_calls_deinit(&self.calls);
         service_health_end(&self.health);
         return code;
     }
@@ -502,7 +492,6 @@ int service_run(cli_t *cli, const strings_t *args)
     sigaddset(&signals, SIGIO);                       /* the program has written something */
     sigprocmask(SIG_BLOCK, &signals, &self.old_mask); /* before there is a thread */
     code = service_shards_new(cli, &self.shards);
-    code = code == EXIT_DONE && is_run ? prepare_calls(&self) : code;
     native_talk_t talk = self.only_calls ? NATIVE_QUIET : NATIVE_TELLS;
     self.client = code == EXIT_DONE ? native_connect(cli, talk, &code) : NULL;
     if (self.client) {
@@ -512,7 +501,7 @@ int service_run(cli_t *cli, const strings_t *args)
     service_health_end(&self.health);
     free(self.logged_failure);
     service_shards_destroy(&self.shards);
-    bridge_calls_destroy(&self.calls);
+    service_run_calls_deinit(&self.calls);
     bridge_forward_destroy(&self.forward);
     quoral_client_destroy(&self.client);
     return code;

@@ -19,6 +19,8 @@ const flag_def_t service_run_flags[] = {
      "like --proxy, but post only each request's body, to exactly this URL"},
     {"concurrency", 0, FLAG_INT, "16",
      "how many requests --proxy or --forward gives the program at a time, 1 to 1024"},
+    {"upstream", 0, FLAG_REPEATED, "",
+     "NAME=ADDRESS: let the program call the service NAME at this local address; can be repeated"},
     {"instance", 0, FLAG_STRING, "", "name of this instance; random if not set"},
     {"weight", 0, FLAG_INT, "1", "relative share of the work, 0 to 1000000"},
     {"metadata", 0, FLAG_STRINGS, "",

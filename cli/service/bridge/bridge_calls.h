@@ -1,21 +1,30 @@
-/* bridge_calls: the HTTP server at $QUORAL_URL, which sends the program's calls through pools. It runs on its own
- * thread; one owner.
+/* bridge_calls: the HTTP server at $QUORAL_URL and at each HTTP --upstream, which sends the program's calls through
+ * pools. It runs on its own thread; one owner.
  *
- * The URL lends out this process's credentials. Its token stops requests that another program of the same user was
- * tricked into. The token can show up in `ps`, so the connection's user is checked too, and browsers are refused. */
+ * These addresses lend out this process's credentials, so the connection's user is checked, and browsers are refused.
+ * The token in QUORAL_URL also stops requests that another program of the same user was tricked into. An upstream has
+ * no token, and checks the Host header instead. */
 #pragma once
 
 #include <stdio.h>
 #include <sys/types.h>
 
 #include "client/quoral.h"
+#include "net/http/http_probe.h"
+
+enum { BRIDGE_UPSTREAMS_MAX = 64 }; /* each has a pool, with a thread */
 
 typedef struct bridge_calls bridge_calls_t;
 
-/* Returns whether `url` has the form that bridge_calls_new gives to QUORAL_URL. */
+/* Returns whether `url` has the form that bridge_calls_add_url gives to QUORAL_URL. */
 bool bridge_calls_is_url(const char *url);
-/* Listens, and sets QUORAL_URL, so call it before starting threads. Returns NULL with errno set on failure. */
 bridge_calls_t *bridge_calls_new(FILE *warnings);
+/* Listens, and sets QUORAL_URL, so call it once, before starting threads. Returns false with errno set on failure. */
+bool bridge_calls_add_url(bridge_calls_t *self) __attribute__((warn_unused_result));
+/* Listens at `url` for calls to `service`. Returns NULL, or a static error. */
+const char *bridge_calls_add_upstream(bridge_calls_t *self, const char *service,
+                                      const http_probe_target_t *url, uint32_t timeout_ms)
+    __attribute__((warn_unused_result));
 /* Starts answering calls, also those of the user that `program` switches to. Returns 0 or an errno value. */
 int bridge_calls_start(bridge_calls_t *self, quoral_client_t *client, pid_t program)
     __attribute__((warn_unused_result));

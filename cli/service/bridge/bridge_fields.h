@@ -5,6 +5,9 @@
 
 #include "net/http/http_fields.h"
 
+/* Ends the errors for traffic that does not consist of single requests and replies between programs. */
+#define BRIDGE_USE_WEB_PROXY "use --addr with nginx or HAProxy, through \"service render\""
+
 /* These iterate like http_fields_next, over the headers that pass. Content-Length is not among them. */
 bool bridge_fields_next_of_request(const http_fields_t *fields, size_t *at, slice_t *name,
                                    slice_t *value);

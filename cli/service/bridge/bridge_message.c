@@ -131,7 +131,8 @@ static bridge_progress_t read_body(bridge_message_t *self, byte_queue_t *input)
 }
 
 static const char bad_head[] = "the head is not HTTP/1.x, or exceeds 64 headers or 16 KiB";
-static const char no_upgrades[] = "tunnels and upgrades, such as WebSocket, are not supported";
+static const char no_upgrades[] =
+    "tunnels and upgrades, such as WebSocket, are not supported; " BRIDGE_USE_WEB_PROXY;
 
 /* Writes nothing without a name. Spaces are escaped too, because a server would trim them, and take one user for
  * another. */
@@ -260,13 +261,22 @@ bridge_progress_t bridge_message_read_reply(bridge_message_t *self, byte_queue_t
 
 /* ---- calling ---- */
 
+/* A worker may relay all headers of its job. These are accepted, and bridge_fields.h then drops them. */
+static bool is_added_by_bridge(slice_t name)
+{
+    return http_is_word(name, "quoral-caller") || http_is_word(name, "quoral-remaining-ms") ||
+           http_is_word(name, "quoral-host");
+}
+
 static void read_header(bridge_message_t *self, slice_t name, slice_t value)
 {
     size_t own_len = strlen("quoral-");
     uint64_t ms = 0;
     if (http_is_word(name, "origin") || http_is_word(name, "sec-fetch-site")) {
         /* A browser runs as the same user, and adds one of these to every request. */
-        refuse(self, 403, "web pages may not call; remove the Origin and Sec-Fetch-Site headers");
+        refuse(self, 403,
+               "web pages may not call; remove the Origin and Sec-Fetch-Site headers. "
+               "To serve browsers, " BRIDGE_USE_WEB_PROXY);
     } else if (http_is_word(name, "quoral-timeout-ms")) {
         if (!http_length(value, &ms) || ms == 0 || ms > INT32_MAX) {
             refuse(self, 400, "Quoral-Timeout-Ms must be a number from 1 to 2147483647");
@@ -277,7 +287,8 @@ static void read_header(bridge_message_t *self, slice_t name, slice_t value)
         if (!self->is_idempotent && !http_is_word(value, "false")) {
             refuse(self, 400, "Quoral-Idempotent must be true or false");
         }
-    } else if (name.len >= own_len && http_is_word(slice(name.data, own_len), "quoral-")) {
+    } else if (name.len >= own_len && http_is_word(slice(name.data, own_len), "quoral-") &&
+               !is_added_by_bridge(name)) {
         refuse(self, 400, "a caller can set only Quoral-Timeout-Ms and Quoral-Idempotent");
     }
 }
@@ -311,6 +322,21 @@ static void read_target(bridge_message_t *self, const char *prefix, const http1_
     }
 }
 
+static void read_upstream_target(bridge_message_t *self, slice_t target)
+{
+    /* Only a POST without a path can also go to a worker in C or Python. */
+    bool is_plain = strcmp(self->method, "POST") == 0 && slice_equal(target, slice_str("/"));
+    self->target = xstrndup(target.data, is_plain ? 0 : target.len);
+    slice_t host = http_fields_first(&self->fields, "host");
+    if (host.len > 0 && !bridge_path_is_loopback(host)) {
+        /* After DNS rebinding, a browser sends a GET with neither Origin nor Sec-Fetch-Site. */
+        refuse(self, 403,
+               "the Host header must be localhost or a loopback address, such as 127.0.0.1");
+    } else {
+        bridge_message_check_request(self, self->method, self->target, &self->fields);
+    }
+}
+
 static void read_call_head(bridge_message_t *self, const char *prefix, byte_queue_t *input)
 {
     http1_request_t head;
@@ -325,13 +351,19 @@ static void read_call_head(bridge_message_t *self, const char *prefix, byte_queu
         self->body_bytes = head.body_bytes;
         self->method = xstrndup(head.method.data, head.method.len);
         self->is_idempotent = head.is_head || strcmp(self->method, "GET") == 0;
-        read_target(self, prefix, &head);
+        if (prefix) {
+            read_target(self, prefix, &head);
+        } else {
+            read_upstream_target(self, head.target);
+        }
         slice_t name;
         slice_t value;
         for (size_t at = 0; !self->error && http_fields_next(&self->fields, &at, &name, &value);) {
             read_header(self, name, value);
         }
         byte_queue_take(input, used);
+    } else if (rc == 505) {
+        refuse(self, rc, "only HTTP/1.x is supported; for gRPC and HTTP/2, " BRIDGE_USE_WEB_PROXY);
     } else if (rc != HTTP1_MORE) {
         refuse(self, rc, bad_head);
     }

@@ -6,6 +6,7 @@
 #pragma once
 
 #include "base/containers/byte_queue.h"
+#include "cli/service/bridge/bridge_path.h"
 #include "client/quoral.h"
 #include "net/http/http1_chunks.h"
 #include "net/http/http_probe.h"
@@ -20,6 +21,7 @@ typedef struct {
     buf_t body;
     int status;        /* of a reply; after BRIDGE_INVALID, the one that describes the error */
     const char *error; /* static; set with BRIDGE_INVALID */
+    char host[BRIDGE_HOST_BYTES]; /* the upstream that was called; empty for other callers */
 
     /* Only for a call. */
     char *service, *escaped_service, *method;
@@ -40,7 +42,7 @@ typedef struct {
 /* Leaves the message ready for reuse. */
 void bridge_message_deinit(bridge_message_t *self);
 /* These consume the part of `input` that belongs to the message. Call them again after BRIDGE_MORE. A call's path must
- * start with `prefix`, which is "/TOKEN/". */
+ * start with `prefix`, which is "/TOKEN/". With NULL, it is a call to an upstream, and gets no `service`. */
 bridge_progress_t bridge_message_read_call(bridge_message_t *self, const char *prefix,
                                            byte_queue_t *input);
 bridge_progress_t bridge_message_read_reply(bridge_message_t *self, byte_queue_t *input);

@@ -33,6 +33,57 @@ static bool is_under(slice_t path, slice_t base)
            is_empty_or_starts_with(slice_skip(path, base.len), "/");
 }
 
+/* Removes the text up to and including `separator` from `rest`, and returns it without the separator. */
+static slice_t take_until(slice_t *rest, char separator)
+{
+    const uint8_t *end = rest->len ? memchr(rest->data, separator, rest->len) : NULL;
+    slice_t part = slice(rest->data, end ? (size_t)(end - rest->data) : rest->len);
+    *rest = slice_skip(*rest, part.len + (end != NULL));
+    return part;
+}
+
+/* ---- hosts ---- */
+
+/* Removes the port from `host`, and returns it. Returns 0 if it is invalid. */
+static uint16_t take_port(slice_t *host)
+{
+    const uint8_t *colon = host->len ? memrchr(host->data, ':', host->len) : NULL;
+    if (!colon || host->data[host->len - 1] == ']') {
+        return 80;
+    }
+    uint64_t port = 0;
+    size_t len = (size_t)(colon - host->data);
+    bool is_valid = http_length(slice_skip(*host, len + 1), &port) && port <= UINT16_MAX;
+    host->len = len;
+    return is_valid ? (uint16_t)port : 0;
+}
+
+static slice_t to_address(slice_t name)
+{
+    return http_is_word(name, "localhost") ? slice_str("127.0.0.1") : name;
+}
+
+bool bridge_path_is_loopback(slice_t host)
+{
+    if (host.len >= BRIDGE_HOST_BYTES || take_port(&host) == 0) {
+        return false;
+    }
+    slice_t rest = to_address(host);
+    bool is_ipv4 = slice_starts_with(rest, slice_str("127."));
+    for (int i = 0; i < 4 && is_ipv4; i++) {
+        slice_t part = i < 3 ? take_until(&rest, '.') : rest;
+        uint64_t number = 0;
+        is_ipv4 = http_length(part, &number) && number <= UINT8_MAX &&
+                  (part.len == 1 || part.data[0] != '0');
+    }
+    return is_ipv4 || http_is_word(host, "[::1]");
+}
+
+bool bridge_path_is_same_host(slice_t a, slice_t b)
+{
+    return take_port(&a) == take_port(&b) && slice_equal(to_address(a), to_address(b));
+}
+
 /* ---- requests ---- */
 
 bool bridge_path_is_space(uint8_t byte)
@@ -123,13 +174,7 @@ static bool is_http_or_relative(const url_parts_t *url)
 
 static bool is_own_host(const http_probe_target_t *program, slice_t host)
 {
-    uint64_t port = 80;
-    const uint8_t *colon = memrchr(host.data, ':', host.len);
-    if (colon && host.data[host.len - 1] != ']') {
-        size_t len = (size_t)(colon - host.data);
-        port = http_length(slice_skip(host, len + 1), &port) ? port : 0;
-        host.len = len;
-    }
+    uint16_t port = take_port(&host);
     host = slice_trim(host, "[]");
     return port == program->port &&
            (http_is_word(host, program->host) || http_is_word(host, "localhost") ||
@@ -174,14 +219,11 @@ static buf_t resolve(const http_probe_target_t *program, slice_t target, const u
     return path;
 }
 
-void bridge_path_export_location(buf_t *out, const http_probe_target_t *program, slice_t target,
-                                 slice_t location)
+/* Appends the target for a Location that names the program. */
+static void append_target(buf_t *out, const http_probe_target_t *program, slice_t target,
+                          slice_t location)
 {
     url_parts_t url = url_split(location);
-    if (!is_http_or_relative(&url) || (url.host.data && !is_own_host(program, url.host))) {
-        append(out, location);
-        return;
-    }
     buf_t path = resolve(program, target, &url);
     slice_t rest = buf_slice(&path);
     slice_t base = base_path(program);
@@ -198,6 +240,37 @@ void bridge_path_export_location(buf_t *out, const http_probe_target_t *program,
     append(out, keeps_query ? slice_skip(target, without_query(target).len) : url.query);
     append(out, url.fragment);
     buf_deinit(&path);
+}
+
+void bridge_path_export_location(buf_t *out, const http_probe_target_t *program, slice_t target,
+                                 slice_t location)
+{
+    url_parts_t url = url_split(location);
+    if (is_http_or_relative(&url) && (!url.host.data || is_own_host(program, url.host))) {
+        append_target(out, program, target, location);
+    } else {
+        append(out, location);
+    }
+}
+
+void bridge_path_export_upstream_location(buf_t *out, const http_probe_target_t *program,
+                                          slice_t host, slice_t target, slice_t location)
+{
+    url_parts_t url = url_split(location);
+    if (is_http_or_relative(&url) && url.host.data &&
+        (bridge_path_is_same_host(url.host, host) || is_own_host(program, url.host))) {
+        buf_text(out, "http://");
+        append(out, host);
+        append_target(out, program, target, location);
+    } else {
+        bridge_path_export_location(out, program, target, location);
+    }
+}
+
+void bridge_path_import_upstream_location(buf_t *out, slice_t location)
+{
+    buf_text(out, is_empty_or_starts_with(location, "?#") ? "/" : "");
+    append(out, location);
 }
 
 void bridge_path_import_location(buf_t *out, slice_t service_url, slice_t location)
@@ -221,15 +294,6 @@ void bridge_path_import_location(buf_t *out, slice_t service_url, slice_t locati
 }
 
 /* ---- cookies ---- */
-
-/* Removes the text up to and including `separator` from `rest`, and returns it without the separator. */
-static slice_t take_until(slice_t *rest, char separator)
-{
-    const uint8_t *end = rest->len ? memchr(rest->data, separator, rest->len) : NULL;
-    slice_t part = slice(rest->data, end ? (size_t)(end - rest->data) : rest->len);
-    *rest = slice_skip(*rest, part.len + (end != NULL));
-    return part;
-}
 
 /* Appends a Set-Cookie value without Path, and without Domain, for which a caller on loopback would reject it.
  * Returns the path, which is empty if clients use their default (RFC 6265 section 5.2.4). */

@@ -64,15 +64,37 @@ static void write_length(buf_t *out, uint64_t bytes)
 
 /* ---- the request ---- */
 
+static void keep_host(bridge_message_t *message, slice_t host)
+{
+    if (bridge_path_is_loopback(host)) {
+        char *place = message->host;
+        copy_text(&place, host);
+    }
+}
+
+void bridge_proxy_set_host(bridge_message_t *call, const char *authority)
+{
+    keep_host(call, slice_str(authority));
+    /* A client that says "localhost" would drop its cookies and Authorization on a link to 127.0.0.1. */
+    slice_t given = http_fields_first(&call->fields, "host");
+    if (bridge_path_is_same_host(given, slice_str(authority))) {
+        keep_host(call, given);
+    }
+}
+
 bridge_headers_t bridge_proxy_call_headers(const bridge_message_t *call, slice_t token)
 {
     http_fields_t passed = {0};
     slice_t name;
     slice_t value;
     for (size_t at = 0; bridge_fields_next_of_request(&call->fields, &at, &name, &value);) {
-        if (!memmem(value.data, value.len, token.data, token.len)) {
+        if (token.len == 0 || !memmem(value.data, value.len, token.data, token.len)) {
             http_fields_add(&passed, name, value);
         }
+    }
+    /* Workers ignore Host itself, because a library caller may relay that of its own client. */
+    if (call->host[0]) {
+        http_fields_add(&passed, slice_str("Quoral-Host"), slice_str(call->host));
     }
     return to_headers(&passed);
 }
@@ -100,7 +122,9 @@ bool bridge_proxy_write_request(buf_t *out, const bridge_job_t *job, const quora
     buf_byte(out, ' ');
     bridge_path_join(out, job->program, slice_str(head->path));
     buf_text(out, " HTTP/1.1\r\n");
-    write_field(out, slice_str("Host"), slice_str(job->program->authority));
+    keep_host(reply, http_fields_first(&fields, "quoral-host"));
+    write_field(out, slice_str("Host"),
+                slice_str(reply->host[0] ? reply->host : job->program->authority));
     slice_t name;
     slice_t value;
     for (size_t at = 0; bridge_fields_next_of_request(&fields, &at, &name, &value);) {
@@ -119,15 +143,20 @@ bool bridge_proxy_write_request(buf_t *out, const bridge_job_t *job, const quora
 bridge_headers_t bridge_proxy_reply_headers(const bridge_message_t *reply,
                                             const http_probe_target_t *program, const char *target)
 {
+    bool has_same_paths = reply->host[0] && strcmp(program->path, "/") == 0;
     http_fields_t passed = {0};
     slice_t name;
     slice_t value;
     for (size_t at = 0; bridge_fields_next_of_response(&reply->fields, &at, &name, &value);) {
         buf_t rewritten = {0};
-        if (http_is_word(name, "location")) {
+        if (http_is_word(name, "location") && reply->host[0]) {
+            bridge_path_export_upstream_location(&rewritten, program, slice_str(reply->host),
+                                                 slice_str(target), value);
+            value = buf_slice(&rewritten);
+        } else if (http_is_word(name, "location")) {
             bridge_path_export_location(&rewritten, program, slice_str(target), value);
             value = buf_slice(&rewritten);
-        } else if (http_is_word(name, "set-cookie")) {
+        } else if (http_is_word(name, "set-cookie") && !has_same_paths) {
             bridge_path_export_cookie(&rewritten, program, value);
             value = buf_slice(&rewritten);
         }
@@ -165,8 +194,14 @@ void bridge_proxy_write_response(buf_t *out, const bridge_result_t *result,
     slice_t name;
     slice_t value;
     for (size_t at = 0; bridge_fields_next_of_response(&fields, &at, &name, &value);) {
-        if (http_is_word(name, "location") || http_is_word(name, "set-cookie")) {
+        bool is_location = http_is_word(name, "location");
+        if (!call->host[0] && (is_location || http_is_word(name, "set-cookie"))) {
             write_under_service(out, name, value, call, url);
+        } else if (is_location) {
+            buf_t rewritten = {0};
+            bridge_path_import_upstream_location(&rewritten, value);
+            write_field(out, name, buf_slice(&rewritten));
+            buf_deinit(&rewritten);
         } else {
             write_field(out, name, value);
         }

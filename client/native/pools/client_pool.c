@@ -279,7 +279,8 @@ static client_pool_request_t *match(client_pool_t *self, client_pool_worker_t *w
 static bool retry(client_pool_t *self, client_pool_request_t *request, bool has_lost_worker,
                   uint64_t now_us)
 {
-    if (!request->is_idempotent || request->is_canceled || request->attempts_n >= self->workers.cfg.attempts) {
+    if (!request->is_idempotent || request->is_canceled ||
+        request->attempts_n >= self->workers.cfg.attempts) {
         return false;
     }
     request->has_lost_worker = has_lost_worker;

@@ -18,7 +18,7 @@ struct client_pool_request {
     quoral_result_t *result; /* NULL until the request has finished */
     bool is_idempotent;
     bool is_blocking;
-    bool is_canceled; /* a worker has it, and it must not be sent again */
+    bool is_canceled;     /* a worker has it, and it must not be sent again */
     bool needs_http;      /* only a worker that serves HTTP may get it */
     bool has_lost_worker; /* its latest attempt ended with the loss of a whole worker */
     uint64_t number;      /* in the order of submission; the low 32 bits are the request ID */

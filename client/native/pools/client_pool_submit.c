@@ -54,7 +54,8 @@ client_pool_request_t *client_pool_submit(client_pool_t *self,
     if (*error_p) {
         return NULL;
     }
-    if (self->held >= LIMIT_POOL_REQUESTS || (self->held_bytes + len > LIMIT_POOL_BYTES && !self->workers.cfg.owner_limits_bytes)) {
+    if (self->held >= LIMIT_POOL_REQUESTS ||
+        (self->held_bytes + len > LIMIT_POOL_BYTES && !self->workers.cfg.owner_limits_bytes)) {
         *code = QUORAL_RESOURCE_EXHAUSTED;
         *error_p = "quoral: not sent: the pool is full (10,000 requests or 64 MiB, including "
                    "results that were not received yet)";

@@ -92,7 +92,7 @@ typedef struct {
     const char *service;           /* borrowed */
     const client_filter_t *filter; /* borrowed */
     uint32_t in_flight;
-    bool follows_window; /* a worker's window may exceed `in_flight` */
+    bool follows_window;     /* a worker's window may exceed `in_flight` */
     bool owner_limits_bytes; /* LIMIT_POOL_BYTES applies to each request, but not to their sum */
     unsigned attempts;
     quoral_stats_t *stats; /* may be NULL */
@@ -102,7 +102,7 @@ typedef struct {
 
 typedef struct {
     client_pool_cfg_t cfg;
-    uint32_t in_flight_max; /* per worker, whatever its window */
+    uint32_t in_flight_max;     /* per worker, whatever its window */
     client_pool_worker_t **all; /* sorted by rank and order */
     size_t all_n;
     size_t all_capacity;

@@ -413,8 +413,8 @@ static bool start(quoral_pool_t *self, quoral_client_t *client,
                                           .service = self->name,
                                           .filter = &self->filter,
                                           .in_flight = options->in_flight,
-.follows_window = is_bridge,
-.owner_limits_bytes = is_bridge,
+                                          .follows_window = is_bridge,
+                                          .owner_limits_bytes = is_bridge,
                                           .attempts = (unsigned)options->attempts,
                                           .stats = options->stats,
                                           .connect_timeout_us =
@@ -428,7 +428,8 @@ static bool start(quoral_pool_t *self, quoral_client_t *client,
     return client_pool_start_discovery(self) && start_thread(self);
 }
 
-static quoral_pool_t *create(quoral_client_t *client, const char *name, const char *instance, const quoral_pool_options_t *given, bool is_bridge)
+static quoral_pool_t *create(quoral_client_t *client, const char *name, const char *instance,
+                             const quoral_pool_options_t *given, bool is_bridge)
 {
     quoral_pool_options_t options;
     if (!client_check(client)) {

@@ -1,0 +1,148 @@
+#include "cli/service/service_run_calls.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+#include "base/time/deadline.h"
+#include "base/xalloc.h"
+#include "cli/environment.h"
+#include "cli/service/service.h"
+#include "cli/service/service_run_flags.h"
+
+/* An existing client cannot ask for more time, and without any limit, a lost request would occupy a worker forever. */
+enum { UPSTREAM_TIMEOUT_MS = 60000 };
+
+/* ---- HTTP proxies ---- */
+
+static const char *value_of(const char *variable)
+{
+    const char *value = getenv(variable);
+    return value ? value : "";
+}
+
+static bool has_proxy(void)
+{
+    static const char *const variables[] = {"http_proxy",  "HTTP_PROXY", "https_proxy",
+                                            "HTTPS_PROXY", "all_proxy",  "ALL_PROXY"};
+    bool is_set = false;
+    for (size_t i = 0; i < sizeof variables / sizeof *variables; i++) {
+        is_set = is_set || value_of(variables[i])[0];
+    }
+    return is_set;
+}
+
+/* Most clients skip an empty variable, so filling it must not hide the `other` one's hosts. */
+static void append_host(const char *variable, const char *other, const char *host)
+{
+    const char *list = value_of(value_of(variable)[0] ? variable : other);
+    bool is_covered = strcmp(list, "*") == 0 || http_list_has(slice_str(list), host);
+    char *value = is_covered ? xstrdup(list) : xasprintf("%s%s%s", list, list[0] ? "," : "", host);
+    (void)setenv(variable, value, 1);
+    free(value);
+}
+
+/* Clients would send their calls, and the secret in QUORAL_URL, to a configured proxy. They disagree about which
+ * spelling wins, so a new variable could hide the existing one. The port is omitted, because curl would not match it. */
+static void bypass_proxy(const char *host)
+{
+    if (!has_proxy()) {
+        return;
+    }
+    bool has_lower = getenv("no_proxy") != NULL;
+    bool has_upper = getenv("NO_PROXY") != NULL;
+    if (has_lower || !has_upper) {
+        append_host("no_proxy", "NO_PROXY", host);
+    }
+    if (has_upper || !has_lower) {
+        append_host("NO_PROXY", "no_proxy", host);
+    }
+}
+
+/* ---- listeners ---- */
+
+/* Returns NULL, or an error that the caller frees. */
+static char *add_upstream(service_run_calls_t *self, const char *service, const char *address)
+{
+    http_probe_target_t url = {0};
+    const char *error = "the address must look like http://127.0.0.1:9001, without a path";
+    if (!http_probe_parse_url(address, &url) && !url.is_tls && strcmp(url.path, "/") == 0) {
+        error = bridge_calls_add_upstream(self->http, service, &url, self->timeout_ms);
+    }
+    if (!error) {
+        bypass_proxy(url.host);
+    }
+    http_probe_target_deinit(&url);
+    return error ? xstrdup(error) : NULL;
+}
+
+static int read_upstream(service_run_calls_t *self, const char *text)
+{
+    const char *equals = strchr(text, '=');
+    if (!equals) {
+        return cli_fail(self->cli, EXIT_BAD_ARGS,
+                        "--upstream %s: it must have the form NAME=ADDRESS, such as "
+                        "orders=http://127.0.0.1:9001",
+                        text);
+    }
+    char *service = xstrndup(text, (size_t)(equals - text));
+    int code = service_check_name(self->cli, "the NAME of --upstream", service);
+    char *error = code == EXIT_DONE ? add_upstream(self, service, equals + 1) : NULL;
+    if (error) {
+        code = cli_fail(self->cli, EXIT_BAD_ARGS, "--upstream %s: %s", text, error);
+    }
+    free(error);
+    free(service);
+    return code;
+}
+
+/* A registered program may never call, so it also runs where listening is forbidden, and it may use the name
+ * QUORAL_URL for a setting of its own. */
+static int add_url(service_run_calls_t *self, bool only_calls)
+{
+    const cli_t *cli = self->cli;
+    const char *inherited = environment_get(cli->env, "QUORAL_URL");
+    if (inherited && !bridge_calls_is_url(inherited) && !only_calls &&
+        !service_run_flags_worker(cli)) {
+        return EXIT_DONE;
+    }
+    if (bridge_calls_add_url(self->http)) {
+        bypass_proxy("127.0.0.1");
+        return EXIT_DONE;
+    }
+    bool is_needed = only_calls && !flags_changed(&cli->flags, "upstream");
+    (void)fprintf(cli->err, "%s: cannot listen on 127.0.0.1 for QUORAL_URL: %s\n",
+                  is_needed ? "Error" : "Warning", strerror(errno));
+    return is_needed ? EXIT_ERROR : EXIT_DONE;
+}
+
+int service_run_calls_init(service_run_calls_t *self, cli_t *cli, bool only_calls)
+{
+    int64_t given_ms =
+        flags_changed(&cli->flags, "command-timeout") ? cli_command_timeout_ms(cli) : 0;
+    *self = (service_run_calls_t){
+        .cli = cli,
+        .timeout_ms =
+            given_ms > 0 ? (uint32_t)earlier((uint64_t)given_ms, INT32_MAX) : UPSTREAM_TIMEOUT_MS,
+        .http = bridge_calls_new(cli->err)};
+    const strings_t *texts = flags_strings(&cli->flags, "upstream");
+    if (texts->n > BRIDGE_UPSTREAMS_MAX) {
+        return cli_fail(cli, EXIT_BAD_ARGS, "--upstream can be given at most %d times",
+                        BRIDGE_UPSTREAMS_MAX);
+    }
+    int code = EXIT_DONE;
+    for (size_t i = 0; i < texts->n && code == EXIT_DONE; i++) {
+        code = read_upstream(self, texts->items[i]);
+    }
+    /* QUORAL_URL comes last, so that its random port cannot be an upstream's. */
+    return code == EXIT_DONE ? add_url(self, only_calls) : code;
+}
+
+int service_run_calls_start(service_run_calls_t *self, quoral_client_t *client, pid_t program)
+{
+    return bridge_calls_start(self->http, client, program);
+}
+
+void service_run_calls_deinit(service_run_calls_t *self)
+{
+    bridge_calls_destroy(&self->http);
+}

@@ -1,0 +1,22 @@
+/* service_run_calls: the addresses at which the program of `service run` calls services, which are $QUORAL_URL and each
+ * --upstream. A shell; embedded in the runner. */
+#pragma once
+
+#include "cli/cli.h"
+#include "cli/service/bridge/bridge_calls.h"
+
+typedef struct {
+    cli_t *cli;
+    uint32_t timeout_ms; /* of a call to an upstream */
+    bridge_calls_t *http;
+} service_run_calls_t;
+
+/* Listens, and sets environment variables, so call it before starting threads. `only_calls` means that nothing is
+ * registered. Returns 0, or prints an error and returns an exit code. Deinitialize it in either case. */
+int service_run_calls_init(service_run_calls_t *self, cli_t *cli, bool only_calls)
+    __attribute__((warn_unused_result));
+/* Starts answering calls. Returns 0 or an errno value. */
+int service_run_calls_start(service_run_calls_t *self, quoral_client_t *client, pid_t program)
+    __attribute__((warn_unused_result));
+/* Call it before destroying the client. Accepts a zeroed object. */
+void service_run_calls_deinit(service_run_calls_t *self);
