@@ -306,7 +306,9 @@ int64_t flags_duration_ns(const flags_t *self, const char *name)
 
 const strings_t *flags_strings(const flags_t *self, const char *name)
 {
-    return &get(self, name, FLAG_STRINGS)->strings;
+    const cli_flag_t *flag = flags_find(self, name, strlen(name));
+    assert(flag && (flag->def->kind == FLAG_STRINGS || flag->def->kind == FLAG_REPEATED));
+    return &flag->strings;
 }
 
 bool flags_changed(const flags_t *self, const char *name)
