@@ -410,6 +410,7 @@ TEST(a_refused_dial_is_reported_as_a_disconnect)
     assert_disconnected(f); /* it is tried again */
     char *why = tls_relay_last_error(f->client.relay, f->url, "127.0.0.1");
     assert_string_equal(why, "Connection refused");
+    assert_false(tls_relay_is_rejected(f->client.relay, f->url, "127.0.0.1"));
     free(why);
     close(taken);
 }
@@ -434,6 +435,7 @@ TEST(a_member_that_sends_no_greeting_is_dialed_again)
     call(f, f->url, open_files(f, false, &f->ca, "IP:127.0.0.1", NULL));
     assert_disconnected(f);
     assert_disconnected(f);
+    assert_false(tls_relay_is_rejected(f->client.relay, f->url, "127.0.0.1"));
     close(unserved);
 }
 
@@ -446,6 +448,7 @@ static void assert_refused(fixture_t *f, const identity_t *issuer, const char *n
     assert_logged(&f->client, at_client);
     char *why = tls_relay_last_error(f->client.relay, f->url, "127.0.0.1");
     assert_non_null(why);
+    assert_true(tls_relay_is_rejected(f->client.relay, f->url, "127.0.0.1"));
     free(why);
 }
 

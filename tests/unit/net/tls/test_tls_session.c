@@ -342,6 +342,8 @@ TEST(an_expired_client_is_refused)
     assert_non_null(strstr(tls_session_error(f->at_server),
                            "x509: certificate has expired or is not yet valid: it is valid from "));
     assert_failed(f->at_client, "remote error: tls: expired certificate");
+    assert_int_equal(tls_session_failure(f->at_server), TLS_FAILURE_PEER_CERTIFICATE);
+    assert_int_equal(tls_session_failure(f->at_client), TLS_FAILURE_OWN_CERTIFICATE);
     identity_deinit(&expired);
 }
 
