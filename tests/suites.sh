@@ -66,7 +66,7 @@ test_counts() {
 
 # step NAME COMMAND...: runs the command, with its output in a log, and adds a line to the summary. A failure is recorded
 # rather than returned, so that it does not hide later ones. Exit code 77 means that a prerequisite is missing, which
-# is a failure with CI=true.
+# is a failure with CI=true. The line includes $step_commit, if that is set.
 step() {
     local name=$1 log=$logs/$1.log start=$SECONDS code=0 result=ok detail
     shift
@@ -85,7 +85,8 @@ step() {
         cat "$log" >>"$logs/failures.log" # a resumed hunt replaces the step's own log
         sed -E '/^ *Start +[0-9]+: |^ *[0-9]+\/[0-9]+ Test .* Passed /d' "$log" | cut -c 1-2000 | tail -n 2000
     fi
-    printf '%-8s%-28s%5d s  %s\n' "$result" "$name" $((SECONDS - start)) "$detail" | tee -a "$logs/summary"
+    printf '%-8s%-28s%5d s  %s\n' "$result" "$name" $((SECONDS - start)) "${step_commit:+$step_commit  }$detail" |
+        tee -a "$logs/summary"
 }
 
 has_failed() { grep -q '^FAILED' "$logs/summary"; }
@@ -238,10 +239,19 @@ hunt_parts=("${seeded_parts[@]}" unit-tsan deployment clang-tidy arm64 debian12 
 # Parts may run in several terminals at once, and share the build directories.
 hunt_build() { (flock 9 && compile "$@") 9>"build/$1.lock"; }
 
+# build_hunt_releases SEED. A test that names another release builds it when it runs.
+build_hunt_releases() {
+    local name names
+    names=$(PYTHONPATH=tests/integration /usr/bin/python3 -m harness.released "$1") || return
+    for name in $names; do
+        tests/released/build "$name" || return
+    done
+}
+
 # hunt_part NAME SEED
 hunt_part() {
     local resumable=(--seed "$2" --passed "$logs/$1.passed")
-    echo "commit $(git describe --always --dirty 2>/dev/null)"
+    echo "commit $step_commit"
     case $1 in
         *-asan) hunt_build asan all ;;
         *-tsan) hunt_build tsan all ;;
@@ -251,7 +261,7 @@ hunt_part() {
         *) hunt_build release all ci_programs ;;
     esac || return
     case $1 in
-        integration) prebuild tests/released/build --all && prebuild tests/kubernetes/build kube-apiserver kubectl ;;
+        integration) prebuild build_hunt_releases "$2" && prebuild tests/kubernetes/build kube-apiserver kubectl ;;
         deployment) prebuild tests/kubernetes/build && prebuild tests/compose/build ;;
     esac || return
     case $1 in
@@ -286,13 +296,14 @@ choose_seed() {
 }
 
 run_parts() {
-    local part seed
+    local part seed step_commit
     seed=$(<"$logs/seed")
     say "seed $seed: $*"
     for part; do # a part that is interrupted must not keep an earlier result
         sed -i -E "/^\w+ +$part /d" "$logs/summary"
     done
     for part; do
+        step_commit=$(git describe --always --dirty 2>/dev/null || true) # a round can span several commits
         step "$part" hunt_part "$part" "$seed"
         grep -q "^FAILED *$part " "$logs/summary" || rm -f "$logs/$part.passed"
     done

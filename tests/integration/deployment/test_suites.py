@@ -8,11 +8,12 @@ import sys
 
 import pytest
 
-from harness import support
+from harness import released, support
 
 # Replaces the work of each part. A file fail-PART or interrupt-PART decides its outcome.
 FAKE_PARTS = """
 hunt_parts=(a b c)
+git() { echo "commit-$(ls | grep -c ^fixed)"; }
 need() { :; }
 need_docker_tools() { :; }
 build_older_etcds() { :; }
@@ -74,10 +75,23 @@ def test_hunt_resumes_its_round_with_the_same_seed(tmp_path):
     assert hunt("b") == (0, "b")
     assert hunt(outcome="interrupt-c") == (-9, "ac")
     assert hunt(outcome="fail-c") == (1, "c")
-    assert hunt() == (0, "c")
+    assert hunt(outcome="fixed") == (0, "c")
+    assert re.findall(r"(?m)^ok +(\w+) +\d+ s  commit-(\d)", (tmp_path / "build/logs/hunt/summary").read_text()) == [
+        ("b", "0"), ("a", "0"), ("c", "1")]
     assert len(seeds) == 1
     assert "the cause" in (tmp_path / "build/logs/hunt/failures.log").read_text()
     assert hunt(outcome="fail-a") == (1, "abc")  # a new round
+
+
+def test_hunt_runs_every_feature_level_and_sooner_or_later_every_release(monkeypatch):
+    monkeypatch.delenv("QUORAL_RELEASES", raising=False)
+    rounds = [set(released.in_hunt(seed)) for seed in range(1000)]
+    always = set.intersection(*rounds)
+    assert {released.LEVELS[name] for name in always} == set(released.LEVELS.values())
+    assert always >= {"0.11.0", *released.WITH_PROGRAMS} and {len(names - always) for names in rounds} == {2}
+    assert set.union(*rounds) == set(released.NAMES)
+    monkeypatch.setenv("QUORAL_RELEASES", "all")
+    assert released.in_hunt(1) == released.NAMES
 
 
 def test_pytest_resumes_with_the_tests_that_have_not_passed(tmp_path):

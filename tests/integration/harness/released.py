@@ -11,7 +11,9 @@ import functools
 import json
 import lzma
 import os
+import random
 import subprocess
+import sys
 
 import pytest
 
@@ -30,12 +32,29 @@ SAMPLES = {name: (name, level) for name, level in LEVELS.items()}
 SAMPLES["0.8.0-checkpoints"] = ("0.8.0", contents.LEVEL_CHECKPOINTS)
 SAMPLES["0.10.0-join"] = ("0.10.0", contents.LEVEL_JOIN)
 OLDEST, NEWEST = NAMES[0], NAMES[-1]
-# CI tests the programs and data of the oldest and the newest version, and mixed clusters with the newest. The hunt
-# tests all of them.
-LIVE = [pytest.param(name, marks=[] if name in (OLDEST, NEWEST) else [pytest.mark.hunt]) for name in NAMES]
-MIXED = [pytest.param(name, marks=[] if name == NEWEST else [pytest.mark.hunt]) for name in NAMES]
 # The versions whose examples, manual and client tests run with this version's libraries.
 WITH_PROGRAMS = ["0.16.1", "0.19.4", "0.20.0", "0.21.0", "0.22.0"]
+
+
+def in_hunt(seed):
+    """Returns the versions of LIVE and MIXED that the hunt runs with this seed, oldest first."""
+    wanted = os.environ.get("QUORAL_RELEASES")
+    if wanted:
+        if wanted != "all":
+            raise pytest.UsageError("QUORAL_RELEASES must be 'all' or unset, not %r" % wanted)
+        return NAMES
+    chosen = {*{level: name for name, level in LEVELS.items()}.values(), *WITH_PROGRAMS}
+    chosen.update(random.Random(seed).sample([name for name in NAMES if name not in chosen], 2))
+    return [name for name in NAMES if name in chosen]
+
+
+def _parameters(*in_ci):
+    return [pytest.param(name, marks=[] if name in in_ci else [pytest.mark.hunt, pytest.mark.if_chosen(name)])
+            for name in NAMES]
+
+
+# CI tests the programs and data of the oldest and the newest version, and mixed clusters with the newest.
+LIVE, MIXED = _parameters(OLDEST, NEWEST), _parameters(NEWEST)
 
 
 def levels_in_ci(names):
@@ -124,3 +143,7 @@ def sample(name, directory, state="killed"):
     with lzma.open(sample_archive(name)) as archive:  # a minimal system has no xz program
         subprocess.run(["tar", "-x", "--no-same-owner", "-C", directory], input=archive.read(), check=True)
     return Sample(name, directory, state)
+
+
+if __name__ == "__main__":  # tests/suites.sh builds these versions before the tests start
+    print(*in_hunt(int(sys.argv[1])))

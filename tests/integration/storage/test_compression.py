@@ -44,7 +44,8 @@ def test_data_above_the_quota_fits_when_compressed_and_survives_a_crash_and_a_re
                                               limit=5, **stores.EVERYTHING))
 
 
-@pytest.mark.parametrize("name", [param for param in released.LIVE if param.values == ("0.11.0",)])
+@pytest.mark.hunt
+@pytest.mark.parametrize("name", ["0.11.0"])
 def test_compression_starts_only_after_the_last_member_is_upgraded(build, new_cluster, name):
     cluster = new_cluster(timing=CALM, binary=released.version(name).server)
     first, second, last = cluster.members

@@ -10,7 +10,8 @@ from storage.common import expect_fatal_exit
 BEFORE_JOIN = "0.9.0"
 
 
-@pytest.mark.parametrize("name", [param for param in released.LIVE if param.values == (BEFORE_JOIN,)])
+@pytest.mark.hunt
+@pytest.mark.parametrize("name", [BEFORE_JOIN])
 @pytest.mark.parametrize("end", ["terminate", "kill"])
 def test_old_directory_adopts_join_and_cannot_be_rolled_back(new_member, directory, name, end):
     old = released.version(name, "quorald").server

@@ -118,13 +118,21 @@ def evaluate(expressions, include, directory):
     return run(source[:-2]).splitlines()
 
 
-def test_no_library_function_is_removed(build, version):
-    old = declared(os.path.join(version.source, "client"))
+@pytest.fixture(params=[name if name in (released.OLDEST, released.NEWEST)
+                        else pytest.param(name, marks=pytest.mark.hunt) for name in released.NAMES])
+def headers(request, directory):
+    """The directory of a release's quoral.h. This needs no build, so the hunt compares every release."""
+    released.unpack(request.param, directory, "client")
+    return os.path.join(directory, "client")
+
+
+def test_no_library_function_is_removed(build, headers):
+    old = declared(headers)
     assert old and not old - shown(build.library, "-D")
 
 
-def test_structures_and_enumerators_are_unchanged(version, directory):
-    old, new = (os.path.join(root, "client") for root in (version.source, support.ROOT))
+def test_structures_and_enumerators_are_unchanged(headers, directory):
+    old, new = headers, os.path.join(support.ROOT, "client")
     expressions = list(layout_expressions(old))
     assert expressions and evaluate(expressions, new, directory) == evaluate(expressions, old, directory)
 
