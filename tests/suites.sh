@@ -235,6 +235,7 @@ cmd_check_packages() {
 
 seeded_parts=(integration integration-asan integration-tsan searches searches-asan fuzzers)
 hunt_parts=("${seeded_parts[@]}" unit-tsan deployment clang-tidy arm64 debian12 debian13 debian-testing)
+optional_parts=(soak) # a round is complete without these
 
 # Parts may run in several terminals at once, and share the build directories.
 hunt_build() { (flock 9 && compile "$@") 9>"build/$1.lock"; }
@@ -257,6 +258,7 @@ hunt_part() {
         *-tsan) hunt_build tsan all ;;
         searches) hunt_build release all hunt_programs ;;
         fuzzers) hunt_build fuzz fuzzers ;;
+        soak) hunt_build release quorald quoralctl quoralutl ;;
         debian*) ;;
         *) hunt_build release all ci_programs ;;
     esac || return
@@ -272,7 +274,9 @@ hunt_part() {
         searches) QUORAL_SEED=$2 run_ctest release -L '^hunt$' ;;
         searches-asan) QUORAL_SEED=$2 run_ctest asan -L '^(ci|hunt)$' ;;
         fuzzers) tests/fuzz/run 10 --seed "$2" ;;
-        deployment) run_pytest "$1" release 'deployment and (hunt or scaled)' --hunt "${resumable[@]}" ;;
+        deployment)
+            run_pytest "$1" release 'deployment and not soak and (hunt or scaled)' --hunt "${resumable[@]}" ;;
+        soak) QUORAL_SOAK_MINUTES=${QUORAL_SOAK_MINUTES:-60} run_pytest "$1" release soak --hunt -n 0 -s ;;
         clang-tidy) tests/tidy/clang_tidy.py --full ;;
         arm64) tests/systems/arm64 ;;
         debian12) tests/systems/debian bookworm sh -c './dev test &&
@@ -310,11 +314,11 @@ run_parts() {
 }
 
 cmd_hunt() {
-    local minutes=0 part remaining
+    local minutes=0 part remaining known="${hunt_parts[*]} ${optional_parts[*]}"
     [[ ! $* =~ ^[0-9]+$ ]] || { minutes=$((10#$1)); shift; }
     for part; do
-        [[ " ${hunt_parts[*]} " == *" $part "* && $part != *" "* ]] ||
-            { echo "usage: ./dev hunt [minutes | part...]; the parts are: ${hunt_parts[*]}" >&2; exit 2; }
+        [[ " $known " == *" $part "* && $part != *" "* ]] ||
+            { echo "usage: ./dev hunt [minutes | part...]; the parts are: $known" >&2; exit 2; }
     done
     need "${build_packages[@]}" "${test_packages[@]}" "${extended_packages[@]}" "${hunt_packages[@]}"
     [[ $(uname -m) != x86_64 ]] || need "${arm64_packages[@]}"
@@ -325,7 +329,8 @@ cmd_hunt() {
     {
         flock 9
         resume_suite hunt
-        if [[ ! -s $logs/seed || -z $(remaining_parts) ]]; then
+        # An optional part joins a finished round, instead of discarding its results.
+        if [[ ! -s $logs/seed || ( -z $(remaining_parts) && " ${optional_parts[*]} " != *" $* "* ) ]]; then
             begin_suite hunt
             choose_seed
         fi

@@ -78,6 +78,7 @@ def test_hunt_resumes_its_round_with_the_same_seed(tmp_path):
     assert hunt(outcome="fixed") == (0, "c")
     assert re.findall(r"(?m)^ok +(\w+) +\d+ s  commit-(\d)", (tmp_path / "build/logs/hunt/summary").read_text()) == [
         ("b", "0"), ("a", "0"), ("c", "1")]
+    assert hunt("soak") == (0, "soak")
     assert len(seeds) == 1
     assert "the cause" in (tmp_path / "build/logs/hunt/failures.log").read_text()
     assert hunt(outcome="fail-a") == (1, "abc")  # a new round
