@@ -179,7 +179,7 @@ static int make_worker(runner_t *self, quoral_service_options_t service,
         .size = sizeof options,
         .plan = plan,
         .no_signals = true,
-        .concurrency = (size_t)flags_int(&cli->flags, "concurrency"),
+        .concurrency = bridge_forward_concurrency(self->forward),
         /* If the variable is set, libquoral applies it. */
         .secure = cli->credentials.user && !environment_get(cli->env, "QUORAL_SECURE_WORKERS")};
     service.address = service.address[0] ? service.address : NULL;
@@ -237,7 +237,7 @@ static int make_service(runner_t *self)
     const char *secure = environment_get(self->cli->env, "QUORAL_SECURE_WORKERS");
     if (secure && strcmp(secure, "true") == 0) {
         fputs("Warning: QUORAL_SECURE_WORKERS does not apply to --addr, so the program must check "
-              "its own callers. To secure an HTTP program, use --proxy instead\n",
+              "its own callers. To secure an HTTP or ZeroMQ program, use --proxy instead\n",
               self->cli->err);
     }
     self->service = quoral_service_new_with(self->client, &options, &plan);
@@ -272,9 +272,6 @@ static void on_signal(runner_t *self, int number, const siginfo_t *info)
     /* A program that signals its parent or its group must not get the signal back. */
     if ((number == SIGHUP || number == SIGUSR1 || number == SIGUSR2) && self->program > 0 &&
         info->si_code != SI_KERNEL && info->si_pid != self->program) {
-        if (self->forward) {
-            bridge_forward_expect_reload(self->forward);
-        }
         kill(self->program, number);
     }
     if ((number != SIGTERM && number != SIGINT) ||
@@ -442,8 +439,9 @@ static int prepare_forward(runner_t *self, bool is_run)
                         CONCURRENCY_MAX);
     }
     const char *error = NULL;
+    size_t chosen = flags_changed(&cli->flags, "concurrency") ? (size_t)concurrency : 0;
     self->forward =
-        bridge_forward_new(flags_string(&cli->flags, flag), is_proxy, (size_t)concurrency, &error);
+        bridge_forward_new(flags_string(&cli->flags, flag), is_proxy, chosen, cli->err, &error);
     return self->forward ? EXIT_DONE : cli_fail(cli, EXIT_BAD_ARGS, "--%s: %s", flag, error);
 }
 

@@ -14,11 +14,13 @@ const flag_def_t service_run_flags[] = {
     {"addr", 0, FLAG_STRING, "",
      "address at which clients reach this instance (required to register, except for a worker)"},
     {"proxy", 0, FLAG_STRING, "",
-     "make the program a worker, which gets its callers' HTTP requests at this local base URL"},
+     "make the program a worker, which gets its callers' requests at this local address: "
+     "a base URL for HTTP, or tcp://HOST:PORT or ipc://PATH for ZeroMQ"},
     {"forward", 0, FLAG_STRING, "",
      "like --proxy, but post only each request's body, to exactly this URL"},
     {"concurrency", 0, FLAG_INT, "16",
-     "how many requests --proxy or --forward gives the program at a time, 1 to 1024"},
+     "how many requests --proxy or --forward gives the program at a time, 1 to 1024; "
+     "for ZeroMQ, the default is 1"},
     {"upstream", 0, FLAG_REPEATED, "",
      "NAME=ADDRESS: let the program call the service NAME at this local address; can be repeated"},
     {"instance", 0, FLAG_STRING, "", "name of this instance; random if not set"},

@@ -14,7 +14,7 @@ from services.world import World
 from timing_pool_targets import HERE, ROUNDS, languages
 
 IN_FLIGHT, BYTES = 32, 256
-FORMS = {"--proxy": ("pool-http", 0.3), "--forward": ("pool", 0.33)}  # the mode of pool_load, and the goal
+FORMS = {"--proxy": "pool-http", "--forward": "pool"}  # the mode of pool_load
 SCRIPT = """wrk.method = "POST"
 wrk.path = "/echo"
 wrk.headers["Content-Type"] = "text/plain"
@@ -24,7 +24,7 @@ wrk.body = "%s"
 
 
 def compare(world, server, script, flag):
-    mode, goal = FORMS[flag]
+    mode = FORMS[flag]
     address = "127.0.0.1:%d" % support.free_ports(1)[0]
     worker = world.service("run", "--name=echo", flag + "=http://" + address, "--", server, address,
                            QUORAL_WORKER_BIND="tcp://127.0.0.1:*")
@@ -37,7 +37,7 @@ def compare(world, server, script, flag):
         direct.append(float(caller.expect(r"^Requests/sec: +(\S+)\n")[1]))
     status = pathlib.Path("/proc/%d/status" % worker.process.pid).read_text("utf-8")
     return {"pool, requests/s": statistics.median(pool), "direct HTTP, requests/s": statistics.median(direct),
-            "ratio (goal: at least %g)" % goal: statistics.median(a / b for a, b in zip(pool, direct)),
+            "ratio": statistics.median(a / b for a, b in zip(pool, direct)),
             "RssAnon of quoralctl, MiB (goal: below 10)": int(re.search(r"RssAnon:\s+(\d+)", status)[1]) / 1024}
 
 

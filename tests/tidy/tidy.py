@@ -81,7 +81,7 @@ MAY_INCLUDE = {
     "cli/print": FLOOR,
     "cli": CLI - {"cli"} | {"net/zmtp"},
     "cli/service/render": FLOOR | {"client"},
-    "cli/service/bridge": CLI | {"net/http"},
+    "cli/service/bridge": CLI | {"net/http", "net/zmtp"},
     "cli/service": CLI | {"cli/service/bridge", "cli/service/render", "net/http"},
     "cli/commands": CLI | {IO, ETCD, "cli/service", "messages/yaml", "net/http", "net/zmtp"},
     # `quoralutl salvage` replays the log with the applier.

@@ -15,17 +15,19 @@
 #include "base/time/deadline.h"
 #include "base/time/time_units.h"
 #include "base/xalloc.h"
+#include "cli/service/bridge/bridge_fields.h"
 #include "cli/service/bridge/bridge_path.h"
 #include "cli/service/bridge/bridge_port.h"
 #include "cli/service/bridge/bridge_proxy.h"
 #include "cli/service/bridge/bridge_socket.h"
 #include "client/native/workers/client_meter.h"
 #include "client/native/workers/quoral_serve_shell.h"
+#include "messages/log_limiter.h"
 
 enum {
-    /* A request fails if the server closes its idle connection just then. Gunicorn does that after only 2 s. */
-    REUSE_US = 500000,
-    RELOAD_US = 10000000,
+    HTTP_CONCURRENCY = 16,
+    ZEROMQ_CONCURRENCY = 1, /* requests that are queued inside a program cannot be handed back */
+    REUSE_US = 500000,      /* an idle connection answers no PINGs, so its program may close it */
     RETRY_US = 50000,
     HAND_BACK_US = 1000000, /* a pool waits as long before it tries the same worker again */
     DRAIN_CHECK_US = 250000,
@@ -39,28 +41,44 @@ typedef struct {
 } idle_connection_t;
 
 struct bridge_forward {
-    http_probe_target_t target;
-    bool is_proxy;
+    http_probe_target_t target; /* only for HTTP */
+    bool is_zeromq, takes_heads;
+    size_t concurrency;
+    FILE *warnings;
+    bool warns_of_router, warns_of_wildcard; /* each only once */
     int cancel_fd;
     _Atomic pid_t program;
     atomic_bool is_draining;
-    _Atomic uint64_t reload_end_us;
+    atomic_bool needs_probe; /* a handler has found an unsupported socket */
     bridge_port_t port;
     pthread_mutex_t lock; /* protects the fields below */
+    log_limiter_t limiter;
     size_t idle_n;
-    idle_connection_t idle[]; /* at most one for each handler; the newest is last */
+    /* At most one for each handler; the newest is last. They all lead to a REP socket: a ROUTER's second reply would
+     * reach another caller, and HTTP servers drop connections without notice. */
+    idle_connection_t idle[];
 };
 
 typedef struct {
-    int fd;
+    bridge_link_t link;
     uint64_t deadline_us;
-    struct iovec unsent[2]; /* the head and the body */
-    bool is_writable, has_written;
-    byte_queue_t input;
-    bridge_message_t reply;
+    quoral_answer_t *answer;
+    bridge_message_t reply; /* for ZeroMQ, only its error is used */
 } forwarded_job_t;
 
 typedef enum { JOB_REPLIED, JOB_INVALID, JOB_BROKEN, JOB_LATE } job_outcome_t;
+
+/* Logs each text at most once a minute. */
+static void warn(bridge_forward_t *self, const char *text)
+{
+    pthread_mutex_lock(&self->lock);
+    bool is_admitted =
+        log_limiter_admit(&self->limiter, 0, slice_str(text), clock_monotonic_us(), &(uint64_t){0});
+    pthread_mutex_unlock(&self->lock);
+    if (is_admitted) {
+        (void)fprintf(self->warnings, "Warning: %s\n", text);
+    }
+}
 
 /* ---- connections ---- */
 
@@ -86,8 +104,8 @@ static int take_idle(bridge_forward_t *self)
             self->idle_n > 0 ? self->idle[--self->idle_n] : (idle_connection_t){.fd = -1};
         pthread_mutex_unlock(&self->lock);
         uint64_t now_us = clock_monotonic_us();
-        if (idle.fd < 0 || (now_us < idle.expiry_us && now_us >= self->reload_end_us &&
-                            recv(idle.fd, &(char){0}, 1, MSG_PEEK) < 0 && errno == EAGAIN)) {
+        if (idle.fd < 0 || (now_us < idle.expiry_us && recv(idle.fd, &(char){0}, 1, MSG_PEEK) < 0 &&
+                            errno == EAGAIN)) {
             return idle.fd;
         }
         close(idle.fd);
@@ -125,12 +143,41 @@ static uint64_t give_up_us(const forwarded_job_t *job)
 static int connect_until(const bridge_forward_t *self, uint64_t until_us)
 {
     for (;;) {
-        int fd = bridge_socket_connect(self->target.host, self->target.port);
+        int fd = bridge_socket_connect_to(&self->port.address);
         uint64_t retry_us = clock_monotonic_us() + RETRY_US;
         if (fd >= 0 || retry_us > until_us || wait_for(self, -1, 0, retry_us) < 0) {
             return fd;
         }
     }
+}
+
+/* Returns NULL, or why the link cannot carry a request. */
+static const char *open_link(bridge_forward_t *self, bridge_link_t *link, uint64_t until_us)
+{
+    *link = (bridge_link_t){.fd = take_idle(self), .req.phase = ZMTP_REQ_IDLE};
+    if (link->fd >= 0) {
+        return NULL;
+    }
+    int fd = connect_until(self, until_us);
+    if (fd < 0) {
+        return strerror(errno);
+    }
+    bridge_link_init(link, fd, self->is_zeromq);
+    if (!self->is_zeromq) {
+        return NULL;
+    }
+    /* A job that has spent its time in a queue must not make the program look unreachable. */
+    uint64_t least_us = clock_monotonic_us() + HAND_BACK_US;
+    bridge_link_handshake_t result = bridge_link_handshake(link);
+    while (result == BRIDGE_LINK_PENDING &&
+           wait_for(self, fd, POLLIN, until_us > least_us ? until_us : least_us) > 0) {
+        result = bridge_link_handshake(link);
+    }
+    if (result == BRIDGE_LINK_UNSUPPORTED ||
+        (result == BRIDGE_LINK_CLOSED && link->req.phase == ZMTP_REQ_METADATA)) {
+        self->needs_probe = true;
+    }
+    return result == BRIDGE_LINK_READY ? NULL : "it did not complete the ZeroMQ handshake";
 }
 
 /* ---- the program's death ---- */
@@ -161,49 +208,49 @@ static void await_survival(const bridge_forward_t *self, const forwarded_job_t *
 
 /* ---- one job ---- */
 
-static bool is_sent(const forwarded_job_t *job)
+/* Adds the frames to the answer as they arrive. A failure discards them. */
+static bridge_progress_t read_frames(forwarded_job_t *job)
 {
-    return job->unsent[0].iov_len + job->unsent[1].iov_len == 0;
-}
-
-static void send_some(forwarded_job_t *job)
-{
-    ssize_t sent =
-        sendmsg(job->fd, &(struct msghdr){.msg_iov = job->unsent, .msg_iovlen = 2}, MSG_NOSIGNAL);
-    bool has_failed = sent < 0 && errno != EAGAIN;
-    job->has_written = job->has_written || sent > 0;
-    for (size_t i = 0; i < 2 && sent > 0; i++) {
-        size_t len = earlier((size_t)sent, job->unsent[i].iov_len);
-        job->unsent[i].iov_base = (char *)job->unsent[i].iov_base + len;
-        job->unsent[i].iov_len -= len;
-        sent -= (ssize_t)len;
+    bridge_link_t *link = &job->link;
+    zmtp_req_event_t event = ZMTP_REQ_FRAME;
+    while (event == ZMTP_REQ_FRAME) {
+        slice_t frame = {0};
+        event = zmtp_req_read(&link->req, &link->input, &link->output, &frame);
+        if (event == ZMTP_REQ_FRAME || event == ZMTP_REQ_LAST_FRAME) {
+            quoral_answer_add(job->answer, (quoral_bytes_t){frame.data, frame.len});
+        }
     }
-    job->is_writable = !has_failed && !is_sent(job);
+    if (link->req.error[0]) {
+        job->reply.status = event == ZMTP_REQ_TOO_LARGE ? 413 : 400;
+        job->reply.error = link->req.error;
+        return BRIDGE_INVALID;
+    }
+    return event == ZMTP_REQ_LAST_FRAME ? BRIDGE_COMPLETE : BRIDGE_MORE;
 }
 
 /* Reads while it writes, and after a failed write, because a program may respond before it has read the whole body. */
 static job_outcome_t exchange(const bridge_forward_t *self, forwarded_job_t *job, uint64_t until_us)
 {
+    bridge_link_t *link = &job->link;
     for (;;) {
-        if (job->is_writable) {
-            send_some(job);
-        }
         int events =
-            wait_for(self, job->fd, job->is_writable ? POLLIN | POLLOUT : POLLIN, until_us);
+            wait_for(self, link->fd, bridge_link_send(link) ? POLLIN | POLLOUT : POLLIN, until_us);
         if (events <= 0) {
             return events == 0 ? JOB_LATE : JOB_BROKEN;
         }
-        ssize_t got = bridge_socket_read(job->fd, &job->input);
+        ssize_t got = bridge_socket_read(link->fd, &link->input);
         if (got == 0 || (got < 0 && errno != EAGAIN)) {
             bool is_whole = got == 0 && job->reply.ends_at_close && !await_exit(self, job);
             return is_whole ? JOB_REPLIED : JOB_BROKEN;
         }
-        bridge_progress_t progress = bridge_message_read_reply(&job->reply, &job->input);
+        bridge_progress_t progress = self->is_zeromq
+                                         ? read_frames(job)
+                                         : bridge_message_read_reply(&job->reply, &link->input);
         if (progress != BRIDGE_MORE) {
             return progress == BRIDGE_COMPLETE ? JOB_REPLIED : JOB_INVALID;
         }
         /* A server that uses Nagle's algorithm holds back the body until its head is acknowledged. */
-        (void)setsockopt(job->fd, IPPROTO_TCP, TCP_QUICKACK, &(int){1}, sizeof(int));
+        (void)setsockopt(link->fd, IPPROTO_TCP, TCP_QUICKACK, &(int){1}, sizeof(int));
     }
 }
 
@@ -222,18 +269,29 @@ static uint64_t cancel_at_us(const forwarded_job_t *job)
     return job->deadline_us + (left_us > CLIENT_METER_GRACE_US ? left_us : CLIENT_METER_GRACE_US);
 }
 
-/* The end of its input tells the program to stop. Until it has, the job keeps its handler, or an overloaded program
- * would get ever more work. */
-static void cancel_job(const bridge_forward_t *self, forwarded_job_t *job, quoral_answer_t *answer)
+/* Until the program has stopped, the job keeps its handler, or an overloaded program would get ever more work. However,
+ * a ROUTER may never reply, and a stream ends only when its connection is closed. The caller has already timed out, so
+ * the advice goes to the log. */
+static void cancel_job(bridge_forward_t *self, forwarded_job_t *job)
 {
-    (void)shutdown(job->fd, SHUT_WR);
-    job->is_writable = false;
+    static const char late[] =
+        "the program did not reply in time. If its jobs are slow, raise the callers' timeout "
+        "(--command-timeout). If they queue inside it, lower --concurrency";
+    static const char endless[] =
+        "the program did not finish a response in time. Responses are buffered: raise the callers' "
+        "timeout (--command-timeout), or for streams, " BRIDGE_USE_WEB_PROXY;
+    const char *text = job->reply.has_head ? endless : late;
+    warn(self, text);
+    /* The end of its input tells an HTTP server to stop. libzmq would only drop the connection. */
+    if (!self->is_zeromq && !job->reply.has_head) {
+        bridge_link_half_close(&job->link);
+    }
     uint64_t until_us = clock_monotonic_us() + OVERTIME_US;
-    while (!self->is_draining && clock_monotonic_us() < until_us &&
+    while (!job->link.req.is_router && !job->reply.has_head && !self->is_draining &&
+           clock_monotonic_us() < until_us &&
            exchange(self, job, clock_monotonic_us() + DRAIN_CHECK_US) == JOB_LATE) {
     }
-    quoral_answer_fail(answer, QUORAL_UNAVAILABLE,
-                       "quoral: outcome unknown: the program did not reply in time");
+    fail(job->answer, QUORAL_UNAVAILABLE, xasprintf("quoral: outcome unknown: %s", text));
 }
 
 static const char unreachable[] = "the worker cannot connect to its program";
@@ -245,19 +303,20 @@ static void hand_back(quoral_answer_t *answer, const char *reason)
     free(text);
 }
 
-/* Returns false after answering the job. While the program runs, a job without a head waits for the port and then
- * fails: callers of --forward expect UNAVAILABLE, and a plain ZeroMQ caller cannot take a request back. */
-static bool connect_job(const bridge_forward_t *self, forwarded_job_t *job, quoral_answer_t *answer)
+/* Returns false after answering the job. While the program runs, some jobs wait for the port and then fail: callers of
+ * --forward expect UNAVAILABLE, and a plain ZeroMQ caller cannot take a request back. */
+static bool connect_job(bridge_forward_t *self, forwarded_job_t *job)
 {
-    bool has_head = client_answer_head(answer) != NULL;
-    uint64_t hand_back_us = has_head ? clock_monotonic_us() + HAND_BACK_US : DEADLINE_NONE;
-    job->fd = connect_until(self, earlier(give_up_us(job), hand_back_us));
-    if (job->fd >= 0) {
+    quoral_answer_t *answer = job->answer;
+    bool can_return =
+        self->is_zeromq ? client_answer_is_for_pool(answer) : client_answer_head(answer) != NULL;
+    uint64_t hand_back_us = can_return ? clock_monotonic_us() + HAND_BACK_US : DEADLINE_NONE;
+    const char *reason = open_link(self, &job->link, earlier(give_up_us(job), hand_back_us));
+    if (!reason) {
         return true;
     }
-    const char *reason = strerror(errno);
     bool has_exited = poll(&(struct pollfd){.fd = self->cancel_fd, .events = POLLIN}, 1, 0) > 0;
-    if (has_head || has_exited) {
+    if (can_return || has_exited) {
         hand_back(answer, reason);
     } else {
         char *text = xasprintf("quoral: %s: %s", unreachable, reason);
@@ -286,13 +345,14 @@ static void pass_reply(const bridge_forward_t *self, const bridge_message_t *rep
 }
 
 /* Returns whether the connection can carry another request. */
-static bool run_job(const bridge_forward_t *self, forwarded_job_t *job, quoral_answer_t *answer)
+static bool run_job(bridge_forward_t *self, forwarded_job_t *job)
 {
+    quoral_answer_t *answer = job->answer;
     job_outcome_t outcome = exchange(self, job, cancel_at_us(job));
     const bridge_message_t *reply = &job->reply;
     if (outcome == JOB_LATE) {
-        cancel_job(self, job, answer);
-    } else if (outcome == JOB_BROKEN && !job->has_written) {
+        cancel_job(self, job);
+    } else if (outcome == JOB_BROKEN && !job->link.has_written) {
         hand_back(answer, strerror(ECONNRESET));
     } else if (outcome == JOB_BROKEN) {
         await_survival(self, job);
@@ -302,82 +362,123 @@ static bool run_job(const bridge_forward_t *self, forwarded_job_t *job, quoral_a
     } else if (outcome == JOB_INVALID) {
         fail(answer, reply->status == 400 ? QUORAL_INTERNAL : bridge_message_code(reply->status),
              xasprintf("quoral: the program's reply is invalid: %s", reply->error));
-    } else {
+    } else if (!self->is_zeromq) {
         pass_reply(self, reply, answer);
     }
-    return outcome == JOB_REPLIED && reply->keep_alive && is_sent(job) &&
-           byte_queue_len(&job->input) == 0;
+    return outcome == JOB_REPLIED && self->is_zeromq && !job->link.req.is_router &&
+           byte_queue_len(&job->link.input) + byte_queue_len(&job->link.output) == 0;
 }
 
 /* Returns false after failing a request that the program must not get. */
-static bool write_head(const bridge_forward_t *self, forwarded_job_t *job, buf_t *out,
-                       quoral_answer_t *answer)
+static bool write_request(const bridge_forward_t *self, forwarded_job_t *job,
+                          const quoral_bytes_t *frames, size_t frames_n)
 {
+    bridge_link_t *link = &job->link;
+    if (self->is_zeromq) {
+        for (size_t i = 0; i < frames_n; i++) {
+            zmtp_req_write(&link->req, slice(frames[i].data, frames[i].len), i + 1 < frames_n,
+                           &link->output);
+        }
+        return true;
+    }
+    link->body = slice(frames->data, frames->len);
+    buf_t *out = byte_queue_end(&link->output);
+    quoral_answer_t *answer = job->answer;
     const quoral_head_t *head = client_answer_head(answer);
     bridge_job_t details = {.program = &self->target,
                             .caller = quoral_answer_caller(answer),
                             .remaining_ms = quoral_answer_remaining_ms(answer),
-                            .body = slice(job->unsent[1].iov_base, job->unsent[1].iov_len)};
+                            .body = link->body};
     if (!head) {
-        bridge_message_write_job(out, &details, &job->reply);
+        bridge_message_write_job(out, &details);
     } else if (!bridge_proxy_write_request(out, &details, head, &job->reply)) {
         fail(answer, bridge_message_code(job->reply.status),
              xasprintf("quoral: %s", job->reply.error));
         return false;
     }
-    job->unsent[0] = (struct iovec){out->data, out->len};
     return true;
 }
 
 void bridge_forward_handle(bridge_forward_t *self, const quoral_bytes_t *frames, size_t frames_n,
                            quoral_answer_t *answer)
 {
-    if (frames_n != 1) {
+    if (frames_n != 1 && !self->is_zeromq) {
         fail(answer, QUORAL_INVALID_ARGUMENT,
              xasprintf("quoral: an HTTP worker takes one frame, not %zu", frames_n));
         return;
     }
     uint64_t remaining_ms = quoral_answer_remaining_ms(answer);
-    forwarded_job_t job = {.fd = take_idle(self),
-                           .deadline_us = clock_monotonic_us() + remaining_ms * US_PER_MS,
-                           .unsent[1] = {(void *)(uintptr_t)frames->data, frames->len},
-                           .is_writable = true};
-    if (job.fd < 0 && !connect_job(self, &job, answer)) {
-        return;
+    forwarded_job_t job = {.deadline_us = clock_monotonic_us() + remaining_ms * US_PER_MS,
+                           .answer = answer};
+    if (connect_job(self, &job) && write_request(self, &job, frames, frames_n) &&
+        run_job(self, &job)) {
+        keep_idle(self, bridge_link_detach(&job.link));
     }
-    buf_t head = {0};
-    if (write_head(self, &job, &head, answer) && run_job(self, &job, answer)) {
-        keep_idle(self, job.fd);
-    } else {
-        close(job.fd);
-    }
-    buf_deinit(&head);
-    byte_queue_deinit(&job.input);
+    bridge_link_deinit(&job.link);
     bridge_message_deinit(&job.reply);
 }
 
 /* ---- the owner's side ---- */
 
-bool bridge_forward_is_proxy(const bridge_forward_t *self)
+bool bridge_forward_takes_heads(const bridge_forward_t *self)
 {
-    return self->is_proxy;
+    return self->takes_heads;
+}
+
+size_t bridge_forward_concurrency(const bridge_forward_t *self)
+{
+    return self->concurrency;
+}
+
+void bridge_forward_expect_private(bridge_forward_t *self)
+{
+    self->warns_of_wildcard = true;
+}
+
+static void review_socket(bridge_forward_t *self)
+{
+    const char *host = self->warns_of_wildcard ? bridge_port_find_wildcard(&self->port) : NULL;
+    if (host) {
+        self->warns_of_wildcard = false;
+        (void)fprintf(self->warnings,
+                      "Warning: the program listens on %s:%u, so other hosts can call it without "
+                      "credentials. Make it listen only on %s, or block that port\n",
+                      host, self->port.address.port, self->port.address.host);
+    }
+    if (self->warns_of_router && self->port.is_router) {
+        self->warns_of_router = false;
+        (void)fputs(
+            "Note: the program's ROUTER socket gets one request at a time. If it can handle "
+            "more, set --concurrency\n",
+            self->warnings);
+    }
 }
 
 bool bridge_forward_check(bridge_forward_t *self, pid_t program)
 {
     self->program = program;
     close_expired(self, clock_monotonic_us());
-    return bridge_port_check(&self->port);
+    if (atomic_exchange(&self->needs_probe, false)) {
+        self->port.is_ready = false;
+    }
+    bool was_ready = self->port.is_ready;
+    if (bridge_port_check(&self->port) && !was_ready) {
+        review_socket(self);
+    } else if (self->port.was_silent) {
+        warn(self,
+             "the program does not answer the ZeroMQ handshake. For HTTP, use --proxy http://");
+    }
+    return self->port.is_ready;
+}
+
+const char *bridge_forward_failure(const bridge_forward_t *self)
+{
+    return self->port.unsupported;
 }
 
 void bridge_forward_release_port(bridge_forward_t *self)
 {
     bridge_port_release(&self->port);
-}
-
-void bridge_forward_expect_reload(bridge_forward_t *self)
-{
-    self->reload_end_us = clock_monotonic_us() + RELOAD_US;
 }
 
 void bridge_forward_drain(bridge_forward_t *self)
@@ -391,25 +492,40 @@ void bridge_forward_cancel(bridge_forward_t *self)
     bridge_port_release(&self->port);
 }
 
-bridge_forward_t *bridge_forward_new(const char *url, bool is_proxy, size_t concurrency,
-                                     const char **error_p)
+static const char *parse_url(bridge_forward_t *self, const char *url, bridge_address_t *address)
 {
-    bridge_forward_t *self = xcalloc(1, sizeof *self + concurrency * sizeof *self->idle);
-    pthread_mutex_init(&self->lock, NULL);
-    self->is_proxy = is_proxy;
-    self->cancel_fd = eventfd(0, EFD_CLOEXEC);
-    if (self->cancel_fd < 0) {
-        *error_p = strerror(errno);
-    } else if (http_probe_parse_url(url, &self->target) || self->target.is_tls ||
-               !bridge_socket_is_loopback(self->target.host)) {
-        *error_p =
-            "it must be an http URL on the loopback interface, such as http://127.0.0.1:8080";
-    } else if (is_proxy && (strchr(self->target.path, '?') ||
-                            bridge_path_check(slice_str(self->target.path)))) {
-        *error_p = "it is a base URL, so it cannot have a query or a \"..\" segment";
-    } else {
-        *error_p = bridge_port_init(&self->port, &self->target);
+    if (self->is_zeromq) {
+        return bridge_address_parse(address, url);
     }
+    if (http_probe_parse_url(url, &self->target) || self->target.is_tls ||
+        bridge_address_init(address, self->target.host, self->target.port)) {
+        return "it must be an http URL on the loopback interface, such as http://127.0.0.1:8080. "
+               "For ZeroMQ, use --proxy with tcp://127.0.0.1:PORT or ipc://PATH";
+    }
+    if (self->takes_heads &&
+        (strchr(self->target.path, '?') || bridge_path_check(slice_str(self->target.path)))) {
+        return "it is a base URL, so it cannot have a query or a \"..\" segment";
+    }
+    return NULL;
+}
+
+bridge_forward_t *bridge_forward_new(const char *url, bool is_proxy, size_t concurrency,
+                                     FILE *warnings, const char **error_p)
+{
+    bool is_zeromq = is_proxy && bridge_address_is_zeromq(url);
+    size_t usual = is_zeromq ? ZEROMQ_CONCURRENCY : HTTP_CONCURRENCY;
+    size_t handlers = concurrency ? concurrency : usual;
+    bridge_forward_t *self = xmalloc(sizeof *self + handlers * sizeof *self->idle);
+    *self = (bridge_forward_t){.is_zeromq = is_zeromq,
+                               .takes_heads = is_proxy && !is_zeromq,
+                               .concurrency = handlers,
+                               .warnings = warnings,
+                               .warns_of_router = concurrency == 0,
+                               .cancel_fd = eventfd(0, EFD_CLOEXEC)};
+    bridge_address_t address;
+    *error_p = self->cancel_fd < 0 ? strerror(errno) : parse_url(self, url, &address);
+    *error_p = *error_p ? *error_p : bridge_port_init(&self->port, &address, is_zeromq);
+    pthread_mutex_init(&self->lock, NULL);
     if (*error_p) {
         bridge_forward_destroy(&self);
     }

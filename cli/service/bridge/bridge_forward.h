@@ -1,32 +1,35 @@
-/* bridge_forward: sends a worker's requests to the program's HTTP server. Uses sockets and the clock; the handlers'
- * threads share an instance.
+/* bridge_forward: sends a worker's requests to the program's HTTP or ZeroMQ server. Uses sockets and the clock; the
+ * handlers' threads share an instance.
  *
  * A request is written to one connection only. Whether to repeat it is the decision of its pool. */
 #pragma once
 
+#include <stdio.h>
 #include <sys/types.h>
 
 #include "client/quoral.h"
 
 typedef struct bridge_forward bridge_forward_t;
 
-/* Returns NULL and sets *error_p to a static text if the URL is unusable. */
+/* Returns NULL and sets *error_p to a static text if the URL is unusable. A concurrency of 0 selects the default. */
 bridge_forward_t *bridge_forward_new(const char *url, bool is_proxy, size_t concurrency,
-                                     const char **error_p);
+                                     FILE *warnings, const char **error_p);
 /* Accepts NULL. No handler may be running. */
 void bridge_forward_destroy(bridge_forward_t **self_p);
-/* Returns whether callers may choose the method, path and headers, as with --proxy. */
-bool bridge_forward_is_proxy(const bridge_forward_t *self);
+/* Returns whether callers may choose the method, path and headers, as with --proxy http://. */
+bool bridge_forward_takes_heads(const bridge_forward_t *self);
+size_t bridge_forward_concurrency(const bridge_forward_t *self);
+/* Call it for a secured worker, to get a warning if other hosts can bypass it. */
+void bridge_forward_expect_private(bridge_forward_t *self);
 /* Returns whether the program listens, and closes unused connections. Call it about once a second, on one thread. */
 bool bridge_forward_check(bridge_forward_t *self, pid_t program);
+/* Returns NULL, or why bridge_forward_check has found that the program cannot be a worker. */
+const char *bridge_forward_failure(const bridge_forward_t *self);
 /* Call it after the last job, so that a successor can start as soon as the program has closed its port. */
 void bridge_forward_release_port(bridge_forward_t *self);
 /* Handles one request, as a quoral_handler_t does. */
 void bridge_forward_handle(bridge_forward_t *self, const quoral_bytes_t *frames, size_t frames_n,
                            quoral_answer_t *answer);
-/* Call it before signaling the program. A server that reloads drops its idle connections, even with an unread request,
- * so none is reused for a while. */
-void bridge_forward_expect_reload(bridge_forward_t *self);
 /* From now on, canceled jobs do not wait for the program, so they do not delay its stop. Any thread may call it. */
 void bridge_forward_drain(bridge_forward_t *self);
 /* Makes all handlers return without waiting, and releases the port. Call it once the program has exited. */

@@ -171,7 +171,7 @@ bool bridge_message_check_request(bridge_message_t *self, const char *method, co
 
 /* ---- serving ---- */
 
-void bridge_message_write_job(buf_t *out, const bridge_job_t *job, bridge_message_t *reply)
+void bridge_message_write_job(buf_t *out, const bridge_job_t *job)
 {
     buf_text(out, "POST ");
     buf_text(out, job->program->path);
@@ -180,29 +180,13 @@ void bridge_message_write_job(buf_t *out, const bridge_job_t *job, bridge_messag
     buf_text(out, "\r\nContent-Type: application/octet-stream\r\nContent-Length: ");
     buf_number(out, job->body.len);
     buf_text(out, "\r\n");
-    bridge_message_end_job(out, job, reply);
+    bridge_message_end_job(out, job);
 }
 
-/* A request line names its version, except in HTTP/0.9, which has only GET. */
-static bool may_contain_request(slice_t body)
-{
-    static const char version[] = "HTTP/";
-    static const char get[] = "GET";
-    bool is_found = body.len > 0 && memmem(body.data, body.len, version, strlen(version));
-    while (!is_found && body.len > 0) {
-        const uint8_t *word = memmem(body.data, body.len, get, strlen(get));
-        body = slice_skip(body, word ? (size_t)(word - body.data) + strlen(get) : body.len);
-        is_found = body.len > 0 && bridge_path_is_space(body.data[0]);
-    }
-    return is_found;
-}
-
-void bridge_message_end_job(buf_t *out, const bridge_job_t *job, bridge_message_t *reply)
+void bridge_message_end_job(buf_t *out, const bridge_job_t *job)
 {
     /* A server that leaves a body unread would parse it as the next request, whose path and headers are unchecked. */
-    reply->is_last = reply->is_last || may_contain_request(job->body);
-    reply->request_has_body = job->body.len > 0;
-    buf_text(out, reply->is_last ? "Connection: close\r\n" : "");
+    buf_text(out, "Connection: close\r\n");
     if (job->remaining_ms != UINT32_MAX) {
         buf_text(out, "Quoral-Remaining-Ms: ");
         buf_number(out, job->remaining_ms);
@@ -212,25 +196,13 @@ void bridge_message_end_job(buf_t *out, const bridge_job_t *job, bridge_message_
     buf_text(out, "\r\n");
 }
 
-/* Gunicorn replaces its processes routinely, and then drops their open connections, even with an unread request. */
-static bool drops_connections(const http_fields_t *reply)
-{
-    return slice_starts_with(http_fields_first(reply, "server"), slice_str("gunicorn"));
-}
-
-/* Python's http.server does not discard a body that its handler has ignored, so the next caller's request would fail.
- * A job that has only a body is assumed to have been read if it succeeds. */
-static bool may_leave_body(const bridge_message_t *reply)
-{
-    static const char mark[] = " Python/";
-    slice_t server = http_fields_first(&reply->fields, "server");
-    return reply->request_has_body && (reply->is_proxied || reply->status >= 300) &&
-           memmem(server.data, server.len, mark, strlen(mark));
-}
-
 bridge_progress_t bridge_message_read_reply(bridge_message_t *self, byte_queue_t *input)
 {
     while (!self->has_head) {
+        /* An HTTP/2 server begins with the length of a short frame. */
+        if (slice_starts_with(byte_queue_slice(input), slice("", 1))) {
+            return refuse(self, 501, "HTTP/2 and gRPC are not supported; " BRIDGE_USE_WEB_PROXY);
+        }
         http1_response_t head;
         size_t used = 0;
         int rc = http1_parse_response(byte_queue_slice(input), &head, &self->fields, &used);
@@ -245,7 +217,8 @@ bridge_progress_t bridge_message_read_reply(bridge_message_t *self, byte_queue_t
         }
         if (self->is_proxied && !head.has_length && bridge_fields_are_event_stream(&self->fields)) {
             return refuse(self, 501,
-                          "event streams are not supported, because bodies are buffered");
+                          "event streams are not supported, because bodies are "
+                          "buffered; " BRIDGE_USE_WEB_PROXY);
         }
         byte_queue_take(input, used);
         self->has_head = head.status >= 200; /* an interim response precedes the real one */
@@ -253,8 +226,6 @@ bridge_progress_t bridge_message_read_reply(bridge_message_t *self, byte_queue_t
         self->is_chunked = head.chunked;
         self->ends_at_close = !head.chunked && !head.has_length;
         self->body_bytes = head.has_length ? head.body_bytes : 0;
-        self->keep_alive = head.keep_alive && !self->ends_at_close && !self->is_last &&
-                           !drops_connections(&self->fields) && !may_leave_body(self);
     }
     return read_body(self, input);
 }

@@ -30,8 +30,7 @@ typedef struct {
     bool is_idempotent, expects_continue;
 
     /* Only for a reply. These and `is_head` are set before it is read. */
-    bool is_proxied, request_has_body;
-    bool is_last; /* its connection must not be reused */
+    bool is_proxied;
 
     bool is_chunked;
     bool ends_at_close; /* the reader must treat the end of the connection as BRIDGE_COMPLETE */
@@ -57,10 +56,10 @@ typedef struct {
     slice_t body;
 } bridge_job_t;
 
-/* Appends the head of a POST to the program, for a job that has only a body, and prepares `reply`. */
-void bridge_message_write_job(buf_t *out, const bridge_job_t *job, bridge_message_t *reply);
-/* Appends the job's Connection and Quoral- headers and the empty line that ends its head, and prepares `reply`. */
-void bridge_message_end_job(buf_t *out, const bridge_job_t *job, bridge_message_t *reply);
+/* Appends the head of a POST to the program, for a job that has only a body. */
+void bridge_message_write_job(buf_t *out, const bridge_job_t *job);
+/* Appends the job's Connection and Quoral- headers and the empty line that ends its head. */
+void bridge_message_end_job(buf_t *out, const bridge_job_t *job);
 
 typedef struct {
     quoral_code_t code;

@@ -86,7 +86,8 @@ bool bridge_path_is_same_host(slice_t a, slice_t b)
 
 /* ---- requests ---- */
 
-bool bridge_path_is_space(uint8_t byte)
+/* Returns whether a server may take the byte for white space. Python and Node read a request line as Latin-1. */
+static bool is_space(uint8_t byte)
 {
     enum { NEXT_LINE = 0x85, NO_BREAK_SPACE = 0xa0 };
     return byte <= ' ' || byte == NEXT_LINE || byte == NO_BREAK_SPACE;
@@ -134,7 +135,7 @@ static bool has_parent_segment(slice_t path)
         if (memchr(ends, text.data[i], sizeof ends)) {
             is_found = len == 2 && dots == 2;
             len = dots = 0;
-        } else if (!bridge_path_is_space(text.data[i])) {
+        } else if (!is_space(text.data[i])) {
             len++;
             dots += text.data[i] == '.';
         }

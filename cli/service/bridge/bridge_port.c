@@ -1,16 +1,21 @@
 #include "cli/service/bridge/bridge_port.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <poll.h>
 #include <stdio.h>
 #include <sys/socket.h>
-#include <sys/un.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/containers/hash.h"
 #include "base/time/clock_shell.h"
 #include "cli/service/bridge/bridge_socket.h"
 
-enum { PROBE_US = 30000000 }; /* Gunicorn gives its own children as long to start */
+enum {
+    PROBE_US = 30000000, /* Gunicorn gives its own children as long to start */
+    TABLE_LINE_BYTES = 512,
+};
 
 /* A port looks free until its program has started. The reservation is an abstract Unix socket, which belongs to the
  * network namespace as the port does, and disappears with its process. Returns false only if another process has it,
@@ -19,7 +24,7 @@ static bool reserve(bridge_port_t *self, const char *host)
 {
     struct sockaddr_un address = {.sun_family = AF_UNIX};
     (void)snprintf(address.sun_path + 1, sizeof address.sun_path - 1, "quoralctl/%s/%u", host,
-                   self->target->port);
+                   self->address.port);
     size_t len = offsetof(struct sockaddr_un, sun_path) + 1 + strlen(address.sun_path + 1);
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
     if (fd < 0) {
@@ -29,18 +34,42 @@ static bool reserve(bridge_port_t *self, const char *host)
     return bind(fd, (struct sockaddr *)&address, (socklen_t)len) == 0 || errno != EADDRINUSE;
 }
 
-const char *bridge_port_init(bridge_port_t *self, const http_probe_target_t *target)
+/* The directory's inode identifies a file however its path is spelled, and in whichever mount namespace. */
+static bool reserve_path(bridge_port_t *self)
 {
-    *self = (bridge_port_t){.target = target};
-    bool is_reserved = strcmp(target->host, "localhost") == 0
-                           ? reserve(self, "127.0.0.1") && reserve(self, "::1")
-                           : reserve(self, target->host);
-    int fd = bridge_socket_connect(target->host, target->port);
-    if (fd >= 0) {
-        close(fd);
-        return "another process already listens there, and would receive the requests";
+    const char *path = self->address.path;
+    const char *slash = strrchr(path, '/');
+    const char *file = slash ? slash + 1 : path;
+    char text[sizeof self->address.path + 1];
+    (void)snprintf(text, sizeof text, "%.*s.", (int)(file - path), path);
+    struct stat directory = {0};
+    if (path[0] == '@' || stat(text, &directory) != 0) {
+        file = path;
     }
+    char name[3 * sizeof "ffffffffffffffff"];
+    (void)snprintf(name, sizeof name, "%jx/%jx/%" PRIx64, (uintmax_t)directory.st_dev,
+                   (uintmax_t)directory.st_ino, hash_slice_stable(slice_str(file)));
+    return reserve(self, name);
+}
+
+static const char *reserve_address(bridge_port_t *self)
+{
+    if (self->address.path[0]) {
+        return reserve_path(self) ? NULL
+                                  : "another service run uses that path; give each program its own";
+    }
+    bool is_reserved = strcmp(self->address.host, "localhost") == 0
+                           ? reserve(self, "127.0.0.1") && reserve(self, "::1")
+                           : reserve(self, self->address.host);
     return is_reserved ? NULL : "another service run uses that port; give each program its own";
+}
+
+const char *bridge_port_init(bridge_port_t *self, const bridge_address_t *address, bool is_zeromq)
+{
+    *self = (bridge_port_t){.address = *address, .is_zeromq = is_zeromq};
+    const char *reserved = reserve_address(self);
+    const char *used = bridge_socket_check_unused(address);
+    return used ? used : reserved;
 }
 
 void bridge_port_release(bridge_port_t *self)
@@ -53,7 +82,7 @@ void bridge_port_release(bridge_port_t *self)
 static void end_probe(bridge_port_t *self)
 {
     if (self->probe_end_us) {
-        close(self->probe_fd);
+        bridge_link_deinit(&self->probe);
         self->probe_end_us = 0;
     }
 }
@@ -66,23 +95,88 @@ void bridge_port_deinit(bridge_port_t *self)
 
 /* Gunicorn listens before it imports the application, so a connection proves little. The first one is half-closed, and
  * the server shows that it reads by closing its side. Unlike a request, this runs none of the program's handlers. */
+static void start_probe(bridge_port_t *self, int fd)
+{
+    bridge_link_init(&self->probe, fd, self->is_zeromq);
+    self->probe_end_us = clock_monotonic_us() + PROBE_US;
+    if (self->is_zeromq) {
+        self->probe.req.waits_for_type = self->was_closed;
+        bridge_link_send(&self->probe);
+    } else {
+        bridge_link_half_close(&self->probe);
+    }
+}
+
+static bridge_link_handshake_t continue_probe(bridge_port_t *self)
+{
+    bool is_over = clock_monotonic_us() >= self->probe_end_us;
+    if (!self->is_zeromq) {
+        return is_over || poll(&(struct pollfd){.fd = self->probe.fd, .events = POLLIN}, 1, 0) > 0
+                   ? BRIDGE_LINK_READY
+                   : BRIDGE_LINK_PENDING;
+    }
+    bridge_link_handshake_t result = bridge_link_handshake(&self->probe);
+    self->is_router = self->probe.req.is_router;
+    self->was_closed = result == BRIDGE_LINK_CLOSED && self->probe.req.phase == ZMTP_REQ_METADATA;
+    self->was_silent = result == BRIDGE_LINK_PENDING && is_over;
+    self->unsupported = result == BRIDGE_LINK_UNSUPPORTED ? self->probe.req.error : NULL;
+    return self->was_silent ? BRIDGE_LINK_CLOSED : result;
+}
+
 bool bridge_port_check(bridge_port_t *self)
 {
-    bool has_probed = self->probe_end_us != 0;
-    if (clock_monotonic_us() < self->probe_end_us &&
-        poll(&(struct pollfd){.fd = self->probe_fd, .events = POLLIN}, 1, 0) <= 0) {
+    if (self->probe_end_us) {
+        bridge_link_handshake_t result = continue_probe(self);
+        if (result == BRIDGE_LINK_PENDING) {
+            return false;
+        }
+        self->is_ready = result == BRIDGE_LINK_READY;
+        end_probe(self);
+    }
+    if (self->unsupported) {
         return false;
     }
-    end_probe(self);
-    int fd = bridge_socket_connect(self->target->host, self->target->port);
+    int fd = bridge_socket_connect_to(&self->address);
     /* A full accept queue or a lack of descriptors is overload, which must not make every worker unready. */
-    self->is_ready = (self->is_ready || has_probed) && (fd >= 0 || errno != ECONNREFUSED);
+    self->is_ready = self->is_ready && (fd >= 0 || errno != ECONNREFUSED);
     if (fd >= 0 && self->is_ready) {
         close(fd);
     } else if (fd >= 0) {
-        (void)shutdown(fd, SHUT_WR);
-        self->probe_fd = fd;
-        self->probe_end_us = clock_monotonic_us() + PROBE_US;
+        start_probe(self, fd);
     }
     return self->is_ready;
+}
+
+/* `host` is spelled as in the table, where only a listener has a remote address of zero. See proc_net(5). */
+static bool has_listener(const char *table_path, const char *host, uint16_t port)
+{
+    FILE *table = fopen(table_path, "re");
+    if (!table) {
+        return false;
+    }
+    char wanted[TABLE_LINE_BYTES];
+    (void)snprintf(wanted, sizeof wanted, ": %s:%04X %0*d:0000 0A ", host, port, (int)strlen(host),
+                   0);
+    bool is_found = false;
+    for (char line[TABLE_LINE_BYTES]; !is_found && fgets(line, sizeof line, table);) {
+        is_found = strstr(line, wanted) != NULL;
+    }
+    (void)fclose(table);
+    return is_found;
+}
+
+const char *bridge_port_find_wildcard(const bridge_port_t *self)
+{
+    static const char any_v6[] = "00000000000000000000000000000000";
+    if (self->address.path[0]) {
+        return NULL;
+    }
+    char mapped[sizeof any_v6]; /* with ZMQ_IPV6, 0.0.0.0 becomes ::ffff:0.0.0.0 */
+    (void)snprintf(mapped, sizeof mapped, "%024X00000000", htonl(UINT16_MAX));
+    uint16_t port = self->address.port;
+    if (has_listener("/proc/net/tcp", "00000000", port) ||
+        has_listener("/proc/net/tcp6", mapped, port)) {
+        return "0.0.0.0";
+    }
+    return has_listener("/proc/net/tcp6", any_v6, port) ? "[::]" : NULL;
 }

@@ -1,23 +1,30 @@
-/* bridge_port: reserves the program's port, and checks whether its server is ready. Uses sockets and the clock;
+/* bridge_port: reserves the program's address, and checks whether its server is ready. Uses sockets and the clock;
  * embedded in its owner, and used on one thread. */
 #pragma once
 
-#include "net/http/http_probe.h"
+#include "cli/service/bridge/bridge_address.h"
+#include "cli/service/bridge/bridge_link.h"
 
 typedef struct {
-    const http_probe_target_t *target; /* borrowed */
-    int reservations[2];               /* "localhost" has two addresses */
+    bridge_address_t address;
+    bool is_zeromq;
+    int reservations[2]; /* "localhost" has two addresses */
     size_t reservations_n;
-    int probe_fd;
+    bridge_link_t probe;
     uint64_t probe_end_us; /* 0 if there is no probe */
     bool is_ready;
+    /* What the last ZeroMQ probe has found. */
+    bool is_router, was_closed, was_silent;
+    const char *unsupported; /* why the program can never be ready, or NULL */
 } bridge_port_t;
 
 /* Returns NULL, or a static error if another process would receive the requests. Call bridge_port_deinit either way. */
-const char *bridge_port_init(bridge_port_t *self, const http_probe_target_t *target);
+const char *bridge_port_init(bridge_port_t *self, const bridge_address_t *address, bool is_zeromq);
 /* Accepts a zeroed instance. */
 void bridge_port_deinit(bridge_port_t *self);
 /* Lets another `service run` have the port once it is closed. May be called twice. */
 void bridge_port_release(bridge_port_t *self);
 /* Returns whether the server accepts connections. Call it often while it returns false. */
 bool bridge_port_check(bridge_port_t *self);
+/* Returns "0.0.0.0" or "[::]" if the port is open on all interfaces, or else NULL. */
+const char *bridge_port_find_wildcard(const bridge_port_t *self);

@@ -115,9 +115,6 @@ bool bridge_proxy_write_request(buf_t *out, const bridge_job_t *job, const quora
     }
     reply->is_proxied = true;
     reply->is_head = strcmp(head->method, "HEAD") == 0;
-    /* A server that ignores the body of a GET would read it as an unchecked request. A body that a server sends for a
-     * HEAD would become the next caller's reply. */
-    reply->is_last = reply->is_head || (job->body.len > 0 && !expects_body(head->method));
     buf_text(out, head->method);
     buf_byte(out, ' ');
     bridge_path_join(out, job->program, slice_str(head->path));
@@ -133,7 +130,7 @@ bool bridge_proxy_write_request(buf_t *out, const bridge_job_t *job, const quora
     if (job->body.len > 0 || expects_body(head->method)) {
         write_length(out, job->body.len);
     }
-    bridge_message_end_job(out, job, reply);
+    bridge_message_end_job(out, job);
     http_fields_deinit(&fields);
     return true;
 }

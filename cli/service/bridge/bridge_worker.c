@@ -73,7 +73,7 @@ bridge_worker_t *bridge_worker_new(quoral_client_t *client, const quoral_service
     *self = (bridge_worker_t){.host = {.on_start = on_start,
                                        .on_end = on_end,
                                        .arg = self,
-                                       .serves_http = bridge_forward_is_proxy(forward)},
+                                       .serves_http = bridge_forward_takes_heads(forward)},
                               .client = client,
                               .service_options = service,
                               .options = options,
@@ -87,13 +87,16 @@ bridge_worker_t *bridge_worker_new(quoral_client_t *client, const quoral_service
     } else {
         self->error = xasprintf("cannot create a thread: %s", strerror(rc));
     }
+    if (self->host.is_secured) {
+        bridge_forward_expect_private(forward);
+    }
     *service_p = self->service;
     return self;
 }
 
 bool bridge_worker_has_ended(const bridge_worker_t *self)
 {
-    return self->has_ended;
+    return self->has_ended || bridge_forward_failure(self->forward);
 }
 
 char *bridge_worker_destroy(bridge_worker_t **self_p)
@@ -112,6 +115,10 @@ char *bridge_worker_destroy(bridge_worker_t **self_p)
     sem_destroy(&self->started);
     sem_destroy(&self->released);
     char *error = self->error;
+    const char *failure = bridge_forward_failure(self->forward);
+    if (failure && !error) {
+        error = xasprintf("--proxy cannot use the program: %s", failure);
+    }
     free(self);
     return error;
 }

@@ -11,7 +11,8 @@ typedef struct bridge_worker bridge_worker_t;
 bridge_worker_t *bridge_worker_new(quoral_client_t *client, const quoral_service_options_t *service,
                                    const quoral_worker_options_t *options,
                                    bridge_forward_t *forward, quoral_service_t **service_p);
-/* Returns whether the worker has failed, or has drained and sent its last reply. Either raises SIGCHLD. */
+/* Returns whether the worker has failed, or has drained and sent its last reply. Either raises SIGCHLD, unless
+ * bridge_forward_check has found the failure. */
 bool bridge_worker_has_ended(const bridge_worker_t *self);
 /* Deregisters and frees the worker. Running jobs get no reply, so their pools count the worker as lost. Returns NULL,
  * or why the worker had failed, which the caller frees. */

@@ -94,6 +94,11 @@ const quoral_head_t *client_answer_head(const quoral_answer_t *self)
     return self->head ? &self->head->fields : NULL;
 }
 
+bool client_answer_is_for_pool(const quoral_answer_t *self)
+{
+    return self->is_for_pool;
+}
+
 void client_answer_respond(quoral_answer_t *self, int status, const quoral_header_t *headers,
                            size_t headers_n)
 {
@@ -149,7 +154,8 @@ void client_answer_compute(quoral_answer_t *answer, const client_serve_job_t *jo
     for (size_t i = 0; i < frames_n; i++) {
         frames[i] = (quoral_bytes_t){body[i].data, body[i].len};
     }
-    *answer = (quoral_answer_t){.deadline_us = job->deadline_us, .user = user};
+    *answer = (quoral_answer_t){
+        .deadline_us = job->deadline_us, .user = user, .is_for_pool = job->caller != NULL};
     if (read_head(answer, job)) {
         handler(arg, frames, frames_n, answer);
     } else {

@@ -21,7 +21,7 @@ struct quoral_answer {
     client_head_t *head; /* of the request, or NULL */
     int status;          /* of an HTTP response, or 0 */
     buf_t extension;     /* for the reply's header */
-    bool is_handed_back;
+    bool is_for_pool, is_handed_back;
 };
 
 typedef struct {

@@ -452,6 +452,7 @@ static bool run(serving_t *self, const quoral_worker_options_t *options)
     self->is_stopping = !is_started;
     pthread_mutex_unlock(&self->lock);
     if (is_started && self->host) {
+        self->host->is_secured = self->guard != NULL;
         self->host->on_start(self->host->arg, quoral_worker_service(self->worker));
     }
     if (is_started) {

@@ -13,6 +13,7 @@ typedef struct {
     void (*on_end)(void *arg);
     void *arg;        /* also for the handler */
     bool serves_http; /* the handler obeys client_answer_head; otherwise it gets no heads */
+    bool is_secured;  /* the worker sets this before on_start */
     /* The host sets this when the other process has died, and then deregisters. The worker hands back its queue, and
      * closes its socket without answering the jobs that fail, so that pools retry the idempotent ones. */
     atomic_bool is_lost;
@@ -25,6 +26,8 @@ bool client_serve_hosted(quoral_client_t *client, const quoral_service_options_t
 
 /* Returns the request's head, whose syntax is valid and whose strings are not NULL, or NULL if it has none. */
 const quoral_head_t *client_answer_head(const quoral_answer_t *self);
+/* Returns whether the caller is a pool, which can take the request back. */
+bool client_answer_is_for_pool(const quoral_answer_t *self);
 
 /* A handler may call one of the following, unless it has already failed the request. */
 

@@ -138,7 +138,9 @@ def test_a_proxy_passes_the_whole_request_and_response(world, url):
 
     assert re.match("501 UNIMPLEMENTED false .*WebSocket", call(url, "1", {"Upgrade": "websocket"}, method="GET"))
     stream = raw("HTTP/1.1 200\nContent-Type: text/event-stream; charset=utf-8\n\n") + " or self.rfile.read() or None"
-    assert re.match("501 UNIMPLEMENTED true .*event streams", call(url, stream, method="GET"))
+    assert re.match("501 UNIMPLEMENTED true .*event streams.*--addr with nginx", call(url, stream, method="GET"))
+    http2_settings = raw("\0\0\0\4\0\0\0\0\0")
+    assert re.match("501 UNIMPLEMENTED true .*gRPC.*--addr with nginx", call(url, http2_settings))
 
 
 def test_a_proxy_checks_the_requests_of_other_callers(world, quoral):
@@ -247,6 +249,7 @@ def test_a_hung_program_is_canceled_and_shows_as_failing(world, url):
     wait_until("the worker is failing", is_failing)
     worker.expect("canceled")
     worker.expect("miss their deadlines")
+    assert re.search("did not reply in time.*--command-timeout.*--concurrency", worker.read())
 
 
 FAILING_WORKER = """
@@ -344,7 +347,7 @@ def test_a_job_outlasts_the_drain_window(world, url):
 def test_no_connection_is_reused_after_a_reload_signal(world, url):
     worker = start_worker(world)
     count_requests = "vars(self).setdefault('seen', []).append(1) or len(self.seen)"
-    wait_until("a connection is reused", lambda: call(url, count_requests) and call(url, count_requests) != "1")
+    assert call(url, count_requests) == "1"
     worker.signal(signal.SIGHUP)
     wait_until("the program reloads", lambda: "reloading" in worker.read())
     assert call(url, count_requests) == "1"
@@ -353,6 +356,26 @@ def test_no_connection_is_reused_after_a_reload_signal(world, url):
 def test_no_connection_to_gunicorn_is_reused(world, url):
     start_worker(world, source=SERVER.replace("200 OK", r"200 OK\r\nServer: gunicorn/20.1.0"))
     assert {call(url, "vars(self).setdefault('seen', []).append(1) or len(self.seen)") for _ in range(5)} == {"1"}
+
+
+@pytest.mark.parametrize("mode", ["proxy", "forward"])
+def test_each_request_has_its_own_connection_and_leaves_no_port_in_use(world, url, mode):
+    port = support.free_ports(1)[0]
+    start_worker(world, mode=mode, port=port)  # it ignores the header, so the bridge closes first
+    job = "self.headers['Connection'] + str(vars(self).setdefault('seen', []).append(1) or len(self.seen))"
+    assert {call(url, job) for _ in range(200)} == {"close1"}
+    time_wait = r"0100007F:%04X 06 " % port
+    assert pathlib.Path("/proc/net/tcp").read_text("ascii").count(time_wait) < 150  # readiness checks add one a second
+
+
+def test_an_abandoned_stream_is_closed(world, url):
+    worker = start_worker(world, "--concurrency=1", mode="proxy")
+    stream = raw("HTTP/1.0 200\n\nfirst") + " or print('begun') or self.rfile.read() or print('overdue') or input()"
+    # On a busy machine, the deadline can pass before the job starts.
+    wait_until("a stream begins", lambda: call(url, stream, {"Quoral-Timeout-Ms": "300"}) and "begun" in worker.read())
+    worker.expect("overdue")
+    assert call(url, "1", {"Quoral-Timeout-Ms": "50000"}) == "1"  # a half-closed job would block it for 60 s
+    assert re.search("--command-timeout.*for streams, use --addr with nginx", worker.read())
 
 
 LOADING_SERVER = SERVER.replace("input()", """

@@ -53,11 +53,10 @@ TEST(the_name_of_a_caller_cannot_add_a_header)
     bridge_message_write_job(
         &out,
         &(bridge_job_t){&(http_probe_target_t){.path = text, .authority = text}, " a%\r\nB:\xff",
-                        UINT32_MAX, slice_str("job")},
-        &(bridge_message_t){0});
+                        UINT32_MAX, slice_str("job")});
     buf_byte(&out, 0);
     assert_string_equal(strstr((const char *)out.data, "Content-Length"),
-                        "Content-Length: 3\r\nQuoral-Caller: %20a%25%0D%0AB:%FF\r\n\r\n");
+                        "Content-Length: 3\r\nConnection: close\r\nQuoral-Caller: %20a%25%0D%0AB:%FF\r\n\r\n");
     buf_deinit(&out);
 }
 
@@ -81,7 +80,7 @@ TEST(any_result_is_read_back_however_its_bytes_arrive)
         }
         assert_true(slice_starts_with(buf_slice(&reply.body), result.body));
         assert_int_equal(reply.body.len, result.body.len + (result.code != QUORAL_OK));
-        assert_int_equal(reply.keep_alive, seed % 2);
+        assert_int_equal(http_fields_first(&reply.fields, "connection").len == 0, seed % 2);
         bridge_message_deinit(&reply);
         byte_queue_deinit(&input);
         buf_deinit(&wire);

@@ -33,7 +33,6 @@ TEST(a_caller_cannot_set_the_framing_or_a_trusted_header)
         &out, &(bridge_job_t){&program, "shop", UINT32_MAX, slice_str("job")}, &head, &reply));
     assert_written(&out, "GET /a HTTP/1.1\r\nHost: own\r\nTest_Id: 1\r\nTest_Id: \r\n"
                          "Content-Length: 3\r\nConnection: close\r\nQuoral-Caller: shop\r\n\r\n");
-    assert_true(reply.is_last);
 }
 
 TEST(a_worker_cannot_break_the_framing_of_a_response)
