@@ -10,8 +10,8 @@
 #include "base/time/clock_shell.h"
 #include "base/time/time_units.h"
 #include "base/xalloc.h"
-#include "cli/environment.h"
 #include "cli/exec.h"
+#include "cli/temporary.h"
 #include "cli/utl/child.h"
 #include "cli/utl/utl.h"
 #include "net/bootstrap.h"
@@ -254,8 +254,7 @@ static int run_rehearse(cli_t *cli, const strings_t *args)
     if (error) {
         return cli_report(cli, EXIT_ERROR, error);
     }
-    const char *parent = environment_get(cli->env, "TMPDIR");
-    parent = parent && *parent ? parent : "/var/tmp"; /* /tmp is often in memory */
+    const char *parent = temporary_directory(cli->env);
     char *dir = xasprintf("%s/quoral-rehearsal-XXXXXX", parent);
     int code = EXIT_DONE;
     sigset_t mask = child_block_signals();
@@ -284,9 +283,10 @@ const command_t command_backup_rehearse = {
     .arguments = "<snapshot file or directory>",
     .summary = "Tests that a backup can be restored",
     .text =
-        "Restores a backup into a private directory in TMPDIR (by default, /var/tmp), reads every\n"
-        "key, and deletes the directory. It prints the revision, age and number of keys, or exits\n"
-        "with 1. It uses no network, and does not affect a member on the same machine.\n\n"
+        "Restores a backup into a private directory in TMPDIR (by default, the first writable\n"
+        "one of /var/tmp, /tmp and the working directory), reads every key, and deletes the\n"
+        "directory. It prints the revision, age and number of keys, or exits with 1. It uses no\n"
+        "network, and does not affect a member on the same machine.\n\n"
         "In a directory, it uses the newest scheduled backup, or a continuous backup's newest "
         "history.",
     .flags = rehearse_flags,

@@ -7,9 +7,9 @@
 #include "base/wire.h"
 #include "base/xalloc.h"
 #include "cli/commands/migrate/migrator.h"
-#include "cli/environment.h"
 #include "cli/kv_requests.h"
 #include "cli/streams.h"
+#include "cli/temporary.h"
 #include "messages/field_numbers.h"
 #include "store/etcd/history.h"
 #include "store/etcd/key_states.h"
@@ -54,24 +54,12 @@ static bool on_blob(void *arg, const uint8_t *message, size_t size)
     return is_written;
 }
 
-/* /tmp comes second, because it is often in memory. In a read-only container, only the working directory is writable,
- * because it is the data volume. */
-static const char *choose_directory(const cli_t *cli)
-{
-    static const char *const defaults[] = {"/var/tmp", "/tmp", "."};
-    const char *directory = environment_get(cli->env, "TMPDIR");
-    for (size_t i = 0; !directory && i < sizeof defaults / sizeof *defaults; i++) {
-        directory = access(defaults[i], W_OK) == 0 ? defaults[i] : NULL;
-    }
-    return directory ? directory : defaults[0];
-}
-
 /* The file has no name, so that its password hashes and its disk space are gone when the process is killed. */
 static bool receive(snapshot_t *self)
 {
     migrator_t *migrator = self->migrator;
     Etcdserverpb__SnapshotRequest request = ETCDSERVERPB__SNAPSHOT_REQUEST__INIT;
-    const char *directory = choose_directory(migrator->cli);
+    const char *directory = temporary_directory(migrator->cli->env);
     char *path = xasprintf("%s/quoralctl-XXXXXX", directory);
     int fd = mkstemp(path);
     self->download = fd >= 0 && unlink(path) == 0 ? fdopen(fd, "w") : NULL;
