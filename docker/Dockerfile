@@ -38,7 +38,7 @@ RUN docker/image-root /image build/release tasks
 FROM scratch AS member
 COPY --from=build /image/root /
 COPY --from=build --chown=2379:2379 /image/owned /var/lib
-ENV PATH=/usr/local/bin:/usr/bin:/usr/sbin HEALTH_SOCKET=quoral-health QUORAL_PACKAGED=true
+ENV PATH=/usr/local/bin:/usr/bin:/usr/sbin HEALTH_SOCKET=quoral-health QUORAL_PACKAGED=true CHECK_DATA_MOUNT=true
 # Numeric IDs let Kubernetes verify that the user is not root.
 USER 2379:2379
 WORKDIR /var/lib/quoral

@@ -16,6 +16,7 @@
 #include "server/log/notify_shell.h"
 #include "server/process/damage_restart_shell.h"
 #include "server/storage/backup_io_shell.h"
+#include "server/storage/data_mount_shell.h"
 #include "server/storage/dir_permissions_shell.h"
 #include "server/process/bus_error_shell.h"
 #include "actors/runtime/libc/exhaustion_shell.h"
@@ -103,6 +104,10 @@ static int serve(char **argv, options_t *options, log_t *log)
     dir_permissions_check("data-dir", options->data_dir, log);
     if (options->wal_dir) {
         dir_permissions_check("wal-dir", options->wal_dir, log);
+    }
+    if (!options->join.never_votes) { /* a read replica copies its data again */
+        data_mount_check(options->data_dir, log);
+        data_mount_check(options->wal_dir, log);
     }
     node_t *node = NULL;
     node_failure_t failure = {0};

@@ -1,0 +1,54 @@
+#include "server/storage/data_mount_shell.h"
+
+#include <libgen.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/xalloc.h"
+#include "server/storage/data_mount.h"
+
+/* Returns the real path of the directory or of its nearest ancestor that exists, or NULL. */
+static char *resolve(const char *dir)
+{
+    char *copy = xstrdup(dir);
+    char *ancestor = copy;
+    char *path = realpath(ancestor, NULL);
+    while (!path && strcmp(ancestor, ".") != 0 && strcmp(ancestor, "/") != 0) {
+        ancestor = dirname(ancestor);
+        path = realpath(ancestor, NULL);
+    }
+    free(copy);
+    return path;
+}
+
+static data_mount_t find_mount(const char *dir)
+{
+    FILE *file = fopen("/proc/self/mountinfo", "re");
+    if (!file) {
+        return DATA_MOUNT_OTHER;
+    }
+    char *text = NULL;
+    size_t capacity = 0;
+    ssize_t len = getdelim(&text, &capacity, 0, file);
+    (void)fclose(file);
+    char *path = resolve(dir);
+    data_mount_t mount =
+        path && len > 0 ? data_mount_find(slice(text, (size_t)len), path) : DATA_MOUNT_OTHER;
+    free(path);
+    free(text);
+    return mount;
+}
+
+void data_mount_check(const char *dir, log_t *log)
+{
+    data_mount_t mount = dir && getenv("CHECK_DATA_MOUNT") ? find_mount(dir) : DATA_MOUNT_OTHER;
+    if (mount == DATA_MOUNT_OTHER) {
+        return;
+    }
+    /* docker/quoral-compose matches the start of this message. */
+    char *text = xasprintf("the data will be lost with this container, because %s is on %s: take a "
+                           "backup before you mount a named volume there (docs/reference/image.md)",
+                           dir, mount == DATA_MOUNT_CONTAINER ? "no volume" : "an unnamed volume");
+    log_write(log, LEVEL_WARN, LOG_HERE, text, NULL);
+    free(text);
+}
