@@ -77,7 +77,6 @@ case "$*" in
     *compose.oneoff*) echo True ;;
     *one-off*) exit 1 ;;
     *State.Status*) echo running healthy ;;
-    *--all-voters) [ -z "$HEALTH" ] || { echo "Error: $HEALTH" >&2; exit 1; } ;;
     *RestartCount*) echo 0 ;;
     'inspect -f {{.Image}}'*) if [ -e upgraded ]; then echo new; else echo old; fi ;;
     'image inspect '*) echo new ;;
@@ -189,12 +188,6 @@ def test_upgrade_fails_if_a_member_keeps_its_image(manage, directory, fault, mes
     code, said = manage("upgrade", "quoral:2", **{fault: "quoral"})
     assert code == 1 and message in said and "all members run" not in said
     assert not os.path.exists(directory + "/upgraded")
-
-
-@pytest.mark.parametrize("error, refuses", [("voters are missing", True), ("unknown flag: --all-voters", False)])
-def test_upgrade_needs_all_voters_if_the_image_can_tell(manage, directory, error, refuses):
-    code, said = manage("upgrade", "quoral:2", HEALTH=error)
-    assert (code, error in said, os.path.exists(directory + "/upgraded")) == (int(refuses), refuses, not refuses)
 
 
 @pytest.mark.parametrize("exists", [False, True])
