@@ -3,7 +3,7 @@
 # program has only its own credentials. Run it from the root of the repository:
 #
 #   export COMPOSE_FILE=docker/compose.discovery.yaml
-#   docker compose up -d --build
+#   docker compose build && docker compose up -d
 #   docker compose logs -f dispatcher
 #
 # Then try these in a second terminal with the same COMPOSE_FILE. A worker's instance name is its container ID.

@@ -1,4 +1,4 @@
-# Three members without authentication. Start them with `docker compose -f docker/compose.yaml up -d`.
+# Three members without authentication. Build the image, and run `docker compose -f docker/compose.yaml up -d`.
 # `down` keeps the data, and `down --volumes` deletes it. compose.secure.yaml is the same cluster, secured.
 # See docs/guides/containers.md.
 

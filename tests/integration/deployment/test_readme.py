@@ -206,6 +206,7 @@ def test_readme_compose_cluster(build, directory, compose):
     # Compose reports its progress on stderr, and `exec` needs -T without a terminal.
     reader.run("""docker() {
         case $1.$2.$4 in
+            build.-f.-t) ;;
             volume.rm.) command docker volume rm "${3/#docker_/${COMPOSE_PROJECT_NAME}_}" ;;
             compose.-f.exec) command %(compose)s "${@:2:3}" -T "${@:5}" --command-timeout=60s ;;
             *) command %(compose)s "${@:2}" ;;
