@@ -1,4 +1,4 @@
-"""Mistakes that could cost a Compose cluster its data: a volume at another path, the wrong backup, and a bad release."""
+"""What could cost a Compose cluster its data: a volume at another path, the wrong backup, and a bad release."""
 
 import pathlib
 import re
