@@ -7,6 +7,7 @@
 #include "base/text/go_quote.h"
 #include "base/xalloc.h"
 #include "cli/native.h"
+#include "cli/service/bridge/bridge_timeout.h"
 #include "cli/service/service.h"
 #include "client/native/pools/quoral_pool_shell.h"
 #include "messages/limits.h"
@@ -91,7 +92,9 @@ static void print_reply(cli_t *cli, const quoral_result_t *result)
 static int report_failure(cli_t *cli, const quoral_result_t *result)
 {
     char buffer[GRPC_CODE_NAME_BYTES];
-    char *text = quoted_if_unsafe(quoral_result_text(result));
+    char *timeout = bridge_timeout_explain(result, "--command-timeout");
+    char *text = quoted_if_unsafe(timeout ? timeout : quoral_result_text(result));
+    free(timeout);
     int code = cli_fail(cli, EXIT_ERROR, "%s: %s",
                         grpc_code_name((int)quoral_result_code(result), buffer), text);
     free(text);
