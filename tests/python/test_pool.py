@@ -427,6 +427,20 @@ class Failures(unittest.TestCase):
         world.wait(0.75)
         self.assertEqual((world.where(last), world.where(behind)), (["crashing"] * 2, ["busy"]))
 
+    def test_waiting_last_attempts_reserve_one_worker_while_the_others_serve(self):
+        world = world_of("a", "b", "crashing")
+        world.core.attempts = 2
+        requests = [world.ask(idempotent=True) for _ in range(6)]
+        world.crash("crashing")
+        (serving,) = world.where(world.ask())
+        (reserved,) = {"a", "b"} - {serving}
+        for held in 2, 1, 1, 1:  # its own two requests, and then the last attempts
+            self.assertEqual(world.where(world.ask()), [serving])
+            self.assertEqual(len(world.inbox[reserved]), held)
+            world.answer(reserved)
+        self.assertEqual([world.where(one) for one in requests].count(["crashing", reserved]), 2)
+        self.assertEqual(world.where(world.ask()), [reserved])
+
     def test_request_that_a_caller_sends_itself_is_no_last_attempt(self):
         world = world_of("a")
         world.links["a"].has_last_attempt = True  # from a request that has finished

@@ -32,7 +32,8 @@ static unsigned group_of(const client_pool_worker_t *worker, client_pool_needs_t
 static bool can_take(const client_pool_workers_t *self, const client_pool_worker_t *worker,
                      bool is_last_attempt)
 {
-    if (worker->awaited > 0 && (is_last_attempt || worker->has_last_attempt)) {
+    if (worker == self->reserved ||
+        (worker->awaited > 0 && (is_last_attempt || worker->has_last_attempt))) {
         return false;
     }
     return worker->outstanding < self->in_flight_max && worker->outstanding < worker->window &&
@@ -113,6 +114,30 @@ client_pool_worker_t *client_pool_workers_choose_avoided(client_pool_workers_t *
         if (group >= AVOIDED && group < UNUSABLE && worker->drain_number == 0 && is_free &&
             (!best || worker->asked_us < best->asked_us)) {
             best = worker;
+        }
+    }
+    return best;
+}
+
+static uint32_t reservation_cost(const client_pool_worker_t *worker)
+{
+    return worker->awaited > 0 && worker->has_last_attempt ? 0 : worker->awaited + 1;
+}
+
+/* The choice needs no memory: the reserved worker's load only falls, so it changes only for a better one. */
+client_pool_worker_t *client_pool_workers_choose_reserved(client_pool_workers_t *self,
+                                                          client_pool_needs_t needs,
+                                                          uint64_t now_us)
+{
+    client_pool_worker_t *best = NULL;
+    unsigned best_group = UNUSABLE;
+    for (size_t i = 0; i < self->linked_n; i++) {
+        client_pool_worker_t *worker = self->linked[i];
+        unsigned group = group_of(worker, needs, now_us);
+        if (group < best_group ||
+            (best && group == best_group && reservation_cost(worker) < reservation_cost(best))) {
+            best = worker;
+            best_group = group;
         }
     }
     return best;

@@ -75,6 +75,11 @@ static bool try_send(client_pool_t *self, client_pool_list_t *list, client_pool_
     return false;
 }
 
+static bool waits_for_reserved(const client_pool_t *self, const client_pool_request_t *request)
+{
+    return self->workers.reserved && client_pool_is_last_attempt(self, request);
+}
+
 /* Sends the requests of `list` that need HTTP, or the others. Returns false if one of them must wait. */
 static bool overtake(client_pool_t *self, client_pool_list_t *list, bool needs_http,
                      uint64_t now_us)
@@ -82,7 +87,7 @@ static bool overtake(client_pool_t *self, client_pool_list_t *list, bool needs_h
     client_pool_request_t *next = NULL;
     for (client_pool_request_t *request = TAILQ_FIRST(list); request; request = next) {
         next = TAILQ_NEXT(request, link);
-        if (request->needs_http == needs_http &&
+        if (request->needs_http == needs_http && !waits_for_reserved(self, request) &&
             !try_send(self, list, request, client_pool_workers_choose, now_us)) {
             return false;
         }
@@ -90,24 +95,43 @@ static bool overtake(client_pool_t *self, client_pool_list_t *list, bool needs_h
     return true;
 }
 
-static void send_in_order(client_pool_t *self, uint64_t now_us)
+/* Returns the first retry that must wait, or NULL. A last attempt does not count, because it reserves a worker. */
+static const client_pool_request_t *send_retries(client_pool_t *self, uint64_t now_us)
 {
-    while (!TAILQ_EMPTY(&self->retries) || !TAILQ_EMPTY(&self->queue)) {
-        bool is_retry = !TAILQ_EMPTY(&self->retries);
-        client_pool_list_t *list = is_retry ? &self->retries : &self->queue;
-        client_pool_request_t *request =
-            is_retry ? TAILQ_FIRST(list) : client_pool_next_to_send(self, now_us);
-        if (!try_send(self, list, request, client_pool_workers_choose, now_us)) {
-            /* While a service changes to --proxy, each kind of request may have free workers that the other cannot
-             * use. A last attempt needs an idle worker, so nothing may overtake it. */
-            if (self->workers.wants_http && self->workers.has_non_http &&
-                !client_pool_is_last_attempt(self, request) &&
-                overtake(self, &self->retries, !request->needs_http, now_us)) {
-                overtake(self, &self->queue, !request->needs_http, now_us);
-            }
-            return;
+    client_pool_request_t *next = NULL;
+    for (client_pool_request_t *request = TAILQ_FIRST(&self->retries); request; request = next) {
+        next = TAILQ_NEXT(request, link);
+        if (waits_for_reserved(self, request) ||
+            try_send(self, &self->retries, request, client_pool_workers_choose, now_us)) {
+            continue;
+        }
+        if (!client_pool_is_last_attempt(self, request)) {
+            return request;
+        }
+        self->workers.reserved = client_pool_workers_choose_reserved(
+            &self->workers, (client_pool_needs_t){.http = request->needs_http}, now_us);
+        if (!self->workers.reserved) {
+            return request;
         }
     }
+    return NULL;
+}
+
+static void send_in_order(client_pool_t *self, uint64_t now_us)
+{
+    const client_pool_request_t *waiting = send_retries(self, now_us);
+    while (!waiting && !TAILQ_EMPTY(&self->queue)) {
+        client_pool_request_t *request = client_pool_next_to_send(self, now_us);
+        if (!try_send(self, &self->queue, request, client_pool_workers_choose, now_us)) {
+            waiting = request;
+        }
+    }
+    /* While a service changes to --proxy, each kind of request may have free workers that the other cannot use. */
+    if (waiting && self->workers.wants_http && self->workers.has_non_http &&
+        overtake(self, &self->retries, !waiting->needs_http, now_us)) {
+        overtake(self, &self->queue, !waiting->needs_http, now_us);
+    }
+    self->workers.reserved = NULL;
 }
 
 static bool can_send_urgent(client_pool_t *self, uint64_t now_us)
@@ -142,7 +166,7 @@ void client_pool_dispatch(client_pool_t *self, uint64_t now_us)
     if (now_us >= self->search_us && can_send_urgent(self, now_us)) {
         uint64_t retries_us = send_urgent(self, &self->retries, now_us);
         self->search_us = earlier(retries_us, send_urgent(self, &self->queue, now_us));
-        send_in_order(self, now_us); /* a last attempt may have held up the other requests */
+        send_in_order(self, now_us); /* a last attempt may have released its worker */
     }
     self->can_send_urgent = can_send_urgent(self, now_us);
 }

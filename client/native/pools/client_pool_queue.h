@@ -9,8 +9,8 @@ void client_pool_dequeue(client_pool_t *self, client_pool_list_t *list,
                          const client_pool_request_t *request, uint64_t now_us);
 /* Returns the time since the request was last queued or sent. */
 uint64_t client_pool_since_moved(const client_pool_request_t *request, uint64_t now_us);
-/* Returns whether a queued request has lost its worker and has only one attempt left. Such an attempt holds up all
- * other requests, which would be too high a price after a handler has merely dropped a connection. */
+/* Returns whether a queued request has lost its worker and has only one attempt left. Such an attempt occupies a
+ * whole worker, which would be too high a price after a handler has merely dropped a connection. */
 bool client_pool_is_last_attempt(const client_pool_t *self, const client_pool_request_t *request);
 /* Returns the oldest request, unless that would probably finish too late. Sending it would then make the next one late
  * too, so the newest goes first (adaptive LIFO). */

@@ -117,6 +117,8 @@ typedef struct {
     uint64_t success_us;  /* when a worker that is not avoided last succeeded */
     bool may_fall_back;   /* only draining workers are reachable, so each step needs a plan */
 
+    const client_pool_worker_t *reserved; /* for a last attempt; set only during a dispatch */
+
     /* Until this time, the first choice passes over failing workers. DEADLINE_NONE before it begins, and 0 after it. */
     uint64_t first_choice_us;
     uint32_t timeout_ms; /* of the newest request; maintained by client_pool */
@@ -187,6 +189,9 @@ client_pool_choice_fn client_pool_workers_choose;
 /* Chooses among the avoided workers that are idle and do not reject requests, and changes nothing. One that is avoided
  * because it is overloaded would never recover if it got more than one request at a time. */
 client_pool_choice_fn client_pool_workers_choose_avoided;
+/* Chooses the worker that gets no new requests while a last attempt waits, or NULL if none is usable. It prefers one
+ * that runs a last attempt already, so that several of them hold up only one worker. */
+client_pool_choice_fn client_pool_workers_choose_reserved;
 /* Returns whether the discovery is denied, or a worker denies access and all others do too or are unreachable. */
 bool client_pool_workers_are_denying(const client_pool_workers_t *self);
 /* Returns why requests wait. The caller frees the text. */

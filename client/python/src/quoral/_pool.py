@@ -84,6 +84,7 @@ class PoolCore:
         self.growth = Growth(self.workers)
         self.queue: List[Request] = []  # sorted
         self.retries: List[Request] = []  # sorted; those whose worker was lost, which go first
+        self.reserved: Optional[Worker] = None  # for a last attempt; set only during `_send`
         self.invited: List[Worker] = []  # those that have sent READY since the last step
         self.reply_time = 0.0  # a moving average of the time from sending a request to its reply or timeout
         self.timers: List[Tuple[float, int, Request]] = []  # a heap, which may still hold finished requests
@@ -230,7 +231,7 @@ class PoolCore:
         return request.is_idempotent and request.attempts < self.attempts
 
     def _retry(self, request: Request, has_lost_worker: bool, now: float) -> None:
-        """A last attempt holds up all other requests, which is too high a price for a dropped connection."""
+        """A last attempt occupies a whole worker, which is too high a price for a dropped connection."""
         self.stats.retries += 1
         request.error, request.is_last_attempt = None, has_lost_worker and request.attempts + 1 == self.attempts
         self._requeue(request, now)
@@ -283,7 +284,7 @@ class PoolCore:
         if self.queue or self.retries:
             retries = len(self.retries)
             deadline = min(deadline, self._send_urgent(now))
-            if len(self.retries) < retries:  # a last attempt may have held up the other requests
+            if len(self.retries) < retries:  # a last attempt may have released its worker
                 deadline = min(deadline, self._send(now))
         if self.was_denied and (self.queue or self.retries) and self.workers.are_denying():
             for request in self.retries + self.queue:
@@ -339,17 +340,27 @@ class PoolCore:
 
     def _send(self, now: float) -> float:
         """Sends as many queued requests as possible. Returns when more could be sent without any input."""
-        if not (self.workers.wants_http and self.workers.has_non_http):
-            return self._send_from(self.retries, self.queue, now)
-        if not self.workers.has_http:
+        is_mixed = self.workers.wants_http and self.workers.has_non_http
+        if is_mixed and not self.workers.has_http:
             self._refuse_http(now)
         until = self._send_from(self.retries, self.queue, now)
-        if self.retries and self.retries[0].is_last_attempt:  # it needs an idle worker, so nothing may overtake it
-            return until
-        # While a service changes to --proxy, each kind of request may have free workers that the other cannot use.
+        if self.retries and self.retries[0].is_last_attempt:
+            self.reserved = self.workers.choose_reserved(now, self.retries[0].needs_http)
+            retries = [one for one in self.retries if not one.is_last_attempt]
+            until = min(until, self._send_from(retries, self.queue, now))
+            if is_mixed:
+                until = min(until, self._send_by_kind(retries, now))
+            self.reserved, self.retries = None, [one for one in self.retries if not one.worker]
+        elif is_mixed:
+            until = min(until, self._send_by_kind(self.retries, now))
+        return until
+
+    def _send_by_kind(self, all_retries: List[Request], now: float) -> float:
+        """While a service changes to --proxy, each kind of request may have free workers that the other cannot use."""
+        until = math.inf
         for needs_http in (True, False):
             retries, queue = ([one for one in waiting if one.needs_http == needs_http]
-                              for waiting in (self.retries, self.queue))
+                              for waiting in (all_retries, self.queue))
             until = min(until, self._send_from(retries, queue, now))
         self.retries, self.queue = ([one for one in waiting if not one.worker]
                                     for waiting in (self.retries, self.queue))
@@ -372,7 +383,7 @@ class PoolCore:
             if not candidates or request.needs_http != needs_http:
                 needs_http = request.needs_http
                 candidates, until = self._candidates(*self.workers.best(now, needs_http), now)
-            # A last attempt runs alone, so that no other request can make it fail. All wait until a worker is idle.
+            # A last attempt runs alone, so that no other request can make it fail.
             is_last = request.is_last_attempt
             allowed = [worker for worker in candidates if not worker.requests] if is_last else candidates
             if not allowed:
@@ -426,7 +437,7 @@ class PoolCore:
                     worker.window = 1
                 else:
                     until = min(until, worker.probe_at)
-            if self._has_capacity(worker):
+            if self._has_capacity(worker) and worker is not self.reserved:
                 found.append(worker)
         return found, until
 

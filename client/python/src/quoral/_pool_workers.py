@@ -305,6 +305,14 @@ class Workers:
         worker.turn = self.turn + 1 / worker.weight
         return min(candidates, key=lambda worker: (worker.load + 1) / worker.weight) if worker.load else worker
 
+    def choose_reserved(self, now: float, needs_http: bool) -> Optional[Worker]:
+        """Returns the worker that gets no new requests while a last attempt waits.
+
+        It prefers one that runs a last attempt already, so that several of them hold up only one worker.
+        """
+        return min(self.best(now, needs_http)[0], default=None,
+                   key=lambda worker: 0 if worker.requests and worker.has_last_attempt else len(worker.requests) + 1)
+
     def are_denying(self) -> bool:
         """Returns whether a worker denies this client access, and all others do too or are unreachable."""
         is_denied = False

@@ -767,7 +767,7 @@ TEST(an_overloaded_worker_keeps_finishing_requests_in_time)
 TEST(an_overloaded_plain_worker_gets_fewer_requests_until_it_is_quick_again)
 {
     rig_t *rig = *state;
-    rig->pool.workers.cfg.in_flight = 16;
+    rig->pool.workers.in_flight_max = rig->pool.workers.cfg.in_flight = 16;
     add_equal(rig, 1);
     assert_in_range(goodput(rig, CLIENT_POOL_PLAIN, 10, 300), 90, 100);
     assert_true(rig->peers[0].held_n < 10);
@@ -778,7 +778,7 @@ TEST(an_overloaded_plain_worker_gets_fewer_requests_until_it_is_quick_again)
 TEST(each_timeout_behind_a_long_backlog_halves_the_limit_again)
 {
     rig_t *rig = *state;
-    rig->pool.workers.cfg.in_flight = 16;
+    rig->pool.workers.in_flight_max = rig->pool.workers.cfg.in_flight = 16;
     add_equal(rig, 1);
     for (int i = 0; i < 16; i++) {
         ask(rig, i < 14 ? HOUR_MS : 100, false);

@@ -1,7 +1,8 @@
-/* Tests how many workers a pool connects to, and which it chooses first. No worker ever replies. */
+/* Tests how many workers a pool connects to, and which of them get its waiting requests. */
 #include <stdio.h>
 
-#include "client/native/pools/client_pool.h"
+#include "client/native/pools/client_pool_dispatch.h"
+#include "client/native/workers/client_pool_header.h"
 #include "tests/support/test.h"
 
 enum { WORKERS = 1100, MS = 1000 };
@@ -39,7 +40,7 @@ static size_t spare_links(void *arg)
 }
 
 /* The first worker is failing. */
-static void start(size_t workers, size_t requests, uint64_t seed)
+static void start_with(size_t workers, size_t requests, uint64_t seed, bool follows_window)
 {
     static char names[WORKERS][8];
     static service_instance_t instances[WORKERS];
@@ -50,6 +51,7 @@ static void start(size_t workers, size_t requests, uint64_t seed)
                                           .service = "s",
                                           .filter = &rig.filter,
                                           .in_flight = 16,
+                                          .follows_window = follows_window,
                                           .attempts = 1,
                                           .connect_timeout_us = 3000 * MS,
                                           .seed = seed});
@@ -68,6 +70,11 @@ static void start(size_t workers, size_t requests, uint64_t seed)
         assert_non_null(
             client_pool_submit(&rig.pool, &job, 0, &(quoral_code_t){0}, &(const char *){NULL}));
     }
+}
+
+static void start(size_t workers, size_t requests, uint64_t seed)
+{
+    start_with(workers, requests, seed, false);
 }
 
 static void run_until(uint64_t ms, bool all_connect)
@@ -158,4 +165,89 @@ TEST(requests_follow_a_last_attempt_that_goes_to_an_avoided_worker)
     assert_int_equal(crashing->awaited, 1);
     assert_int_equal(busy->awaited, 2);
     client_pool_deinit(&rig.pool);
+}
+
+/* Answers the worker's oldest request. */
+static void answer(client_pool_worker_t *worker, client_pool_status_t status, uint16_t window)
+{
+    uint8_t bytes[CLIENT_POOL_HEADER_BYTES_MAX];
+    client_pool_header_t header = {.status = status, .window = window, .id = TAILQ_FIRST(&worker->attempts)->id};
+    slice_t frames[] = {client_pool_header_write(&header, bytes), slice_str(""), slice_str("")};
+    client_pool_reply(&rig.pool, worker, frames, 3, &(client_body_t){0}, rig.now_us);
+    client_pool_step(&rig.pool, rig.now_us);
+}
+
+TEST(waiting_last_attempts_reserve_one_worker_while_the_others_serve)
+{
+    start(3, 0, 0);
+    rig.pool.workers.cfg.attempts = 2;
+    run_until(0, true);
+    for (int i = 0; i < 6; i++) {
+        submit(5000);
+    }
+    client_pool_lost(&rig.pool, rig.receiver, "lost", rig.now_us);
+    const client_pool_worker_t *serving = submit(5000);
+    assert_non_null(serving);
+    client_pool_worker_t *reserved = rig.pool.workers.linked[rig.pool.workers.linked[0] == serving];
+    for (int i = 0; i < 4; i++) { /* its own two requests, and then the last attempts */
+        assert_ptr_equal(submit(5000), serving);
+        assert_int_equal(reserved->has_last_attempt, i >= 2);
+        assert_int_equal(reserved->awaited, i == 0 ? 2 : 1);
+        answer(reserved, CLIENT_POOL_OK, 16);
+    }
+    assert_ptr_equal(submit(5000), reserved);
+    client_pool_deinit(&rig.pool);
+}
+
+TEST(only_a_pool_that_follows_the_window_exceeds_its_first_one)
+{
+    for (int follows = 0; follows <= 1; follows++) {
+        start_with(1, 1000, 0, follows);
+        run_until(0, true);
+        assert_int_equal(rig.receiver->awaited, 16);
+        answer(rig.receiver, CLIENT_POOL_READY, 200);
+        assert_int_equal(rig.receiver->awaited, follows ? 200 : 16);
+        answer(rig.receiver, CLIENT_POOL_READY, 1000);
+        assert_int_equal(rig.receiver->awaited, follows ? LIMIT_POOL_IN_FLIGHT : 16);
+        client_pool_deinit(&rig.pool);
+    }
+}
+
+/* Checks the result of the pool's only request, and ends the pool. */
+static void assert_ends_with(quoral_code_t code, bool may_have_happened)
+{
+    client_pool_cancel(&rig.pool, NULL, rig.now_us); /* this comes too late to change anything */
+    quoral_result_t *result = client_pool_next(&rig.pool, NULL);
+    assert_non_null(result);
+    assert_int_equal(quoral_result_code(result), code);
+    assert_int_equal(quoral_result_may_have_happened(result), may_have_happened);
+    assert_int_equal(rig.pool.held, 0);
+    quoral_result_destroy(&result);
+    client_pool_deinit(&rig.pool);
+}
+
+TEST(a_canceled_request_leaves_the_queue)
+{
+    start(1, 1, 0);
+    client_pool_cancel(&rig.pool, NULL, rig.now_us);
+    run_until(0, true);
+    assert_null(rig.receiver);
+    assert_ends_with(QUORAL_CANCELLED, false);
+}
+
+TEST(a_canceled_request_is_not_sent_again)
+{
+    for (int is_lost = 0; is_lost <= 1; is_lost++) {
+        start(2, 0, 0);
+        rig.pool.workers.cfg.attempts = 3;
+        run_until(0, true);
+        client_pool_worker_t *worker = submit(5000);
+        client_pool_cancel(&rig.pool, NULL, rig.now_us);
+        if (is_lost) {
+            client_pool_lost(&rig.pool, worker, "lost", rig.now_us);
+        } else {
+            answer(worker, CLIENT_POOL_BUSY, 0);
+        }
+        assert_ends_with(is_lost ? QUORAL_UNAVAILABLE : QUORAL_CANCELLED, is_lost);
+    }
 }
