@@ -93,6 +93,8 @@ static void check_location(slice_t location)
 {
     buf_t out = {0};
     bridge_path_export_location(&out, &program, slice_str("/a/b?c"), location);
+    bridge_path_export_upstream_location(&out, &program, slice_str("localhost:9001"), slice_str("/a"), location);
+    bridge_path_import_upstream_location(&out, location);
     buf_clear(&out);
     bridge_path_import_location(&out, slice_str("/token/a"), location);
     if (!slice_equal(buf_slice(&out), location)) {
@@ -137,6 +139,23 @@ static void check_edits(bool is_call, uint8_t *text, size_t len, slice_t edits)
     }
 }
 
+/* A call to an upstream also stays under the proxied path, whatever its Host. */
+static void check_upstream(const char *before, slice_t text, const char *after)
+{
+    byte_queue_t input = {0};
+    bridge_message_t call = {0};
+    buf_text(byte_queue_end(&input), before);
+    byte_queue_append(&input, text.data, text.len);
+    buf_text(byte_queue_end(&input), after);
+    if (bridge_message_read_call(&call, NULL, &input) == BRIDGE_COMPLETE) {
+        bridge_proxy_set_host(&call, "127.0.0.1:9001");
+        assert(bridge_path_is_same_host(slice_str(call.host), slice_str("localhost:9001")));
+        check_request(&call);
+    }
+    bridge_message_deinit(&call);
+    byte_queue_deinit(&input);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     uint8_t call[] = "POST /token/a%41/.a/%2e/b?c HTTP/1.1\r\nHost: a\r\nConnection: b\r\nB: c\r\n"
@@ -149,5 +168,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     check_edits(true, call, sizeof call, slice(data, size));
     check_edits(false, reply, sizeof reply, slice(data, size));
     check_location(slice(data, size));
+    check_upstream("POST ", slice(data, size), " HTTP/1.0\r\n\r\n");
+    check_upstream("GET / HTTP/1.1\r\nHost: ", slice(data, size), "\r\n\r\n");
     return 0;
 }

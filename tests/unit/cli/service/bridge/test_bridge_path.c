@@ -1,4 +1,5 @@
 /* bridge_path: a caller's targets and the program's URLs. */
+#include <arpa/inet.h>
 #include <stdlib.h>
 
 #include "base/prng.h"
@@ -141,5 +142,35 @@ TEST(no_attributes_take_a_cookie_out_of_its_service)
         assert_non_null(strstr(text, "; Path=/t/s/"));
         free(text);
         buf_deinit(&cookie);
+    }
+}
+
+TEST(only_plain_spellings_of_loopback_are_loopback_hosts)
+{
+    static const char *const good[] = {"localhost", "LOCALHOST:1", "127.255.255.255:65535", "[::1]", "[::1]:80"};
+    static const char *const bad[] = {"", ":", "0.0.0.0:80", "[::ffff:7f00:1]", "127.0.0.1.test", "localhost.test",
+                                      "127.0.0.1:", "127.0.0.1:65536", "127.0.0.1:1@a", "127.0.0.1/a", "127.1",
+                                      "127.0.0.1:0000000000080"};
+    for (size_t i = 0; i < sizeof good / sizeof *good; i++) {
+        assert_true(bridge_path_is_loopback(slice_str(good[i])));
+    }
+    for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
+        assert_false(bridge_path_is_loopback(slice_str(bad[i])));
+    }
+}
+
+TEST(a_numeric_host_is_loopback_exactly_if_libc_agrees)
+{
+    static const char characters[] = "01279..a-+ ";
+    for (uint64_t seed = 0; seed < 20000; seed++) {
+        prng_t prng = {seed};
+        char host[] = "127.10.0.201";
+        for (uint64_t edits = prng_below(&prng, 4); edits > 0; edits--) {
+            size_t at = prng_below(&prng, sizeof host - 1);
+            host[at] = characters[prng_below(&prng, sizeof characters)];
+        }
+        uint8_t address[4];
+        assert_int_equal(bridge_path_is_loopback(slice_str(host)),
+                         inet_pton(AF_INET, host, address) == 1 && address[0] == 127);
     }
 }
