@@ -42,7 +42,7 @@ static void append_host(const char *variable, const char *other, const char *hos
 }
 
 /* Clients would send their calls, and the secret in QUORAL_URL, to a configured proxy. They disagree about which
- * spelling wins, so a new variable could hide the existing one. The port is omitted, because curl would not match it. */
+ * spelling wins, so a new variable could hide the existing one. The port is omitted, because curl cannot match it. */
 static void bypass_proxy(const char *host)
 {
     if (!has_proxy()) {

@@ -310,8 +310,11 @@ class Workers:
 
         It prefers one that runs a last attempt already, so that several of them hold up only one worker.
         """
-        return min(self.best(now, needs_http)[0], default=None,
-                   key=lambda worker: 0 if worker.requests and worker.has_last_attempt else len(worker.requests) + 1)
+        def cost(worker: Worker) -> int:
+            return 0 if worker.requests and worker.has_last_attempt else len(worker.requests) + 1
+
+        workers, _ = self.best(now, needs_http)
+        return min(workers, key=cost) if workers else None
 
     def are_denying(self) -> bool:
         """Returns whether a worker denies this client access, and all others do too or are unreachable."""
