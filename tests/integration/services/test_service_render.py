@@ -196,9 +196,9 @@ def prepare_machine():
     manual.save("systemctl", SYSTEMCTL)
 
 
-def follow_page(newcomer):
+def follow_page(newcomer, page=PAGE):
     """Saves the page's templates under the names that it gives them, and starts its commands."""
-    blocks = dict(manual.sections(PAGE))["HAProxy and nginx"]
+    blocks = dict(manual.sections(page))["HAProxy and nginx"]
     for before, language, text in blocks:
         if language != "sh":
             pathlib.Path(re.findall(r"`(/\S+\.tmpl)`", before)[-1]).write_text(text, encoding="utf-8")
