@@ -66,6 +66,7 @@ services:
   worker:
     <<: *program
     command: python3 worker.py
+    stop_grace_period: 10m # at least your longest job plus 10 seconds
     volumes:
       - worker:/credentials:ro
 
