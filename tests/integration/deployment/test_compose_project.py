@@ -280,6 +280,10 @@ def test_project_adds_a_program_and_opens_the_console(build, compose, directory)
     project.edit("/credentials/caller\n", "/credentials/caller\n      - mailer:/credentials/mailer\n")
     project.edit("\nvolumes:\n", "\nvolumes:\n  mailer:\n")
     project.follow("Add a program")
+    for defaults in "db: {host: first}", "db: {host: second, port: 1}":
+        pathlib.Path(directory, "defaults.yaml").write_text(defaults, "utf-8")
+        project.type(*commands("Seed the configuration"))
+    assert ctl(project.container("quoral1"), "get", "--prefix", "/config/db/", "--print-value-only") == "first\n1\n"
     console, = commands("Open the console")
     name = project.name + "-console"
     project.type(console.replace("--rm", "-d --name " + name).replace(":2390:", "::"))
@@ -317,9 +321,10 @@ def test_one_container_on_each_of_three_hosts(build, directory):
     label = "--label=com.docker.compose.project=" + name
     docker_engine.image_of_programs(name, build.programs)
     docker("network", "create", "--internal", label, name)
-    init, install, start, put = (re.sub(r" quoral (?=quoralutl|--join)", " %s " % name, command)
-                                 .replace("sudo ", "").replace("/etc/quoral", directory + "/etc")
-                                 .replace("--name quoral ", "") for command in commands("Run on three hosts"))
+    init, install, start, put, save = (
+        re.sub(r" quoral (?=quoralutl|--join)", " %s " % name, command)
+        .replace("sudo ", "").replace("/etc/quoral", directory + "/etc")
+        .replace("--name quoral ", "") for command in commands("Run on three hosts"))
     run("bash", "-ec", init + "\n" + install, cwd=directory)
     refusal = docker("run", "--rm", "--network=none", "-v", directory + "/cluster.secret:/secret", name,
                      "--secret=/secret", check=False)
@@ -330,5 +335,8 @@ def test_one_container_on_each_of_three_hosts(build, directory):
         container = run("bash", "-ec", start.replace("--network host", place).replace("-v quoral:", "-v "))[1].strip()
     until("a member is healthy", lambda: docker_engine.answers("docker", "exec", container, "quorald", "--health"))
     check_output("Run on three hosts", run(*put.replace("exec quoral", "exec " + container).split())[1])
+    run("bash", "-ec", save.replace("exec quoral", "exec " + container), cwd=directory)
+    run("bash", "-ec", "! " + save.replace("exec quoral", "exec %s-missing" % name), cwd=directory)
+    assert os.path.getsize(directory + "/now.db") > 0
     docker("run", "--rm", "--user=0", "--network", name, "-v", directory + "/root.creds:/root.creds", name,
            "quoralctl", "--credentials=/root.creds", "--command-timeout=60s", "endpoint", "health")
