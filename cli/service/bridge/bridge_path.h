@@ -10,7 +10,7 @@ enum { BRIDGE_HOST_BYTES = sizeof "127.255.255.255:65535" };
 
 /* Returns NULL, or a static error if the target is malformed or some server could find a ".." segment in it. */
 const char *bridge_path_check(slice_t target);
-/* Returns whether a Host header is "localhost", 127.X.Y.Z or [::1], with an optional port. Other spellings do not count,
+/* Returns whether a Host header is "localhost", 127.X.Y.Z or [::1], with an optional port. Other forms do not count,
  * because browsers send no Sec-Fetch-Site to some of them. */
 bool bridge_path_is_loopback(slice_t host);
 /* Returns whether two Host headers name the same address, taking "localhost" for 127.0.0.1. */
