@@ -73,10 +73,12 @@ bool space_rule_fits_if_emptied(const space_facts_t *facts)
            snapshot_bytes(facts) <= disk_capacity_free(facts->disk) + facts->store_bytes;
 }
 
-/* Whether the cluster has deleted and compacted data that still fills this member's disk. */
+/* Whether the cluster has deleted and compacted data that still fills this member's disk. The compaction may
+ * already be in this member's log, and an idle cluster appends nothing after it. */
 static bool would_shrink(const space_facts_t *facts)
 {
-    return facts->leader.store_bytes != 0 && facts->leader.missing_bytes != 0 &&
+    bool has_entries_to_apply = facts->leader.missing_bytes != 0 || facts->unapplied_bytes != 0;
+    return facts->leader.store_bytes != 0 && has_entries_to_apply &&
            minus(facts->store_bytes, facts->leader.store_bytes) > disk_capacity_margin(facts->disk);
 }
 

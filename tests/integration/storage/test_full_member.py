@@ -59,6 +59,14 @@ class Scene:
         for i in range(count):
             self.put(member, "data/%d" % i, MIB)
 
+    def write_as_snapshot(self, member: Server, count: int) -> None:
+        """Gives the member data without a WAL, whose space it could free."""
+        member.terminate()
+        self.write(self.b, count)
+        member.start()
+        member.wait_for_log(SNAPSHOT)
+        self.wait_until_current(member)
+
     def write_until_refused(self, member: Server) -> None:
         errors = (self.put_error(member, "data/%d" % i, MIB) for i in range(DISK_BYTES // MIB))
         assert next(filter(None, errors)) == NO_SPACE
@@ -219,6 +227,18 @@ def test_deleting_and_compacting_frees_disks_that_have_filled_in_turn(new_scene:
         scene.wait_until_writable(member)
 
 
+def test_a_compaction_frees_a_member_that_could_only_log_it(new_scene: NewScene) -> None:
+    scene = new_scene("--snapshot-catchup-entries=5")
+    scene.write_as_snapshot(scene.a, 90)
+    pause(scene.a, RESERVE - 10 * MIB)
+    scene.write(scene.b, 26)  # this fits into its WAL, but not into its store as well
+    scene.c.kill()
+    scene.wait_for_alarm(scene.b)
+    scene.delete_and_compact(scene.b)
+    scene.wait_until_current(scene.a)
+    scene.wait_until_writable(scene.a)
+
+
 def test_deleting_and_compacting_frees_a_shared_disk(new_scene: NewScene) -> None:
     scene = new_scene(is_shared=True)
     scene.write_until_refused(scene.b)
@@ -339,11 +359,7 @@ def test_a_member_stays_full_until_it_has_the_space_that_the_overview_asks_for(n
 def test_the_advice_works_after_a_compaction_that_cannot_reach_the_full_member(new_scene: NewScene) -> None:
     scene = new_scene("--snapshot-catchup-entries=5")
     full = scene.a
-    full.terminate()  # it gets the data as a snapshot, so that it has no WAL whose space it could free
-    scene.write(scene.b, 90)
-    full.start()
-    full.wait_for_log(SNAPSHOT)
-    scene.wait_until_current(full)
+    scene.write_as_snapshot(full, 90)
     pause(full, RESERVE - 10 * MIB)
     for _ in range(25):  # more than it can fetch with its reserve
         scene.put(scene.b, "data/1", MIB)

@@ -90,6 +90,19 @@ TEST(a_paused_member_fetches_a_compaction_that_is_within_reach)
     assert_int_equal(next(SPACE_PAUSED, facts), SPACE_BORROWING);
 }
 
+TEST(a_compaction_in_its_own_log_frees_a_frozen_member)
+{
+    space_facts_t facts = follower(70, NEED_NONE, 0);
+    facts.leader.store_bytes = MIB;
+    assert_int_equal(next(SPACE_PAUSED, facts), SPACE_PAUSED); /* it has applied the compaction */
+    facts.unapplied_bytes = 19 * MIB;
+    assert_int_equal(next(SPACE_PAUSED, facts), SPACE_BORROWING);
+    facts.unapplied_bytes = 21 * MIB;
+    assert_int_equal(next(SPACE_PAUSED, facts), SPACE_WANTS_SNAPSHOT);
+    facts.leader.need = NEED_QUORUM;
+    assert_int_equal(next(SPACE_LOG_ONLY, facts), SPACE_WANTS_SNAPSHOT);
+}
+
 TEST(a_member_with_too_little_space_for_its_snapshot_pauses_again)
 {
     space_facts_t facts = follower(540, NEED_NONE, 0);
