@@ -146,8 +146,9 @@ void replicator_hear_space(replicator_t *self, peer_space_t space)
 /* The writes that this member has already forwarded get their results, if the reserve allows it. */
 static bool may_finish_writes(const replicator_t *self)
 {
-    return has_just_frozen(self) && self->space.ample_us != 0 &&
-           space_rule_borrowable_bytes(self->space.disk) > 2 * self->unapplied_bytes;
+    space_facts_t facts = gather_facts(self);
+    return facts.has_just_frozen && self->space.ample_us != 0 &&
+           space_rule_can_finish_writes(&facts);
 }
 
 bool replicator_is_frozen(const replicator_t *self)

@@ -12,8 +12,9 @@ static uint64_t minus(uint64_t whole, uint64_t part)
     return whole > part ? whole - part : 0;
 }
 
-/* Reclaiming space needs the other half of the reserve (store/io/disk_space.h). */
-uint64_t space_rule_borrowable_bytes(disk_capacity_t disk)
+/* Returns how much a full member may write in order to catch up. Reclaiming space needs the other half of the reserve
+ * (store/io/disk_space.h). */
+static uint64_t borrowable_bytes(disk_capacity_t disk)
 {
     return minus(disk_capacity_free(disk), disk.reserve / 2);
 }
@@ -48,7 +49,7 @@ static bool has_space(space_state_t state, const space_facts_t *facts)
 {
     bool needs_snapshot =
         facts->leader.missing_bytes == SPACE_MISSING_SNAPSHOT && !facts->is_leader;
-    if (needs_snapshot && copy_bytes(facts) > space_rule_borrowable_bytes(facts->disk)) {
+    if (needs_snapshot && copy_bytes(facts) > borrowable_bytes(facts->disk)) {
         return false; /* even if it has resumed or restarted meanwhile */
     }
     uint64_t needed = needs_snapshot ? snapshot_bytes(facts) : resume_bytes(facts->disk);
@@ -89,16 +90,35 @@ static bool is_current(space_state_t state, const space_facts_t *facts)
                : !facts->is_behind;
 }
 
-/* A member starts to catch up only if it can finish. Otherwise it would use up its reserve for nothing. */
-static space_state_t catch_up(const space_facts_t *facts)
+/* The WAL allocates whole segments, so it can grow by one more than the entries need. */
+static uint64_t wal_slack_bytes(uint64_t missing_bytes)
+{
+    return missing_bytes > FEW_BYTES ? LIMIT_WAL_SEGMENT_BYTES : 0;
+}
+
+bool space_rule_can_finish_writes(const space_facts_t *facts)
+{
+    uint64_t missing = facts->leader.missing_bytes;
+    if (missing == SPACE_MISSING_UNKNOWN) { /* the leader has not heard of the full disk yet */
+        missing = 0;
+    }
+    return COPIES * (facts->unapplied_bytes + missing) + wal_slack_bytes(missing) <
+           borrowable_bytes(facts->disk);
+}
+
+/* A member starts to catch up only if it can finish. Otherwise it would use up its reserve for nothing, and could not
+ * take the small snapshot after a compaction. It risks a close fit only if it has no other way. */
+static space_state_t catch_up(space_state_t state, const space_facts_t *facts)
 {
     const peer_space_t *leader = &facts->leader;
-    uint64_t borrowable = space_rule_borrowable_bytes(facts->disk);
-    if (leader->missing_bytes < minus(borrowable, facts->unapplied_bytes) / COPIES) {
-        return SPACE_BORROWING;
-    }
+    uint64_t borrowable = borrowable_bytes(facts->disk);
     bool is_needed = leader->need == NEED_QUORUM;
     bool fits_store = leader->store_bytes != 0 && leader->store_bytes < borrowable - borrowable / 4;
+    bool has_choice = space_is_frozen(state) && (would_shrink(facts) ? fits_store : !is_needed);
+    uint64_t slack = has_choice ? wal_slack_bytes(leader->missing_bytes) : 0;
+    if (leader->missing_bytes < minus(borrowable, facts->unapplied_bytes + slack) / COPIES) {
+        return SPACE_BORROWING;
+    }
     if (fits_store && would_shrink(facts)) {
         return SPACE_WANTS_SNAPSHOT;
     }
@@ -120,8 +140,8 @@ space_state_t space_rule_next(space_state_t state, const space_facts_t *facts)
         return SPACE_BORROWING;
     }
     if (facts->leader.need == NEED_NONE) {
-        return would_shrink(facts) ? catch_up(facts) : SPACE_PAUSED;
+        return would_shrink(facts) ? catch_up(state, facts) : SPACE_PAUSED;
     }
     /* The NOSPACE alarm protects the reserve now, and deletes must reach this member. */
-    return is_current(state, facts) ? SPACE_BORROWING : catch_up(facts);
+    return is_current(state, facts) ? SPACE_BORROWING : catch_up(state, facts);
 }

@@ -20,8 +20,8 @@ typedef struct {
 } space_facts_t;
 
 space_state_t space_rule_next(space_state_t state, const space_facts_t *facts);
-/* Returns how much a full member may write in order to catch up. */
-uint64_t space_rule_borrowable_bytes(disk_capacity_t disk);
+/* Whether a member that has just frozen can apply the log up to its own writes, which follow all that it has missed. */
+bool space_rule_can_finish_writes(const space_facts_t *facts);
 /* Returns how many bytes of entries the WAL can take, and still record votes. */
 uint64_t space_rule_loggable_bytes(const space_facts_t *facts);
 /* Returns how much more free space a frozen member needs in order to catch up. */

@@ -239,6 +239,20 @@ def test_a_compaction_frees_a_member_that_could_only_log_it(new_scene: NewScene)
     scene.wait_until_writable(scene.a)
 
 
+@pytest.mark.hunt
+def test_a_member_that_raises_the_alarm_right_after_pausing_keeps_its_reserve(new_scene: NewScene) -> None:
+    # A member tries to finish its own writes for two election timeouts, and its alarm is such a write.
+    scene = new_scene("--snapshot-catchup-entries=5", "--election-timeout=15000")
+    scene.write_as_snapshot(scene.a, 90)
+    pause(scene.a, RESERVE - 13 * MIB)
+    scene.write(scene.b, 40)
+    fill(scene.c, RESERVE // 2)  # too little even after it has shortened its WAL
+    wait_until("both have raised the alarm", lambda: len(scene.b.log_entries("an alarm has been raised")) >= 2)
+    time.sleep(5)  # the operator's reaction time
+    scene.delete_and_compact(scene.b)
+    scene.wait_until_current(scene.a)
+
+
 def test_deleting_and_compacting_frees_a_shared_disk(new_scene: NewScene) -> None:
     scene = new_scene(is_shared=True)
     scene.write_until_refused(scene.b)

@@ -55,11 +55,36 @@ TEST(a_member_that_has_paused_before_a_shared_disk_was_known_resumes)
 
 TEST(a_member_catches_up_only_if_half_of_its_reserve_remains)
 {
-    assert_int_equal(next(SPACE_PAUSED, follower(100, NEED_SPACE, 24)), SPACE_BORROWING);
+    assert_int_equal(next(SPACE_PAUSED, follower(100, NEED_SPACE, 16)), SPACE_BORROWING);
     space_facts_t facts = follower(100, NEED_SPACE, 26);
     assert_int_equal(next(SPACE_PAUSED, facts), SPACE_PAUSED);
     facts.is_behind = true;
     assert_int_equal(next(SPACE_AMPLE, facts), SPACE_PAUSED);
+}
+
+TEST(a_member_risks_a_close_fit_only_if_it_has_no_other_way)
+{
+    assert_int_equal(next(SPACE_PAUSED, follower(100, NEED_QUORUM, 24)), SPACE_BORROWING);
+    space_facts_t facts = follower(100, NEED_SPACE, 24);
+    facts.is_behind = true;
+    assert_int_equal(next(SPACE_PAUSED, facts), SPACE_PAUSED);
+    assert_int_equal(next(SPACE_BORROWING, facts), SPACE_BORROWING);
+    facts.leader.store_bytes = 300 * MIB;
+    assert_int_equal(next(SPACE_PAUSED, facts), SPACE_BORROWING);
+    facts.leader.store_bytes = MIB;
+    assert_int_equal(next(SPACE_PAUSED, facts), SPACE_WANTS_SNAPSHOT);
+}
+
+TEST(a_member_finishes_its_writes_only_if_all_that_it_has_missed_fits)
+{
+    space_facts_t facts = follower(100, NEED_SPACE, 16);
+    assert_true(space_rule_can_finish_writes(&facts));
+    facts.leader.missing_bytes = 18 * MIB;
+    assert_false(space_rule_can_finish_writes(&facts));
+    facts.leader.missing_bytes = SPACE_MISSING_UNKNOWN;
+    assert_true(space_rule_can_finish_writes(&facts));
+    facts.unapplied_bytes = 25 * MIB;
+    assert_false(space_rule_can_finish_writes(&facts));
 }
 
 TEST(a_quorum_may_use_the_wal_of_a_member_that_cannot_apply)
