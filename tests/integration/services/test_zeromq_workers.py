@@ -48,10 +48,10 @@ def free_address():
     return "tcp://127.0.0.1:%d" % support.free_ports(1)[0]
 
 
-def start(world, kind, *flags, address=None, setup="", until=" registered$", **environment):
+def start(world, kind, *flags, address=None, setup="", until=" registered$", source=SERVER, **environment):
     address = address or free_address()
     worker = world.service("run", "--name=jobs", "--proxy=" + address, "--ttl=%d" % LONG_TTL_S, "--drain=0s", *flags,
-                           "--", sys.executable, "-uc", SERVER, kind, address, setup,
+                           "--", sys.executable, "-uc", source, kind, address, setup,
                            QUORAL_WORKER_BIND="tcp://127.0.0.1:*", **environment)
     worker.expect(until)
     return worker
@@ -90,6 +90,36 @@ def test_a_router_can_have_several_requests(world, pool):
     with concurrent.futures.ThreadPoolExecutor(3) as threads:
         assert list(threads.map(lambda tag: pool.request([job, tag])[0], tags)) == tags
     assert "--concurrency" not in worker.read()
+
+
+# Unlike libzmq, it waits for the client's READY. It replies after a PONG, with the request's number on its connection.
+STRICT_REP = r"""
+import contextlib, itertools, socketserver, sys
+
+class Handler(socketserver.StreamRequestHandler):
+    def frame(self):
+        return self.rfile.read(self.rfile.read(2)[1])
+
+    def handle(self):
+        with contextlib.suppress(IndexError, OSError):
+            self.wfile.write((b"\xff" + bytes(8) + b"\x7f\3\1NULL").ljust(64, b"\0"))
+            self.rfile.read(64)
+            assert b"REQ" in self.frame()
+            self.wfile.write(b"\4\x19\5READY\13Socket-Type\0\0\0\3REP")
+            for number in itertools.count(1):
+                assert [self.frame(), self.frame()] == [b"", b"job"]
+                self.wfile.write(b"\1\0\4\10\4PING\0\0a")
+                assert self.frame() == b"\4PONGa"
+                self.wfile.write(bytes([0, 1, number]))
+
+socketserver.ThreadingTCPServer.allow_reuse_address = True
+socketserver.ThreadingTCPServer(("127.0.0.1", int(sys.argv[2].split(":")[2])), Handler).serve_forever()
+"""
+
+
+def test_a_connection_to_a_rep_is_reused_and_answers_pings(world, pool):
+    start(world, "REP", source=STRICT_REP)
+    wait_until("a connection is reused", lambda: pool.request(b"job") < pool.request(b"job"))
 
 
 def make_overdue(worker, pool, quoral, job):
@@ -153,7 +183,8 @@ def test_another_type_or_mechanism_ends_the_command(world):
         assert worker.wait() == 1 and " registered" not in worker.read()
 
 
-def test_an_address_must_be_unused(world):
+def test_an_address_must_be_local_and_unused(world):
+    start(world, "REP", address=free_address().replace("127.0.0.1", "*"), until="^Error: --proxy: .*loopback")
     folder = support.scratch("ipc")
     pathlib.Path(folder, "file").touch()
     start(world, "REP", address="ipc://%s/file" % folder, until="^Error: .*not a socket")
