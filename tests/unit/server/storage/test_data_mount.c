@@ -26,7 +26,7 @@ TEST(malformed_lines_cause_no_warning)
 TEST(the_last_of_the_innermost_mounts_decides)
 {
     static const char *const points[] = {"/a", "/a/b", "/a/b/c", "/a/b/c/d", "/a/bb", "/b"};
-    static const char *const roots[] = {UNNAMED, NAMED, "/srv/" ID, "/"};
+    static const char *const roots[] = {UNNAMED, NAMED, ("/srv/" ID), "/"};
     for (uint64_t seed = 1; seed <= 1000; seed++) {
         prng_t prng = {seed};
         char text[1024] = TOP;
