@@ -29,7 +29,8 @@ def test_only_a_voter_without_a_lasting_volume_warns(build):
         ([volume, name, "--wal-dir=/tmp/wal"], ["/tmp/wal is on no volume"]),
         ([volume, name, "sh", "-c", "echo data-dir: /tmp/a/b >c; exec etcd --config-file c"],
          ["/tmp/a/b is on no volume"]),
-        ([name, "--replica", "--allow-open-join", "--join=127.0.0.1:1"], []),
+        ([name, "--replica", "--allow-open-join", "--join=127.0.0.2",
+          "--initial-advertise-peer-urls=http://127.0.0.1:2380", "--listen-peer-urls=http://127.0.0.1:2380"], []),
     ]:
         container = docker("run", "-d", "--network=none", label, *arguments)
         until("the member listens", lambda c=container: ":2380 " in docker("exec", c, "netstat", "-ltn"))
