@@ -367,13 +367,12 @@ static int start_program(runner_t *self, const strings_t *args)
     }
     self->program = service_process_program(argv, &self->old_mask,
                                             grace_ms < GRACE_MAX_MS ? grace_ms : GRACE_MAX_MS);
-    int error = self->program < 0 ? errno : 0;
+    const char *error = self->program < 0 ? strerror(errno) : NULL;
     free(argv);
-    if (error == 0) { /* after a failure, the program ends with this process */
+    if (!error) { /* after a failure, the program ends with this process */
         error = service_run_calls_start(&self->calls, self->client, self->program);
     }
-    return error ? cli_fail(self->cli, EXIT_ERROR, "cannot start %s: %s", args->items[0],
-                            strerror(error))
+    return error ? cli_fail(self->cli, EXIT_ERROR, "cannot start %s: %s", args->items[0], error)
                  : EXIT_DONE;
 }
 

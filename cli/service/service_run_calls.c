@@ -6,6 +6,7 @@
 #include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "cli/environment.h"
+#include "cli/service/bridge/bridge_address.h"
 #include "cli/service/service.h"
 #include "cli/service/service_run_flags.h"
 
@@ -64,7 +65,13 @@ static void bypass_proxy(const char *host)
 static char *add_upstream(service_run_calls_t *self, const char *service, const char *address)
 {
     http_probe_target_t url = {0};
-    const char *error = "the address must look like http://127.0.0.1:9001, without a path";
+    const char *error = "the address must look like http://127.0.0.1:9001 (without a path), "
+                        "tcp://127.0.0.1:5555 or ipc://PATH";
+    if (bridge_address_is_zeromq(address)) {
+        self->routers[self->routers_n++] =
+            bridge_router_new(service, address, self->cli->err, &error);
+        return error ? xstrdup(error) : NULL;
+    }
     if (!http_probe_parse_url(address, &url) && !url.is_tls && strcmp(url.path, "/") == 0) {
         error = bridge_calls_add_upstream(self->http, service, &url, self->timeout_ms);
     }
@@ -137,12 +144,21 @@ int service_run_calls_init(service_run_calls_t *self, cli_t *cli, bool only_call
     return code == EXIT_DONE ? add_url(self, only_calls) : code;
 }
 
-int service_run_calls_start(service_run_calls_t *self, quoral_client_t *client, pid_t program)
+const char *service_run_calls_start(service_run_calls_t *self, quoral_client_t *client,
+                                    pid_t program)
 {
-    return bridge_calls_start(self->http, client, program);
+    int rc = bridge_calls_start(self->http, client, program);
+    const char *error = rc ? strerror(rc) : NULL;
+    for (size_t i = 0; i < self->routers_n && !error; i++) {
+        error = bridge_router_start(self->routers[i], client, program, self->timeout_ms);
+    }
+    return error;
 }
 
 void service_run_calls_deinit(service_run_calls_t *self)
 {
     bridge_calls_destroy(&self->http);
+    while (self->routers_n > 0) {
+        bridge_router_destroy(&self->routers[--self->routers_n]);
+    }
 }

@@ -22,7 +22,8 @@ const flag_def_t service_run_flags[] = {
      "how many requests --proxy or --forward gives the program at a time, 1 to 1024; "
      "for ZeroMQ, the default is 1"},
     {"upstream", 0, FLAG_REPEATED, "",
-     "NAME=ADDRESS: let the program call the service NAME at this local address; can be repeated"},
+     "NAME=ADDRESS: let the program call the service NAME at this local http://, tcp:// or ipc:// "
+     "address; can be repeated"},
     {"instance", 0, FLAG_STRING, "", "name of this instance; random if not set"},
     {"weight", 0, FLAG_INT, "1", "relative share of the work, 0 to 1000000"},
     {"metadata", 0, FLAG_STRINGS, "",

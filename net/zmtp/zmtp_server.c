@@ -211,12 +211,21 @@ bool zmtp_is_compatible(const zmtp_server_t *self, slice_t metadata)
     return *peer;
 }
 
+static void send_ready(zmtp_server_t *self, zmtp_client_t *client)
+{
+    zmtp_write_ready(&client->wire, self->cfg.type);
+    zmtp_server_wake(self, client);
+}
+
 static zmtp_state_t on_ready(zmtp_server_t *self, zmtp_client_t *client, const zmtp_frame_t *frame)
 {
     slice_t content;
     if (!(frame->flags & ZMTP_COMMAND) || !zmtp_is_command(frame->body, "READY", &content) ||
         !zmtp_is_compatible(self, content)) {
         return ZMTP_BROKEN;
+    }
+    if (self->cfg.delays_ready) {
+        send_ready(self, client);
     }
     return zmtp_activate(self, client, zmtp_read_identity(content));
 }
@@ -273,9 +282,8 @@ static int take_greeting(zmtp_server_t *self, zmtp_client_t *client, slice_t *in
         *in = slice_skip(*in, ZMTP_GREETING_BYTES);
         client->phase = ZMTP_HANDSHAKE;
     }
-    if (rc == 0 && !zmtp_has_curve(self)) {
-        zmtp_write_ready(&client->wire, self->cfg.type);
-        zmtp_server_wake(self, client);
+    if (rc == 0 && !zmtp_has_curve(self) && !self->cfg.delays_ready) {
+        send_ready(self, client);
     }
     return rc;
 }

@@ -126,6 +126,8 @@ typedef struct {
     size_t pongs_max;           /* a client with this much unsent output gets no PONGs */
     /* Time allowed for the handshake. The TTL of a client's PINGs is checked at the same interval. */
     uint64_t handshake_us;
+    /* Send READY only after the client's. Otherwise, one of a wrong type may leave before it can be reported. */
+    bool delays_ready;
 } zmtp_server_cfg_t;
 
 typedef struct {

@@ -213,6 +213,8 @@ static void drop(zmtp_sockets_t *self, zmtp_connection_t *connection)
     zmtp_server_remove(connection->server, &connection->client);
     send_queues_measured(&connection->port->queues, &connection->queue, 0, 0);
     connection->port->copy_bytes -= connection->copy_bytes;
+    /* Closing alone would leave it in the set while a forked child has a copy of the descriptor. */
+    epoll_watch(self->epoll, EPOLL_CTL_DEL, connection->stream.fd, 0, NULL);
     stream_close(&connection->stream, self->buffer, sizeof self->buffer);
     self->all[connection->index] = self->all[--self->count];
     self->all[connection->index]->index = connection->index;
@@ -238,8 +240,11 @@ static void accept_some(zmtp_sockets_t *self, const listener_t *listener, uint64
         if (fd < 0) {
             return;
         }
-        if ((server->count >= service->clients_max || self->count >= most) &&
-            !zmtp_server_evict_stranger(server) && !zmtp_server_evict_newcomer(server, *now_us)) {
+        if (service->accepts && !service->accepts(service->context, fd)) {
+            close(fd);
+        } else if ((server->count >= service->clients_max || self->count >= most) &&
+                   !zmtp_server_evict_stranger(server) &&
+                   !zmtp_server_evict_newcomer(server, *now_us)) {
             refuse(service, fd);
         } else {
             *now_us = clock_monotonic_us();

@@ -20,6 +20,8 @@ typedef struct {
     /* Returns the memory of output that only closing the client would free. NULL = the owner limits that itself. */
     size_t (*held_bytes)(const zmtp_client_t *client);
     void *context;
+    /* Returns whether to serve a connection that was just accepted. Nothing is read from the others. NULL = all. */
+    bool (*accepts)(void *context, int fd);
     /* Called before a connection is closed because of a limit, a failed handshake or a protocol error. `client` is NULL
      * if the connection was never served. `host` is its IP address, or "" for a Unix socket. */
     void (*refused)(void *context, zmtp_state_t why, const zmtp_client_t *client, const char *host);

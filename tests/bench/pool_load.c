@@ -1,6 +1,7 @@
 /* The workers and callers of timing_pool.py. All callers send the same frames, and keep IN_FLIGHT requests going.
  *
  *   pool_load worker ENDPOINTS                            an echo worker (REP); prints its address
+ *   pool_load rep ADDRESS                                 the same, but it does not register
  *   pool_load dealer ADDRESS,... IN_FLIGHT BYTES SECONDS  one bare DEALER connected to all workers
  *   pool_load pool ENDPOINTS IN_FLIGHT BYTES SECONDS      a pool, waiting in quoral_pool_receive
  *   pool_load dealer-poll ..., pool_load pool-poll ...    the same, waiting in zmq_poll
@@ -71,22 +72,33 @@ static quoral_client_t *new_client(const char *endpoints)
     return quoral_client_new(&(quoral_client_options_t){.endpoints = endpoints}, NULL);
 }
 
+static void *bind_rep(const char *address)
+{
+    void *socket = zmq_socket(zmq_ctx_new(), ZMQ_REP);
+    require(zmq_bind(socket, address) == 0, "cannot bind");
+    return socket;
+}
+
+static void echo(void *socket)
+{
+    zmq_msg_t message;
+    zmq_msg_init(&message);
+    while (zmq_msg_recv(&message, socket, 0) >= 0 && zmq_msg_send(&message, socket, 0) >= 0) {
+    }
+}
+
 static void serve(const char *endpoints)
 {
     char address[64];
     size_t size = sizeof address;
-    void *socket = zmq_socket(zmq_ctx_new(), ZMQ_REP);
-    require(zmq_bind(socket, "tcp://127.0.0.1:*") == 0, "cannot bind");
+    void *socket = bind_rep("tcp://127.0.0.1:*");
     zmq_getsockopt(socket, ZMQ_LAST_ENDPOINT, address, &size);
     quoral_service_t *service = quoral_service_new(
         new_client(endpoints), &(quoral_service_options_t){.name = SERVICE, .address = address});
     require(quoral_service_wait(service, QUORAL_SERVICE_REGISTERED, 60000), quoral_error());
     puts(address);
     fflush(stdout);
-    zmq_msg_t message;
-    zmq_msg_init(&message);
-    while (zmq_msg_recv(&message, socket, 0) >= 0 && zmq_msg_send(&message, socket, 0) >= 0) {
-    }
+    echo(socket);
 }
 
 static void handle(void *arg, const quoral_bytes_t *frames, size_t frames_n,
@@ -219,6 +231,10 @@ int main(int argc, char **argv)
 {
     if (argc == 3 && strcmp(argv[1], "worker") == 0) {
         serve(argv[2]);
+        return 1;
+    }
+    if (argc == 3 && strcmp(argv[1], "rep") == 0) {
+        echo(bind_rep(argv[2]));
         return 1;
     }
     if (argc == 3 && strcmp(argv[1], "serve") == 0) {

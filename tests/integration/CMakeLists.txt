@@ -56,6 +56,10 @@ foreach(name pool_caller pool_server pool_worker)
     target_link_libraries(${name} PRIVATE quoral PkgConfig::ZMQ Threads::Threads)
     target_compile_options(${name} PRIVATE -Wall -Wextra ${WERROR})
 endforeach()
+# For test_zeromq_upstream.py.
+add_executable(req_rep programs/req_rep.c)
+target_link_libraries(req_rep PRIVATE PkgConfig::ZMQ)
+target_compile_options(req_rep PRIVATE -Wall -Wextra ${WERROR})
 # For test_watch.py: reads a watch with zpoller, with zloop or by blocking.
 add_executable(watch_reader programs/watch_reader.c)
 target_link_libraries(watch_reader PRIVATE quoral PkgConfig::CZMQ PkgConfig::ZMQ Threads::Threads)

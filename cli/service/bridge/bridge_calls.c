@@ -8,13 +8,12 @@
 #include <sys/eventfd.h>
 #include <sys/queue.h>
 #include <sys/random.h>
-#include <sys/resource.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #include "base/time/clock_shell.h"
-#include "base/time/deadline.h"
 #include "base/xalloc.h"
+#include "cli/service/bridge/bridge_limits.h"
 #include "cli/service/bridge/bridge_proxy.h"
 #include "cli/service/bridge/bridge_socket.h"
 #include "cli/service/bridge/bridge_timeout.h"
@@ -22,13 +21,8 @@
 #include "client/native/pools/quoral_pool_shell.h"
 
 enum {
-    CONNECTIONS_MAX = 1024,     /* further ones wait in the kernel */
-    DESCRIPTOR_SHARE = 4,       /* pools and the worker need the rest of the process's limit */
-    POOLS_MAX = 64,             /* each has a thread */
-    HELD_BYTES_MAX = 256 << 20, /* of requests and unread replies */
-    SMALL_BYTES = 16384,        /* such a body passes even at that limit */
-    STALL_US = 60000000,        /* without progress in the middle of a message */
-    CROWDED_IDLE_US = 2000000,  /* idle connections are closed only to make room */
+    POOLS_MAX = 64,            /* each has a thread */
+    CROWDED_IDLE_US = 2000000, /* idle connections are closed only to make room */
     LISTENERS_MAX = BRIDGE_UPSTREAMS_MAX + 1,
     TICK_MS = 500,
     TOKEN_DIGITS = 32,
@@ -86,7 +80,7 @@ struct bridge_calls {
     size_t held_bytes;    /* of incomplete requests and unread replies */
     size_t pending_bytes; /* these count only against new requests, so a backlog drops no reply */
     size_t connections_n, connections_max;
-    call_connection_t *connections[CONNECTIONS_MAX];
+    call_connection_t *connections[BRIDGE_CONNECTIONS_MAX];
     named_pool_t pools[POOLS_MAX];
 };
 
@@ -143,8 +137,8 @@ static bridge_result_t convert(const bridge_calls_t *self, const quoral_result_t
     if (frames_n > 1) {
         converted.code = QUORAL_INTERNAL;
         converted.body = slice_str("quoral: the reply has several frames, but HTTP has one body");
-    } else if (converted.body.len > SMALL_BYTES &&
-               self->held_bytes + converted.body.len > HELD_BYTES_MAX) {
+    } else if (converted.body.len > BRIDGE_SMALL_BYTES &&
+               self->held_bytes + converted.body.len > BRIDGE_HELD_BYTES_MAX) {
         converted.code = QUORAL_RESOURCE_EXHAUSTED;
         converted.body = slice_str("quoral: the reply was dropped, because incomplete requests "
                                    "and unread replies exceed 256 MiB");
@@ -288,8 +282,8 @@ static void read_call(bridge_calls_t *self, call_connection_t *connection)
             warn_once(self, connection->listener, &self->has_warned_of_protocol, call->error);
         }
         refuse(self, connection, call->status, call->error);
-    } else if (call->body.len > SMALL_BYTES &&
-               self->held_bytes + self->pending_bytes > HELD_BYTES_MAX) {
+    } else if (call->body.len > BRIDGE_SMALL_BYTES &&
+               self->held_bytes + self->pending_bytes > BRIDGE_HELD_BYTES_MAX) {
         refuse(self, connection, 429, "unfinished requests and unread replies exceed 256 MiB");
     } else if (progress == BRIDGE_COMPLETE) {
         send_call(self, connection);
@@ -346,7 +340,7 @@ static bool has_expired(const bridge_calls_t *self, const call_connection_t *con
     }
     uint64_t quiet_us = self->now_us - connection->active_us;
     bool is_idle = !connection->call.has_head && !has_output(connection);
-    return is_idle ? is_crowded(self) && quiet_us > CROWDED_IDLE_US : quiet_us > STALL_US;
+    return is_idle ? is_crowded(self) && quiet_us > CROWDED_IDLE_US : quiet_us > BRIDGE_STALL_US;
 }
 
 static void close_connection(bridge_calls_t *self, size_t index)
@@ -413,7 +407,7 @@ static bool serve(bridge_calls_t *self, call_connection_t *connection, bool has_
 /* Returns false when the thread must stop. */
 static bool take_turn(bridge_calls_t *self)
 {
-    struct pollfd fds[1 + LISTENERS_MAX + POOLS_MAX + CONNECTIONS_MAX];
+    struct pollfd fds[1 + LISTENERS_MAX + POOLS_MAX + BRIDGE_CONNECTIONS_MAX];
     named_pool_t *busy[POOLS_MAX];
     size_t busy_n = 0;
     size_t count = self->connections_n;
@@ -528,12 +522,11 @@ int bridge_calls_start(bridge_calls_t *self, quoral_client_t *client, pid_t prog
     if (self->listeners_n == 0) {
         return 0;
     }
-    struct rlimit limit;
     self->stop_fd = eventfd(0, EFD_CLOEXEC);
-    if (self->stop_fd < 0 || getrlimit(RLIMIT_NOFILE, &limit) != 0) {
+    if (self->stop_fd < 0) {
         return errno;
     }
-    self->connections_max = earlier(limit.rlim_cur / DESCRIPTOR_SHARE, CONNECTIONS_MAX);
+    self->connections_max = bridge_socket_connections_max();
     self->program = program;
     self->client = client;
     int rc = client_thread_start(&self->thread, run, self);

@@ -10,11 +10,16 @@
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/time/deadline.h"
+#include "cli/service/bridge/bridge_limits.h"
+
 enum {
-    CONNECT_MS = 100, /* on loopback, only a full accept queue causes a wait */
+    CONNECT_MS = 100,     /* on loopback, only a full accept queue causes a wait */
+    DESCRIPTOR_SHARE = 4, /* pools and the worker need the rest of the process's limit */
     CHUNK_BYTES = 65536,
     TABLE_LINE_BYTES = 512,
 };
@@ -301,6 +306,13 @@ const char *bridge_socket_check_user(int fd, pid_t program)
         return "";
     }
     return check_uid(peer.idiag_uid, program);
+}
+
+size_t bridge_socket_connections_max(void)
+{
+    struct rlimit limit = {.rlim_cur = RLIM_INFINITY};
+    (void)getrlimit(RLIMIT_NOFILE, &limit);
+    return earlier(limit.rlim_cur / DESCRIPTOR_SHARE, BRIDGE_CONNECTIONS_MAX);
 }
 
 ssize_t bridge_socket_read(int fd, byte_queue_t *input)

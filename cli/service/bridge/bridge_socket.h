@@ -25,5 +25,7 @@ int bridge_socket_listen(uint16_t *port_p);
 /* Returns NULL if the user of this process or of `program` owns the other end of an accepted connection, or else a
  * static error. That is empty if the other end is already closed. */
 const char *bridge_socket_check_user(int fd, pid_t program);
+/* Returns how many connections a server may accept. */
+size_t bridge_socket_connections_max(void);
 /* Reads once, appends to `input`, and returns as read(2) does. */
 ssize_t bridge_socket_read(int fd, byte_queue_t *input);

@@ -72,6 +72,7 @@ static void finish(client_pool_t *self, client_pool_request_t *request, quoral_r
     self->finished++;
     if (!request->is_blocking) {
         TAILQ_INSERT_TAIL(&self->results, request, link);
+        self->results_bytes += bytes;
     }
 }
 
@@ -110,6 +111,7 @@ quoral_result_t *client_pool_next(client_pool_t *self, void **tag_p)
         return NULL;
     }
     TAILQ_REMOVE(&self->results, request, link);
+    self->results_bytes -= request->bytes;
     if (tag_p) {
         *tag_p = request->tag;
     }

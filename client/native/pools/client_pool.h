@@ -49,7 +49,8 @@ typedef struct {
     client_pool_list_t queue;   /* requests that wait for a worker, by number */
     client_pool_list_t retries; /* the same for those whose worker was lost, which go first */
     client_pool_list_t results; /* finished requests that are not blocking */
-    size_t held;                /* requests that have not been collected */
+    size_t results_bytes;
+    size_t held; /* requests that have not been collected */
     size_t held_bytes;
     uint64_t steps;
     uint64_t reply_us;    /* a moving average of the time from sending to the reply or timeout */
@@ -60,6 +61,12 @@ typedef struct {
     buf_t header;         /* the header frame being sent, if it has a head */
     char refusal[128];    /* the text of client_pool_submit's latest error about a head */
 } client_pool_t;
+
+/* An owner that limits its bytes cannot count replies that it has not received. The pool sends nothing until it has. */
+static inline bool client_pool_is_backed_up(const client_pool_t *self)
+{
+    return self->workers.cfg.owner_limits_bytes && self->results_bytes > LIMIT_POOL_BYTES / 4;
+}
 
 typedef struct {
     const quoral_head_t *head; /* may be NULL */

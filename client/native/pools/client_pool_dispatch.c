@@ -65,6 +65,9 @@ static bool try_send(client_pool_t *self, client_pool_list_t *list, client_pool_
     client_pool_needs_t needs = {.is_last_attempt = client_pool_is_last_attempt(self, request),
                                  .http = request->needs_http};
     while ((worker = choose(&self->workers, needs, now_us))) {
+        if (self->workers.cfg.restarts_timeouts) {
+            request->deadline_us = now_us + (uint64_t)request->timeout_ms * US_PER_MS;
+        }
         if (send_to(self, worker, request, now_us)) {
             client_pool_dequeue(self, list, request, now_us);
             add_attempt(self, worker, request, now_us);
@@ -162,6 +165,10 @@ static uint64_t send_urgent(client_pool_t *self, client_pool_list_t *list, uint6
 
 void client_pool_dispatch(client_pool_t *self, uint64_t now_us)
 {
+    if (client_pool_is_backed_up(self)) {
+        self->can_send_urgent = false;
+        return;
+    }
     send_in_order(self, now_us);
     if (now_us >= self->search_us && can_send_urgent(self, now_us)) {
         uint64_t retries_us = send_urgent(self, &self->retries, now_us);

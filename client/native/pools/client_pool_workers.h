@@ -94,6 +94,7 @@ typedef struct {
     uint32_t in_flight;
     bool follows_window;     /* a worker's window may exceed `in_flight` */
     bool owner_limits_bytes; /* LIMIT_POOL_BYTES applies to each request, but not to their sum */
+    bool restarts_timeouts;  /* a request gets its whole timeout again when it is sent */
     unsigned attempts;
     quoral_stats_t *stats; /* may be NULL */
     uint64_t connect_timeout_us;

@@ -350,7 +350,12 @@ quoral_result_t *quoral_pool_receive(quoral_pool_t *self, uint32_t timeout_ms, v
         uint64_t wait_us = client_is_any_thread() ? 0 : (uint64_t)timeout_ms * US_PER_MS;
         wait_for(self, NULL, now_us, now_us + wait_us);
     }
+    bool was_backed_up = client_pool_is_backed_up(&self->core);
     quoral_result_t *result = client_pool_next(&self->core, tag_p);
+    if (was_backed_up) {
+        step(self, client_now_us());
+        wake_idle_thread(self); /* the deadline may have moved */
+    }
     unlock(self);
     return result;
 }
@@ -362,6 +367,13 @@ void client_pool_withdraw(quoral_pool_t *self, const void *tag)
     client_pool_cancel(&self->core, tag, now_us);
     step(self, now_us);
     wake_idle_thread(self); /* the deadline may have moved */
+    unlock(self);
+}
+
+void client_pool_restart_timeouts(quoral_pool_t *self)
+{
+    pthread_mutex_lock(&self->lock);
+    self->core.workers.cfg.restarts_timeouts = true;
     unlock(self);
 }
 

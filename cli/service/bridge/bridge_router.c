@@ -1,0 +1,263 @@
+#include "cli/service/bridge/bridge_router.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <sys/eventfd.h>
+#include <unistd.h>
+
+#include "base/time/deadline.h"
+#include "base/xalloc.h"
+#include "cli/service/bridge/bridge_limits.h"
+#include "cli/service/bridge/bridge_requests.h"
+#include "cli/service/bridge/bridge_socket.h"
+#include "cli/service/bridge/bridge_timeout.h"
+#include "client/native/client_thread_shell.h"
+#include "client/native/pools/quoral_pool_shell.h"
+#include "messages/log_limiter.h"
+#include "net/zmtp/zmtp_sockets_shell.h"
+
+enum {
+    REQUESTS_MAX = 1000, /* of one client, like libzmq's high-water mark */
+    WARNING_BYTES = 1024,
+};
+
+struct bridge_router {
+    char *service;
+    bridge_address_t address;
+    FILE *warnings;
+    log_limiter_t limiter;
+    bridge_requests_t requests;
+    zmtp_service_t listener;
+    zmtp_sockets_t *sockets;
+    quoral_pool_t *pool;
+    pid_t program;
+    uint32_t timeout_ms;
+    int stop_fd;
+    pthread_t thread;
+    bool has_thread, must_stop, has_results;
+};
+
+/* ---- warnings ---- */
+
+/* The client gets no errors, so these lines are the only sign of a failure. `why` may be a worker's text. */
+static void warn(bridge_router_t *self, const char *what, const char *why)
+{
+    char text[WARNING_BYTES];
+    (void)snprintf(text, sizeof text, "%s%s", what, why);
+    for (char *at = text; *at; at++) {
+        if ((uint8_t)*at < ' ') {
+            *at = ' ';
+        }
+    }
+    uint64_t suppressed = 0;
+    if (!log_limiter_admit(&self->limiter, 0, slice_str(text), self->requests.now_us,
+                           &suppressed)) {
+        return;
+    }
+    if (suppressed > 0) {
+        (void)fprintf(self->warnings, "Warning: --upstream %s: %s (%" PRIu64 " more suppressed)\n",
+                      self->service, text, suppressed);
+    } else {
+        (void)fprintf(self->warnings, "Warning: --upstream %s: %s\n", self->service, text);
+    }
+}
+
+static void on_warning(void *arg, const char *text)
+{
+    warn(arg, text, "");
+}
+
+/* ---- connections ---- */
+
+static bool on_accepted(void *arg, int fd)
+{
+    bridge_router_t *self = arg;
+    const char *refusal = bridge_socket_check_user(fd, self->program);
+    if (refusal && refusal[0]) {
+        warn(self, "refused a connection: ", refusal);
+    }
+    return !refusal;
+}
+
+static void on_refused(void *arg, zmtp_state_t state, const zmtp_client_t *client, const char *host)
+{
+    (void)client, (void)host;
+    const char *why = "the client must be a ZeroMQ REQ or DEALER socket";
+    if (state == ZMTP_FULL) {
+        why = "the limit is 1,024 connections, and a quarter of ulimit -n";
+    } else if (state == ZMTP_MECHANISM_MISMATCH) {
+        why = "the client must use neither CURVE nor PLAIN";
+    }
+    warn(arg, "refused a connection: ", why);
+}
+
+static void on_pause(void *arg, zmtp_client_t *client, bool is_paused)
+{
+    const bridge_router_t *self = arg;
+    zmtp_sockets_pause(self->sockets, client, is_paused);
+}
+
+/* ---- the pool ---- */
+
+static void fail(bridge_router_t *self, bridge_request_t *request, const char *why)
+{
+    warn(self, "a request gets no reply: ", why);
+    bridge_requests_finish(&self->requests, request, NULL, 0);
+}
+
+static bool on_send(void *arg, bridge_request_t *request, const quoral_bytes_t *frames,
+                    size_t frames_n)
+{
+    bridge_router_t *self = arg;
+    quoral_code_t code =
+        quoral_pool_send(self->pool, frames, frames_n, self->timeout_ms, 0, request);
+    if (code != QUORAL_OK && code != QUORAL_RESOURCE_EXHAUSTED) {
+        fail(self, request, quoral_error());
+    }
+    return code != QUORAL_RESOURCE_EXHAUSTED;
+}
+
+static void on_cancel(void *arg, bridge_request_t *request)
+{
+    const bridge_router_t *self = arg;
+    client_pool_withdraw(self->pool, request);
+}
+
+static void take_result(bridge_router_t *self, bridge_request_t *request,
+                        const quoral_result_t *result)
+{
+    size_t frames_n = 0;
+    const quoral_bytes_t *frames = quoral_result_frames(result, &frames_n);
+    quoral_code_t code = quoral_result_code(result);
+    bool is_unstarted = !frames && !quoral_result_may_have_happened(result);
+    if (frames) {
+        bridge_requests_finish(&self->requests, request, frames, frames_n);
+    } else if (is_unstarted && code == QUORAL_DEADLINE_EXCEEDED) {
+        warn(self, "a request keeps waiting for more workers or a higher --concurrency: ",
+             quoral_result_text(result));
+        bridge_requests_requeue(&self->requests, request);
+    } else if (is_unstarted && code == QUORAL_CANCELLED) {
+        fail(self, request, "its client disconnected before a worker was available");
+    } else {
+        char *timeout = bridge_timeout_explain(result, "--command-timeout");
+        fail(self, request, timeout ? timeout : quoral_result_text(result));
+        free(timeout);
+    }
+}
+
+/* Writing must keep up with large replies, or they would be dropped although their client reads. */
+static void take_results(bridge_router_t *self)
+{
+    size_t bytes_max = self->requests.bytes + LIMIT_OUTPUT_BYTES;
+    void *request = NULL;
+    quoral_result_t *result = NULL;
+    while (self->has_results && self->requests.bytes < bytes_max &&
+           (result = quoral_pool_receive(self->pool, 0, &request))) {
+        take_result(self, request, result);
+        quoral_result_destroy(&result);
+    }
+    self->has_results = false;
+}
+
+/* ---- the thread ---- */
+
+static void *run(void *arg)
+{
+    bridge_router_t *self = arg;
+    for (int wait_ms = 0; !self->must_stop;) {
+        (void)zmtp_sockets_receive(self->sockets, wait_ms, &self->requests.now_us);
+        take_results(self);
+        bridge_requests_step(&self->requests);
+        while (zmtp_sockets_send(self->sockets)) {
+        }
+        uint64_t due_us = earlier(zmtp_sockets_deadline(self->sockets),
+                                  bridge_requests_deadline(&self->requests));
+        wait_ms = client_poll_ms(due_us, self->requests.now_us);
+    }
+    return NULL;
+}
+
+/* ---- the owner's side ---- */
+
+bridge_router_t *bridge_router_new(const char *service, const char *address, FILE *warnings,
+                                   const char **error_p)
+{
+    bridge_address_t parsed;
+    *error_p = bridge_address_parse(&parsed, address);
+    if (*error_p) {
+        return NULL;
+    }
+    bridge_router_t *self = xcalloc(1, sizeof *self);
+    self->service = xstrdup(service);
+    self->address = parsed;
+    self->warnings = warnings;
+    self->stop_fd = -1;
+    bridge_requests_init(&self->requests,
+                         &(bridge_requests_cfg_t){.send = on_send,
+                                                  .cancel = on_cancel,
+                                                  .pause = on_pause,
+                                                  .has_hung_up = zmtp_sockets_has_hung_up,
+                                                  .warn = on_warning,
+                                                  .arg = self,
+                                                  .requests_max = REQUESTS_MAX,
+                                                  .bytes_max = BRIDGE_HELD_BYTES_MAX});
+    self->listener = (zmtp_service_t){.server = &self->requests.server,
+                                      .clients_max = bridge_socket_connections_max(),
+                                      .handshakes_max = SIZE_MAX,
+                                      .context = self,
+                                      .accepts = on_accepted,
+                                      .refused = on_refused};
+    self->sockets = zmtp_sockets_new(NULL);
+    int fd = bridge_socket_listen_on(&parsed, error_p);
+    if (fd < 0) {
+        bridge_router_destroy(&self);
+    } else {
+        zmtp_sockets_listen(self->sockets, &self->listener, fd);
+    }
+    return self;
+}
+
+const char *bridge_router_start(bridge_router_t *self, quoral_client_t *client, pid_t program,
+                                uint32_t timeout_ms)
+{
+    self->program = program;
+    self->timeout_ms = timeout_ms;
+    self->pool = client_pool_for_bridge(client, self->service);
+    if (!self->pool) {
+        return quoral_error();
+    }
+    client_pool_restart_timeouts(self->pool);
+    int pool_fd = quoral_pool_fd(self->pool);
+    self->stop_fd = pool_fd < 0 ? -1 : eventfd(0, EFD_CLOEXEC);
+    if (self->stop_fd < 0) {
+        return strerror(errno);
+    }
+    zmtp_sockets_watch(self->sockets, pool_fd, &self->has_results);
+    zmtp_sockets_watch(self->sockets, self->stop_fd, &self->must_stop);
+    int rc = client_thread_start(&self->thread, run, self);
+    self->has_thread = rc == 0;
+    return self->has_thread ? NULL : strerror(rc);
+}
+
+void bridge_router_destroy(bridge_router_t **self_p)
+{
+    bridge_router_t *self = *self_p;
+    *self_p = NULL;
+    if (!self) {
+        return;
+    }
+    if (self->has_thread) {
+        (void)eventfd_write(self->stop_fd, 1);
+        pthread_join(self->thread, NULL);
+    }
+    zmtp_sockets_destroy(&self->sockets);
+    bridge_socket_remove_stale(&self->address);
+    quoral_pool_destroy(&self->pool);
+    bridge_requests_deinit(&self->requests);
+    if (self->stop_fd >= 0) {
+        close(self->stop_fd);
+    }
+    free(self->service);
+    free(self);
+}
