@@ -22,18 +22,21 @@ RECIPES = pathlib.Path(support.ROOT, "client", "examples", "recipes")
 SETUP, HEALTH = "Set up", "Register any program"
 CACHE, PLAIN, SECURED = "Use a watch cache", "Use a SUB socket", "Subscribe with authentication"
 APPLIED = "Wait until every instance has applied a change"
+UNCHANGED = "Run a server and a client"
 BUILD_LIBRARY = "./dev build release libquoral"
 # The sections with code that this file runs.
 SECTIONS = {
     "services.md": ["Python", "C", HEALTH],
+    "zeromq_programs.md": ["A plain worker"],
     "subscribe.md": [CACHE, PLAIN, SECURED, "Distribute configuration", APPLIED],
     "coordination.md": ["Locks", "Leader election", "Shards", "Work queues"],
 }
 TESTED_ELSEWHERE = {
     "services.md": ["Secure the workers", "Go, curl and other languages",  # test_services_page.py
                     "Run a worker under systemd",  # deployment/test_systemd.py
-                    "Find a slow worker",  # test_service_stats.py
-                    "Connect your own sockets"],  # test_sockets.py
+                    "Find a slow worker"],  # test_service_stats.py
+    "zeromq_programs.md": [UNCHANGED, "Secure them",  # test_services_page.py
+                           "Connect your own sockets"],  # test_sockets.py
 }
 TASKS = 8
 SHARDS = 64
@@ -386,7 +389,7 @@ def registration(reader, name):
 @manual.sandboxed
 def test_callers_get_answers_while_workers_join_drain_and_die(reader):
     python, python_caller, c, c_caller, http, show_http = reader.prepare("services.md", "Python", "C", HEALTH)
-    (shell,) = reader.prepare("../reference/pool_protocol.md", "A plain worker")
+    *_, shell = reader.prepare("zeromq_programs.md", UNCHANGED, "A plain worker")
     watch, show = "quoralctl service watch resize", "quoralctl service list resize"
     watcher, callers = reader.start(watch), [reader.start(python_caller), reader.start(c_caller)]
     reader.start(http)

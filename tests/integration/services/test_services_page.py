@@ -11,7 +11,7 @@ import subprocess
 import pytest
 
 from harness import manual, support
-from services.test_recipes import Reader
+from services.test_recipes import UNCHANGED, Reader, descendants
 
 SUSPECTS = ("concepts/services.md", "Suspects")
 PLAIN_KEYS = ("reference/pool_protocol.md", "Register without a library")
@@ -43,9 +43,9 @@ def stop_worker(newcomer, worker):
 
 
 def test_every_section_with_code_is_tested():
-    """test_recipes.py runs the plain worker, and has the same check for the guide. "Heads" shows only a format."""
+    """test_recipes.py has the same check for the guides. "Heads" shows only a format."""
     assert list(sections(SUSPECTS[0])) == [SUSPECTS[1]]
-    assert list(sections(PLAIN_KEYS[0])) == ["A plain worker", "Heads", PLAIN_KEYS[1]]
+    assert list(sections(PLAIN_KEYS[0])) == ["Heads", PLAIN_KEYS[1]]
 
 
 @manual.sandboxed
@@ -132,3 +132,27 @@ def test_systemd_accepts_the_unit(tmp_path):
     path.write_text(text, "utf-8")
     done = subprocess.run(["systemd-analyze", "verify", path], capture_output=True, text=True, check=True)
     assert path.name not in done.stdout + done.stderr  # an unknown setting is only a warning
+
+
+@manual.sandboxed
+def test_unchanged_zeromq_programs_run_open_and_secured(build):
+    manual.enter_sandbox()
+    reader = Reader(build)
+
+    def check(section, *library_callers):
+        commands = [*reader.prepare("zeromq_programs.md", section), *library_callers]
+        server, *clients = (reader.start("env " + command) for command in commands)
+        for client in clients:
+            assert int(client.expect(r"^worker (\d+) finished job")[1]) in descendants(server.process.pid)
+        for program in (server, clients[0]):
+            program.signal(signal.SIGTERM)
+            program.wait()
+
+    check(UNCHANGED)
+    reader.prepare("services.md", "Python")
+    init, member, *credentials, _, caller = reader.prepare("services.md", "Secure the workers")
+    reader.run(init)
+    reader.start(member).expect(manual.SERVING)
+    for command in credentials:
+        reader.run(command)
+    check("Secure them", caller)

@@ -384,7 +384,7 @@ def test_subscribers_follow_publishers_that_come_and_go(build):
     support.need_programs("cc", "cmake", "pkg-config")
     manual.enter_sandbox()
     reader = Reader(build)
-    reader.prepare("services.md", "Connect your own sockets")
+    reader.prepare("zeromq_programs.md", "Connect your own sockets")
     for source in pathlib.Path(support.ROOT, "client", "examples", "sockets").glob("*.c"):
         text = source.read_text(encoding="utf-8")
         manual.save(source.name, text)
