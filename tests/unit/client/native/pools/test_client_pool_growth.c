@@ -251,3 +251,22 @@ TEST(a_canceled_request_is_not_sent_again)
         assert_ends_with(is_lost ? QUORAL_UNAVAILABLE : QUORAL_CANCELLED, is_lost);
     }
 }
+
+TEST(the_pool_of_a_bridge_sends_nothing_while_large_replies_are_not_received)
+{
+    static uint8_t large[LIMIT_POOL_BYTES / 4 + 1];
+    uint8_t bytes[CLIENT_POOL_HEADER_BYTES_MAX];
+    start(1, 1, 0);
+    rig.pool.workers.cfg.owner_limits_bytes = true;
+    run_until(0, true);
+    client_pool_header_t header = {
+        .status = CLIENT_POOL_OK, .window = 16, .id = TAILQ_FIRST(&rig.receiver->attempts)->id};
+    slice_t frames[] = {client_pool_header_write(&header, bytes), slice_str(""), slice(large, sizeof large)};
+    client_pool_reply(&rig.pool, rig.receiver, frames, 3, &(client_body_t){0}, rig.now_us);
+    assert_null(submit(5000));
+    quoral_result_t *result = client_pool_next(&rig.pool, NULL);
+    quoral_result_destroy(&result);
+    client_pool_step(&rig.pool, rig.now_us);
+    assert_non_null(rig.receiver);
+    client_pool_deinit(&rig.pool);
+}
