@@ -2,13 +2,14 @@
 
 import os
 import pathlib
+import re
 import shutil
 
 import pytest
 
 from deployment import docker_engine
 from deployment.docker_engine import BUILD_S, DOCKER_DIR, answers, docker, run
-from deployment.test_compose_project import MEMBERS, OwnProject, ctl, wait_for_members
+from deployment.test_compose_project import MEMBERS, OwnProject, ctl, guide_file, wait_for_members
 from deployment.test_readme import COMPOSE, README, steps
 from harness import resources, support
 from harness.program import Program
@@ -65,8 +66,8 @@ def test_project_is_deployed_upgraded_after_a_rebuild_and_rolled_back(build, dir
     docker_engine.need_engine("a current engine")
     docker_engine.ensure_base_image()
     base, archive = docker_engine.new_project() + "-base", support.scratch("base") + "/image.tar"
-    docker_engine.extend_image(base, "debian:bookworm-slim", "RUN apt-get update -qq && apt-get install -y -qq "
-                               "--no-install-recommends python3-zmq && rm -rf /etc/apt/sources.list*\n")
+    install = re.search(r"(?s)RUN .*?apt-get clean\n", guide_file("dockerfile"))[0]  # usually in the build cache
+    docker_engine.extend_image(base, "debian:bookworm-slim", install + "RUN ln -sf true /usr/bin/apt-get\n")
     docker("save", "-o", archive, base)
     use_private_engine()
     docker("load", "-i", archive)
