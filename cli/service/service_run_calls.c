@@ -77,6 +77,11 @@ static char *add_upstream(service_run_calls_t *self, const char *service, const 
     }
     if (!error) {
         bypass_proxy(url.host);
+        /* Clients match the host in their URL, which can be either name. */
+        if (strcmp(url.host, "127.0.0.1") == 0 || http_is_word(slice_str(url.host), "localhost")) {
+            bypass_proxy("127.0.0.1");
+            bypass_proxy("localhost");
+        }
     }
     http_probe_target_deinit(&url);
     return error ? xstrdup(error) : NULL;

@@ -104,6 +104,12 @@ static int check_metadata(cli_t *cli)
 
 int service_run_flags_check_texts(cli_t *cli)
 {
+    if (!flags_changed(&cli->flags, "name") &&
+        (service_run_flags_worker(cli) || flags_changed(&cli->flags, "upstream"))) {
+        return cli_fail(
+            cli, EXIT_BAD_ARGS,
+            "flags such as --proxy and --concurrency register the program, so they need --name");
+    }
     const char *instance = flags_string(&cli->flags, "instance");
     int code = service_check_name(cli, "--name", flags_string(&cli->flags, "name"));
     if (code == EXIT_DONE && instance[0]) {
@@ -111,7 +117,10 @@ int service_run_flags_check_texts(cli_t *cli)
     }
     if (code == EXIT_DONE && !flags_string(&cli->flags, "addr")[0] &&
         !service_run_flags_worker(cli)) {
-        code = cli_fail(cli, EXIT_BAD_ARGS, "service %s command needs --addr", cli->command);
+        code = cli_fail(cli, EXIT_BAD_ARGS, "service %s command needs --addr%s", cli->command,
+                        flags_changed(&cli->flags, "upstream")
+                            ? " or --proxy; if the program only calls, omit --name"
+                            : "");
     }
     return code == EXIT_DONE ? check_metadata(cli) : code;
 }

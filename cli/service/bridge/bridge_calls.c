@@ -17,6 +17,7 @@
 #include "cli/service/bridge/bridge_proxy.h"
 #include "cli/service/bridge/bridge_socket.h"
 #include "cli/service/bridge/bridge_timeout.h"
+#include "cli/service/bridge/bridge_warnings.h"
 #include "client/native/client_thread_shell.h"
 #include "client/native/pools/quoral_pool_shell.h"
 
@@ -61,6 +62,7 @@ typedef struct {
     int fd;
     LIST_HEAD(, pending_call) calls;
     uint64_t used_us;
+    bridge_warnings_t *warnings; /* NULL until an upstream uses the pool */
 } named_pool_t;
 
 struct bridge_calls {
@@ -160,6 +162,7 @@ static void close_pool(named_pool_t *slot)
         free(pending);
     }
     free(slot->service);
+    free(slot->warnings);
     *slot = (named_pool_t){0};
 }
 
@@ -203,6 +206,10 @@ static void send_call(bridge_calls_t *self, call_connection_t *connection)
             return;
         }
         slot->service = xstrdup(call->service);
+    }
+    if (listener->service && !slot->warnings) {
+        slot->warnings = xcalloc(1, sizeof *slot->warnings);
+        slot->warnings->out = self->warnings;
     }
     slot->used_us = self->now_us;
     bridge_headers_t headers = bridge_proxy_call_headers(call, self->token);
@@ -249,6 +256,12 @@ static void receive_results(bridge_calls_t *self, named_pool_t *slot)
     void *tag = NULL;
     for (quoral_result_t *result; (result = quoral_pool_receive(slot->pool, 0, &tag));) {
         pending_call_t *pending = tag;
+        const char *error = quoral_result_text(result);
+        /* Other errors are a worker's own replies. */
+        if (slot->warnings && slice_starts_with(slice_str(error), slice_str("quoral: "))) {
+            bridge_warnings_print(slot->warnings, slot->service, "a request failed: ", error,
+                                  self->now_us);
+        }
         if (pending->connection) {
             respond_with(self, pending->connection, result);
         }
@@ -278,7 +291,7 @@ static void read_call(bridge_calls_t *self, call_connection_t *connection)
     bridge_progress_t progress = bridge_message_read_call(call, prefix, &connection->input);
     count_bytes(self, connection);
     if (progress == BRIDGE_INVALID) {
-        if (call->status >= 500) { /* gRPC and WebSocket clients do not show the response's body */
+        if (call->status >= 500) { /* clients of other protocols do not show the response's body */
             warn_once(self, connection->listener, &self->has_warned_of_protocol, call->error);
         }
         refuse(self, connection, call->status, call->error);
@@ -441,6 +454,10 @@ static bool take_turn(bridge_calls_t *self)
     for (size_t i = 0; i < busy_n; i++) {
         if (pools[i].revents) {
             receive_results(self, busy[i]);
+        }
+        if (busy[i]->warnings) {
+            bridge_warnings_check_pool(busy[i]->warnings, busy[i]->service, busy[i]->pool,
+                                       self->now_us);
         }
     }
     self->is_out_of_descriptors = false;

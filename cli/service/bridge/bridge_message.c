@@ -333,6 +333,9 @@ static void read_call_head(bridge_message_t *self, const char *prefix, byte_queu
             read_header(self, name, value);
         }
         byte_queue_take(input, used);
+    } else if (slice_starts_with(byte_queue_slice(input),
+                                 slice_str("\xff"))) { /* a ZMTP greeting */
+        refuse(self, 505, "a ZeroMQ client needs --upstream with a tcp:// or ipc:// address");
     } else if (rc == 505) {
         refuse(self, rc, "only HTTP/1.x is supported; for gRPC and HTTP/2, " BRIDGE_USE_WEB_PROXY);
     } else if (rc != HTTP1_MORE) {

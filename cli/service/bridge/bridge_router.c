@@ -1,7 +1,6 @@
 #include "cli/service/bridge/bridge_router.h"
 
 #include <errno.h>
-#include <inttypes.h>
 #include <stdlib.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
@@ -12,21 +11,19 @@
 #include "cli/service/bridge/bridge_requests.h"
 #include "cli/service/bridge/bridge_socket.h"
 #include "cli/service/bridge/bridge_timeout.h"
+#include "cli/service/bridge/bridge_warnings.h"
 #include "client/native/client_thread_shell.h"
 #include "client/native/pools/quoral_pool_shell.h"
-#include "messages/log_limiter.h"
 #include "net/zmtp/zmtp_sockets_shell.h"
 
 enum {
     REQUESTS_MAX = 1000, /* of one client, like libzmq's high-water mark */
-    WARNING_BYTES = 1024,
 };
 
 struct bridge_router {
     char *service;
     bridge_address_t address;
-    FILE *warnings;
-    log_limiter_t limiter;
+    bridge_warnings_t warnings;
     bridge_requests_t requests;
     zmtp_service_t listener;
     zmtp_sockets_t *sockets;
@@ -40,27 +37,10 @@ struct bridge_router {
 
 /* ---- warnings ---- */
 
-/* The client gets no errors, so these lines are the only sign of a failure. `why` may be a worker's text. */
+/* The client gets no errors, so these lines are the only sign of a failure. */
 static void warn(bridge_router_t *self, const char *what, const char *why)
 {
-    char text[WARNING_BYTES];
-    (void)snprintf(text, sizeof text, "%s%s", what, why);
-    for (char *at = text; *at; at++) {
-        if ((uint8_t)*at < ' ') {
-            *at = ' ';
-        }
-    }
-    uint64_t suppressed = 0;
-    if (!log_limiter_admit(&self->limiter, 0, slice_str(text), self->requests.now_us,
-                           &suppressed)) {
-        return;
-    }
-    if (suppressed > 0) {
-        (void)fprintf(self->warnings, "Warning: --upstream %s: %s (%" PRIu64 " more suppressed)\n",
-                      self->service, text, suppressed);
-    } else {
-        (void)fprintf(self->warnings, "Warning: --upstream %s: %s\n", self->service, text);
-    }
+    bridge_warnings_print(&self->warnings, self->service, what, why, self->requests.now_us);
 }
 
 static void on_warning(void *arg, const char *text)
@@ -137,8 +117,6 @@ static void take_result(bridge_router_t *self, bridge_request_t *request,
         warn(self, "a request keeps waiting for more workers or a higher --concurrency: ",
              quoral_result_text(result));
         bridge_requests_requeue(&self->requests, request);
-    } else if (is_unstarted && code == QUORAL_CANCELLED) {
-        fail(self, request, "its client disconnected before a worker was available");
     } else {
         char *timeout = bridge_timeout_explain(result, "--command-timeout");
         fail(self, request, timeout ? timeout : quoral_result_text(result));
@@ -171,6 +149,8 @@ static void *run(void *arg)
         bridge_requests_step(&self->requests);
         while (zmtp_sockets_send(self->sockets)) {
         }
+        bridge_warnings_check_pool(&self->warnings, self->service, self->pool,
+                                   self->requests.now_us);
         uint64_t due_us = earlier(zmtp_sockets_deadline(self->sockets),
                                   bridge_requests_deadline(&self->requests));
         wait_ms = client_poll_ms(due_us, self->requests.now_us);
@@ -191,7 +171,7 @@ bridge_router_t *bridge_router_new(const char *service, const char *address, FIL
     bridge_router_t *self = xcalloc(1, sizeof *self);
     self->service = xstrdup(service);
     self->address = parsed;
-    self->warnings = warnings;
+    self->warnings.out = warnings;
     self->stop_fd = -1;
     bridge_requests_init(&self->requests,
                          &(bridge_requests_cfg_t){.send = on_send,

@@ -122,7 +122,9 @@ quoral_result_t *client_pool_next(client_pool_t *self, void **tag_p)
 
 static void fail_canceled(client_pool_t *self, client_pool_request_t *request)
 {
-    fail(self, request, QUORAL_CANCELLED, xstrdup("the caller has withdrawn the request"));
+    char *why = client_pool_workers_explain(&self->workers, request->needs_http);
+    fail(self, request, QUORAL_CANCELLED, xasprintf("the caller stopped waiting: %s", why));
+    free(why);
 }
 
 static bool cancel_queued(client_pool_t *self, client_pool_list_t *list, const void *tag,

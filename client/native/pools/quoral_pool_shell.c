@@ -370,6 +370,18 @@ void client_pool_withdraw(quoral_pool_t *self, const void *tag)
     unlock(self);
 }
 
+char *client_pool_explain_wait(quoral_pool_t *self, uint64_t wait_us)
+{
+    pthread_mutex_lock(&self->lock);
+    const client_pool_request_t *next = TAILQ_FIRST(&self->core.retries);
+    next = next ? next : TAILQ_FIRST(&self->core.queue);
+    char *why = next && client_now_us() >= next->moved_us + wait_us
+                    ? client_pool_workers_explain(&self->core.workers, next->needs_http)
+                    : NULL;
+    unlock(self);
+    return why;
+}
+
 void client_pool_restart_timeouts(quoral_pool_t *self)
 {
     pthread_mutex_lock(&self->lock);

@@ -15,6 +15,8 @@ void client_pool_fail_while_denied(quoral_pool_t *self);
 quoral_pool_t *client_pool_for_bridge(quoral_client_t *client, const char *name);
 /* Withdraws the request of quoral_pool_send with this tag, as client_pool_cancel does. It still has one result. */
 void client_pool_withdraw(quoral_pool_t *self, const void *tag);
+/* Returns why the next request has been queued for `wait_us`, which the caller frees, or NULL if it has not. */
+char *client_pool_explain_wait(quoral_pool_t *self, uint64_t wait_us);
 /* Gives each request its whole timeout again when it is sent to a worker. This is for a caller that waits for workers
  * indefinitely, whose job could otherwise start just before its deadline. */
 void client_pool_restart_timeouts(quoral_pool_t *self);

@@ -9,6 +9,7 @@ import sys
 import urllib.parse
 
 import pytest
+import zmq
 
 from harness import released, resources, support
 from harness.setups import Setup
@@ -39,6 +40,15 @@ def post(url, body, path="/"):
     client = socket.create_connection((url.hostname, url.port), support.PATIENCE_S)
     resources.defer(client.close)
     client.sendall(("POST %s HTTP/1.0\r\nContent-Length: %d\r\n\r\n%s" % (path, len(body), body)).encode())
+    return client
+
+
+def request(context, address):
+    """Like `post`, for ZeroMQ."""
+    client = context.socket(zmq.REQ)
+    client.linger = 0
+    client.connect(address)
+    client.send(b"1")
     return client
 
 
@@ -190,6 +200,33 @@ def test_local_addresses_bypass_a_proxy(world):
         assert caller.expect(r"^(.+)\n")[1] == expected
 
 
+@pytest.mark.parametrize("given, used", [("127.0.0.1", "localhost"), ("localhost", "127.0.0.1")])
+def test_both_names_of_an_upstream_bypass_a_proxy(world, given, used):
+    support.need_programs("curl")
+    port, proxy_port = support.free_ports(2)
+    start_worker(world)
+    caller = world.run("env", "no_proxy=", "NO_PROXY=", "http_proxy=http://127.0.0.1:%d" % proxy_port, world.build.ctl,
+                       "service", "run", "--native-endpoints", world.members.native,
+                       "--upstream=web=http://%s:%d" % (given, port), "--", "curl", "-sd6*7", "%s:%d" % (used, port))
+    caller.expect("^42")
+
+
+@pytest.mark.parametrize("scheme", ["http", "tcp"])
+def test_the_log_says_why_a_request_waits(world, scheme):
+    address = "%s://127.0.0.1:%d" % (scheme, support.free_ports(1)[0])
+    caller, _ = start_caller(world, "--command-timeout=1h", "--upstream=typo=" + address)
+    with zmq.Context() as context:
+        with post(urllib.parse.urlsplit(address), "1") if scheme == "http" else request(context, address):
+            caller.expect("--upstream typo: requests are waiting: .*typo")
+    caller.expect("--upstream typo: .*the caller stopped waiting: .*typo")
+
+
+def test_a_zeromq_client_is_told_of_the_wrong_scheme(world):
+    caller, url = start_caller(world)
+    with zmq.Context() as context, request(context, "tcp://" + url.netloc):
+        caller.expect("Warning: .*ZeroMQ client needs .*tcp://")
+
+
 def test_a_bad_upstream_is_an_error_before_the_program_starts(world):
     port = support.free_ports(1)[0]
     good = "http://127.0.0.1:%d" % port
@@ -197,6 +234,7 @@ def test_a_bad_upstream_is_an_error_before_the_program_starts(world):
             (good, [], "NAME=ADDRESS"), ("=" + good, [], "printable"), ("a=%s/a" % good, [], "without a path"),
             ("a=https://127.0.0.1:%d" % port, [], "http://"), ("a=http://0.0.0.0:%d" % port, [], "loopback"),
             ("a=" + good, ["--upstream=b=" + good], "--upstream b="),
+            ("a=" + good, ["--concurrency=4"], "need --name"), ("a=" + good, ["--name=a"], "omit --name"),
             ("a=" + good, ["--name=a", "--proxy=" + good], "--proxy")]:
         caller = world.service("run", "--upstream=" + value, *flags, "--", "echo", "started")
         caller.expect("^Error: .*" + expected)
