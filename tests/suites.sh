@@ -321,11 +321,14 @@ cmd_hunt() {
             { echo "usage: ./dev hunt [minutes | part...]; the parts are: $known" >&2; exit 2; }
     done
     need "${build_packages[@]}" "${test_packages[@]}" "${extended_packages[@]}" "${hunt_packages[@]}"
-    [[ $(uname -m) != x86_64 ]] || need "${arm64_packages[@]}"
     need_docker_tools
-    need_reference
-    run_logged "etcd 3.5 and 3.6" build/older-etcd.log build_older_etcds
-    need_debian_etcd || echo "the tests with etcd 3.4 are skipped" >&2
+    mkdir -p build
+    if [[ $* != soak ]]; then
+        [[ $(uname -m) != x86_64 ]] || need "${arm64_packages[@]}"
+        need_reference
+        run_logged "etcd 3.5 and 3.6" build/older-etcd.log build_older_etcds
+        need_debian_etcd || echo "the tests with etcd 3.4 are skipped" >&2
+    fi
     {
         flock 9
         resume_suite hunt

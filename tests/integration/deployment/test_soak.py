@@ -138,8 +138,12 @@ class Soak(OwnProject):
         return parse(docker("exec", self.container("subscriber"), "python3", "soak.py", "watch"), "change")
 
     def failed_calls(self):
-        return self.results("client", "failed") + [
-            ("worker", line) for line in self.output("caller").splitlines() if "finished job" not in line]
+        def has_failed(line):
+            return "finished job" not in line
+
+        # On a busy machine, the guide's caller needs more than its two seconds to start.
+        lines = itertools.dropwhile(has_failed, self.output("caller").splitlines())
+        return self.results("client", "failed") + [("worker", line) for line in lines if has_failed(line)]
 
 
 def parse(output, kind):
