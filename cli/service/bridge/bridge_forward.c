@@ -20,6 +20,7 @@
 #include "cli/service/bridge/bridge_port.h"
 #include "cli/service/bridge/bridge_proxy.h"
 #include "cli/service/bridge/bridge_socket.h"
+#include "client/native/client_thread_shell.h"
 #include "client/native/workers/client_meter.h"
 #include "client/native/workers/quoral_serve_shell.h"
 #include "messages/log_limiter.h"
@@ -33,6 +34,8 @@ enum {
     DRAIN_CHECK_US = 250000,
     PATIENCE_US = 30000000, /* for a program that does not listen, or is exiting */
     OVERTIME_US = 60000000, /* how long a job may occupy its handler after it was canceled */
+    /* For a job without a deadline, which would hold its handler forever if a ROUTER ignored it. */
+    ROUTER_TIMEOUT_US = 60000000,
 };
 
 typedef struct {
@@ -53,7 +56,8 @@ struct bridge_forward {
     bridge_port_t port;
     pthread_mutex_t lock; /* protects the fields below */
     log_limiter_t limiter;
-    size_t idle_n;
+    pthread_cond_t connected;
+    size_t connecting_n, idle_n;
     /* At most one for each handler; the newest is last. They all lead to a REP socket: a ROUTER's second reply would
      * reach another caller, and HTTP servers drop connections without notice. */
     idle_connection_t idle[];
@@ -93,6 +97,11 @@ static int wait_for(const bridge_forward_t *self, int fd, short events, uint64_t
         }
     }
     return 0;
+}
+
+static bool is_canceled(const bridge_forward_t *self)
+{
+    return poll(&(struct pollfd){.fd = self->cancel_fd, .events = POLLIN}, 1, 0) > 0;
 }
 
 /* Returns the newest idle connection that is still usable, or -1. */
@@ -139,16 +148,40 @@ static uint64_t give_up_us(const forwarded_job_t *job)
     return now_us + earlier(left_us / 2, PATIENCE_US);
 }
 
-/* Retries, because a program may close its port while it reloads. Returns -1 with errno set on failure. */
-static int connect_until(const bridge_forward_t *self, uint64_t until_us)
+/* A program may close its port while it reloads. Its accept queue may be full too, and TCP retries only after 1 s. */
+static int retry_connecting(const bridge_forward_t *self, uint64_t until_us)
 {
-    for (;;) {
-        int fd = bridge_socket_connect_to(&self->port.address);
-        uint64_t retry_us = clock_monotonic_us() + RETRY_US;
-        if (fd >= 0 || retry_us > until_us || wait_for(self, -1, 0, retry_us) < 0) {
+    for (uint64_t gap_us = US_PER_MS;; gap_us = earlier(2 * gap_us, RETRY_US)) {
+        uint64_t retry_us = clock_monotonic_us() + gap_us;
+        if (retry_us > until_us || is_canceled(self)) {
+            return bridge_socket_connect_to(&self->port.address);
+        }
+        int fd = bridge_socket_connect_within(&self->port.address, (int)(gap_us / US_PER_MS));
+        if (fd >= 0) {
             return fd;
         }
+        wait_for(self, -1, 0, retry_us);
     }
+}
+
+/* Returns -1 with errno set on failure. The handlers take turns: if two competed for the last place in the accept
+ * queue, both would seem connected, and one could be reset after it has sent its request. */
+static int connect_until(bridge_forward_t *self, uint64_t until_us)
+{
+    pthread_mutex_lock(&self->lock);
+    for (uint64_t now_us; self->connecting_n > 0 && (now_us = clock_monotonic_us()) < until_us;) {
+        client_cond_wait(&self->connected, &self->lock, until_us - now_us);
+    }
+    self->connecting_n++;
+    pthread_mutex_unlock(&self->lock);
+    int fd = retry_connecting(self, until_us);
+    int error = errno;
+    pthread_mutex_lock(&self->lock);
+    self->connecting_n--;
+    pthread_mutex_unlock(&self->lock);
+    pthread_cond_signal(&self->connected);
+    errno = error;
+    return fd;
 }
 
 /* Returns NULL, or why the link cannot carry a request. */
@@ -194,7 +227,7 @@ static bool await_exit(const bridge_forward_t *self, const forwarded_job_t *job)
 
 /* Older pools do not retry after an error, so a broken connection is reported only if the program survives it. A
  * wrapper such as `npm start` exits some time after its server, whose closed port is the only sign until then. */
-static void await_survival(const bridge_forward_t *self, const forwarded_job_t *job)
+static void await_survival(bridge_forward_t *self, const forwarded_job_t *job)
 {
     uint64_t until_us = give_up_us(job);
     if (wait_for(self, -1, 0, earlier(until_us, clock_monotonic_us() + RETRY_US)) == 0 &&
@@ -262,11 +295,16 @@ static void fail(quoral_answer_t *answer, quoral_code_t code, char *text)
 }
 
 /* A job is canceled only once it is overdue. Node closes a canceled connection although its handler continues, so
- * canceling at the deadline would make a hung program look idle and healthy. */
-static uint64_t cancel_at_us(const forwarded_job_t *job)
+ * canceling at the deadline would make a hung program look idle and healthy. A stream is not worth that wait. */
+static job_outcome_t await_reply(const bridge_forward_t *self, forwarded_job_t *job)
 {
-    uint64_t left_us = job->deadline_us - earlier(clock_monotonic_us(), job->deadline_us);
-    return job->deadline_us + (left_us > CLIENT_METER_GRACE_US ? left_us : CLIENT_METER_GRACE_US);
+    uint64_t now_us = clock_monotonic_us();
+    if (job->link.req.is_router && quoral_answer_remaining_ms(job->answer) == UINT32_MAX) {
+        job->deadline_us = now_us + ROUTER_TIMEOUT_US;
+    }
+    uint64_t twice_us = 2 * job->deadline_us - earlier(now_us, job->deadline_us);
+    job_outcome_t outcome = exchange(self, job, job->deadline_us + CLIENT_METER_GRACE_US);
+    return outcome == JOB_LATE && !job->reply.has_head ? exchange(self, job, twice_us) : outcome;
 }
 
 /* Until the program has stopped, the job keeps its handler, or an overloaded program would get ever more work. However,
@@ -315,8 +353,7 @@ static bool connect_job(bridge_forward_t *self, forwarded_job_t *job)
     if (!reason) {
         return true;
     }
-    bool has_exited = poll(&(struct pollfd){.fd = self->cancel_fd, .events = POLLIN}, 1, 0) > 0;
-    if (can_return || has_exited) {
+    if (can_return || is_canceled(self)) {
         hand_back(answer, reason);
     } else {
         char *text = xasprintf("quoral: %s: %s", unreachable, reason);
@@ -348,7 +385,7 @@ static void pass_reply(const bridge_forward_t *self, const bridge_message_t *rep
 static bool run_job(bridge_forward_t *self, forwarded_job_t *job)
 {
     quoral_answer_t *answer = job->answer;
-    job_outcome_t outcome = exchange(self, job, cancel_at_us(job));
+    job_outcome_t outcome = await_reply(self, job);
     const bridge_message_t *reply = &job->reply;
     if (outcome == JOB_LATE) {
         cancel_job(self, job);
@@ -526,6 +563,7 @@ bridge_forward_t *bridge_forward_new(const char *url, bool is_proxy, size_t conc
     *error_p = self->cancel_fd < 0 ? strerror(errno) : parse_url(self, url, &address);
     *error_p = *error_p ? *error_p : bridge_port_init(&self->port, &address, is_zeromq);
     pthread_mutex_init(&self->lock, NULL);
+    client_cond_init(&self->connected);
     if (*error_p) {
         bridge_forward_destroy(&self);
     }
@@ -545,6 +583,7 @@ void bridge_forward_destroy(bridge_forward_t **self_p)
     }
     bridge_port_deinit(&self->port);
     http_probe_target_deinit(&self->target);
+    pthread_cond_destroy(&self->connected);
     pthread_mutex_destroy(&self->lock);
     free(self);
 }

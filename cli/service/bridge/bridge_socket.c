@@ -62,7 +62,7 @@ static int close_with_error(int fd, int error)
     return -1;
 }
 
-static int connect_to(const char *host, uint16_t port)
+static int connect_to(const char *host, uint16_t port, int wait_ms)
 {
     loopback_address_t there;
     loopback_address_t here = {0};
@@ -73,7 +73,7 @@ static int connect_to(const char *host, uint16_t port)
     int error = connect(fd, &there.any, sizeof there) == 0 ? 0 : errno;
     if (error == EINPROGRESS) {
         error = ETIMEDOUT;
-        if (poll(&(struct pollfd){.fd = fd, .events = POLLOUT}, 1, CONNECT_MS) > 0) {
+        if (poll(&(struct pollfd){.fd = fd, .events = POLLOUT}, 1, wait_ms) > 0) {
             (void)getsockopt(fd, SOL_SOCKET, SO_ERROR, &error, &(socklen_t){sizeof error});
         }
     }
@@ -86,12 +86,12 @@ static int connect_to(const char *host, uint16_t port)
     return error ? close_with_error(fd, error) : fd;
 }
 
-int bridge_socket_connect(const char *host, uint16_t port)
+static int connect_to_host(const char *host, uint16_t port, int wait_ms)
 {
     bool is_name = strcmp(host, "localhost") == 0;
-    int fd = connect_to(is_name ? "127.0.0.1" : host, port);
+    int fd = connect_to(is_name ? "127.0.0.1" : host, port, wait_ms);
     if (fd < 0 && is_name && errno == ECONNREFUSED) {
-        fd = connect_to("::1", port);
+        fd = connect_to("::1", port, wait_ms);
         errno = errno == ETIMEDOUT ? ETIMEDOUT : ECONNREFUSED; /* the host may lack IPv6 */
     }
     return fd;
@@ -121,16 +121,21 @@ static int open_path(const bridge_address_t *address, bool listens)
     return is_open ? fd : close_with_error(fd, errno);
 }
 
-int bridge_socket_connect_to(const bridge_address_t *address)
+int bridge_socket_connect_within(const bridge_address_t *address, int wait_ms)
 {
     if (!address->path[0]) {
-        return bridge_socket_connect(address->host, address->port);
+        return connect_to_host(address->host, address->port, wait_ms);
     }
     int fd = open_path(address, false);
     if (fd < 0 && (errno == ENOENT || errno == EAGAIN)) {
         errno = errno == ENOENT ? ECONNREFUSED : ETIMEDOUT;
     }
     return fd;
+}
+
+int bridge_socket_connect_to(const bridge_address_t *address)
+{
+    return bridge_socket_connect_within(address, CONNECT_MS);
 }
 
 const char *bridge_socket_check_unused(const bridge_address_t *address)

@@ -8,9 +8,9 @@
 
 /* Returns whether the host is "localhost" or a loopback address. */
 bool bridge_socket_is_loopback(const char *host);
-/* Connects to such a host. Returns a socket, or -1 with errno set: ECONNREFUSED if nothing listens. */
-int bridge_socket_connect(const char *host, uint16_t port);
-/* The same for an address of either kind. A missing file is ECONNREFUSED too, and a full accept queue ETIMEDOUT. */
+/* Returns a socket, or -1 with errno set: ECONNREFUSED if nothing listens, and ETIMEDOUT for a full accept queue. */
+int bridge_socket_connect_within(const bridge_address_t *address, int wait_ms);
+/* The same, with a wait that is long enough for a single attempt. */
 int bridge_socket_connect_to(const bridge_address_t *address);
 /* Returns NULL if a server may bind the address, or else a static error. A stale socket file is no obstacle, but any
  * other file is, because libzmq would delete it. */

@@ -378,6 +378,21 @@ def test_an_abandoned_stream_is_closed(world, url):
     assert re.search("--command-timeout.*for streams, use --addr with nginx", worker.read())
 
 
+@pytest.mark.hunt
+def test_a_stream_does_not_hold_its_slot_for_twice_the_timeout(world, url):
+    start_worker(world, "--concurrency=1", mode="proxy")
+    stream = raw("HTTP/1.0 200\n\nfirst") + " or input()"
+    assert call(url, stream, {"Quoral-Timeout-Ms": "40000"}).startswith("504 DEADLINE_EXCEEDED true")
+    assert call(url, "1", {"Quoral-Timeout-Ms": "35000"}) == "1"
+
+
+def test_a_small_listen_backlog_fails_no_request(world, url):
+    start_worker(world, source=SERVER.replace("request_queue_size = 128", "request_queue_size = 1"), mode="proxy")
+    job = "1 #" + "x" * 100000  # the kernel resets a connection that it has dropped only at the second segment
+    with concurrent.futures.ThreadPoolExecutor(16) as threads:
+        assert set(threads.map(lambda _: call(url, job), range(400))) == {"1"}
+
+
 LOADING_SERVER = SERVER.replace("input()", """
 http.server.HTTPServer.server_activate = lambda self: self.socket.listen() or print("loading") or input()""")
 

@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import contextlib
+import math
 import os
 import pathlib
 import re
@@ -136,6 +137,14 @@ def test_an_overdue_job_of_a_router_frees_its_slot_despite_pings(world, pool, qu
     worker = start(world, "ROUTER", setup="server.heartbeat_ivl = 20; server.heartbeat_timeout = 600000")
     make_overdue(worker, pool, quoral, b"None")
     assert pool.request(b"[b'next']", 50) == b"next"  # a REP's job would block it for 60 s
+
+
+@pytest.mark.hunt
+def test_a_job_without_a_deadline_does_not_hold_a_router_forever(world, pool, quoral):
+    start(world, "ROUTER")
+    with pytest.raises(quoral.Error, match="did not reply in time"):
+        pool.request(b"None", math.inf)
+    assert pool.request(b"[b'next']") == b"next"
 
 
 def test_an_overdue_job_of_a_rep_keeps_the_only_slot(world, pool, quoral):
