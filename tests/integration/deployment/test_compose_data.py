@@ -7,8 +7,9 @@ import pytest
 
 from deployment import docker_engine
 from deployment.docker_engine import docker
+from deployment.test_compose_deploy import SmallDeployment
 from deployment.test_compose_guide import Reader, commands
-from deployment.test_compose_project import until
+from deployment.test_compose_project import MEMBERS, ctl, until
 
 pytestmark = [pytest.mark.hunt, pytest.mark.long, pytest.mark.xdist_group("docker")]
 
@@ -63,6 +64,19 @@ def test_data_is_moved_to_named_volumes_and_backups_can_be_told_apart(build, com
     assert re.search(rf"NAME\n2020-01-01T00:00:00Z +3 +2 +\d+ {oldest}\n\S+ +\d +0 +\d+ {newest}\n", listed)
     assert re.search("unusable .* cut off.db\n", listed) and WARNING not in listed
     assert "not an intact" in reader.type("! ./quoral-compose restore 'cut off.db'")
+
+
+def test_upgrade_keeps_data_that_is_in_the_layers_of_the_containers(build, compose, directory):
+    project = SmallDeployment(build, compose, directory)
+    project.edit("    QUORAL_JOIN:", "    QUORAL_DATA_DIR: /tmp/data\n    QUORAL_JOIN:")
+    project.say("up", "-d", *MEMBERS)
+    project.check_cluster()
+    project.type(EXEC + "quoralctl --command-timeout=60s put kept hello")
+    docker_engine.extend_image(project.name + ":newer", project.name, "LABEL quoral.test=newer\n")
+    assert WARNING in project.type("./quoral-compose upgrade %s:newer" % project.name)
+    assert "hello" in ctl(project.container("quoral1"), "get", "kept")
+    project.say("stop")
+    assert "too few healthy members" in project.type("! ./quoral-compose upgrade " + project.name)
 
 
 def test_rollback_repairs_a_member_that_the_upgrade_has_broken(build, compose, directory):

@@ -214,6 +214,27 @@ def test_broken_build_list_or_program_fails_no_call(project):
     project.check_calls()
 
 
+def test_changed_network_shared_image_shell_and_failing_health_check(build, compose, directory):
+    project = SmallDeployment(build, compose, directory)
+    project.edit("services:\n", "networks: {back: {internal: false}}\nservices:\n")
+    project.edit("    stop_grace_period:", "    networks: [default, back]\n    stop_grace_period:")
+    project.edit("    user: root", "    logging: {driver: none}\n    user: root")
+    project.edit("  caller:\n    <<: *program", "  caller:\n    <<: *program\n    image: %s:shared" % project.name)
+    project.edit("  worker:\n    <<: *program", "  worker:\n    image: %s:shared\n    pull_policy: never\n"
+                 "    entrypoint: [sh, -c, '\"$$@\"; true', sh]\n    restart: unless-stopped\n"
+                 "    depends_on: {credentials: {condition: service_completed_successfully}}\n"
+                 "    healthcheck: {test: test -e /version.py, interval: 2s}" % project.name)
+    project.say("build", "caller")
+    project.start(1)
+    project.edit("internal: false", "internal: true")
+    project.expect_failure(DEPLOY, "has changed")
+    project.edit("internal: true", "internal: false")
+    project.deploy(1, 1)
+    project.edit("test -e /version.py", "test -e /missing")
+    project.expect_failure("QUORAL_DEPLOY_SECONDS=5 " + DEPLOY, "has not passed")
+    project.check_calls()
+
+
 def test_interrupted_deployment_ends_with_the_original_number(project):
     project.start(2)
     project.write("worker.py", HANGING)

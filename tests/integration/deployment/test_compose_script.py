@@ -1,7 +1,11 @@
-"""The decisions of `quoral-compose upgrade`, with a script in place of Docker, and a clone made on Windows."""
+"""The decisions of `quoral-compose upgrade`, with a script in place of Docker; its parsers; and a Windows clone."""
 
+import json
 import pathlib
+import random
+import re
 import shutil
+import subprocess
 
 import pytest
 
@@ -13,7 +17,8 @@ ENGINE = r"""#!/bin/bash
 last=${*: -1}
 members() { grep -o 'quoral[0-9]' <<<"$*"; }
 case "$*" in
-    'compose config') echo services:; printf "  quoral%d:\n    image: ${QUORAL_IMAGE:-0.23}\n" 1 2 3 ;;
+    'compose config') echo services:; printf "  quoral%d:\n    image: ${QUORAL_IMAGE:-0.23}\n" ${MEMBERS:-1 2 3} ;;
+    "diff $IN_LAYER") echo A /tmp/data/member/store ;;
     'compose ps '*) members "$@" ;;
     'compose up '*) for member in $(members "$@"); do echo "$QUORAL_IMAGE" >$member; echo $member >>restarts; done ;;
     *State.Status*) [[ $DOWN == *$last=$(<$last)* ]] && echo restarting || echo running healthy ;;
@@ -27,7 +32,7 @@ case "$*" in
     *--all-voters) [[ -z $HEALTH ]] || { echo "$HEALTH" >&2; exit 1; } ;;
     *'endpoint status'*)
         printf '"MemberID" : %s\n"Leader" : quoral1\n"RaftIndex" : 9\n"RaftAppliedIndex" : 9\n' $2
-        [[ $2 != "$LEARNER" ]] || echo '"IsLearner" : true' ;;
+        [[ $2 != "$LEARNER" && $2=$(<$2) != "$LEARNER" ]] || echo '"IsLearner" : true' ;;
 esac
 """
 NEWER, OLDER = "0.100", "0.9"
@@ -79,6 +84,13 @@ def test_rollback_stops_once_if_the_older_image_does_not_help(upgrade):
     assert upgrade(OLDER, DOWN=down)[:2] == (1, "21")
 
 
+def test_upgrade_deletes_a_layer_with_data_only_while_the_others_have_a_quorum(upgrade):
+    for code, restarts, output in (upgrade(NEWER, IN_LAYER="quoral1", MEMBERS="1"),
+                                   upgrade(OLDER, IN_LAYER="quoral1", DOWN="quoral3=0.23")):
+        assert (code, restarts) == (1, "") and "on no volume" in output
+    assert upgrade(NEWER, IN_LAYER="quoral2", LEARNER="quoral2=" + NEWER)[:2] == (1, "2")
+
+
 def test_failed_upgrade_is_rolled_back(upgrade):
     assert upgrade(NEWER, DOWN="quoral3=" + NEWER)[:2] == (1, "23")
     assert upgrade("0.23", DOWN="quoral3=" + NEWER)[:2] == (0, "32")
@@ -89,6 +101,50 @@ def test_upgrade_never_recommends_an_image_that_is_gone(upgrade):
     assert (code, restarts) == (1, "2") and "QUORAL_IMAGE=OLD" in output and ":previous" not in output
     assert output.count("quorald Version: 0.23") == 2
     assert upgrade(NEWER, GONE="0.23")[:2] == (0, "31")
+
+
+def parse(function, text, *arguments):
+    """Runs one function of the script, with the text as both Compose's and a member's output."""
+    source = pathlib.Path(DOCKER_DIR, "quoral-compose").read_text("utf-8")
+    code = re.search(r"(?ms)^%s\(\) \{$.*?^\}" % function, source)
+    script = 'config=$(cat) member_ids=a; ctl() { echo "$config"; }\n%s\n"$@"' % code[0]
+    return subprocess.run(["bash", "-euo", "pipefail", "-c", script, "bash", function, *arguments], input=text,
+                          stdout=subprocess.PIPE, check=True).stdout.decode("latin-1").splitlines()
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_instances_are_read_whatever_their_metadata_and_neighbors(seed):
+    rng = random.Random(seed)
+    pieces = ['"', "\\", "{", "}", ",", ":", " ", "\n", "é", '"state":"x"', "state", "address", "weight", "0"]
+    text, expected = b"", []
+    for i in range(100):
+        address, host = rng.choice([("tcp://10.0.0.1:5", "10.0.0.1"), ("http://[fd::1]:80/a", "fd::1"), ("a:1", "a")])
+        field, state = rng.choice([(("weight", 10), "ready"), (("weight", 0), "weight=0"),
+                                   (("state", "draining"), "draining"), (("failing", True), "failing")])
+        metadata = {rng.choice(pieces): "".join(rng.choices(pieces, k=rng.randrange(6))) for _ in range(i % 4)}
+        value = json.dumps(dict(rng.sample([("address", address), field, ("metadata", metadata)], 3)),
+                           indent=rng.choice([None, 2]), ensure_ascii=False)
+        text += b"/services/s/%d\n%s\n/services/junk/a\n%s\n" % (i, value.encode(), rng.randbytes(i))
+        expected.append("%s %s s /services/s/%d" % (host, state, i))
+    assert parse("read_instances", text) == expected
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_setting_belongs_to_its_own_service_and_key(seed):
+    rng = random.Random(seed)
+    names = ["a", "ab", "ports", "services"]
+    items = {(name, key): rng.sample(range(1000), rng.randrange(4)) for name in names for key in names}
+    indent = b" " * (4 + seed % 2 * 2)  # Compose 1.29 does not indent lists
+    text = b"services:\n"
+    for name in rng.sample(names, len(names)):
+        text += b"  %s:\n    command: |\n      %s\n" % (name.encode(), rng.randbytes(500).replace(b"\n", b"\n      "))
+        for key in rng.sample(names, len(names)):
+            text += b"    %s:\n" % key.encode()
+            text += b"".join(b'%s- a: "%d"\n%s  ports: b\n' % (indent, item, indent) for item in items[name, key])
+    text += b"x-other:\n  a:\n    ports: 1\n"
+    for path, expected in items.items():
+        assert parse("setting", text, *path) == [" a: %d ports: b" % item for item in expected]
+    assert not parse("setting", rng.randbytes(10000), "a", "ports")
 
 
 def test_scripts_run_in_a_clone_with_autocrlf(directory):
