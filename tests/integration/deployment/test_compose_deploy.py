@@ -214,6 +214,19 @@ def test_broken_build_list_or_program_fails_no_call(project):
     project.check_calls()
 
 
+def test_list_takes_no_permission_from_a_running_program(build, compose, directory):
+    project = SmallDeployment(build, compose, directory)
+    project.edit("    user: root", "    command: --name shop\n    user: root")
+    project.start(1)
+    project.edit("--serve resize", "--serve resiz")
+    project.expect_failure(DEPLOY, "worker: revoke", "would remove")
+    project.edit("--serve resiz", "--call resize")
+    project.expect_failure(DEPLOY, "worker: change to read", "would remove")
+    project.edit("worker --call resize", "worker --serve resize --call resize")
+    project.deploy(1, 1)
+    project.check_calls()
+
+
 def test_changed_network_shared_image_shell_and_failing_health_check(build, compose, directory):
     project = SmallDeployment(build, compose, directory)
     project.edit("services:\n", "networks: {back: {internal: false}}\nservices:\n")
