@@ -174,7 +174,11 @@ def test_deploy_replaces_a_worker_unless_the_new_one_exits(build, compose, direc
     project.start(1)
     project.deploy(1, 1)
     project.edit("busybox httpd", "busybox misspelled")
+    project.write("version.py", "2")
     project.expect_failure(DEPLOY, "has exited", "applet not found")
+    worker = project.inspect("worker")
+    assert docker("image", "inspect", "-f", "{{.Id}}", worker["Config"]["Image"]) == worker["Image"]
+    assert not docker("images", "-q", project.name + "*-before-deploy")
     project.check_calls()
 
 
