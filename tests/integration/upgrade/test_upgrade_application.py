@@ -4,6 +4,7 @@ The old version creates the cluster, its secret and its credentials. Each write 
 changes the configuration, so the added keys record what every subscriber must have seen, even after a compaction.
 """
 
+import bisect
 import concurrent.futures
 import contextlib
 import http.client
@@ -81,6 +82,11 @@ class MixedApplication(Application):
                 [(kv.key, kv.lease) for kv in self.stored(QUEUE)])
 
 
+def changes_between(history, after, last):
+    """A slow run has more writes, so scanning the history for each message would take minutes."""
+    return history[bisect.bisect(history, (after + 1,)):bisect.bisect(history, (last + 1,))]
+
+
 class Load:
     """One writer for each member, and SUB sockets that are connected to all members."""
 
@@ -154,7 +160,7 @@ class Load:
             while self.messages:
                 _, after, revision, *frames = self.messages.pop()
                 if int(after) <= int(revision):  # otherwise, the member has installed a snapshot
-                    claimed = [change for change in history if int(after) < change[0] <= int(revision)]
+                    claimed = changes_between(history, int(after), int(revision))
                     assert frames == [frame for change in claimed for frame in (b"put", *change[1:])], (after, revision)
                     revisions.update(change[0] for change in claimed)
             return len(revisions) == len(history)
@@ -176,7 +182,7 @@ class Load:
                 changes = sorted({key: value for number, key, value in history if number <= at}.items())
                 del lines[0]
             else:
-                changes = [(key, value) for number, key, value in history if begin < number <= at]
+                changes = [(key, value) for _, key, value in changes_between(history, begin, at)]
             assert lines == [b"put %s %s" % change for change in changes], "at revision %d" % at
 
 
@@ -218,20 +224,25 @@ class Follower:
 
 
 class Everyday:
-    """An HTTP worker that changes its version with the cluster, and both versions' HTTP callers and expiring keys."""
+    """Both versions' HTTP workers, HTTP callers and expiring keys. Every caller must reach every worker."""
 
     def __init__(self, cluster, old, new):
         self.cluster, self.old, self.credentials = cluster, old, str(cluster.site.new_path("web.creds"))
         cluster.administer("credentials", "create", "web", "--serve=web", "--call=web", "--readwrite=/ttl/",
                            "--output=" + self.credentials)
         self.answered, self.expired, self.is_stopping = set(), set(), threading.Event()
-        self.start_worker(old)
-        pool = concurrent.futures.ThreadPoolExecutor(4)
-        self.threads = []
+        self.workers, self.ports, self.urls = {}, {}, []
         for version in old, new:
+            self.start_worker(version)
             caller = self.start(version, "service", "run", "--", "sh", "-c", "echo $QUORAL_URL/web; exec cat")
-            url = urllib.parse.urlsplit(caller.expect(r"^(http://\S+)\n")[1])
-            self.threads += [pool.submit(self.call, version, url), pool.submit(self.expire_keys, version)]
+            self.urls.append(caller.expect(r"^(http://\S+)\n")[1])
+        upstream = "http://127.0.0.1:%d" % support.free_ports(1)[0]
+        self.start(new, "service", "run", "--upstream=web=" + upstream,
+                   "--", "sh", "-c", "echo started; exec cat").expect("^started$")
+        self.urls.append(upstream + "/")
+        pool = concurrent.futures.ThreadPoolExecutor(len(self.urls) + 2)
+        self.threads = [*(pool.submit(self.call, url) for url in self.urls),
+                        *(pool.submit(self.expire_keys, version) for version in (old, new))]
         resources.defer(self.is_stopping.set)
 
     def start(self, version, *words):
@@ -239,27 +250,29 @@ class Everyday:
                                QUORAL_CREDENTIALS=self.credentials)
 
     def start_worker(self, version):
-        self.port = support.free_ports(1)[0]
-        target = "--%s=http://127.0.0.1:%d" % ("forward" if version is self.old else "proxy", self.port)
-        self.worker = self.start(version, "service", "run", "--name=web", target, "--ttl=%d" % LONG_TTL_S, "--drain=1h",
-                                 "--", sys.executable, "-c", HTTP_SERVER, str(self.port))
-        self.worker.expect(" registered$")
+        port = support.free_ports(1)[0]
+        target = "--%s=http://127.0.0.1:%d" % ("forward" if version is self.old else "proxy", port)
+        worker = self.start(version, "service", "run", "--name=web", target, "--ttl=%d" % LONG_TTL_S, "--drain=1h",
+                            "--", sys.executable, "-c", HTTP_SERVER, str(port))
+        worker.expect(" registered$")
+        self.workers[version], self.ports[version] = worker, port
 
     def replace_worker(self, version):
-        previous = self.worker
+        previous = self.workers[version]
         self.start_worker(version)
         previous.signal(signal.SIGTERM)
         assert previous.wait() == 128 + signal.SIGTERM, previous.text
 
-    def call(self, version, url):
+    def call(self, url):
         """These requests are not idempotent, so no retry hides a failure."""
+        parts = urllib.parse.urlsplit(url)
         while not self.is_stopping.wait(0.02):
-            with contextlib.closing(http.client.HTTPConnection(url.netloc)) as connection:
-                connection.request("POST", url.path, b"job")
+            with contextlib.closing(http.client.HTTPConnection(parts.netloc)) as connection:
+                connection.request("POST", parts.path, b"job")
                 response = connection.getresponse()
                 port, _, body = response.read().partition(b" ")
-            assert (response.status, body) == (200, b"job"), (version.ctl, port, body)
-            self.answered.add((version, int(port)))
+            assert (response.status, body) == (200, b"job"), (url, port, body)
+            self.answered.add((url, int(port)))
 
     def expire_keys(self, version):
         """Each key must expire, but not early. A put may fail, because its member may be stopping."""
@@ -283,10 +296,11 @@ class Everyday:
         def has_progressed():
             for thread in filter(concurrent.futures.Future.done, self.threads):
                 thread.result()
-            return len(self.expired) == sum(port == self.port for _, port in list(self.answered)) == 2
+            return len(self.expired) == 2 and pairs <= self.answered
 
+        pairs = set(itertools.product(self.urls, self.ports.values()))
         self.answered, self.expired = set(), set()
-        wait_until("both versions have called the worker, and their keys have expired", has_progressed)
+        wait_until("every caller has reached both workers, and both versions' keys have expired", has_progressed)
 
     def stop(self):
         self.is_stopping.set()
