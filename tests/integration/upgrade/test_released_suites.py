@@ -118,6 +118,9 @@ DIFFERENCES = [
     (["0.20.0"], "python/test_fork.py", ["test_a_subclass_keeps_its_own_members_and_inherits_the_check"], REOPENED),
     (["0.16.1", "0.19.4", "0.20.0", "0.21.0"], "integration/zeromq/test_python_client.py",
      ["test_forked_child_cannot_use_the_client_and_leases_end_with_the_program"], REOPENED),
+    (["0.21.0", "0.22.0"], "integration/services/test_http_workers.py",
+     ["test_no_connection_is_reused_after_a_reload_signal"],
+     "It first waits until a connection is reused. Every request now gets a new one, since reuse failed POSTs."),
 ]
 
 
