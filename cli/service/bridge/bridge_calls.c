@@ -395,12 +395,12 @@ static void accept_connection(bridge_calls_t *self, const call_listener_t *liste
 
 /* ---- the thread ---- */
 
-/* A waiting connection is not read, so only its end is of interest. Callers of QUORAL_URL may half-close. */
+/* A waiting connection is not read, so only its end is of interest. Callers of QUORAL_URL need not wait. */
 static struct pollfd to_poll_item(const call_connection_t *connection)
 {
     if (connection->pending) {
-        return (struct pollfd){.fd = connection->has_left ? -1 : connection->fd,
-                               .events = connection->listener->service ? POLLRDHUP : 0};
+        bool may_withdraw = connection->listener->service && !connection->has_left;
+        return (struct pollfd){.fd = may_withdraw ? connection->fd : -1, .events = POLLRDHUP};
     }
     return (struct pollfd){.fd = connection->fd,
                            .events = has_output(connection) ? POLLOUT : POLLIN};

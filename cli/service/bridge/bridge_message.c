@@ -201,7 +201,7 @@ bridge_progress_t bridge_message_read_reply(bridge_message_t *self, byte_queue_t
     while (!self->has_head) {
         /* An HTTP/2 server begins with the length of a short frame. */
         if (slice_starts_with(byte_queue_slice(input), slice("", 1))) {
-            return refuse(self, 501, "HTTP/2 and gRPC are not supported; " BRIDGE_USE_WEB_PROXY);
+            return refuse(self, 400, "HTTP/2 and gRPC are not supported; " BRIDGE_USE_WEB_PROXY);
         }
         http1_response_t head;
         size_t used = 0;

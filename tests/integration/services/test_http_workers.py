@@ -140,7 +140,7 @@ def test_a_proxy_passes_the_whole_request_and_response(world, url):
     stream = raw("HTTP/1.1 200\nContent-Type: text/event-stream; charset=utf-8\n\n") + " or self.rfile.read() or None"
     assert re.match("501 UNIMPLEMENTED true .*event streams.*--addr with nginx", call(url, stream, method="GET"))
     http2_settings = raw("\0\0\0\4\0\0\0\0\0")
-    assert re.match("501 UNIMPLEMENTED true .*gRPC.*--addr with nginx", call(url, http2_settings))
+    assert re.match("500 INTERNAL true .*gRPC.*--addr with nginx", call(url, http2_settings))
 
 
 def test_a_proxy_checks_the_requests_of_other_callers(world, quoral):
