@@ -43,6 +43,15 @@ static inline slice_t slice_skip(slice_t a, size_t count)
     return slice(count ? a.data + count : a.data, a.len - count);
 }
 
+/* Removes the text up to and including `separator` from `rest`, and returns it without the separator. */
+static inline slice_t slice_take_until(slice_t *rest, char separator)
+{
+    const uint8_t *end = rest->len ? memchr(rest->data, separator, rest->len) : NULL;
+    slice_t part = slice(rest->data, end ? (size_t)(end - rest->data) : rest->len);
+    *rest = slice_skip(*rest, part.len + (end != NULL));
+    return part;
+}
+
 /* Without the characters of `around` at both ends. */
 static inline slice_t slice_trim(slice_t a, const char *around)
 {

@@ -10,18 +10,6 @@
 /* The mount's ID, its parent's ID and its device. */
 #define FIELDS_BEFORE_ROOT 3
 
-/* Removes the text up to the next separator from `rest`, and returns it. */
-static slice_t take_field(slice_t *rest, uint8_t separator)
-{
-    size_t len = 0;
-    while (len < rest->len && rest->data[len] != separator) {
-        len++;
-    }
-    slice_t field = slice(rest->data, len);
-    *rest = slice_skip(*rest, len < rest->len ? len + 1 : len);
-    return field;
-}
-
 /* The kernel writes white space and backslashes in a mount point as octal escapes. */
 static bool is_under(const char *path, slice_t point)
 {
@@ -59,12 +47,12 @@ data_mount_t data_mount_find(slice_t mountinfo, const char *path)
     data_mount_t found = DATA_MOUNT_OTHER;
     size_t longest = 1;
     while (mountinfo.len) {
-        slice_t line = take_field(&mountinfo, '\n');
+        slice_t line = slice_take_until(&mountinfo, '\n');
         for (int i = 0; i < FIELDS_BEFORE_ROOT; i++) {
-            (void)take_field(&line, ' ');
+            (void)slice_take_until(&line, ' ');
         }
-        slice_t root = take_field(&line, ' ');
-        slice_t point = take_field(&line, ' ');
+        slice_t root = slice_take_until(&line, ' ');
+        slice_t point = slice_take_until(&line, ' ');
         bool is_top = slice_equal(point, slice_str("/"));
         /* Of two mounts at one point, the later one hides the earlier. */
         if (point.len >= longest && (is_top || is_under(path, point))) {

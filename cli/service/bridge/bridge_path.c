@@ -33,15 +33,6 @@ static bool is_under(slice_t path, slice_t base)
            is_empty_or_starts_with(slice_skip(path, base.len), "/");
 }
 
-/* Removes the text up to and including `separator` from `rest`, and returns it without the separator. */
-static slice_t take_until(slice_t *rest, char separator)
-{
-    const uint8_t *end = rest->len ? memchr(rest->data, separator, rest->len) : NULL;
-    slice_t part = slice(rest->data, end ? (size_t)(end - rest->data) : rest->len);
-    *rest = slice_skip(*rest, part.len + (end != NULL));
-    return part;
-}
-
 /* ---- hosts ---- */
 
 /* Removes the port from `host`, and returns it. Returns 0 if it is invalid. */
@@ -71,7 +62,7 @@ bool bridge_path_is_loopback(slice_t host)
     slice_t rest = to_address(host);
     bool is_ipv4 = slice_starts_with(rest, slice_str("127."));
     for (int i = 0; i < 4 && is_ipv4; i++) {
-        slice_t part = i < 3 ? take_until(&rest, '.') : rest;
+        slice_t part = i < 3 ? slice_take_until(&rest, '.') : rest;
         uint64_t number = 0;
         is_ipv4 = http_length(part, &number) && number <= UINT8_MAX &&
                   (part.len == 1 || part.data[0] != '0');
@@ -301,11 +292,11 @@ void bridge_path_import_location(buf_t *out, slice_t service_url, slice_t locati
 static slice_t append_unscoped(buf_t *out, slice_t cookie)
 {
     slice_t path = {0};
-    append(out, take_until(&cookie, ';'));
+    append(out, slice_take_until(&cookie, ';'));
     while (cookie.len > 0) {
-        slice_t attribute = take_until(&cookie, ';');
+        slice_t attribute = slice_take_until(&cookie, ';');
         slice_t value = attribute;
-        slice_t name = slice_trim(take_until(&value, '='), " \t");
+        slice_t name = slice_trim(slice_take_until(&value, '='), " \t");
         if (http_is_word(name, "path")) {
             path = slice_trim(value, " \t");
         } else if (!http_is_word(name, "domain")) {
