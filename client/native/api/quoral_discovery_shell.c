@@ -483,6 +483,17 @@ bool quoral_discovery_wait(quoral_discovery_t *self, int64_t revision, uint32_t 
     return true;
 }
 
+bool client_discovery_is_denied(quoral_discovery_t *self)
+{
+    quoral_client_t *client = self->object.client;
+    pthread_mutex_lock(&client->lock);
+    const client_feed_t *feed = client_cache_feed(self->cache);
+    bool is_denied = client_session_member(client->session) && client_feed_refusal(feed).len > 0 &&
+                     client_feed_denial(feed) == GRPC_PERMISSION_DENIED;
+    pthread_mutex_unlock(&client->lock);
+    return is_denied;
+}
+
 int64_t quoral_discovery_revision(quoral_discovery_t *self)
 {
     return self ? quoral_cache_revision(self->cache) : 0;

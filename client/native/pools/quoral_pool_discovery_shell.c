@@ -4,6 +4,7 @@
 
 #include "base/time/deadline.h"
 #include "base/xalloc.h"
+#include "client/native/api/quoral_discovery_shell.h"
 #include "client/native/client_thread_shell.h"
 #include "client/native/pools/quoral_pool_private_shell.h"
 #include "client/native/pools/quoral_pool_shell.h"
@@ -75,7 +76,7 @@ void client_pool_check_discovery(quoral_pool_t *self)
     snprintf(workers->unknown, sizeof workers->unknown, "%s",
              quoral_discovery_wait(self->discovery, 1, 0) ? "" : quoral_error());
     workers->is_discovery_denied =
-        self->fails_while_denied && strstr(workers->unknown, "permission denied");
+        self->fails_while_denied && client_discovery_is_denied(self->discovery);
     workers->was_denied |= workers->is_discovery_denied;
 }
 
