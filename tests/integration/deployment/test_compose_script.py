@@ -78,10 +78,10 @@ def test_only_a_rollback_continues_without_a_voter_and_starts_with_it(upgrade, f
     assert (code, restarts) == (0, "321") and "may be unavailable" in output
 
 
-def test_rollback_stops_once_if_the_older_image_does_not_help(upgrade):
+def test_rollback_leaves_the_healthy_members_alone_if_the_older_image_does_not_help(upgrade):
     down = "quoral3=0.23 quoral3=" + OLDER
     assert upgrade(OLDER, DOWN=down)[:2] == (1, "3")
-    assert upgrade(OLDER, DOWN=down)[:2] == (1, "21")
+    assert upgrade(OLDER, DOWN=down)[:2] == (1, "")
 
 
 def test_upgrade_deletes_a_layer_with_data_only_while_the_others_have_a_quorum(upgrade):
