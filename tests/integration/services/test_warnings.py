@@ -66,7 +66,8 @@ def test_early_reads_under_asyncio_and_snapshots_are_logged(quoral: Any, members
         async with quoral.aio.Client(members.native, PATIENCE_S, credentials=members.credentials("root")) as client:
             async with client.key("/a") as cache:
                 assert cache.get("/a") is None and "/b" not in cache and not caplog.messages
-                assert pickle.loads(pickle.dumps(cache.snapshot())).get("/ab") is None
+                assert cache.snapshot().get("/ab") is None and pickle.loads(pickle.dumps(cache.snapshot())) == {}
+                assert b"_cached_keys" not in pickle.dumps(cache.snapshot())  # 0.22.0 lacks that module
             early = client.prefix("/b")
             assert early.get("/b") is None and not early.snapshot()
 

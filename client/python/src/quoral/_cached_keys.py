@@ -6,7 +6,7 @@ logger = logging.getLogger("quoral")
 
 
 class CachedKeys:
-    """The keys that a cache follows. Its snapshots share this object, so it holds only what can be pickled."""
+    """The keys that a cache follows. Its snapshots share this object."""
 
     def __init__(self, key: bytes, exact: bool):
         self._key, self._exact, self._has_warned = key, exact, False

@@ -70,6 +70,10 @@ class Snapshot(Mapping[bytes, bytes]):
         self._sorted: Optional[List[bytes]] = None
         self.revision = revision
 
+    def __getstate__(self) -> Dict[str, Any]:
+        """Omits what releases before 0.23.0 could not unpickle."""
+        return {name: value for name, value in vars(self).items() if name != "_cached_keys"}
+
     def kv(self, key: Text) -> Optional[KeyValue]:
         """Returns the key's KeyValue, which includes its revisions and lease, or None if the key does not exist."""
         found = self._kvs.get(to_bytes(key))
