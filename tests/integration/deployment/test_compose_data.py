@@ -59,6 +59,7 @@ def test_data_is_moved_to_named_volumes_and_backups_can_be_told_apart(build, com
     assert "b\n2\n" in reader.type(EXEC + "quoralctl get b")
     assert "keys: 2" in reader.type(EXEC + f"quoralutl backup rehearse {BACKUPS}/{oldest}")
     assert "keys: 2" in reader.type("./quoral-compose utl backup rehearse now.db")
+    assert "keys: 2" in reader.type('./quoral-compose utl backup rehearse "$PWD/now.db"')
     reader.type(EXEC + f"touch '{BACKUPS}/cut off.db'")
     print(listed := reader.type("./quoral-compose backups"))
     assert re.search(rf"NAME\n2020-01-01T00:00:00Z +3 +2 +\d+ {oldest}\n\S+ +\d +0 +\d+ {newest}\n", listed)
