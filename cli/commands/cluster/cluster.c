@@ -53,6 +53,20 @@ int cluster_find_member(cli_t *cli, const char *text,
     return is_id || named == 0 ? parse_id(cli, text, id_p) : EXIT_DONE;
 }
 
+cluster_voters_t cluster_count_voters(const Etcdserverpb__MemberListResponse *list)
+{
+    cluster_voters_t voters = {0};
+    for (size_t i = 0; i < list->n_members; i++) {
+        const Etcdserverpb__Member *member = list->members[i];
+        if (!member->islearner) {
+            voters.listed++;
+            voters.unstarted += member->n_clienturls == 0;
+            voters.fingerprint ^= member->id;
+        }
+    }
+    return voters;
+}
+
 int cluster_member_endpoints(cli_t *cli, bool only_voters, strings_t *list,
                              cluster_voters_t *voters)
 {
@@ -70,13 +84,12 @@ int cluster_member_endpoints(cli_t *cli, bool only_voters, strings_t *list,
         free(error);
         return code;
     }
+    *voters = cluster_count_voters(answer);
     for (size_t i = 0; i < answer->n_members; i++) {
         const Etcdserverpb__Member *member = answer->members[i];
         if (only_voters && member->islearner) {
             continue;
         }
-        voters->listed += !member->islearner;
-        voters->unstarted += !member->islearner && member->n_clienturls == 0;
         for (size_t k = 0; k < member->n_clienturls; k++) {
             strings_add(list, member->clienturls[k]);
         }

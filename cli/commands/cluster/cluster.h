@@ -21,8 +21,10 @@ int cluster_endpoints(cli_t *cli, strings_t *list) __attribute__((warn_unused_re
 
 typedef struct {
     uint32_t listed;
-    uint32_t unstarted; /* those of them that have never served, and so have no client URL */
+    uint32_t unstarted;   /* those of them that have never served, and so have no client URL */
+    uint64_t fingerprint; /* of their IDs, in any order */
 } cluster_voters_t;
+cluster_voters_t cluster_count_voters(const Etcdserverpb__MemberListResponse *list);
 /* Adds the members' client URLs to `list`, and counts the voters. Returns 0 or an exit code; the error is printed. */
 int cluster_member_endpoints(cli_t *cli, bool only_voters, strings_t *list,
                              cluster_voters_t *voters) __attribute__((warn_unused_result));

@@ -189,10 +189,32 @@ static const char *check_voters(const health_run_t *run, cluster_voters_t voters
             "the others, which have no client URL in `quoralctl member list`.\n",
             voters.listed - voters.unstarted, voters.listed);
     }
-    /* docker/quoral-compose matches the start of this error. */
     return voters.listed < target || voters.unstarted > 0
                ? "voters are missing, so stopping a member could cost the cluster its quorum"
                : error;
+}
+
+/* A listed voter that was recovered or restored alone is healthy, but in another cluster. Returns 0 or an exit code. */
+static int check_same_voters(cli_t *cli, const health_probe_t *probe, cluster_voters_t voters)
+{
+    Etcdserverpb__MemberListRequest request = ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
+    ProtobufCMessage *list = NULL;
+    char *error = NULL;
+    request.linearizable = true;
+    if (cli_call(cli, probe->client, "/etcdserverpb.Cluster/MemberList", &request.base,
+                 &etcdserverpb__member_list_response__descriptor, cli_command_timeout_ms(cli),
+                 RETRY_REPEATABLE, &list, &error) != 0) {
+        return cli_report(cli, EXIT_ERROR, error);
+    }
+    cluster_voters_t own = cluster_count_voters((Etcdserverpb__MemberListResponse *)list);
+    protobuf_c_message_free_unpacked(list, NULL);
+    if (own.fingerprint == voters.fingerprint) {
+        return 0;
+    }
+    return cli_fail(cli, EXIT_ERROR,
+                    "%s lists different voters, so it serves another cluster or the membership "
+                    "is changing; see `quoralctl endpoint overview`",
+                    probe->endpoint);
 }
 
 static int run_health(cli_t *cli, const strings_t *args)
@@ -230,6 +252,9 @@ static int run_health(cli_t *cli, const strings_t *args)
     const char *error = code == 0 && voters.listed > 0 ? check_voters(&run, voters) : NULL;
     if (error != NULL && needs_voters) {
         code = cli_fail(cli, EXIT_ERROR, "%s", error);
+    }
+    for (size_t i = 0; i < run.n && needs_voters && code == 0; i++) {
+        code = run.probes[i].alarms ? check_same_voters(cli, &run.probes[i], voters) : 0;
     }
     for (size_t i = 0; i < run.n; i++) {
         if (code == 0 && run.probes[i].error != NULL) {

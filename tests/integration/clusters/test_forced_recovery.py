@@ -117,6 +117,8 @@ def test_healthy_majority_keeps_writes_from_before_a_mistaken_recovery(site, maj
     else:
         survivor.wait_for_report_of(*majority)
         cluster.check_data([survivor])
+        health = majority[0].ctl("endpoint", "health", "--all-voters", "--command-timeout=%ds" % support.PATIENCE_S)
+        assert health.returncode == 1 and "lists different voters" in health.stdout
 
 
 @pytest.mark.hunt
