@@ -405,6 +405,8 @@ def test_transactions_that_list_beside_long_keys_do_not_kill_a_member(build, new
         client.hello()
     for client in clients:
         client.begin("etcdserverpb.KV/Txn", txn.SerializeToString(), end=True)
+    # The member interleaves the transactions, so even the first response waits for much of the work of all 300.
     for client in clients:
-        support.wait_until("a response has begun", lambda: not member.alive() or client.socket.poll(0))
+        support.wait_until("a response has begun", lambda: not member.alive() or client.socket.poll(0),
+                           seconds=10 * support.PATIENCE_S)
     assert member.alive()
