@@ -156,6 +156,7 @@ static void take_frame(bridge_requests_t *self, bridge_peer_t *peer, const zmtp_
         return;
     }
     bridge_request_t *request = peer->incomplete;
+    assert(request); /* on_input has admitted this frame */
     peer->is_frame_charged = false;
     peer->frame_us = self->now_us;
     zmtp_write_frame(request->has_delimiter ? &request->body : &request->envelope,
