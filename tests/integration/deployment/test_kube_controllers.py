@@ -209,6 +209,7 @@ def test_install_with_certificate_files(kube):
     check_overview(kube)
     assert all(".svc.cluster.local:" in member["clientURLs"][0] for member in kube.members().values())
 
+    kube.ctl("user add root --no-password")  # as after an interrupted first attempt
     kube.run(enable)
     assert "Authentication Status: true" in kube.ctl("auth status")
     assert kube.ctl("user list").split() == ["app", "quoral", "root"]
