@@ -24,11 +24,11 @@ SLOWING = "slowing writes until a member has caught up"
 
 
 @contextlib.contextmanager
-def flooding(leader):
+def flooding(leader, pause_s=0):
     stop, client = threading.Event(), Client(leader)
 
     def write(number):
-        while not stop.is_set():
+        while not stop.wait(pause_s):
             assert client.put("flood/%d" % number, VALUE) < FLOOD_PUTS
 
     with concurrent.futures.ThreadPoolExecutor(WRITERS) as threads:
@@ -98,7 +98,9 @@ def test_a_replacement_behind_a_slow_link_is_promoted_during_a_flood(start):
     cluster, leader, small = start("voter", timing=["--heartbeat-interval=100", "--election-timeout=2000"])
     link.limit(small.peer_port)
     cluster.wipe(small)
-    with flooding(leader):
+    # At most 24 MB/s, beside the link's 10. A first snapshot slows no writes, so at full speed, the backlog would
+    # depend on the machine, and could take longer than WAIT_S to cross the link.
+    with flooding(leader, pause_s=1):
         wait_for_puts(leader, 20)
         small.start(wait=False)
         support.wait_until("it has joined", cluster.replicas, WAIT_S, 0.2)
