@@ -148,7 +148,7 @@ def test_a_member_that_is_cut_off_sends_clients_to_the_others(new_clients, quora
 
 @pytest.mark.hunt
 @pytest.mark.parametrize("role, was_behind", [("leader", False), ("follower", False), ("follower", True)])
-def test_a_member_without_a_quorum_turns_nothing_away(new_clients, role, was_behind):
+def test_a_member_without_a_quorum_holds_calls_for_the_request_timeout(new_clients, role, was_behind):
     clients = new_clients()
     members = clients.members
     survivor = members.start().wait_ready().in_role(role)
@@ -165,7 +165,10 @@ def test_a_member_without_a_quorum_turns_nothing_away(new_clients, role, was_beh
     support.wait_until("the member has no leader", lambda: not python.status().leader)
     support.wait_until("a write times out", lambda: TIMED_OUT[1] in error_of(python.put, "key")[1])
     # The member has held that write for its request timeout, which is longer than it takes to turn requests away.
-    assert TIMED_OUT[1] in error_as_clientv3(python, "KV/Put", rpc.PutRequest(key=b"key"))[1]
+    began = time.monotonic()
+    error = error_as_clientv3(python, "KV/Put", rpc.PutRequest(key=b"key"))
+    # A member that cannot dial may miss the others' exits. It then counts as cut off, and refuses after 6.5 s.
+    assert TIMED_OUT[1] in error[1] or (was_behind and error == REFUSAL and time.monotonic() - began > 6), error
     assert error_as_clientv3(python, "KV/Range", rpc.RangeRequest(key=b"key")) == TIMED_OUT
     assert python.get("key", serializable=True) == b"old"
     assert list(python.status().errors) == ["etcdserver: no leader"]
