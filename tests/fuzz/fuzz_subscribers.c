@@ -115,6 +115,14 @@ static void send(world_t *world)
     }
     peer_t *peer = next->connection;
     assert(peer->client == next);
+    slice_t parts[ZMTP_PARTS_MAX];
+    if (!next->is_closing && zmtp_server_output(world->server, next, SIZE_MAX, parts) == 0) {
+        /* The backlog has forgotten everything that was queued. The server must count that, and not spin. */
+        uint64_t dropped = metrics_get(&world->metrics, METRIC_NATIVE_DROPPED);
+        zmtp_server_sent(world->server, next, 0, false);
+        assert(metrics_get(&world->metrics, METRIC_NATIVE_DROPPED) > dropped && !next->is_dirty);
+        return;
+    }
     size_t sent = zmtp_peer_take(world->server, next, capacity, &peer->got);
     zmtp_server_sent(world->server, next, sent, sent == capacity);
     check_sent(peer);
