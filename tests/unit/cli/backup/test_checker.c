@@ -1,6 +1,7 @@
 /* checker: real commands on a virtual clock. A file counts as uploaded if NAME.uploaded exists beside it. */
 #include "cli/commands/backup/checker.h"
 
+#include <sched.h>
 #include <stdlib.h>
 #include <sys/wait.h>
 #include <time.h>
@@ -133,6 +134,12 @@ TEST(a_hanging_command_is_killed)
     const archive_chain_t *chain = add_chain(true);
     checker.command = "exec sleep 1000";
     checker_step(&checker);
+    assert_true(checker.process > 0);
+    /* Under qemu-user, posix_spawn can return before the command has its own process group. The virtual minute would
+     * pass in between, and the signal would miss the command. */
+    while (getpgid(checker.process) == getpgrp()) {
+        sched_yield();
+    }
     assert_int_equal(check_after(60), 1);
     assert_true(has_logged("timed out"));
     assert_false(chain->must_rewind);
