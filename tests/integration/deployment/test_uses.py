@@ -124,9 +124,13 @@ def test_image(build, directory, source):
                lambda: docker("stop", project.container("quoral1")))
 
 
-def test_chart(network, build, directory):
+@pytest.fixture(scope="session")
+def helm():
+    return Helm(built("helm"))
+
+
+def test_chart(helm, network, build, directory):
     """The packaged chart's pods run as processes. The clients find them through the endpoints in their credentials."""
-    helm = Helm(built("helm"))
     pods = StatefulSet(build, network, "root")
     run(build.utl, "init", cwd=pods.directory)
     helm("package", CHART, "--destination=" + directory)
