@@ -1,5 +1,6 @@
 """Follows docs/guides/discovery.md#websites-and-streams with Debian's HAProxy, nginx and Django."""
 
+import json
 import pathlib
 import re
 import signal
@@ -17,7 +18,7 @@ PASSWORD = "correct-horse"
 # The stream ends only after the test has read its first event, so a proxy that buffers it makes the test fail.
 VIEWS = r"""
 import os, time
-from django.http import HttpResponse, StreamingHttpResponse
+from django.http import HttpResponse, JsonResponse, StreamingHttpResponse
 
 def events():
     yield "data: first\n\n"
@@ -28,6 +29,7 @@ def events():
 
 urlpatterns += [
     path("", lambda request: HttpResponse(request.META["SERVER_PORT"])),
+    path("headers", lambda request: JsonResponse(dict(request.headers))),
     path("events", lambda request: StreamingHttpResponse(events(), content_type="text/event-stream")),
 ]
 """
@@ -121,6 +123,26 @@ def test_login_and_event_stream_outlast_a_change_of_instances(reader):
     old.signal(signal.SIGTERM)
     old.wait()
     assert all(browser.is_logged_in() for browser in browsers)
+
+
+@manual.sandboxed
+def test_client_cannot_claim_another_address_or_scheme(reader):
+    start_secured_member(reader)
+    create_project(reader)
+    start_instance(reader, "9001")
+    reader.run("export QUORAL_CREDENTIALS=proxy.creds")
+    follow_page(reader)
+    wait_for_instance("9001")
+
+    claims = {"X-Forwarded-For": "192.0.2.1", "X-Forwarded-Proto": "https", "X-Forwarded-Ssl": "on",
+              "Forwarded": "for=192.0.2.1;proto=https"}
+    for name, port in PROXIES.items():
+        for claim in claims.items():
+            browser = Browser("http://127.0.0.1:%d" % port)
+            browser.opener.addheaders.append(claim)
+            with browser.open("/headers") as page:
+                seen = {key: value for key, value in json.load(page).items() if key in claims}
+            assert seen == {"X-Forwarded-For": "127.0.0.1", "X-Forwarded-Proto": "http"}, (name, claim)
 
 
 def serve_a_member(reader):
