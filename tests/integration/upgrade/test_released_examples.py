@@ -19,6 +19,7 @@ ENDPOINT = "tcp://127.0.0.1:2381"
 EXAMPLES, RECIPES = "client/examples/", "client/examples/recipes/"
 SERVICES, SUBSCRIBE, COORDINATION = ("docs/guides/%s.md:" % page for page in ("services", "subscribe", "coordination"))
 TUTORIAL, REFERENCE, EVERYDAY = "docs/tutorial.md:", "docs/reference/", "docs/guides/everyday.md:"
+ZEROMQ = "docs/guides/zeromq_programs.md:"  # since 0.23.0
 NOT_RUN = {
     "docs/internals/testing.md:1",  # a test
     REFERENCE + "libquoral.md:2", REFERENCE + "libquoral.md:3", SUBSCRIBE + "3",  # fragments
@@ -142,7 +143,11 @@ def pools(old, client):
     for reply in replies:
         wait_until(reply, lambda: any(reply in caller.read() for caller in callers))
     address = "tcp://127.0.0.1:5551"
-    old.launch(REFERENCE + "pool_protocol.md:1", address, under="service run --name resize --addr " + address)
+    if ZEROMQ + "1" in old.unused:
+        old.launch(ZEROMQ + "1", address, under="service run --name resize --proxy " + address)
+        callers.append(old.launch(ZEROMQ + "2", under="service run --upstream resize=tcp://127.0.0.1:5556"))
+    else:
+        old.launch(REFERENCE + "pool_protocol.md:1", address, under="service run --name resize --addr " + address)
     for worker in workers:
         stop(worker)
     for caller in callers:
@@ -150,8 +155,9 @@ def pools(old, client):
 
 
 def sockets(old, client):
-    readers = [old.launch(SERVICES + "6"), old.launch(EXAMPLES + "sockets/subscriber.c")]
-    for name, price in ((SERVICES + "5", "^apples 3$"), (EXAMPLES + "sockets/publisher.c", "^pears 4$")):
+    sender, receiver = (ZEROMQ + "3", ZEROMQ + "4") if ZEROMQ + "3" in old.unused else (SERVICES + "5", SERVICES + "6")
+    readers = [old.launch(receiver), old.launch(EXAMPLES + "sockets/subscriber.c")]
+    for name, price in ((sender, "^apples 3$"), (EXAMPLES + "sockets/publisher.c", "^pears 4$")):
         publisher = old.launch(name)
         for reader in readers:
             reader.expect(price)

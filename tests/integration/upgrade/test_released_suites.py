@@ -65,6 +65,14 @@ SUITES = {
         "integration/deployment": "readme",
         "integration/cli": "everyday_commands quoralctl_cluster",
     },
+    # Only the files that have changed since 0.22.0.
+    "0.23.0": {
+        "integration/zeromq": "forking_servers names",
+        "integration/services": "http_upstreams http_workers pool_heads recipes service_pause service_render "
+                                "services_page sockets warnings websites zeromq_upstream zeromq_workers",
+        "integration/deployment": "readme",
+        "integration/cli": "everyday_commands",
+    },
 }
 FILES = [(name, "%s/test_%s.py" % (folder, stem)) for name in released.WITH_PROGRAMS
          for folder, stems in SUITES[name].items() for stem in stems.split()]
