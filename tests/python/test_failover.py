@@ -17,6 +17,10 @@ HOME, M1, M2, M3, M4 = URLS = ["tcp://localhost:1", "tcp://m1:1", "tcp://m2:1", 
 ENDPOINTS, STATUS = "quoral.Native/Endpoints", "etcdserverpb.Maintenance/Status"
 
 
+def network_of(url):
+    return url.rpartition(".")[0]
+
+
 def entry(number, url, is_active=True):
     return _wire.delimited(1, _wire.number(1, number) + _wire.delimited(2, b"m%d" % number)
                            + _wire.delimited(3, url.encode()) + _wire.number(4, is_active))
@@ -248,9 +252,18 @@ class FailoverTest(unittest.TestCase):
     def test_addresses_are_shuffled_within_their_family_however_the_name_server_sorts_them(self):
         urls, orders = ["tcp://127.0.0.1:1", "tcp://127.0.0.2:1", "tcp://127.0.0.3:1", "tcp://[::1]:1"], set()
         for order in map(_dial.AddressOrder, range(50)):
-            self.assertEqual(order.shuffled(urls[::-1]), order.shuffled(urls))
-            orders.add(tuple(order.shuffled(urls)))
+            self.assertEqual(order.shuffled(urls[::-1], network_of), order.shuffled(urls, network_of))
+            orders.add(tuple(order.shuffled(urls, network_of)))
         self.assertEqual(orders, {(*first, urls[3]) for first in itertools.permutations(urls[:3])})
+
+    def test_addresses_on_other_networks_come_last_in_the_resolvers_order(self):
+        a1, c1, a2, b1, a3 = urls = ["tcp://10.0.%s:1" % host for host in ("1.1", "3.1", "1.2", "2.1", "1.3")]
+        orders = set()
+        for seed in range(50):
+            rounds = [_dial.AddressOrder(seed, first).shuffled(urls, network_of) for first in range(3)]
+            self.assertEqual({order[0] for order in rounds}, {a1, a2, a3})
+            orders.update(map(tuple, rounds))
+        self.assertEqual(orders, {(*first, c1, b1) for first in itertools.permutations((a1, a2, a3))})
 
     def test_a_learned_name_starts_at_its_next_address_after_a_failure(self):
         failover = _failover.Failover([HOME], 0, 1.0, 7)

@@ -4,6 +4,9 @@
  * other from connecting with handshakes that they then abandon. */
 #pragma once
 
+#include <netinet/in.h>
+#include <stddef.h>
+
 #include "base/time/deadline.h"
 
 enum {
@@ -15,8 +18,20 @@ enum {
  * whole attempt, so `first` advances whenever the client gives the endpoint up. */
 typedef struct {
     uint64_t seed;
-    uint64_t first; /* modulo the number of addresses */
+    uint64_t first; /* modulo the number of shuffled addresses */
 } client_dial_order_t;
+
+/* An address of a host name. Both fields may also hold an IPv4 address, followed by zeros. */
+typedef struct {
+    struct sockaddr_in6 address;
+    struct sockaddr_in6
+        source; /* the local address that reaches it, or zeros if there is no route */
+} client_dial_route_t;
+
+/* Reorders one family's addresses, which must be in the resolver's order. Those with the same source as the first are
+ * shuffled, regardless of ports. The others follow in their old order. They are on another network, which may be
+ * firewalled, and a worker that connected there would register an address that its callers cannot reach. */
+void client_dial_shuffle(client_dial_route_t *routes, size_t n, client_dial_order_t order);
 
 /* Returns `first_us`, doubled for each failure. A first timeout above the limit stays as it is. */
 static inline uint64_t client_dial_grown_us(uint64_t first_us, unsigned failures)

@@ -6,7 +6,6 @@
 #include <sys/queue.h>
 #include <unistd.h>
 
-#include "base/containers/hash.h"
 #include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "client/native/client_thread_shell.h"
@@ -134,45 +133,42 @@ char *client_lookup_to_url(const char *url, const struct addrinfo *addresses, si
     return NULL;
 }
 
-typedef struct {
-    uint64_t rank;
-    struct sockaddr_in6 address;
-} ranked_address_t;
-
-static int compare_ranks(const void *left, const void *right)
+struct sockaddr_storage client_lookup_source(const void *peer, socklen_t peer_size)
 {
-    const ranked_address_t *a = left;
-    const ranked_address_t *b = right;
-    return (a->rank > b->rank) - (a->rank < b->rank);
-}
-
-static uint64_t rank_of(struct sockaddr_in6 address, uint64_t seed)
-{
-    address.sin6_port = 0;
-    return hash_u64(seed ^ hash_slice_stable(slice(&address, sizeof address)));
+    struct sockaddr_storage source = {0};
+    socklen_t size = sizeof source;
+    int family = ((const struct sockaddr *)peer)->sa_family;
+    /* Connecting a UDP socket chooses a source address without sending a packet. */
+    int fd = family ? socket(family, SOCK_DGRAM | SOCK_CLOEXEC, 0) : -1;
+    if (fd >= 0) {
+        if (connect(fd, (const struct sockaddr *)peer, peer_size) == 0) {
+            (void)getsockname(fd, (struct sockaddr *)&source, &size);
+        }
+        close(fd);
+    }
+    return source;
 }
 
 static void shuffle_family(struct addrinfo *list, int family, client_dial_order_t order)
 {
-    ranked_address_t *ranked = NULL;
+    client_dial_route_t *routes = NULL;
     size_t n = 0;
     for (struct addrinfo *item = list; item; item = item->ai_next) {
         if (item->ai_family == family) {
-            struct sockaddr_in6 address = ((lookup_address_t *)item)->address;
-            ranked = xrealloc(ranked, (n + 1) * sizeof *ranked);
-            ranked[n++] = (ranked_address_t){rank_of(address, order.seed), address};
+            struct sockaddr_storage source = client_lookup_source(item->ai_addr, item->ai_addrlen);
+            routes = xrealloc(routes, (n + 1) * sizeof *routes);
+            routes[n].address = ((lookup_address_t *)item)->address;
+            memcpy(&routes[n++].source, &source, sizeof routes->source);
         }
     }
-    if (n == 0) {
-        return;
-    }
-    qsort(ranked, n, sizeof *ranked, compare_ranks);
-    for (struct addrinfo *item = list; item; item = item->ai_next) {
+    client_dial_shuffle(routes, n, order);
+    size_t i = 0;
+    for (struct addrinfo *item = list; item && i < n; item = item->ai_next) {
         if (item->ai_family == family) {
-            ((lookup_address_t *)item)->address = ranked[order.first++ % n].address;
+            ((lookup_address_t *)item)->address = routes[i++].address;
         }
     }
-    free(ranked);
+    free(routes);
 }
 
 void client_lookup_shuffle(struct addrinfo *addresses, client_dial_order_t order)

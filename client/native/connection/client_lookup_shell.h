@@ -34,7 +34,9 @@ int client_lookup_fd(const client_lookup_t *self);
 bool client_lookup_is_done(const client_lookup_t *self);
 /* Returns the addresses of a finished lookup, or NULL if the name did not resolve. */
 struct addrinfo *client_lookup_take(client_lookup_t *self);
-/* Reorders the addresses of each family in a lookup's list. Neither their port nor their old order has an effect. */
+/* Returns the local address from which this host reaches a socket address, or zeros if there is no route. */
+struct sockaddr_storage client_lookup_source(const void *peer, socklen_t peer_size);
+/* Reorders the addresses of each family in a lookup's list, as client_dial_shuffle describes. */
 void client_lookup_shuffle(struct addrinfo *addresses, client_dial_order_t order);
 /* Returns `url` with one of the addresses as its host, or NULL if `index` is past the last one. The caller frees it.
  * IPv4 addresses come first, because ZeroMQ sockets bind only those by default. */

@@ -9,7 +9,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "base/xalloc.h"
 #include "client/native/client_thread_shell.h"
@@ -41,21 +40,6 @@ static char *usable_text(const void *address, int family)
     return is_usable && inet_ntop(kind, bytes, text, sizeof text) ? xstrdup(text) : NULL;
 }
 
-/* Returns zeros if there is no route. Connecting a UDP socket chooses a source address without sending a packet. */
-static struct sockaddr_storage source_toward(const struct sockaddr_storage *peer)
-{
-    struct sockaddr_storage source = {0};
-    socklen_t size = sizeof source;
-    int fd = peer->ss_family ? socket(peer->ss_family, SOCK_DGRAM | SOCK_CLOEXEC, 0) : -1;
-    if (fd >= 0) {
-        if (connect(fd, (const struct sockaddr *)peer, sizeof *peer) == 0) {
-            (void)getsockname(fd, (struct sockaddr *)&source, &size);
-        }
-        close(fd);
-    }
-    return source;
-}
-
 /* Sets *member if this host reaches one of the `peers` from a usable address. IPv4 is preferred, because ZeroMQ sockets
  * use only IPv4 by default. Returns whether any of them has a route. */
 static bool choose_member(const struct addrinfo *peers, int family, struct sockaddr_storage *member)
@@ -64,7 +48,7 @@ static bool choose_member(const struct addrinfo *peers, int family, struct socka
     for (; peers && member->ss_family != AF_INET; peers = peers->ai_next) {
         struct sockaddr_storage peer = {0};
         memcpy(&peer, peers->ai_addr, peers->ai_addrlen);
-        struct sockaddr_storage source = source_toward(&peer);
+        struct sockaddr_storage source = client_lookup_source(&peer, sizeof peer);
         char *text = usable_text(&source, family);
         if (text && (!member->ss_family || peer.ss_family == AF_INET)) {
             *member = peer;
@@ -157,7 +141,7 @@ char *client_host_find(const struct sockaddr_storage *source, const client_host_
 {
     char *host = usable_text(source, family);
     if (!host) {
-        struct sockaddr_storage routed = source_toward(&hint->member);
+        struct sockaddr_storage routed = client_lookup_source(&hint->member, sizeof hint->member);
         host = usable_text(&routed, family);
     }
     host = host ? host : default_route_address();

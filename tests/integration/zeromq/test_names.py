@@ -120,18 +120,21 @@ def connected_hosts(url):
 
 @pytest.mark.ci_only("secured")
 @pytest.mark.parametrize("language", ["c", "python"])
-def test_clients_spread_over_the_addresses_of_a_name(dns, setup, build, language):
+def test_clients_spread_over_the_addresses_of_a_name_on_its_first_network(dns, setup, build, language):
     member, firsts = listen_everywhere(setup.member()), set()
-    dns.addresses["good.q"] = " ".join("127.0.0.%d" % i for i in range(2, 22))
+    subprocess.run(["ip", "address", "add", "127.1.0.1/16", "dev", "lo"], check=True)
+    hosts = ["127.0.0.%d" % i for i in range(2, 8)]
+    dns.addresses["good.q"] = " ".join(hosts + ["127.1.0.%d" % i for i in range(2, 22)])
     path = build.test_program("learning_client") if language == "c" else python_program("learning_client")
 
     def address_in_use():
         wait_for_subscribers(member, 1)
         host, = connected_hosts(member.native)
         assert connected_hosts(member.publish) == {host}, "events must come from the same member"
+        assert host in hosts
         return host
 
-    for _ in range(10):
+    for _ in range(20):
         program = Program(path, named(member.native, "good.q"), language)
         program.expect("^ready")
         firsts.add(address_in_use())

@@ -1,7 +1,7 @@
 """A connection attempt's timeout and order of addresses. Keep it equal to client_dial.h, which explains the rules."""
 
 import random
-from typing import List, NamedTuple
+from typing import Callable, List, NamedTuple
 
 from ._call import backoff
 
@@ -24,11 +24,21 @@ class AddressOrder(NamedTuple):
     """
 
     seed: int = 0
-    first: int = 0  # modulo the number of addresses
+    first: int = 0  # modulo the number of shuffled addresses
 
-    def shuffled(self, urls: List[str]) -> List[str]:
-        """Returns a lookup's URLs in this order, IPv4 first. Neither their port nor their old order has an effect."""
-        ranked = sorted(urls, key=lambda url: random.Random("%d %a" % (self.seed, url.rpartition(":")[0])).random())
-        families = ([url for url in ranked if url.rpartition(":")[0].endswith("]") == is_ipv6]
-                    for is_ipv6 in (False, True))
-        return [family[(self.first + i) % len(family)] for family in families for i in range(len(family))]
+    def shuffled(self, urls: List[str], source_of: Callable[[str], str]) -> List[str]:
+        """Returns a lookup's URLs in this order, IPv4 first. `source_of` returns the local address that reaches a URL.
+
+        In each family, those with the same source as the first are shuffled, regardless of ports. The others follow.
+        """
+        ordered: List[str] = []
+        for is_ipv6 in (False, True):
+            family = [url for url in urls if url.rpartition(":")[0].endswith("]") == is_ipv6]
+            sources = [source_of(url) for url in family]
+            ranked = sorted((url for url, source in zip(family, sources) if source == sources[0]), key=self._rank)
+            ordered += [ranked[(self.first + i) % len(ranked)] for i in range(len(ranked))]
+            ordered += [url for url, source in zip(family, sources) if source != sources[0]]
+        return ordered
+
+    def _rank(self, url: str) -> float:
+        return random.Random("%d %a" % (self.seed, url.rpartition(":")[0])).random()

@@ -44,6 +44,15 @@ def source_toward(family: int, member: Any) -> str:
     return ""
 
 
+def source_toward_url(url: str) -> str:
+    """Returns the local address that reaches a lookup's URL, or "" if it has no route or no IP address."""
+    host, _, port = re.split("[/;]", url)[-1].rpartition(":")
+    with contextlib.suppress(ValueError, OverflowError):
+        ip = ipaddress.ip_address(host.strip("[]"))
+        return source_toward(socket.AF_INET6 if ip.version == 6 else socket.AF_INET, (str(ip), int(port)))
+    return ""
+
+
 def default_route_host() -> Optional[str]:
     """Returns the IPv4 address of the interface that has the default route, if the system is Linux and has one."""
     with contextlib.suppress(OSError, ValueError), open("/proc/net/route", "rb") as table:

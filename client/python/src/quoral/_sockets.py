@@ -11,6 +11,7 @@ import zmq
 
 from ._dial import AddressOrder
 from ._feed import Feeds
+from ._host import source_toward_url
 from ._lookup import Lookup
 from ._pool_probe import query
 from ._session import Session
@@ -200,7 +201,7 @@ class Sockets:
                 for endpoint in session.endpoints:
                     Lookup(endpoint)
         if self.lookup and self.lookup.is_done:
-            urls, self.lookup = self.order.shuffled(self.lookup.urls), None
+            urls, self.lookup = self.order.shuffled(self.lookup.urls, source_toward_url), None
             self._open_requests(session, urls, now)
 
     def _open_events(self, feeds: Feeds, urls: List[str], now: float) -> None:
@@ -217,7 +218,7 @@ class Sockets:
             self.events_number, self.events = feeds.number, None
             self.events_lookup = Lookup(feeds.url, self.wake) if feeds.number else None
         if self.events_lookup and self.events_lookup.is_done:
-            urls, self.events_lookup = self.order.shuffled(self.events_lookup.urls), None
+            urls, self.events_lookup = self.order.shuffled(self.events_lookup.urls, source_toward_url), None
             self._open_events(feeds, urls, now)
         if self.events and not self.events.fallbacks:
             for subscribe, topic in feeds.topics:
