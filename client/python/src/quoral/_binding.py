@@ -16,10 +16,11 @@ import zmq
 
 from . import _checks
 from ._checks import refuse
-from ._engine import Engine, logger
+from ._engine import Engine
 from ._filter import ZONE, check_metadata
 from ._host import Hint, find_hint, find_host, unmapped
 from ._instance import Extras
+from ._log import logger
 from .errors import Code, Error
 from .services import Service
 

@@ -1,8 +1,6 @@
 """Warns of a lookup that a watch cache can never answer."""
 
-import logging
-
-logger = logging.getLogger("quoral")
+from ._log import logger
 
 
 class CachedKeys:

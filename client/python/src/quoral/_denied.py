@@ -3,18 +3,17 @@
 from __future__ import annotations
 
 import json
-import logging
 import math
 from typing import Iterator, Set
 
 from . import _pb, _wire
 from ._call import DENIED_TEXT, Call
+from ._log import logger
 
 LINES_MAX, INTERVAL = 10, 60.0  # distinct log lines per interval
 KEYS_MAX, KEY_BYTES_MAX = 8, 200  # in a line
 DEPTH_MAX = 16  # members refuse deeper transactions
 KEYED = ("etcdserverpb.KV/Range", "etcdserverpb.KV/Put", "etcdserverpb.KV/DeleteRange")
-logger = logging.getLogger("quoral")
 
 
 def keys_of(method: str, body: bytes, depth: int = 0) -> Iterator[bytes]:

@@ -3,6 +3,9 @@
 Only this thread modifies the state machines; other threads set a flag or post a job. The reason is that a signal
 handler can interrupt the main thread anywhere, even while it holds the lock, and then raise or wait for this thread. So
 a waiting thread releases the lock completely, and code that other threads run under the lock must tolerate that.
+
+Never call a program's code under a lock, since it may wait for a thread that needs the lock. That includes the methods
+of arguments, the event loop, and the finalizers of what callbacks refer to. For log handlers, _log.py ensures it.
 """
 
 from __future__ import annotations
@@ -11,7 +14,6 @@ import asyncio
 import atexit
 import contextlib
 import functools
-import logging
 import math
 import os
 import queue
@@ -22,7 +24,7 @@ import weakref
 from collections import deque
 from concurrent.futures import Future
 from types import TracebackType
-from typing import Any, Callable, Deque, Dict, Iterator, List, Optional, Sequence, Set, Tuple, Type, TypeVar
+from typing import Any, Callable, ContextManager, Deque, Dict, List, Optional, Sequence, Set, Tuple, Type, TypeVar
 
 import zmq
 
@@ -32,6 +34,7 @@ from ._credentials import Credentials
 from ._expiry import Expiring
 from ._feed import Feeds
 from ._frames import Wakeup
+from ._log import LockOwner, logger
 from ._process import (ChildExit, ProcessBound, check_child_threads, check_process, fork_error, is_uwsgi_parent,
                        protect_uwsgi_workers)
 from ._rotation import Rotation
@@ -43,7 +46,6 @@ from .operations import Operation
 
 T = TypeVar("T")
 PartT = TypeVar("PartT", bound="Part")
-logger = logging.getLogger("quoral")
 
 OPEN_MAX = 10000  # the program's pending calls
 OPEN_BYTES_MAX = 64 << 20  # their total size, from which only calls that the program waits for are accepted
@@ -162,11 +164,10 @@ class Part(ProcessBound):
         if callback is None:
             return
         self._in_callback = True
-        self._engine.lock.release()
         try:
-            self._call(callback, *arguments)
+            with self._engine.unlocked():
+                self._call(callback, *arguments)
         finally:
-            self._engine.lock.acquire()
             self._in_callback = False
             self._engine.changed.notify_all()
 
@@ -230,7 +231,8 @@ class Part(ProcessBound):
             if self._has_advanced():
                 self._start_by = clock() + self._engine.timeout
                 return self._engine.timeout
-            self._engine.late_part = self
+            self._engine.discarded.append(self._engine.late_part)
+            self._engine.late_part, self._start_by = self, 0.0  # first, since a log handler may read this object
             self._log_late_start()
         self._start_by = 0.0
         return None
@@ -271,7 +273,7 @@ class Part(ProcessBound):
                 self._await_start()
 
 
-class Engine:
+class Engine(LockOwner):
     """The client's thread and its state.
 
     The thread holds `lock` except while it sleeps or runs a callback. A forked child needs `for_this_process`.
@@ -279,9 +281,9 @@ class Engine:
 
     def __init__(self, endpoints: Sequence[str], credentials: Credentials, timeout: float, dial_timeout: float,
                  heartbeat: float, learns: bool = False, parent: Optional[Engine] = None):
+        super().__init__()
         self.pid, self.timeout = os.getpid(), timeout
         self.successor: Optional[Engine] = None  # replaces this engine in a forked child
-        self.lock = threading.RLock()
         self.changed = threading.Condition(self.lock)
         self.session = Session(endpoints, random.randrange(len(endpoints)), random.getrandbits(63), dial_timeout,
                                heartbeat, learns)
@@ -308,7 +310,7 @@ class Engine:
         # Every thread that is decoding slows the client's thread down through the GIL, so only one does at a time.
         self.decoding = threading.RLock()
         self.results: List[Callable[[], object]] = []  # result handlers to run without the lock
-        self.observer: Callable[[], None] = lambda: None  # called when state may have changed; must not block
+        self.observer: Callable[[], None] = lambda: None  # called without the lock when state may have changed
         self.logged_history_changes = 0
         self.logged_reason: Optional[str] = None  # the connection failure that was logged last; "" if connected
         self.log_at = self.log_events_at = -math.inf
@@ -435,20 +437,6 @@ class Engine:
                 self.changed.wait(min(end - clock(), TURN_MAX))  # a signal handler may have consumed the notification
             return predicate()
 
-    @contextlib.contextmanager
-    def lock_released(self) -> Iterator[None]:
-        """Releases the lock temporarily. A signal handler may have interrupted this thread while it held the lock."""
-        depth = 0
-        try:
-            with contextlib.suppress(RuntimeError):
-                while True:
-                    self.lock.release()
-                    depth += 1
-            yield
-        finally:
-            for _ in range(depth):
-                self.lock.acquire()
-
     def _open(self, operation: Operation[T], timeout: Optional[float], notify: Callable[[Call], None],
               is_awaited: bool, first: Optional[Callable[[Call], None]] = None) -> Call:
         """Submits a call. `notify` is called exactly once. `first` is called before it, before the session continues.
@@ -497,9 +485,15 @@ class Engine:
                 return
         decode(future, operation, call)()
 
+    def _turn_to_decode(self, operation: Operation[T]) -> ContextManager[Any]:
+        """Returns the lock for decoding a large response. A program's own decoder gets none."""
+        if str(getattr(operation.read, "__module__", "")).rpartition(".")[0] == __package__:
+            return self.decoding
+        return contextlib.nullcontext()
+
     def _complete_large(self, future: Future[T], operation: Operation[T], call: Call) -> None:
         """Runs on a thread of its own. The future's callbacks still run on the client's thread while that exists."""
-        with self.decoding:
+        with self._turn_to_decode(operation):
             complete = decode(future, operation, call)
         with self.lock:
             if not self.is_over:
@@ -525,7 +519,7 @@ class Engine:
             raise
         if len(call.answer) < LARGE_ANSWER:
             return result_of(operation, call)
-        with self.lock_released(), self.decoding:
+        with self.lock_released(), self._turn_to_decode(operation):
             return result_of(operation, call)
 
     def stop(self) -> None:
@@ -578,6 +572,7 @@ class Engine:
                 logger.critical("the client's thread has failed", exc_info=True)
             finally:
                 self._end(clock())
+                self._deliver_results()
 
     def _turn(self, now: float) -> bool:
         if self.is_stopping and not self.stop_at:
@@ -616,27 +611,23 @@ class Engine:
         if part._is_leaving and part._is_gone():
             self.parts = [other for other in self.parts if other is not part]  # caches are equal if their contents are
             part._forget(now)
+            self.discarded.append(part)
         return deadline
 
     def _deliver_results(self) -> None:
-        results, self.results = self.results, []
+        if self.messages:
+            with self.unlocked():  # before waiting threads wake, so that they find the cause in the log
+                pass
+        results, self.results = deque(self.results), []
         self.changed.notify_all()
-        self.observer()
-        with self._unlocked():
-            for notify in results:
-                notify()
-
-    @contextlib.contextmanager
-    def _unlocked(self) -> Iterator[None]:
-        self.lock.release()
-        try:
-            yield
-        finally:
-            self.lock.acquire()
+        with self.unlocked():
+            self.observer()
+            while results:
+                results.popleft()()  # also frees the future without the lock
 
     def _sleep(self, deadline: float) -> None:
         self._deliver_results()
-        with self._unlocked():
+        with self.unlocked():
             self.sockets.poller.poll(max(0, math.ceil((deadline - clock()) * 1000)))
         self.wakeup.clear()
 
@@ -653,12 +644,12 @@ class Engine:
             except Exception:
                 logger.exception("the client could not shut down cleanly")
         self.is_stopping = True
+        self.discarded += [*self.parts, *self.jobs]
         self.parts.clear()
         self.jobs.clear()
         for call in list(self.open):
             call.error = self.why_over(call.number != 0 and not call.is_repeatable)
             self._take_result(call)
-        self._deliver_results()
 
     def _log_connection(self, now: float) -> None:
         """Logs changes of the connection state.

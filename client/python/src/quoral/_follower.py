@@ -17,9 +17,10 @@ import zmq
 
 from ._binding import KEEPALIVE, is_connectable
 from ._checks import refuse
-from ._engine import Engine, Part, clock, logger
+from ._engine import Engine, Part, clock
 from ._filter import Filter
 from ._fleet import Event, Instance
+from ._log import logger
 from ._names import Names
 from ._peers import ADDRESSES_MAX, Peers
 from ._sockets import CONNECT_TIMEOUT_MS

@@ -15,8 +15,9 @@ from zmq.utils import z85
 
 from . import _checks, _pb, _wire
 from ._call import LEARNER_TEXT, Call
-from ._engine import Engine, clock, logger
+from ._engine import Engine, clock
 from ._frames import Wakeup, has_input, receive, send
+from ._log import logger
 from ._pool import BYTES_MAX
 from ._pool_sockets import CURVE_OVERHEAD
 from .errors import Code, Error

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import functools
-import logging
 import sys
+
+from ._log import logger
 
 
 def warn(text: str) -> None:
@@ -17,4 +18,4 @@ def warn(text: str) -> None:
 
 @functools.lru_cache(maxsize=1024)
 def log_once(path: str, line: int, text: str) -> None:
-    logging.getLogger("quoral").warning("%s:%s: %s", path, line, text)
+    logger.warning("%s:%s: %s", path, line, text)

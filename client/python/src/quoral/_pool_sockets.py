@@ -6,7 +6,6 @@ Each worker has its own DEALER, because a DEALER cannot address a peer and a ROU
 from __future__ import annotations
 
 import contextlib
-import logging
 import math
 import os
 import re
@@ -19,14 +18,13 @@ from zmq.utils import z85
 
 from ._binding import is_name, join
 from ._frames import DONTWAIT, Wakeup, has_input, receive, send
+from ._log import logger
 from ._lookup import Lookup
 from ._pool import BYTES_MAX, CLOSE, OPEN, PoolCore
 from ._pool_liveness import CHECKS_PER_TIMEOUT, LOST, PINGS_PER_TIMEOUT, PROBE, Liveness
 from ._pool_probe import UNREACHABLE, ZMTP_2, ZMTP_3_0, Probe, traffic
 from ._pool_workers import CONNECTED, CONNECTING, Worker
 from ._sockets import HANDSHAKE_SUCCEEDED, Keys, round_trip_of
-
-logger = logging.getLogger("quoral")
 
 BURST = 1024  # messages to receive from one worker per turn; more than a worker can have in flight
 QUICK = 0.002  # seconds for which a thread that has borrowed a DEALER waits on it

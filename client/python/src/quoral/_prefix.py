@@ -9,9 +9,10 @@ from typing import Any, Callable, ItemsView, Iterator, KeysView, List, Mapping, 
 
 from . import _cache, _checks, _native
 from ._cached_keys import CachedKeys
-from ._engine import Engine, Part, clock, is_in_callback, logger
+from ._engine import Engine, Part, clock, is_in_callback
 from ._failures import Failures
 from ._feed import Feed
+from ._log import logger
 from ._process import fork_error
 from .errors import Error
 from .model import Change, KeyValue, Snapshot, Text, to_bytes
@@ -34,13 +35,16 @@ class View(Mapping[bytes, bytes]):
 
     def kv(self, key: Text) -> Optional[KeyValue]:
         """Returns the key's KeyValue, which includes its revisions and lease, or None if the key does not exist."""
-        return self._read(lambda contents: contents.kv(key))
+        wanted = to_bytes(key)  # before `_read` takes the lock, because a subclass of str may run any code
+        return self._read(lambda contents: contents.kv(wanted))
 
     def __getitem__(self, key: Text) -> bytes:
-        return self._read(lambda contents: contents[key])
+        wanted = to_bytes(key)
+        return self._read(lambda contents: contents[wanted])
 
     def __contains__(self, key: object) -> bool:
-        return self._read(lambda contents: key in contents)
+        wanted = to_bytes(key) if isinstance(key, (str, bytes)) else None
+        return self._read(lambda contents: wanted in contents)
 
     def __iter__(self) -> Iterator[bytes]:
         return iter(self.snapshot())

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import functools
 import inspect
-import logging
 import os
 import sys
 import threading
 from typing import Any, Callable, Dict, List, Type, TypeVar
 
+from ._log import logger
 from .errors import Code, Error
 
 SelfT = TypeVar("SelfT", bound="ProcessBound")
@@ -142,7 +142,7 @@ def is_uwsgi_without_threads() -> bool:
 
 @functools.lru_cache(maxsize=None)  # only once, since a program may create a client for each request
 def warn_about_uwsgi() -> None:
-    logging.getLogger("quoral").warning("leases and locks will expire and caches go stale, because %s", UWSGI_TEXT)
+    logger.warning("leases and locks will expire and caches go stale, because %s", UWSGI_TEXT)
 
 
 def is_uwsgi_parent() -> bool:
@@ -192,11 +192,11 @@ def protect_uwsgi_workers(has_running_client: Callable[[], bool]) -> None:
 
     def after_fork() -> None:
         if has_running_client():
-            logging.getLogger("quoral").error(HANG_TEXT)
+            logger.error(HANG_TEXT)
         if previous:
             previous()
 
-    logging.getLogger("quoral").warning(HANG_TEXT)  # a child that hangs cannot log
+    logger.warning(HANG_TEXT)  # a child that hangs cannot log
     uwsgi.post_fork_hook = after_fork
 
 

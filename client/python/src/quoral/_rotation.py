@@ -5,16 +5,14 @@ Keep it equal to libquoral's client_rotation_shell.h, which explains the rules.
 
 from __future__ import annotations
 
-import logging
 import math
 import random
 import threading
 
 from ._credentials import Credentials, parse, read_file
+from ._log import logger
 from ._session import Session
 from ._sockets import Sockets
-
-logger = logging.getLogger("quoral")
 
 READ_INTERVAL = 1.0
 OTHER_SECRET = ", but of another cluster secret: it takes effect once the members have that secret"

@@ -18,12 +18,13 @@ from zmq.utils import z85
 from . import _checks
 from ._binding import Key, check_key
 from ._checks import refuse
-from ._engine import Engine, clock, logger
+from ._engine import Engine, clock
 from ._failing import STREAK
 from ._frames import DONTWAIT, has_input, receive, receive_with_key, send, to_frame
 from ._guard import Guard, is_secure, require_credentials
 from ._head import Headers
 from ._instance import Extras
+from ._log import logger
 from ._meter import GRACE
 from ._outflow import Outflow, has_callers
 from ._pool import BYTES_MAX

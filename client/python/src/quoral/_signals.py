@@ -17,7 +17,7 @@ import weakref
 from types import CodeType, FrameType
 from typing import TYPE_CHECKING, Any, Callable, Dict, Iterator, List, Optional, Set, Union
 
-from ._engine import logger
+from ._log import logger
 
 if TYPE_CHECKING:
     from ._worker import Worker

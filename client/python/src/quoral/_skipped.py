@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import json
-import logging
 import math
 from typing import Dict, Set
 
-logger = logging.getLogger("quoral")
+from ._log import logger
 
 BURST_LINES = 100  # after these, one line is logged per second
 KEY_BYTES_MAX = 560  # in a line; every valid key is shorter

@@ -10,7 +10,8 @@ from typing import Any, Dict, Optional, Protocol
 import zmq
 
 from ._checks import refuse
-from ._engine import clock, logger
+from ._engine import clock
+from ._log import logger
 from ._registration import ServiceState
 from ._scoped import Scoped
 from ._signals import Signals, is_main_thread

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 import math
 import threading
 from typing import Callable, Dict, Optional
@@ -12,13 +11,13 @@ from . import _checks
 from ._engine import Engine, Part, clock
 from ._lease import TTL_MAX, LeaseState
 from ._lock import LockKeeper, LockState
+from ._log import logger
 from ._scoped import closed_on_error
 from .errors import Code, Error
 from .model import Text, to_bytes
 from .operations import Condition, key
 
 NAME_MAX = 2000
-logger = logging.getLogger("quoral")
 
 
 class Lock(Part):

@@ -22,12 +22,13 @@ import zmq
 
 from . import _checks, _engine, _pool
 from ._binding import check_key
-from ._engine import CallbackThread, Engine, Pending, call_back, clock, logger
+from ._engine import CallbackThread, Engine, Pending, call_back, clock
 from ._filter import Filter
 from ._fleet import Event
 from ._frames import to_frame
 from ._guard import require_credentials
 from ._head import GivenHeaders, Response, needs_http, write_request
+from ._log import logger
 from ._pool import Drain, PoolCore, Request
 from ._pool_direct import Direct, may_run_handlers
 from ._pool_sockets import PoolSockets, spare_links

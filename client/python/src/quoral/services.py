@@ -9,11 +9,12 @@ from typing import Callable, Dict, Iterator, List, Mapping, Optional, Sequence, 
 
 from . import _cache, _checks, _instance
 from ._checks import refuse
-from ._engine import Engine, Part, clock, logger
+from ._engine import Engine, Part, clock
 from ._filter import Filter, check_metadata
 from ._fleet import Event, Instance
 from ._instance_set import InstanceSetFeed
 from ._lease import TTL_MAX, LeaseKeeper, LeaseState
+from ._log import logger
 from ._prefix import Prefix
 from ._registration import Registration, ServiceState
 

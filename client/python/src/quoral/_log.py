@@ -1,0 +1,115 @@
+"""The package's only way to log. It never runs a program's filters, handlers or formatters under a client's lock.
+
+A handler has a lock of its own, and may read a watch cache while it holds that. A thread that logged under the client's
+lock would take the two in the opposite order, and deadlock.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import os
+import sys
+import threading
+import weakref
+from collections import deque
+from typing import Any, Callable, Deque, Iterator, List, Optional, Tuple
+
+NAME = "quoral"
+
+
+class LockOwner:
+    """Base class of an object with a lock, and a thread that holds it for most of its work.
+
+    That thread may be in the middle of a change when it logs, so its messages wait until it calls `unlocked`. Other
+    threads release the lock for the message, which they must tolerate anywhere, because signal handlers do the same.
+    """
+
+    thread: threading.Thread
+
+    def __init__(self) -> None:
+        self.lock = threading.RLock()
+        self.messages: Deque[Callable[[], None]] = deque()  # of at most one turn of `thread`
+        self.discarded: List[object] = []  # kept until `unlocked`, since freeing them may run a program's finalizers
+        owners[os.getpid(), id(self)] = self
+
+    def holds_lock(self) -> bool:
+        return bool(self.lock._is_owned())  # type: ignore[attr-defined]  # threading.Condition relies on it too
+
+    @contextlib.contextmanager
+    def unlocked(self) -> Iterator[None]:
+        """Releases the lock temporarily, and first logs the waiting messages. Only for `thread`."""
+        self.lock.release()
+        try:
+            while self.messages:
+                try:
+                    self.messages.popleft()()
+                except BaseException:  # logging does not catch a filter's exception, which must not end the thread
+                    sys.__excepthook__(*sys.exc_info())
+            self.discarded.clear()
+            yield
+        finally:
+            self.lock.acquire()
+
+    @contextlib.contextmanager
+    def lock_released(self) -> Iterator[None]:
+        """Releases the lock temporarily. A signal handler may have interrupted this thread while it held the lock."""
+        depth = 0
+        try:
+            with contextlib.suppress(RuntimeError):
+                while True:
+                    self.lock.release()
+                    depth += 1
+            yield
+        finally:
+            for _ in range(depth):
+                self.lock.acquire()
+
+
+# The key starts with the process ID, because an inherited lock may seem to belong to any thread.
+owners: weakref.WeakValueDictionary[Tuple[int, int], LockOwner] = weakref.WeakValueDictionary()
+
+
+def held_by_this_thread() -> Optional[LockOwner]:
+    for reference in owners.valuerefs():  # a copy, so other threads may add owners meanwhile
+        owner = reference()
+        if owner and reference.key[0] == os.getpid() and owner.holds_lock():
+            return owner
+    return None
+
+
+def run_unlocked(log: Callable[[], None]) -> None:
+    owner = held_by_this_thread()
+    if owner is None:
+        log()
+    elif threading.current_thread() is owner.thread:
+        owner.messages.append(log)
+    else:
+        with owner.lock_released():
+            run_unlocked(log)
+
+
+class SafeLogger(logging.Logger):
+    """Forwards to the logger that programs configure. It formats a message late, so the arguments must not change."""
+
+    def isEnabledFor(self, level: int) -> bool:
+        return not self.disabled  # asking the real logger could wait for the logging module's lock
+
+    def _log(self, level: int, msg: object, args: Any, exc_info: Any = None, extra: Any = None,
+             stack_info: bool = False, stacklevel: int = 1) -> None:
+        frame = sys._getframe(1)
+        while frame.f_back and frame.f_globals is vars(logging):
+            frame = frame.f_back
+        code, line = frame.f_code, frame.f_lineno
+        error = sys.exc_info()[1] if exc_info is True else exc_info
+
+        def log() -> None:
+            if target.isEnabledFor(level):
+                details = None if error is None else (type(error), error, error.__traceback__)
+                target.handle(target.makeRecord(NAME, level, code.co_filename, line, msg, args, details, code.co_name))
+
+        run_unlocked(log)
+
+
+target = logging.getLogger(NAME)
+logger = SafeLogger(NAME)
