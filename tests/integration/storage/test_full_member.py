@@ -170,12 +170,11 @@ def test_a_pause_of_all_members_raises_no_alarm_for_a_full_one(new_scene: NewSce
     assert not scene.b.log_entries("an alarm has been raised")
 
 
-def test_a_full_member_restarts_reports_itself_and_renews_leases(new_scene: NewScene, build) -> None:
+def test_a_full_member_restarts_and_reports_itself(new_scene: NewScene, build) -> None:
     scene = new_scene(secret=False)
     full = scene.a
     ballast = pause(full, MIB)
     scene.write(scene.b, 2)
-    lease = Client(scene.b).grant(600)
     full.terminate()
     scene.put(scene.b, "while it is stopped")
     full.start()
@@ -183,7 +182,6 @@ def test_a_full_member_restarts_reports_itself_and_renews_leases(new_scene: NewS
                in Ctl(build.ctl, scene.b).run("endpoint", "overview").stdout)
     assert (full.metric("quoral_disk_full"), full.metric("quoral_disk_available_bytes")) == (1, 0)
     assert scene.b.metric("quoral_disk_available_bytes") > 0
-    assert "600" in Ctl(build.ctl, full)("lease", "keep-alive", "--once", "%x" % lease)
     assert Ctl(build.ctl, *scene.cluster.members)("put", "key", "value") == "OK\n"
     os.unlink(ballast)
     scene.wait_until_current(full)

@@ -53,18 +53,20 @@ static bool sheds(const api_t *self, unsigned flags)
                                     : retries && self->behind.is_sustained);
 }
 
-/* A keepalive needs only the leader's answer. Refusing it would cost a client with one endpoint its lease. Any client
- * that keeps its keepalive stream open has to reopen it after an error, and every ZeroMQ library retries a renewal. */
+/* A keepalive needs only the leader's answer, and refusing it can cost a client its lease. So it is turned away only if
+ * that answer cannot come. Any client that keeps its keepalive stream open has to reopen it after an error, and every
+ * ZeroMQ library retries a renewal. */
 bool api_is_unanswered(const api_t *self, const call_t *call)
 {
+    bool is_withheld = call->method == METHOD_LEASE_KEEP_ALIVE && api_withholds_renewals(self);
     bool reopens = call->ops->is_endless && !call->local &&
                    (!call->half_closed || (call->flags & CALL_FAILS_OVER));
-    return call->ops->asks_leader && self->behind.is_unanswered &&
+    return call->ops->asks_leader && (self->behind.is_unanswered || is_withheld) &&
            sheds(self, call->flags | (reopens ? CALL_RETRIES : 0));
 }
 
-/* A frozen member never sees a lock's release, but renews the waiter's lease. The waiter would thus hold the lock
- * without knowing it, and block all others. */
+/* A frozen member never sees a lock's release, while another member may renew the waiter's lease. The waiter would thus
+ * hold the lock without knowing it, and block all others. */
 static bool requires_leader(const api_t *self, const api_method_t *method, unsigned flags)
 {
     bool waits_for_keys = method->is_endless && method->uses_keys && !method->works_leaderless;
@@ -118,6 +120,12 @@ bool api_withholds_data(const api_t *self, unsigned flags)
 {
     return self->behind.cause == BEHIND_FULL && self->behind.others_serve && !api_is_fenced(self) &&
            (self->behind.is_timed_out || sheds(self, flags));
+}
+
+/* A lease must not outlive what its client can learn here: that it has got a lock, or that its user was deleted. */
+bool api_withholds_renewals(const api_t *self)
+{
+    return api_withholds_data(self, 0);
 }
 
 static api_error_t refusal_as_frozen(const api_t *self, method_t method, unsigned flags)

@@ -219,6 +219,8 @@ void api_clear_timeout(api_t *self, call_t *call);
 bool api_turn_away(api_t *self, call_t *call);
 /* Returns true if the call requires a leader, and such calls are being ended so that their clients fail over. */
 bool api_has_lost_leader(const api_t *self, const call_t *call);
+/* Returns true if no keepalive may reach the leader. The core turns such a call away, or lets it time out. */
+bool api_withholds_renewals(const api_t *self);
 /* Starts timing the call for a histogram. The measurement ends with api_measured or with the call. */
 void api_measure(const api_t *self, call_t *call, histogram_t id);
 void api_measured(api_t *self, call_t *call, bool success);

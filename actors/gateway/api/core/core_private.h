@@ -385,7 +385,7 @@ bool api_sheds_clients(const api_t *self);
 bool api_may_be_pausing(const api_t *self);
 /* Returns true if a client with these CALL_* flags must not get this member's data. */
 bool api_withholds_data(const api_t *self, unsigned flags);
-/* Returns true if the call needs a leader that does not answer, and another member should serve it. */
+/* Returns true if the call needs an answer of the leader that will not come, and another member should serve it. */
 bool api_is_unanswered(const api_t *self, const call_t *call);
 bool api_is_write_queued(const api_t *self, const call_t *call);
 /* Returns true if the call waits for a read index, whether or not it has been requested yet. */

@@ -4,7 +4,7 @@
  *
  * Like proposals, questions wait while no leader is known, but for the list, which is what this member has
  * applied. A lease actor that has not heard of the leader yet answers "no leader": the question is asked
- * again a little later.
+ * again a little later. Keepalives also wait while a full disk makes the member withhold its data.
  *
  * Keepalives of one stream are answered in the order they came, unless that would cost the client a lease. */
 #include "actors/gateway/api/lease/api_lease.h"
@@ -156,13 +156,15 @@ static void flush(api_t *self, void *state)
         return;
     }
     asks->retry_us = is_led ? 0 : asks->retry_us;
+    bool may_renew = !api_withholds_renewals(self);
     size_t kept = 0;
     for (size_t i = 0; i < asks->count; i++) {
         const msg_lease_ask_t *item = &asks->items[i];
         bool is_local = item->op == LEASE_OP_LIST;
+        bool may_forward = is_led && (may_renew || item->op != LEASE_OP_KEEPALIVE);
         bool is_wanted = api_find_request(self, item->req_id); /* else its call has ended */
-        if (is_wanted &&
-            (!outbox_room(self->out, ACTOR_LEASE) || !(is_local ? may_list(self, asks) : is_led))) {
+        if (is_wanted && (!outbox_room(self->out, ACTOR_LEASE) ||
+                          !(is_local ? may_list(self, asks) : may_forward))) {
             asks->items[kept++] = *item;
             continue;
         }

@@ -244,6 +244,46 @@ TEST(a_new_keepalive_is_turned_away_only_after_a_pause)
     api_rig_expect_error(rig, zeromq_call, API_NO_LEADER);
 }
 
+TEST(a_member_that_stays_full_renews_no_lease)
+{
+    api_rig_t *rig = *state;
+    behind_t brief = FULL;
+    brief.is_timed_out = false;
+    api_rig_behind(rig, brief);
+    uint64_t open = keep_alive(rig, CLIENTV3);
+    msg_t *ask = core_test_expect(&rig->core, ACTOR_LEASE, MSG_LEASE_ASK);
+    msg_free(&ask);
+    api_rig_behind(rig, FULL);
+    api_rig_expect_error(rig, open, API_RETRY_ELSEWHERE);
+
+    for (unsigned flags = 0; flags <= CALL_RETRIES; flags += CALL_RETRIES) {
+        uint64_t grpc_call = keep_alive(rig, flags | CALL_REQUIRE_LEADER);
+        uint64_t zeromq_call = keep_alive(rig, flags | CALL_FAILS_OVER);
+        /* clientv3 closes keepalive channels after "no leader", and repeats KeepAliveOnce without a pause. */
+        expect_delayed_refusal(rig, grpc_call);
+        api_rig_expect_error(rig, zeromq_call, API_NO_LEADER);
+    }
+    core_test_expect_nothing(&rig->core);
+}
+
+/* Patroni tries the next member only after its own timeout. After an error, it would retry the same one. */
+TEST(a_full_member_holds_a_single_renewal_of_another_client_until_it_has_space)
+{
+    api_rig_t *rig = *state;
+    api_rig_behind(rig, FULL);
+    uint64_t call = keep_alive(rig, OTHER);
+    api_call_half_close(rig->api, call, rig->core.now_us);
+    pass_delay(rig);
+    rig->core.now_us += 6000000;
+    api_rig_turn(rig);
+    api_rig_expect_open(rig, call);
+    core_test_expect_nothing(&rig->core);
+    api_rig_behind(rig, (behind_t){0});
+    api_rig_turn(rig);
+    msg_t *ask = core_test_expect(&rig->core, ACTOR_LEASE, MSG_LEASE_ASK);
+    msg_free(&ask);
+}
+
 TEST(lock_and_election_calls_are_turned_away_only_before_their_first_step)
 {
     api_rig_t *rig = *state;

@@ -25,6 +25,7 @@ static const struct {
     [METHOD_CAMPAIGN] = {WITHHELD, NAME},
     [METHOD_OBSERVE] = {WITHHELD, NAME},
     [METHOD_LEASE_TIME_TO_LIVE] = {WITHHELD, "\x08\x01\x10\x01"}, /* with its keys */
+    [METHOD_LEASE_KEEP_ALIVE] = {WITHHELD, "\x08\x01"},
     [METHOD_LEASE_LEASES] = {WITHHELD, ""},
     [METHOD_SNAPSHOT] = {WITHHELD, ""},
     [METHOD_NATIVE_SNAPSHOT] = {WITHHELD, "\x0a\x02" "Ek\x20\x01"},
@@ -69,7 +70,6 @@ static const struct {
     [METHOD_NATIVE_CREDENTIAL_LIST] = {NEEDS_CLUSTER, ""},
     [METHOD_NATIVE_MIGRATE] = {NEEDS_CLUSTER, ""},
     [METHOD_NATIVE_BACKUP] = {NEEDS_CLUSTER, ""},
-    [METHOD_LEASE_KEEP_ALIVE] = {UNAFFECTED, ""},
     [METHOD_MEMBER_LIST] = {UNAFFECTED, ""},
     [METHOD_STATUS] = {UNAFFECTED, ""},
     [METHOD_DEFRAGMENT] = {UNAFFECTED, ""},
@@ -110,8 +110,11 @@ static outcome_t try_call(behind_t behind, method_t method, const char *request,
                    rig->core.now_us);
     api_rig_send_bytes(rig, call, request, strlen(request));
     api_rig_turn(rig);
-    if (method == METHOD_LEASE_TIME_TO_LIVE) {
-        msg_t *ask = core_test_expect(&rig->core, ACTOR_LEASE, MSG_LEASE_ASK);
+    bool asks_leader = method == METHOD_LEASE_TIME_TO_LIVE || method == METHOD_LEASE_KEEP_ALIVE;
+    actor_id_t to = ACTOR_NONE;
+    msg_t *ask = asks_leader ? core_test_take(&rig->core, &to) : NULL;
+    if (ask) {
+        assert_int_equal(ask->kind, MSG_LEASE_ASK);
         msg_t *answer = msg_new(MSG_LEASE_ANSWER);
         answer->u.lease_answer = (msg_lease_answer_t){
             .req_id = ask->u.lease_ask.req_id, .op = ask->u.lease_ask.op, .ttl_s = 5};
