@@ -58,9 +58,10 @@ static bool sheds(const api_t *self, unsigned flags)
  * ZeroMQ library retries a renewal. */
 bool api_is_unanswered(const api_t *self, const call_t *call)
 {
-    bool is_withheld = call->method == METHOD_LEASE_KEEP_ALIVE && api_withholds_renewals(self);
-    bool reopens = call->ops->is_endless && !call->local &&
-                   (!call->half_closed || (call->flags & CALL_FAILS_OVER));
+    bool is_keepalive = call->ops->asks_leader && call->ops->is_endless;
+    bool is_withheld = is_keepalive && api_withholds_renewals(self);
+    bool reopens =
+        is_keepalive && !call->local && (!call->half_closed || (call->flags & CALL_FAILS_OVER));
     return call->ops->asks_leader && (self->behind.is_unanswered || is_withheld) &&
            sheds(self, call->flags | (reopens ? CALL_RETRIES : 0));
 }
