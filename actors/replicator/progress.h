@@ -62,6 +62,8 @@ typedef struct {
     bool needs_read;      /* its next append must come from the WAL */
     uint64_t progress_us; /* when it last was not stuck */
     uint64_t behind_us;   /* when it last was catching up */
+    uint64_t held_up_us;  /* since when the leader's disk may have held it up: replicator_disk.c */
+    uint64_t checked_sync_ms; /* its latency when that was last checked */
     catch_up_t catch_up;
     member_standing_t standing;
     space_need_t need;

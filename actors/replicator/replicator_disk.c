@@ -127,10 +127,83 @@ static void step_down_if_overtaken(replicator_t *self, outbox_t *out)
     }
 }
 
+/* Whether the follower needs entries from the leader's WAL, or a snapshot of its store. */
+static bool needs_disk(const replicator_t *self, const progress_t *follower)
+{
+    return follower->next <= self->log.base_index || follower->repair_above != 0;
+}
+
+/* Whether the follower is a healthy voter that is ahead of the leader, or waits for the leader's disk. The latter has
+ * nothing to sync. It shows that its own disk hangs only by a latency that keeps rising. */
+static bool is_held_up(const replicator_t *self, const progress_t *follower)
+{
+    const peer_condition_t *condition = &follower->standing.condition;
+    bool is_stalled = condition->latency.sync_ms > follower->checked_sync_ms &&
+                      condition->latency.sync_ms > self->cfg.election_timeout_us / 1000;
+    bool is_ahead = follower->match > self->durable || condition->applied > self->applied;
+    return follower->is_voter && replicator_is_alive(self, follower) && !follower->has_closed &&
+           !is_stalled && !space_is_frozen(condition->space) &&
+           (is_ahead || needs_disk(self, follower));
+}
+
+/* A follower that waits for a hung disk can never overtake it. So the leader also gives way if it applies nothing
+ * while it holds up a majority. A transfer (Raft dissertation, 3.10) goes to a voter with the whole log, so it needs
+ * neither this member's vote nor its disk, and a member whose store alone hangs cannot win the election. */
+static void hand_over_if_in_the_way(replicator_t *self, outbox_t *out)
+{
+    assert(self->lead != 0);
+    /* After a pause of this process, its disk has not yet had the time to answer. */
+    bool starts_over = self->applied != self->checked_applied || self->pause_round != 0;
+    size_t held_up = 0;
+    bool is_awaited = false;
+    bool has_successor = false;
+    for (size_t i = 0; i < self->follower_count; i++) {
+        progress_t *follower = &self->followers[i];
+        if (starts_over || !is_held_up(self, follower)) {
+            follower->held_up_us = self->now_us;
+        }
+        follower->checked_sync_ms = follower->standing.condition.latency.sync_ms;
+        if (self->now_us - follower->held_up_us >=
+            SLOWNESS_STALL_INTERVALS * self->cfg.election_timeout_us) {
+            held_up++;
+            is_awaited |= needs_disk(self, follower);
+            /* If all disks pause together, one follower may be ahead by chance, but it syncs nothing newer. */
+            has_successor |=
+                !needs_disk(self, follower) && follower->match >= self->placement.interval_last;
+        }
+    }
+    self->checked_applied = self->applied;
+    if (held_up >= configuration_quorum(&self->configuration) && is_awaited && has_successor &&
+        !self->is_to_hand_over) {
+        self->is_to_hand_over = true;
+        outbox_log(out, LEVEL_WARN,
+                   "giving up the leadership: the disk is not responding, and a follower needs "
+                   "data from it",
+                   LOG_FIELDS(log_u64("term", self->lead)));
+    }
+}
+
+/* A leader with too many uncommitted entries holds all further writes, so no follower can get ahead of it. */
+bool replicator_could_miss_stall(const replicator_t *self)
+{
+    assert(self->lead != 0);
+    bool is_awaited = false;
+    for (size_t i = 0; i < self->follower_count; i++) {
+        const progress_t *follower = &self->followers[i];
+        /* The latency of a follower whose own disk hangs rises more often than this. */
+        is_awaited |= needs_disk(self, follower) &&
+                      self->now_us - follower->held_up_us >= 2 * self->cfg.election_timeout_us;
+    }
+    return is_awaited && self->durable == raft_log_last_index(&self->log) &&
+           self->unapplied_bytes > replicator_cluster_share(self) &&
+           !replicator_lacks_space_to_lead(self);
+}
+
 void replicator_check_stall(replicator_t *self, outbox_t *out)
 {
     report_stall(self, out);
     if (self->lead && !replicator_is_quorum(self)) {
+        hand_over_if_in_the_way(self, out);
         step_down_if_overtaken(self, out);
     } else {
         self->majority_index = 0;

@@ -149,13 +149,14 @@ static bool needs_probe(const replicator_t *self, const standings_t *all)
     return false;
 }
 
-/* Runs once per election timeout. In an idle cluster, an empty entry gives all members something to measure. */
+/* Runs once per election timeout. If nothing is written, an empty entry gives all members something to measure. */
 static void begin_interval(replicator_t *self, const standings_t *all)
 {
     placement_t *placement = &self->placement;
     uint64_t last = raft_log_last_index(&self->log);
-    bool is_idle = last == placement->interval_last && last == self->commit;
-    if (is_idle && !replicator_is_handing_over(self) && needs_probe(self, all)) {
+    bool is_wanted =
+        last == self->commit ? needs_probe(self, all) : replicator_could_miss_stall(self);
+    if (is_wanted && last == placement->interval_last && !replicator_is_handing_over(self)) {
         entry_t probe = {.index = ++last, .term = self->lead, .type = ENTRY_NORMAL};
         replicator_append(self, &probe);
     }

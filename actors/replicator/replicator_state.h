@@ -216,12 +216,13 @@ struct replicator {
     inflight_t *inflight;
     size_t inflight_count, inflight_capacity;
     bool stalled;
-    uint64_t majority_index; /* leader: an entry that a majority has synced; 0 = none */
-    uint64_t majority_us;    /* when the leader noticed that */
-    size_t unapplied_bytes;  /* of entries above `applied`: proposals wait above the limit */
-    uint64_t level;          /* the feature level in force, as the store says */
+    uint64_t majority_index;  /* leader: an entry that a majority has synced; 0 = none */
+    uint64_t majority_us;     /* when the leader noticed that */
+    uint64_t checked_applied; /* leader: `applied` at the last check for a stall */
+    size_t unapplied_bytes;   /* of entries above `applied`: proposals wait above the limit */
+    uint64_t level;           /* the feature level in force, as the store says */
     bool is_in_repair; /* the store differs, and is to be replaced by one above the commit index */
-    bool is_to_hand_over; /* this leader is behind, or cannot repair a diverged member */
+    bool is_to_hand_over; /* this leader is behind, or cannot serve a member that needs its data */
     uint64_t latest_ms;   /* no entry has had a later time */
     uint64_t epoch_ms;    /* the cluster's time, as replicator_time.c keeps it; 0 = not known */
 
@@ -318,8 +319,10 @@ void replicator_report(replicator_t *self, msg_kind_t kind, uint64_t term, uint6
 /* ---- replicator_disk.c ---- */
 void replicator_write_log(replicator_t *self, outbox_t *out);
 void replicator_on_log_durable(replicator_t *self, const msg_log_durable_t *notice, outbox_t *out);
-/* Reports a stalled disk to election. A leader steps down if a majority works without that disk. */
+/* Reports a stalled disk to election. A leader gives way if a majority could work without that disk. */
 void replicator_check_stall(replicator_t *self, outbox_t *out);
+/* Whether the leader must write an empty entry to learn that a lagging voter waits for its disk in vain. */
+bool replicator_could_miss_stall(const replicator_t *self);
 /* The record with the last lsn, up to the last index written, is on its way. */
 void replicator_push_inflight(replicator_t *self, bool is_mark);
 uint64_t replicator_stall_due_us(const replicator_t *self);

@@ -12,6 +12,8 @@ enum {
     SLOWNESS_INTERVALS = 30,
     SLOWNESS_DOUBLINGS_MAX = 4,
     SLOWNESS_SAMPLES = 5, /* the latency is their median, so two outliers have no effect */
+    /* A hung stage gives a longer sample in each interval but the first, so its latency rises within this many. */
+    SLOWNESS_STALL_INTERVALS = SLOWNESS_SAMPLES / 2 + 3,
     /* The applier reports an entry within this time, which is far below the latency that counts as slow. */
     SLOWNESS_APPLY_REPORT_US = 50000,
 };
