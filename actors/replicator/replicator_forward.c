@@ -38,6 +38,7 @@ static void remember_forwarded(replicator_t *self, const batch_t *batch, const p
         self->outcomes.unanswered_us = self->now_us;
     }
     proposal.term = self->open;
+    proposal.epoch = batch->epoch;
     proposal.has_origin = replicator_note_origin(self, batch->from, item->payload);
     proposal.bytes = bytes_len(item->payload);
     self->forwarded_bytes += proposal.bytes;
@@ -68,6 +69,7 @@ static size_t send_some(replicator_t *self, const batch_t *batch, proposal_t *it
         propose->items[propose->count++] =
             (proposal_t){.payload = bytes_take(&item->payload), .type = item->type};
     }
+    propose->epoch = propose->items[0].type == ENTRY_NORMAL ? batch->epoch : 0;
     size_t sent = propose->count;
     replicator_say(self->leader, &content, out);
     return sent;
@@ -223,6 +225,7 @@ static void on_rejected(replicator_t *self, const peer_propose_reply_t *reply, o
     }
     if (first < end) {
         replicator_tell_fate(MSG_REJECTED, items + first, end - first, reply->error, out);
+        replicator_refuse_epoch(self, (refused_epoch_t){items[first].epoch, reply->error}, out);
         memmove(items + first, items + end, (queue->count - end) * sizeof *items);
         queue->count -= end - first;
     }
@@ -306,6 +309,12 @@ static origin_t *origin_of(replicator_t *self, uint64_t member, uint64_t incarna
     return origin;
 }
 
+refused_epoch_t *replicator_refused_epoch(replicator_t *self, const batch_t *batch)
+{
+    return batch->from == ACTOR_PEER ? &origin_of(self, batch->member, batch->incarnation)->refused
+                                     : &self->refused;
+}
+
 static bool is_sound(const peer_propose_t *propose)
 {
     for (size_t i = 0; i < propose->count; i++) {
@@ -335,6 +344,7 @@ void replicator_on_forward(replicator_t *self, const msg_peer_t *peer, outbox_t 
                      .member = peer->member,
                      .incarnation = peer->content->incarnation,
                      .id = propose->id,
+                     .epoch = propose->epoch,
                      .items = propose->items,
                      .count = propose->count};
     propose->items = NULL;

@@ -137,6 +137,7 @@ void replicator_submit_change(replicator_t *self, const batch_t *batch, proposal
     batch_t change = *batch;
     change.items = xcalloc(1, sizeof *change.items);
     change.count = 1;
+    change.epoch = 0; /* its refusal says nothing about the writes around it */
     change.items[0] = *item;
     item->payload = NULL;
     if (self->change_count == LIMIT_WAITING_CHANGES) {

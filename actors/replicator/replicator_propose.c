@@ -1,4 +1,7 @@
-/* Proposals, and who waits for what becomes of them. */
+/* Proposals, and who waits for what becomes of them.
+ *
+ * A gateway's batches enter the log in order. Once one with a ZeroMQ session's writes has been refused, so is the rest
+ * of its epoch (msg_propose_t), and the gateway sends them all again. Otherwise the refused ones would fail. */
 #include <assert.h>
 #include <stdlib.h>
 
@@ -86,8 +89,16 @@ static void refuse_forward(const replicator_t *self, const batch_t *batch, api_e
     replicator_say(batch->member, &answer, out);
 }
 
+static void note_refusal(refused_epoch_t *newest, refused_epoch_t refused)
+{
+    *newest = refused.epoch > newest->epoch ? refused : *newest;
+}
+
 void replicator_refuse(replicator_t *self, batch_t *batch, api_error_t error, outbox_t *out)
 {
+    if (batch->epoch) {
+        note_refusal(replicator_refused_epoch(self, batch), (refused_epoch_t){batch->epoch, error});
+    }
     if (batch->from == ACTOR_PEER) {
         refuse_forward(self, batch, error, out);
     } else {
@@ -246,7 +257,10 @@ void replicator_hold(replicator_t *self, batch_t *batch, outbox_t *out)
 void replicator_submit(replicator_t *self, batch_t *batch, outbox_t *out)
 {
     replicator_release_held(self, out);
-    if (!must_hold(self, self->now_us)) {
+    const refused_epoch_t *refused = batch->epoch ? replicator_refused_epoch(self, batch) : NULL;
+    if (refused && batch->epoch <= refused->epoch) {
+        replicator_refuse(self, batch, refused->error, out);
+    } else if (!must_hold(self, self->now_us)) {
         self->held.express_bytes = 0;
         dispatch(self, batch, out);
     } else if (is_express(self, batch)) {
@@ -273,20 +287,45 @@ void replicator_release_held(replicator_t *self, outbox_t *out)
     }
 }
 
-void replicator_refuse_held_forwards(replicator_t *self, outbox_t *out)
+typedef bool batch_test_t(const batch_t *batch, uint64_t epoch);
+
+static void refuse_held(replicator_t *self, batch_test_t *is_refused, refused_epoch_t refused,
+                        outbox_t *out)
 {
     held_batches_t *held = &self->held;
     size_t kept = 0;
     for (size_t i = 0; i < held->count; i++) {
         batch_t *batch = &held->items[i];
-        if (batch->from == ACTOR_PEER) {
+        if (is_refused(batch, refused.epoch)) {
             held->bytes -= bytes_of(batch);
-            replicator_refuse(self, batch, API_NO_LEADER, out);
+            replicator_refuse(self, batch, refused.error, out);
         } else {
             held->items[kept++] = *batch;
         }
     }
     held->count = kept;
+}
+
+static bool is_forward(const batch_t *batch, uint64_t epoch)
+{
+    (void)epoch;
+    return batch->from == ACTOR_PEER;
+}
+
+void replicator_refuse_held_forwards(replicator_t *self, outbox_t *out)
+{
+    refuse_held(self, is_forward, (refused_epoch_t){.error = API_NO_LEADER}, out);
+}
+
+static bool is_own_in_epoch(const batch_t *batch, uint64_t epoch)
+{
+    return batch->from != ACTOR_PEER && batch->epoch && batch->epoch <= epoch;
+}
+
+void replicator_refuse_epoch(replicator_t *self, refused_epoch_t refused, outbox_t *out)
+{
+    note_refusal(&self->refused, refused);
+    refuse_held(self, is_own_in_epoch, refused, out);
 }
 
 /* A proposal that names a term, such as a lease expiry, is the leader's own. It is never held, because another member
@@ -297,6 +336,7 @@ void replicator_on_propose(replicator_t *self, msg_t *msg, outbox_t *out)
     batch_t batch = {.from = msg->from,
                      .items = propose->items,
                      .count = propose->count,
+                     .epoch = propose->epoch,
                      .known_term = propose->known_term};
     propose->items = NULL;
     if (!propose->expect_term) {

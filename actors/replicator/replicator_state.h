@@ -67,15 +67,22 @@ typedef struct {
     uint64_t id;                  /* and its name for it */
     proposal_t *items;
     size_t count;
-    uint64_t held_us;    /* when it began to wait */
-    uint64_t known_term; /* as in msg_propose_t */
+    uint64_t held_us;           /* when it began to wait */
+    uint64_t known_term, epoch; /* as in msg_propose_t */
 } batch_t;
+
+/* A process's newest epoch in which a batch was refused, and why. Only its ZeroMQ gateway uses epochs. */
+typedef struct {
+    uint64_t epoch;
+    api_error_t error;
+} refused_epoch_t;
 
 /* A proposal whose fate is open: who must hear if the leader is lost first. */
 typedef struct {
     uint64_t index; /* settled when that is delivered; 0 = not known yet */
     uint64_t term;  /* in which it was sent; for a change, of the entry at that index */
     uint64_t id;    /* of the batch it was forwarded in, 0 = it was not */
+    uint64_t epoch; /* of that batch */
     uint64_t req_id;
     actor_id_t from; /* ACTOR_NONE: nobody waits any more */
     bool has_origin; /* its entry can be recognized in the log */
@@ -132,6 +139,7 @@ typedef struct {
     uint64_t member, incarnation;
     uint64_t last_id, heard_us;
     uint64_t acked_id, acked_index; /* to be said at the end of the burst; 0 = nothing */
+    refused_epoch_t refused;
 } origin_t;
 
 /* A snapshot that the keeper was asked to send. */
@@ -281,6 +289,7 @@ struct replicator {
     bool is_leader_handing_over; /* according to its latest heartbeat */
     bool has_reported_settled;   /* the latest acknowledgment had no `may_forward` */
     held_batches_t held;
+    refused_epoch_t refused; /* of this member */
     lagging_t lagging;
     bool is_stopping, is_stopped;
 
@@ -375,6 +384,8 @@ void replicator_release_held(replicator_t *self, outbox_t *out);
 uint64_t replicator_held_due_us(const replicator_t *self);
 /* Refuses the held batches that other members have forwarded. */
 void replicator_refuse_held_forwards(replicator_t *self, outbox_t *out);
+/* A forward has been refused. Refuses this member's held and future batches of that epoch, which would overtake it. */
+void replicator_refuse_epoch(replicator_t *self, refused_epoch_t refused, outbox_t *out);
 /* It never entered the log. Takes the items. */
 void replicator_refuse(replicator_t *self, batch_t *batch, api_error_t error, outbox_t *out);
 void replicator_push_pending(pending_queue_t *queue, const pending_t *proposal);
@@ -394,6 +405,8 @@ void replicator_on_forward(replicator_t *self, const msg_peer_t *peer, outbox_t 
 void replicator_on_forward_reply(replicator_t *self, const msg_peer_t *peer, outbox_t *out);
 /* The leader has never seen these forwards. */
 void replicator_on_unsent(replicator_t *self, const msg_unsent_t *unsent, outbox_t *out);
+/* Returns the record of the process that has made the batch. */
+refused_epoch_t *replicator_refused_epoch(replicator_t *self, const batch_t *batch);
 /* A forwarded batch is in the log now, its last entry at the end of it. */
 void replicator_taken(replicator_t *self, const batch_t *batch);
 void replicator_say_taken(replicator_t *self, outbox_t *out);

@@ -234,6 +234,9 @@ typedef struct {
     size_t count;
     uint64_t expect_term; /* 0 = any; else refused unless this very term is led (lease revoke) */
     uint64_t known_term;  /* the term that the sending gateway knew; 0 from other actors */
+    /* Unless 0, it has writes of ZeroMQ sessions, and must not overtake a refused PROPOSE of the same epoch. The
+     * gateway begins a new epoch after each REJECTED. */
+    uint64_t epoch;
 } msg_propose_t;
 typedef struct {
     uint64_t *req_ids;

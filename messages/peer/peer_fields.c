@@ -97,7 +97,8 @@ static const peer_field_t read_fields[] = {
     {PB_PEER_READ_ERROR, ERROR_TEXT, AT(read.error)}};
 static const peer_field_t propose_fields[] = {
     {PB_PEER_PROPOSE_ID, NUMBER, AT(propose.id)},
-    {PB_PEER_PROPOSE_ITEMS, ITEMS, AT(propose)}};
+    {PB_PEER_PROPOSE_ITEMS, ITEMS, AT(propose)},
+    {PB_PEER_PROPOSE_EPOCH, NUMBER, AT(propose.epoch)}};
 static const peer_field_t propose_reply_fields[] = {
     {PB_PEER_PROPOSE_REPLY_ID, NUMBER, AT(propose_reply.id)},
     {PB_PEER_PROPOSE_REPLY_INDEX, NUMBER, AT(propose_reply.index)},

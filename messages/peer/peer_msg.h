@@ -146,6 +146,7 @@ typedef struct {
     uint64_t id;       /* of the batch; grows per sender incarnation. Taken once, never repeated */
     proposal_t *items; /* req_id is not sent: the payload names who waits */
     size_t count;
+    uint64_t epoch; /* as in msg_propose_t */
 } peer_propose_t;
 typedef struct {
     uint64_t id;

@@ -146,6 +146,7 @@ static void fill_append(peer_msg_t *msg, prng_t *prng)
 static void fill_propose(peer_propose_t *propose, prng_t *prng)
 {
     propose->id = number(prng);
+    propose->epoch = number(prng);
     propose->count = (size_t)prng_below(prng, 10);
     propose->items = xcalloc(propose->count + 1, sizeof *propose->items);
     for (size_t i = 0; i < propose->count; i++) {
@@ -434,6 +435,7 @@ static void lend_entries(Quoral__PeerAppend *append, const entries_t *entries)
 static void lend_items(Quoral__PeerPropose *propose, const peer_propose_t *from)
 {
     propose->id = from->id;
+    propose->epoch = from->epoch;
     propose->n_items = from->count;
     propose->items = xcalloc(from->count + 1, sizeof *propose->items);
     for (size_t i = 0; i < from->count; i++) {

@@ -47,14 +47,14 @@ typedef enum {
       .withholds = WITHHOLD_READ) \
     X(PUT, "etcdserverpb.KV", "Put", RPC_UNARY, NEEDS_RIGHTS, decode_put, \
       KV, api_on_put, .slice = api_response_slice, .costs_its_size = true, .uses_keys = true, \
-      .fails_on_timeout = true, .writes = true) \
+      .fails_on_timeout = true, .writes = true, .is_ordered = true) \
     X(DELETE_RANGE, "etcdserverpb.KV", "DeleteRange", RPC_UNARY, NEEDS_RIGHTS, decode_delete_range, \
       KV, api_on_delete_range, .slice = api_response_slice, .uses_keys = true, .fails_on_timeout = true, \
-      .writes = true) \
+      .writes = true, .is_ordered = true) \
     X(TXN, "etcdserverpb.KV", "Txn", RPC_UNARY, NEEDS_RIGHTS, decode_txn, \
       KV, api_on_txn, .check_read = api_txn_check_read, .read = api_txn_read, .slice = api_txn_slice, \
       .destroy = api_txn_destroy, .unpacks = true, .uses_keys = true, .withholds = WITHHOLD_READ, \
-      .fails_on_timeout = true, .writes = true) \
+      .fails_on_timeout = true, .writes = true, .is_ordered = true) \
     X(COMPACT, "etcdserverpb.KV", "Compact", RPC_UNARY, NEEDS_ROOT, decode_compaction, \
       KV, api_on_compact, .uses_keys = true, .writes = true) \
     X(WATCH, "etcdserverpb.Watch", "Watch", RPC_BIDI_STREAM, NEEDS_RIGHTS, decode_watch, \

@@ -511,6 +511,7 @@ void api_call_message(api_t *self, uint64_t id, bytes_t **message_p, uint64_t no
             call->started_us = now_us;
             start_timeout(self, call);
         }
+        api_enter_order(self, call);
         if (!hold_until_joined(self, call, &message)) {
             dispatch(self, call, &message);
         }

@@ -210,6 +210,7 @@ static bool turn_away_if_full(api_t *self, call_t *call)
 void api_on_refusal(api_t *self, msg_kind_t kind, const msg_refusal_t *refusal)
 {
     bool never_entered = kind == MSG_REJECTED;
+    self->core->writes.epoch += never_entered;
     for (size_t i = 0; i < refusal->count; i++) {
         call_t *call = id_map_get(&self->core->requests, refusal->req_ids[i]);
         if (!call) {

@@ -4,9 +4,12 @@
  * they wait in their client's queue, and the clients take turns by size. The member's own proposals and membership
  * changes are few and small, so they always join the batch.
  *
- * A lost write must not be applied after a later write of its ZeroMQ session. Neither must one that a change of users
- * has overtaken. So after a change of term or users, or a missing leader, a session sends nothing until its writes in
- * flight have ended or come back, and then continues in order. */
+ * A ZeroMQ session's puts, deletes and transactions are applied in their order of arrival:
+ *
+ * 1. Each waits until the earlier ones have been sent or have ended, whatever delays those.
+ * 2. After a rejection or a change of term or users, a session sends nothing until its writes in flight have ended or
+ *    come back. Meanwhile, replicators refuse what was sent after a refused write (replicator_propose.c).
+ * 3. A write that has come back fails if a later one may have been applied nevertheless. */
 #include <stdlib.h>
 
 #include "actors/gateway/api/core/core_private.h"
@@ -24,6 +27,10 @@ enum {
     FLIGHTS_MIN = 64,
     REFUSED_RETRY_US = 20000 /* after an overloaded leader has refused proposals */
 };
+
+/* Marks the sequence number of a write that has never been sent. It sorts after all that have, and none can have
+ * overtaken it. */
+#define NEVER_SENT (UINT64_C(1) << 63)
 
 /* A put's size says how long it takes to apply. A small transaction or delete can take much longer, which only the
  * client's earlier results reveal. */
@@ -50,34 +57,6 @@ static bool takes_turns(const call_t *call)
     return call->client && !call->is_change;
 }
 
-static bool keeps_order(const call_t *call)
-{
-    return (call->flags & CALL_FAILS_OVER) && !call->local && takes_turns(call);
-}
-
-static bool awaits_earlier_writes(const api_t *self, const call_t *call)
-{
-    return keeps_order(call) && call->client->writes_in_flight > 0 &&
-           (call->client->write_term != self->role.term ||
-            call->client->write_auth_revision != call->auth_revision);
-}
-
-/* Returns API_NONE unless the write was lost, and a later one may have been applied. "No leader" means "not applied",
- * and the libraries then resend the write unless they have seen a later one succeed. */
-static api_error_t error_if_overtaken(const api_t *self, const call_t *call)
-{
-    if (call->was_lost && api_is_abandoned(self, call)) {
-        return API_TIMEOUT_LEADER_FAIL;
-    }
-    if (!call->was_lost || !keeps_order(call)) {
-        return API_NONE;
-    }
-    if (call->client->newest_unknown > call->sequence) {
-        return API_TIMEOUT_LEADER_FAIL;
-    }
-    return call->client->newest_answered > call->sequence ? API_NO_LEADER : API_NONE;
-}
-
 static void update_turn(api_client_t *client)
 {
     if (client->writes.first) {
@@ -86,6 +65,128 @@ static void update_turn(api_client_t *client)
         fair_leave(&client->write_turn);
     }
 }
+
+/* ---- the order of a session ---- */
+
+static bool is_session_write(const call_t *call)
+{
+    return (call->flags & CALL_FAILS_OVER) && !call->local && takes_turns(call);
+}
+
+/* Rule 1 leaves out the other writes, because a compaction or a disarmed alarm may be what a put waits for. */
+static bool is_ordered(const call_t *call)
+{
+    return is_session_write(call) && call->ops->is_ordered;
+}
+
+static write_order_t *order_of(const call_t *call)
+{
+    return &call->client->head->order;
+}
+
+/* Lets a connection's clients take turns again, after awaits_earlier_writes has stopped them. */
+static void resume_session(api_t *self, api_client_t *head)
+{
+    for (api_client_t *client = head; client; client = client->next) {
+        if (client->writes.first && !client->write_turn.slot) {
+            update_turn(client);
+            self->core->writes.has_resumed = true;
+        }
+    }
+}
+
+/* A new write belongs at the end, and a refused one near the front. */
+static void enter_order(call_t *call)
+{
+    struct unsent_writes *unsent = &order_of(call)->unsent;
+    const call_t *last = TAILQ_LAST(unsent, unsent_writes);
+    call->has_place = true;
+    if (!last || last->sequence < call->sequence) {
+        TAILQ_INSERT_TAIL(unsent, call, place);
+        return;
+    }
+    call_t *next = TAILQ_FIRST(unsent);
+    while (next->sequence < call->sequence) {
+        next = TAILQ_NEXT(next, place);
+    }
+    TAILQ_INSERT_BEFORE(next, call, place);
+}
+
+void api_enter_order(api_t *self, call_t *call)
+{
+    if (is_ordered(call)) {
+        call->sequence = NEVER_SENT | ++self->core->writes.arrivals;
+        enter_order(call);
+    }
+}
+
+void api_leave_order(api_t *self, call_t *call)
+{
+    if (call->has_place) {
+        call->has_place = false;
+        TAILQ_REMOVE(&order_of(call)->unsent, call, place);
+        resume_session(self, call->client->head);
+    }
+}
+
+static bool awaits_earlier_writes(const api_t *self, const call_t *call)
+{
+    if (!is_session_write(call)) {
+        return false;
+    }
+    const write_order_t *order = order_of(call);
+    if (call->has_place && TAILQ_FIRST(&order->unsent) != call) {
+        return true;
+    }
+    return order->in_flight > 0 && (order->epoch != self->core->writes.epoch ||
+                                    order->auth_revision != call->auth_revision);
+}
+
+/* Returns API_NONE unless the write has come back, and must not be sent again. "No leader" and "too many requests" both
+ * mean "not applied". After the first, libraries before 0.24.0 resend the write unless they have seen a later one
+ * succeed. */
+static api_error_t error_if_overtaken(const api_t *self, const call_t *call)
+{
+    if (call->was_lost && api_is_abandoned(self, call)) {
+        return API_TIMEOUT_LEADER_FAIL;
+    }
+    if (!is_session_write(call)) {
+        return API_NONE;
+    }
+    const write_order_t *order = order_of(call);
+    bool is_overtaken = (is_ordered(call) && order->newest_ordered > call->sequence) ||
+                        (call->was_lost && order->newest > call->sequence);
+    if (!is_overtaken) {
+        return API_NONE;
+    }
+    if (call->met_overload) {
+        return API_TOO_MANY_REQUESTS;
+    }
+    return order->newest_unknown > call->sequence ? API_TIMEOUT_LEADER_FAIL : API_NO_LEADER;
+}
+
+static void note_newest(uint64_t *newest, const call_t *call)
+{
+    *newest = call->sequence > *newest ? call->sequence : *newest;
+}
+
+/* The write has been applied, or may yet be. */
+static void note_effect(const call_t *call, bool is_known)
+{
+    if (!is_session_write(call)) {
+        return;
+    }
+    write_order_t *order = order_of(call);
+    note_newest(&order->newest, call);
+    if (is_ordered(call)) {
+        note_newest(&order->newest_ordered, call);
+    }
+    if (!is_known) {
+        note_newest(&order->newest_unknown, call);
+    }
+}
+
+/* ---- the queues ---- */
 
 /* A new proposal belongs at the end, and a refused one near the front. */
 static void insert_in_order(call_list_t *list, call_t *call)
@@ -148,8 +249,10 @@ void api_queue_write(api_t *self, call_t *call)
 {
     write_turns_t *writes = &self->core->writes;
     call_list_leave(call);
-    call->sequence = call->request_id;
-    if (keeps_order(call)) {
+    if (!call->has_place) {
+        call->sequence = NEVER_SENT | ++writes->arrivals;
+    }
+    if (is_session_write(call)) {
         call->client->newest_call = call->id;
     }
     const api_clients_t *clients = &self->core->clients;
@@ -164,28 +267,24 @@ void api_queue_write(api_t *self, call_t *call)
     }
 }
 
-static void end_flight(call_t *call)
+static void end_flight(api_t *self, call_t *call)
 {
     call->flight = 0;
-    if (--call->client->writes_in_flight == 0 && call->client->writes.first &&
-        !call->client->write_turn.slot) {
-        update_turn(call->client); /* it has waited for this */
+    call->client->writes_in_flight--;
+    if (is_session_write(call) && --order_of(call)->in_flight == 0) {
+        resume_session(self, call->client->head);
     }
-}
-
-static void note_newest(uint64_t *newest, const call_t *call)
-{
-    *newest = call->sequence > *newest ? call->sequence : *newest;
 }
 
 void api_withdraw_write(api_t *self, call_t *call)
 {
     if (call->flight) {
-        note_newest(&call->client->newest_unknown, call);
-        end_flight(call);
+        note_effect(call, false);
+        end_flight(self, call);
     } else if (api_is_write_queued(self, call)) {
         leave_queue(self, call);
     }
+    api_leave_order(self, call);
 }
 
 void api_write_delivered(api_t *self, call_t *call, const result_t *result)
@@ -198,8 +297,10 @@ void api_write_delivered(api_t *self, call_t *call, const result_t *result)
     }
     if (call && call->flight) {
         call->client->has_large_result = result->deferred || bytes_len(result->body) > CALL_BYTES;
-        note_newest(&call->client->newest_answered, call);
-        end_flight(call);
+        if (!result->error && !call->refusal) {
+            note_effect(call, true);
+        }
+        end_flight(self, call);
     }
     if (call) {
         api_withdraw_write(self, call);
@@ -211,10 +312,8 @@ void api_write_lost(api_t *self, call_t *call, const msg_refusal_t *rejection)
     write_window_forget(&self->core->writes.window, call->flight);
     if (rejection && call->flight) {
         call->was_lost |= rejection->is_lost;
-        if (call->was_lost || rejection->error == API_NO_LEADER) {
-            call->client->write_term = 0;
-        }
-        end_flight(call);
+        call->met_overload = rejection->error == API_TOO_MANY_REQUESTS;
+        end_flight(self, call);
     }
     api_withdraw_write(self, call);
 }
@@ -230,6 +329,9 @@ void api_requeue_write(api_t *self, call_t *call)
             leave_queue(self, later);
             wait_for_turn(self, later);
         }
+    }
+    if (is_ordered(call)) {
+        enter_order(call);
     }
     if (takes_turns(call)) {
         wait_for_turn(self, call);
@@ -275,10 +377,15 @@ static void send(api_t *self, call_t *call, msg_propose_t *propose, size_t *capa
         call->flight =
             write_window_send(&writes->window, call->request_id, cost_of(call), self->now_us);
         call->progress_us = writes->progress_us;
-        if (call->client->writes_in_flight++ == 0) {
-            call->client->write_term = self->role.term;
-            call->client->write_auth_revision = call->auth_revision;
-        }
+        call->sequence = call->sequence & NEVER_SENT ? call->flight : call->sequence;
+        call->client->writes_in_flight++;
+    }
+    if (is_session_write(call)) {
+        write_order_t *order = order_of(call);
+        order->in_flight++;
+        order->epoch = propose->epoch = writes->epoch;
+        order->auth_revision = call->auth_revision;
+        api_leave_order(self, call);
     }
 }
 
@@ -287,7 +394,7 @@ static void send_batch(api_t *self, msg_propose_t *propose, size_t *capacity)
     call_t *call = NULL;
     while ((call = self->core->writes.batch.first)) {
         if (awaits_earlier_writes(self, call) ||
-            (keeps_order(call) && call->client->writes.first)) {
+            (is_session_write(call) && call->client->writes.first)) {
             leave_queue(self, call);
             wait_for_turn(self, call);
         } else {
@@ -372,6 +479,7 @@ void api_flush_proposals(api_t *self)
     write_turns_t *writes = &self->core->writes;
     if (writes->term != self->role.term) { /* the previous leader's queue no longer matters */
         writes->term = self->role.term;
+        writes->epoch++;
         write_window_clear(&writes->window);
     }
     write_window_limit(&writes->window, memory_cluster_limit(self->cfg.memory));
@@ -383,6 +491,7 @@ void api_flush_proposals(api_t *self)
         !writes->retry_us && outbox_room(self->out, ACTOR_REPLICATOR)) {
         send_all_that_fit(self);
     }
+    writes->has_resumed = false;
 }
 
 uint64_t api_write_deadline(const api_t *self)
@@ -393,5 +502,8 @@ uint64_t api_write_deadline(const api_t *self)
     }
     uint64_t retry_us =
         writes->retry_us > self->core->again_us ? writes->retry_us : self->core->again_us;
-    return retry_us ? retry_us : write_window_deadline(&writes->window);
+    if (retry_us) {
+        return retry_us;
+    }
+    return writes->has_resumed ? self->now_us : write_window_deadline(&writes->window);
 }

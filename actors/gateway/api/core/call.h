@@ -3,6 +3,8 @@
  * 3. a finished call is in neither, and in no id map. */
 #pragma once
 
+#include <sys/queue.h>
+
 #include "actors/gateway/api/api.h"
 #include "actors/gateway/api/caller.h"
 #include "actors/gateway/api/decode.h"
@@ -81,14 +83,17 @@ struct call {
     uint64_t request_hash;  /* 0 = its attempts are not counted */
     uint64_t request_id;    /* of its proposal or lease question, 0 = none */
     bytes_t *proposal;      /* its payload, until it is settled */
-    uint64_t sequence;      /* its proposal's first request id, which gives the order of arrival */
+    uint64_t sequence;      /* orders writes: by their first flight, and until then by arrival */
     uint64_t auth_revision; /* in its proposal; 0 = that names no user */
     uint64_t flight;        /* its proposal's number in the pipeline; 0 = not there */
     uint64_t progress_us;   /* when the queue that it has left last advanced */
     bool was_lost;          /* an earlier copy of its proposal was sent, and never committed */
-    api_error_t refusal;    /* what its client is told once the proposal is applied */
-    bool is_change;         /* of the members: its payload is a quoral.MembershipChange */
-    uint64_t member_id;     /* that it is about */
+    bool met_overload;      /* that was the reason for its last rejection */
+    bool has_place;         /* among its session's unsent writes */
+    TAILQ_ENTRY(call) place;
+    api_error_t refusal; /* what its client is told once the proposal is applied */
+    bool is_change;      /* of the members: its payload is a quoral.MembershipChange */
+    uint64_t member_id;  /* that it is about */
     uint32_t
         held_op; /* a write that has to wait for a read index, and `request` is its; 0 = none */
     uint64_t cost_bytes;   /* that it adds to the store */

@@ -106,6 +106,7 @@ static api_client_t *new_client(api_clients_t *self, uint64_t connection, api_us
         .writes.total = &self->write_count,
         .reads.total = &self->read_count,
         .long_reads.total = &self->long_read_count};
+    TAILQ_INIT(&client->order.unsent);
     return client;
 }
 

@@ -25,6 +25,16 @@ typedef struct {
     size_t write_weight;  /* see clients_weigh_writers */
 } api_user_t;
 
+/* What keeps the writes of a ZeroMQ session in order (api_write_turns.c). */
+typedef struct {
+    TAILQ_HEAD(unsent_writes, call) unsent; /* its puts, deletes and transactions, by sequence */
+    size_t in_flight;
+    uint64_t epoch, auth_revision; /* of all those in flight */
+    /* The highest sequence numbers of the writes that may have been applied: of all, of the puts, deletes and
+     * transactions, and of those with an unknown outcome. */
+    uint64_t newest, newest_ordered, newest_unknown;
+} write_order_t;
+
 struct api_client {
     uint64_t connection; /* as in api_call_t */
     api_user_t *user;    /* NULL = authentication is disabled, or the user is not known */
@@ -38,15 +48,12 @@ struct api_client {
     bool is_paused;
     uint64_t blocked_pass; /* see api_recheck.c */
     size_t blocker;        /* the position of the waiter that has set it */
+    write_order_t order;
 
     fair_node_t write_turn, read_turn;
-    call_list_t writes;           /* proposals that have not been sent, in order of arrival */
-    size_t writes_in_flight;      /* calls whose proposals have been sent */
-    uint64_t write_term;          /* in which those were sent; 0 = one has come back since */
-    uint64_t write_auth_revision; /* that those carry */
-    uint64_t newest_call;         /* the id of the call that has queued the last write */
-    /* The highest sequence numbers of the sent writes that have ended with a result, and without one. */
-    uint64_t newest_answered, newest_unknown;
+    call_list_t writes;      /* proposals that have not been sent, in order of arrival */
+    size_t writes_in_flight; /* calls whose proposals have been sent */
+    uint64_t newest_call;    /* the id of the call that has queued the last write */
     uint64_t
         work_us; /* a moving average of the applier's time for its writes other than puts; 0 = not known */
     bool has_large_result;  /* its last write had one */

@@ -150,6 +150,8 @@ size_t api_entry_bytes_max(const api_t *self, uint32_t op);
 bool api_may_add_lease(api_t *self, call_t *call);
 /* Proposes a client's write, unless an alarm or the lack of `cost_bytes` of free space rejects it. */
 void api_write(api_t *self, call_t *call, uint32_t op, slice_t request, uint64_t cost_bytes);
+/* Tells the later writes of the call's ZeroMQ session not to wait for it, as for a transaction that only reads. */
+void api_leave_order(api_t *self, call_t *call);
 /* Proposes a client's request regardless of alarms. */
 void api_propose(api_t *self, call_t *call, uint32_t op, slice_t request);
 /* Proposes a membership change. Takes the payload, which must contain the call's request id. */

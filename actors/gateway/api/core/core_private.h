@@ -104,6 +104,9 @@ typedef struct {
     uint64_t retry_us;    /* after an overloaded leader has refused proposals; 0 = it has not */
     uint64_t progress_us; /* when the last result arrived */
     uint64_t generation;  /* of the rights, at the last api_update_queued_writes */
+    uint64_t epoch;       /* rises with each new term and each REJECTED */
+    uint64_t arrivals;    /* counts the writes */
+    bool has_resumed;     /* a session may send again since the last flush */
 } write_turns_t;
 
 typedef struct {
@@ -434,6 +437,8 @@ void api_wait_for_leader(api_t *self);
 uint64_t api_leader_retry_deadline(const api_t *self);
 
 /* ---- api_write_turns.c ---- */
+/* Takes every request as it arrives. A ZeroMQ session's put, delete or transaction gets its place in the order. */
+void api_enter_order(api_t *self, call_t *call);
 /* Queues call->proposal. */
 void api_queue_write(api_t *self, call_t *call);
 /* Queues a proposal again that has had no effect, and never will. */

@@ -69,6 +69,8 @@ struct api_method {
     bool fails_on_timeout; /* clientv3 is known not to retry it after a timeout */
     bool
         writes; /* it may change keys, leases or users, so it keeps its place in a ZeroMQ session */
+    bool
+        is_ordered; /* a put, delete or transaction, whose order in a ZeroMQ session is guaranteed */
     bool is_urgent;       /* it times out even while a joining member is catching up */
     bool checks_health;   /* it fails as soon as the member is stopping */
     bool lists_endpoints; /* ZeroMQ libraries keep this stream open */

@@ -263,8 +263,11 @@ void api_on_txn(api_t *self, call_t *call, request_t *request)
         if (api_may_txn(self, call, txn_request(txn))) {
             write_or_measure(self, call, &txn);
         }
-    } else if (!kind.serializable || !api_catches_up_to(self, call, kind.revision)) {
-        start_job(self, call, &txn, NULL, kind.serializable);
+    } else {
+        api_leave_order(self, call);
+        if (!kind.serializable || !api_catches_up_to(self, call, kind.revision)) {
+            start_job(self, call, &txn, NULL, kind.serializable);
+        }
     }
     txn_destroy(&txn);
 }

@@ -366,11 +366,57 @@ TEST(a_large_batch_is_forwarded_in_parts)
     repl_destroy(&repl);
 }
 
+static void propose_in(repl_t *repl, uint64_t epoch, uint64_t req_id)
+{
+    msg_t *msg = msg_new(MSG_PROPOSE);
+    msg->u.propose =
+        (msg_propose_t){.items = xcalloc(1, sizeof(proposal_t)), .count = 1, .epoch = epoch};
+    msg->u.propose.items[0] = (proposal_t){.req_id = req_id, .payload = bytes_new("x", 1)};
+    repl_send(repl, ACTOR_GRPC_GATEWAY, &msg);
+}
+
+TEST(after_a_refusal_the_rest_of_its_epoch_is_refused_too)
+{
+    repl_t *repl = repl_new(3, 1, TERMS(1), 1);
+    repl_open(repl, 2);
+    propose_in(repl, 1, 5);
+    expect_fate(repl, MSG_REJECTED, 5, API_NO_LEADER);
+    repl_hear_append(repl, 2, 2, 1, 1, NULL, 1);
+    propose_in(repl, 1, 6);
+    expect_fate(repl, MSG_REJECTED, 6, API_NO_LEADER);
+    propose_in(repl, 0, 7);
+    expect_forward(repl, 1);
+    propose_in(repl, 2, 5);
+    msg_t *msg = repl_expect_peer(repl, 2, PEER_PROPOSE_FWD);
+    assert_int_equal(msg->u.peer.content->u.propose.epoch, 2);
+    msg_free(&msg);
+    repl_destroy(&repl);
+}
+
+TEST(what_is_held_for_the_next_leader_does_not_overtake_a_refused_forward)
+{
+    repl_t *repl = follower();
+    propose_in(repl, 1, 5);
+    uint64_t id = expect_forward(repl, 1);
+    peer_msg_t *heartbeat = peer_msg_new(PEER_HEARTBEAT, 2);
+    heartbeat->u.heartbeat.is_handing_over = true;
+    repl_hear(repl, 2, &heartbeat);
+    propose_in(repl, 1, 6);
+    propose_in(repl, 0, 7);
+    hear_reply(repl, PEER_PROPOSE_REJ, id, 0, API_NO_LEADER);
+    expect_fate(repl, MSG_REJECTED, 5, API_NO_LEADER);
+    expect_fate(repl, MSG_REJECTED, 6, API_NO_LEADER);
+    repl_expect_none(repl, ACTOR_GRPC_GATEWAY, MSG_REJECTED);
+    repl_destroy(&repl);
+}
+
 /* ---- the leader ---- */
 
-static void hear_forward(repl_t *repl, uint64_t member, uint64_t id, size_t count)
+static void hear_forward_in(repl_t *repl, uint64_t epoch, uint64_t member, uint64_t id,
+                            size_t count)
 {
     peer_msg_t *content = peer_msg_new(PEER_PROPOSE_FWD, 2);
+    content->u.propose.epoch = epoch;
     content->u.propose.id = id;
     content->u.propose.items = xcalloc(count, sizeof(proposal_t));
     content->u.propose.count = count;
@@ -378,6 +424,11 @@ static void hear_forward(repl_t *repl, uint64_t member, uint64_t id, size_t coun
         content->u.propose.items[i].payload = bytes_new("x", 1);
     }
     repl_hear(repl, member, &content);
+}
+
+static void hear_forward(repl_t *repl, uint64_t member, uint64_t id, size_t count)
+{
+    hear_forward_in(repl, 0, member, id, count);
 }
 
 static void expect_reply(repl_t *repl, uint64_t member, peer_kind_t kind, uint64_t id,
@@ -397,6 +448,22 @@ TEST(the_leader_takes_a_forward_and_says_where_it_is)
     assert_int_equal(repl_position(repl).last_index, 4);
     repl_fence(repl, 3);
     repl_expect_none(repl, ACTOR_GRPC_GATEWAY, MSG_OUTCOME_UNKNOWN); /* nobody here waits for it */
+    repl_destroy(&repl);
+}
+
+TEST(a_leader_refuses_the_rest_of_a_members_epoch)
+{
+    repl_t *repl = repl_new(3, 1, TERMS(1), 1);
+    repl_open(repl, 2);
+    hear_forward_in(repl, 1, 3, 10, 1);
+    expect_reply(repl, 3, PEER_PROPOSE_REJ, 10, 0);
+    repl_tell(repl, MSG_LEAD, 2);
+    hear_forward_in(repl, 1, 3, 11, 1);
+    expect_reply(repl, 3, PEER_PROPOSE_REJ, 11, 0);
+    hear_forward_in(repl, 1, 2, 10, 1);
+    expect_reply(repl, 2, PEER_PROPOSE_ACK, 10, 3);
+    hear_forward_in(repl, 2, 3, 12, 1);
+    expect_reply(repl, 3, PEER_PROPOSE_ACK, 12, 4);
     repl_destroy(&repl);
 }
 

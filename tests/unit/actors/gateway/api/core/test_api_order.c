@@ -1,4 +1,4 @@
-/* Lost writes are proposed again, in the order of their ZeroMQ session. The test plays the other actors. */
+/* A ZeroMQ session's writes keep their order, also if some wait or are retried. The test plays the other actors. */
 #include "actors/gateway/api/core/core_private.h"
 #include "base/xalloc.h"
 #include "tests/support/api_rig.h"
@@ -10,6 +10,7 @@
 enum { SESSION = 1, OTHER_SESSION, GRPC_CONNECTION, TIMEOUT_US = 5000000 };
 
 static uint64_t request_ids[RIG_CALLS_MAX];
+static uint64_t last_epoch;
 
 static int setup(void **state)
 {
@@ -26,18 +27,23 @@ static int teardown(void **state)
 FIXTURE(setup, teardown)
 
 /* The calls are numbered from 1. */
-static void put(api_rig_t *rig, uint64_t connection)
+static void start(api_rig_t *rig, uint64_t connection, method_t method, const void *request)
 {
-    api_call_t info = {.method = METHOD_PUT,
+    api_call_t info = {.method = method,
                        .deadline_us = rig->core.now_us + TIMEOUT_US,
                        .flags = connection == GRPC_CONNECTION ? 0 : CALL_FAILS_OVER | CALL_RETRIES,
                        .connection = connection};
     uint64_t call = ++rig->last_call;
     api_call_begin(rig->api, call, &info, rig->core.now_us);
+    api_rig_send(rig, call, request);
+    request_ids[call] = api_find_call(rig->api, call)->request_id;
+}
+
+static void put(api_rig_t *rig, uint64_t connection)
+{
     Etcdserverpb__PutRequest request = ETCDSERVERPB__PUT_REQUEST__INIT;
     request.key = rig_text("k");
-    api_rig_send(rig, call, &request);
-    request_ids[call] = api_find_call(rig->api, call)->request_id;
+    start(rig, connection, METHOD_PUT, &request);
 }
 
 static void expect_sent(api_rig_t *rig, const uint64_t *calls)
@@ -49,7 +55,9 @@ static void expect_sent(api_rig_t *rig, const uint64_t *calls)
     while ((msg = core_test_take(&rig->core, &to))) {
         for (size_t i = 0; msg->kind == MSG_PROPOSE && i < msg->u.propose.count; i++, calls++) {
             assert_true(*calls != 0);
+            request_ids[*calls] = api_find_call(rig->api, *calls)->request_id;
             assert_int_equal(msg->u.propose.items[i].req_id, request_ids[*calls]);
+            last_epoch = msg->u.propose.epoch;
             assert_int_equal(msg->u.propose.known_term, rig->api->role.term);
         }
         msg_free(&msg);
@@ -66,26 +74,32 @@ static api_rig_t *with_two_writes(void **state, uint64_t connection)
     return *state;
 }
 
-typedef enum { LOST, REFUSED, UNKNOWN } outcome_t;
+typedef enum { LOST, REFUSED, OVERLOADED, UNKNOWN } outcome_t;
 
 static void report(api_rig_t *rig, uint64_t call, outcome_t outcome)
 {
     msg_t *msg = msg_new(outcome == UNKNOWN ? MSG_OUTCOME_UNKNOWN : MSG_REJECTED);
-    msg->u.refusal = (msg_refusal_t){.req_ids = xmalloc(sizeof(uint64_t)),
-                                     .count = 1,
-                                     .error = API_NO_LEADER,
-                                     .is_lost = outcome == LOST};
+    msg->u.refusal =
+        (msg_refusal_t){.req_ids = xmalloc(sizeof(uint64_t)),
+                        .count = 1,
+                        .error = outcome == OVERLOADED ? API_TOO_MANY_REQUESTS : API_NO_LEADER,
+                        .is_lost = outcome == LOST};
     msg->u.refusal.req_ids[0] = request_ids[call];
     core_test_send(&rig->core, ACTOR_REPLICATOR, &msg);
 }
 
-static void apply(api_rig_t *rig, uint64_t call)
+static void deliver(api_rig_t *rig, uint64_t call, api_error_t error)
 {
     msg_t *msg = msg_new(MSG_RESULT);
     msg->u.result.count = 1;
     msg->u.result.items = xcalloc(1, sizeof(result_t));
-    msg->u.result.items[0] = (result_t){.req_id = request_ids[call], .revision = 1};
+    msg->u.result.items[0] = (result_t){.req_id = request_ids[call], .error = error, .revision = 1};
     core_test_send(&rig->core, ACTOR_APPLIER, &msg);
+}
+
+static void apply(api_rig_t *rig, uint64_t call)
+{
+    deliver(rig, call, API_NONE);
 }
 
 static void change_term(api_rig_t *rig)
@@ -242,4 +256,92 @@ TEST(concurrent_grpc_writes_have_no_order)
     apply(rig, 2);
     report(rig, 1, LOST);
     expect_sent(rig, CALLS(1));
+}
+
+TEST(after_an_overload_a_session_continues_in_order_in_a_new_epoch)
+{
+    api_rig_t *rig = with_two_writes(state, SESSION);
+    uint64_t refused_epoch = last_epoch;
+    report(rig, 1, OVERLOADED);
+    put(rig, SESSION);
+    expect_sent(rig, NO_CALLS);
+    report(rig, 2, OVERLOADED);
+    expect_sent(rig, CALLS(1, 2, 3));
+    assert_true(refused_epoch > 0 && last_epoch > refused_epoch);
+    put(rig, GRPC_CONNECTION);
+    expect_sent(rig, CALLS(4));
+    assert_int_equal(last_epoch, 0);
+}
+
+TEST(a_refused_write_that_was_overtaken_fails_with_the_reason_for_its_refusal)
+{
+    api_rig_t *rig = with_two_writes(state, SESSION);
+    put(rig, SESSION);
+    expect_sent(rig, CALLS(3));
+    report(rig, 1, OVERLOADED);
+    report(rig, 2, REFUSED);
+    apply(rig, 3);
+    expect_sent(rig, NO_CALLS);
+    api_rig_expect_error(rig, 1, API_TOO_MANY_REQUESTS);
+    api_rig_expect_error(rig, 2, API_NO_LEADER);
+}
+
+TEST(neither_a_failed_put_nor_a_lease_grant_overtakes_a_refused_put)
+{
+    api_rig_t *rig = with_two_writes(state, SESSION);
+    Etcdserverpb__LeaseGrantRequest grant = ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
+    grant.ttl = 10;
+    start(rig, SESSION, METHOD_LEASE_GRANT, &grant);
+    expect_sent(rig, CALLS(3));
+    report(rig, 1, REFUSED);
+    deliver(rig, 2, API_LEASE_NOT_FOUND);
+    apply(rig, 3);
+    expect_sent(rig, CALLS(1));
+}
+
+/* It compares the values of a range, so its cost is measured before it is proposed. */
+static void start_slow_txn(api_rig_t *rig, bool writes)
+{
+    Etcdserverpb__Compare compare = ETCDSERVERPB__COMPARE__INIT;
+    compare.key = rig_text("a");
+    compare.range_end = rig_text("z");
+    compare.target = ETCDSERVERPB__COMPARE__COMPARE_TARGET__VALUE;
+    Etcdserverpb__PutRequest request = ETCDSERVERPB__PUT_REQUEST__INIT;
+    request.key = rig_text("k");
+    Etcdserverpb__RequestOp op = ETCDSERVERPB__REQUEST_OP__INIT;
+    op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
+    op.request_put = &request;
+    Etcdserverpb__TxnRequest txn = ETCDSERVERPB__TXN_REQUEST__INIT;
+    txn.compare = (Etcdserverpb__Compare *[]){&compare};
+    txn.n_compare = 1;
+    txn.success = (Etcdserverpb__RequestOp *[]){&op};
+    txn.n_success = writes;
+    start(rig, SESSION, METHOD_TXN, &txn);
+}
+
+TEST(a_put_waits_for_an_earlier_transaction_of_its_session_unless_that_only_reads)
+{
+    api_rig_t *rig = *state;
+    start_slow_txn(rig, true);
+    put(rig, SESSION);
+    put(rig, OTHER_SESSION);
+    expect_sent(rig, CALLS(3, 1, 2));
+    start_slow_txn(rig, false);
+    put(rig, SESSION);
+    put(rig, OTHER_SESSION);
+    expect_sent(rig, CALLS(5, 6));
+}
+
+TEST(a_delete_waits_for_an_earlier_put_that_checks_an_alarm_until_that_ends)
+{
+    api_rig_t *rig = *state;
+    api_rig_alarm(rig, (alarm_t){.member_id = 1, .type = ALARM_NOSPACE}, true);
+    put(rig, SESSION);
+    Etcdserverpb__DeleteRangeRequest request = ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
+    request.key = rig_text("k");
+    start(rig, SESSION, METHOD_DELETE_RANGE, &request);
+    expect_sent(rig, NO_CALLS);
+    api_call_cancel(rig->api, 1);
+    assert_int_equal(api_ops.deadline(rig->api), rig->core.now_us);
+    expect_sent(rig, CALLS(2));
 }
