@@ -9,8 +9,10 @@
  * QUORAL_RESOURCE_EXHAUSTED if the client has 10,000 outstanding asynchronous requests or 64 MiB of them, or if the
  * queue has 10,000 results that are outstanding or not yet taken. Retry after some results have been consumed.
  *
- * A thread's writes are sent in the order in which it starts them. Results can arrive in any order, and one write can
- * fail while the next succeeds. If a request depends on another, start it after the other's result has arrived. */
+ * A thread's puts, deletes and transactions are applied in the order in which it starts them. The exception is a write
+ * with an unknown outcome, which can be applied after those on a later connection. Results can arrive in any order, and
+ * one write can fail while the next succeeds. If a request depends on another, start it after the other's result has
+ * arrived. */
 #pragma once
 
 #include "calls.h"

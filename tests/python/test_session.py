@@ -1,5 +1,7 @@
 """Tests that each call gets exactly one result and no write is sent twice, however connections fail."""
 
+import itertools
+import math
 import random
 import unittest
 
@@ -10,6 +12,7 @@ from quoral._session import Session
 from quoral.errors import Code, Error
 
 SEEDS, STEPS = 60, 300
+OLD_TOKEN = (b"etcdserver: invalid auth token", Code.UNAUTHENTICATED)
 WELCOME = b"".join(_wire.number(field, value) for field, value in (
     (1, 7), (2, 9), (4, 1000), (5, 64), (6, 1 << 20), (8, 1000), (10, 2382)))
 
@@ -57,8 +60,10 @@ def two_members(endpoints=("tcp://a:1", "tcp://b:1")):
     """Returns a session, the error of each write that has ended, and functions that drive the session."""
     session, member, errors = Session(endpoints), Member(None), {}
 
-    def write(body):
-        session.call(Call("a.B/C", body, lambda call, now: errors.update({body: call.error}), yields=True), 0)
+    def write(body, deadline=math.inf):
+        call = Call("a.B/C", body, lambda call, now: errors.update({body: call.error}), deadline, yields=True)
+        session.call(call, 0)
+        return call
 
     def sent(now=0):
         session.step(now)
@@ -207,6 +212,43 @@ class SessionTest(unittest.TestCase):
                 answer(*response)
             self.assertEqual(list(sent()), [b"3"])
             self.assertEqual((errors[b"1"].code, errors[b"1"].may_have_happened), (Code.UNAVAILABLE, False))
+
+    def test_a_refused_write_is_not_resent_after_a_later_one_may_have_been_applied(self):
+        refusals = ((b"etcdserver: no leader", Code.UNAVAILABLE), OLD_TOKEN)
+        for refusal, end in itertools.product(refusals, ("breaks", "is canceled", "expires", "times out at member")):
+            with self.subTest(refusal=refusal, end=end):
+                session, errors, write, sent, answer = two_members(["tcp://a:1"])
+                write(b"1")
+                second = write(b"2", 0.5)
+                ids = sent()
+                session.login_body = b"login"
+                answer(ids[b"1"], *refusal)
+                if refusal == OLD_TOKEN:
+                    answer(sent()[b"login"], b"", Code.OK)
+                self.assertEqual(sent(), {})
+                if end == "breaks":
+                    session.broken(session.link.number, "closed", 0)
+                elif end == "is canceled":
+                    session.cancel(second, 0)
+                elif end == "times out at member":
+                    answer(ids[b"2"], b"etcdserver: request timed out")
+                self.assertNotIn(b"1", sent(0.5))
+                self.assertTrue(errors[b"2"].may_have_happened)
+                self.assertEqual((errors[b"1"].code, errors[b"1"].may_have_happened), (Code.UNAVAILABLE, False))
+
+    def test_writes_that_are_refused_for_an_old_token_are_resent_in_order(self):
+        session, _, write, sent, answer = two_members(["tcp://a:1"])
+        write(b"1")
+        write(b"2")
+        ids = sent()
+        session.login_body = b"login"
+        answer(ids[b"1"], *OLD_TOKEN)
+        write(b"3")
+        answer(sent()[b"login"], b"", Code.OK)
+        self.assertEqual(sent(), {})  # the second may still succeed
+        answer(ids[b"2"], *OLD_TOKEN)
+        answer(sent()[b"login"], b"", Code.OK)
+        self.assertEqual(list(sent()), [b"1", b"2", b"3"])
 
     def test_a_refused_write_keeps_its_place_if_the_connection_breaks(self):
         session, _, write, sent, fail = two_members()

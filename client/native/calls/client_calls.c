@@ -50,10 +50,19 @@ void client_calls_wait(client_calls_t *self, client_call_t *call, bool in_front)
                           : first_yielding(self));
 }
 
+/* A repeated read can be anywhere in the queue, so it says nothing about a write's place. */
+static bool stays_ahead(const client_call_t *other, const client_call_t *call)
+{
+    if (client_call_is_application_write(call) && other->is_repeatable) {
+        return true;
+    }
+    return other->yields == call->yields ? other->number < call->number : call->yields;
+}
+
 void client_calls_wait_again(client_calls_t *self, client_call_t *call)
 {
     client_call_t *other = TAILQ_FIRST(&self->waiting);
-    while (other && (other->yields == call->yields ? other->number < call->number : call->yields)) {
+    while (other && stays_ahead(other, call)) {
         other = TAILQ_NEXT(other, link);
     }
     insert(self, call, other);
@@ -144,7 +153,7 @@ bool client_calls_has_write_since(const client_calls_t *self, uint64_t number)
 {
     for (size_t slot = 0; slot < CLIENT_CALLS_FLIGHT_MAX; slot++) {
         const client_call_t *call = self->flight[slot];
-        if (call && call->yields && !call->is_repeatable && call->number >= number) {
+        if (call && client_call_is_application_write(call) && call->number >= number) {
             return true;
         }
     }
@@ -158,7 +167,7 @@ static bool holds(const client_call_t *barrier, const client_call_t *call)
 
 bool client_calls_is_held(const client_calls_t *self, const client_call_t *call)
 {
-    if (self->barriers == 0 || !call->yields || call->is_repeatable) {
+    if (self->barriers == 0 || !client_call_is_application_write(call)) {
         return false;
     }
     for (const client_call_t *other = TAILQ_FIRST(&self->waiting); other;
@@ -221,6 +230,11 @@ void client_call_fail(client_call_t *self, grpc_code_t code, slice_t text, bool 
     self->answer = slice(NULL, 0);
     self->may_have_happened = may_have_happened;
     self->on_done(self, now_us);
+}
+
+bool client_call_is_application_write(const client_call_t *self)
+{
+    return self->yields && !self->is_repeatable;
 }
 
 bool client_call_needs_voter(grpc_code_t code, slice_t text)

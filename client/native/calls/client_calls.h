@@ -52,6 +52,8 @@ uint64_t client_calls_deadline(const client_calls_t *self, uint64_t since_us);
 
 /* ---- one call ---- */
 
+/* Returns whether it is a write of the application, as opposed to a read or a call of the library. */
+bool client_call_is_application_write(const client_call_t *self);
 /* A learner answers so, whatever most calls ask for: it has no vote yet, and has done nothing. */
 bool client_call_needs_voter(grpc_code_t code, slice_t text);
 /* Returns whether the session should send a failed call again after a pause. */

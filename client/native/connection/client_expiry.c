@@ -105,17 +105,6 @@ static void on_granted(client_call_t *grant, uint64_t now_us)
 bool client_expiry_prepare(client_session_t *session, client_call_t *call, uint64_t now_us)
 {
     client_expiry_t *self = &session->expiry;
-    api_error_t refusal = call->expiring->refusal;
-    if (refusal && !call->expiring->is_awaited) {
-        if (call->number < session->newest_write) {
-            fail(session, call, api_error_code(refusal), slice_str(api_error_text(refusal)),
-                 now_us);
-            return false;
-        }
-        if (client_calls_has_write_since(&session->calls, call->number)) {
-            return false;
-        }
-    }
     follow_session(session);
     int64_t ttl_s = choose(self, call, now_us);
     if (ttl_s && !client_call_is_open(&self->grant)) {

@@ -2,7 +2,8 @@
  *
  *   1. A call is in `calls`, waiting or in flight, from client_session_call to just before on_done.
  *   2. It is in flight only while `phase` is UP, and has been handed to the current link exactly once.
- *   3. `received` is what the member has sent in this session, as far as it has arrived. */
+ *   3. A write of the program is not sent while a later one is in flight, or once that may have been applied.
+ *   4. `received` is what the member has sent in this session, as far as it has arrived. */
 #include "client/native/connection/client_session_private.h"
 
 #include <stdio.h>
@@ -66,6 +67,24 @@ static void add_control(client_session_t *self, native_command_t command, uint64
     }
 }
 
+/* The call has been applied, or may yet be. No earlier write of the program may be sent from now on. */
+static void note_effect(client_session_t *self, const client_call_t *call)
+{
+    if (client_call_is_application_write(call) && call->number > self->newest_write) {
+        self->newest_write = call->number;
+    }
+}
+
+/* Ends a call that has been removed from `calls`. */
+static void fail(client_session_t *self, client_call_t *call, grpc_code_t code, slice_t text,
+                 bool may_have_happened, uint64_t now_us)
+{
+    if (may_have_happened) {
+        note_effect(self, call);
+    }
+    client_call_fail(call, code, text, may_have_happened, now_us);
+}
+
 /* ---- the link ---- */
 
 static void dial(client_session_t *self, uint64_t now_us)
@@ -100,9 +119,9 @@ static void abandon_flight(client_session_t *self, uint64_t now_us)
         client_call_t *call = lost;
         lost = call->next;
         self->counts.unknown++;
-        client_call_fail(call, GRPC_UNAVAILABLE,
-                         slice_str("quoral: the connection was lost before the response arrived"),
-                         true, now_us);
+        fail(self, call, GRPC_UNAVAILABLE,
+             slice_str("quoral: the connection was lost before the response arrived"), true,
+             now_us);
     }
 }
 
@@ -119,7 +138,6 @@ static void give_up(client_session_t *self, const char *reason, client_loss_t lo
                     uint64_t now_us)
 {
     bool was_up = self->phase == UP;
-    bool was_failing_over = self->is_failing_over;
     /* Users need to know why their own endpoints fail. Learned ones may never be reachable from here. */
     if (was_up || !self->link.is_learned) {
         tell_reason(self, reason, self->reason);
@@ -137,9 +155,7 @@ static void give_up(client_session_t *self, const char *reason, client_loss_t lo
     drop_call(self, &self->endpoints_call);
     drop_call(self, &self->status_call);
     abandon_flight(self, now_us);
-    if (was_failing_over) {
-        client_session_fail_overtaken(self, now_us);
-    }
+    client_session_fail_overtaken(self, now_us);
 }
 
 static void lose(client_session_t *self, const char *reason, bool stay, uint64_t now_us)
@@ -237,7 +253,7 @@ static void on_done(client_session_t *self, const native_message_t *message, uin
         client_calls_wait_again(&self->calls, call);
     } else if (client_login_should_retry(&self->login, call, code, message->body)) {
         call->had_login = true;
-        client_calls_wait(&self->calls, call, true);
+        client_calls_wait_again(&self->calls, call);
         client_login_begin(&self->login, &self->calls);
     } else if (client_call_should_repeat(call, code, message->body) &&
                again_us < call->deadline_us) {
@@ -246,9 +262,7 @@ static void on_done(client_session_t *self, const native_message_t *message, uin
         self->counts.repeated++;
         client_calls_wait(&self->calls, call, false);
     } else if (code == GRPC_OK) {
-        if (call->yields && !call->is_repeatable && call->number > self->newest_write) {
-            self->newest_write = call->number;
-        }
+        note_effect(self, call);
         self->accepted_in = self->history_changes;
         call->code = code;
         call->text = slice(NULL, 0);
@@ -258,7 +272,7 @@ static void on_done(client_session_t *self, const native_message_t *message, uin
     } else if (!client_expiry_retry(self, call, message->body, now_us)) {
         client_session_report_denial(self, call, message->body, now_us);
         bool maybe = !call->is_repeatable && client_call_may_be_done(code, message->body);
-        client_call_fail(call, code, message->body, maybe, now_us);
+        fail(self, call, code, message->body, maybe, now_us);
     }
     if (self->refusals >= REFUSALS_IN_A_ROW) {
         client_session_move(self, now_us);
@@ -282,9 +296,8 @@ static void on_part(client_session_t *self, const native_message_t *message, uin
     if (call->parts.len + message->body.len > RESPONSE_BYTES_MAX) {
         add_control(self, NATIVE_CANCEL, call->id);
         client_calls_remove(&self->calls, call);
-        client_call_fail(call, GRPC_RESOURCE_EXHAUSTED,
-                         slice_str("quoral: the response is larger than 2 GiB"),
-                         !call->is_repeatable, now_us);
+        fail(self, call, GRPC_RESOURCE_EXHAUSTED,
+             slice_str("quoral: the response is larger than 2 GiB"), !call->is_repeatable, now_us);
         return;
     }
     buf_append(&call->parts, message->body.data, message->body.len);
@@ -438,8 +451,8 @@ void client_session_cancel(client_session_t *self, client_call_t *call, uint64_t
     bool is_sent = call->id != 0;
     if (client_call_is_open(call)) {
         take_back(self, call);
-        client_call_fail(call, GRPC_CANCELLED, slice_str("quoral: canceled by the application"),
-                         is_sent && !call->is_repeatable, now_us);
+        fail(self, call, GRPC_CANCELLED, slice_str("quoral: canceled by the application"),
+             is_sent && !call->is_repeatable, now_us);
     }
 }
 
@@ -477,8 +490,8 @@ static void expire(client_session_t *self, client_call_t *call, uint64_t now_us)
     if (is_sent) {
         client_session_check_leader(self, call, now_us);
     }
-    client_call_fail(call, GRPC_DEADLINE_EXCEEDED, slice_str(text), is_sent && !call->is_repeatable,
-                     now_us);
+    fail(self, call, GRPC_DEADLINE_EXCEEDED, slice_str(text), is_sent && !call->is_repeatable,
+         now_us);
 }
 
 void client_session_close(client_session_t *self, uint64_t now_us)

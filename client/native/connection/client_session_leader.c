@@ -84,20 +84,51 @@ bool client_session_move_if_refused(client_session_t *self, const client_call_t 
 static client_call_t *first_waiting_write(const client_session_t *self)
 {
     client_call_t *call = TAILQ_FIRST(&self->calls.waiting);
-    while (call && (!call->yields || call->is_repeatable)) {
+    while (call && !client_call_is_application_write(call)) {
         call = TAILQ_NEXT(call, link);
     }
     return call;
 }
 
+/* A thread that waits for its write has started no later one, so a lost shared lease need not fail it. */
+static bool keeps_order(const client_call_t *call)
+{
+    const client_expiring_t *keys = call->expiring;
+    return client_call_is_application_write(call) && !(keys && keys->refusal && keys->is_awaited);
+}
+
+bool client_session_fail_if_overtaken(client_session_t *self, client_call_t *call, uint64_t now_us)
+{
+    if (!keeps_order(call) || call->number >= self->newest_write) {
+        return false;
+    }
+    api_error_t error =
+        call->expiring && call->expiring->refusal ? call->expiring->refusal : API_NO_LEADER;
+    slice_t text = slice_str(api_error_text(error));
+    client_calls_remove(&self->calls, call);
+    client_session_report_denial(self, call, text, now_us);
+    client_call_fail(call, api_error_code(error), text, false, now_us);
+    return true;
+}
+
 void client_session_fail_overtaken(client_session_t *self, uint64_t now_us)
 {
     client_call_t *call = NULL;
-    while ((call = first_waiting_write(self)) && call->number < self->newest_write) {
-        client_calls_remove(&self->calls, call);
-        client_call_fail(call, GRPC_UNAVAILABLE, slice_str(api_error_text(API_NO_LEADER)), false,
-                         now_us);
+    while ((call = first_waiting_write(self)) &&
+           client_session_fail_if_overtaken(self, call, now_us)) {
     }
+}
+
+bool client_session_awaits_later_write(client_session_t *self, const client_call_t *call)
+{
+    if (!keeps_order(call) || call->number >= self->newest_sent) {
+        return false;
+    }
+    if (client_calls_has_write_since(&self->calls, call->number)) {
+        return true;
+    }
+    self->newest_sent = call->number; /* spares the next resends that search */
+    return false;
 }
 
 void client_session_step_resend(client_session_t *self, uint64_t now_us)

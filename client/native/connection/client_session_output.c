@@ -20,7 +20,7 @@ static void write_header(client_session_t *self, native_header_t header)
 }
 
 /* Returns the first waiting call that may be sent now, or NULL. */
-static client_call_t *next_waiting(client_session_t *self, bool awaits_lease, uint64_t now_us)
+static client_call_t *next_waiting(client_session_t *self, bool skips_writes, uint64_t now_us)
 {
     bool is_rotating = self->rotation != ROTATION_NONE;
     if (self->calls.flight_n >= self->calls_max || (is_rotating && self->is_failing_over)) {
@@ -33,7 +33,7 @@ static client_call_t *next_waiting(client_session_t *self, bool awaits_lease, ui
     bool holds_writes = self->is_failing_over || self->resend_us;
     client_call_t *call = TAILQ_FIRST(&self->calls.waiting);
     while (call && (now_us < call->not_before_us ||
-                    ((holds_writes || (awaits_lease && call->yields)) && !call->is_repeatable))) {
+                    ((holds_writes || (skips_writes && call->yields)) && !call->is_repeatable))) {
         call = TAILQ_NEXT(call, link);
     }
     bool must_yield =
@@ -41,13 +41,28 @@ static client_call_t *next_waiting(client_session_t *self, bool awaits_lease, ui
     return must_yield && call->yields ? NULL : call;
 }
 
+/* A write that has to wait holds back the program's later writes, but not its reads. */
+static client_call_t *next_ready(client_session_t *self, uint64_t now_us)
+{
+    bool skips_writes = false;
+    client_call_t *call = NULL;
+    while ((call = next_waiting(self, skips_writes, now_us))) {
+        if (client_session_fail_if_overtaken(self, call, now_us)) {
+            continue;
+        }
+        if (!client_session_awaits_later_write(self, call) &&
+            (!call->expiring || client_expiry_prepare(self, call, now_us))) {
+            break;
+        }
+        skips_writes = call->is_waiting;
+    }
+    return call;
+}
+
 /* The library's own small calls are sent immediately. All others are paced, and wait for the upload in progress. */
 static client_call_t *next_call(client_session_t *self, uint64_t now_us)
 {
-    client_call_t *call = next_waiting(self, false, now_us);
-    while (call && call->expiring && !client_expiry_prepare(self, call, now_us)) {
-        call = next_waiting(self, call->is_waiting, now_us);
-    }
+    client_call_t *call = next_ready(self, now_us);
     if (!self->accepts_parts || (call && !call->yields && call->body.len <= NATIVE_PART_BYTES)) {
         return call;
     }
@@ -84,6 +99,9 @@ static size_t write_call(client_session_t *self, client_call_t *call, uint64_t n
 {
     if (!call->id) {
         client_calls_launch(&self->calls, call);
+        if (client_call_is_application_write(call) && call->number > self->newest_sent) {
+            self->newest_sent = call->number;
+        }
     }
     bool is_last = true;
     slice_t body = self->accepts_parts ? client_upload_next(&self->upload, call, &is_last)

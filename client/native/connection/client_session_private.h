@@ -53,8 +53,10 @@ struct client_session {
     bool is_member_stopping; /* which is then the reason for the failover */
     uint64_t failover_until_us;
     uint64_t refusal_moves_us; /* from this time on, a single "no leader" starts a failover */
-    uint64_t resend_us;    /* unless 0, all writes wait until then, behind one that was refused */
-    uint64_t newest_write; /* the highest number among the program's successful writes */
+    uint64_t resend_us; /* unless 0, all writes wait until then, behind one that was refused */
+    uint64_t
+        newest_write; /* the highest number among the program's writes that may have been applied */
+    uint64_t newest_sent; /* no write of the program in flight has a higher number */
     client_session_rotation_t rotation;
     uint64_t rotation_until_us; /* when ROTATION_WAITING ends at the latest */
     bool is_learner;            /* the member has rejected a call because it is a learner */
@@ -90,9 +92,13 @@ bool client_session_move_if_refused(client_session_t *self, const client_call_t 
                                     grpc_code_t code, slice_t text, uint64_t now_us);
 /* Ends the pause of writes after a refusal, if that is due. */
 void client_session_step_resend(client_session_t *self, uint64_t now_us);
-/* Fails each refused write that a later one has overtaken. That happens if the member recovers between the two. A
+/* Fails each refused write that a later one may have overtaken. That happens if the member recovers between the two. A
  * resend could undo the later write. */
 void client_session_fail_overtaken(client_session_t *self, uint64_t now_us);
+/* The same for one waiting call. Returns whether it has failed. */
+bool client_session_fail_if_overtaken(client_session_t *self, client_call_t *call, uint64_t now_us);
+/* Returns whether a waiting call is a refused write that a later one in flight may yet overtake. */
+bool client_session_awaits_later_write(client_session_t *self, const client_call_t *call);
 /* Gives up the link once its writes have ended, even if there is no other endpoint. */
 void client_session_redial(client_session_t *self, uint64_t now_us);
 /* Ends ROTATION_WAITING if that is due. */

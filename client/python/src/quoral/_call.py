@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import itertools
 import math
 from collections import OrderedDict
 from typing import TYPE_CHECKING, Callable, Dict, Iterator, List, Optional
@@ -69,6 +68,15 @@ class Call:
         return self.error.code if self.error else Code.OK
 
     @property
+    def keeps_order(self) -> bool:
+        """Whether it is a write of the program that must not be applied after a later one.
+
+        A thread that waits for its write has started no later one, so a lost shared lease need not fail it.
+        """
+        keys = self.expiring
+        return self.yields and not self.is_repeatable and not (keys and keys.refusal and keys.is_awaited)
+
+    @property
     def refusal(self) -> str:
         """The server's message if the error will persist, such as a missing permission; otherwise ""."""
         refusals = (Code.PERMISSION_DENIED, Code.UNAUTHENTICATED, Code.INVALID_ARGUMENT, Code.RESOURCE_EXHAUSTED)
@@ -110,6 +118,7 @@ class Calls:
     def __init__(self) -> None:
         self.own: OrderedDict[Call, None] = OrderedDict()  # the library's waiting calls, which are sent first
         self.others: OrderedDict[Call, None] = OrderedDict()
+        self.is_sorted = True
         self.pauses = 0  # waiting calls that have a `not_before`
         self.flight: Dict[int, Call] = {}
         self.flight_writes = 0
@@ -129,18 +138,17 @@ class Calls:
         self.first_deadline = min(self.first_deadline, call.deadline)
 
     def wait_again(self, call: Call) -> None:
-        """Queues a call where it would be if it had never been sent."""
-        queue = self._queue(call)
-        earlier = list(itertools.takewhile(lambda other: other.number < call.number, queue))
-        self.wait(call, in_front=True)
-        for other in reversed(earlier):
-            queue.move_to_end(other, last=False)
+        """Queues a call so that it is sent where it would be if it had never been sent."""
+        self.wait(call)
+        self.is_sorted = False
 
     def sort(self) -> None:
-        """Restores the order of submission, after calls were queued again for a retry."""
-        for queue in (self.own, self.others):
-            for call in sorted(queue, key=lambda call: call.number):
-                queue.move_to_end(call)
+        """Restores the order of submission after `wait_again`, once for a whole burst of refusals."""
+        if not self.is_sorted:
+            self.is_sorted = True
+            for queue in (self.own, self.others):
+                for call in sorted(queue, key=lambda call: call.number):
+                    queue.move_to_end(call)
 
     def launch(self, call: Call) -> None:
         self.remove(call)
@@ -196,6 +204,8 @@ class Calls:
         """Returns the first call that may be sent now, if any."""
         if len(self.flight) >= calls_max:
             return None
+        if not only_reads:
+            self.sort()
         is_crowded = len(self.flight) >= calls_max - calls_max // OWN_SHARE
         for call in self.own if is_crowded or only_own else self.waiting():
             if now >= call.not_before and (call.is_repeatable or not only_reads):

@@ -91,12 +91,6 @@ class Expiry:
     def prepare(self, call: Call, keys: Expiring, now: float) -> bool:
         """Returns whether the next call can be sent. Otherwise it has failed, or later writes must wait for it."""
         session = self._session
-        if keys.refusal and not keys.is_awaited:
-            if call.number < session.newest_write:
-                self._fail(call, keys.refusal, now)
-                return False
-            if session.calls.has_application_write(call.number):
-                return False
         self._follow_session()
         ttl = self._choose(call, keys, now)
         if ttl and not self._is_granting:

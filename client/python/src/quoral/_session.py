@@ -1,8 +1,9 @@
 """The connection to one member at a time, and the calls on it. No I/O: the owner supplies time and moves frames.
 
 The phase goes from PAUSED to DIALLING to UP, and back to PAUSED when the connection fails. Invariants: a call is in
-flight only while the session is UP, and has then been sent on the current link exactly once; `received` counts the
-bytes that the member has sent in this session.
+flight only while the session is UP, and has then been sent on the current link exactly once; a write of the program is
+not sent while a later one is in flight, or once that may have been applied; `received` counts the bytes that the member
+has sent in this session.
 """
 
 from __future__ import annotations
@@ -76,7 +77,8 @@ class Session:
         self.refusals = 0  # consecutive
         self.refusal_moves_at = 0.0  # from this time on, a single "no leader" starts a failover
         self.resend_at = 0.0  # unless 0, all writes wait until then, behind one that was refused
-        self.newest_write = 0  # the highest number among the program's writes that have succeeded
+        self.newest_write = 0  # the highest number among the program's writes that may have been applied
+        self.newest_sent = 0  # no write of the program in flight has a higher number
         self.moving_until: Optional[float] = None
         # Asked when the member refuses the link's credential. If the next link will have another, the refused call
         # waits for that link.
@@ -111,9 +113,7 @@ class Session:
 
     def _lose(self, reason: str, now: float, stay: bool = False, loss: Loss = Loss.BROKEN) -> None:
         """Drops the link. With `stay`, redials the same endpoint at once, because it did respond."""
-        was_up, was_moving = self.phase == UP, self.moving_until is not None
-        if was_moving:
-            self.calls.sort()
+        was_up = self.phase == UP
         # Users need to know why their own endpoints fail. Learned ones may never be reachable from here.
         if was_up or not self.link.is_learned:
             self.reason = "%s: %s" % (self.link.endpoint, reason)
@@ -130,8 +130,7 @@ class Session:
                 self.calls.remove(call)
         self.endpoints_call, self.status_call, self.ask_endpoints_at = None, None, 0.0
         self._abandon_flight(now)
-        if was_moving:
-            self._fail_overtaken(now)
+        self._fail_overtaken(now)
 
     def _abandon_flight(self, now: float) -> None:
         """Requeues the reads in flight for the next session, and fails the writes, whose outcome is unknown."""
@@ -145,8 +144,15 @@ class Session:
         for call in reversed(lost):
             self._fail(call, Code.UNAVAILABLE, "quoral: the connection was lost before the response arrived", True, now)
 
+    def _note_effect(self, call: Call) -> None:
+        """The call has been applied, or may yet be. No earlier write of the program may be sent from now on."""
+        if call.yields and not call.is_repeatable:
+            self.newest_write = max(self.newest_write, call.number)
+
     def _fail(self, call: Call, code: Code, text: str, maybe: bool, now: float) -> None:
         """Completes a call with an error. It must already have been removed from `calls`."""
+        if maybe:
+            self._note_effect(call)
         call.error = Error(code, text, maybe)
         if text == NO_USER_TEXT:  # Programs compare the message. Tracebacks show notes since Python 3.11.
             call.error.__notes__ = [NO_USER_NOTE]
@@ -302,8 +308,7 @@ class Session:
         if code == Code.DEADLINE_EXCEEDED:
             self._check_leader(call, now)
         if code == Code.OK:
-            if call.yields and not call.is_repeatable:
-                self.newest_write = max(self.newest_write, call.number)
+            self._note_effect(call)
             call.answer, self.accepted_in = answer.body, self.history_changes
             call.on_done(call, now)
         elif text.startswith(CREDENTIAL_TEXT) and self.has_new_credential():  # the lock service sends it as UNKNOWN
@@ -311,16 +316,16 @@ class Session:
             if call.on_message and not call.is_repeatable:  # its owner knows where to resume
                 self._fail(call, Code.UNAVAILABLE, "quoral: " + ROTATION_REASON, False, now)
             else:
-                self.calls.wait(call)
+                self.calls.wait_again(call)
         elif text == LEARNER_TEXT and len(self.endpoints) > 1:
             self.is_learner = True
-            self.calls.wait(call)  # retry on another member
+            self.calls.wait_again(call)  # retry on another member
             self.move(now)
         elif code == Code.UNAVAILABLE and not may_be_done(code, text) and self._move_after_refusal(call, now):
-            self.calls.wait(call)
+            self.calls.wait_again(call)
         elif text in LOGIN_TEXTS and self.login_body and not call.had_login and call is not self.login:
             call.had_login = True
-            self.calls.wait(call, in_front=True)
+            self.calls.wait_again(call)
             self._log_in()
         elif ((code == Code.UNAVAILABLE or (call.is_barrier and text == OVERLOAD_TEXT)) and call.is_repeatable
               and now + call.pause() < call.deadline):
@@ -371,16 +376,23 @@ class Session:
         """Ends the pause of writes after a refusal, unless a later write in flight may yet overtake the refused one."""
         if self.resend_at and now >= self.resend_at:
             self._fail_overtaken(now)
-            self.calls.sort()
             first = next((call.number for call in self.calls.others if not call.is_repeatable), math.inf)
             self.resend_at = now + RESEND_PAUSE if self.calls.has_application_write(first) else 0.0
 
     def _fail_overtaken(self, now: float) -> None:
         """A member that recovers may accept a later write than one that it refused. A resend could then undo that."""
+        self.calls.sort()
         for call in list(self.calls.others):
-            if not call.is_repeatable and call.number < self.newest_write and self.calls.has(call):
-                self.calls.remove(call)
-                self._fail(call, Code.UNAVAILABLE, "etcdserver: no leader", False, now)
+            if self.calls.has(call):
+                self._fail_if_overtaken(call, now)
+
+    def _fail_if_overtaken(self, call: Call, now: float) -> bool:
+        if call.number >= self.newest_write or not call.keeps_order:
+            return False
+        error = (call.expiring and call.expiring.refusal) or Error(Code.UNAVAILABLE, "etcdserver: no leader")
+        self.calls.remove(call)
+        self._fail(call, error.code, error.text, False, now)
+        return True
 
     def _check_leader(self, timed_out: Call, now: float) -> None:
         """Called when a call that was sent has timed out. Fails over if the member has no leader.
@@ -583,6 +595,17 @@ class Session:
             self.upload.pinged()
         return [self._header(command, number)]
 
+    def _is_ready(self, call: Call, now: float) -> bool:
+        """Returns whether the next call can be sent. Otherwise it has failed, or later writes must wait for it."""
+        if call.number < self.newest_sent or call.number < self.newest_write:  # it may have been refused
+            if self._fail_if_overtaken(call, now):
+                return False
+            if call.keeps_order:
+                if self.calls.has_application_write(call.number):
+                    return False
+                self.newest_sent = call.number  # spares the next resends that search
+        return not call.expiring or self.expiry.prepare(call, call.expiring, now)
+
     def _next_call(self, member: _native.Member, now: float) -> Optional[Call]:
         """The library's own small calls go at once. Everything else is paced, and follows the upload in progress."""
         call: Optional[Call] = self.login
@@ -591,7 +614,7 @@ class Session:
             call = None
         elif call is None:
             call = self.calls.next(now, is_moving or self.resend_at > 0, min(member.calls_max, FLIGHT_MAX), is_rotating)
-            while call and call.expiring and not self.expiry.prepare(call, call.expiring, now):
+            while call and not self._is_ready(call, now):
                 call = self.calls.next(now, self.calls.has(call), min(member.calls_max, FLIGHT_MAX))
         elif call.id or now < call.not_before:
             call = None
@@ -612,6 +635,8 @@ class Session:
             return None
         if not call.id:
             self.calls.launch(call)
+            if call.yields and not call.is_repeatable:
+                self.newest_sent = max(self.newest_sent, call.number)
         body, is_last = self.upload.next(call) if self.member.accepts_parts else (call.body, True)
         if not is_last:
             return [self._header(_native.PART, call.id), body]

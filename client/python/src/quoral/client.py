@@ -109,8 +109,9 @@ class Client(Scoped):
     def begin(self, operation: Operation[T], timeout: Optional[float] = None) -> Future[T]:
         """Starts an operation without blocking, and returns a future for its result.
 
-        Many operations can be in flight at once. They may complete in any order. Raises RESOURCE_EXHAUSTED while 10,000
-        requests or 64 MiB of them are outstanding.
+        Many operations can be in flight at once, and may complete in any order. A thread's puts, deletes and
+        transactions are applied in order, except that one with an unknown outcome can be applied after those on a later
+        connection. Raises RESOURCE_EXHAUSTED while 10,000 requests or 64 MiB of them are outstanding.
         """
         return self._engine.begin(operation, timeout)
 

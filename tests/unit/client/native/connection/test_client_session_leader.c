@@ -1,13 +1,18 @@
-/* What client_session does with writes that a member refuses because it is behind. */
+/* What client_session does with writes that a member refuses, for example because it is behind. */
 #include "tests/unit/client/native/connection/session_rig.h"
 
-static probe_t *unary_write(rig_t *rig, const char *body)
+static probe_t *unary_write_within(rig_t *rig, const char *body, uint64_t timeout_us)
 {
-    probe_t *probe = new_probe(body, false, rig->now_us + 5000000);
+    probe_t *probe = new_probe(body, false, rig->now_us + timeout_us);
     probe->call.on_message = NULL;
     probe->call.yields = true;
     client_session_call(rig->client, &probe->call, rig->now_us);
     return probe;
+}
+
+static probe_t *unary_write(rig_t *rig, const char *body)
+{
+    return unary_write_within(rig, body, 5000000);
 }
 
 TEST(a_member_that_is_behind_is_left_at_once_and_only_refused_writes_are_resent)
@@ -110,6 +115,70 @@ TEST(a_refused_write_is_not_resent_after_a_later_one_has_succeeded)
         }
         end(&rig);
     }
+}
+
+/* Write 1 is refused, and write 2 ends with an unknown outcome. A refusal for an old token also causes a login. */
+TEST(a_refused_write_is_not_resent_after_a_later_one_may_have_been_applied)
+{
+    enum { BREAKS, IS_CANCELED, EXPIRES, TIMES_OUT_AT_MEMBER, ENDS };
+    static const api_error_t refusals[] = {API_NO_LEADER, API_INVALID_AUTH_TOKEN};
+    for (size_t i = 0; i < 2 * ENDS; i++) {
+        api_error_t refusal = refusals[i / ENDS];
+        rig_t rig = new_rig(1);
+        bring_up(&rig);
+        client_session_login(rig.client, slice_str("login"), LOGIN_ACCEPTED);
+        probe_t *first = unary_write(&rig, "1");
+        probe_t *second = unary_write_within(&rig, "2", 500000);
+        uint64_t first_id = expect_body(&rig, "1");
+        uint64_t second_id = expect_body(&rig, "2");
+        say(&rig, NATIVE_DONE, first_id, api_error_code(refusal),
+            slice_str(api_error_text(refusal)));
+        if (refusal == API_INVALID_AUTH_TOKEN) {
+            say(&rig, NATIVE_DONE, expect_body(&rig, "login"), GRPC_OK, slice_str(""));
+        }
+        assert_false(take(&rig));
+        if (i % ENDS == BREAKS) {
+            client_session_broken(rig.client, client_session_link(rig.client).number, "closed",
+                                  rig.now_us);
+        } else if (i % ENDS == IS_CANCELED) {
+            client_session_cancel(rig.client, &second->call, rig.now_us);
+        } else if (i % ENDS == TIMES_OUT_AT_MEMBER) {
+            say(&rig, NATIVE_DONE, second_id, GRPC_UNAVAILABLE,
+                slice_str(api_error_text(API_TIMEOUT)));
+        }
+        rig.now_us += 500000;
+        while (take(&rig)) {
+            assert_int_not_equal(rig.got.header.command, NATIVE_CALL);
+        }
+        assert_true(second->call.may_have_happened);
+        assert_true(first->call.code == GRPC_UNAVAILABLE && !first->call.may_have_happened);
+        free_probe(&first);
+        free_probe(&second);
+        end(&rig);
+    }
+}
+
+TEST(writes_that_are_refused_for_an_old_token_are_resent_in_order)
+{
+    slice_t refusal = slice_str(api_error_text(API_INVALID_AUTH_TOKEN));
+    rig_t rig = new_rig(1);
+    bring_up(&rig);
+    client_session_login(rig.client, slice_str("login"), LOGIN_ACCEPTED);
+    probe_t *writes[3] = {unary_write(&rig, "1"), unary_write(&rig, "2")};
+    uint64_t first_id = expect_body(&rig, "1");
+    uint64_t second_id = expect_body(&rig, "2");
+    say(&rig, NATIVE_DONE, first_id, GRPC_UNAUTHENTICATED, refusal);
+    writes[2] = unary_write(&rig, "3");
+    say(&rig, NATIVE_DONE, expect_body(&rig, "login"), GRPC_OK, slice_str(""));
+    assert_false(take(&rig)); /* the second may still succeed */
+    say(&rig, NATIVE_DONE, second_id, GRPC_UNAUTHENTICATED, refusal);
+    say(&rig, NATIVE_DONE, expect_body(&rig, "login"), GRPC_OK, slice_str(""));
+    for (size_t i = 0; i < 3; i++) {
+        say(&rig, NATIVE_DONE, expect_body(&rig, (const char[]){(char)('1' + i), 0}), GRPC_OK,
+            slice_str("ok"));
+        free_probe(&writes[i]);
+    }
+    end(&rig);
 }
 
 TEST(a_late_renewal_leaves_a_leaderless_member_although_a_write_is_pending)
