@@ -265,6 +265,15 @@ static bool may_purge(const wal_disk_t *self, uint64_t keep_index)
            (self->space_of && kept_bytes > disk_space_spare(self->space_of(self->dir)));
 }
 
+static bool is_nearly_full(const wal_disk_t *self)
+{
+    if (!self->space_of) {
+        return false;
+    }
+    disk_space_t space = self->space_of(self->dir);
+    return disk_space_spare(space) < space.reserve_bytes;
+}
+
 /* One file at a time, oldest first, each made durable before the next: whatever a crash leaves has
  * no gaps. */
 static int purge_one(wal_disk_t *self, char **error)
@@ -353,6 +362,7 @@ int wal_disk_execute(wal_disk_t *self, const msg_disk_write_t *request, msg_disk
         .lacks_room = self->lacks_room,
         .is_purging = may_purge(self, request->keep_index),
     };
+    done->is_urgent = done->is_purging && is_nearly_full(self);
     done->is_keeping = rc == 0 && is_any_kept(self, request->keep_index);
     if (rc == 0 && request->read.first) {
         rc = read_entries(self, &request->read, done, error);

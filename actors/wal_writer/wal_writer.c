@@ -178,7 +178,21 @@ typedef struct {
     bool is_wanted;
 } plan_t;
 
-/* Everything that waits, within the limit; at least one message, however large. */
+static bool fits_segment(const wal_writer_t *self, size_t records_len)
+{
+    return self->position + wal_batch_size(records_len) <= self->segment_bytes;
+}
+
+/* A batch never spans segments. One that outgrew the current segment would leave the rest of it unused, and the large
+ * batches of a slow disk would then take twice the space that a full member has counted on. */
+static bool may_add(const wal_writer_t *self, const plan_t *plan, const pending_t *item)
+{
+    size_t len = plan->records_len + item->records_len;
+    return len <= LIMIT_WAL_BATCH_BYTES &&
+           (fits_segment(self, len) || !fits_segment(self, plan->records_len));
+}
+
+/* Everything that waits, within the limits; at least one message, however large. */
 static plan_t plan_batch(const wal_writer_t *self)
 {
     plan_t plan = {.is_wanted = self->has_hardstate || self->pending_count > 0};
@@ -188,7 +202,7 @@ static plan_t plan_batch(const wal_writer_t *self)
     }
     while (plan.messages < self->pending_count) {
         const pending_t *item = &self->pending[plan.messages];
-        if (plan.messages > 0 && plan.records_len + item->records_len > LIMIT_WAL_BATCH_BYTES) {
+        if (plan.messages > 0 && !may_add(self, &plan, item)) {
             break;
         }
         plan.records_len += item->records_len;
@@ -464,9 +478,10 @@ static void on_disk_done(wal_writer_t *self, msg_disk_done_t *done, outbox_t *ou
         msg->u.log_durable.lsn = self->lsn;
         outbox_put(out, ACTOR_REPLICATOR, &msg);
     }
-    /* Deleting a segment delays the next write, so it gets a request of its own only around a follower's catch-up. */
-    self->is_purging =
-        done->is_purging && (done->is_keeping || self->is_keeping || self->is_purging);
+    /* Deleting a segment delays the next write, so it gets a request of its own only around a follower's catch-up,
+     * or on a full disk, whose member may have paused and write nothing more. */
+    self->is_purging = done->is_purging && (done->is_urgent || done->is_keeping ||
+                                            self->is_keeping || self->is_purging);
     self->is_keeping = done->is_keeping;
     if (done->read_error) {
         outbox_log(out, LEVEL_WARN, "cannot read the write-ahead log for a follower",

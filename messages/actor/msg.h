@@ -506,6 +506,7 @@ typedef struct {
     char *read_error;  /* why a follower's piece is missing, or NULL */
     bool is_keeping;   /* segments remain only because of keep_index */
     bool is_purging;   /* the next request would delete another segment */
+    bool is_urgent;    /* the disk is so full that this must not wait for the next write */
 } msg_disk_done_t;
 
 /* HANDOVER. The message holds the only reference to the connection, so freeing it closes the socket. */

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/little_endian.h"
 #include "base/xalloc.h"
 #include "store/wal/wal_reader.h"
 
@@ -115,6 +116,9 @@ void wal_rig_init(wal_rig_t *self, uint64_t seed, uint64_t segment_bytes)
 
 void wal_rig_kill(wal_rig_t *self)
 {
+    while (self->waiting_count > 0) {
+        model_deinit(&self->waiting[--self->waiting_count]);
+    }
     if (self->core) {
         wal_writer_ops.destroy(&self->core);
     }
@@ -136,6 +140,7 @@ void wal_rig_crash(wal_rig_t *self, crash_t how)
 void wal_rig_deinit(wal_rig_t *self)
 {
     wal_rig_kill(self);
+    free(self->waiting);
     model_deinit(&self->sent);
     model_deinit(&self->in_flight);
     model_deinit(&self->acked);
@@ -251,6 +256,15 @@ static void give(wal_rig_t *self, msg_t *msg)
     msg_free(&msg);
 }
 
+static void give_log_message(wal_rig_t *self, msg_t *msg)
+{
+    self->waiting = xgrow(self->waiting, &self->waiting_capacity, self->waiting_count + 1,
+                          sizeof *self->waiting);
+    self->waiting[self->waiting_count] = (wal_model_t){0};
+    model_copy(&self->waiting[self->waiting_count++], &self->sent);
+    give(self, msg);
+}
+
 void wal_rig_hardstate(wal_rig_t *self, uint64_t term, uint64_t vote)
 {
     msg_t *msg = msg_new(MSG_HARDSTATE);
@@ -277,7 +291,7 @@ static void append(wal_rig_t *self, uint64_t first, const entries_t *entries, ui
         self->sent.commit = commit;
     }
     append->commit = self->sent.commit;
-    give(self, msg);
+    give_log_message(self, msg);
 }
 
 void wal_rig_append(wal_rig_t *self, uint64_t first, size_t count, size_t len, uint64_t commit)
@@ -334,7 +348,7 @@ void wal_rig_snapshot(wal_rig_t *self, uint64_t index, uint64_t term, const char
     bytes_unref(&model->base_configuration);
     model->base_configuration = bytes_ref(msg->u.snap_mark.configuration);
     model->commit = index > model->commit ? index : model->commit;
-    give(self, msg);
+    give_log_message(self, msg);
 }
 
 void wal_rig_flushed(wal_rig_t *self, uint64_t index)
@@ -406,6 +420,28 @@ static bool collect(wal_rig_t *self, msg_t **request)
     return *request != NULL;
 }
 
+/* A batch holds the latest hard state, and the waiting log messages up to its LSN. */
+static void model_batch(wal_rig_t *self, slice_t batch)
+{
+    enum { LSN_OFFSET = 8 }; /* docs/internals/data_directory.md */
+    uint64_t lsn = read_le(batch.data + LSN_OFFSET, sizeof lsn);
+    size_t left = 0;
+    for (size_t i = 0; i < self->waiting_count; i++) {
+        wal_model_t *model = &self->waiting[i];
+        if (model->lsn == lsn) {
+            model_copy(&self->in_flight, model);
+        }
+        if (model->lsn <= lsn) {
+            model_deinit(model);
+        } else {
+            self->waiting[left++] = *model;
+        }
+    }
+    self->waiting_count = left;
+    self->in_flight.term = self->sent.term;
+    self->in_flight.vote = self->sent.vote;
+}
+
 bool wal_rig_flush(wal_rig_t *self, msg_t **request)
 {
     step_in_t in = {.msg = NULL};
@@ -417,7 +453,9 @@ bool wal_rig_flush(wal_rig_t *self, msg_t **request)
     self->disk_writes++;
     self->segments_begun += write->segment_header != NULL;
     self->purges += write->purge_before != 0;
-    model_copy(&self->in_flight, &self->sent);
+    if (write->batch) {
+        model_batch(self, bytes_slice(write->batch));
+    }
     return true;
 }
 

@@ -30,6 +30,8 @@ typedef struct {
     char *error; /* of what failed */
 
     wal_model_t sent, in_flight, acked;
+    wal_model_t *waiting; /* `sent` after each log message that is in no write yet */
+    size_t waiting_count, waiting_capacity;
     uint64_t flushed;
     uint64_t hardstate_seq, hardstate_acked; /* sent; highest HS_DURABLE */
     uint64_t lsn_acked;                      /* highest LOG_DURABLE */

@@ -58,6 +58,27 @@ TEST(what_waits_becomes_one_write)
     wal_rig_deinit(&rig);
 }
 
+/* A follower with a slow disk writes one append while the leader's window of 16 fills up behind it. Each acknowledgment
+ * then lets as many in as it covers, so batches of 1 and 15 alternate, and no two of them fit into one segment. */
+TEST(the_large_batches_of_a_slow_disk_fill_their_segments)
+{
+    enum { SEGMENT_BYTES = 1 << 20, WINDOW = 16, APPENDS = 26 };
+    wal_rig_t rig;
+    start(&rig, 1, SEGMENT_BYTES);
+    uint64_t sent = 1;
+    wal_rig_append(&rig, 2, 1, SEGMENT_BYTES / WINDOW, 0);
+    msg_t *request;
+    while (wal_rig_flush(&rig, &request)) {
+        for (; sent < APPENDS && sent - rig.lsn_acked < WINDOW; sent++) {
+            wal_rig_append(&rig, wal_rig_last(&rig) + 1, 1, SEGMENT_BYTES / WINDOW, 0);
+        }
+        assert_int_equal(wal_rig_execute(&rig, &request), 0);
+    }
+    assert_int_equal(rig.lsn_acked, APPENDS);
+    assert_int_equal(rig.segments_begun, 1);
+    wal_rig_deinit(&rig);
+}
+
 TEST(commit_alone_is_written)
 {
     wal_rig_t rig;
@@ -632,6 +653,20 @@ TEST(kept_segments_do_not_fill_the_disk)
     append_one(&rig);
     assert_int_equal(wal_rig_read(&rig, 36, 41, 0), 0);
     assert_int_equal(wal_rig_read(&rig, 37, 41, 0), 1);
+    wal_rig_deinit(&rig);
+}
+
+TEST(a_full_disk_gets_all_flushed_segments_back_without_further_writes)
+{
+    wal_rig_t rig;
+    start(&rig, 1, 4096);
+    wal_disk_set_space(rig.files, five_spare_segments);
+    while (rig.segments_begun < 5) {
+        append_one(&rig);
+    }
+    wal_rig_flushed(&rig, wal_rig_last(&rig));
+    assert_int_equal(wal_rig_settle(&rig), 0);
+    assert_null(wal_rig_segment(&rig, 1));
     wal_rig_deinit(&rig);
 }
 
