@@ -184,6 +184,7 @@ struct applier {
     uint64_t compacted_rows;  /* and what compaction has deleted */
     bool is_disk_full;        /* replication has paused since the last flush */
     bool has_unflushed_parts; /* a restart might have to resume a large entry */
+    bool has_installed;       /* a snapshot since the last flush */
     uint64_t next_flush_us;   /* not before */
     uint64_t flush_due_us;    /* deadline of the next one */
     uint64_t last_span_us;

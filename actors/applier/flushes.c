@@ -27,7 +27,8 @@ static uint64_t flush_bytes(const applier_t *self)
 
 static uint64_t due_us(const applier_t *self)
 {
-    if (self->users.needs_flush) {
+    /* Only a flush releases the WAL that a snapshot has replaced, and a full member may be waiting for that space. */
+    if (self->users.needs_flush || self->has_installed) {
         return self->next_flush_us;
     }
     uint64_t entries = mvcc_current(self->mvcc)->applied_index - self->flush_asked;
@@ -55,6 +56,7 @@ void flush_step(applier_t *self, uint64_t now_us, outbox_t *out)
     self->compacted_rows = 0;
     self->has_unflushed_parts = false;
     self->is_disk_full = false;
+    self->has_installed = false;
     self->users.needs_flush = false;
     self->next_flush_us = now_us + INTERVAL_US;
     self->flush_due_us = DEADLINE_NONE;

@@ -84,6 +84,7 @@ static void install_finish(applier_t *self, outbox_t *out)
     msg->u.snap = self->installed;
     self->reported = self->installed.index;
     self->unreported_bytes = 0;
+    self->has_installed = true;
     self->installed = (msg_snap_t){0};
     metrics_set(self->metrics, METRIC_SNAPSHOT_APPLYING, 0);
     outbox_put(out, ACTOR_REPLICATOR, &msg);

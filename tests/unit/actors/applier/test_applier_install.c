@@ -97,6 +97,14 @@ static void expect_installed(applier_rig_t *rig, uint64_t generation)
     msg_free(&msg);
 }
 
+/* The flush releases the WAL that the snapshot has replaced. */
+static void expect_flush(applier_rig_t *rig)
+{
+    msg_t *msg = core_test_expect(&rig->test, ACTOR_KEEPER, MSG_FLUSH);
+    assert_int_equal(msg->u.applied.index, SNAPSHOT_INDEX);
+    msg_free(&msg);
+}
+
 static bool holds(shared_t *store, const char *key)
 {
     kv_value_t value = {0};
@@ -117,6 +125,7 @@ TEST(everybody_gets_the_new_store)
     core_test_flush(&rig->test);
     expect_announced(rig, store);
     expect_installed(rig, 2);
+    expect_flush(rig);
     core_test_expect_nothing(&rig->test);
     assert_int_equal(generations_current(rig->generations), 2);
     assert_int_equal(applier_applied_index(rig->applier), SNAPSHOT_INDEX);
@@ -179,6 +188,7 @@ TEST(it_keeps_its_place_among_entries)
     core_test_flush(&rig->test); /* the snapshot */
     expect_announced(rig, store);
     expect_installed(rig, 2);
+    expect_flush(rig);
     core_test_expect_nothing(&rig->test);
     assert_int_equal(applier_ops.deadline(rig->applier), 0);
 
@@ -257,6 +267,7 @@ TEST(it_may_come_during_the_start)
     msg_free(&msg);
     expect_announced(rig, store);
     expect_installed(rig, 2);
+    expect_flush(rig);
     core_test_expect_nothing(&rig->test);
     shared_unref(&store);
     rig_destroy(&rig);
