@@ -25,3 +25,12 @@ static inline uint64_t disk_capacity_free(disk_capacity_t disk)
 {
     return disk.left + disk.reserve - disk.reserve_used;
 }
+
+/* Returns how much space must stay free while a snapshot is received: half of what is left of the reserve, because
+ * LevelDB writes its rows a second time. A snapshot may go deeper into the reserve than entries, because it frees the
+ * old store, and a failed one frees its own files. With almost no space left, even creating them could fail. */
+static inline uint64_t disk_capacity_snapshot_floor(uint64_t free_bytes, uint64_t reserve)
+{
+    uint64_t half = (free_bytes < reserve ? free_bytes : reserve) / 2;
+    return half > reserve / 16 ? half : reserve / 16;
+}

@@ -12,11 +12,19 @@ static uint64_t minus(uint64_t whole, uint64_t part)
     return whole > part ? whole - part : 0;
 }
 
-/* Returns how much a full member may write in order to catch up. Reclaiming space needs the other half of the reserve
- * (store/io/disk_space.h). */
+/* Returns how much a full member may write in order to catch up from the log. Reclaiming space needs the other half of
+ * the reserve (store/io/disk_space.h). */
 static uint64_t borrowable_bytes(disk_capacity_t disk)
 {
     return minus(disk_capacity_free(disk), disk.reserve / 2);
+}
+
+/* Returns how much of a snapshot the keeper would accept. Some space remains for one even after the WAL has taken all
+ * that it may, because only a snapshot can free a member that has logged more than it can apply. */
+static uint64_t receivable_bytes(disk_capacity_t disk)
+{
+    uint64_t free_bytes = disk_capacity_free(disk);
+    return minus(free_bytes, disk_capacity_snapshot_floor(free_bytes, disk.reserve));
 }
 
 uint64_t space_rule_loggable_bytes(const space_facts_t *facts)
@@ -49,7 +57,7 @@ static bool has_space(space_state_t state, const space_facts_t *facts)
 {
     bool needs_snapshot =
         facts->leader.missing_bytes == SPACE_MISSING_SNAPSHOT && !facts->is_leader;
-    if (needs_snapshot && copy_bytes(facts) > borrowable_bytes(facts->disk)) {
+    if (needs_snapshot && copy_bytes(facts) > receivable_bytes(facts->disk)) {
         return false; /* even if it has resumed or restarted meanwhile */
     }
     uint64_t needed = needs_snapshot ? snapshot_bytes(facts) : resume_bytes(facts->disk);
@@ -83,11 +91,14 @@ static bool would_shrink(const space_facts_t *facts)
            minus(facts->store_bytes, facts->leader.store_bytes) > disk_capacity_margin(facts->disk);
 }
 
+/* A frozen member that misses no entries may still have logged more of them than its store can take. */
 static bool is_current(space_state_t state, const space_facts_t *facts)
 {
-    return space_is_frozen(state)
-               ? facts->has_just_frozen && facts->leader.missing_bytes <= FEW_BYTES
-               : !facts->is_behind;
+    if (!space_is_frozen(state)) {
+        return !facts->is_behind;
+    }
+    return facts->has_just_frozen && facts->leader.missing_bytes <= FEW_BYTES &&
+           facts->unapplied_bytes <= FEW_BYTES + receivable_bytes(facts->disk);
 }
 
 /* The WAL allocates whole segments, so it can grow by one more than the entries need. */
@@ -106,14 +117,15 @@ bool space_rule_can_finish_writes(const space_facts_t *facts)
            borrowable_bytes(facts->disk);
 }
 
-/* A member starts to catch up only if it can finish. Otherwise it would use up its reserve for nothing, and could not
- * take the small snapshot after a compaction. It risks a close fit only if it has no other way. */
+/* A member starts to catch up only if it can finish. Otherwise it would use up its reserve for nothing, and leave less
+ * for the snapshot after a compaction. It risks a close fit only if it has no other way. */
 static space_state_t catch_up(space_state_t state, const space_facts_t *facts)
 {
     const peer_space_t *leader = &facts->leader;
     uint64_t borrowable = borrowable_bytes(facts->disk);
+    uint64_t receivable = receivable_bytes(facts->disk);
     bool is_needed = leader->need == NEED_QUORUM;
-    bool fits_store = leader->store_bytes != 0 && leader->store_bytes < borrowable - borrowable / 4;
+    bool fits_store = leader->store_bytes != 0 && leader->store_bytes < receivable - receivable / 4;
     bool has_choice = space_is_frozen(state) && (would_shrink(facts) ? fits_store : !is_needed);
     uint64_t slack = has_choice ? wal_slack_bytes(leader->missing_bytes) : 0;
     if (leader->missing_bytes < minus(borrowable, facts->unapplied_bytes + slack) / COPIES) {

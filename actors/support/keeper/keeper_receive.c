@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "actors/support/keeper/keeper_state.h"
+#include "messages/disk_capacity.h"
 #include "store/mvcc/meta/time_bound.h"
 #include "store/mvcc/write/mvcc_write.h"
 
@@ -337,8 +338,8 @@ static void check_rows(keeper_t *self, uint64_t now_us, outbox_t *out)
 
 /* ---- chunks ---- */
 
-/* The size of a snapshot is not announced, so the disk is checked before each chunk. A snapshot may borrow from the
- * reserve because it frees the old store. Returns false after giving the snapshot up or failing. */
+/* The size of a snapshot is not announced, so the disk is checked before each chunk. The floor does not fall as the
+ * snapshot itself uses up the space. Returns false after giving the snapshot up or failing. */
 static bool check_space(keeper_t *self, size_t bytes, uint64_t now_us, outbox_t *out)
 {
     disk_space_t space;
@@ -347,10 +348,13 @@ static bool check_space(keeper_t *self, size_t bytes, uint64_t now_us, outbox_t 
         keeper_fail(self, out, "cannot prepare storage for a snapshot", NULL, error);
         return false;
     }
-    if (disk_space_leaves_half(space, bytes)) {
+    receive_t *receive = &self->receive;
+    uint64_t floor_bytes = disk_capacity_snapshot_floor(space.free_bytes, space.reserve_bytes);
+    receive->floor_bytes = floor_bytes > receive->floor_bytes ? floor_bytes : receive->floor_bytes;
+    if (space.free_bytes >= bytes + receive->floor_bytes) {
         return true;
     }
-    self->receive.refuse_until_us = now_us + LIMIT_SNAPSHOT_SILENCE_US;
+    receive->refuse_until_us = now_us + LIMIT_SNAPSHOT_SILENCE_US;
     reject(self,
            "not enough disk space for the leader's snapshot: this member cannot catch up until "
            "space is freed",

@@ -83,6 +83,7 @@ typedef struct {
     difference_t *difference; /* NULL: the old store cannot be read */
     uint64_t differ_until_us;
     uint64_t next_seq;
+    uint64_t floor_bytes; /* of disk space that must stay free */
     uint64_t began_us, progress_us;
     uint64_t seal_us; /* RECEIVE_SEALING: when to try again */
     bool ack_due;

@@ -227,11 +227,12 @@ def test_deleting_and_compacting_frees_disks_that_have_filled_in_turn(new_scene:
 
 def test_a_compaction_frees_a_member_that_could_only_log_it(new_scene: NewScene) -> None:
     scene = new_scene("--snapshot-catchup-entries=5")
-    scene.write_as_snapshot(scene.a, 90)
-    pause(scene.a, RESERVE - 10 * MIB)
-    scene.write(scene.b, 26)  # this fits into its WAL, but not into its store as well
+    scene.write_as_snapshot(scene.a, 64)  # too little to resume, unless it also shortens its WAL
+    pause(scene.a, RESERVE - 22 * MIB)
+    scene.write(scene.b, 24)  # this fits into its WAL, but not into its store as well
     scene.c.kill()
     scene.wait_for_alarm(scene.b)
+    assert disks.free_bytes(scene.a.data_dir) < RESERVE // 2
     scene.delete_and_compact(scene.b)
     scene.wait_until_current(scene.a)
     scene.wait_until_writable(scene.a)

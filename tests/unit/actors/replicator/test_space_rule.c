@@ -1,5 +1,6 @@
 /* What a member does about its full disk. */
 #include "actors/replicator/space_rule.h"
+#include "messages/limits.h"
 #include "tests/support/test.h"
 
 static const uint64_t MIB = 1 << 20;
@@ -51,6 +52,16 @@ TEST(a_member_that_has_paused_before_a_shared_disk_was_known_resumes)
     assert_int_equal(next(SPACE_PAUSED, facts), SPACE_BORROWING);
     facts.leader.missing_bytes = MIB;
     assert_int_equal(next(SPACE_PAUSED, facts), SPACE_PAUSED);
+}
+
+TEST(a_member_that_has_just_frozen_does_not_apply_a_log_that_would_fill_its_disk)
+{
+    space_facts_t facts = follower(30, NEED_QUORUM, 0);
+    facts.has_just_frozen = true;
+    facts.unapplied_bytes = 60 * MIB;
+    assert_int_equal(next(SPACE_LOG_ONLY, facts), SPACE_LOG_ONLY);
+    facts.unapplied_bytes = MIB;
+    assert_int_equal(next(SPACE_LOG_ONLY, facts), SPACE_BORROWING);
 }
 
 TEST(a_member_catches_up_only_if_half_of_its_reserve_remains)
@@ -126,6 +137,31 @@ TEST(a_compaction_in_its_own_log_frees_a_frozen_member)
     assert_int_equal(next(SPACE_PAUSED, facts), SPACE_WANTS_SNAPSHOT);
     facts.leader.need = NEED_QUORUM;
     assert_int_equal(next(SPACE_LOG_ONLY, facts), SPACE_WANTS_SNAPSHOT);
+}
+
+/* The WAL allocates its next segment early, so it can take one more than the rule has counted. */
+TEST(a_small_snapshot_frees_a_member_however_much_it_has_logged)
+{
+    for (uint64_t free_mib = 100 / 4 - (LIMIT_WAL_SEGMENT_BYTES >> 20); free_mib < 100; free_mib++) {
+        for (space_need_t need = NEED_NONE; need <= NEED_QUORUM; need++) {
+            space_facts_t facts = follower(free_mib, need, 0);
+            facts.unapplied_bytes = 60 * MIB;
+            facts.leader.store_bytes = MIB;
+            assert_int_equal(next(SPACE_LOG_ONLY, facts), SPACE_WANTS_SNAPSHOT);
+        }
+    }
+}
+
+TEST(a_snapshot_leaves_half_of_the_remaining_reserve_and_never_takes_the_last_of_it)
+{
+    space_facts_t facts = follower(40, NEED_NONE, 1000);
+    facts.leader.store_bytes = 14 * MIB;
+    assert_int_equal(next(SPACE_PAUSED, facts), SPACE_WANTS_SNAPSHOT);
+    facts.leader.store_bytes = 16 * MIB;
+    assert_int_equal(next(SPACE_PAUSED, facts), SPACE_PAUSED);
+    facts = follower(6, NEED_NONE, 1000);
+    facts.leader.store_bytes = 1;
+    assert_int_equal(next(SPACE_PAUSED, facts), SPACE_PAUSED);
 }
 
 TEST(a_member_with_too_little_space_for_its_snapshot_pauses_again)

@@ -448,6 +448,22 @@ TEST(one_that_would_fill_the_disk_is_given_up_and_retried_later)
     script_deinit(&script);
 }
 
+TEST(one_that_begins_inside_the_reserve_may_use_half_of_the_rest)
+{
+    script_t script;
+    keeper_member_t receiver;
+    script_init(&script, 1000);
+    start_receiving(&receiver, &script);
+    generations_memory_limit(receiver.generations, LIMIT_DISK_RESERVE / 4);
+    give(&receiver, &script, 0);
+    expect_ack(&receiver, 1, false);
+    generations_memory_limit(receiver.generations, LIMIT_DISK_RESERVE / 8);
+    give(&receiver, &script, 1);
+    expect_refusal(&receiver);
+    keeper_member_deinit(&receiver);
+    script_deinit(&script);
+}
+
 /* ---- what is not right ---- */
 
 typedef enum {
