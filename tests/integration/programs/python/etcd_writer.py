@@ -1,9 +1,10 @@
 #!/usr/bin/python3
 """Writes through another project's client. tests/integration/partial/clients.py describes the output.
 
-    etcd_writer.py grpcio|Patroni HOST:PORT,... TLS_DIRECTORY NAME
+    etcd_writer.py grpcio|Patroni|Patroni-renewals HOST:PORT,... TLS_DIRECTORY NAME
 
 It starts on the first endpoint. Patroni has its default timeouts, and holds the leader key /patroni/NAME/leader.
+Patroni-renewals only renews that key's lease, and returns to the first endpoint each time.
 """
 
 import inspect
@@ -42,7 +43,12 @@ def patroni():
         cluster = dcs.get_cluster()
         return dcs.update_leader(*[cluster] * is_new, None) and dcs.touch_member({"at": time.monotonic()})
 
-    return cycle
+    def renew():
+        dcs._client.set_base_uri("https://" + hosts[0])
+        dcs._last_lease_refresh = 0
+        return not dcs.refresh_lease()  # it returns whether it needed a new lease
+
+    return renew if kind == "Patroni-renewals" else cycle
 
 
 logging.disable()
