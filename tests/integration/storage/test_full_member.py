@@ -1,5 +1,6 @@
 """A full disk is one member's problem while a majority of the voters is running and has space. Needs root."""
 
+import itertools
 import os
 import re
 import shutil
@@ -227,8 +228,9 @@ def test_deleting_and_compacting_frees_disks_that_have_filled_in_turn(new_scene:
 
 def test_a_compaction_frees_a_member_that_could_only_log_it(new_scene: NewScene) -> None:
     scene = new_scene("--snapshot-catchup-entries=5")
-    scene.write_as_snapshot(scene.a, 64)  # too little to resume, unless it also shortens its WAL
-    pause(scene.a, RESERVE - 22 * MIB)
+    scene.write_as_snapshot(scene.a, 78)  # too little to resume, unless it also shortens its WAL
+    pause(scene.a, RESERVE - 36 * MIB)
+    time.sleep(4.5)  # the fault: a pause of more than two election timeouts, after which it finishes no writes
     scene.write(scene.b, 24)  # this fits into its WAL, but not into its store as well
     scene.c.kill()
     scene.wait_for_alarm(scene.b)
@@ -245,8 +247,13 @@ def test_a_member_that_raises_the_alarm_right_after_pausing_keeps_its_reserve(ne
     scene.write_as_snapshot(scene.a, 90)
     pause(scene.a, RESERVE - 13 * MIB)
     scene.write(scene.b, 40)
-    fill(scene.c, RESERVE // 2)  # too little even after it has shortened its WAL
-    wait_until("both have raised the alarm", lambda: len(scene.b.log_entries("an alarm has been raised")) >= 2)
+    names = map(str, itertools.count())
+
+    def count_alarms() -> int:
+        disks.add_ballast(os.path.dirname(scene.c.data_dir), RESERVE // 2, next(names))  # also what its WAL has freed
+        return sum("NOSPACE" in error for error in scene.cluster.status(scene.b).errors)
+
+    wait_until("both have raised the alarm", lambda: count_alarms() == 2, interval=0.2)
     time.sleep(5)  # the operator's reaction time
     scene.delete_and_compact(scene.b)
     scene.wait_until_current(scene.a)
