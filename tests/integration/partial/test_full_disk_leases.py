@@ -91,7 +91,6 @@ class Scene:
 def test_clients_that_know_another_member_keep_their_leases(new_clients: Callable[[], Clients], role: str) -> None:
     scene = Scene(new_clients(), role)
     endpoints, ttl = [scene.victim, *scene.others], "--ttl=%d" % TTL_S
-    scene.clients.add_streams(scene.victim)
     lease = scene.grant(TTL_S)
     with scene.only_victim_accepts_clients():
         keeper, _ = scene.ctl("keep-alive", endpoints, "lease", "keep-alive", lease)
@@ -101,7 +100,10 @@ def test_clients_that_know_another_member_keep_their_leases(new_clients: Callabl
         scene.run_as(scene.members.credentials, endpoints, "service", "run", "--name=web", "--addr=web:80", ttl, "--",
                      "sleep", "infinity")
         scene.clients.add_libraries(scene.victim)
-        keys = scene.wait_for_keys(6)
+        scene.wait_for_keys(5)
+    scene.clients.add_streams(scene.victim)  # it needs all members while it starts
+    scene.clients.wait_until_current(scene.healthy)
+    keys = scene.wait_for_keys(6)
     with scene.victim_withholds_data():
         scene.outlast(TTL_S)
         assert scene.leased_keys(scene.healthy) == keys
