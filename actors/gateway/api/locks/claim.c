@@ -424,14 +424,14 @@ static bool is_failed(const claim_t *self)
            self->state != CLEAN_UP;
 }
 
-/* Reads are retried indefinitely, so waiting clients survive a lost leader or an overloaded member. Writes are retried
- * only within the request timeout, so a new client gets an error in time. */
+/* Reads are retried unless they are denied, so waiting clients survive a lost leader or an overloaded member. Writes
+ * are retried only within the request timeout, so a new client gets an error in time. */
 static bool should_retry(const claim_t *self)
 {
     const composite_t *step = &self->composite;
     const api_t *api = step->api;
     if (!steps[self->state].writes) {
-        return !api->is_stopping;
+        return !api->is_stopping && !is_denied(step);
     }
     return composite_is_retryable(step) && !api_is_abandoned(api, step->call) &&
            api->now_us < step->call->started_us + api->cfg.request_timeout_us;

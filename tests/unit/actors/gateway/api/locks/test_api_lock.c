@@ -333,6 +333,24 @@ TEST(a_waiter_that_loses_its_permission_stops_waiting)
     assert_int_equal(virtual_node_composites(world->node), 0);
 }
 
+TEST(a_waiter_that_is_denied_while_it_reads_its_position_stops_waiting)
+{
+    world_t *world = *state;
+    grant(world, 1, 1000);
+    grant(world, 2, 1000);
+    lock(world, 1);
+    change_users(world, METHOD_AUTH_USER_ADD, "root", "secret");
+    change_users(world, METHOD_AUTH_USER_GRANT_ROLE, "root", "root");
+    virtual_node_hold_disk(world->node, true);
+    uint64_t second = lock(world, 2);
+    ask(world, METHOD_AUTH_ENABLE, &(Etcdserverpb__AuthRequest)ETCDSERVERPB__AUTH_REQUEST__INIT);
+    virtual_node_hold_disk(world->node, false);
+    virtual_node_advance(world->node, 20 * S);
+    assert_true(world->calls[second].ended);
+    assert_string_equal(world->calls[second].text, api_error_text(API_USER_EMPTY));
+    assert_int_equal(virtual_node_composites(world->node), 0);
+}
+
 TEST(a_server_granted_lease_is_revoked_when_the_call_is_cancelled)
 {
     world_t *world = *state;
