@@ -13,6 +13,7 @@ target_link_libraries(sim PRIVATE test_support native_client)
 #   --stalls       actors stop in the middle of a turn
 #   --pipelines    clients pipeline puts, which must survive faults of the leader
 #   --full-disks   disks fill, and are freed again
+#   --programs     programs on libquoral's cores use the ZeroMQ gateway, and one member stays sick
 #   --join         members form and repair the cluster; `--scenario each` runs one directed scenario per seed
 #   --accident     an operator's mistake could split the cluster; `each` takes the accidents in turn
 #   --operation    a legitimate operation must cause no conflict; it also accepts `each`
@@ -25,11 +26,13 @@ if(QUORAL_SANITIZE OR CMAKE_BUILD_TYPE STREQUAL "Debug")
     ci_test(sim.lost_history sim --seeds 3 --lost-history)
     ci_test(sim.checkpoints sim --first 26 --seeds 3 --checkpoints)
     ci_test(sim.full_disks sim --first 31 --seeds 2 --full-disks --pipelines)
+    ci_test(sim.programs sim --seeds 4 --programs)
     ci_test(sim.unattended sim --seeds 1 --unattended --seconds 600)
     ci_test(sim.join sim --seeds 4 --join)
     ci_test(sim.accidents sim --first 5 --seeds 1 --accident each)
     ci_test(sim.operations sim --seeds 1 --operation first_machine_replaced)
     hunt_test(sim.seeds $<TARGET_FILE:sim> --first @SEED@ --seeds 20)
+    hunt_test(sim.programs $<TARGET_FILE:sim> --first @SEED@ --seeds 100 --programs)
 else()
     # With 100 seeds or more, the simulator also checks that each kind of fault has occurred.
     ci_test(sim.seeds sim --first 16 --seeds 100)
@@ -42,6 +45,7 @@ else()
     ci_test(sim.pipelines sim --seeds 15 --pipelines)
     ci_test(sim.full_disks sim --seeds 15 --full-disks)
     ci_test(sim.join_full_disks sim --seeds 10 --join --full-disks --pipelines)
+    ci_test(sim.programs sim --seeds 100 --programs)
     ci_test(sim.unattended sim --seeds 1 --unattended --seconds 1800)
     ci_test(sim.join sim --seeds 40 --join)
     # The rules once misjudged these runs: an early wipe in a static cluster, and a member that misses two removals.
@@ -61,6 +65,8 @@ else()
     hunt_test(sim.pipelines $<TARGET_FILE:sim> --first @SEED@ --seeds 200 --pipelines)
     hunt_test(sim.full_disks $<TARGET_FILE:sim> --first @SEED@ --seeds 200 --full-disks --pipelines)
     hunt_test(sim.join_full_disks $<TARGET_FILE:sim> --first @SEED@ --seeds 90 --join --full-disks --pipelines)
+    hunt_test(sim.programs $<TARGET_FILE:sim> --first @SEED@ --seeds 3000 --programs)
+    hunt_test(sim.join_programs $<TARGET_FILE:sim> --first @SEED@ --seeds 2000 --join --programs)
     hunt_test(sim.join $<TARGET_FILE:sim> --first @SEED@ --seeds 600 --join)
     hunt_test(sim.join_long $<TARGET_FILE:sim> --first @SEED@ --seeds 100 --join --seconds 120)
     hunt_test(sim.join_scenarios $<TARGET_FILE:sim> --first @SEED@ --seeds 200 --scenario each)

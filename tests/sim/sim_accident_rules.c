@@ -77,7 +77,7 @@ static void ask(member_t *member)
     const api_call_t info = {.method = kind == ASK_PUT ? METHOD_PUT : METHOD_RANGE,
                              .deadline_us = DEADLINE_NONE,
                              .connection = 1};
-    api_call_begin(member_api(member, call), call, &info, local_us);
+    member_call_begin(member, call, info);
     api_call_message(member_api(member, call), call, &message, local_us);
     api_call_half_close(member_api(member, call), call, local_us);
     member_poke_gateway(member, call);

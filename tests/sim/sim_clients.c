@@ -365,7 +365,7 @@ static void begin(clients_t *self, size_t client, member_t *member)
     op->began_us = sim->now_us;
     op->give_up_us = sim->now_us + (op->insists ? GIVE_UP_US : patience_us(sim));
     op->floor = self->shown;
-    op->serializable_floor = member->serializable_revision[member_gateway_of(op->call)];
+    op->serializable_floor = member->serializable_revision[member_gateway_of(member, op->call)];
     if (op->kind == OP_REVOKE) {
         ref_lease_t *lease = reference_lease(sim->reference, op->lease);
         lease->revoke_asked = true;
@@ -382,7 +382,7 @@ static void begin(clients_t *self, size_t client, member_t *member)
     }
     api_call_t info = {
         .method = method, .deadline_us = DEADLINE_NONE, .connection = is_careless(sim, client) ? 1 : 2 + client};
-    api_call_begin(member_api(member, call), call, &info, local_us);
+    member_call_begin(member, call, info);
     api_call_message(member_api(member, call), call, &request, local_us);
     if (op->kind != OP_KEEPALIVE) {
         api_call_half_close(member_api(member, call), call, local_us);
@@ -485,7 +485,7 @@ static void show(clients_t *self, const op_t *op, int64_t revision)
     if (revision > self->shown) {
         self->shown = revision;
     }
-    int64_t *shown = &member->shown[member_gateway_of(op->call)];
+    int64_t *shown = &member->shown[member_gateway_of(member, op->call)];
     if (revision > *shown) {
         *shown = revision;
     }
@@ -560,7 +560,7 @@ static void check_range(clients_t *self, const op_t *op, slice_t message)
     int64_t revision = range->header->revision;
     member_t *member = &sim->members[op->slot];
     if (op->kind == OP_GET_SERIALIZABLE) {
-        int64_t *seen = &member->serializable_revision[member_gateway_of(op->call)];
+        int64_t *seen = &member->serializable_revision[member_gateway_of(member, op->call)];
         if (revision < op->serializable_floor) {
             sim_fail(sim, "m%u: serializable reads go back from %" PRId64 " to %" PRId64, op->slot,
                      op->serializable_floor, revision);
@@ -742,14 +742,16 @@ static void check_refusal(clients_t *self, const op_t *op, grpc_code_t code, con
             (code == GRPC_DATA_LOSS && (sim->was_corrupt || reference_is_corrupt(sim->reference)));
     bool grows = op->kind == OP_PUT || op->kind == OP_PUT_LEASED || op->kind == OP_TXN ||
                  op->kind == OP_GRANT || op->kind == OP_RESTORE_KEY;
-    known |= code == GRPC_ABORTED && op->kind == OP_RESTORE_KEY;
+    known |= code == GRPC_ABORTED && (op->kind == OP_RESTORE_KEY || sim->options.has_small_memory);
     bool is_without_room = code == GRPC_RESOURCE_EXHAUSTED && grows &&
                            (sim->options.quota_bytes || sim->options.has_full_disks);
     sim->counts[COUNT_WITHOUT_ROOM] += is_without_room;
     known |= is_without_room;
     /* Clients take "leader changed" to mean that the request had no effect. */
     known &= op->kind == OP_KEEPALIVE || strcmp(why, api_error_text(API_LEADER_CHANGED)) != 0;
-    known &= strcmp(why, api_error_text(API_TOO_MANY_REQUESTS)) != 0; /* nobody here exceeds its share */
+    if (strcmp(why, api_error_text(API_TOO_MANY_REQUESTS)) == 0 || strcmp(why, api_error_text(API_BUSY)) == 0) {
+        known = sim->options.has_small_memory; /* nobody here exceeds its share */
+    }
     if (!known) {
         sim_fail(sim, "kind %d ends with code %d: %s", op->kind, code, why);
     }

@@ -140,7 +140,7 @@ void damage_delivered(member_t *member, actor_id_t to, const msg_t *msg)
 
 void damage_check_answer(const member_t *member, uint64_t call)
 {
-    if (member->is_barred[member_gateway_of(call)]) {
+    if (member->is_barred[member_gateway_of(member, call)]) {
         sim_fail(member->sim, "m%u answers from a store that it knows to differ", member->slot);
     }
 }

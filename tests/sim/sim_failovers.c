@@ -78,7 +78,7 @@ static void transfer(member_t *leader, const member_t *target)
     buf_field_u64(&fields, PB_MOVE_LEADER_REQUEST_TARGET_ID, target->id);
     bytes_t *request = buf_take_bytes(&fields);
     api_call_t info = {.method = METHOD_MOVE_LEADER, .deadline_us = DEADLINE_NONE};
-    api_call_begin(member_api(leader, call), call, &info, now_us);
+    member_call_begin(leader, call, info);
     api_call_message(member_api(leader, call), call, &request, now_us);
     api_call_half_close(member_api(leader, call), call, now_us);
     member_poke_gateway(leader, call);

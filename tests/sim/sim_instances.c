@@ -220,7 +220,7 @@ static void begin_call(instances_t *self, size_t index, const native_message_t *
     uint64_t local_us = member_local_us(member);
     api_call_t info = {.method = method, .deadline_us = DEADLINE_NONE};
     bytes_t *body = bytes_new(request->body.data, request->body.len);
-    api_call_begin(member_api(member, id), id, &info, local_us);
+    member_call_begin(member, id, info);
     api_call_message(member_api(member, id), id, &body, local_us);
     api_call_half_close(member_api(member, id), id, local_us);
     member_poke_gateway(member, id);
@@ -314,7 +314,7 @@ static void ask(instances_t *self, size_t index)
     quoral__applied_request__pack(&request, packed);
     uint64_t local_us = member_local_us(member);
     api_call_t info = {.method = METHOD_NATIVE_APPLIED, .deadline_us = DEADLINE_NONE};
-    api_call_begin(member_api(member, id), id, &info, local_us);
+    member_call_begin(member, id, info);
     api_call_message(member_api(member, id), id, &body, local_us);
     api_call_half_close(member_api(member, id), id, local_us);
     member_poke_gateway(member, id);

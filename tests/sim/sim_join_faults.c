@@ -38,7 +38,7 @@ static void call(sim_t *sim, method_t method, const ProtobufCMessage *message)
     uint64_t local_us = member_local_us(member);
     bytes_t *request = join_message_encode(message);
     const api_call_t info = {.method = method, .deadline_us = DEADLINE_NONE};
-    api_call_begin(member_api(member, id), id, &info, local_us);
+    member_call_begin(member, id, info);
     api_call_message(member_api(member, id), id, &request, local_us);
     api_call_half_close(member_api(member, id), id, local_us);
     member_poke_gateway(member, id);

@@ -94,7 +94,7 @@ const put_t *pipelines_put(pipelines_t *self, member_t *member, unsigned gateway
                        .flags = CALL_RETRIES | (gateway == ZMQ_GATEWAY ? CALL_FAILS_OVER : 0),
                        .connection = CONNECTION};
     bytes_t *request = make_put(put->value);
-    api_call_begin(member_api(member, call), call, &info, now_us);
+    member_call_begin(member, call, info);
     api_call_message(member_api(member, call), call, &request, now_us);
     api_call_half_close(member_api(member, call), call, now_us);
     member_poke_gateway(member, call);
@@ -157,7 +157,7 @@ void pipelines_on_end(pipelines_t *self, const member_t *member, uint64_t call, 
         return; /* a delayed refusal can follow a cancellation */
     }
     sim_trace(self->sim, "the put of v%" PRIu64 " gets %d %s", put->value, code, why);
-    self->all[member->slot][member_gateway_of(call)].open--;
+    self->all[member->slot][member_gateway_of(member, call)].open--;
     writes_on_end(self->sim->writes, put->value, code, why);
 }
 

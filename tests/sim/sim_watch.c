@@ -81,13 +81,13 @@ static void open_stream(watches_t *self, size_t index, member_t *member, bool fr
     watcher->created = false;
     watcher->from_now = from_now;
     /* A member that lags may show others' writes again, as in etcd. */
-    watcher->floor = member->shown[member_gateway_of(watcher->call)];
+    watcher->floor = member->shown[member_gateway_of(member, watcher->call)];
     sim_trace(sim, "w%zu opens at m%u from %" PRId64, index, member->slot,
               watcher->from_now ? 0 : watcher->next);
     uint64_t local_us = member_local_us(member);
     uint64_t call = watcher->call;
     api_call_t info = {.method = METHOD_WATCH, .deadline_us = DEADLINE_NONE};
-    api_call_begin(member_api(member, call), call, &info, local_us);
+    member_call_begin(member, call, info);
     bytes_t *request = make_request(watcher);
     api_call_message(member_api(member, call), call, &request, local_us);
     bytes_unref(&request);
