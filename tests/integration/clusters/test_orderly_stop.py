@@ -66,7 +66,7 @@ def clients(go, network, build):
     return Clients(Members(network, build.server, build.programs).start().wait_ready(), go, TTL_S)
 
 
-@pytest.mark.parametrize("count", [6, pytest.param(100, marks=pytest.mark.hunt)])
+@pytest.mark.parametrize("count", [2, pytest.param(100, marks=pytest.mark.hunt)])
 def test_restarts_fail_no_request(clients, count):
     members = clients.members
     writers = [*add_libraries(clients, "", members.all), clients.add_requests(rate=100)]

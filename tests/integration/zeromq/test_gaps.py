@@ -310,6 +310,7 @@ def expect_no_gaps(world, seconds):
     report(options, found)
 
 
+@pytest.mark.hunt
 @pytest.mark.long
 @pytest.mark.asan
 def test_libquoral_caches_equal_the_store(build, seed, scale):

@@ -448,7 +448,7 @@ def test_without_a_leader_marks_say_so(cluster):
     cache.wait("marks do not tell that there is one again", lambda: not cache.leaderless)
 
 
-@pytest.mark.ci_only("secured")
+@pytest.mark.hunt
 def test_members_die_under_their_caches(cluster, seed, scale):
     """kill -9 and restart, one after the other, while others write; whose member is gone moves to another one."""
     rng = random.Random(seed)

@@ -158,6 +158,7 @@ class Run:
 
 FAULTS = [Run.large_value, Run.kill, Run.kill_all, Run.partition, Run.slow_reading, Run.compaction, Run.restore,
           Run.recreate]
+FAILOVERS = [Run.kill, Run.kill_all, Run.partition]  # CI leaves them to sim --programs
 
 
 @pytest.fixture
@@ -167,18 +168,20 @@ def commands(names):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("names, secret, rounds", [
-    pytest.param(["guide", "unfiltered", "c", "w", "unfiltered-w"], False, 1, id="short"),
-    pytest.param(["guide", "unfiltered", "c", "w", "unfiltered-w"], True, 4, id="secured", marks=pytest.mark.hunt),
-    pytest.param(["guide", "unfiltered", "c", "go-zeromq", "unfiltered-w"], False, 4, id="open",
+@pytest.mark.parametrize("names, secret, faults", [
+    pytest.param(["guide", "unfiltered", "c", "w", "unfiltered-w"], False,
+                 [fault for fault in FAULTS if fault not in FAILOVERS], id="short"),
+    pytest.param(["guide", "unfiltered", "c", "w", "unfiltered-w"], True, FAULTS * 4, id="secured",
                  marks=pytest.mark.hunt),
-    pytest.param(["py", "go", "mjs"], False, 1, id="examples", marks=pytest.mark.hunt)])
-def test_subscribers_equal_the_store(commands, network, build, new_cluster, seed, secret, rounds):
+    pytest.param(["guide", "unfiltered", "c", "go-zeromq", "unfiltered-w"], False, FAULTS * 4, id="open",
+                 marks=pytest.mark.hunt),
+    pytest.param(["py", "go", "mjs"], False, FAULTS, id="examples", marks=pytest.mark.hunt)])
+def test_subscribers_equal_the_store(commands, network, build, new_cluster, seed, secret, faults):
     cluster = new_cluster(PROGRESS, join=True, zeromq=True, secret=secret, timing=BRISK,
                           make=lambda binary, data_dir, label: netns.PlacedServer(
                               network.add_node(), binary, data_dir, label))
     run = Run(build, cluster, commands, seed, cluster.environment())
-    for fault in run.random.sample(FAULTS * rounds, len(FAULTS) * rounds):
+    for fault in run.random.sample(faults, len(faults)):
         print("seed %d, revision %d: %s" % (seed, run.record.revision, fault.__name__), flush=True)
         run.traffic()
         fault(run)
