@@ -195,13 +195,23 @@ void join_expect_calm(sim_t *sim, uint64_t micros)
     }
 }
 
+static bool has_any_log(const sim_t *sim)
+{
+    for (size_t i = 0; i < sim->join->count; i++) {
+        if (sim->members[i].exists) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* A founder that has seen a cluster founds no other until `quoralutl clear-conflict`, even if nothing is left of it. */
 static void start_all(sim_t *sim)
 {
-    bool is_anything_left = false;
-    for (size_t i = 0; i < sim->join->count; i++) {
-        is_anything_left |= sim->members[i].exists;
+    if (!has_any_log(sim) && sim->join->cluster_id) {
+        join_run_for(sim, 3 * SECOND_US); /* the last frames of that cluster are still on their way */
     }
+    bool is_anything_left = has_any_log(sim);
     for (size_t i = 0; i < sim->join->count; i++) {
         member_t *member = &sim->members[i];
         if (!machine_of(member)->has_join || (!is_anything_left && sim->join->cluster_id)) {

@@ -39,7 +39,7 @@ struct program_request {
     uint64_t sent_id;               /* of its latest call, */
     const connection_t *connection; /* which was sent here */
     int64_t revision, lease;        /* 0 until it is applied */
-    bool is_denied;
+    bool is_acknowledged, is_denied; /* for writes */
 };
 
 static program_request_t *find(const programs_t *self, uint64_t value)
@@ -74,6 +74,18 @@ static void check_order(const programs_t *self, const program_request_t *request
                           later->connection == request->connection ? "the same connection" : "an earlier connection");
         }
     }
+}
+
+bool requests_is_overtaken(const client_call_t *call)
+{
+    const program_request_t *request = call->owner;
+    const program_request_t *later = request;
+    while (!call->is_repeatable && (later = find(request->program->all, later->value + 1)) != NULL) {
+        if (later->program == request->program && (later->revision || later->is_acknowledged)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* A delete has no value, so its number is in the end of its range. */
@@ -182,6 +194,7 @@ static void on_done(client_call_t *call, uint64_t now_us)
         return;
     }
     int64_t revision = requests_revision_of(call->answer);
+    request->is_acknowledged = !call->is_repeatable;
     (call->is_repeatable ? check_read : check_write)(request, revision);
     *(call->is_repeatable ? &requester->read_us : &requester->written_us) = now_us;
     program->sim->counts[call->is_repeatable ? COUNT_PROGRAM_READS : COUNT_PROGRAM_WRITES]++;

@@ -1,7 +1,7 @@
 /* The end of sim --programs. Random faults mostly end before the request timeout, at which many of a member's refusals
  * begin. So after they have healed, one member stays sick for 40 s. The first rule is for all programs:
  *
- *   recovery      Once all faults are healed, every program works again.
+ *   recovery      Once all faults are healed, every member catches up, and every program works again.
  *
  * The others hold while the member is sick, for programs that know all voters:
  *
@@ -41,7 +41,8 @@ enum {
     RECOVERY_US = 150 * US_PER_S,               /* an alarm clears after a minute */
     QUICK_ELECTION_US = 3 * ELECTION_US - 2 * HEARTBEAT_US,
     SLOW_CLAIMS_US = 20 * US_PER_S,
-    STOP_US = 10 * US_PER_S
+    STOP_US = 10 * US_PER_S,
+    AMPLE_BYTES = 1 << 30
 };
 
 struct sickness {
@@ -66,6 +67,15 @@ static bool can_fail_over(const program_t *program)
     return self && self->knows_voters[program->index] && !users_is_dismissed(program);
 }
 
+static unsigned running_slots(const sim_t *sim)
+{
+    unsigned slots = 0;
+    for (uint32_t slot = 0; slot < SIM_MEMBERS_MAX; slot++) {
+        slots |= (unsigned)(sim->members[slot].up && sim->members[slot].belongs) << slot;
+    }
+    return slots;
+}
+
 /* ---- what programs report ---- */
 
 void sickness_on_expiry(const program_t *program, const char *what)
@@ -75,13 +85,20 @@ void sickness_on_expiry(const program_t *program, const char *what)
     }
 }
 
+/* A write fails if a later one overtakes it, which can happen when its member recovers between the two. */
+static bool must_outlast_pause(const sickness_t *self, const program_t *program, const client_call_t *call)
+{
+    return !self->was_leader && call->deadline_us > self->began_us + self->pause_us + US_PER_S &&
+           (program_known_slots(program) & running_slots(program->sim)) && !requests_is_overtaken(call);
+}
+
 static bool must_succeed(const sickness_t *self, const program_t *program, const client_call_t *call, uint32_t slot)
 {
     bool is_quick = self->led_us && self->led_us < self->began_us + QUICK_ELECTION_US;
     bool is_healthy = slot < SIM_MEMBERS_MAX && slot != self->member->slot;
     switch (self->kind) {
     case STOPPED: return can_fail_over(program);
-    case DISK_PAUSE: return !self->was_leader && call->deadline_us > self->began_us + self->pause_us + US_PER_S;
+    case DISK_PAUSE: return must_outlast_pause(self, program, call);
     case HUNG_DISK:
     case ALL_DISKS_PAUSE: return false;
     default: return is_quick && is_healthy && !call->is_repeatable;
@@ -91,9 +108,10 @@ static bool must_succeed(const sickness_t *self, const program_t *program, const
 void sickness_on_failure(const program_t *program, const client_call_t *call, uint32_t slot)
 {
     const sickness_t *self = program->all->sickness;
-    /* A write can fail if its member needs a snapshot. */
-    if (self && self->snapshots == program->sim->counts[COUNT_SNAPSHOTS] && !users_is_dismissed(program) &&
-        must_succeed(self, program, call, slot)) {
+    /* A write can fail if its member needs a snapshot, or if it was delayed beyond the TTL of its key. */
+    bool has_expired = call->expiring && call->code == GRPC_NOT_FOUND;
+    if (self && self->snapshots == program->sim->counts[COUNT_SNAPSHOTS] && !has_expired &&
+        !users_is_dismissed(program) && must_succeed(self, program, call, slot)) {
         programs_fail(program->all, "no-error", "%s of p%u fails at m%u: %.*s", call->method, program->index, slot,
                       (int)call->text.len, (const char *)call->text.data);
     }
@@ -122,15 +140,6 @@ static bool takes_put(member_t *member)
     return pipelines_await(pipelines, pipelines_put(pipelines, member, 0, 0)) == GRPC_OK;
 }
 
-static unsigned running_slots(const sim_t *sim)
-{
-    unsigned slots = 0;
-    for (uint32_t slot = 0; slot < SIM_MEMBERS_MAX; slot++) {
-        slots |= (unsigned)(sim->members[slot].up && sim->members[slot].belongs) << slot;
-    }
-    return slots;
-}
-
 /* Does what the manual asks after a change of members: programs get the new endpoints. */
 static void update_endpoints(programs_t *self)
 {
@@ -148,6 +157,13 @@ static void await_recovery(programs_t *self)
     sim_t *sim = self->sim;
     uint64_t since_us = programs_now_us(sim);
     int64_t revision = reference_revision(sim->reference);
+    for (const member_t *member = sim->members; member < sim->members + SIM_MEMBERS_MAX; member++) {
+        while (member->up && member->belongs && api_status(member->apis[0]).revision < revision) {
+            if (programs_now_us(sim) > since_us + RECOVERY_US || !sim_step(sim)) {
+                programs_fail(self, "recovery", "m%u does not catch up", member->slot);
+            }
+        }
+    }
     for (program_t *program = self->items; program < self->items + PROGRAMS; program++) {
         const char *stalled = NULL;
         while ((stalled = users_are_ready(self) ? find_stalled(program, since_us, revision) : "user") != NULL &&
@@ -237,6 +253,7 @@ static void make_follower_lag(programs_t *self, member_t *leader, member_t *foll
     member_crash(follower, CRASH_PROCESS);
     programs_rush(self, US_PER_S);
     sim_run(self->sim, 0, 3ULL * US_PER_S);
+    leader->log_memory.limit = AMPLE_BYTES;
     member_start(follower);
 }
 
@@ -245,10 +262,14 @@ static bool has_synced_all(const member_t *member)
     return replicator_of(member)->durable == raft_log_last_index(&replicator_of(member)->log);
 }
 
-/* Prefers the leader, and a member that a program uses. */
+/* Prefers the leader, and a member that a program uses, above all one that has no other. */
 static member_t *choose_victim(programs_t *self, member_t *leader, member_t *const *voters, size_t count)
 {
     uint32_t slot = program_slot(&self->items[sim_below(self->sim, PROGRAMS)]);
+    for (const program_t *program = self->items; program < self->items + PROGRAMS; program++) {
+        bool is_tied = program_known_slots(program) == 1U << program_slot(program);
+        slot = is_tied && sim_chance(self->sim, 700) ? program_slot(program) : slot;
+    }
     member_t *victim = voters[sim_below(self->sim, count)];
     for (size_t i = 0; i < count; i++) {
         victim = voters[i]->slot == slot ? voters[i] : victim;
@@ -289,7 +310,7 @@ static void begin(programs_t *self, sickness_t *sickness, member_t *const *voter
     }
     *sickness = (sickness_t){.kind = kinds[sim_below(sim, sizeof kinds / sizeof *kinds)]};
     sickness->member = choose_victim(self, leader, voters, count);
-    sickness->pause_us = US_PER_S + sim_below(sim, (sickness->kind == DISK_PAUSE ? 5ULL : 3ULL) * US_PER_S);
+    sickness->pause_us = (sickness->kind == DISK_PAUSE ? 3ULL : 1ULL) * US_PER_S + sim_below(sim, 3ULL * US_PER_S);
     for (size_t i = 0; i < PROGRAMS; i++) {
         sickness->knows_voters[i] = (program_known_slots(&self->items[i]) & voter_slots) == voter_slots;
     }
@@ -373,11 +394,15 @@ static void cure(programs_t *self)
     sim_run(self->sim, 0, 2ULL * US_PER_S);
 }
 
-/* The manual's times assume that threads and disks are not slow as well. */
+/* The manual's times assume that threads and disks are not slow as well, and that memory is not short. */
 void programs_heal(programs_t *self)
 {
     self->sim->options.slow_hop_us = 1000;
     self->sim->options.disk_us = earlier(self->sim->options.disk_us, 5000);
+    self->sim->has_ample_memory = true;
+    for (size_t i = 0; i < SIM_MEMBERS_MAX; i++) {
+        self->sim->members[i].log_memory.limit = AMPLE_BYTES;
+    }
     sockets_heal(self->sim->sockets);
 }
 
