@@ -201,7 +201,7 @@ void peer_rig_send(core_test_t *test, actor_id_t from, uint64_t member, peer_kin
     prng_t prng = {.state = 9};
     msg_t *msg = msg_new(MSG_PEER);
     msg->u.peer = (msg_peer_t){.member = member, .content = peer_sample(kind, &prng)};
-    while (kind == PEER_APPEND && peer_msg_level(msg->u.peer.content) > 0) {
+    while ((kind == PEER_APPEND || kind == PEER_PROPOSE_FWD) && peer_msg_level(msg->u.peer.content) > 0) {
         peer_msg_free(&msg->u.peer.content); /* not a broadcast */
         msg->u.peer.content = peer_sample(kind, &prng);
     }
