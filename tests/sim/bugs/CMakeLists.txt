@@ -11,7 +11,7 @@ foreach(patch ${patches})
     separate_arguments(options)
     set(arguments --bug ${name} --rule ${rule} ${options})
     ci_test(sim.patch.${name} ${PATCH_TOOL} --dry-run --force -p1 -d ${PROJECT_SOURCE_DIR} -i ${patch})
-    # The search ends at the first seed that finds the bug. The rarest bugs take a few hundred.
+    # The search ends at the first seed that finds the bug. The rarest bugs can take a thousand.
     hunt_test(sim.bug.${name} $<TARGET_FILE:${program}> ${arguments} --first @SEED@ --seeds 5000)
 endforeach()
 ci_program(sim_bug_span_without_overlay)
