@@ -389,8 +389,10 @@ static void on_answer(api_t *self, lease_service_t *service, msg_lease_answer_t 
     if (!call) {
         return;
     }
+    /* etcd's C++ client gives up its lease when its stream ends. A client that requires a leader fails over instead. */
+    bool awaits_next = answer->error == API_LEADER_CHANGED && !(call->flags & CALL_REQUIRE_LEADER);
     /* The lease actor cannot tell clients apart, so its refusal may hit one that has asked for little. */
-    if (answer->error == API_NO_LEADER || answer->error == API_TOO_MANY_REQUESTS) {
+    if (awaits_next || answer->error == API_NO_LEADER || answer->error == API_TOO_MANY_REQUESTS) {
         ask(service, answer->req_id, answer->op, answer->id);
         service->asks.retry_us = self->now_us + API_LEADER_RETRY_US;
         return;

@@ -218,15 +218,38 @@ TEST(an_unanswered_keepalive_ends_its_stream)
     answer(rig, &ask, API_NONE, 10, 10); /* nobody's */
 }
 
-TEST(an_error_ends_the_stream)
+TEST(a_leader_that_steps_down_ends_only_the_questions_that_require_a_leader)
 {
     api_rig_t *rig = *state;
-    uint64_t call = api_rig_begin(rig, METHOD_LEASE_KEEP_ALIVE);
-    keep_alive(rig, call, 1);
-    api_rig_turn(rig);
-    msg_lease_ask_t ask = expect_ask(rig, LEASE_OP_KEEPALIVE);
-    answer(rig, &ask, API_LEADER_CHANGED, 0, 0);
-    api_rig_expect_error(rig, call, API_LEADER_CHANGED);
+    for (unsigned i = 0; i < 4; i++) {
+        bool is_keepalive = i & 1;
+        unsigned flags = i & 2 ? CALL_REQUIRE_LEADER : 0;
+        lease_op_t op = is_keepalive ? LEASE_OP_KEEPALIVE : LEASE_OP_TIME_TO_LIVE;
+        uint64_t call = ++rig->last_call;
+        api_call_t info = {.method = is_keepalive ? METHOD_LEASE_KEEP_ALIVE : METHOD_LEASE_TIME_TO_LIVE,
+                           .deadline_us = DEADLINE_NONE,
+                           .flags = flags,
+                           .connection = 1};
+        api_call_begin(rig->api, call, &info, rig->core.now_us);
+        keep_alive(rig, call, 1); /* the two requests have the same encoding */
+        api_rig_turn(rig);
+        msg_lease_ask_t ask = expect_ask(rig, op);
+        api_rig_role(rig, ROLE_FOLLOWER, 0);
+        answer(rig, &ask, API_LEADER_CHANGED, 0, 0);
+        rig->core.now_us += 6000000;
+        api_rig_turn(rig);
+        api_rig_role(rig, ROLE_LEADER, RIG_MEMBER_ID);
+        api_rig_turn(rig);
+        if (flags) {
+            api_rig_expect_error(rig, call, API_LEADER_CHANGED);
+            continue;
+        }
+        assert_int_equal(api_rig_call(rig, call)->count, 0);
+        ask = expect_ask(rig, op);
+        answer(rig, &ask, API_NONE, 10, 10);
+        api_rig_turn(rig);
+        assert_int_equal(api_rig_call(rig, call)->count, 1);
+    }
 }
 
 TEST(questions_wait_for_a_leader)
