@@ -441,7 +441,6 @@ typedef struct {
 typedef struct {
     uint64_t member;
     bool is_active;
-    bool has_closed; /* its connection has closed, so its process has probably ended */
     uint64_t since_us;
 } msg_peer_status_t;
 

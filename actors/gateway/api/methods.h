@@ -40,21 +40,22 @@ typedef enum {
 #define API_METHODS(X) \
     X(RANGE, "etcdserverpb.KV", "Range", RPC_UNARY, NEEDS_RIGHTS, decode_range, \
       KV, api_on_range, .check_read = api_check_read_range, .read = api_range_read, .slice = api_response_slice, \
-      .for_learners = true, .prefetches = true, .uses_keys = true, .reads_copy = true, .withholds = WITHHOLD_READ) \
+      .for_learners = true, .prefetches = true, .uses_keys = true, .reads_copy = true, .withholds = WITHHOLD_READ, \
+      .timeout_error = API_TIMEOUT) \
     X(RANGE_STREAM, "etcdserverpb.KV", "RangeStream", RPC_SERVER_STREAM, NEEDS_RIGHTS, decode_range, \
       KV, api_on_range_stream, .check_read = api_check_read_range, .read = api_range_stream_read, \
       .slice = api_range_stream_slice, .destroy = api_range_stream_destroy, .uses_keys = true, \
       .withholds = WITHHOLD_READ) \
     X(PUT, "etcdserverpb.KV", "Put", RPC_UNARY, NEEDS_RIGHTS, decode_put, \
       KV, api_on_put, .slice = api_response_slice, .costs_its_size = true, .uses_keys = true, \
-      .fails_on_timeout = true, .writes = true, .is_ordered = true) \
+      .writes = true, .is_ordered = true) \
     X(DELETE_RANGE, "etcdserverpb.KV", "DeleteRange", RPC_UNARY, NEEDS_RIGHTS, decode_delete_range, \
-      KV, api_on_delete_range, .slice = api_response_slice, .uses_keys = true, .fails_on_timeout = true, \
+      KV, api_on_delete_range, .slice = api_response_slice, .uses_keys = true, \
       .writes = true, .is_ordered = true) \
     X(TXN, "etcdserverpb.KV", "Txn", RPC_UNARY, NEEDS_RIGHTS, decode_txn, \
       KV, api_on_txn, .check_read = api_txn_check_read, .read = api_txn_read, .slice = api_txn_slice, \
       .destroy = api_txn_destroy, .unpacks = true, .uses_keys = true, .withholds = WITHHOLD_READ, \
-      .fails_on_timeout = true, .writes = true, .is_ordered = true) \
+      .writes = true, .is_ordered = true) \
     X(COMPACT, "etcdserverpb.KV", "Compact", RPC_UNARY, NEEDS_ROOT, decode_compaction, \
       KV, api_on_compact, .uses_keys = true, .writes = true) \
     X(WATCH, "etcdserverpb.Watch", "Watch", RPC_BIDI_STREAM, NEEDS_RIGHTS, decode_watch, \
@@ -75,7 +76,7 @@ typedef enum {
       LEASE, api_on_leases, .check_read = api_leases_check_read, .read = api_leases_read, \
       .destroy = api_lease_reply_destroy, .withholds = WITHHOLD_CALL) \
     X(MEMBER_LIST, "etcdserverpb.Cluster", "MemberList", RPC_UNARY, NEEDS_USER, decode_member_list, \
-      CLUSTER, api_on_member_list, .read = api_members_read, .in_conflict = true) \
+      CLUSTER, api_on_member_list, .read = api_members_read, .in_conflict = true, .timeout_error = API_TIMEOUT) \
     X(MEMBER_ADD, "etcdserverpb.Cluster", "MemberAdd", RPC_UNARY, NEEDS_ROOT, decode_member_add, \
       CLUSTER, api_on_member_add, .read = api_members_read, .applied = api_change_applied, \
       .in_doubt = api_change_in_doubt) \

@@ -158,7 +158,6 @@ void peer_notify_status(const peer_link_t *link, outbox_t *out)
     msg_peer_status_t status = {.member = link->id,
                                 .is_active =
                                     link->is_active && link->is_member && link->gone_us == 0,
-                                .has_closed = link->gone_us != 0,
                                 .since_us = link->gone_us ? link->gone_us : link->since_us};
     peer_notify_gateways(&status, out);
 }

@@ -1,4 +1,4 @@
-"""A lost write is not proposed again once its client has hung up, because that client may have written since."""
+"""A write that was lost or had no leader is not sent once its client has hung up, and may have written since."""
 
 import base64
 import json
@@ -8,10 +8,14 @@ import socket
 import ssl
 import struct
 
+import pytest
+
 from harness import native_client, resources, support, zmtp
 from harness.client import Client, rpc
 from harness.secret_cluster import CredentialCalls, curve_keys
 from partial.members import Members
+
+PENDING, QUEUED = "etcd_server_proposals_pending", 'quoral_client_queued_requests{kind="write"}'
 
 
 def connect(members, member, protocol="http/1.1"):
@@ -94,6 +98,35 @@ PROTOCOLS = [http1, http1_unlock, websocket, http2_json, grpc, zeromq, zeromq_un
 ENDINGS = {"stays": lambda connection: None, "closes": socket.socket.close, "half-closes": half_close}
 
 
+def connect_writers(members, member, observer):
+    writers = {}
+    for protocol in PROTOCOLS:
+        for ending in ENDINGS:
+            key = ("%s %s" % (protocol.__name__, ending)).encode()
+            observer.put(key, "new")
+            writers[key] = (*protocol(members, member, key), ending)
+    return writers
+
+
+def write_and_leave(writers, has_all):
+    for connection, request, _ in writers.values():
+        connection.sendall(request)
+    support.wait_until("the member has every write", has_all)
+    for connection, _, ending in writers.values():
+        ENDINGS[ending](connection)
+
+
+def check_that_only_stayers_wrote(writers, member, observer):
+    def overwritten():
+        return {key for key in writers if observer.get(key) != b"new"}
+
+    stayers = {key for key in writers if key.endswith(b"stays")}
+    support.wait_until("the writes of the clients that stayed are applied", lambda: overwritten() >= stayers)
+    support.wait_until("no write is pending", lambda: member.metric(PENDING) == member.metric(QUEUED) == 0)
+    assert overwritten() == stayers
+    assert b" 503 " in writers[b"http1 half-closes"][0].recv(4096)
+
+
 def test_only_a_client_that_stays_gets_its_lost_write_retried(network, build):
     members = Members(network, build.server, build.programs)
     for member in members.all:
@@ -101,35 +134,34 @@ def test_only_a_client_that_stays_gets_its_lost_write_retried(network, build):
     leader = members.start().wait_ready().in_role("leader")
     follower = members.others(leader)[0]
     observer = Client(follower, CredentialCalls(follower.target, members.credentials))
-    writers = {}
-    for protocol in PROTOCOLS:
-        for ending in ENDINGS:
-            key = ("%s %s" % (protocol.__name__, ending)).encode()
-            observer.put(key, "new")
-            writers[key] = (*protocol(members, follower, key), ending)
+    writers = connect_writers(members, follower, observer)
 
     patient, request = http1(members, follower, b"first attempt")
     patient.sendall(request)
     half_close(patient)
     assert b" 200 " in patient.recv(4096)
 
-    def has_pending(count):
-        return lambda: follower.metric("etcd_server_proposals_pending") == count
-
     leader.process.send_signal(signal.SIGSTOP)
     os.waitpid(leader.process.pid, os.WUNTRACED)
-    for connection, request, _ in writers.values():
-        connection.sendall(request)
-    support.wait_until("the follower has forwarded every write", has_pending(len(writers)))
-    for connection, _, ending in writers.values():
-        ENDINGS[ending](connection)
+    write_and_leave(writers, lambda: follower.metric(PENDING) == len(writers))
     leader.kill()
+    check_that_only_stayers_wrote(writers, follower, observer)
 
-    def overwritten():
-        return {key for key in writers if observer.get(key) != b"new"}
 
-    stayers = {key for key in writers if key.endswith(b"stays")}
-    support.wait_until("the writes of the clients that stayed are applied", lambda: overwritten() >= stayers)
-    support.wait_until("no write is pending", has_pending(0))
-    assert overwritten() == stayers
-    assert b" 503 " in writers[b"http1 half-closes"][0].recv(4096)
+@pytest.mark.hunt
+def test_only_a_client_that_stays_gets_its_write_sent_to_the_next_leader(network, build):
+    members = Members(network, build.server, build.programs)
+    for member in members.all:
+        member.extra.append("--election-timeout=10000")  # for a long request timeout
+    leader = members.start().wait_ready().in_role("leader")
+    follower, other = members.others(leader)
+    observer = Client(follower, CredentialCalls(follower.target, members.credentials))
+    writers = connect_writers(members, follower, observer)
+
+    other.process.send_signal(signal.SIGSTOP)
+    os.waitpid(other.process.pid, os.WUNTRACED)
+    leader.kill()
+    support.wait_until("the follower has no leader", lambda: not observer.status().leader)
+    write_and_leave(writers, lambda: follower.metric(QUEUED) == len(writers))
+    other.process.send_signal(signal.SIGCONT)
+    check_that_only_stayers_wrote(writers, follower, observer)

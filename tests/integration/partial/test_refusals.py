@@ -16,6 +16,7 @@ from partial import faults
 from partial.clients import KEY, attempts
 
 REFUSAL = (grpc.StatusCode.UNAVAILABLE, "there is no connection available")
+NEVER_SENT = (grpc.StatusCode.DEADLINE_EXCEEDED, "context deadline exceeded")
 TIMED_OUT = (grpc.StatusCode.UNAVAILABLE, "etcdserver: request timed out")
 
 
@@ -165,10 +166,7 @@ def test_a_member_without_a_quorum_holds_calls_for_the_request_timeout(new_clien
     support.wait_until("the member has no leader", lambda: not python.status().leader)
     support.wait_until("a write times out", lambda: TIMED_OUT[1] in error_of(python.put, "key")[1])
     # The member has held that write for its request timeout, which is longer than it takes to turn requests away.
-    began = time.monotonic()
-    error = error_as_clientv3(python, "KV/Put", rpc.PutRequest(key=b"key"))
-    # A member that cannot dial may miss the others' exits. It then counts as cut off, and refuses after 6.5 s.
-    assert TIMED_OUT[1] in error[1] or (was_behind and error == REFUSAL and time.monotonic() - began > 6), error
+    assert error_as_clientv3(python, "KV/Put", rpc.PutRequest(key=b"key")) == NEVER_SENT
     assert error_as_clientv3(python, "KV/Range", rpc.RangeRequest(key=b"key")) == TIMED_OUT
     assert python.get("key", serializable=True) == b"old"
     assert list(python.status().errors) == ["etcdserver: no leader"]

@@ -46,7 +46,6 @@ api_t *api_core_new(const api_cfg_t *cfg, const api_sink_t *sink, metrics_t *met
     header_init(&self->header, cfg->cluster_id, cfg->member_id);
     self->core->election_timeout_us = election_timeout(cfg);
     self->core->leaderless_due_us = DEADLINE_NONE;
-    self->core->cut_off.since_us = DEADLINE_NONE;
     self->core->recheck.pass = 1;
     self->revision = 1;
     self->core->compacted = -1;
@@ -448,7 +447,6 @@ static void destroy(void **self_p)
     heap_deinit(&self->core->heap);
     free(self->core->delayed.items);
     free(self->core->recheck.waiters);
-    free(self->core->cut_off.attempts);
     view_retire(&self->view);
     shared_unref(&self->store);
     for (size_t i = 0; i < self->cfg.client_url_count; i++) {

@@ -254,7 +254,6 @@ static void take_request(api_t *self, call_t *call, bytes_t **message_p)
     if (!call->has_taken_request && !admit_request(self, call, bytes_len(*message_p))) {
         return;
     }
-    api_count_attempt(self, call, bytes_slice(*message_p));
     if (!api_queue_if_blocked(self, call, message_p)) {
         api_handle_request(self, call, message_p, true);
     }

@@ -199,13 +199,21 @@ call_t *api_find_call(const api_t *self, uint64_t call_id)
     return id_map_get(&self->core->calls, call_id);
 }
 
+const call_t *api_client_call(const api_t *self, const call_t *call)
+{
+    const call_t *parent =
+        call->local && call->local->parent ? api_find_call(self, call->local->parent) : NULL;
+    return parent ? parent : call;
+}
+
 bool api_is_abandoned(const api_t *self, const call_t *call)
 {
-    if (call->local && call->local->parent) {
-        call = api_find_call(self, call->local->parent);
+    call = api_client_call(self, call);
+    if (call->local) {
+        return call->local->parent != 0;
     }
-    return !call || (call->id && !call->local && self->sink.is_abandoned &&
-                     self->sink.is_abandoned(self->sink.context, call->id));
+    return call->id && self->sink.is_abandoned &&
+           self->sink.is_abandoned(self->sink.context, call->id);
 }
 
 call_t *api_next_call(const api_t *self, size_t *at)

@@ -104,7 +104,6 @@ void api_on_peer_status(api_t *self, const msg_peer_status_t *status)
         uint64_t since_us = status->since_us ? status->since_us : 1;
         /* A closed connection and the silence after it are reported separately. */
         other->lost_us = other->since_us ? since_us : other->lost_us;
-        other->has_closed = other->since_us ? status->has_closed : other->has_closed;
         other->since_us = status->is_active ? since_us : 0;
     }
 }

@@ -19,9 +19,7 @@ static api_error_t timeout_error(const api_t *self, const call_t *call)
         metrics_add(self->metrics, METRIC_NATIVE_BEHIND, 1);
         return API_BEHIND;
     }
-    bool names_leader =
-        call->ops->asks_leader || (call->attempt == ATTEMPT_LAST && api_is_unsent(self, call));
-    if (names_leader && self->role.leader == 0) {
+    if (call->ops->asks_leader && self->role.leader == 0) {
         return API_NO_LEADER;
     }
     if (call->list == &self->core->level_waiters) {
@@ -34,8 +32,14 @@ static api_error_t timeout_error(const api_t *self, const call_t *call)
     if (call->held.count && self->store && !call->list) {
         return API_INVALID_AUTH_TOKEN; /* its login is not in this cluster's log */
     }
+    if (!call->proposal && call->ops->timeout_error) {
+        return call->ops->timeout_error;
+    }
+    if (api_invites_retry(self, call, api_client_call(self, call))) {
+        return API_DEADLINE_EXCEEDED;
+    }
     if (!call->proposal) {
-        return call->ops->timeout_error ? call->ops->timeout_error : API_TIMEOUT;
+        return API_TIMEOUT;
     }
     uint64_t window_us = 2 * self->core->election_timeout_us;
     uint64_t lost_us =
@@ -46,6 +50,17 @@ static api_error_t timeout_error(const api_t *self, const call_t *call)
         return API_TIMEOUT_LEADER_FAIL;
     }
     return is_connected(self, call) ? API_TIMEOUT : API_TIMEOUT_CONNECTION_LOST;
+}
+
+/* A question may have been due early in order to be turned away, for a reason that has ended since. A write that has
+ * waited for a leader must not time out just after it is sent, because no client could safely resend it. */
+static uint64_t extended_timeout_us(const api_t *self, const call_t *call)
+{
+    if (call->ops->asks_leader) {
+        return call->waits_since_us + self->cfg.request_timeout_us;
+    }
+    bool may_commit = call->proposal && self->role.leader;
+    return may_commit ? self->core->leader_since_us + self->core->election_timeout_us : 0;
 }
 
 void api_expire_calls(api_t *self)
@@ -61,10 +76,9 @@ void api_expire_calls(api_t *self)
         if (api_is_unanswered(self, call) && api_turn_away(self, call)) {
             continue;
         }
-        /* The call was to be turned away, but the reason for that has ended. */
-        uint64_t timeout_us = call->waits_since_us + self->cfg.request_timeout_us;
-        if (!by_client && call->ops->asks_leader && self->now_us < timeout_us) {
-            call_heap_set(&self->core->heap, call, earlier(call->client_due_us, timeout_us));
+        uint64_t later_us = extended_timeout_us(self, call);
+        if (!by_client && self->now_us < later_us) {
+            call_heap_set(&self->core->heap, call, earlier(call->client_due_us, later_us));
             continue;
         }
         if (api_poll_health_check(self, call)) {

@@ -163,63 +163,42 @@ api_error_t api_verdict_on_stuck(const api_t *self, const call_t *call)
     return waits ? api_verdict_on_wait(self, call) : API_NONE;
 }
 
-/* ---- a member that is cut off ----
- *
- * It cannot know whether the others serve. If they have lost power, a retry hangs on one of them, although the call
- * would have succeeded here after their restart. So a call is turned away only when it is about to time out. */
+/* ---- a member without a leader ---- */
 
-uint64_t api_cut_off_from_us(const api_t *self)
+/* Returns true if the call has had no effect, and can have none after it has ended. A library would resend a lost
+ * write, possibly after a later one of its session. */
+static bool is_repeatable(const api_t *self, const call_t *call)
 {
-    const cut_off_t *state = &self->core->cut_off;
-    if (state->since_us == DEADLINE_NONE || !state->looks_partitioned ||
-        self->behind.others_serve || self->is_stopping) {
-        return DEADLINE_NONE;
-    }
-    return state->since_us + self->core->election_timeout_us;
+    bool may_be_overtaken = call->was_lost && (call->flags & CALL_FAILS_OVER);
+    return !call->has_taken_request || (api_is_write_queued(self, call) && !may_be_overtaken) ||
+           (!call->was_proposed && api_waits_for_read_index(self, call));
 }
 
-bool api_is_unsent(const api_t *self, const call_t *call)
-{
-    return call->proposal ? api_is_write_queued(self, call) && !call->was_lost && !call->is_change
-                          : !call->was_proposed && api_waits_for_read_index(self, call);
-}
-
-/* The retry of a call that requires a leader would fail at once. */
 static bool is_resent(const call_t *call)
 {
-    return (call->flags & (CALL_RETRIES | CALL_SEEKS_LEADER | CALL_REQUIRE_LEADER)) ==
-               CALL_RETRIES &&
-           method_info(call->method)->type == RPC_UNARY;
+    return (call->flags & (CALL_RETRIES | CALL_SEEKS_LEADER)) == CALL_RETRIES &&
+           (method_info(call->method)->type == RPC_UNARY || call->ops->asks_leader);
 }
 
-/* Returns true for a call of clientv3 that the request timeout would end before its own deadline. */
-static bool is_patient(const api_t *self, const call_t *call)
+/* clientv3 resends any unary call after DEADLINE_EXCEEDED, until its own deadline. That is how its writes outlast an
+ * outage of etcd. It would also resend a write that may yet be applied, so such a write must get another error. */
+bool api_invites_retry(const api_t *self, const call_t *call, const call_t *client)
 {
-    return !(call->flags & CALL_FAILS_OVER) &&
-           call->client_due_us > call->started_us + self->cfg.request_timeout_us;
+    return self->role.leader == 0 && is_resent(client) && !(client->flags & CALL_FAILS_OVER) &&
+           is_repeatable(self, call);
 }
 
-bool api_is_patient_write(const api_t *self, const call_t *call)
-{
-    return is_resent(call) && is_patient(self, call) && call->ops->fails_on_timeout;
-}
-
+/* A member that is cut off cannot know whether the others serve. If they have lost power, a retry hangs on one of them,
+ * although the call would have succeeded here after their restart. So a call is turned away only when it is about to
+ * fail. The retry of a call that requires a leader would fail at once. */
 api_error_t api_verdict_on_cut_off(const api_t *self, const call_t *call)
 {
-    /* This is enough for several retries, but rarely for reconnecting to the others and finding a leader. */
-    enum { LAST_CHANCE_US = 500000 };
-    bool is_due =
-        call->attempt == ATTEMPT_RETURNED || self->now_us + LAST_CHANCE_US >= call->due_us;
-    if (!is_due || call->attempt == ATTEMPT_LAST ||
-        self->now_us < call->started_us + REFUSAL_DELAY_US || !is_resent(call) ||
-        !api_is_unsent(self, call)) {
-        return API_NONE;
-    }
-    /* clientv3 retries a read or a lease grant after the timeout anyway. */
-    if (is_patient(self, call) && !call->ops->fails_on_timeout) {
-        return API_NONE;
-    }
-    return repeatable_error(call->local, call->flags);
+    uint64_t fails_us = call->flags & CALL_FAILS_OVER ? call->due_us : call->client_due_us;
+    bool is_due = self->now_us + LAST_CHANCE_US >= fails_us &&
+                  self->now_us >= call->started_us + REFUSAL_DELAY_US;
+    bool is_refused = is_due && is_resent(call) && !(call->flags & CALL_REQUIRE_LEADER) &&
+                      (is_repeatable(self, call) || call->ops->asks_leader);
+    return is_refused ? repeatable_error(call->local, call->flags) : API_NONE;
 }
 
 /* ---- a member that is stopping ---- */
@@ -264,12 +243,7 @@ api_error_t api_verdict_on_stop(const api_t *self, const call_t *call)
 
 api_error_t api_verdict_after_grace(const api_t *self, const call_t *call)
 {
-    /* A library would resend a lost write, possibly after a later one of its session. */
-    bool may_be_overtaken = call->was_lost && (call->flags & CALL_FAILS_OVER);
-    bool is_repeatable = !call->has_taken_request ||
-                         (api_is_write_queued(self, call) && !may_be_overtaken) ||
-                         (!call->was_proposed && api_waits_for_read_index(self, call));
-    return is_repeatable ? repeatable_error(call->local, call->flags) : API_STOPPED;
+    return is_repeatable(self, call) ? repeatable_error(call->local, call->flags) : API_STOPPED;
 }
 
 /* ---- a member whose store clients must not use ---- */

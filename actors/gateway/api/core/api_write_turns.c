@@ -66,6 +66,16 @@ static void update_turn(api_client_t *client)
     }
 }
 
+/* A client that has given up on a write while that waited for a leader may have written the key through another member
+ * since. An HTTP/1.1 connection that is closed looks half-closed, so its call is still open. */
+static bool is_stale(const api_t *self, const call_t *call)
+{
+    bool has_come_back = !(call->sequence & NEVER_SENT) && !call->met_overload;
+    bool has_waited = call->was_lost || has_come_back ||
+                      api_client_call(self, call)->started_us < self->core->leader_since_us;
+    return has_waited && api_is_abandoned(self, call);
+}
+
 /* ---- the order of a session ---- */
 
 static bool is_session_write(const call_t *call)
@@ -142,12 +152,11 @@ static bool awaits_earlier_writes(const api_t *self, const call_t *call)
                                     order->auth_revision != call->auth_revision);
 }
 
-/* Returns API_NONE unless the write has come back, and must not be sent again. "No leader" and "too many requests" both
- * mean "not applied". After the first, libraries before 0.24.0 resend the write unless they have seen a later one
- * succeed. */
+/* Returns API_NONE unless the write must not be sent any more. "No leader" and "too many requests" both mean "not
+ * applied". After the first, libraries before 0.24.0 resend the write unless they have seen a later one succeed. */
 static api_error_t error_if_overtaken(const api_t *self, const call_t *call)
 {
-    if (call->was_lost && api_is_abandoned(self, call)) {
+    if (is_stale(self, call)) {
         return API_TIMEOUT_LEADER_FAIL;
     }
     if (!is_session_write(call)) {
@@ -393,8 +402,10 @@ static void send_batch(api_t *self, msg_propose_t *propose, size_t *capacity)
 {
     call_t *call = NULL;
     while ((call = self->core->writes.batch.first)) {
-        if (awaits_earlier_writes(self, call) ||
-            (is_session_write(call) && call->client->writes.first)) {
+        if (is_stale(self, call)) {
+            api_fail(self, call, API_TIMEOUT_LEADER_FAIL);
+        } else if (awaits_earlier_writes(self, call) ||
+                   (is_session_write(call) && call->client->writes.first)) {
             leave_queue(self, call);
             wait_for_turn(self, call);
         } else {

@@ -78,9 +78,6 @@ struct call {
     size_t heap_slot;
     call_list_t *list;
     call_t *prev, *next;
-    /* These two belong to api_cut_off.c. */
-    enum { ATTEMPT_FIRST, ATTEMPT_RETURNED, ATTEMPT_LAST } attempt;
-    uint64_t request_hash;  /* 0 = its attempts are not counted */
     uint64_t request_id;    /* of its proposal or lease question, 0 = none */
     bytes_t *proposal;      /* its payload, until it is settled */
     uint64_t sequence;      /* orders writes: by their first flight, and until then by arrival */

@@ -32,7 +32,6 @@ typedef struct {
     uint64_t id;
     uint64_t since_us; /* reachable since then; 0 = unreachable */
     uint64_t lost_us;  /* while unreachable: since when; 0 = it has not been reached yet */
-    bool has_closed;   /* while unreachable: it closed its connection before it fell silent */
 } reachable_t;
 
 typedef struct {
@@ -140,13 +139,6 @@ typedef struct {
 } stop_state_t;
 
 typedef struct {
-    uint64_t since_us;         /* when the member lost its leader; DEADLINE_NONE = it has one */
-    bool looks_partitioned;    /* see api_cut_off.c */
-    uint64_t check_us;         /* the calls are not checked again before this time */
-    struct attempts *attempts; /* NULL until it is needed */
-} cut_off_t;
-
-typedef struct {
     const call_t *call; /* NULL = no handler is running */
     request_t *request;
 } handled_request_t;
@@ -187,7 +179,7 @@ struct api_core {
     uint64_t election_timeout_us;
     uint64_t again_us; /* after a "no leader" response, nothing is retried before this time */
     member_tracking_t members;
-    cut_off_t cut_off;
+    uint64_t cut_off_check_us; /* api_cut_off.c does not check the calls again before this time */
 
     /* Admission. */
     access_state_t users;
@@ -281,6 +273,8 @@ void api_send_status(const api_t *self, uint64_t id, local_call_t *local, grpc_c
                      const char *text);
 /* Frees the call's proposal, if it has one, and counts it as failed. */
 void api_drop_proposal(api_t *self, call_t *call);
+/* Returns the open call of which this one is a step, or else the call itself. */
+const call_t *api_client_call(const api_t *self, const call_t *call);
 /* Frees a call without notifying its client. */
 void api_release_call(api_t *self, call_t *call);
 
@@ -370,6 +364,8 @@ uint64_t api_stop_deadline(const api_t *self);
 enum { SHORT_CALL_US = 500000 };
 /* clientv3 makes 100 attempts, 25 ms apart. With this delay, they last longer than the default request timeout. */
 enum { REFUSAL_DELAY_US = 50000 };
+/* This is enough for several retries, but rarely for reconnecting to the others and finding a leader. */
+enum { LAST_CHANCE_US = 500000 };
 /* Each verdict is the error with which the call must end, or API_NONE. This one is for a new call. */
 api_error_t api_verdict_on_begin(const api_t *self, const api_call_t *info);
 /* For a call that is about to wait for the cluster. */
@@ -393,17 +389,12 @@ bool api_is_unanswered(const api_t *self, const call_t *call);
 bool api_is_write_queued(const api_t *self, const call_t *call);
 /* Returns true if the call waits for a read index, whether or not it has been requested yet. */
 bool api_waits_for_read_index(const api_t *self, const call_t *call);
-/* Returns true if the call waits for a leader, and no log has ever had its write. */
-bool api_is_unsent(const api_t *self, const call_t *call);
-/* Returns from when the member counts as cut off, or DEADLINE_NONE. The verdict then applies to every open call. */
-uint64_t api_cut_off_from_us(const api_t *self);
+/* For a call at its request timeout, and its api_client_call. Returns true if it must end with DEADLINE_EXCEEDED. */
+bool api_invites_retry(const api_t *self, const call_t *call, const call_t *client);
+/* For every open call, while the member has no leader and reaches no quorum. */
 api_error_t api_verdict_on_cut_off(const api_t *self, const call_t *call);
-/* Returns true for a call that clientv3 would keep resending for many request timeouts. */
-bool api_is_patient_write(const api_t *self, const call_t *call);
 
 /* ---- api_cut_off.c ---- */
-/* Sets call->attempt and call->request_hash. */
-void api_count_attempt(api_t *self, call_t *call, slice_t request);
 /* Runs at the end of a turn. */
 void api_turn_away_if_cut_off(api_t *self);
 uint64_t api_cut_off_deadline(const api_t *self);

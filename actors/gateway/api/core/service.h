@@ -53,7 +53,7 @@ struct api_method {
     api_call_hook_t *destroy;
 
     withhold_t withholds;
-    api_error_t timeout_error; /* replaces API_TIMEOUT for a call without a proposal */
+    api_error_t timeout_error; /* for a call without a proposal; 0 = the core chooses */
     bool is_public;            /* it needs no credential, even with --secret */
     bool is_login;             /* with --allow-password-login, it needs neither a key nor a token */
     bool refuses_tokens;       /* its handler refuses an invalid token, and keeps the stream open */
@@ -66,7 +66,6 @@ struct api_method {
     bool is_endless;           /* it has no natural end, so shutdown does not wait for it */
     bool works_leaderless; /* a stream that needs no leader, and so may start during an election */
     bool asks_leader;      /* a timeout without a leader is reported as API_NO_LEADER */
-    bool fails_on_timeout; /* clientv3 is known not to retry it after a timeout */
     bool
         writes; /* it may change keys, leases or users, so it keeps its place in a ZeroMQ session */
     bool

@@ -242,7 +242,9 @@ const char *composite_watch_error(const Etcdserverpb__WatchResponse *response)
 
 void composite_fail(composite_t *self, const char *text)
 {
-    api_finish(self->api, self->call, GRPC_UNKNOWN, text);
+    /* As in etcd, only this error keeps its code, so that clientv3 retries the call. */
+    bool is_retried = strcmp(text, api_error_text(API_DEADLINE_EXCEEDED)) == 0;
+    api_finish(self->api, self->call, is_retried ? GRPC_DEADLINE_EXCEEDED : GRPC_UNKNOWN, text);
 }
 
 bool composite_has_answer(composite_t *self)

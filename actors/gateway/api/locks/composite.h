@@ -75,7 +75,7 @@ bool composite_is_retryable(const composite_t *self);
 void *composite_next(composite_t *self, const ProtobufCMessageDescriptor *type);
 /* Responds to a unary call with a header for `revision`, followed by `fields`. */
 void composite_answer(composite_t *self, int64_t revision, slice_t fields);
-/* Fails the call with the code UNKNOWN, as etcd does for all errors of these RPCs. */
+/* Fails the call with the code UNKNOWN, as etcd does for most errors of these RPCs. */
 void composite_fail(composite_t *self, const char *text);
 /* Returns a constant error text for a watch that the server has cancelled. */
 const char *composite_watch_error(const Etcdserverpb__WatchResponse *response);

@@ -159,11 +159,11 @@ static bool is_abandoned(void *context, uint64_t call)
     return true;
 }
 
-TEST(a_client_that_has_gone_gets_its_refused_writes_sent_but_not_its_lost_ones)
+TEST(a_client_that_has_gone_gets_a_write_sent_again_only_after_overload)
 {
     api_rig_t *rig = with_two_writes(state, SESSION);
     report(rig, 1, LOST);
-    report(rig, 2, REFUSED);
+    report(rig, 2, OVERLOADED);
     rig->api->sink.is_abandoned = is_abandoned;
     expect_sent(rig, CALLS(2));
     api_rig_expect_error(rig, 1, API_TIMEOUT_LEADER_FAIL);

@@ -105,7 +105,7 @@ static const kind_t kinds[] = {
 /* ---- members ---- */
 
 /* How a member without a leader has lost the two others. */
-typedef enum { BOTH_SILENT, ONLY_LEADER_SILENT, SILENT_IN_TURN, LEADER_EXITED } loss_t;
+typedef enum { BOTH_SILENT, ONLY_LEADER_SILENT, SILENT_IN_TURN, NEVER_REACHED } loss_t;
 
 typedef struct {
     const char *name;
@@ -126,8 +126,8 @@ static const state_t states[] = {
     {"In an election for 8 s", .age_us = 8000000, .is_leaderless = true, .loss = ONLY_LEADER_SILENT},
     {"Without a quorum for 8 s, after the others fell silent in turn", .age_us = 8000000,
      .is_leaderless = true, .loss = SILENT_IN_TURN},
-    {"Without a quorum for 8 s, after one of the others exited", .age_us = 8000000,
-     .is_leaderless = true, .loss = LEADER_EXITED},
+    {"Without a quorum for 8 s, and has reached nobody since its start", .age_us = 8000000,
+     .is_leaderless = true, .loss = NEVER_REACHED},
     {"Just behind", .behind = {BEHIND(BEHIND_DISK)}},
     {"Behind for an election timeout", .behind = {SUSTAINED(BEHIND_DISK)}},
     {"Behind for the request timeout", .behind = {TIMED_OUT(BEHIND_DISK)}},
@@ -178,12 +178,13 @@ static void report_peer(api_rig_t *rig, msg_peer_status_t status)
 
 static void lose_leader(api_rig_t *rig, loss_t loss)
 {
-    report_peer(rig, (msg_peer_status_t){.member = LEADER, .is_active = true});
-    report_peer(rig, (msg_peer_status_t){.member = FOLLOWER, .is_active = true});
-    report_peer(rig, (msg_peer_status_t){.member = FOLLOWER, .is_active = loss == ONLY_LEADER_SILENT});
-    rig->core.now_us += loss == SILENT_IN_TURN ? 10000000 : 0;
-    report_peer(rig, (msg_peer_status_t){.member = LEADER, .has_closed = loss == LEADER_EXITED});
-    report_peer(rig, (msg_peer_status_t){.member = LEADER}); /* silence follows an exit too */
+    if (loss != NEVER_REACHED) {
+        report_peer(rig, (msg_peer_status_t){.member = LEADER, .is_active = true});
+        report_peer(rig, (msg_peer_status_t){.member = FOLLOWER, .is_active = true});
+        report_peer(rig, (msg_peer_status_t){.member = FOLLOWER, .is_active = loss == ONLY_LEADER_SILENT});
+        rig->core.now_us += loss == SILENT_IN_TURN ? 10000000 : 0;
+        report_peer(rig, (msg_peer_status_t){.member = LEADER});
+    }
     api_rig_role(rig, ROLE_FOLLOWER, 0);
 }
 
@@ -431,50 +432,182 @@ TEST(members_do_what_the_table_says)
     }
 }
 
-/* ---- sequences on a member that is cut off ---- */
+/* ---- sequences on a member without a leader ---- */
 
-static trial_t cut_off(void)
+enum { SECOND_US = 1000000, REQUEST_TIMEOUT_US = 7000000 };
+
+static trial_t leaderless(loss_t loss)
 {
     trial_t trial = {.rig = new_follower(false)};
-    lose_leader(trial.rig, BOTH_SILENT);
+    lose_leader(trial.rig, loss);
     turn(&trial);
-    trial.rig->core.now_us += 1000000;
+    trial.rig->core.now_us += SECOND_US;
     return trial;
+}
+
+static void run_until_finished(trial_t *trial)
+{
+    api_rig_t *rig = trial->rig;
+    while (!rig->calls[CALL].finished) {
+        uint64_t due_us = api_ops.deadline(rig->api);
+        assert_true(due_us != DEADLINE_NONE);
+        rig->core.now_us = due_us > rig->core.now_us ? due_us : rig->core.now_us;
+        turn(trial);
+    }
 }
 
 /* Resends a put as clientv3 does with one endpoint, and returns the number of attempts. */
 static int put_until_it_fails(trial_t *trial, unsigned flags, uint64_t timeout_us)
 {
     api_rig_t *rig = trial->rig;
+    const rig_call_t *call = &rig->calls[CALL];
     uint64_t deadline_us = rig->core.now_us + timeout_us;
     int attempts = 0;
     do {
         kind_t put = {"put", KEY, METHOD_PUT, flags, .timeout_us = deadline_us - rig->core.now_us};
         rig->calls[CALL].finished = false;
         begin(trial, &put, &(client_t){.flags = CALL_RETRIES});
-        while (!rig->calls[CALL].finished) {
-            rig->core.now_us = api_ops.deadline(rig->api);
-            turn(trial);
-        }
-    } while (++attempts < 100 && strcmp(error_name(rig->calls[CALL].text), "elsewhere") == 0);
+        run_until_finished(trial);
+    } while (++attempts < 100 && rig->core.now_us < deadline_us &&
+             (call->code == GRPC_DEADLINE_EXCEEDED || strcmp(error_name(call->text), "elsewhere") == 0));
     return attempts;
 }
 
-TEST(clientv3_retries_until_its_deadline_or_learns_that_there_is_no_leader)
+TEST(clientv3_retries_a_write_until_its_deadline)
 {
-    for (uint64_t timeout_s = 1; timeout_s < 60; timeout_s++) {
-        trial_t trial = cut_off();
-        uint64_t since_us = trial.rig->core.now_us;
-        assert_in_range(put_until_it_fails(&trial, 0, timeout_s * 1000000), 2, 25);
-        assert_true(trial.rig->core.now_us - since_us >= earlier(timeout_s, 7) * 1000000);
-        api_rig_expect_error(trial.rig, CALL, timeout_s <= 14 ? API_DEADLINE_EXCEEDED : API_NO_LEADER);
+    for (loss_t loss = BOTH_SILENT; loss <= NEVER_REACHED; loss++) {
+        for (uint64_t timeout_us = SECOND_US; timeout_us < 60000000; timeout_us += 700000) {
+            trial_t trial = leaderless(loss);
+            uint64_t since_us = trial.rig->core.now_us;
+            assert_in_range(put_until_it_fails(&trial, 0, timeout_us), 1, 25);
+            assert_int_equal(trial.rig->core.now_us - since_us, timeout_us);
+            api_rig_free(&trial.rig);
+        }
+    }
+}
+
+TEST(quoralctl_is_neither_turned_away_nor_invited_to_retry)
+{
+    for (uint64_t timeout_us = DEADLINE_US; timeout_us < 60000000; timeout_us *= 4) {
+        trial_t trial = leaderless(BOTH_SILENT);
+        assert_int_equal(put_until_it_fails(&trial, CALL_SEEKS_LEADER, timeout_us), 1);
         api_rig_free(&trial.rig);
     }
 }
 
-TEST(quoralctl_is_not_turned_away)
+static const kind_t patient_put = {"put", KEY, METHOD_PUT, .timeout_us = 60000000};
+
+TEST(only_clientv3_gets_deadline_exceeded_at_the_request_timeout)
 {
-    trial_t trial = cut_off();
-    assert_int_equal(put_until_it_fails(&trial, CALL_SEEKS_LEADER, DEADLINE_US), 1);
+    static const struct {
+        kind_t kind;
+        grpc_code_t for_clientv3;
+    } cases[] = {
+        {{"put", KEY, .method = METHOD_PUT}, GRPC_DEADLINE_EXCEEDED},
+        {{"grant", "\x08\x3c", .method = METHOD_LEASE_GRANT}, GRPC_DEADLINE_EXCEEDED},
+        {{"read-only transaction", "\x12\x05\x0a\x03" KEY, .method = METHOD_TXN}, GRPC_DEADLINE_EXCEEDED},
+        {{"auth status", "", .method = METHOD_AUTH_STATUS}, GRPC_DEADLINE_EXCEEDED},
+        {{"lock", KEY "\x10\x01", .method = METHOD_LOCK}, GRPC_DEADLINE_EXCEEDED},
+        {{"unlock", KEY, .method = METHOD_UNLOCK}, GRPC_DEADLINE_EXCEEDED},
+        {{"get", KEY, .method = METHOD_RANGE}, GRPC_UNAVAILABLE},
+        {{"time to live", LEASE, .method = METHOD_LEASE_TIME_TO_LIVE}, GRPC_UNAVAILABLE},
+    };
+    for (size_t i = 0; i < COUNT(cases) * COUNT(clients); i++) {
+        const client_t *client = &clients[i % COUNT(clients)];
+        kind_t kind = cases[i / COUNT(clients)].kind;
+        kind.timeout_us = patient_put.timeout_us;
+        trial_t trial = leaderless(ONLY_LEADER_SILENT);
+        uint64_t since_us = trial.rig->core.now_us;
+        begin(&trial, &kind, client);
+        run_until_finished(&trial);
+        assert_int_equal(trial.rig->core.now_us - since_us, REQUEST_TIMEOUT_US);
+        if (client->flags == CALL_RETRIES) {
+            assert_int_equal(trial.rig->calls[CALL].code, cases[i / COUNT(clients)].for_clientv3);
+        } else {
+            assert_int_not_equal(trial.rig->calls[CALL].code, GRPC_DEADLINE_EXCEEDED);
+        }
+        api_rig_free(&trial.rig);
+    }
+}
+
+TEST(a_write_that_may_be_in_a_log_invites_no_retry)
+{
+    static const past_t pasts[] = {NOTHING, REJECTED, LOST};
+    for (size_t i = 0; i < COUNT(pasts); i++) {
+        trial_t trial = {.rig = new_follower(false)};
+        begin(&trial, &patient_put, &(client_t){.flags = CALL_RETRIES});
+        lose_leader(trial.rig, BOTH_SILENT);
+        hand_back(trial.rig, pasts[i]);
+        run_until_finished(&trial);
+        api_rig_expect_error(trial.rig, CALL,
+                             pasts[i] == NOTHING ? API_TIMEOUT_CONNECTION_LOST : API_DEADLINE_EXCEEDED);
+        api_rig_free(&trial.rig);
+    }
+}
+
+TEST(a_write_that_is_sent_just_before_the_request_timeout_gets_time_to_commit)
+{
+    trial_t trial = leaderless(BOTH_SILENT);
+    begin(&trial, &patient_put, &(client_t){.flags = CALL_RETRIES});
+    trial.rig->core.now_us += REQUEST_TIMEOUT_US - 1;
+    uint64_t elected_us = trial.rig->core.now_us;
+    api_rig_role(trial.rig, ROLE_FOLLOWER, LEADER);
+    turn(&trial);
+    run_until_finished(&trial);
+    assert_int_equal(trial.rig->core.now_us - elected_us, SECOND_US);
+    api_rig_expect_error(trial.rig, CALL, API_TIMEOUT_CONNECTION_LOST);
+    api_rig_free(&trial.rig);
+}
+
+static bool has_hung_up(void *context, uint64_t call)
+{
+    (void)context, (void)call;
+    return true;
+}
+
+/* Returns true if a write is proposed in the next turns. */
+static bool proposes(api_rig_t *rig)
+{
+    bool has_proposed = false;
+    for (int turns = 0; turns < 3; turns++) {
+        rig->core.now_us += API_LEADER_RETRY_US;
+        api_rig_turn(rig);
+        actor_id_t to = ACTOR_NONE;
+        for (msg_t *msg = NULL; (msg = core_test_take(&rig->core, &to)); msg_free(&msg)) {
+            has_proposed |= msg->kind == MSG_PROPOSE;
+        }
+    }
+    return has_proposed;
+}
+
+TEST(a_write_that_has_waited_for_a_leader_is_sent_only_if_its_client_is_still_there)
+{
+    static const kind_t writes[] = {
+        {"put", KEY, .method = METHOD_PUT},
+        {"unlock", KEY, .method = METHOD_UNLOCK},
+        {"lock", KEY "\x10\x01", .method = METHOD_LOCK},
+        {"member update", "\x08\x02\x12\x0ahttp://h:1", .method = METHOD_MEMBER_UPDATE}};
+    for (size_t i = 0; i < 2 * COUNT(writes); i++) {
+        bool has_left = i % 2;
+        trial_t trial = leaderless(BOTH_SILENT);
+        trial.rig->api->sink.is_abandoned = has_left ? has_hung_up : NULL;
+        begin(&trial, &writes[i / 2], &clients[0]);
+        assert_false(proposes(trial.rig));
+        api_rig_role(trial.rig, ROLE_FOLLOWER, LEADER);
+        assert_int_equal(proposes(trial.rig), !has_left);
+        assert_int_equal(trial.rig->calls[CALL].finished, has_left);
+        api_rig_free(&trial.rig);
+    }
+}
+
+TEST(a_half_closed_connection_gets_one_attempt_while_there_is_a_leader)
+{
+    trial_t trial = {.rig = new_follower(false)};
+    trial.rig->api->sink.is_abandoned = has_hung_up;
+    begin(&trial, &patient_put, &clients[0]);
+    assert_int_not_equal(api_find_call(trial.rig->api, CALL)->flight, 0);
+    hand_back(trial.rig, REJECTED);
+    assert_false(proposes(trial.rig));
+    api_rig_expect_error(trial.rig, CALL, API_TIMEOUT_LEADER_FAIL);
     api_rig_free(&trial.rig);
 }
