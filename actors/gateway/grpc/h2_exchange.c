@@ -111,7 +111,8 @@ static ssize_t read_response(nghttp2_session *session, int32_t id, uint8_t *buf,
         stream->deferred = true;
         return NGHTTP2_ERR_DEFERRED;
     }
-    if (!h2_turn_take(user_data, stream, left, len)) {
+    size_t taken = left < len ? left : len;
+    if (!h2_turn_take(user_data, stream, left, taken, len)) {
         return NGHTTP2_ERR_DEFERRED;
     }
     if (left > 0) {
@@ -120,7 +121,7 @@ static ssize_t read_response(nghttp2_session *session, int32_t id, uint8_t *buf,
     if (left <= len && x->ended) {
         *flags |= NGHTTP2_DATA_FLAG_EOF;
     }
-    return (ssize_t)(left < len ? left : len);
+    return (ssize_t)taken;
 }
 
 static void submit_head(h2_conn_t *conn, h2_stream_t *stream)

@@ -105,7 +105,8 @@ typedef struct {
 
 typedef struct {
     h2_list_t small, large;  /* LINK_TURN: deferred in nghttp2 until their turn */
-    h2_stream_t *current;    /* may send one frame; NULL = none */
+    h2_stream_t *current;    /* has the turn; NULL = none */
+    size_t current_bytes;    /* sent in that turn */
     size_t overtaking_bytes; /* of small responses, since a large one had a turn */
     uint64_t last_data_us;   /* when any stream last sent a DATA frame */
 } h2_turns_t;
@@ -185,6 +186,7 @@ typedef struct {
     bool is_withheld; /* nothing has been sent, because the member is catching up */
     uint64_t created_us, last_input_us, last_written_us, drain_us;
     h2_bucket_t control, resets;
+    uint64_t earned_window_updates; /* two for each DATA frame sent, less those received */
     /* Keepalive as grpc-go's server: strikes against the client, our own ping. */
     bool strikes_reset;
     unsigned strikes;
@@ -198,9 +200,10 @@ void h2_reset(h2_conn_t *conn, int32_t stream_id, uint32_t http2_error);
 void h2_blame_client(h2_conn_t *conn, const char *reason);
 
 /* ---- h2_turns.c ---- */
-/* For nghttp2's read callbacks. True = the stream may send a frame now. False = it has joined a queue, and the callback
- * must return NGHTTP2_ERR_DEFERRED. */
-bool h2_turn_take(h2_conn_t *conn, h2_stream_t *stream, size_t ready_bytes, size_t frame_bytes_max);
+/* For nghttp2's read callbacks. True = the stream may send frame_bytes of its ready_bytes now. False = it has joined a
+ * queue, and the callback must return NGHTTP2_ERR_DEFERRED. */
+bool h2_turn_take(h2_conn_t *conn, h2_stream_t *stream, size_t ready_bytes, size_t frame_bytes,
+                  size_t frame_bytes_max);
 /* Resumes the next waiting stream; call it when nghttp2 has nothing else to send. False = no stream can send now. */
 bool h2_turn_give(h2_conn_t *conn);
 
@@ -251,6 +254,8 @@ void h2_list_append(h2_list_t *list, h2_stream_t *stream, uint64_t deadline_us);
 void h2_list_remove(h2_stream_t *stream, h2_link_id_t link);
 /* Takes the piece's reference. */
 void h2_queue_put(h2_conn_t *conn, h2_stream_t *stream, h2_piece_t piece);
+/* Returns how many unsent bytes of the first message are in the queue, including its prefix, up to bytes_max. */
+size_t h2_queue_message_bytes(const h2_stream_t *stream, size_t bytes_max);
 /* Copies exactly len <= unsent_bytes bytes, prefixes included; returns how many of them are message. */
 size_t h2_queue_copy(h2_conn_t *conn, h2_stream_t *stream, uint8_t *out, size_t len);
 bool h2_is_unary(const h2_stream_t *stream);

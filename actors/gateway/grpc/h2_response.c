@@ -28,24 +28,23 @@ static const char *code_text(grpc_code_t code)
     return texts[code];
 }
 
-/* grpc-status and, unless it is empty, grpc-message. The value of the second lives in scratch,
- * which nghttp2 copies from. Returns how many. */
-static size_t status_fields(h2_conn_t *conn, nghttp2_nv fields[2], grpc_code_t code, slice_t text)
+/* grpc-status and grpc-message. Like etcd, send the second even if it is empty: Erlang's eetcd recognizes trailers only
+ * by exactly these two fields. The text lives in scratch, which nghttp2 copies from. */
+static void status_fields(h2_conn_t *conn, nghttp2_nv fields[2], grpc_code_t code, slice_t text)
 {
     fields[0] = NV_CONST("grpc-status", code_text(code));
+    fields[1] = NV_CONST("grpc-message", "");
     if (text.len == 0) {
-        return 1;
+        return;
     }
     if (text.len > LIMIT_STATUS_TEXT_BYTES) {
         text.len = LIMIT_STATUS_TEXT_BYTES;
     }
     buf_clear(&conn->scratch);
     grpc_message_encode(&conn->scratch, text);
-    fields[1] = NV_CONST("grpc-message", "");
     fields[1].value = conn->scratch.data;
     fields[1].valuelen = conn->scratch.len;
     fields[1].flags = NGHTTP2_NV_FLAG_NO_COPY_NAME;
-    return 2;
 }
 
 /* nghttp2 refuses frames for a stream only when it is being closed anyway: make sure that it is. */
@@ -82,14 +81,15 @@ static void submit_trailers(h2_conn_t *conn, h2_stream_t *stream)
     }
     nghttp2_nv fields[2];
     slice_t text = stream->text ? slice_str(stream->text) : slice("", 0);
-    size_t count = status_fields(conn, fields, stream->code, text);
-    int rc = nghttp2_submit_trailer(conn->session, stream->id, fields, count);
+    status_fields(conn, fields, stream->code, text);
+    int rc = nghttp2_submit_trailer(conn->session, stream->id, fields, 2);
     check_submitted(conn, stream, rc);
     free(stream->text);
     stream->text = NULL;
 }
 
-/* How much of the queue goes into the next DATA frame; the bytes are copied by send_data. */
+/* How much of the queue goes into the next DATA frame; the bytes are copied by send_data. As with etcd, each message
+ * starts a new frame, because Erlang's eetcd decodes only one message per frame. */
 static ssize_t read_queue(nghttp2_session *session, int32_t id, uint8_t *buf, size_t len,
                           uint32_t *flags, nghttp2_data_source *source, void *user_data)
 {
@@ -102,10 +102,10 @@ static ssize_t read_queue(nghttp2_session *session, int32_t id, uint8_t *buf, si
         stream->deferred = true;
         return NGHTTP2_ERR_DEFERRED;
     }
-    if (!h2_turn_take(conn, stream, stream->unsent_bytes, len)) {
+    size_t taken = h2_queue_message_bytes(stream, len);
+    if (!h2_turn_take(conn, stream, stream->unsent_bytes, taken, len)) {
         return NGHTTP2_ERR_DEFERRED;
     }
-    size_t taken = stream->unsent_bytes < len ? stream->unsent_bytes : len;
     if (taken > 0) {
         *flags |= NGHTTP2_DATA_FLAG_NO_COPY;
     }
@@ -156,8 +156,8 @@ static void submit_status_only(h2_conn_t *conn, h2_stream_t *stream, const char 
 {
     nghttp2_nv fields[4] = {NV_CONST(":status", http_status),
                             NV_CONST("content-type", "application/grpc")};
-    size_t count = 2 + status_fields(conn, fields + 2, stream->code, text);
-    int rc = nghttp2_submit_response(conn->session, stream->id, fields, count, NULL);
+    status_fields(conn, fields + 2, stream->code, text);
+    int rc = nghttp2_submit_response(conn->session, stream->id, fields, 4, NULL);
     check_submitted(conn, stream, rc);
     stream->submitted = true;
 }

@@ -74,6 +74,17 @@ static void earn_control_frames(h2_conn_t *conn)
     }
 }
 
+/* Some clients update the windows of the stream and the connection after every DATA frame. A watch can send thousands of
+ * frames before the first update arrives, so these updates do not count against the burst of control frames. */
+static int count_window_update(h2_conn_t *conn)
+{
+    if (conn->earned_window_updates == 0) {
+        return count_control_frame(conn);
+    }
+    conn->earned_window_updates--;
+    return 0;
+}
+
 /* Rapid reset (CVE-2023-44487): calls begun only to be cancelled. Those whose answer has gone out do not count: a
  * client that waits for locks opens a watch, sees an event and cancels it, a hundred times a second. Nor do those
  * that the client has waited for: without a quorum, thousands of callers give up and retry. */
@@ -218,6 +229,7 @@ static int on_begin_frame(nghttp2_session *session, const nghttp2_frame_hd *head
     case NGHTTP2_SETTINGS:
     case NGHTTP2_PING:
     case NGHTTP2_CONTINUATION: return 0; /* counted when complete, by what they hold */
+    case NGHTTP2_WINDOW_UPDATE: return count_window_update(user_data);
     default: return count_control_frame(user_data);
     }
 }
@@ -280,6 +292,7 @@ static int on_frame_send(nghttp2_session *session, const nghttp2_frame *frame, v
         return 0;
     }
     conn->strikes_reset = true;
+    conn->earned_window_updates += frame->hd.type == NGHTTP2_DATA ? 2 : 0;
     earn_control_frames(conn);
     if (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) {
         const h2_stream_t *stream = stream_of(conn, frame->hd.stream_id);

@@ -216,6 +216,19 @@ void h2_queue_put(h2_conn_t *conn, h2_stream_t *stream, h2_piece_t piece)
     }
 }
 
+size_t h2_queue_message_bytes(const h2_stream_t *stream, size_t bytes_max)
+{
+    const h2_piece_t *pieces = stream->queue + stream->queue_first;
+    size_t end = 0; /* counted from the start of the first piece, as sent_bytes is */
+    for (size_t i = 0; i < stream->queue_count && (i == 0 || pieces[i].prefix_bytes == 0); i++) {
+        end += pieces[i].prefix_bytes + bytes_len(pieces[i].bytes);
+        if (end - stream->sent_bytes >= bytes_max) {
+            return bytes_max;
+        }
+    }
+    return end - stream->sent_bytes;
+}
+
 /* Copies from the first piece of the queue, and frees it when nothing is left of it. */
 static size_t copy_first(h2_stream_t *stream, uint8_t *out, size_t len, size_t *body_bytes)
 {

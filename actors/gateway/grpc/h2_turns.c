@@ -2,8 +2,9 @@
  *
  * nghttp2 sends the oldest stream first and to its end. Its incremental mode is no remedy: a small response still waits
  * for one frame of every large one, and a steady supply of new streams starves the old ones. So a stream that cannot
- * send everything at once is deferred in nghttp2 and waits in one of two queues. A turn is one frame. Small responses
- * go first, in order of arrival; large ones share the rest of the connection round-robin. */
+ * send everything at once is deferred in nghttp2 and waits in one of two queues. A turn is one full frame, or as
+ * many short ones as fit into that size, so a stream of small messages gets the same share as a large response. Small
+ * responses go first, in order of arrival; large ones share the rest of the connection round-robin. */
 #include "actors/gateway/grpc/h2_private.h"
 
 #include <assert.h>
@@ -27,18 +28,23 @@ static bool is_large_due(const h2_turns_t *turns)
     return turns->large.first && turns->overtaking_bytes >= OVERTAKING_BYTES_MAX;
 }
 
-bool h2_turn_take(h2_conn_t *conn, h2_stream_t *stream, size_t ready_bytes, size_t frame_bytes_max)
+bool h2_turn_take(h2_conn_t *conn, h2_stream_t *stream, size_t ready_bytes, size_t frame_bytes,
+                  size_t frame_bytes_max)
 {
     h2_turns_t *turns = &conn->turns;
-    if (turns->current == stream || ready_bytes == 0) {
-        turns->current = NULL;
+    if (ready_bytes == 0) {
+        return true;
+    }
+    if (turns->current == stream &&
+        (turns->current_bytes == 0 || turns->current_bytes + frame_bytes <= SMALL_BYTES)) {
+        turns->current_bytes += frame_bytes;
         return true;
     }
     /* Strictly less: a frame that uses up the connection's window would stop nghttp2 before it has asked the younger
      * streams, and they would never enter the queues. */
     if (ready_bytes < frame_bytes_max && !turns->small.first && !is_large_due(turns) &&
         has_output_space(conn)) {
-        turns->overtaking_bytes += ready_bytes;
+        turns->overtaking_bytes += frame_bytes;
         return true;
     }
     bool is_small = ready_bytes <= SMALL_BYTES;
@@ -62,6 +68,7 @@ bool h2_turn_give(h2_conn_t *conn)
     size_t bytes = stream->unsent_bytes < SMALL_BYTES ? stream->unsent_bytes : SMALL_BYTES;
     turns->overtaking_bytes = is_small ? turns->overtaking_bytes + bytes : 0;
     turns->current = stream;
+    turns->current_bytes = 0;
     h2_list_remove(stream, LINK_TURN);
     int rc = nghttp2_session_resume_data(conn->session, stream->id);
     assert(rc == 0 || rc == NGHTTP2_ERR_INVALID_ARGUMENT); /* the stream is being closed */

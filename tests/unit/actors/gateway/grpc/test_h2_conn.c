@@ -28,6 +28,27 @@ TEST(a_unary_call_is_answered)
     assert_int_equal(stream->error, NGHTTP2_NO_ERROR);
 }
 
+/* Erlang's eetcd matches the whole list of trailers. */
+TEST(a_status_without_text_has_an_empty_grpc_message)
+{
+    fixture_t *f = *state;
+    for (int is_trailers_only = 0; is_trailers_only <= 1; is_trailers_only++) {
+        f->api.hold = is_trailers_only;
+        peer_stream_t *stream = h2_peer_call(f->peer, "/etcdserverpb.KV/Put", false);
+        h2_peer_message(f->peer, stream, "hello", 5, true);
+        h2_peer_pump(f->peer);
+        if (is_trailers_only) {
+            fake_finish(&f->api, f->api.calls[1].id, GRPC_OK, "");
+            h2_peer_pump(f->peer);
+        }
+        assert_int_equal(stream->headers_ended_stream, is_trailers_only);
+        buf_byte(&stream->fields, '\0');
+        assert_string_equal((const char *)stream->fields.data,
+                            ":status: 200\ncontent-type: application/grpc\n"
+                            "grpc-status: 0\ngrpc-message: \n");
+    }
+}
+
 TEST(input_in_single_bytes_is_the_same)
 {
     fixture_t *f = *state;

@@ -129,6 +129,25 @@ TEST(answers_earn_window_updates)
     }
 }
 
+/* Elixir's Mint, for example, updates the windows of the stream and the connection after every DATA frame. */
+TEST(every_message_of_a_burst_may_be_acknowledged)
+{
+    enum { MESSAGES = 5 * LIMIT_CONTROL_FRAMES_BURST };
+    fixture_t *f = *state;
+    static const uint8_t update[] = {0, 0, 4, 8, 0, 0, 0, 0, 0, 0, 0, 0, 1};
+    peer_stream_t *stream = h2_peer_call(f->peer, "/etcdserverpb.Watch/Watch", false);
+    h2_peer_pump(f->peer);
+    for (int i = 0; i < MESSAGES; i++) {
+        fake_message(&f->api, f->api.calls[0].id, "event", 5);
+    }
+    h2_peer_pump(f->peer);
+    assert_int_equal(stream->body.len, MESSAGES * 10);
+    flood(f, update, sizeof update, 2 * MESSAGES);
+    assert_false(f->peer->refused);
+    flood(f, update, sizeof update, 2 * LIMIT_CONTROL_FRAMES_BURST);
+    assert_calmed_down(f, "too_many_control_frames");
+}
+
 /* Opens `count` calls, waits, and cancels them. The frames bypass the peer, which has few streams. */
 static void cancel_calls(fixture_t *f, uint32_t *next_id_p, uint32_t count, uint64_t wait_us)
 {

@@ -173,6 +173,19 @@ TEST(large_responses_share_the_connection_equally)
     assert_in_range(first.stream->body.len, MIB / 2 - FRAME, MIB / 2 + FRAME);
 }
 
+TEST(a_stream_of_small_messages_gets_the_same_share_as_a_large_response)
+{
+    enum { EVENT_BYTES = 100 };
+    fixture_t *f = *state;
+    request_pair_t large = range(f, MIB);
+    request_pair_t watch = ask(f, WATCH, NULL);
+    for (int i = 0; i < MIB / EVENT_BYTES; i++) {
+        send_bytes(f, watch, EVENT_BYTES);
+    }
+    bytes_until(f, large.stream, MIB / 2);
+    assert_in_range(watch.stream->body.len, MIB / 2 - 2 * FRAME, MIB / 2 + FRAME);
+}
+
 TEST(small_responses_do_not_starve_a_large_one)
 {
     fixture_t *f = *state;
@@ -653,6 +666,87 @@ TEST(every_response_arrives_whatever_the_windows_and_budgets)
             assert_true(requests[i].stream->closed);
         }
         assert_int_equal(((const h2_conn_t *)f->conn)->backlog_bytes, 0);
+        tear_down(&fixture);
+    }
+}
+
+/* Like step(). Checks that each DATA frame, all of one stream, holds bytes of only one message, and counts them. */
+static size_t step_checking_frames(fixture_t *f, const peer_stream_t *stream, size_t *frames)
+{
+    enum { HEADER_BYTES = 9 };
+    slice_t out = f->conn->ops->output(f->conn, f->peer->now_us);
+    for (size_t at = 0; at < out.len;) {
+        const uint8_t *frame = out.data + at;
+        size_t len = HEADER_BYTES + (size_t)(frame[0] << 16 | frame[1] << 8 | frame[2]);
+        size_t before = stream->body.len;
+        assert_int_equal(nghttp2_session_mem_recv(f->peer->session, frame, len), len);
+        *frames += frame[3] == NGHTTP2_DATA;
+        for (size_t start = 0; start < stream->body.len;) {
+            assert_true(start <= before);
+            if (start + GRPC_PREFIX_BYTES > stream->body.len) {
+                break;
+            }
+            start += GRPC_PREFIX_BYTES + grpc_prefix_len(stream->body.data + start);
+        }
+        at += len;
+    }
+    f->conn->ops->written(f->conn, out.len);
+    send_input(f);
+    return out.len;
+}
+
+/* Sends a message, whole or in random parts, and appends to `expected` what the client must receive. */
+static void send_random_message(fixture_t *f, request_pair_t request, prng_t *prng, size_t len,
+                                buf_t *expected)
+{
+    bool has_parts = len > 0 && prng_below(prng, 2);
+    uint8_t *bytes = memset(buf_reserve(expected, GRPC_PREFIX_BYTES + len), has_parts ? 'p' : 0,
+                            GRPC_PREFIX_BYTES + len);
+    grpc_prefix_write(bytes, (uint32_t)len);
+    buf_advance(expected, GRPC_PREFIX_BYTES + len);
+    if (!has_parts) {
+        fake_message(&f->api, request.call->id, bytes + GRPC_PREFIX_BYTES, len);
+        return;
+    }
+    assert_true(f->api.sink.begin_parts(f->api.sink.context, request.call->id, len));
+    for (size_t left = len, part = 0; left > 0; left -= part) {
+        part = 1 + prng_below(prng, left);
+        send_part(f, request, 'p', part);
+    }
+}
+
+/* Erlang's eetcd decodes one message per frame, and some of its calls also fail if a short message is split. */
+TEST(each_message_starts_a_frame_and_is_split_only_if_it_must_be)
+{
+    enum { MESSAGES = 200, HUGE_WINDOW = 1 << 30 };
+    static const uint32_t windows[] = {3, 7, 700, 0, HUGE_WINDOW}; /* the first two split prefixes */
+    for (uint64_t seed = 0; seed < 20; seed++) {
+        prng_t prng = {.state = seed};
+        uint32_t window = windows[seed % 5];
+        void *fixture = NULL;
+        set_up_slow_link(&fixture, window);
+        fixture_t *f = fixture;
+        request_pair_t watch = ask(f, WATCH, NULL);
+        buf_t expected = {0};
+        size_t frames = 0, frames_min = 0;
+        for (size_t i = 0; i < MESSAGES; i++) {
+            bool is_large = (window == 0 || window > 7) && prng_below(&prng, 8) == 0;
+            size_t len = prng_below(&prng, is_large ? 3 * FRAME : 8);
+            send_random_message(f, watch, &prng, len, &expected);
+            frames_min += (GRPC_PREFIX_BYTES + len + FRAME - 1) / FRAME;
+            f->conn->output_budget = prng_below(&prng, 3) * prng_below(&prng, 2 * FRAME);
+            if (prng_below(&prng, 8) == 0) {
+                step_checking_frames(f, watch.stream, &frames);
+            }
+        }
+        fake_finish(&f->api, watch.call->id, GRPC_UNAVAILABLE, "why");
+        while (step_checking_frames(f, watch.stream, &frames) > 0) {
+        }
+        assert_status(watch.stream, GRPC_UNAVAILABLE, "why");
+        assert_true(slice_equal(buf_slice(&watch.stream->body), buf_slice(&expected)));
+        assert_true(window != HUGE_WINDOW || frames == frames_min);
+        assert_int_equal(((const h2_conn_t *)f->conn)->backlog_bytes, 0);
+        buf_deinit(&expected);
         tear_down(&fixture);
     }
 }
