@@ -69,6 +69,7 @@ struct h2_stream {
     h2_link_t links[LINK_COUNT];
 
     /* The message coming in. */
+    int32_t initial_window_bytes; /* h2_upload_initial_window() when the stream began */
     uint8_t prefix[GRPC_PREFIX_BYTES];
     uint8_t prefix_len;
     bytes_t *request;
@@ -226,6 +227,8 @@ void h2_upload_end(h2_conn_t *conn, h2_stream_t *stream);
 /* Continues waiting streams for as long as they get grants. */
 void h2_upload_admit(h2_conn_t *conn);
 bool h2_upload_is_waiting(const h2_stream_t *stream);
+/* Returns the initial window of streams that the client has last acknowledged. */
+int32_t h2_upload_initial_window(const h2_conn_t *conn);
 /* The client has applied a SETTINGS frame. Returns 0 or an error of nghttp2. */
 int h2_upload_acknowledged(h2_conn_t *conn);
 /* Gives the stream LIMIT_REQUEST_US from now for its next bytes. */

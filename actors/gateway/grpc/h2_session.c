@@ -74,8 +74,8 @@ static void earn_control_frames(h2_conn_t *conn)
     }
 }
 
-/* Some clients update the windows of the stream and the connection after every DATA frame. A watch can send thousands of
- * frames before the first update arrives, so these updates do not count against the burst of control frames. */
+/* Some clients update the windows of the stream and the connection after every DATA frame. A watch can send thousands
+ * of frames before the first update arrives, so these updates do not count against the burst of control frames. */
 static int count_window_update(h2_conn_t *conn)
 {
     if (conn->earned_window_updates == 0) {

@@ -59,6 +59,7 @@ h2_stream_t *h2_stream_new(h2_conn_t *conn, int32_t id)
                             .index = index,
                             .method = METHOD_UNKNOWN,
                             .begun_us = conn->now_us,
+                            .initial_window_bytes = h2_upload_initial_window(conn),
                             .queue_capacity = QUEUE_INLINE};
     stream->queue = stream->inline_queue;
     conn->open_streams++;

@@ -85,11 +85,20 @@ void h2_upload_received(h2_conn_t *conn, size_t bytes)
 
 /* ---- the windows of streams ---- */
 
-/* Negative if the initial window has shrunk below what the stream had used (RFC 9113 section 6.9.2). */
+int32_t h2_upload_initial_window(const h2_conn_t *conn)
+{
+    return (int32_t)nghttp2_session_get_local_settings(conn->session,
+                                                       NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE);
+}
+
+/* Negative if the initial window has shrunk below what the stream had used (RFC 9113 section 6.9.2). Growth of the
+ * initial window does not count, because Erlang's gun 1.3, which eetcd uses, applies it only to new streams. */
 static int32_t window_left(const h2_conn_t *conn, const h2_stream_t *stream)
 {
+    int32_t growth = h2_upload_initial_window(conn) - stream->initial_window_bytes;
     return nghttp2_session_get_stream_effective_local_window_size(conn->session, stream->id) -
-           nghttp2_session_get_stream_effective_recv_data_length(conn->session, stream->id);
+           nghttp2_session_get_stream_effective_recv_data_length(conn->session, stream->id) -
+           (growth > 0 ? growth : 0);
 }
 
 void h2_upload_forget(h2_conn_t *conn, h2_stream_t *stream)
@@ -123,7 +132,8 @@ static int reopen_window(h2_conn_t *conn, h2_stream_t *stream)
     return stream->remote_closed || stream->answered ? 0 : h2_upload_refill(conn, stream);
 }
 
-/* A narrower initial window also closes the windows of open streams, and only their next DATA would reopen them. */
+/* A narrower initial window also closes the windows of open streams, and only their next DATA would reopen them.
+ * gun 1.3 ignores this change too, so a window that is too small for its next frame is reopened as well. */
 int h2_upload_acknowledged(h2_conn_t *conn)
 {
     h2_upload_t *upload = &conn->upload;
@@ -131,7 +141,7 @@ int h2_upload_acknowledged(h2_conn_t *conn)
     int rc = 0;
     h2_stream_t *stream = NULL;
     for (int32_t index = 0; rc == 0 && (stream = h2_stream_next(conn, &index));) {
-        rc = window_left(conn, stream) <= 0 ? reopen_window(conn, stream) : 0;
+        rc = window_left(conn, stream) < SHARE_BYTES_MIN ? reopen_window(conn, stream) : 0;
     }
     return rc;
 }

@@ -483,6 +483,45 @@ TEST(an_upload_on_a_fast_link_gets_a_large_window)
     assert_true(upload(*state, 1, FRAME_AT_1_GBIT_US) >= LIMIT_STREAM_WINDOW_BYTES / 2);
 }
 
+/* Returns the sum of the stream's WINDOW_UPDATE frames in the connection's next output. */
+static size_t pending_window_updates(fixture_t *f, const peer_stream_t *stream)
+{
+    slice_t out = f->conn->ops->output(f->conn, f->peer->now_us);
+    size_t bytes = 0;
+    for (size_t at = 0; at < out.len;) {
+        const uint8_t *frame = out.data + at;
+        if (frame[3] == NGHTTP2_WINDOW_UPDATE && frame[8] == stream->id) {
+            bytes += (size_t)(frame[10] << 16 | frame[11] << 8 | frame[12]);
+        }
+        at += 9 + (size_t)(frame[0] << 16 | frame[1] << 8 | frame[2]);
+    }
+    return bytes;
+}
+
+/* Erlang's gun 1.3, which eetcd uses, applies a new initial window only to new streams. */
+TEST(an_upload_completes_if_the_client_ignores_a_larger_initial_window)
+{
+    static uint8_t request[4 * MIB];
+    fixture_t *f = *state;
+    f->env.max_message_bytes = sizeof request;
+    grpc_prefix_write(request, sizeof request - GRPC_PREFIX_BYTES);
+    request_pair_t put = ask(f, PUT, NULL);
+    size_t window = LIMIT_STREAM_WINDOW_BYTES_MIN;
+    for (size_t sent = 0; sent < sizeof request;) {
+        size_t len = window < sizeof request - sent ? window : sizeof request - sent;
+        assert_true(len > 0);
+        h2_peer_data(f->peer, put.stream, request + sent, len, false);
+        send_input(f);
+        sent += len;
+        window = pending_window_updates(f, put.stream);
+        step(f);
+    }
+    assert_int_equal(put.call->messages, 1);
+    assert_int_equal(
+        nghttp2_session_get_remote_settings(f->peer->session, NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE),
+        LIMIT_STREAM_WINDOW_BYTES);
+}
+
 /* ---- back pressure ---- */
 
 static void resume(fixture_t *f)
@@ -564,6 +603,19 @@ TEST(the_initial_window_widens_again_after_the_last_wait)
     assert_true(nghttp2_session_get_remote_settings(client, NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE) >=
                 LIMIT_STREAM_WINDOW_BYTES_MIN);
     assert_false(f->conn->intake.awaits_resume);
+}
+
+/* gun 1.3 ignores the narrower window, and nghttp2 would reset a stream whose next frame does not fit. */
+TEST(a_narrower_initial_window_leaves_open_streams_a_full_frame)
+{
+    static const uint8_t message[FRAME / 2];
+    fixture_t *f = *state;
+    request_pair_t watch = ask(f, WATCH, NULL);
+    h2_peer_message(f->peer, watch.stream, message, sizeof message, false);
+    f->api.busy_connection = f->conn->id;
+    put(f, MIB);
+    assert_true(nghttp2_session_get_stream_remote_window_size(f->peer->session, watch.stream->id) >=
+                FRAME);
 }
 
 TEST(json_requests_wait_like_grpc_ones)
@@ -719,7 +771,7 @@ static void send_random_message(fixture_t *f, request_pair_t request, prng_t *pr
 TEST(each_message_starts_a_frame_and_is_split_only_if_it_must_be)
 {
     enum { MESSAGES = 200, HUGE_WINDOW = 1 << 30 };
-    static const uint32_t windows[] = {3, 7, 700, 0, HUGE_WINDOW}; /* the first two split prefixes */
+    static const uint32_t windows[] = {3, 7, 700, 0, HUGE_WINDOW}; /* 3 splits prefixes */
     for (uint64_t seed = 0; seed < 20; seed++) {
         prng_t prng = {.state = seed};
         uint32_t window = windows[seed % 5];
