@@ -8,6 +8,8 @@ Each program prints one line for each Record: its kind, followed by its fields. 
     watch    a change has arrived
     ended    a clientv3 watch has ended with an error, and its program opens another
     log      a library has logged a line, for example about a failover
+
+outages.py describes the records of the program that it uses.
 """
 
 import collections
@@ -31,11 +33,12 @@ Record = collections.namedtuple("Record", "began ended revision detail")  # the 
 class Recorded:
     """A running program. It prints to a file, so that it never waits for the test."""
 
-    def __init__(self, name, kinds, command, **environment):
+    def __init__(self, name, kinds, command, stdin=None, **environment):
         self.name, self.kinds = name, kinds
         self.output, self.offset = tempfile.TemporaryFile("a+b"), 0
         resources.defer(self.output.close)
-        self.process = support.spawn(map(str, command), stdout=self.output, env=dict(os.environ, **environment))
+        self.process = support.spawn(map(str, command), stdin=stdin, stdout=self.output, bufsize=0,
+                                     env=dict(os.environ, **environment))
         self.by_kind = collections.defaultdict(list)
 
     def records(self, kind, since=0):

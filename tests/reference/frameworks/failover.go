@@ -41,7 +41,10 @@ func report(kind string, began float64, revision int64, detail string) {
 type attemptsKey struct{}
 
 // attempts counts how often clientv3 has sent one request, and how often a member has turned it away.
-type attempts struct{ sent, refused int }
+type attempts struct {
+	sent, refused int
+	onFailure     func() // optional
+}
 
 // countAttempts runs inside clientv3's retry loop, and changes nothing.
 func countAttempts(ctx context.Context, method string, request, response any, connection *grpc.ClientConn,
@@ -51,6 +54,9 @@ func countAttempts(ctx context.Context, method string, request, response any, co
 		counts.sent++
 		if status.Code(err) == codes.Unavailable && status.Convert(err).Message() == refusalText {
 			counts.refused++
+		}
+		if err != nil && counts.onFailure != nil {
+			counts.onFailure()
 		}
 	}
 	return err

@@ -11,6 +11,7 @@
 //	frameworks requests ETCD TLS KEY RATE    puts and gets with clientv3; TLS is a directory of certificates
 //	frameworks streams ETCD TLS URL NAME TTL a lease and a watch that start on the member at URL
 //	frameworks ballast ETCD TLS              writes large values at a steady rate
+//	frameworks calls ETCD TLS ABSENT         makes each kind of unary call when a line of input arrives
 package main
 
 import (
@@ -150,6 +151,8 @@ func main() {
 		streams(args[1], args[2], args[3], args[4], args[5])
 	case len(args) == 3 && args[0] == "ballast":
 		ballast(args[1], args[2])
+	case len(args) == 4 && args[0] == "calls":
+		calls(args[1], args[2], args[3])
 	default:
 		log.Fatal("unknown arguments; see the top of tests/reference/frameworks/main.go")
 	}
