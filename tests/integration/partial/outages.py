@@ -187,8 +187,10 @@ def run_event(clients, event, goals=None):
     `goals` maps cases to numbers of successes. A short deadline leaves only half a second for a failover, which a busy
     machine can miss. So a case with a short deadline gets a few rounds to reach its goal, all during the fault.
     """
-    members = clients.members.start().wait_ready()
-    add_users(members)
+    members = clients.members
+    for member in members.all:
+        member.extra.append("--bcrypt-cost=4")  # on a busy machine, the logins would otherwise time out
+    add_users(members.start().wait_ready())
     with event(clients) as calls:
         calls.wait("short")
         for _ in range(SHORT_ROUNDS - 1):
