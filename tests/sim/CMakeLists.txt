@@ -1,9 +1,9 @@
 # The deterministic simulator: whole clusters, virtual time, faults from a seed.
 file(GLOB sim_sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/sim_*.c)
 add_library(sim_objects OBJECT ${sim_sources})
-target_link_libraries(sim_objects PUBLIC test_support native_client)
+target_link_libraries(sim_objects PUBLIC test_support native_client web)
 add_executable(sim $<TARGET_OBJECTS:sim_objects>)
-target_link_libraries(sim PRIVATE test_support native_client)
+target_link_libraries(sim PRIVATE test_support native_client web)
 
 # Each mode changes what happens in a seed, so each has its own run:
 #   --history      members compact automatically

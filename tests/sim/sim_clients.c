@@ -78,6 +78,7 @@ clients_t *clients_new(sim_t *sim)
 {
     clients_t *self = xcalloc(1, sizeof *self);
     self->sim = sim;
+    self->last_serial = sim->options.first_serial;
     self->count = sim->options.clients;
     assert(self->count <= CLIENTS_MAX);
     for (size_t i = 0; i < self->count; i++) {

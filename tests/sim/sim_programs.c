@@ -1,7 +1,5 @@
 /* The programs of sim --programs: what the seed makes of them, their loop, and the faults that strike them. See
  * sim_programs.h. */
-#include "tests/sim/sim_programs.h"
-
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -11,6 +9,7 @@
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
 #include "messages/raft_log/configuration.h"
+#include "tests/sim/sim_etcd.h"
 
 enum { CLOCK_START_US = 100 * US_PER_S, TURN_MIN_US = 200, TURN_MAX_US = US_PER_S };
 
@@ -288,6 +287,10 @@ static void harm(program_t *self)
 
 void programs_act(programs_t *self, uint64_t index)
 {
+    if (index > PROGRAMS) {
+        etcd_act(self->etcd, index - PROGRAMS - 1);
+        return;
+    }
     program_t *program = &self->items[index];
     uint64_t now_us = programs_now_us(self->sim);
     if (self->has_ended || now_us < program->wake_us) {
@@ -319,8 +322,11 @@ void programs_on_change(programs_t *self, slice_t key, const change_t *change)
         locks_on_change(self, key, change);
     } else if (slice_starts_with(key, slice_str(SERVICE_PREFIX))) {
         services_on_change(self, key, change);
+    } else if (slice_starts_with(key, slice_str(MUTEX_NAME))) {
+        leases_on_change(self->etcd, key, change);
     } else {
         requests_on_change(self, change);
+        outcomes_on_change(self->etcd, change);
     }
 }
 
@@ -328,6 +334,7 @@ void programs_on_expiry(programs_t *self, int64_t lease)
 {
     requests_on_expiry(self, lease);
     locks_on_expiry(self, lease);
+    leases_on_expiry(self->etcd, lease);
 }
 
 /* ---- the mix ---- */
@@ -344,6 +351,7 @@ void programs_options(sim_t *sim)
     options->corrupt_check_us = 0;
     options->clients = 2;
     options->think_us = 400000;
+    options->first_serial = 1 << 24 | 1 << 20; /* the IDs of local calls and of calls_open are different */
 }
 
 /* One habit can hide a fault of another: any stream tells a program that its member is stopping, for example. So some
@@ -387,12 +395,14 @@ programs_t *programs_new(sim_t *sim)
             program_wake(program, programs_now_us(sim) + sim_below(sim, US_PER_S));
         }
     }
+    self->etcd = etcd_new(self);
     return self;
 }
 
 void programs_end(programs_t *self)
 {
     self->has_ended = true;
+    etcd_end(self->etcd);
     for (program_t *program = self->items; program <= self->items + PROGRAMS; program++) {
         kill_process(program);
     }
@@ -403,6 +413,7 @@ void programs_destroy(programs_t **self_p)
     programs_t *self = *self_p;
     *self_p = NULL;
     sockets_destroy(&self->sim->sockets);
+    etcd_destroy(&self->etcd);
     requests_free(self);
     bytes_unref(&self->root_name);
     buf_deinit(&self->operation.body);

@@ -18,7 +18,7 @@
 #include <stdio.h>
 
 #include "actors/replicator/replicator_state.h"
-#include "tests/sim/sim_programs.h"
+#include "tests/sim/sim_etcd.h"
 
 typedef enum {
     CUT_OFF,
@@ -42,6 +42,7 @@ enum {
     QUICK_ELECTION_US = 3 * ELECTION_US - 2 * HEARTBEAT_US,
     SLOW_CLAIMS_US = 20 * US_PER_S,
     STOP_US = 10 * US_PER_S,
+    OUTAGE_PERMILLE = 400,
     AMPLE_BYTES = 1 << 30
 };
 
@@ -58,6 +59,9 @@ struct sickness {
 
 const char *sickness_text(const programs_t *self)
 {
+    if (self->outage) {
+        return self->outage;
+    }
     return self->sickness ? self->sickness->text : self->sim->healed ? "all is healed" : "random faults";
 }
 
@@ -167,7 +171,7 @@ static void await_recovery(programs_t *self)
     for (program_t *program = self->items; program < self->items + PROGRAMS; program++) {
         const char *stalled = NULL;
         while ((stalled = users_are_ready(self) ? find_stalled(program, since_us, revision) : "user") != NULL &&
-               (program_known_slots(program) & running_slots(sim))) {
+               (program_known_slots(program) & running_slots(sim)) && !users_is_dismissed(program)) {
             if (programs_now_us(sim) > since_us + RECOVERY_US) {
                 programs_fail(self, "recovery", "p%u at m%u makes no progress: %s", program->index,
                               program_slot(program), stalled);
@@ -206,8 +210,10 @@ static void stop_in_order(member_t *member)
         programs_rush(programs, STOP_US);
     }
     ports_stop_listening(member->ports);
+    etcd_port_stop(member->etcd_port);
     stop_actors(member, ACTOR_GRPC_GATEWAY, ACTOR_ZMQ_GATEWAY);
     ports_close(member->ports, false);
+    etcd_port_close(member->etcd_port, false);
     stop_actors(member, ACTOR_ELECTION, ACTOR_REPLICATOR);
     member_crash(member, CRASH_PROCESS);
     programs_rush(programs, 0);
@@ -296,9 +302,9 @@ static void prepare(programs_t *self, const sickness_t *sickness, member_t *lead
 
 static void begin(programs_t *self, sickness_t *sickness, member_t *const *voters, size_t count)
 {
-    static const sickness_kind_t kinds[] = {
-        CUT_OFF, DEAF,    FULL_DISK, FULL_DISK,  HUNG_DISK,  HUNG_DISK,       FROZEN,
-        KILLED,  STOPPED, STOPPED,   DISK_PAUSE, DISK_PAUSE, ALL_DISKS_PAUSE, POWER_OFF};
+    static const sickness_kind_t kinds[] = {CUT_OFF,    DEAF,       FULL_DISK,       FULL_DISK, HUNG_DISK,
+                                            HUNG_DISK,  FROZEN,     KILLED,          STOPPED,   STOPPED,
+                                            DISK_PAUSE, DISK_PAUSE, ALL_DISKS_PAUSE, POWER_OFF};
     static const char *const names[] = {"cut off",   "deaf",   "full disk",    "hung disk",  "frozen",
                                         "power off", "killed", "orderly stop", "disk pause", "all disks pause"};
     sim_t *sim = self->sim;
@@ -314,7 +320,16 @@ static void begin(programs_t *self, sickness_t *sickness, member_t *const *voter
     for (size_t i = 0; i < PROGRAMS; i++) {
         sickness->knows_voters[i] = (program_known_slots(&self->items[i]) & voter_slots) == voter_slots;
     }
+    etcd_set_weather(self->etcd, (etcd_weather_t){0});
+    if (sickness->kind == FULL_DISK || sickness->kind == HUNG_DISK) {
+        self->etcd->favorite = sickness->member;
+        sim_run(sim, 0, 3ULL * US_PER_S);
+    }
     prepare(self, sickness, leader, voters[sim_below(sim, count)]);
+    if (self->etcd->favorite) {
+        etcd_set_weather(self->etcd,
+                         (etcd_weather_t){.slow_disk = sickness->member, .is_full = sickness->kind == FULL_DISK});
+    }
     sickness->was_leader = leads(sickness->member);
     sickness->began_us = programs_now_us(sim);
     sickness->snapshots = sim->counts[COUNT_SNAPSHOTS];
@@ -385,6 +400,8 @@ static void cure(programs_t *self)
 {
     member_t *member = self->sickness->member;
     self->sickness = NULL;
+    self->etcd->favorite = NULL;
+    etcd_set_weather(self->etcd, (etcd_weather_t){0});
     sim_trace(self->sim, "m%u IS WELL AGAIN", member->slot);
     network_heal(self->sim->network);
     disks_free(self->sim);
@@ -404,6 +421,7 @@ void programs_heal(programs_t *self)
         self->sim->members[i].log_memory.limit = AMPLE_BYTES;
     }
     sockets_heal(self->sim->sockets);
+    etcd_set_weather(self->etcd, (etcd_weather_t){0});
 }
 
 void programs_finish(programs_t *self)
@@ -416,7 +434,10 @@ void programs_finish(programs_t *self)
         self->has_slow_claims = false;
     }
     self->keeps_roles = users_are_ready(self); /* a change of users can make a lost write fail */
-    sim_run(sim, 0, SETTLE_US);
+    etcd_update_endpoints(self->etcd);
+    sim_run(sim, 0, SETTLE_US / 2);
+    etcd_set_weather(self->etcd, (etcd_weather_t){.is_calm = users_are_ready(self)});
+    sim_run(sim, 0, SETTLE_US / 2);
     await_recovery(self);
     member_t *voters[SIM_MEMBERS_MAX];
     size_t count = sim_voters(sim, voters);
@@ -425,6 +446,16 @@ void programs_finish(programs_t *self)
         begin(self, &sickness, voters, count);
         endure(self, voters[voters[0] == sickness.member]);
         cure(self);
+    }
+    if (count >= 3 && sim_chance(sim, OUTAGE_PERMILLE)) {
+        await_recovery(self);
+        etcd_update_endpoints(self->etcd);
+        sim_run(sim, 0, US_PER_S);
+        count = sim_voters(sim, voters);
+        if (count >= 3) {
+            outages_run(self, voters, count);
+            await_recovery(self);
+        }
     }
     programs_end(self);
     sim_run(sim, 0, SETTLE_US); /* the leadership may move back, which restarts each lease's TTL */

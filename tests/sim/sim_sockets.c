@@ -209,7 +209,7 @@ static void feed_subscriber(connection_t *self, slice_t bytes)
     in->len -= used;
 }
 
-/* ---- both ---- */
+/* ---- all kinds ---- */
 
 uint32_t sockets_slot_of(slice_t url)
 {
@@ -217,16 +217,16 @@ uint32_t sockets_slot_of(slice_t url)
     return url.data[strlen("tcp://m")] - (uint32_t)'0';
 }
 
-connection_t *sockets_dial(sockets_t *self, const char *url, const char *key, const connection_ops_t *ops, void *owner)
+connection_t *sockets_dial_slot(sockets_t *self, uint32_t slot, sim_protocol_t protocol, const connection_ops_t *ops,
+                                void *owner)
 {
-    const member_t *member = &self->sim->members[sockets_slot_of(slice_str(url))];
+    const member_t *member = &self->sim->members[slot];
     connection_t *connection = xmalloc(sizeof *connection);
     *connection = (connection_t){.sim = self->sim,
                                  .id = self->count,
                                  .slot = member->slot,
                                  .life = member->life,
-                                 .is_subscriber = strtoul(strrchr(url, ':') + 1, NULL, 10) == PUBLISH_PORT,
-                                 .key = key,
+                                 .protocol = protocol,
                                  .ops = ops,
                                  .owner = owner,
                                  .is_dropped = !member->up || !ports_are_listening(member->ports)};
@@ -237,6 +237,14 @@ connection_t *sockets_dial(sockets_t *self, const char *url, const char *key, co
         connection_to_program(connection, PACKET_SYN, NULL);
         to_member(connection, PACKET_SYN, NULL);
     }
+    return connection;
+}
+
+connection_t *sockets_dial(sockets_t *self, const char *url, const char *key, const connection_ops_t *ops, void *owner)
+{
+    connection_t *connection = sockets_dial_slot(self, sockets_slot_of(slice_str(url)), SPEAKS_ZMTP, ops, owner);
+    connection->is_subscriber = strtoul(strrchr(url, ':') + 1, NULL, 10) == PUBLISH_PORT;
+    connection->key = key;
     if (connection->is_subscriber) {
         greet_publisher(connection);
     } else {
@@ -246,14 +254,26 @@ connection_t *sockets_dial(sockets_t *self, const char *url, const char *key, co
     return connection;
 }
 
+void connection_send_bytes(connection_t *self, buf_t *bytes)
+{
+    to_member(self, PACKET_DATA, bytes);
+}
+
+void connection_half_close(connection_t *self)
+{
+    if (!self->fin_us) {
+        to_member(self, PACKET_FIN, NULL);
+        self->fin_us = self->up_us;
+    }
+}
+
 void connection_close(connection_t **self_p)
 {
     connection_t *self = *self_p;
     *self_p = NULL;
     if (self) {
         self->ops = NULL;
-        to_member(self, PACKET_FIN, NULL);
-        self->fin_us = self->up_us;
+        connection_half_close(self);
         client_dealer_deinit(&self->dealer);
         buf_deinit(&self->received);
     }
@@ -266,7 +286,10 @@ void sockets_arrive(sockets_t *self, const occurrence_t *event)
     if (!connection->ops) {
         return;
     }
-    if (kind == PACKET_DATA) {
+    if (kind == PACKET_DATA && connection->protocol != SPEAKS_ZMTP) {
+        slice_t bytes = bytes_slice(event->p);
+        connection->ops->message(connection, &bytes, 1);
+    } else if (kind == PACKET_DATA) {
         (connection->is_subscriber ? feed_subscriber : feed_dealer)(connection, bytes_slice(event->p));
     } else if (kind == PACKET_FIN) {
         connection->ops->broken(connection);

@@ -2,8 +2,10 @@
  *
  *   sim_sockets.c   the wire and the program's end, in place of client_sockets_shell.c
  *   sim_ports.c     the member's end, in place of zmq_gateway_shell.c
+ *   sim_etcd_port.c the member's end for etcd's clients
+ *   sim_gateways.c  connects those two with the member
  *
- * A connection carries real ZMTP bytes in order. It can stall, be reset, or fall silent with its machine. It is never
+ * A connection carries its bytes in order. It can stall, be reset, or fall silent with its machine. It is never
  * encrypted: where the product would run CURVE, the member is told the name of the client's key. */
 #pragma once
 
@@ -26,18 +28,22 @@ typedef struct {
 /* The event's `a` is a connection's ID times PACKET_KINDS, plus its kind. */
 typedef enum { PACKET_SYN, PACKET_DATA, PACKET_FIN, PACKET_WAKE, PACKET_KINDS } packet_kind_t;
 
+typedef enum { SPEAKS_ZMTP, SPEAKS_GRPC, SPEAKS_HTTP } sim_protocol_t;
+
 struct connection {
     sim_t *sim;
     size_t id;           /* rises in the order of dialing */
     uint32_t slot, life; /* of the member's process */
-    bool is_subscriber;  /* a SUB socket; otherwise a DEALER */
-    const char *key;     /* its credential_name, or NULL */
+    sim_protocol_t protocol;
+    int32_t stream;     /* of HTTP: the number of its only request */
+    bool is_subscriber; /* a SUB socket; otherwise a DEALER */
+    const char *key;    /* its credential_name, or NULL */
 
     /* The program's end: */
     const connection_ops_t *ops; /* NULL once the program has closed it */
     void *owner;
     client_dealer_t dealer;
-    buf_t received; /* of a subscriber: an incomplete message */
+    buf_t received; /* of a subscriber or an HTTP client: an incomplete message */
     bool is_greeted;
 
     /* The wire: */
@@ -47,6 +53,7 @@ struct connection {
 
     /* The member's end: */
     zmtp_client_t *client;
+    struct conn *conn; /* in its place, for gRPC and HTTP */
     buf_t unread;
     bool has_fin, is_dropped;
 };
@@ -68,6 +75,12 @@ uint32_t sockets_slot_of(slice_t url);
 connection_t *sockets_dial(sockets_t *self, const char *url, const char *key, const connection_ops_t *ops, void *owner);
 void connection_send(connection_t *self, const slice_t *frames, size_t count);
 void connection_subscribe(connection_t *self, slice_t topic, bool subscribes);
+/* For gRPC and HTTP, whose clients get each packet as a message of one frame. Sending takes the bytes. */
+connection_t *sockets_dial_slot(sockets_t *self, uint32_t slot, sim_protocol_t protocol, const connection_ops_t *ops,
+                                void *owner);
+void connection_send_bytes(connection_t *self, buf_t *bytes);
+/* May be repeated. The program still gets what the member sends. */
+void connection_half_close(connection_t *self);
 /* Nulls the pointer; accepts NULL. */
 void connection_close(connection_t **self_p);
 bool connection_has_hung_up(const connection_t *self);
@@ -94,3 +107,27 @@ void ports_send(ports_t *self);
 /* The process ends. Call the first function before its cores are destroyed, and the second afterwards. */
 void ports_close(ports_t *self, bool is_silent);
 void ports_destroy(ports_t **self_p);
+
+/* ---- sim_etcd_port.c: as in sim_ports.c ---- */
+
+void etcd_port_configure(member_t *member, cores_cfg_t *cfg);
+void etcd_port_open(etcd_port_t *self);
+/* Refuses new connections, and sends the clients of the others away. */
+void etcd_port_stop(etcd_port_t *self);
+void etcd_port_handle(etcd_port_t *self, const occurrence_t *event);
+void etcd_port_receive(etcd_port_t *self);
+/* Returns true if the gateway needs another turn. */
+bool etcd_port_send(etcd_port_t *self);
+void etcd_port_close(etcd_port_t *self, bool is_silent);
+void etcd_port_destroy(etcd_port_t **self_p);
+
+/* ---- sim_gateways.c: for every mode ---- */
+
+/* Call these before and after cores_new. */
+void gateways_configure(member_t *member, cores_cfg_t *cfg);
+void gateways_complete(member_t *member, const cores_cfg_t *cfg, cores_t *cores);
+/* Takes an EVENT_SOCKET, and returns the gateway that needs a turn for it. */
+actor_id_t gateways_handle(member_t *member, const occurrence_t *event);
+/* These surround the end of each actor's turn. The second returns true if the actor needs another one. */
+void gateways_receive(member_t *member, actor_id_t id);
+bool gateways_send(member_t *member, actor_id_t id);

@@ -38,6 +38,7 @@ watches_t *watches_new(sim_t *sim)
 {
     watches_t *self = xcalloc(1, sizeof *self);
     self->sim = sim;
+    self->last_serial = sim->options.first_serial;
     for (size_t i = 0; i < WATCHERS; i++) {
         self->watchers[i].all = i % 2 == 0;
         self->watchers[i].key = (uint8_t)sim_below(sim, SIM_KEYS);

@@ -4,7 +4,7 @@ add_compile_options(-O1 -g1)
 add_link_options(-Wl,--strip-debug) # halves the time of these links
 file(GLOB patches CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*.patch)
 foreach(patch ${patches})
-    planted_program(${patch} sim_bug $<TARGET_OBJECTS:sim_objects> test_support native_client)
+    planted_program(${patch} sim_bug $<TARGET_OBJECTS:sim_objects> test_support native_client web)
     get_filename_component(name ${patch} NAME_WE)
     add_dependencies(hunt_programs ${program})
     planted_header(${patch} Options options)
