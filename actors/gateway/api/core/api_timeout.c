@@ -97,7 +97,8 @@ void api_expire_calls(api_t *self)
             metrics_add(self->metrics, METRIC_READ_INDEXES_SLOW, 1);
         }
         /* Clients replace the text of DEADLINE_EXCEEDED with their own, which would hide the advice. */
-        bool is_deadline = by_client && !api_is_change_outcome_unknown(self, call);
+        bool is_deadline = by_client && !api_is_change_outcome_unknown(self, call) &&
+                           !api_would_be_applied_twice(self, call);
         api_give_up(self, call, is_deadline ? API_DEADLINE_EXCEEDED : timeout_error(self, call));
     }
 }

@@ -188,6 +188,13 @@ bool api_invites_retry(const api_t *self, const call_t *call, const call_t *clie
            is_repeatable(self, call);
 }
 
+/* A member whose clock runs fast reaches a call's deadline before its client does, so clientv3 has time to retry. */
+bool api_would_be_applied_twice(const api_t *self, const call_t *call)
+{
+    return is_resent(call) && !(call->flags & CALL_FAILS_OVER) && call->was_proposed &&
+           !api_is_write_queued(self, call);
+}
+
 /* A member that is cut off cannot know whether the others serve. If they have lost power, a retry hangs on one of them,
  * although the call would have succeeded here after their restart. So a call is turned away only when it is about to
  * fail. The retry of a call that requires a leader would fail at once. */

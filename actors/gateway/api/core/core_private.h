@@ -391,6 +391,8 @@ bool api_is_write_queued(const api_t *self, const call_t *call);
 bool api_waits_for_read_index(const api_t *self, const call_t *call);
 /* For a call at its request timeout, and its api_client_call. Returns true if it must end with DEADLINE_EXCEEDED. */
 bool api_invites_retry(const api_t *self, const call_t *call, const call_t *client);
+/* For a call at its client's deadline. Returns true if it must not end with DEADLINE_EXCEEDED. */
+bool api_would_be_applied_twice(const api_t *self, const call_t *call);
 /* For every open call, while the member has no leader and reaches no quorum. */
 api_error_t api_verdict_on_cut_off(const api_t *self, const call_t *call);
 

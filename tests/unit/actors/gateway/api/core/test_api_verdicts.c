@@ -545,6 +545,20 @@ TEST(a_write_that_may_be_in_a_log_invites_no_retry)
     }
 }
 
+/* The member's clock may have reached the deadline before the client's. */
+TEST(a_write_that_may_be_in_a_log_invites_no_retry_at_its_deadline)
+{
+    static const kind_t put = {"put", KEY, METHOD_PUT, .timeout_us = SECOND_US};
+    for (size_t i = 0; i < COUNT(clients); i++) {
+        trial_t trial = {.rig = new_follower(false)};
+        begin(&trial, &put, &clients[i]);
+        run_until_finished(&trial);
+        assert_int_equal(trial.rig->calls[CALL].code,
+                         clients[i].flags == CALL_RETRIES ? GRPC_UNAVAILABLE : GRPC_DEADLINE_EXCEEDED);
+        api_rig_free(&trial.rig);
+    }
+}
+
 TEST(a_write_that_is_sent_just_before_the_request_timeout_gets_time_to_commit)
 {
     trial_t trial = leaderless(BOTH_SILENT);
