@@ -13,7 +13,7 @@ target_link_libraries(sim PRIVATE test_support native_client web)
 #   --stalls       actors stop in the middle of a turn
 #   --pipelines    clients pipeline puts, which must survive faults of the leader
 #   --full-disks   disks fill, and are freed again
-#   --programs     programs on libquoral's cores use the ZeroMQ gateway, and one member stays sick
+#   --programs     libquoral's cores and etcd's clients use both gateways, beside a sick member and in outages
 #   --join         members form and repair the cluster; `--scenario each` runs one directed scenario per seed
 #   --accident     an operator's mistake could split the cluster; `each` takes the accidents in turn
 #   --operation    a legitimate operation must cause no conflict; it also accepts `each`
