@@ -148,7 +148,7 @@ static const member_t *member_of(const etcd_client_t *client, const attempt_t *a
     return &client->sim->members[attempt->connection->slot];
 }
 
-/* Returns for how long the process that got the attempt has been able to serve it. */
+/* Returns for how long the process that got the attempt has been able to serve it, or is paused by a full disk. */
 static uint64_t working_for_us(const etcd_client_t *client, const attempt_t *attempt)
 {
     const member_t *member = member_of(client, attempt);
@@ -177,7 +177,8 @@ static void check_lock(const etcd_client_t *client)
         programs_fail(self->programs, "lock-passes", "m%u does not tell e%u that it has the lock",
                       rpc->attempt->connection->slot, client->index);
     }
-    if (lease->step == LEASE_WALKED_AWAY && key && working_for_us(client, lease->refused) > CLEANUP_US) {
+    if (lease->step == LEASE_WALKED_AWAY && key && self->current_us[lease->refused->connection->slot] &&
+        working_for_us(client, lease->refused) > CLEANUP_US) {
         programs_fail(self->programs, "key-deleted", "m%u keeps the key of e%u, which has not retried",
                       lease->refused->connection->slot, client->index);
     }
