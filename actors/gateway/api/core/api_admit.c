@@ -350,6 +350,7 @@ static bool hold_until_joined(api_t *self, call_t *call, bytes_t **message_p)
     if (api_may_keep(self, call, bytes)) {
         if (call->held.count == 0) {
             call_list_add(&self->core->join.calls, call);
+            call->has_awaited_join = true;
         }
         hold(self, call, message_p, bytes);
     }

@@ -66,13 +66,14 @@ static void update_turn(api_client_t *client)
     }
 }
 
-/* A client that has given up on a write while that waited for a leader may have written the key through another member
+/* A client that has given up on a write while that waited for the cluster may have written the key through another member
  * since. An HTTP/1.1 connection that is closed looks half-closed, so its call is still open. */
 static bool is_stale(const api_t *self, const call_t *call)
 {
+    const call_t *client = api_client_call(self, call);
     bool has_come_back = !(call->sequence & NEVER_SENT) && !call->met_overload;
-    bool has_waited = call->was_lost || has_come_back ||
-                      api_client_call(self, call)->started_us < self->core->leader_since_us;
+    bool has_waited = call->was_lost || has_come_back || client->has_awaited_join ||
+                      client->started_us < self->core->leader_since_us;
     return has_waited && api_is_abandoned(self, call);
 }
 

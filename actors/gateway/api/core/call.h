@@ -63,6 +63,7 @@ struct call {
     bool has_request;
     bool has_taken_request; /* a handler has got one */
     bool half_closed;
+    bool has_awaited_join;
     bool was_proposed;    /* it may have an effect, so no error may claim otherwise */
     message_queue_t held; /* not passed to the handler yet (api_admit.c) */
     /* These three belong to api_recheck.c. */

@@ -614,6 +614,22 @@ TEST(a_write_that_has_waited_for_a_leader_is_sent_only_if_its_client_is_still_th
     }
 }
 
+TEST(a_write_that_a_joining_member_has_held_is_sent_only_if_its_client_is_still_there)
+{
+    for (int has_left = 0; has_left < 2; has_left++) {
+        trial_t trial = {.rig = new_follower(true)};
+        trial.rig->api->sink.is_abandoned = has_left ? has_hung_up : NULL;
+        begin(&trial, &patient_put, &clients[0]);
+        const rig_member_t joined[] = {{.id = LEADER}, {.id = FOLLOWER}, {.name = "m1"}};
+        api_rig_members(trial.rig, joined, COUNT(joined));
+        (void)proposes(trial.rig);
+        assert_true(trial.rig->api->has_joined);
+        const call_t *call = api_find_call(trial.rig->api, CALL);
+        assert_int_equal(call && call->flight, !has_left);
+        api_rig_free(&trial.rig);
+    }
+}
+
 TEST(a_half_closed_connection_gets_one_attempt_while_there_is_a_leader)
 {
     trial_t trial = {.rig = new_follower(false)};
