@@ -17,9 +17,6 @@ def cases(endpoints, deadlines, kinds):
 
 
 NOT_COMPARED = {
-    # docs/reference/compatibility.md lists these differences. etcd accepts no client in this state.
-    "a partitioned follower restarts": (cases(["one", "all"], PATIENT, ["keepalive"]) |
-                                        cases(["all"], ["short"], [*REQUIRING_LEADER, "lock", "unlock", "campaign"])),
     # With either system, these calls succeed only if they happen to miss the election.
     "the leader and a follower lose power for 20 s": cases(["all"], PATIENT, ["hasleader-get"]),
     "the clients' member follows a paused leader": cases(["one", "all"], ["short", *PATIENT], REQUIRING_LEADER),

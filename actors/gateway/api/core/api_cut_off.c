@@ -14,12 +14,8 @@ static bool is_cut_off(const api_t *self)
 
 uint64_t api_cut_off_deadline(const api_t *self)
 {
-    const call_t *first = call_heap_first(&self->core->heap);
-    if (!first || !is_cut_off(self)) {
-        return DEADLINE_NONE;
-    }
-    uint64_t check_us = self->core->cut_off_check_us;
-    return first->due_us > check_us + LAST_CHANCE_US ? first->due_us - LAST_CHANCE_US : check_us;
+    bool may_be_due = call_heap_first(&self->core->heap) && is_cut_off(self);
+    return may_be_due ? self->core->cut_off_check_us : DEADLINE_NONE;
 }
 
 static bool may_leave(const api_t *self, const call_t *call)
@@ -37,7 +33,7 @@ void api_turn_away_if_cut_off(api_t *self)
     size_t at = 0;
     call_t *call = NULL;
     while ((call = id_map_next(&self->core->calls, &at))) {
-        api_error_t error = api_verdict_on_cut_off(self, call);
+        api_error_t error = api_verdict_on_cut_off(self, call, api_client_call(self, call));
         if (error && may_leave(self, call)) {
             bytes_unref(&call->proposal); /* or the metrics would count it as failed */
             api_fail(self, call, error);

@@ -197,15 +197,35 @@ bool api_would_be_applied_twice(const api_t *self, const call_t *call)
 
 /* A member that is cut off cannot know whether the others serve. If they have lost power, a retry hangs on one of them,
  * although the call would have succeeded here after their restart. So a call is turned away only when it is about to
- * fail. The retry of a call that requires a leader would fail at once. */
-api_error_t api_verdict_on_cut_off(const api_t *self, const call_t *call)
+ * fail. For clientv3 that is at its deadline, but a keepalive does not survive the request timeout. */
+static uint64_t refusal_due_us(const call_t *call, const call_t *client)
 {
-    uint64_t fails_us = call->flags & CALL_FAILS_OVER ? call->due_us : call->client_due_us;
-    bool is_due = self->now_us + LAST_CHANCE_US >= fails_us &&
+    /* This is enough for several retries, but rarely for reconnecting to the others and finding a leader. */
+    enum { LAST_CHANCE_US = 500000 };
+    bool is_keepalive = call->ops->asks_leader && call->ops->is_endless;
+    if (is_keepalive && (call->flags & CALL_REQUIRE_LEADER)) {
+        return 0; /* clientv3 reopens the stream without limit, but soon gives up its leases */
+    }
+    uint64_t fails_us =
+        is_keepalive || (call->flags & CALL_FAILS_OVER) ? call->due_us : client->client_due_us;
+    return fails_us - earlier(fails_us, LAST_CHANCE_US);
+}
+
+/* Once the member has had a leader, the retry of a call that requires one would fail at once. The lock service passes
+ * on only one retryable code of its steps, and libraries do not retry that. */
+api_error_t api_verdict_on_cut_off(const api_t *self, const call_t *call, const call_t *client)
+{
+    bool is_due = self->now_us >= refusal_due_us(call, client) &&
                   self->now_us >= call->started_us + REFUSAL_DELAY_US;
-    bool is_refused = is_due && is_resent(call) && !(call->flags & CALL_REQUIRE_LEADER) &&
-                      (is_repeatable(self, call) || call->ops->asks_leader);
-    return is_refused ? repeatable_error(call->local, call->flags) : API_NONE;
+    if (!is_due || !is_resent(client) ||
+        ((client->flags & CALL_REQUIRE_LEADER) && self->has_seen_leader) ||
+        !(is_repeatable(self, call) || call->ops->asks_leader)) {
+        return API_NONE;
+    }
+    if (call != client) {
+        return api_invites_retry(self, call, client) ? API_DEADLINE_EXCEEDED : API_NONE;
+    }
+    return repeatable_error(NULL, call->flags);
 }
 
 /* ---- a member that is stopping ---- */

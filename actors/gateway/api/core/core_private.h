@@ -364,8 +364,6 @@ uint64_t api_stop_deadline(const api_t *self);
 enum { SHORT_CALL_US = 500000 };
 /* clientv3 makes 100 attempts, 25 ms apart. With this delay, they last longer than the default request timeout. */
 enum { REFUSAL_DELAY_US = 50000 };
-/* This is enough for several retries, but rarely for reconnecting to the others and finding a leader. */
-enum { LAST_CHANCE_US = 500000 };
 /* Each verdict is the error with which the call must end, or API_NONE. This one is for a new call. */
 api_error_t api_verdict_on_begin(const api_t *self, const api_call_t *info);
 /* For a call that is about to wait for the cluster. */
@@ -393,8 +391,8 @@ bool api_waits_for_read_index(const api_t *self, const call_t *call);
 bool api_invites_retry(const api_t *self, const call_t *call, const call_t *client);
 /* For a call at its client's deadline. Returns true if it must not end with DEADLINE_EXCEEDED. */
 bool api_would_be_applied_twice(const api_t *self, const call_t *call);
-/* For every open call, while the member has no leader and reaches no quorum. */
-api_error_t api_verdict_on_cut_off(const api_t *self, const call_t *call);
+/* For every open call and its api_client_call, while the member has no leader and reaches no quorum. */
+api_error_t api_verdict_on_cut_off(const api_t *self, const call_t *call, const call_t *client);
 
 /* ---- api_cut_off.c ---- */
 /* Runs at the end of a turn. */

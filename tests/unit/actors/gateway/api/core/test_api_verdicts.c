@@ -22,6 +22,7 @@ static const char legend[] =
     "  serve       the member answers by itself, or keeps the stream open\n"
     "  wait        the call waits for the cluster\n"
     "  elsewhere   \"there is no connection available\", after which clientv3 resends even a write\n"
+    "  retry       DEADLINE_EXCEEDED before the deadline, after which clientv3 does the same\n"
     "  no leader   \"etcdserver: no leader\", after which Quoral's libraries do the same\n"
     "  a number    the seconds that pass first\n"
     "\n"
@@ -100,6 +101,7 @@ static const kind_t kinds[] = {
     {"get*", KEY, METHOD_RANGE, .flags = CALL_REQUIRE_LEADER},
     {"60 s put", KEY, METHOD_PUT, .timeout_us = 60000000},
     {"60 s get", KEY, METHOD_RANGE, .timeout_us = 60000000},
+    {"60 s keepalive", LEASE, METHOD_LEASE_KEEP_ALIVE, .timeout_us = 60000000},
 };
 
 /* ---- members ---- */
@@ -126,7 +128,7 @@ static const state_t states[] = {
     {"In an election for 8 s", .age_us = 8000000, .is_leaderless = true, .loss = ONLY_LEADER_SILENT},
     {"Without a quorum for 8 s, after the others fell silent in turn", .age_us = 8000000,
      .is_leaderless = true, .loss = SILENT_IN_TURN},
-    {"Without a quorum for 8 s, and has reached nobody since its start", .age_us = 8000000,
+    {"Restarted in a partition 8 s ago", .age_us = 8000000,
      .is_leaderless = true, .loss = NEVER_REACHED},
     {"Just behind", .behind = {BEHIND(BEHIND_DISK)}},
     {"Behind for an election timeout", .behind = {SUSTAINED(BEHIND_DISK)}},
@@ -186,6 +188,7 @@ static void lose_leader(api_rig_t *rig, loss_t loss)
         report_peer(rig, (msg_peer_status_t){.member = LEADER});
     }
     api_rig_role(rig, ROLE_FOLLOWER, 0);
+    rig->api->has_seen_leader = loss != NEVER_REACHED;
 }
 
 static void enter(api_rig_t *rig, const state_t *state)
@@ -289,7 +292,8 @@ static const char *error_name(const char *text)
     static const char *const names[] = {
         [API_RETRY_ELSEWHERE] = "elsewhere", [API_NO_LEADER] = "no leader",
         [API_STOPPED] = "stopped",           [API_TIMEOUT] = "timed out",
-        [API_UNHEALTHY] = "unhealthy",       [API_WITHHELD] = "out of date"};
+        [API_UNHEALTHY] = "unhealthy",       [API_WITHHELD] = "out of date",
+        [API_DEADLINE_EXCEEDED] = "retry"};
     for (api_error_t i = 0; i < COUNT(names); i++) {
         if (names[i] && slice_starts_with(slice_str(text), slice_str(api_error_text(i)))) {
             return names[i];
