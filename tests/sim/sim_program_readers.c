@@ -142,6 +142,10 @@ static void on_feed(connection_t *connection, const slice_t *frames, size_t coun
     program_t *program = connection->owner;
     subscription_t *self = &program->subscription;
     bool is_state = slice_equal(frames[FRAME_KIND], slice_str("state"));
+    if (count >= FRAME_CHANGES) {
+        sim_trace(program->sim, "p%u at %s: m%u sends %s %.*s", program->index, self->cursor, connection->slot,
+                  is_state ? "a state" : "changes", (int)frames[FRAME_LINK].len, (const char *)frames[FRAME_LINK].data);
+    }
     if (count < FRAME_CHANGES || !passes_filter(self, frames[FRAME_LINK], is_state)) {
         return;
     }

@@ -62,11 +62,18 @@ static void write_range(buf_t *out, uint64_t history, const feed_cursor_t *curso
     }
 }
 
-/* A state also fits a subscriber that is inside the state's revision, or inside an earlier one. */
+/* A state also fits a subscriber that is inside the state's revision, or inside an earlier one. A subscriber that has
+ * the whole revision needs the state only to learn the history's new name. */
 static void write_state_range(buf_t *out, uint64_t history, const feed_cursor_t *cursor)
 {
     if (cursor->fits) {
         buf_append(out, bytes_slice(cursor->fits).data, bytes_len(cursor->fits));
+        return;
+    }
+    if (cursor->former) {
+        write_hex(out, cursor->former);
+        buf_byte(out, ' ');
+        write_point(out, cursor->former, '.', cursor->place.revision);
         return;
     }
     write_hex(out, history);
@@ -104,8 +111,16 @@ void feed_cursor_renew(feed_cursor_t *self, uint64_t history)
         write_range(&range, history, self, 0);
         fits = buf_take_bytes(&range);
     }
+    uint64_t former = self->former;
     feed_cursor_clear(self);
     self->fits = fits;
+    self->former = former;
+}
+
+void feed_cursor_rename(feed_cursor_t *self, uint64_t history)
+{
+    feed_cursor_renew(self, history);
+    self->former = history;
 }
 
 void feed_cursor_void(feed_cursor_t *self, uint64_t history)
@@ -124,7 +139,7 @@ bool feed_cursors_match(const feed_cursor_t *a, const feed_cursor_t *b)
 {
     return (a->at == 0) == (b->at == 0) && a->offset == b->offset &&
            a->place.revision == b->place.revision && a->place.sub == b->place.sub &&
-           slice_equal(bytes_slice(a->fits), bytes_slice(b->fits));
+           a->former == b->former && slice_equal(bytes_slice(a->fits), bytes_slice(b->fits));
 }
 
 /* ---- messages ---- */

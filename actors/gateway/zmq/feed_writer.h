@@ -24,6 +24,7 @@ typedef struct {
     bytes_t *key; /* the last one sent of an unfinished state */
     bytes_t
         *fits; /* before a state: `low` and `high` of its first link; NULL = all older cursors */
+    uint64_t former; /* before a state: the history's previous name, which cursors have; or 0 */
 } feed_cursor_t;
 
 /* Replaces `self` with a copy of `from`. */
@@ -32,6 +33,9 @@ void feed_cursor_set(feed_cursor_t *self, const feed_cursor_t *from);
 void feed_cursor_renew(feed_cursor_t *self, uint64_t history);
 /* The same, but the state replaces whatever the subscriber has of `history`, even if that claims to be newer. */
 void feed_cursor_void(feed_cursor_t *self, uint64_t history);
+/* Like feed_cursor_renew, when `history` continues under another name. Revisions keep their order, so the state
+ * replaces nothing newer. */
+void feed_cursor_rename(feed_cursor_t *self, uint64_t history);
 void feed_cursor_clear(feed_cursor_t *self);
 /* Returns true if both need the same changes next. */
 bool feed_cursors_match(const feed_cursor_t *a, const feed_cursor_t *b);

@@ -111,14 +111,14 @@ void recipient_send(feeds_t *self, recipient_t *recipient, const bytes_t *messag
     recipient->has_data |= cursor->at || cursor->offset;
 }
 
-/* What has been sent may be wrong, or belongs to another history. A subscriber of several members would discard an
- * ordinary state as a duplicate. */
-static void void_all(feeds_t *self)
+/* What has been sent may be wrong, or names another history. A subscriber of several members would discard an ordinary
+ * state, so `restart` makes the next one fit. */
+static void restart_all(feeds_t *self, void (*restart)(feed_cursor_t *cursor, uint64_t history))
 {
     recipient_t *recipient = NULL;
     TAILQ_FOREACH (recipient, &self->progress, progress_link) {
         if (recipient->has_data) {
-            feed_cursor_void(&recipient->cursor, self->history);
+            restart(&recipient->cursor, self->history);
             recipient->has_data = false;
         }
         recipient_renew(self, recipient);
@@ -361,12 +361,14 @@ static void send_due_progress(feeds_t *self)
     }
 }
 
-/* The history ID is random, so the result differs if either ID does. */
+/* The history ID is random, so the result differs if either ID does. A cluster's first ID only renames its history.
+ * Members notice that at different revisions, so another one may have taken a subscriber beyond this one's state. */
 static void follow_history(feeds_t *self)
 {
-    uint64_t history = api_status(self->api).cluster_id ^ api_history_id(self->api);
+    uint64_t cluster_id = api_status(self->api).cluster_id;
+    uint64_t history = cluster_id ^ api_history_id(self->api);
     if (history != self->history) {
-        void_all(self);
+        restart_all(self, self->history == cluster_id ? feed_cursor_rename : feed_cursor_void);
         self->history = history;
     }
 }
@@ -375,7 +377,7 @@ static void follow_member(feeds_t *self, feeds_mode_t mode, uint64_t now_us)
 {
     self->now_us = now_us;
     if (self->watch.error == API_UNHEALTHY) { /* its store has diverged, or it is in conflict */
-        void_all(self);
+        restart_all(self, feed_cursor_void);
     }
     if (self->watch.error) {
         self->retry_us = now_us + FEEDS_RETRY_US;

@@ -249,6 +249,11 @@ def test_a_subscriber_that_comes_before_the_history_id_gets_a_second_state(new_c
     assert late.update()[:2] == (b"changes", 2)
     messages.append(early.receive())
     assert list(filtered([messages], random.Random(0))) == [(b"1", []), (b"1", []), (b"2", [b"put", b"/a/k", b"v"])]
+    # A member that notices the ID later sends revision 2 under the old name. The second state must not undo that.
+    at = messages[0][3].split()[2]
+    slower = [*messages[2][:3], b" ".join([at, at, at[:-1] + b"2"]), *messages[2][4:]]
+    accepted = filtered([[messages[0], slower, messages[1]]], random.Random(0))
+    assert [revision for revision, _ in accepted] == [b"1", b"2"]
 
 
 def test_a_revision_that_is_too_large_for_a_watcher_arrives(new_member, space):

@@ -391,7 +391,7 @@ FEED_TEST(a_history_with_a_new_name_passes_the_filter)
 {
     rig_t *rig = *state;
     subscribe(rig, 0, "W*");
-    feeds_of(rig)->history++; /* as before the cluster has drawn its ID */
+    feeds_of(rig)->history++; /* as if the state had come from another history */
     feeds_rig_run(rig->member);
     feed_message_t message;
     assert_true(next_message(rig, 0, &message) && next_message(rig, 0, &message));
@@ -399,6 +399,25 @@ FEED_TEST(a_history_with_a_new_name_passes_the_filter)
     assert_true(feed_filter_accepts(&rig->at[0], &message));
     put(rig, "a", 1);
     assert_string_equal(heard(rig, 0), "changes a 2");
+}
+
+/* Another member, which has not noticed the ID yet, may have sent later revisions under the old name. */
+FEED_TEST(the_state_after_the_first_history_id_replaces_nothing_newer)
+{
+    rig_t *rig = *state;
+    put(rig, "a", 1);
+    subscribe(rig, 0, "W*");
+    uint64_t former = feeds_of(rig)->history = api_status(feeds_of(rig)->api).cluster_id;
+    feeds_rig_run(rig->member);
+    feed_message_t message;
+    assert_true(next_message(rig, 0, &message) && next_message(rig, 0, &message));
+    assert_int_equal(message.revision, 2);
+    const char *const cursors[] = {"1", "1+1", "2", "2+1", "3"};
+    for (size_t i = 0; i < sizeof cursors / sizeof *cursors; i++) {
+        buf_clear(&rig->at[0]);
+        buf_printf(&rig->at[0], "%016llx.000000000000000%s", (unsigned long long)former, cursors[i]);
+        assert_int_equal(feed_filter_accepts(&rig->at[0], &message), strcmp(cursors[i], "2") <= 0);
+    }
 }
 
 FEED_TEST(a_member_without_a_leader_sends_neither_progress_nor_a_state)
