@@ -66,8 +66,8 @@ static void update_turn(api_client_t *client)
     }
 }
 
-/* A client that has given up on a write while that waited for the cluster may have written the key through another member
- * since. An HTTP/1.1 connection that is closed looks half-closed, so its call is still open. */
+/* A client that has given up on a write while that waited for the cluster may have written the key through another
+ * member since. An HTTP/1.1 connection that is closed looks half-closed, so its call is still open. */
 static bool is_stale(const api_t *self, const call_t *call)
 {
     const call_t *client = api_client_call(self, call);
