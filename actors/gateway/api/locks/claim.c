@@ -19,6 +19,7 @@
 #include <inttypes.h>
 
 #include "actors/gateway/api/locks/lock_keys.h"
+#include "base/time/time_units.h"
 
 typedef enum {
     GRANT,
@@ -122,7 +123,7 @@ static void clean_up(claim_t *self)
         end(self);
     } else if (awaits_retry(self)) {
         self->must_retry = true;
-        composite_back_off(&self->composite);
+        composite_pause_for(&self->composite, US_PER_S); /* any delay blocks the other waiters */
     } else {
         lock_keys_delete(&self->composite, buf_slice(&self->key), self->place.created,
                          self->written);

@@ -186,7 +186,7 @@ void composite_cancel_step(composite_t *self)
 }
 
 /* Searches from the end, because most pauses have the same length. */
-static void pause_for(composite_t *self, uint64_t us)
+void composite_pause_for(composite_t *self, uint64_t us)
 {
     composite_list_t *paused = &self->service->paused;
     leave(self);
@@ -200,13 +200,13 @@ static void pause_for(composite_t *self, uint64_t us)
 
 void composite_pause(composite_t *self)
 {
-    pause_for(self, PAUSE_US);
+    composite_pause_for(self, PAUSE_US);
 }
 
 void composite_back_off(composite_t *self)
 {
     self->pause_us = self->pause_us ? earlier(2 * self->pause_us, PAUSE_MAX_US) : PAUSE_US;
-    pause_for(self, self->pause_us);
+    composite_pause_for(self, self->pause_us);
 }
 
 bool composite_is_retryable(const composite_t *self)

@@ -63,7 +63,8 @@ void composite_send(composite_t *self, const ProtobufCMessage *request);
 void composite_cancel_step(composite_t *self);
 /* Schedules `resume` for the end of this turn or the next. */
 void composite_wake(composite_t *self);
-/* Schedules `resume` after a short pause. */
+/* These schedule `resume` after the given time, or after a short pause. */
+void composite_pause_for(composite_t *self, uint64_t us);
 void composite_pause(composite_t *self);
 /* Like composite_pause, but doubles the pause each time, up to ten seconds. For failures that can last for days. */
 void composite_back_off(composite_t *self);
