@@ -120,6 +120,8 @@ struct etcd_client {
     rpc_t rpcs[RPCS];
     uint64_t request_us;
     etcd_lease_t lease;
+    uint64_t linger_us; /* it keeps the lock for this long after the favorite's disk has failed; or 0 */
+    bool is_late;       /* it also waits that long before it asks for the lock */
 };
 
 /* What the cluster is going through, as far as it decides which rules hold. */
@@ -129,6 +131,8 @@ typedef struct {
     bool is_full;
     bool is_outage;          /* of sim_outages.c, or the recovery from it */
     const member_t *cut_off; /* it has noticed that, and the others have a leader */
+    bool has_restarted;      /* that member has seen no leader since its start */
+    bool are_all_cut_off;    /* and have noticed that */
     uint64_t since_us;       /* the last change of these */
 } etcd_weather_t;
 
@@ -177,6 +181,8 @@ bool rpc_says(const rpc_t *self, api_error_t error);
 /* ---- sim_etcd_leases.c ---- */
 
 uint64_t leases_turn(etcd_client_t *client);
+/* Makes all clients want the lock, so that some wait for it when the favorite's disk fails, and one asks afterward. */
+void leases_contend(etcd_clients_t *self);
 /* A keepalive call has got a response. */
 void leases_on_renewal(rpc_t *rpc, slice_t response);
 void leases_on_change(etcd_clients_t *self, slice_t key, const change_t *change);

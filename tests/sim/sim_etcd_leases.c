@@ -3,9 +3,10 @@
  *
  *   lock         A client that holds the lock, and whose lease is alive, has the oldest key.
  *   lease-kept   clientv3 keeps a lease of 10 s beside a member with a full disk, if it knows another member.
+ *   cut-off      A member that is cut off ends clientv3's keepalive stream within a second, even after a restart.
  *   lock-passes  A waiter whose key is the oldest gets the lock, or an error from a member that a full disk has paused.
  *                A member that has no leader, or is behind for another reason, may keep it waiting.
- *   key-deleted  A waiter that does not retry after "no leader" loses its place once its member works again.
+ *   key-deleted  A waiter that does not retry after "no leader" loses its place about 7 s after its member works again.
  *   no-key       A member that is behind from the beginning of such a call to its end creates no key for it. */
 #include <inttypes.h>
 #include <stdio.h>
@@ -18,10 +19,11 @@
 
 enum {
     RENEW_US = PROGRAM_TTL_S * US_PER_S / 3,
-    RETRY_US = US_PER_S / 2, /* clientv3's retryConnWait */
+    RETRY_US = US_PER_S / 2,     /* clientv3's retryConnWait */
+    NOTICE_US = 2 * ELECTION_US, /* until a member knows that it is behind */
     PASS_US = REQUEST_TIMEOUT_US + 5 * US_PER_S,
-    /* The member looks at the key at least every ten seconds, both before and after the request timeout. */
-    CLEANUP_US = REQUEST_TIMEOUT_US + 2 * 10 * US_PER_S
+    /* The member notices within a second that it works again, and the deletion gets another one. */
+    CLEANUP_US = REQUEST_TIMEOUT_US + 2 * US_PER_S
 };
 
 struct mutex_key {
@@ -103,6 +105,23 @@ void leases_on_renewal(rpc_t *rpc, slice_t response)
     if (id == client->lease.id) {
         client->lease.is_lost |= !is_alive;
         client->lease.renew_us = client->sim->now_us + RENEW_US;
+    }
+}
+
+/* A stream from before the partition stays until its member has been without a leader for a while. */
+static void check_stream(const etcd_client_t *client, const rpc_t *rpc)
+{
+    const etcd_weather_t *weather = &client->all->weather;
+    if (!weather->cut_off || rpc->state != RPC_SENT || !rpc->stays_open || !rpc->needs_leader) {
+        return;
+    }
+    const attempt_t *attempt = rpc->attempt;
+    if (attempt->connection->slot == weather->cut_off->slot && attempt->found_no_leader &&
+        attempt->connection->life == weather->cut_off->life &&
+        (weather->has_restarted || attempt->arrived_us > weather->since_us) &&
+        client->sim->now_us > later(attempt->arrived_us, weather->since_us) + US_PER_S) {
+        programs_fail(client->all->programs, "cut-off", "m%u keeps the keepalive stream of e%u", weather->cut_off->slot,
+                      client->index);
     }
 }
 
@@ -279,6 +298,30 @@ static void begin_call(etcd_client_t *client)
     }
 }
 
+void leases_contend(etcd_clients_t *self)
+{
+    for (etcd_client_t *client = self->items; client < self->items + ETCD_CLIENTS; client++) {
+        etcd_lease_t *lease = &client->lease;
+        client->keeps_lease = client->locks = true;
+        client->linger_us = NOTICE_US + sim_below(self->sim, REQUEST_TIMEOUT_US - NOTICE_US);
+        client->is_late = client->index == 1 || sim_chance(self->sim, 200); /* e1 speaks HTTP, and is never sent away */
+        lease->is_lost |= client->is_late && lease->claims > 0;
+        lease->step = lease->step == LEASE_KEPT ? LEASE_CLAIMS : lease->step;
+        etcd_wake(client, self->sim->now_us);
+    }
+}
+
+static uint64_t next_call_us(const etcd_client_t *client)
+{
+    const etcd_lease_t *self = &client->lease;
+    const etcd_weather_t *weather = &client->all->weather;
+    bool lingers = self->step == LEASE_HOLDS || (self->step == LEASE_CLAIMS && client->is_late);
+    if (!client->all->favorite || !client->linger_us || !lingers) {
+        return self->next_us;
+    }
+    return weather->slow_disk ? later(self->next_us, weather->since_us + client->linger_us) : DEADLINE_NONE;
+}
+
 uint64_t leases_turn(etcd_client_t *client)
 {
     etcd_lease_t *self = &client->lease;
@@ -291,6 +334,7 @@ uint64_t leases_turn(etcd_client_t *client)
         on_call_end(client, rpc);
     }
     check_lock(client);
+    check_stream(client, &client->rpcs[RPC_RENEWAL]);
     uint64_t due_us = turn_renewal(client);
     bool has_lost_place =
         self->step == LEASE_WALKED_AWAY &&
@@ -302,8 +346,8 @@ uint64_t leases_turn(etcd_client_t *client)
     if (rpc_is_open(rpc) || self->step == LEASE_WALKED_AWAY) {
         return due_us;
     }
-    if (client->sim->now_us < self->next_us) {
-        return earlier(due_us, self->next_us);
+    if (client->sim->now_us < next_call_us(client)) {
+        return earlier(due_us, next_call_us(client));
     }
     begin_call(client);
     return due_us;

@@ -7,16 +7,16 @@
  *   hang-up    A member does not retry a write, or a step of Lock or Unlock, after its client has left.
  *   departed   It does not send one at all if it had no leader when the client left.
  *   keepalive  A keepalive or time-to-live call that does not require a leader waits for one, up to the request
- *              timeout. It never ends with "leader changed".
+ *              timeout, unless clientv3 is sent to another member. It never ends with "leader changed".
  *
  * These hold in the situation that they name:
  *
  *   served     A healthy cluster serves every call, even if its client has half-closed the connection.
  *   outage     A call of clientv3 that waits on a member without a leader succeeds once there is one, if its deadline
- *              allows that and it does not require a leader. The exceptions are a member that then needs a snapshot, and
- *              KeepAliveOnce, which ends at the request timeout.
+ *              allows that and it does not require a leader. The exceptions are a member that then needs a snapshot,
+ *              and KeepAliveOnce on a member that reaches a quorum.
  *   cut-off    If clientv3 knows all members, such a call succeeds while one is cut off, even with a short deadline.
- *              The exception is the Lock service.
+ *              So does a call that requires a leader, if that member has seen none since its start.
  *   withheld   A member that a full disk has paused for the request timeout answers no read. */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -253,11 +253,19 @@ static bool knows_healthy_member(const etcd_client_t *client)
     return false;
 }
 
+/* Returns true if the latest attempt has spent all its time on a member that knew that it was cut off. */
+static bool was_cut_off(const rpc_t *rpc)
+{
+    const etcd_weather_t *weather = &rpc->client->all->weather;
+    const member_t *member = &rpc->client->sim->members[rpc->attempt->connection->slot];
+    return (weather->are_all_cut_off || weather->cut_off == member) && rpc->attempt->sent_us > weather->since_us;
+}
+
 /* Lock can fail because its lease has ended, and waits for as long as others hold the lock. */
 static bool is_answer(const rpc_t *rpc)
 {
     bool is_timeout = strstr(rpc->text, "timed out") || rpc_says(rpc, API_NO_LEADER);
-    return rpc->method == METHOD_LOCK ? !is_timeout : rpc->code == GRPC_NOT_FOUND;
+    return rpc->method == METHOD_LOCK ? !is_timeout && !was_cut_off(rpc) : rpc->code == GRPC_NOT_FOUND;
 }
 
 static void check_failure(const rpc_t *rpc)
@@ -276,17 +284,16 @@ static void check_failure(const rpc_t *rpc)
     if (weather->is_calm && is_steady && timeout_us >= SHORT_TIMEOUT_US && current_us && current_us < rpc->began_us) {
         fail(rpc, "served", "fails in a healthy cluster");
     }
-    bool has_waited_enough = rpc->method == METHOD_LEASE_KEEP_ALIVE && timeout_us >= LONG_TIMEOUT_US;
-    if (!weather->is_outage || client->kind != ETCD_CLIENTV3 || rpc->needs_leader || has_waited_enough) {
+    if (!weather->is_outage || client->kind != ETCD_CLIENTV3 || (rpc->needs_leader && !weather->has_restarted)) {
         return;
     }
-    if (timeout_us >= LONG_TIMEOUT_US && attempt->found_no_leader) {
+    bool is_retried = !rpc->needs_leader && (rpc->method != METHOD_LEASE_KEEP_ALIVE || was_cut_off(rpc));
+    if (timeout_us >= LONG_TIMEOUT_US && attempt->found_no_leader && is_retried) {
         fail(rpc, "outage", "does not outlast the outage");
     }
     /* Round robin can send a retry to the same member again, if other calls have taken their turns in between. */
     bool had_time = attempt->sent_us + ROUND_TRIP_US < rpc->deadline_us;
-    bool is_lock_service = rpc->method == METHOD_LOCK || rpc->method == METHOD_UNLOCK;
-    if (weather->cut_off && is_steady && had_time && !is_lock_service && knows_healthy_member(client)) {
+    if (weather->cut_off && is_steady && had_time && knows_healthy_member(client)) {
         fail(rpc, "cut-off", "does not fail over");
     }
 }

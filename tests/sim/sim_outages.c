@@ -51,7 +51,9 @@ static void lose_quorum(outage_kind_t kind, member_t *const *voters, size_t coun
             member_crash(member, kind == MAJORITY_KILLED ? CRASH_PROCESS : CRASH_LOSE);
         }
     }
-    sim_run(sim, 0, OUTAGE_US + sim_below(sim, REQUEST_TIMEOUT_US));
+    sim_run(sim, 0, NOTICE_US);
+    etcd_set_weather(sim->programs->etcd, (etcd_weather_t){.is_outage = true, .are_all_cut_off = true});
+    sim_run(sim, 0, OUTAGE_US - NOTICE_US + sim_below(sim, REQUEST_TIMEOUT_US));
 }
 
 static void partition(programs_t *programs, outage_kind_t kind, member_t *member, const member_t *leader)
@@ -69,7 +71,9 @@ static void partition(programs_t *programs, outage_kind_t kind, member_t *member
         member_start(member);
     }
     sim_run(sim, 0, NOTICE_US);
-    etcd_set_weather(programs->etcd, (etcd_weather_t){.is_outage = true, .cut_off = member});
+    etcd_set_weather(
+        programs->etcd,
+        (etcd_weather_t){.is_outage = true, .cut_off = member, .has_restarted = kind == PARTITION_WITH_RESTART});
     for (uint64_t until_us = sim->now_us + PARTITION_US; sim->now_us < until_us;) {
         etcd_rush(programs->etcd);
         sim_run(sim, 0, US_PER_S);

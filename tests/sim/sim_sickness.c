@@ -323,6 +323,9 @@ static void begin(programs_t *self, sickness_t *sickness, member_t *const *voter
     etcd_set_weather(self->etcd, (etcd_weather_t){0});
     if (sickness->kind == FULL_DISK || sickness->kind == HUNG_DISK) {
         self->etcd->favorite = sickness->member;
+        if (sim_chance(sim, 700)) {
+            leases_contend(self->etcd);
+        }
         sim_run(sim, 0, 3ULL * US_PER_S);
     }
     prepare(self, sickness, leader, voters[sim_below(sim, count)]);
@@ -376,7 +379,8 @@ static void endure(programs_t *self, member_t *healthy)
 {
     const sickness_t *sickness = self->sickness;
     sim_t *sim = self->sim;
-    run_until(self, 3ULL * US_PER_S);
+    /* After a change of users, the writes of a member that is behind fail, so they could do no harm. */
+    run_until(self, sickness->kind == HUNG_DISK ? REQUEST_TIMEOUT_US : 3ULL * US_PER_S);
     self->deletes_guest = self->security != SECURITY_NONE;
     run_until(self, RESUME_US);
     if (!takes_put(healthy)) {
