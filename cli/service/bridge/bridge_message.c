@@ -17,6 +17,8 @@ enum { ERROR_TEXT_BYTES = 4096 }; /* callers log errors, and an error page can b
 
 /* ---- statuses and codes ---- */
 
+static const char bare_status[] = "quoral: the program responded with HTTP status ";
+
 typedef struct {
     int status;
     quoral_code_t code;
@@ -64,7 +66,7 @@ char *bridge_message_error_text(const bridge_message_t *reply)
     buf_t text = {0};
     slice_t rest = slice_trim(buf_slice(&reply->body), "\r\n");
     if (rest.len == 0) {
-        buf_printf(&text, "quoral: the program responded with HTTP status %d", reply->status);
+        buf_printf(&text, "%s%d", bare_status, reply->status);
     }
     while (rest.len > 0 && text.len < ERROR_TEXT_BYTES) {
         size_t len = rest.data[0] ? utf8_length(rest) : 0;
@@ -355,6 +357,23 @@ bridge_progress_t bridge_message_read_call(bridge_message_t *self, const char *p
     return self->has_head ? read_body(self, input) : BRIDGE_MORE;
 }
 
+/* The pool protocol does not say who failed a request, so the text must. If a request that was "not sent" may have run,
+ * then its handler has passed on the error of a call of its own. */
+static bool is_own_error(slice_t text)
+{
+    return slice_starts_with(text, slice_str("quoral: ")) &&
+           !slice_starts_with(text, slice_str(bare_status)) &&
+           !slice_starts_with(text, slice_str("quoral: not sent"));
+}
+
+/* Clients such as Apache HttpClient repeat even a POST after 429 or 503, which say that it has not run. */
+static int choose_status(const bridge_result_t *result, int status_of_code)
+{
+    int status = result->status ? result->status : status_of_code;
+    bool invites_retry = status == 429 || status == 503;
+    return invites_retry && result->may_have_happened && is_own_error(result->body) ? 502 : status;
+}
+
 void bridge_message_write_result(buf_t *out, const bridge_result_t *result,
                                  const bridge_message_t *call)
 {
@@ -363,7 +382,7 @@ void bridge_message_write_result(buf_t *out, const bridge_result_t *result,
         row++;
     }
     assert(row->name); /* a pool turns any other code into QUORAL_UNKNOWN */
-    int status = result->status ? result->status : row->status;
+    int status = choose_status(result, row->status);
     bool is_error = result->code != QUORAL_OK;
     buf_printf(out, "HTTP/1.1 %d %s\r\nContent-Type: %s\r\nContent-Length: %zu\r\n", status,
                http_status_text(status),

@@ -60,6 +60,32 @@ TEST(the_name_of_a_caller_cannot_add_a_header)
     buf_deinit(&out);
 }
 
+TEST(an_error_of_quoral_invites_no_retry_if_the_request_may_have_run)
+{
+    static const struct {
+        quoral_code_t code;
+        bool may_have_happened;
+        const char *text, *start;
+    } cases[] = {
+        {QUORAL_UNAVAILABLE, true, "quoral: outcome unknown: lost", "HTTP/1.1 502 Bad Gateway"},
+        {QUORAL_RESOURCE_EXHAUSTED, true, "quoral: the reply was dropped", "HTTP/1.1 502 "},
+        {QUORAL_DEADLINE_EXCEEDED, true, "quoral: outcome unknown: timed out", "HTTP/1.1 504 "},
+        {QUORAL_RESOURCE_EXHAUSTED, false, "quoral: not sent: the pool is full", "HTTP/1.1 429 "},
+        {QUORAL_UNAVAILABLE, true, "quoral: not sent: passed on by a handler", "HTTP/1.1 503 "},
+        {QUORAL_UNAVAILABLE, true, "the handler is busy", "HTTP/1.1 503 "},
+        {QUORAL_UNAVAILABLE, true, "quoral: the program responded with HTTP status 503", "HTTP/1.1 503 "},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        buf_t out = {0};
+        bridge_result_t result = {.code = cases[i].code,
+                                  .may_have_happened = cases[i].may_have_happened,
+                                  .body = slice_str(cases[i].text)};
+        bridge_message_write_result(&out, &result, &(bridge_message_t){0});
+        assert_true(slice_starts_with(buf_slice(&out), slice_str(cases[i].start)));
+        buf_deinit(&out);
+    }
+}
+
 TEST(any_result_is_read_back_however_its_bytes_arrive)
 {
     for (uint64_t seed = 0; seed < 1000; seed++) {
