@@ -11,6 +11,7 @@ enum { RIG_POOL_MAX = 12, RIG_REQUESTS_MAX = 8, RIG_BYTES_MAX = 256 << 10 };
 typedef struct {
     bridge_request_t *request;
     buf_t body; /* as ZMTP frames */
+    uint64_t turn;
     bool is_canceled;
 } rig_job_t;
 
@@ -21,14 +22,15 @@ typedef struct {
     const char *warning; /* the last one */
 } bridge_rig_t;
 
-static inline bool rig_on_send(void *arg, bridge_request_t *request, const quoral_bytes_t *frames, size_t n)
+static inline bool rig_on_send(void *arg, bridge_request_t *request, const quoral_bytes_t *frames, size_t n,
+                               uint64_t turn)
 {
     bridge_rig_t *self = arg;
     if (self->jobs_n == RIG_POOL_MAX) {
         return false;
     }
     rig_job_t *job = &self->jobs[self->jobs_n++];
-    *job = (rig_job_t){.request = request};
+    *job = (rig_job_t){.request = request, .turn = turn};
     for (size_t i = 0; i < n; i++) {
         zmtp_write_frame(&job->body, i + 1 < n ? ZMTP_MORE : 0, slice(frames[i].data, frames[i].len));
     }

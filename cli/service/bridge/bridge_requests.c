@@ -14,6 +14,7 @@ enum {
     MESSAGE_BYTES_MAX = LIMIT_POOL_BYTES + (64 << 10),
     HANDSHAKE_US = 30000000, /* as in libzmq */
     CHECK_US = 500000,
+    ROUND_TURNS = 4096, /* leaves room to order the requests of one round by their arrival */
 };
 
 typedef enum { REQUEST_INCOMPLETE, REQUEST_UNSENT, REQUEST_SENT, REQUEST_FINISHED } request_state_t;
@@ -22,8 +23,9 @@ struct bridge_request {
     struct bridge_peer *peer; /* NULL after it has left */
     request_state_t state;
     TAILQ_ENTRY(bridge_request) of_peer;
-    TAILQ_ENTRY(bridge_request) queue; /* in `unsent` or `sent` */
+    TAILQ_ENTRY(bridge_request) queue; /* in its peer's `unsent`, or in `sent` */
     bridge_request_t *successor;       /* the peer's next request with the same envelope */
+    uint64_t turn;
     bool has_predecessor, has_delimiter;
     /* These are ZMTP frames. The envelope includes the delimiter, and the reply replaces the body. */
     buf_t envelope, body;
@@ -36,6 +38,9 @@ typedef struct bridge_peer {
     TAILQ_ENTRY(bridge_peer) link;
     TAILQ_HEAD(peer_requests, bridge_request) requests; /* oldest first */
     size_t requests_n;
+    struct peer_requests unsent; /* by turn */
+    TAILQ_ENTRY(bridge_peer) of_senders;
+    uint64_t turn; /* of its newest request */
     bridge_request_t *incomplete;
     bool is_frame_charged;
     size_t bytes;        /* of its requests, plus `output_bytes` */
@@ -43,6 +48,43 @@ typedef struct bridge_peer {
     uint64_t frame_us;   /* when it last completed a frame of a request */
     uint64_t written_us; /* when its output began or last advanced */
 } bridge_peer_t;
+
+/* ---- turns ---- */
+
+static uint64_t take_turn(bridge_requests_t *self, bridge_peer_t *peer)
+{
+    self->turn++;
+    peer->turn = (peer->turn > self->turn ? peer->turn : self->turn) + ROUND_TURNS;
+    return peer->turn;
+}
+
+static void enqueue(bridge_requests_t *self, bridge_request_t *request)
+{
+    bridge_peer_t *peer = request->peer;
+    request->state = REQUEST_UNSENT;
+    bridge_request_t *previous = TAILQ_LAST(&peer->unsent, peer_requests);
+    if (!previous) {
+        TAILQ_INSERT_TAIL(&self->senders, peer, of_senders);
+    }
+    while (previous && previous->turn > request->turn) {
+        previous = TAILQ_PREV(previous, peer_requests, queue);
+    }
+    if (previous) {
+        TAILQ_INSERT_AFTER(&peer->unsent, previous, request, queue);
+    } else {
+        TAILQ_INSERT_HEAD(&peer->unsent, request, queue);
+    }
+}
+
+/* Also moves the peer behind the other senders. */
+static void dequeue(bridge_requests_t *self, bridge_peer_t *peer, bridge_request_t *request)
+{
+    TAILQ_REMOVE(&peer->unsent, request, queue);
+    TAILQ_REMOVE(&self->senders, peer, of_senders);
+    if (!TAILQ_EMPTY(&peer->unsent)) {
+        TAILQ_INSERT_TAIL(&self->senders, peer, of_senders);
+    }
+}
 
 /* ---- accounting ---- */
 
@@ -75,7 +117,7 @@ static void remove_request(bridge_requests_t *self, bridge_peer_t *peer, bridge_
     buf_deinit(&request->envelope);
     buf_deinit(&request->body);
     if (request->state == REQUEST_UNSENT) {
-        TAILQ_REMOVE(&self->unsent, request, queue);
+        dequeue(self, peer, request);
     }
     if (request->state == REQUEST_SENT) {
         self->cfg.cancel(self->cfg.arg, request);
@@ -119,22 +161,17 @@ static bool admit(bridge_requests_t *self, bridge_peer_t *peer, size_t size)
 
 /* ---- requests ---- */
 
-static void enqueue(bridge_requests_t *self, bridge_request_t *request)
-{
-    request->state = REQUEST_UNSENT;
-    TAILQ_INSERT_TAIL(&self->unsent, request, queue);
-}
-
 static void complete(bridge_requests_t *self, bridge_peer_t *peer)
 {
     bridge_request_t *request = peer->incomplete;
     peer->incomplete = NULL;
     if (request->frames_n == 0 || request->frames_n > LIMIT_POOL_FRAMES) {
-        self->cfg.warn(self->cfg.arg,
-                       request->frames_n > 0
-                           ? "dropped a request with more than 1,024 frames"
-                           : "dropped a request without a delimiter before its body; a DEALER "
-                             "must send an empty frame first, as a REQ socket does");
+        self->cfg.warn(
+            self->cfg.arg,
+            request->frames_n > 0
+                ? "dropped a request with more than 1,024 frames (" BRIDGE_REQUESTS_NEED_IDS ")"
+                : "dropped a request without a delimiter before its body; a DEALER "
+                  "must send an empty frame first, as a REQ socket does");
         remove_request(self, peer, request);
         return;
     }
@@ -146,6 +183,7 @@ static void complete(bridge_requests_t *self, bridge_peer_t *peer)
         older->successor = request;
         request->has_predecessor = true;
     }
+    request->turn = take_turn(self, peer);
     enqueue(self, request);
 }
 
@@ -210,7 +248,8 @@ static zmtp_state_t on_input(void *context, zmtp_client_t *client, slice_t in, z
 /* Returns false if the pool is full. */
 static bool send_first(bridge_requests_t *self)
 {
-    bridge_request_t *request = TAILQ_FIRST(&self->unsent);
+    bridge_peer_t *peer = TAILQ_FIRST(&self->senders);
+    bridge_request_t *request = TAILQ_FIRST(&peer->unsent);
     quoral_bytes_t frames[LIMIT_POOL_FRAMES];
     size_t n = 0;
     zmtp_frame_t frame;
@@ -218,15 +257,16 @@ static bool send_first(bridge_requests_t *self)
          in = slice_skip(in, frame.size)) {
         frames[n++] = (quoral_bytes_t){frame.body.data, frame.body.len};
     }
-    TAILQ_REMOVE(&self->unsent, request, queue);
+    dequeue(self, peer, request);
     TAILQ_INSERT_TAIL(&self->sent, request, queue);
     request->state = REQUEST_SENT;
-    if (request->peer->client.is_closing) {
+    if (peer->client.is_closing) {
         bridge_requests_finish(self, request, NULL, 0);
-    } else if (!self->cfg.send(self->cfg.arg, request, frames, n)) {
+    } else if (!self->cfg.send(self->cfg.arg, request, frames, n, request->turn)) {
         TAILQ_REMOVE(&self->sent, request, queue);
-        TAILQ_INSERT_HEAD(&self->unsent, request, queue);
-        request->state = REQUEST_UNSENT;
+        enqueue(self, request);
+        TAILQ_REMOVE(&self->senders, peer, of_senders);
+        TAILQ_INSERT_HEAD(&self->senders, peer, of_senders);
         return false;
     }
     return true;
@@ -277,6 +317,11 @@ void bridge_requests_requeue(bridge_requests_t *self, bridge_request_t *request)
 void bridge_requests_finish(bridge_requests_t *self, bridge_request_t *request,
                             const quoral_bytes_t *frames, size_t frames_n)
 {
+    /* A request that was withdrawn has not had its turn. */
+    bool was_served = frames_n > 0 || (request->peer && !request->peer->client.is_closing);
+    if (was_served && request->turn > self->turn) {
+        self->turn = request->turn;
+    }
     if (!take_back(self, request)) {
         return;
     }
@@ -290,8 +335,8 @@ void bridge_requests_finish(bridge_requests_t *self, bridge_request_t *request,
     }
     if (size > 0 && peer->bytes + size > BRIDGE_SMALL_BYTES &&
         self->bytes + size > self->cfg.bytes_max) {
-        self->cfg.warn(self->cfg.arg,
-                       "dropped a reply, because requests and unread replies exceed 256 MiB");
+        self->cfg.warn(self->cfg.arg, "dropped a reply, because requests and unread replies exceed "
+                                      "256 MiB (" BRIDGE_REQUESTS_NEED_IDS ")");
         frames_n = 0;
     }
     for (size_t i = 0; i < frames_n; i++) {
@@ -336,6 +381,7 @@ static zmtp_client_t *on_create(void *context)
     bridge_requests_t *self = context;
     bridge_peer_t *peer = xcalloc(1, sizeof *peer);
     TAILQ_INIT(&peer->requests);
+    TAILQ_INIT(&peer->unsent);
     TAILQ_INSERT_TAIL(&self->peers, peer, link);
     return &peer->client;
 }
@@ -406,7 +452,7 @@ void bridge_requests_step(bridge_requests_t *self)
     if (self->paused_n > 0 && self->may_resume) {
         resume_peers(self);
     }
-    while (!TAILQ_EMPTY(&self->unsent) && send_first(self)) {
+    while (!TAILQ_EMPTY(&self->senders) && send_first(self)) {
     }
 }
 
@@ -435,7 +481,7 @@ void bridge_requests_init(bridge_requests_t *self, const bridge_requests_cfg_t *
                                              .delays_ready = true};
     *self = (bridge_requests_t){.cfg = *cfg};
     TAILQ_INIT(&self->peers);
-    TAILQ_INIT(&self->unsent);
+    TAILQ_INIT(&self->senders);
     TAILQ_INIT(&self->sent);
     zmtp_server_init(&self->server, &router, &ops, self);
 }
@@ -448,5 +494,5 @@ void bridge_requests_deinit(bridge_requests_t *self)
         next = TAILQ_NEXT(request, queue);
         free_request(self, request);
     }
-    assert(self->bytes == 0 && self->paused_n == 0 && TAILQ_EMPTY(&self->unsent));
+    assert(self->bytes == 0 && self->paused_n == 0 && TAILQ_EMPTY(&self->senders));
 }

@@ -82,16 +82,18 @@ static void on_pause(void *arg, zmtp_client_t *client, bool is_paused)
 
 static void fail(bridge_router_t *self, bridge_request_t *request, const char *why)
 {
-    warn(self, "a request gets no reply: ", why);
+    char *text = xasprintf("%s (" BRIDGE_REQUESTS_NEED_IDS ")", why);
+    warn(self, "a request gets no reply: ", text);
+    free(text);
     bridge_requests_finish(&self->requests, request, NULL, 0);
 }
 
 static bool on_send(void *arg, bridge_request_t *request, const quoral_bytes_t *frames,
-                    size_t frames_n)
+                    size_t frames_n, uint64_t turn)
 {
     bridge_router_t *self = arg;
     quoral_code_t code =
-        quoral_pool_send(self->pool, frames, frames_n, self->timeout_ms, 0, request);
+        client_pool_send_in_turn(self->pool, frames, frames_n, self->timeout_ms, turn, request);
     if (code != QUORAL_OK && code != QUORAL_RESOURCE_EXHAUSTED) {
         fail(self, request, quoral_error());
     }

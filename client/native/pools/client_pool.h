@@ -22,6 +22,7 @@ struct client_pool_request {
     bool needs_http;      /* only a worker that serves HTTP may get it */
     bool has_lost_worker; /* its latest attempt ended with the loss of a whole worker */
     uint64_t number;      /* in the order of submission; the low 32 bits are the request ID */
+    uint64_t turn;        /* its place in the queue: `number`, unless the owner chooses it */
     uint32_t timeout_ms;
     uint64_t deadline_us;
     size_t bytes;        /* what it counts toward LIMIT_POOL_BYTES */
@@ -46,7 +47,7 @@ typedef struct {
 typedef struct {
     client_pool_workers_t workers;
     client_pool_growth_t growth;
-    client_pool_list_t queue;   /* requests that wait for a worker, by number */
+    client_pool_list_t queue;   /* requests that wait for a worker, by turn */
     client_pool_list_t retries; /* the same for those whose worker was lost, which go first */
     client_pool_list_t results; /* finished requests that are not blocking */
     size_t results_bytes;
@@ -76,6 +77,7 @@ typedef struct {
     bool is_idempotent;
     bool is_blocking; /* its caller watches `result`, so client_pool_next does not return it */
     void *tag;
+    uint64_t turn; /* see client_pool_send_in_turn; 0 selects the order of submission */
 } client_pool_submission_t;
 
 void client_pool_init(client_pool_t *self, const client_pool_cfg_t *cfg);

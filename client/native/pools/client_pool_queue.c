@@ -13,12 +13,12 @@ void client_pool_enqueue(client_pool_t *self, client_pool_request_t *request, ui
 {
     client_pool_list_t *list = request->attempts_n > 0 ? &self->retries : &self->queue;
     client_pool_request_t *previous = TAILQ_LAST(list, client_pool_list);
-    if (previous && request->number < (TAILQ_FIRST(list)->number + previous->number) / 2) {
-        for (previous = TAILQ_FIRST(list); previous->number < request->number;) {
+    if (previous && request->turn < (TAILQ_FIRST(list)->turn + previous->turn) / 2) {
+        for (previous = TAILQ_FIRST(list); previous->turn < request->turn;) {
             previous = TAILQ_NEXT(previous, link);
         }
     }
-    while (previous && previous->number > request->number) {
+    while (previous && previous->turn > request->turn) {
         previous = TAILQ_PREV(previous, client_pool_list, link);
     }
     if (previous) {
@@ -56,6 +56,9 @@ bool client_pool_is_last_attempt(const client_pool_t *self, const client_pool_re
 client_pool_request_t *client_pool_next_to_send(const client_pool_t *self, uint64_t now_us)
 {
     client_pool_request_t *oldest = TAILQ_FIRST(&self->queue);
+    if (self->workers.cfg.restarts_timeouts) {
+        return oldest; /* however long it has waited, it has its whole timeout left */
+    }
     uint64_t needed_us = earlier(3 * self->reply_us, (uint64_t)oldest->timeout_ms * US_PER_MS / 2);
     return oldest->deadline_us - now_us < needed_us ? TAILQ_LAST(&self->queue, client_pool_list)
                                                     : oldest;

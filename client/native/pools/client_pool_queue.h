@@ -3,7 +3,7 @@
 
 #include "client/native/pools/client_pool.h"
 
-/* Inserts a request by its number, among the retries if it has been sent before. */
+/* Inserts a request by its turn, among the retries if it has been sent before. */
 void client_pool_enqueue(client_pool_t *self, client_pool_request_t *request, uint64_t now_us);
 void client_pool_dequeue(client_pool_t *self, client_pool_list_t *list,
                          const client_pool_request_t *request, uint64_t now_us);

@@ -89,6 +89,7 @@ client_pool_request_t *client_pool_submit(client_pool_t *self,
             data += request->sizes[i];
         }
     }
+    request->turn = submission->turn ? submission->turn : request->number;
     request->needs_http = submission->head && client_head_needs_http(submission->head);
     client_pool_enqueue(self, request, now_us);
     client_stats_add(self->workers.cfg.stats, QUORAL_STAT_REQUESTS, 1);

@@ -308,6 +308,28 @@ quoral_result_t *quoral_pool_http(quoral_pool_t *self, const quoral_head_t *head
     return result;
 }
 
+static quoral_code_t send_request(quoral_pool_t *self, client_pool_submission_t submission,
+                                  unsigned flags)
+{
+    quoral_code_t code = QUORAL_OK;
+    const char *error = NULL;
+    pthread_mutex_lock(&self->lock);
+    if (!submit(self, submission, flags, client_now_us(), &code, &error)) {
+        client_refuse("%s", error);
+    }
+    unlock(self);
+    return code;
+}
+
+quoral_code_t client_pool_send_in_turn(quoral_pool_t *self, const quoral_bytes_t *frames,
+                                       size_t frames_n, uint32_t timeout_ms, uint64_t turn,
+                                       void *tag)
+{
+    client_pool_submission_t submission = {
+        .frames = frames, .frames_n = frames_n, .timeout_ms = timeout_ms, .tag = tag, .turn = turn};
+    return send_request(self, submission, 0);
+}
+
 quoral_code_t quoral_pool_send(quoral_pool_t *self, const quoral_bytes_t *frames, size_t frames_n,
                                uint32_t timeout_ms, unsigned flags, void *tag)
 {
@@ -329,14 +351,7 @@ quoral_code_t quoral_pool_send_http(quoral_pool_t *self, const quoral_head_t *he
     }
     client_pool_submission_t submission = {
         .frames = frames, .frames_n = frames_n, .timeout_ms = timeout_ms, .tag = tag, .head = head};
-    quoral_code_t code = QUORAL_OK;
-    const char *error = NULL;
-    pthread_mutex_lock(&self->lock);
-    if (!submit(self, submission, flags, client_now_us(), &code, &error)) {
-        client_refuse("%s", error);
-    }
-    unlock(self);
-    return code;
+    return send_request(self, submission, flags);
 }
 
 quoral_result_t *quoral_pool_receive(quoral_pool_t *self, uint32_t timeout_ms, void **tag_p)

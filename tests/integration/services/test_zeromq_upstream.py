@@ -137,7 +137,7 @@ def test_frames_pass_unchanged_and_replies_with_one_envelope_keep_their_order(wo
     assert dealer.recv_multipart() == [b"id", b"", b"other"]
     worker.send_multipart([peer, b"QRP1\2\5" + header[6:12], b"", b"no such\nimage"])
     assert [dealer.recv_multipart() for _ in range(2)] == [[b"", b"1"], [b"", b"2"]]
-    caller.expect("--upstream jobs: a request gets no reply: no such image$")
+    caller.expect("--upstream jobs: a request gets no reply: no such image .*DEALER must match .* by an ID")
 
     dealer.send_multipart([b"", b"crash"])
     worker.recv_multipart()
@@ -164,6 +164,20 @@ def test_an_unstarted_request_waits_while_its_client_is_connected(world, connect
     caller.expect("gets no reply: .*outcome unknown.*--command-timeout")
     connect(address).send(b"next")
     assert echo(worker) == [b"next"]
+
+
+def test_connections_are_served_in_turn_and_each_oldest_first(world, connect):
+    address = new_address()
+    caller = start_caller(world, address)
+    batch, single = connect(address, zmq.DEALER), connect(address, zmq.DEALER)
+    for client, bodies, marker, warning in [(batch, range(50), [b"bare"], "delimiter"),
+                                            (single, (100, 101), [b""] * 1026, "1,024 frames")]:
+        for body in bodies:
+            client.send_multipart([b"", b"%d" % body])
+        client.send_multipart(marker)
+        caller.expect(warning)  # so the requests before it have been read
+    worker = start_worker(world, connect)
+    assert [int(echo(worker)[0]) for _ in range(52)] == [0, 100, 1, 101, *range(2, 50)]
 
 
 def test_the_log_says_why_a_client_gets_no_reply(world, connect):

@@ -215,6 +215,82 @@ TEST(an_unusable_request_is_dropped_and_a_huge_one_closes_the_connection)
     assert_true(peer->client->is_closing && strstr(rig.warning, "64 MiB"));
 }
 
+/* Returns the job that a pool would send next. */
+static size_t next_job(void)
+{
+    size_t next = 0;
+    for (size_t i = 1; i < rig.jobs_n; i++) {
+        next = rig.jobs[i].turn < rig.jobs[next].turn ? i : next;
+    }
+    return next;
+}
+
+static void send_numbered(zmtp_peer_t *peer, size_t number)
+{
+    uint8_t request[] = {ZMTP_MORE, 0, 0, 1, (uint8_t)number};
+    rig_feed(&rig, peer, slice(request, sizeof request));
+}
+
+static size_t serve_next(void)
+{
+    size_t number = rig.jobs[next_job()].body.data[2];
+    rig_answer(&rig, next_job());
+    return number;
+}
+
+TEST(connections_take_turns_even_if_their_requests_time_out_in_the_pool)
+{
+    zmtp_peer_t *batch = rig_connect(&rig);
+    zmtp_peer_t *singles[] = {rig_connect(&rig), rig_connect(&rig)};
+    for (size_t i = 0; i < RIG_REQUESTS_MAX; i++) {
+        send_numbered(batch, i);
+    }
+    assert_int_equal(serve_next(), 0);
+    assert_int_equal(serve_next(), 1);
+    send_numbered(singles[0], 100);
+    send_numbered(singles[1], 101);
+    for (size_t i = 2; i < RIG_REQUESTS_MAX; i++) {
+        assert_int_equal(serve_next(), i);
+        for (size_t k = 0; k < 2; k++) {
+            bridge_requests_requeue(&rig.core, rig_take(&rig, next_job()));
+            rig_step(&rig);
+            assert_int_equal(serve_next(), 100 + k);
+            send_numbered(singles[k], 100 + k);
+        }
+    }
+}
+
+TEST(a_batch_that_is_withdrawn_does_not_move_newcomers_behind_another_batch)
+{
+    zmtp_peer_t *leaving = rig_connect(&rig);
+    zmtp_peer_t *batch = rig_connect(&rig);
+    for (size_t i = 0; i < 5; i++) {
+        send_numbered(leaving, 50);
+        send_numbered(batch, i);
+    }
+    zmtp_peer_hang_up(&rig.core.server, &leaving);
+    for (size_t i = rig.jobs_n; i-- > 0;) {
+        if (rig.jobs[i].is_canceled) {
+            bridge_requests_finish(&rig.core, rig_take(&rig, i), NULL, 0);
+        }
+    }
+    send_numbered(rig_connect(&rig), 100);
+    assert_int_equal(serve_next(), 0);
+    assert_int_equal(serve_next(), 100);
+}
+
+TEST(connections_take_turns_for_the_places_in_a_full_pool)
+{
+    zmtp_peer_t *batches[] = {rig_connect(&rig), rig_connect(&rig)};
+    for (size_t i = 0; i < (size_t)2 * RIG_REQUESTS_MAX; i++) {
+        send_numbered(batches[i / RIG_REQUESTS_MAX], i);
+    }
+    send_numbered(rig_connect(&rig), 100);
+    assert_int_equal(serve_next(), 0);
+    assert_int_equal(serve_next(), RIG_REQUESTS_MAX);
+    assert_int_equal(rig.jobs[RIG_POOL_MAX - 1].body.data[2], 100);
+}
+
 TEST(a_ping_is_answered_while_a_request_runs)
 {
     zmtp_peer_t *peer = rig_connect(&rig);
