@@ -22,7 +22,6 @@
 #include "cli/service/bridge/bridge_socket.h"
 #include "client/native/client_thread_shell.h"
 #include "client/native/workers/client_meter.h"
-#include "client/native/workers/quoral_serve_shell.h"
 #include "messages/log_limiter.h"
 
 enum {
@@ -36,6 +35,7 @@ enum {
     OVERTIME_US = 60000000, /* how long a job may occupy its handler after it was canceled */
     /* For a job without a deadline, which would hold its handler forever if a ROUTER ignored it. */
     ROUTER_TIMEOUT_US = 60000000,
+    UNANSWERED_US = 10000000, /* from then on, a ROUTER may have ignored its job */
 };
 
 typedef struct {
@@ -51,8 +51,8 @@ struct bridge_forward {
     bool warns_of_router, warns_of_wildcard; /* each only once */
     int cancel_fd;
     _Atomic pid_t program;
-    atomic_bool is_draining;
-    atomic_bool needs_probe; /* a handler has found an unsupported socket */
+    atomic_bool is_draining, is_canceled;
+    atomic_bool needs_probe; /* a handler has found an unsupported socket, or none */
     bridge_port_t port;
     pthread_mutex_t lock; /* protects the fields below */
     log_limiter_t limiter;
@@ -66,6 +66,7 @@ struct bridge_forward {
 typedef struct {
     bridge_link_t link;
     uint64_t deadline_us;
+    const client_serve_host_t *host;
     quoral_answer_t *answer;
     bridge_message_t reply; /* for ZeroMQ, only its error is used */
 } forwarded_job_t;
@@ -99,11 +100,6 @@ static int wait_for(const bridge_forward_t *self, int fd, short events, uint64_t
     return 0;
 }
 
-static bool is_canceled(const bridge_forward_t *self)
-{
-    return poll(&(struct pollfd){.fd = self->cancel_fd, .events = POLLIN}, 1, 0) > 0;
-}
-
 /* Returns the newest idle connection that is still usable, or -1. */
 static int take_idle(bridge_forward_t *self)
 {
@@ -117,7 +113,7 @@ static int take_idle(bridge_forward_t *self)
                             errno == EAGAIN)) {
             return idle.fd;
         }
-        close(idle.fd);
+        bridge_link_close_idle(idle.fd);
     }
 }
 
@@ -133,7 +129,7 @@ static void close_expired(bridge_forward_t *self, uint64_t now_us)
     pthread_mutex_lock(&self->lock);
     size_t closed = 0;
     while (closed < self->idle_n && self->idle[closed].expiry_us <= now_us) {
-        close(self->idle[closed++].fd);
+        bridge_link_close_idle(self->idle[closed++].fd);
     }
     self->idle_n -= closed;
     memmove(self->idle, self->idle + closed, self->idle_n * sizeof *self->idle);
@@ -153,7 +149,7 @@ static int retry_connecting(const bridge_forward_t *self, uint64_t until_us)
 {
     for (uint64_t gap_us = US_PER_MS;; gap_us = earlier(2 * gap_us, RETRY_US)) {
         uint64_t retry_us = clock_monotonic_us() + gap_us;
-        if (retry_us > until_us || is_canceled(self)) {
+        if (retry_us > until_us || self->is_canceled) {
             return bridge_socket_connect_to(&self->port.address);
         }
         int fd = bridge_socket_connect_within(&self->port.address, (int)(gap_us / US_PER_MS));
@@ -187,12 +183,20 @@ static int connect_until(bridge_forward_t *self, uint64_t until_us)
 /* Returns NULL, or why the link cannot carry a request. */
 static const char *open_link(bridge_forward_t *self, bridge_link_t *link, uint64_t until_us)
 {
+    if (self->is_canceled) { /* whatever still listens is about to be stopped */
+        *link = (bridge_link_t){.fd = -1};
+        return "it has exited";
+    }
     *link = (bridge_link_t){.fd = take_idle(self), .req.phase = ZMTP_REQ_IDLE};
     if (link->fd >= 0) {
         return NULL;
     }
     int fd = connect_until(self, until_us);
     if (fd < 0) {
+        /* A server can close its port and keep its connections, so the standing probe would not notice. */
+        if (self->is_zeromq && errno == ECONNREFUSED) {
+            self->needs_probe = true;
+        }
         return strerror(errno);
     }
     bridge_link_init(link, fd, self->is_zeromq);
@@ -294,16 +298,37 @@ static void fail(quoral_answer_t *answer, quoral_code_t code, char *text)
     free(text);
 }
 
+/* A job that a ROUTER ignores looks like a slow one, so it keeps its handler. Returns JOB_LATE once there is nothing
+ * more to log before `until_us`. */
+static job_outcome_t watch_router(bridge_forward_t *self, forwarded_job_t *job, uint64_t until_us)
+{
+    for (uint64_t gap_us = UNANSWERED_US;; gap_us = US_PER_S) {
+        uint64_t check_us = clock_monotonic_us() + gap_us;
+        job_outcome_t outcome = check_us < until_us ? exchange(self, job, check_us) : JOB_LATE;
+        if (outcome != JOB_LATE || check_us >= until_us) {
+            return outcome;
+        }
+        if (client_serve_has_waiting(job->host)) {
+            warn(self, "the program's ROUTER socket has not answered a request for 10 s, while "
+                       "others wait. If it ignores some requests, or can handle several at a time, "
+                       "raise --concurrency");
+            return JOB_LATE;
+        }
+    }
+}
+
 /* A job is canceled only once it is overdue. Node closes a canceled connection although its handler continues, so
  * canceling at the deadline would make a hung program look idle and healthy. A stream is not worth that wait. */
-static job_outcome_t await_reply(const bridge_forward_t *self, forwarded_job_t *job)
+static job_outcome_t await_reply(bridge_forward_t *self, forwarded_job_t *job)
 {
     uint64_t now_us = clock_monotonic_us();
     if (job->link.req.is_router && quoral_answer_remaining_ms(job->answer) == UINT32_MAX) {
         job->deadline_us = now_us + ROUTER_TIMEOUT_US;
     }
     uint64_t twice_us = 2 * job->deadline_us - earlier(now_us, job->deadline_us);
-    job_outcome_t outcome = exchange(self, job, job->deadline_us + CLIENT_METER_GRACE_US);
+    uint64_t late_us = job->deadline_us + CLIENT_METER_GRACE_US;
+    job_outcome_t outcome = job->link.req.is_router ? watch_router(self, job, twice_us) : JOB_LATE;
+    outcome = outcome == JOB_LATE ? exchange(self, job, late_us) : outcome;
     return outcome == JOB_LATE && !job->reply.has_head ? exchange(self, job, twice_us) : outcome;
 }
 
@@ -332,35 +357,24 @@ static void cancel_job(bridge_forward_t *self, forwarded_job_t *job)
     fail(job->answer, QUORAL_UNAVAILABLE, xasprintf("quoral: outcome unknown: %s", text));
 }
 
-static const char unreachable[] = "the worker cannot connect to its program";
-
 static void hand_back(quoral_answer_t *answer, const char *reason)
 {
-    char *text = xasprintf("%s: %s", unreachable, reason);
+    char *text = xasprintf("the worker cannot connect to its program: %s", reason);
     client_answer_hand_back(answer, text);
     free(text);
 }
 
-/* Returns false after answering the job. While the program runs, some jobs wait for the port and then fail: callers of
- * --forward expect UNAVAILABLE, and a plain ZeroMQ caller cannot take a request back. */
+/* Returns false after answering the job. A caller that is no pool cannot take a request back, so its job waits longer. */
 static bool connect_job(bridge_forward_t *self, forwarded_job_t *job)
 {
     quoral_answer_t *answer = job->answer;
-    bool can_return =
-        self->is_zeromq ? client_answer_is_for_pool(answer) : client_answer_head(answer) != NULL;
-    uint64_t hand_back_us = can_return ? clock_monotonic_us() + HAND_BACK_US : DEADLINE_NONE;
+    uint64_t hand_back_us =
+        client_answer_is_for_pool(answer) ? clock_monotonic_us() + HAND_BACK_US : DEADLINE_NONE;
     const char *reason = open_link(self, &job->link, earlier(give_up_us(job), hand_back_us));
-    if (!reason) {
-        return true;
-    }
-    if (can_return || is_canceled(self)) {
+    if (reason) {
         hand_back(answer, reason);
-    } else {
-        char *text = xasprintf("quoral: %s: %s", unreachable, reason);
-        client_answer_fail_retryable(answer, text);
-        free(text);
     }
-    return false;
+    return !reason;
 }
 
 /* A caller that sent no head reads no status, so an error page must fail its request. */
@@ -436,8 +450,8 @@ static bool write_request(const bridge_forward_t *self, forwarded_job_t *job,
     return true;
 }
 
-void bridge_forward_handle(bridge_forward_t *self, const quoral_bytes_t *frames, size_t frames_n,
-                           quoral_answer_t *answer)
+void bridge_forward_handle(bridge_forward_t *self, const client_serve_host_t *host,
+                           const quoral_bytes_t *frames, size_t frames_n, quoral_answer_t *answer)
 {
     if (frames_n != 1 && !self->is_zeromq) {
         fail(answer, QUORAL_INVALID_ARGUMENT,
@@ -446,6 +460,7 @@ void bridge_forward_handle(bridge_forward_t *self, const quoral_bytes_t *frames,
     }
     uint64_t remaining_ms = quoral_answer_remaining_ms(answer);
     forwarded_job_t job = {.deadline_us = clock_monotonic_us() + remaining_ms * US_PER_MS,
+                           .host = host,
                            .answer = answer};
     if (connect_job(self, &job) && write_request(self, &job, frames, frames_n) &&
         run_job(self, &job)) {
@@ -496,7 +511,7 @@ bool bridge_forward_check(bridge_forward_t *self, pid_t program)
     self->program = program;
     close_expired(self, clock_monotonic_us());
     if (atomic_exchange(&self->needs_probe, false)) {
-        self->port.is_ready = false;
+        bridge_port_doubt(&self->port);
     }
     bool was_ready = self->port.is_ready;
     if (bridge_port_check(&self->port) && !was_ready) {
@@ -515,6 +530,7 @@ const char *bridge_forward_failure(const bridge_forward_t *self)
 
 void bridge_forward_release_port(bridge_forward_t *self)
 {
+    close_expired(self, DEADLINE_NONE);
     bridge_port_release(&self->port);
 }
 
@@ -525,6 +541,7 @@ void bridge_forward_drain(bridge_forward_t *self)
 
 void bridge_forward_cancel(bridge_forward_t *self)
 {
+    self->is_canceled = true;
     (void)eventfd_write(self->cancel_fd, 1);
     bridge_port_release(&self->port);
 }

@@ -7,7 +7,7 @@
 #include <stdio.h>
 #include <sys/types.h>
 
-#include "client/quoral.h"
+#include "client/native/workers/quoral_serve_shell.h"
 
 typedef struct bridge_forward bridge_forward_t;
 
@@ -21,15 +21,16 @@ bool bridge_forward_takes_heads(const bridge_forward_t *self);
 size_t bridge_forward_concurrency(const bridge_forward_t *self);
 /* Call it for a secured worker, to get a warning if other hosts can bypass it. */
 void bridge_forward_expect_private(bridge_forward_t *self);
-/* Returns whether the program listens, and closes unused connections. Call it about once a second, on one thread. */
+/* Returns whether the program listens, and closes unused connections. Call it about once a second, and after
+ * each SIGIO, on one thread. All threads must block that signal. */
 bool bridge_forward_check(bridge_forward_t *self, pid_t program);
 /* Returns NULL, or why bridge_forward_check has found that the program cannot be a worker. */
 const char *bridge_forward_failure(const bridge_forward_t *self);
 /* Call it after the last job, so that a successor can start as soon as the program has closed its port. */
 void bridge_forward_release_port(bridge_forward_t *self);
 /* Handles one request, as a quoral_handler_t does. */
-void bridge_forward_handle(bridge_forward_t *self, const quoral_bytes_t *frames, size_t frames_n,
-                           quoral_answer_t *answer);
+void bridge_forward_handle(bridge_forward_t *self, const client_serve_host_t *host,
+                           const quoral_bytes_t *frames, size_t frames_n, quoral_answer_t *answer);
 /* From now on, canceled jobs do not wait for the program, so they do not delay its stop. Any thread may call it. */
 void bridge_forward_drain(bridge_forward_t *self);
 /* Makes all handlers return without waiting, and releases the port. Call it once the program has exited. */

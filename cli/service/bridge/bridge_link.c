@@ -25,21 +25,34 @@ void bridge_link_init(bridge_link_t *self, int fd, bool is_zeromq)
 {
     *self = (bridge_link_t){.fd = fd};
     if (is_zeromq) {
-        /* Any close is then a reset, which avoids TIME_WAIT, and which the program does not notice. */
-        (void)setsockopt(fd, SOL_SOCKET, SO_LINGER, &(struct linger){1, 0}, sizeof(struct linger));
         pthread_once(&seeded, seed_ids);
         zmtp_req_init(&self->req, next_id++, &self->output);
     }
 }
 
 /* With a connection for each request, TIME_WAIT would exhaust the ports. An immediate reset could fail an HTTP server's
- * last write. With a negative TCP_LINGER2, it gets a FIN, and the reset only once it has acknowledged that. */
+ * last write, and some ZeroMQ libraries report it as an error. With a negative TCP_LINGER2, the server gets a FIN, and
+ * the reset only once it has acknowledged that. */
+static void close_gently(int fd)
+{
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_LINGER2, &(int){-1}, sizeof(int));
+    close(fd);
+}
+
 void bridge_link_deinit(bridge_link_t *self)
 {
     if (self->fd >= 0) {
-        (void)setsockopt(self->fd, IPPROTO_TCP, TCP_LINGER2, &(int){-1}, sizeof(int));
-        close(bridge_link_detach(self));
+        close_gently(bridge_link_detach(self));
     }
+}
+
+/* An unread PING would turn the close into a reset. */
+void bridge_link_close_idle(int fd)
+{
+    byte_queue_t unread = {0};
+    (void)bridge_socket_read(fd, &unread);
+    byte_queue_deinit(&unread);
+    close_gently(fd);
 }
 
 int bridge_link_detach(bridge_link_t *self)
@@ -65,6 +78,17 @@ bridge_link_handshake_t bridge_link_handshake(bridge_link_t *self)
     bridge_link_send(self);
     self->has_written = false; /* only a request counts */
     return event == ZMTP_REQ_CONNECTED ? BRIDGE_LINK_READY : BRIDGE_LINK_PENDING;
+}
+
+bool bridge_link_keep_alive(bridge_link_t *self)
+{
+    ssize_t got = bridge_socket_read(self->fd, &self->input);
+    if (got == 0 || (got < 0 && errno != EAGAIN)) {
+        return false;
+    }
+    (void)zmtp_req_read(&self->req, &self->input, &self->output, &(slice_t){0});
+    bridge_link_send(self);
+    return !self->req.error[0];
 }
 
 bool bridge_link_send(bridge_link_t *self)

@@ -1,6 +1,7 @@
 #include "cli/service/bridge/bridge_port.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <poll.h>
 #include <stdio.h>
@@ -10,10 +11,14 @@
 
 #include "base/containers/hash.h"
 #include "base/time/clock_shell.h"
+#include "base/time/deadline.h"
 #include "cli/service/bridge/bridge_socket.h"
 
 enum {
     PROBE_US = 30000000, /* Gunicorn gives its own children as long to start */
+    /* Bounds the rate of connections. It also lets the owner notice the program's exit before its closed port. */
+    RECONNECT_US = 500000,
+    RETRY_US = 40000, /* after a failed handshake */
     TABLE_LINE_BYTES = 512,
 };
 
@@ -72,13 +77,6 @@ const char *bridge_port_init(bridge_port_t *self, const bridge_address_t *addres
     return used ? used : reserved;
 }
 
-void bridge_port_release(bridge_port_t *self)
-{
-    while (self->reservations_n > 0) {
-        close(self->reservations[--self->reservations_n]);
-    }
-}
-
 static void end_probe(bridge_port_t *self)
 {
     if (self->probe_end_us) {
@@ -87,10 +85,26 @@ static void end_probe(bridge_port_t *self)
     }
 }
 
+void bridge_port_release(bridge_port_t *self)
+{
+    self->is_released = true;
+    end_probe(self);
+    while (self->reservations_n > 0) {
+        close(self->reservations[--self->reservations_n]);
+    }
+}
+
 void bridge_port_deinit(bridge_port_t *self)
 {
     bridge_port_release(self);
-    end_probe(self);
+}
+
+void bridge_port_doubt(bridge_port_t *self)
+{
+    self->is_ready = false;
+    if (self->probe_end_us == DEADLINE_NONE) {
+        end_probe(self);
+    }
 }
 
 /* Gunicorn listens before it imports the application, so a connection proves little. The first one is half-closed, and
@@ -100,6 +114,9 @@ static void start_probe(bridge_port_t *self, int fd)
     bridge_link_init(&self->probe, fd, self->is_zeromq);
     self->probe_end_us = clock_monotonic_us() + PROBE_US;
     if (self->is_zeromq) {
+        /* Heartbeats can have a short timeout, and go-zeromq accepts no other connection during a handshake. */
+        (void)fcntl(fd, F_SETOWN, getpid());
+        (void)fcntl(fd, F_SETFL, O_NONBLOCK | O_ASYNC);
         self->probe.req.waits_for_type = self->was_closed;
         bridge_link_send(&self->probe);
     } else {
@@ -123,26 +140,44 @@ static bridge_link_handshake_t continue_probe(bridge_port_t *self)
     return self->was_silent ? BRIDGE_LINK_CLOSED : result;
 }
 
+static void advance_probe(bridge_port_t *self)
+{
+    bridge_link_handshake_t result = continue_probe(self);
+    if (result == BRIDGE_LINK_PENDING) {
+        return;
+    }
+    self->is_ready = result == BRIDGE_LINK_READY;
+    if (self->is_ready && self->is_zeromq) {
+        self->probe_end_us = DEADLINE_NONE;
+        return;
+    }
+    end_probe(self);
+    /* A closed probe raises SIGIO, which would otherwise start the next one at once. */
+    self->reconnect_us = self->is_zeromq ? clock_monotonic_us() + RETRY_US : 0;
+}
+
 bool bridge_port_check(bridge_port_t *self)
 {
-    if (self->probe_end_us) {
-        bridge_link_handshake_t result = continue_probe(self);
-        if (result == BRIDGE_LINK_PENDING) {
-            return false;
-        }
-        self->is_ready = result == BRIDGE_LINK_READY;
-        end_probe(self);
+    if (self->probe_end_us && self->probe_end_us != DEADLINE_NONE) {
+        advance_probe(self);
     }
-    if (self->unsupported) {
-        return false;
+    /* The end of a connection proves nothing, so the server stays ready unless the next one fails. */
+    if (self->probe_end_us == DEADLINE_NONE && !bridge_link_keep_alive(&self->probe)) {
+        end_probe(self);
+        self->reconnect_us = clock_monotonic_us() + RECONNECT_US;
+    }
+    if (self->probe_end_us || self->unsupported || self->is_released ||
+        clock_monotonic_us() < self->reconnect_us) {
+        return self->is_ready;
     }
     int fd = bridge_socket_connect_to(&self->address);
     /* A full accept queue or a lack of descriptors is overload, which must not make every worker unready. */
     self->is_ready = self->is_ready && (fd >= 0 || errno != ECONNREFUSED);
-    if (fd >= 0 && self->is_ready) {
+    if (fd >= 0 && self->is_ready && !self->is_zeromq) {
         close(fd);
     } else if (fd >= 0) {
         start_probe(self, fd);
+        advance_probe(self); /* input that came before O_ASYNC has raised no signal */
     }
     return self->is_ready;
 }

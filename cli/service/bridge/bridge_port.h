@@ -1,5 +1,8 @@
 /* bridge_port: reserves the program's address, and checks whether its server is ready. Uses sockets and the clock;
- * embedded in its owner, and used on one thread. */
+ * embedded in its owner, and used on one thread.
+ *
+ * Some ZeroMQ libraries log each connection that ends without a handshake, so a ZeroMQ probe stays connected. It sends
+ * no request, and only a REP or ROUTER socket keeps it, so no reply can be routed to it. */
 #pragma once
 
 #include "cli/service/bridge/bridge_address.h"
@@ -11,8 +14,9 @@ typedef struct {
     int reservations[2]; /* "localhost" has two addresses */
     size_t reservations_n;
     bridge_link_t probe;
-    uint64_t probe_end_us; /* 0 if there is no probe */
-    bool is_ready;
+    uint64_t probe_end_us; /* 0 if there is no probe, and DEADLINE_NONE for a standing one */
+    uint64_t reconnect_us; /* no ZeroMQ probe starts before this time */
+    bool is_ready, is_released;
     /* What the last ZeroMQ probe has found. */
     bool is_router, was_closed, was_silent;
     const char *unsupported; /* why the program can never be ready, or NULL */
@@ -22,9 +26,13 @@ typedef struct {
 const char *bridge_port_init(bridge_port_t *self, const bridge_address_t *address, bool is_zeromq);
 /* Accepts a zeroed instance. */
 void bridge_port_deinit(bridge_port_t *self);
-/* Lets another `service run` have the port once it is closed. May be called twice. */
+/* Ends the checks, since a server that stops may wait for its connections. Also lets another `service run` have the port
+ * once it is closed. May be called twice. */
 void bridge_port_release(bridge_port_t *self);
-/* Returns whether the server accepts connections. Call it often while it returns false. */
+/* Returns whether the server accepts connections. Call it often while it returns false, and after
+ * SIGIO, which a standing probe raises when it has input. */
 bool bridge_port_check(bridge_port_t *self);
+/* Makes the server unready until a new probe has succeeded. */
+void bridge_port_doubt(bridge_port_t *self);
 /* Returns "0.0.0.0" or "[::]" if the port is open on all interfaces, or else NULL. */
 const char *bridge_port_find_wildcard(const bridge_port_t *self);

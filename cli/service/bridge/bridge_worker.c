@@ -51,7 +51,7 @@ static void handle(void *arg, const quoral_bytes_t *frames, size_t frames_n,
                    quoral_answer_t *answer)
 {
     const bridge_worker_t *self = arg;
-    bridge_forward_handle(self->forward, frames, frames_n, answer);
+    bridge_forward_handle(self->forward, &self->host, frames, frames_n, answer);
 }
 
 static void *serve(void *arg)

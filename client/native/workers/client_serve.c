@@ -206,6 +206,7 @@ static void hand_back(client_serve_t *self, client_serve_job_t *job)
         refuse(self, job, CLIENT_POOL_REJECTED, self->is_closed ? 0 : CLIENT_POOL_FALLBACK,
                "it is draining");
     } else {
+        self->has_turned_away = true;
         block(self, job);
         refuse(self, job, CLIENT_POOL_BUSY, 0, "");
     }
@@ -406,6 +407,7 @@ bool client_serve_finish(client_serve_t *self, client_serve_job_t **job_p,
     self->running--;
     self->stall_us = DEADLINE_NONE;
     self->finished_us = now_us;
+    self->has_turned_away = false;
     measure(self, now_us - job->moved_us);
     client_stats_add(self->cfg.stats, QUORAL_STAT_ERRORS, outcome->counts_as != QUORAL_OK);
     bool has_reply = job->caller || outcome->code == QUORAL_OK;
@@ -417,6 +419,27 @@ bool client_serve_finish(client_serve_t *self, client_serve_job_t **job_p,
     }
     self->cfg.free_job(job);
     return has_reply;
+}
+
+bool client_serve_probe_demand(client_serve_t *self, uint64_t now_us)
+{
+    if (self->running < self->cfg.concurrency) {
+        return false;
+    }
+    if (self->has_turned_away || !STAILQ_EMPTY(&self->queue)) {
+        return true;
+    }
+    self->stall_us = earlier(self->stall_us, now_us);
+    const client_serve_caller_t *caller = NULL;
+    TAILQ_FOREACH (caller, &self->wait_list, link) {
+        if (caller->held > 0) {
+            send_envelope(self, caller,
+                          (client_pool_header_t){.status = CLIENT_POOL_READY,
+                                                 .window = window_of(caller, 1)});
+            self->cfg.send(self->cfg.arg, slice_str(""), false);
+        }
+    }
+    return false;
 }
 
 void client_serve_drain(client_serve_t *self, bool is_closed)

@@ -63,6 +63,7 @@ typedef struct {
     uint64_t stall_us; /* when the running jobs count as slow; never while a handler is free */
     uint64_t invite_us;
     uint64_t finished_us; /* when the last job ended */
+    bool has_turned_away; /* it has answered BUSY since then */
     bool is_draining;
     bool is_closed;
 } client_serve_t;
@@ -89,6 +90,9 @@ typedef struct {
 bool client_serve_finish(client_serve_t *self, client_serve_job_t **job_p,
                          const client_serve_outcome_t *outcome, uint64_t now_us)
     __attribute__((warn_unused_result));
+/* Returns whether a request waits for the running jobs, which from now on count as slow. A pool whose window is full
+ * sends nothing, so it is offered one more place. If it has a request, a later call returns true. */
+bool client_serve_probe_demand(client_serve_t *self, uint64_t now_us);
 /* Hands back the requests of pools that have not started. Until `is_closed`, they may return with FALLBACK. */
 void client_serve_drain(client_serve_t *self, bool is_closed);
 /* Does the work that is due, and returns the time of the next. Call it after the other functions. */

@@ -30,9 +30,10 @@ enum {
     READ_GAP_US = 1000,
     LOGGED_TEXT_BYTES = 200,
     IDLE_DRAIN_US = 5000000,
+    LOST_LINGER_US = 1000000, /* for a deregistration that the cluster does not confirm */
 };
 
-typedef struct {
+typedef struct serving {
     quoral_client_t *client;
     quoral_service_options_t service; /* the application's */
     quoral_handler_t *handler;
@@ -63,6 +64,7 @@ typedef struct {
     uint64_t started_us; /* when the last job started */
     uint64_t quiet_us;   /* when a deregistered, idle worker stops */
     uint64_t idle_us;    /* when to check whether a draining worker is still needed */
+    uint64_t lost_us;    /* when a worker whose host has lost its process stops at the latest */
     bool is_stopping;    /* no further job starts */
 } serving_t;
 
@@ -162,6 +164,21 @@ static void check_idle(serving_t *self, uint64_t now_us)
     }
 }
 
+/* Pools send until they learn of the deregistration. If the socket closed before, they could not tell that those
+ * requests never ran. */
+static void check_lost(serving_t *self, uint64_t now_us)
+{
+    client_serve_drain(&self->core, true);
+    if (self->lost_us == DEADLINE_NONE && !self->is_stopping) {
+        self->lost_us =
+            now_us + (client_outflow_has_callers(self->socket.router) ? LOST_LINGER_US : 0);
+    }
+    if (now_us >= self->lost_us) {
+        self->lost_us = DEADLINE_NONE;
+        stop(self);
+    }
+}
+
 /* Finding the socket empty costs system calls, so an only handler starts its job at once if it was empty recently. */
 static void read_input(serving_t *self, uint64_t now_us)
 {
@@ -171,9 +188,11 @@ static void read_input(serving_t *self, uint64_t now_us)
     if (state >= QUORAL_SERVICE_DRAINING) {
         client_serve_drain(&self->core, state > QUORAL_SERVICE_DRAINING);
     }
-    if (client_guard_failure(self->guard) || is_lost(self)) {
+    if (client_guard_failure(self->guard)) {
         client_serve_drain(&self->core, true);
         stop(self);
+    } else if (is_lost(self)) {
+        check_lost(self, now_us);
     }
     if (self->watchers_n > 0) { /* an older message would have woken that thread */
         self->empty_us = now_us;
@@ -200,8 +219,8 @@ static void read_input(serving_t *self, uint64_t now_us)
 
 static void step(serving_t *self, uint64_t now_us)
 {
-    self->due_us =
-        earlier(client_serve_step(&self->core, now_us), earlier(self->quiet_us, self->idle_us));
+    self->due_us = earlier(earlier(client_serve_step(&self->core, now_us), self->lost_us),
+                           earlier(self->quiet_us, self->idle_us));
 }
 
 /* Returns from when the standby thread must watch the socket. */
@@ -362,6 +381,16 @@ static void *stand_by(void *arg)
     }
     pthread_mutex_unlock(&self->lock);
     return NULL;
+}
+
+bool client_serve_has_waiting(const client_serve_host_t *host)
+{
+    serving_t *self = host->serving;
+    pthread_mutex_lock(&self->lock);
+    bool has_waiting = client_serve_probe_demand(&self->core, client_now_us());
+    pthread_mutex_unlock(&self->lock);
+    client_signal(self->state_fd); /* after a send, the socket must be read */
+    return has_waiting;
 }
 
 /* ---- life cycle ---- */
@@ -530,8 +559,12 @@ bool client_serve_hosted(quoral_client_t *client, const quoral_service_options_t
                         .due_us = DEADLINE_NONE,
                         .timer_us = DEADLINE_NONE,
                         .idle_us = DEADLINE_NONE,
+                        .lost_us = DEADLINE_NONE,
                         .quiet_us = DEADLINE_NONE};
     self->service.name = name;
+    if (host) {
+        host->serving = self;
+    }
     pthread_mutex_init(&self->lock, NULL);
     pthread_cond_init(&self->changed, NULL);
     bool has_drained = run(self, &known);

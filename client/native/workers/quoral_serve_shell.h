@@ -15,14 +15,20 @@ typedef struct {
     bool serves_http; /* the handler obeys client_answer_head; otherwise it gets no heads */
     bool is_secured;  /* the worker sets this before on_start */
     /* The host sets this when the other process has died, and then deregisters. The worker hands back its queue, and
-     * closes its socket without answering the jobs that fail, so that pools retry the idempotent ones. */
+     * the requests that arrive until the pools know. It then closes its socket without answering the jobs that fail, so
+     * that pools retry the idempotent ones. */
     atomic_bool is_lost;
+    struct serving *serving; /* the worker's own */
 } client_serve_host_t;
 
 /* Like quoral_serve. `host` may be NULL. */
 bool client_serve_hosted(quoral_client_t *client, const quoral_service_options_t *service,
                          const quoral_worker_options_t *options, quoral_handler_t *handler,
                          client_serve_host_t *host);
+
+/* For a handler whose job is slow: returns whether other requests wait for a handler. Finding that out can take a round
+ * trip, so ask again later. */
+bool client_serve_has_waiting(const client_serve_host_t *host);
 
 /* Returns the request's head, whose syntax is valid and whose strings are not NULL, or NULL if it has none. */
 const quoral_head_t *client_answer_head(const quoral_answer_t *self);

@@ -107,9 +107,9 @@ def test_a_program_serves_and_calls_once_it_listens(world, url):
     assert call(url, repr("x" * 8 * MIB)) == "x" * 8 * MIB
     assert call(url, raw("HTTP/1.0 201 Created\r\n\r\nuntil the end")) == "until the end"
     assert call(url, raw("HTTP/1.1 200\nConnection: close\nTransfer-Encoding: chunked\n\n1\r\na\r\n0\r\n\r\n")) == "a"
-    assert re.match("429 .* 64 MiB", call(url, raw("HTTP/1.1 200 OK\r\nContent-Length: 67108865\r\n\r\n")))
+    assert re.match("502 RESOURCE_EXHAUSTED true .* 64 MiB", call(url, raw("HTTP/1.1 200 OK\r\nContent-Length: 67108865\r\n\r\n")))
     assert call(url, raw("hello")).startswith("500 INTERNAL true quoral: the program's reply is invalid")
-    assert call(url, "print('dropped')").startswith("503 UNAVAILABLE true ")
+    assert call(url, "print('dropped')").startswith("502 UNAVAILABLE true ")
     assert worker.read().count("dropped") == 1
     with contextlib.closing(send(url, raw("hello"))) as failed:
         assert failed.getresponse().headers["Quoral-Instance"] == "w%251"
@@ -197,28 +197,30 @@ def test_only_an_idempotent_request_is_retried_after_a_dropped_connection(world,
             ("GET", None, True), ("GET", "false", False), ("PUT", None, False), ("POST", "true", True)]):
         drop_once = "os.environ.get('JOB{0}') or os.environ.update(JOB{0}='again')".format(number)
         reply = call(url, drop_once, idempotent and {"Quoral-Idempotent": idempotent}, method=method)
-        assert reply.startswith("again" if is_retried else "503 UNAVAILABLE true ")
+        assert reply.startswith("again" if is_retried else "502 UNAVAILABLE true ")
 
 
 CLOSE_PORT = "self.server.shutdown() or self.server.socket.close() or " + raw("HTTP/1.0 200\n\nclosed")
 
 
-def test_forward_reports_a_closed_port_as_unavailable(world, url):
+def test_a_request_that_meets_a_closed_port_is_not_sent(world, url):
     serve_again = SERVER.splitlines()[-1]
     worker = start_worker(world, source=SERVER + "while input(): " + serve_again)
 
     def call_closed_port():
-        # Once the worker has noticed the closed port, it is unready, and a call times out instead.
+        # Once the worker has noticed the closed port, it is unready, and the message says only that.
         assert call(url, CLOSE_PORT) == "closed"
         reply = call(url, "1", {"Quoral-Timeout-Ms": "1000"})
         worker.say("listen\n")
-        return reply.startswith("503 UNAVAILABLE true quoral: the worker cannot connect to its program: ")
+        assert "UNAVAILABLE" not in reply
+        return re.match("504 DEADLINE_EXCEEDED false quoral: not sent: .*cannot connect to its program", reply)
 
     wait_until("a call reaches the worker", call_closed_port)
 
 
-def test_a_request_that_the_program_never_got_goes_to_another_worker(world, url):
-    start_worker(world, source=SERVER + "input()", mode="proxy")
+@pytest.mark.parametrize("mode", ["proxy", "forward"])
+def test_a_request_that_the_program_never_got_goes_to_another_worker(world, url, mode):
+    start_worker(world, source=SERVER + "input()", mode=mode)
     assert call(url, CLOSE_PORT) == "closed"
     waiting = send(url, "6 * 7", {"Quoral-Timeout-Ms": "4000000"})
     start_worker(world)
@@ -272,6 +274,7 @@ def test_statuses_and_codes_follow_the_table(world, url, quoral):
     for statuses, codes in rows:
         for status in statuses:
             assert call(url, raw("HTTP/1.0 %s\n\nwhy\n" % status)) == "%s %s true why\n" % (statuses[0], codes[0])
+            assert call(url, raw("HTTP/1.0 %s\n\n" % status)).startswith("%s %s true " % (statuses[0], codes[0]))
         for code in codes:
             assert call(url, "%d" % quoral.Code[code], service="python") == "%s %s true why\n" % (statuses[0], code)
     with quoral.Client(world.members.native, support.PATIENCE_S) as client:
@@ -285,11 +288,11 @@ def test_large_bodies_and_slow_readers_get_errors(world, url):
     start_worker(world, QUORAL_SECURE_WORKERS="false")
     assert call(url, itertools.repeat(bytes(MIB), 70)).startswith("413 RESOURCE_EXHAUSTED false ")
     endless = raw("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nffffffff\r\n") + " or self.raw('x' * 7 * 10**7)"
-    assert re.match("429 RESOURCE_EXHAUSTED true .* 64 MiB", call(url, endless))
+    assert re.match("502 RESOURCE_EXHAUSTED true .* 64 MiB", call(url, endless))
     unread = [send(url, "'x' * (60 << 20)").getresponse()]
     while unread[-1].status == 200 and len(unread) < 20:
         unread.append(send(url, "'x' * (60 << 20)").getresponse())
-    assert b"exceed 256 MiB" in unread[-1].read(1000)
+    assert unread[-1].status == 502 and b"exceed 256 MiB" in unread[-1].read(1000)
     assert call(url, "1") == "1"
 
 
@@ -302,7 +305,7 @@ def test_a_dead_program_is_a_lost_worker(world, url, wrapper, last_words):
     again = send(url, "input() or %s or os._exit(3)" % raw(last_words), {"Quoral-Idempotent": "true"})
     first.say("\n")
     assert first.wait() == 3
-    assert re.match("503 UNAVAILABLE true .* was lost", receive(once))
+    assert re.match("502 UNAVAILABLE true .* was lost", receive(once))
     second = start_worker(world)
     second.say("retried\n")
     assert receive(again) == "retried"

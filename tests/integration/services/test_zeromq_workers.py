@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import contextlib
+import json
 import math
 import os
 import pathlib
@@ -9,14 +10,17 @@ import re
 import signal
 import socket
 import sys
+import time
 
 import pytest
+import zmq
 
 from harness import support
 from harness.setups import Setup
 from harness.support import wait_until
 from services.world import LONG_TTL_S, World
 
+REJECTED = 4  # a status of the pool protocol
 # A request's first frame is an expression, whose value is the list of the reply's frames, or None.
 SERVER = """
 import os, sys, threading, zmq
@@ -79,7 +83,7 @@ def test_a_router_gets_a_new_connection_for_each_request(world, pool, quoral):
     names = {pool.request(repeat_reply) for _ in range(200)}
     assert len(names) == 200 and all(re.fullmatch(b"[!-~]{8}", name) for name in names)
     time_wait = "0100007F:%04X 06 " % int(address.split(":")[2])
-    assert pathlib.Path("/proc/net/tcp").read_text("ascii").count(time_wait) < 150  # readiness checks add one a second
+    assert pathlib.Path("/proc/net/tcp").read_text("ascii").count(time_wait) < 150
     with pytest.raises(quoral.Error, match="delimiter"):
         pool.request(b"server.send_multipart([envelope[0], b'bare'])")
 
@@ -121,6 +125,73 @@ socketserver.ThreadingTCPServer(("127.0.0.1", int(sys.argv[2].split(":")[2])), H
 def test_a_connection_to_a_rep_is_reused_and_answers_pings(world, pool):
     start(world, "REP", source=STRICT_REP)
     wait_until("a connection is reused", lambda: pool.request(b"job") < pool.request(b"job"))
+
+
+# It logs how each connection ends, and each PONG to the PINGs that it sends on its first one.
+WATCHFUL_SERVER = r"""
+import itertools, os, socket, sys, threading
+
+def serve(peer, number):
+    stream = peer.makefile("rb")
+    try:
+        peer.sendall((b"\xff" + bytes(8) + b"\x7f\3\1NULL").ljust(64, b"\0"))
+        end = "closed" if stream.read(64) else "bare"
+        peer.sendall(b"\4\x1c\5READY\13Socket-Type\0\0\0\6ROUTER")
+        pings = 100 if number == 0 else 0
+        while head := stream.read(2):
+            body = stream.read(head[1])
+            if not head[0] & 4:
+                peer.sendall(head + body)
+            elif pings:
+                pings -= 1
+                peer.sendall(b"\4\7\4PING\0\0")
+            elif number == 0:
+                os.write(1, b"all PINGs were answered\n")
+    except OSError:
+        end = "reset"
+    os.write(1, b"connection %d: %s\n" % (number, end.encode()))
+
+listener = socket.create_server(("127.0.0.1", int(sys.argv[2].split(":")[2])))
+for number in itertools.count():
+    threading.Thread(target=serve, args=(listener.accept()[0], number)).start()
+"""
+
+
+def test_the_probe_stays_connected_and_no_connection_is_reset(world, pool):
+    # Like a server that waits for its connections when it stops, it needs more than SIGTERM.
+    worker = start(world, "ROUTER", source="import signal; signal.signal(15, signal.SIG_IGN)" + WATCHFUL_SERVER)
+    wait_until("the probe answers", lambda: "all PINGs were answered" in worker.read())
+    for number in range(1, 4):
+        assert pool.request(b"job") == b"job"
+        assert worker.expect(r"^connection (.*)\n")[1] == "%d: closed" % number
+    worker.signal(signal.SIGTERM)
+    assert worker.expect(r"^connection (.*)\n")[1] == "0: closed"
+
+
+@pytest.mark.parametrize("kind", ["REP", "ROUTER"])
+def test_a_program_that_closes_its_socket_is_unready_until_it_binds_again(world, pool, kind):
+    rebind = "server.close(0); input(); server = zmq.Context().socket(getattr(zmq, kind)); server.bind(address)"
+    worker = start(world, kind, source=SERVER.replace("threading.Event().wait()", "").replace(
+        "server.bind(address)", "server.bind(address); input(); " + rebind))
+    worker.say("\n")
+    worker.expect("waiting for the program to listen")
+    worker.say("\n")
+    assert pool.request(b"[b'again']") == b"again"
+
+
+def test_a_router_that_ignores_a_request_while_others_wait_is_logged(world, pool, quoral):
+    """After a slow job, the pool's window is 1, so the worker does not see the request that waits."""
+    unwanted = start(world, "ROUTER", "--name=unwanted")
+    worker = start(world, "ROUTER")
+    assert pool.request(b"threading.Event().wait(0.1) or [b'slow']") == b"slow"
+    with quoral.Client(world.members.native, support.PATIENCE_S) as client:
+        other = client.pool("unwanted", secure=True)
+        other.submit(b"print('ignored')", timeout=3600)
+        unwanted.expect("ignored")
+        for _ in range(2):
+            pool.submit(b"None", timeout=3600)
+        worker.expect("ROUTER socket has not answered a request for 10 s, while others wait.*raise --concurrency")
+        assert "has not answered" not in unwanted.read()
 
 
 def make_overdue(worker, pool, quoral, job):
@@ -170,6 +241,31 @@ def test_a_job_outlasts_the_drain_and_a_crash_loses_the_worker(world, pool, quor
     with pytest.raises(quoral.Error, match="was lost"):
         pool.request(b"os._exit(3)")
     assert worker.wait() == 3
+
+
+@pytest.mark.parametrize("is_cluster_paused", [False, True])
+def test_a_worker_hands_back_requests_for_a_while_after_its_program_has_exited(world, is_cluster_paused):
+    """A pool sends until it has learned of the deregistration. This one never does."""
+    worker, member = start(world, "REP", QUORAL_SECURE_WORKERS="false"), world.members.members[0]
+    address = json.loads(world.keys("/services/jobs/")[0].value)["address"]
+    request = [b"QRP1\0\0\0\x10\0\0\0\1\xff\xff\xff\xff\4jobs", b"", b"[b'%d' % os.getpid()]"]
+    with zmq.Context() as context, context.socket(zmq.DEALER) as pool, contextlib.ExitStack() as stack:
+        pool.linger, pool.rcvtimeo = 0, int(support.PATIENCE_S * 1000)
+        pool.connect(address)
+        pool.send_multipart(request)
+        program = int(pool.recv_multipart()[2])
+        events = stack.enter_context(pool.get_monitor_socket(zmq.EVENT_DISCONNECTED))
+        if is_cluster_paused:
+            member.pause()
+            stack.callback(member.process.send_signal, signal.SIGCONT)
+        killed = time.monotonic()
+        os.kill(program, signal.SIGKILL)
+        worker.expect(" (leaving|gone)$")
+        pool.send_multipart(request)
+        assert events.poll(pool.rcvtimeo) and time.monotonic() - killed >= 0.2
+        # On a busy machine, this request can be too late.
+        assert not pool.poll(0) or pool.recv_multipart()[0][4] == REJECTED
+    assert worker.wait() == 128 + signal.SIGKILL
 
 
 def test_a_request_that_a_frozen_program_never_got_goes_to_another_worker(world, pool):
