@@ -16,6 +16,7 @@
 #include "base/time/time_units.h"
 #include "base/xalloc.h"
 #include "cli/service/bridge/bridge_fields.h"
+#include "cli/service/bridge/bridge_idle.h"
 #include "cli/service/bridge/bridge_path.h"
 #include "cli/service/bridge/bridge_port.h"
 #include "cli/service/bridge/bridge_proxy.h"
@@ -27,7 +28,6 @@
 enum {
     HTTP_CONCURRENCY = 16,
     ZEROMQ_CONCURRENCY = 1, /* requests that are queued inside a program cannot be handed back */
-    REUSE_US = 500000,      /* an idle connection answers no PINGs, so its program may close it */
     RETRY_US = 50000,
     HAND_BACK_US = 1000000, /* a pool waits as long before it tries the same worker again */
     DRAIN_CHECK_US = 250000,
@@ -37,11 +37,6 @@ enum {
     ROUTER_TIMEOUT_US = 60000000,
     UNANSWERED_US = 10000000, /* from then on, a ROUTER may have ignored its job */
 };
-
-typedef struct {
-    int fd;
-    uint64_t expiry_us;
-} idle_connection_t;
 
 struct bridge_forward {
     http_probe_target_t target; /* only for HTTP */
@@ -54,13 +49,11 @@ struct bridge_forward {
     atomic_bool is_draining, is_canceled;
     atomic_bool needs_probe; /* a handler has found an unsupported socket, or none */
     bridge_port_t port;
+    bridge_idle_t idle;
     pthread_mutex_t lock; /* protects the fields below */
     log_limiter_t limiter;
     pthread_cond_t connected;
-    size_t connecting_n, idle_n;
-    /* At most one for each handler; the newest is last. They all lead to a REP socket: a ROUTER's second reply would
-     * reach another caller, and HTTP servers drop connections without notice. */
-    idle_connection_t idle[];
+    size_t connecting_n;
 };
 
 typedef struct {
@@ -98,42 +91,6 @@ static int wait_for(const bridge_forward_t *self, int fd, short events, uint64_t
         }
     }
     return 0;
-}
-
-/* Returns the newest idle connection that is still usable, or -1. */
-static int take_idle(bridge_forward_t *self)
-{
-    for (;;) {
-        pthread_mutex_lock(&self->lock);
-        idle_connection_t idle =
-            self->idle_n > 0 ? self->idle[--self->idle_n] : (idle_connection_t){.fd = -1};
-        pthread_mutex_unlock(&self->lock);
-        uint64_t now_us = clock_monotonic_us();
-        if (idle.fd < 0 || (now_us < idle.expiry_us && recv(idle.fd, &(char){0}, 1, MSG_PEEK) < 0 &&
-                            errno == EAGAIN)) {
-            return idle.fd;
-        }
-        bridge_link_close_idle(idle.fd);
-    }
-}
-
-static void keep_idle(bridge_forward_t *self, int fd)
-{
-    pthread_mutex_lock(&self->lock);
-    self->idle[self->idle_n++] = (idle_connection_t){fd, clock_monotonic_us() + REUSE_US};
-    pthread_mutex_unlock(&self->lock);
-}
-
-static void close_expired(bridge_forward_t *self, uint64_t now_us)
-{
-    pthread_mutex_lock(&self->lock);
-    size_t closed = 0;
-    while (closed < self->idle_n && self->idle[closed].expiry_us <= now_us) {
-        bridge_link_close_idle(self->idle[closed++].fd);
-    }
-    self->idle_n -= closed;
-    memmove(self->idle, self->idle + closed, self->idle_n * sizeof *self->idle);
-    pthread_mutex_unlock(&self->lock);
 }
 
 /* Leaves half of the job's time, so that its caller gets the reason for a failure instead of a timeout. */
@@ -187,7 +144,7 @@ static const char *open_link(bridge_forward_t *self, bridge_link_t *link, uint64
         *link = (bridge_link_t){.fd = -1};
         return "it has exited";
     }
-    *link = (bridge_link_t){.fd = take_idle(self), .req.phase = ZMTP_REQ_IDLE};
+    *link = (bridge_link_t){.fd = bridge_idle_take(&self->idle), .req.phase = ZMTP_REQ_IDLE};
     if (link->fd >= 0) {
         return NULL;
     }
@@ -364,7 +321,7 @@ static void hand_back(quoral_answer_t *answer, const char *reason)
     free(text);
 }
 
-/* Returns false after answering the job. A caller that is no pool cannot take a request back, so its job waits longer. */
+/* Returns false after answering the job. Only a pool can take a request back, so other jobs wait longer. */
 static bool connect_job(bridge_forward_t *self, forwarded_job_t *job)
 {
     quoral_answer_t *answer = job->answer;
@@ -464,7 +421,7 @@ void bridge_forward_handle(bridge_forward_t *self, const client_serve_host_t *ho
                            .answer = answer};
     if (connect_job(self, &job) && write_request(self, &job, frames, frames_n) &&
         run_job(self, &job)) {
-        keep_idle(self, bridge_link_detach(&job.link));
+        bridge_idle_keep(&self->idle, bridge_link_detach(&job.link));
     }
     bridge_link_deinit(&job.link);
     bridge_message_deinit(&job.reply);
@@ -509,7 +466,7 @@ static void review_socket(bridge_forward_t *self)
 bool bridge_forward_check(bridge_forward_t *self, pid_t program)
 {
     self->program = program;
-    close_expired(self, clock_monotonic_us());
+    bridge_idle_close_expired(&self->idle, clock_monotonic_us());
     if (atomic_exchange(&self->needs_probe, false)) {
         bridge_port_doubt(&self->port);
     }
@@ -530,7 +487,7 @@ const char *bridge_forward_failure(const bridge_forward_t *self)
 
 void bridge_forward_release_port(bridge_forward_t *self)
 {
-    close_expired(self, DEADLINE_NONE);
+    bridge_idle_close_expired(&self->idle, DEADLINE_NONE);
     bridge_port_release(&self->port);
 }
 
@@ -569,7 +526,7 @@ bridge_forward_t *bridge_forward_new(const char *url, bool is_proxy, size_t conc
     bool is_zeromq = is_proxy && bridge_address_is_zeromq(url);
     size_t usual = is_zeromq ? ZEROMQ_CONCURRENCY : HTTP_CONCURRENCY;
     size_t handlers = concurrency ? concurrency : usual;
-    bridge_forward_t *self = xmalloc(sizeof *self + handlers * sizeof *self->idle);
+    bridge_forward_t *self = xmalloc(sizeof *self);
     *self = (bridge_forward_t){.is_zeromq = is_zeromq,
                                .takes_heads = is_proxy && !is_zeromq,
                                .concurrency = handlers,
@@ -579,6 +536,7 @@ bridge_forward_t *bridge_forward_new(const char *url, bool is_proxy, size_t conc
     bridge_address_t address;
     *error_p = self->cancel_fd < 0 ? strerror(errno) : parse_url(self, url, &address);
     *error_p = *error_p ? *error_p : bridge_port_init(&self->port, &address, is_zeromq);
+    bridge_idle_init(&self->idle, handlers);
     pthread_mutex_init(&self->lock, NULL);
     client_cond_init(&self->connected);
     if (*error_p) {
@@ -594,7 +552,7 @@ void bridge_forward_destroy(bridge_forward_t **self_p)
     if (!self) {
         return;
     }
-    close_expired(self, DEADLINE_NONE);
+    bridge_idle_deinit(&self->idle);
     if (self->cancel_fd >= 0) {
         close(self->cancel_fd);
     }

@@ -30,8 +30,8 @@ int bridge_link_detach(bridge_link_t *self);
 void bridge_link_close_idle(int fd);
 /* Continues ZeroMQ's handshake. After BRIDGE_LINK_PENDING, call it again once the socket is readable. */
 bridge_link_handshake_t bridge_link_handshake(bridge_link_t *self);
-/* Answers the PINGs of a ZeroMQ connection that carries no request. Returns false if the connection has ended, or if the
- * program has sent a message. */
+/* Answers the PINGs of a ZeroMQ connection that carries no request. Returns false if the connection has ended, or if
+ * the program has sent a message. */
 bool bridge_link_keep_alive(bridge_link_t *self);
 /* Writes once, and returns whether more remains to be written. */
 bool bridge_link_send(bridge_link_t *self);

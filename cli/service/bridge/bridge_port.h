@@ -26,8 +26,8 @@ typedef struct {
 const char *bridge_port_init(bridge_port_t *self, const bridge_address_t *address, bool is_zeromq);
 /* Accepts a zeroed instance. */
 void bridge_port_deinit(bridge_port_t *self);
-/* Ends the checks, since a server that stops may wait for its connections. Also lets another `service run` have the port
- * once it is closed. May be called twice. */
+/* Ends the checks, since a server that stops may wait for its connections. Also lets another `service run` have the
+ * port once it is closed. May be called twice. */
 void bridge_port_release(bridge_port_t *self);
 /* Returns whether the server accepts connections. Call it often while it returns false, and after
  * SIGIO, which a standing probe raises when it has input. */
