@@ -297,10 +297,15 @@ static void cancel_job(bridge_forward_t *self, forwarded_job_t *job)
     static const char late[] =
         "the program did not reply in time. If its jobs are slow, raise the callers' timeout "
         "(--command-timeout). If they queue inside it, lower --concurrency";
+    static const char unanswered[] =
+        "the program did not reply in time. If its jobs are slow, raise the callers' timeout "
+        "(--command-timeout). Raise --concurrency if it ignores some requests, and lower it if "
+        "they queue inside it";
     static const char endless[] =
         "the program did not finish a response in time. Responses are buffered: raise the callers' "
         "timeout (--command-timeout), or for streams, " BRIDGE_USE_WEB_PROXY;
     const char *text = job->reply.has_head ? endless : late;
+    text = job->link.req.is_router ? unanswered : text;
     warn(self, text);
     /* The end of its input tells an HTTP server to stop. libzmq would only drop the connection. */
     if (!self->is_zeromq && !job->reply.has_head) {

@@ -120,7 +120,7 @@ class Bridged(Direct):
     def spawn(self, *command):
         flags = []
         if self.protocol == "ROUTER":
-            documented(ZEROMQ, "Raise `--concurrency` for a ROUTER that works in parallel, or that ignores some requests")
+            documented(ZEROMQ, "Raise `--concurrency` for a ROUTER that works in parallel, or that ignores some")
             flags = ["--concurrency=1000"]
         return self.world.service("run", "--name=jobs", "--proxy=" + self.server_address, "--ttl=%d" % LONG_TTL_S,
                                   *flags, "--", *command, QUORAL_WORKER_BIND="tcp://127.0.0.1:*")

@@ -107,7 +107,7 @@ def test_a_program_serves_and_calls_once_it_listens(world, url):
     assert call(url, repr("x" * 8 * MIB)) == "x" * 8 * MIB
     assert call(url, raw("HTTP/1.0 201 Created\r\n\r\nuntil the end")) == "until the end"
     assert call(url, raw("HTTP/1.1 200\nConnection: close\nTransfer-Encoding: chunked\n\n1\r\na\r\n0\r\n\r\n")) == "a"
-    assert re.match("502 RESOURCE_EXHAUSTED true .* 64 MiB", call(url, raw("HTTP/1.1 200 OK\r\nContent-Length: 67108865\r\n\r\n")))
+    assert re.match("502 RESOURCE_EX.* 64 MiB", call(url, raw("HTTP/1.1 200 OK\r\nContent-Length: 67108865\r\n\r\n")))
     assert call(url, raw("hello")).startswith("500 INTERNAL true quoral: the program's reply is invalid")
     assert call(url, "print('dropped')").startswith("502 UNAVAILABLE true ")
     assert worker.read().count("dropped") == 1

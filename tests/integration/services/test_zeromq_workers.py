@@ -161,11 +161,24 @@ def test_the_probe_stays_connected_and_no_connection_is_reset(world, pool):
     # Like a server that waits for its connections when it stops, it needs more than SIGTERM.
     worker = start(world, "ROUTER", source="import signal; signal.signal(15, signal.SIG_IGN)" + WATCHFUL_SERVER)
     wait_until("the probe answers", lambda: "all PINGs were answered" in worker.read())
-    for number in range(1, 4):
+    for _ in range(3):
         assert pool.request(b"job") == b"job"
-        assert worker.expect(r"^connection (.*)\n")[1] == "%d: closed" % number
+        worker.expect("^connection [1-9]")
+    assert "connection 0" not in worker.read()
     worker.signal(signal.SIGTERM)
-    assert worker.expect(r"^connection (.*)\n")[1] == "0: closed"
+    worker.expect("^connection 0: closed")
+    assert set(re.findall(r"^connection \d+: (.*)\n", worker.read(), re.M)) == {"closed"}
+
+
+def test_a_program_that_closes_its_port_but_keeps_the_probe_becomes_unready(world, pool):
+    closing = "threading.Thread(target=lambda: input() or listener.shutdown(socket.SHUT_RD) or input()).start()\n"
+    worker = start(world, "ROUTER", source=WATCHFUL_SERVER.replace("for number in", closing + "for number in"))
+    worker.say("\n")
+    worker.expect("^OSError")  # from accept
+    waiting = pool.submit(b"[b'other']")
+    worker.expect("waiting for the program to listen")
+    start(world, "REP")
+    assert waiting.result() == b"other"
 
 
 @pytest.mark.parametrize("kind", ["REP", "ROUTER"])
@@ -207,6 +220,7 @@ def make_overdue(worker, pool, quoral, job):
 def test_an_overdue_job_of_a_router_frees_its_slot_despite_pings(world, pool, quoral):
     worker = start(world, "ROUTER", setup="server.heartbeat_ivl = 20; server.heartbeat_timeout = 600000")
     make_overdue(worker, pool, quoral, b"None")
+    assert "if it ignores some requests" in worker.read()
     assert pool.request(b"[b'next']", 50) == b"next"  # a REP's job would block it for 60 s
 
 
