@@ -13,6 +13,7 @@
 #include "client/grpc/grpc_endpoint.h"
 #include "client/native/connection/client_credentials_shell.h"
 #include "client/native/api/client_shell.h"
+#include "client/native/pools/quoral_pool_shell.h"
 #include "messages/services/layout_map.h"
 
 #define FIRST_MS 1500 /* after that it is time to look what is wrong */
@@ -273,6 +274,13 @@ static void on_log(void *arg, const char *line)
     }
 }
 
+static void on_warning(void *arg, const char *line)
+{
+    if (strstr(line, CLIENT_POOL_ADDRESS_HINT)) {
+        on_log(arg, line);
+    }
+}
+
 const char *native_result_text(const cli_t *cli, const quoral_result_t *result)
 {
     const char *text = quoral_result_text(result);
@@ -297,7 +305,7 @@ static int log_in(cli_t *cli, quoral_client_t *client, native_talk_t talk)
     bool is_wrong = code == QUORAL_INVALID_ARGUMENT;
     bool is_enforced = code != QUORAL_FAILED_PRECONDITION;
     int exit_code = EXIT_DONE;
-    if (code != QUORAL_OK && is_enforced && (is_wrong || talk == NATIVE_QUIET)) {
+    if (code != QUORAL_OK && is_enforced && (is_wrong || talk != NATIVE_TELLS)) {
         if (code == QUORAL_DEADLINE_EXCEEDED) {
             diagnosis_print_native(cli, cli->native_endpoints);
         }
@@ -323,13 +331,14 @@ quoral_client_t *native_connect(cli_t *cli, native_talk_t talk, int *code_p)
         return NULL;
     }
     bool tells = talk == NATIVE_TELLS || flags_bool(&cli->flags, "debug");
+    void (*quiet_log)(void *, const char *) = talk == NATIVE_WARNS ? on_warning : NULL;
     int64_t timeout_ms = cli_command_timeout_ms(cli);
     quoral_client_options_t options = {.endpoints = cli->native_endpoints,
                                        .timeout_ms = timeout_ms > 0 ? (uint32_t)timeout_ms : 0,
                                        .server_key = keys.server[0] ? keys.server : NULL,
                                        .public_key = keys.public[0] ? keys.public : NULL,
                                        .secret_key = keys.secret[0] ? keys.secret : NULL,
-                                       .on_log = tells ? on_log : NULL,
+                                       .on_log = tells ? on_log : quiet_log,
                                        .log_arg = cli};
     char *error = NULL;
     bool uses_file = cli->credentials.user && !flags_string(&cli->flags, SECRET_FLAG)[0];

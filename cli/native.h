@@ -11,6 +11,7 @@ extern const flag_def_t cli_native_flags[];
 /* What is said of connections while a command runs. */
 typedef enum {
     NATIVE_QUIET, /* nothing: a call that fails says why. With --debug all the same */
+    NATIVE_WARNS, /* like NATIVE_QUIET, but reports a worker that cannot be reached */
     NATIVE_TELLS, /* on stderr, for commands that go on until they are ended */
 } native_talk_t;
 

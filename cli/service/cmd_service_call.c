@@ -143,7 +143,7 @@ static int run_call(cli_t *cli, const strings_t *args)
     int code = service_check_name(cli, "service", name);
     code = code || !instance ? code : service_check_name(cli, "instance", instance);
     code = code ? code : read_body(cli, args, &body);
-    quoral_client_t *client = code ? NULL : native_connect(cli, NATIVE_QUIET, &code);
+    quoral_client_t *client = code ? NULL : native_connect(cli, NATIVE_WARNS, &code);
     if (client) {
         code = check_registered(cli, client, name, instance);
         code = code ? code : send_request(cli, client, name, instance, buf_slice(&body));

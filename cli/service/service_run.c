@@ -489,7 +489,7 @@ int service_run(cli_t *cli, const strings_t *args)
     sigaddset(&signals, SIGIO);                       /* the program has written something */
     sigprocmask(SIG_BLOCK, &signals, &self.old_mask); /* before there is a thread */
     code = service_shards_new(cli, &self.shards);
-    native_talk_t talk = self.only_calls ? NATIVE_QUIET : NATIVE_TELLS;
+    native_talk_t talk = self.only_calls ? NATIVE_WARNS : NATIVE_TELLS;
     self.client = code == EXIT_DONE ? native_connect(cli, talk, &code) : NULL;
     if (self.client) {
         code = run_all(&self, args, &signals);

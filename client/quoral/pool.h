@@ -57,7 +57,7 @@ typedef struct {
     const char *secret_key;
     uint32_t in_flight; /* unanswered requests per worker, at most 400; 0 means 16 */
     /* A worker that is silent for this long after a heartbeat counts as lost, unless it is still receiving a
-     * request. From 100 to 3,600,000; 0 means 3000. */
+     * request. A secured worker gets more time for large requests. From 100 to 3,600,000; 0 means 3000. */
     uint32_t heartbeat_timeout_ms;
     /* Do not register under /subscribers/<name>/. Draining workers then do not wait for this pool. */
     bool unannounced;

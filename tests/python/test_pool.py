@@ -174,6 +174,16 @@ def world_of(*names, **options):
     return world
 
 
+def world_with_canary(main_weight, seed):
+    """Only the canary, which has weight 1, is connected."""
+    world = World(seed)
+    world.put("canary")
+    world.put("main", weight=main_weight)
+    world.silent.add("main")
+    world.step()
+    return world
+
+
 class Choice(unittest.TestCase):
     def test_single_requests_follow_the_weights(self):
         world = World()
@@ -183,14 +193,26 @@ class Choice(unittest.TestCase):
         world.put("a", weight=1000000)
         self.assertEqual(world.spread(20), {"a": 20})
 
-    def test_first_requests_of_many_pools_prefer_the_heavy_worker(self):
-        counts = collections.Counter()
-        for seed in range(100):
-            world = World(seed)
-            world.put("light")
-            world.put("heavy", weight=9)
-            counts += world.spread(1)
-        self.assertTrue(0 < counts["light"] < 20, counts)
+    def test_each_request_of_a_new_pool_follows_the_weights_whichever_worker_connects_first(self):
+        hits = collections.Counter()
+        for seed in range(1000):
+            world = world_with_canary(9, seed)
+            for number in range(3):
+                request = world.ask()
+                if not world.where(request):
+                    world.silent.clear()
+                    world.step()
+                hits[number] += world.where(request) == ["canary"]
+                world.answer_all()
+        self.assertTrue(all(70 <= hits[number] <= 130 for number in range(3)), hits)
+
+    def test_new_pool_waits_briefly_for_a_turn_and_only_if_weights_differ(self):
+        for seed, (weight, timeout, wait) in enumerate([(1, 5, 0), (1000000, 5, 0.1), (1000000, 0.2, 0.02)] * 10):
+            world = world_with_canary(weight, seed)
+            request = world.ask(timeout=timeout)
+            world.wait(0.15)
+            self.assertEqual(world.where(request) + world.where(world.ask()), ["canary"] * 2)
+            self.assertAlmostEqual(request.moved_at, wait)
 
     def test_canary_keeps_its_small_share_under_concurrent_load(self):
         world = World()
@@ -271,6 +293,31 @@ class Choice(unittest.TestCase):
         world.silent.clear()
         world.ask()
         self.assertIn("all workers are busy", why())
+
+    def test_ready_worker_that_was_never_reached_is_reported_once(self):
+        world = world_of("crashed")
+        world.refusing, world.silent = {"crashed", "refusing", "suspect"}, {"silent", "busy"}
+        world.crash("crashed")
+        for name in ("refusing", "suspect", "silent", "busy"):
+            world.put(name)
+        world.core.workers.by_name["busy"].round_trip = 0.001
+        world.wait(20)
+        world.put("suspect", "suspect")
+        for seconds, state, reported in [(9.9, "suspect", []), (70, "ready", ["refusing", "silent"]),
+                                         (29.9, "ready", ["refusing", "silent"]),
+                                         (5, "ready", ["refusing", "silent", "suspect"])]:
+            world.wait(seconds)
+            self.assertEqual(sorted(worker.address for worker in world.core.workers.unreached), reported)
+            world.put("suspect", state)
+
+    def test_only_large_requests_count_toward_patience_and_still_do_after_their_timeout(self):
+        world = world_of("a")
+        for size, timeout in [(1000000, 9), (1000000, 9), (5 << 20, 9), (7 << 20, 1)]:
+            world.submit(timeout=timeout).size = size
+        world.wait(2)
+        self.assertEqual(world.links["a"].outstanding_mib, 12)
+        world.answer_all()
+        self.assertEqual(world.links["a"].outstanding_mib, 0)
 
     def test_the_time_to_connect_grows_after_each_failure(self):
         world = World()
@@ -504,6 +551,21 @@ class LargeServices(unittest.TestCase):
             world.crash(address)
         world.wait(1)
         self.assertEqual(len(world.spread(128)), 64)
+
+    def test_hung_workers_are_replaced_until_they_recover(self):
+        world = world_of(*("w%d" % i for i in range(80)))
+        hung = set(world.established)
+        for _ in range(200):
+            address, = world.where(world.ask(timeout=0.01))
+            if address not in hung:
+                world.answer(address)
+            world.wait(0.01)
+        self.assertEqual(len(world.established), 80)
+        self.assertNotIn(world.where(world.ask())[0], hung)
+        world.answer_all()
+        world.wait(2)
+        world.spread(200)
+        self.assertEqual(world.established, hung)
 
     def test_dead_instances_are_retried_at_a_bounded_rate(self):
         world = World()

@@ -12,10 +12,11 @@ LOST_AT, NEVER = 8, 0
 OPEN = Traffic(received=1)
 
 
-def run(is_pinged, now, is_busy=True, answers_probes=False, received=0, acknowledged=0, recovers_at=0):
+def run(is_pinged, now, is_busy=True, answers_probes=False, received=0, acknowledged=0, recovers_at=0,
+        is_secured=False, mib=0):
     """Returns the check at which the worker is lost, and the number of probes."""
-    liveness, probes = Liveness(is_pinged), 0
-    liveness.last = now
+    liveness, probes = Liveness(is_pinged, is_secured), 0
+    liveness.last, liveness.outstanding_mib = now, mib
     for number in range(1, 101):
         now = now._replace(received=now.received + received, acknowledged=now.acknowledged + acknowledged,
                            is_retransmitting=now.is_retransmitting and number != recovers_at)
@@ -38,6 +39,13 @@ class LivenessTest(unittest.TestCase):
         self.assertEqual(run(True, sending, acknowledged=1), (NEVER, 0))
         self.assertEqual(run(True, sending), (LOST_AT, 0))
         self.assertEqual(run(True, OPEN, acknowledged=1), (LOST_AT, 0))
+
+    def test_only_a_secured_worker_on_a_live_host_gets_more_time_for_large_requests(self):
+        full = OPEN._replace(has_backlog=True)
+        for now, mib, lost_at in [(OPEN, 0, LOST_AT), (OPEN, 16, LOST_AT + 24), (OPEN, 900, LOST_AT + 60), (full, 0, 6),
+                                  (full, 16, 6 + 24), (full._replace(is_retransmitting=True), 16, 6)]:
+            self.assertEqual(run(True, now, is_secured=True, mib=mib), (lost_at, 0))
+        self.assertEqual(run(True, OPEN, mib=16), (LOST_AT, 0))
 
     def test_a_worker_without_pongs_is_probed_while_it_owes_a_reply(self):
         self.assertEqual(run(False, OPEN, is_busy=False), (NEVER, 0))

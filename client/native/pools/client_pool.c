@@ -38,6 +38,7 @@ static void remove_attempt(client_pool_worker_t *worker, client_pool_attempt_t *
     assert(!attempt->request);
     TAILQ_REMOVE(&worker->attempts, attempt, link);
     worker->outstanding--;
+    worker->outstanding_mib -= attempt->mib;
     free(attempt);
 }
 

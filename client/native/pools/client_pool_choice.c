@@ -1,13 +1,15 @@
 /* Chooses the worker for a pool's request, or explains why there is none. */
+#include "base/prng.h"
 #include "base/time/deadline.h"
 #include "base/time/time_units.h"
 #include "base/xalloc.h"
 #include "client/native/pools/client_pool_workers.h"
 
 enum {
-    /* A new pool waits this long for a worker that is not failing, or a tenth of the timeout. */
+    /* A new pool waits this long for a better worker to connect, or a tenth of the timeout. */
     FIRST_CHOICE_US = 100000,
-    AVOIDED = CLIENT_RANK_NONE, /* added to the rank of a worker that has failed recently */
+    SKIPPED_TURNS_MAX = 1 << 16, /* bounds the time for a random start if the weights are huge */
+    AVOIDED = CLIENT_RANK_NONE,  /* added to the rank of a worker that has failed recently */
     UNUSABLE = AVOIDED + CLIENT_RANK_NONE,
 };
 
@@ -48,6 +50,11 @@ static bool is_less_loaded(const client_pool_worker_t *a, const client_pool_work
     return a_load == b_load ? a->credit > b->credit : a_load < b_load;
 }
 
+static uint64_t first_wait_us(const client_pool_workers_t *self)
+{
+    return earlier(FIRST_CHOICE_US, (uint64_t)self->timeout_ms * US_PER_MS / 10);
+}
+
 /* A new pool has seen no failures of its own, so its first choice believes the registrations. The other workers of the
  * group may need a moment longer to connect. */
 static bool passes_over(client_pool_workers_t *self, const client_pool_worker_t *worker,
@@ -57,14 +64,86 @@ static bool passes_over(client_pool_workers_t *self, const client_pool_worker_t 
          i++) {
         const client_pool_worker_t *other = self->linked[i];
         if (other->rank == worker->rank && !other->is_failing && other->disconnects == 0) {
-            uint64_t wait_us =
-                earlier(FIRST_CHOICE_US, (uint64_t)self->timeout_ms * US_PER_MS / 10);
-            self->first_choice_us = earlier(self->first_choice_us, now_us + wait_us);
+            self->first_choice_us = earlier(self->first_choice_us, now_us + first_wait_us(self));
             self->plan_us = earlier(self->plan_us, self->first_choice_us);
             return true;
         }
     }
     return false;
+}
+
+/* Returns whether the worker is about to join the group, and a new pool keeps its turns for it. */
+static bool is_expected(const client_pool_workers_t *self, const client_pool_worker_t *worker,
+                        client_pool_needs_t needs, unsigned group, uint64_t now_us)
+{
+    return now_us < self->first_turns_us && worker->is_connecting && worker->is_wanted &&
+           worker->rank == group && worker->disconnects == 0 && worker->failures == 0 &&
+           (worker->serves_http || !needs.http);
+}
+
+static inline bool takes_turns(client_pool_workers_t *self, const client_pool_worker_t *worker,
+                               client_pool_needs_t needs, unsigned group, uint64_t now_us)
+{
+    bool is_able = group_of(worker, needs, now_us) == group
+                       ? can_take(self, worker, needs.is_last_attempt)
+                       : is_expected(self, worker, needs, group, now_us);
+    return is_able && !passes_over(self, worker, now_us);
+}
+
+static client_pool_worker_t *next_turn(client_pool_worker_t *const *workers, size_t n)
+{
+    client_pool_worker_t *turn = workers[0];
+    for (size_t i = 1; i < n; i++) {
+        if (workers[i]->credit + workers[i]->weight > turn->credit + turn->weight) {
+            turn = workers[i];
+        }
+    }
+    return turn;
+}
+
+/* Moves to a random place in the round robin, and returns true. With equal weights, any place is as good. */
+static bool skip_turns(client_pool_worker_t *const *workers, size_t n, uint64_t seed)
+{
+    int64_t total = 0;
+    bool do_weights_differ = false;
+    for (size_t i = 0; i < n; i++) {
+        total += workers[i]->weight;
+        do_weights_differ |= workers[i]->weight != workers[0]->weight;
+    }
+    if (!do_weights_differ) {
+        return false;
+    }
+    uint64_t turns = prng_below(&(prng_t){seed}, earlier((uint64_t)total, SKIPPED_TURNS_MAX));
+    for (; turns > 0; turns--) {
+        next_turn(workers, n)->credit -= total;
+        for (size_t i = 0; i < n; i++) {
+            workers[i]->credit += workers[i]->weight;
+        }
+    }
+    return true;
+}
+
+/* Returns whether a new pool must wait for the worker whose turn is next. Pools that make only a few requests would
+ * otherwise all start with the heaviest worker, or with the one that connects first. */
+static bool awaits_turn(client_pool_workers_t *self, client_pool_needs_t needs, unsigned group,
+                        uint64_t now_us)
+{
+    client_pool_worker_t *workers[CLIENT_POOL_LINKS_MAX];
+    size_t n = 0;
+    for (size_t i = 0; i < self->linked_n; i++) {
+        if (takes_turns(self, self->linked[i], needs, group, now_us)) {
+            workers[n++] = self->linked[i];
+        }
+    }
+    if (n > 0 && self->first_turns_us == DEADLINE_NONE) {
+        self->first_turns_us =
+            skip_turns(workers, n, self->cfg.seed) ? now_us + first_wait_us(self) : 0;
+    }
+    if (n == 0 || now_us >= self->first_turns_us || next_turn(workers, n)->is_connected) {
+        return false;
+    }
+    self->plan_us = earlier(self->plan_us, self->first_turns_us);
+    return true;
 }
 
 /* Load alone would ignore the weights of idle workers, so turns are assigned by smooth weighted round robin: each
@@ -81,17 +160,20 @@ client_pool_worker_t *client_pool_workers_choose(client_pool_workers_t *self,
         self->linked_n < LIMIT_POOL_CONNECTIONS + self->extra_n) {
         return NULL; /* a healthy worker is about to be connected */
     }
+    if (now_us < self->first_turns_us && awaits_turn(self, needs, group, now_us)) {
+        return NULL;
+    }
     client_pool_worker_t *turn = NULL;
     client_pool_worker_t *least = NULL;
     int64_t total = 0;
     for (size_t i = 0; i < self->linked_n; i++) {
         client_pool_worker_t *worker = self->linked[i];
-        if (group_of(worker, needs, now_us) == group &&
-            can_take(self, worker, needs.is_last_attempt) && !passes_over(self, worker, now_us)) {
+        if (takes_turns(self, worker, needs, group, now_us)) {
             worker->credit += worker->weight;
             total += worker->weight;
             turn = !turn || worker->credit > turn->credit ? worker : turn;
-            least = !least || is_less_loaded(worker, least) ? worker : least;
+            least =
+                worker->is_connected && (!least || is_less_loaded(worker, least)) ? worker : least;
         }
     }
     if (!turn) {
@@ -172,10 +254,10 @@ static char *explain_absence(const client_pool_workers_t *self, bool needs_http)
     if (needs_http && self->has_non_http) {
         return xasprintf("no worker of %s that runs with --proxy is ready", service);
     }
-    return xasprintf("no instance of %s is %sready%s (%zu registered)", service,
+    return xasprintf("no instance of %s is %sready%s (%zu registered)%s", service,
                      self->cfg.filter->is_secure ? "secured and " : "",
                      self->cfg.filter->metadata_n > 0 ? " and matches the filter" : "",
-                     self->instances_n);
+                     self->instances_n, self->has_weight_zero ? ", except with weight 0" : "");
 }
 
 char *client_pool_workers_explain(const client_pool_workers_t *self, bool needs_http)

@@ -21,9 +21,11 @@ static void add_attempt(const client_pool_t *self, client_pool_worker_t *worker,
                                        .request = request,
                                        .id = (uint32_t)request->number,
                                        .position = worker->outstanding + 1,
+                                       .mib = (uint32_t)(request->bytes >> 20),
                                        .forget_us = request->deadline_us + FORGET_US};
     TAILQ_INSERT_TAIL(&worker->attempts, attempt, link);
     worker->outstanding++;
+    worker->outstanding_mib += attempt->mib;
     worker->awaited++;
     request->moved_us = now_us;
     worker->has_last_attempt = client_pool_is_last_attempt(self, request);

@@ -10,6 +10,7 @@ struct client_pool_attempt {
     client_pool_request_t *request; /* NULL once the request has a result */
     uint32_t id;
     uint32_t position; /* the worker's load just after it was sent */
+    uint32_t mib;      /* the request's size in whole MiB */
     uint64_t forget_us;
 };
 

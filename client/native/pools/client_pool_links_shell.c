@@ -13,6 +13,8 @@
 #include "client/native/api/client_shell.h"
 #include "client/native/connection/client_lookup_shell.h"
 #include "client/native/pools/client_pool_probe_shell.h"
+#include "client/native/pools/quoral_pool_shell.h"
+#include "client/native/sockets/client_address.h"
 #include "client/native/sockets/client_borrowed_shell.h"
 #include "client/native/sockets/client_context_shell.h"
 #include "client/native/sockets/client_pool_address.h"
@@ -26,6 +28,7 @@ enum {
 };
 
 static const char no_descriptors[] = "the process is out of file descriptors";
+static const char no_credentials[] = "it is a secured worker, and this client has no credentials";
 static const char denied[] = "permission denied";
 static const char unreachable[] = "connection refused, or host unreachable";
 static const char bad_address[] = "libzmq rejects this address";
@@ -135,7 +138,9 @@ static void set_liveness_options(const client_pool_links_t *self, const client_p
         set_int(link->socket, ZMQ_HEARTBEAT_IVL, interval_ms);
         /* A Unix socket has no counters, but no slow frames either, so libzmq's own timeout is right for it. */
         set_int(link->socket, ZMQ_HEARTBEAT_TIMEOUT, is_ipc(link) ? self->heartbeat_timeout_ms : 0);
-        set_int(link->socket, ZMQ_TCP_MAXRT, self->heartbeat_timeout_ms);
+        /* This also limits how long a worker may read nothing, so it must outlast a secured worker's extra time. */
+        int timeouts = link->liveness.is_secured ? 2 + CLIENT_POOL_EXTRA_TIMEOUTS_MAX : 1;
+        set_int(link->socket, ZMQ_TCP_MAXRT, timeouts * self->heartbeat_timeout_ms);
         return;
     }
     /* This finds a vanished host while the connection is idle. ZMQ_TCP_MAXRT would also end the connection of a worker
@@ -204,6 +209,7 @@ static const char *dial(client_pool_links_t *self, client_pool_link_t *link, boo
         return no_descriptors;
     }
     link->liveness.is_pinged = is_pinged;
+    link->liveness.is_secured = is_pinged && (link->worker->curve_key[0] || self->keys.server[0]);
     set_options(self, link);
     set_int(link->monitor, ZMQ_LINGER, 0);
     if (zmq_socket_monitor(link->socket, name, events) != 0 ||
@@ -265,7 +271,7 @@ static const char *start(client_pool_links_t *self, client_pool_link_t *link)
         return "its curve_key is not 40 characters of Z85";
     }
     if (is_secured(self, link) && !self->keys.secret[0]) {
-        return "it is a secured worker, and this client has no credentials";
+        return no_credentials;
     }
     if (address.is_ipc) {
         return client_pool_peer_of_ipc(link->worker->address, &link->peer)
@@ -408,6 +414,7 @@ static void read_events(client_pool_links_t *self, client_pool_link_t *link, cli
             close_sockets(self, link);
             link->problem = dial_next(self, link);
         } else {
+            link->worker->needs_no_report |= event == ZMQ_EVENT_HANDSHAKE_FAILED_AUTH;
             link->problem = problem_of(self, link, event, value);
         }
     }
@@ -429,6 +436,8 @@ static void read_link(client_pool_links_t *self, client_pool_link_t *link, clien
         while (link->is_established && client_pool_frames_read_reply(&self->frames, link->socket,
                                                                      pool, link->worker, now_us)) {
         }
+        link->worker->needs_no_report |=
+            link->problem == old_version || link->problem == no_credentials;
         client_pool_worker_t *denying = link->problem == denied ? link->worker : NULL;
         client_pool_lost(pool, link->worker, link->problem, now_us);
         if (denying) {
@@ -463,9 +472,25 @@ void client_pool_links_read(client_pool_links_t *self, client_pool_t *pool, uint
 
 /* ---- liveness ---- */
 
+void client_pool_links_log_unreached(const client_pool_links_t *self,
+                                     client_pool_workers_t *workers)
+{
+    for (const client_pool_worker_t *worker;
+         (worker = client_pool_workers_next_unreached(workers));) {
+        char *address = client_address_printable(worker->address);
+        client_borrowed_log(self->client,
+                            "the pool for %s has tried for %d s to reach the ready worker at %s: "
+                            "%s. " CLIENT_POOL_ADDRESS_HINT,
+                            workers->cfg.service, CLIENT_POOL_UNREACHED_S, address,
+                            worker->problem ? worker->problem : "no connection");
+        free(address);
+    }
+}
+
 static void check_link(client_pool_links_t *self, client_pool_link_t *link)
 {
     bool is_busy = link->worker->outstanding > 0;
+    link->liveness.outstanding_mib = link->worker->outstanding_mib;
     switch (client_pool_liveness_check(&link->liveness, client_pool_traffic(link->fd), is_busy)) {
     case CLIENT_POOL_WAIT: break;
     case CLIENT_POOL_PROBE: link->liveness.is_probe_over = !start_probe(self, link); break;

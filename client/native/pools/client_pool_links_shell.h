@@ -57,5 +57,8 @@ void client_pool_links_mark(client_pool_links_t *self, const client_pool_events_
 void client_pool_links_mark_deferred(client_pool_links_t *self);
 /* Passes the replies and connection events of the unread links to the pool. */
 void client_pool_links_read(client_pool_links_t *self, client_pool_t *pool, uint64_t now_us);
+/* Logs the workers of client_pool_workers_next_unreached. The client's thread calls on_log later, without a lock. */
+void client_pool_links_log_unreached(const client_pool_links_t *self,
+                                     client_pool_workers_t *workers);
 /* Checks that the workers are alive, and reports the lost ones to the pool. Call it at `check_us`. */
 void client_pool_links_check(client_pool_links_t *self, client_pool_t *pool, uint64_t now_us);

@@ -5,13 +5,17 @@
  * timeout counts only whole frames, so the pool lets libzmq send the PINGs and reads the kernel's counters instead.
  *
  * Some connections show no PONGs: ZMTP 3.0 has none, and some kernels have no counters. While such a worker owes a
- * reply, the pool probes it with a second connection, which a frozen process does not answer. */
+ * reply, the pool probes it with a second connection, which a frozen process does not answer.
+ *
+ * libzmq neither reads nor answers PINGs while it decrypts a frame, so a secured worker gets more time for large
+ * requests. Its kernel still acknowledges packets then, so a host that has vanished gets none. */
 #pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
 
 enum { CLIENT_POOL_PINGS_PER_TIMEOUT = 3, CLIENT_POOL_CHECKS_PER_TIMEOUT = 6 };
+enum { CLIENT_POOL_EXTRA_TIMEOUTS_MAX = 10 }; /* for a secured worker's large requests */
 
 /* The kernel's view of a connection. All zero if it has none. */
 typedef struct {
@@ -21,12 +25,15 @@ typedef struct {
     uint32_t round_trip_us;
 } client_pool_traffic_t;
 
-/* Starts zeroed. The owner sets the first two fields. */
+/* Starts zeroed. The owner sets the first four fields. */
 typedef struct {
     bool is_pinged;
-    bool is_probe_over; /* a probe has ended since the last check, with any result */
+    bool is_secured;
+    uint32_t outstanding_mib; /* see client_pool_worker_t */
+    bool is_probe_over;       /* a probe has ended since the last check, with any result */
     client_pool_traffic_t last;
     unsigned silent_checks;
+    unsigned stuck_checks; /* those in which the kernel could not deliver anything either */
 } client_pool_liveness_t;
 
 typedef enum {

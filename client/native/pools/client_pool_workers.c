@@ -20,11 +20,13 @@ enum {
     /* One new pool in this many ignores `failing`, because a worker needs a job to show that it has recovered. */
     FAILING_ODDS = 8,
     REJECTION_BYTES = 200,
+    UNREACHED_FAILURES = 3, /* a single attempt can take any time if this process is suspended */
 };
 
 void client_pool_workers_init(client_pool_workers_t *self, const client_pool_cfg_t *cfg)
 {
-    *self = (client_pool_workers_t){.cfg = *cfg, .plan_us = DEADLINE_NONE};
+    *self = (client_pool_workers_t){
+        .cfg = *cfg, .plan_us = DEADLINE_NONE, .first_turns_us = DEADLINE_NONE};
     self->in_flight_max = cfg->follows_window ? LIMIT_POOL_IN_FLIGHT : cfg->in_flight;
     self->first_choice_us = cfg->seed % FAILING_ODDS ? DEADLINE_NONE : 0;
 }
@@ -76,13 +78,18 @@ static client_pool_worker_t *find_or_add(client_pool_workers_t *self, table_t *b
     uint64_t order = hash_u64(hash_slice_stable(slice_str(address)) ^ self->cfg.seed);
     size_t cursor = 0;
     client_pool_worker_t *worker = NULL;
+    bool needs_no_report = false;
     while ((worker = table_next(by_order, order, &cursor))) {
-        if (!worker->is_retired && strcmp(worker->address, address) == 0 &&
-            strcmp(worker->curve_key, curve_key) == 0) {
+        if (strcmp(worker->address, address) != 0 || strcmp(worker->curve_key, curve_key) != 0) {
+            continue;
+        }
+        if (!worker->is_retired) {
             return worker;
         }
+        needs_no_report |= worker->needs_no_report;
     }
     worker = xcalloc(1, sizeof *worker);
+    worker->needs_no_report = needs_no_report;
     worker->address = xstrdup(address);
     worker->curve_key = xstrdup(curve_key);
     worker->order = order;
@@ -121,6 +128,11 @@ static void apply_newest(client_pool_workers_t *self, client_pool_worker_t *work
     if (!instance) {
         return;
     }
+    if (instance->state != INSTANCE_SET_READY) {
+        worker->report_us = 0;
+    } else if (instance->value.weight == 0) {
+        self->has_weight_zero |= client_filter_matches(self->cfg.filter, &instance->value);
+    }
     worker->weight = instance->value.weight;
     worker->is_failing = instance->value.is_failing;
     worker->serves_http = instance->value.serves_http;
@@ -138,6 +150,7 @@ static void apply_newest(client_pool_workers_t *self, client_pool_worker_t *work
         worker->success_due_us = 0;
         worker->disconnects = 0;
         worker->reconnect_us = 0;
+        worker->report_us = 0;
     } else if (was_draining && instance->create_revision < worker->create_revision) {
         /* This may be the key of a crashed predecessor, while the process that has drained is still exiting. */
         worker->disconnects = 1;
@@ -174,6 +187,7 @@ void client_pool_workers_update(client_pool_workers_t *self,
     table_deinit(&by_order);
     self->has_http = false;
     self->has_non_http = false;
+    self->has_weight_zero = false;
     for (size_t i = 0; i < self->all_n; i++) {
         apply_newest(self, self->all[i], now_us);
     }
@@ -214,11 +228,40 @@ void client_pool_workers_connected(client_pool_workers_t *self, client_pool_work
     worker->is_connected = true;
     worker->is_connecting = false;
     worker->disconnects = 0;
+    worker->needs_no_report = true;
     worker->problem = NULL;
     worker->is_denied = false;
     worker->window = self->cfg.in_flight;
     worker->limit = self->in_flight_max;
     self->plan_us = 0;
+}
+
+static void check_unreached(client_pool_workers_t *self, client_pool_worker_t *worker,
+                            uint64_t now_us)
+{
+    if (worker->needs_no_report || worker->rank > CLIENT_RANK_READY_REMOTE) {
+        return;
+    }
+    if (worker->report_us == 0) {
+        worker->report_us = worker->opened_us + (uint64_t)CLIENT_POOL_UNREACHED_S * US_PER_S;
+    }
+    if (now_us >= worker->report_us && worker->disconnects >= UNREACHED_FAILURES) {
+        worker->needs_no_report = true;
+        worker->is_unreached = true;
+        self->has_unreached = true;
+    }
+}
+
+const client_pool_worker_t *client_pool_workers_next_unreached(client_pool_workers_t *self)
+{
+    for (size_t i = 0; self->has_unreached && i < self->all_n; i++) {
+        if (self->all[i]->is_unreached) {
+            self->all[i]->is_unreached = false;
+            return self->all[i];
+        }
+    }
+    self->has_unreached = false;
+    return NULL;
 }
 
 void client_pool_workers_disconnected(client_pool_workers_t *self, client_pool_worker_t *worker,
@@ -229,6 +272,7 @@ void client_pool_workers_disconnected(client_pool_workers_t *self, client_pool_w
     worker->is_denied = false;
     worker->reconnect_us =
         now_us + backoff_delay(worker->disconnects++, RECONNECT_US, RECONNECT_MAX_US);
+    check_unreached(self, worker, now_us);
     self->plan_us = 0;
 }
 
@@ -401,6 +445,7 @@ static uint64_t connect_deadline_us(const client_pool_workers_t *self,
 static uint64_t next_plan_us(const client_pool_workers_t *self, uint64_t now_us)
 {
     uint64_t next_us = earlier_if_future(DEADLINE_NONE, self->first_choice_us, now_us);
+    next_us = earlier_if_future(next_us, self->first_turns_us, now_us);
     for (size_t i = 0; i < self->all_n; i++) {
         const client_pool_worker_t *worker = self->all[i];
         if (worker->is_connecting) {
@@ -425,6 +470,8 @@ void client_pool_workers_plan(client_pool_workers_t *self, void (*forget)(client
             worker->window = 1;
         }
         if (worker->is_connecting && now_us >= connect_deadline_us(self, worker)) {
+            /* TCP has connected, so the worker may just be too busy to authenticate a caller. */
+            worker->needs_no_report |= worker->round_trip_us > 0;
             client_pool_workers_disconnected(
                 self, worker, "no handshake in time: the worker is frozen or unreachable", now_us);
         }

@@ -9,6 +9,7 @@
 #include "messages/limits.h"
 
 enum { CLIENT_POOL_PAUSE_MAX_US = 30000000 }; /* the longest time for which a worker is avoided */
+enum { CLIENT_POOL_UNREACHED_S = 30 }; /* outlasts the lease of a worker that has just crashed */
 enum {
     /* Workers that a busy pool may add. Each request costs time for every connection. */
     CLIENT_POOL_EXTRA_MAX = 1024 - LIMIT_POOL_WORKERS,
@@ -57,6 +58,11 @@ typedef struct {
     char *rejection;   /* why it rejects requests, or NULL */
     uint32_t limit;    /* the pool's own estimate, in case the window is missing or too large */
 
+    /* See client_pool_workers_next_unreached. */
+    uint64_t report_us; /* when failures to connect become worth a report; 0 before the first */
+    bool is_unreached;
+    bool needs_no_report; /* it was reached or reported, or its address is not the problem */
+
     /* Maintained by client_pool_outliers. */
     uint32_t faults;         /* a bit for each recent reply, the newest lowest */
     uint64_t asked_us;       /* when it was last sent a request */
@@ -66,6 +72,7 @@ typedef struct {
     /* Maintained by client_pool. */
     TAILQ_HEAD(, client_pool_attempt) attempts; /* unanswered requests, oldest first */
     uint32_t outstanding;                       /* their number */
+    uint32_t outstanding_mib;                   /* the sum of their sizes, each rounded down */
     uint32_t awaited;                           /* those that have no result yet */
     bool has_last_attempt;     /* the newest request that it was sent is a last attempt */
     bool takes_fallback;       /* its replies suggest that it would run a FALLBACK request */
@@ -122,6 +129,8 @@ typedef struct {
 
     /* Until this time, the first choice passes over failing workers. DEADLINE_NONE before it begins, and 0 after it. */
     uint64_t first_choice_us;
+    /* Until this time, a turn waits for its worker to connect. DEADLINE_NONE before the first choice. */
+    uint64_t first_turns_us;
     uint32_t timeout_ms; /* of the newest request; maintained by client_pool */
 
     bool wants_http;       /* some request has needed HTTP; set by client_pool */
@@ -133,8 +142,11 @@ typedef struct {
     bool was_denied;          /* by any worker so far; other pools skip the search for denials */
     bool has_new_denial;      /* cleared by the owner, which then looks for a new credential */
 
+    bool has_unreached; /* client_pool_workers_next_unreached may return a worker */
+
     int64_t revision; /* of the instances; 0 before they are known */
     size_t instances_n;
+    bool has_weight_zero;  /* an instance would be usable if it had a weight */
     bool is_drain_changed; /* the result of client_pool_workers_drained may have changed */
     char unknown[512];     /* set by the owner: why the instances are not known yet */
 } client_pool_workers_t;
@@ -158,6 +170,9 @@ void client_pool_workers_connected(client_pool_workers_t *self, client_pool_work
 /* Closes the link of a worker whose connection has failed, and delays the next. It must have no requests left. */
 void client_pool_workers_disconnected(client_pool_workers_t *self, client_pool_worker_t *worker,
                                       const char *problem, uint64_t now_us);
+/* Returns a ready worker to which the pool has tried to connect for CLIENT_POOL_UNREACHED_S without ever succeeding, or
+ * NULL. It returns each worker only once. */
+const client_pool_worker_t *client_pool_workers_next_unreached(client_pool_workers_t *self);
 /* Reports the window in a worker's message. `rejection` is the reason if it rejects a request, and otherwise NULL. */
 void client_pool_workers_set_window(client_pool_workers_t *self, client_pool_worker_t *worker,
                                     uint32_t window, const slice_t *rejection, uint64_t now_us);

@@ -96,6 +96,9 @@ static void step(quoral_pool_t *self, uint64_t now_us)
     if (!is_catching_up(self, now_us)) {
         client_pool_step(&self->core, now_us);
     }
+    if (self->core.workers.has_unreached) {
+        client_pool_links_log_unreached(&self->links, &self->core.workers);
+    }
     if (self->announces && self->core.workers.is_drain_changed) {
         /* The instances can be ahead of the callbacks. The discovery would take such a revision for one of a history
          * that has been replaced, and withdraw it. */

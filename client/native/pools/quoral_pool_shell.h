@@ -3,6 +3,10 @@
 
 #include "client/quoral.h"
 
+/* Ends the log line about a ready worker that a pool has never reached. */
+#define CLIENT_POOL_ADDRESS_HINT                                                                   \
+    "If callers need another address, set QUORAL_WORKER_ADDRESS for the worker"
+
 /* Like quoral_pool_new, but uses only the instance with this name, even if it is not ready or has weight 0. `instance`
  * must outlive the pool. With NULL, the pool is an ordinary one. */
 quoral_pool_t *client_pool_for_instance(quoral_client_t *client, const char *name,

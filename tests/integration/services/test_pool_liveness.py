@@ -5,10 +5,12 @@ Each test runs the C pool and the Python pool at the same time, because it must 
 
 import os
 import signal
+import socket
 import subprocess
 import sys
 
 import pytest
+import zmq
 
 from conditions.slow_link import SlowLink
 from harness import support
@@ -108,6 +110,51 @@ def test_a_frame_may_take_longer_than_the_heartbeat_timeout(launcher):
     pairs = new_pairs(launcher, raw_worker("3.1"), heartbeat_timeout_ms=QUICK_TIMEOUT_MS)
     run_everywhere(pairs, job)
     assert [pair.output() for pair in pairs] == [["started " + job]] * 2
+
+
+@pytest.mark.asan
+def test_a_silent_secured_worker_gets_more_time_only_for_a_large_request(launcher):
+    """The pools with small requests have the longer heartbeat timeout, and still give up first."""
+    server, own = ([key.decode() for key in zmq.curve_keypair()] for _ in range(2))
+    service = Service(launcher, None, "c")
+    worker, small, large = service.worker(secret_key=server[1]), [], []
+    for service.caller_kind in ("c", "python"):
+        for callers, timeout_ms in ((small, DEFAULT_TIMEOUT_MS + 500), (large, QUICK_TIMEOUT_MS)):
+            callers.append(service.caller(server_key=server[0], public_key=own[0], secret_key=own[1],
+                                          heartbeat_timeout_ms=timeout_ms))
+    for caller in small + large:
+        caller.reach(worker)
+    worker.program.signal(signal.SIGSTOP)
+    for caller in small + large:
+        caller.send("small" if caller in small else "large #30000000")
+    assert all(caller.receive()[0].startswith(LOST) for caller in small)
+    worker.program.signal(signal.SIGCONT)
+    assert [caller.receive() for caller in large] == [["ok large|#30000000"]] * 2
+
+
+@pytest.mark.hunt
+def test_every_kind_of_caller_logs_a_ready_worker_that_it_has_never_reached(build, new_cluster):
+    cluster = new_cluster(size=1, zeromq=True, secret=True)
+    service, credentials = Service(Launcher(World(build, cluster)), None, "c"), cluster.credentials("root")
+    crashed, programs = service.worker(credentials=credentials, secure=1), []
+    for service.caller_kind in ("c", "python"):
+        caller = service.caller(credentials=credentials, log=1)
+        caller.reach(crashed)
+        programs.append(caller.program)
+    crashed.program.signal(signal.SIGKILL)
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        address = "tcp://127.0.0.1:%d" % closed.getsockname()[1]
+        service.register(address)
+        empty = Service(service.launcher, None, None)
+        empty.register(address)
+        for words in (["call", empty.name, "x", "--command-timeout=1h"],
+                      ["run", "--upstream", empty.name + "=ipc://@" + empty.name + str(os.getpid()), "--", "cat"]):
+            programs.append(Program("sh", "-c", 'exec "$@" 2>&1', "sh", *service.world.ctl.command, "service", *words,
+                                    **cluster.environment()))
+        for program in programs:
+            program.expect("for 30 s to reach the ready worker at '?%s.*QUORAL_WORKER_ADDRESS" % address)
+    assert [program.read().count("QUORAL_WORKER_ADDRESS") for program in programs] == [1] * 4
 
 
 @pytest.mark.asan

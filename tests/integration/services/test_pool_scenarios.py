@@ -13,7 +13,7 @@ import time
 import pytest
 import zmq
 
-from harness import released
+from harness import released, resources
 from harness.support import wait_until
 from services.pool_programs import HOUR_MS, Launcher, Service, plain_caller
 from services.world import World
@@ -309,6 +309,28 @@ def test_after_timeouts_in_both_zones_the_pool_still_prefers_its_own(service):
     wait_until("both workers are avoided", counts_against_far)
     assert [caller.request(job) for job in JOBS] == echoes(JOBS)
     assert [job for job in near.started() if job != "hold"] == JOBS
+
+
+@scenario(workers=SOCKET)
+def test_a_pool_moves_on_from_64_workers_that_hang(service):
+    """Only one request waits at a time, so the pool has no other reason to open more connections."""
+    context, poller = zmq.Context(), zmq.Poller()
+    resources.defer(context.destroy, 0)
+    routers = [context.socket(zmq.ROUTER) for _ in range(72)]
+    for router in routers:
+        router.bind("tcp://127.0.0.1:*")
+        poller.register(router, zmq.POLLIN)
+        service.register(router.last_endpoint.decode())
+    caller = service.caller()
+    wait_until("every worker has a request", lambda: caller.request("x", 10) and len(poller.poll(0)) == len(routers),
+               interval=0)
+
+
+@scenario(workers=SOCKET)
+def test_a_timeout_says_that_the_ready_workers_have_weight_0(service):
+    service.plain_worker(zmq.REP, weight=0)
+    caller = service.caller()
+    wait_until("a timeout names the weight", lambda: re.search("weight (above )?0", caller.request("x", 20)))
 
 
 # ---- other implementations and versions ----

@@ -170,7 +170,7 @@ class PoolCore:
             request.attempts -= 1
             self._requeue(request, now)
             if status == REJECTED:
-                worker.avoid(now)
+                self.workers.avoid(worker, now)
         else:
             self._replied(worker, request, now)
             request.instance = worker.instance
@@ -212,7 +212,7 @@ class PoolCore:
         if worker.state == IDLE:
             return
         if worker.state == CONNECTED:
-            worker.avoid(now)
+            self.workers.avoid(worker, now)
         for request in list(worker.requests.values()):
             if self._may_retry(request):
                 request.instance = worker.instance
@@ -260,7 +260,7 @@ class PoolCore:
     def _fail(self, request: Request, code: Code, why: str, now: float) -> None:
         if request.worker:  # the worker still has it, so it still counts toward the load
             del request.worker.requests[request.id]
-            request.worker.abandoned[request.id] = now
+            request.worker.abandoned[request.id] = now, request.size
             request.instance = request.worker.instance
         else:
             self._dequeue(request)
@@ -275,6 +275,8 @@ class PoolCore:
         for worker in list(self.workers.linked):
             while now >= self._worker_deadline(worker):
                 if worker.state == CONNECTING:
+                    # If TCP has connected, the worker may just be too busy to authenticate a caller.
+                    worker.needs_no_report |= worker.round_trip > 0
                     self.broken(worker, "no ZeroMQ handshake within %g s" % self._connect_timeout(worker), now)
                 else:
                     del worker.abandoned[next(iter(worker.abandoned))]
@@ -304,7 +306,7 @@ class PoolCore:
     def _worker_deadline(self, worker: Worker) -> float:
         if worker.state == CONNECTING:
             return worker.opened_at + self._connect_timeout(worker)
-        return next(iter(worker.abandoned.values())) + ABANDONED_WAIT if worker.abandoned else math.inf
+        return next(iter(worker.abandoned.values()))[0] + ABANDONED_WAIT if worker.abandoned else math.inf
 
     def _expire_requests(self, now: float) -> None:
         reasons: Dict[bool, str] = {}  # by `needs_http`
@@ -330,7 +332,7 @@ class PoolCore:
         if request.position > 1 and worker.answered_sent_at <= request.moved_at:
             worker.limit = max(min(worker.limit, request.position) // 2, 1)
         if seconds >= request.timeout / 2:  # otherwise the queue is to blame
-            worker.avoid(now)
+            self.workers.avoid(worker, now)
 
     def _why_queued(self, needs_http: bool) -> str:
         if self.discovery_problem and not self.workers.by_name:
@@ -388,10 +390,10 @@ class PoolCore:
             allowed = [worker for worker in candidates if not worker.requests] if is_last else candidates
             if not allowed:
                 return until
-            if self.workers.first_choice_until:
-                allowed = self.workers.first_choice(allowed, waiting[0].timeout, now)
+            if self.workers.is_new:
+                allowed, wait_until = self.workers.first_choice(allowed, request, now)
                 if not allowed:
-                    return min(until, self.workers.first_choice_until)
+                    return min(until, wait_until)
             del waiting[index]
             worker = self.workers.choose(allowed)
             self._send_to(worker, request, now)

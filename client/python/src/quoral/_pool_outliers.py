@@ -42,13 +42,13 @@ def record_reply(workers: Workers, worker: Worker, is_fault: bool, now: float) -
         streak = min(streak_beside(other, worker, now) for other in workers.wanted)
         for other in workers.wanted:
             if other.is_outlier and not has_streak(other, streak):
-                other.stop_avoiding()
+                workers.stop_avoiding(other)
         if has_streak(worker, streak):
             worker.is_outlier = True
-            worker.avoid(now)
+            workers.avoid(worker, now)
             return
     if worker.request_failures and (worker.is_outlier or now >= worker.avoid_until):
-        worker.stop_avoiding()
+        workers.stop_avoiding(worker)
     if not is_fault:
         worker.success_due = math.inf
         if not worker.request_failures:

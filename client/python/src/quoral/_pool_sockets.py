@@ -16,14 +16,14 @@ from typing import Dict, List, Optional, Set, Tuple
 import zmq
 from zmq.utils import z85
 
-from ._binding import is_name, join
+from ._binding import ADDRESS_VARIABLE, is_name, join
 from ._frames import DONTWAIT, Wakeup, has_input, receive, send
 from ._log import logger
 from ._lookup import Lookup
 from ._pool import BYTES_MAX, CLOSE, OPEN, PoolCore
-from ._pool_liveness import CHECKS_PER_TIMEOUT, LOST, PINGS_PER_TIMEOUT, PROBE, Liveness
+from ._pool_liveness import CHECKS_PER_TIMEOUT, EXTRA_TIMEOUTS_MAX, LOST, PINGS_PER_TIMEOUT, PROBE, Liveness
 from ._pool_probe import UNREACHABLE, ZMTP_2, ZMTP_3_0, Probe, traffic
-from ._pool_workers import CONNECTED, CONNECTING, Worker
+from ._pool_workers import CONNECTED, CONNECTING, UNREACHED_WAIT, Worker
 from ._sockets import HANDSHAKE_SUCCEEDED, Keys, round_trip_of
 
 BURST = 1024  # messages to receive from one worker per turn; more than a worker can have in flight
@@ -73,10 +73,12 @@ def is_key(text: str) -> bool:
         return False
 
 
-def liveness_options(endpoint: str, is_pinged: bool, timeout: float) -> List[Tuple[int, int]]:
+def liveness_options(endpoint: str, is_pinged: bool, is_secured: bool, timeout: float) -> List[Tuple[int, int]]:
     timeout_ms = math.ceil(timeout * 1000)
     if is_pinged:  # a Unix socket has no counters, but no slow frames either, so libzmq's own timeout is right for it
-        return [(zmq.HEARTBEAT_IVL, timeout_ms // PINGS_PER_TIMEOUT), (zmq.TCP_MAXRT, timeout_ms),
+        # TCP_MAXRT also limits how long a worker may read nothing, so it must outlast a secured worker's extra time.
+        timeouts = 2 + EXTRA_TIMEOUTS_MAX if is_secured else 1
+        return [(zmq.HEARTBEAT_IVL, timeout_ms // PINGS_PER_TIMEOUT), (zmq.TCP_MAXRT, timeouts * timeout_ms),
                 (zmq.HEARTBEAT_TIMEOUT, timeout_ms if endpoint.startswith("ipc://") else 0)]
     # This finds a vanished host while the connection is idle. TCP_MAXRT would also end the connection of a worker that
     # reads no requests during a long job.
@@ -88,8 +90,8 @@ def liveness_options(endpoint: str, is_pinged: bool, timeout: float) -> List[Tup
 class Watch:
     """What the pool needs to check that a connection's worker is alive."""
 
-    def __init__(self, endpoint: str, is_pinged: bool):
-        self.endpoint, self.liveness = endpoint, Liveness(is_pinged)
+    def __init__(self, endpoint: str, is_pinged: bool, is_secured: bool):
+        self.endpoint, self.liveness = endpoint, Liveness(is_pinged, is_secured)
         self.fd = -1  # libzmq's descriptor of the connection
 
 
@@ -160,6 +162,11 @@ class PoolSockets:
         for worker in {worker for _, worker, _ in commands if worker in self.links}:
             if has_input(self.links[worker][0]):
                 self.unread.setdefault(worker, False)
+        while self.core.workers.unreached:
+            worker = self.core.workers.unreached.pop()
+            logger.warning("the pool for %s has tried for %d s to reach the ready worker at %r: %s. If callers need "
+                           "another address, set %s for the worker", self.core.service, UNREACHED_WAIT, worker.address,
+                           worker.problem, ADDRESS_VARIABLE)
         return bool(self.core.commands)
 
     def _is_secured(self, worker: Worker) -> bool:
@@ -175,6 +182,7 @@ class PoolSockets:
         if self._is_secured(worker) and not is_key(worker.curve_key):
             self.core.broken(worker, "its curve_key is not 40 characters of Z85", now)
         elif self._is_secured(worker) and not self.credentials:
+            worker.needs_no_report = True
             self.core.broken(worker, "it is a secured worker, and this client has no credentials", now)
         elif worker.address.startswith("ipc://"):
             self._open_endpoint(worker, worker.address, now)
@@ -230,7 +238,7 @@ class PoolSockets:
             undo.pop_all()
         self.links[worker] = (dealer, monitor)
         if not (is_pinged and endpoint.startswith("ipc://")):
-            self.watches[worker] = Watch(endpoint, is_pinged)
+            self.watches[worker] = Watch(endpoint, is_pinged, is_pinged and bool(self._keys_for(worker)))
         self.unread[worker] = True
         for end in (dealer, monitor):
             self.selector.register(int(end.getsockopt(zmq.FD)), selectors.EVENT_READ, (worker, end is monitor))
@@ -243,7 +251,7 @@ class PoolSockets:
         for option, value in ((zmq.LINGER, 0), (zmq.IPV6, 1), (zmq.SNDHWM, 0), (zmq.RCVHWM, 0),
                               (zmq.RECONNECT_IVL, RECONNECT_NEVER_MS), (zmq.HANDSHAKE_IVL, 0),
                               (zmq.RCVTIMEO, round(QUICK * 1000)),
-                              *liveness_options(endpoint, is_pinged, self.core.heartbeat_timeout),
+                              *liveness_options(endpoint, is_pinged, bool(keys), self.core.heartbeat_timeout),
                               (zmq.MAXMSGSIZE, BYTES_MAX + (CURVE_OVERHEAD if keys else 0))):
             dealer.setsockopt(option, value)
         if keys:
@@ -280,6 +288,7 @@ class PoolSockets:
             self._receive_replies(worker, dealer, BURST, now)
             while has_events and has_input(monitor):
                 event, value = struct.unpack_from("=HI", monitor.recv_multipart()[0])
+                worker.needs_no_report |= event == zmq.EVENT_HANDSHAKE_FAILED_AUTH
                 if event == zmq.EVENT_CONNECTED:
                     worker.round_trip = round_trip_of(value)
                     if worker in self.watches:
@@ -313,6 +322,7 @@ class PoolSockets:
                 self.log_at = now + LOG_PAUSE
                 logger.warning("the pool for %s cannot use the worker at %s: %s", self.core.service, worker.address,
                                OLD_VERSION)
+            worker.needs_no_report = True
             self.core.broken(worker, OLD_VERSION, now)
         else:
             self._dial(worker, probe.endpoint, result != ZMTP_3_0, now)
@@ -322,6 +332,7 @@ class PoolSockets:
         for worker, watch in self.watches.items():
             if worker.state != CONNECTED:
                 continue
+            watch.liveness.outstanding_mib = worker.outstanding_mib
             verdict = watch.liveness.check(traffic(watch.fd), worker.load > 0)
             if verdict == PROBE:
                 watch.liveness.is_probe_over = bool(self._start_probe(worker, watch.endpoint))

@@ -22,7 +22,10 @@ RECONNECT_FIRST, RECONNECT_MAX = 0.1, 2.0
 AVOID_FIRST, AVOID_MAX = 1.0, 30.0
 FIRST_CONNECT_WAIT = 0.5  # how long requests wait for a new connection before they go to a worse group
 FAILING_ODDS = 8  # one new pool in this many ignores `failing`, because a worker needs a job to show its recovery
-FIRST_CHOICE_WAIT = 0.1  # the others wait this long for another worker, or a tenth of the timeout
+FIRST_CHOICE_WAIT = 0.1  # a new pool waits this long for a better worker to connect, or a tenth of the timeout
+UNREACHED_WAIT = 30  # seconds; outlasts the lease of a worker that has just crashed
+UNREACHED_FAILURES = 3  # a single attempt can take any time if this process is suspended
+READY_RANKS = (0, 1)  # see Filter.rank
 IDLE, CONNECTING, CONNECTED = range(3)
 
 
@@ -46,6 +49,8 @@ class Worker:
         self.state, self.opened_at = IDLE, 0.0
         self.round_trip = 0.0  # of its latest TCP connection, which the owner measures
         self.connect_failures, self.retry_at = 0, 0.0
+        self.report_at = math.inf  # when failures to connect become worth a report; see Workers.unreached
+        self.needs_no_report = False  # it was reached or reported, or its address is not the problem
         self.problem = ""  # why the last connection failed, or why the worker rejects requests
         self.window, self.probe_at = 0, 0.0  # how many unanswered requests it takes, and when a window of 0 expires
         self.limit = 0  # the pool's own estimate, for workers that send no window or one that is too large
@@ -62,24 +67,21 @@ class Worker:
         self.takes_fallback = False  # whether its replies suggest that it would run a request with FALLBACK
         self.drain_number = 0  # the number of the last request before its drain; 0 unless it was in use until then
         self.requests: Dict[int, Request] = {}  # by request ID
-        self.abandoned: Dict[int, float] = {}  # request ID -> when its caller stopped waiting; oldest first
+        self.abandoned: Dict[int, Tuple[float, int]] = {}  # ID -> when its caller gave up, and its size; oldest first
 
     @property
     def load(self) -> int:
         return len(self.requests) + len(self.abandoned)
 
+    @property
+    def outstanding_mib(self) -> int:
+        """The size of its unanswered requests. Each is rounded down, so that many small ones count for nothing."""
+        return (sum(request.size >> 20 for request in self.requests.values())
+                + sum(size >> 20 for _, size in self.abandoned.values()))
+
     def is_avoided(self, now: float) -> bool:
         """Whether the worker is in its pause after a failure, or may not get a second request since that pause."""
         return self.request_failures > 0 and (now < self.avoid_until or self.load > 0)
-
-    def avoid(self, now: float) -> None:
-        """Records a failed request. Failures during one avoidance period count once, as they have the same cause."""
-        if now >= self.avoid_until:
-            self.request_failures += 1
-            self.avoid_until = now + backoff(self.request_failures - 1, AVOID_FIRST, AVOID_MAX)
-
-    def stop_avoiding(self) -> None:
-        self.request_failures, self.avoid_until, self.is_outlier = 0, 0.0, False
 
 
 class Workers:
@@ -96,6 +98,11 @@ class Workers:
         self.unused: List[Worker] = []  # healthy workers of the last group in use that exceed the limit
         self.extra = 0  # added to the limits on workers and connections
         self.first_choice_until = math.inf  # see `first_choice`; infinite before it begins, and 0 after it
+        self.first_turns_until = math.inf  # see `_awaits_turn`; infinite before the first choice
+        self.is_new = True  # choices must pass through `first_choice`
+        # Ready workers to which the pool has tried to connect for UNREACHED_WAIT without ever succeeding. Each is added
+        # only once, and the owner removes it.
+        self.unreached: List[Worker] = []
         self.submitted = 0  # the number of the newest request, which the owner sets
         self.turn = 0.0  # the virtual time of the last turn
         self.plan_at = math.inf
@@ -139,6 +146,7 @@ class Workers:
                 self._update(worker)
                 for instance in instances.values():
                     self._add(instance, None)
+                    self.by_address[key].needs_no_report = worker.needs_no_report
 
     def _add(self, instance: Instance, before: Optional[Instance]) -> None:
         address, key = instance.address, instance.value.curve_key
@@ -148,8 +156,8 @@ class Workers:
         worker.instances[instance.name], self.by_name[instance.name] = instance, worker
         if before is None or before.create_revision != instance.create_revision:  # it may be a new process
             worker.connect_failures = worker.faults = 0
-            worker.success_due = math.inf
-            worker.stop_avoiding()
+            worker.success_due = worker.report_at = math.inf
+            self.stop_avoiding(worker)
         self._update(worker)
 
     def _update(self, worker: Worker) -> None:
@@ -163,6 +171,8 @@ class Workers:
         instance = max(worker.instances.values(), key=lambda one: (one.state != "suspect", one.revision, one.name))
         if instance.weight not in (0, worker.weight):
             worker.turn = self.turn + self.chance.random() / instance.weight  # so that even first requests are spread
+        if instance.state != "ready":
+            worker.report_at = math.inf
         if instance.state != "draining" or not instance.weight:
             worker.drain_number = 0
         elif worker.rank is not None:
@@ -176,13 +186,32 @@ class Workers:
         if worker.connect_failures:
             self.plan_at = now
         worker.state, worker.connect_failures, worker.problem, worker.is_denied = CONNECTED, 0, "", False
+        worker.needs_no_report = True
 
     def failed(self, worker: Worker, problem: str, now: float) -> None:
         """Closes a connection that broke or could not be established, and schedules the next attempt."""
         worker.connect_failures += 1
         worker.retry_at = now + backoff(worker.connect_failures - 1, RECONNECT_FIRST, RECONNECT_MAX)
         worker.problem = problem
+        if not worker.needs_no_report and worker.rank in READY_RANKS:
+            worker.report_at = min(worker.report_at, worker.opened_at + UNREACHED_WAIT)
+            if now >= worker.report_at and worker.connect_failures >= UNREACHED_FAILURES:
+                worker.needs_no_report = True
+                self.unreached.append(worker)
         self.close(worker, now)
+
+    def avoid(self, worker: Worker, now: float) -> None:
+        """Records a failed request. Failures during one avoidance period count once, as they have the same cause."""
+        if now >= worker.avoid_until:
+            if not worker.request_failures:  # another worker may take its place
+                self.plan_at = now
+            worker.request_failures += 1
+            worker.avoid_until = now + backoff(worker.request_failures - 1, AVOID_FIRST, AVOID_MAX)
+
+    def stop_avoiding(self, worker: Worker) -> None:
+        if worker.request_failures:
+            self.plan_at = 0.0
+        worker.request_failures, worker.avoid_until, worker.is_outlier = 0, 0.0, False
 
     def close(self, worker: Worker, now: float) -> None:
         """Closes a connection that has no requests."""
@@ -227,14 +256,19 @@ class Workers:
                 self.on_link(worker, True)
 
     def _select(self, usable: List[Tuple[int, Worker]]) -> Tuple[List[Worker], List[Worker], List[Worker]]:
-        """Returns the healthy workers to use, those beyond the limit, and the failed ones that are worth a retry."""
-        healthy = sorted((item for item in usable if not item[1].connect_failures),
-                         key=lambda item: (item[0], item[1].order))
+        """Returns the workers to use, the healthy ones beyond the limit, and the failed ones that are worth a retry.
+
+        Avoided workers do not count toward the limit. They stay connected, so that the pool sees when they recover.
+        """
+        reachable = sorted((item for item in usable if not item[1].connect_failures),
+                           key=lambda item: (item[0], item[1].order))
+        healthy = [index for index, (_, worker) in enumerate(reachable) if not worker.request_failures]
         limit = IN_USE_MAX + self.extra
-        worst = healthy[limit - 1][0] if len(healthy) >= limit else math.inf
-        wanted = [worker for _, worker in healthy[:limit]]
-        unused = [worker for rank, worker in healthy[limit:] if rank == worst]
-        wanted += [worker for rank, worker in healthy if rank > worst][:STANDBY_MAX]
+        end = healthy[limit - 1] + 1 if len(healthy) >= limit else len(reachable)
+        worst = reachable[end - 1][0] if len(healthy) >= limit else math.inf
+        wanted = [worker for _, worker in reachable[:end]]
+        unused = [worker for rank, worker in reachable[end:] if rank == worst and not worker.request_failures]
+        wanted += [worker for rank, worker in reachable if rank > worst][:STANDBY_MAX]
         return wanted, unused, [worker for rank, worker in usable if worker.connect_failures and rank <= worst]
 
     def _retries(self, failed: List[Worker], slots: int, now: float) -> List[Worker]:
@@ -282,21 +316,36 @@ class Workers:
         return [worker for worker in self.wanted
                 if worker.is_avoided(now) and worker.state == CONNECTED and not (worker.load or worker.problem)]
 
-    def first_choice(self, candidates: List[Worker], timeout: float, now: float) -> List[Worker]:
+    def first_choice(self, candidates: List[Worker], request: Request, now: float) -> Tuple[List[Worker], float]:
         """Narrows the candidates of a new pool, which has seen no failures of its own, by their registrations.
 
-        The list is empty while the other workers of the group need a moment longer to connect.
+        The list is empty while a better worker needs a moment longer to connect, at most until the returned time.
         """
-        working = [worker for worker in candidates if not worker.is_failing]
-        if len(working) < len(candidates) and self.first_choice_until == math.inf:
-            wait = min(FIRST_CHOICE_WAIT, timeout / 10)
+        rank, wait = candidates[0].rank, min(FIRST_CHOICE_WAIT, request.timeout / 10)
+        expected = [one for one in self.wanted
+                    if one.state == CONNECTING and one.rank == rank and (one.serves_http or not request.needs_http)
+                    and not (one.connect_failures or one.request_failures)]
+        if self.first_choice_until == math.inf and any(one.is_failing for one in candidates):
             self.first_choice_until = now + wait if self.chance.randrange(FAILING_ODDS) else 0.0
         if now < self.first_choice_until and any(
-                one.rank == candidates[0].rank and not (one.is_failing or one.connect_failures) for one in self.linked):
-            candidates = working
-        if candidates:
-            self.first_choice_until = 0.0
-        return candidates
+                one.rank == rank and not (one.is_failing or one.connect_failures) for one in self.linked):
+            candidates, expected = ([one for one in some if not one.is_failing] for some in (candidates, expected))
+        if self._awaits_turn(candidates + expected, wait, now) or not candidates:
+            return [], min(until for until in (self.first_choice_until, self.first_turns_until) if until > now)
+        self.first_choice_until, self.is_new = 0.0, now < self.first_turns_until
+        return candidates, math.inf
+
+    def _awaits_turn(self, group: List[Worker], wait: float, now: float) -> bool:
+        """Returns whether a new pool must wait for the worker whose turn is next.
+
+        Pools that make only a few requests would otherwise favor the worker that connects first, whatever its weight.
+        """
+        if group and self.first_turns_until == math.inf:
+            weights = [worker.weight for worker in group]
+            self.first_turns_until = 0.0
+            if len(set(weights)) > 1:  # the others' turns are random already, so each later request is weighted too
+                self.chance.choices(group, weights)[0].turn, self.first_turns_until = self.turn, now + wait
+        return bool(group) and now < self.first_turns_until and min(group, key=lambda one: one.turn).state != CONNECTED
 
     def choose(self, candidates: List[Worker]) -> Worker:
         """Gives the candidates turns by weight. A busy worker's turn goes to the one with the least load per weight."""

@@ -342,8 +342,8 @@ class Client(Scoped):
         draining worker waits until the pool has its replies. `timeout` is the default for requests.
 
         `in_flight` limits the unanswered requests per worker. A worker counts as lost if it does not answer a heartbeat
-        within `heartbeat_timeout` seconds. An idempotent request fails once `attempts` workers were lost while they had
-        it.
+        within `heartbeat_timeout` seconds; a secured one gets more time for large requests. An idempotent request fails
+        once `attempts` workers were lost while they had it.
 
         The pool calls secured workers with the client's credentials, and with `secure` it uses no others. For workers
         that have a `secret_key`, pass their public key as `server_key`, and a key pair. Without those, `secure`

@@ -39,12 +39,21 @@ static size_t spare_links(void *arg)
     return rig.links_max - rig.pool.workers.linked_n;
 }
 
+static service_instance_t instances[WORKERS];
+
+static void publish(size_t workers)
+{
+    const service_instance_t *list[WORKERS];
+    for (size_t i = 0; i < workers; i++) {
+        list[i] = &instances[i];
+    }
+    client_pool_workers_update(&rig.pool.workers, list, workers, 1, rig.now_us);
+}
+
 /* The first worker is failing. */
 static void start_with(size_t workers, size_t requests, uint64_t seed, bool follows_window)
 {
     static char names[WORKERS][8];
-    static service_instance_t instances[WORKERS];
-    const service_instance_t *list[WORKERS];
     memset(&rig, 0, sizeof rig);
     client_pool_init(&rig.pool,
                      &(client_pool_cfg_t){.io = {on_open, on_close, on_send, spare_links, NULL},
@@ -61,9 +70,8 @@ static void start_with(size_t workers, size_t requests, uint64_t seed, bool foll
             (service_instance_t){.name = names[i],
                                  .state = INSTANCE_SET_READY,
                                  .value = {.address = names[i], .weight = 1, .is_failing = i == 0}};
-        list[i] = &instances[i];
     }
-    client_pool_workers_update(&rig.pool.workers, list, workers, 1, 0);
+    publish(workers);
     client_pool_submission_t job = {
         .frames = &(quoral_bytes_t){0}, .frames_n = 1, .timeout_ms = 5000};
     for (size_t i = 0; i < requests; i++) {
@@ -150,6 +158,104 @@ static client_pool_worker_t *submit(uint32_t timeout_ms)
     rig.receiver = NULL;
     client_pool_step(&rig.pool, rig.now_us);
     return rig.receiver;
+}
+
+/* Starts a pool whose first worker has weight 1, and connects before the second. */
+static void start_with_canary(uint32_t other_weight, uint64_t seed)
+{
+    start(2, 0, seed);
+    instances[0].value.is_failing = false;
+    instances[1].value.weight = other_weight;
+    publish(2);
+    client_pool_step(&rig.pool, 0);
+    client_pool_worker_t **linked = rig.pool.workers.linked;
+    client_pool_workers_connected(&rig.pool.workers, linked[linked[0]->weight != 1]);
+}
+
+static void answer(client_pool_worker_t *worker, client_pool_status_t status, uint16_t window);
+
+TEST(each_request_of_a_new_pool_follows_the_weights_whichever_worker_connects_first)
+{
+    int hits[3] = {0};
+    for (uint64_t seed = 0; seed < 1000; seed++) {
+        start_with_canary(9, seed);
+        for (size_t i = 0; i < 3; i++) {
+            if (!submit(5000)) {
+                run_until(0, true);
+            }
+            hits[i] += rig.receiver->weight == 1;
+            answer(rig.receiver, CLIENT_POOL_OK, 16);
+        }
+        client_pool_deinit(&rig.pool);
+    }
+    for (size_t i = 0; i < 3; i++) {
+        assert_in_range(hits[i], 70, 130);
+    }
+}
+
+TEST(a_new_pool_waits_briefly_for_a_turn_and_only_if_weights_differ)
+{
+    static const struct {
+        uint32_t weight, timeout_ms, wait_ms;
+    } cases[] = {{1, 5000, 0}, {1000000, 5000, 100}, {1000000, 200, 20}};
+    for (uint64_t i = 0; i < 30; i++) {
+        start_with_canary(cases[i % 3].weight, i);
+        submit(cases[i % 3].timeout_ms);
+        run_until(150, false);
+        assert_non_null(rig.receiver);
+        assert_int_equal(rig.receiver->asked_us, cases[i % 3].wait_ms * MS);
+        assert_non_null(submit(5000));
+        client_pool_deinit(&rig.pool);
+    }
+}
+
+/* Fails all connections until this time, and returns the number of reports. */
+static int refuse_until(uint64_t ms)
+{
+    int reports = 0;
+    for (; rig.now_us < ms * MS; rig.now_us += 100 * MS) {
+        client_pool_step(&rig.pool, rig.now_us);
+        while (rig.pool.workers.linked_n > 0) {
+            client_pool_lost(&rig.pool, rig.pool.workers.linked[0], "refused", rig.now_us);
+        }
+        while (client_pool_workers_next_unreached(&rig.pool.workers)) {
+            reports++;
+        }
+    }
+    return reports;
+}
+
+TEST(a_ready_worker_that_was_never_reached_is_reported_once)
+{
+    start(1, 0, 0);
+    run_until(0, true);
+    assert_int_equal(refuse_until(100000), 0);
+    client_pool_deinit(&rig.pool);
+
+    start(2, 0, 0);
+    assert_int_equal(refuse_until(20000), 0);
+    instances[1].state = INSTANCE_SET_SUSPECT;
+    publish(2);
+    assert_int_equal(refuse_until(30000), 0);
+    assert_int_equal(refuse_until(33000), 1);
+    assert_int_equal(refuse_until(100000), 0);
+    instances[1].state = INSTANCE_SET_READY;
+    publish(2);
+    assert_int_equal(refuse_until(130000), 0);
+    assert_int_equal(refuse_until(135000), 1);
+    client_pool_deinit(&rig.pool);
+}
+
+TEST(a_worker_that_accepts_tcp_but_is_too_busy_for_the_handshake_is_not_reported)
+{
+    for (uint32_t round_trip_us = 0; round_trip_us <= 1; round_trip_us++) {
+        start(2, 0, 0);
+        rig.pool.workers.all[0]->round_trip_us = round_trip_us;
+        rig.pool.workers.all[1]->round_trip_us = round_trip_us;
+        run_until(60000, false);
+        assert_int_equal(rig.pool.workers.has_unreached, round_trip_us == 0);
+        client_pool_deinit(&rig.pool);
+    }
 }
 
 TEST(requests_follow_a_last_attempt_that_goes_to_an_avoided_worker)

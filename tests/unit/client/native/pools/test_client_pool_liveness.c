@@ -4,7 +4,8 @@
 enum { CHECKS = 100, LOST_AT = 8, NEVER = 0 };
 
 typedef struct {
-    bool is_pinged, is_idle, answers_probes;
+    bool is_pinged, is_secured, is_idle, answers_probes;
+    uint32_t mib;
     client_pool_traffic_t start;
     uint64_t received, acknowledged; /* between two checks */
     int recovers_at;                 /* the check from which nothing is retransmitted */
@@ -13,7 +14,8 @@ typedef struct {
 
 static void check_case(liveness_case_t item)
 {
-    client_pool_liveness_t liveness = {.is_pinged = item.is_pinged, .last = item.start};
+    client_pool_liveness_t liveness = {
+        .is_pinged = item.is_pinged, .is_secured = item.is_secured, .outstanding_mib = item.mib, .last = item.start};
     client_pool_traffic_t traffic = item.start;
     int lost_at = NEVER;
     int probes = 0;
@@ -43,6 +45,25 @@ TEST(acknowledgments_count_only_during_a_large_request)
     check_case((liveness_case_t){.is_pinged = true, .start = sending, .acknowledged = 1});
     check_case((liveness_case_t){.is_pinged = true, .start = sending, .lost_at = LOST_AT});
     check_case((liveness_case_t){.is_pinged = true, .start = {.received = 1}, .acknowledged = 1, .lost_at = LOST_AT});
+}
+
+TEST(only_a_secured_worker_on_a_live_host_gets_more_time_for_large_requests)
+{
+    static const struct {
+        bool is_secured;
+        uint32_t mib;
+        bool has_backlog, is_retransmitting;
+        int lost_at;
+    } cases[] = {{true, 0, false, false, LOST_AT},        {true, 16, false, false, LOST_AT + 24},
+                 {true, 900, false, false, LOST_AT + 60}, {false, 16, false, false, LOST_AT},
+                 {true, 0, true, false, 6},               {true, 16, true, false, 6 + 24},
+                 {true, 16, true, true, 6}};
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        client_pool_traffic_t start = {
+            .received = 1, .has_backlog = cases[i].has_backlog, .is_retransmitting = cases[i].is_retransmitting};
+        check_case((liveness_case_t){.is_pinged = true, .is_secured = cases[i].is_secured, .mib = cases[i].mib,
+                                     .start = start, .lost_at = cases[i].lost_at});
+    }
 }
 
 TEST(a_worker_without_pongs_is_probed_while_it_owes_a_reply)
