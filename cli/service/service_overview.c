@@ -188,6 +188,35 @@ static void print_instance_warnings(FILE *err, const service_listing_t *self, si
     buf_deinit(&text);
 }
 
+static void print_crash_loops(FILE *err, const service_listing_t *self)
+{
+    buf_t text = {0};
+    const char *name = NULL;
+    json_t *service = NULL;
+    json_object_foreach(self->services, name, service)
+    {
+        const json_t *crash = json_object_get(service, "crash_loop");
+        if (!json_is_object(crash)) {
+            continue;
+        }
+        const char *error = text_of(crash, "health_error");
+        char *quoted = quoted_if_unsafe(name);
+        char *change = change_cell(crash, number_of(self->page, "time_ms"));
+        char *cause = quoted_if_unsafe(error);
+        buf_printf(&text, "Warning: service %s: crash loop: %s%s%s\n", quoted, change,
+                   error[0] ? ": " : "", error[0] ? cause : "");
+        free(cause);
+        free(change);
+        free(quoted);
+    }
+    if (text.len) {
+        buf_text(&text, "Hint: in a crash loop, instances have failed or expired at least three "
+                        "times in five minutes; check their logs\n");
+        (void)fwrite(text.data, 1, text.len, err);
+    }
+    buf_deinit(&text);
+}
+
 static void print_table(FILE *out, const service_listing_t *self)
 {
     static const char *const titles[COLUMNS] = {"NAME", "HEALTH", "READY", "OTHER INSTANCES",
@@ -262,6 +291,7 @@ char *service_overview_print(cli_t *cli, grpc_client_t *client)
     } else if (!error && json_object_size(self.services) > 0) {
         print_table(cli->out, &self);
         (void)fflush(cli->out);
+        print_crash_loops(cli->err, &self);
         for (size_t kind = 0; kind < WARNING_KINDS; kind++) {
             print_instance_warnings(cli->err, &self, kind);
         }

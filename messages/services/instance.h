@@ -37,6 +37,10 @@ enum {
     INSTANCE_MASS_EXPIRY_MIN = 3,
 };
 
+/* An instance that is removed while its health_error starts with this text has crashed. It is stored, so it must never
+ * change. */
+#define INSTANCE_CRASH_PREFIX "program failed: "
+
 typedef struct {
     char *name;
     char *value;

@@ -8,7 +8,11 @@
 #include "messages/limits.h"
 #include "messages/services/service_instance.h"
 
-enum { ADDRESS_BYTES_MAX = 255 };
+enum {
+    ADDRESS_BYTES_MAX = 255,
+    EXPIRY_DELAY_MS = 1000, /* the leader revokes a lease slightly after its TTL */
+    RENEWALS = 3,           /* per TTL, by a worker */
+};
 
 struct service_history {
     service_record_t **records;
@@ -28,7 +32,8 @@ service_history_t *service_history_new(size_t bytes_max)
 
 static size_t change_bytes(const service_change_t *change)
 {
-    return sizeof *change + strlen(change->instance) + strlen(change->address);
+    return sizeof *change + strlen(change->instance) + strlen(change->address) +
+           strlen(change->health_error);
 }
 
 static int by_value(const void *a, const void *b)
@@ -77,6 +82,7 @@ static void free_record(service_history_t *self, service_record_t *record)
     }
     heap_deinit(&record->loaded);
     free(record->changes);
+    free(record->last_crash);
     free(record->service);
     free(record->folder);
     free(record->mapped_prefix);
@@ -198,21 +204,38 @@ static void enforce_limits(service_history_t *self)
 
 /* ---- changes ---- */
 
+/* Copies a change and its texts into one allocation. */
+static service_change_t *copy_change(const service_change_t *from, const char *name)
+{
+    size_t name_bytes = strlen(name) + 1;
+    size_t address_len = strnlen(from->address, ADDRESS_BYTES_MAX);
+    size_t error_at = name_bytes + address_len + 1;
+    size_t error_bytes = strlen(from->health_error) + 1;
+    service_change_t *change = xcalloc(1, sizeof *change + error_at + error_bytes);
+    *change = *from;
+    memcpy(change->instance, name, name_bytes);
+    change->address = memcpy(change->instance + name_bytes, from->address, address_len);
+    change->health_error = memcpy(change->instance + error_at, from->health_error, error_bytes);
+    return change;
+}
+
 static service_change_t *new_change(const service_instance_t *instance, change_event_t event,
                                     int64_t revision, uint64_t time_ms)
 {
-    size_t name_bytes = strlen(instance->name) + 1;
-    size_t address_len = strnlen(instance->value.address, ADDRESS_BYTES_MAX);
-    service_change_t *change = xcalloc(1, sizeof *change + name_bytes + address_len + 1);
-    change->event = event;
-    change->revision = revision;
-    change->create_revision = instance->create_revision;
-    change->time_ms = time_ms;
-    change->restart_ms = time_ms ? time_ms : instance->value.started_ms;
-    change->address = change->instance + name_bytes;
-    memcpy(change->instance, instance->name, name_bytes);
-    memcpy(change->instance + name_bytes, instance->value.address, address_len);
-    return change;
+    const char *error = instance->value.health_error;
+    bool has_failed = event >= CHANGE_EVENT_LEFT && error &&
+                      slice_starts_with(slice_str(error), slice_str(INSTANCE_CRASH_PREFIX));
+    bool has_expired = event == CHANGE_EVENT_EXPIRED && instance->state != INSTANCE_SET_DRAINING;
+    service_change_t change = {.event = event,
+                               .is_crash = has_failed || has_expired,
+                               .revision = revision,
+                               .create_revision = instance->create_revision,
+                               .time_ms = time_ms,
+                               .restart_ms = time_ms ? time_ms : instance->value.started_ms,
+                               .started_ms = instance->value.started_ms,
+                               .address = instance->value.address,
+                               .health_error = has_failed ? error : ""};
+    return copy_change(&change, instance->name);
 }
 
 /* A program that is restarted after a crash often registers under a new name before its old lease has expired. */
@@ -251,6 +274,36 @@ static bool claim_restart(service_record_t *record, const service_change_t *expi
     return false;
 }
 
+/* A network fault stops all renewals within one TTL, even of leases whose TTLs differ. But a worker that started after
+ * a renewal had been missed was not cut off by the same fault; its start is ignored if its clock is evidently ahead. */
+static bool is_same_outage(const service_record_t *record, const service_change_t *expiry)
+{
+    uint64_t renewed_ms = expiry->restart_ms;
+    uint64_t ttl_ms = expiry->time_ms - renewed_ms;
+    ttl_ms = ttl_ms > record->outage_ttl_ms ? ttl_ms : record->outage_ttl_ms;
+    uint64_t missed_ms = record->outage_ms + EXPIRY_DELAY_MS + record->outage_ttl_ms / RENEWALS;
+    bool is_restart =
+        expiry->started_ms > missed_ms && expiry->started_ms <= renewed_ms + EXPIRY_DELAY_MS;
+    return renewed_ms <= record->outage_ms + ttl_ms && record->outage_ms <= renewed_ms + ttl_ms &&
+           !is_restart;
+}
+
+static void count_crash(service_record_t *record, const service_change_t *crash)
+{
+    if (!crash->health_error[0]) {
+        if (is_same_outage(record, crash)) {
+            return;
+        }
+        record->outage_ms = crash->restart_ms;
+        record->outage_ttl_ms = crash->time_ms - crash->restart_ms;
+    }
+    uint64_t *times_ms = record->crashes_ms;
+    memmove(times_ms, times_ms + 1, (SERVICE_CRASH_LOOP_MIN - 1) * sizeof *times_ms);
+    times_ms[SERVICE_CRASH_LOOP_MIN - 1] = crash->time_ms;
+    free(record->last_crash);
+    record->last_crash = copy_change(crash, crash->instance);
+}
+
 static void count(service_history_t *self, service_record_t *record, service_change_t *change)
 {
     if (change->event == CHANGE_EVENT_REGISTERED) {
@@ -263,6 +316,9 @@ static void count(service_history_t *self, service_record_t *record, service_cha
     } else if (change->event >= CHANGE_EVENT_LEFT && record->keys > 0) {
         record->keys--;
         self->lost_n += record->keys == 0;
+    }
+    if (change->is_crash && change->time_ms) {
+        count_crash(record, change);
     }
     if (change->event == CHANGE_EVENT_EXPIRED && !claim_restart(record, change) &&
         !is_replaced(record, change)) {
@@ -307,8 +363,7 @@ static service_change_t *new_removal(const service_instance_t *instance, removal
 {
     service_change_t *change =
         new_change(instance, event_of_removal(instance, removal), revision, time_ms);
-    /* The extra second is for the leader, which revokes a lease slightly after its TTL. */
-    change->restart_ms = time_ms - ((uint64_t)removal.ttl_s + 1) * MS_PER_S;
+    change->restart_ms = time_ms - (uint64_t)removal.ttl_s * MS_PER_S - EXPIRY_DELAY_MS;
     return change;
 }
 
@@ -492,6 +547,12 @@ bool service_history_is_recent(const service_record_t *record, uint64_t now_ms)
 size_t service_history_expired(const service_record_t *record, uint64_t now_ms)
 {
     return now_ms < record->expired_ms + LIMIT_SERVICE_EXPIRED_MS ? record->expired : 0;
+}
+
+const service_change_t *service_history_crash_loop(const service_record_t *record, uint64_t now_ms)
+{
+    uint64_t first_ms = record->crashes_ms[0];
+    return first_ms && now_ms < first_ms + LIMIT_SERVICE_EXPIRED_MS ? record->last_crash : NULL;
 }
 
 const char *change_event_name(change_event_t event)

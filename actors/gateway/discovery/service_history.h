@@ -10,6 +10,8 @@
 #include "messages/services/instance_set.h"
 #include "messages/services/layout_map.h"
 
+enum { SERVICE_CRASH_LOOP_MIN = 3 };
+
 typedef struct service_history service_history_t;
 
 typedef enum {
@@ -27,13 +29,16 @@ typedef enum {
 
 typedef struct {
     change_event_t event;
+    bool is_crash; /* a removal after the program has failed, or an expiry outside a drain */
     int64_t revision;
     int64_t create_revision; /* of the instance's key */
     uint64_t time_ms;        /* 0 if unknown */
     /* For a registration, when it happened; 0 if that is unknown, or once it has replaced an expired instance. For an
      * expiry, the earliest time at which the instance can have crashed. */
     uint64_t restart_ms;
-    const char *address; /* at most 255 bytes of it */
+    uint64_t started_ms;      /* of a worker, by its own clock; otherwise 0 */
+    const char *address;      /* at most 255 bytes of it */
+    const char *health_error; /* for a removal, how the program has failed; otherwise "" */
     char instance[];
 } service_change_t;
 
@@ -48,6 +53,10 @@ typedef struct {
     size_t keys;    /* instances that have a key now */
     size_t expired; /* read this with service_history_expired */
     uint64_t expired_ms;
+    /* The latest crashes are kept apart from `changes`, which a busy service fills within seconds. */
+    uint64_t crashes_ms[SERVICE_CRASH_LOOP_MIN]; /* oldest first; 0 if there were fewer */
+    service_change_t *last_crash;                /* a copy, or NULL */
+    uint64_t outage_ms, outage_ttl_ms; /* the last renewal and TTL of the last expiry among them */
 } service_record_t;
 
 typedef struct {
@@ -92,4 +101,7 @@ bool service_history_is_recent(const service_record_t *record, uint64_t now_ms);
 /* Returns how many instances have expired without being replaced by a new registration. The count returns to 0
  * LIMIT_SERVICE_EXPIRED_MS after the last expiry. */
 size_t service_history_expired(const service_record_t *record, uint64_t now_ms);
+/* Returns the latest crash if there were SERVICE_CRASH_LOOP_MIN within LIMIT_SERVICE_EXPIRED_MS, or else NULL.
+ * Instances that expire together count as one crash. */
+const service_change_t *service_history_crash_loop(const service_record_t *record, uint64_t now_ms);
 const char *change_event_name(change_event_t event);

@@ -42,6 +42,7 @@ typedef struct {
     size_t states[INSTANCE_SET_SUSPECT + 1]; /* ready instances count only if they have a weight */
     size_t weight_zero, expired;
     const service_change_t *last;
+    const service_change_t *crash_loop; /* its latest crash, or NULL */
     reported_health_t health;
 } service_summary_t;
 
@@ -101,7 +102,8 @@ static reported_health_t health_of(const service_summary_t *service)
     bool has_trouble =
         states[INSTANCE_SET_UNREADY] || states[INSTANCE_SET_SUSPECT] || service->expired;
     if (states[INSTANCE_SET_READY]) {
-        return has_trouble || service->has_failing ? HEALTH_DEGRADED : HEALTH_HEALTHY;
+        return has_trouble || service->has_failing || service->crash_loop ? HEALTH_DEGRADED
+                                                                          : HEALTH_HEALTHY;
     }
     bool is_drained = states[INSTANCE_SET_DRAINING] || service->last->event == CHANGE_EVENT_DRAINED;
     return is_drained && !has_trouble && !service->weight_zero ? HEALTH_STOPPED : HEALTH_DOWN;
@@ -140,6 +142,9 @@ static service_summary_t summarize(services_report_t *self, size_t from)
         service.last =
             service.last && service.last->revision >= last->revision ? service.last : last;
         service.expired += service_history_expired(record, self->source->now_ms);
+        if (!service.crash_loop) {
+            service.crash_loop = service_history_crash_loop(record, self->source->now_ms);
+        }
         service.is_visible |= service_history_is_recent(record, self->source->now_ms);
     }
     if (!service.last) {
@@ -215,6 +220,9 @@ static void write_change(json_writer_t *json, const char *name, const service_ch
     json_write_text(json, "event", change_event_name(change->event));
     json_write_text(json, "instance", change->instance);
     json_write_text(json, "address", change->address);
+    if (change->health_error[0]) {
+        json_write_text(json, "health_error", change->health_error);
+    }
     json_write_i64(json, "revision", change->revision);
     if (time_ms) {
         json_write_u64(json, "time_ms", time_ms);
@@ -260,6 +268,9 @@ static void write_service(services_report_t *self, const char *name,
     json_write_u64(json, "weight_zero", service->weight_zero);
     json_write_u64(json, "expired", service->expired);
     write_change(json, "last_change", service->last, changed_ms);
+    if (service->crash_loop) {
+        write_change(json, "crash_loop", service->crash_loop, service->crash_loop->time_ms);
+    }
     service_warnings_write_summary(warnings, json);
     json_write_close(json, '}');
 }

@@ -905,7 +905,8 @@ def first_cells(page):
     return page.run("return [...document.querySelectorAll('tbody td:first-child')].map((each) => each.innerText)")
 
 
-def test_failing_and_open_workers_and_shared_addresses_are_marked(page, server):
+def test_failing_and_open_workers_shared_addresses_and_crash_loops_are_marked(page, server):
+    server.wait_for_log("feature level has risen")
     register(server, "mail/m1", "tcp://172.17.0.2:1", open=True)
     register(server, "mail/m2", "tcp://172.17.0.2:1")
     register(server, "mail/m3", "tcp://m3:1", failing=True, host="<b>rack-7")
@@ -918,6 +919,13 @@ def test_failing_and_open_workers_and_shared_addresses_are_marked(page, server):
         "ready shared address open", "ready shared address", "ready failing"]
     register(server, "mail/m3", "tcp://m3:1")
     page.gone("failing")
+    for lease in [grant(server, 600) for _ in range(3)]:
+        register(server, "mail/<b>m4", "tcp://m4:1", lease, state="unready", health_error="program failed: " + HOSTILE)
+        post(server, "lease/revoke", {"ID": lease})
+    page.see("crash loop", "three times in five minutes")
+    assert page.text().count("<b>m4: program failed: " + HOSTILE) == 4  # in the warning, and in each change
+    page.open(server.url + "/#/services")
+    page.see("1 service is degraded", "3 of 3", "crash loop")
 
 
 def test_services_are_listed_worst_first_and_the_header_shows_trouble(page, server):

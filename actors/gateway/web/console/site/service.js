@@ -211,7 +211,8 @@ function changeRow(change) {
     return h('li', null,
         h('span', {class: 'who'}, change.time_ms ? moment(change.time_ms) : t('rev', change.revision)),
         mark(CHANGE_MARKS[change.event] || 'off', changeText(change)),
-        safeText(shortened(change.address)), h('span', {class: 'who'}, safeText(change.instance)));
+        safeText(shortened(change.address)), h('span', {class: 'who'}, safeText(change.instance),
+            change.health_error ? [': ', safeText(change.health_error)] : ''));
 }
 
 function changeSection({changes}) {
@@ -221,12 +222,17 @@ function changeSection({changes}) {
         h('ol', {class: 'service-changes'}, changes.map(changeRow)));
 }
 
+function crashLoop({crash_loop: crash}) {
+    return !crash ? '' : h('p', {class: 'hint'}, mark('warn', t('crash-loop')), ' (', safeText(crash.instance), ': ',
+        crash.health_error ? safeText(crash.health_error) : changeText(crash), '): ', t('crash-loop-says'));
+}
+
 function summary(service) {
     const {shards} = state;
     const owned = shards && t('shards-owned', number(shards.owned), number(shards.count));
     const parts = [t('count-ready', number(service.ready)), otherInstances(service).join(''),
         shards && (shards.owned < shards.count ? mark('warn', owned) : owned)];
-    return [h('p', {class: 'hint'}, joined(parts.filter(Boolean))),
+    return [h('p', {class: 'hint'}, joined(parts.filter(Boolean))), crashLoop(service),
         ...Object.entries(service.warnings || {}).map(([id, {count, first}]) => h('p', {class: 'hint'},
             mark('warn', t('count-' + id, number(count))), ' (', safeText(first), count > 1 ? ', …): ' : '): ',
             t('warning-' + id + '-says'))),

@@ -113,10 +113,11 @@ export function otherInstances(service) {
         .map((id) => t('count-' + id, number(counts[id]))));
 }
 
-/** Renders one mark for each kind of warning that a service's instances have, such as "2 failing". */
-export function warningMarks({warnings = {}}) {
-    return Object.entries(warnings).map(([id, {count}]) => h('div', {title: t('warning-' + id + '-says')},
-        mark('warn', t('count-' + id, number(count)))));
+/** Renders one mark for a crash loop, and for each kind of warning that the instances have, such as "2 failing". */
+export function warningMarks({warnings = {}, crash_loop: crash}) {
+    return [crash ? h('div', {title: t('crash-loop-says')}, mark('warn', t('crash-loop'))) : '',
+        ...Object.entries(warnings).map(([id, {count}]) => h('div', {title: t('warning-' + id + '-says')},
+            mark('warn', t('count-' + id, number(count)))))];
 }
 
 /** Lists the keys that are not valid instances. */

@@ -83,6 +83,9 @@ export const SERVICE_TEXTS = {
         '未排空：该实例已变更或已退出。请检查其状态后重试。'],
 
     /* warnings */
+    'crash-loop': ['crash loop', '反复崩溃'],
+    'crash-loop-says': ['Instances have failed or expired at least three times in five minutes. Check their logs.',
+        '实例在五分钟内已至少三次异常退出或过期。请检查其日志。'],
     'count-failing': ['{0} failing', '{0} 个持续失败'],
     'count-shared_address': ['{0} share an address', '{0} 个地址重复'],
     'count-open': ['{0} open', '{0} 个未启用认证'],

@@ -109,13 +109,13 @@ static void put(rig_t *rig, const char *path, const char *address, const char *m
     directory_update(rig->directory, rig->now_ms);
 }
 
-static void erase(rig_t *rig, const char *path, removal_cause_t cause)
+static void erase_with(rig_t *rig, const char *path, removal_t removal)
 {
     stored_t *each = stored(rig, path);
     removed_instance_t removed = {.name = slice_str(each->key),
                                   .kv = kv_of(each),
                                   .revision = ++rig->revision,
-                                  .removal = {cause, 10},
+                                  .removal = removal,
                                   .time_ms = ++rig->now_ms};
     removed_instances_add(&rig->removed, &removed);
     directory_delete(rig->directory, NULL,
@@ -124,6 +124,11 @@ static void erase(rig_t *rig, const char *path, removal_cause_t cause)
     directory_update(rig->directory, rig->now_ms);
     free(each->value);
     each->value = NULL;
+}
+
+static void erase(rig_t *rig, const char *path, removal_cause_t cause)
+{
+    erase_with(rig, path, (removal_t){cause, 10});
 }
 
 static bool may_read(void *context, const char *folder, const char *mapped_prefix)
@@ -291,6 +296,100 @@ TEST(an_expiry_degrades_a_service_until_it_is_replaced_or_old)
     assert_string_equal(values(rig, "", "services", "expired"), "1 ");
     rig->now_ms += LIMIT_SERVICE_EXPIRED_MS;
     assert_string_equal(health(rig), "healthy ");
+}
+
+#define CRASHED UNREADY ",\"health_error\":\"program failed: exit status 1\""
+
+/* An instance of the service "a" runs for 30 s, writes `last` and is removed. Then it is restarted. */
+static void restart(rig_t *rig, const char *path, const char *last, removal_cause_t cause)
+{
+    put(rig, path, "x", "");
+    rig->now_ms += 30000;
+    put(rig, path, "x", last);
+    erase(rig, path, cause);
+    put(rig, path, "x", "");
+}
+
+static void assert_health_survives_a_reload(rig_t *rig, const char *expected)
+{
+    assert_string_equal(health(rig), expected);
+    reload(rig);
+    assert_string_equal(health(rig), expected);
+}
+
+TEST(three_crashes_degrade_a_service_until_the_first_is_five_minutes_old)
+{
+    rig_t *rig = *state;
+    restart(rig, "a/1", CRASHED, REMOVAL_REVOKED);
+    uint64_t first_ms = rig->now_ms - 1;
+    restart(rig, "a/1", "", REMOVAL_EXPIRED);
+    assert_string_equal(health(rig), "healthy ");
+    restart(rig, "a/1", CRASHED, REMOVAL_REVOKED);
+    for (int i = 0; i < LIMIT_SERVICE_CHANGES; i++) {
+        put(rig, "a/1", "x", i % 2 ? "" : UNREADY);
+    }
+    assert_health_survives_a_reload(rig, "degraded ");
+    assert_string_equal(values(rig, "", "crash_loop", "health_error"),
+                        "program failed: exit status 1 ");
+    rig->now_ms = first_ms + LIMIT_SERVICE_EXPIRED_MS - 1;
+    assert_string_equal(health(rig), "degraded ");
+    rig->now_ms++;
+    assert_string_equal(health(rig), "healthy ");
+    assert_null(strstr(get(rig, ""), "crash_loop"));
+}
+
+TEST(orderly_exits_and_kills_during_a_drain_are_not_crashes)
+{
+    rig_t *rig = *state;
+    for (int i = 0; i < 3; i++) {
+        restart(rig, "a/1", "", REMOVAL_REVOKED);
+        restart(rig, "a/1", DRAINING, REMOVAL_EXPIRED);
+        restart(rig, "a/1", UNREADY ",\"health_error\":\"paused\"", REMOVAL_REVOKED);
+    }
+    assert_health_survives_a_reload(rig, "healthy ");
+}
+
+TEST(a_mass_expiry_is_not_a_crash_loop_even_if_ttls_and_clocks_differ)
+{
+    static const struct {
+        const char *path;
+        int64_t ttl_s;
+        uint64_t expiry_ms; /* after the network has failed */
+    } leases[] = {{"a/1", 10, 6700},  {"a/2", 10, 8000},  {"a/3", 10, 10400},
+                  {"a/4", 30, 25000}, {"a/5", 90, 61000}, {"a/6", 90, 90000}};
+    enum { LEASES = sizeof leases / sizeof *leases };
+    rig_t *rig = *state;
+    restart(rig, "a/1", CRASHED, REMOVAL_REVOKED);
+    for (size_t i = 0; i < LEASES; i++) {
+        put(rig, leases[i].path, leases[i].path, ",\"started_ms\":1866577600000");
+    }
+    uint64_t fault_ms = rig->now_ms + 60000;
+    for (size_t i = 0; i < LEASES; i++) {
+        rig->now_ms = fault_ms + leases[i].expiry_ms;
+        erase_with(rig, leases[i].path, (removal_t){REMOVAL_EXPIRED, leases[i].ttl_s});
+    }
+    for (size_t i = 0; i < LEASES; i++) {
+        put(rig, leases[i].path, leases[i].path, "");
+    }
+    assert_health_survives_a_reload(rig, "healthy ");
+}
+
+TEST(a_worker_that_is_restarted_within_its_ttl_is_in_a_crash_loop)
+{
+    rig_t *rig = *state;
+    char path[] = "a/0";
+    char started[40];
+    for (; path[2] < '3'; path[2]++, rig->now_ms += 4000) {
+        snprintf(started, sizeof started, ",\"started_ms\":%ju", (uintmax_t)rig->now_ms);
+        put(rig, path, path, started);
+    }
+    for (path[2] = '0'; path[2] < '3'; path[2]++) {
+        rig->now_ms = START_MS + 10100 + (uint64_t)(path[2] - '0') * 4000;
+        erase(rig, path, REMOVAL_EXPIRED);
+    }
+    assert_string_equal(values(rig, "", "crash_loop", "instance"), "2 ");
+    reload(rig);
+    assert_string_equal(values(rig, "", "crash_loop", "instance"), "2 ");
 }
 
 TEST(changes_have_reasons_and_only_the_newest_are_kept)
