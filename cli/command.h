@@ -29,8 +29,10 @@ typedef struct command {
     command_group_t group;
     bool
         is_own; /* etcdctl has none of this name: one of its own goes before it when names are cut short */
-    const flag_def_t *flags;               /* up to {0}; may be NULL, as the next two */
-    const flag_def_t *shared_flags;        /* also valid for the children */
+    const flag_def_t *flags;        /* up to {0}; may be NULL, as the next two */
+    const flag_def_t *shared_flags; /* also valid for the children */
+    const flag_def_t
+        *refused_flags; /* parsed so that `run` can explain, but never listed; may be NULL */
     const struct command *const *children; /* up to NULL */
     /* The exit code. NULL: the command only groups others and shows its help. */
     int (*run)(struct cli *cli, const strings_t *args);

@@ -161,6 +161,7 @@ bool flags_is(const cli_flag_t *flag, const char *value)
 
 static char *set_named(cli_flag_t *flag, const char *value)
 {
+    flag->uses++;
     char *reason = flags_set(flag, value);
     if (reason == NULL) {
         return NULL;

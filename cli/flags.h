@@ -40,6 +40,7 @@ typedef struct flag {
     const flag_def_t *def;
     bool changed;
     bool is_from_environment;
+    size_t uses;       /* on the command line */
     bool yes;          /* FLAG_BOOL */
     int64_t number;    /* FLAG_INT; FLAG_DURATION in nanoseconds */
     char *text;        /* FLAG_STRING */

@@ -44,6 +44,7 @@ static int run_command(cli_t *self, const command_path_t *path, const strings_t 
     char *error = NULL;
     int code = EXIT_DONE;
     command_flags(path, self->program->globals, &self->flags);
+    flags_add(&self->flags, command->refused_flags);
     int rc = flags_parse(&self->flags, rest->items, rest->n, &args, &error);
     if (rc == FLAGS_ERROR) {
         code = cli_fail(self, EXIT_ERROR, "%s", error);

@@ -334,7 +334,8 @@ static const command_t command_service_register = {
         "keeps it registered until interrupted. If this command dies, the instance expires after\n"
         "--ttl seconds. To start a program as well, use \"service run\".\n\n"
         "  service register --name web --addr 10.0.0.7:8080",
-    .flags = service_run_flags,
+    .flags = service_run_flags + SERVICE_PROGRAM_FLAGS,
+    .refused_flags = service_register_refused_flags,
     .run = service_run,
 };
 static const command_t command_service_list = {

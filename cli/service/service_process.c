@@ -11,14 +11,16 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { SIGNALLED = 128, NOT_FOUND = 127 };
+#include "base/xalloc.h"
+
+enum { NOT_FOUND = 127 };
 
 /* Runs in the child: sets the parent-death signal, restores the signal mask and executes the program. */
 static void exec_child(char *const *argv, const sigset_t *mask, pid_t parent, int death_signal)
 {
     prctl(PR_SET_PDEATHSIG, death_signal);
     if (getppid() != parent) {
-        _exit(SIGNALLED + death_signal); /* the parent exited before prctl */
+        _exit(SERVICE_PROCESS_SIGNALLED + death_signal); /* the parent exited before prctl */
     }
     sigprocmask(SIG_SETMASK, mask, NULL);
     execvp(argv[0], argv);
@@ -109,5 +111,15 @@ pid_t service_process_check(const char *command, const sigset_t *mask)
 
 int service_process_code(int status)
 {
-    return WIFEXITED(status) ? WEXITSTATUS(status) : SIGNALLED + WTERMSIG(status);
+    return WIFEXITED(status) ? WEXITSTATUS(status) : SERVICE_PROCESS_SIGNALLED + WTERMSIG(status);
+}
+
+char *service_process_describe(int status)
+{
+    if (WIFEXITED(status)) {
+        return xasprintf("exit status %d", WEXITSTATUS(status));
+    }
+    const char *name = sigabbrev_np(WTERMSIG(status)); /* real-time signals have none */
+    return name ? xasprintf("killed by SIG%s", name)
+                : xasprintf("killed by signal %d", WTERMSIG(status));
 }

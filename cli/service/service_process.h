@@ -8,6 +8,8 @@
 #include <stdint.h>
 #include <sys/types.h>
 
+enum { SERVICE_PROCESS_SIGNALLED = 128 }; /* plus a signal's number, the exit code that it causes */
+
 /* Starts the program and returns its pid, or -1 with errno set. When this process exits, the program gets SIGTERM, and
  * SIGKILL `grace_ms` later. */
 pid_t service_process_program(char *const *argv, const sigset_t *mask, int64_t grace_ms);
@@ -16,3 +18,5 @@ pid_t service_process_program(char *const *argv, const sigset_t *mask, int64_t g
 pid_t service_process_check(const char *command, const sigset_t *mask);
 /* Converts a wait status to an exit code as a shell does: 128 plus the number of a fatal signal. */
 int service_process_code(int status);
+/* Returns a text such as "exit status 1" or "killed by SIGSEGV" for a status of waitpid. The caller frees it. */
+char *service_process_describe(int status);

@@ -57,6 +57,7 @@ typedef struct {
     int64_t suspect_ms;
     int end_signal;           /* to be passed on; 0: nobody has said so */
     bool is_told;             /* the program has got it */
+    sigset_t passed;          /* signals that were sent to the program, or reached it too */
     service_shards_t *shards; /* NULL: it wants none */
     sigset_t old_mask;
 } runner_t;
@@ -91,12 +92,52 @@ static void set_health(runner_t *self, const char *trouble)
     self->is_healthy = !trouble;
 }
 
+static void signal_program(runner_t *self, int number)
+{
+    sigaddset(&self->passed, number);
+    kill(self->program, number);
+}
+
+/* A signal to the whole process group can kill the program before the loop has taken its own copy. */
+static bool is_pending(int number)
+{
+    sigset_t pending;
+    return sigpending(&pending) == 0 && sigismember(&pending, number) == 1;
+}
+
+/* Returns whether someone has asked this process or the program to stop. A shell or a JVM that obeys SIGTERM or SIGINT
+ * exits with the code of a program that the signal has killed. */
+static bool was_stopped(const runner_t *self)
+{
+    return self->end_signal || self->is_told || is_pending(SIGTERM) || is_pending(SIGINT) ||
+           self->exit_code == SERVICE_PROCESS_SIGNALLED + SIGTERM ||
+           self->exit_code == SERVICE_PROCESS_SIGNALLED + SIGINT;
+}
+
+static void report_exit(runner_t *self, int status)
+{
+    int number = WIFSIGNALED(status) ? WTERMSIG(status) : 0;
+    if (status == 0 || (number && (sigismember(&self->passed, number) || is_pending(number)))) {
+        return;
+    }
+    char *cause = service_process_describe(status);
+    if (number) {
+        fprintf(self->cli->err, "%s%sthe program was %s\n", quoral_service_instance(self->service),
+                self->service ? ": " : "", cause);
+    }
+    if (self->service && !was_stopped(self)) {
+        client_service_set_crash(self->service, cause);
+    }
+    free(cause);
+}
+
 static void reap(runner_t *self)
 {
     int status = 0;
     if (self->program > 0 && waitpid(self->program, &status, WNOHANG) == self->program) {
         self->program = 0;
         self->exit_code = service_process_code(status);
+        report_exit(self, status);
     }
     if (self->forward) {
         service_descendants_reap(self->program, self->health.check);
@@ -170,7 +211,36 @@ static bool has_chosen_window(const runner_t *self)
     return !self->forward || flags_changed(&self->cli->flags, "drain");
 }
 
-/* end_service reports a failure. */
+/* Returns `code`, unless the worker has failed. */
+static int end_service(runner_t *self, int code)
+{
+    service_shards_destroy(&self->shards);
+    if (!self->worker) {
+        quoral_service_destroy(&self->service);
+        return code;
+    }
+    self->service = NULL;
+    char *error = bridge_worker_destroy(&self->worker);
+    return error ? cli_report(self->cli, EXIT_ERROR, error) : code;
+}
+
+/* The program's address was free before the worker was bound, and the program has not started yet. Asking the kernel
+ * covers every way to spell an address, and allows the same port on another interface. */
+static int check_own_port(runner_t *self)
+{
+    const char *bind = environment_get(self->cli->env, "QUORAL_WORKER_BIND");
+    if (!bind || !bind[0] || !bridge_forward_is_taken(self->forward)) {
+        return EXIT_DONE;
+    }
+    const char *flag = service_run_flags_worker(self->cli);
+    int code = end_service(self, EXIT_ERROR); /* first, so that the error is the last line */
+    return cli_fail(self->cli, code,
+                    "QUORAL_WORKER_BIND=%s takes the program's address, --%s %s. quoralctl listens "
+                    "for callers at the first, and the program at the second, so they must differ",
+                    bind, flag, flags_string(&self->cli->flags, flag));
+}
+
+/* end_service reports a failure of the worker. */
 static int make_worker(runner_t *self, quoral_service_options_t service,
                        const quoral_service_plan_t *plan)
 {
@@ -186,20 +256,7 @@ static int make_worker(runner_t *self, quoral_service_options_t service,
     service.drain_ms = has_chosen_window(self) ? service.drain_ms : 0;
     self->worker =
         bridge_worker_new(self->client, &service, &options, self->forward, &self->service);
-    return self->service ? EXIT_DONE : EXIT_ERROR;
-}
-
-/* Returns `code`, unless the worker has failed. */
-static int end_service(runner_t *self, int code)
-{
-    service_shards_destroy(&self->shards);
-    if (!self->worker) {
-        quoral_service_destroy(&self->service);
-        return code;
-    }
-    self->service = NULL;
-    char *error = bridge_worker_destroy(&self->worker);
-    return error ? cli_report(self->cli, EXIT_ERROR, error) : code;
+    return self->service ? check_own_port(self) : EXIT_ERROR;
 }
 
 static int make_service(runner_t *self)
@@ -272,14 +329,17 @@ static void on_signal(runner_t *self, int number, const siginfo_t *info)
     /* A program that signals its parent or its group must not get the signal back. */
     if ((number == SIGHUP || number == SIGUSR1 || number == SIGUSR2) && self->program > 0 &&
         info->si_code != SI_KERNEL && info->si_pid != self->program) {
-        kill(self->program, number);
+        signal_program(self, number);
+    }
+    if (is_shared_ctrl_c(self, info)) {
+        sigaddset(&self->passed, SIGINT);
     }
     if ((number != SIGTERM && number != SIGINT) ||
         (self->only_calls && is_shared_ctrl_c(self, info))) {
         return;
     }
     if (self->end_signal && self->program > 0) {
-        kill(self->program, number); /* a second one does not wait */
+        signal_program(self, number); /* a second one does not wait */
         self->is_told = true;
     }
     if (!self->end_signal) {
@@ -306,7 +366,7 @@ static void pass_on(runner_t *self)
         if (self->forward) {
             bridge_forward_release_port(self->forward);
         }
-        kill(self->program, self->end_signal ? self->end_signal : SIGTERM);
+        signal_program(self, self->end_signal ? self->end_signal : SIGTERM);
     }
 }
 
@@ -415,7 +475,7 @@ static bool has_instance_flag(const cli_t *cli, const flag_def_t *defs)
     return defs->name != NULL;
 }
 
-static int prepare_forward(runner_t *self, bool is_run)
+static int prepare_forward(runner_t *self)
 {
     cli_t *cli = self->cli;
     int64_t concurrency = flags_int(&cli->flags, "concurrency");
@@ -425,10 +485,6 @@ static int prepare_forward(runner_t *self, bool is_run)
         return flags_changed(&cli->flags, "concurrency")
                    ? cli_fail(cli, EXIT_BAD_ARGS, "--concurrency needs --forward or --proxy")
                    : EXIT_DONE;
-    }
-    if (!is_run) {
-        return cli_fail(cli, EXIT_BAD_ARGS,
-                        "--%s needs a program, so it works only with service run", flag);
     }
     if (is_proxy && flags_changed(&cli->flags, "forward")) {
         return cli_fail(cli, EXIT_BAD_ARGS, "use only one of --proxy and --forward");
@@ -454,11 +510,13 @@ int service_run(cli_t *cli, const strings_t *args)
         return cli_fail(cli, EXIT_BAD_ARGS, "service %s command needs %s", cli->command,
                         is_run ? "a program" : "no arguments");
     }
-    const char *run_flag = flags_changed(&cli->flags, "follow") ? "follow" : "upstream";
-    if (!is_run && flags_changed(&cli->flags, run_flag)) {
-        return cli_fail(cli, EXIT_BAD_ARGS,
-                        "--%s needs a program, so it works only with service run", run_flag);
+    for (const flag_def_t *def = service_register_refused_flags; !is_run && def->name; def++) {
+        if (flags_changed(&cli->flags, def->name)) {
+            return cli_fail(cli, EXIT_BAD_ARGS,
+                            "--%s needs a program, so it works only with service run", def->name);
+        }
     }
+    service_run_flags_warn_of_repeats(cli);
     self.only_calls = is_run && !has_instance_flag(cli, service_run_flags) &&
                       !has_instance_flag(cli, service_shards_flags);
     int code = self.only_calls ? EXIT_DONE : service_run_flags_check_texts(cli);
@@ -469,7 +527,7 @@ int service_run(cli_t *cli, const strings_t *args)
     if (code == EXIT_DONE && is_run) { /* first, so that --proxy finds an upstream's port in use */
         code = service_run_calls_init(&self.calls, cli, self.only_calls);
     }
-    code = code == EXIT_DONE ? prepare_forward(&self, is_run) : code;
+    code = code == EXIT_DONE ? prepare_forward(&self) : code;
     if (code != EXIT_DONE) {
         service_run_calls_deinit(&self.calls);
         service_health_end(&self.health);
@@ -477,6 +535,7 @@ int service_run(cli_t *cli, const strings_t *args)
     }
     sigset_t signals;
     sigemptyset(&signals);
+    sigemptyset(&self.passed);
     if (is_run) {
         service_hangup_init(&self.hangup);
         sigaddset(&signals, SIGHUP);

@@ -10,9 +10,7 @@
 #include "messages/services/instance.h"
 
 const flag_def_t service_run_flags[] = {
-    {"name", 0, FLAG_STRING, "", "name of the service (required to register)"},
-    {"addr", 0, FLAG_STRING, "",
-     "address at which clients reach this instance (required to register, except for a worker)"},
+    /* The first SERVICE_PROGRAM_FLAGS need a program. */
     {"proxy", 0, FLAG_STRING, "",
      "make the program a worker, which gets its callers' requests at this local address: "
      "a base URL for HTTP, or tcp://HOST:PORT or ipc://PATH for ZeroMQ"},
@@ -24,6 +22,13 @@ const flag_def_t service_run_flags[] = {
     {"upstream", 0, FLAG_REPEATED, "",
      "NAME=ADDRESS: let the program call the service NAME at this local http://, tcp:// or ipc:// "
      "address; can be repeated"},
+    {"follow", 0, FLAG_STRINGS, "",
+     "key prefixes that hold the program's configuration; the program reports each revision that "
+     "it has applied by writing it, as a line, to the file $QUORAL_APPLIED"},
+    /* `service register` has the rest too. */
+    {"name", 0, FLAG_STRING, "", "name of the service (required to register)"},
+    {"addr", 0, FLAG_STRING, "",
+     "address at which clients reach this instance (required to register, except for a worker)"},
     {"instance", 0, FLAG_STRING, "", "name of this instance; random if not set"},
     {"weight", 0, FLAG_INT, "1", "relative share of the work, 0 to 1000000"},
     {"metadata", 0, FLAG_STRINGS, "",
@@ -48,11 +53,27 @@ const flag_def_t service_run_flags[] = {
     {"suspect-for", 0, FLAG_DURATION, "2m",
      "how long the instance stays listed as a suspect if more than half of the service expires at "
      "once; 0 disables this. Without this flag, at least three instances must expire"},
-    {"follow", 0, FLAG_STRINGS, "",
-     "key prefixes that hold the program's configuration; the program reports each revision that "
-     "it has applied by writing it, as a line, to the file $QUORAL_APPLIED"},
     {0},
 };
+
+const flag_def_t service_register_refused_flags[SERVICE_PROGRAM_FLAGS + 1] = {
+    {"proxy", 0, FLAG_STRING, "", ""},    {"forward", 0, FLAG_STRING, "", ""},
+    {"concurrency", 0, FLAG_INT, "", ""}, {"upstream", 0, FLAG_REPEATED, "", ""},
+    {"follow", 0, FLAG_STRINGS, "", ""},  {0},
+};
+
+void service_run_flags_warn_of_repeats(const cli_t *cli)
+{
+    static const char *const names[] = {"name", "addr", "proxy", "forward"};
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+        if (flags_find(&cli->flags, names[i], strlen(names[i]))->uses > 1) {
+            fprintf(cli->err,
+                    "Warning: --%s is repeated, and only the last one takes effect; each service "
+                    "needs its own \"service %s\"\n",
+                    names[i], cli->command);
+        }
+    }
+}
 
 const char *service_run_flags_worker(const cli_t *cli)
 {

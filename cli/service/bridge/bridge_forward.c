@@ -485,6 +485,11 @@ bool bridge_forward_check(bridge_forward_t *self, pid_t program)
     return self->port.is_ready;
 }
 
+bool bridge_forward_is_taken(const bridge_forward_t *self)
+{
+    return bridge_socket_check_unused(&self->port.address) != NULL;
+}
+
 const char *bridge_forward_failure(const bridge_forward_t *self)
 {
     return self->port.unsupported;

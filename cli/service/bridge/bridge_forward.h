@@ -21,6 +21,8 @@ bool bridge_forward_takes_heads(const bridge_forward_t *self);
 size_t bridge_forward_concurrency(const bridge_forward_t *self);
 /* Call it for a secured worker, to get a warning if other hosts can bypass it. */
 void bridge_forward_expect_private(bridge_forward_t *self);
+/* Returns whether any process listens at the program's address. */
+bool bridge_forward_is_taken(const bridge_forward_t *self);
 /* Returns whether the program listens, and closes unused connections. Call it about once a second, and after
  * each SIGIO, on one thread. All threads must block that signal. */
 bool bridge_forward_check(bridge_forward_t *self, pid_t program);

@@ -172,6 +172,8 @@ void client_service_drain(quoral_service_t *self, uint32_t window_ms, bool is_ch
 bool client_service_has_chosen_window(const quoral_service_t *self);
 /* Sets the reason that is registered whenever the instance is unready. Copies the text. */
 void client_service_set_health_error(quoral_service_t *self, const char *text);
+/* Makes the instance record this failure of its program when it deregisters, unless it is draining. */
+void client_service_set_crash(quoral_service_t *self, const char *cause);
 /* Deregisters the instance without waiting, and cuts short a drain. */
 void client_service_leave(quoral_service_t *self);
 /* Returns whether the client has registered this instance's first or current address for the service `name`. */

@@ -4,10 +4,10 @@
 #include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "messages/services/instance.h"
-#include "messages/limits.h"
 #include "client/native/calls/client_calls.h"
 #include "client/native/api/client_shell.h"
 #include "client/native/api/service_follows_shell.h"
+#include "client/native/api/service_options_shell.h"
 #include "base/time/time_units.h"
 
 enum {
@@ -15,10 +15,8 @@ enum {
     HEALTH_MS = 1000,
     DRAIN_MS = 10000,
     DESTROY_MS = 1000,
-    ADDRESS_BYTES_MAX = 1023,
     REFRESH_BYTES_MAX = 128, /* "failing", and an IPv6 host in "address" and "Addr" */
     REQUEST_BYTES_MAX = 19,  /* an operator adds "set_paused" */
-    METADATA_BYTES_MAX = INSTANCE_BYTES_MAX / 8, /* escaped, an octet takes up to six */
 };
 
 struct quoral_service {
@@ -42,56 +40,6 @@ struct quoral_service {
     char refusal[CLIENT_REFUSAL_BYTES]; /* that was told */
     bool has_logged_slow_drain;
 };
-
-/* Whether the metadata can be registered; else the reason is said. */
-static bool has_metadata(const quoral_service_options_t *options)
-{
-    if (!options->metadata && options->metadata_n > 0) {
-        return client_refuse("metadata is NULL, but metadata_n is %zu", options->metadata_n);
-    }
-    if (options->metadata_n > INSTANCE_METADATA_MAX) {
-        return client_refuse("metadata_n is %zu, more than %d", options->metadata_n,
-                             INSTANCE_METADATA_MAX);
-    }
-    size_t bytes = 0;
-    for (size_t i = 0; i < options->metadata_n; i++) {
-        const quoral_metadata_t *text = &options->metadata[i];
-        if (!text->name || !text->value) {
-            return client_refuse("metadata[%zu] has no %s", i, text->name ? "value" : "name");
-        }
-        bytes += strlen(text->name) + strlen(text->value);
-    }
-    return bytes < METADATA_BYTES_MAX ||
-           client_refuse("metadata has %zu bytes, more than %d", bytes, METADATA_BYTES_MAX - 1);
-}
-
-static bool is_usable(const quoral_service_options_t *options)
-{
-    if (!options) {
-        return client_refuse("options is NULL");
-    }
-    if (!instance_is_name(options->name)) {
-        return client_refuse(INSTANCE_INVALID_NAME, "name");
-    }
-    if (options->instance && !instance_is_name(options->instance)) {
-        return client_refuse(INSTANCE_INVALID_NAME, "instance");
-    }
-    if (!options->address || !options->address[0]) {
-        return client_refuse("address is missing");
-    }
-    if (strlen(options->address) > ADDRESS_BYTES_MAX) {
-        return client_refuse("address has %zu bytes, more than %d", strlen(options->address),
-                             ADDRESS_BYTES_MAX);
-    }
-    if (options->weight > INSTANCE_WEIGHT_MAX) {
-        return client_refuse("weight is %d, more than %d", options->weight, INSTANCE_WEIGHT_MAX);
-    }
-    if (options->ttl_s < 0 || options->ttl_s > LIMIT_KEPT_LEASE_TTL_S) {
-        return client_refuse("ttl_s is %" PRId64 ", which is not between 0 and %d", options->ttl_s,
-                             LIMIT_KEPT_LEASE_TTL_S);
-    }
-    return has_metadata(options);
-}
 
 /* False, and the reason is said: the plan cannot be carried out. */
 static bool read_plan(const quoral_service_plan_t *given, quoral_service_plan_t *plan)
@@ -232,7 +180,7 @@ quoral_service_t *client_service_new(quoral_client_t *client,
         return NULL;
     }
     quoral_service_plan_t plan;
-    if (!is_usable(options) || !read_plan(given, &plan) ||
+    if (!service_options_are_usable(options) || !read_plan(given, &plan) ||
         !service_follows_belong_to(&plan, client) || !value_fits(options, &plan, extras)) {
         return NULL;
     }
@@ -301,6 +249,24 @@ void client_service_set_health_error(quoral_service_t *self, const char *text)
         client_wake(client);
     }
     pthread_mutex_unlock(&client->lock);
+}
+
+void client_service_set_crash(quoral_service_t *self, const char *cause)
+{
+    pthread_mutex_lock(&self->object.client->lock);
+    instance_t last = self->value; /* borrows the texts */
+    last.state = INSTANCE_UNREADY;
+    last.is_paused = false; /* a pause would replace the health error */
+    last.health_error = xasprintf(INSTANCE_CRASH_PREFIX "%s", cause);
+    buf_t text = {0};
+    instance_write(&text, &last);
+    service_follows_write(&self->follows, &text);
+    if (text.len <= INSTANCE_BYTES_MAX) {
+        client_registration_set_last(self->registration, buf_slice(&text));
+    }
+    buf_deinit(&text);
+    free(last.health_error);
+    pthread_mutex_unlock(&self->object.client->lock);
 }
 
 void client_service_leave(quoral_service_t *self)

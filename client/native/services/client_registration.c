@@ -16,6 +16,9 @@ _Static_assert(PB_TXN_RESPONSE_HEADER == PB_PUT_RESPONSE_HEADER &&
                "one code path serves these messages");
 #define SUBSCRIBERS_US  200000u /* between two looks at who has seen it */
 #define SUBSCRIBERS_MAX 10000   /* looked at; with more, the window is waited */
+/* How long the revocation waits for the last value, which it could overtake. It must still be sent well within the
+ * second for which quoral_service_destroy waits. */
+#define LAST_VALUE_US 250000u
 
 typedef enum { SERVING, DRAINING, LEAVING } phase_t;
 
@@ -38,6 +41,10 @@ struct client_registration {
     bool subscribers_asked;
     char subscribers_refusal[CLIENT_REFUSAL_BYTES];
     client_call_t subscribers_call;
+    bytes_t *last_value; /* NULL if there is none, or once it has been sent */
+    client_call_t last_call;
+    bool last_asked;
+    uint64_t revoke_us; /* the lease is not revoked before this time */
 };
 
 client_registration_t *client_registration_new(const client_registration_cfg_t *cfg)
@@ -51,6 +58,7 @@ client_registration_t *client_registration_new(const client_registration_cfg_t *
     client_follow_init(&self->follow, cfg->ttl_s);
     self->key_call.owner = self;
     self->subscribers_call.owner = self;
+    self->last_call.owner = self;
     return self;
 }
 
@@ -70,6 +78,11 @@ void client_registration_destroy(client_registration_t **self_p, client_session_
     if (self->subscribers_asked) {
         client_session_cancel(session, &self->subscribers_call, now_us);
     }
+    if (self->last_asked) {
+        client_session_cancel(session, &self->last_call, now_us);
+    }
+    buf_deinit(&self->last_call.body);
+    bytes_unref(&self->last_value);
     buf_deinit(&self->key_call.body);
     buf_deinit(&self->subscribers_call.body);
     client_entry_deinit(&self->entry);
@@ -113,6 +126,14 @@ void client_registration_follow(client_registration_t *self, slice_t beginning)
 void client_registration_applied(client_registration_t *self, int64_t applied, int64_t changed)
 {
     client_follow_applied(&self->follow, applied, changed);
+}
+
+void client_registration_set_last(client_registration_t *self, slice_t value)
+{
+    if (self->phase == SERVING) {
+        bytes_unref(&self->last_value);
+        self->last_value = bytes_new(value.data, value.len);
+    }
 }
 
 void client_registration_leave(client_registration_t *self, uint64_t now_us)
@@ -222,25 +243,32 @@ static void on_key_done(client_call_t *call, uint64_t now_us)
     }
 }
 
-static void write_put(const client_registration_t *self, buf_t *out)
+static void write_put(const client_registration_t *self, const bytes_t *value, buf_t *out)
 {
     buf_field_bytes(out, PB_PUT_REQUEST_KEY, bytes_slice(self->key));
-    buf_field_bytes(out, PB_PUT_REQUEST_VALUE, bytes_slice(self->entry.value));
+    buf_field_bytes(out, PB_PUT_REQUEST_VALUE, bytes_slice(value));
     buf_field_u64(out, PB_PUT_REQUEST_LEASE, (uint64_t)self->entry.lease.id);
 }
 
-/* If the key is as this instance has put it last: a TxnRequest. */
-static void write_replacement(const client_registration_t *self, buf_t *out)
+typedef enum { TARGET_MOD = 2, TARGET_LEASE = 4 } compare_target_t; /* Compare.CompareTarget */
+
+/* Writes a TxnRequest that puts the value if the key still has the revision of this instance's last put, or its
+ * lease. */
+static void write_replacement(const client_registration_t *self, compare_target_t target,
+                              const bytes_t *value, buf_t *out)
 {
-    enum { TARGET_MOD = 2 }; /* Compare.CompareTarget.MOD */
     buf_t inner = {0};
     buf_t put = {0};
-    buf_field_u64(&inner, PB_COMPARE_TARGET, TARGET_MOD);
+    buf_field_u64(&inner, PB_COMPARE_TARGET, target);
     buf_field_bytes(&inner, PB_COMPARE_KEY, bytes_slice(self->key));
-    buf_field_u64(&inner, PB_COMPARE_MOD_REVISION, (uint64_t)self->entry.put_revision);
+    if (target == TARGET_MOD) {
+        buf_field_u64(&inner, PB_COMPARE_MOD_REVISION, (uint64_t)self->entry.put_revision);
+    } else {
+        buf_field_u64(&inner, PB_COMPARE_LEASE, (uint64_t)self->entry.lease.id);
+    }
     buf_field_bytes(out, PB_TXN_REQUEST_COMPARE, buf_slice(&inner));
     buf_clear(&inner);
-    write_put(self, &put);
+    write_put(self, value, &put);
     buf_field_bytes(&inner, PB_REQUEST_OP_REQUEST_PUT, buf_slice(&put));
     buf_field_bytes(out, PB_TXN_REQUEST_SUCCESS, buf_slice(&inner));
     buf_deinit(&inner);
@@ -272,9 +300,9 @@ static void ask_key(client_registration_t *self, client_session_t *session, uint
         is_put && self->phase == SERVING &&
         (client_follow_replaces(&self->follow) || is_amending(self) || may_have_request(self));
     if (self->replaces) {
-        write_replacement(self, &call->body);
+        write_replacement(self, TARGET_MOD, self->entry.value, &call->body);
     } else if (is_put) {
-        write_put(self, &call->body);
+        write_put(self, self->entry.value, &call->body);
     } else {
         buf_field_bytes(&call->body, PB_RANGE_REQUEST_KEY, bytes_slice(self->key));
     }
@@ -284,6 +312,29 @@ static void ask_key(client_registration_t *self, client_session_t *session, uint
     call->is_repeatable = !is_put;
     call->deadline_us = now_us + CLIENT_QUESTION_US;
     call->on_done = on_key_done;
+    client_session_call(session, call, now_us);
+}
+
+static void on_last_done(client_call_t *call, uint64_t now_us)
+{
+    client_registration_t *self = call->owner;
+    self->last_asked = false;
+    self->revoke_us = 0;
+    (void)now_us;
+}
+
+/* The write is tried once. It is conditional, because a successor with the same name may have the key already, and
+ * would lose it with this instance's lease. */
+static void ask_last(client_registration_t *self, client_session_t *session, uint64_t now_us)
+{
+    client_call_t *call = &self->last_call;
+    write_replacement(self, TARGET_LEASE, self->last_value, &call->body);
+    bytes_unref(&self->last_value);
+    self->last_asked = true;
+    self->revoke_us = now_us + LAST_VALUE_US;
+    call->method = "etcdserverpb.KV/Txn";
+    call->deadline_us = now_us + CLIENT_QUESTION_US;
+    call->on_done = on_last_done;
     client_session_call(session, call, now_us);
 }
 
@@ -362,6 +413,12 @@ void client_registration_step(client_registration_t *self, client_session_t *ses
     if (self->phase == DRAINING && now_us >= self->drain_until_us) {
         client_registration_leave(self, now_us);
     }
+    if (self->last_value && self->entry.state == CLIENT_ENTRY_REMOVING && self->entry.lease.id) {
+        ask_last(self, session, now_us);
+    }
+    if (now_us < self->revoke_us) {
+        return;
+    }
     client_lease_calls_ask(&self->lease_calls, client_entry_want_lease(&self->entry, now_us),
                            session, now_us);
     ask_key(self, session, now_us);
@@ -373,6 +430,9 @@ void client_registration_step(client_registration_t *self, client_session_t *ses
 
 uint64_t client_registration_deadline(const client_registration_t *self, uint64_t now_us)
 {
+    if (now_us < self->revoke_us) {
+        return self->revoke_us;
+    }
     uint64_t deadline_us = client_entry_deadline(&self->entry, now_us);
     uint64_t report_us = client_follow_deadline(&self->follow, &self->entry);
     deadline_us = report_us < deadline_us ? report_us : deadline_us;

@@ -49,6 +49,8 @@ void client_registration_applied(client_registration_t *self, int64_t applied, i
 /* `value` says that it is draining. After window_us at the latest it leaves. */
 void client_registration_drain(client_registration_t *self, slice_t value, uint64_t window_us,
                                uint64_t now_us);
+/* Makes client_registration_leave write this value first, so that the history has it. Ignored once it is draining. */
+void client_registration_set_last(client_registration_t *self, slice_t value);
 /* At once. */
 void client_registration_leave(client_registration_t *self, uint64_t now_us);
 

@@ -34,7 +34,9 @@ typedef struct {
     unsigned reports;
     uint64_t history_id;
     bool is_down;
-    unsigned overloads; /* revocations that it will refuse */
+    bool ignores_txns;
+    char revoked_value[64]; /* of the key, when a revocation has removed it */
+    unsigned overloads;     /* revocations that it will refuse */
 } rig_t;
 
 static void say(rig_t *rig, native_command_t command, uint64_t call, uint32_t code, slice_t body)
@@ -97,6 +99,7 @@ static void revoke(rig_t *rig, uint64_t call)
         say(rig, NATIVE_DONE, call, GRPC_UNKNOWN, slice_str("etcdserver: too many requests"));
         return;
     }
+    memcpy(rig->revoked_value, rig->value, sizeof rig->value);
     rig->value[0] = rig->key_lease == rig->lease ? '\0' : rig->value[0];
     rig->lease = 0;
     say_message(rig, NATIVE_DONE, call, &answer.base);
@@ -111,16 +114,19 @@ static void store(rig_t *rig, const Etcdserverpb__PutRequest *request)
     rig->puts++;
 }
 
-/* If the key is at a revision, it is put. */
+/* If the key is at a revision, or has a lease, it is put. */
 static void txn(rig_t *rig, uint64_t call, slice_t body)
 {
     Etcdserverpb__TxnRequest *request =
         etcdserverpb__txn_request__unpack(NULL, body.len, body.data);
     assert_int_equal(request->n_compare, 1);
-    assert_int_equal(request->compare[0]->target, ETCDSERVERPB__COMPARE__COMPARE_TARGET__MOD);
+    const Etcdserverpb__Compare *compare = request->compare[0];
+    bool is_by_lease = compare->target == ETCDSERVERPB__COMPARE__COMPARE_TARGET__LEASE;
+    assert_true(is_by_lease || compare->target == ETCDSERVERPB__COMPARE__COMPARE_TARGET__MOD);
     Etcdserverpb__ResponseHeader header = ETCDSERVERPB__RESPONSE_HEADER__INIT;
     Etcdserverpb__TxnResponse answer = ETCDSERVERPB__TXN_RESPONSE__INIT;
-    answer.succeeded = rig->value[0] && request->compare[0]->mod_revision == rig->key_revision;
+    answer.succeeded = rig->value[0] && (is_by_lease ? compare->lease == rig->key_lease
+                                                     : compare->mod_revision == rig->key_revision);
     if (answer.succeeded) {
         store(rig, request->success[0]->request_put);
     }
@@ -192,7 +198,8 @@ static void serve(rig_t *rig, const native_message_t *got, slice_t body)
 {
     slice_t method = got->method;
     uint64_t call = got->header.call;
-    if (rig->is_down) {
+    if (rig->is_down ||
+        (rig->ignores_txns && slice_equal(method, slice_str("etcdserverpb.KV/Txn")))) {
         return;
     }
     if (got->header.command == NATIVE_HELLO) {
@@ -284,6 +291,43 @@ static rig_t registered_rig(void)
     assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_PRESENT);
     assert_string_equal(rig.value, "ready");
     return rig;
+}
+
+static void leave_with(rig_t *rig, const char *value)
+{
+    client_registration_set_last(rig->registration, slice_str(value));
+    client_registration_leave(rig->registration, rig->now_us);
+    settle(rig);
+}
+
+TEST(the_last_value_is_written_before_the_revocation)
+{
+    rig_t rig = registered_rig();
+    leave_with(&rig, "crashed");
+    assert_string_equal(rig.revoked_value, "crashed");
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_LEFT);
+    end(&rig);
+}
+
+TEST(the_last_value_does_not_replace_a_successor)
+{
+    rig_t rig = registered_rig();
+    rig.key_lease = rig.lease + 1;
+    leave_with(&rig, "crashed");
+    assert_string_equal(rig.value, "ready");
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_LEFT);
+    end(&rig);
+}
+
+TEST(the_revocation_waits_only_briefly_for_the_last_value)
+{
+    rig_t rig = registered_rig();
+    rig.ignores_txns = true;
+    leave_with(&rig, "crashed");
+    assert_int_not_equal(rig.lease, 0);
+    run(&rig, 250000);
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_LEFT);
+    end(&rig);
 }
 
 TEST(it_stays_registered)
