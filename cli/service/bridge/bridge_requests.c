@@ -80,6 +80,7 @@ static void enqueue(bridge_requests_t *self, bridge_request_t *request)
 static void dequeue(bridge_requests_t *self, bridge_peer_t *peer, bridge_request_t *request)
 {
     TAILQ_REMOVE(&peer->unsent, request, queue);
+    assert(TAILQ_FIRST(&peer->unsent) != request); /* for the static analyzer */
     TAILQ_REMOVE(&self->senders, peer, of_senders);
     if (!TAILQ_EMPTY(&peer->unsent)) {
         TAILQ_INSERT_TAIL(&self->senders, peer, of_senders);

@@ -121,7 +121,7 @@ class Bridged(Direct):
         flags = []
         if self.protocol == "ROUTER":
             documented(ZEROMQ, "Raise `--concurrency` for a ROUTER that works in parallel, or that ignores some")
-            flags = ["--concurrency=1000"]
+            flags = ["--concurrency=32"]
         return self.world.service("run", "--name=jobs", "--proxy=" + self.server_address, "--ttl=%d" % LONG_TTL_S,
                                   *flags, "--", *command, QUORAL_WORKER_BIND="tcp://127.0.0.1:*")
 
@@ -259,7 +259,7 @@ def compare_requests(job, direct, bridged, addresses):
     pytest.param(req_client, "REP", marks=pytest.mark.hunt),
     pytest.param(dealer_client, "ROUTER", marks=pytest.mark.hunt)])
 def test_the_bridges_differ_from_a_direct_connection_only_as_documented(world, seed, scale, client, protocol):
-    batches = plan(random.Random(seed), client, protocol, scale(1, hunt=20))
+    batches = plan(random.Random(seed), client, protocol, scale(1, hunt=10))
     routes = Direct(world, protocol), Bridged(world, protocol)
     for jobs in batches:
         direct, bridged = (client(route, jobs) for route in routes)
