@@ -395,8 +395,9 @@ static void loop(runner_t *self, const sigset_t *signals, bool has_program)
         on_signal(self, number, &info);
         service_follow_read(&self->follow, self->cli, self->service);
         reap(self);
-        if (self->shards) {
-            service_shards_turn(self->shards, self->program);
+        int shards_signal = self->shards ? service_shards_turn(self->shards, self->program) : 0;
+        if (shards_signal) {
+            signal_program(self, shards_signal);
         }
         pass_on(self);
     }

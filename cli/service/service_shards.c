@@ -302,7 +302,7 @@ static size_t count_ending(service_shards_t *self, bool all)
     return n;
 }
 
-void service_shards_turn(service_shards_t *self, pid_t program)
+int service_shards_turn(service_shards_t *self, pid_t program)
 {
     if (count_ending(self, false) > 0) {
         read_done(self);
@@ -310,9 +310,10 @@ void service_shards_turn(service_shards_t *self, pid_t program)
     write_changes(self);
     if (self->needs_signal && program > 0 && self->signal &&
         handles_signal(program, self->signal)) {
-        kill(program, self->signal);
         self->needs_signal = false;
+        return self->signal;
     }
+    return 0;
 }
 
 int64_t service_shards_wait_ms(service_shards_t *self, int64_t otherwise_ms)

@@ -20,8 +20,9 @@ int service_shards_new(cli_t *cli, service_shards_t **self_p) __attribute__((war
 /* Starts claiming shards for `service`. Returns 0 or an exit code. */
 int service_shards_join(service_shards_t *self, quoral_service_t *service)
     __attribute__((warn_unused_result));
-/* Reads the program's releases, rewrites the files and signals the program. `program` is 0 if it is not running. */
-void service_shards_turn(service_shards_t *self, pid_t program);
+/* Reads the program's releases and rewrites the files. Returns a signal that the caller must send to the program, or 0.
+ * `program` is 0 if it is not running. */
+int service_shards_turn(service_shards_t *self, pid_t program) __attribute__((warn_unused_result));
 /* Returns how long the caller may sleep, at most `otherwise_ms`. */
 int64_t service_shards_wait_ms(service_shards_t *self, int64_t otherwise_ms);
 /* Returns whether the program owns no shards. */

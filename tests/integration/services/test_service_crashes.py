@@ -110,6 +110,20 @@ def test_requested_end_is_not_recorded_as_a_failure(world, name, line, number, c
     assert "health_error" not in last_value(world, name)
 
 
+def test_death_by_the_shards_signal_is_not_recorded_as_a_failure(world):
+    runner = start(world, "sharded", "--shards=1", "--shards-signal=ALRM")
+    runner.say("signal.signal(14, lambda *_: signal.signal(14, signal.SIG_DFL) and signal.raise_signal(14)); "
+               "__import__('threading').Event().wait()\n")
+    assert runner.wait() == 128 + signal.SIGALRM
+    assert "killed" not in runner.text
+
+    def removal():
+        changes = [row["last_change"] for row in json.loads(health(world, "-w", "json")) if row["name"] == "sharded"]
+        return [change for change in changes if change["event"] == "left"]
+
+    assert "health_error" not in wait_until("the member lists the removal", removal, interval=POLL_S)[0]
+
+
 def test_failure_of_a_paused_instance_is_recorded(world):
     runner = start(world, "paused", "--ttl=6")
     world.members.administer("service", "pause", "paused", "w")
