@@ -465,6 +465,23 @@ static uint64_t first_number(const client_pool_list_t *list)
     return TAILQ_FIRST(list) ? TAILQ_FIRST(list)->number : UINT64_MAX;
 }
 
+/* Returns the number of the oldest waiting request. If the owner chooses the turns, that one can be anywhere in the
+ * queue, which is worth a search only while a worker drains. */
+static uint64_t oldest_number(const client_pool_t *self)
+{
+    const client_pool_workers_t *workers = &self->workers;
+    bool must_search = false;
+    for (size_t i = 0; workers->cfg.restarts_timeouts && i < workers->linked_n; i++) {
+        must_search |= workers->linked[i]->drain_number > 0;
+    }
+    uint64_t oldest = earlier(first_number(&self->retries), first_number(&self->queue));
+    for (const client_pool_request_t *request = TAILQ_FIRST(&self->queue); must_search && request;
+         request = TAILQ_NEXT(request, link)) {
+        oldest = earlier(oldest, request->number);
+    }
+    return oldest;
+}
+
 static void deny_all(client_pool_t *self, client_pool_list_t *list, uint64_t now_us)
 {
     while (!TAILQ_EMPTY(list)) {
@@ -499,8 +516,7 @@ void client_pool_step(client_pool_t *self, uint64_t now_us)
         expire(self, now_us);
     }
     if (now_us >= self->workers.plan_us || self->workers.may_fall_back) {
-        uint64_t oldest = earlier(first_number(&self->retries), first_number(&self->queue));
-        client_pool_workers_plan(&self->workers, forget_all, oldest, now_us);
+        client_pool_workers_plan(&self->workers, forget_all, oldest_number(self), now_us);
     }
     if (self->workers.wants_http && self->workers.has_non_http && !self->workers.has_http) {
         refuse_http(self, now_us);

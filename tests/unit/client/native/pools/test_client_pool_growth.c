@@ -376,3 +376,21 @@ TEST(the_pool_of_a_bridge_sends_nothing_while_large_replies_are_not_received)
     assert_non_null(rig.receiver);
     client_pool_deinit(&rig.pool);
 }
+
+TEST(a_later_request_with_an_earlier_turn_does_not_end_the_drain_of_an_only_worker)
+{
+    start(1, 0, 0);
+    rig.pool.workers.cfg.restarts_timeouts = true;
+    run_until(0, true);
+    client_pool_worker_t *worker = submit(5000);
+    answer(worker, CLIENT_POOL_OK, 16);
+    client_pool_submission_t job = {.frames = &(quoral_bytes_t){0}, .frames_n = 1, .timeout_ms = 5000, .turn = 20};
+    assert_non_null(client_pool_submit(&rig.pool, &job, 0, &(quoral_code_t){0}, &(const char *){NULL}));
+    instances[0].state = INSTANCE_SET_DRAINING;
+    publish(1);
+    job.turn = 10;
+    assert_non_null(client_pool_submit(&rig.pool, &job, 0, &(quoral_code_t){0}, &(const char *){NULL}));
+    client_pool_step(&rig.pool, 0);
+    assert_true(TAILQ_EMPTY(&rig.pool.queue));
+    client_pool_deinit(&rig.pool);
+}
