@@ -30,7 +30,7 @@ enum {
     READ_GAP_US = 1000,
     LOGGED_TEXT_BYTES = 200,
     IDLE_DRAIN_US = 5000000,
-    LOST_LINGER_US = 1000000, /* for a deregistration that the cluster does not confirm */
+    LOST_CHECK_US = 5000, /* libzmq does not report that a caller has disconnected */
 };
 
 typedef struct serving {
@@ -64,7 +64,8 @@ typedef struct serving {
     uint64_t started_us; /* when the last job started */
     uint64_t quiet_us;   /* when a deregistered, idle worker stops */
     uint64_t idle_us;    /* when to check whether a draining worker is still needed */
-    uint64_t lost_us;    /* when a worker whose host has lost its process stops at the latest */
+    uint64_t lost_us;    /* when the host was first seen to have lost its process */
+    uint64_t callers_us; /* when to check whether such a worker still has callers */
     bool is_stopping;    /* no further job starts */
 } serving_t;
 
@@ -164,17 +165,21 @@ static void check_idle(serving_t *self, uint64_t now_us)
     }
 }
 
-/* Pools send until they learn of the deregistration. If the socket closed before, they could not tell that those
- * requests never ran. */
+/* Pools send until they learn of the deregistration, and then disconnect. If the socket closed before, they could not
+ * tell that those requests never ran. The wait does not depend on the cluster: a pool that is sending soon has a
+ * rejection, which stops it too, and the caller of a job that has failed waits for the socket to close. */
 static void check_lost(serving_t *self, uint64_t now_us)
 {
     client_serve_drain(&self->core, true);
-    if (self->lost_us == DEADLINE_NONE && !self->is_stopping) {
-        self->lost_us =
-            now_us + (client_outflow_has_callers(self->socket.router) ? LOST_LINGER_US : 0);
+    if (self->lost_us == DEADLINE_NONE) {
+        self->lost_us = self->callers_us = now_us;
     }
-    if (now_us >= self->lost_us) {
-        self->lost_us = DEADLINE_NONE;
+    if (now_us < self->callers_us) {
+        return;
+    }
+    self->callers_us = now_us + LOST_CHECK_US;
+    if (now_us >= self->lost_us + QUIET_US || !client_outflow_has_callers(self->socket.router)) {
+        self->callers_us = DEADLINE_NONE;
         stop(self);
     }
 }
@@ -219,7 +224,7 @@ static void read_input(serving_t *self, uint64_t now_us)
 
 static void step(serving_t *self, uint64_t now_us)
 {
-    self->due_us = earlier(earlier(client_serve_step(&self->core, now_us), self->lost_us),
+    self->due_us = earlier(earlier(client_serve_step(&self->core, now_us), self->callers_us),
                            earlier(self->quiet_us, self->idle_us));
 }
 
@@ -560,6 +565,7 @@ bool client_serve_hosted(quoral_client_t *client, const quoral_service_options_t
                         .timer_us = DEADLINE_NONE,
                         .idle_us = DEADLINE_NONE,
                         .lost_us = DEADLINE_NONE,
+                        .callers_us = DEADLINE_NONE,
                         .quiet_us = DEADLINE_NONE};
     self->service.name = name;
     if (host) {

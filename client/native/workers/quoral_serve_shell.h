@@ -15,8 +15,8 @@ typedef struct {
     bool serves_http; /* the handler obeys client_answer_head; otherwise it gets no heads */
     bool is_secured;  /* the worker sets this before on_start */
     /* The host sets this when the other process has died, and then deregisters. The worker hands back its queue, and
-     * the requests that arrive until the pools know. It then closes its socket without answering the jobs that fail, so
-     * that pools retry the idempotent ones. */
+     * the requests that arrive until its callers disconnect, for at most CLIENT_WORKER_QUIET_MS. It then closes its
+     * socket without answering the jobs that fail, so that pools retry the idempotent ones. */
     atomic_bool is_lost;
     struct serving *serving; /* the worker's own */
 } client_serve_host_t;
