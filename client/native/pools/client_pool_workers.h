@@ -9,7 +9,7 @@
 #include "messages/limits.h"
 
 enum { CLIENT_POOL_PAUSE_MAX_US = 30000000 }; /* the longest time for which a worker is avoided */
-enum { CLIENT_POOL_UNREACHED_S = 30 }; /* outlasts the lease of a worker that has just crashed */
+enum { CLIENT_POOL_UNREACHED_S = 30 };        /* outlasts the default lease of a crashed worker */
 enum {
     /* Workers that a busy pool may add. Each request costs time for every connection. */
     CLIENT_POOL_EXTRA_MAX = 1024 - LIMIT_POOL_WORKERS,
