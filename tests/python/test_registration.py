@@ -58,7 +58,11 @@ class Store:
             self._put(read)
         succeeded = False
         if method == "Txn":
-            succeeded = _wire.Message(read.delimited(1)).number(6) == self.key_revision and bool(self.value)
+            compare = _wire.Message(read.delimited(1))
+            if compare.number(1):  # the key must not have this lease
+                succeeded = not self.value or compare.number(8) != self.key_lease
+            else:
+                succeeded = compare.number(6) == self.key_revision and bool(self.value)
             if succeeded:
                 self._put(_wire.Message(_wire.Message(read.delimited(2)).delimited(2)))
         kv = (_wire.delimited(1, KEY) + _wire.number(3, self.key_revision) + _wire.delimited(5, self.value)
@@ -120,6 +124,27 @@ class PausingTest(unittest.TestCase):
         self.registration.set(BEGINNING)
         self.states()
         self.assertEqual((self.registration.is_paused, self.registration.entry.again), (True, 0))
+
+    def test_a_repeated_put_does_not_erase_the_request(self):
+        self.store, self.registration = Store(), Registration(KEY, TTL, b"/subscribers/s/", 10)
+        self.registration.set(VALUE)
+        self.registration.step(self.store, 0.0)
+        self.store.answer(0.0)
+        self.registration.step(self.store, 0.0)
+        put = self.store.calls.pop()
+        put.error = Error(Code.UNAVAILABLE, "connection lost")
+        put.on_done(put, 0.0)
+        self.store.write(DRAINING, self.store.lease)  # the put was applied, and an operator has seen it
+        self.assertEqual((max(self.states()), self.store.value), (ServiceState.DRAINING, DRAINING))
+
+    def test_restoring_the_value_does_not_erase_the_request(self):
+        self.store.write(BEGINNING, self.store.lease)
+        self.registration.set(VALUE)
+        while not self.registration.entry.again:
+            self.registration.step(self.store, 1.0)
+            self.store.answer(1.0)
+        self.store.write(DRAINING, self.store.lease)
+        self.assertEqual((max(self.states()), self.store.value), (ServiceState.DRAINING, DRAINING))
 
     def test_a_request_without_the_lease_is_ignored(self):
         self.store.write(b'{"address":"a","set_paused":true}', 0)

@@ -22,6 +22,14 @@ _Static_assert(PB_TXN_RESPONSE_HEADER == PB_PUT_RESPONSE_HEADER &&
 
 typedef enum { SERVING, DRAINING, LEAVING } phase_t;
 
+/* What a put requires of the key. */
+typedef enum {
+    IF_ANYTHING,
+    IF_UNCHANGED, /* it has the revision that this instance last wrote or read */
+    IF_OWN_LEASE,
+    IF_OTHER_LEASE, /* or it does not exist */
+} condition_t;
+
 struct client_registration {
     bytes_t *key;
     bytes_t *subscribers;
@@ -32,7 +40,10 @@ struct client_registration {
     bool is_paused;
     client_entry_want_t key_asked;
     client_call_t key_call;
-    bool replaces;           /* it is a put that replaces the last one, or does nothing */
+    condition_t condition;   /* of that call */
+    bool is_denied;          /* the last such call lacked a permission */
+    bool has_key;            /* the last put or read has shown the key under entry.put_lease */
+    int64_t tried_lease;     /* of the last put, whatever its outcome */
     uint64_t amended_number; /* the entry's value_number after the last amendment */
     char refusal[CLIENT_REFUSAL_BYTES];
     uint64_t drain_us;
@@ -213,26 +224,41 @@ static void on_own_key(client_registration_t *self, const native_kv_t *kv, uint6
     }
 }
 
+static void on_put_done(client_registration_t *self, const client_call_t *call, uint64_t now_us)
+{
+    bool is_written =
+        self->condition == IF_ANYTHING || wire_get_u64(call->answer, PB_TXN_RESPONSE_SUCCEEDED);
+    if (!is_written && self->condition == IF_UNCHANGED) {
+        client_entry_put_refused(&self->entry, now_us);
+        return;
+    }
+    self->has_key = true;
+    client_entry_put_done(&self->entry, now_us, header_revision(call->answer));
+    client_follow_put_done(&self->follow, &self->entry);
+    /* An earlier put has created the key. It must be read before a put can replace it. */
+    if (!is_written && self->phase == SERVING) {
+        self->entry.put_revision = 0;
+        client_entry_put_refused(&self->entry, now_us);
+    }
+}
+
 static void on_key_done(client_call_t *call, uint64_t now_us)
 {
     client_registration_t *self = call->owner;
     client_call_refusal(call, self->refusal);
+    self->is_denied = call->code == GRPC_PERMISSION_DENIED;
     client_entry_want_t asked = self->key_asked;
     self->key_asked = CLIENT_ENTRY_WANTS_NOTHING;
     if (call->code != GRPC_OK) {
         client_entry_failed(&self->entry, now_us, call->code == GRPC_NOT_FOUND);
-    } else if (asked == CLIENT_ENTRY_WANTS_PUT && self->replaces &&
-               !wire_get_u64(call->answer, PB_TXN_RESPONSE_SUCCEEDED)) {
-        client_entry_put_refused(&self->entry, now_us);
     } else if (asked == CLIENT_ENTRY_WANTS_PUT) {
-        client_entry_put_done(&self->entry, now_us, header_revision(call->answer));
-        client_follow_put_done(&self->follow, &self->entry);
+        on_put_done(self, call, now_us);
     } else {
         native_kv_t kv = {0};
         slice_t rest = call->answer;
         int rc = next_kv(&rest, &kv);
-        if (rc == 0 && self->phase == SERVING && kv.lease != 0 &&
-            kv.lease == self->entry.put_lease) {
+        self->has_key = rc == 0 && kv.lease != 0 && kv.lease == self->entry.put_lease;
+        if (self->has_key && self->phase == SERVING) {
             on_own_key(self, &kv, now_us);
         }
         if (rc == 0 || rc == WIRE_END) {
@@ -250,18 +276,20 @@ static void write_put(const client_registration_t *self, const bytes_t *value, b
     buf_field_u64(out, PB_PUT_REQUEST_LEASE, (uint64_t)self->entry.lease.id);
 }
 
-typedef enum { TARGET_MOD = 2, TARGET_LEASE = 4 } compare_target_t; /* Compare.CompareTarget */
+enum { TARGET_MOD = 2, TARGET_LEASE = 4, RESULT_NOT_EQUAL = 3 }; /* of a Compare */
 
-/* Writes a TxnRequest that puts the value if the key still has the revision of this instance's last put, or its
- * lease. */
-static void write_replacement(const client_registration_t *self, compare_target_t target,
+/* Writes a TxnRequest that puts the value on a condition. */
+static void write_replacement(const client_registration_t *self, condition_t condition,
                               const bytes_t *value, buf_t *out)
 {
     buf_t inner = {0};
     buf_t put = {0};
-    buf_field_u64(&inner, PB_COMPARE_TARGET, target);
+    if (condition == IF_OTHER_LEASE) {
+        buf_field_u64(&inner, PB_COMPARE_RESULT, RESULT_NOT_EQUAL);
+    }
+    buf_field_u64(&inner, PB_COMPARE_TARGET, condition == IF_UNCHANGED ? TARGET_MOD : TARGET_LEASE);
     buf_field_bytes(&inner, PB_COMPARE_KEY, bytes_slice(self->key));
-    if (target == TARGET_MOD) {
+    if (condition == IF_UNCHANGED) {
         buf_field_u64(&inner, PB_COMPARE_MOD_REVISION, (uint64_t)self->entry.put_revision);
     } else {
         buf_field_u64(&inner, PB_COMPARE_LEASE, (uint64_t)self->entry.lease.id);
@@ -276,11 +304,25 @@ static void write_replacement(const client_registration_t *self, compare_target_
 }
 
 /* An instance changes its value conditionally, or a flapping health check would erase an operator's request before it
- * was read. A condition needs permission to read the key, so it is dropped after a refusal. */
+ * was read. A condition needs permission to read the key, so it is dropped after a denial. */
 static bool may_have_request(const client_registration_t *self)
 {
     bool is_instance = bytes_len(self->subscribers) > 0;
-    return is_instance && was_put_under_this_lease(&self->entry) && !self->refusal[0];
+    return is_instance && self->tried_lease == self->entry.lease.id && !self->is_denied;
+}
+
+static condition_t choose_condition(const client_registration_t *self)
+{
+    if (self->phase != SERVING) {
+        return IF_ANYTHING;
+    }
+    bool is_known = self->has_key && self->entry.put_lease == self->entry.lease.id;
+    if (client_follow_replaces(&self->follow) || is_amending(self) ||
+        (may_have_request(self) && is_known)) {
+        return IF_UNCHANGED;
+    }
+    /* An earlier put with an unknown outcome may have created the key. */
+    return may_have_request(self) ? IF_OTHER_LEASE : IF_ANYTHING;
 }
 
 static void ask_key(client_registration_t *self, client_session_t *session, uint64_t now_us)
@@ -296,19 +338,18 @@ static void ask_key(client_registration_t *self, client_session_t *session, uint
     self->key_asked = want;
     buf_clear(&call->body);
     bool is_put = want == CLIENT_ENTRY_WANTS_PUT;
-    self->replaces =
-        is_put && self->phase == SERVING &&
-        (client_follow_replaces(&self->follow) || is_amending(self) || may_have_request(self));
-    if (self->replaces) {
-        write_replacement(self, TARGET_MOD, self->entry.value, &call->body);
+    self->condition = is_put ? choose_condition(self) : IF_ANYTHING;
+    self->tried_lease = is_put ? self->entry.lease.id : self->tried_lease;
+    if (self->condition != IF_ANYTHING) {
+        write_replacement(self, self->condition, self->entry.value, &call->body);
     } else if (is_put) {
         write_put(self, self->entry.value, &call->body);
     } else {
         buf_field_bytes(&call->body, PB_RANGE_REQUEST_KEY, bytes_slice(self->key));
     }
-    call->method = self->replaces ? "etcdserverpb.KV/Txn"
-                   : is_put       ? "etcdserverpb.KV/Put"
-                                  : "etcdserverpb.KV/Range";
+    call->method = self->condition != IF_ANYTHING ? "etcdserverpb.KV/Txn"
+                   : is_put                       ? "etcdserverpb.KV/Put"
+                                                  : "etcdserverpb.KV/Range";
     call->is_repeatable = !is_put;
     call->deadline_us = now_us + CLIENT_QUESTION_US;
     call->on_done = on_key_done;
@@ -328,7 +369,7 @@ static void on_last_done(client_call_t *call, uint64_t now_us)
 static void ask_last(client_registration_t *self, client_session_t *session, uint64_t now_us)
 {
     client_call_t *call = &self->last_call;
-    write_replacement(self, TARGET_LEASE, self->last_value, &call->body);
+    write_replacement(self, IF_OWN_LEASE, self->last_value, &call->body);
     bytes_unref(&self->last_value);
     self->last_asked = true;
     self->revoke_us = now_us + LAST_VALUE_US;

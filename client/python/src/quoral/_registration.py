@@ -54,6 +54,9 @@ class Registration:
         self.is_paused = False  # by an operator; when it changes, the owner amends the value before the next step
         self.key_call: Optional[Call] = None
         self._refusal = ""
+        self._is_denied = False  # the last request for the key lacked a permission
+        self._has_key = False  # the last put or read has shown the key under the entry's put_lease
+        self._tried_lease = 0  # of the last put, whatever its outcome
         self._amended_number = 0  # the entry's value_number after the last amendment
         self.drain_until = self.subscribers_at = 0.0
         self.subscribers_call: Optional[Call] = None
@@ -102,10 +105,26 @@ class Registration:
     def _may_have_request(self) -> bool:
         """An instance changes its value conditionally, or a flapping health check would erase an operator's request.
 
-        A condition needs permission to read the key, so it is dropped after a refusal.
+        A condition needs permission to read the key, so it is dropped after a denial.
         """
         is_instance = bool(self.subscribers)
-        return is_instance and self._was_put_under_this_lease() and not self._refusal
+        return is_instance and self._tried_lease == self.entry.lease.id and not self._is_denied
+
+    def _condition(self) -> bytes:
+        """Returns the comparison on which the next put depends, or b""."""
+        entry = self.entry
+        if self.phase != SERVING:
+            return b""
+        is_known = self._has_key and entry.put_lease == entry.lease.id
+        if self.follow.replaces or self._is_amending() or (self._may_have_request() and is_known):
+            return (_wire.number(_pb.COMPARE_TARGET, _pb.COMPARE_TARGET_MOD)
+                    + _wire.delimited(_pb.COMPARE_KEY, self.key)
+                    + _wire.number(_pb.COMPARE_MOD_REVISION, entry.put_revision))
+        if self._may_have_request():  # an earlier put with an unknown outcome may have created the key
+            return (_wire.number(_pb.COMPARE_RESULT, _pb.COMPARE_RESULT_NOT_EQUAL)
+                    + _wire.number(_pb.COMPARE_TARGET, _pb.COMPARE_TARGET_LEASE)
+                    + _wire.delimited(_pb.COMPARE_KEY, self.key) + _wire.number(_pb.COMPARE_LEASE, entry.lease.id))
+        return b""
 
     def _send_key_request(self, session: Session, now: float) -> None:
         if self.phase == SERVING:
@@ -113,14 +132,13 @@ class Registration:
         kind = self.entry.next_request(now)
         if not kind:
             return
-        replaces = kind == _entry.PUT and self.phase == SERVING and (
-            self.follow.replaces or self._is_amending() or self._may_have_request())
+        compare = self._condition() if kind == _entry.PUT else b""
+        repeats = _wire.Message(compare).number(_pb.COMPARE_TARGET) == _pb.COMPARE_TARGET_LEASE
+        if kind == _entry.PUT:
+            self._tried_lease = self.entry.lease.id
         put = (_wire.delimited(_pb.PUT_REQUEST_KEY, self.key) + _wire.delimited(_pb.PUT_REQUEST_VALUE, self.entry.value)
                + _wire.number(_pb.PUT_REQUEST_LEASE, self.entry.lease.id))
-        if replaces:  # write only if the key is unchanged since this instance's last put
-            compare = (_wire.number(_pb.COMPARE_TARGET, _pb.COMPARE_TARGET_MOD)
-                       + _wire.delimited(_pb.COMPARE_KEY, self.key)
-                       + _wire.number(_pb.COMPARE_MOD_REVISION, self.entry.put_revision))
+        if compare:
             method = "Txn"
             body = (_wire.delimited(_pb.TXN_REQUEST_COMPARE, compare)
                     + _wire.delimited(_pb.TXN_REQUEST_SUCCESS, _wire.delimited(_pb.REQUEST_OP_REQUEST_PUT, put)))
@@ -131,6 +149,7 @@ class Registration:
 
         def on_done(call: Call, now: float) -> None:
             self.key_call, self._refusal = None, call.refusal
+            self._is_denied = call.code == Code.PERMISSION_DENIED
             try:
                 read = _wire.Message(call.answer)
                 # All three responses have the same field number for their header.
@@ -143,22 +162,36 @@ class Registration:
                 self.entry.failed(now, call.code == Code.NOT_FOUND)
             elif kind == _entry.CHECK:
                 self._checked(kvs, now)
-            elif replaces and not read.number(_pb.TXN_RESPONSE_SUCCEEDED):
-                self.entry.put_refused(now)
+            elif not compare or read.number(_pb.TXN_RESPONSE_SUCCEEDED):
+                self._put_done(revision, now)
+            elif repeats:
+                self._earlier_put_done(revision, now)
             else:
-                self.entry.put_done(now, revision)
-                self.follow.put_done(self.entry)
+                self.entry.put_refused(now)
 
         self.key_call = Call("etcdserverpb.KV/" + method, body, on_done, now + REQUEST_TIMEOUT,
                              is_repeatable=kind == _entry.CHECK)
         session.call(self.key_call, now)
 
+    def _put_done(self, revision: int, now: float) -> None:
+        self._has_key = True
+        self.entry.put_done(now, revision)
+        self.follow.put_done(self.entry)
+
+    def _earlier_put_done(self, revision: int, now: float) -> None:
+        """The key has this instance's lease already. It must be read before a put can replace it."""
+        self._put_done(revision, now)
+        if self.phase == SERVING:
+            self.entry.put_revision = 0
+            self.entry.put_refused(now)
+
     def _checked(self, kvs: List[KeyValue], now: float) -> None:
+        self._has_key = bool(kvs and kvs[0].lease and kvs[0].lease == self.entry.put_lease)
         if not kvs:
             self.entry.checked(now, False)
             return
         kv = kvs[0]
-        if self.phase == SERVING and kv.lease and kv.lease == self.entry.put_lease:
+        if self.phase == SERVING and self._has_key:
             self._on_own_key(kv, now)
         self.entry.checked(now, True, kv.lease, kv.value)
 

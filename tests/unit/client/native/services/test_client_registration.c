@@ -35,6 +35,7 @@ typedef struct {
     uint64_t history_id;
     bool is_down;
     bool ignores_txns;
+    bool hides_puts;        /* it applies them, but reports an unknown outcome */
     char revoked_value[64]; /* of the key, when a revocation has removed it */
     unsigned overloads;     /* revocations that it will refuse */
 } rig_t;
@@ -127,6 +128,7 @@ static void txn(rig_t *rig, uint64_t call, slice_t body)
     Etcdserverpb__TxnResponse answer = ETCDSERVERPB__TXN_RESPONSE__INIT;
     answer.succeeded = rig->value[0] && (is_by_lease ? compare->lease == rig->key_lease
                                                      : compare->mod_revision == rig->key_revision);
+    answer.succeeded ^= compare->result == ETCDSERVERPB__COMPARE__COMPARE_RESULT__NOT_EQUAL;
     if (answer.succeeded) {
         store(rig, request->success[0]->request_put);
     }
@@ -160,6 +162,9 @@ static void put(rig_t *rig, uint64_t call, slice_t body)
     } else if (request->lease != rig->lease) {
         say(rig, NATIVE_DONE, call, GRPC_NOT_FOUND,
             slice_str("etcdserver: requested lease not found"));
+    } else if (rig->hides_puts) {
+        store(rig, request);
+        say(rig, NATIVE_DONE, call, GRPC_UNAVAILABLE, slice_str("etcdserver: request timed out"));
     } else {
         Etcdserverpb__ResponseHeader header = ETCDSERVERPB__RESPONSE_HEADER__INIT;
         Etcdserverpb__PutResponse answer = ETCDSERVERPB__PUT_RESPONSE__INIT;
@@ -508,6 +513,22 @@ TEST(an_amendment_keeps_the_state_and_erases_no_drain_request)
     client_registration_amend(rig.registration, slice_str("too late"));
     run(&rig, 1000);
     assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_DRAINING);
+    end(&rig);
+}
+
+TEST(a_repeated_put_erases_no_drain_request)
+{
+    rig_t rig = new_rig();
+    rig.hides_puts = true;
+    client_registration_set(rig.registration, slice_str("ready"));
+    settle(&rig);
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_PENDING);
+    rig.hides_puts = false;
+    snprintf(rig.value, sizeof rig.value, "{\"address\":\"a\",\"state\":\"draining\"}");
+    rig.key_revision = ++rig.revision;
+    run(&rig, 2000000);
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_DRAINING);
+    assert_int_equal(rig.puts, 1);
     end(&rig);
 }
 
