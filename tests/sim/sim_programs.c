@@ -155,6 +155,7 @@ static void turn(program_t *self)
     due_us = earlier(due_us, readers_turn(self));
     due_us = earlier(due_us, services_turn(self));
     due_us = earlier(due_us, locks_turn(self));
+    due_us = earlier(due_us, pools_turn(self));
     client_feeds_step(&self->feeds, self->session, client_session_endpoint(self->session), now_us);
     client_session_step(self->session, now_us);
     follow_session(self);
@@ -220,7 +221,7 @@ static void start(program_t *self)
 }
 
 /* As with SIGKILL, nothing more is sent, and the kernel closes the connections. */
-static void kill_process(program_t *self)
+void program_kill(program_t *self)
 {
     if (!self->session) {
         return;
@@ -229,6 +230,7 @@ static void kill_process(program_t *self)
     sim_trace(self->sim, "p%u IS KILLED", self->index);
     locks_stop(self);
     services_stop(self);
+    pools_stop(self);
     readers_stop(self);
     client_feeds_deinit(&self->feeds, self->session, now_us);
     client_session_close(self->session, now_us);
@@ -249,7 +251,7 @@ static void kill_process(program_t *self)
 
 void program_restart(program_t *self)
 {
-    kill_process(self);
+    program_kill(self);
     start(self);
     program_wake(self, programs_now_us(self->sim));
 }
@@ -287,13 +289,13 @@ static void harm(program_t *self)
 
 void programs_act(programs_t *self, uint64_t index)
 {
-    if (index > PROGRAMS) {
+    if (index > PROGRAMS && index < FIRST_POOL_EVENT) {
         etcd_act(self->etcd, index - PROGRAMS - 1);
         return;
     }
-    program_t *program = &self->items[index];
+    program_t *program = index <= PROGRAMS ? &self->items[index] : pools_act(self->pools, index);
     uint64_t now_us = programs_now_us(self->sim);
-    if (self->has_ended || now_us < program->wake_us) {
+    if (!program || self->has_ended || now_us < program->wake_us) {
         return;
     }
     if (!program->session) {
@@ -396,6 +398,7 @@ programs_t *programs_new(sim_t *sim)
         }
     }
     self->etcd = etcd_new(self);
+    self->pools = pools_new(self);
     return self;
 }
 
@@ -403,8 +406,9 @@ void programs_end(programs_t *self)
 {
     self->has_ended = true;
     etcd_end(self->etcd);
+    pools_end(self->pools);
     for (program_t *program = self->items; program <= self->items + PROGRAMS; program++) {
-        kill_process(program);
+        program_kill(program);
     }
 }
 
@@ -414,6 +418,7 @@ void programs_destroy(programs_t **self_p)
     *self_p = NULL;
     sockets_destroy(&self->sim->sockets);
     etcd_destroy(&self->etcd);
+    pools_destroy(&self->pools);
     requests_free(self);
     bytes_unref(&self->root_name);
     buf_deinit(&self->operation.body);

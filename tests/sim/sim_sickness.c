@@ -461,6 +461,7 @@ void programs_finish(programs_t *self)
             await_recovery(self);
         }
     }
+    pools_finish(self->pools);
     programs_end(self);
     sim_run(sim, 0, SETTLE_US); /* the leadership may move back, which restarts each lease's TTL */
 }
