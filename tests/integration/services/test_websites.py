@@ -1,12 +1,17 @@
 """Follows docs/guides/discovery.md#websites-and-streams with Debian's HAProxy, nginx and Django."""
 
+import concurrent.futures
+import functools
+import http.server
 import json
 import pathlib
 import re
 import signal
+import threading
 import urllib.parse
 import urllib.request
 
+import grpc
 import pytest
 
 from harness import manual, support
@@ -18,7 +23,7 @@ PASSWORD = "correct-horse"
 # The stream ends only after the test has read its first event, so a proxy that buffers it makes the test fail.
 VIEWS = r"""
 import os, time
-from django.http import HttpResponse, JsonResponse, StreamingHttpResponse
+from django.http import HttpResponse, StreamingHttpResponse
 
 def events():
     yield "data: first\n\n"
@@ -29,7 +34,6 @@ def events():
 
 urlpatterns += [
     path("", lambda request: HttpResponse(request.META["SERVER_PORT"])),
-    path("headers", lambda request: JsonResponse(dict(request.headers))),
     path("events", lambda request: StreamingHttpResponse(events(), content_type="text/event-stream")),
 ]
 """
@@ -125,30 +129,77 @@ def test_login_and_event_stream_outlast_a_change_of_instances(reader):
     assert all(browser.is_logged_in() for browser in browsers)
 
 
-@manual.sandboxed
-def test_client_cannot_claim_another_address_or_scheme(reader):
-    start_secured_member(reader)
-    create_project(reader)
-    start_instance(reader, "9001")
-    reader.run("export QUORAL_CREDENTIALS=proxy.creds")
-    follow_page(reader)
-    wait_for_instance("9001")
+def claims():
+    """Returns the headers that the bridge removes from a request, in each spelling that servers take for them."""
+    source = pathlib.Path(support.ROOT, "cli/service/bridge/bridge_fields.c").read_text("utf-8")
+    listed = set(re.findall(r'"(.+?)"', re.search(r"(?s)trusted_names\[\] = {(.*?)}", source)[1])) - {"host", "expect"}
+    names = {name.replace("*", "-for") for name in listed} | {"forwarded", "x-forwarded"}
+    names |= {"x-forwarded-" + end for end in ("host", "port", "prefix", "proto", "protocol", "scheme", "ssl")}
+    assert "x-real-ip" in names
+    return [(name.replace("-", mark), "claimed") for name in sorted(names) for mark in "-_."]
 
-    claims = {"X-Forwarded-For": "192.0.2.1", "X-Forwarded-Proto": "https", "X-Forwarded-Ssl": "on",
-              "Forwarded": "for=192.0.2.1;proto=https"}
+
+def check_headers(proxy, seen):
+    seen = [(name.lower(), value) for name, value in seen]
+    assert [name for name, value in seen if "claimed" in value] == [], proxy
+    assert {("x-forwarded-for", "127.0.0.1"), ("x-forwarded-proto", "http"), ("x-other", "kept")} <= set(seen), proxy
+
+
+def register(reader, port):
+    reader.start("quoralctl service register --name resize --addr 127.0.0.1:%d" % port).expect("registered$")
+
+
+class Echo(http.server.BaseHTTPRequestHandler):
+    """Answers with the headers that it got."""
+
+    def do_GET(self):
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(json.dumps(self.headers.items()).encode())
+
+
+def serve_echo(reader):
+    server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Echo)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    register(reader, server.server_port)
+    return server
+
+
+def follow_page_until_served(reader):
+    follow_page(reader)
     for name, port in PROXIES.items():
-        for claim in claims.items():
+        support.wait_until(name + " is configured", lambda port=port: request(port)[0] == 200)
+
+
+@manual.sandboxed
+def test_client_cannot_claim_another_address_scheme_or_host(reader):
+    reader.start("quorald --data-dir data").expect(manual.SERVING)
+    serve_echo(reader)
+    pathlib.Path("/etc/nginx/conf.d/other.conf").write_text("underscores_in_headers on;\n", "utf-8")
+    follow_page_until_served(reader)
+    for name, port in PROXIES.items():
+        for claim in claims():
             browser = Browser("http://127.0.0.1:%d" % port)
-            browser.opener.addheaders.append(claim)
-            with browser.open("/headers") as page:
-                seen = {key: value for key, value in json.load(page).items() if key in claims}
-            assert seen == {"X-Forwarded-For": "127.0.0.1", "X-Forwarded-Proto": "http"}, (name, claim)
+            browser.opener.addheaders += [claim, ("X-Other", "kept")]
+            with browser.open("/") as page:
+                check_headers(name, json.load(page))
+
+
+@manual.sandboxed
+def test_request_goes_to_another_instance_if_a_listed_one_is_dead(reader):
+    reader.start("quorald --data-dir data").expect(manual.SERVING)
+    dying, _ = serve_echo(reader), serve_echo(reader)
+    follow_page_until_served(reader)
+    dying.shutdown()
+    dying.server_close()
+    for name, port in PROXIES.items():
+        assert [request(port)[0] for _ in range(4)] == [200] * 4, name
 
 
 def serve_a_member(reader):
-    """Registers a member as the instance, because its client port speaks both WebSocket and gRPC."""
+    """Registers a member as the instance, because its client port speaks WebSocket."""
     reader.start("quorald --data-dir data").expect(manual.SERVING)
-    reader.start("quoralctl service register --name resize --addr 127.0.0.1:2379").expect("registered$")
+    register(reader, 2379)
 
 
 @manual.sandboxed
@@ -164,13 +215,34 @@ def test_websocket_passes(reader):
         connection.close()
 
 
+def serve_grpc_echo(reader):
+    """Answers each message with the call's headers."""
+    def chat(messages, context):
+        return (json.dumps(context.invocation_metadata()).encode() for _ in messages)
+
+    handler = grpc.method_handlers_generic_handler("Echo", {"Chat": grpc.stream_stream_rpc_method_handler(chat)})
+    server = grpc.server(concurrent.futures.ThreadPoolExecutor(2), [handler])
+    port = server.add_insecure_port("127.0.0.1:0")
+    server.start()
+    register(reader, port)
+    return server
+
+
 @manual.sandboxed
 def test_grpc_passes_with_the_described_edits(reader):
-    serve_a_member(reader)
+    reader.start("quorald --data-dir data").expect(manual.SERVING)
+    server = serve_grpc_echo(reader)
     text = pathlib.Path(PAGE).read_text("utf-8").replace("}} check", "}} check proto h2")
-    text = text.replace("listen 8081", "listen 8081 http2").replace("proxy_pass http://resize", "grpc_pass resize")
-    manual.save("edited.md", re.sub(r"(?m)^ +proxy_.*\n", "", text))
+    text = text.replace("listen 8081", "listen 8081 http2").replace("http://resize", "grpc://resize")
+    text = re.sub(r"(?<=WebSocket on.\n)(.*\n){4}", "client_max_body_size 0;\n", text.replace("proxy_", "grpc_"))
+    manual.save("edited.md", text)
     follow_page(reader, "edited.md")
     for name, port in PROXIES.items():
-        support.wait_until(name + " listens", lambda port=port: reader.run("ss -Hltn sport = :%d" % port))
-        assert reader.run("quoralctl --endpoints 127.0.0.1:%d put k v" % port) == "OK\n"
+        with grpc.insecure_channel("127.0.0.1:%d" % port, [("grpc.enable_http_proxy", 0)]) as channel:
+            chat = functools.partial(channel.stream_stream("/Echo/Chat"), timeout=support.PATIENCE_S,
+                                     wait_for_ready=True)
+            assert len(list(chat(iter([bytes(4096)] * 500)))) == 500, name
+            for claim in claims():
+                (seen,) = chat(iter([b""]), metadata=[claim, ("x-other", "kept")])
+                check_headers(name, json.loads(seen))
+    server.stop(None)
