@@ -3,6 +3,9 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+/* `quoralctl lock --cron` keeps its lock busy with a second key, which has this after its own lease's ID. */
+#define CRON_MARKER ".cron"
+
 typedef struct {
     const kv_reader_t *reader;
     const lock_visitor_t *visitor;
@@ -11,11 +14,18 @@ typedef struct {
     bool has_data; /* the current lease has other keys too */
 } lock_scan_t;
 
+static bool ends_with(slice_t key, slice_t suffix)
+{
+    return key.len >= suffix.len &&
+           slice_equal(slice(key.data + key.len - suffix.len, suffix.len), suffix);
+}
+
 static int visit_key(void *context, slice_t key)
 {
     lock_scan_t *self = context;
-    size_t len = self->suffix.len;
-    if (key.len < len || !slice_equal(slice(key.data + key.len - len, len), self->suffix)) {
+    slice_t marker = slice_str(CRON_MARKER);
+    size_t len = ends_with(key, marker) ? key.len - marker.len : key.len;
+    if (!ends_with(slice(key.data, len), self->suffix)) {
         self->has_data = true;
         return 0;
     }

@@ -31,6 +31,8 @@ def test_a_restore_ends_locks_unless_it_keeps_the_revision(build, directory):
     first, second = queue()
     lease = root("lease", "grant", "600").split()[1]
     root("put", "session", "data", "--lease=" + lease)
+    job = ("lock", "--cron", "--cron-window=1h", "report", "--", "echo", "ran")
+    assert root(*job) == "ran\n"
     root("snapshot", "save", backup)
     for candidate in candidates:
         candidate.kill()
@@ -43,13 +45,15 @@ def test_a_restore_ends_locks_unless_it_keeps_the_revision(build, directory):
         assert root("get", "session", "--print-value-only") == "data\n"
         return printed
 
-    assert "(holders and waiters: 2)" in restore()
+    assert "(holders and waiters: 3)" in restore()
     assert not admits(first) and not admits(second)
     assert root("lease", "list").split("\n")[1:] == [lease, ""]
     root("lock", "invoices", "true")
+    assert root(*job) == "ran\n"
 
     assert "holders" not in restore("--keep-revision")
     assert admits(first) and admits(second)
+    assert root(*job) == ""
 
 
 def test_welcome_names_a_new_history_from_the_first_moment_of_a_forced_recovery(build, directory):

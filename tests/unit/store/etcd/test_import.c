@@ -472,6 +472,23 @@ TEST(a_revision_from_the_clock_ends_locks_and_keeps_other_leased_keys)
     deinit(&sample);
 }
 
+TEST(a_cron_marker_ends_like_a_lock)
+{
+    sample_t sample = {0};
+    add_leased(&sample, 2, "a/a1.cron", 0xa1);
+    add_leased(&sample, 3, "b/a1.cron", 0xb2); /* names another lease */
+    add_leased(&sample, 4, "c/b2.cron.cron", 0xb2);
+    add_leased(&sample, 5, "d.cron", 0xb2);
+    add_plain_lease(&sample, 0xa1);
+    add_plain_lease(&sample, 0xb2);
+    import(&sample, &(import_cfg_t){.clock_revision = 10});
+    assert_null(sample.error);
+    expect_keys(&sample, 0, "bcd");
+    assert_false(has_lease(&sample, 0xa1));
+    assert_true(has_lease(&sample, 0xb2));
+    deinit(&sample);
+}
+
 TEST(a_restore_in_the_style_of_etcd_keeps_locks)
 {
     for (uint64_t bump = 0; bump <= 1000; bump += 1000) {
