@@ -10,7 +10,7 @@ import pytest
 from backup import continuous_guide as guide
 from deployment import debian_machine, docker_engine, prebuilt_packages, systemd_site, test_archive
 from deployment.docker_engine import docker
-from deployment.test_compose_guide import CHECK, RESTORE_SECRET, SAVE_SECRET, Reader, commands
+from deployment.test_compose_guide import CHECK, RESTORE_SECRET, SAVE_SECRET, Reader, commands, with_second_file
 from deployment.test_compose_project import EXAMPLE, OwnProject
 from deployment.test_packages import EXPOSURE_MAX, INSTALL
 from harness import support
@@ -177,7 +177,7 @@ def test_own_project_is_restored_after_lost_volumes_and_a_mistaken_up(s3, build,
     shutil.copytree(EXAMPLE.parent / "backup", directory + "/backup")
     credential, start = guide.blocks("Use Compose", root=directory)
     for code in credential, guide.blocks("Prepare", "http://%s:9000" % address, directory)[1], start:
-        project.type(code.replace("compose.secure.yaml", "compose.yaml"))
+        project.type(with_second_file(code.replace("compose.secure.yaml", "compose.yaml"), "prod.yaml"))
     put(ctl, "saved")
     guide.wait_for_upload(ctl)
     support.wait_until("the copy is verified", lambda: "unverified" not in ctl("endpoint overview"), interval=1)

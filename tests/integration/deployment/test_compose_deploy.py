@@ -143,6 +143,7 @@ class SmallDeployment(Deployment):
         self.environment["COMPOSE_PROJECT_NAME"] = self.name
         docker_engine.image_of_programs(self.name, build.programs)
         shutil.copy(EXAMPLE.parent / "quoral-compose", directory)
+        self.add_second_file()
         self.write("Dockerfile", "FROM scratch\nCOPY --from=%s / /\n"
                    "ENV QUORAL_CREDENTIALS=/credentials/quoral.creds\nCOPY version.py caller.sh /\n" % self.name)
         self.write("version.py", "0")
@@ -231,13 +232,14 @@ def test_list_takes_no_permission_from_a_running_program(build, compose, directo
     project.check_calls()
 
 
-def test_changed_network_shared_image_shell_and_failing_health_check(build, compose, directory):
+def test_changed_network_shared_image_profile_shell_and_failing_health_check(build, compose, directory):
     project = SmallDeployment(build, compose, directory)
     project.edit("services:\n", "networks: {back: {internal: false}}\nservices:\n")
     project.edit("    stop_grace_period:", "    networks: [default, back]\n    stop_grace_period:")
     project.edit("    user: root", "    logging: {driver: none}\n    user: root")
-    project.edit("  caller:\n    <<: *program", "  caller:\n    <<: *program\n    image: %s:shared" % project.name)
-    project.edit("  worker:\n    <<: *program", "  worker:\n    image: %s:shared\n    pull_policy: never\n"
+    project.edit("  caller:\n    <<: *program", "  caller:\n    <<: *program\n    image: %s-shared" % project.name)
+    project.edit("  worker:\n    <<: *program", "  worker:\n    image: %s-shared:latest\n    pull_policy: never\n"
+                 "    profiles: [jobs]\n    volumes_from: []\n"
                  "    entrypoint: [sh, -c, '\"$$@\"; true', sh]\n    restart: unless-stopped\n"
                  "    depends_on: {credentials: {condition: service_completed_successfully}}\n"
                  "    healthcheck: {test: test -e /version.py, interval: 2s}" % project.name)

@@ -45,13 +45,34 @@ def check_health(output):
         assert "https://quoral%d:2379 is healthy: successfully committed proposal" % number in output, output
 
 
+def write_second_file(path, services):
+    pathlib.Path(path).write_text("services:\n" + "".join(
+        "  %s: {labels: {stage: production}}\n" % service for service in services), "utf-8")
+
+
+def with_second_file(command, name):
+    """The guides tell the reader to append any other file to the list."""
+    return re.sub(r"(echo COMPOSE_FILE=\S+)", r"\1:" + name, command)
+
+
+def check_second_file(project, command, output):
+    """The script must neither warn about the files of a project in correct use, nor forget the second one."""
+    if command.startswith("./quoral-compose"):
+        assert "was started with" not in output, output
+        listed = docker("ps", "--filter=label=com.docker.compose.project=" + project, "--format",
+                        '{{.Label "com.docker.compose.service"}}={{.Label "stage"}}')
+        assert not re.search(r"(?m)^(quoral\d|worker)=$", listed), listed
+    return output
+
+
 class Reader:
-    """Types commands in a bundle that has its own project name and ports."""
+    """Types commands in a bundle that has its own project name and ports, and a second Compose file."""
 
     def __init__(self, build, compose, directory):
         self.folder = Folder(compose, directory, build.programs)
         run(BUNDLE, self.folder.new, self.folder.path)
         self.folder.write_environment()
+        write_second_file(self.folder.path + "/compose.override.yaml", docker_engine.Project.SERVICES)
         self.shell = manual.Newcomer(build.programs)
         self.replicas = 0
 
@@ -61,7 +82,9 @@ class Reader:
         command = re.sub(r":([123])23(79|81)\b",
                          lambda m: ":%d" % self.folder.ports[int(m[1]) - 1 + MEMBERS * (m[2] == "81")], command)
         command = command.replace("docker compose", " ".join(self.folder.compose))
-        return self.shell.run("cd %s && umask 077 && %s" % (self.folder.path, command))
+        command = with_second_file(command, "compose.override.yaml")
+        output = self.shell.run("cd %s && umask 077 && %s" % (self.folder.path, command))
+        return check_second_file(self.folder.name, command, output)
 
     def follow(self, lines):
         output = ""

@@ -14,7 +14,7 @@ from deployment import docker_engine
 from deployment.docker_engine import docker, run
 from deployment.test_compose_folder import HEALTHY_S, PAGE
 from deployment.test_compose_guide import (CHECK, REPLACE_SECRET, RESTORE_SECRET, SAVE_SECRET, check_health,
-                                           check_output, commands)
+                                           check_output, check_second_file, commands, write_second_file)
 from deployment.test_readme import steps
 from harness import released, support
 
@@ -62,8 +62,16 @@ class OwnProject(docker_engine.Project):
         pathlib.Path(directory, ".env").write_text("QUORAL_IMAGE=%s\n" % self.name, "utf-8")
         shutil.copytree(EXAMPLE, directory, dirs_exist_ok=True, ignore=shutil.ignore_patterns(".env"))
         shutil.copy(EXAMPLE.parent / "quoral-compose", directory)
+        self.add_second_file()
         # This tag outlives the test, so that the next one finds Python in the build cache.
         docker_engine.build_image("quoral-example", "--build-arg=QUORAL_IMAGE=" + self.name, directory)
+
+    def add_second_file(self):
+        write_second_file(self.directory + "/prod.yaml", [*MEMBERS, "worker"])
+        self.type(*commands("Use several Compose files"))
+
+    def say(self, *arguments):
+        return run(*self.compose, *arguments, cwd=self.directory, env=self.environment)[1]
 
     def edit(self, old, new):
         file = pathlib.Path(self.file)
@@ -73,7 +81,8 @@ class OwnProject(docker_engine.Project):
     def type(self, command):
         command = re.sub(r"compose (exec|run --rm) (?!-T)", r"compose \1 -T ", command)  # there is no terminal
         command = command.replace("docker compose", " ".join(self.compose))
-        return run("bash", "-ec", command, cwd=self.directory, env=self.environment)[1]
+        output = run("bash", "-ec", command, cwd=self.directory, env=self.environment)[1]
+        return check_second_file(self.name, command, output)
 
     def follow(self, heading):
         output = ""
@@ -247,6 +256,7 @@ def test_project_of_0_20_0_is_left_unchanged_until_it_is_updated(build, compose,
     docker("tag", project.name, project.name + ":newer")
     shutil.copy(version.source + "/docker/example/compose.yaml", directory)
     os.remove(directory + "/.env")
+    project.add_second_file()
     project.edit("image: quoral", "image: " + old)
     project.edit("build: .", "image: quoral-example")
     project.follow("Add a secured cluster to your project")
@@ -255,7 +265,8 @@ def test_project_of_0_20_0_is_left_unchanged_until_it_is_updated(build, compose,
     before, files = project.processes(MEMBERS + PROGRAMS), project.files()
     for command in "upgrade %s:newer" % project.name, "restore now.db", "backups":
         assert "Update an older Compose project" in project.type("! ./quoral-compose " + command)
-    assert project.processes(MEMBERS + PROGRAMS) == before and not os.path.exists(directory + "/.env")
+    assert project.processes(MEMBERS + PROGRAMS) == before
+    assert "QUORAL_IMAGE" not in pathlib.Path(directory, ".env").read_text("utf-8")
 
     # These are the edits that the changelog lists for 0.21.0.
     project.edit("image: " + old, "image: ${QUORAL_IMAGE:-%s}" % old)

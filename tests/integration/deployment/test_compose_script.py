@@ -4,6 +4,7 @@ import json
 import pathlib
 import random
 import re
+import shlex
 import shutil
 import subprocess
 
@@ -11,6 +12,9 @@ import pytest
 
 from deployment.docker_engine import DOCKER_DIR, run
 from harness import manual, support
+from harness.client import Ctl
+from harness.cluster import BRISK
+from harness.secret_cluster import SecretCluster
 
 # A container is a file with its image, whose name is also its ID and its version. DOWN lists MEMBER=IMAGE.
 ENGINE = r"""#!/bin/bash
@@ -21,6 +25,7 @@ case "$*" in
     "diff $IN_LAYER") echo A /tmp/data/member/store ;;
     'compose ps '*) members "$@" ;;
     'compose up '*) for member in $(members "$@"); do echo "$QUORAL_IMAGE" >$member; echo $member >>restarts; done ;;
+    *config_files*) echo "$FILES" ;;
     *State.Status*) [[ $DOWN == *$last=$(<$last)* ]] && echo restarting || echo running healthy ;;
     *RestartCount*) echo 3 ;;
     'inspect '*Image*) cat $last ;;
@@ -103,30 +108,44 @@ def test_upgrade_never_recommends_an_image_that_is_gone(upgrade):
     assert upgrade(NEWER, GONE="0.23")[:2] == (0, "31")
 
 
-def parse(function, text, *arguments):
-    """Runs one function of the script, with the text as both Compose's and a member's output."""
+def test_upgrade_uses_only_the_files_that_the_members_were_started_with(upgrade, directory):
+    for name in "compose.yaml", "prod.yaml":
+        pathlib.Path(directory, name).touch()
+    code, restarts, output = upgrade(NEWER, FILES="compose.yaml,prod.yaml")
+    assert (code, restarts) == (1, "") and "\nCOMPOSE_FILE=compose.yaml:prod.yaml\n" in output
+    code, restarts, output = upgrade(NEWER, FILES="compose.yaml,prod.yaml", COMPOSE_FILE="compose.yaml:prod.yaml")
+    assert (code, restarts) == (0, "231") and "Warning" not in output
+
+
+def parse(function, text, *arguments, setup="config=$(cat)"):
+    """Runs one function of the script, with the text as Compose's output."""
     source = pathlib.Path(DOCKER_DIR, "quoral-compose").read_text("utf-8")
     code = re.search(r"(?ms)^%s\(\) \{$.*?^\}" % function, source)
-    script = 'config=$(cat) member_ids=a; ctl() { echo "$config"; }\n%s\n"$@"' % code[0]
+    script = '%s\n%s\n"$@"' % (setup, code[0])
     return subprocess.run(["bash", "-euo", "pipefail", "-c", script, "bash", function, *arguments], input=text,
                           stdout=subprocess.PIPE, check=True).stdout.decode("latin-1").splitlines()
 
 
-@pytest.mark.parametrize("seed", range(5))
-def test_instances_are_read_whatever_their_metadata_and_neighbors(seed):
-    rng = random.Random(seed)
-    pieces = ['"', "\\", "{", "}", ",", ":", " ", "\n", "é", '"state":"x"', "state", "address", "weight", "0"]
-    text, expected = b"", []
-    for i in range(100):
+def test_instances_are_read_as_a_member_lists_them(build, directory):
+    cluster = SecretCluster(build.server, directory, 1, BRISK, join=True).start()
+    root = Ctl(build.ctl, cluster.members[0], flags=["--credentials=" + cluster.credentials("root")])
+    rng = random.Random(1)
+    pieces = ['"', "\\", "{", "}", ",", ":", " ", "\n", "é", '"failing":true', " failing=true", '{"instance":',
+              "failing", "true", "state", "weight", "0"]
+    fields = [("weight", 10, "ready"), ("weight", 0, "weight=0"), ("weight", 0.5, None), ("weight", -1, None),
+              ("state", "Ready", "ready"), ("state", "draining", "draining"), ("failing", True, "failing")]
+    values, expected = {"/services/junk/a": "{"}, []
+    for i, (field, value, state) in enumerate(fields * 15):
         address, host = rng.choice([("tcp://10.0.0.1:5", "10.0.0.1"), ("http://[fd::1]:80/a", "fd::1"), ("a:1", "a")])
-        field, state = rng.choice([(("weight", 10), "ready"), (("weight", 0), "weight=0"),
-                                   (("state", "draining"), "draining"), (("failing", True), "failing")])
         metadata = {rng.choice(pieces): "".join(rng.choices(pieces, k=rng.randrange(6))) for _ in range(i % 4)}
-        value = json.dumps(dict(rng.sample([("address", address), field, ("metadata", metadata)], 3)),
-                           indent=rng.choice([None, 2]), ensure_ascii=False)
-        text += b"/services/s/%d\n%s\n/services/junk/a\n%s\n" % (i, value.encode(), rng.randbytes(i))
-        expected.append("%s %s s /services/s/%d" % (host, state, i))
-    assert parse("read_instances", text) == expected
+        if i % 5 == 0:
+            metadata = {"port": 8080, "state": "CA", "failing": "true"}
+        service, name = rng.choice(["s", "-t\\"]), rng.choice(["", '"', "\\", "<"]) + str(i)
+        values[f"/services/{service}/{name}"] = json.dumps({"metadata": metadata, "address": address, field: value})
+        expected += [(host, state, service, name)] if state else []
+    root("import", "-", stdin=json.dumps(values))
+    lines = parse("read_instances", b"", setup='member_ids=a; ctl() { %s "${@:2}"; }' % shlex.join(root.command))
+    assert sorted((*words[:3], json.loads('"%s"' % words[3])) for words in map(str.split, lines)) == sorted(expected)
 
 
 @pytest.mark.parametrize("seed", range(5))

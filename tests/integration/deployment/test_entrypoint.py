@@ -133,6 +133,13 @@ def test_keys_keep_the_env_file_private_and_complete(manage, directory):
     assert stat.S_IMODE(os.stat(settings).st_mode) == 0o600
 
 
+def test_keys_add_to_the_listed_compose_files(manage, directory):
+    settings = pathlib.Path(directory, ".env")
+    settings.write_text("COMPOSE_FILE='compose.yaml:my prod.yaml'\n", "utf-8")
+    manage("keys")
+    assert "=compose.yaml:my prod.yaml:compose.tls.yaml:compose.native.yaml\n" in settings.read_text("utf-8")
+
+
 def test_member_keys_stay_private_while_they_are_renewed(manage, directory):
     support.need_root("changing the owner of files")
     manage("keys")

@@ -1,0 +1,148 @@
+"""`quoral-compose` compares the files that Compose would use with those that the containers were started with."""
+
+import os
+import pathlib
+import re
+import shutil
+
+import pytest
+
+from deployment import docker_engine
+from deployment.docker_engine import docker, run
+from deployment.test_compose_deploy import DEPLOY, SmallDeployment
+from deployment.test_compose_guide import commands
+from deployment.test_compose_project import MEMBERS, ctl, until
+
+pytestmark = [pytest.mark.hunt, pytest.mark.long, pytest.mark.xdist_group("docker")]
+
+PROD = "prod's \"own\" file.yaml"
+BOTH = "compose.yaml:" + PROD
+DEFAULT = "compose.yaml:compose.override.yaml"
+NEXT_CHECK = "no volume for backups"
+
+
+class Idle:
+    """A project whose only container never starts. It has no volume, so `backups` fails right after the comparison."""
+
+    def __init__(self, compose, directory):
+        self.compose, self.name = compose, docker_engine.new_project()
+        self.environment = os.environ | {"COMPOSE_PROJECT_NAME": self.name}
+        self.path = pathlib.Path(directory, "old", "my app, [v1]")
+        self.path.mkdir(parents=True)
+        run("tar", "-cf", "empty.tar", "-T", os.devnull, cwd=directory)
+        docker("import", "empty.tar", self.name, cwd=directory)
+        shutil.copy(docker_engine.DOCKER_DIR + "/quoral-compose", self.path)
+        self.write("compose.yaml", "services: {quoral1: {image: %s, command: none, network_mode: none}}" % self.name)
+        for name in PROD, "compose.override.yaml", "compose.backup.yaml", "../shared.yaml":
+            self.write(name, "services: {quoral1: {init: true}}")
+
+    def write(self, name, text):
+        (self.path / name).write_text(text + "\n", "utf-8")
+
+    def create(self, *flags, cwd="."):
+        run(*self.compose, *flags, "up", "--no-start", "--force-recreate", cwd=self.path / cwd, env=self.environment)
+
+    def move(self):
+        self.path = self.path.parent.rename(self.path.parent.with_name("new")) / self.path.name
+
+    def ask(self, *words, cwd=".", **variables):
+        return run(self.path / "quoral-compose", *(words or ["backups"]), check=False, cwd=self.path / cwd,
+                   env=self.environment | variables)[1]
+
+    def verdict(self, *words, **more):
+        """Returns what the script does, and the lists that it prints."""
+        print(output := self.ask(*words, **more))
+        verdict = "refuses" if NEXT_CHECK not in output else "warns" if "Warning" in output else "accepts"
+        return [verdict, *re.findall(r"(?m)^COMPOSE_FILE=(.*)", output)]
+
+
+@pytest.fixture
+def idle(compose, directory):
+    return Idle(compose, directory)
+
+
+def test_other_files_are_refused_until_they_are_listed(idle):
+    idle.create("-f", "compose.yaml", "-f", PROD)
+    for words in "backups", "restore a", "recover quoral1", "upgrade a", "secret restore", "secret save", "keys":
+        assert idle.verdict(*words.split()) == ["refuses", BOTH, DEFAULT]
+    assert idle.verdict("-f", "compose.yaml", "--file=" + PROD, "restore", "a") == ["refuses", BOTH]
+    assert idle.verdict("deploy", "-f", idle.path.name + "/compose.yaml", cwd="..") == ["refuses", "compose.yaml"]
+    assert idle.verdict(COMPOSE_FILE="compose.yaml") == ["warns", BOTH, "compose.yaml"]
+    assert idle.verdict(COMPOSE_FILE="{0}/compose.yaml:{0}/{1}".format(idle.path.name, PROD), cwd="..") == ["accepts"]
+    assert idle.verdict(COMPOSE_FILE="./compose.yaml;compose.backup.yaml;" + PROD,
+                        COMPOSE_PATH_SEPARATOR=";") == ["accepts"]
+    idle.write(".env", 'export COMPOSE_FILE="%s" # for development\r' % DEFAULT)
+    assert idle.verdict() == ["warns", BOTH, DEFAULT]
+    idle.write(".env", "COMPOSE_FILE=compose.yaml\nCOMPOSE_FILE=" + BOTH)
+    assert idle.verdict() == ["accepts"]
+
+
+def test_a_moved_directory_or_a_deleted_file_is_no_difference(idle):
+    idle.create("-f", "compose.yaml", "-f", PROD, "-f", "../shared.yaml")
+    idle.move()
+    listed = "%s:%s/shared.yaml" % (BOTH, idle.path.parent)
+    assert idle.verdict() == ["refuses", listed, DEFAULT]
+    assert idle.verdict(COMPOSE_FILE=BOTH + ":../shared.yaml") == ["accepts"]
+    for name in PROD, "../shared.yaml":
+        (idle.path / name).unlink()
+    assert idle.verdict() == ["refuses", "compose.yaml", DEFAULT]
+    (idle.path / "compose.override.yaml").unlink()
+    (idle.path / "compose.yaml").rename(idle.path / "docker-compose.yml")
+    assert idle.verdict() == ["accepts"]
+
+
+def test_default_files_are_recognized_however_they_were_named(idle):
+    idle.create()
+    assert idle.verdict() == ["accepts"]
+    idle.create("-f", idle.path.name + "/compose.yaml", "-f", idle.path / "compose.override.yaml", cwd="..")
+    assert idle.verdict() == ["accepts"]
+    (idle.path / "other").mkdir()
+    idle.create(cwd="other")
+    assert idle.verdict() == ["accepts"]
+    shutil.copy(idle.path / "compose.yaml", idle.path / "other")
+    idle.create("-f", "other/compose.yaml")
+    assert idle.verdict() == ["refuses", "other/compose.yaml", DEFAULT]
+    shutil.copy(idle.path / "compose.yaml", idle.path / "docker-compose.yml")
+    idle.create()
+    assert idle.verdict() == ["accepts"]
+
+
+def test_an_env_file_is_refused_while_it_has_other_settings(idle):
+    idle.write("my prod.env", "# production\nPASSWORD='very secret'\nSTAGE=prod\nQUORAL_IMAGE=old")
+    idle.write(".env", "STAGE=dev")
+    idle.create("--env-file", "my prod.env")
+    idle.move()
+    output = idle.ask(COMPOSE_FILE=DEFAULT)
+    assert sorted(output.splitlines()[:3]) == ["PASSWORD", "QUORAL_IMAGE", "STAGE"] and "secret" not in output
+    assert "--env-file my prod.env, so nothing was changed" in output and NEXT_CHECK not in output
+    idle.write(".env", "STAGE=dev\nPASSWORD=very secret\nexport STAGE=prod # copied\nQUORAL_IMAGE=upgraded")
+    assert idle.verdict() == ["accepts"]
+    for name in ".env", "my prod.env":
+        (idle.path / name).unlink()
+    assert idle.verdict() == ["accepts"]
+
+
+def test_deploy_keeps_the_settings_and_a_restore_shows_its_volumes(build, compose, directory):
+    project = SmallDeployment(build, compose, directory)
+    project.start(1)
+    project.check_cluster()
+    project.follow("Take a backup")
+    os.remove(directory + "/.env")
+    project.expect_failure(DEPLOY, "\nCOMPOSE_FILE=compose.yaml:prod.yaml\nCOMPOSE_FILE=compose.yaml\n")
+    project.add_second_file()
+    project.say("down", "-t", "0")
+    output = project.type(commands("Restore a backup")[-1])
+    assert "this uses COMPOSE_FILE=compose.yaml:prod.yaml\n" in output
+    for member in MEMBERS:
+        assert re.search(r"the volumes of %s:.* %s\b" % (member, project.volume(member)), output), output
+
+
+def test_deploy_reads_instances_although_the_zeromq_port_is_closed(build, compose, directory):
+    """With compose.tls.yaml, a member's quoralctl cannot use that port either."""
+    project = SmallDeployment(build, compose, directory)
+    project.edit("    QUORAL_JOIN:", "    QUORAL_NATIVE_ENDPOINTS: 127.0.0.1:1\n    QUORAL_JOIN:")
+    project.type("docker compose up -d worker")
+    member = project.container("quoral1")
+    until("the worker is registered", lambda: "/resize/" in ctl(member, "get", "--prefix", "/services/"))
+    output = project.type(DEPLOY)
+    assert "deployed worker" in output and "no instance in Quoral" not in output, output
