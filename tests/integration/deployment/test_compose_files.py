@@ -115,7 +115,7 @@ def test_an_env_file_is_refused_while_it_has_other_settings(idle):
     output = idle.ask(COMPOSE_FILE=DEFAULT)
     assert sorted(output.splitlines()[:3]) == ["PASSWORD", "QUORAL_IMAGE", "STAGE"] and "secret" not in output
     assert "--env-file my prod.env, so nothing was changed" in output and NEXT_CHECK not in output
-    idle.write(".env", "STAGE=dev\nPASSWORD=very secret\nexport STAGE=prod # copied\nQUORAL_IMAGE=upgraded")
+    idle.write(".env", "STAGE=dev\nPASSWORD=very secret\nexport STAGE=prod # copied\nQUORAL_IMAGE=old")
     assert idle.verdict() == ["accepts"]
     for name in ".env", "my prod.env":
         (idle.path / name).unlink()

@@ -23,9 +23,13 @@ members() { grep -o 'quoral[0-9]' <<<"$*"; }
 case "$*" in
     'compose config') echo services:; printf "  quoral%d:\n    image: ${QUORAL_IMAGE:-0.23}\n" ${MEMBERS:-1 2 3} ;;
     "diff $IN_LAYER") echo A /tmp/data/member/store ;;
-    'compose ps '*) members "$@" ;;
+    'compose ps '*) [[ $REMOVED ]] || members "$@" ;;
     'compose up '*) for member in $(members "$@"); do echo "$QUORAL_IMAGE" >$member; echo $member >>restarts; done ;;
     *config_files*) echo "$FILES" ;;
+    *working_dir*) echo "$STARTED_IN" ;;
+    *environment_file*) echo "$ENV_FILE" ;;
+    *'== the volumes'*) echo "volumes of <$last>" ;;
+    'compose run -d '*) printf 'Step 1/9\none-off\n' ;;
     *State.Status*) [[ $DOWN == *$last=$(<$last)* ]] && echo restarting || echo running healthy ;;
     *RestartCount*) echo 3 ;;
     'inspect '*Image*) cat $last ;;
@@ -115,6 +119,54 @@ def test_upgrade_uses_only_the_files_that_the_members_were_started_with(upgrade,
     assert (code, restarts) == (1, "") and "\nCOMPOSE_FILE=compose.yaml:prod.yaml\n" in output
     code, restarts, output = upgrade(NEWER, FILES="compose.yaml,prod.yaml", COMPOSE_FILE="compose.yaml:prod.yaml")
     assert (code, restarts) == (0, "231") and "Warning" not in output
+
+
+@pytest.fixture
+def script(upgrade, directory):
+    """Returns the output of any command, in a project with a compose.yaml."""
+    def output_of(*words, path=directory, **variables):
+        return run(path + "/quoral-compose", *words, check=False, cwd=directory,
+                   env={"PATH": directory + ":/usr/bin:/bin", "FILES": "compose.yaml", **variables})[1]
+
+    pathlib.Path(directory, "compose.yaml").touch()
+    return output_of
+
+
+def test_a_restore_does_not_take_another_image_than_that_of_the_env_file(script, directory):
+    pathlib.Path(directory, "prod.env").write_text("QUORAL_IMAGE=0.23\n")
+    pathlib.Path(directory, ".env").write_text("QUORAL_IMAGE=development\n")
+    assert "started with --env-file prod.env" in script("restore", "a", ENV_FILE="prod.env")
+    assert "all members run" in script("upgrade", NEWER, ENV_FILE="prod.env")
+
+
+def test_a_subdirectory_is_not_taken_for_a_move_behind_a_symbolic_link(script, directory):
+    other = pathlib.Path(directory, "other").resolve()
+    other.mkdir()
+    (other / "compose.yaml").touch()
+    pathlib.Path(directory, "link").symlink_to(".")
+    output = script("backups", path=directory + "/link", FILES="other/compose.yaml", STARTED_IN=str(other))
+    assert "\nCOMPOSE_FILE=other/compose.yaml\nCOMPOSE_FILE=compose.yaml\n" in output
+
+
+def test_a_restore_shows_its_volumes_although_compose_builds_the_image(script):
+    assert script("restore", "a", REMOVED="1").count("volumes of <one-off>") == 3
+
+
+def test_a_backup_after_f_is_not_recommended_as_a_compose_file(script):
+    assert "COMPOSE_FILE=" not in script("restore", "-f", "backup.db")
+    assert "\nCOMPOSE_FILE=prod.yml\n" in script("-f", "prod.yml", "restore", "backup.db")
+
+
+@pytest.mark.parametrize("before, after", [
+    ("", "compose.yaml:compose.override.yaml:compose.tls.yaml:compose.native.yaml"),
+    ("compose.yaml:${STAGE}.yaml", "compose.yaml:${STAGE}.yaml:compose.tls.yaml:compose.native.yaml"),
+    ("compose.yaml:compose.tls.yaml:$STAGE.yaml", "compose.yaml:compose.tls.yaml:$STAGE.yaml")])
+def test_keys_keeps_the_files_of_the_project(script, directory, before, after):
+    pathlib.Path(directory, "compose.override.yaml").touch()
+    settings = pathlib.Path(directory, ".env")
+    settings.write_text(before and "COMPOSE_FILE=%s\n" % before)
+    output = script("keys", REMOVED="1")
+    assert "COMPOSE_FILE=" + after in settings.read_text().splitlines(), output
 
 
 def parse(function, text, *arguments, setup="config=$(cat)"):
