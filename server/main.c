@@ -11,6 +11,7 @@
 #include "messages/limits.h"
 #include "messages/version.h"
 #include "base/containers/hash_shell.h"
+#include "server/check_config_shell.h"
 #include "server/joining/own_address_shell.h"
 #include "server/log/fatal_shell.h"
 #include "server/log/notify_shell.h"
@@ -156,6 +157,8 @@ int main(int argc, char **argv)
         code = 0;
     } else if (code < 0 && options.action == OPTIONS_HEALTH) {
         code = health_socket_query(stdout);
+    } else if (code < 0 && options.action == OPTIONS_CHECK_CONFIG) {
+        code = check_config_run(&options, log);
     } else if (code < 0 && (options.action == OPTIONS_RESTORE || options.action == OPTIONS_RESET)) {
         code = restore_shell_run(&options);
     } else if (code < 0 && options.action == OPTIONS_RECOVER) {

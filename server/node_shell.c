@@ -26,6 +26,7 @@
 #include "server/monitoring/health_socket_shell.h"
 #include "server/listeners/log_listeners_shell.h"
 #include "server/security/node_auth_shell.h"
+#include "server/security/node_curve_shell.h"
 #include "server/storage/node_data_shell.h"
 #include "server/process/node_descriptors_shell.h"
 #include "server/listeners/node_dns_shell.h"
@@ -90,29 +91,6 @@ static void log_for_core(void *context, log_level_t level, actor_id_t actor, con
                          const log_field_t *fields)
 {
     log_listeners_write(context, level, actor_name(actor), text, fields);
-}
-
-static void log_for_curve(void *context, log_level_t level, const char *text,
-                          const log_field_t *fields)
-{
-    log_write(context, level, "curve", text, fields);
-}
-
-/* Must run before any socket that uses CURVE is created. */
-static char *start_curve(node_t *self)
-{
-    const options_t *options = self->options;
-    curve_cfg_t cfg = {.secret_key = {[CURVE_PEER] = options->peer_curve_secret_key,
-                                      [CURVE_NATIVE] = options->native_curve_secret_key},
-                       .allowed_keys = {[CURVE_PEER] = options->peer_curve_allowed_keys,
-                                        [CURVE_NATIVE] = options->native_curve_allowed_keys},
-                       .peer_urls =
-                           options->advertise_peer_is_given ? &options->advertise_peer : NULL,
-                       .secret = self->secret.shared,
-                       .metrics = &self->metrics[ACTOR_NONE],
-                       .log = log_for_curve,
-                       .log_context = self->log};
-    return curve_start(&cfg, &self->curve);
 }
 
 static node_join_cfg_t join_cfg(const node_t *self)
@@ -443,7 +421,9 @@ static char *assemble(node_t *self, node_failure_t *failure)
     error = node_descriptors_begin(self->options, self->log, &self->metrics[ACTOR_NONE]);
     error = error ? error : node_libc_start(self->options, self->log, &self->affinity);
     error = error ? error : node_secret_init(&self->secret, self->options);
-    error = error ? error : start_curve(self);
+    error = error ? error
+                  : node_curve_start(self->options, self->secret.shared, &self->metrics[ACTOR_NONE],
+                                     self->log, &self->curve);
     if (!error && data_dir_lock(&self->dir, io_posix(), &dir, &error) == 0) {
         error = node_secret_guard_data(self->options, self->dir);
         error = error ? error : node_tls_open(self->options, self->log, &self->tls);

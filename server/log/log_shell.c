@@ -2,10 +2,12 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <libgen.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/time/clock_shell.h"
@@ -118,6 +120,37 @@ char *log_open(const log_options_t *options, log_t **log_p)
         log_file_start(self->rotating, warn, self);
     }
     *log_p = self;
+    return NULL;
+}
+
+/* Returns the errno with which open_output would fail for a file, or 0. A rotated log creates missing directories. */
+static int predict_open(const char *name, bool rotates)
+{
+    struct stat info;
+    if (stat(name, &info) == 0 && S_ISDIR(info.st_mode)) {
+        return EISDIR;
+    }
+    char *copy = xstrdup(name);
+    char *path = copy;
+    int code = access(path, W_OK) == 0 ? 0 : errno;
+    for (bool climbs = true; code == ENOENT && climbs; climbs = rotates && strlen(path) > 1) {
+        path = dirname(path);
+        code = access(path, W_OK) == 0 ? 0 : errno;
+    }
+    free(copy);
+    return code;
+}
+
+char *log_check(const log_options_t *options)
+{
+    for (size_t i = 0; i < options->output_count; i++) {
+        const char *name = options->outputs[i];
+        bool is_stream = strcmp(name, "stderr") == 0 || strcmp(name, "stdout") == 0;
+        int code = is_stream ? 0 : predict_open(name, options->rotates);
+        if (code != 0) {
+            return xasprintf("cannot open the log: open %s: %s", name, strerror(code));
+        }
+    }
     return NULL;
 }
 

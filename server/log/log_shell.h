@@ -8,6 +8,8 @@ typedef struct log log_t;
 
 /* NULL = *log_p is open; else why not (an output cannot be opened), yours. */
 char *log_open(const log_options_t *options, log_t **log_p) __attribute__((warn_unused_result));
+/* Returns why log_open would fail, which the caller frees, or NULL. Creates no file. */
+char *log_check(const log_options_t *options) __attribute__((warn_unused_result));
 /* To stderr, for what goes wrong before there are options. */
 log_t *log_open_default(void);
 /* Flushes the log first. Accepts NULL; nulls the pointer. No thread may write any more. */

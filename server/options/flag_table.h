@@ -166,6 +166,7 @@
     X(NO_FSYNC, "unsafe-no-fsync", BOOL, "false", ON, UNSAFE, true, "", "Disable fsync. A power failure can lose acknowledged writes.") \
     \
     X(CONFIG_FILE, "config-file", STRING, "", ON, PROGRAM, false, "", "Path to the configuration file; other flags and the environment are then ignored.") \
+    X(CHECK_CONFIG, "check-config", BOOL, "false", ON, PROGRAM, false, "", "Check the settings and the files that they name, and exit.") \
     X(VERSION, "version", BOOL, "false", ON, PROGRAM, false, "", "Print the version and exit.") \
     X(PRINT_WIRING, "print-wiring", BOOL, "false", ON, PROGRAM, false, "", "Print the actors and their connections in Graphviz format and exit.") \
     X(HEALTH, "health", BOOL, "false", ON, PROGRAM, false, "", "Check the health of the member in this container and exit.")

@@ -267,6 +267,7 @@ static int parse(flag_set_t *flags, int argc, char *const *argv, char *const *en
         self->action = OPTIONS_HEALTH;
         return 0;
     }
+    bool only_checks = flags->values[FLAG_CHECK_CONFIG].yes; /* a file replaces the flags */
     code = load_values(flags, environment, read_file, self);
     if (code == 0 && options_needs_packaged_file(flags, self)) {
         code = load_file(flags, "/etc/quoral/quorald.yaml", read_file, self);
@@ -293,6 +294,7 @@ static int parse(flag_set_t *flags, int argc, char *const *argv, char *const *en
     for (; checked < self->note_count; checked++) {
         self->notes[checked].text = options_locate(self, self->notes[checked].text);
     }
+    self->action = only_checks ? OPTIONS_CHECK_CONFIG : self->action;
     return error ? fail(self, options_locate(self, error)) : 0;
 }
 

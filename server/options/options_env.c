@@ -93,7 +93,8 @@ static flag_t find_flag(const char *variable)
 /* Asks for something else than a server. */
 static bool is_command(flag_t flag)
 {
-    return flag == FLAG_VERSION || flag == FLAG_PRINT_WIRING || flag == FLAG_HEALTH;
+    return flag == FLAG_VERSION || flag == FLAG_PRINT_WIRING || flag == FLAG_HEALTH ||
+           flag == FLAG_CHECK_CONFIG;
 }
 
 /* A variable of client programs, which are often started from the same shell as the server. */

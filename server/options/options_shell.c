@@ -172,6 +172,10 @@ int options_load(int argc, char *const *argv, char *const *environment, options_
     case OPTIONS_RECOVER:
     case OPTIONS_PRINT_WIRING:
     case OPTIONS_HEALTH: return -1;
+    case OPTIONS_CHECK_CONFIG:
+        *log_p = log_open_default();
+        write_notes(options, *log_p);
+        return -1;
     case OPTIONS_RUN: break;
     }
     char *error = log_open(&options->log, log_p);

@@ -202,6 +202,7 @@ TEST(test_actions)
         {"--version --heartbeat-interval=0", OPTIONS_VERSION},
         {"--print-wiring", OPTIONS_PRINT_WIRING},
         {"--health", OPTIONS_HEALTH},
+        {"--check-config", OPTIONS_CHECK_CONFIG},
         {"--version=false --", OPTIONS_RUN},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
