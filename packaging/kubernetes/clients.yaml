@@ -20,7 +20,12 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      securityContext: {runAsNonRoot: true, runAsUser: 2379, runAsGroup: 2379, fsGroup: 2379}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 2379
+        runAsGroup: 2379
+        fsGroup: 2379
+        seccompProfile: {type: RuntimeDefault}
       containers:
         - name: worker
           image: quoral
@@ -34,6 +39,11 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - {name: QUORAL_CREDENTIALS, value: /credentials}
             - {name: QUORALCTL_NATIVE_ENDPOINTS, value: "quoral-0.quoral:2383,quoral-1.quoral:2383,quoral-2.quoral:2383"}
+          readinessProbe: # a rollout keeps the old pod until the new one has registered
+            exec:
+              command: [sh, -c, 'quoralctl service list resize | grep -q "[ /]$POD_IP:[0-9]* ready"']
+            timeoutSeconds: 10
+          securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           volumeMounts:
             - {name: credentials, mountPath: /credentials, readOnly: true}
       volumes:
@@ -54,7 +64,12 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      securityContext: {runAsNonRoot: true, runAsUser: 2379, runAsGroup: 2379, fsGroup: 2379}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 2379
+        runAsGroup: 2379
+        fsGroup: 2379
+        seccompProfile: {type: RuntimeDefault}
       containers:
         - name: subscriber
           image: quoral
@@ -64,6 +79,7 @@ spec:
           env:
             - {name: QUORAL_CREDENTIALS, value: /credentials}
             - {name: QUORALCTL_NATIVE_ENDPOINTS, value: "quoral-0.quoral:2383,quoral-1.quoral:2383,quoral-2.quoral:2383"}
+          securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           volumeMounts:
             - {name: credentials, mountPath: /credentials, readOnly: true}
       volumes:

@@ -1,7 +1,7 @@
 # docs/guides/kubernetes.md shows how to install this chart.
 
-# The Quoral image in your registry, as a string or as {repository, tag, pullPolicy}. The tag defaults to the
-# chart's version. global.imageRegistry applies if the image names no registry.
+# The Quoral image in your registry, as a string or as {repository, tag, digest, pullPolicy}. The tag defaults to
+# the chart's version. A digest overrides the tag. global.imageRegistry applies if the image names no registry.
 # image: registry.example/quoral:0.15.0
 
 # The Kubernetes secret that has cluster.secret from `quoralutl init`. It needs Quoral 0.15.0 or later.
@@ -78,3 +78,5 @@ volumeMounts: []
 nodeSelector: {}
 tolerations: []
 affinity: {}
+priorityClassName: ""
+topologySpreadConstraints: [] # labelSelector defaults to the members' pods

@@ -19,7 +19,12 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      securityContext: {runAsNonRoot: true, runAsUser: 2379, runAsGroup: 2379, fsGroup: 2379}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 2379
+        runAsGroup: 2379
+        fsGroup: 2379
+        seccompProfile: {type: RuntimeDefault}
       containers:
         - name: worker
           image: quoral
@@ -32,6 +37,11 @@ spec:
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - {name: QUORAL_CREDENTIALS, value: /credentials/app.creds}
+          readinessProbe: # a rollout keeps the old pod until the new one has registered
+            exec:
+              command: [sh, -c, 'quoralctl service list resize | grep -q "[ /]$POD_IP:[0-9]* ready"']
+            timeoutSeconds: 10
+          securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           volumeMounts:
             - {name: credentials, mountPath: /credentials, readOnly: true}
       volumes:
@@ -52,7 +62,12 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      securityContext: {runAsNonRoot: true, runAsUser: 2379, runAsGroup: 2379, fsGroup: 2379}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 2379
+        runAsGroup: 2379
+        fsGroup: 2379
+        seccompProfile: {type: RuntimeDefault}
       containers:
         - name: subscriber
           image: quoral
@@ -61,6 +76,7 @@ spec:
           args: [service, watch, resize]
           env:
             - {name: QUORAL_CREDENTIALS, value: /credentials/app.creds}
+          securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           volumeMounts:
             - {name: credentials, mountPath: /credentials, readOnly: true}
       volumes:

@@ -1,6 +1,7 @@
 """Lints and renders the Helm chart, installs it in a real kube-apiserver, and runs its pods' commands.
 
-Here, test_kubernetes.py replaces the controllers and the kubelet. The tests need Go and root.
+Here, test_kubernetes.py replaces the controllers and the kubelet, for cases that tests/kubernetes/guide.py does not
+reach. The tests need Go and root.
 """
 
 import json
@@ -11,16 +12,19 @@ import shutil
 import subprocess
 
 import pytest
+import yaml
 
-from deployment.test_kube_apiserver import built, on_members
+from deployment.test_kube_apiserver import built, on_members, standalone
 from deployment.test_kubernetes import (CHART, MANIFEST, POLL_S, SECURED, StatefulSet, objects_in, plain_manifest,
                                         repair_and_scale, started)
-from harness import released
+from harness import released, support
 from harness.support import wait_until
 
 pytestmark = [pytest.mark.hunt, pytest.mark.long]
 
 IMAGE = "--set=image=quoral"
+DIGEST = "sha256:" + "0" * 64
+SERVER = ["--kube-apiserver=https://127.0.0.1:6443", "--kube-insecure-skip-tls-verify", "--kube-token=word"]
 CONVENTIONAL_VALUES = {
     "image": {"repository": "team/quoral", "tag": 20261228, "pullPolicy": "Always"}, "replicaCount": 4,
     "global": {"imageRegistry": "registry.example", "imagePullSecrets": ["all"]}, "imagePullSecrets": [{"name": "own"}],
@@ -28,7 +32,11 @@ CONVENTIONAL_VALUES = {
     "podSecurityContext": {"fsGroup": 0, "runAsUser": 1000680000}, "securityContext": {"readOnlyRootFilesystem": False},
     "service": {"type": "ClusterIP", "port": 2379, "annotations": {"e": "f"}}, "livenessProbe": {"periodSeconds": 20},
     "ingress": {"enabled": False}, "autoscaling": {"enabled": False},
-    "nodeSelector": {"disk": "ssd"}, "tolerations": [{"operator": "Exists"}],
+    "nodeSelector": {"disk": "ssd"}, "tolerations": [{"operator": "Exists"}], "priorityClassName": "high",
+    "topologySpreadConstraints": [
+        {"maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "DoNotSchedule"},
+        {"maxSkew": 1, "topologyKey": "rack", "whenUnsatisfiable": "ScheduleAnyway",
+         "labelSelector": {"matchLabels": {"a": "b"}}}],
     "affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": "zone"}]}},
     "volumes": [{"name": "tmp", "emptyDir": {}}], "volumeMounts": [{"name": "tmp", "mountPath": "/tmp"}],
     "settings": {"QUORAL_QUOTA_BACKEND_BYTES": 8589934592, "QUORAL_STRICT_RECONFIG_CHECK": False}}
@@ -96,7 +104,10 @@ def test_values_from_helm_create_take_effect(helm):
     assert pod["imagePullSecrets"] == [{"name": "own"}, {"name": "all"}]
     assert pod["securityContext"].items() > CONVENTIONAL_VALUES["podSecurityContext"].items()
     assert container["securityContext"].items() > CONVENTIONAL_VALUES["securityContext"].items()
-    assert all(pod[key] == CONVENTIONAL_VALUES[key] for key in ("nodeSelector", "tolerations"))
+    assert all(pod[key] == CONVENTIONAL_VALUES[key] for key in ("nodeSelector", "tolerations", "priorityClassName"))
+    default, own = CONVENTIONAL_VALUES["topologySpreadConstraints"]
+    assert pod["topologySpreadConstraints"] == [
+        dict(default, labelSelector=objects["StatefulSet"]["spec"]["selector"]), own]
     assert pod["volumes"][-1]["name"] == container["volumeMounts"][-1]["name"] == "tmp"
     assert objects["Service"]["metadata"]["annotations"] == {"e": "f"}
     assert container["livenessProbe"].items() > CONVENTIONAL_VALUES["livenessProbe"].items()
@@ -117,6 +128,12 @@ def test_values_from_helm_create_take_effect(helm):
 ])
 def test_value_is_rendered(helm, value, expected):
     assert expected in " ".join(helm("template", "quoral", CHART, IMAGE, "--set=" + value).split())
+
+
+@pytest.mark.parametrize("tag, expected", [("", "quoral@"), ("1", "quoral:1@")])
+def test_digest_pins_the_image(helm, tag, expected):
+    values = "--set=image.repository=quoral,image.tag=%s,image.digest=%s" % (tag, DIGEST)
+    assert 'image: "%s%s"' % (expected, DIGEST) in helm("template", "quoral", CHART, values)
 
 
 def test_earlier_values_keep_their_image_and_get_no_memory_limit(helm):
@@ -230,16 +247,76 @@ def test_apiserver_accepts_the_chart_and_the_manifest(helm, apiserver_programs, 
     def stored():
         return objects_in(kube("get", "statefulset", "quoral", "-o", "yaml"))["StatefulSet"]["spec"]
 
-    server = ["--kube-apiserver=https://127.0.0.1:6443", "--kube-insecure-skip-tls-verify", "--kube-token=word"]
-    helm("install", "quoral", CHART, IMAGE, *server)
+    helm("install", "quoral", CHART, IMAGE, *SERVER)
     installed = stored()
     assert installed["template"]["spec"]["containers"][0]["resources"]["limits"] == {"memory": "2Gi"}
-    upgrade = ["upgrade", "quoral", CHART, "--reuse-values", *server]
+    upgrade = ["upgrade", "quoral", CHART, "--reuse-values", "--no-hooks", *SERVER]  # no kubelet runs the jobs
     helm(*upgrade, "--set=replicas=5")
     assert stored() == dict(installed, replicas=5), "scaling must not restart the pods"
     assert "installed with founders=3" in helm.run(*upgrade, "--set=founders=5").stderr
     helm(*upgrade, "--set=settings.QUORAL_LOG_LEVEL=debug")
     assert stored()["template"] != installed["template"], "a new setting must restart the pods"
     helm(*upgrade, "--set=backup.claim=shared")
-    helm("install", "other", CHART, *EVERY_VALUE, *server)
-    helm("install", "third", CHART, *CONVENTIONAL, *server)
+    helm("install", "other", CHART, *EVERY_VALUE, *SERVER)
+    helm("install", "third", CHART, *CONVENTIONAL, *SERVER)
+
+
+@pytest.fixture
+def apiserver(apiserver_programs, network, build):
+    kube = standalone(apiserver_programs, support.scratch("helm"), "--etcd-servers=http://127.0.0.1:2379")
+    kube.popen([build.server], kube.directory + "/store.log")
+    kube.start()
+    return kube
+
+
+def test_upgrade_is_checked_only_if_the_image_or_a_setting_changes(helm, apiserver):
+    def jobs(*values):
+        release = json.loads(helm("upgrade", "quoral", CHART, "--reuse-values", "--dry-run=server", "-o=json", *values,
+                                  *SERVER))
+        return [yaml.safe_load(hook["manifest"])["spec"]["template"] for hook in release.get("hooks", [])]
+
+    assert "kind: Job" not in helm("template", "quoral", CHART, "--is-upgrade", *CONVENTIONAL)
+    assert "kind: Job" not in helm("install", "quoral", CHART, "--dry-run=server", *CONVENTIONAL, *SERVER)
+    helm("install", "quoral", CHART, *CONVENTIONAL, *SERVER)
+    assert not jobs() and not jobs("--set=replicaCount=5,stopped=true,resources.limits.memory=4Gi")
+    for change in ("image.tag=2", "image.digest=" + DIGEST, "secret=other", "clusterSecret=s", "backup.claim=shared"):
+        assert len(jobs("--set=" + change)) == 2, change
+
+    members = json.loads(apiserver("get", "statefulset", "db", "-o=json"))["spec"]["template"]
+    pull, check = jobs("--set=settings.QUORAL_LOG_LEVEL=$(POD_NAME),serviceAccount.name=not-created-yet")
+    for job in (pull, check):
+        assert not job["metadata"]["labels"].keys() & members["metadata"]["labels"].keys()
+        assert not job["spec"].keys() & {"affinity", "topologySpreadConstraints"}
+        for key in ("imagePullSecrets", "serviceAccountName", "nodeSelector", "tolerations", "securityContext"):
+            assert job["spec"][key] == members["spec"][key]
+    assert {"name": "QUORAL_LOG_LEVEL", "value": "$$(POD_NAME)"} in check["spec"]["containers"][0]["env"]
+
+
+def test_notes_warn_that_the_global_storage_class_is_ignored(helm, apiserver):
+    def notes(values):
+        return helm("install", "quoral", CHART, IMAGE, "--dry-run", "--set=" + values, *SERVER).split("NOTES:")[1]
+
+    assert "set storage.className" in notes("global.storageClass=fast")
+    assert "WARNING" not in notes("global.storageClass=fast,storage.className=fast") + notes("replicas=3")
+
+
+def test_upgrade_keeps_the_name_and_the_secret(helm, apiserver):
+    helm("install", "quoral", CHART, IMAGE, "--set=clusterSecret=s", *SERVER)
+    upgrade = ["upgrade", "quoral", CHART, *SERVER]
+    assert "runs with a cluster secret" in helm.run(*upgrade, IMAGE).stderr
+    assert "set fullnameOverride=quoral" in helm.run(*upgrade, "--reuse-values", "--set=nameOverride=db").stderr
+
+
+def test_subchart_upgrades_and_installs_beside_its_parent(helm, apiserver, tmp_path):
+    shop = tmp_path / "shop"
+    helm("create", shop)
+    released.unpack("0.14.0", tmp_path, "packaging/helm")  # the last chart without clusterSecret
+    shutil.copytree(tmp_path / "packaging/helm/quoral", shop / "charts/quoral")
+    helm("install", "old", shop, *SERVER)
+    shutil.rmtree(shop / "charts/quoral")
+    shutil.copytree(CHART, shop / "charts/quoral")
+    for flags in ([], ["--reuse-values"]):
+        helm("upgrade", "old", shop, "--no-hooks", *flags, *SERVER)
+    helm("install", "shop", shop, "--set=global.imageRegistry=registry.example,quoral.clusterSecret=s", *SERVER)
+    assert apiserver("get", "statefulsets", "-o=jsonpath={.items[*].metadata.name}") == "old shop-quoral"
+    assert "limits" not in apiserver("get", "statefulset", "old", "-o=yaml")

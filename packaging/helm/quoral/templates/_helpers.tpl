@@ -49,6 +49,25 @@ alias of this chart, or by a parent from `helm create` whose name it contains. A
 {{- ternary . (toJson .) (kindIs "string" .) }}
 {{- end }}
 
+{{/* The server's variables, as a JSON object of strings. */}}
+{{- define "quoral.settings" -}}
+{{- $settings := deepCopy (.Values.settings | default dict) }}
+{{- if eq (toString $settings.QUORAL_AUTO_COMPACTION_RETENTION) "default" }}
+  {{- $_ := set $settings "QUORAL_AUTO_COMPACTION_RETENTION" "1h" }}
+  {{- if not (hasKey $settings "QUORAL_COMPACT_WHEN_FULL") }}
+    {{- $_ := set $settings "QUORAL_COMPACT_WHEN_FULL" true }}
+  {{- end }}
+{{- end }}
+{{- range $key, $value := $settings }}
+  {{- $_ := set $settings $key (include "quoral.text" $value) }}
+{{- end }}
+{{- toJson $settings }}
+{{- end }}
+
+{{- define "quoral.checksum" -}}
+{{- toYaml .Values.settings | sha256sum | trunc 16 }}
+{{- end }}
+
 {{/* The --join flag, which lists the founders' host names. */}}
 {{- define "quoral.join" -}}
 {{- $name := include "quoral.name" . }}
@@ -112,7 +131,8 @@ alias of this chart, or by a parent from `helm create` whose name it contains. A
 {{- else if kindIs "map" $image }}
   {{- $policy = $image.pullPolicy | default $policy }}
   {{- $repository := $image.repository | default (and $registry "quoral") | required "set image or image.repository to the Quoral image in your registry" }}
-  {{- $image = print $repository ":" (include "quoral.text" ($image.tag | default .Chart.AppVersion)) }}
+  {{- $tag := include "quoral.text" ($image.tag | default (ternary .Chart.AppVersion "" (not $image.digest))) }}
+  {{- $image = list (list $repository $tag | compact | join ":") $image.digest | compact | join "@" }}
 {{- end }}
 {{- if and $registry (not (regexMatch "^(localhost|[^/]*[.:][^/]*)/" $image)) }}
   {{- $image = print (trimSuffix "/" $registry) "/" $image }}
@@ -149,6 +169,43 @@ cannot reach the cluster, only clusterSecret shows that the values are not those
   {{- $affinity = mergeOverwrite $affinity (dict "podAntiAffinity" (dict $key $rules)) }}
 {{- end }}
 {{- toYaml $affinity }}
+{{- end }}
+
+{{/* The fields that the members' pods share with those that check an upgrade. */}}
+{{- define "quoral.pod" -}}
+{{- with .Values.priorityClassName }}
+priorityClassName: {{ quote . }}
+{{- end }}
+{{- with .Values.nodeSelector }}
+nodeSelector: {{ toJson . }}
+{{- end }}
+{{- with .Values.tolerations }}
+tolerations: {{ toJson . }}
+{{- end }}
+{{- with concat (.Values.imagePullSecrets | default list) ((.Values.global).imagePullSecrets | default list) }}
+imagePullSecrets:
+  {{- range . }}
+  - {{ ternary (dict "name" .) . (kindIs "string" .) | toJson }}
+  {{- end }}
+{{- end }}
+enableServiceLinks: false # their variables also start with QUORAL_, and would be read as settings
+securityContext:
+  {{- include "quoral.override" (list "quoral.podSecurityContext" .Values.podSecurityContext) | nindent 2 }}
+{{- end }}
+
+{{- define "quoral.mounts" -}}
+- {name: data, mountPath: /var/lib/quoral}
+{{- if .Values.clusterSecret }}
+- {name: secret, mountPath: /secret, readOnly: true}
+{{- else }}
+- {name: certificates, mountPath: /certificates, readOnly: true}
+{{- end }}
+{{- if .Values.backup.claim }}
+- {name: backups, mountPath: /backups}
+{{- end }}
+{{- range .Values.volumeMounts }}
+- {{ toJson . }}
+{{- end }}
 {{- end }}
 
 {{/* Takes the name of a template with defaults, and the fields that replace them, even with false or 0. */}}

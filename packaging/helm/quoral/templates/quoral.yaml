@@ -1,6 +1,7 @@
 {{- include "quoral.check" . }}
 {{- $name := include "quoral.name" . | quote }}
 {{- $flags := include "quoral.flags" . | fromYamlArray }}
+{{- $selector := dict "matchLabels" (dict "app.kubernetes.io/name" (include "quoral.name" .)) }}
 {{- $account := .Values.serviceAccount | default dict }}
 {{- /* With certificate files, the metrics listener has the default port of ZeroMQ requests. */}}
 {{- $ports := ternary (list "metrics" "zmq-publish" "zmq-requests") (list "zmq-requests" "zmq-publish" "metrics") (not .Values.clusterSecret) }}
@@ -32,15 +33,8 @@ metadata:
   name: {{ $name }}
   labels: {app.kubernetes.io/name: {{ $name }}}
 data:
-  {{- $settings := deepCopy (.Values.settings | default dict) }}
-  {{- if eq (toString $settings.QUORAL_AUTO_COMPACTION_RETENTION) "default" }}
-    {{- $_ := set $settings "QUORAL_AUTO_COMPACTION_RETENTION" "1h" }}
-    {{- if not (hasKey $settings "QUORAL_COMPACT_WHEN_FULL") }}
-      {{- $_ := set $settings "QUORAL_COMPACT_WHEN_FULL" true }}
-    {{- end }}
-  {{- end }}
-  {{- range $key, $value := $settings }}
-  {{ $key }}: {{ include "quoral.text" $value | quote }}
+  {{- range $key, $value := include "quoral.settings" . | fromJson }}
+  {{ $key }}: {{ quote $value }}
   {{- end }}
 ---
 # Gives each member its DNS name.
@@ -77,29 +71,21 @@ spec:
       labels:
         {{- merge (dict "app.kubernetes.io/name" (include "quoral.name" .)) (.Values.podLabels | default dict) | toYaml | nindent 8 }}
       annotations: # Helm restarts the pods when the settings change
-        {{- merge (dict "checksum/settings" (toYaml .Values.settings | sha256sum | trunc 16)) (.Values.podAnnotations | default dict) | toYaml | nindent 8 }}
+        {{- merge (dict "checksum/settings" (include "quoral.checksum" .)) (.Values.podAnnotations | default dict) | toYaml | nindent 8 }}
     spec:
       affinity:
         {{- include "quoral.affinity" . | nindent 8 }}
-      {{- with .Values.nodeSelector }}
-      nodeSelector: {{ toJson . }}
-      {{- end }}
-      {{- with .Values.tolerations }}
-      tolerations: {{ toJson . }}
-      {{- end }}
-      {{- with concat (.Values.imagePullSecrets | default list) ((.Values.global).imagePullSecrets | default list) }}
-      imagePullSecrets:
+      {{- with .Values.topologySpreadConstraints }}
+      topologySpreadConstraints:
         {{- range . }}
-        - {{ ternary (dict "name" .) . (kindIs "string" .) | toJson }}
+        - {{ merge (dict "labelSelector" (.labelSelector | default $selector)) . | toJson }}
         {{- end }}
       {{- end }}
       {{- if or $account.create $account.name }}
       serviceAccountName: {{ $account.name | default (include "quoral.name" .) | quote }}
       {{- end }}
       automountServiceAccountToken: {{ $account.automount | default false }}
-      enableServiceLinks: false # their variables also start with QUORAL_, and would be read as settings
-      securityContext:
-        {{- include "quoral.override" (list "quoral.podSecurityContext" .Values.podSecurityContext) | nindent 8 }}
+      {{- include "quoral.pod" . | trim | nindent 6 }}
       containers:
         - name: quoral
           {{- include "quoral.image" . | nindent 10 }}
@@ -151,18 +137,7 @@ spec:
           resources:
             {{- include "quoral.resources" . | nindent 12 }}
           volumeMounts:
-            - {name: data, mountPath: /var/lib/quoral}
-            {{- if .Values.clusterSecret }}
-            - {name: secret, mountPath: /secret, readOnly: true}
-            {{- else }}
-            - {name: certificates, mountPath: /certificates, readOnly: true}
-            {{- end }}
-            {{- if .Values.backup.claim }}
-            - {name: backups, mountPath: /backups}
-            {{- end }}
-            {{- range .Values.volumeMounts }}
-            - {{ toJson . }}
-            {{- end }}
+            {{- include "quoral.mounts" . | nindent 12 }}
       volumes:
         - name: {{ ternary "certificates" "secret" (not .Values.clusterSecret) }}
           secret: {secretName: {{ include "quoral.secret" . | quote }}, defaultMode: 0440}
