@@ -15,6 +15,7 @@ extended_packages=("${lint_packages[@]}" "${image_packages[@]}" g++ clang libcla
     node-diff) # to build the releases up to 0.19.4
 hunt_packages=(uwsgi-plugin-python3 valgrind patroni python3-etcd python3-cryptography postgresql debootstrap rsync
     runsc strace age python3-flask python3-fastapi python3-uvicorn python3-celery python3-django)
+kubelet_packages=(containernetworking-plugins procps) # containerd and runc come with Docker
 arm64_packages=(gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user)
 bench_packages=(nghttp2-client wrk nginx-light patroni python3-etcd iptables e2fsprogs
     node-diff) # to build the libraries of 0.19.4, which run beside a sick member
@@ -235,7 +236,7 @@ cmd_check_packages() {
 
 seeded_parts=(integration integration-asan integration-tsan searches searches-asan fuzzers)
 hunt_parts=("${seeded_parts[@]}" unit-tsan deployment clang-tidy arm64 debian12 debian13 debian-testing)
-optional_parts=(soak) # a round is complete without these
+optional_parts=(soak kubelets) # a round is complete without these
 
 # Parts may run in several terminals at once, and share the build directories.
 hunt_build() { (flock 9 && compile "$@") 9>"build/$1.lock"; }
@@ -258,13 +259,13 @@ hunt_part() {
         *-tsan) hunt_build tsan all ;;
         searches) hunt_build release all hunt_programs ;;
         fuzzers) hunt_build fuzz fuzzers ;;
-        soak) hunt_build release quorald quoralctl quoralutl ;;
+        soak | kubelets) hunt_build release quorald quoralctl quoralutl ;;
         debian*) ;;
         *) hunt_build release all ci_programs ;;
     esac || return
     case $1 in
         integration) prebuild build_hunt_releases "$2" && prebuild tests/kubernetes/build kube-apiserver kubectl ;;
-        deployment) prebuild tests/kubernetes/build && prebuild tests/compose/build ;;
+        deployment) prebuild tests/kubernetes/build helm kube{-apiserver,adm,ctl} && prebuild tests/compose/build ;;
     esac || return
     case $1 in
         integration) run_pytest "$1" release 'not deployment and (hunt or scaled)' --hunt "${resumable[@]}" ;;
@@ -277,6 +278,7 @@ hunt_part() {
         deployment)
             run_pytest "$1" release 'deployment and not soak and (hunt or scaled)' --hunt "${resumable[@]}" ;;
         soak) QUORAL_SOAK_MINUTES=${QUORAL_SOAK_MINUTES:-60} run_pytest "$1" release soak --hunt -n 0 -s ;;
+        kubelets) tests/kubernetes/hunt build/release "$logs/kubelets" ;;
         clang-tidy) tests/tidy/clang_tidy.py --full ;;
         arm64) tests/systems/arm64 ;;
         debian12) tests/systems/debian bookworm sh -c './dev test &&
@@ -323,7 +325,8 @@ cmd_hunt() {
     need "${build_packages[@]}" "${test_packages[@]}" "${extended_packages[@]}" "${hunt_packages[@]}"
     need_docker_tools
     mkdir -p build
-    if [[ $* != soak ]]; then
+    [[ " $* " != *" kubelets "* ]] || need "${kubelet_packages[@]}"
+    if [[ $# == 0 || " ${optional_parts[*]} " != *" $* "* ]]; then
         [[ $(uname -m) != x86_64 ]] || need "${arm64_packages[@]}"
         need_reference
         run_logged "etcd 3.5 and 3.6" build/older-etcd.log build_older_etcds

@@ -9,7 +9,6 @@ import json
 import os
 import pathlib
 import re
-import shlex
 import shutil
 import subprocess
 from typing import Any, Callable, Dict, List, Optional
@@ -17,8 +16,7 @@ from typing import Any, Callable, Dict, List, Optional
 import pytest
 import yaml
 
-from deployment.guide_steps import steps
-from harness import manual, netns, resources, support
+from harness import netns, resources, support
 from harness.certificates import Authority
 from harness.support import wait_until
 
@@ -308,6 +306,13 @@ def start_client(pods: StatefulSet, deployment: Any) -> Pod:
     return pod
 
 
+def passes_probe(build: Any, pod: Pod, deployment: Any) -> bool:
+    probe = deployment["spec"]["template"]["spec"]["containers"][0]["readinessProbe"]
+    environment = dict(pod.variables, PATH=build.programs + ":" + os.environ["PATH"])
+    return not subprocess.run(probe["exec"]["command"], env=environment, preexec_fn=pod.node.enter,
+                              check=False).returncode
+
+
 def test_worker_and_subscriber_pods_find_each_other(network, build):
     pods = StatefulSet(build, network, "root")
     subprocess.run([build.utl, "init"], cwd=pods.directory, check=True, stdout=subprocess.DEVNULL)
@@ -315,10 +320,13 @@ def test_worker_and_subscriber_pods_find_each_other(network, build):
     create = re.findall(r"quoralctl (credentials create .* --output) -", pathlib.Path(PAGE).read_text("utf-8"))[0]
     pods.client(0)(*create.split(), pods.directory + "/app.creds")
     with open(CLIENTS, encoding="utf-8") as file:
-        worker, subscriber = [start_client(pods, deployment) for deployment in yaml.safe_load_all(file)]
+        deployments = list(yaml.safe_load_all(file))
+    worker, subscriber = [start_client(pods, deployment) for deployment in deployments]
     wait_until("the subscriber sees the worker", lambda: "added worker-1 " + worker.node.address in subscriber.tail())
+    wait_until("the worker is ready", lambda: passes_probe(build, worker, deployments[0]))
     worker.stop()
     wait_until("the subscriber sees the worker leave", lambda: "removed worker-1" in subscriber.tail())
+    assert not passes_probe(build, worker, deployments[0])
     assert "over the request connection" not in subscriber.tail(), "the subscriber cannot reach the publish port"
     subscriber.stop()
 
@@ -343,56 +351,6 @@ def repair_and_scale(pods: StatefulSet, manifest: Callable[[int], str]) -> None:
     for number in range(4):
         assert pods.client(number)("get", "greeting", "--print-value-only") == "hello again\n", number
     assert pods.voters() == founders
-
-
-@pytest.mark.hunt
-def test_statefulset_repairs_and_scales_without_quoralctl(network, build):
-    repair_and_scale(StatefulSet(build, network, "root"), plain_manifest)
-
-
-def exec_in(pod: Pod, **variables: str) -> str:
-    """Returns the prefix of a command that runs in the pod."""
-    return shlex.join(["nsenter", "--net=/proc/%d/fd/%d" % (os.getpid(), pod.node.namespace), "env",
-                       *("%s=%s" % item for item in (pod.variables | variables).items())])
-
-
-def exec_in_stopped(pod: Pod) -> str:
-    """With stopped=true, the chart turns the server's flags into variables."""
-    variables = {}
-    for flag in pod.command[1:]:
-        name, _, value = flag[2:].partition("=")
-        variables["QUORAL_" + name.upper().replace("-", "_")] = value or "true"
-    return exec_in(pod, **variables)
-
-
-@pytest.mark.hunt
-@pytest.mark.parametrize("manifest", [SECURED, MANIFEST], ids=["secret", "files"])
-def test_one_pod_recovers_the_cluster_after_two_volumes_are_lost(network, build, manifest):
-    pods = StatefulSet(build, network, "root")
-    subprocess.run([build.utl, "init"], cwd=pods.directory, check=True, stdout=subprocess.DEVNULL)
-    pods.apply(pathlib.Path(manifest).read_text("utf-8"))
-    pods.client(1)("put", "greeting", "kept")
-    shell = manual.Newcomer(build.programs)
-    index, _, _, recover, _, check = steps("kubernetes.md", "Restore or recover the cluster")
-    index.check(lambda code: shell.run(code.replace("kubectl exec quoral-1 --", exec_in(pods.pods["quoral-1"]))))
-    pods.delete(1)
-    assert "is running at" in shell.run("! %s quorald recover" % exec_in_stopped(pods.create(1)))
-    for number in (0, 2):
-        pods.delete(number)
-        shutil.rmtree(os.path.join(pods.directory, pods.name(number)))
-        pods.create(number)
-
-    cases = "".join('%s) %s "${@:4}";; ' % (name, exec_in_stopped(pod)) for name, pod in pods.pods.items())
-    shell.run("kubectl() { case $2 in %s esac; }; %s" % (cases, recover.code.strip()))
-    for number in range(3):
-        pods.delete(number)
-        pods.start(number)
-    pods.ready()
-    assert len(pods.voters()) == 3
-    check = check.healthy(*pods.pods)
-    check.check(lambda code: shell.run(code.replace("kubectl exec quoral-0 --", exec_in(pods.pods["quoral-0"]))))
-    for number in range(3):
-        assert pods.client(number)("get", "greeting", "--print-value-only") == "kept\n"
 
 
 @pytest.mark.smoke
