@@ -322,10 +322,11 @@ cmd_hunt() {
         [[ " $known " == *" $part "* && $part != *" "* ]] ||
             { echo "usage: ./dev hunt [minutes | part...]; the parts are: $known" >&2; exit 2; }
     done
-    need "${build_packages[@]}" "${test_packages[@]}" "${extended_packages[@]}" "${hunt_packages[@]}"
+    need "${build_packages[@]}" "${test_packages[@]}" "${extended_packages[@]}"
+    [[ $* == kubelets ]] || need "${hunt_packages[@]}"
+    [[ " $* " != *" kubelets "* ]] || need "${kubelet_packages[@]}"
     need_docker_tools
     mkdir -p build
-    [[ " $* " != *" kubelets "* ]] || need "${kubelet_packages[@]}"
     if [[ $# == 0 || " ${optional_parts[*]} " != *" $* "* ]]; then
         [[ $(uname -m) != x86_64 ]] || need "${arm64_packages[@]}"
         need_reference
