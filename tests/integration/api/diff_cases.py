@@ -10,7 +10,7 @@ import grpc
 
 from api.diff_canon import clean_text, rpc
 from api.diff_pair import SHORT_TTL, result_of, show
-from api.diff_watch import PATIENCE, WatchStream
+from api.diff_watch import PATIENCE, WatchStream, lacks_only_prev_kv
 
 CASES = []
 FRESH_CASES = []  # those among them that need fresh servers, or leave them unusable for other cases
@@ -110,10 +110,24 @@ class Watching:
         self.streams = (WatchStream(pair.a, pair.canon_a), WatchStream(pair.b, pair.canon_b))
         for s in self.streams:
             s.may_fragment = set(range(100))
+        self.replay_start = 0  # of the first watcher, if it asks for prev_kv
 
     def send(self, **request):
+        create = request.get("create_request")
+        if create and create.prev_kv and not self.streams[0].controls:
+            self.replay_start = create.start_revision
         for s in self.streams:
             s.send(**request)
+
+    def have_equal_events(self):
+        """The first replayed revision must be equal, because a compaction may have removed its previous values."""
+        a, b = self.streams
+        is_replay = self.replay_start and a.controls
+        history = range(self.replay_start + 1, a.controls[0].header.revision + 1) if is_replay else ()
+        seen = dict(b.events)
+        if history and len(a.events.get(0, ())) == len(seen.get(0, ())) > 0:
+            seen[0] = [x if x[0] in history and lacks_only_prev_kv(x, y) else y for x, y in zip(a.events[0], seen[0])]
+        return a.events == seen
 
     def expect(self, controls, events=None):
         """Waits for that many control answers and, per watcher, events in all, and compares everything."""
@@ -124,13 +138,13 @@ class Watching:
         a, b = self.streams
         end = time.monotonic() + PATIENCE
         # Events of watchers that are not counted here may still be arriving.
-        while (unequal := a.events != b.events) and time.monotonic() < end:
+        while (unequal := not self.have_equal_events()) and time.monotonic() < end:
             time.sleep(0.005)
         self.pair.count()
         if a.controls != b.controls or unequal or len(a.controls) != controls or a.problems or b.problems:
             self.pair.differ("watch case, %d answers and %s events expected" % (controls, events), None, *[
                 "%s %s %s %s" % ([show(m) for m in s.controls],
-                                 {k: [e[:3] for e in v] for k, v in s.events.items()}, s.problems,
+                                 {k: [(*e[:3], len(e[3])) for e in v] for k, v in s.events.items()}, s.problems,
                                  s.ended and (s.ended.code, s.ended.text)) for s in self.streams])
 
     def ended(self):

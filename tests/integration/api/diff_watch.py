@@ -141,6 +141,13 @@ def late_watchers(target):
         return float(re.search(r"^etcd_debugging_mvcc_slow_watcher_total (\S+)", page.read().decode(), re.M).group(1))
 
 
+def lacks_only_prev_kv(reference, event):
+    """etcd notes prev_kv only after it has started the watcher, so events from the history may lack it."""
+    bare = kv.Event.FromString(event[3])
+    bare.ClearField("prev_kv")
+    return bare.kv.version != 1 and bare == kv.Event.FromString(reference[3])
+
+
 class Watcher:
     def __init__(self, request, start, history):
         self.request = request
@@ -150,12 +157,9 @@ class Watcher:
         self.expected = 0
 
     def matches(self, reference, event):
-        """etcd notes prev_kv only after it has started the watcher, so events from the history may lack it."""
         if reference == event or not self.request.prev_kv or event[0] not in self.history:
             return reference == event
-        bare = kv.Event.FromString(event[3])
-        bare.ClearField("prev_kv")
-        return bare.kv.version != 1 and bare == kv.Event.FromString(reference[3])
+        return lacks_only_prev_kv(reference, event)
 
     def wants(self, event):
         revision, kind, key, _ = event
