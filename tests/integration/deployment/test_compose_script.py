@@ -139,6 +139,18 @@ def test_a_restore_does_not_take_another_image_than_that_of_the_env_file(script,
     assert "all members run" in script("upgrade", NEWER, ENV_FILE="prod.env")
 
 
+@pytest.mark.parametrize("quote", "'\"")
+def test_a_setting_of_several_lines_is_compared_whole_and_never_printed(script, directory, quote):
+    setting = "KEY={0}-----BEGIN-----\r\nc2VjcmV0==\r\n-----END-----{0}\r\nSTAGE=prod\r\n".format(quote)
+    pathlib.Path(directory, "prod.env").write_text(setting)
+    output = script("restore", "a", ENV_FILE="prod.env")
+    assert sorted(output.splitlines()[:2]) == ["KEY", "STAGE"] and "c2VjcmV0" not in output
+    pathlib.Path(directory, ".env").write_text(setting.replace("END", "OTHER"))
+    assert script("restore", "a", ENV_FILE="prod.env").startswith("KEY\nquoral-compose: ")
+    pathlib.Path(directory, ".env").write_text(setting.replace("\r", ""))
+    assert "--env-file" not in script("restore", "a", ENV_FILE="prod.env")
+
+
 def test_a_subdirectory_is_not_taken_for_a_move_behind_a_symbolic_link(script, directory):
     other = pathlib.Path(directory, "other").resolve()
     other.mkdir()
