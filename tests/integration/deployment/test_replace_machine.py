@@ -40,10 +40,10 @@ def test_the_only_founder_is_replaced_at_a_new_address(network, survivors):
     warning, = steps("cluster.md", "Keep `join` up to date")
     setting = new.check(warning).split('"')[1]
     assert setting in warning.output
-    overview, restart, health = steps("cluster.md", "Restart a member")
+    all_voters, restart, health = steps("cluster.md", "Restart a member")
     for machine in survivors:
         machine.configure(setting)
-        machine.follow(overview)
+        machine.follow(all_voters)
         machine.follow(restart)
         machine.check(health.healthy())
     new.check(warning.healthy())
