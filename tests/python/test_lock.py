@@ -4,6 +4,7 @@ tests/unit/client/native/leases/test_client_lock.c does the same for libquoral.
 """
 
 import unittest
+from unittest import mock
 
 from quoral import _wire
 from quoral._call import Call, Calls
@@ -84,6 +85,42 @@ class LockTest(unittest.TestCase):
         self.session.open.clear()
         self.lock.step(self.session, 100)
         self.assertEqual(self.session.methods(), [])
+
+    def explain_loss(self, times):
+        """Takes a turn at each of the times, then loses the lease, and returns what is logged about it."""
+        self.setUp()
+        self.hold()
+        for now in times:
+            self.lock.step(self.session, now)
+        self.session.answer("LeaseKeepAlive", now, lease(7, 0))
+        self.lock.step(self.session, now)
+        with mock.patch("quoral._lease.logger") as logger:
+            self.lock.lease.log_stall("lock a")
+            self.lock.lease.log_stall("lock a")
+        return [call.args[0] % call.args[1:] for call in logger.warning.call_args_list]
+
+    def test_a_stall_that_has_cost_the_lease_is_logged_once(self):
+        for times, length in ((21,), 20), ((2, 3, 4, 4.5, 24.5, 25, 26), 20), ((5, 9, 13), 12), ((10.5, 11), 9.5):
+            line, = self.explain_loss(times)
+            self.assertRegex(line, "^lock a .* stalled for %.1f s .*GIL.* raise the TTL of 10 s$" % length)
+
+    def test_a_stall_is_not_blamed_if_the_cluster_had_time_to_respond(self):
+        for times in range(2, 30), (7, 8, 9, 10, 11), (*range(2, 9), 30), (*range(2, 13), 40), (10.9,):
+            self.assertEqual(self.explain_loss(times), [], times)
+
+    def test_a_stall_is_not_blamed_after_a_renewal_or_a_restore(self):
+        for is_restored in False, True:
+            self.setUp()
+            self.hold()
+            self.lock.step(self.session, 21)
+            if is_restored:
+                self.session.history_changes += 1
+            else:
+                self.session.answer("LeaseKeepAlive", 21, lease(7))
+            self.lock.step(self.session, 21)
+            with mock.patch("quoral._lease.logger") as logger:
+                self.lock.lease.log_stall("lock a")
+            logger.warning.assert_not_called()
 
     def test_a_key_that_somebody_has_deleted_is_found_missing(self):
         for created in (0, TOKEN + 1):

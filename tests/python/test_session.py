@@ -82,6 +82,16 @@ def two_members(endpoints=("tcp://a:1", "tcp://b:1")):
 
 
 class SessionTest(unittest.TestCase):
+    def test_only_a_recent_stall_is_blamed_for_a_dropped_session(self):
+        for times, cause in ((20,), "stalled for 20.0 s"), ((1, 2), "silence"), ((20, 21, 22, 23, 24), "silence"):
+            session, _, _, sent, _ = two_members()
+            sent()
+            for now in times:
+                session.message(session.link.number, [_native.header(_native.PING)], now)
+                sent(now)
+            session.message(session.link.number, [_native.header(_native.ERROR, 0, _native.HELLO_FIRST), b"?"], now)
+            self.assertRegex(session.reason, "the server has dropped this client's session, .*" + cause)
+
     def story(self, seed):
         rng, now, done, results = random.Random(seed), 100.0, {}, {}
         session = Session(["tcp://a:1", "tcp://b:1"], nonce=5)

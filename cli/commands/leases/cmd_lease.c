@@ -189,6 +189,7 @@ static void keep_until_gone(keep_alive_t *self)
                 fprintf(self->cli->err, "Warning: %s\n", error);
             }
             free(error);
+            renewer_excuse(renewer);
         }
         renewer_tick(renewer);
         int64_t now = renewer_now_ms();
@@ -196,7 +197,9 @@ static void keep_until_gone(keep_alive_t *self)
         if (self->once) { /* waits for as long as it takes */
             wake = renewer->waiting ? INT64_MAX : renewer->next_ms;
         }
-        grpc_client_run(self->cli->client, wake == INT64_MAX ? -1 : wake > now ? wake - now : 0);
+        wake = wake < now + RENEWER_WAIT_MAX_MS ? wake : now + RENEWER_WAIT_MAX_MS;
+        grpc_client_run(self->cli->client, wake > now ? wake - now : 0);
+        renewer_check_stall(renewer);
         bool late = !self->once && renewer_now_ms() >= renewer->deadline_ms;
         done = renewer->gone || self->failed || self->code != 0 || late ||
                (self->once && self->answered);
@@ -219,6 +222,7 @@ static int run_keep_alive(cli_t *cli, const strings_t *args)
         return code;
     }
     self.renewer = (renewer_t){.client = cli->client,
+                               .err = cli->err,
                                .id = id,
                                .require_leader = !self.once,
                                .on_renewed = on_renewed,

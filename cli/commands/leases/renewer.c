@@ -4,7 +4,7 @@
 #include "cli/leader.h"
 #include "base/time/time_units.h"
 
-enum { RECONNECT_MS = 500 };
+enum { RECONNECT_MS = 500, RENEWALS = 3 /* per TTL */ };
 
 int64_t renewer_now_ms(void)
 {
@@ -21,8 +21,9 @@ static void on_message(void *arg, const uint8_t *message, size_t size)
         self->gone = answer->ttl <= 0;
         int64_t now = renewer_now_ms();
         if (!self->gone) {
-            self->next_ms = now + answer->ttl * MS_PER_S / 3;
-            self->deadline_ms = self->sent_ms + answer->ttl * MS_PER_S;
+            self->ttl_ms = answer->ttl * MS_PER_S;
+            self->next_ms = now + self->ttl_ms / RENEWALS;
+            self->deadline_ms = self->sent_ms + self->ttl_ms;
         }
         if (!self->gone && self->on_renewed != NULL) {
             self->on_renewed(self->arg, answer);
@@ -44,13 +45,35 @@ static void on_done(void *arg, const grpc_status_t *status)
     }
 }
 
+void renewer_check_stall(renewer_t *self)
+{
+    int64_t window_ms = self->ttl_ms - self->ttl_ms / RENEWALS - self->margin_ms;
+    uint64_t stall_us = client_stall_step(
+        &self->stalls, clock_boot_us(), (uint64_t)(self->deadline_ms - self->margin_ms) * US_PER_MS,
+        (uint64_t)window_ms * US_PER_MS);
+    if (stall_us && !self->gone) {
+        fprintf(
+            self->err,
+            "Warning: this process was stalled for %.1f s (paused, or short of CPU or memory), so "
+            "it could not renew its lease in time; avoid such stalls, or raise the TTL of %lld s\n",
+            (double)stall_us / US_PER_S, (long long)(self->ttl_ms / MS_PER_S));
+    }
+}
+
+void renewer_excuse(renewer_t *self)
+{
+    client_stall_excuse(&self->stalls, clock_boot_us());
+}
+
 void renewer_tick(renewer_t *self)
 {
+    renewer_check_stall(self);
     if (self->waiting || self->gone || renewer_now_ms() < self->next_ms) {
         return;
     }
     if (self->stream == NULL) {
         leader_seek_for_stream(self->client);
+        renewer_excuse(self);
         self->stream = grpc_client_start(
             self->client, &(grpc_stream_cfg_t){.path = "/etcdserverpb.Lease/LeaseKeepAlive",
                                                .timeout_ms = GRPC_NO_TIMEOUT,

@@ -65,6 +65,7 @@ static int grant(cli_session_t *self, int64_t ttl_s)
     }
     const Etcdserverpb__LeaseGrantResponse *lease = (const void *)answer;
     self->renewer = (renewer_t){.client = cli->client,
+                                .err = cli->err,
                                 .id = lease->id,
                                 .require_leader = true,
                                 .on_renewed = on_renewed,
@@ -135,6 +136,7 @@ int cli_session_end(cli_session_t *self, int code)
     }
     free(self->holding.key.data);
     if (self->renewer.id != 0) {
+        renewer_check_stall(&self->renewer);
         renewer_stop(&self->renewer);
         int revoke_code = revoke_lease(self);
         code = code != EXIT_DONE ? code : revoke_code;
@@ -228,11 +230,14 @@ static int64_t renewal_wait_ms(const cli_session_t *self)
 {
     const renewer_t *renewer = &self->renewer;
     bool is_lost = cli_session_is_lost(self);
-    if (renewer->id == 0 || (is_lost && (renewer->gone || renewer->waiting))) {
+    if (renewer->id == 0 || renewer->gone) {
         return -1;
     }
+    if (is_lost && renewer->waiting) {
+        return RENEWER_WAIT_MAX_MS;
+    }
     int64_t due = (is_lost ? renewer->next_ms : renewer_due_ms(renewer)) - renewer_now_ms();
-    return due > 0 ? due : 0;
+    return streams_sooner(due > 0 ? due : 0, RENEWER_WAIT_MAX_MS);
 }
 
 void cli_session_turn(cli_session_t *self, int64_t wait_ms)
@@ -244,10 +249,12 @@ void cli_session_turn(cli_session_t *self, int64_t wait_ms)
     }
     struct pollfd signals = {.fd = self->signals, .events = POLLIN};
     streams_poll(&client, 1, &signals, 1, streams_sooner(wait_ms, renewal_wait_ms(self)));
+    renewer_check_stall(&self->renewer);
     if (self->refusal.code != GRPC_OK) {
         grpc_status_t refusal = self->refusal; /* move it, because the login runs callbacks */
         self->refusal = (grpc_status_t){0};
         (void)login_again(self->cli, client, &refusal);
+        renewer_excuse(&self->renewer);
         grpc_status_deinit(&refusal);
     }
     read_signals(self);
@@ -287,6 +294,7 @@ static void try_once(cli_session_t *self, const char *path, const ProtobufCMessa
                      attempt_t *attempt)
 {
     leader_seek_for_stream(self->cli->client);
+    renewer_excuse(&self->renewer);
     grpc_stream_t *stream = streams_start(self->cli->client, request,
                                           (grpc_stream_cfg_t){.path = path,
                                                               .timeout_ms = GRPC_NO_TIMEOUT,
@@ -326,6 +334,7 @@ int cli_session_call(cli_session_t *self, const char *path, const ProtobufCMessa
         if (error) {
             return cli_report(self->cli, EXIT_ERROR, error);
         }
+        renewer_excuse(&self->renewer); /* for the login */
         cli_session_turn(self, RETRY_MS);
     }
     if (!self->is_interrupted && left_ms(self) == 0) {

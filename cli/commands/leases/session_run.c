@@ -108,8 +108,9 @@ int cli_session_run_bound(cli_session_t *self, char *const *argv, char *const *v
     bound_program_t bound = {.session = self};
     pid_t pid = 0;
     fflush(self->cli->out);
+    self->renewer.margin_ms = self->ttl_ms / MARGIN;
     /* Start the watchdog first, so that the program never runs unsupervised. */
-    if (!watchdog_start(&bound.watchdog, self->ttl_ms / MARGIN, self->renewer.deadline_ms)) {
+    if (!watchdog_start(&bound.watchdog, self->renewer.margin_ms, self->renewer.deadline_ms)) {
         return cli_fail(self->cli, EXIT_ERROR, "fork: %s", strerror(errno));
     }
     if (is_transparent) {

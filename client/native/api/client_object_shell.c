@@ -1,7 +1,10 @@
 /* What a client's objects have in common. client_shell.h declares these functions. */
+#include <inttypes.h>
+#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/time/time_units.h"
 #include "base/xalloc.h"
 #include "client/native/api/client_shell.h"
 
@@ -71,6 +74,23 @@ void client_object_log(client_object_t *object, char *line)
         client_object_leave(object);
     }
     free(line);
+}
+
+void client_object_log_stall(client_object_t *object, client_lease_t *lease, const char *format,
+                             ...)
+{
+    uint64_t stall_us = client_lease_take_stall_us(lease);
+    if (stall_us == 0) {
+        return;
+    }
+    va_list arguments;
+    va_start(arguments, format);
+    char *what = xvasprintf(format, arguments);
+    va_end(arguments);
+    client_object_log(object, xasprintf("%s has expired because " CLIENT_STALL_FORMAT
+                                        "; avoid such stalls, or raise the TTL of %" PRId64 " s",
+                                        what, (double)stall_us / US_PER_S, lease->ttl_s));
+    free(what);
 }
 
 bool client_refusal_is_new(char last[CLIENT_REFUSAL_BYTES], const char *refusal)

@@ -122,6 +122,10 @@ void client_object_enter(client_object_t *object);
 void client_object_leave(client_object_t *object);
 /* Passes a line to on_log as a callback of the object, unless that is dead, and frees the line. */
 void client_object_log(client_object_t *object, char *line);
+/* Call this once `lease` is known to be lost. If a stall of this process was the cause, it logs that, once. `format`
+ * and its arguments name what has expired. */
+void client_object_log_stall(client_object_t *object, client_lease_t *lease, const char *format,
+                             ...) __attribute__((format(printf, 3, 4)));
 /* Returns whether the server's `refusal` is a new reason, which should be logged. `last` remembers it. */
 bool client_refusal_is_new(char last[CLIENT_REFUSAL_BYTES], const char *refusal);
 

@@ -23,7 +23,6 @@ enum {
     WAITING_MAX = 10000,     /* calls of the program before they are sent */
     TELL_AGAIN_US = 5000000, /* between two reasons why there is no connection */
     TELL_EVENTS_AGAIN_US = 60000000,
-    TURN_MAX_US = 1000000, /* nothing is that urgent; a bound in case a deadline is wrong */
 };
 
 static _Thread_local const quoral_client_t *thread_client; /* the client that owns this thread */
@@ -203,7 +202,7 @@ static void turn_each(client_list_t *list, client_turn_t *turn_one, uint64_t now
 
 static uint64_t turn_objects(quoral_client_t *self, uint64_t now_us)
 {
-    uint64_t deadline_us = now_us + TURN_MAX_US;
+    uint64_t deadline_us = now_us + CLIENT_STALL_STEP_US;
     turn_each(&self->caches, client_caches_turn, now_us, &deadline_us);
     turn_each(&self->watches, client_watches_turn, now_us, &deadline_us);
     turn_each(&self->discoveries, client_discoveries_turn, now_us, &deadline_us);

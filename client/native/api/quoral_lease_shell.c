@@ -70,6 +70,8 @@ static void turn(quoral_lease_t *self, uint64_t now_us)
     client_lease_calls_ask(&self->calls, client_lease_want(&self->lease, now_us), session, now_us);
     quoral_lease_state_t state = state_of(self);
     if (state == QUORAL_LEASE_LOST && state != self->told) {
+        client_object_log_stall(&self->object, &self->lease, "lease %016" PRIx64,
+                                (uint64_t)self->lease.id);
         client_object_log(
             &self->object,
             xasprintf("lease %016" PRIx64
@@ -135,8 +137,11 @@ quoral_lease_state_t quoral_lease_state(quoral_lease_t *self)
         return QUORAL_LEASE_LOST;
     }
     pthread_mutex_lock(&self->object.client->lock);
-    client_lease_step(&self->lease, client_now_us());
+    /* Only the client's thread steps the lease, so that its stalls are noticed. */
     quoral_lease_state_t state = state_of(self);
+    if (state == QUORAL_LEASE_ALIVE && client_now_us() >= self->lease.alive_until_us) {
+        state = QUORAL_LEASE_UNSURE;
+    }
     pthread_mutex_unlock(&self->object.client->lock);
     return state;
 }

@@ -129,6 +129,7 @@ static void notify_state(quoral_lock_t *self, uint64_t now_us)
 {
     quoral_lock_state_t state = state_of(self, now_us);
     if (state == QUORAL_LOCK_LOST && state != self->notified_state) {
+        client_object_log_stall(&self->object, &self->lock.lease, "%s", self->description);
         client_object_log(&self->object,
                           xasprintf("%s is lost, and another process may hold it; stop the work "
                                     "that it protects, and acquire it again",

@@ -551,6 +551,11 @@ bool client_services_turn(void *object, uint64_t now_us, uint64_t *deadline_us)
     client_told_t told = service_follows_progress(&self->follows);
     client_registration_applied(self->registration, told.revision, told.changed);
     client_registration_step(self->registration, self->object.client->session, now_us);
+    client_lease_t *lease = client_registration_lease(self->registration);
+    if (lease->id == 0) { /* a lost lease is being replaced */
+        client_object_log_stall(&self->object, lease, "instance %s of %s", self->instance,
+                                self->name);
+    }
     tell_state(self);
     tell_refusal(self);
     log_slow_drain(self);

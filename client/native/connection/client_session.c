@@ -16,7 +16,6 @@
 #define ROTATION_REASON "reconnecting with the new credential"
 
 enum {
-    SILENT_INTERVALS = 3,     /* docs/reference/protocol.md, "Heartbeats" */
     RETURN_RETRY_US = 100000, /* a busy client postpones its return to a configured endpoint */
     REFUSALS_IN_A_ROW = 3,    /* from one member: it has no leader, another one may */
     CONTROL_MAX = 2 * CLIENT_CALLS_FLIGHT_MAX,
@@ -334,15 +333,12 @@ buf_t client_session_take_joined(client_session_t *self)
 
 static void on_error(client_session_t *self, const native_message_t *message, uint64_t now_us)
 {
-    static const char unknown[] =
-        "the server has dropped this client's session, for example after a long silence";
     char reason[REASON_BYTES];
-    snprintf(reason, sizeof reason, "the server reported an error: %.*s", (int)message->body.len,
-             (const char *)message->body.data);
+    client_session_error_text(self, message, reason);
     client_call_t *call = client_calls_find(&self->calls, message->header.call);
     uint64_t code = message->header.argument;
     if (code == NATIVE_HELLO_FIRST || code == NATIVE_BAD_OCTETS) {
-        lose(self, code == NATIVE_HELLO_FIRST ? unknown : reason, true, now_us);
+        lose(self, reason, true, now_us);
     } else if (self->phase == DIALLING) {
         lose(self, reason, false, now_us);
     } else if (call && message->header.argument != NATIVE_BAD_CALL) {
@@ -561,7 +557,7 @@ static void step_up(client_session_t *self, uint64_t now_us)
 
 void client_session_step(client_session_t *self, uint64_t now_us)
 {
-    self->stepped_us = now_us;
+    client_session_note_step(self, now_us);
     for (client_call_t *call = NULL; (call = client_calls_expired(&self->calls, now_us));) {
         expire(self, call, now_us);
     }

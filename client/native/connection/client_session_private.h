@@ -11,7 +11,10 @@
 #include "client/native/connection/client_session.h"
 #include "client/native/connection/client_upload.h"
 
-enum { REASON_BYTES = 400 };
+enum {
+    REASON_BYTES = 400,
+    SILENT_INTERVALS = 3, /* docs/reference/protocol.md, "Heartbeats" */
+};
 
 typedef enum { PAUSED, DIALLING, UP, CLOSED } client_session_phase_t;
 
@@ -73,6 +76,8 @@ struct client_session {
     client_call_t endpoints_call;
     uint64_t ask_endpoints_us; /* earliest time to open it */
     uint64_t stepped_us;       /* time of the last client_session_step */
+    uint64_t stall_us; /* a recent gap between steps in which the member missed our heartbeats */
+    uint64_t stall_ended_us;
 
     client_session_control_t *controls;
     size_t controls_n;
@@ -109,6 +114,11 @@ bool client_session_rotate_if_refused(client_session_t *self, grpc_code_t code, 
 /* Calls `on_denied` if that applies to a call that fails with `text`. */
 void client_session_report_denial(const client_session_t *self, const client_call_t *call,
                                   slice_t text, uint64_t now_us);
+/* Records the time of a step, and whether the process was stalled before it. */
+void client_session_note_step(client_session_t *self, uint64_t now_us);
+/* Writes the text for an ERROR message from the member. */
+void client_session_error_text(const client_session_t *self, const native_message_t *message,
+                               char text[REASON_BYTES]);
 /* Opens the Native/Endpoints call if it is due. */
 void client_session_ask_endpoints(client_session_t *self, uint64_t now_us);
 /* Returns when that call is due, or DEADLINE_NONE. */

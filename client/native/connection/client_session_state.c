@@ -3,7 +3,9 @@
 
 #include <stdio.h>
 
+#include "base/time/time_units.h"
 #include "base/wire.h"
+#include "client/native/client_stall.h"
 #include "messages/field_numbers.h"
 
 const client_member_t *client_session_member(const client_session_t *self)
@@ -56,6 +58,34 @@ const client_session_counts_t *client_session_counts(const client_session_t *sel
 const char *client_session_reason(const client_session_t *self)
 {
     return self->reason;
+}
+
+/* A session is stepped at least once per heartbeat, so a much longer gap is not the member's fault. */
+void client_session_note_step(client_session_t *self, uint64_t now_us)
+{
+    bool is_up = self->phase == UP;
+    if (is_up && now_us > self->stepped_us + (SILENT_INTERVALS - 1) * self->heartbeat_us) {
+        self->stall_us = now_us - self->stepped_us;
+        self->stall_ended_us = now_us;
+    } else if (!is_up || now_us > self->stall_ended_us + SILENT_INTERVALS * self->heartbeat_us) {
+        self->stall_us = 0;
+    }
+    self->stepped_us = now_us;
+}
+
+void client_session_error_text(const client_session_t *self, const native_message_t *message,
+                               char text[REASON_BYTES])
+{
+    static const char dropped[] = "the server has dropped this client's session";
+    if (message->header.argument != NATIVE_HELLO_FIRST) {
+        snprintf(text, REASON_BYTES, "the server reported an error: %.*s", (int)message->body.len,
+                 (const char *)message->body.data);
+    } else if (self->stall_us) {
+        snprintf(text, REASON_BYTES, "%s, because " CLIENT_STALL_FORMAT, dropped,
+                 (double)self->stall_us / US_PER_S);
+    } else {
+        snprintf(text, REASON_BYTES, "%s, for example after a long silence", dropped);
+    }
 }
 
 void client_session_report_denial(const client_session_t *self, const client_call_t *call,

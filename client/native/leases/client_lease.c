@@ -18,9 +18,8 @@ void client_lease_init(client_lease_t *self, int64_t ttl_s)
 void client_lease_restart(client_lease_t *self)
 {
     assert(self->state == CLIENT_LEASE_LOST && !self->releasing);
-    int64_t previous_id = self->id;
-    client_lease_init(self, self->ttl_s);
-    self->previous_id = previous_id;
+    *self =
+        (client_lease_t){.ttl_s = self->ttl_s, .previous_id = self->id, .stall_us = self->stall_us};
 }
 
 void client_lease_release(client_lease_t *self, uint64_t now_us)
@@ -41,12 +40,21 @@ void client_lease_doubt(client_lease_t *self)
         self->alive_until_us = 0;
         self->renew_us = 0;
         self->retry_us = 0;
+        self->stall_us = 0;
     }
 }
 
 void client_lease_abandon(client_lease_t *self)
 {
     self->state = self->releasing ? CLIENT_LEASE_RELEASED : CLIENT_LEASE_LOST;
+    self->stall_us = 0;
+}
+
+uint64_t client_lease_take_stall_us(client_lease_t *self)
+{
+    uint64_t stall_us = self->stall_us;
+    self->stall_us = 0;
+    return stall_us;
 }
 
 static client_lease_want_t want_kind(const client_lease_t *self, uint64_t now_us)
@@ -126,6 +134,12 @@ void client_lease_failed(client_lease_t *self, uint64_t now_us, grpc_code_t code
 
 void client_lease_step(client_lease_t *self, uint64_t now_us)
 {
+    uint64_t ttl_us = (uint64_t)self->ttl_s * US_PER_S;
+    uint64_t stall_us =
+        client_stall_step(&self->stalls, now_us, self->alive_until_us, ttl_us - ttl_us / RENEWALS);
+    if (self->state == CLIENT_LEASE_ALIVE && (stall_us || now_us < self->alive_until_us)) {
+        self->stall_us = stall_us;
+    }
     if (self->state == CLIENT_LEASE_ALIVE && now_us >= self->alive_until_us) {
         self->state = CLIENT_LEASE_UNSURE;
     }

@@ -7,6 +7,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "client/native/client_stall.h"
 #include "messages/errors.h"
 
 typedef enum {
@@ -38,6 +39,9 @@ typedef struct {
     uint64_t retry_us;
     uint64_t give_up_us; /* when a release stops waiting for the revocation */
     bool is_overdue;     /* it has stopped waiting, and the owner must pass the revocation on */
+    client_stall_t stalls;
+    uint64_t
+        stall_us; /* the length of the stall that has let the lease run out; a restart keeps it */
 } client_lease_t;
 
 /* Before a question that has failed is asked again; also for what is kept by a lease. */
@@ -52,6 +56,9 @@ void client_lease_release(client_lease_t *self, uint64_t now_us);
 void client_lease_doubt(client_lease_t *self);
 /* Treats the lease as lost, although the server may still have it. No request may be pending. */
 void client_lease_abandon(client_lease_t *self);
+/* Call this once the lease is known to be lost. If a stall of this process was the cause, the first call returns how
+ * long that lasted. Other calls return 0. */
+uint64_t client_lease_take_stall_us(client_lease_t *self);
 
 /* What to ask the server for, if anything; the owner says how it ended. */
 client_lease_want_t client_lease_want(client_lease_t *self, uint64_t now_us);

@@ -503,6 +503,11 @@ client_registration_state_t client_registration_state(const client_registration_
     }
 }
 
+client_lease_t *client_registration_lease(client_registration_t *self)
+{
+    return &self->entry.lease;
+}
+
 bool client_registration_is_paused(const client_registration_t *self)
 {
     return self->is_paused;

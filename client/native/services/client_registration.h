@@ -59,6 +59,7 @@ void client_registration_step(client_registration_t *self, client_session_t *ses
 uint64_t client_registration_deadline(const client_registration_t *self, uint64_t now_us);
 
 client_registration_state_t client_registration_state(const client_registration_t *self);
+client_lease_t *client_registration_lease(client_registration_t *self);
 /* Whether an operator has paused the instance. When this changes, the owner amends the value before the next step. */
 bool client_registration_is_paused(const client_registration_t *self);
 /* Why the server does not take the key, such as for want of a right; "" if it does, or has not been asked. */

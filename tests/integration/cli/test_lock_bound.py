@@ -93,7 +93,7 @@ def test_command_is_stopped_when_the_server_does_not_answer(member, ctl):
         wait_until("the command is killed", lambda: has_exited(int(words[0])))
         member.process.send_signal(signal.SIGCONT)
         assert holder.wait() != 0
-        assert "killed" in holder.text and "could not be renewed" in holder.text
+        assert "killed" in holder.text and "could not be renewed" in holder.text and "stalled" not in holder.text
         if "told\n" in holder.text:
             break
     assert "told\n" in holder.text
@@ -114,9 +114,10 @@ def test_command_is_stopped_before_the_next_holder_while_quoralctl_is_suspended(
         wait_until("the command is killed", lambda: has_exited(int(words[0])))
         holder.signal(signal.SIGCONT)
         assert holder.wait() != 0
-        if was_told_first:
+        stalls = holder.text.count("Warning: this process was stalled")
+        if was_told_first and stalls:
             break
-    assert was_told_first
+    assert was_told_first and stalls == 1
 
 
 def test_command_gets_sigterm_at_once_when_quoralctl_is_killed(ctl):

@@ -4,6 +4,7 @@ import asyncio
 import json
 import pickle
 import re
+import signal
 import uuid
 from typing import Any
 
@@ -11,7 +12,7 @@ import pytest
 
 from harness.client import rpc
 from harness.program import Program
-from harness.support import PATIENCE_S
+from harness.support import PATIENCE_S, wait_until
 from services.world import World
 
 both = pytest.mark.parametrize("world", ["c", "python"], indirect=True)
@@ -54,6 +55,24 @@ def test_losses_are_logged_but_releases_are_not(world: World) -> None:
     successor, _ = start(world, "own", name)
     assert len(warnings(program, f"lease {lease} is lost", f"lock {name} is lost", f"a of {name} is taken")) == 3
     assert not warnings(successor)
+
+
+def test_a_stall_is_logged_as_the_cause_of_losses(world: World) -> None:
+    stalled = []
+    for python in False, True:  # both libraries share the wait for the TTL
+        world.python = python
+        program, name = start(world, "own")
+        lease = re.findall(r"^lease (\w+)", program.text, re.M)[0]
+        world.call("KV/Put", rpc.PutRequest(key=name.encode(), lease=int(lease, 16)))
+        program.signal(signal.SIGSTOP)
+        stalled.append((program, name, lease))
+    for program, name, lease in stalled:
+        wait_until("the leases expire", lambda: not world.keys(name) and not world.keys(f"/services/{name}/"))
+        program.signal(signal.SIGCONT)
+        cause = " has expired because this process was stalled .* raise the TTL of 6 s$"
+        lines = warnings(program, f"lease {lease}{cause}", f"lock {name}{cause}", f"instance a of {name}{cause}",
+                         f"lease {lease} is lost", f"lock {name} is lost")
+        assert sum("has expired" in line for line in lines) == 3 and "silence" not in program.text
 
 
 @both

@@ -28,7 +28,7 @@ from typing import Any, Callable, ContextManager, Deque, Dict, List, Optional, S
 
 import zmq
 
-from . import _checks
+from . import _checks, _stall
 from ._call import Call
 from ._credentials import Credentials
 from ._expiry import Expiring
@@ -52,7 +52,7 @@ OPEN_BYTES_MAX = 64 << 20  # their total size, from which only calls that the pr
 LARGE_ANSWER = 1 << 20  # decoding more than this on the client's thread would delay lease renewals
 SHUTDOWN_GRACE = 0.5  # seconds allowed for revoking leases when the client closes
 CLOSE_TIMEOUT = 5.0  # bounds the wait for a callback, which may need something that the closing thread holds
-TURN_MAX = 1.0  # the longest sleep, as a safeguard against a wrong deadline
+TURN_MAX = _stall.STEP  # the longest sleep, which is also a safeguard against a wrong deadline
 STALL = 0.2  # seconds; longer than a burst from both sockets takes
 CONNECTION_LOG_INTERVAL = 5.0  # minimum seconds between two log messages about connection failures
 EVENTS_LOG_INTERVAL = 60.0

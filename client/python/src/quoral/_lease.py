@@ -14,8 +14,9 @@ import enum
 import math
 from typing import List, Optional
 
-from . import _pb, _wire
+from . import _pb, _stall, _wire
 from ._call import Call, backoff
+from ._log import logger
 from ._refusal import Refusal
 from ._session import Session
 from .errors import Code
@@ -67,6 +68,8 @@ class LeaseKeeper:
         self.id = self.previous_id = 0
         self.is_overdue = False  # `release` has stopped waiting, and `send_due` must pass the revocation on
         self.history_changes = 0  # the session's, as last seen
+        self._stalls = _stall.Stalls()
+        self._stall = 0.0  # the length of the stall that has let the lease run out; `restart` keeps it
         self.restart()
 
     def restart(self) -> None:
@@ -84,6 +87,13 @@ class LeaseKeeper:
     def refusal(self) -> str:
         """Why the server refused the last request, or ""."""
         return self.refused.text
+
+    def log_stall(self, what: str) -> None:
+        """Called once `what` is known to be lost. If a stall of this process was the cause, logs that, once."""
+        stall, self._stall = self._stall, 0.0
+        if stall:
+            logger.warning("%s has expired because %s; avoid such stalls, or raise the TTL of %d s", what,
+                           _stall.describe(stall), self.ttl)
 
     def release(self, now: float) -> None:
         """Stops renewing the lease. The state becomes RELEASED once it is revoked, or its TTL has passed."""
@@ -106,6 +116,8 @@ class LeaseKeeper:
 
     def _has_history_changed(self, session: Session) -> bool:
         seen, self.history_changes = self.history_changes, session.history_changes
+        if seen != self.history_changes:
+            self._stall = 0.0  # the restore is the cause of a loss
         return seen != self.history_changes
 
     def abandon_if_history_changed(self, session: Session, now: float) -> bool:
@@ -198,6 +210,9 @@ class LeaseKeeper:
     # ---- timers ----
 
     def step(self, now: float) -> None:
+        stall = self._stalls.step(now, self.alive_until, self.ttl - self.ttl / RENEWALS)
+        if self.state == LeaseState.ALIVE and (stall or now < self.alive_until):
+            self._stall = stall
         if self.state == LeaseState.ALIVE and now >= self.alive_until:
             self.state = LeaseState.UNSURE
         if self.is_releasing and self.is_held and now > self.give_up_at:

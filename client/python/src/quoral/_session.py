@@ -12,7 +12,7 @@ import math
 from collections import deque
 from typing import Callable, Deque, List, NamedTuple, Optional, Sequence, Tuple
 
-from . import _native, _pb, _wire
+from . import _native, _pb, _stall, _wire
 from ._call import (AUTH_DISABLED_TEXT, CREDENTIAL_TEXT, FLIGHT_MAX, LEARNER_TEXT, LOGIN_TEXTS, NO_USER_NOTE,
                     NO_USER_TEXT, OVERLOAD_TEXT, Call, Calls, may_be_done)
 from ._denied import Denials
@@ -93,6 +93,7 @@ class Session:
         self.login_body = b""
         self.login: Optional[Call] = None  # while a login is pending, no other call is sent
         self.stepped = 0.0
+        self.stall = self.stall_ended_at = 0.0  # a recent gap between steps in which the member missed our heartbeats
         self.controls: Deque[Tuple[int, int]] = deque()
         self.reason = ""  # why there is no connection
         self.seen = ""  # how far the current connection attempt has got
@@ -340,7 +341,8 @@ class Session:
     def _on_error(self, answer: _native.Answer, now: float) -> None:
         text = "the server reported an error: " + answer.body.decode(errors="replace")
         if answer.argument == _native.HELLO_FIRST:
-            text = "the server has dropped this client's session, for example after a long silence"
+            cause = "because " + _stall.describe(self.stall) if self.stall else "for example after a long silence"
+            text = "the server has dropped this client's session, " + cause
         call = self.calls.flight.get(answer.call)
         if answer.argument in (_native.HELLO_FIRST, _native.BAD_OCTETS):
             self._lose(text, now, stay=True)
@@ -526,8 +528,16 @@ class Session:
 
     # ---- timers ----
 
-    def step(self, now: float) -> None:
+    def _note_step(self, now: float) -> None:
+        """A session is stepped at least once per heartbeat, so a much longer gap is not the member's fault."""
+        if self.member and now > self.stepped + (SILENT_INTERVALS - 1) * self.member.heartbeat:
+            self.stall, self.stall_ended_at = now - self.stepped, now
+        elif not self.member or now > self.stall_ended_at + SILENT_INTERVALS * self.member.heartbeat:
+            self.stall = 0.0
         self.stepped = now
+
+    def step(self, now: float) -> None:
+        self._note_step(now)
         for call in self.calls.expired(now):
             if self.calls.has(call):
                 self._expire(call, now)

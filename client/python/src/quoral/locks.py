@@ -64,6 +64,7 @@ class Lock(Part):
         state = LockState.LOST if self._has_ended else self._keeper.state(now)
         if state != self._notified_state:
             if state == LockState.LOST and not self._has_ended:
+                self._keeper.lease.log_stall(self._description)
                 logger.warning("%s is lost, and another process may hold it; stop the work that it protects, and "
                                "acquire it again", self._description)
             self._notified_state = state

@@ -52,6 +52,7 @@ class Lease(Part):
         state = self._state(now)
         if state != self._notified_state:
             if state == LeaseState.LOST and not self._has_ended:
+                self._keeper.log_stall("lease %016x" % self._keeper.id)
                 logger.warning("lease %016x is lost, and its keys are deleted; create a new lease and write them again",
                                self._keeper.id)
             self._notified_state = state
@@ -223,6 +224,8 @@ class Service(Part):
         refresh_at = self._refresh(now)
         self._registration.follow.applied, self._registration.follow.changed = self._applied()
         self._registration.step(self._engine.session, now)
+        if not self._registration.entry.lease.id:  # a lost lease is being replaced
+            self._registration.entry.lease.log_stall("instance %s of %s" % (self.instance, self.name))
         self._notify_state(now)
         if self._registration.refusal != self._refusal:  # log each reason once
             self._refusal = self._registration.refusal

@@ -311,6 +311,22 @@ TEST(hello_first_means_a_new_session_with_the_same_member)
     end(&rig);
 }
 
+TEST(only_a_recent_stall_is_blamed_for_a_dropped_session)
+{
+    for (unsigned later_s = 0; later_s <= 4; later_s += 4) {
+        rig_t rig = new_rig(1);
+        bring_up(&rig);
+        for (unsigned s = 0; s <= later_s; s++) {
+            rig.now_us += s == 0 ? 20000000 : 1000000;
+            say(&rig, NATIVE_PONG, 0, 0, slice(NULL, 0));
+            client_session_step(rig.client, rig.now_us);
+        }
+        say(&rig, NATIVE_ERROR, 0, NATIVE_HELLO_FIRST, slice_str("hello first"));
+        assert_non_null(strstr(client_session_reason(rig.client), later_s ? "silence" : "stalled for 20.0 s"));
+        end(&rig);
+    }
+}
+
 TEST(not_more_calls_are_sent_than_the_server_takes)
 {
     rig_t rig = new_rig(1);

@@ -47,6 +47,58 @@ TEST(a_holder_is_told_to_stop_before_its_lease_may_end)
     client_lock_deinit(&lock);
 }
 
+/* Steps a held lock at each of the times, which are in tenths of a second and end with 0. The lease is then lost.
+ * Returns the stall that is blamed for that, in the same unit. */
+static uint64_t blamed_stall(const unsigned *times)
+{
+    client_lock_t lock;
+    hold(&lock, S);
+    uint64_t now_us = 0;
+    for (; *times; times++) {
+        now_us = *times * S / 10;
+        client_lock_step(&lock, now_us);
+    }
+    answer_lease(&lock, now_us, 7, 0);
+    assert_int_equal(client_lock_state(&lock, now_us), CLIENT_LOCK_LOST);
+    uint64_t stall_us = client_lease_take_stall_us(&lock.lease);
+    assert_int_equal(client_lease_take_stall_us(&lock.lease), 0);
+    client_lock_deinit(&lock);
+    return stall_us * 10 / S;
+}
+#define BLAMED_STALL(...) blamed_stall((const unsigned[]){__VA_ARGS__, 0})
+
+TEST(a_stall_that_has_cost_the_lease_is_reported_once)
+{
+    assert_int_equal(BLAMED_STALL(210), 200);
+    assert_int_equal(BLAMED_STALL(20, 30, 40, 45, 245, 250, 260), 200);
+    assert_int_equal(BLAMED_STALL(50, 90, 130), 120);
+    assert_int_equal(BLAMED_STALL(105, 110), 95);
+}
+
+TEST(a_stall_is_not_blamed_if_the_cluster_had_time_to_respond)
+{
+    assert_int_equal(BLAMED_STALL(20, 30, 40, 50, 60, 70, 80, 90, 100, 110, 120, 400), 0);
+    assert_int_equal(BLAMED_STALL(70, 80, 90, 100, 110), 0);
+    assert_int_equal(BLAMED_STALL(20, 30, 40, 50, 60, 70, 80, 300), 0);
+    assert_int_equal(BLAMED_STALL(109), 0); /* the lease was revoked */
+}
+
+TEST(a_stall_is_not_blamed_after_a_renewal_or_a_restore)
+{
+    for (int is_restored = 0; is_restored < 2; is_restored++) {
+        client_lock_t lock;
+        hold(&lock, S);
+        client_lock_step(&lock, 21 * S);
+        if (is_restored) {
+            client_lease_abandon(&lock.lease);
+        } else {
+            answer_lease(&lock, 21 * S, 7, TTL_S);
+        }
+        assert_int_equal(client_lease_take_stall_us(&lock.lease), 0);
+        client_lock_deinit(&lock);
+    }
+}
+
 TEST(a_lock_whose_lease_has_ended_does_not_come_back)
 {
     client_lock_t lock;
