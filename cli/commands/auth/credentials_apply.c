@@ -7,6 +7,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/text/go_quote.h"
 #include "base/xalloc.h"
 #include "cli/atomic_file.h"
 #include "cli/commands/auth/managed_users.h"
@@ -348,22 +349,72 @@ static int check_same_list(apply_job_t *self)
     return EXIT_DONE;
 }
 
+/* Returns whether the program's valid credentials are all in other files than this one. That is not the case for a
+ * renewal, or after a leaked file has been revoked. */
+static bool has_files_elsewhere(const apply_job_t *self, const char *user,
+                                const credentials_file_t *file, uint64_t now_s)
+{
+    bool has_valid = false;
+    for (size_t i = 0; i < self->users.credentials->n_credentials; i++) {
+        const Quoral__Credential *credential = self->users.credentials->credentials[i];
+        has_valid |= strcmp(credential->user, user) == 0 && credential->expires_s > now_s;
+    }
+    return has_valid && !(file->user && find_credential(self, user, file));
+}
+
+static void warn_of_copy(const apply_job_t *self, slice_t programs)
+{
+    const bool is_dry_run = self->users.is_dry_run;
+    (void)fprintf(
+        self->cli->err,
+        "Warning: this run %s both the credentials and the permissions of %.*s, which can cut off "
+        "programs that use the earlier files. If this list is a copy for another environment, "
+        "%sgive "
+        "the copy its own --name and program names "
+        "(docs/guides/authentication.md#use-several-lists). "
+        "If the change is intended, --name=default hides this warning\n",
+        is_dry_run ? "would replace" : "replaced", (int)programs.len, (const char *)programs.data,
+        is_dry_run ? "" : "apply the original again, revoke and delete the new files, and ");
+}
+
+/* A copy of a list for another environment has the same programs, but other files and other prefixes. Its run must
+ * succeed, because an edit that is applied from a machine without the files looks the same. */
+static int update_programs(apply_job_t *self, uint64_t now_s)
+{
+    buf_t taken_over = {0};
+    int code = EXIT_DONE;
+    for (size_t i = 0; !code && i < self->list.count; i++) {
+        const program_entry_t *program = &self->list.items[i];
+        if (is_skipped(self, program->user)) {
+            continue;
+        }
+        bool is_swapped = false;
+        code = managed_users_update(&self->users, program, &is_swapped);
+        if (!code && is_swapped &&
+            has_files_elsewhere(self, program->user, &self->files[i].old, now_s)) {
+            buf_text(&taken_over, taken_over.len ? ", " : "");
+            buf_go_quoted(&taken_over, slice_str(program->user));
+        }
+        code = code ? code : update_file(self, program, &self->files[i]);
+    }
+    if (taken_over.len && !flags_changed(&self->cli->flags, "name")) {
+        warn_of_copy(self, buf_slice(&taken_over));
+    }
+    buf_deinit(&taken_over);
+    return code;
+}
+
 /* ---- the command ---- */
 
 static int apply(apply_job_t *self)
 {
     const uint64_t now_s = (uint64_t)time(NULL);
+    credentials_warn_of_patterns(self->cli, self->list.items, self->list.count);
     int code = check_same_list(self);
     for (size_t i = 0; !code && i < self->list.count; i++) {
         code = check_ownership(self, self->list.items[i].user, &self->files[i]);
     }
-    for (size_t i = 0; !code && i < self->list.count; i++) {
-        if (is_skipped(self, self->list.items[i].user)) {
-            continue;
-        }
-        code = managed_users_update(&self->users, &self->list.items[i]);
-        code = code ? code : update_file(self, &self->list.items[i], &self->files[i]);
-    }
+    code = code ? code : update_programs(self, now_s);
     code = code ? code : managed_users_prune(&self->users, &self->list);
     code = code ? code : remove_expired(self, now_s);
     if (code) {

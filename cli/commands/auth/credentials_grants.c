@@ -34,8 +34,11 @@ static char *check_prefix(const char *flag, const char *prefix)
     return NULL;
 }
 
-static char *check_service(const char *name)
+static char *check_service(const char *name, strings_t *patterns)
 {
+    if (strchr(name, '*')) {
+        strings_add(patterns, name);
+    }
     return instance_is_name(name)
                ? NULL
                : xasprintf(
@@ -56,7 +59,8 @@ char *credentials_grants_read(const flags_t *flags, credentials_grants_t *grants
             strings_add(rights[r].writes ? &grants->readwrite : &grants->read, prefix);
             free(prefix);
             has_empty |= !value[0];
-            error = rights[r].parent ? check_service(value) : check_prefix(rights[r].flag, value);
+            error = rights[r].parent ? check_service(value, &grants->patterns)
+                                     : check_prefix(rights[r].flag, value);
         }
         if (has_empty && !error) { /* an unset shell variable must not grant all keys */
             error = xasprintf(
@@ -77,4 +81,21 @@ void credentials_grants_deinit(credentials_grants_t *self)
 {
     strings_deinit(&self->read);
     strings_deinit(&self->readwrite);
+    strings_deinit(&self->patterns);
+}
+
+static bool has_prefix_of(const strings_t *prefixes, slice_t key)
+{
+    for (size_t i = 0; i < prefixes->n; i++) {
+        if (slice_starts_with(key, slice_str(prefixes->items[i]))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool credentials_grants_cover(const credentials_grants_t *self, slice_t prefix, bool writes)
+{
+    return has_prefix_of(&self->readwrite, prefix) ||
+           (!writes && has_prefix_of(&self->read, prefix));
 }

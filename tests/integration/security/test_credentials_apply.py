@@ -209,6 +209,42 @@ def test_unnamed_lists_that_share_a_program_keep_each_others_users(new_cluster):
     assert "other: delete the user" in site.apply("{a} --read /a/")
 
 
+def test_copy_of_an_unnamed_list_warns_but_edits_do_not(new_cluster):
+    site = Site(new_cluster(size=1, secret=True))
+    site.naming = []
+    original = "{a} --serve prod.resize --read /prod/\n{b} --call prod.resize"
+    copy = "{a} --serve dev.resize --read /dev/ -o {keys}/a.creds\n{b} --call dev.resize -o {keys}/b.creds"
+    assert "--name" not in site.apply(original)
+    for flags, verb in (["--dry-run"], "would replace"), ([], "replaced"):
+        printed = site.apply(copy, *flags)
+        assert printed.count("Warning: this run " + verb) == 1
+        assert '"%s", "%s"' % (site.a, site.b) in printed
+    assert not site.may(site.a, "get", "/prod/1")
+    assert "--name" not in site.apply(original) and site.may(site.a, "get", "/prod/1")
+
+    def warns(line, *flags):
+        return "--name" in site.apply(line + "\n{b} --call prod.resize", "--dry-run", *flags)
+
+    assert not warns("{a} --read /new/") and not warns("{a} --read /new/ --expires 1h")
+    site.file(site.a).unlink()  # as in a CI job
+    assert warns("{a} --read /new/") and not warns("{a} --read /new/", "--name=default")
+    assert not warns("{a} --read /prod/")  # only narrower
+    assert not warns("{a} --serve prod.resize --read /")  # only wider
+    assert warns("{a} --read /")  # it can no longer register
+    site.cluster.administer("credentials", "revoke", site.a)  # as after a leak
+    assert not warns("{a} --read /new/")
+
+
+def test_star_in_a_service_name_warns_once(site):
+    printed = site.apply("{a} --serve s,* --call dev.*\n{b} --call *")
+    assert printed.count("not a wildcard") == 1 and 'matches nothing in "*", "dev.*".' in printed
+    assert "wildcard" not in site.apply("{a} --serve s --read /a*b/ # not *")
+    for flag, warnings in ("--serve=dev.*", 1), ("--call=a,*", 1), ("--call=a,b", 0):
+        path = pathlib.Path(site.cluster.keys, "star%d.creds" % next(NUMBERS))
+        code, printed = site.cluster.ctl("credentials", "create", path.stem, flag, "-o", path)
+        assert (code, printed.count("not a wildcard")) == (0, warnings)
+
+
 def test_password_user_with_a_deleted_programs_name_is_left_alone(site):
     text = "{a} --read /a/\n{b} --read /b/"
     site.apply(text)
