@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/xalloc.h"
+#include "cli/kv_requests.h"
 #include "cli/streams.h"
 #include "messages/zmq/native_event.h"
 
@@ -13,6 +14,8 @@ typedef struct {
     Quoral__EventsRequest request;
     Quoral__Position after; /* last position delivered; a retry resumes after it */
     int64_t complete, compacted;
+    int64_t first_deletion; /* a revision, or 0 */
+    bool has_changes;
 } changes_reader_t;
 
 static bool on_message(void *arg, const uint8_t *message, size_t size)
@@ -26,6 +29,10 @@ static bool on_message(void *arg, const uint8_t *message, size_t size)
             self->after.revision = change->position->revision;
             self->after.sub = change->position->sub;
             self->request.since_ms = 0;
+            self->has_changes = true;
+            if (!self->first_deletion && change->event->type == MVCCPB__EVENT__EVENT_TYPE__DELETE) {
+                self->first_deletion = change->position->revision;
+            }
         }
     }
     if (page && page->complete) {
@@ -41,6 +48,38 @@ static int run(void *arg, grpc_client_t *client, int64_t timeout_ms, grpc_status
     changes_reader_t *self = arg;
     return streams_read(client, "/quoral.Native/Events", &self->request.base, timeout_ms,
                         on_message, self, status);
+}
+
+/* Returns whether a matching key that was created before the compaction still existed then, or may have. */
+static bool has_older_key(cli_t *cli, const changes_query_t *wanted, int64_t compacted)
+{
+    Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    range.key = kv_prefix_start(wanted->prefix);
+    range.range_end = wanted->is_key ? range.range_end : kv_prefix_end(wanted->prefix);
+    range.revision = compacted;
+    range.max_create_revision = compacted - 1;
+    range.keys_only = true;
+    range.limit = 1;
+    ProtobufCMessage *response = NULL;
+    char *error = NULL;
+    bool has_key = cli_call(cli, cli->client, "/etcdserverpb.KV/Range", &range.base,
+                            &etcdserverpb__range_response__descriptor, cli_command_timeout_ms(cli),
+                            RETRY_REPEATABLE, &response, &error) != 0 ||
+                   ((const Etcdserverpb__RangeResponse *)response)->n_kvs > 0;
+    protobuf_c_message_free_unpacked(response, NULL);
+    free(error);
+    free(range.key.data);
+    free(range.range_end.data);
+    return has_key;
+}
+
+/* Most clusters have been compacted at some time, which does not affect keys that were created later. A key that was
+ * deleted earlier leaves no trace, so an empty history may always be incomplete. */
+static bool is_cut_short(cli_t *cli, const changes_reader_t *self)
+{
+    return self->compacted && (self->wanted->since_ms > CHANGES_ALL_TIME || !self->has_changes ||
+                               self->first_deletion == self->compacted ||
+                               has_older_key(cli, self->wanted, self->compacted));
 }
 
 int changes_read(cli_t *cli, const changes_query_t *wanted, int64_t *complete_p)
@@ -71,7 +110,7 @@ int changes_read(cli_t *cli, const changes_query_t *wanted, int64_t *complete_p)
                         rc == GRPC_UNIMPLEMENTED ? " (this command needs a Quoral server)" : "");
         free(error);
     }
-    if (self.compacted && wanted->since_ms > CHANGES_ALL_TIME) {
+    if (is_cut_short(cli, &self)) {
         (void)fflush(cli->out);
         (void)fprintf(
             cli->err,

@@ -17,6 +17,9 @@ typedef struct {
     bool is_covered;    /* the history is known to begin before since_ms */
     uint64_t end_ms;    /* of the last chain that was read */
     int64_t latest;     /* the revision of the last row */
+    int64_t start;      /* the revision at which the history of the first chain begins */
+    bool has_changes;
+    bool has_older_key; /* a matching key was created before `start` */
 } backup_changes_t;
 
 static Mvccpb__KeyValue message_of(const native_kv_t *kv)
@@ -85,7 +88,10 @@ static char *take_change(void *context, const backup_row_t *row)
          (place.main > wanted->through || !row_map_find(&self->selected, kv.key)))) {
         return error;
     }
+    self->has_older_key |=
+        place.is_delete ? place.main <= self->start : kv.create_revision < self->start;
     if (place.main >= self->from) {
+        self->has_changes = true;
         deliver(self, &place, &kv, row->note);
     }
     if (place.is_delete) {
@@ -105,6 +111,7 @@ static char *read_chain(backup_changes_t *self, const backup_chain_t *chain, FIL
         (void)fprintf(err, "Warning: the backup lacks revisions %" PRId64 " to %" PRId64 "\n",
                       self->from, compacted - 1);
     }
+    self->start = self->from ? self->start : compacted;
     self->from = self->from < compacted ? compacted : self->from;
     error = error || !self->wanted->through ? error
                                             : backup_chain_rows(chain, ETCD_KEY, select_key, self);
@@ -162,6 +169,14 @@ int changes_read_backup(cli_t *cli, const changes_query_t *wanted, const char *p
         (void)fputs("Warning: changes may be missing, because the backup's recorded times do not "
                     "go back that far\n",
                     cli->err);
+    } else if (code == EXIT_DONE && wanted->since_ms == CHANGES_ALL_TIME && self.start > 1 &&
+               (self.has_older_key || !self.has_changes)) {
+        (void)fflush(cli->out);
+        (void)fprintf(
+            cli->err,
+            "Warning: changes may be missing, because the backup's history before revision "
+            "%" PRId64 " has been compacted; try an older backup\n",
+            self.start);
     }
     return code;
 }

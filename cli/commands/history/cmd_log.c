@@ -167,7 +167,9 @@ const command_t command_log = {
     .text =
         "Shows the change history of a key or prefix, oldest first, back to the last compaction.\n"
         "Each line has the time, the revision, the user and client address (if authentication was\n"
-        "enabled), PUT or DELETE, the key, and the size of the value in bytes before and after.\n\n"
+        "enabled), PUT or DELETE, the key, and the size of the value in bytes before and after.\n"
+        "A warning says if a compaction has cut the history short. Keys that were deleted before\n"
+        "the compaction leave no trace.\n\n"
         "  log --prefix /app/ --since 2h",
     .group = GROUP_KV,
     .is_own = true,

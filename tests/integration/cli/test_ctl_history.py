@@ -69,9 +69,30 @@ def test_log_warns_if_its_period_has_been_compacted(client, ctl):
     assert ctl.run("log", "--prefix=/a/", "--since=72h").stderr == ""
     ctl("compaction", "--physical", str(last))
     assert "before revision %d has been compacted" % last in error_of(ctl, "log", "/a/x", "--since=72h", code=0)
-    assert ctl.run("log", "/a/x").stderr == ""
     support.wait_until("the period begins after the compacted revision",
                        lambda: ctl.run("log", "/a/x", "--since=1ms").stderr == "")
+
+
+def test_log_warns_only_if_a_compaction_has_cut_its_keys_short(client, ctl, tmp_path):
+    def check(expected):
+        ctl("snapshot", "save", backup)
+        for source in [], ["--from", backup]:
+            runs = {target: ctl.run("log", target, *source) for target in expected}
+            assert {target: done.stderr.count("has been compacted") for target, done in runs.items()} == expected
+            assert not any(done.returncode or "Warning" in done.stdout for done in runs.values())
+
+    backup = str(tmp_path / "backup.db")
+    for key in "/old/edited", "/old/idle", "/gone", "/last":
+        client.put(key)
+    client.delete("/gone")
+    check({"/old/edited": 0, "/missing": 0, "--prefix=": 0})
+    compacted = txn(client, (b"/last",), (b"/new/1", b""))
+    client.compact(compacted, physical=True)
+    for key in "/old/edited", "/new/1", "/new/2", "/old", "/old/i":
+        client.put(key)
+    client.delete("/new/2")
+    check({"/old/edited": 1, "/old/idle": 1, "/gone": 1, "/last": 1, "--prefix=/old/i": 1, "--prefix=": 1,
+           "/new/1": 0, "/new/2": 0, "/old": 0, "--prefix=/new/": 0})
 
 
 def test_wrong_arguments_are_rejected(ctl):
