@@ -5,7 +5,7 @@
 
 test_packages=(lld python3-pytest python3-pytest-xdist python3-pytest-timeout python3-etcd3 python3-grpcio
     python3-protobuf python3-zmq python3-yaml python3-markdown-it curl openssl iproute2 bind9-dnsutils xz-utils
-    etcd-client python3-wsproto)
+    etcd-client python3-wsproto python3-dotenv python3-javaproperties)
 lint_packages=(git clang-format clang-tidy flake8 mypy eslint node-typescript shellcheck)
 extended_packages=("${lint_packages[@]}" "${image_packages[@]}" g++ clang libclang-rt-dev spin python3-pip python3-venv
     debhelper dh-python mmdebstrap systemd python3-setuptools

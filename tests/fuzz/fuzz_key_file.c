@@ -2,6 +2,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "cli/commands/transfer/foreign_file.h"
 #include "cli/commands/transfer/key_file.h"
 #include "messages/yaml/json_comments.h"
 
@@ -60,6 +61,7 @@ static void erase_comments(slice_t text)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
     erase_comments(slice(data, len));
+    (void)foreign_file_detect("-", slice(data, len));
     read_or_reject(slice(data, len), NULL);
     read_or_reject(slice(data, len), "/app/");
     if (len > 0) {

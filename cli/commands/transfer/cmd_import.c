@@ -7,6 +7,7 @@
 #include "base/text/go_quote.h"
 #include "base/xalloc.h"
 #include "cli/commands/commands.h"
+#include "cli/commands/transfer/foreign_file.h"
 #include "cli/commands/transfer/import_plan.h"
 
 static const flag_def_t import_flags[] = {
@@ -20,18 +21,38 @@ static const flag_def_t import_flags[] = {
 
 enum { ATTEMPTS_MAX = 5, READ_BYTES = 65536 };
 
-static char *read_file(const flags_t *flags, FILE *in, key_file_t *file)
+static char *parse(const cli_t *cli, const char *path, buf_t *content, key_file_t *file)
 {
+    const flags_t *flags = &cli->flags;
     /* Members limit only the whole import, but the readers of a key expect no more than a put can write. */
     int64_t limit = flags_int(flags, "max-request-bytes");
     const key_file_options_t options = {
         .under = flags_changed(flags, "under") ? flags_string(flags, "under") : NULL,
         .entry_bytes_max = limit > 0 ? (size_t)limit : LIMIT_REQUEST_BYTES};
+    const foreign_file_t foreign = foreign_file_detect(path, buf_slice(content));
+    char *error = key_file_read(file, content, &options);
+    if (!foreign.format || (!error && !foreign.is_certain)) {
+        return error;
+    }
+    char *cause = foreign_file_explain(&foreign, path, flags, cli_global_flags);
+    if (error) {
+        free(error);
+        return cause;
+    }
+    /* YAML reads the line GREETING=Hello: world as the key GREETING=Hello. */
+    (void)fprintf(cli->err, "Warning: %s is read as YAML, which puts = into its keys: %s\n", path,
+                  cause);
+    free(cause);
+    return NULL;
+}
+
+static char *read_file(const cli_t *cli, const char *path, FILE *in, key_file_t *file)
+{
     buf_t content = {0};
     while (content.len <= KEY_FILE_BYTES_MAX && !feof(in) && !ferror(in)) {
         buf_advance(&content, fread(buf_reserve(&content, READ_BYTES), 1, READ_BYTES, in));
     }
-    char *error = ferror(in) ? xstrdup(strerror(errno)) : key_file_read(file, &content, &options);
+    char *error = ferror(in) ? xstrdup(strerror(errno)) : parse(cli, path, &content, file);
     buf_deinit(&content);
     return error;
 }
@@ -89,7 +110,7 @@ static int load(cli_t *cli, const char *path, key_file_t *file)
     bool is_stdin = strcmp(path, "-") == 0;
     const char *name = is_stdin ? "standard input" : path;
     FILE *in = is_stdin ? cli->in : fopen(path, "re");
-    char *error = in ? read_file(&cli->flags, in, file) : xstrdup(strerror(errno));
+    char *error = in ? read_file(cli, path, in, file) : xstrdup(strerror(errno));
     if (in && !is_stdin) {
         (void)fclose(in);
     }

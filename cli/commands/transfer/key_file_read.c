@@ -38,7 +38,7 @@ static void read_stream(key_reader_t *self, slice_t text, bool is_nested)
             key_reader_records(self);
         } else if (!self->error && !key_reader_is_scalar(self, "")) {
             self->error = yaml_diagnose_lines(text, self->event.line - 1, self->event.line - 1);
-            key_reader_require(self, false, KEY_READER_FOREIGN);
+            key_reader_require_form(self, false);
         }
         (void)key_reader_next_until(self, YAML_DOCUMENT_END_EVENT);
     }

@@ -4,11 +4,30 @@
 #include "base/text/go_quote.h"
 #include "base/xalloc.h"
 
+#define EXPECTED                                                                                   \
+    "expected KEY: VALUE pairs, or the output of `etcdctl get -w json` or `consul kv export`"
+
 void key_reader_require(key_reader_t *self, bool condition, const char *problem)
 {
     if (!condition && !self->error) {
         self->error = xasprintf("line %zu: %s", self->event.line, problem);
     }
+}
+
+void key_reader_require_form(key_reader_t *self, bool condition)
+{
+    key_reader_require(self, condition,
+                       self->options->under ? EXPECTED : EXPECTED "; a nested file needs --under");
+}
+
+void key_reader_require_flat(key_reader_t *self, bool condition)
+{
+    key_reader_require(
+        self, condition,
+        self->options->under
+            ? EXPECTED
+            : "the file is nested: add --under /app/ to join its names into keys such as "
+              "/app/db/port, or put a JSON value in single quotes");
 }
 
 bool key_reader_next_until(key_reader_t *self, yaml_event_type_t end)
@@ -71,7 +90,7 @@ void key_reader_decode(key_reader_t *self, bool is_base64, buf_t *out)
 {
     const yaml_item_t *event = &self->event;
     buf_clear(out);
-    key_reader_require(self, event->type == YAML_SCALAR_EVENT, KEY_READER_NESTED);
+    key_reader_require_flat(self, event->type == YAML_SCALAR_EVENT);
     key_reader_require(self, event->tag != YAML_ITEM_OTHER,
                        "put text that begins with ! in quotes");
     if (self->error) {

@@ -7,13 +7,6 @@
 #include "cli/commands/transfer/key_file.h"
 #include "messages/yaml/yaml_events.h"
 
-#define KEY_READER_NESTED                                                                          \
-    "the file is nested: add --under /app/ to join its names into keys such as /app/db/port, or "  \
-    "put a JSON value in single quotes"
-#define KEY_READER_FOREIGN                                                                         \
-    "expected KEY: VALUE pairs, or the output of `etcdctl get -w json` or `consul kv export`; a "  \
-    "nested file needs --under"
-
 typedef struct {
     key_file_t *file;
     const key_file_options_t *options;
@@ -31,6 +24,10 @@ typedef struct {
 
 /* ---- key_reader.c ---- */
 void key_reader_require(key_reader_t *self, bool condition, const char *problem);
+/* Like key_reader_require, for a file that has none of the known forms, and for one that is nested. Both suggest
+ * --under only if it is missing. */
+void key_reader_require_form(key_reader_t *self, bool condition);
+void key_reader_require_flat(key_reader_t *self, bool condition);
 /* Reads the next event. Returns false if its type is `end`, or after any error. */
 bool key_reader_next_until(key_reader_t *self, yaml_event_type_t end);
 bool key_reader_is_scalar(const key_reader_t *self, const char *text);

@@ -25,9 +25,9 @@ static bool read_record(key_reader_t *self)
     bool is_text = true;
     bool is_leased = false;
     bool is_generated = false; /* in a handwritten list, the values would not be base64 */
-    key_reader_require(self, self->event.type == YAML_MAPPING_START_EVENT, KEY_READER_FOREIGN);
+    key_reader_require_form(self, self->event.type == YAML_MAPPING_START_EVENT);
     while (key_reader_next_pair(self)) {
-        key_reader_require(self, self->event.type == YAML_SCALAR_EVENT, KEY_READER_FOREIGN);
+        key_reader_require_form(self, self->event.type == YAML_SCALAR_EVENT);
         if (key_reader_is_named(self, "key")) {
             keys++;
             key_reader_decode(self, self->is_etcdctl, &key);
@@ -46,8 +46,7 @@ static bool read_record(key_reader_t *self)
             key_reader_is_named(self, "flags") && !key_reader_is_scalar(self, "0");
     }
     bool lacks_only_flags = self->is_json && !self->is_etcdctl && others == 0;
-    key_reader_require(self, (is_generated || lacks_only_flags) && keys == 1 && values <= 1,
-                       KEY_READER_FOREIGN);
+    key_reader_require_form(self, (is_generated || lacks_only_flags) && keys == 1 && values <= 1);
     key_reader_require(self, is_generated || is_text,
                        "Consul's values are base64, but this one does not decode to text: encode "
                        "it, or add \"flags\": 0 if it is binary");
@@ -79,11 +78,9 @@ void key_reader_etcdctl(key_reader_t *self)
 {
     while (key_reader_next_pair(self)) {
         if (!key_reader_is_etcdctl_part(self)) {
-            key_reader_require(
-                self,
-                self->event.type == YAML_SCALAR_EVENT &&
-                    (key_reader_is_named(self, "count") || key_reader_is_named(self, "more")),
-                KEY_READER_FOREIGN);
+            key_reader_require_form(self, self->event.type == YAML_SCALAR_EVENT &&
+                                              (key_reader_is_named(self, "count") ||
+                                               key_reader_is_named(self, "more")));
             key_reader_require(self, !key_reader_is_scalar(self, "true"),
                                "keys are missing: get them without --limit");
         } else if (key_reader_is_named(self, "kvs")) {
@@ -91,11 +88,11 @@ void key_reader_etcdctl(key_reader_t *self)
         } else {
             bool has_revision = false;
             while (key_reader_next_pair(self)) {
-                key_reader_require(self, self->event.type == YAML_SCALAR_EVENT, KEY_READER_NESTED);
+                key_reader_require_flat(self, self->event.type == YAML_SCALAR_EVENT);
                 has_revision |= key_reader_is_named(self, "revision");
                 self->is_dump |= key_reader_is_named(self, "raft_term");
             }
-            key_reader_require(self, has_revision, KEY_READER_NESTED);
+            key_reader_require_flat(self, has_revision);
         }
     }
 }

@@ -6,6 +6,7 @@ import os
 import pathlib
 import signal
 import subprocess
+import sys
 from concurrent import futures
 
 import pytest
@@ -210,6 +211,49 @@ def test_an_import_names_what_it_takes_for_text(app):
     assert not app.run("import", "-", stdin=app("export", "--prefix=/app/")).stderr
     assert not notes('{"a": 1 // a comment\n}')
     assert "is imported as data" in notes('{"a": 1,\n//b: 2\n}')
+
+
+def run_remedy(app: Ctl, message: str, index: int) -> str:
+    """Runs one of the message's indented commands in a shell, as printed."""
+    command = [line for line in message.splitlines() if line.startswith("  ")][index]
+    path = os.pathsep.join(os.path.dirname(program) for program in (app.command[0], sys.executable))
+    return subprocess.check_output(["/bin/sh", "-c", command], env=dict(os.environ, PATH=path), text=True)
+
+
+@pytest.mark.parametrize("name, cause, encoding, text, expected", [
+    (".env", "a .env file", "utf-8-sig", "export A='é #1' # note\r\nB=${A}\r\n", {"A": "é #1", "B": "${A}"}),
+    ("it's $(a).properties", "a .properties file", "latin-1", "a.b é\\u00e9\nc:1\\\n  0\n", {"a.b": "éé", "c": "10"}),
+    ("settings", "a TOML file", "utf-16", "[db]\nv = 1.10\nday = 2027-01-04\nhosts = ['é']\n",
+     {"db/v": "1.10", "db/day": "2027-01-04", "db/hosts/0": "é"}),
+])
+def test_the_remedies_for_other_formats_work_as_printed(app, tmp_path, name, cause, encoding, text, expected):
+    def refusal(*flags):
+        done = app.run("import", str(path), *flags)
+        assert (done.returncode, done.stdout) == (3, "") and cause in done.stderr and "needs --under" not in done.stderr
+        return done.stderr
+
+    path = tmp_path / name
+    path.write_text(text, encoding)
+    assert "%d to create" % len(expected) in run_remedy(app, refusal("--dry-run"), 0) and not pairs(app)
+    message = refusal("--under", "/app/x y")
+    run_remedy(app, message, 0)
+    run_remedy(app, message, 1)
+    assert pairs(app) == {b"/app/x y/" + name.encode(): path.read_bytes(),
+                          **{b"/app/x y/" + key.encode(): value.encode() for key, value in expected.items()}}
+
+
+def test_the_remedies_hide_passwords(app):
+    for flags in ["--user=eve:hunter2"], ["--user=eve", "--password=hunter2"], ["--auth-jwt-token=hunter2"]:
+        message = app.run("import", "-", *flags, stdin="TOKEN=hunter2").stderr
+        assert "SECRET" in message and "hunter2" not in message
+
+
+def test_an_import_warns_if_another_format_is_also_valid_yaml(app, tmp_path):
+    for name, text, warnings in (("a.env", "GREETING=Hello: world", 1), ("a.yaml", "cn=admin: x", 0),
+                                 ("a.properties", "db.url: jdbc:x?a=b", 0)):
+        (tmp_path / name).write_text(text, "utf-8")
+        done = app.run("import", str(tmp_path / name), "--under=/app/")
+        assert (done.returncode, done.stderr.count("Warning"), bool(done.stderr)) == (0, warnings, bool(warnings))
 
 
 def test_an_import_under_a_prefix_deletes_nothing_beside_it(app):

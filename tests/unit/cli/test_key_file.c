@@ -4,6 +4,7 @@
 
 #include "base/prng.h"
 #include "base/xalloc.h"
+#include "cli/commands/transfer/foreign_file.h"
 #include "cli/commands/transfer/key_file.h"
 #include "messages/json/json_scan.h"
 #include "tests/support/test.h"
@@ -245,6 +246,51 @@ TEST(doubtful_nested_file_is_rejected)
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         assert_rejected(cases[i][0], "/", cases[i][1]);
+    }
+}
+
+TEST(under_is_suggested_only_if_it_is_missing)
+{
+    static const char *const cases[] = {
+        "just words",
+        "{\"kvs\":[" RECORD ",[]]}",
+        "{\"header\":{\"raft_term\":2,\"a\":{}}}",
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        assert_rejected(cases[i], NULL, "--under");
+        key_file_t file;
+        char *error = read_text(&file, slice_str(cases[i]), "/");
+        assert_non_null(error);
+        assert_null(strstr(error, "--under"));
+        free(error);
+        key_file_deinit(&file);
+    }
+}
+
+TEST(other_formats_are_recognized_but_yaml_is_not_taken_for_one)
+{
+    static const struct {
+        const char *path, *text;
+        foreign_format_t format;
+    } cases[] = {
+        {"-", "# a: b\r\n\r\nDB_HOST = \"db\"\r\n", FOREIGN_ENV},
+        {"-", "export host=db", FOREIGN_ENV},
+        {"a/.env.local", "host=db", FOREIGN_ENV},
+        {"-", "! note\ndb.hosts[0]=db", FOREIGN_PROPERTIES},
+        {"a.properties", "host db", FOREIGN_PROPERTIES},
+        {"-", "port = 1\nhost = 'db'", FOREIGN_TOML},
+        {"-", "[[db.replicas]] # note\nport = 1", FOREIGN_TOML},
+        {"a.toml", "port = 1", FOREIGN_TOML},
+        {"-", "", FOREIGN_NONE},
+        {"-", "[db]", FOREIGN_NONE},
+        {"-", "[a=b]", FOREIGN_NONE},
+        {"-", "url: http://a?b=c", FOREIGN_NONE},
+        {"a.env", "file: |\n  [db]\n  PORT=1", FOREIGN_NONE},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        if (foreign_file_detect(cases[i].path, slice_str(cases[i].text)).format != cases[i].format) {
+            fail_msg("%s: %s", cases[i].path, cases[i].text);
+        }
     }
 }
 
