@@ -1,6 +1,7 @@
 add_subdirectory(service/render)
 quoral_library(cli render http client_shell native_client_shell etcd_files yaml_text PkgConfig::ZMQ PkgConfig::CRYPTO m
-    zmtp_shell SUBFOLDERS commands commands/* print service service/bridge)
+    zmtp_shell bridge SUBFOLDERS commands commands/* print service)
+add_subdirectory(service/bridge)
 target_compile_definitions(cli PRIVATE QUORAL_VERSION="${PROJECT_VERSION}")
 
 add_executable(quoralctl commands/main.c)

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/xalloc.h"
-#include "cli/service/bridge/bridge_socket.h"
+#include "cli/service/bridge/bridge_address.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -13,9 +13,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     char *text = xstrndup(size > 0 ? (const void *)data : "", size);
     bridge_address_t address;
     if (!bridge_address_parse(&address, text)) {
+        bool is_local = strcmp(address.host, "localhost") == 0 ||
+                        bridge_address_parse_ip(address.host, address.port, &(loopback_address_t){0});
         assert(bridge_address_is_zeromq(text));
         assert(address.path[0] ? strcmp(text + strlen("ipc://"), address.path) == 0
-                               : address.port && strstr(text, address.host) && bridge_socket_is_loopback(address.host));
+                               : address.port && strstr(text, address.host) && is_local);
     }
     free(text);
     return 0;

@@ -171,6 +171,7 @@ PURE = [
     *API_LIBRARIES.values(),
     f"{DISCOVERY}/libdiscovery", f"{GRPC}/libgrpc_gateway", f"{WEB}/libweb", "actors/gateway/zmq/libzmq_gateway",
     "server/libserver", "client/native/libnative_client", "cli/service/render/librender",
+    "cli/service/bridge/libbridge",
 ]
 IMPURE = re.compile(
     r"^(zmq_(?!gateway_)|zsock_|zactor_|zstr_|zpoller_|zclock_|pthread_|clock_gettime|gettimeofday|time$|sleep|usleep|"

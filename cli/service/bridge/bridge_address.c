@@ -1,6 +1,7 @@
 #include "cli/service/bridge/bridge_address.h"
 
-#include "cli/service/bridge/bridge_socket.h"
+#include <arpa/inet.h>
+
 #include "net/http/http_probe.h"
 
 static const char not_local[] =
@@ -16,10 +17,27 @@ bool bridge_address_is_zeromq(const char *text)
     return has_scheme(text, "tcp://") || has_scheme(text, "ipc://");
 }
 
+bool bridge_address_parse_ip(const char *host, uint16_t port, loopback_address_t *address)
+{
+    *address = (loopback_address_t){.v6 = {.sin6_family = AF_INET6, .sin6_port = htons(port)}};
+    if (inet_pton(AF_INET6, host, &address->v6.sin6_addr) == 1) {
+        return IN6_IS_ADDR_LOOPBACK(&address->v6.sin6_addr);
+    }
+    address->v4.sin_family = AF_INET;
+    return inet_pton(AF_INET, host, &address->v4.sin_addr) == 1 &&
+           ntohl(address->v4.sin_addr.s_addr) >> IN_CLASSA_NSHIFT == IN_LOOPBACKNET;
+}
+
+static bool is_loopback(const char *host)
+{
+    return strcmp(host, "localhost") == 0 ||
+           bridge_address_parse_ip(host, 0, &(loopback_address_t){0});
+}
+
 const char *bridge_address_init(bridge_address_t *self, const char *host, uint16_t port)
 {
     *self = (bridge_address_t){.port = port};
-    if (strlen(host) >= sizeof self->host || !bridge_socket_is_loopback(host)) {
+    if (strlen(host) >= sizeof self->host || !is_loopback(host)) {
         return "the host must be on the loopback interface, such as 127.0.0.1";
     }
     memcpy(self->host, host, strlen(host) + 1);

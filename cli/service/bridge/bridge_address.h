@@ -12,6 +12,14 @@ typedef struct {
     char path[sizeof((struct sockaddr_un){0}).sun_path];
 } bridge_address_t;
 
+typedef union {
+    struct sockaddr_in6 v6;
+    struct sockaddr_in v4;
+    struct sockaddr any;
+} loopback_address_t;
+
+/* Converts a numeric host for the socket calls. Returns false unless it is a loopback address. */
+bool bridge_address_parse_ip(const char *host, uint16_t port, loopback_address_t *address);
 /* Returns whether the text begins with tcp:// or ipc://. */
 bool bridge_address_is_zeromq(const char *text);
 /* These take "tcp://HOST:PORT" or "ipc://PATH", and the parts of a URL, respectively. They return NULL, or a static

@@ -24,28 +24,6 @@ enum {
     TABLE_LINE_BYTES = 512,
 };
 
-typedef union {
-    struct sockaddr_in6 v6;
-    struct sockaddr_in v4;
-    struct sockaddr any;
-} loopback_address_t;
-
-static bool parse_address(const char *host, uint16_t port, loopback_address_t *address)
-{
-    *address = (loopback_address_t){.v6 = {.sin6_family = AF_INET6, .sin6_port = htons(port)}};
-    if (inet_pton(AF_INET6, host, &address->v6.sin6_addr) == 1) {
-        return IN6_IS_ADDR_LOOPBACK(&address->v6.sin6_addr);
-    }
-    address->v4.sin_family = AF_INET;
-    return inet_pton(AF_INET, host, &address->v4.sin_addr) == 1 &&
-           ntohl(address->v4.sin_addr.s_addr) >> IN_CLASSA_NSHIFT == IN_LOOPBACKNET;
-}
-
-bool bridge_socket_is_loopback(const char *host)
-{
-    return strcmp(host, "localhost") == 0 || parse_address(host, 0, &(loopback_address_t){0});
-}
-
 static int open_socket(const loopback_address_t *address)
 {
     int fd = socket(address->any.sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
@@ -66,7 +44,7 @@ static int connect_to(const char *host, uint16_t port, int wait_ms)
 {
     loopback_address_t there;
     loopback_address_t here = {0};
-    int fd = parse_address(host, port, &there) ? open_socket(&there) : -1;
+    int fd = bridge_address_parse_ip(host, port, &there) ? open_socket(&there) : -1;
     if (fd < 0) {
         return -1;
     }
@@ -164,7 +142,7 @@ void bridge_socket_remove_stale(const bridge_address_t *address)
 static int listen_on_port(const char *host, uint16_t *port_p)
 {
     loopback_address_t address;
-    int fd = parse_address(host, *port_p, &address) ? open_socket(&address) : -1;
+    int fd = bridge_address_parse_ip(host, *port_p, &address) ? open_socket(&address) : -1;
     if (fd >= 0 &&
         (setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &(int){*port_p != 0}, sizeof(int)) != 0 ||
          bind(fd, &address.any, sizeof address) != 0 || listen(fd, SOMAXCONN) != 0 ||

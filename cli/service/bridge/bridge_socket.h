@@ -6,8 +6,6 @@
 #include "base/containers/byte_queue.h"
 #include "cli/service/bridge/bridge_address.h"
 
-/* Returns whether the host is "localhost" or a loopback address. */
-bool bridge_socket_is_loopback(const char *host);
 /* Returns a socket, or -1 with errno set: ECONNREFUSED if nothing listens, and ETIMEDOUT for a full accept queue. */
 int bridge_socket_connect_within(const bridge_address_t *address, int wait_ms);
 /* The same, with a wait that is long enough for a single attempt. */
