@@ -15,7 +15,7 @@ const state = {
     form: null, /* the open form, with its values */
 };
 
-const mayManage = () => may.root && link.hasLeader;
+const mayManage = () => may.manage && link.hasLeader;
 
 async function readUsers() {
     const {users = []} = await call('/v3/auth/user/list', {});

@@ -91,7 +91,7 @@ function backup(member) {
 /* Only the leader can transfer leadership, so only the leader's console offers the button. */
 function transferButton(member, redraw) {
     const first = leader();
-    const can = may.root && isServing() && first.id === overview.asked && member !== first && !member.isLearner;
+    const can = may.manage && isServing() && first.id === overview.asked && member !== first && !member.isLearner;
     const label = t('make-leader') + ': ' + member.name;
     return can ? button(t('make-leader'), () => transferLeadership(member, redraw),
         {disabled: state.isMoving, 'aria-label': label}) : '';
@@ -139,7 +139,7 @@ function members(redraw) {
             {text: t('sync-p99'), class: 'num'},
         {text: t('data'), class: 'num room'}, {text: t('backup')}, {text: t('version')}, {text: '', class: 'act'}];
     const first = leader();
-    const isElsewhere = may.root && isServing() && first.id !== overview.asked;
+    const isElsewhere = may.manage && isServing() && first.id !== overview.asked;
     return h('section', null, table(t('members'), heads, overview.members.map((each) => row(each, redraw))),
         isElsewhere ? h('p', {class: 'hint'}, t('leader-moves'), ' ', consoles([first])) : '');
 }

@@ -4,10 +4,10 @@
 import {call, isTransient, keepToken, link, range} from './api.js';
 import {covers, formOf, keyRange, merged, permissionRange, prefixRange, rangeEnd, within} from './ranges.js';
 
-/** users: authentication is enabled. writes: this console may write. root: it may change everything.
+/** users: authentication is enabled. writes: this console may write. manage: it may change everything.
  * readable, writable: the merged key ranges of the user's roles. prefixes: those with a read permission.
  * lacksRoles: the roles could not be read, because that needs a leader. The console then tries every read. */
-export const may = {known: false, users: false, user: '', writes: false, root: false, mode: '',
+export const may = {known: false, users: false, user: '', writes: false, manage: false, mode: '',
     byCookie: false, ended: false, readable: [], writable: [], prefixes: [], lacksRoles: false};
 
 export async function refresh() {
@@ -21,8 +21,7 @@ export async function refresh() {
         byCookie: json.cookie, readable: merged(ranges('WRITE')), lacksRoles: !permissions,
         writable: permissions ? merged(ranges('READ')) : [],
         prefixes: ranges('WRITE').filter((each) => formOf(each) === 'prefix').map((each) => each.from),
-        writes: json.writes, root: json.writes && (!json.users || json.root), isRoot: !json.users
-            || json.root});
+        writes: json.writes, manage: json.writes && (!json.users || json.root), isRoot: !json.users || json.root});
 }
 
 /* Returns null if the permissions cannot be read now. */
