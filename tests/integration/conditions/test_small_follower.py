@@ -5,6 +5,7 @@ import contextlib
 import os
 import signal
 import threading
+import time
 
 import pytest
 
@@ -20,6 +21,7 @@ WAIT_S = 300
 WRITERS = 24
 FLOOD_PUTS = 4000  # at most, which bounds the disk space
 VALUE = os.urandom(1000000)
+LINK_BYTES_PER_S = 10000000
 SLOWING = "slowing writes until a member has caught up"
 
 
@@ -94,7 +96,7 @@ def test_it_survives_a_flood_and_a_pause(start, role):
 
 @pytest.mark.usefixtures("network")
 def test_a_replacement_behind_a_slow_link_is_promoted_during_a_flood(start):
-    link = SlowLink(rate_mbit=80)
+    link = SlowLink(rate_mbit=LINK_BYTES_PER_S * 8 // 1000000)
     cluster, leader, small = start("voter", timing=["--heartbeat-interval=100", "--election-timeout=2000"])
     link.limit(small.peer_port)
     cluster.wipe(small)
@@ -102,7 +104,13 @@ def test_a_replacement_behind_a_slow_link_is_promoted_during_a_flood(start):
     # depend on the machine, and could take longer than WAIT_S to cross the link.
     with flooding(leader, pause_s=1):
         wait_for_puts(leader, 20)
+        began, first = time.monotonic(), revision(leader)
         small.start(wait=False)
         support.wait_until("it has joined", cluster.replicas, WAIT_S, 0.2)
         support.wait_until("it is promoted", lambda: not cluster.replicas(), WAIT_S, 0.2)
+        written = (revision(leader) - first - WRITERS) * len(VALUE)  # each writer's last put may be in flight
+        capacity = (time.monotonic() - began) * LINK_BYTES_PER_S
+    if not leader.log_entries(SLOWING):
+        assert written <= capacity, "the flood exceeded the link, but the leader did not slow it"
+        pytest.skip("this machine wrote too slowly to exceed the link")
     assert_equal(leader, small)
