@@ -403,10 +403,21 @@ def test_transactions_that_list_beside_long_keys_do_not_kill_a_member(build, new
     clients = [native_client.Client(member.native) for _ in range(300)]
     for client in clients:
         client.hello()
-    for client in clients:
-        client.begin("etcdserverpb.KV/Txn", txn.SerializeToString(), end=True)
+    calls = [client.begin("etcdserverpb.KV/Txn", txn.SerializeToString(), end=True) for client in clients]
     # The member interleaves the transactions, so even the first response waits for much of the work of all 300.
     for client in clients:
         support.wait_until("a response has begun", lambda: not member.alive() or client.socket.poll(0),
                            seconds=10 * support.PATIENCE_S)
     assert member.alive()
+    answered = 0
+    for client, call in zip(clients, calls):
+        try:
+            body = client.finish(call, 10 * support.PATIENCE_S)
+        except native_client.Refused as refusal:  # how many the member ends depends on the machine
+            assert re.search("too many requests|memory|timed out", refusal.text), refusal
+            continue
+        listed = rpc.TxnResponse.FromString(body).responses[1].response_range
+        assert listed.count == 30000
+        assert [kv.key for kv in listed.kvs] == [b"k%030d" % number for number in range(listing.limit)]
+        answered += 1
+    assert answered > 0 and member.alive()
