@@ -269,11 +269,15 @@ def apiserver(apiserver_programs, network, build):
     return kube
 
 
+def hooks_of_upgrade(helm, *values):
+    release = json.loads(helm("upgrade", "quoral", CHART, "--reuse-values", "--dry-run=server", "-o=json", *values,
+                              *SERVER))
+    return [yaml.safe_load(hook["manifest"]) for hook in release.get("hooks", [])]
+
+
 def test_upgrade_is_checked_only_if_the_image_or_a_setting_changes(helm, apiserver):
     def jobs(*values):
-        release = json.loads(helm("upgrade", "quoral", CHART, "--reuse-values", "--dry-run=server", "-o=json", *values,
-                                  *SERVER))
-        return [yaml.safe_load(hook["manifest"])["spec"]["template"] for hook in release.get("hooks", [])]
+        return [job["spec"]["template"] for job in hooks_of_upgrade(helm, *values)]
 
     assert "kind: Job" not in helm("template", "quoral", CHART, "--is-upgrade", *CONVENTIONAL)
     assert "kind: Job" not in helm("install", "quoral", CHART, "--dry-run=server", *CONVENTIONAL, *SERVER)
@@ -290,6 +294,24 @@ def test_upgrade_is_checked_only_if_the_image_or_a_setting_changes(helm, apiserv
         for key in ("imagePullSecrets", "serviceAccountName", "nodeSelector", "tolerations", "securityContext"):
             assert job["spec"][key] == members["spec"][key]
     assert {"name": "QUORAL_LOG_LEVEL", "value": "$$(POD_NAME)"} in check["spec"]["containers"][0]["env"]
+
+
+def test_check_mounts_a_backup_claim_only_if_it_is_new(helm, apiserver):
+    def backups(*values):
+        return [volume for job in hooks_of_upgrade(helm, *values)[1:]
+                for volume in job["spec"]["template"]["spec"]["volumes"] if volume["name"] == "backups"]
+
+    helm("install", "quoral", CHART, IMAGE, "--set=backup.claim=shared", *SERVER)
+    assert not hooks_of_upgrade(helm)
+    assert backups("--set=image=next") == [{"name": "backups", "emptyDir": {}}]
+    assert backups("--set=backup.claim=typo") == [{"name": "backups", "persistentVolumeClaim": {"claimName": "typo"}}]
+    own = {"name": "backups", "nfs": {"server": "nfs.invalid", "path": "/"}}
+    assert backups("--set=backup.claim=", "--set-json=volumes=" + json.dumps([own])) == [own]
+
+
+def test_notes_of_an_upgrade_say_how_to_roll_back(helm, apiserver):
+    assert "helm rollback" not in helm("install", "quoral", CHART, IMAGE, *SERVER)
+    assert "always give its number" in helm("upgrade", "quoral", CHART, *SERVER)
 
 
 def test_notes_warn_that_the_global_storage_class_is_ignored(helm, apiserver):

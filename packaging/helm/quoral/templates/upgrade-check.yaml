@@ -3,7 +3,10 @@ Tries a new image and new settings before Helm changes anything. Otherwise, a po
 and the other members get the same image or settings when they next restart.
 
 There are two jobs, because Helm's error has only the name of the job that failed. A failed job stays for ten minutes,
-so that its log can be read. They do not run before a rollback, where a failure would leave the release pending.
+so that its log can be read.
+
+They do not run before a rollback. A failure there leaves the release pending, also after `helm upgrade --atomic`. The
+next rollback then starts from the refused revision's manifest, and keeps any setting that only the running one has.
 */}}
 {{- with $installed := include "quoral.installed" . | fromJson | dig "spec" "template" dict }}
 {{- with $ }}
@@ -13,7 +16,14 @@ so that its log can be read. They do not run before a rollback, where a failure 
 {{- $container := first $installed.spec.containers }}
 {{- $before := list $container.image $container.args (dig "annotations" "checksum/settings" "" $installed.metadata) (first $installed.spec.volumes | dig "secret" "secretName" "") }}
 {{- $after := list (include "quoral.image" . | fromYaml).image $flags (include "quoral.checksum" .) $secret }}
-{{- if ne (toJson $before) (toJson $after) }}
+{{- /* A claim that the members already use is not mounted again, because it may allow only one node. */}}
+{{- $newClaim := .Values.backup.claim }}
+{{- range $installed.spec.volumes }}
+  {{- if eq (dig "persistentVolumeClaim" "claimName" "" .) $newClaim }}
+    {{- $newClaim = "" }}
+  {{- end }}
+{{- end }}
+{{- if or $newClaim (ne (toJson $before) (toJson $after)) }}
 {{- range $job := list "pull-image" "check-config" }}
 {{- with $ }}
 ---
@@ -81,7 +91,11 @@ spec:
         - name: {{ ternary "certificates" "secret" (not .Values.clusterSecret) }}
           secret: {secretName: {{ quote $secret }}, defaultMode: 0440}
         - {name: data, emptyDir: {}}
+        {{- if $newClaim }}
+        - {name: backups, persistentVolumeClaim: {claimName: {{ quote $newClaim }}}}
+        {{- else if .Values.backup.claim }}
         - {name: backups, emptyDir: {}}
+        {{- end }}
         {{- range .Values.volumes }}
         - {{ toJson . }}
         {{- end }}
