@@ -377,7 +377,7 @@ static void warn_of_copy(const apply_job_t *self, slice_t programs)
         is_dry_run ? "" : "apply the original again, revoke and delete the new files, and ");
 }
 
-/* A copy of a list for another environment has the same programs, but other files and other prefixes. Its run must
+/* A copy of a list for another environment has the same programs, but other files and permissions. Its run must
  * succeed, because an edit that is applied from a machine without the files looks the same. */
 static int update_programs(apply_job_t *self, uint64_t now_s)
 {
@@ -388,9 +388,9 @@ static int update_programs(apply_job_t *self, uint64_t now_s)
         if (is_skipped(self, program->user)) {
             continue;
         }
-        bool is_swapped = false;
-        code = managed_users_update(&self->users, program, &is_swapped);
-        if (!code && is_swapped &&
+        bool loses_access = false;
+        code = managed_users_update(&self->users, program, &loses_access);
+        if (!code && loses_access &&
             has_files_elsewhere(self, program->user, &self->files[i].old, now_s)) {
             buf_text(&taken_over, taken_over.len ? ", " : "");
             buf_go_quoted(&taken_over, slice_str(program->user));

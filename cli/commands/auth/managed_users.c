@@ -203,30 +203,25 @@ static bool announce_permission(managed_users_t *self, const char *user, const c
     return proceeds;
 }
 
-static bool is_swap(const role_message_t *present, const role_message_t *wanted,
-                    const credentials_grants_t *grants)
+static bool would_lose_access(const role_message_t *present, const credentials_grants_t *grants)
 {
-    bool gains = false;
     bool loses = false;
-    for (size_t i = 0; i < wanted->n_perm; i++) {
-        gains |= !find_range(present, wanted->perm[i]);
-    }
     for (size_t i = 0; present && i < present->n_perm; i++) {
         const permission_message_t *old = present->perm[i];
         loses |= !credentials_grants_cover(
             grants, kv_slice(old->key), old->permtype != ETCDSERVERPB__AUTH_PERMISSION__TYPE__READ);
     }
-    return gains && loses;
+    return loses;
 }
 
 /* Grants come first, so that a running program never loses a key that both versions of the list allow. */
 static int update_permissions(managed_users_t *self, const program_entry_t *program, char *role,
-                              bool *is_swapped_p)
+                              bool *loses_access_p)
 {
     role_message_t *present = NULL;
     role_message_t *wanted = new_role(&program->grants);
     int code = has_name(self->roles, role) ? role_fetch(self->cli, role, &present) : EXIT_DONE;
-    *is_swapped_p = is_swap(present, wanted, &program->grants);
+    *loses_access_p = would_lose_access(present, &program->grants);
     for (size_t i = 0; !code && i < wanted->n_perm; i++) {
         Etcdserverpb__AuthRoleGrantPermissionRequest request =
             ETCDSERVERPB__AUTH_ROLE_GRANT_PERMISSION_REQUEST__INIT;
@@ -256,7 +251,8 @@ static int update_permissions(managed_users_t *self, const program_entry_t *prog
 
 /* ---- users ---- */
 
-int managed_users_update(managed_users_t *self, const program_entry_t *program, bool *is_swapped_p)
+int managed_users_update(managed_users_t *self, const program_entry_t *program,
+                         bool *loses_access_p)
 {
     cli_t *cli = self->cli;
     const char *user = program->user;
@@ -270,7 +266,7 @@ int managed_users_update(managed_users_t *self, const program_entry_t *program, 
         code = code || held ? code : credentials_add_user(cli, user);
         code = code ? code : credentials_change_named(cli, "UserGrantRole", user, role);
     }
-    code = code ? code : update_permissions(self, program, role, is_swapped_p);
+    code = code ? code : update_permissions(self, program, role, loses_access_p);
     for (size_t i = 0; !code && held && i < held->n_names; i++) {
         if (strcmp(held->names[i], role) != 0 &&
             managed_users_announce(self, user, "revoke the role", held->names[i])) {

@@ -33,9 +33,10 @@ bool managed_users_announce(managed_users_t *self, const char *user, const char 
 bool managed_users_was_listed(const managed_users_t *self, const char *user);
 /* Finds out whether the list may change the user of this name. */
 int managed_users_find_ownership(managed_users_t *self, const char *user, ownership_t *ownership_p);
-/* Ensures that the program's user, which must be managed, exists and has exactly its permissions. *is_swapped_p
- * becomes true if the user both gets a new permission and loses access to some keys. */
-int managed_users_update(managed_users_t *self, const program_entry_t *program, bool *is_swapped_p);
+/* Ensures that the program's user, which must be managed, exists and has exactly its permissions. *loses_access_p
+ * becomes true if the user loses access to some keys. */
+int managed_users_update(managed_users_t *self, const program_entry_t *program,
+                         bool *loses_access_p);
 /* Deletes the managed users that are no longer listed, with their credentials. */
 int managed_users_prune(managed_users_t *self, const program_list_t *list);
 /* Warns if a list will let the user back in, after its deletion or the revocation of its credentials. */

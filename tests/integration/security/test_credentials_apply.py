@@ -228,7 +228,7 @@ def test_copy_of_an_unnamed_list_warns_but_edits_do_not(new_cluster):
     assert not warns("{a} --read /new/") and not warns("{a} --read /new/ --expires 1h")
     site.file(site.a).unlink()  # as in a CI job
     assert warns("{a} --read /new/") and not warns("{a} --read /new/", "--name=default")
-    assert not warns("{a} --read /prod/")  # only narrower
+    assert warns("{a} --read /prod/")  # a copy may only omit a permission
     assert not warns("{a} --serve prod.resize --read /")  # only wider
     assert warns("{a} --read /")  # it can no longer register
     site.cluster.administer("credentials", "revoke", site.a)  # as after a leak
