@@ -122,6 +122,16 @@ def test_an_env_file_is_refused_while_it_has_other_settings(idle):
     assert idle.verdict() == ["accepts"]
 
 
+def test_members_with_another_project_name_are_not_taken_for_an_empty_project(idle):
+    del idle.environment["COMPOSE_PROJECT_NAME"]
+    idle.create("-p", idle.name)
+    for words in ["backups"], ["restore", "a.db"], ["backup", "a.db"], ["secret", "save"], ["deploy", "quoral1"]:
+        assert idle.ask(*words).endswith("Add this to .env:\nCOMPOSE_PROJECT_NAME=%s\n" % idle.name)
+    assert NEXT_CHECK in idle.ask(COMPOSE_PROJECT_NAME=idle.name + "-rehearsal")
+    idle.write(".env", "COMPOSE_PROJECT_NAME=" + idle.name)
+    assert idle.verdict() == ["accepts"]
+
+
 def test_deploy_keeps_the_settings_and_a_restore_shows_its_volumes(build, compose, directory):
     project = SmallDeployment(build, compose, directory)
     project.start(1)
