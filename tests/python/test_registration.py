@@ -21,6 +21,7 @@ class Store:
         self.revision, self.lease, self.leases = 1, 0, 0
         self.value, self.key_lease, self.key_revision = b"", 0, 0
         self.calls, self.reports = [], []
+        self.is_write_only = False
         self.history_changes, self.is_history_untried = 0, False
 
     def call(self, call, now):
@@ -44,6 +45,8 @@ class Store:
 
     def _answer(self, method, body):
         read = _wire.Message(body)
+        if self.is_write_only and method in ("Range", "Txn"):
+            raise Error(Code.PERMISSION_DENIED, "etcdserver: permission denied")
         if method == "LeaseGrant":
             self.leases += 1
             self.lease = self.leases
@@ -115,8 +118,7 @@ class PausingTest(unittest.TestCase):
     states = AmendingTest.states
 
     def setUp(self):
-        self.store, self.registration = Store(), Registration(KEY, TTL, b"/subscribers/s/", 10)
-        self.registration.set(VALUE)
+        self.begin()
         self.states()
 
     def test_a_change_of_health_does_not_erase_the_request(self):
@@ -125,15 +127,42 @@ class PausingTest(unittest.TestCase):
         self.states()
         self.assertEqual((self.registration.is_paused, self.registration.entry.again), (True, 0))
 
-    def test_a_repeated_put_does_not_erase_the_request(self):
+    def begin(self):
         self.store, self.registration = Store(), Registration(KEY, TTL, b"/subscribers/s/", 10)
         self.registration.set(VALUE)
+
+    def lose_first_put(self):
+        """Starts over, and returns the first put, whose connection has broken."""
+        self.begin()
         self.registration.step(self.store, 0.0)
         self.store.answer(0.0)
         self.registration.step(self.store, 0.0)
         put = self.store.calls.pop()
         put.error = Error(Code.UNAVAILABLE, "connection lost")
         put.on_done(put, 0.0)
+        return put
+
+    def test_a_first_put_that_arrives_late_does_not_erase_the_request(self):
+        put = self.lose_first_put()
+        self.assertEqual(max(self.states()), ServiceState.REGISTERED)
+        self.store.write(DRAINING, self.store.lease)
+        self.store._answer(put.method.rpartition("/")[2], put.body)
+        self.assertEqual(self.store.value, DRAINING)
+
+    def test_a_new_instance_takes_over_the_key_with_one_write_even_without_permission_to_read(self):
+        for is_write_only in False, True:
+            self.begin()
+            self.store.is_write_only = is_write_only
+            self.store.write(b"another's", 4711)
+            revision = self.store.revision
+            for now in (0.0, 0.0, 0.1, 1.0):
+                self.registration.step(self.store, now)
+                self.store.answer(now)
+            self.assertEqual((self.registration.state, self.registration.refusal), (ServiceState.REGISTERED, ""))
+            self.assertEqual((self.store.value, self.store.revision), (VALUE, revision + 1))
+
+    def test_a_repeated_put_does_not_erase_the_request(self):
+        self.lose_first_put()
         self.store.write(DRAINING, self.store.lease)  # the put was applied, and an operator has seen it
         self.assertEqual((max(self.states()), self.store.value), (ServiceState.DRAINING, DRAINING))
 
@@ -153,14 +182,7 @@ class PausingTest(unittest.TestCase):
         self.assertEqual((self.registration.is_paused, self.store.value), (False, BEGINNING))
 
     def test_health_changes_without_permission_to_read(self):
-        answer = self.store._answer
-
-        def deny_reads(method, body):
-            if method in ("Range", "Txn"):
-                raise Error(Code.PERMISSION_DENIED, "etcdserver: permission denied")
-            return answer(method, body)
-
-        self.store._answer = deny_reads
+        self.store.is_write_only = True
         self.registration.set(BEGINNING)
         for now in (1.0, 2.0):
             self.registration.step(self.store, now)

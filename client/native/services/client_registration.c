@@ -43,7 +43,6 @@ struct client_registration {
     condition_t condition;   /* of that call */
     bool is_denied;          /* the last such call lacked a permission */
     bool has_key;            /* the last put or read has shown the key under entry.put_lease */
-    int64_t tried_lease;     /* of the last put, whatever its outcome */
     uint64_t amended_number; /* the entry's value_number after the last amendment */
     char refusal[CLIENT_REFUSAL_BYTES];
     uint64_t drain_us;
@@ -303,12 +302,12 @@ static void write_replacement(const client_registration_t *self, condition_t con
     buf_deinit(&put);
 }
 
-/* An instance changes its value conditionally, or a flapping health check would erase an operator's request before it
+/* An instance writes its value conditionally, or a flapping health check would erase an operator's request before it
  * was read. A condition needs permission to read the key, so it is dropped after a denial. */
 static bool may_have_request(const client_registration_t *self)
 {
     bool is_instance = bytes_len(self->subscribers) > 0;
-    return is_instance && self->tried_lease == self->entry.lease.id && !self->is_denied;
+    return is_instance && !self->is_denied;
 }
 
 static condition_t choose_condition(const client_registration_t *self)
@@ -321,7 +320,7 @@ static condition_t choose_condition(const client_registration_t *self)
         (may_have_request(self) && is_known)) {
         return IF_UNCHANGED;
     }
-    /* An earlier put with an unknown outcome may have created the key. */
+    /* Another put may create the key first: an earlier one with an unknown outcome, or a retry of this one. */
     return may_have_request(self) ? IF_OTHER_LEASE : IF_ANYTHING;
 }
 
@@ -339,7 +338,6 @@ static void ask_key(client_registration_t *self, client_session_t *session, uint
     buf_clear(&call->body);
     bool is_put = want == CLIENT_ENTRY_WANTS_PUT;
     self->condition = is_put ? choose_condition(self) : IF_ANYTHING;
-    self->tried_lease = is_put ? self->entry.lease.id : self->tried_lease;
     if (self->condition != IF_ANYTHING) {
         write_replacement(self, self->condition, self->entry.value, &call->body);
     } else if (is_put) {

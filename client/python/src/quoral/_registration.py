@@ -56,7 +56,6 @@ class Registration:
         self._refusal = ""
         self._is_denied = False  # the last request for the key lacked a permission
         self._has_key = False  # the last put or read has shown the key under the entry's put_lease
-        self._tried_lease = 0  # of the last put, whatever its outcome
         self._amended_number = 0  # the entry's value_number after the last amendment
         self.drain_until = self.subscribers_at = 0.0
         self.subscribers_call: Optional[Call] = None
@@ -103,12 +102,12 @@ class Registration:
     # ---- the key ----
 
     def _may_have_request(self) -> bool:
-        """An instance changes its value conditionally, or a flapping health check would erase an operator's request.
+        """An instance writes its value conditionally, or a flapping health check would erase an operator's request.
 
         A condition needs permission to read the key, so it is dropped after a denial.
         """
         is_instance = bool(self.subscribers)
-        return is_instance and self._tried_lease == self.entry.lease.id and not self._is_denied
+        return is_instance and not self._is_denied
 
     def _condition(self) -> bytes:
         """Returns the comparison on which the next put depends, or b""."""
@@ -120,7 +119,8 @@ class Registration:
             return (_wire.number(_pb.COMPARE_TARGET, _pb.COMPARE_TARGET_MOD)
                     + _wire.delimited(_pb.COMPARE_KEY, self.key)
                     + _wire.number(_pb.COMPARE_MOD_REVISION, entry.put_revision))
-        if self._may_have_request():  # an earlier put with an unknown outcome may have created the key
+        if self._may_have_request():
+            # Another put may create the key first: an earlier one with an unknown outcome, or a retry of this one.
             return (_wire.number(_pb.COMPARE_RESULT, _pb.COMPARE_RESULT_NOT_EQUAL)
                     + _wire.number(_pb.COMPARE_TARGET, _pb.COMPARE_TARGET_LEASE)
                     + _wire.delimited(_pb.COMPARE_KEY, self.key) + _wire.number(_pb.COMPARE_LEASE, entry.lease.id))
@@ -134,8 +134,6 @@ class Registration:
             return
         compare = self._condition() if kind == _entry.PUT else b""
         repeats = _wire.Message(compare).number(_pb.COMPARE_TARGET) == _pb.COMPARE_TARGET_LEASE
-        if kind == _entry.PUT:
-            self._tried_lease = self.entry.lease.id
         put = (_wire.delimited(_pb.PUT_REQUEST_KEY, self.key) + _wire.delimited(_pb.PUT_REQUEST_VALUE, self.entry.value)
                + _wire.number(_pb.PUT_REQUEST_LEASE, self.entry.lease.id))
         if compare:

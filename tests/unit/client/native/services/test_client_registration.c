@@ -37,6 +37,10 @@ typedef struct {
     bool ignores_txns;
     bool hides_puts;        /* it applies them, but reports an unknown outcome */
     char revoked_value[64]; /* of the key, when a revocation has removed it */
+    bool is_write_only;     /* the user may not read the key, so a comparison is denied too */
+    bool holds_write;       /* it keeps the next write in `held` and does not respond */
+    buf_t held;
+    bool held_is_txn;
     unsigned overloads;     /* revocations that it will refuse */
 } rig_t;
 
@@ -106,13 +110,28 @@ static void revoke(rig_t *rig, uint64_t call)
     say_message(rig, NATIVE_DONE, call, &answer.base);
 }
 
-static void store(rig_t *rig, const Etcdserverpb__PutRequest *request)
+/* Returns whether the write has succeeded. Otherwise it has responded with an error. */
+static bool store(rig_t *rig, uint64_t call, const Etcdserverpb__PutRequest *request)
 {
+    assert_int_equal(request->key.len, strlen(KEY));
+    if (rig->is_forbidden) {
+        say(rig, NATIVE_DONE, call, GRPC_PERMISSION_DENIED, slice_str("permission denied"));
+        return false;
+    }
+    if (request->lease != rig->lease) {
+        say(rig, NATIVE_DONE, call, GRPC_NOT_FOUND,
+            slice_str("etcdserver: requested lease not found"));
+        return false;
+    }
     rig->key_revision = ++rig->revision;
     snprintf(rig->value, sizeof rig->value, "%.*s", (int)request->value.len,
              (const char *)request->value.data);
     rig->key_lease = request->lease;
     rig->puts++;
+    if (rig->hides_puts) {
+        say(rig, NATIVE_DONE, call, GRPC_UNAVAILABLE, slice_str("etcdserver: request timed out"));
+    }
+    return !rig->hides_puts;
 }
 
 /* If the key is at a revision, or has a lease, it is put. */
@@ -129,12 +148,11 @@ static void txn(rig_t *rig, uint64_t call, slice_t body)
     answer.succeeded = rig->value[0] && (is_by_lease ? compare->lease == rig->key_lease
                                                      : compare->mod_revision == rig->key_revision);
     answer.succeeded ^= compare->result == ETCDSERVERPB__COMPARE__COMPARE_RESULT__NOT_EQUAL;
-    if (answer.succeeded) {
-        store(rig, request->success[0]->request_put);
+    if (!answer.succeeded || store(rig, call, request->success[0]->request_put)) {
+        header.revision = rig->revision;
+        answer.header = &header;
+        say_message(rig, NATIVE_DONE, call, &answer.base);
     }
-    header.revision = rig->revision;
-    answer.header = &header;
-    say_message(rig, NATIVE_DONE, call, &answer.base);
     etcdserverpb__txn_request__free_unpacked(request, NULL);
 }
 
@@ -156,19 +174,9 @@ static void put(rig_t *rig, uint64_t call, slice_t body)
 {
     Etcdserverpb__PutRequest *request =
         etcdserverpb__put_request__unpack(NULL, body.len, body.data);
-    assert_int_equal(request->key.len, strlen(KEY));
-    if (rig->is_forbidden) {
-        say(rig, NATIVE_DONE, call, GRPC_PERMISSION_DENIED, slice_str("permission denied"));
-    } else if (request->lease != rig->lease) {
-        say(rig, NATIVE_DONE, call, GRPC_NOT_FOUND,
-            slice_str("etcdserver: requested lease not found"));
-    } else if (rig->hides_puts) {
-        store(rig, request);
-        say(rig, NATIVE_DONE, call, GRPC_UNAVAILABLE, slice_str("etcdserver: request timed out"));
-    } else {
+    if (store(rig, call, request)) {
         Etcdserverpb__ResponseHeader header = ETCDSERVERPB__RESPONSE_HEADER__INIT;
         Etcdserverpb__PutResponse answer = ETCDSERVERPB__PUT_RESPONSE__INIT;
-        store(rig, request);
         header.revision = rig->revision;
         answer.header = &header;
         say_message(rig, NATIVE_DONE, call, &answer.base);
@@ -203,8 +211,10 @@ static void serve(rig_t *rig, const native_message_t *got, slice_t body)
 {
     slice_t method = got->method;
     uint64_t call = got->header.call;
-    if (rig->is_down ||
-        (rig->ignores_txns && slice_equal(method, slice_str("etcdserverpb.KV/Txn")))) {
+    bool is_txn = slice_equal(method, slice_str("etcdserverpb.KV/Txn"));
+    bool is_put = slice_equal(method, slice_str("etcdserverpb.KV/Put"));
+    bool is_range = slice_equal(method, slice_str("etcdserverpb.KV/Range"));
+    if (rig->is_down || (rig->ignores_txns && is_txn)) {
         return;
     }
     if (got->header.command == NATIVE_HELLO) {
@@ -216,13 +226,19 @@ static void serve(rig_t *rig, const native_message_t *got, slice_t body)
         keep_alive(rig, call, body);
     } else if (slice_equal(method, slice_str("etcdserverpb.Lease/LeaseRevoke"))) {
         revoke(rig, call);
-    } else if (slice_equal(method, slice_str("etcdserverpb.KV/Put"))) {
+    } else if (rig->is_write_only && (is_txn || is_range)) {
+        say(rig, NATIVE_DONE, call, GRPC_PERMISSION_DENIED, slice_str("permission denied"));
+    } else if (rig->holds_write && (is_txn || is_put)) {
+        rig->holds_write = false;
+        rig->held_is_txn = is_txn;
+        buf_append(&rig->held, body.data, body.len);
+    } else if (is_put) {
         put(rig, call, body);
-    } else if (slice_equal(method, slice_str("etcdserverpb.KV/Txn"))) {
+    } else if (is_txn) {
         txn(rig, call, body);
     } else if (slice_equal(method, slice_str("quoral.Native/Report"))) {
         report(rig, call, body);
-    } else if (slice_equal(method, slice_str("etcdserverpb.KV/Range"))) {
+    } else if (is_range) {
         range(rig, call, body);
     }
 }
@@ -530,6 +546,43 @@ TEST(a_repeated_put_erases_no_drain_request)
     assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_DRAINING);
     assert_int_equal(rig.puts, 1);
     end(&rig);
+}
+
+TEST(a_first_put_that_arrives_late_erases_no_drain_request)
+{
+    rig_t rig = new_rig();
+    rig.holds_write = true;
+    client_registration_set(rig.registration, slice_str("ready"));
+    settle(&rig);
+    client_session_broken(rig.session, client_session_link(rig.session).number, "down", rig.now_us);
+    run(&rig, 2000000);
+    assert_string_equal(rig.value, "ready");
+    snprintf(rig.value, sizeof rig.value, "{\"address\":\"a\",\"state\":\"draining\"}");
+    rig.key_revision = ++rig.revision;
+    (rig.held_is_txn ? txn : put)(&rig, UINT64_MAX, buf_slice(&rig.held));
+    run(&rig, TTL_S * 1000000 / 3);
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_DRAINING);
+    assert_int_equal(rig.puts, 1);
+    buf_deinit(&rig.held);
+    end(&rig);
+}
+
+TEST(a_new_instance_takes_over_the_key_with_one_write_even_without_permission_to_read)
+{
+    for (int is_write_only = 0; is_write_only < 2; is_write_only++) {
+        rig_t rig = new_rig();
+        rig.is_write_only = is_write_only;
+        snprintf(rig.value, sizeof rig.value, "another's");
+        rig.key_lease = 4711;
+        client_registration_set(rig.registration, slice_str("ready"));
+        run(&rig, CLIENT_RETRY_FIRST_US);
+        assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_PRESENT);
+        assert_string_equal(client_registration_refusal(rig.registration), "");
+        run(&rig, TTL_S * 1000000);
+        assert_int_equal(rig.key_lease, rig.lease);
+        assert_int_equal(rig.puts, 1);
+        end(&rig);
+    }
 }
 
 TEST(a_drain_request_is_not_written_a_second_time)
