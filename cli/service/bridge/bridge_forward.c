@@ -31,6 +31,8 @@ enum {
     RETRY_US = 50000,
     HAND_BACK_US = 1000000, /* a pool waits as long before it tries the same worker again */
     DRAIN_CHECK_US = 250000,
+    /* A server that stops may wait for its connections. But pyzmq overlooks a signal if one closes at the same time. */
+    CLOSE_AFTER_SIGNAL_US = 1000000,
     PATIENCE_US = 30000000, /* for a program that does not listen, or is exiting */
     OVERTIME_US = 60000000, /* how long a job may occupy its handler after it was canceled */
     /* For a job without a deadline, which would hold its handler forever if a ROUTER ignored it. */
@@ -47,6 +49,7 @@ struct bridge_forward {
     int cancel_fd;
     _Atomic pid_t program;
     atomic_bool is_draining, is_canceled;
+    uint64_t close_us;       /* when to close the last connections; 0 until the port is released */
     atomic_bool needs_probe; /* a handler has found an unsupported socket, or none */
     bridge_port_t port;
     bridge_idle_t idle;
@@ -471,7 +474,12 @@ static void review_socket(bridge_forward_t *self)
 bool bridge_forward_check(bridge_forward_t *self, pid_t program)
 {
     self->program = program;
-    bridge_idle_close_expired(&self->idle, clock_monotonic_us());
+    if (!self->close_us) {
+        bridge_idle_close_expired(&self->idle, clock_monotonic_us());
+    } else if (clock_monotonic_us() >= self->close_us) {
+        bridge_idle_close_expired(&self->idle, DEADLINE_NONE);
+        bridge_port_close(&self->port);
+    }
     if (atomic_exchange(&self->needs_probe, false)) {
         bridge_port_doubt(&self->port);
     }
@@ -497,7 +505,7 @@ const char *bridge_forward_failure(const bridge_forward_t *self)
 
 void bridge_forward_release_port(bridge_forward_t *self)
 {
-    bridge_idle_close_expired(&self->idle, DEADLINE_NONE);
+    self->close_us = clock_monotonic_us() + CLOSE_AFTER_SIGNAL_US;
     bridge_port_release(&self->port);
 }
 
@@ -510,7 +518,7 @@ void bridge_forward_cancel(bridge_forward_t *self)
 {
     self->is_canceled = true;
     (void)eventfd_write(self->cancel_fd, 1);
-    bridge_port_release(&self->port);
+    bridge_port_close(&self->port);
 }
 
 static const char *parse_url(bridge_forward_t *self, const char *url, bridge_address_t *address)
@@ -566,7 +574,7 @@ void bridge_forward_destroy(bridge_forward_t **self_p)
     if (self->cancel_fd >= 0) {
         close(self->cancel_fd);
     }
-    bridge_port_deinit(&self->port);
+    bridge_port_close(&self->port);
     http_probe_target_deinit(&self->target);
     pthread_cond_destroy(&self->connected);
     pthread_mutex_destroy(&self->lock);

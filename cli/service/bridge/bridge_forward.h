@@ -28,7 +28,7 @@ bool bridge_forward_is_taken(const bridge_forward_t *self);
 bool bridge_forward_check(bridge_forward_t *self, pid_t program);
 /* Returns NULL, or why bridge_forward_check has found that the program cannot be a worker. */
 const char *bridge_forward_failure(const bridge_forward_t *self);
-/* Call it after the last job, so that a successor can start as soon as the program has closed its port. */
+/* Call it when the program gets its signal, so that a successor can start once the program has closed its port. */
 void bridge_forward_release_port(bridge_forward_t *self);
 /* Handles one request, as a quoral_handler_t does. */
 void bridge_forward_handle(bridge_forward_t *self, const client_serve_host_t *host,

@@ -88,15 +88,15 @@ static void end_probe(bridge_port_t *self)
 void bridge_port_release(bridge_port_t *self)
 {
     self->is_released = true;
-    end_probe(self);
     while (self->reservations_n > 0) {
         close(self->reservations[--self->reservations_n]);
     }
 }
 
-void bridge_port_deinit(bridge_port_t *self)
+void bridge_port_close(bridge_port_t *self)
 {
     bridge_port_release(self);
+    end_probe(self);
 }
 
 void bridge_port_doubt(bridge_port_t *self)

@@ -22,12 +22,11 @@ typedef struct {
     const char *unsupported; /* why the program can never be ready, or NULL */
 } bridge_port_t;
 
-/* Returns NULL, or a static error if another process would receive the requests. Call bridge_port_deinit either way. */
+/* Returns NULL, or a static error if another process would receive the requests. Call bridge_port_close either way. */
 const char *bridge_port_init(bridge_port_t *self, const bridge_address_t *address, bool is_zeromq);
-/* Accepts a zeroed instance. */
-void bridge_port_deinit(bridge_port_t *self);
-/* Ends the checks, since a server that stops may wait for its connections. Also lets another `service run` have the
- * port once it is closed. May be called twice. */
+/* Releases the port, and closes the probe. Accepts a zeroed instance, and may be called twice. */
+void bridge_port_close(bridge_port_t *self);
+/* Starts no more probes, and lets another `service run` have the port once it is closed. May be called twice. */
 void bridge_port_release(bridge_port_t *self);
 /* Returns whether the server accepts connections. Call it often while it returns false, and after
  * SIGIO, which a standing probe raises when it has input. */

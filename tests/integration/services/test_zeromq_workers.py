@@ -170,6 +170,16 @@ def test_the_probe_stays_connected_and_no_connection_is_reset(world, pool):
     assert set(re.findall(r"^connection \d+: (.*)\n", worker.read(), re.M)) == {"closed"}
 
 
+def test_no_connection_closes_while_the_program_gets_its_signal(world):
+    """pyzmq overlooks a signal that comes together with another event, until the next request."""
+    source = "import signal; signal.signal(15, signal.SIG_IGN)" + WATCHFUL_SERVER
+    worker = start(world, "ROUTER", "--drain=1ms", source=source)
+    began = time.monotonic()
+    worker.signal(signal.SIGTERM)
+    worker.expect("^connection 0: closed")
+    assert time.monotonic() - began >= 1  # a slow machine only adds to this
+
+
 def test_a_program_that_closes_its_port_but_keeps_the_probe_becomes_unready(world, pool):
     closing = "threading.Thread(target=lambda: input() or listener.shutdown(socket.SHUT_RD) or input()).start()\n"
     worker = start(world, "ROUTER", source=WATCHFUL_SERVER.replace("for number in", closing + "for number in"))
