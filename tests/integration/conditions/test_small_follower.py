@@ -110,7 +110,5 @@ def test_a_replacement_behind_a_slow_link_is_promoted_during_a_flood(start):
         support.wait_until("it is promoted", lambda: not cluster.replicas(), WAIT_S, 0.2)
         written = (revision(leader) - first - WRITERS) * len(VALUE)  # each writer's last put may be in flight
         capacity = (time.monotonic() - began) * LINK_BYTES_PER_S
-    if not leader.log_entries(SLOWING):
-        assert written <= capacity, "the flood exceeded the link, but the leader did not slow it"
-        pytest.skip("this machine wrote too slowly to exceed the link")
+    assert leader.log_entries(SLOWING) or written <= capacity, "the flood exceeded the link, but was not slowed"
     assert_equal(leader, small)
