@@ -136,7 +136,9 @@ def test_a_restore_does_not_take_another_image_than_that_of_the_env_file(script,
     pathlib.Path(directory, "prod.env").write_text("QUORAL_IMAGE=0.23\n")
     pathlib.Path(directory, ".env").write_text("QUORAL_IMAGE=development\n")
     assert "started with --env-file prod.env" in script("restore", "a", ENV_FILE="prod.env")
-    assert "all members run" in script("upgrade", NEWER, ENV_FILE="prod.env")
+    output = script("upgrade", NEWER, ENV_FILE="prod.env")
+    assert "all members run" in output and output.count("Warning: delete prod.env") == 1
+    assert "Warning" not in script("upgrade", OLDER, ENV_FILE=".env")
 
 
 @pytest.mark.parametrize("quote", "'\"")
