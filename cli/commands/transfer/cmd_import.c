@@ -40,8 +40,10 @@ static char *parse(const cli_t *cli, const char *path, buf_t *content, key_file_
         return cause;
     }
     /* YAML reads the line GREETING=Hello: world as the key GREETING=Hello. */
-    (void)fprintf(cli->err, "Warning: %s is read as YAML, which puts = into its keys: %s\n", path,
+    char *name = quoted_if_unsafe(path);
+    (void)fprintf(cli->err, "Warning: %s is read as YAML, which puts = into its keys: %s\n", name,
                   cause);
+    free(name);
     free(cause);
     return NULL;
 }
@@ -108,7 +110,7 @@ static void print_warnings(FILE *err, const char *name, const key_file_t *file)
 static int load(cli_t *cli, const char *path, key_file_t *file)
 {
     bool is_stdin = strcmp(path, "-") == 0;
-    const char *name = is_stdin ? "standard input" : path;
+    char *name = quoted_if_unsafe(is_stdin ? "standard input" : path);
     FILE *in = is_stdin ? cli->in : fopen(path, "re");
     char *error = in ? read_file(cli, path, in, file) : xstrdup(strerror(errno));
     if (in && !is_stdin) {
@@ -119,6 +121,7 @@ static int load(cli_t *cli, const char *path, key_file_t *file)
     if (!error) {
         print_warnings(cli->err, name, file);
     }
+    free(name);
     free(error);
     return code;
 }

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/text/go_quote.h"
 #include "base/text/text.h"
 #include "base/text/utf8.h"
 #include "base/time/time_units.h"
@@ -11,6 +12,7 @@
 
 #define UPPER "ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_"
 #define NAME  UPPER "abcdefghijklmnopqrstuvwxyz.-"
+#define PLAIN NAME "/:,@" /* needs no quotes in a shell */
 
 enum { SAMPLE_BYTES = 65536 }; /* enough for any opening comment, and quick for a large import */
 
@@ -126,9 +128,27 @@ foreign_file_t foreign_file_detect(const char *path, slice_t content)
 
 /* ---- the remedy ---- */
 
+/* Writes $'...', in which a shell decodes escapes. An older shell keeps them as text, since no quote is among them. */
+static void append_escaped_word(buf_t *out, const char *word)
+{
+    buf_text(out, "$'");
+    for (; *word; word++) {
+        buf_printf(out, strchr(PLAIN, *word) ? "%c" : "\\%03o", (unsigned char)*word);
+    }
+    buf_text(out, "'");
+}
+
+/* Quotes a word for the shell, and escapes it if it could forge a line or control a terminal. */
 static void append_word(buf_t *out, const char *word)
 {
-    const char *quote = word[0] && !word[strspn(word, NAME "/:,@")] ? "" : "'";
+    char *shown = quoted_if_unsafe(word);
+    const bool is_safe = strcmp(shown, word) == 0;
+    free(shown);
+    if (!is_safe) {
+        append_escaped_word(out, word);
+        return;
+    }
+    const char *quote = word[0] && !word[strspn(word, PLAIN)] ? "" : "'";
     buf_text(out, quote);
     for (; *word; word++) {
         buf_text(out, *word == '\'' ? "'\\''" : (char[]){*word, 0});

@@ -213,11 +213,11 @@ def test_an_import_names_what_it_takes_for_text(app):
     assert "is imported as data" in notes('{"a": 1,\n//b: 2\n}')
 
 
-def run_remedy(app: Ctl, message: str, index: int) -> str:
+def run_remedy(app: Ctl, message: str, index: int, shell: str = "/bin/sh") -> str:
     """Runs one of the message's indented commands in a shell, as printed."""
     command = [line for line in message.splitlines() if line.startswith("  ")][index]
     path = os.pathsep.join(os.path.dirname(program) for program in (app.command[0], sys.executable))
-    return subprocess.check_output(["/bin/sh", "-c", command], env=dict(os.environ, PATH=path), text=True)
+    return subprocess.check_output([shell, "-c", command], env=dict(os.environ, PATH=path), text=True)
 
 
 @pytest.mark.parametrize("name, cause, encoding, text, expected", [
@@ -240,6 +240,16 @@ def test_the_remedies_for_other_formats_work_as_printed(app, tmp_path, name, cau
     run_remedy(app, message, 1)
     assert pairs(app) == {b"/app/x y/" + name.encode(): path.read_bytes(),
                           **{b"/app/x y/" + key.encode(): value.encode() for key, value in expected.items()}}
+
+
+@pytest.mark.parametrize("text", ["A=1", "A=1: 2"], ids=["error", "warning"])
+def test_the_remedies_escape_control_characters(app, tmp_path, text):
+    path = tmp_path / "it's\x1b[2J\n  $(a)\\é.env"
+    path.write_text(text, "utf-8")
+    message = app.run("import", str(path), "--under=/app/\x07/", "--dry-run").stderr
+    assert [line.isprintable() for line in message.strip().split("\n")] == [True] * 5, message
+    run_remedy(app, message, 1, "/bin/bash")
+    assert pairs(app) == {b"/app/\x07/" + path.name.encode(): text.encode()}
 
 
 def test_the_remedies_hide_passwords(app):
