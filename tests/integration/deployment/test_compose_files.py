@@ -126,7 +126,7 @@ def test_members_with_another_project_name_are_not_taken_for_an_empty_project(id
     del idle.environment["COMPOSE_PROJECT_NAME"]
     idle.create("-p", idle.name)
     for words in ["backups"], ["restore", "a.db"], ["backup", "a.db"], ["secret", "save"], ["deploy", "quoral1"]:
-        assert idle.ask(*words).endswith("Add this to .env:\nCOMPOSE_PROJECT_NAME=%s\n" % idle.name)
+        assert idle.ask(*words).endswith("in .env, such as:\nCOMPOSE_PROJECT_NAME=%s\n" % idle.name)
     assert NEXT_CHECK in idle.ask(COMPOSE_PROJECT_NAME=idle.name + "-rehearsal")
     idle.write(".env", "COMPOSE_PROJECT_NAME=" + idle.name)
     assert idle.verdict() == ["accepts"]

@@ -23,6 +23,7 @@ members() { grep -o 'quoral[0-9]' <<<"$*"; }
 case "$*" in
     'compose config') echo services:; printf "  quoral%d:\n    image: ${QUORAL_IMAGE:-0.23}\n" ${MEMBERS:-1 2 3} ;;
     "diff $IN_LAYER") echo A /tmp/data/member/store ;;
+    'compose ps '*"${UNKNOWN:-none}"*) echo "no such service: $UNKNOWN" >&2; exit 1 ;;
     'compose ps '*) [[ $REMOVED ]] || members "$@" ;;
     'compose up '*) for member in $(members "$@"); do echo "$QUORAL_IMAGE" >$member; echo $member >>restarts; done ;;
     *config_files*) echo "$FILES" ;;
@@ -164,6 +165,12 @@ def test_a_subdirectory_is_not_taken_for_a_move_behind_a_symbolic_link(script, d
 
 def test_a_restore_shows_its_volumes_although_compose_builds_the_image(script):
     assert script("restore", "a", REMOVED="1").count("volumes of <one-off>") == 3
+
+
+def test_early_compose_2_may_fail_for_a_service_without_a_container(script, directory):
+    assert script("restore", "a", UNKNOWN="quoral").count("volumes of <one-off>") == 3
+    pathlib.Path(directory, "prod.yaml").touch()
+    assert "first list of files" in script("restore", "a", UNKNOWN="quoral2", FILES="compose.yaml,prod.yaml")
 
 
 def test_a_backup_after_f_is_not_recommended_as_a_compose_file(script):
