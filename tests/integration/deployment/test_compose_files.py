@@ -139,8 +139,11 @@ def test_deploy_keeps_the_settings_and_a_restore_shows_its_volumes(build, compos
     project.follow("Take a backup")
     os.remove(directory + "/.env")
     project.expect_failure(DEPLOY, "\nCOMPOSE_FILE=compose.yaml:prod.yaml\nCOMPOSE_FILE=compose.yaml\n")
-    pathlib.Path(directory, ".env").write_text("COMPOSE_FILE=compose.yaml\n", "utf-8")
-    project.expect_failure(commands("Restore a backup")[-1], "would move from the volume " + project.volume("quoral1"))
+    pathlib.Path(directory, "dev.yaml").write_text(
+        "services: {quoral2: {volumes: ['dev:/var/lib/quoral']}}\nvolumes: {dev: {}}\n", "utf-8")
+    project.expect_failure("COMPOSE_FILE=compose.yaml:dev.yaml " + commands("Restore a backup")[-1],
+                           "would move from the volume %s to %s_dev," % (project.volume("quoral2"), project.name))
+    assert "Warning" in project.type("COMPOSE_FILE=compose.yaml ./quoral-compose backups")  # the volumes are the same
     project.add_second_file()
     project.say("down", "-t", "0")
     output = project.type(commands("Restore a backup")[-1])
