@@ -349,6 +349,29 @@ TEST(each_leaf_of_a_random_tree_becomes_one_key)
     }
 }
 
+static void append_random_lines(prng_t *random, const char *const *lines, size_t count, buf_t *out)
+{
+    for (uint64_t i = prng_below(random, 4); i > 0; i--) {
+        buf_printf(out, "%s%s", lines[prng_below(random, count)], prng_below(random, 2) ? "\n" : "\r\n");
+    }
+}
+
+TEST(the_first_line_that_is_no_comment_tells_yaml_from_other_formats)
+{
+    static const char *const comments[] = {"", " \t", "# A=1", "# a: b", "  #[db]", "# caf\xc3\xa9"};
+    static const char *const settings[] = {"A=1", "a.b = 'c'", "[db]", "a: b", "  export a=b", "- a", "{", "="};
+    for (uint64_t seed = 1; seed <= 1000; seed++) {
+        prng_t random = {seed};
+        const bool is_yaml = seed % 2;
+        buf_t text = {0};
+        append_random_lines(&random, comments, sizeof comments / sizeof *comments, &text);
+        buf_text(&text, is_yaml ? "url: a=b\n" : "url=a: b\n");
+        append_random_lines(&random, settings, sizeof settings / sizeof *settings, &text);
+        assert_int_equal(foreign_file_detect("-", buf_slice(&text)).format == FOREIGN_NONE, is_yaml);
+        buf_deinit(&text);
+    }
+}
+
 /* ---- comments in JSON ---- */
 
 static void append_comment(prng_t *random, buf_t *out)
