@@ -71,7 +71,6 @@ class TwoHosts:
         until("the caller prints " + text, lambda: docker("logs", caller).count(text) > seen)
 
 
-@pytest.mark.parametrize("compose", ["installed"], indirect=True)
 def test_callers_reach_a_worker_on_a_second_host(build: Build, compose: list[str], directory: str) -> None:
     support.need_root("changing the owner of the credentials")
     project = OwnProject(build, compose, directory)
