@@ -1,6 +1,7 @@
 """A write that was lost or had no leader is not sent once its client has hung up, and may have written since."""
 
 import base64
+import http.client
 import json
 import os
 import signal
@@ -37,11 +38,17 @@ def as_protobuf(key):
     return rpc.PutRequest(key=key).SerializeToString()
 
 
-# Each protocol connects, and returns its socket and the bytes of a request that writes `key`.
+# Each protocol connects, and returns its socket and the bytes of a request that writes `key`. It sends something at
+# once, because a member closes a new connection that stays silent while the others are set up.
 
 def http1(members, member, key, path=b"/v3/kv/put"):
+    connection = connect(members, member)
+    connection.sendall(b"GET /version HTTP/1.1\r\nHost: %s\r\n\r\n" % member.host.encode())
+    with http.client.HTTPResponse(connection) as response:
+        response.begin()
+        assert b"etcdserver" in response.read()
     head = b"POST %s HTTP/1.1\r\nHost: %s\r\nContent-Length: %d\r\n\r\n"
-    return connect(members, member), head % (path, member.host.encode(), len(as_json(key))) + as_json(key)
+    return connection, head % (path, member.host.encode(), len(as_json(key))) + as_json(key)
 
 
 def http1_unlock(members, member, key):
@@ -64,8 +71,9 @@ def http2(members, member, path, content_type, body):
     headers = {b":method": b"POST", b":scheme": b"https", b":authority": member.host.encode(), b":path": path,
                b"content-type": content_type}
     block = b"".join(b"\0%c%s%c%s" % (len(name), name, len(value), value) for name, value in headers.items())
-    return connect(members, member, "h2"), (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(4, 0, 0, b"")
-                                            + frame(1, 4, 1, block) + frame(0, 1, 1, body))
+    connection = connect(members, member, "h2")
+    connection.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(4, 0, 0, b""))
+    return connection, frame(1, 4, 1, block) + frame(0, 1, 1, body)
 
 
 def http2_json(members, member, key):
