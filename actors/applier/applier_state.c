@@ -90,6 +90,7 @@ void restore_tell(const applier_t *self, actor_id_t to, outbox_t *out)
     msg->u.restored = (msg_restored_t){
         .store = shared_ref(self->cfg.store),
         .index = head->applied_index,
+        .term = head->term,
         .revision = to == ACTOR_WATCH ? applier_watched_revision(self) : head->revision,
         .level = head->level,
         .is_in_repair = self->is_in_repair,

@@ -12,7 +12,7 @@ static bool must_announce(const applier_t *self, const msg_applied_t *position)
     return self->has_sent_tokens || position->members_index != last->members_index ||
            position->users_index != last->users_index || position->level != last->level ||
            position->alarms != last->alarms || position->is_in_repair != last->is_in_repair ||
-           position->is_copying != last->is_copying;
+           position->is_copying != last->is_copying || position->term != last->term;
 }
 
 /* Gateways read these in the opposite order, so they never take an index without knowing of its announcement. */

@@ -139,7 +139,7 @@ typedef struct {
 } msg_notify_applied_at_t;
 typedef struct {
     shared_t *store;
-    uint64_t index;
+    uint64_t index, term;
     int64_t revision;
     uint64_t level;       /* the feature level in force */
     bool is_in_repair;    /* to the keeper: it differs from what most members have */

@@ -302,6 +302,7 @@ void api_rig_restored(api_rig_t *self)
     msg_t *msg = msg_new(MSG_RESTORED);
     msg->u.restored.store = shared_ref(self->store);
     msg->u.restored.index = self->index;
+    msg->u.restored.term = RIG_TERM;
     msg->u.restored.revision = mvcc_current(self->mvcc)->revision;
     msg->u.restored.level = mvcc_current(self->mvcc)->level;
     msg->u.restored.alarms = self->alarms;

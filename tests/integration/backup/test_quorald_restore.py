@@ -24,9 +24,9 @@ def run(member, *words, code=0):
     return done.stdout + done.stderr
 
 
-def read(ctl, consistency="s"):
+def read(ctl):
     """Returns the revision and the number of keys."""
-    answer = json.loads(ctl("get", "", "--prefix", "--consistency=" + consistency, "-w", "json"))
+    answer = json.loads(ctl("get", "", "--prefix", "--consistency=s", "-w", "json"))
     return answer["header"]["revision"], answer.get("count", 0)
 
 
@@ -125,14 +125,13 @@ def test_a_single_member_keeps_its_old_data_and_never_reuses_a_revision(build, d
     assert "requires --join" in run(member, "--initial-cluster-state=existing", code=1)
     aside = min(os.listdir(member.data_dir))
     old = support.Server(build.server, member.data_dir + "/" + aside, ["--wal-dir=%s/wal/%s" % (directory, aside)])
-    # After a crash, only a linearizable read waits until the end of the log is committed again.
-    assert read(Ctl(build.ctl, old.start()), "l") == (3, 2)
+    assert read(Ctl(build.ctl, old.start())) == (3, 2)
     member.start()
     ctl("put", "after", "3")
     member.kill()
     assert "already restored" in run(member, "restore", backup, code=1)
     member.start()
-    seen, count = read(ctl, "l")
+    seen, count = read(ctl)
     assert count == 2
 
     def restore_again(*flags):

@@ -1,5 +1,5 @@
-/* A library for LD_PRELOAD that delays fdatasync while the file named by SLOW_SYNC_FILE exists.
- * test_leader_placement.py uses it to give one member a slow disk. */
+/* A library for LD_PRELOAD that delays fdatasync while the file named by SLOW_SYNC_FILE exists, which gives a
+ * member a slow disk. */
 #include <stdlib.h>
 #include <sys/syscall.h>
 #include <unistd.h>

@@ -383,3 +383,15 @@ def test_systemd_does_not_retry_a_removed_member(build, new_cluster, directory, 
     for _ in ("with its data", "empty"):
         membership.ends(removed.start(wait=False), "removed", code=78)
         shutil.rmtree(removed.data_dir)
+
+
+@pytest.mark.parametrize("gateways", [1, 3])
+def test_a_member_that_is_ready_after_a_crash_has_its_last_write(build, new_member, gateways):
+    """The log does not record that its last entry was committed, and the slow disk delays committing it again."""
+    server = new_member("--gateways=%d" % gateways)
+    revision = put(server).revision
+    server.kill()
+    os.environ.update(LD_PRELOAD=build.test_program("libslow_sync.so"), SLOW_SYNC_FILE=server.data_dir)
+    server.start()
+    read = rpc.RangeRequest(key=b"a", serializable=True)
+    assert Client(server).call("KV/Range", read).header.revision == revision

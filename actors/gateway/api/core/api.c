@@ -80,7 +80,8 @@ api_status_t api_status(const api_t *self)
     return (api_status_t){
         .cluster_id = self->cfg.cluster_id,
         .serving = self->store && !api_is_fenced(self) && self->role.leader != 0 &&
-                   self->is_published && !api_awaits_secret(self) && !api_is_restoring(self),
+                   self->is_published && !api_awaits_secret(self) && !api_is_restoring(self) &&
+                   !api_is_new_leader(self),
         .is_joining = self->store && !self->has_joined && !self->conflict,
         .is_restoring = api_is_restoring(self),
         .joining_since_us = self->core->join.since_us,
@@ -179,6 +180,7 @@ static void on_restored(api_t *self, msg_restored_t *restored)
     self->store = restored->store;
     restored->store = NULL;
     self->store_index = restored->index;
+    self->applied_term = restored->term;
     view_retire(&self->view);
     self->is_in_repair = false;
     self->core->is_in_use = false;
@@ -229,6 +231,7 @@ static void on_applied(api_t *self, const msg_applied_t *applied)
     if (applied->commit > self->commit_index) {
         self->commit_index = applied->commit;
     }
+    self->applied_term = applied->term;
     api_note_alarms(self, applied->level, applied->alarms);
     write_window_note_applied(&self->core->writes.window, applied->index, applied->bytes);
     api_on_applied(self, applied->index);

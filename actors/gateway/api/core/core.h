@@ -53,7 +53,7 @@ struct api {
 
     shared_t *store;      /* NULL until the store is open */
     uint64_t store_index; /* its applied index when it was opened or installed */
-    uint64_t applied_index, commit_index;
+    uint64_t applied_index, applied_term, commit_index;
     int64_t revision;
     view_t *view;     /* valid in a `read` hook and after api_refresh_view */
     shared_t *rights; /* the newest rights_t; NULL = authentication is disabled */
@@ -86,6 +86,13 @@ static inline bool api_is_restoring(const api_t *self)
 {
     return self->members && self->members->is_restoring;
 }
+
+/* A leader's store may lack acknowledged writes until it has applied an entry of its own term (Raft, 8). */
+static inline bool api_is_new_leader(const api_t *self)
+{
+    return self->role.role == ROLE_LEADER && self->applied_term < self->role.term;
+}
+
 /* Checks that the cluster has the feature level. If it is expected to reach it, the request is held and later passed
  * to the handler again. */
 bool api_require_level(api_t *self, call_t *call, request_t *request, uint64_t level);
