@@ -268,12 +268,20 @@ void consensus_started(consensus_t *self, const member_t *member)
 static bool is_change_by_only_voter(const consensus_t *self, const member_t *member, uint64_t index)
 {
     configuration_t committed = {0};
-    bool is_alone = configuration_decode(
-                        &committed, bytes_slice(reference_configuration(self->sim->reference))) == 0 &&
-                    configuration_quorum(&committed) == 1 &&
-                    configuration_is_voter(&committed, member->id);
+    bool is_alone =
+        configuration_decode(&committed,
+                             bytes_slice(reference_configuration(self->sim->reference))) == 0 &&
+        configuration_quorum(&committed) == 1 && configuration_is_voter(&committed, member->id);
     configuration_deinit(&committed);
     return is_alone && index == self->views[member->slot].configuration_index;
+}
+
+/* Followers can commit an entry that their leader has not yet handed to its busy WAL writer (Raft dissertation, 10.2.1).
+ * That entry is the leader's own, because its earlier ones were on its disk before it stood for election. */
+static bool is_own_entry(const consensus_t *self, const member_t *member, uint64_t index)
+{
+    const log_t *written = &self->views[member->slot].written;
+    return index > last_index(written) || term_at(written, index) == member->leads;
 }
 
 /* A leader commits by counting only entries of its own term. So whoever is first to speak of a commit index leads,
@@ -285,7 +293,8 @@ static void speak_of_commit(consensus_t *self, const member_t *member, uint64_t 
     }
     self->known = index;
     uint64_t term = term_at(&self->views[member->slot].written, index);
-    if (member->leads && term != member->leads && !is_change_by_only_voter(self, member, index)) {
+    if (member->leads && !is_own_entry(self, member, index) &&
+        !is_change_by_only_voter(self, member, index)) {
         sim_fail(self->sim,
                  "m%u leads term %" PRIu64 " and commits entry %" PRIu64 " of term %" PRIu64
                  " by counting",
@@ -391,7 +400,7 @@ static void check_change(consensus_t *self, const member_t *member, const entry_
 {
     view_t *view = &self->views[member->slot];
     bool is_own = entry->term == member->leads && entry->term == view->hard_term;
-    if (is_own && term_at(&view->written, commit) != entry->term) {
+    if (is_own && !is_own_entry(self, member, commit)) {
         sim_fail(self->sim,
                  "m%u changes the membership before an entry of its term %" PRIu64 " is committed",
                  member->slot, entry->term);
