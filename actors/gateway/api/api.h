@@ -173,8 +173,7 @@ uint64_t api_local_id(api_t *self);
 /* What gateways show outside gRPC. */
 typedef struct {
     uint64_t cluster_id;
-    bool
-        serving; /* the store is restored and a leader is known: "ready to serve client requests" */
+    bool serving;      /* the member has a leader, and is ready to serve client requests */
     bool is_joining;   /* the store is open but has not caught up: client requests are held */
     bool is_restoring; /* the reason is that the whole cluster waits, after a restore */
     uint64_t joining_since_us;

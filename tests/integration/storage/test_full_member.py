@@ -188,6 +188,20 @@ def test_a_full_member_restarts_and_reports_itself(new_scene: NewScene, build) -
     scene.wait_until_current(full)
 
 
+def test_a_leader_starts_although_its_only_follower_has_no_space_for_the_log(new_scene: NewScene) -> None:
+    scene = new_scene()
+    scene.a.terminate()
+    scene.write(scene.b, 50)
+    scene.c.kill()
+    scene.b.kill()
+    ballast = fill(scene.a, 2 * MIB)
+    scene.a.start(wait=False)
+    scene.b.start()
+    assert scene.put_error(scene.b)
+    os.unlink(ballast)
+    scene.wait_until_writable(scene.b)
+
+
 @pytest.mark.parametrize("leave", [0, pytest.param(RESERVE, marks=pytest.mark.hunt)])
 def test_a_full_member_elects_a_leader_and_commits_deletes_while_another_is_down(
         new_scene: NewScene, leave: int) -> None:

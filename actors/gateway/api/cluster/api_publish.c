@@ -263,7 +263,8 @@ static void look(api_t *self, publish_t *publish)
         publish_version(self, publish);
     } else if (api_awaits_secret(self)) {
         secure(self, publish);
-    } else if (!api_is_restoring(self) && !awaits_registration(self) && !api_is_new_leader(self)) {
+    } else if (!api_is_restoring(self) && !awaits_registration(self) &&
+               !api_is_recommitting(self)) {
         announce(self, publish);
         raise_level(self, publish);
     }

@@ -81,7 +81,7 @@ api_status_t api_status(const api_t *self)
         .cluster_id = self->cfg.cluster_id,
         .serving = self->store && !api_is_fenced(self) && self->role.leader != 0 &&
                    self->is_published && !api_awaits_secret(self) && !api_is_restoring(self) &&
-                   !api_is_new_leader(self),
+                   !api_is_recommitting(self),
         .is_joining = self->store && !self->has_joined && !self->conflict,
         .is_restoring = api_is_restoring(self),
         .joining_since_us = self->core->join.since_us,

@@ -60,6 +60,12 @@ member_roles_t members_count_roles(const Quoral__Configuration *members)
     return roles;
 }
 
+bool api_is_recommitting(const api_t *self)
+{
+    return self->role.role == ROLE_LEADER && self->applied_term < self->role.term &&
+           self->members && members_count_roles(self->members).voters == 1;
+}
+
 /* A former member does not count. */
 static void forget_others(const api_t *self, member_tracking_t *members)
 {

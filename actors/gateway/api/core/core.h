@@ -87,11 +87,9 @@ static inline bool api_is_restoring(const api_t *self)
     return self->members && self->members->is_restoring;
 }
 
-/* A leader's store may lack acknowledged writes until it has applied an entry of its own term (Raft, 8). */
-static inline bool api_is_new_leader(const api_t *self)
-{
-    return self->role.role == ROLE_LEADER && self->applied_term < self->role.term;
-}
+/* Returns true while a sole voter's store may lack acknowledged writes, because it has applied no entry of its own term
+ * (Raft, 8). Other members do not wait for that to be ready, or one member's full disk could hang another's start. */
+bool api_is_recommitting(const api_t *self);
 
 /* Checks that the cluster has the feature level. If it is expected to reach it, the request is held and later passed
  * to the handler again. */
