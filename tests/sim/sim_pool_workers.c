@@ -37,7 +37,6 @@ static void send_frame(void *arg, slice_t frame, bool has_more)
     buf_append(&self->run.reply->frames[self->run.reply_frames++], frame.data, frame.len);
     if (!has_more) {
         self->run.reply_frames = 0;
-        self->run.replied_us = programs_now_us(self->process.program.sim);
         links_reply(self, self->run.reply);
     }
 }
@@ -231,10 +230,11 @@ static void finish_job(pool_worker_t *self, pool_handler_t *handler, uint64_t no
     }
     if (client_serve_finish(&self->run.core, &handler->job, &outcome, now_us)) {
         send_frame(self, slice_str(body), false);
+        self->run.replied_us = now_us;
     }
 }
 
-/* It follows `check_end` in quoral_serve_shell.c. */
+/* It follows `check_end` in quoral_serve_shell.c, which waits for a backlog. A refusal is too small to be one. */
 static bool has_drained(pool_worker_t *self, uint64_t now_us)
 {
     bool is_idle = client_registration_state(self->run.registration) == CLIENT_REGISTRATION_LEFT &&
