@@ -143,6 +143,7 @@ struct etcd_clients {
     etcd_weather_t weather;
     const member_t *favorite;             /* gets most Lock calls, because its disk fails; or NULL */
     uint64_t current_us[SIM_MEMBERS_MAX]; /* since when the member has a leader and is not behind, or 0 */
+    int64_t current_revision[SIM_MEMBERS_MAX]; /* its revision when that last held */
 
     /* What the rules remember: */
     attempt_t **attempts;

@@ -158,8 +158,12 @@ void etcd_port_receive(etcd_port_t *self)
 bool etcd_port_send(etcd_port_t *self)
 {
     sim_t *sim = self->member->sim;
+    api_status_t status = api_status(self->env.api);
     uint64_t *current_us = &sim->programs->etcd->current_us[self->member->slot];
-    *current_us = !api_status(self->env.api).is_current ? 0 : *current_us ? *current_us : sim->now_us;
+    *current_us = !status.is_current ? 0 : *current_us ? *current_us : sim->now_us;
+    if (status.is_current) {
+        sim->programs->etcd->current_revision[self->member->slot] = status.revision;
+    }
     calls_t *calls = self->env.calls;
     const conn_t *conn = NULL;
     for (size_t left = calls_dirty(calls); left > 0 && (conn = calls_take_dirty(calls)) != NULL; left--) {
