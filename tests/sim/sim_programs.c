@@ -277,7 +277,8 @@ static void harm(program_t *self)
         sim->counts[COUNT_PROGRAMS_KILLED]++;
         program_restart(self);
     } else if (what == 1) {
-        programs_rush(self->all, 100000);
+        /* A write overtakes a refused one only if room becomes free between the two, which takes many attempts. */
+        programs_rush(self->all, sim->options.has_tiny_budgets ? 2 * US_PER_S : 100000);
     } else if (connection && what < 4) {
         sim->counts[COUNT_PROGRAM_RESETS]++;
         connection_reset(connection);
