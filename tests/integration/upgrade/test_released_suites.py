@@ -94,6 +94,7 @@ LEFT_OUT = [
 ]
 
 REOPENED = "An inherited client now opens its own connections in a forked child, instead of raising."
+MAY_HAVE_RUN = "A request that may have run now gets a 502, because HTTP clients repeat even a POST after a 503 or 429."
 
 # The tests that must fail, as (versions, file, tests, reason). A corrected result or a private name is a reason. A
 # program that stops working is a bug in this version.
@@ -129,6 +130,16 @@ DIFFERENCES = [
     (["0.21.0", "0.22.0"], "integration/services/test_http_workers.py",
      ["test_no_connection_is_reused_after_a_reload_signal"],
      "It first waits until a connection is reused. Every request now gets a new one, since reuse failed POSTs."),
+    (["0.21.0", "0.22.0", "0.23.0"], "integration/services/test_http_workers.py",
+     ["test_a_program_serves_and_calls_once_it_listens", "test_a_dead_program_is_a_lost_worker[alone]",
+      "test_a_dead_program_is_a_lost_worker[sh]"], MAY_HAVE_RUN),
+    (["0.22.0", "0.23.0"], "integration/services/test_http_workers.py",
+     ["test_only_an_idempotent_request_is_retried_after_a_dropped_connection"], MAY_HAVE_RUN),
+    (["0.22.0", "0.23.0"], "integration/services/test_http_workers.py",
+     ["test_forward_reports_a_closed_port_as_unavailable"],
+     "The program never got the request, so it now goes to another worker, or times out as not sent."),
+    (["0.20.0"], "integration/cli/test_ctl_history.py", ["test_log_warns_if_its_period_has_been_compacted"],
+     "Only standard error differs: `log` also warns of a compacted history without `--since`."),
 ]
 
 
