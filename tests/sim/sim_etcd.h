@@ -46,6 +46,7 @@ typedef struct {
     /* At the member: */
     uint64_t arrived_us; /* or 0 */
     bool found_no_leader, found_behind;
+    uint64_t elections; /* COUNT_ELECTIONS at its arrival */
     bool has_left, has_left_leaderless; /* its client has cancelled it, or has closed or half-closed the connection */
 } attempt_t;
 

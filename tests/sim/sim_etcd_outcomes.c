@@ -14,7 +14,7 @@
  *   served     A healthy cluster serves every call, even if its client has half-closed the connection.
  *   outage     A call of clientv3 that waits on a member without a leader succeeds once there is one, if its deadline
  *              allows that and it does not require a leader. The exceptions are a member that then needs a snapshot,
- *              and KeepAliveOnce on a member that reaches a quorum.
+ *              a write whose new leader is deposed, and KeepAliveOnce on a member that reaches a quorum.
  *   cut-off    If clientv3 knows all members, such a call succeeds while one is cut off, even with a short deadline.
  *              So does a call that requires a leader, if that member has seen none since its start.
  *   withheld   A member that a full disk has paused for the request timeout answers no read. */
@@ -116,6 +116,7 @@ void outcomes_on_arrival(member_t *member, int32_t stream)
     attempt_t *attempt = member->sim->programs->etcd->attempts[stream];
     api_status_t status = api_status(member->apis[0]);
     attempt->arrived_us = member->sim->now_us;
+    attempt->elections = member->sim->counts[COUNT_ELECTIONS];
     attempt->found_no_leader = status.leader == 0;
     attempt->found_behind = status.leader != 0 && status.behind != BEHIND_NONE;
 }
@@ -268,6 +269,18 @@ static bool is_answer(const rpc_t *rpc)
     return rpc->method == METHOD_LOCK ? !is_timeout && !was_cut_off(rpc) : rpc->code == GRPC_NOT_FOUND;
 }
 
+/* The first leader after an outage can be deposed at once, by a candidate with a higher term. A write that was sent to it
+ * has an unknown outcome. */
+static bool has_met_deposed_leader(const rpc_t *rpc)
+{
+    const sim_t *sim = rpc->client->sim;
+    uint64_t leading = 0;
+    for (const member_t *member = sim->members; member < sim->members + SIM_MEMBERS_MAX; member++) {
+        leading |= member->up && api_status(member->apis[0]).role == ROLE_LEADER;
+    }
+    return strstr(rpc->text, "possibly due to") && sim->counts[COUNT_ELECTIONS] > rpc->attempt->elections + leading;
+}
+
 static void check_failure(const rpc_t *rpc)
 {
     const etcd_client_t *client = rpc->client;
@@ -288,7 +301,7 @@ static void check_failure(const rpc_t *rpc)
         return;
     }
     bool is_retried = !rpc->needs_leader && (rpc->method != METHOD_LEASE_KEEP_ALIVE || was_cut_off(rpc));
-    if (timeout_us >= LONG_TIMEOUT_US && attempt->found_no_leader && is_retried) {
+    if (timeout_us >= LONG_TIMEOUT_US && attempt->found_no_leader && is_retried && !has_met_deposed_leader(rpc)) {
         fail(rpc, "outage", "does not outlast the outage");
     }
     /* Round robin can send a retry to the same member again, if other calls have taken their turns in between. */
