@@ -140,6 +140,9 @@ DIFFERENCES = [
      "The program never got the request, so it now goes to another worker, or times out as not sent."),
     (["0.20.0"], "integration/cli/test_ctl_history.py", ["test_log_warns_if_its_period_has_been_compacted"],
      "Only standard error differs: `log` also warns of a compacted history without `--since`."),
+    (["0.23.0"], "integration/services/test_zeromq_upstream.py",
+     ["test_frames_pass_unchanged_and_replies_with_one_envelope_keep_their_order"],
+     "Only standard error differs: the warning about a request without a reply now ends with the remedy."),
 ]
 
 
