@@ -276,7 +276,7 @@ static bool is_change_by_only_voter(const consensus_t *self, const member_t *mem
     return is_alone && index == self->views[member->slot].configuration_index;
 }
 
-/* Followers can commit an entry that their leader has not yet handed to its busy WAL writer (Raft dissertation, 10.2.1).
+/* Followers can commit an entry before their leader hands it to its busy WAL writer (Raft dissertation, 10.2.1).
  * That entry is the leader's own, because its earlier ones were on its disk before it stood for election. */
 static bool is_own_entry(const consensus_t *self, const member_t *member, uint64_t index)
 {

@@ -204,8 +204,8 @@ static void check_lock(const etcd_client_t *client)
 }
 
 /* The first Lock call has ended with "no leader". Returns true if its member knows the key, and must thus delete it. A
- * key that never had to wait is left to its lease, because its client may have got the lock. So is a key that the member
- * applied only after it had lost its leader: the write's outcome was unknown, so the key could be another call's. */
+ * key that never had to wait is left to its lease, because its client may have got the lock. So is a key that the
+ * member applied only after losing its leader: the write's outcome was unknown, so the key could be another call's. */
 static bool check_refusal(const etcd_client_t *client, const rpc_t *rpc)
 {
     const member_t *member = member_of(client, rpc->attempt);

@@ -269,8 +269,8 @@ static bool is_answer(const rpc_t *rpc)
     return rpc->method == METHOD_LOCK ? !is_timeout && !was_cut_off(rpc) : rpc->code == GRPC_NOT_FOUND;
 }
 
-/* The first leader after an outage can be deposed at once, by a candidate with a higher term. A write that was sent to it
- * has an unknown outcome. */
+/* The first leader after an outage can be deposed at once, by a candidate with a higher term. A write that was sent to
+ * it has an unknown outcome. */
 static bool has_met_deposed_leader(const rpc_t *rpc)
 {
     const sim_t *sim = rpc->client->sim;
