@@ -292,13 +292,15 @@ def test_subscriber_resumes_after_a_restart_until_its_key_is_revoked(site):
 
 
 def test_revocation_arrives_in_a_snapshot(build, directory):
-    """A follower learns from a snapshot that a role was revoked."""
-    site = Site(build, directory, size=3, flags=["--snapshot-count=10", "--snapshot-catchup-entries=5"])
+    """A follower learns from a snapshot that a role was revoked. With a shorter log, a member that starts late would
+    need a snapshot too. The leader then keeps its log for a while, and could send the revocation from there."""
+    site = Site(build, directory, size=3, flags=["--snapshot-count=10", "--snapshot-catchup-entries=20"])
     site.member = site.cluster.leader()
     follower = next(member for member in site.cluster.members if member is not site.member)
     site.enable()
     ada = Subscriber(site, "ada", b"K/a/*", member=follower)
     expect_change(site, ada, b"K/a/*", b"/a/before")
+    assert not follower.log_entries("installs a snapshot")
     follower.pause()
     for _ in range(100):  # more appends than the leader sends to a follower that does not acknowledge
         site.put(b"/fill")
