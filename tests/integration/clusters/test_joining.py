@@ -57,7 +57,8 @@ def fill(cluster):
 
 
 def test_a_joining_voter_holds_requests_on_every_port(new_cluster):
-    cluster = new_cluster(NOT_STRICT, size=1, timing=CALM)
+    """The leader has no quorum until the relay starts. With the longest election timeout, it does not step down."""
+    cluster = new_cluster(NOT_STRICT, size=1, timing=["--heartbeat-interval=200", "--election-timeout=50000"])
     revision = fill(cluster)
     new = add_unreachable(cluster, learner=False)
     calls = connect(new)
