@@ -28,8 +28,9 @@ def revision(service):
 
 
 @pytest.mark.parametrize("kind", ["c", "python", "asyncio"])
-def test_a_hung_worker_answers_logs_and_is_failing(launcher, kind):
-    service = SecuredService(launcher, "c", kind)
+def test_a_hung_worker_answers_logs_and_is_failing(build, new_cluster, kind):
+    """It has its own cluster, because the revision of a shared one rises when an earlier test's lease expires."""
+    service = SecuredService(Launcher(World(build, new_cluster(size=1, secret=True))), "c", kind)
     worker, caller = service.secured_worker(), service.caller()
     assert caller.request("hello") == "ok hello" and caller.request("fail").startswith("failed 5")
     wait_until("the job starts in time", lambda: caller.request("hold", timeout_ms=300) and "hold" in worker.started())
