@@ -13,6 +13,7 @@ from harness.program import Program
 from harness.task_course import SERVICE, Course
 
 RATE = 200
+TIMEOUT_MS = 50000  # tasks queue up if the machine cannot keep to that rate, and none may expire
 WORK_MS = 5
 
 
@@ -24,7 +25,7 @@ class Processes:
         self.example = os.path.join(build.programs, "client/examples/example_")
         self.members = cluster
         self.workers = {}
-        self.start_dispatcher(RATE)
+        self.start_dispatcher(RATE, TIMEOUT_MS)
         self.writers = [Program(self.example + "task_reports", self.members.native, "reports", "r%d" % i)
                         for i in range(3)]
 
