@@ -9,7 +9,7 @@
 #include "actors/replicator/replicator_state.h"
 
 /* The WAL writer cannot write while it reads, so one read must take only a few milliseconds. */
-enum { READ_ENTRIES = 4 * LIMIT_APPEND_ENTRIES, READ_BYTES = LIMIT_APPEND_BYTES };
+enum { READ_ENTRIES = 4 * LIMIT_APPEND_ENTRIES, READ_BYTES = 8 * LIMIT_PEER_APPEND_BYTES };
 
 static bool is_stuck(const replicator_t *self, const progress_t *follower)
 {

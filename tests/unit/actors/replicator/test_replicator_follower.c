@@ -4,6 +4,7 @@
 #include "messages/limits.h"
 #include "tests/support/replicator_rig.h"
 #include "tests/support/test.h"
+#include "tests/support/wal_rig.h"
 
 #define TERMS(...) ((const uint64_t[]){__VA_ARGS__, 0})
 
@@ -588,5 +589,44 @@ TEST(the_replay_stays_at_most_two_pieces_ahead_of_the_applier)
     repl_expect_none(repl, ACTOR_WAL_WRITER, MSG_READ_LOG);
     entries_deinit(&entries);
     bytes_unref(&configuration);
+    repl_destroy(&repl);
+}
+
+/* A batch never spans segments, and the WAL writer cannot split an APPEND_LOG. A member with a full disk counts on
+ * nearly all of each segment, also if its leader's appends arrive in bursts. */
+TEST(bursts_of_large_appends_fill_their_segments)
+{
+    enum { ENTRY_BYTES = 1 << 20, BURST = 8, ENTRIES = 3 * BURST };
+    repl_t *repl = follower_of(1, TERMS(1), 1);
+    wal_rig_t wal;
+    wal_rig_init(&wal, 1, LIMIT_WAL_SEGMENT_BYTES);
+    assert_int_equal(wal_rig_create(&wal), 0);
+    assert_int_equal(wal_rig_start(&wal), 0);
+    uint8_t *data;
+    entry_t entry = {.term = 1, .payload = bytes_alloc(ENTRY_BYTES, &data)};
+    memset(data, 0, ENTRY_BYTES);
+    for (uint64_t prev = 1; prev <= ENTRIES; prev++) {
+        peer_msg_t *content = peer_msg_new(PEER_APPEND, 1);
+        content->u.append = (peer_append_t){.prev_index = prev, .prev_term = 1};
+        entry.index = prev + 1;
+        entries_append(&content->u.append.entries, &entry);
+        msg_t *msg = msg_new(MSG_PEER);
+        msg->u.peer = (msg_peer_t){.member = 2, .content = content};
+        repl_send(repl, ACTOR_PEER, &msg);
+        if (prev % BURST == 0) {
+            repl_flush(repl);
+        }
+    }
+    msg_t *msg;
+    while ((msg = repl_take(repl, ACTOR_WAL_WRITER, MSG_APPEND_LOG))) {
+        const msg_append_log_t *append = &msg->u.append_log;
+        wal_rig_append(&wal, append->first, append->entries.count, ENTRY_BYTES, 0);
+        msg_free(&msg);
+    }
+    assert_int_equal(wal_rig_settle(&wal), 0);
+    assert_int_equal(wal.acked.entries.count, 1 + ENTRIES);
+    assert_int_equal(wal.segments_begun, 1);
+    bytes_unref(&entry.payload);
+    wal_rig_deinit(&wal);
     repl_destroy(&repl);
 }
