@@ -35,8 +35,8 @@
 #define LIMIT_COMPRESSED_VALUE_MIN_BYTES (4u << 10)
 #define LIMIT_COMPRESSED_VALUE_BYTES     (64u << 10)
 #define LIMIT_APPEND_ENTRIES             4096 /* entries of one APPEND_LOG */
-/* An APPEND_LOG ends with the entry that reaches this size. One that does not fit into the current WAL segment leaves
- * the rest of it unused, although a member with a full disk counts on that space. */
+/* An APPEND_LOG ends with the entry that reaches this size. If the message does not fit into the current WAL segment,
+ * the rest of that segment stays unused, although a member with a full disk counts on that space. */
 #define LIMIT_APPEND_BYTES  (1u << 20)
 #define LIMIT_STEP_BURST    64 /* messages a shell steps before it looks at its pipe again */
 #define LIMIT_TRACE_ENTRIES 64 /* messages of each actor in /debug/trace: the last burst */

@@ -596,7 +596,7 @@ TEST(the_replay_stays_at_most_two_pieces_ahead_of_the_applier)
  * nearly all of each segment, also if its leader's appends arrive in bursts. */
 TEST(bursts_of_large_appends_fill_their_segments)
 {
-    enum { ENTRY_BYTES = 1 << 20, BURST = 8, ENTRIES = 3 * BURST };
+    enum { ENTRY_BYTES = 1 << 20, BURST = 10, ENTRIES = 3 * BURST }; /* a segment holds 15 */
     repl_t *repl = follower_of(1, TERMS(1), 1);
     wal_rig_t wal;
     wal_rig_init(&wal, 1, LIMIT_WAL_SEGMENT_BYTES);
