@@ -25,6 +25,9 @@ static void measure(replicator_t *self)
 {
     own_space_t *space = &self->space;
     space->measured_us = self->now_us;
+    /* Each call returns the measurement that the previous one started. Newer allocations still count as free there. */
+    space->spare_bytes = space->next_spare_bytes;
+    space->next_spare_bytes = gauge(self, ACTOR_WAL_WRITER, METRIC_WAL_SPARE);
     space->disk = self->cfg.disk(self->cfg.disk_context);
     uint64_t wal_bytes = gauge(self, ACTOR_WAL_WRITER, METRIC_WAL_BYTES);
     bool is_fast = wal_bytes - space->wal_bytes > space->disk.reserve / 4;
@@ -52,9 +55,14 @@ static space_facts_t gather_facts(const replicator_t *self)
 {
     const own_space_t *space = &self->space;
     bool is_behind = self->behind.rule.is_behind;
+    uint64_t wal_free_bytes = gauge(self, ACTOR_WAL_WRITER, METRIC_WAL_FREE);
+    /* The spare may have become the current segment since the measurement. */
+    uint64_t spare_bytes = gauge(self, ACTOR_WAL_WRITER, METRIC_WAL_SPARE);
+    spare_bytes = spare_bytes < space->spare_bytes ? spare_bytes : space->spare_bytes;
     return (space_facts_t){.disk = space->disk,
                            .store_bytes = replicator_store_bytes(self),
-                           .wal_free_bytes = gauge(self, ACTOR_WAL_WRITER, METRIC_WAL_FREE),
+                           .wal_free_bytes = wal_free_bytes,
+                           .wal_spare_bytes = spare_bytes,
                            .unapplied_bytes = self->unapplied_bytes,
                            .leader = space->leader,
                            .is_leader = self->lead != 0,
@@ -173,7 +181,7 @@ bool replicator_has_space_for(const replicator_t *self, const entries_t *entries
     uint64_t count = raft_log_last_index(&self->log) - self->durable + entries->count;
     uint64_t bytes = raft_log_bytes_above(&self->log, self->durable) + entries->bytes +
                      count * LIMIT_ENTRY_OVERHEAD_BYTES;
-    return self->space.state == SPACE_LOG_ONLY && bytes <= space_rule_loggable_bytes(&facts);
+    return self->space.state == SPACE_LOG_ONLY && space_rule_can_log(&facts, bytes);
 }
 
 bool replicator_lacks_space_to_forward(const replicator_t *self, actor_id_t from)

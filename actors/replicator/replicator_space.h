@@ -9,6 +9,8 @@ typedef struct {
     space_state_t state;
     disk_capacity_t disk;
     uint64_t measured_us;
+    /* The size of the WAL's next segment before `disk` was measured, and before the measurement that is under way. */
+    uint64_t spare_bytes, next_spare_bytes;
     peer_space_t leader;        /* from the last heartbeat, or this leader's view of itself */
     bool has_decision;          /* a leader has set `leader.need` since the start */
     uint64_t commit_then;       /* the commit index when `leader` first required a snapshot */

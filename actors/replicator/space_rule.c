@@ -27,11 +27,26 @@ static uint64_t receivable_bytes(disk_capacity_t disk)
     return minus(free_bytes, disk_capacity_snapshot_floor(free_bytes, disk.reserve));
 }
 
-uint64_t space_rule_loggable_bytes(const space_facts_t *facts)
+/* Returns the size of the further segments that the WAL may use. The early allocation of the next one must not change
+ * the result. A lower one would stop a member halfway, and a higher one would let the WAL take the whole reserve. */
+static uint64_t further_segment_bytes(const space_facts_t *facts)
 {
-    uint64_t segments =
-        minus(disk_capacity_free(facts->disk), facts->disk.reserve / 4) / LIMIT_WAL_SEGMENT_BYTES;
-    return minus(facts->wal_free_bytes + segments * LIMIT_WAL_SEGMENT_BYTES, FEW_BYTES);
+    uint64_t unused = disk_capacity_free(facts->disk) + facts->wal_spare_bytes;
+    uint64_t segments = minus(unused, facts->disk.reserve / 4) / LIMIT_WAL_SEGMENT_BYTES;
+    return segments * LIMIT_WAL_SEGMENT_BYTES;
+}
+
+/* Returns how many bytes of entries the WAL can take at best, and still record votes. */
+static uint64_t loggable_bytes(const space_facts_t *facts)
+{
+    return minus(facts->wal_free_bytes + further_segment_bytes(facts), FEW_BYTES);
+}
+
+/* A batch never spans segments, so entries that exceed the rest of the current one may be unable to use any of it. */
+bool space_rule_can_log(const space_facts_t *facts, uint64_t bytes)
+{
+    return bytes <= minus(facts->wal_free_bytes, FEW_BYTES) ||
+           bytes <= minus(further_segment_bytes(facts), FEW_BYTES);
 }
 
 /* A member resumes later than it freezes, because each change moves its clients. */
@@ -134,7 +149,7 @@ static space_state_t catch_up(space_state_t state, const space_facts_t *facts)
     if (fits_store && would_shrink(facts)) {
         return SPACE_WANTS_SNAPSHOT;
     }
-    if (is_needed && leader->missing_bytes < space_rule_loggable_bytes(facts)) {
+    if (is_needed && leader->missing_bytes < loggable_bytes(facts)) {
         return SPACE_LOG_ONLY;
     }
     return is_needed && fits_store ? SPACE_WANTS_SNAPSHOT : SPACE_PAUSED;

@@ -12,6 +12,7 @@ typedef struct {
     disk_capacity_t disk;
     uint64_t store_bytes;     /* in use in this member's store */
     uint64_t wal_free_bytes;  /* in the current segment, which is already allocated */
+    uint64_t wal_spare_bytes; /* allocated to the next segment, and so not free in `disk` */
     uint64_t unapplied_bytes; /* of the entries in its log */
     peer_space_t leader;
     bool is_leader, is_behind;
@@ -22,8 +23,8 @@ typedef struct {
 space_state_t space_rule_next(space_state_t state, const space_facts_t *facts);
 /* Whether a member that has just frozen can apply the log up to its own writes, which follow all that it has missed. */
 bool space_rule_can_finish_writes(const space_facts_t *facts);
-/* Returns how many bytes of entries the WAL can take, and still record votes. */
-uint64_t space_rule_loggable_bytes(const space_facts_t *facts);
+/* Whether the WAL can take this many bytes of entries at once, and still record votes. */
+bool space_rule_can_log(const space_facts_t *facts, uint64_t bytes);
 /* Returns how much more free space a frozen member needs in order to catch up. */
 uint64_t space_rule_lacking_bytes(const space_facts_t *facts);
 /* Whether the leader's store would fit in the place of this member's. */

@@ -52,6 +52,7 @@ struct wal_disk {
 static void publish_free_bytes(const wal_disk_t *self)
 {
     if (self->metrics) {
+        metrics_set(self->metrics, METRIC_WAL_SPARE, self->spare.file ? self->spare.filled : 0);
         metrics_set(self->metrics, METRIC_WAL_FREE, self->file_bytes - self->position);
     }
 }
@@ -154,7 +155,6 @@ static int append(wal_disk_t *self, slice_t batch, char **error)
     }
     observe(self, batch.len, written - start, clock_monotonic_us() - written);
     self->position += batch.len;
-    publish_free_bytes(self);
     self->batches++;
     self->batch_bytes += batch.len;
     return 0;
@@ -204,7 +204,6 @@ static int change_segment(wal_disk_t *self, slice_t header_bytes, slice_t batch,
     self->position = header_bytes.len + batch.len;
     self->file_bytes = header.segment_bytes;
     self->zeros_end = self->spare.written;
-    publish_free_bytes(self);
     self->batches = 1;
     self->batch_bytes = batch.len;
     self->spare_from = 0;
@@ -355,6 +354,7 @@ int wal_disk_execute(wal_disk_t *self, const msg_disk_write_t *request, msg_disk
     if (rc == 0) {
         rc = prepare_next(self, batch.len, error);
     }
+    publish_free_bytes(self);
     *done = (msg_disk_done_t){
         .id = request->id,
         .segment_bytes = self->position,

@@ -254,6 +254,17 @@ def test_a_compaction_frees_a_member_that_could_only_log_it(new_scene: NewScene)
     scene.wait_until_writable(scene.a)
 
 
+def test_a_member_finishes_logging_although_its_wal_allocates_segments_early(new_scene: NewScene) -> None:
+    scene = new_scene()
+    ballast = pause(scene.a, RESERVE)
+    scene.write(scene.b, 72)  # its current WAL segment and four more hold 75 of these values
+    scene.c.kill()
+    scene.wait_for_alarm(scene.b)
+    scene.delete_and_compact(scene.b)
+    os.unlink(ballast)
+    scene.wait_until_writable(scene.a)
+
+
 @pytest.mark.hunt
 def test_a_member_that_raises_the_alarm_right_after_pausing_keeps_its_reserve(new_scene: NewScene) -> None:
     # A member tries to finish its own writes for two election timeouts, and its alarm is such a write.

@@ -106,6 +106,29 @@ TEST(a_quorum_may_use_the_wal_of_a_member_that_cannot_apply)
     assert_int_equal(next(SPACE_LOG_ONLY, follower(0, NEED_SPACE, 0)), SPACE_PAUSED);
 }
 
+TEST(the_early_allocation_of_a_segment_does_not_change_how_much_a_member_may_log)
+{
+    for (uint64_t spare_mib = 0; spare_mib * MIB <= LIMIT_WAL_SEGMENT_BYTES; spare_mib++) {
+        space_facts_t facts = follower(42 - spare_mib, NEED_QUORUM, 8 + 15);
+        facts.wal_spare_bytes = spare_mib * MIB;
+        assert_int_equal(next(SPACE_LOG_ONLY, facts), SPACE_LOG_ONLY);
+        facts =
+            follower(40 - spare_mib, NEED_QUORUM, 8); /* the spare reaches into the last quarter */
+        facts.wal_spare_bytes = spare_mib * MIB;
+        assert_int_equal(next(SPACE_LOG_ONLY, facts), SPACE_PAUSED);
+    }
+}
+
+TEST(a_burst_must_fit_into_either_the_current_segment_or_the_further_ones)
+{
+    space_facts_t facts = follower(42, NEED_QUORUM, 0);
+    assert_true(space_rule_can_log(&facts, 15 * MIB));
+    assert_false(space_rule_can_log(&facts, 16 * MIB));
+    facts = follower(40, NEED_QUORUM, 0);
+    assert_true(space_rule_can_log(&facts, 7 * MIB));
+    assert_false(space_rule_can_log(&facts, 8 * MIB));
+}
+
 TEST(a_snapshot_must_fit_and_either_free_space_or_restore_the_quorum)
 {
     space_facts_t facts = follower(100, NEED_NONE, 1000);
@@ -142,7 +165,8 @@ TEST(a_compaction_in_its_own_log_frees_a_frozen_member)
 /* The WAL allocates its next segment early, so it can take one more than the rule has counted. */
 TEST(a_small_snapshot_frees_a_member_however_much_it_has_logged)
 {
-    for (uint64_t free_mib = 100 / 4 - (LIMIT_WAL_SEGMENT_BYTES >> 20); free_mib < 100; free_mib++) {
+    for (uint64_t free_mib = 100 / 4 - (LIMIT_WAL_SEGMENT_BYTES >> 20); free_mib < 100;
+         free_mib++) {
         for (space_need_t need = NEED_NONE; need <= NEED_QUORUM; need++) {
             space_facts_t facts = follower(free_mib, need, 0);
             facts.unapplied_bytes = 60 * MIB;
