@@ -27,8 +27,8 @@ static uint64_t receivable_bytes(disk_capacity_t disk)
     return minus(free_bytes, disk_capacity_snapshot_floor(free_bytes, disk.reserve));
 }
 
-/* Returns the size of the further segments that the WAL may use. The early allocation of the next one must not change
- * the result. A lower one would stop a member halfway, and a higher one would let the WAL take the whole reserve. */
+/* Returns the size of the further segments that the WAL may use. The early allocation of the next one must not lower
+ * the result, or a member would stop halfway. */
 static uint64_t further_segment_bytes(const space_facts_t *facts)
 {
     uint64_t unused = disk_capacity_free(facts->disk) + facts->wal_spare_bytes;

@@ -19,7 +19,8 @@ typedef struct wal_disk wal_disk_t;
 int wal_disk_new(io_t *io, const char *dir, const wal_recovered_t *recovered,
                  uint64_t segment_bytes, metrics_t *metrics, wal_disk_t **self_p, char **error);
 void wal_disk_destroy(wal_disk_t **self_p);
-/* Sets how free space is measured. Segments that are kept only for followers take at most half of it. */
+/* Sets how free space is measured. Segments that are kept only for followers take at most half of it, and the next
+ * segment is prepared only if a quarter of the reserve remains. */
 void wal_disk_set_space(wal_disk_t *self, disk_space_t (*space_of)(const char *dir));
 
 /* 0: everything in `request` is on the disk. That there is no room to prepare the next segment is no error

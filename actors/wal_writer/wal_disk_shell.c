@@ -313,6 +313,15 @@ static int prepare_next(wal_disk_t *self, size_t batch_len, char **error)
         wal_spare_is_ready(&self->spare, self->segment_bytes)) {
         return 0;
     }
+    /* A member with a full disk may never need the next segment, but needs the last quarter of its reserve for the
+     * snapshot that frees it. A segment that is needed after all is allocated then. */
+    if (!self->spare.file && self->space_of) {
+        disk_space_t space = self->space_of(self->dir);
+        if (!disk_space_leaves_quarter(space, self->segment_bytes)) {
+            self->lacks_room = space.free_bytes < self->segment_bytes;
+            return 0;
+        }
+    }
     uint64_t slice_bytes = 2 * (uint64_t)batch_len;
     slice_bytes = slice_bytes > PREPARE_BYTES_MIN ? slice_bytes : PREPARE_BYTES_MIN;
     int rc =

@@ -260,6 +260,7 @@ def test_a_member_finishes_logging_although_its_wal_allocates_segments_early(new
     scene.write(scene.b, 72)  # its current WAL segment and four more hold 75 of these values
     scene.c.kill()
     scene.wait_for_alarm(scene.b)
+    assert disks.free_bytes(scene.a.data_dir) >= RESERVE // 4
     scene.delete_and_compact(scene.b)
     os.unlink(ballast)
     scene.wait_until_writable(scene.a)

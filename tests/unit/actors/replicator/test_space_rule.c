@@ -162,7 +162,7 @@ TEST(a_compaction_in_its_own_log_frees_a_frozen_member)
     assert_int_equal(next(SPACE_LOG_ONLY, facts), SPACE_WANTS_SNAPSHOT);
 }
 
-/* The WAL allocates its next segment early, so it can take one more than the rule has counted. */
+/* A measurement of the disk can be out of date, so the WAL can take one segment more than the rule has counted. */
 TEST(a_small_snapshot_frees_a_member_however_much_it_has_logged)
 {
     for (uint64_t free_mib = 100 / 4 - (LIMIT_WAL_SEGMENT_BYTES >> 20); free_mib < 100;

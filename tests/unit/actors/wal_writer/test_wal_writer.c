@@ -564,6 +564,45 @@ TEST(without_room_the_segment_is_written_to_its_end)
     wal_rig_deinit(&rig);
 }
 
+static disk_space_t measured;
+
+static disk_space_t measure(const char *dir)
+{
+    (void)dir;
+    return measured;
+}
+
+TEST(the_last_quarter_of_the_reserve_is_used_only_for_a_segment_that_is_needed)
+{
+    enum { SEGMENT_BYTES = 65536, QUARTER = 2 * SEGMENT_BYTES };
+    wal_rig_t rig;
+    start(&rig, 1, SEGMENT_BYTES);
+    measured =
+        (disk_space_t){.free_bytes = QUARTER + SEGMENT_BYTES - 1, .reserve_bytes = 4 * QUARTER};
+    wal_disk_set_space(rig.files, measure);
+    char *spare = wal_spare_path(WAL_RIG_DIR);
+    size_t len;
+    while (rig.segments_begun == 0) {
+        append_one(&rig);
+        assert_null(fault_io_data(rig.disk, spare, &len));
+        assert_int_equal(count_lines(&rig, LEVEL_WARN, "not enough disk space"), 0);
+    }
+    measured.free_bytes = SEGMENT_BYTES - 1;
+    while (count_lines(&rig, LEVEL_WARN, "not enough disk space") == 0) {
+        append_one(&rig);
+        assert_null(fault_io_data(rig.disk, spare, &len));
+        assert_int_equal(rig.segments_begun, 1);
+    }
+    measured.free_bytes = QUARTER + SEGMENT_BYTES;
+    while (count_lines(&rig, LEVEL_INFO, "enough disk space again") == 0) {
+        append_one(&rig);
+        assert_int_equal(rig.segments_begun, 1);
+    }
+    assert_non_null(fault_io_data(rig.disk, spare, &len));
+    free(spare);
+    wal_rig_deinit(&rig);
+}
+
 TEST(room_in_time_is_used)
 {
     wal_rig_t rig;
