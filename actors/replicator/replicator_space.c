@@ -16,6 +16,12 @@ static uint64_t gauge(const replicator_t *self, actor_id_t actor, metric_t metri
     return self->cfg.all_metrics ? metrics_get(&self->cfg.all_metrics[actor], metric) : 0;
 }
 
+static uint64_t wal_spare_bytes(const replicator_t *self)
+{
+    const metrics_t *all = self->cfg.all_metrics;
+    return all ? atomic_load(&all[ACTOR_WAL_WRITER].wal_spare_bytes) : 0;
+}
+
 uint64_t replicator_store_bytes(const replicator_t *self)
 {
     return gauge(self, ACTOR_MAINTENANCE, METRIC_STORE_USED);
@@ -27,7 +33,7 @@ static void measure(replicator_t *self)
     space->measured_us = self->now_us;
     /* Each call returns the measurement that the previous one started. Newer allocations still count as free there. */
     space->spare_bytes = space->next_spare_bytes;
-    space->next_spare_bytes = gauge(self, ACTOR_WAL_WRITER, METRIC_WAL_SPARE);
+    space->next_spare_bytes = wal_spare_bytes(self);
     space->disk = self->cfg.disk(self->cfg.disk_context);
     uint64_t wal_bytes = gauge(self, ACTOR_WAL_WRITER, METRIC_WAL_BYTES);
     bool is_fast = wal_bytes - space->wal_bytes > space->disk.reserve / 4;
@@ -57,7 +63,7 @@ static space_facts_t gather_facts(const replicator_t *self)
     bool is_behind = self->behind.rule.is_behind;
     uint64_t wal_free_bytes = gauge(self, ACTOR_WAL_WRITER, METRIC_WAL_FREE);
     /* The spare may have become the current segment since the measurement. */
-    uint64_t spare_bytes = gauge(self, ACTOR_WAL_WRITER, METRIC_WAL_SPARE);
+    uint64_t spare_bytes = wal_spare_bytes(self);
     spare_bytes = spare_bytes < space->spare_bytes ? spare_bytes : space->spare_bytes;
     return (space_facts_t){.disk = space->disk,
                            .store_bytes = replicator_store_bytes(self),

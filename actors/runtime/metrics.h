@@ -130,7 +130,6 @@
     X(CERTIFICATE_PEER_DUE, GAUGE,  "quoral_certificate_renewal_due", "domain=\"peer\"", "1 if the certificate should be renewed: during the last fifth of its lifetime, but at most the last 14 days.") \
     X(DISK_FROZEN,         GAUGE,   "quoral_disk_full", "", "1 while this member applies no writes, because its disk is full: docs/guides/capacity.md.") \
     X(WAL_FREE,            GAUGE,   "quoral_wal_segment_free_bytes", "", "Unused bytes in the current segment of the write-ahead log.") \
-    X(WAL_SPARE,           GAUGE,   "quoral_wal_next_segment_bytes", "", "Disk space that is already allocated to the next segment of the write-ahead log.") \
     X(DISK_LACKING,        GAUGE,   "quoral_disk_needed_bytes", "", "Additional disk space that this member needs to catch up, while quoral_disk_full is 1.") \
     X(STORE_USED,          GAUGE,   "quoral_snapshot_estimated_bytes", "", "Estimated disk space that a follower needs for a snapshot of this member's store.") \
     X(COMPACTION_SUFFICES, GAUGE,   "quoral_compact_when_full_suffices", "", "1 if --compact-when-full is set, and the member does not warn that its store is filling.") \
@@ -280,6 +279,7 @@ typedef struct {
     _Atomic uint64_t applying;
     _Atomic uint64_t parts_written;    /* the applier's block only: progress within one entry */
     _Atomic uint64_t backlog_since_us; /* likewise: when its oldest waiting entry arrived, or 0 */
+    _Atomic uint64_t wal_spare_bytes;  /* the WAL writer's block only: size of the next segment */
     /* For durations within one step, which begins and ends at the same time for the core: it goes
      * into histograms and load reports, and ends the applier's spans. No stored result depends on it.
      * NULL, as in tests and simulations = such durations are 0. */

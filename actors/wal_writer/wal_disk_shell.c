@@ -52,7 +52,7 @@ struct wal_disk {
 static void publish_free_bytes(const wal_disk_t *self)
 {
     if (self->metrics) {
-        metrics_set(self->metrics, METRIC_WAL_SPARE, self->spare.file ? self->spare.filled : 0);
+        atomic_store(&self->metrics->wal_spare_bytes, self->spare.file ? self->spare.filled : 0);
         metrics_set(self->metrics, METRIC_WAL_FREE, self->file_bytes - self->position);
     }
 }
