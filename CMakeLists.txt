@@ -1,6 +1,6 @@
 # Quoral: a replicated, durable key-value store made of CZMQ actors.
 cmake_minimum_required(VERSION 3.22...3.25)
-project(quoral VERSION 0.24.0 LANGUAGES C)
+project(quoral VERSION 0.25.0 LANGUAGES C)
 
 # A project that has this one as a part (FetchContent, add_subdirectory) wants the library for its programs.
 set(client_only_default ON)

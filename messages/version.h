@@ -2,7 +2,7 @@
  * formats. Pure. */
 #pragma once
 
-#define QUORAL_VERSION "0.24.0"
+#define QUORAL_VERSION "0.25.0"
 
 /* Which log operations, messages of other members and layouts of the store this program knows, as one number. What is
  * new belongs to a level and is used only once every member has it: docs/guides/upgrading.md#feature-levels, which

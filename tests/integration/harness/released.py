@@ -33,7 +33,7 @@ SAMPLES["0.8.0-checkpoints"] = ("0.8.0", contents.LEVEL_CHECKPOINTS)
 SAMPLES["0.10.0-join"] = ("0.10.0", contents.LEVEL_JOIN)
 OLDEST, NEWEST = NAMES[0], NAMES[-1]
 # The versions whose examples, manual and client tests run with this version's libraries.
-WITH_PROGRAMS = ["0.16.1", "0.19.4", "0.20.0", "0.21.0", "0.22.0", "0.23.0"]
+WITH_PROGRAMS = ["0.16.1", "0.19.4", "0.20.0", "0.21.0", "0.22.0", "0.23.0", "0.24.0"]
 
 
 def in_hunt(seed):

@@ -73,6 +73,13 @@ SUITES = {
         "integration/deployment": "readme",
         "integration/cli": "everyday_commands",
     },
+    # Only the files that have changed since 0.23.0.
+    "0.24.0": {
+        "integration/zeromq": "names",
+        "integration/services": "http_workers pool_liveness pool_scenarios service_stats task_discovery warnings "
+                                "websites zeromq_upstream zeromq_workers",
+        "integration/cli": "ctl_history everyday_commands lock_bound",
+    },
 }
 FILES = [(name, "%s/test_%s.py" % (folder, stem)) for name in released.WITH_PROGRAMS
          for folder, stems in SUITES[name].items() for stem in stems.split()]
@@ -96,8 +103,8 @@ LEFT_OUT = [
 REOPENED = "An inherited client now opens its own connections in a forked child, instead of raising."
 MAY_HAVE_RUN = "A request that may have run now gets a 502, because HTTP clients repeat even a POST after a 503 or 429."
 
-# The tests that must fail, as (versions, file, tests, reason). A corrected result or a private name is a reason. A
-# program that stops working is a bug in this version.
+# The tests that must fail, as (versions, file, tests, reason). A corrected result, a private name or a break that the
+# changelog lists is a reason. Any other program that stops working is a bug in this version.
 DIFFERENCES = [
     (["0.16.1"], "python/test_aio.py", ["test_dropped_items_are_unprocessed_until_the_overflow_is_reported"],
      "One large load or revision no longer overflows a stream, because the reader had no chance to keep up."),

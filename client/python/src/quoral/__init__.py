@@ -25,7 +25,7 @@ from .operations import (Deleted, Found, Operation, Outcome, Written, delete, de
 from .pools import Pool
 from .services import Discovery, Lease, Service
 
-__version__ = "0.24.0"
+__version__ = "0.25.0"
 # A name added here would replace a program's own in `from quoral import *`. Newer names are imported as `X as X`
 # instead, which makes them public for type checkers.
 __all__ = [
