@@ -205,6 +205,7 @@ native_diagnosis_t diagnosis_print_native(cli_t *cli, const char *endpoints)
     static const char tcp[] = "tcp://";
     strings_t list = {0};
     native_diagnosis_t least = NATIVE_WRONG_PORT;
+    bool may_be_confined = false;
     strings_add(&list, endpoints);
     endpoints_normalize(&list);
     for (size_t i = 0; i < list.n; i++) {
@@ -212,10 +213,12 @@ native_diagnosis_t diagnosis_print_native(cli_t *cli, const char *endpoints)
         address += strncasecmp(address, tcp, strlen(tcp)) == 0 ? strlen(tcp) : 0;
         native_diagnosis_t trouble = probe_native(cli, address);
         least = trouble < least ? trouble : least;
+        may_be_confined |= strncmp(address, "127.0.0.1:", strlen("127.0.0.1:")) != 0;
     }
     strings_deinit(&list);
-    if (least == NATIVE_REFUSED) {
-        (void)explain_waiting(cli);
+    if (least == NATIVE_REFUSED && !explain_waiting(cli) && may_be_confined &&
+        !cli->credentials.user) {
+        (void)fputs("Warning: " DIAGNOSIS_LOOPBACK_REMEDY "\n", cli->err);
     }
     return least;
 }

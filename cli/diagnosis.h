@@ -7,6 +7,10 @@
  * cli_t. */
 void diagnosis_print(void *cli, const grpc_client_t *client);
 
+#define DIAGNOSIS_LOOPBACK_REMEDY                                                                  \
+    "A member with only etcd's flags serves ZeroMQ only on 127.0.0.1, unless it runs with "        \
+    "QUORAL_ALLOW_OPEN_MEMBER=true"
+
 /* The state of a ZeroMQ endpoint, from best to worst. */
 typedef enum {
     NATIVE_MAY_ANSWER,

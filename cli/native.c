@@ -131,7 +131,8 @@ static bool report_tls_failure(cli_t *cli, const grpc_client_t *grpc)
     return has_failed;
 }
 
-/* Behind mapped ports, the port that a member reports may belong to another cluster. Returns 0 if the ID is unknown. */
+/* Behind mapped ports, the port that a member reports may belong to another cluster, and so may the default port that
+ * is tried if it reports none. Returns 0 if the ID is unknown. */
 static uint64_t ask_cluster_id(grpc_client_t *grpc)
 {
     leader_state_t state = {0};
@@ -154,7 +155,7 @@ static char *learn_endpoint(cli_t *cli, const char *endpoint, obstacles_t *obsta
     Quoral__MemberResponse *member =
         *code_p == EXIT_DONE ? product_ask_as(grpc, ASK_MS, &obstacles->refusal) : NULL;
     obstacles->tls_failed |= report_tls_failure(cli, grpc);
-    if (member && member->native_port && !cli->native_cluster_id) {
+    if (member && !cli->native_cluster_id) {
         cli->native_cluster_id = ask_cluster_id(grpc);
     }
     grpc_client_destroy(&grpc);
@@ -195,7 +196,8 @@ static char *learn_endpoints(cli_t *cli, const strings_t *endpoints, const char 
         hint_login_if_needed(cli->err, obstacles.refusal);
     } else if (learnt.n == 0 && obstacles.is_closed) {
         fputs("Warning: the members' ZeroMQ ports are closed; see their logs for the reason. A "
-              "member with TLS opens them only if it has CURVE keys (--native-curve-secret-key)\n",
+              "member with TLS opens them only if it has CURVE keys "
+              "(--native-curve-secret-key). " DIAGNOSIS_LOOPBACK_REMEDY "\n",
               cli->err);
     }
     *refusal_p = obstacles.refusal;

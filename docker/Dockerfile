@@ -1,7 +1,7 @@
 # The Quoral image. Build and run it from the root of the repository:
 #
 #   docker build -f docker/Dockerfile -t quoral .
-#   docker run --rm -p 127.0.0.1:2379:2379 -v quoral:/var/lib/quoral quoral
+#   docker run --rm -p 127.0.0.1:2379:2379 -v quoral:/var/lib/quoral -e QUORAL_ALLOW_OPEN_MEMBER=true quoral
 #
 # docker/image builds the same image from programs that are already compiled. docker/compose.yaml starts three members.
 # docker/compose.discovery.yaml adds workers, which use the image from `--target tasks`.

@@ -285,6 +285,27 @@ static const char *address_of(const char *host)
     return strcmp(host, "localhost") == 0 ? "127.0.0.1" : host;
 }
 
+bool url_is_local(const url_t *self)
+{
+    struct in_addr v4;
+    struct in6_addr v6;
+    const char *host = address_of(self->host);
+    return url_is_unix(self) ||
+           (inet_pton(AF_INET, host, &v4) == 1 &&
+            ntohl(v4.s_addr) >> IN_CLASSA_NSHIFT == IN_LOOPBACKNET) ||
+           (inet_pton(AF_INET6, host, &v6) == 1 && IN6_IS_ADDR_LOOPBACK(&v6));
+}
+
+bool urls_are_local(const urls_t *self)
+{
+    for (size_t i = 0; i < self->count; i++) {
+        if (!url_is_local(&self->items[i])) {
+            return false;
+        }
+    }
+    return true;
+}
+
 bool urls_collide(const url_t *a, const url_t *b)
 {
     unsigned long port = strtoul(a->port, NULL, 10);

@@ -36,6 +36,9 @@ bool url_is_unix(const url_t *self);
 bool url_is_encrypted(const url_t *self); /* https, unixs */
 /* The host stands for all addresses of the machine, IPv4 and IPv6, however that is written. */
 bool url_host_is_any(const char *host);
+/* Only this machine can connect: the URL is a Unix socket, or its host is localhost or a loopback address. */
+bool url_is_local(const url_t *self);
+bool urls_are_local(const urls_t *self);
 /* Two sockets cannot listen on both: the same port, and an address in common. */
 bool urls_collide(const url_t *a, const url_t *b);
 

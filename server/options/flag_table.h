@@ -25,8 +25,8 @@
     X(LEADER_PRIORITY, "leader-priority", UINT, "1", ON, MEMBER, true, "", "Preference for this member as leader, from 0 to 100. The leader hands over to a healthy voter with a higher priority.") \
     X(LISTEN_PEER, "listen-peer-urls", URLS, "http://localhost:2380", RULE, MEMBER, true, "", "URLs to listen on for the other members.") \
     X(LISTEN_CLIENT, "listen-client-urls", URLS, "http://localhost:2379", RULE, MEMBER, true, "", "URLs to listen on for gRPC and HTTP clients. Without --join or --secret, also pass --advertise-client-urls.") \
-    X(LISTEN_NATIVE, "listen-native-urls", STRING, "", RULE, MEMBER, true, "", "URLs (tcp:// or ipc://) for ZeroMQ requests, or 'none'. Defaults to the first client URL's port + 2.") \
-    X(LISTEN_PUBLISH, "listen-publish-urls", STRING, "", RULE, MEMBER, true, "", "URLs (tcp:// or ipc://) for ZeroMQ subscribers, or 'none'. Defaults to the first client URL's port + 3.") \
+    X(LISTEN_NATIVE, "listen-native-urls", STRING, "", RULE, MEMBER, true, "", "URLs (tcp:// or ipc://) for ZeroMQ requests, or 'none'. Defaults to the first client URL's port + 2, on loopback if the member has only etcd's flags.") \
+    X(LISTEN_PUBLISH, "listen-publish-urls", STRING, "", RULE, MEMBER, true, "", "URLs (tcp:// or ipc://) for ZeroMQ subscribers, or 'none'. Defaults to the first client URL's port + 3, on loopback if the member has only etcd's flags.") \
     X(ADVERTISE_PUBLISH, "advertise-publish-urls", STRING, "", RULE, MEMBER, true, "", "List of publish URLs to advertise to ZeroMQ clients. By default they use the host of their request connection.") \
     X(NATIVE_PROGRESS, "native-progress-interval", DURATION, "1s", RULE, MEMBER, true, "", "Interval between progress notifications to ZeroMQ subscribers, from 10ms to 1h.") \
     X(LISTEN_CLIENT_HTTP, "listen-client-http-urls", URLS, "", RULE, MEMBER, true, "", "Separate URLs for HTTP clients; --listen-client-urls then serves only gRPC.") \

@@ -198,6 +198,7 @@ static int load_values(flag_set_t *flags, char *const *environment, options_read
     bool wants_secret =
         flags->values[FLAG_SECRET].is_set ||
         (options_env_value(FLAG_SECRET, environment, self, &secret) == 0 && *secret);
+    self->file_hides_cert_auth = options_is_enabled(flags, FLAG_CLIENT_CERT_AUTH, environment);
     char *copy = xstrdup(path);
     char *ignored_dir = xstrdup(flags->values[FLAG_DATA_DIR].text);
     flag_set_deinit(flags);
@@ -286,10 +287,12 @@ static int parse(flag_set_t *flags, int argc, char *const *argv, char *const *en
     self->compacts_when_full = options_compacts_when_full(flags, environment);
     size_t checked = self->note_count;
     options_check_bitnami(flags, environment, self);
-    char *error = options_prepare_secret(flags, read_file, self);
+    char *error = options_prepare_exposure(environment, self);
+    error = error ? error : options_prepare_secret(flags, read_file, self);
     error = error ? error : options_prepare_join(flags, self);
     error = error ? error : options_check(flags, self);
     error = error ? error : options_check_join(flags, self);
+    error = error ? error : options_check_exposure(flags, environment, self);
     options_check_suspicious(flags, self);
     for (; checked < self->note_count; checked++) {
         self->notes[checked].text = options_locate(self, self->notes[checked].text);

@@ -110,6 +110,8 @@ typedef struct {
     credentials_file_t secret;
     char *extra_names; /* comma-separated */
     tls_options_t client_tls, peer_tls;
+    /* --client-cert-auth is set outside the configuration file, which replaces that setting. */
+    bool file_hides_cert_auth;
     auth_options_t auth;
     bool allows_passwords; /* --allow-password-login */
     bool client_cert_auth; /* --client-cert-auth: a client's certificate names its user */
@@ -120,6 +122,7 @@ typedef struct {
      * address is the default computed from listen_client. */
     urls_t listen_native, listen_publish, advertise_publish;
     bool native_is_derived, publish_is_derived;
+    bool allows_open; /* QUORAL_ALLOW_OPEN_MEMBER */
     uint64_t native_progress_us;
     char *initial_cluster, *initial_cluster_token;
     char *discovery_srv, *discovery_srv_name; /* "" if not set */

@@ -56,6 +56,16 @@ int options_env_value(flag_t flag, char *const *environment, options_t *self, co
     return code;
 }
 
+bool options_is_enabled(flag_set_t *flags, flag_t flag, char *const *environment)
+{
+    for (size_t i = 0; i < PREFIX_COUNT && !flags->values[flag].yes; i++) {
+        char *name = flag_env_name(flag, prefixes[i]);
+        free(flag_set_put(flags, flag, options_variable(environment, name)));
+        free(name);
+    }
+    return flags->values[flag].yes;
+}
+
 /* A variable that starts with one of the prefixes and "_"; what follows is a flag or not. */
 static bool split_variable(const char *variable, const char **name, size_t *name_len)
 {
@@ -103,7 +113,8 @@ static bool is_for_clients(const char *name)
     return strcmp(name, "QUORAL_CREDENTIALS") == 0 || strcmp(name, "QUORAL_LEARN_ENDPOINTS") == 0 ||
            strcmp(name, "QUORAL_ENDPOINTS") == 0 || strcmp(name, "QUORAL_NATIVE_ENDPOINTS") == 0 ||
            strcmp(name, "QUORAL_WORKER_BIND") == 0 || strcmp(name, "QUORAL_WORKER_ADDRESS") == 0 ||
-           strcmp(name, "QUORAL_SECURE_WORKERS") == 0;
+           strcmp(name, "QUORAL_SECURE_WORKERS") == 0 ||
+           strcmp(name, "QUORAL_ALLOW_OPEN_PROGRAM") == 0;
 }
 
 /* The image and the systemd unit set this variable. It only changes a default, so it also applies with a configuration
@@ -136,7 +147,8 @@ static int check_variable(const flag_set_t *flags, const char *variable, options
     if (is_command(flag)) {
         options_note(self, LEVEL_WARN, "cannot set special environment variable", fields);
     } else if (flag == FLAG_COUNT) {
-        if (!is_for_clients(full) && strcmp(full, PACKAGED) != 0) {
+        if (!is_for_clients(full) && strcmp(full, PACKAGED) != 0 &&
+            strcmp(full, ALLOW_OPEN_MEMBER) != 0) {
             options_note(self, LEVEL_WARN, "unrecognized environment variable", fields);
         }
     } else if (flag == FLAG_SECRET && !*value && !flags->values[flag].is_set) {

@@ -101,11 +101,15 @@ static void derive(const urls_t *client, unsigned long offset, urls_t *out)
     show_as_zmq(out);
 }
 
+static bool has_curve(const flag_set_t *flags)
+{
+    return *flags->values[FLAG_NATIVE_CURVE_SECRET].text || *flags->values[FLAG_SECRET].text;
+}
+
 /* Who protects clients with TLS has not asked for ports without it. http comes before https in a list. */
 static bool may_derive(const flag_set_t *flags, const urls_t *client)
 {
-    return client->count == 0 || !url_is_encrypted(&client->items[0]) ||
-           *flags->values[FLAG_NATIVE_CURVE_SECRET].text || *flags->values[FLAG_SECRET].text;
+    return client->count == 0 || !url_is_encrypted(&client->items[0]) || has_curve(flags);
 }
 
 static char *check_listen(const flag_set_t *flags, flag_t flag, unsigned long offset,
@@ -167,6 +171,44 @@ static char *check_advertise(const flag_set_t *flags, urls_t *out)
     return error ? explain(FLAG_ADVERTISE_PUBLISH, error) : NULL;
 }
 
+/* Returns whether the port has moved to loopback. */
+static bool confine(urls_t *derived)
+{
+    if (urls_are_local(derived)) {
+        return false;
+    }
+    free(derived->items[0].host);
+    derived->items[0].host = xstrdup("127.0.0.1");
+    show_as_zmq(derived);
+    return true;
+}
+
+/* A firewall that was written for etcd does not cover the derived ports. They therefore face the network only if a
+ * setting that etcd lacks shows that the operator knows of them. */
+static void confine_derived(const flag_set_t *flags, options_t *self)
+{
+    if (self->allows_open || has_curve(flags) || options_is_on(flags, FLAG_JOIN)) {
+        return;
+    }
+    bool requests = self->native_is_derived && confine(&self->listen_native);
+    bool events = self->publish_is_derived && !options_is_on(flags, FLAG_ADVERTISE_PUBLISH) &&
+                  confine(&self->listen_publish);
+    if (!requests && !events) {
+        return;
+    }
+    char *text = xasprintf(
+        "the ZeroMQ %s only on loopback, because your firewall may cover only etcd's ports. To "
+        "serve other hosts without encryption, set " ALLOW_OPEN_MEMBER "=true, or %s",
+        !events    ? "request port listens"
+        : requests ? "ports listen"
+                   : "publish port listens",
+        !events    ? "--listen-native-urls"
+        : requests ? "--listen-native-urls and --listen-publish-urls"
+                   : "--listen-publish-urls");
+    options_note(self, LEVEL_INFO, text, NULL);
+    free(text);
+}
+
 char *options_check_native(const flag_set_t *flags, options_t *self)
 {
     int64_t nanoseconds = flags->values[FLAG_NATIVE_PROGRESS].integer;
@@ -186,5 +228,9 @@ char *options_check_native(const flag_set_t *flags, options_t *self)
     if (!error && self->listen_publish.count == 0) {
         explain_closed(flags, FLAG_LISTEN_PUBLISH, "publish", self);
     }
-    return error ? error : check_advertise(flags, &self->advertise_publish);
+    if (error) {
+        return error;
+    }
+    confine_derived(flags, self);
+    return check_advertise(flags, &self->advertise_publish);
 }

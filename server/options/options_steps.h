@@ -25,6 +25,9 @@ void options_check_bitnami(const flag_set_t *flags, char *const *environment, op
 int options_env_value(flag_t flag, char *const *environment, options_t *self, const char **value)
     __attribute__((warn_unused_result));
 
+/* Returns whether the command line or the environment turns a boolean flag on. It may set the flag. */
+bool options_is_enabled(flag_set_t *flags, flag_t flag, char *const *environment);
+
 /* Parses the content of a configuration file. Ignored keys are reported in notes. */
 char *options_parse_yaml(flag_set_t *flags, slice_t content, options_t *self)
     __attribute__((warn_unused_result));
@@ -54,6 +57,15 @@ char *options_check_join(const flag_set_t *flags, options_t *self)
     __attribute__((warn_unused_result));
 /* Sets `known_hosts` from the advertised client URLs. */
 void options_list_known_hosts(options_t *self);
+
+/* This is not a flag, so that it can be set before an upgrade. It also applies with a configuration file. */
+#define ALLOW_OPEN_MEMBER "QUORAL_ALLOW_OPEN_MEMBER"
+/* Reads that variable. It runs before options_check. */
+char *options_prepare_exposure(char *const *environment, options_t *self)
+    __attribute__((warn_unused_result));
+/* Fails if the member would serve anyone by mistake. The other flags must have been checked. */
+char *options_check_exposure(const flag_set_t *flags, char *const *environment,
+                             const options_t *self) __attribute__((warn_unused_result));
 
 #define NO_DISCOVERY                                                                               \
     "discovery services are not supported: use --initial-cluster or --discovery-srv"

@@ -83,6 +83,7 @@ typedef struct {
     int64_t lease_ttl_min_s;
     bool uses_join;       /* --join */
     bool is_open_join;    /* --allow-open-join */
+    bool native_is_local; /* the ZeroMQ request port listens only on loopback */
     uint64_t max_level;   /* --max-feature-level; 0 = no limit */
     bool strict_reconfig; /* --strict-reconfig-check */
     wall_clock_t clock;   /* for the IDs of added members, and the age of backups */
@@ -105,6 +106,9 @@ const api_cfg_t *api_configuration(const api_t *self);
 
 /* Returns the most memory that one sort, or one response that is built whole, may take. */
 size_t api_whole_bytes_max(const api_cfg_t *cfg);
+
+/* Returns whether a client with this address, as api_sink_t writes it, is known not to use loopback. */
+bool api_address_is_remote(slice_t address);
 
 api_t *api_new(const api_cfg_t *cfg, const api_sink_t *sink, metrics_t *metrics);
 /* Where native clients connect, once it is listened on; 0 = nowhere. Before the first call. */

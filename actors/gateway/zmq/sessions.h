@@ -23,6 +23,7 @@ typedef struct {
     const char *const *publish_urls; /* borrowed until sessions_new returns */
     size_t publish_url_count;
     uint32_t publish_port; /* 0 = no events here, or only below publish_urls */
+    bool publish_is_local; /* that port listens only on loopback */
     uint64_t publisher_id; /* as in publisher_cfg_t */
     bool lists_endpoints;  /* WELCOME invites clients to call Native/Endpoints */
     memory_budget_t *memory;

@@ -38,7 +38,8 @@ PATH=/:/usr/bin:/usr/sbin exec chroot root sh /entrypoint "$@"
 def start_new(build: Any, directory: str, setting: str) -> str:
     """Returns the last line of the log of a member that must refuse to start."""
     name, value = setting.split("=", 1)
-    environment = os.environ | {name: value, "PATH": build.programs + ":" + os.environ["PATH"]}
+    environment = os.environ | {name: value, "PATH": build.programs + ":" + os.environ["PATH"],
+                                "QUORAL_ALLOW_OPEN_MEMBER": "true"}
     done = subprocess.run(["sh", ENTRYPOINT, "--data-dir=data"], cwd=directory, env=environment, capture_output=True,
                           text=True, check=False, timeout=support.PATIENCE_S)
     assert done.returncode == 1 and PASSWORD not in done.stderr

@@ -101,7 +101,7 @@ def check_single(image):
         support.fail("etcd --version")
     name = image + "-single"
     resources.defer(run, "docker", "rm", "-f", "-v", name, check=False)
-    docker("run", "-d", "--name", name, "-e", "ETCD_NAME=solo", "-e",
+    docker("run", "-d", "--name", name, "-e", "ETCD_NAME=solo", "-e", "QUORAL_ALLOW_OPEN_MEMBER=true", "-e",
            "QUORAL_INITIAL_CLUSTER=solo=http://127.0.0.1:2380", "--health-interval=1s", image,
            "--initial-advertise-peer-urls=http://127.0.0.1:2380")
     until("a member alone is healthy",

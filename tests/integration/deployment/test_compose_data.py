@@ -33,7 +33,7 @@ def test_only_a_voter_without_a_lasting_volume_warns(build):
         ([name, "--replica", "--allow-open-join", "--join=127.0.0.2",
           "--initial-advertise-peer-urls=http://127.0.0.1:2380", "--listen-peer-urls=http://127.0.0.1:2380"], []),
     ]:
-        container = docker("run", "-d", "--network=none", label, *arguments)
+        container = docker("run", "-d", "--network=none", "--env=QUORAL_ALLOW_OPEN_MEMBER=true", label, *arguments)
         until("the member listens", lambda c=container: ":2380 " in docker("exec", c, "netstat", "-ltn"))
         docker("stop", container)
         assert re.findall(WARNING + ", because (.*?):", docker("logs", container)) == places

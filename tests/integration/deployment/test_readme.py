@@ -23,7 +23,6 @@ import pytest
 
 from deployment import docker_engine
 from harness import manual, resources, support
-from harness.cluster_load import Member
 from harness.manual import SERVING, sandboxed
 from harness.program import Program
 from zeromq.subscribers import wait_for_history
@@ -197,7 +196,7 @@ def test_tutorial(reader):
 @pytest.mark.parametrize("compose", ["installed", pytest.param("current", marks=pytest.mark.hunt)], indirect=True)
 def test_readme_compose_cluster(build, directory, compose):
     """Variables give the project its own name, ports and image. test_compose_dockerfile.py tests the image's build."""
-    project = docker_engine.project_of("compose.yaml", compose)
+    project = docker_engine.project_of("compose.secure.yaml", compose)
     docker_engine.image_of_programs(project.name, build.programs)
     up, *rest = [step for step in steps(README) if step[0] == COMPOSE]
     reader = Reader()
@@ -213,8 +212,9 @@ def test_readme_compose_cluster(build, directory, compose):
         esac 2>>%(log)s
     }""" % {"compose": " ".join(project.compose), "log": directory + "/log"})
     reader.follow([up])
-    for name, port in project.ports.items():
-        support.wait_until(name + " is ready", Member(name, port).serves)
+    for name in project.ports:
+        support.wait_until(name + " is ready", lambda name=name: docker_engine.answers(
+            "docker", "exec", project.container(name), "quorald", "--health"))
     reader.follow(rest)
 
 

@@ -276,10 +276,12 @@ static bool can_propose(const api_t *self)
 }
 
 /* The ZeroMQ port is published only in a cluster that uses --join. In any other, a member of an earlier version would
- * ignore it, and its store would then differ from the others. */
+ * ignore it, and its store would then differ from the others. A member that does not use --join yet keeps a loopback
+ * port to itself. */
 static void update_native_port(api_t *self, publish_t *publish)
 {
-    uint32_t port = self->members && self->members->voters > 0 ? self->native_port : 0;
+    bool is_public = self->cfg.uses_join || !self->cfg.native_is_local;
+    uint32_t port = is_public && self->members && self->members->voters > 0 ? self->native_port : 0;
     if (port != publish->native_port) {
         publish->native_port = port;
         publish->attributes_next_us = self->now_us; /* a new proposal needs no retry delay */

@@ -129,7 +129,10 @@ void api_on_native_member(api_t *self, call_t *call, request_t *request)
     buf_field_bytes(&out, PB_NATIVE_MEMBER_RESPONSE_VERSION, slice_str(QUORAL_VERSION));
     buf_field_u64(&out, PB_NATIVE_MEMBER_RESPONSE_QUOTA_BYTES,
                   room.quota_bytes > 0 ? (uint64_t)room.quota_bytes : 0);
-    buf_field_u64(&out, PB_NATIVE_MEMBER_RESPONSE_NATIVE_PORT, self->native_port);
+    bytes_t *address = api_address(self, call);
+    bool is_hidden = self->cfg.native_is_local && api_address_is_remote(bytes_slice(address));
+    bytes_unref(&address);
+    buf_field_u64(&out, PB_NATIVE_MEMBER_RESPONSE_NATIVE_PORT, is_hidden ? 0 : self->native_port);
     api_answer_buf(self, call, &out);
 }
 
