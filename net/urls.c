@@ -306,6 +306,13 @@ bool urls_are_local(const urls_t *self)
     return true;
 }
 
+bool client_address_is_remote(slice_t address)
+{
+    return address.len > 0 && !slice_starts_with(address, slice_str("@")) &&
+           !slice_starts_with(address, slice_str("127.")) &&
+           !slice_starts_with(address, slice_str("[::1]"));
+}
+
 bool urls_collide(const url_t *a, const url_t *b)
 {
     unsigned long port = strtoul(a->port, NULL, 10);

@@ -6,6 +6,8 @@
 #include <stdbool.h>
 #include <stddef.h>
 
+#include "base/slice.h"
+
 typedef struct {
     char *text;   /* as written, without surrounding blanks */
     char *scheme; /* lower case */
@@ -39,6 +41,8 @@ bool url_host_is_any(const char *host);
 /* Only this machine can connect: the URL is a Unix socket, or its host is localhost or a loopback address. */
 bool url_is_local(const url_t *self);
 bool urls_are_local(const urls_t *self);
+/* A client with this address, as stream_address writes it, cannot reach a local URL. An empty address is not remote. */
+bool client_address_is_remote(slice_t address);
 /* Two sockets cannot listen on both: the same port, and an address in common. */
 bool urls_collide(const url_t *a, const url_t *b);
 

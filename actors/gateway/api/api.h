@@ -107,9 +107,6 @@ const api_cfg_t *api_configuration(const api_t *self);
 /* Returns the most memory that one sort, or one response that is built whole, may take. */
 size_t api_whole_bytes_max(const api_cfg_t *cfg);
 
-/* Returns whether a client with this address, as api_sink_t writes it, is known not to use loopback. */
-bool api_address_is_remote(slice_t address);
-
 api_t *api_new(const api_cfg_t *cfg, const api_sink_t *sink, metrics_t *metrics);
 /* Where native clients connect, once it is listened on; 0 = nowhere. Before the first call. */
 void api_set_native_port(api_t *self, uint32_t port);

@@ -11,6 +11,7 @@
 #include "messages/field_numbers.h"
 #include "messages/limits.h"
 #include "messages/version.h"
+#include "net/urls.h"
 
 enum {
     SILENT_INTERVALS = 3,
@@ -263,7 +264,7 @@ void session_welcome(sessions_t *self, session_t *session)
     buf_field_u64(&body, PB_NATIVE_WELCOME_PUBLISHER_ID, self->cfg.publisher_id);
     buf_append(&body, urls.data, urls.len);
     bool is_hidden = self->cfg.publish_is_local && session->address &&
-                     api_address_is_remote(slice_str(session->address));
+                     client_address_is_remote(slice_str(session->address));
     buf_field_u64(&body, PB_NATIVE_WELCOME_PUBLISH_PORT, is_hidden ? 0 : self->cfg.publish_port);
     buf_field_u64(&body, PB_NATIVE_WELCOME_ACCEPTS_PARTS, session->accepts_parts);
     buf_field_u64(&body, PB_NATIVE_WELCOME_LISTS_ENDPOINTS, self->cfg.lists_endpoints);

@@ -66,13 +66,6 @@ bytes_t *api_address(const api_t *self, const call_t *call)
     return address;
 }
 
-bool api_address_is_remote(slice_t address)
-{
-    return address.len > 0 && !slice_starts_with(address, slice_str("@")) &&
-           !slice_starts_with(address, slice_str("127.")) &&
-           !slice_starts_with(address, slice_str("[::1]"));
-}
-
 slice_t api_caller_fields(api_t *self, const call_t *call)
 {
     caller_t *caller = call->caller;

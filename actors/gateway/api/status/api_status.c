@@ -3,6 +3,7 @@
 #include "base/text/go_value.h"
 #include "messages/field_numbers.h"
 #include "messages/version.h"
+#include "net/urls.h"
 #include "store/mvcc/meta/mvcc_alarm.h"
 
 void api_on_status(api_t *self, call_t *call, request_t *request)
@@ -130,7 +131,7 @@ void api_on_native_member(api_t *self, call_t *call, request_t *request)
     buf_field_u64(&out, PB_NATIVE_MEMBER_RESPONSE_QUOTA_BYTES,
                   room.quota_bytes > 0 ? (uint64_t)room.quota_bytes : 0);
     bytes_t *address = api_address(self, call);
-    bool is_hidden = self->cfg.native_is_local && api_address_is_remote(bytes_slice(address));
+    bool is_hidden = self->cfg.native_is_local && client_address_is_remote(bytes_slice(address));
     bytes_unref(&address);
     buf_field_u64(&out, PB_NATIVE_MEMBER_RESPONSE_NATIVE_PORT, is_hidden ? 0 : self->native_port);
     api_answer_buf(self, call, &out);

@@ -98,16 +98,17 @@ TEST(test_a_member_that_cannot_check_certificates_stays_off_the_network)
         {ON("https://10.0.0.1:2379,http://10.0.0.1:4001") AUTH, NULL},
         {AUTH "--listen-metrics-urls=http://0.0.0.0:1", NULL},
         {ANY FILES "--client-cert-auth=false", NULL},
-        {ANY AUTH "reset", NULL},
+        {ANY AUTH "--data-dir=d reset", NULL},
         {"--config-file=tls-auth --client-cert-auth", NULL},
         {"--config-file=local --client-cert-auth", NULL},
         {"--config-file=open ETCD_CLIENT_CERT_AUTH=false", NULL},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         options_t options = {0};
-        assert_int_equal(parse(cases[i].line, &options), cases[i].error != NULL);
-        if (cases[i].error) {
-            assert_non_null(strstr(options.notes[options.note_count - 1].fields, cases[i].error));
+        int code = parse(cases[i].line, &options);
+        const char *last = options.note_count ? options.notes[options.note_count - 1].fields : "";
+        if (cases[i].error ? code != 1 || !strstr(last, cases[i].error) : code != 0) {
+            fail_msg("%s: %d, %s", cases[i].line, code, last);
         }
         options_deinit(&options);
     }
