@@ -41,8 +41,10 @@ int credentials_issue_file(cli_t *cli, const program_entry_t *program,
 int credentials_change(cli_t *cli, const char *method, const ProtobufCMessage *request);
 int credentials_change_named(cli_t *cli, const char *method, const char *name, const char *second);
 int credentials_add_user(cli_t *cli, const char *name);
-/* Ensures that the user exists and has the grants, through the role of the same name. Never removes a permission. */
-int credentials_ensure_user(cli_t *cli, const char *name, const credentials_grants_t *grants);
+/* Ensures that the user exists and, unless there are no grants, has exactly those. Refuses to remove a permission, or
+ * to add one to existing credentials. */
+int credentials_ensure_user(cli_t *cli, const char *name, const credentials_grants_t *grants,
+                            bool has_credentials);
 /* Describes everything that the user may do. */
 int credentials_describe_user(cli_t *cli, const char *name, buf_t *out);
 

@@ -7,7 +7,6 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "base/text/go_quote.h"
 #include "base/xalloc.h"
 #include "cli/atomic_file.h"
 #include "cli/commands/auth/managed_users.h"
@@ -37,6 +36,7 @@ typedef struct {
     bool exists;
     mode_t mode;
     credentials_file_t old; /* empty if the file is missing or damaged */
+    permissions_t *granted; /* to its program, before this run; NULL for a new one */
 } program_file_t;
 
 typedef struct {
@@ -322,99 +322,112 @@ static bool is_superseded(const apply_job_t *self, const credentials_file_t *fil
     return own && own != newest;
 }
 
-/* Two lists without --name would delete each other's users. Both may have a "worker", so a shared name proves nothing.
- * Neither do missing files alone, because a CI job has none. A list therefore counts as another one only if it would
- * both add and delete users, and has no program's latest file. */
-static int check_same_list(apply_job_t *self)
+/* Returns whether an earlier run of this list may have written the file. The cluster need not know its credential,
+ * which may have been revoked, or be newer than a restored backup. */
+static bool is_from_list(const apply_job_t *self, const credentials_file_t *file)
 {
-    const managed_users_t *users = &self->users;
-    bool adds_user = false;
-    bool has_latest_file = false;
-    for (size_t i = 0; i < self->list.count; i++) {
-        const credentials_file_t *old = &self->files[i].old;
-        adds_user |= !managed_users_was_listed(users, self->list.items[i].user);
-        has_latest_file |=
-            old->user && managed_users_was_listed(users, old->user) && !is_superseded(self, old);
-    }
-    const bool is_same = !adds_user || has_latest_file || flags_changed(&self->cli->flags, "name");
-    for (size_t i = 0; !is_same && i < users->users->n_names; i++) {
-        const char *user = users->users->names[i];
-        if (managed_users_was_listed(users, user) && !program_list_has(&self->list, user)) {
-            return cli_fail(self->cli, EXIT_BAD_ARGS,
-                            "this would delete users of a list that was applied with other files: "
-                            "give a second list its own --name and its own program names, or pass "
-                            "--name=default to replace the first (--dry-run previews that)");
-        }
-    }
-    return EXIT_DONE;
+    return file->user && managed_users_was_listed(&self->users, file->user) &&
+           !differs(file->ca, self->cli->credentials.ca);
 }
 
-/* Returns whether the program's valid credentials are all in other files than this one. That is not the case for a
- * renewal, or after a leaked file has been revoked. */
-static bool has_files_elsewhere(const apply_job_t *self, const char *user,
-                                const credentials_file_t *file, uint64_t now_s)
+static bool has_valid_credential(const apply_job_t *self, const char *user)
 {
+    const uint64_t now_s = (uint64_t)time(NULL);
     bool has_valid = false;
     for (size_t i = 0; i < self->users.credentials->n_credentials; i++) {
         const Quoral__Credential *credential = self->users.credentials->credentials[i];
         has_valid |= strcmp(credential->user, user) == 0 && credential->expires_s > now_s;
     }
-    return has_valid && !(file->user && find_credential(self, user, file));
+    return has_valid;
 }
 
-static void warn_of_copy(const apply_job_t *self, slice_t programs)
+static int refuse_other_list(const apply_job_t *self, const char *action, const char *user)
 {
-    const bool is_dry_run = self->users.is_dry_run;
-    (void)fprintf(
-        self->cli->err,
-        "Warning: this run %s both the credentials and the permissions of %.*s, which can cut off "
-        "programs that use the earlier files. If this list is a copy for another environment, "
-        "%sgive "
-        "the copy its own --name and program names "
-        "(docs/guides/authentication.md#use-several-lists). "
-        "If the change is intended, --name=default hides this warning\n",
-        is_dry_run ? "would replace" : "replaced", (int)programs.len, (const char *)programs.data,
-        is_dry_run ? "" : "apply the original again, revoke and delete the new files, and ");
+    return cli_fail(self->cli, EXIT_BAD_ARGS,
+                    "this %s that was applied with other files, such as \"%s\", so "
+                    "nothing was changed. Give a second list, such as a copy for staging, its own "
+                    "--name and its own program names. If this is an edit of the first list, pass "
+                    "--name=default (--dry-run previews that)",
+                    action, user);
 }
 
-/* A copy of a list for another environment has the same programs, but other files and permissions. Its run must
- * succeed, because an edit that is applied from a machine without the files looks the same. */
-static int update_programs(apply_job_t *self, uint64_t now_s)
+/* Two lists without --name would delete each other's users. Both may have a "worker", and each a file for it, so a
+ * list that also adds users must have some program's latest file. */
+static int check_deletions(const apply_job_t *self)
 {
-    buf_t taken_over = {0};
-    int code = EXIT_DONE;
-    for (size_t i = 0; !code && i < self->list.count; i++) {
+    const managed_users_t *users = &self->users;
+    bool adds_user = false;
+    bool has_file = false;
+    bool has_latest_file = false;
+    for (size_t i = 0; i < self->list.count; i++) {
+        const credentials_file_t *old = &self->files[i].old;
+        adds_user |= !managed_users_was_listed(users, self->list.items[i].user);
+        has_file |= is_from_list(self, old);
+        has_latest_file |=
+            old->user && managed_users_was_listed(users, old->user) && !is_superseded(self, old);
+    }
+    for (size_t i = 0; i < users->users->n_names; i++) {
+        const char *user = users->users->names[i];
+        if (managed_users_was_listed(users, user) && !program_list_has(&self->list, user) &&
+            ((adds_user && !has_latest_file) || (!has_file && has_valid_credential(self, user)))) {
+            return refuse_other_list(self, "would delete users of a list", user);
+        }
+    }
+    return EXIT_DONE;
+}
+
+/* A copy of a list for another environment has the same programs, but other files and permissions. One file under --dir
+ * vouches for the others there, so that a lost volume does not stop an edit. */
+static int check_changes(const apply_job_t *self)
+{
+    bool is_same_dir = false;
+    for (size_t i = 0; i < self->list.count; i++) {
+        is_same_dir |= !self->list.items[i].output && is_from_list(self, &self->files[i].old);
+    }
+    for (size_t i = 0; i < self->list.count; i++) {
         const program_entry_t *program = &self->list.items[i];
-        if (is_skipped(self, program->user)) {
-            continue;
+        const bool is_here =
+            is_from_list(self, &self->files[i].old) || (is_same_dir && !program->output);
+        permissions_t *wanted = permissions_new(&program->grants);
+        const bool changes = !permissions_are_equivalent(self->files[i].granted, wanted);
+        permissions_destroy(&wanted);
+        if (changes && !is_here && !is_skipped(self, program->user) &&
+            has_valid_credential(self, program->user)) {
+            return refuse_other_list(self, "would change users of a list", program->user);
         }
-        bool loses_access = false;
-        code = managed_users_update(&self->users, program, &loses_access);
-        if (!code && loses_access &&
-            has_files_elsewhere(self, program->user, &self->files[i].old, now_s)) {
-            buf_text(&taken_over, taken_over.len ? ", " : "");
-            buf_go_quoted(&taken_over, slice_str(program->user));
-        }
-        code = code ? code : update_file(self, program, &self->files[i]);
     }
-    if (taken_over.len && !flags_changed(&self->cli->flags, "name")) {
-        warn_of_copy(self, buf_slice(&taken_over));
-    }
-    buf_deinit(&taken_over);
-    return code;
+    return EXIT_DONE;
 }
 
 /* ---- the command ---- */
+
+static int check_program(apply_job_t *self, const program_entry_t *program, program_file_t *file)
+{
+    int code = check_ownership(self, program->user, file);
+    code = code ? code : managed_users_fetch(&self->users, program->user, &file->granted);
+    char *error = code ? NULL : permissions_check_bare(file->granted, &program->grants);
+    code = error ? cli_fail(self->cli, EXIT_BAD_ARGS, "%s: %s", program->user, error) : code;
+    free(error);
+    return code;
+}
 
 static int apply(apply_job_t *self)
 {
     const uint64_t now_s = (uint64_t)time(NULL);
     credentials_warn_of_patterns(self->cli, self->list.items, self->list.count);
-    int code = check_same_list(self);
+    const bool is_named = flags_changed(&self->cli->flags, "name");
+    int code = is_named ? EXIT_DONE : check_deletions(self);
     for (size_t i = 0; !code && i < self->list.count; i++) {
-        code = check_ownership(self, self->list.items[i].user, &self->files[i]);
+        code = check_program(self, &self->list.items[i], &self->files[i]);
     }
-    code = code ? code : update_programs(self, now_s);
+    code = code || is_named ? code : check_changes(self);
+    for (size_t i = 0; !code && i < self->list.count; i++) {
+        const program_entry_t *program = &self->list.items[i];
+        if (!is_skipped(self, program->user)) {
+            code = managed_users_update(&self->users, program, self->files[i].granted);
+            code = code ? code : update_file(self, program, &self->files[i]);
+        }
+    }
     code = code ? code : managed_users_prune(&self->users, &self->list);
     code = code ? code : remove_expired(self, now_s);
     if (code) {
@@ -443,6 +456,7 @@ static int run(cli_t *cli, const strings_t *args)
         free(self.files[i].path);
         free(self.files[i].identity);
         credentials_file_deinit(&self.files[i].old);
+        permissions_destroy(&self.files[i].granted);
     }
     free(self.files);
     strings_deinit(&self.skipped);

@@ -155,7 +155,7 @@ void credentials_warn_of_patterns(const cli_t *cli, const program_entry_t *progr
 /* ---- the credential ---- */
 
 /* Listing has the same requirements as creating, so a command that must fail does so before it changes anything. */
-static int check_cluster(cli_t *cli)
+static int check_cluster(cli_t *cli, const char *user, bool *has_credentials_p)
 {
     if (!cli->credentials.user) {
         return cli_fail(
@@ -165,6 +165,9 @@ static int check_cluster(cli_t *cli)
     }
     Quoral__CredentialListResponse *all = NULL;
     int code = credentials_fetch(cli, &all);
+    for (size_t i = 0; !code && i < all->n_credentials; i++) {
+        *has_credentials_p |= strcmp(all->credentials[i]->user, user) == 0;
+    }
     quoral__credential_list_response__free_unpacked(all, NULL);
     return code;
 }
@@ -289,18 +292,20 @@ static int run(cli_t *cli, const strings_t *args)
 {
     credentials_job_t self = {0};
     buf_t permissions = {0};
+    bool has_credentials = false;
     int code = cli_report(cli, EXIT_BAD_ARGS, read_arguments(cli, args, &self));
     code = code
                ? code
                : cli_report(cli, EXIT_BAD_ARGS, credentials_grants_read(&cli->flags, &self.grants));
     code = code ? code : cli_connect(cli);
     code = code ? code : service_check_format(cli);
-    code = code ? code : check_cluster(cli);
+    code = code ? code : check_cluster(cli, self.file.user, &has_credentials);
     if (!code) {
         credentials_warn_of_patterns(cli, &(program_entry_t){.grants = self.grants}, 1);
     }
     code = code ? code : credentials_renew_endpoints(cli, &self.old, &self.file);
-    code = code ? code : credentials_ensure_user(cli, self.file.user, &self.grants);
+    code =
+        code ? code : credentials_ensure_user(cli, self.file.user, &self.grants, has_credentials);
     code = code ? code : credentials_describe_user(cli, self.file.user, &permissions);
     code = code ? code : cli_report(cli, EXIT_ERROR, issue(cli, &self));
     if (!code && self.response) {
@@ -320,12 +325,13 @@ const command_t credentials_create = {
     .arguments = "<user>",
     .summary = "Creates a credentials file, and its user and role if they do not exist",
     .text =
-        "Creates a credentials file, and its user if that does not exist. The flags add\n"
-        "permissions to a role with the user's name. The private keys are generated here and\n"
-        "never sent. Each run issues a new credential, and overwrites a file only with --replace.\n"
-        "Running programs then move to the new credential. The old one stays valid until you\n"
-        "revoke it. To change only permissions, use \"role grant-permission\", where the\n"
-        "prefix '' means all keys.\n\n"
+        "Creates a credentials file, and its user if that does not exist. The flags grant\n"
+        "permissions through a role with the user's name. For an existing user, omit them, or\n"
+        "name exactly those that it has. The private keys are generated here and never sent.\n"
+        "Each run issues a new credential, and overwrites a file only with --replace. Running\n"
+        "programs then move to the new credential. The old one stays valid until you revoke it.\n"
+        "To change permissions, use \"role grant-permission\", where the prefix '' means all "
+        "keys.\n\n"
         "  credentials create app --readwrite /app/ --serve resize\n"
         "  credentials create app --replace",
     .flags = create_flags,

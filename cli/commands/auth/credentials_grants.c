@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/xalloc.h"
+#include "cli/key_prefix.h"
 #include "messages/services/instance.h"
 
 /* docs/internals/design.md#workers explains these permissions. */
@@ -21,17 +22,18 @@ static const struct {
     {"call", "/subscribers/", true},
 };
 
-/* Permissions are printed with a final *, and --serve takes a list, so people type both here. */
-static char *check_prefix(const char *flag, const char *prefix)
+static char *check_prefix(const char *flag, const char *typed, strings_t *bare)
 {
-    const char *star = strrchr(prefix, '*');
-    if ((star && !star[1]) || strstr(prefix, ",/")) {
-        return xasprintf(
-            "--%s takes one prefix without a *, such as /app/; repeat the flag for more. "
-            "To grant this exact text, use `role grant-permission`",
-            flag);
+    if (strstr(typed, ",/")) { /* --serve takes a list, so people type one here too */
+        return xasprintf("--%s takes one prefix, such as /app/; repeat the flag for more. "
+                         "To grant this exact text, use `role grant-permission`",
+                         flag);
     }
-    return NULL;
+    if (key_prefix_is_bare(typed)) {
+        strings_add(bare, typed);
+        return NULL;
+    }
+    return key_prefix_check(flag, typed);
 }
 
 static char *check_service(const char *name, strings_t *patterns)
@@ -51,16 +53,17 @@ char *credentials_grants_read(const flags_t *flags, credentials_grants_t *grants
     char *error = NULL;
     for (size_t r = 0; r < sizeof rights / sizeof *rights && !error; r++) {
         const cli_flag_t *flag = flags_find(flags, rights[r].flag, strlen(rights[r].flag));
+        strings_t *bare = rights[r].writes ? &grants->bare_readwrite : &grants->bare_read;
         bool has_empty = flag->changed && flag->strings.n == 0;
         for (size_t i = 0; i < flag->strings.n && !error; i++) {
             const char *value = flag->strings.items[i];
-            char *prefix =
-                rights[r].parent ? xasprintf("%s%s/", rights[r].parent, value) : xstrdup(value);
+            char *prefix = rights[r].parent ? xasprintf("%s%s/", rights[r].parent, value)
+                                            : key_prefix_of(value);
             strings_add(rights[r].writes ? &grants->readwrite : &grants->read, prefix);
             free(prefix);
             has_empty |= !value[0];
             error = rights[r].parent ? check_service(value, &grants->patterns)
-                                     : check_prefix(rights[r].flag, value);
+                                     : check_prefix(rights[r].flag, value, bare);
         }
         if (has_empty && !error) { /* an unset shell variable must not grant all keys */
             error = xasprintf(
@@ -81,21 +84,7 @@ void credentials_grants_deinit(credentials_grants_t *self)
 {
     strings_deinit(&self->read);
     strings_deinit(&self->readwrite);
+    strings_deinit(&self->bare_read);
+    strings_deinit(&self->bare_readwrite);
     strings_deinit(&self->patterns);
-}
-
-static bool has_prefix_of(const strings_t *prefixes, slice_t key)
-{
-    for (size_t i = 0; i < prefixes->n; i++) {
-        if (slice_starts_with(key, slice_str(prefixes->items[i]))) {
-            return true;
-        }
-    }
-    return false;
-}
-
-bool credentials_grants_cover(const credentials_grants_t *self, slice_t prefix, bool writes)
-{
-    return has_prefix_of(&self->readwrite, prefix) ||
-           (!writes && has_prefix_of(&self->read, prefix));
 }

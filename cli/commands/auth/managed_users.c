@@ -4,13 +4,9 @@
 
 #include "base/xalloc.h"
 #include "cli/commands/auth/role_text.h"
-#include "cli/kv_requests.h"
 #include "cli/print/screen_text.h"
 
 #define ROLE_PREFIX "apply/"
-
-typedef Etcdserverpb__AuthPermission permission_message_t;
-typedef Etcdserverpb__AuthRoleGetResponse role_message_t;
 
 int managed_users_init(managed_users_t *self, cli_t *cli, const char *list_name, bool is_dry_run)
 {
@@ -83,7 +79,7 @@ int managed_users_find_ownership(managed_users_t *self, const char *user, owners
 {
     char *role = xasprintf("%s%s", self->role_prefix, user);
     Etcdserverpb__AuthResponse *held = NULL;
-    role_message_t *content = NULL;
+    permissions_t *content = NULL;
     int code = EXIT_DONE;
     *ownership_p = has_name(self->users, user) ? OWNERSHIP_FOREIGN : OWNERSHIP_MANAGED;
     if (*ownership_p == OWNERSHIP_FOREIGN && has_name(self->roles, role) &&
@@ -102,7 +98,7 @@ int managed_users_find_ownership(managed_users_t *self, const char *user, owners
     return code;
 }
 
-static bool is_role_of(const char *role, const char *user)
+bool managed_users_is_role_of(const char *role, const char *user)
 {
     const char *slash = slice_starts_with(slice_str(role), slice_str(ROLE_PREFIX))
                             ? strchr(role + strlen(ROLE_PREFIX), '/')
@@ -129,7 +125,7 @@ void managed_users_warn_of_return(cli_t *cli, const char *user, bool is_deleted)
     }
     const Etcdserverpb__AuthResponse *roles = (const Etcdserverpb__AuthResponse *)response;
     for (size_t i = 0; i < roles->n_names; i++) {
-        if (is_role_of(roles->names[i], user)) {
+        if (managed_users_is_role_of(roles->names[i], user)) {
             (void)fprintf(
                 cli->err,
                 "Warning: \"%s\" comes from a list of programs (role %s), so the next "
@@ -144,51 +140,12 @@ void managed_users_warn_of_return(cli_t *cli, const char *user, bool is_deleted)
 
 /* ---- permissions ---- */
 
-static bool is_same(ProtobufCBinaryData a, ProtobufCBinaryData b)
+int managed_users_fetch(managed_users_t *self, const char *user, permissions_t **permissions_p)
 {
-    return slice_equal(slice(a.data, a.len), slice(b.data, b.len));
-}
-
-static const permission_message_t *find_range(const role_message_t *role,
-                                              const permission_message_t *range)
-{
-    for (size_t i = 0; role && i < role->n_perm; i++) {
-        if (is_same(role->perm[i]->key, range->key) &&
-            is_same(role->perm[i]->range_end, range->range_end)) {
-            return role->perm[i];
-        }
-    }
-    return NULL;
-}
-
-/* Skips prefixes that the role already has. */
-static void add_prefixes(role_message_t *role, const strings_t *prefixes,
-                         Etcdserverpb__AuthPermission__Type type)
-{
-    for (size_t i = 0; i < prefixes->n; i++) {
-        const char *prefix = prefixes->items[i];
-        permission_message_t *permission = xmalloc(sizeof *permission);
-        etcdserverpb__auth_permission__init(permission);
-        permission->permtype = type;
-        permission->key =
-            kv_bytes(prefix, prefix[0] ? strlen(prefix) : 1); /* the first key is one NUL */
-        permission->range_end = kv_prefix_end(prefix);
-        if (find_range(role, permission)) {
-            protobuf_c_message_free_unpacked(&permission->base, NULL);
-        } else {
-            role->perm[role->n_perm++] = permission;
-        }
-    }
-}
-
-static role_message_t *new_role(const credentials_grants_t *grants)
-{
-    role_message_t *role = xmalloc(sizeof *role);
-    etcdserverpb__auth_role_get_response__init(role);
-    role->perm = xcalloc(grants->read.n + grants->readwrite.n, sizeof(permission_message_t *));
-    add_prefixes(role, &grants->readwrite, ETCDSERVERPB__AUTH_PERMISSION__TYPE__READWRITE);
-    add_prefixes(role, &grants->read, ETCDSERVERPB__AUTH_PERMISSION__TYPE__READ);
-    return role;
+    char *role = xasprintf("%s%s", self->role_prefix, user);
+    int code = has_name(self->roles, role) ? role_fetch(self->cli, role, permissions_p) : EXIT_DONE;
+    free(role);
+    return code;
 }
 
 static bool announce_permission(managed_users_t *self, const char *user, const char *verb,
@@ -196,38 +153,25 @@ static bool announce_permission(managed_users_t *self, const char *user, const c
 {
     enum { INDENT = 2 };
     buf_t line = {0};
-    role_summarize(&(role_message_t){.perm = &permission, .n_perm = 1}, &line);
+    role_summarize(&(permissions_t){.perm = &permission, .n_perm = 1}, &line);
     bool proceeds =
         announce_escaped(self, user, verb, slice(line.data + INDENT, line.len - INDENT - 1));
     buf_deinit(&line);
     return proceeds;
 }
 
-static bool would_lose_access(const role_message_t *present, const credentials_grants_t *grants)
-{
-    bool loses = false;
-    for (size_t i = 0; present && i < present->n_perm; i++) {
-        const permission_message_t *old = present->perm[i];
-        loses |= !credentials_grants_cover(
-            grants, kv_slice(old->key), old->permtype != ETCDSERVERPB__AUTH_PERMISSION__TYPE__READ);
-    }
-    return loses;
-}
-
 /* Grants come first, so that a running program never loses a key that both versions of the list allow. */
 static int update_permissions(managed_users_t *self, const program_entry_t *program, char *role,
-                              bool *loses_access_p)
+                              const permissions_t *present)
 {
-    role_message_t *present = NULL;
-    role_message_t *wanted = new_role(&program->grants);
-    int code = has_name(self->roles, role) ? role_fetch(self->cli, role, &present) : EXIT_DONE;
-    *loses_access_p = would_lose_access(present, &program->grants);
+    permissions_t *wanted = permissions_new(&program->grants);
+    int code = EXIT_DONE;
     for (size_t i = 0; !code && i < wanted->n_perm; i++) {
         Etcdserverpb__AuthRoleGrantPermissionRequest request =
             ETCDSERVERPB__AUTH_ROLE_GRANT_PERMISSION_REQUEST__INIT;
         request.name = role;
         request.perm = wanted->perm[i];
-        const permission_message_t *old = find_range(present, request.perm);
+        const permission_message_t *old = permissions_find(present, request.perm);
         if ((!old || old->permtype != request.perm->permtype) &&
             announce_permission(self, program->user, old ? "change to" : "grant", request.perm)) {
             code = credentials_change(self->cli, "RoleGrantPermission", &request.base);
@@ -239,20 +183,19 @@ static int update_permissions(managed_users_t *self, const program_entry_t *prog
         request.role = role;
         request.key = present->perm[i]->key;
         request.range_end = present->perm[i]->range_end;
-        if (!find_range(wanted, present->perm[i]) &&
+        if (!permissions_find(wanted, present->perm[i]) &&
             announce_permission(self, program->user, "revoke", present->perm[i])) {
             code = credentials_change(self->cli, "RoleRevokePermission", &request.base);
         }
     }
-    etcdserverpb__auth_role_get_response__free_unpacked(present, NULL);
-    etcdserverpb__auth_role_get_response__free_unpacked(wanted, NULL);
+    permissions_destroy(&wanted);
     return code;
 }
 
 /* ---- users ---- */
 
 int managed_users_update(managed_users_t *self, const program_entry_t *program,
-                         bool *loses_access_p)
+                         const permissions_t *present)
 {
     cli_t *cli = self->cli;
     const char *user = program->user;
@@ -266,7 +209,7 @@ int managed_users_update(managed_users_t *self, const program_entry_t *program,
         code = code || held ? code : credentials_add_user(cli, user);
         code = code ? code : credentials_change_named(cli, "UserGrantRole", user, role);
     }
-    code = code ? code : update_permissions(self, program, role, loses_access_p);
+    code = code ? code : update_permissions(self, program, role, present);
     for (size_t i = 0; !code && held && i < held->n_names; i++) {
         if (strcmp(held->names[i], role) != 0 &&
             managed_users_announce(self, user, "revoke the role", held->names[i])) {

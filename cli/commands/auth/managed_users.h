@@ -6,6 +6,7 @@
 #pragma once
 
 #include "cli/commands/auth/credentials.h"
+#include "cli/commands/auth/permissions.h"
 
 typedef enum {
     OWNERSHIP_MANAGED, /* the list created the user, or may create it */
@@ -33,11 +34,15 @@ bool managed_users_announce(managed_users_t *self, const char *user, const char 
 bool managed_users_was_listed(const managed_users_t *self, const char *user);
 /* Finds out whether the list may change the user of this name. */
 int managed_users_find_ownership(managed_users_t *self, const char *user, ownership_t *ownership_p);
-/* Ensures that the program's user, which must be managed, exists and has exactly its permissions. *loses_access_p
- * becomes true if the user loses access to some keys. */
+/* Fetches what earlier runs of this list have granted to the program. *permissions_p stays NULL if it is new. */
+int managed_users_fetch(managed_users_t *self, const char *user, permissions_t **permissions_p);
+/* Ensures that the program's user, which must be managed, exists and has exactly its permissions. `present` is the
+ * result of managed_users_fetch. */
 int managed_users_update(managed_users_t *self, const program_entry_t *program,
-                         bool *loses_access_p);
+                         const permissions_t *present);
 /* Deletes the managed users that are no longer listed, with their credentials. */
 int managed_users_prune(managed_users_t *self, const program_list_t *list);
+/* Returns whether a list has created the role for this user. */
+bool managed_users_is_role_of(const char *role, const char *user);
 /* Warns if a list will let the user back in, after its deletion or the revocation of its credentials. */
 void managed_users_warn_of_return(cli_t *cli, const char *user, bool is_deleted);

@@ -8,6 +8,7 @@
 #include "cli/commands/history/backup_keys.h"
 #include "cli/commands/commands.h"
 #include "cli/commands/keys/key_pages.h"
+#include "cli/key_prefix.h"
 #include "cli/kv_requests.h"
 #include "cli/commands/history/restore_call.h"
 
@@ -174,7 +175,7 @@ static int plan_from_backup(key_restore_t *self, const char *prefix, const char 
 
 static int run_restore(cli_t *cli, const strings_t *args)
 {
-    const char *prefix = flags_string(&cli->flags, "prefix");
+    const char *typed = flags_string(&cli->flags, "prefix");
     const char *backup = flags_string(&cli->flags, "from");
     int64_t revision = flags_int(&cli->flags, "rev");
     if (args->n != 0 || !flags_changed(&cli->flags, "prefix") || revision < 0 ||
@@ -187,10 +188,12 @@ static int run_restore(cli_t *cli, const strings_t *args)
     char *error = !flags_changed(&cli->flags, "at") ? NULL
                   : revision                        ? xstrdup("--at and --rev exclude each other")
                              : moment_parse(flags_string(&cli->flags, "at"), &at);
+    error = error ? error : key_prefix_check("prefix", typed);
     int code = error ? cli_report(cli, EXIT_BAD_ARGS, error) : restore_call_connect(cli);
     if (code != EXIT_DONE) {
         return code;
     }
+    char *prefix = key_prefix_of(typed);
     key_restore_t run = {.cli = cli, .request = QUORAL__RESTORE_REQUEST__INIT};
     code = *backup ? plan_from_backup(&run, prefix, backup, at)
                    : plan_from_revision(&run, prefix, revision);
@@ -204,6 +207,7 @@ static int run_restore(cli_t *cli, const strings_t *args)
     }
     restore_call_deinit(&run.request);
     free(run.leases);
+    free(prefix);
     return code;
 }
 

@@ -11,6 +11,7 @@
 #include "cli/commands/history/changes.h"
 #include "cli/commands/commands.h"
 #include "cli/commands/keys/key_pages.h"
+#include "cli/key_prefix.h"
 #include "cli/kv_requests.h"
 #include "cli/commands/history/restore_call.h"
 
@@ -24,6 +25,7 @@ static const flag_def_t undo_flags[] = {
 typedef struct {
     cli_t *cli;
     int64_t revision;
+    char *prefix;                   /* of the keys to revert */
     Quoral__RestoreRequest request; /* the keys that the revision changed; sorted before sending */
     size_t capacity;
     table_t keys;       /* hash index of those keys */
@@ -100,7 +102,7 @@ static char *common_prefix(const Quoral__RestoreRequest *request)
 static int check_revision(const undo_t *self)
 {
     key_pages_t page;
-    key_pages_begin(&page, self->cli, flags_string(&self->cli->flags, "prefix"), 0);
+    key_pages_begin(&page, self->cli, self->prefix, 0);
     page.range.count_only = true;
     ProtobufCMessage *answer = NULL;
     char *error = NULL;
@@ -124,7 +126,7 @@ static int check_revision(const undo_t *self)
 /* Reads the revision's changes. Starting one revision earlier proves that the previous values are not compacted. */
 static int read_revision(undo_t *self)
 {
-    changes_query_t wanted = {.prefix = flags_string(&self->cli->flags, "prefix"),
+    changes_query_t wanted = {.prefix = self->prefix,
                               .with_previous = true,
                               .from = self->revision > 1 ? self->revision - 1 : 1,
                               .through = self->revision,
@@ -235,13 +237,17 @@ static int run_undo(cli_t *cli, const strings_t *args)
     if (args->n != 1 || go_parse_int(args->items[0], 10, &revision) != NULL || revision < 1) {
         return cli_fail(cli, EXIT_BAD_ARGS, "undo requires one argument: the revision");
     }
-    int code = restore_call_connect(cli);
+    const char *typed = flags_string(&cli->flags, "prefix");
+    int code = cli_report(cli, EXIT_BAD_ARGS, key_prefix_check("prefix", typed));
+    code = code ? code : restore_call_connect(cli);
     if (code != EXIT_DONE) {
         return code;
     }
     undo_t self = {.cli = cli, .revision = revision, .request = QUORAL__RESTORE_REQUEST__INIT};
     self.backup = flags_changed(&cli->flags, "from") ? flags_string(&cli->flags, "from") : NULL;
+    self.prefix = key_prefix_of(typed);
     code = undo(&self);
+    free(self.prefix);
     row_map_deinit(&self.written);
     restore_call_deinit(&self.request);
     free(self.changed);

@@ -1,5 +1,4 @@
 /* import: writes the keys of a file in one revision. */
-#include <assert.h>
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
@@ -9,6 +8,7 @@
 #include "cli/commands/commands.h"
 #include "cli/commands/transfer/foreign_file.h"
 #include "cli/commands/transfer/import_plan.h"
+#include "cli/key_prefix.h"
 
 static const flag_def_t import_flags[] = {
     {"under", 0, FLAG_STRING, "", "put the keys under this prefix, and join nested names with /"},
@@ -59,9 +59,8 @@ static char *read_file(const cli_t *cli, const char *path, FILE *in, key_file_t 
     return error;
 }
 
-static char *check_file(const flags_t *flags, const key_file_t *file)
+static char *check_file(const flags_t *flags, slice_t prefix, const key_file_t *file)
 {
-    slice_t prefix = slice_str(flags_string(flags, "prefix"));
     for (size_t i = 0; i < file->count; i++) {
         const key_file_entry_t *entry = &file->entries[i];
         slice_t key = bytes_slice(entry->key);
@@ -107,7 +106,7 @@ static void print_warnings(FILE *err, const char *name, const key_file_t *file)
     buf_deinit(&keys);
 }
 
-static int load(cli_t *cli, const char *path, key_file_t *file)
+static int load(cli_t *cli, const char *path, const char *prefix, key_file_t *file)
 {
     bool is_stdin = strcmp(path, "-") == 0;
     char *name = quoted_if_unsafe(is_stdin ? "standard input" : path);
@@ -116,7 +115,7 @@ static int load(cli_t *cli, const char *path, key_file_t *file)
     if (in && !is_stdin) {
         (void)fclose(in);
     }
-    error = error ? error : check_file(&cli->flags, file);
+    error = error ? error : check_file(&cli->flags, slice_str(prefix), file);
     int code = error ? cli_fail(cli, EXIT_INVALID_INPUT, "%s: %s", name, error) : EXIT_DONE;
     if (!error) {
         print_warnings(cli->err, name, file);
@@ -126,27 +125,13 @@ static int load(cli_t *cli, const char *path, key_file_t *file)
     return code;
 }
 
-/* --under ends its prefix with a slash. A --prefix that names the same one gets the slash too, or an import under /app
- * would delete /app-staging/. The caller frees the result. */
-static char *prefix_to_delete(const flags_t *flags)
-{
-    const char *prefix = flags_string(flags, "prefix");
-    const char *under = flags_string(flags, "under");
-    size_t len = strlen(prefix);
-    assert(len > 0);
-    bool is_same =
-        strncmp(under, prefix, len) == 0 && (!under[len] || strcmp(under + len, "/") == 0);
-    return xasprintf("%s%s", prefix, is_same && prefix[len - 1] != '/' ? "/" : "");
-}
-
 /* Returns false if another client changed one of the keys first, in which case nothing was written or printed. */
-static bool try_import(cli_t *cli, const key_file_t *file, int *code_p)
+static bool try_import(cli_t *cli, const char *prefix, const key_file_t *file, int *code_p)
 {
     const flags_t *flags = &cli->flags;
-    char *delete_prefix = flags_bool(flags, "delete") ? prefix_to_delete(flags) : NULL;
     import_plan_t plan = {.cli = cli,
                           .file = file,
-                          .delete_prefix = delete_prefix,
+                          .delete_prefix = flags_bool(flags, "delete") ? prefix : NULL,
                           .only_missing = flags_bool(flags, "only-missing")};
     *code_p = import_plan_make(&plan);
     int64_t revision = 0;
@@ -163,7 +148,6 @@ static bool try_import(cli_t *cli, const key_file_t *file, int *code_p)
     }
     free(error);
     restore_call_deinit(&plan.request);
-    free(delete_prefix);
     return !has_conflict;
 }
 
@@ -173,22 +157,27 @@ static int run_import(cli_t *cli, const strings_t *args)
         return cli_fail(cli, EXIT_BAD_ARGS,
                         "import requires one argument: a file, or - for standard input");
     }
+    const char *typed = flags_string(&cli->flags, "prefix");
+    const bool deletes = flags_bool(&cli->flags, "delete");
     /* An unset shell variable must not select all keys. */
-    if (flags_bool(&cli->flags, "delete") && !*flags_string(&cli->flags, "prefix")) {
+    if (deletes && !*typed) {
         return cli_fail(cli, EXIT_BAD_ARGS, "--delete requires a --prefix that is not empty");
     }
     key_file_t file = {0};
-    int code = load(cli, args->items[0], &file);
+    char *prefix = key_prefix_of(typed);
+    int code = cli_report(cli, EXIT_BAD_ARGS, deletes ? key_prefix_check("prefix", typed) : NULL);
+    code = code ? code : load(cli, args->items[0], prefix, &file);
     code = code ? code : restore_call_connect(cli);
     code = code || cli->printer.ops == &printer_simple ? code : printer_refuse(&cli->printer);
     /* Several copies of an application may seed the same keys at once, and all must succeed. */
-    for (int attempt = 1; code == EXIT_DONE && !try_import(cli, &file, &code); attempt++) {
+    for (int attempt = 1; code == EXIT_DONE && !try_import(cli, prefix, &file, &code); attempt++) {
         if (attempt == ATTEMPTS_MAX) {
             code = cli_fail(cli, EXIT_ERROR,
                             "other clients keep changing these keys, so nothing was imported");
         }
     }
     key_file_deinit(&file);
+    free(prefix);
     return code;
 }
 

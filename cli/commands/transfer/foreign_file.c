@@ -9,10 +9,11 @@
 #include "base/text/utf8.h"
 #include "base/time/time_units.h"
 #include "base/xalloc.h"
+#include "cli/key_prefix.h"
+#include "cli/shell_word.h"
 
 #define UPPER "ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_"
 #define NAME  UPPER "abcdefghijklmnopqrstuvwxyz.-"
-#define PLAIN NAME "/:,@" /* needs no quotes in a shell */
 
 enum { SAMPLE_BYTES = 65536 }; /* enough for any opening comment, and quick for a large import */
 
@@ -128,34 +129,6 @@ foreign_file_t foreign_file_detect(const char *path, slice_t content)
 
 /* ---- the remedy ---- */
 
-/* Writes $'...', in which a shell decodes escapes. An older shell keeps them as text, since no quote is among them. */
-static void append_escaped_word(buf_t *out, const char *word)
-{
-    buf_text(out, "$'");
-    for (; *word; word++) {
-        buf_printf(out, strchr(PLAIN, *word) ? "%c" : "\\%03o", (unsigned char)*word);
-    }
-    buf_text(out, "'");
-}
-
-/* Quotes a word for the shell, and escapes it if it could forge a line or control a terminal. */
-static void append_word(buf_t *out, const char *word)
-{
-    char *shown = quoted_if_unsafe(word);
-    const bool is_safe = strcmp(shown, word) == 0;
-    free(shown);
-    if (!is_safe) {
-        append_escaped_word(out, word);
-        return;
-    }
-    const char *quote = word[0] && !word[strspn(word, PLAIN)] ? "" : "'";
-    buf_text(out, quote);
-    for (; *word; word++) {
-        buf_text(out, *word == '\'' ? "'\\''" : (char[]){*word, 0});
-    }
-    buf_text(out, quote);
-}
-
 /* Replaces secrets with placeholders, because errors end up in logs. */
 static void append_string_flag(buf_t *out, const char *name, const char *value)
 {
@@ -164,7 +137,7 @@ static void append_string_flag(buf_t *out, const char *name, const char *value)
     char *shown = has_password ? xasprintf("%.*s:SECRET", (int)strcspn(value, ":"), value)
                                : xstrdup(is_secret ? "SECRET" : value);
     buf_printf(out, " --%s=", name);
-    append_word(out, shown);
+    shell_word_append(out, shown);
     free(shown);
 }
 
@@ -200,8 +173,10 @@ char *foreign_file_explain(const foreign_file_t *self, const char *path, const f
 {
     assert(self->format != FOREIGN_NONE);
     const char *file = strcmp(path, "-") == 0 ? "FILE" : path;
-    const char *prefix = flags_string(flags, flags_changed(flags, "under") ? "under" : "prefix");
-    const char *under = prefix[0] || flags_changed(flags, "under") ? prefix : "/app/";
+    char *prefix = key_prefix_of(flags_string(flags, "prefix"));
+    const char *under = flags_changed(flags, "under") ? flags_string(flags, "under")
+                        : prefix[0]                   ? prefix
+                                                      : "/app/";
     buf_t out = {0};
     buf_printf(&out,
                "this looks like %s, but import reads only YAML and JSON.\n"
@@ -210,7 +185,7 @@ char *foreign_file_explain(const foreign_file_t *self, const char *path, const f
                "print(json.dumps(%s, default=str))' <",
                formats[self->format].name, formats[self->format].needs,
                formats[self->format].module, self->encoding, formats[self->format].parse);
-    append_word(&out, file);
+    shell_word_append(&out, file);
     buf_text(&out, " | quoralctl import -");
     /* Without the same flags, a command could reach another cluster, or write during a dry run. */
     for (size_t i = 0; i < flags->n; i++) {
@@ -224,14 +199,15 @@ char *foreign_file_explain(const foreign_file_t *self, const char *path, const f
     buf_text(&out, "\nTo store the whole file in one key:\n  quoralctl put ");
     char *key = xasprintf("%s%s%s", under, !under[0] || text_ends_with(under, "/") ? "" : "/",
                           base_name(file));
-    append_word(&out, key);
+    shell_word_append(&out, key);
     free(key);
+    free(prefix);
     for (size_t i = 0; i < flags->n; i++) {
         if (flags->items[i].uses && is_defined(global_flags, flags->items[i].def)) {
             append_flag(&out, &flags->items[i]);
         }
     }
     buf_text(&out, " <");
-    append_word(&out, file);
+    shell_word_append(&out, file);
     return buf_take_text(&out);
 }

@@ -37,7 +37,7 @@ def test_cause_is_named(build, member, directory, source):
     content = path.read_bytes()
     restore = [build.utl, "snapshot", "restore", "--data-dir", directory + "/restored"]
     readers = [[build.utl, "snapshot", "status"], [build.utl, "hashkv"],
-               Ctl(build.ctl, member).command + ["restore", "--prefix=a", "--from"]]
+               Ctl(build.ctl, member).command + ["restore", "--prefix=a/", "--from"]]
     cases = {
         "is empty": b"",
         "is truncated after 8224 of %d bytes" % (len(content) - 32): content[:8224],

@@ -156,7 +156,7 @@ def test_undo_refuses_a_key_that_was_recreated_and_deleted_again(client, ctl):
 def test_undo_reports_when_there_is_nothing_to_revert(client, ctl):
     revision = client.put("/u/1")
     assert "does not exist yet" in error_of(ctl, "undo", str(revision + 100))
-    assert "did not change any matching key" in error_of(ctl, "undo", str(revision), "--prefix=/x")
+    assert "did not change any matching key" in error_of(ctl, "undo", str(revision), "--prefix=/x/")
 
 
 def test_oversized_undo_explains_its_limit(client, ctl):
@@ -166,7 +166,7 @@ def test_oversized_undo_explains_its_limit(client, ctl):
     revision = str(txn(client, *[(key,) for key in keys]))
     for flags in ([], ["--dry-run"]):
         assert "total 33 MiB, but one undo is limited to 32 MiB" in error_of(ctl, "undo", revision, *flags)
-    for prefix in ("/u/00", "/u/01"):
+    for prefix in ("/u/00*", "/u/01*"):
         assert "undone in revision" in ctl("undo", revision, "--prefix=" + prefix)
 
 

@@ -266,14 +266,25 @@ def test_an_import_warns_if_another_format_is_also_valid_yaml(app, tmp_path):
         assert (done.returncode, done.stderr.count("Warning"), bool(done.stderr)) == (0, warnings, bool(warnings))
 
 
-def test_an_import_under_a_prefix_deletes_nothing_beside_it(app):
-    neighbors = ["/app/a", "/app/a-staging/port"]
-    for under, prefix, kept in [("a", "a", neighbors), ("a/", "a", neighbors), ("a", "a/", neighbors),
-                                ("a/b", "a", []), ("ab", "a", [])]:  # a wider prefix is taken as it is
-        for key in [*neighbors, "/app/a/old"]:
-            app("put", key, "1")
-        app("import", "-", "--under=/app/" + under, "--prefix=/app/" + prefix, "--delete", stdin="port: 80")
-        assert app("get", "/app/a", "--prefix", "--keys-only").split() == [*kept, "/app/%s/port" % under.rstrip("/")]
+@pytest.mark.parametrize("command", ["import", "restore", "undo"])
+def test_a_prefix_deletes_its_neighbors_only_if_it_ends_in_a_star(app, command):
+    def keys():
+        return app("get", "/app/a", "--prefix", "--keys-only").split()
+
+    app("del", "/app/a", "--prefix")
+    before = json.loads(app("put", "/app/a/port", "80", "-w", "json"))["header"]["revision"]
+    words = {"import": ["-", "--under=/app/a", "--delete"], "restore": ["--rev=%d" % before]}.get(command)
+    for prefix, kept in [("/app/a/", ["/app/a-staging/port"]), ("/app/a*", [])]:
+        app("del", "/app/a-", "--prefix")
+        revision = app("import", "-", stdin="/app/a/old: 1\n/app/a-staging/port: 1").split()[-1]
+        done = app.run(command, *words or [revision], "--prefix=/app/a", stdin="port: 80")
+        assert done.returncode == 128 and "write /app/a/, or '/app/a*'" in done.stderr and len(keys()) == 3
+        app(command, *words or [revision], "--prefix=" + prefix, stdin="port: 80")
+        assert keys() == [*kept, "/app/a/port"]
+
+
+def test_only_an_import_that_deletes_needs_a_safe_prefix(app):
+    app("import", "-", "--prefix=/app", stdin="/app/a: 1")
     for under in ("", "/"):
         assert "not empty" in app.run("import", "-", "--under=" + under, "--prefix=", "--delete", stdin="a: 1").stderr
 

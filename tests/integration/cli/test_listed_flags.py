@@ -10,12 +10,13 @@ import subprocess
 # The errors of a command that has begun its work. The file "a", which flags name, does not exist.
 ACCEPTED = ("Error: .*(no available endpoints|no endpoints were given|--endpoints needs|empty password"
             "| a: [Nn]o such file)")
-FILES = {"keys": '{"a":"b"}\n', "template": "{{#service a}}{{/service}}", "users": "u --read a\n"}
+FILES = {"keys": '{"a/":"b"}\n', "template": "{{#service a}}{{/service}}", "users": "u --read a/\n"}
 # A command's arguments, unless "a" will do for each one in its usage line. CLOSED is an address without a listener.
 ARGUMENTS = {
-    "compaction": "1", "credentials apply": "users", "elect": "a", "import": "keys --prefix=a", "lease keep-alive": "1",
-    "lease timetolive": "1", "lock": "a true", "log": "--prefix=a", "member add": "a --peer-urls=http://CLOSED",
-    "member update": "1", "migrate": "--from=CLOSED", "restore": "--prefix=a --from=a", "service applied": "a --rev=1",
+    "compaction": "1", "credentials apply": "users", "elect": "a", "import": "keys --prefix=a/",
+    "lease keep-alive": "1", "lease timetolive": "1", "lock": "a true", "log": "--prefix=a",
+    "member add": "a --peer-urls=http://CLOSED",
+    "member update": "1", "migrate": "--from=CLOSED", "restore": "--prefix=a/ --from=a", "service applied": "a --rev=1",
     "service call": "a b", "service layout add": "a/ go-zero", "service register": "--name=a --addr=a",
     "service render": "template out", "service run": "--name=a --addr=a -- true", "undo": "1", "watch": "a",
     "role grant-permission": "a read a", "user add": "a:b", "put": "a --applied-by=a", "del": "a --applied-by=a",
@@ -33,7 +34,7 @@ VALUES = {
     "peer-urls": "http://CLOSED", "proxy": "ipc://program", "shards-signal": "HUP", "sort-by": "KEY", "ttl": "10",
     "upstream": "a=ipc://upstream", "backup follow check": "a --upload=a", "console listen": "127.0.0.1:0",
     "service list check": "true a", "migrate from": "CLOSED", "migrate etcd-is-stopped": "true --switch",
-    "keygen name": "a first", "keygen peer-urls": "http://CLOSED second",
+    "undo prefix": "a/", "keygen name": "a first", "keygen peer-urls": "http://CLOSED second",
 }
 
 

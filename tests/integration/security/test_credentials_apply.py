@@ -78,6 +78,7 @@ def test_programs_are_added_narrowed_and_removed(site):
 @pytest.mark.parametrize("line, message", [
     (None, "the list is empty"),
     ("{b} --reed /x/", "line 2: unknown flag"),
+    ("{b} --read /x", "write /x/, or '/x*'"),
     ("unmounted --read /x/", "mount the volume"),
     ("{b} --read /x/ -o b.creds", "absolute path"),
     ("root --read /x/ -o {keys}/new.creds", "did not create it"),
@@ -205,34 +206,53 @@ def test_unnamed_lists_that_share_a_program_keep_each_others_users(new_cluster):
     site.cluster.administer("credentials", "revoke", site.a)
     assert "delete the user" in site.apply(replaced)
 
-    site.file(site.a).unlink()  # as in a CI job
-    assert "other: delete the user" in site.apply("{a} --read /a/")
+    site.file(site.a).unlink()  # as in a CI job, or a copy that has fewer programs
+    assert "would delete users" in site.apply("{a} --read /a/", code=128)
+    assert "other: delete the user" in site.apply("{a} --read /a/", "--name=default")
 
 
-def test_copy_of_an_unnamed_list_warns_but_edits_do_not(new_cluster):
+def test_copy_of_an_unnamed_list_is_refused_but_edits_are_not(new_cluster):
     site = Site(new_cluster(size=1, secret=True))
     site.naming = []
-    original = "{a} --serve prod.resize --read /prod/\n{b} --call prod.resize"
-    copy = "{a} --serve dev.resize --read /dev/ -o {keys}/a.creds\n{b} --call dev.resize -o {keys}/b.creds"
-    assert "--name" not in site.apply(original)
-    for flags, verb in (["--dry-run"], "would replace"), ([], "replaced"):
-        printed = site.apply(copy, *flags)
-        assert printed.count("Warning: this run " + verb) == 1
-        assert '"%s", "%s"' % (site.a, site.b) in printed
-    assert not site.may(site.a, "get", "/prod/1")
-    assert "--name" not in site.apply(original) and site.may(site.a, "get", "/prod/1")
+    original = "{a} --readwrite /prod/\n{b} --call prod.resize"
+    site.apply(original)
+    before = site.state()
+    for rights in "--readwrite /dev/", "--read /prod/", "--readwrite-all":
+        for flags in [], ["--dry-run"]:
+            printed = site.apply("new --read /new/ -o {keys}/new.creds\n{b} --call prod.resize\n"
+                                 "{a} %s -o {keys}/copy.creds" % rights, *flags, code=128)
+            assert 'such as "%s"' % site.a in printed and "its own --name" in printed
+    assert site.state() == before
+    assert "edit the user's line" in site.cluster.ctl("credentials", "create", site.a, "--read=/dev/", "-o-")[1]
+    assert site.apply("{a} --readwrite /prod/ -o {keys}/second.creds\n{b} --call prod.resize").endswith("1 change\n")
 
-    def warns(line, *flags):
-        return "--name" in site.apply(line + "\n{b} --call prod.resize", "--dry-run", *flags)
+    def edit(*flags, code=0):
+        site.apply("{a} --read /new/ --expires 1h\n{b} --call new", "--dry-run", *flags, code=code)
 
-    assert not warns("{a} --read /new/") and not warns("{a} --read /new/ --expires 1h")
+    edit()
+    site.file(site.a).unlink()  # a lost volume
+    edit()
+    # After a restore, the cluster knows a program's older credential, but not the one in its file.
+    site.apply(original)
+    newest = site.cluster.ctl("credentials", "list", site.a)[1].splitlines()[-1].split()[1]
+    site.cluster.administer("credentials", "revoke", site.a, newest)
+    site.file(site.b).unlink()
+    edit()
     site.file(site.a).unlink()  # as in a CI job
-    assert warns("{a} --read /new/") and not warns("{a} --read /new/", "--name=default")
-    assert warns("{a} --read /prod/")  # a copy may only omit a permission
-    assert not warns("{a} --serve prod.resize --read /")  # only wider
-    assert warns("{a} --read /")  # it can no longer register
-    site.cluster.administer("credentials", "revoke", site.a)  # as after a leak
-    assert not warns("{a} --read /new/")
+    edit(code=128)
+    edit("--name=default")
+    for user in site.a, site.b:
+        site.cluster.administer("credentials", "revoke", user)  # as after a leak, or with a new secret
+    edit()
+
+
+def test_prefix_without_a_separator_is_kept_but_not_granted(site):
+    assert "grant readwrite /app*" in site.apply("{a} --readwrite /app*")
+    assert site.apply("{a} --readwrite /app") == UNCHANGED
+    site.apply("{a} --read /app --read /more/\n{b} --read /b/")
+    assert site.may(site.a, "get", "/apple") and not site.may(site.a, "put", "/apple", "v")
+    for line in "{a} --readwrite /app", "{a} --read /app --read /more/x", "{a} --read /app\n{b} --read /app":
+        assert "for any continuation" in site.apply(line, code=128)
 
 
 def test_star_in_a_service_name_warns_once(site):

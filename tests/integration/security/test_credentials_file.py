@@ -7,6 +7,7 @@ import json
 import os
 import random
 import re
+import shlex
 import socket
 import ssl
 import subprocess
@@ -220,23 +221,66 @@ def test_server_name_is_the_host_and_only_a_member_is_trusted(build, cluster, di
 
 # ---- credentials create ----
 
-def test_flags_add_permissions_and_never_remove_any(cluster, directory):
+def test_flags_stand_for_permissions(cluster, directory):
     assert permissions(create(cluster, directory, "w", "--serve=a", "--call=b", "--read=/x,y/", "--read=/z/")) == [
         "readwrite /services/a/*", "read /services/b/*", "readwrite /shards/a/*", "read /subscribers/a/*",
         "readwrite /subscribers/b/*", "read /x,y/*", "read /z/*"]
     assert os.stat(directory + "/0.creds").st_mode & 0o777 == 0o600
-    assert {"readwrite /services/a/*", "readwrite /subscribers/a/*", "read /z/*"} < set(
-        permissions(create(cluster, directory, "w", "--call=a")))
+
+
+def test_a_file_for_an_existing_user_has_exactly_the_named_permissions(cluster, directory):
+    cluster.create("store", "--readwrite=/prod/", "--read=/config/")
+    before = cluster.ctl("auth", "status")
+    for flags, advice in (("--read=/public/", "grant-permission store read /public/ --prefix"),
+                          ("--read=/prod/ --read=/config/", "revoke-permission"),
+                          ("--readwrite=/prod/", "revoke-permission"),
+                          ("--readwrite=/prod/ --readwrite=/config/", "store readwrite /config/ --prefix"),
+                          ("--readwrite-all", "store readwrite '' --prefix")):
+        code, output = create(cluster, directory, "store", *flags.split())
+        assert code == 1 and advice in output and "another name" in output and "readwrite /prod/*" in output, output
+    assert cluster.ctl("auth", "status") == before and not os.listdir(directory)
+    for flags in ("", "--read=/config/ --readwrite=/prod/", "--read=/config/ --read=/prod/a/ --readwrite=/prod/"):
+        assert permissions(create(cluster, directory, "store", *flags.split())) == [
+            "read /config/*", "readwrite /prod/*"]
+
+
+@pytest.mark.parametrize("steps", [
+    ["user grant-role NAME root"], ["role grant-permission NAME read /b"], ["role grant-permission NAME read /a/x /b"],
+    ["role grant-permission NAME write /a/x"], ["role grant-permission NAME read /a/x --from-key"],
+    ["role add NAME-b", "role grant-permission NAME-b read /b", "user grant-role NAME NAME-b"]])
+def test_permissions_that_were_granted_by_hand_count_too(cluster, directory, steps):
+    name = "manual%d" % len(cluster.ctl("user", "list")[1].split())
+    cluster.create(name, "--read=/a/")
+    cluster.administer("role", "grant-permission", name, "read", "/a/single")
+    assert create(cluster, directory, name, "--read=/a/")[0] == 0
+    for step in steps:
+        cluster.administer(*step.replace("NAME", name).split())
+    assert "other permissions" in create(cluster, directory, name, "--read=/a/")[1]
+
+
+def test_the_suggested_commands_add_the_permissions(cluster, directory):
+    cluster.create("it's")
+    flags = ("it's", "--serve=a", "--read=/a b/")
+    for line in re.findall("^  quoralctl (.*)", create(cluster, directory, *flags)[1], re.M):
+        cluster.administer(*shlex.split(line))
+    assert len(permissions(create(cluster, directory, *flags))) == 4
+
+
+def test_a_prefix_without_a_separator_must_be_explicit_or_already_granted(cluster, directory):
+    assert "write /app/, or '/app*'" in create(cluster, directory, "bare", "--readwrite=/app")[1]
+    assert "bare" not in cluster.ctl("user", "list")[1]
+    for prefix in ("/app*", "/app"):
+        assert permissions(create(cluster, directory, "bare", "--readwrite=" + prefix)) == ["readwrite /app*"]
+    assert permissions(create(cluster, directory, "star", "--read=/a/**")) == [r"read /a/\x2a*"]
 
 
 def test_all_keys_include_those_without_a_slash(cluster):
-    for flag, right, may_write in (("--read-all", "read", False), ("--readwrite-all", "readwrite", True),
-                                   ("--read-all", "readwrite", True)):
-        assert permissions(cluster.ctl("credentials", "create", "all", flag, "--replace",
-                                       "--output=" + cluster.credentials("all"))) == [right + " all keys"]
-        assert cluster.ctl("get", "", "--prefix", user="all")[0] == 0
-        assert (cluster.ctl("put", "!", "v", user="all")[0] == 0) == may_write
-    assert "permission denied" in cluster.ctl("user", "list", user="all")[1]
+    for flag, right, may_write in (("--read-all", "read", False), ("--readwrite-all", "readwrite", True)):
+        assert permissions(cluster.ctl("credentials", "create", right, flag,
+                                       "--output=" + cluster.credentials(right))) == [right + " all keys"]
+        assert cluster.ctl("get", "", "--prefix", user=right)[0] == 0
+        assert (cluster.ctl("put", "!", "v", user=right)[0] == 0) == may_write
+    assert "permission denied" in cluster.ctl("user", "list", user="readwrite")[1]
 
 
 def test_interrupted_command_can_be_repeated(cluster, directory):
@@ -258,7 +302,7 @@ def test_refused_command_changes_nothing(cluster, directory):
                          ("root --read=/a/", "may do everything"), ("n --read=/a/ --read=", "empty"),
                          ("n --readwrite-all=", "invalid argument"),
                          ("n --call=", "empty"), ("n --serve=a/b", "slash"), ("n --expires=0d", "--expires"),
-                         ("n --read=/a/*", "one prefix"), ("n --readwrite=/a/,/b/", "one prefix"),
+                         ("n --read=/a/*", "write /a/,"), ("n --readwrite=/a/,/b/", "one prefix"),
                          ("../n", "not a valid"), ("n --advertise-endpoints=host", "HOST:PORT"),
                          ("n --advertise-native-endpoints=host", "HOST:PORT"),
                          ("n --output=" + cluster.secret, "already exists"),

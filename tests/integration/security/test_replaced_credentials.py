@@ -190,7 +190,7 @@ def test_an_election_observer_says_why_it_was_refused(world):
 
 def test_command_waits_for_a_usable_file_and_needs_no_refusal(world):
     cluster = world.members
-    path = cluster.create("early", "--read=/early")
+    path = cluster.create("early", "--read=/early*")
     watcher = start_ctl(world, "early", "watch", "/early", "--rev=1")
     world.put("/early", "one")
     watcher.expect("one")

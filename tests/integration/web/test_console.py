@@ -610,6 +610,23 @@ def log_in(page, user):
     page.see("Log out")
 
 
+def test_a_prefix_without_a_separator_is_granted_only_on_request(page, server):
+    def grant_prefix(prefix):
+        page.press("Grant permission")
+        page.write("Prefix (empty: all keys)", prefix)
+        page.press("Save", "form")
+
+    post(server, "auth/role/add", {"name": "app"})
+    page.open(server.url + "/#/access")
+    grant_prefix("/app")
+    page.see("Did you mean /app/?")
+    assert "perm" not in post(server, "auth/role/get", {"role": "app"})
+    page.press("Grant for any continuation")
+    page.see("(read: keys that start with /app)")
+    grant_prefix("/more/")
+    page.see("(read: keys that start with /more/)")
+
+
 def test_every_form_of_key_range_is_described_and_browsable(page, server):
     ranges = {("\0", "\0"): "all keys", ("\0", "b"): "all keys before b", ("c", ""): "the key c",
               ("d/", "d0"): "keys that start with d/", ("f/2", "f/4"): "keys from f/2 up to, but not including, f/4",

@@ -2,7 +2,7 @@
 
 import {call, link} from './api.js';
 import {fromText, plain, prefixEnd, to64} from './bytes.js';
-import {perform} from './outcome.js';
+import {perform, refuse} from './outcome.js';
 import {formOf, permissionRange} from './ranges.js';
 import {may} from './session.js';
 import {t} from './texts.js';
@@ -160,7 +160,10 @@ function roleRow({role, permissions}, redraw) {
 function permit({role, right, prefix}, redraw) {
     const bytes = fromText(prefix);
     const perm = {permType: right, key: to64(bytes || '\0'), range_end: to64(prefixEnd(bytes))};
-    return act('role/grant', {name: role, perm}, t('permission-given', role, inWords(perm)), redraw);
+    const run = () => act('role/grant', {name: role, perm}, t('permission-given', role, inWords(perm)), redraw);
+    /* The same prefixes as in cli/key_prefix.c need a confirmation. */
+    return /[A-Za-z0-9\x80-\xff]$/.test(bytes) ? refuse(t('bare-prefix', prefix), {text: t('grant-as-typed'), run})
+        : run();
 }
 
 function roles(redraw) {

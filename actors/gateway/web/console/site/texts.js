@@ -296,6 +296,9 @@ const TEXTS = {
     'role-taken': ['Revoked the role {0} from {1}.', '已撤销 {1} 的角色 {0}。'],
     'role-added': ['Added the role {0}.', '已添加角色 {0}。'],
     'role-deleted': ['Deleted the role {0}. Users who lost it: {1}.', '已删除角色 {0}，{1} 个用户失去了此角色。'],
+    'bare-prefix': ['Nothing was granted, because {0} also matches keys such as {0}-staging/. Did you mean {0}/?',
+        '未授予权限：{0} 也会匹配 {0}-staging/ 等键。是否应为 {0}/？'],
+    'grant-as-typed': ['Grant for any continuation', '按原样授予'],
     'permission-given': ['Granted a permission to the role {0} ({1}).', '已向角色 {0} 授予权限（{1}）。'],
     'permission-taken': ['Revoked a permission from the role {0} ({1}).', '已撤销角色 {0} 的权限（{1}）。'],
 };
