@@ -14,7 +14,7 @@ typedef struct {
     buf_t lines;
 } restored_credentials_t;
 
-static void print_credential(const credential_t *credential, slice_t user, buf_t *out)
+void restore_report_line(const credential_t *credential, slice_t user, buf_t *out)
 {
     char id[CREDENTIAL_ID_TEXT + 1];
     credential_id(credential, id);
@@ -35,7 +35,7 @@ static int add_user(void *context, slice_t name, slice_t row)
             self->has_same_secret |= memcmp(credential->tls_key, self->secret->built_in.tls_key,
                                             CREDENTIAL_KEY_BYTES) == 0;
         } else if (credential->expires_s > self->now_s) {
-            print_credential(credential, name, &self->lines);
+            restore_report_line(credential, name, &self->lines);
         }
     }
     auth_user_deinit(&user);
@@ -43,7 +43,7 @@ static int add_user(void *context, slice_t name, slice_t row)
 }
 
 int restore_report_credentials(const kv_reader_t *store, const cluster_secret_t *secret,
-                               uint64_t now_s, buf_t *out)
+                               const revocations_t *omitted, uint64_t now_s, buf_t *out)
 {
     restored_credentials_t found = {.secret = secret, .now_s = now_s};
     int rc = mvcc_auth_each(store, AUTH_USER, add_user, &found);
@@ -52,11 +52,17 @@ int restore_report_credentials(const kv_reader_t *store, const cluster_secret_t 
             out,
             "The backup was not taken with this secret: create new credentials for all clients.\n");
         buf_clear(&found.lines);
-        print_credential(&secret->first_root, slice_str(USER_ROOT), &found.lines);
+        restore_report_line(&secret->first_root, slice_str(USER_ROOT), &found.lines);
+    } else if (omitted->lines.len) {
+        buf_text(out, "Omitted these credentials, which have been revoked since the backup:\n");
+        buf_append(out, omitted->lines.data, omitted->lines.len);
+    }
+    if (secret && found.has_same_secret && !omitted->is_checked) {
+        buf_text(out, "This member has no complete data that continues the backup, so revoked "
+                      "credentials may be valid again.\n");
     }
     if (secret) {
-        buf_text(out, "Besides the secret, exactly these credentials are valid, even if you had "
-                      "revoked them:\n");
+        buf_text(out, "Besides the secret, exactly these credentials are valid:\n");
         buf_append(out, found.lines.data, found.lines.len);
         buf_text(out, found.lines.len
                           ? "To revoke one, run `quoralctl credentials revoke NAME ID`.\n"

@@ -17,6 +17,7 @@
 #include "messages/version.h"
 #include "server/joining/own_address_shell.h"
 #include "server/security/node_secret_shell.h"
+#include "server/storage/previous_data_shell.h"
 #include "server/storage/restore_report.h"
 #include "store/data_dir/data_dir_reset.h"
 #include "store/etcd/backup_reader.h"
@@ -37,6 +38,8 @@ typedef struct {
     import_cfg_t import;
     imported_t imported;
     node_secret_t secret;
+    data_dir_t *dir;
+    revocations_t revoked;
     buf_t credentials; /* the report on them */
 } restore_command_t;
 
@@ -134,10 +137,11 @@ char *restore_shell_become_owner(const char *data_dir)
 
 char *restore_shell_reset(const data_dir_t *dir, data_dir_reset_cfg_t cfg, char **aside_p)
 {
-    char name[sizeof "before-20260101T000000Z"] = "before";
+    char name[sizeof DATA_DIR_ASIDE_PREFIX "-20260101T000000Z"] = DATA_DIR_ASIDE_PREFIX;
     time_t now = time(NULL);
     struct tm utc;
-    (void)strftime(name, sizeof name, "before-%Y%m%dT%H%M%SZ", gmtime_r(&now, &utc));
+    (void)strftime(name, sizeof name, DATA_DIR_ASIDE_PREFIX "-%Y%m%dT%H%M%SZ",
+                   gmtime_r(&now, &utc));
     cfg.name = name;
     return data_dir_reset(dir, &cfg, aside_p);
 }
@@ -154,12 +158,10 @@ char *restore_shell_lock(const options_t *options, data_dir_t **dir_p)
     return error;
 }
 
-static char *replace_data(const options_t *options, data_dir_reset_cfg_t cfg)
+static char *replace_data(const options_t *options, const data_dir_t *dir, data_dir_reset_cfg_t cfg)
 {
-    data_dir_t *dir = NULL;
-    char *error = restore_shell_lock(options, &dir);
     char *aside = NULL;
-    error = error || !cfg.restore ? error : node_secret_guard_data(options, dir);
+    char *error = cfg.restore ? node_secret_guard_data(options, dir) : NULL;
     error = error ? error : restore_shell_reset(dir, cfg, &aside);
     if (!error && aside) {
         printf("Moved the previous data to %s", aside);
@@ -169,7 +171,6 @@ static char *replace_data(const options_t *options, data_dir_reset_cfg_t cfg)
         printf(". Delete it after you have checked the cluster.\n");
     }
     free(aside);
-    data_dir_close(&dir);
     return error;
 }
 
@@ -178,8 +179,14 @@ static char *replace_data(const options_t *options, data_dir_reset_cfg_t cfg)
 static char *fill(void *context, kv_t *kv)
 {
     restore_command_t *self = context;
+    if (self->secret.shared) {
+        previous_data_find_revocations(self->dir, &self->backup.chain,
+                                       slice(self->identity, sizeof self->identity),
+                                       &self->revoked);
+    }
+    self->import.omitted_credentials = &self->revoked.keys;
     char *error = import_chain(&self->backup.chain, &self->import, kv, &self->imported);
-    if (!error && restore_report_credentials(kv_latest(kv), self->secret.shared,
+    if (!error && restore_report_credentials(kv_latest(kv), self->secret.shared, &self->revoked,
                                              (uint64_t)time(NULL), &self->credentials) != 0) {
         error = xstrdup("the users in the backup cannot be read; use another backup");
     }
@@ -201,10 +208,11 @@ static char *create_member(restore_command_t *self)
         .backup_epoch = description_backup_epoch(&self->backup.chain.bolt),
         .fill = fill,
         .context = self};
-    char *error = replace_data(
-        options, (data_dir_reset_cfg_t){.restore = &restore,
-                                        .backup = slice(self->identity, sizeof self->identity),
-                                        .has_auth = &self->imported.has_auth});
+    char *error =
+        replace_data(options, self->dir,
+                     (data_dir_reset_cfg_t){.restore = &restore,
+                                            .backup = slice(self->identity, sizeof self->identity),
+                                            .has_auth = &self->imported.has_auth});
     bytes_unref(&configuration);
     return error;
 }
@@ -240,11 +248,14 @@ static char *run_restore(const options_t *options)
     error = error ? error : read_backup(&self);
     error = error ? error : restore_shell_become_owner(options->data_dir);
     error = error ? error : node_secret_init(&self.secret, options);
+    error = error ? error : restore_shell_lock(options, &self.dir);
     error = error ? error : create_member(&self);
+    data_dir_close(&self.dir);
     if (!error) {
         print_summary(&self);
     }
     buf_deinit(&self.credentials);
+    revocations_deinit(&self.revoked);
     node_secret_deinit(&self.secret);
     backup_chain_close(&self.backup.chain);
     return error;
@@ -257,8 +268,11 @@ static char *run_reset(const options_t *options)
         printf("%s does not exist, so nothing was changed.\n", options->data_dir);
         return NULL;
     }
+    data_dir_t *dir = NULL;
     char *error = restore_shell_become_owner(options->data_dir);
-    error = error ? error : replace_data(options, (data_dir_reset_cfg_t){0});
+    error = error ? error : restore_shell_lock(options, &dir);
+    error = error ? error : replace_data(options, dir, (data_dir_reset_cfg_t){0});
+    data_dir_close(&dir);
     if (!error) {
         printf("The member in %s is empty.\n", options->data_dir);
     }

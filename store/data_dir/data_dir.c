@@ -136,7 +136,7 @@ static int write_current(const data_dir_t *self, uint64_t generation, char **err
 }
 
 /* 0, -ENOENT without an error text, DATA_DIR_CORRUPT or < 0. */
-static int read_current(data_dir_t *self, char **error)
+static int read_generation(data_dir_t *self, char **error)
 {
     io_file_t *file = NULL;
     int rc = io_open(self->io, self->current, 0, &file);
@@ -157,6 +157,15 @@ static int read_current(data_dir_t *self, char **error)
         *error = xasprintf("%s: the file does not contain a valid generation number" DAMAGE_REMEDY,
                            self->current);
         return DATA_DIR_CORRUPT;
+    }
+    return 0;
+}
+
+static int read_current(data_dir_t *self, char **error)
+{
+    int rc = read_generation(self, error);
+    if (rc != 0) {
+        return rc;
     }
     self->store = generation_path(self, self->generation);
     rc = dir_is_missing(self->io, self->store)
@@ -402,7 +411,7 @@ static int lock_all(data_dir_t *self, const data_dir_cfg_t *cfg, char **error)
     return rc == 0 ? finish_setting_aside(self, error) : rc;
 }
 
-int data_dir_lock(data_dir_t **self_p, io_t *io, const data_dir_cfg_t *cfg, char **error)
+static data_dir_t *new_unlocked(io_t *io, const data_dir_cfg_t *cfg)
 {
     assert(cfg->path && *cfg->path);
     data_dir_t *self = xcalloc(1, sizeof *self);
@@ -413,6 +422,21 @@ int data_dir_lock(data_dir_t **self_p, io_t *io, const data_dir_cfg_t *cfg, char
     self->root = xasprintf("%s/store", self->member);
     self->current = xasprintf("%s/CURRENT", self->root);
     self->scratch = xasprintf("%s/scratch.tmp", self->root);
+    return self;
+}
+
+data_dir_t *data_dir_peek(io_t *io, const data_dir_cfg_t *cfg)
+{
+    data_dir_t *self = new_unlocked(io, cfg);
+    char *error = NULL;
+    self->is_store_missing = read_generation(self, &error) != 0;
+    free(error);
+    return self;
+}
+
+int data_dir_lock(data_dir_t **self_p, io_t *io, const data_dir_cfg_t *cfg, char **error)
+{
+    data_dir_t *self = new_unlocked(io, cfg);
     *error = NULL;
     int rc = lock_all(self, cfg, error);
     if (rc != 0) {

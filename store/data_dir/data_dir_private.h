@@ -32,6 +32,8 @@ struct data_dir {
 };
 
 /* ---- data_dir.c ---- */
+/* Opens a directory only for data_dir_find and for reading notes, without locking or changing it. */
+data_dir_t *data_dir_peek(io_t *io, const data_dir_cfg_t *cfg);
 /* The caller frees the result. */
 char *generation_path(const data_dir_t *self, uint64_t generation);
 

@@ -117,19 +117,54 @@ static char *move_aside(const data_dir_t *self, const char *wanted, slice_t begu
     return rc ? error : NULL;
 }
 
+static void visit_data(const data_dir_t *self, const data_dir_cfg_t *paths,
+                       void (*visit)(void *context, const data_dir_t *dir), void *context)
+{
+    data_dir_t *dir = data_dir_peek(self->io, paths);
+    visit(context, dir);
+    data_dir_close(&dir);
+}
+
+void data_dir_each_previous(const data_dir_t *self,
+                            void (*visit)(void *context, const data_dir_t *dir), void *context)
+{
+    char **names = NULL;
+    size_t count = 0;
+    (void)io_list(self->io, self->path, &names, &count); /* on failure there are no names */
+    for (size_t i = 0; i < count; i++) {
+        char *data = xasprintf("%s/%s", self->path, names[i]);
+        char *wal = xasprintf("%s/%s", self->wal, names[i]);
+        if (slice_starts_with(slice_str(names[i]), slice_str(DATA_DIR_ASIDE_PREFIX))) {
+            const data_dir_cfg_t paths = {.path = data,
+                                          .wal_path = dir_is_missing(self->io, wal) ? NULL : wal};
+            visit_data(self, &paths, visit, context);
+        }
+        free(wal);
+        free(data);
+    }
+    io_names_free(&names, count);
+    visit_data(self, &(data_dir_cfg_t){.path = self->path, .wal_path = self->wal}, visit, context);
+}
+
 /* ---- the restored member ---- */
 
-static char *check_first_time(const data_dir_t *self, slice_t backup)
+bool data_dir_was_restored_from(const data_dir_t *self, slice_t backup)
 {
     bytes_t *note = NULL;
     char *error = NULL;
-    if (data_dir_read_note(self, NOTE_RESTORED, &note, &error) == 0 && note &&
-        slice_equal(bytes_slice(note), backup)) {
-        error = xstrdup("this member was already restored from this backup, so nothing was "
-                        "changed; to go back to the backup again, run `quorald reset` first");
-    }
+    const bool yes = data_dir_read_note(self, NOTE_RESTORED, &note, &error) == 0 && note &&
+                     slice_equal(bytes_slice(note), backup);
     bytes_unref(&note);
-    return error;
+    free(error);
+    return yes;
+}
+
+static char *check_first_time(const data_dir_t *self, slice_t backup)
+{
+    return data_dir_was_restored_from(self, backup)
+               ? xstrdup("this member was already restored from this backup, so nothing was "
+                         "changed; to go back to the backup again, run `quorald reset` first")
+               : NULL;
 }
 
 /* The staged log is not moved, because the member's own may belong on another disk. */
@@ -180,9 +215,12 @@ char *data_dir_reset(const data_dir_t *self, const data_dir_reset_cfg_t *cfg, ch
     if (cfg->restore) {
         free(backup_note_read(self, &old)); /* damage is a reason to restore */
         error = begun ? NULL : check_first_time(self, cfg->backup);
-        error = error ? error : stage(self, cfg->restore, staging);
     }
-    error = error ? error : move_aside(self, cfg->name, bytes_slice(begun), aside_p);
+    /* An interrupted move is finished first, so that the old data can be read while the new store is filled. */
+    const bool is_half_moved = bytes_len(begun) > 0;
+    error = is_half_moved ? move_aside(self, cfg->name, bytes_slice(begun), aside_p) : error;
+    error = error || !cfg->restore ? error : stage(self, cfg->restore, staging);
+    error = error || is_half_moved ? error : move_aside(self, cfg->name, slice_str(""), aside_p);
     error = error || !cfg->restore ? error : install(self, cfg, staging, old.epoch);
     error = error ? error : remove_staging(self, staging);
     free(staging);

@@ -15,7 +15,7 @@
 #include "store/etcd/history.h"
 #include "store/etcd/import_locks.h"
 #include "store/mvcc/meta/mvcc_alarm.h"
-#include "store/mvcc/auth/mvcc_auth.h"
+#include "store/mvcc/auth/auth_rows.h"
 #include "store/mvcc/write/mvcc_load.h"
 #include "store/mvcc/meta/restore_id.h"
 #include "store/mvcc/meta/capacity.h"
@@ -205,10 +205,36 @@ static char *take_lease(etcd_import_t *self, const backup_row_t *row)
     return written(self, rc);
 }
 
+/* Encodes the user into `out` only if it has one of the credentials. */
+static void omit_credentials(const row_map_t *omitted, slice_t row, buf_t *out)
+{
+    auth_user_t user;
+    const size_t count = auth_user_decode(row, &user) == 0 ? user.credential_count : 0;
+    user.credential_count = 0;
+    for (size_t i = 0; i < count; i++) {
+        const credential_t credential = user.credentials[i];
+        if (!row_map_find(omitted, slice(credential.tls_key, sizeof credential.tls_key))) {
+            user.credentials[user.credential_count++] = credential;
+        }
+    }
+    if (user.credential_count < count) {
+        auth_user_encode(&user, out);
+    }
+    auth_user_deinit(&user);
+}
+
 static char *take_user(etcd_import_t *self, const backup_row_t *row)
 {
-    sum_row(self, row);
-    return written(self, mvcc_auth_put(self->mvcc, AUTH_USER, row->key, row->value));
+    buf_t edited = {0};
+    if (self->cfg->omitted_credentials) {
+        omit_credentials(self->cfg->omitted_credentials, row->value, &edited);
+    }
+    const backup_row_t kept = {.key = row->key,
+                               .value = edited.len ? buf_slice(&edited) : row->value};
+    sum_row(self, &kept);
+    int rc = mvcc_auth_put(self->mvcc, AUTH_USER, kept.key, kept.value);
+    buf_deinit(&edited);
+    return written(self, rc);
 }
 
 static char *take_role(etcd_import_t *self, const backup_row_t *row)
@@ -229,10 +255,16 @@ static char *read_auth(void *context, const backup_row_t *row)
     return NULL;
 }
 
+char *import_auth_state(const backup_chain_t *chain, auth_state_t *out)
+{
+    *out = (auth_state_t){0};
+    return backup_chain_rows(chain, ETCD_AUTH, read_auth, out);
+}
+
 static char *take_auth(etcd_import_t *self)
 {
-    auth_state_t state = {0};
-    char *error = backup_chain_rows(self->chain, ETCD_AUTH, read_auth, &state);
+    auth_state_t state;
+    char *error = import_auth_state(self->chain, &state);
     if (error) {
         return error;
     }

@@ -3,6 +3,7 @@
 #pragma once
 
 #include "store/etcd/backup_chain.h"
+#include "store/mvcc/auth/mvcc_auth.h"
 #include "store/mvcc/mvcc.h"
 
 typedef struct {
@@ -12,8 +13,9 @@ typedef struct {
     int64_t
         clock_revision; /* if positive, raise the revision to this, compact, and end all locks */
     bool disables_auth;
-    bool keeps_checkpoints; /* of leases, even if the file does not ask for that */
-    slice_t members;        /* the new cluster's quoral.Configuration */
+    bool keeps_checkpoints;               /* of leases, even if the file does not ask for that */
+    slice_t members;                      /* the new cluster's quoral.Configuration */
+    const row_map_t *omitted_credentials; /* by their `tls_key`; or NULL */
 } import_cfg_t;
 
 typedef struct {
@@ -27,6 +29,9 @@ typedef struct {
 
 /* Returns NULL, or an error message that the caller frees. After an error, the store must be discarded. */
 char *import_database(const bolt_t *file, const import_cfg_t *cfg, kv_t *kv, imported_t *out)
+    __attribute__((warn_unused_result));
+/* Reads only whether authentication is enabled, and its revision. */
+char *import_auth_state(const backup_chain_t *chain, auth_state_t *out)
     __attribute__((warn_unused_result));
 /* Like import_database, with the increments that follow it. */
 char *import_chain(const backup_chain_t *chain, const import_cfg_t *cfg, kv_t *kv, imported_t *out)

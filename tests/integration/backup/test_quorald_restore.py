@@ -215,6 +215,8 @@ def test_a_restore_lists_the_credentials_that_it_makes_valid(build, directory, s
         assert key.encode() not in pathlib.Path(backup).read_bytes()
     cluster.administer("credentials", "revoke", "app")
     cluster.create("later", "--read=/app/")
+    for member in cluster.members:  # the old data would keep the revocation
+        cluster.wipe(member)
     assert restore() == ["app", "root"]
     assert may_read("app") and not may_read("later")
 
