@@ -1,5 +1,7 @@
 #include "base/text/host_port.h"
 
+#include <arpa/inet.h>
+
 #include "base/text/digit.h"
 
 enum { PORT_DIGITS_MAX = 5 };
@@ -21,4 +23,13 @@ bool host_port_split(slice_t text, host_port_t *out)
         .port_number = number > 0 && number <= UINT16_MAX ? (uint16_t)number : 0,
     };
     return true;
+}
+
+bool host_is_loopback(const char *host)
+{
+    uint8_t v4[sizeof(struct in_addr)];
+    struct in6_addr v6;
+    return strcmp(host, "localhost") == 0 ||
+           (inet_pton(AF_INET, host, v4) == 1 && v4[0] == IN_LOOPBACKNET) ||
+           (inet_pton(AF_INET6, host, &v6) == 1 && IN6_IS_ADDR_LOOPBACK(&v6));
 }

@@ -12,3 +12,6 @@ typedef struct {
 
 /* Splits `text` at its last colon. Returns false if it has none. The slices in `out` point into `text`. */
 bool host_port_split(slice_t text, host_port_t *out) __attribute__((warn_unused_result));
+/* Returns whether a host without brackets is "localhost" or a loopback address. Other names do not count, because they
+ * may mean something else on another machine. */
+bool host_is_loopback(const char *host);

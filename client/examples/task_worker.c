@@ -5,7 +5,6 @@
  * A task is a number, and the reply is its square. A task takes 10 ms, or as many as a fifth argument says. */
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include <quoral.h>
@@ -49,11 +48,6 @@ int main(int argc, char **argv)
         quoral_client_new(&(quoral_client_options_t){.endpoints = argv[1]}, NULL);
     quoral_service_options_t service = {.name = argv[2], .instance = argv[3], .ttl_s = 5};
     quoral_worker_options_t options = {.size = sizeof options, .bind = argv[4]};
-    /* With a credentials file, answer only the users that may call the service. A directory of certificates
-     * cannot secure a worker. */
-    const char *credentials = getenv("QUORAL_CREDENTIALS");
-    struct stat file;
-    options.secure = credentials && stat(credentials, &file) == 0 && !S_ISDIR(file.st_mode);
     bool has_drained = quoral_serve(client, &service, &options, handle);
     if (!has_drained) {
         fprintf(stderr, "%s\n", quoral_error());

@@ -13,7 +13,9 @@ extern "C" {
 /* Options of quoral_serve and quoral_worker_new. Later versions may append fields. */
 typedef struct {
     size_t size; /* set to sizeof(quoral_worker_options_t) */
-    /* The tcp:// or ipc:// endpoint to bind. NULL means $QUORAL_WORKER_BIND, or a free TCP port on all interfaces. */
+    /* The tcp:// or ipc:// endpoint to bind. NULL means $QUORAL_WORKER_BIND, or a free TCP port on all interfaces.
+     * Without an address either, an unsecured quoral_serve listens only on loopback if the client's endpoints and all
+     * the members' advertised URLs are loopback. */
     const char *bind;
     const char *zone;       /* registered as the metadata entry "zone"; may be NULL */
     const char *secret_key; /* makes the socket a CURVE server; 40 characters of Z85, or NULL */
@@ -24,8 +26,8 @@ typedef struct {
     size_t concurrency;
     quoral_stats_t *stats; /* only for quoral_serve: counts its requests; may be NULL */
     /* Only for quoral_serve: encrypts requests, and accepts only users with the right to call the service. It needs
-     * credentials for a cluster that runs with --secret, and excludes `secret_key`. Without that,
-     * QUORAL_SECURE_WORKERS=true also turns it on. */
+     * credentials for a cluster that runs with --secret, and excludes `secret_key`. With neither option,
+     * QUORAL_SECURE_WORKERS decides, and by default the worker is secured if the client has a credentials file. */
     bool secure;
 } quoral_worker_options_t;
 
@@ -44,7 +46,7 @@ typedef void quoral_handler_t(void *arg, const quoral_bytes_t *frames, size_t fr
  * after 5 s without a job, if no caller is connected.
  *
  * Returns true after the worker has drained and flushed its last replies. Returns false if an argument is invalid, the
- * socket fails, or the cluster refuses a `secure` worker; quoral_error gives the reason. It also fails if it is called
+ * socket fails, or the cluster refuses a secured worker; quoral_error gives the reason. It also fails if it is called
  * from a callback. */
 QUORAL_API bool quoral_serve(quoral_client_t *client, const quoral_service_options_t *service,
                              const quoral_worker_options_t *options, quoral_handler_t *handler);
@@ -62,7 +64,7 @@ QUORAL_API void quoral_answer_fail(quoral_answer_t *self, quoral_code_t code, co
 QUORAL_API uint32_t quoral_answer_remaining_ms(const quoral_answer_t *self);
 
 /* Returns the name of the user who sent the request, which is valid until the handler returns. Returns NULL unless the
- * worker has the option `secure`. Returns NULL if `self` is NULL. */
+ * worker is secured. Returns NULL if `self` is NULL. */
 QUORAL_API const char *quoral_answer_caller(const quoral_answer_t *self);
 
 /* Returns the request's headers, and sets *headers_n to their number, which may be 0. They are valid until the handler

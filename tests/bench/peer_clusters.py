@@ -101,7 +101,6 @@ class Quoral(System):
             pair, server_key = curve_keys(credentials)
             self.defaults.update(CA=tls + "/ca.crt", Cert=tls + "/client.crt", Key=tls + "/client.key",
                                  Curve=[key.decode() for key in (server_key, *pair)])
-            self.environment["QUORAL_SECURE_WORKERS"] = "true"
 
     def leader(self) -> Any:
         for member in self.members:

@@ -164,6 +164,9 @@ typedef struct {
     /* Called in each turn until the drain, under the lock, with the service's `arg`. It may change the value's
      * `address` and `is_failing`, and returns whether it did. It lowers *deadline_us to when it needs the next call. */
     bool (*refresh)(void *arg, instance_t *value, uint64_t now_us, uint64_t *deadline_us);
+    /* If it is set, the instance writes its key only after this has returned true. It is called like `refresh`, and
+     * just before it, once the instance has its lease. */
+    bool (*may_register)(void *arg, uint64_t now_us, uint64_t *deadline_us);
 } client_service_extras_t;
 /* Like quoral_service_new_with, for a worker. */
 quoral_service_t *client_service_new(quoral_client_t *client,

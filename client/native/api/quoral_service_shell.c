@@ -26,6 +26,7 @@ struct quoral_service {
     instance_t value; /* as registered */
     char *first_address;
     bool (*refresh)(void *arg, instance_t *value, uint64_t now_us, uint64_t *deadline_us);
+    bool (*may_register)(void *arg, uint64_t now_us, uint64_t *deadline_us); /* NULL once it may */
     atomic_bool has_chosen_window;
     char *name;
     char *instance;
@@ -194,6 +195,8 @@ quoral_service_t *client_service_new(quoral_client_t *client,
     self->value = value_of(options, &plan, extras);
     self->first_address = xstrdup(options->address);
     self->refresh = extras->refresh;
+    self->may_register = extras->may_register;
+    client_registration_hold(self->registration, self->may_register != NULL);
     self->has_chosen_window = options->drain_ms != 0;
     service_follows_init(&self->follows, &plan);
     follow(self);
@@ -468,6 +471,11 @@ static void refresh_value(quoral_service_t *self, uint64_t now_us, uint64_t *dea
 {
     if (self->object.is_dead || state_of(self) >= QUORAL_SERVICE_DRAINING) {
         return;
+    }
+    if (self->may_register && client_registration_lease(self->registration)->id != 0 &&
+        self->may_register(self->arg, now_us, deadline_us)) {
+        self->may_register = NULL;
+        client_registration_hold(self->registration, false);
     }
     bool was_paused = self->value.is_paused;
     self->value.is_paused = client_registration_is_paused(self->registration);

@@ -478,7 +478,7 @@ static quoral_pool_t *create(quoral_client_t *client, const char *name, const ch
         return NULL;
     }
     if (!client_pool_options_read(given, &options) ||
-        !client_guard_read_variable(&options.secure, options.server_key != NULL) ||
+        !client_guard_read_variable(&options.secure, options.server_key != NULL, false) ||
         (options.secure && !client_guard_has_credentials(client))) {
         return NULL;
     }

@@ -37,6 +37,7 @@ struct client_registration {
     client_lease_calls_t lease_calls;
     client_follow_t follow;
     phase_t phase;
+    bool is_held;
     bool is_paused;
     client_entry_want_t key_asked;
     client_call_t key_call;
@@ -101,6 +102,11 @@ void client_registration_destroy(client_registration_t **self_p, client_session_
     free(self);
 }
 
+void client_registration_hold(client_registration_t *self, bool is_held)
+{
+    self->is_held = is_held;
+}
+
 void client_registration_set(client_registration_t *self, slice_t value)
 {
     if (self->phase == SERVING) {
@@ -160,7 +166,7 @@ void client_registration_drain(client_registration_t *self, slice_t value, uint6
     if (self->phase != SERVING) {
         return;
     }
-    if (self->entry.state == CLIENT_ENTRY_ABSENT) {
+    if (self->entry.state == CLIENT_ENTRY_ABSENT || self->is_held) {
         client_registration_leave(self, now_us); /* nobody has ever heard of it */
         return;
     }
@@ -460,6 +466,9 @@ void client_registration_step(client_registration_t *self, client_session_t *ses
     }
     client_lease_calls_ask(&self->lease_calls, client_entry_want_lease(&self->entry, now_us),
                            session, now_us);
+    if (self->is_held) {
+        return;
+    }
     ask_key(self, session, now_us);
     client_follow_report(&self->follow, &self->entry, session, now_us);
     if (may_ask_subscribers(self) && now_us >= self->subscribers_us) {
@@ -471,6 +480,9 @@ uint64_t client_registration_deadline(const client_registration_t *self, uint64_
 {
     if (now_us < self->revoke_us) {
         return self->revoke_us;
+    }
+    if (self->is_held && self->entry.state != CLIENT_ENTRY_ABSENT) {
+        return client_lease_deadline(&self->entry.lease, now_us);
     }
     uint64_t deadline_us = client_entry_deadline(&self->entry, now_us);
     uint64_t report_us = client_follow_deadline(&self->follow, &self->entry);

@@ -36,6 +36,8 @@ typedef struct {
 client_registration_t *client_registration_new(const client_registration_cfg_t *cfg);
 void client_registration_destroy(client_registration_t **self_p, client_session_t *session,
                                  uint64_t now_us);
+/* While it is held, the instance gets its lease, but does not write its key. Begin a hold before the first step. */
+void client_registration_hold(client_registration_t *self, bool is_held);
 /* The value from now on. Ignored once it is draining. */
 void client_registration_set(client_registration_t *self, slice_t value);
 /* Like client_registration_set, for a change that the program did not ask for. A registered instance stays PRESENT, and

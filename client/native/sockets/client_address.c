@@ -41,6 +41,28 @@ bool client_address_is_wildcard(const char *address)
     return is_wildcard;
 }
 
+bool client_address_is_loopback(const char *url)
+{
+    static const char *const local_schemes[] = {"ipc:", "unix:", "unixs:"};
+    for (size_t i = 0; i < sizeof local_schemes / sizeof *local_schemes; i++) {
+        if (slice_starts_with(slice_str(url), slice_str(local_schemes[i]))) {
+            return true;
+        }
+    }
+    const char *rest = url + strlen(url);
+    while (rest > url && !strchr("/;", rest[-1])) { /* libzmq's source address ends with ";" */
+        rest--;
+    }
+    host_port_t parts;
+    if (!host_port_split(slice_str(rest), &parts)) {
+        return false;
+    }
+    char *host = xstrndup((const char *)parts.host.data, parts.host.len);
+    bool is_loopback = host_is_loopback(host);
+    free(host);
+    return is_loopback;
+}
+
 bool client_address_is_ipv6(const char *address)
 {
     char *host = client_address_host(address);

@@ -7,6 +7,8 @@
 const char *client_address_problem(const char *address);
 /* Returns whether it is a tcp:// address whose host stands for all interfaces. */
 bool client_address_is_wildcard(const char *address);
+/* Returns whether an endpoint or a member's URL is a Unix socket, or has a host that host_is_loopback accepts. */
+bool client_address_is_loopback(const char *url);
 /* Returns whether it is a tcp:// address with an IPv6 host, which libzmq accepts only with ZMQ_IPV6. */
 bool client_address_is_ipv6(const char *address);
 /* Returns the host of a tcp:// address without brackets, or NULL for any other address. The caller frees it. */

@@ -12,6 +12,8 @@
 
 #define BIND_VARIABLE    "QUORAL_WORKER_BIND"
 #define ADDRESS_VARIABLE "QUORAL_WORKER_ADDRESS"
+#define BIND_ANY         "tcp://*:*"
+#define BIND_LOOPBACK    "tcp://127.0.0.1:*"
 
 /* A session over loopback survives a change of the network, so the routes are checked periodically. */
 enum { CHECK_US = 2000000 };
@@ -48,17 +50,14 @@ static bool read_variable(const char *name, const char **value)
 static bool read_environment(const char **bind, const char **address)
 {
     bool has_address = *address || (*bind && !client_address_is_wildcard(*bind));
-    if (!*bind) {
-        *bind = "tcp://*:*";
-        if (!read_variable(BIND_VARIABLE, bind)) {
-            return false;
-        }
+    if (!*bind && !read_variable(BIND_VARIABLE, bind)) {
+        return false;
     }
     if (has_address) {
         return true;
     }
     return read_variable(ADDRESS_VARIABLE, address) &&
-           (!*address || has_any_port(*address) || !has_any_port(*bind) ||
+           (!*address || has_any_port(*address) || (*bind && !has_any_port(*bind)) ||
             client_refuse(ADDRESS_VARIABLE " has a fixed port, but the worker binds a random one; "
                                            "set " BIND_VARIABLE " too, or use the port *"));
 }
@@ -72,11 +71,31 @@ static char *derive(const client_binding_t *self)
     return address;
 }
 
+static bool has_only_loopback_endpoints(const quoral_client_t *client)
+{
+    bool is_loopback = true;
+    for (size_t i = 0; i < client->endpoints_n; i++) {
+        is_loopback = is_loopback && client_address_is_loopback(client->endpoints[i]);
+    }
+    return is_loopback;
+}
+
+static bool bind_socket(client_binding_t *self, void *socket, const char *bind)
+{
+    size_t size = sizeof self->bound;
+    return client_borrowed_call(zmq_bind, socket, bind) &&
+           zmq_getsockopt(socket, ZMQ_LAST_ENDPOINT, self->bound, &size) == 0;
+}
+
 char *client_binding_open(client_binding_t *self, const quoral_client_t *client, void *socket,
-                          const char *bind, const char *address)
+                          const char *bind, const char *address, bool may_confine)
 {
     if (!read_environment(&bind, &address)) {
         return NULL;
+    }
+    self->is_confined = may_confine && !bind && !address && has_only_loopback_endpoints(client);
+    if (!bind) {
+        bind = self->is_confined ? BIND_LOOPBACK : BIND_ANY;
     }
     char directory[PATH_MAX] = "";
     if (starts_with(bind, "ipc://")) {
@@ -100,9 +119,7 @@ char *client_binding_open(client_binding_t *self, const quoral_client_t *client,
     if (is_ipv6) {
         client_borrowed_swap(socket, ZMQ_IPV6, 1);
     }
-    size_t size = sizeof self->bound;
-    if (!client_borrowed_call(zmq_bind, socket, bind) ||
-        zmq_getsockopt(socket, ZMQ_LAST_ENDPOINT, self->bound, &size) != 0) {
+    if (!bind_socket(self, socket, bind)) {
         return client_refuse("cannot bind %s: %s", bind,
                              errno == ENODEV
                                  ? "the host must be *, an interface or a local IP address "
@@ -111,6 +128,39 @@ char *client_binding_open(client_binding_t *self, const quoral_client_t *client,
     }
     return self->is_derived ? derive(self)
                             : client_address_registered(self->bound, address, NULL, directory);
+}
+
+static bool must_widen(const client_binding_t *self)
+{
+    return self->is_confined && self->scope.kind == CLIENT_SCOPE_NETWORK;
+}
+
+bool client_binding_settle(client_binding_t *self, quoral_client_t *client, int widen_fd,
+                           uint64_t now_us, uint64_t *deadline_us)
+{
+    client_scope_step(&self->scope, client->session, now_us, deadline_us);
+    if (must_widen(self)) {
+        client_signal(widen_fd);
+        return false;
+    }
+    /* client_binding_check needs a session to replace the loopback address. */
+    return self->scope.kind != CLIENT_SCOPE_UNKNOWN && client_session_member(client->session);
+}
+
+bool client_binding_widen(client_binding_t *self, quoral_client_t *client, void *socket)
+{
+    pthread_mutex_lock(&client->lock);
+    int error = 0;
+    if (must_widen(self)) {
+        client_borrowed_call(zmq_unbind, socket, self->bound);
+        error = bind_socket(self, socket, BIND_ANY) ? 0 : errno;
+        self->is_confined = error != 0;
+        self->is_derived = error == 0;
+        client_wake(client);
+    }
+    pthread_mutex_unlock(&client->lock);
+    errno = error;
+    return error == 0;
 }
 
 char *client_binding_check(client_binding_t *self, const quoral_client_t *client, uint64_t now_us,

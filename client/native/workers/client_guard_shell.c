@@ -56,10 +56,14 @@ bool client_guard_has_credentials(const quoral_client_t *client)
                "the option secure needs credentials for a cluster that runs with --secret");
 }
 
-bool client_guard_read_variable(bool *secure, bool has_own_keys)
+bool client_guard_read_variable(bool *secure, bool has_own_keys, bool by_default)
 {
     const char *value = secure_getenv("QUORAL_SECURE_WORKERS");
-    if (*secure || has_own_keys || !value || !value[0]) {
+    if (*secure || has_own_keys) {
+        return true;
+    }
+    if (!value || !value[0]) {
+        *secure = by_default;
         return true;
     }
     *secure = strcmp(value, "true") == 0;

@@ -32,6 +32,6 @@ const char *client_guard_failure(const client_guard_t *self);
 /* Returns whether the connection with this User-Id may call, and if so, sets *caller. */
 bool client_guard_find(client_guard_t *self, const char *key, client_caller_t *caller);
 
-/* Turns *secure on if QUORAL_SECURE_WORKERS asks for that, unless the program has its own CURVE keys. Returns false and
- * sets quoral_error if the variable is invalid. */
-bool client_guard_read_variable(bool *secure, bool has_own_keys);
+/* Sets *secure to QUORAL_SECURE_WORKERS, or else to `by_default`, unless the program has turned it on or has its own
+ * CURVE keys. Returns false and sets quoral_error if the variable is invalid. */
+bool client_guard_read_variable(bool *secure, bool has_own_keys, bool by_default);

@@ -368,12 +368,25 @@ static void *handle_requests(void *arg)
     return NULL;
 }
 
+static void widen(serving_t *self)
+{
+    if (!client_worker_widen(self->worker)) {
+        self->socket.error = errno;
+        stop(self);
+    }
+    self->socket.is_unread = true; /* binding may have consumed the signal of ZMQ_FD */
+    wake_handler(self);
+}
+
 static void *stand_by(void *arg)
 {
     serving_t *self = arg;
     pthread_mutex_lock(&self->lock);
     while (!self->is_stopping || self->core.running > 0) {
         uint64_t now_us = client_now_us();
+        if (self->state == QUORAL_SERVICE_PENDING) {
+            widen(self);
+        }
         bool watches = now_us >= take_over_us(self);
         if (watches || now_us >= self->due_us || self->state >= QUORAL_SERVICE_DRAINING) {
             read_input(self, now_us);
@@ -414,13 +427,6 @@ static bool start_threads(serving_t *self)
 static bool protect(serving_t *self, const quoral_worker_options_t *options)
 {
     if (!options->secure) {
-        if (self->client->has_keys) {
-            client_borrowed_log(
-                self->client,
-                "the worker of %s accepts any caller; set QUORAL_SECURE_WORKERS=true "
-                "or the option secure to let the cluster's roles decide",
-                self->service.name);
-        }
         return true;
     }
     if (options->secret_key) {
@@ -471,7 +477,9 @@ static bool start(serving_t *self, quoral_worker_options_t options)
             .is_open = !self->guard && self->client->has_keys,
             .reads_headers = !self->host,
             .serves_http = self->core.cfg.serves_http,
-            .monitor = self->monitor};
+            .monitor = self->monitor,
+            .may_confine = !self->guard,
+            .widen_fd = self->state_fd};
         self->worker =
             client_worker_new(self->client, self->socket.router, &service, &options, &traits);
     }
@@ -551,8 +559,10 @@ bool client_serve_hosted(quoral_client_t *client, const quoral_service_options_t
     if (known.concurrency > CONCURRENCY_MAX) {
         return client_refuse("concurrency must be at most %d", CONCURRENCY_MAX);
     }
+    /* Only a credentials file proves that the cluster runs with --secret. Other keys may be the operator's own. */
     if (!client_check(client) ||
-        !client_guard_read_variable(&known.secure, known.secret_key != NULL)) {
+        !client_guard_read_variable(&known.secure, known.secret_key != NULL,
+                                    client->rotation.path != NULL)) {
         return false;
     }
     char *name = xstrdup(service->name ? service->name : "");

@@ -43,6 +43,7 @@ struct quoral_worker {
     client_monitor_t *monitor; /* NULL unless the worker belongs to quoral_serve */
     char host[INSTANCE_HOST_BYTES_MAX + 1];
     uint32_t drain_ms;
+    int widen_fd; /* borrowed */
     int gone_fd;
     atomic_ullong gone_us; /* when the instance deregistered, or 0 */
 
@@ -122,6 +123,17 @@ static bool refresh(void *arg, instance_t *value, uint64_t now_us, uint64_t *dea
     free(value->address);
     value->address = address;
     return true;
+}
+
+static bool may_register(void *arg, uint64_t now_us, uint64_t *deadline_us)
+{
+    quoral_worker_t *self = arg;
+    return client_binding_settle(&self->binding, self->client, self->widen_fd, now_us, deadline_us);
+}
+
+bool client_worker_widen(quoral_worker_t *self)
+{
+    return client_binding_widen(&self->binding, self->client, self->socket);
 }
 
 void client_worker_note_result(quoral_worker_t *self, quoral_code_t code)
@@ -282,7 +294,7 @@ static bool handle_signals(quoral_worker_t *self)
 }
 
 static bool start(quoral_worker_t *self, const quoral_service_options_t *service,
-                  const quoral_worker_options_t *options)
+                  const quoral_worker_options_t *options, bool may_confine)
 {
     if (self->gone_fd < 0) {
         return client_refuse("cannot create a file descriptor: %s", zmq_strerror(errno));
@@ -302,7 +314,8 @@ static bool start(quoral_worker_t *self, const quoral_service_options_t *service
         client_borrowed_swap(self->socket, ZMQ_TCP_KEEPALIVE_CNT, KEEPALIVE_PROBES);
     }
     char *address = client_binding_open(&self->binding, self->client, self->socket, options->bind,
-                                        service->address);
+                                        service->address, may_confine);
+    self->extras.may_register = self->binding.is_confined ? may_register : NULL;
     bool is_started = address && (options->no_signals || handle_signals(self)) &&
                       register_address(self, address, *service, options);
     if (is_started) {
@@ -358,6 +371,7 @@ quoral_worker_t *client_worker_new(quoral_client_t *client, void *socket,
     self->drain_ms = service->drain_ms ? service->drain_ms : DRAIN_MS;
     self->socket = socket;
     self->monitor = traits->monitor;
+    self->widen_fd = traits->widen_fd;
     bool is_unprotected = traits->is_own_socket && !options.secret_key &&
                           client_borrowed_get(socket, ZMQ_MECHANISM) == ZMQ_NULL;
     struct timespec now;
@@ -375,7 +389,7 @@ quoral_worker_t *client_worker_new(quoral_client_t *client, void *socket,
         self->quiet_ms = type == ZMQ_PULL ? PULL_QUIET_MS : CLIENT_WORKER_QUIET_MS;
     }
     self->gone_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    if (!start(self, service, &options)) {
+    if (!start(self, service, &options, traits->may_confine)) {
         quoral_worker_destroy(&self);
     } else if (is_unprotected) {
         warn_if_security_is_expected(client, service->name);
@@ -407,6 +421,9 @@ void quoral_worker_destroy(quoral_worker_t **self_p)
         client_signals_remove(&self->listener);
     }
     quoral_service_destroy(&self->service);
+    pthread_mutex_lock(&self->client->lock);
+    client_scope_deinit(&self->binding.scope, self->client->session, client_now_us());
+    pthread_mutex_unlock(&self->client->lock);
     if (self->gone_fd >= 0) {
         close(self->gone_fd);
     }

@@ -14,6 +14,9 @@ typedef struct {
     bool is_open, reads_headers, serves_http;
     bool is_own_socket; /* the application runs the socket, so the library checks no callers */
     client_monitor_t *monitor; /* has its statistics, and must outlive the worker; may be NULL */
+    /* It is unsecured, so it may stay on loopback. `widen_fd` is then signaled when client_worker_widen is due. */
+    bool may_confine;
+    int widen_fd;
 } client_worker_traits_t;
 
 /* Like quoral_worker_new. */
@@ -21,6 +24,8 @@ quoral_worker_t *client_worker_new(quoral_client_t *client, void *socket,
                                    const quoral_service_options_t *service,
                                    const quoral_worker_options_t *given,
                                    const client_worker_traits_t *traits);
+/* Like client_binding_widen. */
+bool client_worker_widen(quoral_worker_t *self);
 /* Records the result of a job, on one thread at a time. */
 void client_worker_note_result(quoral_worker_t *self, quoral_code_t code);
 /* Call this if there is input after the deregistration. Returns true, and logs that, if another drain window has

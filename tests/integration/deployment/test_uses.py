@@ -39,7 +39,7 @@ def secured_programs(publisher):
     subscriber = block(README, "zmq.SUB").replace("zmq.Context()", "context").replace("127.0.0.1:2382", publisher)
     worker, caller = (block(README, call).replace('"127.0.0.1:2381"', "") for call in (".serve(", ".pool("))
     return ("import json, zmq\ncontext = zmq.Context()\n" + keys + subscriber,
-            worker.replace("upper())", "upper(), secure=True)"),
+            worker,
             caller.replace('"resize")', '"resize", secure=True, timeout=%d)' % support.PATIENCE_S))
 
 

@@ -19,7 +19,6 @@ from services.test_pool_scenarios import NO_DEADLINE, REJECTED, REPLY, REQUEST, 
 from services.world import World
 
 DENIED = "failed 7 0 quoral: not sent: "
-WARNING = "accepts any caller"
 
 
 class SecuredService(Service):
@@ -42,10 +41,16 @@ class SecuredService(Service):
         return super().caller(credentials=self.members.credentials(user or self.client), **options)
 
     def open_worker(self, user=None, **options):
-        return self.worker(credentials=self.members.credentials(user or self.server), **options)
+        return self.secured_worker(user, QUORAL_SECURE_WORKERS="false", **options)
 
     def secured_worker(self, user=None, **options):
-        return self.open_worker(user, secure=1, **options)
+        return self.worker(credentials=self.members.credentials(user or self.server), **options)
+
+    def exported(self, user):
+        """Returns a directory with the user's keys."""
+        directory = self.members.credentials(user) + ".d"
+        self.members.administer("credentials", "export", self.members.credentials(user), directory)
+        return directory
 
     def keys(self, user):
         fields = read_credentials(self.members.credentials(user))
@@ -109,19 +114,50 @@ def test_callers_are_served_as_their_users_until_they_are_revoked(service):
     caller.send(*["denied"] * 20)
     assert all(result.startswith(DENIED) for result in caller.receive(20))
     assert other.request("caller") == "ok " + newcomer
-    assert "denied" not in worker.started() and WARNING not in worker.program.read()
+    assert "denied" not in worker.started()
 
 
 @scenario()
-def test_environment_secures_workers_and_pools(service):
-    exposed = service.open_worker(QUORAL_SECURE_WORKERS="false")
+def test_environment_opens_workers_and_secures_pools(service):
+    exposed = service.open_worker()
     assert registered(exposed)["open"] is True
     caller = service.caller(QUORAL_SECURE_WORKERS="true")
     wait_for_result(caller, "is secured", timeout_ms=50)
-    assert "open" not in registered(service.open_worker(QUORAL_SECURE_WORKERS="true"))
+    assert "open" not in registered(service.open_worker(secure=1))
     assert caller.request("caller") == "ok " + service.client and "started" not in exposed.program.read()
-    own_key = service.open_worker(QUORAL_SECURE_WORKERS="true", secret_key=zmq.curve_keypair()[1].decode())
-    assert "curve_key" not in registered(own_key)
+
+
+@scenario(callers=SOCKET)
+def test_only_a_credentials_file_secures_a_worker_by_default(service):
+    directory, key = service.exported(service.server), zmq.curve_keypair()[1].decode()
+    secured = [service.secured_worker(QUORAL_SECURE_WORKERS=""),
+               service.worker(credentials=directory, QUORAL_SECURE_WORKERS="true")]
+    others = [service.worker(credentials=directory), service.secured_worker(secret_key=key),
+              service.secured_worker(secret_key=key, QUORAL_SECURE_WORKERS="true")]
+    assert all("curve_key" in registered(worker) for worker in secured)
+    assert not any("curve_key" in registered(worker) for worker in others) and registered(others[0])["open"]
+
+
+@scenario(callers=["c", "python", "c@0.24.0", "python@0.24.0"], workers=["c", "python"])
+def test_rolling_restart_secures_the_workers_and_loses_no_request(service):
+    """Both versions of the worker have the same settings. No request is idempotent, so the pool cannot hide a loss."""
+    released = Service(service.launcher, None, service.worker_kind + "@0.24.0")
+    caller = service.caller()
+    old = [caller.reach(released.worker(service.name, credentials=service.members.credentials(service.server)))
+           for _ in range(2)]
+    assert all(registered(worker)["open"] for worker in old)
+    service.wait_for_announcement()
+
+    def has_stopped(worker):
+        caller.send(*["hello"] * 8)
+        assert caller.receive(8) == ["ok hello"] * 8
+        return worker.program.process.poll() is not None
+
+    for worker in old:
+        caller.reach(service.secured_worker())
+        caller.reach(worker).terminate()
+        wait_until("the open worker has drained", lambda: has_stopped(worker))
+    assert caller.request("caller") == "ok " + service.client
 
 
 @scenario(only_c_in_ci=True)
@@ -219,8 +255,7 @@ def test_caller_can_insist_on_secured_workers(service):
     service.wait_for_announcement()
     secured.terminate()
     assert secured.program.wait() == 0
-    worker.program.expect(WARNING + ".* secure")
-    assert "started" not in worker.program.read() and worker.program.read().count(WARNING) == 1
+    assert "started" not in worker.program.read()
 
 
 @scenario(callers=SOCKET, only_c_in_ci=True)
@@ -261,9 +296,7 @@ def test_known_callers_are_served_during_an_outage(service):
 @pytest.mark.hunt
 @scenario(callers=["c@0.14.0", "python@0.14.0"], workers=["c"])  # the last release without secured workers
 def test_released_pool_keeps_using_the_open_workers(service):
-    directory = service.members.credentials(service.client) + ".d"
-    service.members.administer("credentials", "export", service.members.credentials(service.client), directory)
-    secured, caller = service.secured_worker(), Service.caller(service, credentials=directory)
+    secured, caller = service.secured_worker(), Service.caller(service, credentials=service.exported(service.client))
     registered(secured)
     service.open_worker()
     assert {caller.request("caller") for _ in range(5)} == {"ok None"}

@@ -339,7 +339,10 @@ def test_worker_finds_an_address_that_others_can_reach(network, build, directory
     ip("link set other up")
     ip("route add default dev other metric 20")
     ip("route add default dev hub metric 10")
-    assert address("ipc://member,127.0.0.1:2381") == "tcp://" + netns.HUB
+    assert address("ipc://member,127.0.0.1:2381") == "tcp://127.0.0.1"
+    assert address("ipc://member,127.0.0.1:2381", "bind=tcp://*:*") == "tcp://" + netns.HUB
+    own_socket = Program(build.test_program("socket_peer"), "127.0.0.1:2381", "work", "%d" % zmq.REP, "x")
+    own_socket.expect("has the address tcp://%s:" % netns.HUB)
     assert address("127.0.0.1:2381,10.74.0.1:2381") == "tcp://10.74.0.1"
     assert address("10.74.0.1:2381", LOOPBACK) == "tcp://127.0.0.1"
     assert address("10.74.0.1:2381", "address=tcp://localhost:*") == "tcp://localhost"

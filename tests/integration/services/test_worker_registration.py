@@ -88,7 +88,7 @@ def test_address_comes_from_the_session_and_follows_it(network, build, new_clust
     names.addresses["hangs.test"] = None
     options = {"bind": "default", "credentials": cluster.credentials("root") if secret else "",
                "endpoints": "hangs.test:2381," + cluster.native.replace(node.address, "member.test")}
-    pairs = one_of_each(launcher, QUORAL_SECURE_WORKERS=str(secret).lower(), **options)
+    pairs = one_of_each(launcher, **options)
     fixed = [Service(launcher, kind, kind).worker(QUORAL_WORKER_ADDRESS="tcp://10.74.0.1:*", **options)
              for kind in LANGUAGES]
     wait_until("all workers listen", lambda: len(netns.Node.run_here("ss", "-Hltn").splitlines()) == 4)
@@ -106,7 +106,7 @@ def test_address_comes_from_the_session_and_follows_it(network, build, new_clust
 def test_address_follows_the_network_while_the_session_is_on_loopback(network, build, new_cluster):
     ip("link add name wifi type bridge", "link set wifi up", "address add 10.74.0.1/24 dev wifi",
        "route add default dev wifi")
-    pairs = one_of_each(Launcher(World(build, new_cluster(size=1, zeromq=True))), bind="default")
+    pairs = one_of_each(Launcher(World(build, new_cluster(size=1, zeromq=True))), bind="tcp://*:*")
     wait_for_host(pairs, "10.74.0.1")
     ip("address flush dev wifi")
     wait_for_host(pairs, "127.0.0.1")

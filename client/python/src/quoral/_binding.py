@@ -21,12 +21,13 @@ from ._filter import ZONE, check_metadata
 from ._host import Hint, find_hint, find_host, unmapped
 from ._instance import Extras
 from ._log import logger
+from ._scope import Scope, is_loopback
 from .errors import Code, Error
 from .services import Service
 
 T = TypeVar("T")
 Key = Union[str, bytes]  # a CURVE key in Z85; pyzmq returns them as bytes
-ANY = "tcp://*:*"
+ANY, LOOPBACK = "tcp://*:*", "tcp://127.0.0.1:*"
 BIND_VARIABLE, ADDRESS_VARIABLE = "QUORAL_WORKER_BIND", "QUORAL_WORKER_ADDRESS"
 CHECK = 2.0  # a session over loopback survives a change of the network, so the routes are checked this often
 LINGER_MS = 5000  # time to flush the last messages to a slow client
@@ -99,25 +100,39 @@ def check_key(what: str, key: Key) -> bytes:
     return text.encode()
 
 
-def with_environment(bind: Optional[str], address: Optional[str]) -> Tuple[str, Optional[str]]:
+def with_environment(bind: Optional[str], address: Optional[str]) -> Tuple[Optional[str], Optional[str]]:
     """Fills in what the program has left open. A program that binds one interface has thereby chosen its address."""
     if bind is None:
-        bind = check_endpoint(BIND_VARIABLE, os.environ.get(BIND_VARIABLE) or ANY)
+        bind = check_endpoint(BIND_VARIABLE, os.environ[BIND_VARIABLE]) if os.environ.get(BIND_VARIABLE) else None
     elif not is_wildcard(split(check_endpoint("bind", bind))[0]):
         return bind, address
     if address is None and os.environ.get(ADDRESS_VARIABLE):
         address = check_endpoint(ADDRESS_VARIABLE, os.environ[ADDRESS_VARIABLE])
-        if split(bind)[1] in ("*", "0") and split(address)[1] not in ("*", "0"):
+        if split(bind or ANY)[1] in ("*", "0") and split(address)[1] not in ("*", "0"):
             raise refuse("%s has a fixed port, but the worker binds a random one; set %s too, or use the port *"
                          % (ADDRESS_VARIABLE, BIND_VARIABLE))
     return bind, address
 
 
-class Binding:
-    """The validated options of `Client.bind`. The constructor may block to resolve a name."""
+def bind_error(bind: str, error: zmq.ZMQError) -> Error:
+    why = BAD_HOST if error.errno == errno.ENODEV else error
+    return Error(Code.FAILED_PRECONDITION, "quoral: cannot bind %s: %s" % (bind, why))
 
-    def __init__(self, engine: Engine, bind: Optional[str], address: Optional[str], secret_key: Key):
+
+class Binding:
+    """The validated options of `Client.bind`. The constructor may block to resolve a name.
+
+    With `may_confine`, the socket may start on loopback, as client_binding_shell.h describes. Its thread must then call
+    `widen` whenever `must_widen` is true.
+    """
+
+    def __init__(self, engine: Engine, bind: Optional[str], address: Optional[str], secret_key: Key,
+                 may_confine: bool = False):
         bind, address = with_environment(bind, address)
+        self._is_confined = (may_confine and bind is None and address is None
+                             and all(map(is_loopback, engine.session.endpoints)))
+        self._scope, self.must_widen = Scope(), False
+        bind = bind or (LOOPBACK if self._is_confined else ANY)
         self._engine, self._bind, self._address = engine, bind, address
         self._hint: Optional[Hint] = None  # set if no host is configured, so that the address follows the session
         self._bound = self._current = self._source = ""
@@ -149,7 +164,7 @@ class Binding:
         extras: Extras = options.get("_extras") or self._own_socket_extras(target, name)  # `serve` brings its own
         return {**options, "_extras": extras._replace(
             address=self._check, host=socket.gethostname().encode(errors="replace").decode(),
-            started_ms=int(time.time() * 1000))}
+            started_ms=int(time.time() * 1000), may_register=self._settle if self._is_confined else None)}
 
     def register(self, target: zmq.Socket[Any], start: Callable[[str], T]) -> T:
         """Binds the socket, and calls `start` with the address to register. Unbinds the socket if that fails.
@@ -169,8 +184,7 @@ class Binding:
                 target.setsockopt(zmq.CURVE_SERVER, 1)
             target.bind(self._bind)
         except zmq.ZMQError as error:
-            why = BAD_HOST if error.errno == errno.ENODEV else error
-            raise Error(Code.FAILED_PRECONDITION, "quoral: cannot bind %s: %s" % (self._bind, why)) from None
+            raise bind_error(self._bind, error) from None
         self._bound = target.getsockopt_string(zmq.LAST_ENDPOINT)
         try:
             self._current = self._public_address(self._bound)
@@ -178,6 +192,25 @@ class Binding:
         except BaseException:
             target.unbind(self._bound)
             raise
+
+    def _settle(self, now: float) -> Tuple[bool, float]:
+        """Returns whether a confined worker may register. `_check` needs a session to replace the loopback address."""
+        session = self._engine.session
+        ask_at = self._scope.step(session, now)
+        self.must_widen = self._is_confined and self._scope.is_loopback is False
+        return self._scope.is_loopback is not None and not self.must_widen and bool(session.member), ask_at
+
+    def widen(self, target: zmq.Socket[Any]) -> None:
+        """Moves the socket from loopback to all interfaces."""
+        try:
+            target.unbind(self._bound)
+            target.bind(ANY)
+        except zmq.ZMQError as error:
+            raise bind_error(ANY, error) from None
+        with self._engine.lock:
+            self._bound, self._hint = target.getsockopt_string(zmq.LAST_ENDPOINT), Hint()
+            self._is_confined = self.must_widen = False
+        self._engine.wake()
 
     def _check(self, now: float) -> Tuple[str, float]:
         link = self._engine.sockets.requests

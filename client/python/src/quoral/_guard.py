@@ -34,14 +34,14 @@ UNSUPPORTED = (Code.FAILED_PRECONDITION, Code.UNIMPLEMENTED, Code.INVALID_ARGUME
 Handshake = List[bytes]  # a ZAP request (RFC 27) with its envelope; the last frame is the caller's public key
 
 
-def is_secure(choice: Optional[bool], has_own_keys: bool) -> bool:
+def is_secure(choice: Optional[bool], has_own_keys: bool, default: bool = False) -> bool:
     """Resolves the option `secure`. The program's choice, or its own CURVE keys, override the environment."""
     if choice is not None:
         return _checks.one("secure", choice, bool)
-    value = "" if has_own_keys else os.environ.get("QUORAL_SECURE_WORKERS", "")
+    value = "false" if has_own_keys else os.environ.get("QUORAL_SECURE_WORKERS", "")
     if value not in ("", "true", "false"):
         raise _checks.refuse("QUORAL_SECURE_WORKERS must be true or false")
-    return value == "true"
+    return value == "true" if value else default
 
 
 def require_credentials(engine: Engine) -> None:

@@ -43,6 +43,8 @@ class Extras(NamedTuple):
     host: str = ""
     started_ms: int = 0
     reads_headers: bool = False
+    # The instance writes its key only after this has returned true. It is asked once the instance has its lease.
+    may_register: Optional[Callable[[float], Tuple[bool, float]]] = None
 
     def fields(self) -> Dict[str, Any]:
         """Returns the constant fields, for `write`."""

@@ -51,6 +51,7 @@ class Registration:
         self.key, self.subscribers, self.drain_window = key, subscribers, drain
         self.entry, self.follow = Entry(ttl), Follow(ttl)
         self.phase = SERVING
+        self.is_held = False  # it gets its lease, but does not write its key; only before the first step
         self.is_paused = False  # by an operator; when it changes, the owner amends the value before the next step
         self.key_call: Optional[Call] = None
         self._refusal = ""
@@ -93,7 +94,7 @@ class Registration:
         """Writes `value`, which has the state "draining", and leaves after `window` seconds at the latest."""
         if self.phase != SERVING:
             return
-        if self.entry.state == EntryState.ABSENT:
+        if self.entry.state == EntryState.ABSENT or self.is_held:
             self.leave(now)  # it was never registered
             return
         self.phase, self.drain_until, self.subscribers_at = DRAINING, now + window, now
@@ -241,12 +242,16 @@ class Registration:
             self.leave(now)
         if self.entry.state != EntryState.ABSENT:
             self.entry.lease.send_due(session, now)
+        if self.is_held:
+            return
         self._send_key_request(session, now)
         self.follow.report(self.entry, session, now)
         if self._may_poll_subscribers() and now >= self.subscribers_at:
             self._poll_subscribers(session, now)
 
     def deadline(self, now: float) -> float:
+        if self.is_held and self.entry.state != EntryState.ABSENT:
+            return self.entry.lease.deadline(now)
         drain_until = self.drain_until if self.phase == DRAINING else math.inf
         subscribers_at = self.subscribers_at if self._may_poll_subscribers() else math.inf
         return min(self.entry.deadline(now), self.follow.deadline(self.entry), drain_until, subscribers_at)

@@ -16,7 +16,7 @@ import zmq
 from zmq.utils import z85
 
 from . import _checks
-from ._binding import Key, check_key
+from ._binding import Binding, Key, check_key
 from ._checks import refuse
 from ._engine import Engine, clock
 from ._failing import STREAK
@@ -65,7 +65,7 @@ def remaining_time() -> float:
 
 
 def caller() -> Optional[str]:
-    """In a handler of `serve(secure=True)`, returns the name of the user who sent the request. Otherwise, None."""
+    """In a handler of a secured worker, returns the name of the user who sent the request. Otherwise, None."""
     return current_job.get().user
 
 
@@ -135,6 +135,7 @@ class Server:
         self._name, self._handler = name, handler
         self._has_secret_key, self._has_allowlist = bool(secret_key), allowed is not None
         self._guard: Optional[Guard] = None
+        self._binding: Optional[Binding] = None
         self._pid = os.getpid()
         self._release_signal: Callable[[], object] = lambda: None
         self.core = ServeCore(check_name("name", name), _checks.whole("concurrency", concurrency, 1),
@@ -163,11 +164,9 @@ class Server:
     def protect(self, engine: Engine, secure: Optional[bool]) -> Extras:
         """Applies the option `secure` before the socket is bound. Returns what the worker adds to its registration."""
         self.core.failing.wake = engine.wake
-        if not is_secure(secure, self._has_secret_key):
+        # Only a credentials file proves that the cluster runs with --secret. Other keys may be the operator's own.
+        if not is_secure(secure, self._has_secret_key, bool(engine.rotation.credentials().path)):
             is_open = bool(engine.sockets.keys) and not self._has_allowlist
-            if is_open:
-                logger.warning("the worker of %s accepts any caller; set QUORAL_SECURE_WORKERS=true or pass "
-                               "secure=True to let the cluster's roles decide", self._name)
             return Extras(is_open=is_open, is_failing=self._is_failing, has_stats=True, reads_headers=True)
         if self._has_secret_key:
             raise refuse("secure cannot be combined with secret_key or allowed_keys")
@@ -175,6 +174,11 @@ class Server:
         self._guard = Guard(engine, self._name, self.socket)
         self.core.user_of = self._guard.user_of
         return Extras(self._guard.public_key, is_failing=self._is_failing, has_stats=True, reads_headers=True)
+
+    def new_binding(self, engine: Engine, bind: Optional[str], address: Optional[str], secret_key: Key) -> Binding:
+        """Call this after `protect`, because an unsecured worker may stay on loopback."""
+        self._binding = Binding(engine, bind, address, secret_key, may_confine=not self._guard)
+        return self._binding
 
     def _is_failing(self, now: float) -> Tuple[bool, float]:
         """Runs on the client's thread, so it also notices a handler that blocks the event loop."""
@@ -233,6 +237,8 @@ class Server:
         """
         if has_waited and now < self._empty_at + 2 * TICK:
             self._empty_at = now
+        if self._binding and self._binding.must_widen:
+            self._binding.widen(self.socket)
         state = self._worker._state()
         if state < GONE or not self.core.is_draining:
             self._active_at = now

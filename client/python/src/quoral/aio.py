@@ -254,17 +254,19 @@ class Client(AsyncScoped):
 
         See quoral.Client.bind for the arguments, and `serve` for `exit_timeout`.
         """
-        return Opening(self._bind(check_socket(socket), name, bind, address, zone, secret_key, stop, **options))
+        return Opening(self._bind(Binding, check_socket(socket), name, bind, address, zone, secret_key, stop,
+                                  **options))
 
-    async def _bind(self, socket: Any, name: str, bind: Optional[str] = None, address: Optional[str] = None,
-                    zone: Optional[str] = None, secret_key: Key = "", stop: Optional[_worker.Stop] = None,
-                    exit_timeout: Optional[float] = _worker.EXIT_TIMEOUT, **options: Any) -> Worker:
+    async def _bind(self, new_binding: Callable[..., Binding], /, socket: Any, name: str, bind: Optional[str] = None,
+                    address: Optional[str] = None, zone: Optional[str] = None, secret_key: Key = "",
+                    stop: Optional[_worker.Stop] = None, exit_timeout: Optional[float] = _worker.EXIT_TIMEOUT,
+                    **options: Any) -> Worker:
         _worker.check_worker(socket, stop)
         limit = math.inf if exit_timeout is None else _checks.seconds("exit_timeout", exit_timeout)
         if stop is not None and limit not in (_worker.EXIT_TIMEOUT, math.inf):
             raise _checks.refuse("exit_timeout applies after a signal, so it cannot be combined with stop")
         options = with_zone(options, zone)
-        binding = await in_thread(lambda: Binding(self._engine, bind, address, secret_key))
+        binding = await in_thread(lambda: new_binding(self._engine, bind, address, secret_key))
         options = binding.extend(options, socket, name)
         return binding.register(
             socket, lambda public: Worker(socket, self.service(name, public, **options), stop, limit))
@@ -299,7 +301,8 @@ class Client(AsyncScoped):
         server = Server(name, handler, secret_key, allowed_keys, concurrency, stats)
         try:
             options["_extras"] = server.protect(self._engine, secure)
-            async with await self._bind(server.socket, name, secret_key=secret_key, **options) as worker:
+            async with await self._bind(server.new_binding, server.socket, name, secret_key=secret_key,
+                                        **options) as worker:
                 with server.serving(worker._worker, "drain" in options):
                     await TaskLoop(server).run()
         finally:

@@ -390,11 +390,16 @@ class Client(Scoped):
         SIGTERM and SIGINT drain the instance. With `stop`, an Event, signals are left alone and setting the event
         drains it; this is required outside the main thread. The other options are those of `Client.service`.
         """
+        return self._bind(Binding, socket, name, bind, address, zone, secret_key, stop, **options)
+
+    def _bind(self, new_binding: Callable[..., Binding], /, socket: zmq.Socket[Any], name: str,
+              bind: Optional[str] = None, address: Optional[str] = None, zone: Optional[str] = None,
+              secret_key: Key = "", stop: Optional[Stop] = None, **options: Any) -> Worker:
         check_worker(check_socket(socket), stop)
         options = with_zone(options, zone)
         if not options.get("applies_itself"):
             self._engine.await_loads()  # before the socket accepts any request
-        binding = Binding(self._engine, bind, address, secret_key)
+        binding = new_binding(self._engine, bind, address, secret_key)
         options = binding.extend(options, socket, name)
         return binding.register(socket, lambda public: Worker(socket, self.service(name, public, **options), stop))
 
@@ -418,10 +423,13 @@ class Client(Scoped):
         `stats`. `quoral.remaining_time` tells the handler how long its caller still waits. A plain REQ or DEALER caller
         gets no reply after an error. SystemExit ends the worker only if a signal handler has raised it.
 
-        With `secure`, requests are encrypted, only users with the right to call `name` are accepted, and
-        `quoral.caller` returns the user. Error is raised if the cluster has no secret or refuses this worker.
-        Alternatively, `allowed_keys` lists the CURVE public keys of the clients that may connect. Without `secret_key`,
-        `secure` defaults to the environment variable QUORAL_SECURE_WORKERS.
+        A client's credentials file secures the worker: requests are encrypted, only users with the right to call `name`
+        are accepted, and `quoral.caller` returns the user. Error is raised if the cluster refuses this worker.
+        `secure`, or else the environment variable QUORAL_SECURE_WORKERS, turns that on or off. With `secret_key`, it is
+        off, and `allowed_keys` may list the CURVE public keys of the clients that may connect.
+
+        Without `bind` and `address`, an unsecured worker listens only on loopback if the client's endpoints and all the
+        members' advertised URLs are loopback.
 
         The other options are those of `Client.bind`, except `applies_itself`. Unless you pass `drain`, a drain ends
         after five seconds without a job, if no caller is connected.
@@ -434,7 +442,7 @@ class Client(Scoped):
         try:
             options["_extras"] = server.protect(self._engine, secure)
             self._engine.end_holds()  # this thread assigns no more variables, and the handler needs its caches
-            with self.bind(server.socket, name, secret_key=secret_key, **options) as worker:
+            with self._bind(server.new_binding, server.socket, name, secret_key=secret_key, **options) as worker:
                 with server.serving(worker, "drain" in options):
                     if concurrency == 1:
                         InlineLoop(server).run()

@@ -138,6 +138,7 @@ class Service(Part):
         self._registration = Registration(_instance.prefix(name) + self.instance.encode(),
                                           _checks.whole("ttl", ttl, 1, TTL_MAX), _instance.subscribers(name),
                                           _checks.seconds("drain", drain))
+        self._registration.is_held = _extras.may_register is not None
         if self._follows:  # register as unready until the followed keys are applied
             self._registration.follow.initial_value = self._encode(self._value)
         if is_ready is None:
@@ -170,6 +171,10 @@ class Service(Part):
         extras, registration = self._extras, self._registration
         if registration.state >= ServiceState.DRAINING:
             return math.inf
+        hold_at = math.inf
+        if extras.may_register and registration.is_held and registration.entry.lease.id:
+            may_register, hold_at = extras.may_register(now)
+            registration.is_held = not may_register
         address, address_at = extras.address(now) if extras.address else (self._value.address, math.inf)
         is_failing, failing_at = extras.is_failing(now) if extras.is_failing else (False, math.inf)
         was_paused, self._is_paused = self._is_paused, registration.is_paused
@@ -181,7 +186,7 @@ class Service(Part):
                 registration.follow.initial_value = self._encode(self._value._replace(state="unready"))
             if registration.state != ServiceState.WAITING:
                 registration.amend(self._encode(self._value))
-        return min(address_at, failing_at)
+        return min(hold_at, address_at, failing_at)
 
     def _set_state(self, state: str) -> None:
         if self._registration.entry.value_number or self._registration.follow.value is not None:
