@@ -4,6 +4,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/text/redact.h"
 #include "base/time/clock_shell.h"
 #include "base/text/go_quote.h"
 #include "base/text/go_value.h"
@@ -104,13 +105,20 @@ static int refuse_empty_paths(cli_t *self)
     return 0;
 }
 
+static void print_redacted(const char *text, FILE *out)
+{
+    char *shown = redact(text);
+    fputs(shown, out);
+    free(shown);
+}
+
 static void print_setting(const cli_flag_t *flag, FILE *out)
 {
     char text[GO_DURATION_BYTES];
     switch (flag->def->kind) {
     case FLAG_BOOL: fputs(flag->yes ? "true" : "false", out); break;
     case FLAG_INT: fprintf(out, "%lld", (long long)flag->number); break;
-    case FLAG_STRING: fputs(flag->text, out); break;
+    case FLAG_STRING: print_redacted(flag->text, out); break;
     case FLAG_DURATION:
         go_format_duration(flag->number, text);
         fputs(text, out);
@@ -119,7 +127,8 @@ static void print_setting(const cli_flag_t *flag, FILE *out)
     case FLAG_STRINGS:
         fputc('[', out);
         for (size_t i = 0; i < flag->strings.n; i++) {
-            fprintf(out, "%s%s", i > 0 ? "," : "", flag->strings.items[i]);
+            fputs(i > 0 ? "," : "", out);
+            print_redacted(flag->strings.items[i], out);
         }
         fputc(']', out);
         break;

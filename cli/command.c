@@ -6,6 +6,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/text/redact.h"
 #include "base/xalloc.h"
 
 const command_t *command_last(const command_path_t *path)
@@ -119,7 +120,9 @@ static char *unknown_command(const command_path_t *path, const char *name)
     char *text = NULL;
     size_t size = 0;
     FILE *out = open_memstream(&text, &size);
-    fprintf(out, "unknown command \"%s\" for \"", name);
+    char *shown = redact_unknown(name);
+    fprintf(out, "unknown command \"%s\" for \"", shown);
+    free(shown);
     for (size_t i = 0; i < path->n; i++) {
         fprintf(out, "%s%s", i > 0 ? " " : "", path->items[i]->name);
     }

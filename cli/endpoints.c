@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "base/text/redact.h"
 #include "base/xalloc.h"
 #include "cli/environment.h"
 #include "cli/local_member.h"
@@ -66,15 +67,25 @@ const char *endpoints_choose_url(const Etcdserverpb__Member *member)
     return best;
 }
 
+/* Does for a default what flags_set does for a flag. `variable` is the list's source, unless that is unset. */
+static int check_default(cli_t *cli, const char *list, const char *variable)
+{
+    const char *problem = redact_check_addresses(list);
+    const char *source = environment_get(cli->env, variable) ? variable : "the credentials file";
+    return problem ? cli_fail(cli, EXIT_BAD_ARGS, "%s: %s", source, problem) : EXIT_DONE;
+}
+
 /* Client endpoints from a source of higher precedence leave the flag unset, so that those members are asked. */
-static void apply_native_default(cli_t *cli, bool has_flag, bool overrides_file)
+static int apply_native_default(cli_t *cli, bool has_flag, bool overrides_file)
 {
     cli_flag_t *flag = flags_find(&cli->flags, "native-endpoints", strlen("native-endpoints"));
     const char *value = environment_get(cli->env, NATIVE_ENDPOINTS_VARIABLE);
     value = value || overrides_file ? value : cli->credentials.native_endpoints;
     if (flag && !flag->changed && !has_flag && value) {
         free(flags_set(flag, value));
+        return check_default(cli, value, NATIVE_ENDPOINTS_VARIABLE);
     }
+    return EXIT_DONE;
 }
 
 /* Returns whether the command uses only the ZeroMQ port, and the user has chosen the addresses. */
@@ -103,11 +114,13 @@ int endpoints_apply_defaults(cli_t *cli)
                     "QUORALCTL_ENDPOINTS is set\n",
                     cli->err);
     }
-    apply_native_default(cli, flag->changed && !has_ctl_variable,
-                         variable || has_ctl_variable || local);
+    code = code ? code
+                : apply_native_default(cli, flag->changed && !has_ctl_variable,
+                                       variable || has_ctl_variable || local);
     cli->has_local_member = local != NULL;
     cli->has_default_endpoints = !flag->changed;
     if (!flag->changed && value) {
+        code = code ? code : check_default(cli, value, "QUORAL_ENDPOINTS");
         strings_deinit(&flag->strings);
         strings_add(&flag->strings, value);
         flag->changed = true;

@@ -124,7 +124,8 @@ static void warn_unknown(const flag_def_t *const *tables, char *const *env, bool
         for (size_t p = 0; p < PREFIXES_N; p++) {
             if (strncmp(*env, prefixes[p], strlen(prefixes[p])) == 0 &&
                 !is_known(*env, strcspn(*env, "="), tables, watch_variables)) {
-                fprintf(err, "Warning: unrecognized environment variable %s\n", *env);
+                fprintf(err, "Warning: unrecognized environment variable %.*s\n",
+                        (int)strcspn(*env, "="), *env);
             }
         }
     }

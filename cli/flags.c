@@ -6,6 +6,8 @@
 
 #include "base/text/go_quote.h"
 #include "base/text/go_value.h"
+#include "base/text/redact.h"
+#include "base/text/text.h"
 #include "base/text/units.h"
 #include "base/xalloc.h"
 #include "cli/go_csv.h"
@@ -104,8 +106,19 @@ static bool set_with_unit(cli_flag_t *flag, const char *value)
     return strstr(flag->def->name, "-bytes") && units_parse_size(value, &flag->number);
 }
 
+static bool takes_addresses(const flag_def_t *def)
+{
+    return text_ends_with(def->name, "endpoints") || text_ends_with(def->name, "-urls") ||
+           strcmp(def->name, "initial-cluster") == 0 ||
+           (strcmp(def->name, "from") == 0 && def->kind == FLAG_STRINGS);
+}
+
 char *flags_set(cli_flag_t *flag, const char *value)
 {
+    const char *problem = takes_addresses(flag->def) ? redact_check_addresses(value) : NULL;
+    if (problem != NULL) {
+        return xstrdup(problem);
+    }
     const char *function = NULL;
     const char *reason = NULL;
     char *error = NULL;
@@ -133,6 +146,9 @@ char *flags_set(cli_flag_t *flag, const char *value)
     }
     if (error == NULL) {
         flag->changed = true;
+    } else if (redact_applies(value)) { /* Go's errors quote the value, or pieces of it */
+        free(error);
+        error = xstrdup("invalid syntax");
     }
     return error;
 }
@@ -173,7 +189,7 @@ static char *set_named(cli_flag_t *flag, const char *value)
     free(name);
     free(quoted);
     free(reason);
-    return error;
+    return redact_in(error, value, NULL);
 }
 
 /* What is left of the command line. */
@@ -194,12 +210,29 @@ static int fail(char **error_p, char *error)
     return error == NULL ? 0 : FLAGS_ERROR;
 }
 
+static int fail_unknown(char **error_p, const char *problem, const char *word)
+{
+    char *shown = redact_unknown(word);
+    *error_p = xasprintf("%s: %s", problem, shown);
+    free(shown);
+    return FLAGS_ERROR;
+}
+
+/* The other letters may be a password, as in -pSECRET, so they are shown only if they spell a flag. */
+static char *unknown_shorthand(const flags_t *self, const char *letters)
+{
+    size_t size = strcspn(letters, "=");
+    size = flags_find(self, letters, size) != NULL ? size : 1;
+    return xasprintf("unknown shorthand flag: '%c' in -%.*s%s", *letters, (int)size, letters,
+                     letters[size] != 0 ? REDACT_MASK : "");
+}
+
 /* --name, --name=value, --name value */
 static int parse_long(flags_t *self, const char *arg, rest_t *rest, char **error_p)
 {
     const char *name = arg + 2;
     if (name[0] == '-' || name[0] == '=') {
-        return fail(error_p, xasprintf("bad flag syntax: %s", arg));
+        return fail_unknown(error_p, "bad flag syntax", arg);
     }
     size_t size = strcspn(name, "=");
     cli_flag_t *flag = flags_find(self, name, size);
@@ -207,7 +240,10 @@ static int parse_long(flags_t *self, const char *arg, rest_t *rest, char **error
         if (size == 4 && memcmp(name, "help", 4) == 0) {
             return FLAGS_HELP;
         }
-        return fail(error_p, xasprintf("unknown flag: --%.*s", (int)size, name));
+        char *word = xasprintf("--%.*s", (int)size, name);
+        int rc = fail_unknown(error_p, "unknown flag", word);
+        free(word);
+        return rc;
     }
     if (name[size] == '=') {
         return fail(error_p, set_named(flag, name + size + 1));
@@ -227,9 +263,7 @@ static int parse_short(flags_t *self, const char *arg, rest_t *rest, char **erro
     for (const char *c = arg + 1; *c != 0; c++) {
         cli_flag_t *flag = flags_find_shorthand(self, *c);
         if (flag == NULL) {
-            return *c == 'h'
-                       ? FLAGS_HELP
-                       : fail(error_p, xasprintf("unknown shorthand flag: '%c' in -%s", *c, c));
+            return *c == 'h' ? FLAGS_HELP : fail(error_p, unknown_shorthand(self, c));
         }
         const char *value = NULL;
         if (c[1] == '=' && c[2] != 0) {

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/text/redact.h"
 #include "base/xalloc.h"
 #include "base/text/go_quote.h"
 #include "messages/errors.h"
@@ -11,7 +12,7 @@
 void hint_values(FILE *err, const flags_t *flags, const char *name)
 {
     const cli_flag_t *flag = flags_find(flags, name, strlen(name));
-    char *quoted = go_quoted(flag->text, strlen(flag->text));
+    char *quoted = redact_in(go_quoted(flag->text, strlen(flag->text)), flag->text, NULL);
     fprintf(err, "Warning: %s is not a valid value for --%s (%s)\n", quoted, name,
             flag->def->usage);
     free(quoted);
@@ -19,7 +20,7 @@ void hint_values(FILE *err, const flags_t *flags, const char *name)
 
 void hint_scheme(FILE *err, const char *url)
 {
-    if (strstr(url, "://") != NULL) {
+    if (strstr(url, "://") != NULL || redact_check_addresses(url) != NULL) {
         return;
     }
     char *completed = xasprintf("http://%s", url + strspn(url, " "));
@@ -55,7 +56,7 @@ void hint_partial_hash(FILE *err, const char *path)
 
 void hint_unknown_member(FILE *err, const char *text)
 {
-    char *quoted = go_quoted(text, strlen(text));
+    char *quoted = redact_in(go_quoted(text, strlen(text)), text, NULL);
     fprintf(err, "Warning: %s is not the name of a member; see \"member list\"\n", quoted);
     free(quoted);
 }

@@ -5,18 +5,57 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/text/redact.h"
+#include "base/xalloc.h"
 #include "cli/cli.h"
 #include "cli/hints.h"
 
+static bool is_long_flag(const char *word)
+{
+    return word[0] == '-' && word[1] == '-' && word[2] >= 'a' && word[2] <= 'z';
+}
+
+/* Redacts the value of NAME=VALUE. Takes the message. */
+static char *redact_value(char *message, const char *setting)
+{
+    size_t len = strcspn(setting, "=");
+    char *name = xstrndup(setting, len);
+    message = setting[len] ? redact_in(message, setting + len + 1, name) : message;
+    free(name);
+    return message;
+}
+
+/* Any argument or variable can be a misplaced secret, and hundreds of errors repeat one. Takes the message. */
+static char *redact_input(const cli_t *self, char *message)
+{
+    for (size_t i = 1; i < self->argc; i++) {
+        const char *word = self->argv[i];
+        const char *before = self->argv[i - 1];
+        char *place = is_long_flag(before) && !strchr(before, '=')
+                          ? xasprintf("the argument after %s", before)
+                          : xasprintf("argument %zu", i);
+        message =
+            is_long_flag(word) ? redact_value(message, word) : redact_in(message, word, place);
+        free(place);
+    }
+    for (char *const *env = self->env; env && *env; env++) {
+        if (strncmp(*env, "QUORAL", strlen("QUORAL")) == 0 ||
+            strncmp(*env, "ETCD", strlen("ETCD")) == 0) {
+            message = redact_value(message, *env);
+        }
+    }
+    return message;
+}
+
 int cli_fail(cli_t *self, int code, const char *format, ...)
 {
-    fflush(self->out);
-    fputs("Error: ", self->err);
     va_list args;
     va_start(args, format);
-    vfprintf(self->err, format, args);
+    char *message = redact_input(self, xvasprintf(format, args));
     va_end(args);
-    fputc('\n', self->err);
+    fflush(self->out);
+    fprintf(self->err, "Error: %s\n", message);
+    free(message);
     return code;
 }
 

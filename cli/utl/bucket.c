@@ -48,6 +48,11 @@ static const char *remote_suffix(const bucket_t *self)
     return self->identity ? AGE_SUFFIX : "";
 }
 
+int bucket_name_len(const bucket_t *self)
+{
+    return (int)strcspn(self->remote, ",");
+}
+
 /* ---- listing ---- */
 
 /* A year of increments has about six million names. */
@@ -121,9 +126,9 @@ char *bucket_list(const bucket_t *self, catalog_t *catalog)
     char *error = is_listed ? bucket_read_listing(listing, remote_suffix(self), catalog)
                   : rc
                       ? xasprintf("cannot run rclone: %s; check that it is installed", strerror(rc))
-                      : xasprintf("rclone cannot list %s; check its error above, and that "
+                      : xasprintf("rclone cannot list %.*s; check its error above, and that "
                                   "RCLONE_CONFIG names your rclone.conf",
-                                  self->remote);
+                                  bucket_name_len(self), self->remote);
     (void)fclose(listing);
     return error;
 }

@@ -13,6 +13,9 @@ typedef struct {
     bool has_failed;      /* rclone or age has printed an error about some file */
 } bucket_t;
 
+/* How much of `remote` a message may show. In rclone's connection strings, access keys follow a comma. */
+int bucket_name_len(const bucket_t *self);
+
 /* Reads one name per line, and takes those that end with `suffix`, without it. Fails if none is a backup's. */
 char *bucket_read_listing(FILE *in, const char *suffix, catalog_t *catalog);
 char *bucket_list(const bucket_t *self, catalog_t *catalog);

@@ -241,8 +241,8 @@ static int run_fetch(cli_t *cli, const strings_t *args)
     error = error ? error : bucket_list(&bucket, &all);
     if (!error && all.count && !*all.chains->history) {
         error = xasprintf(
-            "%s is the folder of one history; pass its parent, and name it with --history",
-            bucket.remote);
+            "%.*s is the folder of one history; pass its parent, and name it with --history",
+            bucket_name_len(&bucket), bucket.remote);
     }
     error =
         error ? error : choose_history(&all, at, flags_string(&cli->flags, "history"), &history);

@@ -2,6 +2,7 @@
  * 1. Every stream is in `streams`; it is on a connection exactly when call.stream_id > 0.
  * 2. waiting_n counts those that are on none.
  * 3. Callbacks run only from grpc_client_process; a stream is freed right after its on_done. */
+#include "base/text/redact.h"
 #include "client/grpc/grpc_client.h"
 
 #include <assert.h>
@@ -453,9 +454,11 @@ static char *add_endpoint(grpc_client_t *self, const char *text)
 {
     grpc_endpoint_t endpoint;
     char *error = NULL;
-    int rc = grpc_endpoint_parse(text, &endpoint);
-    if (rc != 0) {
-        return xasprintf("invalid endpoint \"%s\": %s", text, grpc_endpoint_reason(rc));
+    const char *problem = redact_check_addresses(text);
+    int rc = problem ? 0 : grpc_endpoint_parse(text, &endpoint);
+    if (problem || rc != 0) {
+        problem = problem ? problem : grpc_endpoint_reason(rc);
+        return redact_in(xasprintf("invalid endpoint \"%s\": %s", text, problem), text, NULL);
     }
     endpoint.security = security_of(self, &endpoint);
     if (endpoint.security == GRPC_SECURITY_TLS) {

@@ -352,8 +352,12 @@ json_read_t json_read_message(slice_t *text, const ProtobufCMessageDescriptor *t
     buf_deinit(&marked.text);
     if (!value) {
         bool is_truncated = json_error_code(&problem) == json_error_premature_end_of_input;
-        buf_printf(error, is_truncated ? "unexpected EOF" : "invalid JSON, line %d: %s",
-                   problem.line, problem.text);
+        char *excerpt = strstr(problem.text, " near '"); /* may be a password */
+        if (excerpt) {
+            *excerpt = '\0';
+        }
+        buf_printf(error, is_truncated ? "unexpected EOF" : "invalid JSON, line %d, column %d: %s",
+                   problem.line, problem.column, problem.text);
         return is_truncated ? JSON_READ_MORE : JSON_READ_REFUSED;
     }
     size_t start = wire->len;

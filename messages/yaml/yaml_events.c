@@ -7,6 +7,8 @@
 #include "messages/limits.h"
 #include "messages/yaml/yaml_diagnose.h"
 
+#define QUOTE_THE_STAR ": put text that begins with * in quotes"
+
 /* An anchor's events are recorded[begin] up to, but not including, recorded[end]. */
 typedef struct {
     char *name;
@@ -84,7 +86,7 @@ static char *explain_syntax_error(const yaml_events_t *self)
         buf_printf(&text, " that begins in line %zu", parser->context_mark.line + 1);
     }
     if (strcmp(context, "while scanning an alias") == 0) {
-        buf_text(&text, ": put text that begins with * in quotes");
+        buf_text(&text, QUOTE_THE_STAR);
     }
     return buf_take_text(&text);
 }
@@ -99,7 +101,8 @@ static const char *anchor_of(const yaml_event_t *event)
     }
 }
 
-/* If a name is defined twice, the later definition applies. */
+/* If a name is defined twice, the later definition applies. Errors omit the name, because it may be a password that
+ * begins with * and lacks its quotes. */
 static char *begin_replay(yaml_events_t *self, const char *name, size_t line)
 {
     for (size_t i = self->anchor_count; i-- > 0;) {
@@ -107,11 +110,10 @@ static char *begin_replay(yaml_events_t *self, const char *name, size_t line)
         if (strcmp(anchor->name, name) == 0) {
             self->replay_next = anchor->begin;
             self->replay_end = anchor->end;
-            return anchor->end ? NULL
-                               : xasprintf("line %zu: anchor '%s' contains itself", line, name);
+            return anchor->end ? NULL : xasprintf("line %zu: an anchor contains itself", line);
         }
     }
-    return xasprintf("line %zu: unknown anchor '%s' referenced", line, name);
+    return xasprintf("line %zu: unknown anchor referenced" QUOTE_THE_STAR, line);
 }
 
 static yaml_item_tag_t tag_of(const yaml_char_t *tag, const char *default_tag)

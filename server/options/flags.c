@@ -8,6 +8,8 @@
 #include "base/text/go_quote.h"
 #include "base/text/go_value.h"
 #include "base/text/confusable.h"
+#include "base/text/redact.h"
+#include "base/text/text.h"
 #include "base/text/units.h"
 #include "base/xalloc.h"
 #include "server/options/founders.h"
@@ -199,11 +201,27 @@ static bool tolerates_damage(flag_t flag)
            flag != FLAG_INITIAL_CLUSTER;
 }
 
+char *flag_redact(flag_t flag, const char *text)
+{
+    bool is_secret = flag == FLAG_DISCOVERY_USER || flag == FLAG_DISCOVERY_PASSWORD ||
+                     flag == FLAG_DISCOVERY_TOKEN || flag == FLAG_AUTH_TOKEN;
+    return is_secret ? xstrdup(REDACTED) : redact(text);
+}
+
+static bool takes_addresses(flag_t flag)
+{
+    return text_ends_with(flag_info(flag)->name, "-urls") || flag == FLAG_INITIAL_CLUSTER ||
+           flag == FLAG_JOIN || flag == FLAG_LISTEN_DNS || flag == FLAG_EXTRA_NAMES;
+}
+
 char *flag_set_put(flag_set_t *self, flag_t flag, const char *text)
 {
     const flag_info_t *info = flag_info(flag);
     flag_value_t *value = &self->values[flag];
-    char *error = tolerates_damage(flag) ? NULL : flag_find_damage(flag, text);
+    const char *problem = takes_addresses(flag) ? redact_check_addresses(text) : NULL;
+    char *error = problem                  ? xstrdup(problem)
+                  : tolerates_damage(flag) ? NULL
+                                           : flag_find_damage(flag, text);
     if (error) {
         return error;
     }

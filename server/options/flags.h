@@ -96,6 +96,9 @@ bool flag_has_value(const flag_set_t *self, flag_t flag, const char *text);
  * the text. */
 char *flag_find_damage(flag_t flag, const char *text);
 
+/* Returns the value as a message may show it. The caller frees it. */
+char *flag_redact(flag_t flag, const char *text);
+
 /* The help texts. */
 void flags_print_synopsis(buf_t *out);
 void flags_print_usage(buf_t *out);

@@ -3,6 +3,7 @@
 
 #include "base/text/go_quote.h"
 #include "base/text/confusable.h"
+#include "base/text/redact.h"
 #include "base/xalloc.h"
 #include "server/options/gates.h"
 #include "server/options/options_suggest.h"
@@ -43,6 +44,14 @@ static int put(flag_set_t *flags, flag_t flag, const char *value, char **message
                      : xasprintf("invalid value %s for flag -%s: %s", quoted, info->name, error);
     free(quoted);
     free(error);
+    return refuse(redact_in(line, value, NULL), message);
+}
+
+static int refuse_word(const char *problem, const char *word, const char *hint, char **message)
+{
+    char *shown = redact_unknown(word);
+    char *line = xasprintf("%s: %s%s", problem, shown, hint);
+    free(shown);
     return refuse(line, message);
 }
 
@@ -50,11 +59,14 @@ static int refuse_unknown(slice_t name, char **message)
 {
     const confusable_t *trap = confusable_find(name);
     const char *meant = trap ? NULL : options_suggest_flag(name);
-    const char *hint = trap ? ": it contains " : meant ? ": did you mean --" : "";
-    const char *word = trap ? trap->name : meant ? meant : "";
-    return refuse(xasprintf("flag provided but not defined: -%.*s%s%s", (int)name.len,
-                            (const char *)name.data, hint, word),
-                  message);
+    char *hint = trap    ? xasprintf(": it contains %s", trap->name)
+                 : meant ? xasprintf(": did you mean --%s", meant)
+                         : xstrdup("");
+    char *word = xasprintf("-%.*s", (int)name.len, (const char *)name.data);
+    int code = refuse_word("flag provided but not defined", word, hint, message);
+    free(word);
+    free(hint);
+    return code;
 }
 
 /* etcd still accepts and ignores these flags of its first versions. Like booleans, they take a value only after "=".
@@ -93,7 +105,7 @@ static int parse_flag(flag_set_t *flags, int argc, char *const *argv, int *next,
     const char *name = word + (word[1] == '-' ? 2 : 1);
     (*next)++;
     if (*name == '-' || *name == '=') {
-        return refuse(xasprintf("bad flag syntax: %s", word), message);
+        return refuse_word("bad flag syntax", word, "", message);
     }
     size_t len = strcspn(name, "=");
     const char *value = name[len] == '=' ? name + len + 1 : NULL;

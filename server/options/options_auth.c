@@ -16,11 +16,6 @@ typedef struct {
 } token_option_t;
 enum { SIGN_METHOD, SECRET_KEY, PUBLIC_KEY, TTL, OPTION_COUNT };
 
-static char *invalid(const char *text, const char *reason)
-{
-    return xasprintf("--auth-token: auth: invalid auth options: %.200s: %s", text, reason);
-}
-
 static void warn_unknown(options_t *self, const char *name)
 {
     options_note(self, LEVEL_WARN, "unknown JWT options", LOG_FIELDS(log_text("key", name)));
@@ -89,7 +84,8 @@ static char *check_token(const char *text, options_t *self)
         free(options[i].value);
     }
     free(copy);
-    return reason ? invalid(text, reason) : NULL;
+    /* The flag's name invites a token, and priv-key a key, so the text is not repeated. */
+    return reason ? xasprintf("--auth-token: auth: invalid auth options: %s", reason) : NULL;
 }
 
 char *options_check_auth(const flag_set_t *flags, options_t *self)

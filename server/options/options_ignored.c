@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/text/go_quote.h"
+#include "base/text/redact.h"
 #include "base/xalloc.h"
 #include "server/options/options_keys.h"
 #include "server/options/options_suggest.h"
@@ -13,7 +14,9 @@
 void options_warn_of_key(options_t *options, const char *text, const char *section, const char *key,
                          size_t line, const log_field_t *hint)
 {
-    char *name = section ? xasprintf("%s.%s", section, key) : xstrdup(key);
+    char *shown = redact_unknown(key);
+    char *name = section ? xasprintf("%s.%s", section, shown) : xstrdup(shown);
+    free(shown);
     options_note(options, LEVEL_WARN, text,
                  LOG_FIELDS(log_text("key", name), log_u64("line", line), log_list(hint)));
     free(name);
@@ -179,7 +182,9 @@ static bool is_obsolete(const char *key)
 static char *explain_unknown(const ignored_key_t *ignored, const char *nearest)
 {
     const char *section = ignored->section;
-    char *quoted = quoted_as_typed(ignored->key);
+    char *shown = redact_unknown(ignored->key);
+    char *quoted = quoted_as_typed(shown);
+    free(shown);
     char *error = xasprintf("line %zu: there is no key %s %s%s%s%s", ignored->line, quoted,
                             section ? "in " : "at the top level", section ? section : "",
                             nearest ? ": did you mean " : "", nearest ? nearest : "");

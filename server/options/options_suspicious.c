@@ -76,7 +76,9 @@ static void check_value(const flag_set_t *flags, flag_t flag, options_t *self)
     if (!damage && !suspicion) {
         return;
     }
-    char *quoted = quoted_as_typed(value);
+    char *shown = flag_redact(flag, value);
+    char *quoted = quoted_as_typed(shown);
+    free(shown);
     char *text = xasprintf("--%s %s %s%s", flag_info(flag)->name, quoted,
                            suspicion ? suspicion : "is used literally: ", suspicion ? "" : damage);
     options_note(self, LEVEL_WARN, text, NULL);

@@ -6,6 +6,7 @@
 
 #include "base/text/go_quote.h"
 #include "base/text/go_value.h"
+#include "base/text/redact.h"
 #include "base/text/text_lines.h"
 #include "base/xalloc.h"
 #include "messages/yaml/yaml_diagnose.h"
@@ -78,7 +79,8 @@ static void put(config_reader_t *self, flag_t flag, const char *key, const char 
     self->options->places[flag] = (option_place_t){.key = key, .line = self->key_line};
     if (error) {
         char *quoted = quoted_as_typed(text);
-        fail(self, self->event.line, xasprintf("invalid value %s for %s: %s", quoted, key, error));
+        char *what = xasprintf("invalid value %s for %s: %s", quoted, key, error);
+        fail(self, self->event.line, redact_in(what, text, NULL));
         free(quoted);
         free(error);
     }

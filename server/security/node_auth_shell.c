@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/memory/secret.h"
+#include "base/text/redact.h"
 #include "base/xalloc.h"
 #include "server/options/options_shell.h"
 
@@ -13,7 +14,7 @@ static char *read_key(const char *path, buf_t *content)
         return NULL;
     }
     char *why = options_read_file(path, content);
-    char *error = why ? xasprintf("--auth-token: %s: %s", path, why) : NULL;
+    char *error = why ? redact_in(xasprintf("--auth-token: %s: %s", path, why), path, NULL) : NULL;
     free(why);
     buf_reserve(content, 1); /* an empty file must differ from no file */
     return error;

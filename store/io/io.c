@@ -217,12 +217,12 @@ int io_write_file(io_t *self, const char *path, slice_t content)
 int io_error(char **error, int rc, const char *format, ...)
 {
     assert(rc < 0);
-    char text[512];
     va_list args;
     va_start(args, format);
-    vsnprintf(text, sizeof text, format, args);
+    char *text = xvasprintf(format, args); /* whole, so that redact_in can find the input */
     va_end(args);
     char reason[128];
     *error = xasprintf("%s: %s", text, strerror_r(-rc, reason, sizeof reason));
+    free(text);
     return rc;
 }

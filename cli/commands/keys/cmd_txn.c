@@ -1,9 +1,12 @@
 /* txn: compares, requests if they hold, requests if they don't; each part ends with an empty line. */
+#include <ctype.h>
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 #include <unistd.h>
 
+#include "base/text/redact.h"
 #include "base/text/utf8.h"
 #include "base/xalloc.h"
 #include "cli/commands/commands.h"
@@ -77,6 +80,26 @@ static int read_line(cli_t *cli, char **line_p)
     return 0;
 }
 
+/* Reports an error that repeats the line, as etcdctl does, unless the line has a key's value. Takes the error. */
+static int refuse_line(cli_t *cli, const char *line, char *error)
+{
+    size_t len = strcspn(line, " \t)");
+    bool is_put = tolower((unsigned char)line[0]) == 'p';
+    if (is_put) {
+        len += strspn(line + len, " \t");
+        len += strcspn(line + len, " \t");
+    } else {
+        len += line[len] == ')';
+    }
+    if (line[len] == 0 || !(is_put || strncasecmp(line, "val", 3) == 0)) {
+        return cli_report(cli, EXIT_INVALID_INPUT, redact_in(error, line, NULL));
+    }
+    int code = cli_fail(cli, EXIT_INVALID_INPUT, "%.*s: %.*s " REDACT_MASK,
+                        (int)strcspn(error, ":"), error, (int)len, line);
+    free(error);
+    return code;
+}
+
 static int read_compares(cli_t *cli, Etcdserverpb__TxnRequest *txn)
 {
     for (;;) {
@@ -89,11 +112,13 @@ static int read_compares(cli_t *cli, Etcdserverpb__TxnRequest *txn)
         Etcdserverpb__Compare *compare = xmalloc(sizeof *compare);
         etcdserverpb__compare__init(compare);
         char *error = words_parse_compare(line, compare);
-        free(line);
         if (error != NULL) {
             hint_comparison(cli->err);
-            code = cli_report(cli, EXIT_INVALID_INPUT, error);
+            code = refuse_line(cli, line, error);
             etcdserverpb__compare__free_unpacked(compare, NULL);
+        }
+        free(line);
+        if (code != 0) {
             return code;
         }
         txn->compare = xrealloc(txn->compare, (txn->n_compare + 1) * sizeof(*txn->compare));
@@ -147,7 +172,7 @@ static int parse_op(cli_t *cli, put_ttl_t *ttl, const char *line, const strings_
         code = fill_op(cli, ttl, command_last(&path), &flags, &args, op);
         cli->in = in;
     } else {
-        code = cli_fail(cli, EXIT_INVALID_INPUT, "invalid txn request: %s", line);
+        code = refuse_line(cli, line, xasprintf("invalid txn request: %s", line));
     }
     free(error);
     flags_deinit(&flags);
@@ -164,7 +189,7 @@ static int read_op(cli_t *cli, put_ttl_t *ttl, const char *line, Etcdserverpb__R
     if (!words_split(line, &words)) {
         code = cli_fail(cli, EXIT_INVALID_INPUT, "invalid syntax");
     } else if (words.n < 2) {
-        code = cli_fail(cli, EXIT_INVALID_INPUT, "invalid txn compare request: %s", line);
+        code = refuse_line(cli, line, xasprintf("invalid txn compare request: %s", line));
     } else {
         Etcdserverpb__RequestOp *op = xmalloc(sizeof *op);
         etcdserverpb__request_op__init(op);

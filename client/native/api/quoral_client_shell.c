@@ -8,6 +8,7 @@
 #include <unistd.h>
 #include <zmq.h>
 
+#include "base/text/redact.h"
 #include "base/xalloc.h"
 #include "client/native/connection/client_credentials_shell.h"
 #include "client/native/connection/client_endpoints.h"
@@ -466,7 +467,8 @@ quoral_client_t *quoral_client_new_with_credentials(const quoral_client_options_
         return refuse(error_p, xstrdup("options is NULL"));
     }
     bool has_keys = options->server_key || options->public_key || options->secret_key;
-    if (!path && !has_keys) {
+    bool uses_variable = !path && !has_keys;
+    if (uses_variable) {
         path = secure_getenv(CREDENTIALS_VARIABLE);
     }
     quoral_client_options_t all = *options;
@@ -476,6 +478,11 @@ quoral_client_t *quoral_client_new_with_credentials(const quoral_client_options_
     if (path && path[0]) {
         error = has_keys ? xstrdup("pass either CURVE keys or credentials, not both")
                          : client_credentials_load(path, &file);
+        if (error && uses_variable) {
+            char *why = error;
+            error = xasprintf(CREDENTIALS_VARIABLE ": %s", why);
+            free(why);
+        }
         error = error ? error : client_credentials_keys(path, &file, &keys);
         all.server_key = keys.server;
         all.public_key = keys.public;

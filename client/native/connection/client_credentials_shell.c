@@ -6,6 +6,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/text/redact.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "net/credentials_file_shell.h"
@@ -84,12 +85,12 @@ char *client_credentials_load(const char *path, credentials_file_t *out)
 {
     struct stat info;
     *out = (credentials_file_t){0};
-    /* Container platforms offer secrets as variables, and an error that quoted this "path" would log the keys. */
-    if (strstr(path, "PRIVATE KEY")) {
-        return xstrdup("expected the path of a credentials file, but got its content");
+    bool exists = stat(path, &info) == 0;
+    if (!exists && redact_is_content(path)) {
+        return xstrdup("expected the path of a credentials file, but got its content or a key");
     }
-    return stat(path, &info) == 0 && S_ISDIR(info.st_mode) ? NULL
-                                                           : credentials_file_read(path, out);
+    char *error = exists && S_ISDIR(info.st_mode) ? NULL : credentials_file_read(path, out);
+    return error && !exists ? redact_in(error, path, NULL) : error;
 }
 
 char *client_credentials_keys(const char *path, const credentials_file_t *file,

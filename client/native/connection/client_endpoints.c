@@ -4,6 +4,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/text/redact.h"
 #include "base/xalloc.h"
 #include "messages/endpoint_list.h"
 
@@ -58,6 +59,10 @@ char *client_endpoints_parse(const char *list, char ***endpoints_p, size_t *coun
 {
     *endpoints_p = xcalloc(CLIENT_ENDPOINTS_MAX, sizeof **endpoints_p);
     *count = 0;
+    const char *problem = list ? redact_check_addresses(list) : NULL;
+    if (problem) {
+        return redact_in(xasprintf("endpoints \"%s\": %s", list, problem), list, NULL);
+    }
     slice_t text;
     while (list && endpoint_list_next(&list, &text)) {
         if (text.len >= ENDPOINT_BYTES_MAX || *count == CLIENT_ENDPOINTS_MAX) {

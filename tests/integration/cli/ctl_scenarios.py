@@ -127,7 +127,7 @@ def txn():
                 'mod("none") = "0"', 'val("none") != "x"', 'mod("a")  >  "0"', '  mod("a") > "0"  ',
                 'mod("a")> "0"', 'val(`a`) = `1`']
     wrong = ['mod', 'mod("a"', 'mod("a") > ', 'mod("a") > 0', 'foo("a") = "1"', 'mod("a") = "x"',
-             'mod(a) = "1"', 'val("a") "1"', 'mod("\\q") = "1"', 'mod ("a") = "1"', 'mod("a" ) = "1"']
+             'mod(a) = "1"', 'mod("a") "1"', 'mod("\\q") = "1"', 'mod ("a") = "1"', 'mod("a" ) = "1"']
     ops = ['get a', 'get a --prefix', 'get a b --limit 1', 'get a --rev={rev+1}', 'put x 1',
            'put x "two words"', "put x 'single <&> quotes'", 'put x "tab\\t\\u00e9\\x41"', 'put x 1 --prev-kv',
            'put x --ignore-value', 'del x', 'del x --prev-kv', 'del a --prefix', 'del a b --range',
@@ -146,7 +146,8 @@ def txn():
         a("txn", stdin="\nput d 1 --lease=123\n\n\n"),
     ]
     yield "txn compares", [a("put", "a", "1")] + [
-        a("txn", stdin=f"{c}\n\nget a\n\n\n") for c in compares + wrong]
+        a("txn", stdin=f"{c}\n\nget a\n\n\n") for c in compares + wrong
+    ] + [a("txn", stdin='val("a") "1"\n\n\n\n', differs="quoralctl does not repeat a value")]
     yield "txn requests", [a("put", "a", "1")] + [
         step for op in ops for step in [a("txn", stdin=f"\n{op}\n\n\n"),
                                         a("txn", "-w", "json", stdin=f"\n{op}\n\n\n")]

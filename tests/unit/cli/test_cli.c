@@ -288,7 +288,7 @@ TEST(errors_have_their_text_and_code)
 TEST(a_wrong_comparison_is_shown_a_right_one)
 {
     result_t result = run_with("txn --endpoints=unix:///nowhere", "value(a) == 1\n\n\n\n");
-    const char *last = strstr(result.err, "Error: malformed comparison: value(a) == 1");
+    const char *last = strstr(result.err, "Error: malformed comparison: value(a) ***");
     assert_non_null(last);
     assert_string_equal(strchr(last, '\n'), "\n");
     assert_non_null(strstr(result.err, "use the form value(\"a\") = \"1\"\nError: "));

@@ -80,7 +80,7 @@ TEST(wrong_flags_are_named)
         {"--nosuch", "unknown flag: --nosuch"},
         {"--nosuch=5", "unknown flag: --nosuch"},
         {"-x", "unknown shorthand flag: 'x' in -x"},
-        {"-ixy", "unknown shorthand flag: 'x' in -xy"},
+        {"-ixy", "unknown shorthand flag: 'x' in -x***"},
         {"--rev", "flag needs an argument: --rev"},
         {"-iw", "flag needs an argument: 'w' in -w"},
         {"---x", "bad flag syntax: ---x"},
@@ -210,7 +210,7 @@ TEST(the_environment_sets_flags)
     assert_null(apply("x", env, &flags, &warnings));
     assert_string_equal(flags_string(&flags, "write-out"), "json");
     assert_int_equal(flags_int(&flags, "rev"), 7);
-    assert_string_equal(warnings, "Warning: unrecognized environment variable ETCDCTL_STRANGE=1\n");
+    assert_string_equal(warnings, "Warning: unrecognized environment variable ETCDCTL_STRANGE\n");
     free(warnings);
     flags_deinit(&flags);
 }

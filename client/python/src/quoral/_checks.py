@@ -9,6 +9,7 @@ import numbers
 import re
 from typing import Iterable, List, Mapping, Type, TypeVar, get_origin
 
+from ._redact import redact
 from .errors import Code, Error
 
 T = TypeVar("T")
@@ -22,9 +23,14 @@ def refuse(text: str) -> Error:
     return Error(Code.INVALID_ARGUMENT, "quoral: " + text)
 
 
+def shown(value: object) -> str:
+    """Like repr, for an argument that may be a misplaced secret."""
+    return repr(redact(value)) if isinstance(value, str) else redact(repr(value))
+
+
 def whole(what: str, value: object, least: int = -INT64_MAX - 1, most: int = INT64_MAX) -> int:
     if isinstance(value, bool) or not isinstance(value, numbers.Integral) or not least <= int(value) <= most:
-        raise refuse("%s is %r, but must be an integer between %d and %d" % (what, value, least, most))
+        raise refuse("%s is %s, but must be an integer between %d and %d" % (what, shown(value), least, most))
     return int(value)
 
 
@@ -32,7 +38,7 @@ def seconds(what: str, value: float, least: float = 0.0, most: float = math.inf)
     if isinstance(value, bool) or not isinstance(value, (float, int, numbers.Real)) or not least <= value <= most:
         bounds = (" between %g and %g" % (least, most) if most < math.inf
                   else ", at least %g" % least if least > -math.inf else "")
-        raise refuse("%s is %r, but must be a number of seconds%s" % (what, value, bounds))
+        raise refuse("%s is %s, but must be a number of seconds%s" % (what, shown(value), bounds))
     return math.inf if value > FOREVER else float(max(value, -FOREVER))
 
 

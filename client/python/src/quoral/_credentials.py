@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, List, NamedTuple, Optional, Union
 import zmq
 import zmq.auth
 
-from . import _checks
+from . import _checks, _redact
 from ._sockets import Keys
 from .errors import Code, Error
 
@@ -34,6 +34,7 @@ class Credentials(NamedTuple):
 
 
 def find(credentials: Union[str, os.PathLike[str], None], *keys: Key) -> Credentials:
+    source = "QUORAL_CREDENTIALS: " if credentials is None else ""
     if credentials is None:
         credentials = "" if any(keys) else os.environ.get("QUORAL_CREDENTIALS", "")
     path = _checks.text("credentials", os.fspath(credentials) if isinstance(credentials, os.PathLike) else credentials)
@@ -41,8 +42,8 @@ def find(credentials: Union[str, os.PathLike[str], None], *keys: Key) -> Credent
         return Credentials(check_keys(*keys))
     if any(keys):
         raise _checks.refuse("pass either CURVE keys or credentials, not both")
-    if "PRIVATE KEY" in path:
-        raise _checks.refuse("expected the path of a credentials file, but got its content")
+    if _redact.is_content(path) and not os.path.exists(path):
+        raise _checks.refuse(source + "expected the path of a credentials file, but got its content or a key")
     if os.path.isdir(path):
         return Credentials(check_keys(*read_keys(path, "native-server", False),
                                       *read_keys(path, "native_secret", True)))
@@ -50,9 +51,11 @@ def find(credentials: Union[str, os.PathLike[str], None], *keys: Key) -> Credent
         # The program may change its directory later. Links stay unresolved, because Kubernetes replaces a file by one.
         return parse(read_file(path))._replace(path=path if os.path.isabs(path) else os.path.join(os.getcwd(), path))
     except OSError as error:
-        raise _checks.refuse("%s: %s" % (path, error.strerror)) from None
+        why = "%s: %s" % (_redact.redact(path), error.strerror)
     except ValueError as error:
-        raise _checks.refuse("%s: %s" % (path, error)) from None
+        why = "%s: %s" % (path, error)
+    # Inside the handlers, even `from None` would keep a __context__, which holds the path or the file's content.
+    raise _checks.refuse(source + why)
 
 
 def default_endpoints(credentials: Credentials) -> str:

@@ -58,6 +58,9 @@ class Keys(NamedTuple):
     public: bytes
     secret: bytes
 
+    def __repr__(self) -> str:
+        return "Keys(server=%r, public=%r)" % (self.server, self.public)
+
 
 def source_of(fd: int) -> str:
     """Returns the local IP address of a connection that libzmq owns, or "" if it has none or is already closed."""

@@ -15,7 +15,8 @@ def to_bytes(text: Text) -> bytes:
     try:
         return text.encode() if isinstance(text, str) else text if type(text) is bytes else bytes(memoryview(text))
     except (TypeError, UnicodeEncodeError):
-        raise refuse("a key or value must be bytes or UTF-8 encodable text (got %s)" % type(text).__name__) from None
+        pass  # as the __context__ of our error, it would hold the text, which may be a password
+    raise refuse("a key or value must be bytes or UTF-8 encodable text (got %s)" % type(text).__name__)
 
 
 octets = to_bytes  # earlier releases exposed it under this name

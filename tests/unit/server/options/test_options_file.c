@@ -201,7 +201,7 @@ TEST(test_bad_files)
          "duration with a unit, such as 300ms or 1h30m)"},
         {"pre-vote: 'true'", "line 1: pre-vote must be true or false"},
         {"pre-vote: maybe", "line 1: pre-vote must be true or false"},
-        {"name: *x", "line 1: unknown anchor 'x' referenced"},
+        {"name: *x", "line 1: unknown anchor referenced: put text that begins with * in quotes"},
         {"? [a]\n: b", "line 1: a key must be a plain name"},
         {"a: b: c", "line 1: mapping values are not allowed in this context"},
         {"a: [[[[[[[[[[[[[[[[[[1]]]]]]]]]]]]]]]]]]", "line 1: nested too deeply"},

@@ -318,7 +318,7 @@ TEST(aliases_are_bounded)
     const example_t examples[] = {
         {texts[0], "anchors and aliases expand to more than"},
         {texts[1], "line 257: more than 256 anchors"},
-        {"a: &a [*a]\n", "anchor 'a' contains itself"},
+        {"a: &a [*a]\n", "an anchor contains itself"},
         {"<<: x\n", "<< must be a mapping"},
         {"<<: [x]\n", "<< must be a mapping"},
     };
