@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "base/text/redact.h"
 #include "base/time/deadline.h"
 #include "client/native/api/client_shell.h"
 #include "client/native/sockets/client_address.h"
@@ -41,9 +42,13 @@ static bool read_variable(const char *name, const char **value)
     const char *port = starts_with(text, "tcp://") ? strrchr(text, ':') + 1 : "";
     bool is_number =
         port[0] && !port[strspn(port, "0123456789")] && strtoul(port, NULL, 10) <= UINT16_MAX;
-    return is_number || strcmp(port, "*") == 0 || starts_with(text, "ipc://") ||
-           client_refuse("%s is '%s', but must be tcp://HOST:PORT, tcp://HOST:* or ipc://PATH",
-                         name, text);
+    char *shown = redact(text);
+    bool is_valid =
+        is_number || strcmp(port, "*") == 0 || starts_with(text, "ipc://") ||
+        client_refuse("%s is '%s', but must be tcp://HOST:PORT, tcp://HOST:* or ipc://PATH", name,
+                      shown);
+    free(shown);
+    return is_valid;
 }
 
 /* Fills in what the program has left open. A program that binds one interface has thereby chosen its address. */

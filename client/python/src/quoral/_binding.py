@@ -89,7 +89,7 @@ def check_endpoint(what: str, url: str) -> str:
     host, port = split(_checks.text(what, url))
     is_tcp = host and (port == "*" or (re.fullmatch("[0-9]{1,5}", port) and int(port) <= 65535))
     if not (is_tcp or re.fullmatch("ipc://.+", url)):
-        raise refuse("%s is %r, but must be tcp://HOST:PORT, tcp://HOST:* or ipc://PATH" % (what, url))
+        raise refuse("%s is %s, but must be tcp://HOST:PORT, tcp://HOST:* or ipc://PATH" % (what, _checks.shown(url)))
     return url
 
 
