@@ -3,8 +3,11 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/memory/secret.h"
 #include "base/text/go_quote.h"
 #include "base/text/confusable.h"
+#include "base/text/redact.h"
+#include "base/text/text.h"
 #include "base/xalloc.h"
 #include "server/options/founders.h"
 #include "server/options/options_steps.h"
@@ -153,8 +156,8 @@ static int fail(options_t *self, char *error)
 static int load_file(flag_set_t *flags, const char *path, options_read_t read_file, options_t *self)
 {
     buf_t content = {0};
-    self->file = xstrdup(path);
     char *error = read_file(path, &content);
+    self->file = error ? redact(path) : xstrdup(path);
     if (!error) {
         error = options_parse_yaml(flags, buf_slice(&content), self);
     }
@@ -229,7 +232,9 @@ static char *explain_stray(const char *stray)
     if (strcmp(stray, "init") == 0) {
         return xstrdup("to create a cluster secret, run `quoralutl init`");
     }
-    char *quoted = quoted_as_typed(stray);
+    char *shown = redact_unknown(stray);
+    char *quoted = quoted_as_typed(shown);
+    free(shown);
     const confusable_t *trap = confusable_at_start(slice_str(stray));
     bool is_switch = strcmp(stray, "true") == 0 || strcmp(stray, "false") == 0;
     char *error = trap ? xasprintf("%s is not a valid flag: it begins with %s", quoted, trap->name)
@@ -239,6 +244,40 @@ static char *explain_stray(const char *stray)
                               : xasprintf("%s is not a valid flag", quoted);
     free(quoted);
     return error;
+}
+
+static bool names_key_file(flag_t flag)
+{
+    const char *name = flag_info(flag)->name;
+    return flag == FLAG_SECRET || strstr(name, "-curve-") ||
+           (text_ends_with(name, "-file") && flag != FLAG_CONFIG_FILE);
+}
+
+/* redact only guesses, so a path that exists is never refused. */
+static bool is_misplaced_secret(const char *path, options_read_t read_file)
+{
+    buf_t content = {0};
+    char *why = redact_applies(path) ? read_file(path, &content) : NULL;
+    bool is_missing = why && slice_starts_with(slice_str(why), slice_str("open:"));
+    secret_wipe(buf_slice(&content));
+    buf_deinit(&content);
+    free(why);
+    return is_missing;
+}
+
+#define TAKES_PATH "takes the path of a readable file, not its content or a URL"
+
+/* Refuses a secret in place of a path, before any check or log line repeats it. */
+static char *check_paths(const flag_set_t *flags, options_read_t read_file, const options_t *self)
+{
+    for (unsigned i = 0; i < FLAG_COUNT; i++) {
+        if (names_key_file((flag_t)i) && is_misplaced_secret(flags->values[i].text, read_file)) {
+            return options_locate(self, xasprintf("--%s " TAKES_PATH, flag_info((flag_t)i)->name));
+        }
+    }
+    return self->restore_file && is_misplaced_secret(self->restore_file, read_file)
+               ? xstrdup("restore " TAKES_PATH)
+               : NULL;
 }
 
 static int parse(flag_set_t *flags, int argc, char *const *argv, char *const *environment,
@@ -280,7 +319,8 @@ static int parse(flag_set_t *flags, int argc, char *const *argv, char *const *en
     if (code != 0) {
         return code;
     }
-    char *misuse = options_check_command(flags, self);
+    char *misuse = check_paths(flags, read_file, self);
+    misuse = misuse ? misuse : options_check_command(flags, self);
     if (misuse) {
         return fail(self, misuse);
     }
@@ -294,6 +334,9 @@ static int parse(flag_set_t *flags, int argc, char *const *argv, char *const *en
     error = error ? error : options_check_join(flags, self);
     error = error ? error : options_check_exposure(flags, environment, self);
     options_check_suspicious(flags, self);
+    for (unsigned i = 0; i < FLAG_COUNT && error; i++) {
+        error = redact_in(error, flags->values[i].text, NULL);
+    }
     for (; checked < self->note_count; checked++) {
         self->notes[checked].text = options_locate(self, self->notes[checked].text);
     }

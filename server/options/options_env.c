@@ -195,9 +195,7 @@ static int put(flag_set_t *flags, flag_t flag, const char *value, char *const *e
         free(name);
         return 0;
     }
-    bool secret = flag == FLAG_DISCOVERY_PASSWORD || flag == FLAG_DISCOVERY_USER ||
-                  (flag == FLAG_SECRET && options_is_secret_content(value));
-    const char *shown = secret ? "(hidden)" : value;
+    char *shown = flag_redact(flag, value);
     char *error = flag_set_put(flags, flag, value);
     int code = error && !(is_etcd_name && is_unknown_to_etcd(flag)) ? 1 : 0;
     if (error) {
@@ -214,6 +212,7 @@ static int put(flag_set_t *flags, flag_t flag, const char *value, char *const *e
             LOG_FIELDS(log_text("variable-name", name), log_text("variable-value", shown)));
     }
     free(error);
+    free(shown);
     free(name);
     return code;
 }

@@ -219,10 +219,6 @@ char *options_prepare_secret(flag_set_t *flags, options_read_t read_file, option
     if (!*path->text) { /* an unset shell variable must not start an open member */
         return xstrdup("--secret is empty: give the path of the cluster secret");
     }
-    if (options_is_secret_content(path->text)) {
-        flag_set_reset(flags, FLAG_SECRET); /* so that no later check quotes it */
-        return xstrdup("--secret takes the path of the cluster secret, not its content");
-    }
     self->secret_path = xstrdup(path->text);
     if (options_is_on(flags, FLAG_OPEN_JOIN)) {
         options_warn(self, FLAG_OPEN_JOIN, "has no effect with --secret; remove it");
@@ -236,10 +232,4 @@ char *options_prepare_secret(flag_set_t *flags, options_read_t read_file, option
     error = error ? error : read_extra_names(flags->values[FLAG_EXTRA_NAMES].text, self);
     refuse_to_found_alone(flags, self);
     return error ? error : prepare_urls(flags, self);
-}
-
-bool options_is_secret_content(const char *value)
-{
-    enum { PATH_BYTES_MAX = 1024 }; /* the content is longer in every encoding */
-    return strlen(value) > PATH_BYTES_MAX;
 }

@@ -45,8 +45,6 @@ bool options_has_advertised_client(const flag_set_t *flags, const options_t *sel
 /* Reads the file in --secret, and changes the defaults of other flags for it. It runs before options_prepare_join. */
 char *options_prepare_secret(flag_set_t *flags, options_read_t read_file, options_t *self)
     __attribute__((warn_unused_result));
-/* Returns whether the value of --secret seems to be the secret itself, which must not be logged. */
-bool options_is_secret_content(const char *value);
 /* Returns the list with https:// in place of each http://. The caller frees it. */
 char *options_with_https(const char *urls);
 

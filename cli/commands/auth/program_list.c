@@ -4,6 +4,7 @@
 
 #include "base/text/confusable.h"
 #include "base/text/go_value.h"
+#include "base/text/redact.h"
 #include "base/text/text.h"
 #include "base/text/text_lines.h"
 #include "base/time/time_units.h"
@@ -140,6 +141,10 @@ char *program_list_parse(slice_t content, program_list_t *out)
         strings_t words = {0};
         char *reason = split(text_cut(&rest, '\n'), &words);
         reason = reason || words.n == 0 ? reason : parse_words(out, &words);
+        for (size_t i = 0; reason && i < words.n;
+             i++) { /* the file may be another one, with secrets */
+            reason = redact_unknown_in(reason, words.items[i]);
+        }
         error = reason ? xasprintf("line %zu: %s", number, reason) : NULL;
         free(reason);
         strings_deinit(&words);

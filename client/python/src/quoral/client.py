@@ -12,7 +12,7 @@ from typing import Any, Callable, Iterable, List, Mapping, Optional, Sequence, T
 import zmq
 import zmq.asyncio
 
-from . import _checks, _credentials, _hooks, _pb, _wire, locks, operations, pools, services
+from . import _checks, _credentials, _hooks, _pb, _redact, _wire, locks, operations, pools, services
 from ._binding import Binding, Key, with_zone
 from ._credentials import check_keys
 from ._engine import Engine
@@ -462,7 +462,12 @@ def check_socket(socket: zmq.Socket[T]) -> zmq.Socket[T]:
 def parse_endpoints(endpoints: Union[str, Iterable[str]]) -> List[str]:
     """Validates endpoints and returns them as ZeroMQ URLs."""
     found = []
-    for item in endpoints.split(",") if isinstance(endpoints, str) else _checks.several("endpoints", endpoints, str):
+    items = endpoints.split(",") if isinstance(endpoints, str) else _checks.several("endpoints", endpoints, str)
+    for given in (",".join(items), *items):
+        problem = _redact.check_addresses(given)
+        if problem:
+            raise _checks.refuse("endpoints %s: %s" % (_checks.shown(given), problem))
+    for item in items:
         text = _checks.text("an endpoint", item).strip()
         scheme, _, rest = text.rpartition("://")
         if scheme.lower() == "ipc" and rest:

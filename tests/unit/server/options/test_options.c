@@ -303,7 +303,7 @@ static const struct {
     {"--pre-vote true", "\\\"true\\\" is not a valid flag: attach a boolean value with =, as in "
                         "--client-cert-auth=true"},
     {"\xe2\x80\x93name=m1",
-     "\\\"\xe2\x80\x93name=m1\\\" is not a valid flag: it begins with an en dash (U+2013)"},
+     "\\\"\xe2\x80\x93name=***\\\" is not a valid flag: it begins with an en dash (U+2013)"},
     {"--name=", "--name must not be empty; omit it to use \\\"default\\\""},
     {"--cipher-suites=foo", "--cipher-suites: unexpected TLS cipher suite \\\"foo\\\""},
     {"--tls-max-version=1.3",
@@ -319,7 +319,7 @@ static const struct {
     {"--feature-gates=LeaseCheckpointPersist=true",
      "enabling feature gate LeaseCheckpointPersist requires enabling feature gate LeaseCheckpoint"},
     {"-", "\\\"-\\\" is not a valid flag"},
-    {"-- --name=x", "\\\"--name=x\\\" is not a valid flag"},
+    {"-- --name=x", "\\\"--name=***\\\" is not a valid flag"},
     {"--version x", "\\\"x\\\" is not a valid flag"},
     {"--heartbeat-interval=0", "--heartbeat-interval must be >0 (set to 0ms)"},
     {"--election-timeout=0", "--election-timeout must be >0 (set to 0ms)"},
