@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/buf.h"
+#include "base/text/host_port.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "net/url_syntax.h"
@@ -287,13 +288,7 @@ static const char *address_of(const char *host)
 
 bool url_is_local(const url_t *self)
 {
-    struct in_addr v4;
-    struct in6_addr v6;
-    const char *host = address_of(self->host);
-    return url_is_unix(self) ||
-           (inet_pton(AF_INET, host, &v4) == 1 &&
-            ntohl(v4.s_addr) >> IN_CLASSA_NSHIFT == IN_LOOPBACKNET) ||
-           (inet_pton(AF_INET6, host, &v6) == 1 && IN6_IS_ADDR_LOOPBACK(&v6));
+    return url_is_unix(self) || host_is_loopback(self->host);
 }
 
 bool urls_are_local(const urls_t *self)
