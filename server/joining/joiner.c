@@ -94,6 +94,7 @@ void joiner_destroy(joiner_t **self_p)
     *self_p = NULL;
     if (self) {
         joiner_contacts_deinit(self);
+        joiner_names_deinit(self);
         urls_deinit(&self->peer_urls);
         urls_deinit(&self->private_urls);
         urls_deinit(&self->founders);
@@ -131,7 +132,7 @@ static void decide(joiner_t *self, uint64_t now_us)
         return;
     }
     self->has_news = false;
-    if (joiner_nat_decide(self, now_us)) {
+    if (joiner_names_decide(self) || joiner_nat_decide(self, now_us)) {
         return;
     }
     if (self->cfg.mode == JOINER_RESTORED || !joiner_apply_decide(self)) {
@@ -218,7 +219,7 @@ bool joiner_next(joiner_t *self, uint64_t now_us, joiner_action_t *action)
         }
         if (self->has_news) {
             decide(self, now_us);
-        } else if (next_send(self, action)) {
+        } else if (next_send(self, action) || joiner_names_next_send(self, action)) {
             return true;
         } else if (now_us >= self->poll_due_us) {
             start_poll(self, now_us);

@@ -13,6 +13,12 @@
 #include "messages/peer/peer_msg.h"
 #include "net/urls.h"
 
+/* A reason to wait. The argument is the name. */
+#define JOINER_SEVERAL_HOSTS                                                                       \
+    "%s in --join resolves to several hosts; if they belong to different clusters, such as two "   \
+    "Compose projects that share a network, give each cluster its own network or its own names. "  \
+    "To use one name for all founders, set --bootstrap-expect to their number on every member"
+
 typedef struct joiner joiner_t;
 
 typedef enum {
@@ -30,6 +36,7 @@ typedef struct {
     const urls_t *founders;  /* join_options_t.founders: 1 to LIMIT_MEMBERS */
     uint32_t expected; /* join_options_t.expected; unless 0, the shell calls joiner_on_hosts */
     bool is_founder, never_votes;
+    bool is_open;           /* --allow-open-join */
     const urls_t *nat_urls; /* own_address_t.nat_urls; may be NULL */
     uint64_t max_level;     /* --max-feature-level; 0 = no limit */
     uint64_t seed;          /* must differ in every call, because member IDs derive from it */
@@ -101,6 +108,13 @@ void joiner_on_cluster(joiner_t *self, const char *url, uint64_t cluster_id, uin
 void joiner_on_ping(joiner_t *self, uint64_t cluster_id, slice_t urls, slice_t claim);
 /* The latest DNS answer for the founders' name, as one peer URL for each address. */
 void joiner_on_hosts(joiner_t *self, const urls_t *hosts, uint64_t now_us);
+/* Returns whether only the names in --join tell this process which cluster is its own. If so, the shell calls the next
+ * two functions, and leaves an address as soon as its name does, even if it still answers. */
+bool joiner_checks_names(const joiner_t *self);
+/* The latest DNS answer for the entry at this position in `founders`, as one peer URL for each address. */
+void joiner_on_addresses(joiner_t *self, size_t entry, const urls_t *urls);
+/* Something has accepted a connection to the `url` of a SEND. */
+void joiner_on_connection(joiner_t *self, const char *url);
 /* Call this instead of completing a SAVE_PROMISE if the member must not found a cluster at present. The joiner logs the
  * reason, which it copies, and tries again later. */
 void joiner_decline_promise(joiner_t *self, const char *reason, uint64_t now_us);

@@ -240,6 +240,12 @@ joiner_pinger_t *joiner_note_pinger(joiner_t *self, uint64_t cluster_id)
     return &self->pingers[at];
 }
 
+void joiner_note_founders_cluster(joiner_t *self, uint64_t cluster_id)
+{
+    self->founders_cluster_id = cluster_id;
+    (void)joiner_note_pinger(self, cluster_id);
+}
+
 /* Returns whether the sender has the same --join, and has reached this process through it. */
 static bool wants_founder(const joiner_t *self, slice_t encoded)
 {
@@ -294,7 +300,7 @@ void joiner_note_applicant(joiner_t *self, const Quoral__JoinApplication *applic
 
 /* ---- replies ---- */
 
-static bool is_recent(const joiner_t *self, const Quoral__JoinReply *reply)
+bool joiner_is_recent(const joiner_t *self, const Quoral__JoinReply *reply)
 {
     return self->poll - reply->round < self->recent_polls;
 }
@@ -305,8 +311,7 @@ static void note_member(joiner_t *self, joiner_contact_t *contact)
     contact->configuration =
         join_configuration_decode(slice(reply->configuration.data, reply->configuration.len));
     if (contact->is_founder) {
-        self->founders_cluster_id = reply->cluster_id;
-        (void)joiner_note_pinger(self, reply->cluster_id);
+        joiner_note_founders_cluster(self, reply->cluster_id);
     }
     joiner_pinger_t *pinger = find_pinger(self, reply->cluster_id);
     if (pinger) {
@@ -335,7 +340,7 @@ static void store_reply(joiner_t *self, joiner_contact_t *contact, slice_t encod
 {
     Quoral__JoinReply *reply = contact ? join_reply_decode(encoded) : NULL;
     bool is_member = reply && reply->state == QUORAL__JOIN_REPLY__STATE__MEMBER;
-    if (!reply || (is_member && reply->cluster_id == 0) || !is_recent(self, reply) ||
+    if (!reply || (is_member && reply->cluster_id == 0) || !joiner_is_recent(self, reply) ||
         !supersedes(contact, reply, is_legacy)) {
         quoral__join_reply__free_unpacked(reply, NULL);
         return;
@@ -352,6 +357,7 @@ static void store_reply(joiner_t *self, joiner_contact_t *contact, slice_t encod
 void joiner_on_reply(joiner_t *self, const char *url, slice_t reply)
 {
     store_reply(self, find_contact(self, url), reply, false);
+    joiner_names_on_reply(self, url, reply);
 }
 
 void joiner_on_cluster(joiner_t *self, const char *url, uint64_t cluster_id, uint64_t member_id,
@@ -382,7 +388,7 @@ void joiner_contacts_poll(joiner_t *self)
 {
     for (size_t i = 0; i < self->contact_count; i++) {
         joiner_contact_t *contact = &self->contacts[i];
-        if (contact->reply && !is_recent(self, contact->reply)) {
+        if (contact->reply && !joiner_is_recent(self, contact->reply)) {
             joiner_contact_drop_reply(contact);
         }
         contact->is_send_due = !contact->is_local;

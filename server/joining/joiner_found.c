@@ -322,11 +322,15 @@ static bool have_all_promised(const joiner_t *self)
     return have_all;
 }
 
-static bool has_listened(const joiner_t *self, uint64_t now_us)
+uint64_t joiner_listen_us(const joiner_t *self)
 {
     uint64_t listen_us = self->cfg.election_timeout_us * 3 / 2;
-    return now_us - self->listening_since_us >=
-           (listen_us > LISTEN_MIN_US ? listen_us : LISTEN_MIN_US);
+    return listen_us > LISTEN_MIN_US ? listen_us : LISTEN_MIN_US;
+}
+
+static bool has_listened(const joiner_t *self, uint64_t now_us)
+{
+    return now_us - self->listening_since_us >= joiner_listen_us(self);
 }
 
 static void take_step(joiner_t *self, const bytes_t *proposal, uint64_t now_us)

@@ -4,6 +4,7 @@
  *   joiner_contacts.c  the URLs that are polled, and their latest replies
  *   joiner_evidence.c  storing the evidence of earlier clusters
  *   joiner_founders.c  the processes that take part in founding
+ *   joiner_names.c     names in --join that lead to several hosts
  *   joiner_nat.c       the founder's URL that leads to this member through NAT
  *   joiner_found.c     founding: proposals and promises
  *   joiner_restore.c   confirming a restore, and waiting for confirmations
@@ -38,6 +39,16 @@ typedef struct {
     uint64_t own_from_us; /* if so: when it starts to count as this member's URL */
 } joiner_contact_t;
 
+/* One of several addresses of a name in --join. What is known of it is kept for as long as DNS lists it. */
+typedef struct {
+    char *url;
+    size_t entry; /* the name's position in `founders` */
+    uint64_t listed_poll, asked_poll;
+    bool has_listener;
+    uint64_t member_id;  /* in the latest reply; 0 before the first */
+    uint64_t cluster_id; /* likewise; 0 unless it came from a member */
+} joiner_address_t;
+
 /* A cluster whose members have sent PINGs or registrations to this address, or have answered at a founder's. */
 typedef struct {
     uint64_t cluster_id;
@@ -68,6 +79,9 @@ struct joiner {
     joiner_pinger_t pingers[JOINER_PINGERS_MAX];
     size_t pinger_count;
     bytes_t *evidence; /* what is on disk, or NULL */
+
+    joiner_address_t addresses[JOINER_CONTACTS_MAX]; /* any further ones are not checked */
+    size_t address_count;
 
     /* NAT: */
     const char *nat_url; /* the contact's URL that is in `peer_urls`, or NULL */
@@ -131,6 +145,9 @@ bool joiner_is_related(const joiner_t *self, const joiner_contact_t *contact);
 void joiner_note_applicant(joiner_t *self, const Quoral__JoinApplication *application);
 /* Finds or adds the cluster. Returns NULL if the table is full of clusters that already rule out founding. */
 joiner_pinger_t *joiner_note_pinger(joiner_t *self, uint64_t cluster_id);
+/* Takes note that a member of this cluster has answered at a founder's address. */
+void joiner_note_founders_cluster(joiner_t *self, uint64_t cluster_id);
+bool joiner_is_recent(const joiner_t *self, const Quoral__JoinReply *reply);
 bool joiner_was_pinged_by(const joiner_t *self, uint64_t cluster_id);
 /* Returns a cluster that rules out founding a new one, or 0. */
 uint64_t joiner_earlier_cluster(const joiner_t *self);
@@ -150,6 +167,15 @@ bool joiner_founders_gather(joiner_t *self);
 /* Returns the least number of founders, which is also the number of voters in a new cluster. */
 size_t joiner_founders_needed(const joiner_t *self);
 
+/* ---- joiner_names.c ---- */
+
+void joiner_names_deinit(joiner_t *self);
+/* Returns false if every address has been asked in the current poll. */
+bool joiner_names_next_send(joiner_t *self, joiner_action_t *action);
+void joiner_names_on_reply(joiner_t *self, const char *url, slice_t encoded);
+/* Returns true if a name leads to several hosts, or still may, so that nothing else may be decided. */
+bool joiner_names_decide(joiner_t *self);
+
 /* ---- joiner_nat.c ---- */
 
 /* Call this after joiner_found_init. */
@@ -164,6 +190,8 @@ bool joiner_nat_decide(joiner_t *self, uint64_t now_us);
 /* ---- joiner_found.c ---- */
 
 void joiner_found_init(joiner_t *self, slice_t promise);
+/* Returns how long a running process may take to make itself heard. */
+uint64_t joiner_listen_us(const joiner_t *self);
 /* Called when no member of any cluster answers, and always for a restored member. */
 void joiner_found_decide(joiner_t *self, uint64_t now_us);
 /* Founds the promised cluster. */

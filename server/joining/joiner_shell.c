@@ -72,6 +72,7 @@ joiner_shell_t *joiner_shell_new(const joiner_shell_cfg_t *cfg, joiner_cfg_t joi
     joiner.max_level = options->max_level;
     joiner.is_founder = options->join.is_founder;
     joiner.never_votes = options->join.never_votes;
+    joiner.is_open = options->join.is_open;
     joiner.seed = clock_random_seed();
     joiner.election_timeout_us = (uint64_t)options->election_ms * 1000;
     joiner_shell_t *self = xcalloc(1, sizeof *self);
@@ -131,18 +132,23 @@ static bool is_stale(const join_target_t *target, uint64_t now_us)
     return target->heard_us == 0 || now_us - target->heard_us >= STALE_US;
 }
 
-/* While the URL does not answer, resolves its name again and tries its addresses in turn. */
+/* While the URL does not answer, resolves its name again and tries its addresses in turn. An address that answers may
+ * be wrong too: until a container has started, Docker resolves its name to a namesake in another network. */
 static void keep_connected(const joiner_shell_t *self, join_target_t *target, uint64_t now_us)
 {
     name_answer_t *addresses = &target->addresses;
     const contact_t *contact = &target->contact;
     addresses->check_us = DEADLINE_NONE;
-    if (!is_stale(target, now_us)) {
+    bool is_answering = !is_stale(target, now_us);
+    if (is_answering && !joiner_checks_names(self->joiner)) {
         return;
     }
     name_answer_deinit(addresses);
     *addresses = name_cache_url_addresses(target->url, name_cache_recent_us());
     size_t current = name_answer_find(addresses, contact->address);
+    if (is_answering && (current < addresses->count || addresses->count == 0)) {
+        return;
+    }
     uint64_t active_us =
         target->heard_us > target->opened_us ? target->heard_us : target->opened_us;
     uint64_t patience_us = contact->refusal ? REFUSED_US : (uint64_t)SILENT_US << target->doublings;
@@ -209,6 +215,9 @@ static void receive_replies(joiner_shell_t *self, join_target_t *target, uint64_
         }
         peer_msg_free(&msg);
     }
+    if (target->contact.was_connected) {
+        joiner_on_connection(self->joiner, url);
+    }
     /* Unlike NAT, a load balancer leads further connections to other members. */
     if (is_own && self->may_be_behind_nat) {
         reconnect(self, target, target->contact.address, now_us);
@@ -217,22 +226,41 @@ static void receive_replies(joiner_shell_t *self, join_target_t *target, uint64_
 
 /* ---- one name for several hosts ---- */
 
+/* Sets `hosts` to one URL for each known address of the name. Returns when to ask again, as in name_answer_t. */
+static uint64_t look_up_hosts(const url_t *name, urls_t *hosts)
+{
+    name_answer_t answer = name_cache_addresses(name->host, name_cache_recent_us());
+    for (size_t i = 0; i < answer.count; i++) {
+        founders_add_host(hosts, name, answer.items[i]);
+    }
+    uint64_t check_us = answer.check_us;
+    name_answer_deinit(&answer);
+    return check_us;
+}
+
 static void update_hosts(joiner_shell_t *self, uint64_t now_us)
 {
     const join_options_t *join = &self->cfg.options->join;
     if (!join->expected || now_us < self->hosts_due_us) {
         return;
     }
-    const url_t *name = &join->founders.items[0];
-    name_answer_t answer = name_cache_addresses(name->host, name_cache_recent_us());
     urls_t hosts = {0};
-    for (size_t i = 0; i < answer.count; i++) {
-        founders_add_host(&hosts, name, answer.items[i]);
-    }
+    uint64_t check_us = look_up_hosts(&join->founders.items[0], &hosts);
     joiner_on_hosts(self->joiner, &hosts, now_us);
-    self->hosts_due_us = earlier(answer.check_us, now_us + SLEEP_MAX_US);
+    self->hosts_due_us = earlier(check_us, now_us + SLEEP_MAX_US);
     urls_deinit(&hosts);
-    name_answer_deinit(&answer);
+}
+
+/* Runs after all input, so that the joiner never has a reply without the DNS answer that led to it. */
+static void update_addresses(const joiner_shell_t *self)
+{
+    const urls_t *founders = &self->cfg.options->join.founders;
+    for (size_t i = 0; joiner_checks_names(self->joiner) && i < founders->count; i++) {
+        urls_t hosts = {0};
+        (void)look_up_hosts(&founders->items[i], &hosts);
+        joiner_on_addresses(self->joiner, i, &hosts);
+        urls_deinit(&hosts);
+    }
 }
 
 /* DNS is checked at the last moment, because records may have appeared since the member started. */
@@ -431,6 +459,7 @@ static void take_input(joiner_shell_t *self)
             remove_target(self, i);
         }
     }
+    update_addresses(self);
 }
 
 bool joiner_shell_next(joiner_shell_t *self, joiner_action_t *action)

@@ -10,6 +10,7 @@
 #include "base/text/go_quote.h"
 #include "base/xalloc.h"
 #include "net/hosts.h"
+#include "server/joining/joiner.h"
 #include "server/options/founders.h"
 
 enum { IPV4_OFFSET = 12, IPV4_LOOPBACK_NET = 127 };
@@ -374,9 +375,7 @@ char *own_address_check_unique(const options_t *options, const own_facts_t *fact
                       leads_here(&self, url->host, url->port);
         if (is_own &&
             (has_several_hosts(&self, url, true) || has_several_hosts(&self, url, false))) {
-            return xasprintf("%s in --join resolves to several hosts; to use one name for all "
-                             "founders, set --bootstrap-expect to their number on every member",
-                             url->host);
+            return xasprintf(JOINER_SEVERAL_HOSTS, url->host);
         }
     }
     return NULL;

@@ -54,7 +54,7 @@ else()
     # The rules once misjudged these runs: an early wipe in a static cluster, and a member that misses two removals.
     ci_test(sim.early_wipe sim --seed 202093431 --join)
     ci_test(sim.missed_removals sim --seed 202093478 --instances)
-    ci_test(sim.join_scenarios sim --seeds 31 --scenario each)
+    ci_test(sim.join_scenarios sim --seeds 33 --scenario each)
     ci_test(sim.accidents sim --seeds 18 --accident each)
     ci_test(sim.link_follows_drill sim --seed 10 --accident drill_beside_idle_cluster)
     ci_test(sim.operations sim --seeds 5 --operation each)

@@ -25,6 +25,9 @@ typedef struct {
     /* The command line: */
     char name[8];
     unsigned address;
+    /* Unless it is 0, a founder's name resolves to this address too. Nothing answers there if the record is stale. */
+    unsigned second_address;
+    bool is_second_stale;
     bool has_join, never_votes;
     uint64_t priority;
     bool is_off; /* nothing starts it but machine_start */
@@ -55,6 +58,7 @@ struct join_world {
     /* Unless it is 0, the machines from this slot on are another deployment. It has the same names and the same
      * --join, in its own DNS domain. */
     uint32_t neighbor_slot;
+    bool shares_dns; /* with the neighbor: a name resolves to the running founders of both, as in a Docker network */
     unsigned last_address;
     uint32_t crash_permille; /* the chance of each fault at a critical moment */
     bool is_reckless;        /* wipes may destroy the quorum */

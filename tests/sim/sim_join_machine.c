@@ -37,10 +37,16 @@ void machine_url(const machine_t *machine, char url[MACHINE_URL_BYTES])
 uint32_t machine_at(const join_world_t *world, uint32_t from, unsigned address)
 {
     if (address >= FIRST_ALIAS) {
-        return join_first_slot(world, from) + address - FIRST_ALIAS;
+        uint32_t founder = address - FIRST_ALIAS;
+        if (world->shares_dns) {
+            return founder + (world->machines[founder].is_off ? world->neighbor_slot : 0);
+        }
+        return join_first_slot(world, from) + founder;
     }
     for (uint32_t slot = 0; slot < world->count; slot++) {
-        if (world->machines[slot].address == address) {
+        const machine_t *machine = &world->machines[slot];
+        if (machine->address == address ||
+            (address && machine->second_address == address && !machine->is_second_stale)) {
             return slot;
         }
     }
@@ -153,6 +159,7 @@ static void start_joiner(member_t *member)
                         .expected = join.expected,
                         .is_founder = join.is_founder,
                         .never_votes = join.never_votes,
+                        .is_open = true,
                         .seed = prng_next(&sim->prng),
                         .incarnation = machine->incarnation,
                         .election_timeout_us = ELECTION_US,
@@ -293,6 +300,22 @@ static void look_up_hosts(const member_t *member)
     joiner_on_hosts(machine->joiner, &hosts, member->sim->now_us);
 }
 
+static void look_up_addresses(const member_t *member, size_t entry)
+{
+    const join_world_t *world = member->sim->join;
+    const machine_t *founder = &world->machines[entry];
+    unsigned second = founder->second_address;
+    if (world->shares_dns) {
+        const machine_t *namesake = &world->machines[world->neighbor_slot + entry];
+        second = founder->is_off || namesake->is_off ? 0 : namesake->address;
+    }
+    char texts[2][MACHINE_URL_BYTES];
+    machine_url(founder, texts[0]);
+    print_url(texts[1], second);
+    const urls_t urls = {.items = (url_t[]){{.text = texts[0]}, {.text = texts[1]}}, .count = second ? 2 : 1};
+    joiner_on_addresses(machine_of(member)->joiner, entry, &urls);
+}
+
 static void run_joiner(member_t *member)
 {
     static const char *const names[] = {"SEND",          "SAVE_PROMISE", "DROP_PROMISE",
@@ -302,6 +325,9 @@ static void run_joiner(member_t *member)
     machine_t *machine = machine_of(member);
     if (machine->joiner && sim->join->expected) {
         look_up_hosts(member);
+    }
+    for (size_t i = 0; machine->joiner && joiner_checks_names(machine->joiner) && i < sim->join->founder_count; i++) {
+        look_up_addresses(member, i);
     }
     joiner_action_t action;
     while (machine->joiner && joiner_next(machine->joiner, sim->now_us, &action)) {

@@ -335,6 +335,57 @@ static void troubled_changes(sim_t *sim, member_t *m)
     join_run_for(sim, A_WHILE_US);
 }
 
+/* docker/compose#8223: a second project has the same names and the same --join, and shares a network with the first.
+ * Its founders and its replica get no data, whichever members of the first are down. */
+static void two_projects(sim_t *sim, member_t *m)
+{
+    enum { FOUNDERS = 3, REPLICA = 2 * FOUNDERS };
+    sim->join->has_aliases = true;
+    form(sim, FOUNDERS);
+    sim->join->neighbor_slot = FOUNDERS;
+    sim->join->shares_dns = true;
+    machine_of(&m[REPLICA])->never_votes = true;
+    for (size_t i = 0; i < FOUNDERS; i++) {
+        memcpy(machine_of(&m[FOUNDERS + i])->name, machine_of(&m[i])->name, sizeof "m0");
+        machine_start(&m[FOUNDERS + i]);
+        join_run_for(sim, sim_below(sim, SECOND_US));
+    }
+    machine_start(&m[REPLICA]);
+    member_t *absent = &m[sim_below(sim, FOUNDERS)];
+    machine_stop(absent);
+    expect_writes(sim, A_WHILE_US);
+    for (size_t i = 0; i < FOUNDERS; i++) {
+        machine_stop(&m[i]);
+    }
+    join_run_for(sim, A_WHILE_US);
+    for (size_t i = 0; i < FOUNDERS; i++) {
+        machine_start(&m[i]);
+    }
+    join_run_for(sim, A_WHILE_US);
+    for (size_t i = FOUNDERS; i <= REPLICA; i++) {
+        expect(sim, !m[i].exists, "the second project gets the data of the first");
+        machine_wipe(&m[i]);
+        (void)snprintf(machine_of(&m[i])->name, sizeof machine_of(&m[i])->name, "m%zu", i);
+    }
+    expect(sim, join_committed(sim)->n_members == FOUNDERS, "the second project is admitted");
+    sim->join->neighbor_slot = 0;
+    sim->join->shares_dns = false;
+}
+
+/* Each founder's name has two addresses: the machine is on two networks, or a record is stale. The cluster forms,
+ * admits another member, and replaces a founder. */
+static void two_addresses(sim_t *sim, member_t *m)
+{
+    sim->join->has_aliases = true;
+    for (size_t i = 0; i < 3; i++) {
+        machine_of(&m[i])->second_address = ++sim->join->last_address;
+        machine_of(&m[i])->is_second_stale = sim_chance(sim, 500);
+    }
+    form(sim, 4);
+    come_back_empty(&m[sim_below(sim, 3)]);
+    join_await_settled(sim);
+}
+
 /* ---- the operator ---- */
 
 /* A removed member stays out, also with an empty disk, until the operator adds it again. */
@@ -562,6 +613,8 @@ static const join_scenario_t scenarios[] = {
     SCENARIO(preferred_leader_crashes, 3, 0),
     SCENARIO(tie_breaker_has_the_log, 3, 0),
     SCENARIO(slow_follower, 3, 0),
+    SCENARIO(two_projects, 3, 4),
+    SCENARIO(two_addresses, 3, 1),
 };
 
 static const join_scenario_t *find_scenario(const char *name, uint64_t seed)
