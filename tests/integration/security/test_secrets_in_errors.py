@@ -200,7 +200,7 @@ def test_a_file_whose_name_looks_like_a_key_is_used(run, quoral, files, director
     assert "not its content" in run("quorald --secret=%", name)
     Path(directory, name).write_text(files[0], encoding="ascii")
     assert "not its content" not in run("quorald --secret=%", name, must_fail=False)
-    assert "nowhere" in run("QUORAL_CREDENTIALS=% client", name)
+    assert "no member could be reached" in run("QUORAL_CREDENTIALS=% client", name)
     monkeypatch.chdir(directory)
     quoral.Client("ipc://nowhere", credentials=name).close()
 
