@@ -123,6 +123,8 @@ DIFFERENCES = [
     (["0.19.4"], "integration/cli/test_quoralctl.py",
      ["test_same_output_as_etcdctl[quorald-put]", "test_same_output_as_etcdctl[quorald-wrong_commands]"],
      "Only standard error differs: `put a b c` warns about the extra word, and `e` also suggests `export`."),
+    (["0.19.4"], "integration/cli/test_quoralctl.py", ["test_same_output_as_etcdctl[quorald-txn_compares]"],
+     "The error for a malformed comparison no longer repeats its value, which may be a secret."),
     (["0.19.4"], "integration/cli/test_restore.py", ["test_keys_are_restored_from_a_snapshot_of_etcd"],
      "A damaged file still fails with status 1, but the message is now that of `quorald restore`."),
     (["0.20.0"], "python/test_signals.py", ["test_own_handler_that_exits_waits_for_the_code_that_follows_serve"],
