@@ -5,6 +5,7 @@
 #include <netinet/tcp.h>
 #include <poll.h>
 #include <pthread.h>
+#include <signal.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -15,6 +16,7 @@
 #include "base/time/deadline.h"
 #include "base/time/time_units.h"
 #include "base/xalloc.h"
+#include "cli/service/bridge/bridge_exposure.h"
 #include "cli/service/bridge/bridge_fields.h"
 #include "cli/service/bridge/bridge_idle.h"
 #include "cli/service/bridge/bridge_path.h"
@@ -45,7 +47,10 @@ struct bridge_forward {
     bool is_zeromq, takes_heads;
     size_t concurrency;
     FILE *warnings;
-    bool warns_of_router, warns_of_wildcard; /* each only once */
+    bool warns_of_router; /* only once */
+    bool must_be_private;
+    char *failure;
+    uint64_t kill_us; /* when to kill a program whose port is open; 0 if it is not */
     int cancel_fd;
     _Atomic pid_t program;
     atomic_bool is_draining, is_canceled;
@@ -449,20 +454,17 @@ size_t bridge_forward_concurrency(const bridge_forward_t *self)
 
 void bridge_forward_expect_private(bridge_forward_t *self)
 {
-    self->warns_of_wildcard = true;
+    const char *allows_open = getenv("QUORAL_ALLOW_OPEN_PROGRAM");
+    self->must_be_private = !allows_open || strcmp(allows_open, "true") != 0;
 }
 
 static void review_socket(bridge_forward_t *self)
 {
-    const char *host = self->warns_of_wildcard ? bridge_port_find_wildcard(&self->port) : NULL;
-    if (host) {
-        self->warns_of_wildcard = false;
-        (void)fprintf(self->warnings,
-                      "Warning: the program listens on %s:%u, so other hosts can call it without "
-                      "credentials. Make it listen only on %s, or block that port\n",
-                      host, self->port.address.port, self->port.address.host);
-    }
-    if (self->warns_of_router && self->port.is_router) {
+    self->failure =
+        self->must_be_private ? bridge_exposure_check(&self->port.address, self->program) : NULL;
+    if (self->failure) {
+        self->kill_us = clock_monotonic_us() + PATIENCE_US;
+    } else if (self->warns_of_router && self->port.is_router) {
         self->warns_of_router = false;
         (void)fputs(
             "Note: the program's ROUTER socket gets one request at a time. If it can handle "
@@ -483,14 +485,23 @@ bool bridge_forward_check(bridge_forward_t *self, pid_t program)
     if (atomic_exchange(&self->needs_probe, false)) {
         bridge_port_doubt(&self->port);
     }
+    /* The owner sends only SIGTERM, and ignoring that must not keep the port open. */
+    if (self->kill_us && program > 0 && clock_monotonic_us() >= self->kill_us) {
+        (void)kill(program, SIGKILL);
+    }
+    if (self->failure) {
+        return false;
+    }
     bool was_ready = self->port.is_ready;
     if (bridge_port_check(&self->port) && !was_ready) {
         review_socket(self);
+    } else if (self->port.unsupported) {
+        self->failure = xasprintf("--proxy cannot use the program: %s", self->port.unsupported);
     } else if (self->port.was_silent) {
         warn(self,
              "the program does not answer the ZeroMQ handshake. For HTTP, use --proxy http://");
     }
-    return self->port.is_ready;
+    return self->port.is_ready && !self->failure;
 }
 
 bool bridge_forward_is_taken(const bridge_forward_t *self)
@@ -500,7 +511,7 @@ bool bridge_forward_is_taken(const bridge_forward_t *self)
 
 const char *bridge_forward_failure(const bridge_forward_t *self)
 {
-    return self->port.unsupported;
+    return self->failure;
 }
 
 void bridge_forward_release_port(bridge_forward_t *self)
@@ -578,5 +589,6 @@ void bridge_forward_destroy(bridge_forward_t **self_p)
     http_probe_target_deinit(&self->target);
     pthread_cond_destroy(&self->connected);
     pthread_mutex_destroy(&self->lock);
+    free(self->failure);
     free(self);
 }

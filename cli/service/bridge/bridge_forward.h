@@ -19,14 +19,15 @@ void bridge_forward_destroy(bridge_forward_t **self_p);
 /* Returns whether callers may choose the method, path and headers, as with --proxy http://. */
 bool bridge_forward_takes_heads(const bridge_forward_t *self);
 size_t bridge_forward_concurrency(const bridge_forward_t *self);
-/* Call it for a secured worker, to get a warning if other hosts can bypass it. */
+/* Call it for a secured worker. bridge_forward_check then refuses a program that other hosts can call directly, unless
+ * QUORAL_ALLOW_OPEN_PROGRAM is true. */
 void bridge_forward_expect_private(bridge_forward_t *self);
 /* Returns whether any process listens at the program's address. */
 bool bridge_forward_is_taken(const bridge_forward_t *self);
 /* Returns whether the program listens, and closes unused connections. Call it about once a second, and after
  * each SIGIO, on one thread. All threads must block that signal. */
 bool bridge_forward_check(bridge_forward_t *self, pid_t program);
-/* Returns NULL, or why bridge_forward_check has found that the program cannot be a worker. */
+/* Returns NULL, or the error with which bridge_forward_check has refused the program. */
 const char *bridge_forward_failure(const bridge_forward_t *self);
 /* Call it when the program gets its signal, so that a successor can start once the program has closed its port. */
 void bridge_forward_release_port(bridge_forward_t *self);

@@ -19,7 +19,6 @@ enum {
     /* Bounds the rate of connections. It also lets the owner notice the program's exit before its closed port. */
     RECONNECT_US = 500000,
     RETRY_US = 40000, /* after a failed handshake */
-    TABLE_LINE_BYTES = 512,
 };
 
 /* A port looks free until its program has started. The reservation is an abstract Unix socket, which belongs to the
@@ -180,38 +179,4 @@ bool bridge_port_check(bridge_port_t *self)
         advance_probe(self); /* input that came before O_ASYNC has raised no signal */
     }
     return self->is_ready;
-}
-
-/* `host` is spelled as in the table, where only a listener has a remote address of zero. See proc_net(5). */
-static bool has_listener(const char *table_path, const char *host, uint16_t port)
-{
-    FILE *table = fopen(table_path, "re");
-    if (!table) {
-        return false;
-    }
-    char wanted[TABLE_LINE_BYTES];
-    (void)snprintf(wanted, sizeof wanted, ": %s:%04X %0*d:0000 0A ", host, port, (int)strlen(host),
-                   0);
-    bool is_found = false;
-    for (char line[TABLE_LINE_BYTES]; !is_found && fgets(line, sizeof line, table);) {
-        is_found = strstr(line, wanted) != NULL;
-    }
-    (void)fclose(table);
-    return is_found;
-}
-
-const char *bridge_port_find_wildcard(const bridge_port_t *self)
-{
-    static const char any_v6[] = "00000000000000000000000000000000";
-    if (self->address.path[0]) {
-        return NULL;
-    }
-    char mapped[sizeof any_v6]; /* with ZMQ_IPV6, 0.0.0.0 becomes ::ffff:0.0.0.0 */
-    (void)snprintf(mapped, sizeof mapped, "%024X00000000", htonl(UINT16_MAX));
-    uint16_t port = self->address.port;
-    if (has_listener("/proc/net/tcp", "00000000", port) ||
-        has_listener("/proc/net/tcp6", mapped, port)) {
-        return "0.0.0.0";
-    }
-    return has_listener("/proc/net/tcp6", any_v6, port) ? "[::]" : NULL;
 }

@@ -33,5 +33,3 @@ void bridge_port_release(bridge_port_t *self);
 bool bridge_port_check(bridge_port_t *self);
 /* Makes the server unready until a new probe has succeeded. */
 void bridge_port_doubt(bridge_port_t *self);
-/* Returns "0.0.0.0" or "[::]" if the port is open on all interfaces, or else NULL. */
-const char *bridge_port_find_wildcard(const bridge_port_t *self);

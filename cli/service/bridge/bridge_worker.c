@@ -117,7 +117,7 @@ char *bridge_worker_destroy(bridge_worker_t **self_p)
     char *error = self->error;
     const char *failure = bridge_forward_failure(self->forward);
     if (failure && !error) {
-        error = xasprintf("--proxy cannot use the program: %s", failure);
+        error = xstrdup(failure);
     }
     free(self);
     return error;

@@ -325,13 +325,3 @@ def test_an_address_must_be_local_and_unused(world):
     start(world, "REP", address="ipc://%s/./s" % folder, until="^Error: .*uses that path")
     worker.say("\n")
     worker.expect(" registered$")
-
-
-def test_a_secured_worker_warns_if_its_program_listens_on_all_interfaces(world):
-    # This server runs its requests, so it is tied to the loopback device.
-    everywhere = "server.bindtodevice = b'lo'; address = address.replace('127.0.0.1', '*')"
-    for host in ["0.0.0.0"] + ["[::]"] * socket.has_dualstack_ipv6():
-        address = free_address()
-        worker = start(world, "REP", address=address, setup=everywhere + "; server.ipv6 = %d" % (host == "[::]"))
-        assert worker.read().count("Warning: the program listens on %s:%s," % (host, address.split(":")[2])) == 1
-    assert "listens on" not in start(world, "REP", setup=everywhere, QUORAL_SECURE_WORKERS="false").read()
