@@ -3,6 +3,8 @@
 #include <stdlib.h>
 
 #include "base/text/utf8.h"
+#include "base/xalloc.h"
+#include "cli/service/bridge/bridge_cookies.h"
 #include "cli/service/bridge/bridge_path.h"
 #include "cli/service/bridge/bridge_proxy.h"
 #include "messages/limits.h"
@@ -148,12 +150,37 @@ static void check_upstream(const char *before, slice_t text, const char *after)
     byte_queue_append(&input, text.data, text.len);
     buf_text(byte_queue_end(&input), after);
     if (bridge_message_read_call(&call, NULL, &input) == BRIDGE_COMPLETE) {
+        call.service = xstrdup("a");
         bridge_proxy_set_host(&call, "127.0.0.1:9001");
         assert(bridge_path_is_same_host(slice_str(call.host), slice_str("localhost:9001")));
         check_request(&call);
     }
     bridge_message_deinit(&call);
     byte_queue_deinit(&input);
+}
+
+/* A jar sends any cookie with its label, and only the service that has set it gets it. */
+static void check_cookie(slice_t text)
+{
+    http_fields_t response = {0};
+    http_fields_add(&response, slice_str("set-cookie"), text);
+    slice_t cookie = bridge_cookies_without_labels(http_fields_first(&response, "set-cookie"));
+    slice_t pair = slice_trim(slice_take_until(&cookie, ';'), " \t");
+    pair = slice_trim(pair, "$ \t"); /* $Path is an attribute */
+    pair = bridge_cookies_without_labels(pair);
+    buf_t sent = {0};
+    buf_append(&sent, pair.data, pair.len);
+    buf_text(&sent, "; ");
+    bridge_cookies_write_label(&sent, "a", pair);
+    for (int is_own = 0; is_own < 2; is_own++) {
+        http_fields_t request = {0};
+        http_fields_add(&request, slice_str("Cookie"), buf_slice(&sent));
+        bridge_cookies_filter(&request, is_own ? "a" : "b");
+        assert(slice_equal(http_fields_first(&request, "cookie"), is_own ? pair : slice_str("")));
+        http_fields_deinit(&request);
+    }
+    buf_deinit(&sent);
+    http_fields_deinit(&response);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
@@ -168,6 +195,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     check_edits(true, call, sizeof call, slice(data, size));
     check_edits(false, reply, sizeof reply, slice(data, size));
     check_location(slice(data, size));
+    check_cookie(slice(data, size));
+    check_upstream("GET / HTTP/1.0\r\nCookie: a=1; quoral-owner-", slice(data, size), "\r\n\r\n");
     check_upstream("POST ", slice(data, size), " HTTP/1.0\r\n\r\n");
     check_upstream("GET / HTTP/1.1\r\nHost: ", slice(data, size), "\r\n\r\n");
     return 0;

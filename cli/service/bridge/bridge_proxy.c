@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/xalloc.h"
+#include "cli/service/bridge/bridge_cookies.h"
 #include "cli/service/bridge/bridge_fields.h"
 #include "cli/service/bridge/bridge_path.h"
 #include "net/http/http_status.h"
@@ -92,6 +93,7 @@ bridge_headers_t bridge_proxy_call_headers(const bridge_message_t *call, slice_t
             http_fields_add(&passed, name, value);
         }
     }
+    bridge_cookies_filter(&passed, call->service);
     /* Workers ignore Host itself, because a library caller may relay that of its own client. */
     if (call->host[0]) {
         http_fields_add(&passed, slice_str("Quoral-Host"), slice_str(call->host));
@@ -183,16 +185,35 @@ static void write_under_service(buf_t *out, slice_t name, slice_t value,
     free(service_url);
 }
 
+/* The labels follow all cookies, and have a spelling of their own. A program that reads the first Set-Cookie, or puts
+ * the headers into a dictionary, thus still finds the service's cookie. */
+static void write_cookie(buf_t *out, buf_t *labels, slice_t name, slice_t value,
+                         const bridge_message_t *call, const char *url)
+{
+    slice_t cookie = bridge_cookies_without_labels(value);
+    if (cookie.len > 0 && !call->host[0]) {
+        write_under_service(out, name, cookie, call, url);
+    } else if (cookie.len > 0) {
+        write_field(out, name, cookie);
+        buf_text(labels, "SET-COOKIE: ");
+        bridge_cookies_write_label(labels, call->service, cookie);
+        buf_text(labels, "\r\n");
+    }
+}
+
 void bridge_proxy_write_response(buf_t *out, const bridge_result_t *result,
                                  const bridge_message_t *call, const char *url)
 {
     http_fields_t fields = to_fields(result->headers, result->headers_n);
     buf_printf(out, "HTTP/1.1 %d %s\r\n", result->status, http_status_text(result->status));
+    buf_t labels = {0};
     slice_t name;
     slice_t value;
     for (size_t at = 0; bridge_fields_next_of_response(&fields, &at, &name, &value);) {
         bool is_location = http_is_word(name, "location");
-        if (!call->host[0] && (is_location || http_is_word(name, "set-cookie"))) {
+        if (http_is_word(name, "set-cookie")) {
+            write_cookie(out, &labels, name, value, call, url);
+        } else if (is_location && !call->host[0]) {
             write_under_service(out, name, value, call, url);
         } else if (is_location) {
             buf_t rewritten = {0};
@@ -203,6 +224,8 @@ void bridge_proxy_write_response(buf_t *out, const bridge_result_t *result,
             write_field(out, name, value);
         }
     }
+    buf_append(out, labels.data, labels.len);
+    buf_deinit(&labels);
     /* RFC 9110 section 8.6: for HEAD and 304, the length is that of the omitted body. 204 has none. */
     bool has_body = !call->is_head && result->status != 204 && result->status != 304;
     uint64_t bytes = result->body.len;

@@ -13,8 +13,8 @@ typedef struct {
 
 /* Sets the `host` of a call to the upstream at `authority`. */
 void bridge_proxy_set_host(bridge_message_t *call, const char *authority);
-/* Returns the headers to send with a call. It omits those that contain the `token` of QUORAL_URL, as Referer can. The
- * token is empty if there is none. */
+/* Returns the headers to send with a call. It omits those that contain the `token` of QUORAL_URL, as Referer can, and
+ * the cookies of other services. The token is empty if there is none. */
 bridge_headers_t bridge_proxy_call_headers(const bridge_message_t *call, slice_t token);
 /* Appends the head of the request to the program, and prepares the zeroed `reply` for reading. If the request is
  * refused, it returns false after setting the reply's `status` and `error`. */
