@@ -119,20 +119,37 @@ static bool check_source(migrator_t *self)
     return true;
 }
 
+static bool check_destination(migrator_t *self)
+{
+    return migrator_read_auth(self) && migrator_check_protection(self);
+}
+
+static bool fail_not_empty(migrator_t *self)
+{
+    return migrator_fail(self,
+                         "Quoral has already been written to, so it cannot take etcd's revisions\n"
+                         "Unless you need its data, " MIGRATOR_START_OVER);
+}
+
 static bool start(migrator_t *self)
 {
     Quoral__MigrateRequest request = QUORAL__MIGRATE_REQUEST__INIT;
     if (self->state->phase != QUORAL__MIGRATION_PHASE__NEVER_MIGRATED) {
         migrator_say(self, "Resuming the copy at revision %" PRId64 ".",
                      migrator_position(self).revision);
-        return migrator_recover(self);
+        /* A refusal must not keep etcd closed after an unfinished switch. */
+        return migrator_recover(self) && check_destination(self);
+    }
+    /* This comes first, because the advice to enable authentication would lock out a used cluster's clients. */
+    if (self->state->header && self->state->header->revision > 1) {
+        return fail_not_empty(self);
+    }
+    if (!check_destination(self)) {
+        return false;
     }
     request.attempt = (clock_random_seed() >> 1 & ~ATTEMPT_MASK) + 1;
     if (!migrator_step(self, QUORAL__MIGRATION_STEP__START, &request)) {
-        return cli_is_error(&self->quoral.status, API_MIGRATION_NOT_EMPTY) &&
-               migrator_fail(
-                   self, "Quoral has already been written to, so it cannot take etcd's revisions\n"
-                         "Unless you need its data, " MIGRATOR_START_OVER);
+        return cli_is_error(&self->quoral.status, API_MIGRATION_NOT_EMPTY) && fail_not_empty(self);
     }
     migrator_say(self, "Copying etcd. Quoral refuses other clients until the switch. You can stop "
                        "this command at any time, and run it again.");
@@ -141,8 +158,7 @@ static bool start(migrator_t *self)
 
 static bool begin(migrator_t *self)
 {
-    return check_source(self) && start(self) && migrator_read_auth(self) &&
-           migrator_preflight(self);
+    return check_source(self) && start(self) && migrator_preflight(self);
 }
 
 static bool follow(migrator_t *self)
@@ -246,7 +262,8 @@ const command_t command_migrate = {
     .text =
         "Copies the etcd cluster at --from into the new, empty Quoral cluster at --endpoints, and\n"
         "follows its changes. etcd is only read, and Quoral refuses other clients. The command\n"
-        "first warns about anything that the switch would break.\n\n"
+        "first warns about anything that the switch would break. If etcd requires a login or a\n"
+        "client certificate, Quoral must be protected too.\n\n"
         "With --switch, it then verifies the copy, stops writes on etcd, opens Quoral, and waits\n"
         "until you have stopped etcd. If writes pause for longer than --command-timeout, it "
         "cancels\n"

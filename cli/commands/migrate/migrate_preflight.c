@@ -1,4 +1,5 @@
-/* Lists what the switch would break, by connecting to both clusters as etcd's clients do. */
+/* Checks that the copy is protected, and lists what the switch would break, by connecting to both clusters as etcd's
+ * clients do. */
 #include <stdlib.h>
 #include <strings.h>
 #include <unistd.h>
@@ -8,6 +9,7 @@
 #include "cli/leader.h"
 #include "cli/product.h"
 #include "cli/service/service_probe.h"
+#include "cli/shell_word.h"
 #include "client/grpc/grpc_endpoint.h"
 #include "etcd/auth.pb-c.h"
 
@@ -56,18 +58,30 @@ static char *find_rejection(const migrator_t *self, const char *flag, grpc_tls_t
     return reason;
 }
 
-/* The probe sends no secrets, so it does not verify the server. */
-static bool requires_certificate(const migrator_t *self, const char *flag)
+/* A probe sends no secrets, so it does not verify the server. */
+static grpc_tls_t anonymous_tls(void)
 {
     char *error = NULL;
     grpc_tls_t tls = {.is_wanted = true,
                       .files = tls_files_new(&(tls_paths_t){0}, &(tls_cfg_t){0}, &error)};
+    free(error);
+    return tls;
+}
+
+static bool requires_certificate(const migrator_t *self, const char *flag)
+{
+    grpc_tls_t tls = anonymous_tls();
     bool is_required = false;
     char *reason = tls.files ? find_rejection(self, flag, &tls, &is_required) : NULL;
     grpc_tls_deinit(&tls);
     free(reason);
-    free(error);
     return is_required;
+}
+
+static bool etcd_requires_certificate(const migrator_t *self)
+{
+    return etcd_has_tls(self) && flags_string(&self->cli->flags, "from-cert")[0] &&
+           requires_certificate(self, "from");
 }
 
 static void check_tls(migrator_t *self)
@@ -83,8 +97,7 @@ static void check_tls(migrator_t *self)
              has_tls ? "with etcd's TLS settings" : "to etcd without TLS", reason);
     }
     free(reason);
-    bool etcd_requires = has_tls && flags_string(&self->cli->flags, "from-cert")[0] &&
-                         requires_certificate(self, "from");
+    bool etcd_requires = etcd_requires_certificate(self);
     if (etcd_requires == requires_certificate(self, "endpoints")) {
         return;
     }
@@ -130,22 +143,121 @@ static bool check_open_calls(migrator_t *self)
 
 static bool check_auth(migrator_t *self)
 {
+    if (!self->auth.is_enabled && self->quoral_has_auth) {
+        WARN(self, "Quoral has authentication enabled, but etcd does not. Every client will need a "
+                   "password or a "
+                   "credential.");
+    }
+    return !self->auth.is_enabled || check_open_calls(self);
+}
+
+/* ---- protection ---- */
+
+static bool answers(const migrator_t *self, const char *endpoint, grpc_tls_t *tls)
+{
+    int64_t timeout_ms = cli_command_timeout_ms(self->cli);
+    grpc_client_t *client = product_connect(tls, migrator_without_scheme(endpoint), timeout_ms);
+    grpc_status_t status = {0};
+    bool has_answered = client && !leader_query(client, timeout_ms, &(leader_state_t){0}, &status);
+    grpc_status_deinit(&status);
+    grpc_client_destroy(&client);
+    return has_answered;
+}
+
+/* Returns one of Quoral's endpoints that answers a client without a certificate, or NULL. */
+static const char *find_open_endpoint(const migrator_t *self)
+{
+    const strings_t *endpoints = flags_strings(&self->cli->flags, "endpoints");
+    grpc_tls_t tls = anonymous_tls();
+    const char *open = NULL;
+    for (size_t i = 0; i < endpoints->n && !open; i++) {
+        const char *endpoint = endpoints->items[i];
+        open = answers(self, endpoint, &tls) || answers(self, endpoint, &(grpc_tls_t){0}) ? endpoint
+                                                                                          : NULL;
+    }
+    grpc_tls_deinit(&tls);
+    return open;
+}
+
+/* Returns "quoralctl" with the flags that led this command to Quoral. The caller frees it. */
+static char *describe_tool(const cli_t *cli)
+{
+    static const char *const names[] = {"endpoints",
+                                        "discovery-srv",
+                                        "discovery-srv-name",
+                                        "credentials",
+                                        "cacert",
+                                        "cert",
+                                        "key",
+                                        "insecure-transport",
+                                        "insecure-skip-tls-verify"};
+    buf_t out = {0};
+    buf_text(&out, "quoralctl");
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+        const cli_flag_t *flag = flags_find(&cli->flags, names[i], strlen(names[i]));
+        if (flag->uses == 0) { /* a variable applies to the next command too */
+            continue;
+        }
+        buf_printf(&out, " --%s=", names[i]);
+        if (flag->def->kind != FLAG_STRINGS) {
+            bool is_bool = flag->def->kind == FLAG_BOOL;
+            shell_word_append(&out, is_bool ? (flag->yes ? "true" : "false") : flag->text);
+        }
+        for (size_t at = 0; at < flag->strings.n; at++) {
+            buf_text(&out, at > 0 ? "," : "");
+            shell_word_append(&out, flag->strings.items[at]);
+        }
+    }
+    return buf_take_text(&out);
+}
+
+/* Quoral has a user root if an earlier run has copied it. */
+static bool refuse_without_auth(migrator_t *self)
+{
+    Etcdserverpb__AuthRequest empty = ETCDSERVERPB__AUTH_REQUEST__INIT;
+    const Etcdserverpb__AuthResponse *users = ASK(self, quoral, "Auth/UserList", empty, auth);
+    if (!users) {
+        return false;
+    }
+    bool has_root = strings_contain(users->names, users->n_names, "root");
+    char *tool = describe_tool(self->cli);
+    migrator_fail(
+        self,
+        "etcd requires a login, but Quoral does not, so anyone who can reach Quoral could "
+        "read the copy\n"
+        "Protect Quoral%s, and run this command again:\n"
+        "  %s%s%s auth enable",
+        has_root ? "" : " with etcd's root password", has_root ? "" : tool,
+        has_root ? "" : " user add root && ", tool);
+    free(tool);
+    return false;
+}
+
+bool migrator_check_protection(migrator_t *self)
+{
     Etcdserverpb__AuthRequest empty = ETCDSERVERPB__AUTH_REQUEST__INIT;
     const Etcdserverpb__AuthStatusResponse *quoral =
         ASK(self, quoral, "Auth/AuthStatus", empty, auth_status);
     if (!quoral) {
         return false;
     }
-    if (self->auth.is_enabled &&
-        !quoral->enabled) { /* the switch ends this risk, so it needs no confirmation */
-        migrator_say(self, "Warning: Quoral enables authentication only at the switch. Until "
-                           "then, anyone who can reach it can read the copy and add users.");
-    } else if (!self->auth.is_enabled && quoral->enabled) {
-        WARN(self, "Quoral has authentication enabled, but etcd does not. Every client will need a "
-                   "password or a "
-                   "credential.");
+    self->quoral_has_auth = quoral->enabled;
+    if (self->quoral_has_auth) {
+        return true;
     }
-    return !self->auth.is_enabled || check_open_calls(self);
+    if (self->auth.is_enabled) {
+        return refuse_without_auth(self);
+    }
+    const char *open = etcd_requires_certificate(self) ? find_open_endpoint(self) : NULL;
+    return !open || migrator_fail(
+                        self,
+                        "etcd requires a client certificate, but Quoral at %s does not, so anyone "
+                        "who can reach it could read the copy\n"
+                        "Restart each member with https:// in --listen-client-urls and with etcd's "
+                        "certificates, and run this command again:\n"
+                        "  quorald ... --cert-file FILE --key-file FILE --trusted-ca-file FILE "
+                        "--client-cert-auth",
+                        open);
 }
 
 /* ---- older versions ---- */

@@ -84,7 +84,8 @@ static bool download(snapshot_t *self)
     bool is_done = false;
     for (int tries = 0; !self->download && tries < DOWNLOAD_TRIES; tries++) {
         /* The digest is read first, so that a concurrent change of users makes it outdated, and not the copy. */
-        if (!migrator_read_auth(migrator) || !migrator_sync(migrator, &migrator->etcd)) {
+        if (!migrator_read_auth(migrator) || !migrator_check_protection(migrator) ||
+            !migrator_sync(migrator, &migrator->etcd)) {
             return false;
         }
         grpc_status_deinit(&migrator->etcd.status);

@@ -83,18 +83,6 @@ bool migrator_recover(migrator_t *self)
 
 /* ---- the switch ---- */
 
-static bool check_login(migrator_t *self)
-{
-    const cli_t *cli = self->cli;
-    return !self->auth.is_enabled || cli->login.user || cli->login_there.user ||
-           cli->credentials.user || flags_string(&cli->flags, "cert")[0] ||
-           flags_string(&cli->flags, "auth-jwt-token")[0] ||
-           migrator_fail(self,
-                         "Quoral takes over etcd's authentication at the switch, which would lock "
-                         "this command out\n"
-                         "Pass --from-user NAME:PASSWORD for an etcd user with the root role.");
-}
-
 /* Copies everything that etcd has committed so far. */
 static bool copy_rest(migrator_t *self)
 {
@@ -185,7 +173,7 @@ bool migrator_switch(migrator_t *self)
                      "Warning: etcd 3.4 does not reveal password changes. A password that is "
                      "changed between this run's snapshot and the switch keeps its old value.");
     }
-    bool is_done = check_login(self) && clear_fences(self, 0, true) && migrator_confirm(self) &&
+    bool is_done = clear_fences(self, 0, true) && migrator_confirm(self) &&
                    migrator_compare_hashes(self) && migrator_find_members(self, &addresses) &&
                    migrator_catch_up(self) && rehearse(self) && pause_writes(self, &addresses);
     strings_deinit(&addresses);

@@ -59,6 +59,7 @@ typedef struct {
         bool is_enabled;
         bool hides_passwords; /* the digest does not cover them */
     } auth;                   /* etcd's, as of the last migrator_read_auth */
+    bool quoral_has_auth;     /* as of the last migrator_check_protection */
     int64_t *leases;          /* sorted; this run has copied their TTLs */
     size_t lease_count;
     bool has_warnings; /* migrator_preflight has found a reason to ask before the switch */
@@ -130,7 +131,9 @@ bool migrator_compare_hashes(migrator_t *self);
 
 /* ---- migrate_preflight.c ---- */
 
-/* Warns about everything that the switch would break. Call migrator_read_auth first. */
+/* Fails if clients that etcd refuses could read the copy. Call migrator_read_auth first. */
+bool migrator_check_protection(migrator_t *self);
+/* Warns about everything that the switch would break. Call migrator_check_protection first. */
 bool migrator_preflight(migrator_t *self);
 /* Asks whether to switch despite those warnings, if the command runs at a terminal. */
 bool migrator_confirm(migrator_t *self);

@@ -89,8 +89,9 @@ class Gate:
                        self.matches(native.MigrateRequest.FromString(request)))
             if is_held and not self.holds_response:
                 self.hold(context)
+            token = [item for item in context.invocation_metadata() if item.key == "token"]
             try:
-                response = self.calls.unary(details.method[1:])(request, timeout=support.PATIENCE_S)
+                response = self.calls.unary(details.method[1:])(request, timeout=support.PATIENCE_S, metadata=token)
             except grpc.RpcError as error:
                 context.abort(error.code(), error.details())
             if is_held and self.holds_response:
@@ -184,6 +185,12 @@ class Move:
     def __init__(self, program: str, etcd: support.Server, member: support.Server) -> None:
         self.program, self.etcd, self.member = program, etcd, member
         self.old, self.new = Client(etcd), Client(member)
+
+    def protect(self) -> None:
+        """Enables authentication on both sides. Quoral gets only the user root, as in the guide."""
+        enable_authentication(Ctl(self.program, self.etcd))
+        for words in "user add root:old", "auth enable":
+            Ctl(self.program, self.member)(*words.split())
 
     def run(self, *flags: str, **environment: str) -> Run:
         return Run(self.program, self.etcd.url, self.member.url, *flags, **environment)

@@ -407,7 +407,7 @@ def test_a_lease_id_that_is_reused_just_before_the_pause_gets_its_new_ttl(move: 
 
 @pytest.mark.hunt
 def test_a_token_that_expires_during_the_pause_does_not_keep_etcd_closed(move: Move) -> None:
-    enable_authentication(Ctl(move.program, move.etcd))
+    move.protect()
     root = Ctl(move.program, move.etcd, flags=["--user=root:old"])
     run, gate = move.run_until(step("SWITCH"), "--switch", "--from-user=root:old")
     root("user", "passwd", "root", "--interactive=false", stdin="old\n")
@@ -490,13 +490,13 @@ def test_leader_failures_on_both_sides_lose_nothing(build: Any, new_cluster: New
 
 # ---- users and TLS ----
 
-def test_an_open_cluster_takes_over_users_as_they_are_at_the_switch(move: Move) -> None:
-    enable_authentication(Ctl(move.program, move.etcd))
+def test_a_cluster_takes_over_users_as_they_are_at_the_switch(move: Move) -> None:
+    move.protect()
     root = Ctl(move.program, move.etcd, flags=["--user=root:old"])
-    move.run().fails("Pass --from-user", UNCHANGED)
-    move.run("--from-user=root:wrong").fails("authentication failed", "Pass --from-user", UNCHANGED)
-    move.run("--from-user=app:word").fails("permission denied", "root role", UNCHANGED)
-    assert "anyone who can reach it can read the copy" in move.copy("--from-user=root:old").text
+    move.run("--user=root:old").fails("Pass --from-user", UNCHANGED)
+    move.run("--user=root:old", "--from-user=root:wrong").fails("authentication failed", "Pass --from-user", UNCHANGED)
+    move.run("--user=root:old", "--from-user=app:word").fails("permission denied", "root role", UNCHANGED)
+    move.copy("--from-user=root:old")
     root("user", "passwd", "app", "--interactive=false", stdin="changed\n")
     run, gate = move.run_until(step("PREPARE"), "--from-user=root:old", "--switch")
     root("user", "delete", "gone")

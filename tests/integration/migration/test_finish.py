@@ -9,10 +9,9 @@ import grpc
 import pytest
 
 from harness import netns, support
-from harness.client import Ctl
 from harness.cluster import BRISK
 from harness.program import Program
-from migration.runs import ONE_MEMBER, Move, NewServer, Run, disarm, enable_authentication, native, rpc, step
+from migration.runs import ONE_MEMBER, Move, NewServer, Run, disarm, native, rpc, step
 
 
 def test_a_silent_etcd_counts_as_stopped_only_on_the_operators_word(move: Move) -> None:
@@ -134,7 +133,7 @@ def test_a_restart_before_the_switch_does_not_count_as_a_stop(move: Move) -> Non
 
 @pytest.mark.usefixtures("etcd_program", "network")
 def test_a_service_that_refuses_new_connections_does_not_count_as_a_stop(move: Move) -> None:
-    enable_authentication(Ctl(move.program, move.etcd))
+    move.protect()
     run = move.run("--switch", "--from-user=root:old")
     run.expect("^Switched at revision")
     refuse_new_connections(move.etcd)

@@ -127,6 +127,7 @@ def test_the_cluster_repairs_itself_and_can_start_over_after_a_test_write(networ
     assert "stop ALL Quoral members, and only then start each" in site.type("! " + copy)
     site.type(EVERY + "systemctl stop quorald\n")
     site.type(EVERY + empty)
+    site.type(blocks("Start an empty cluster")[-1])
     site.first.start(copy).expect(FOLLOWING)
 
 
