@@ -101,6 +101,8 @@ LEFT_OUT = [
 ]
 
 REOPENED = "An inherited client now opens its own connections in a forked child, instead of raising."
+ON_LOOPBACK = "An unsecured worker of a local cluster now stays on loopback."
+BARE_PREFIX = "A command that deletes now refuses a prefix that ends in a letter or digit."
 MAY_HAVE_RUN = "A request that may have run now gets a 502, because HTTP clients repeat even a POST after a 503 or 429."
 
 # The tests that must fail, as (versions, file, tests, reason). A corrected result, a private name or a break that the
@@ -152,6 +154,20 @@ DIFFERENCES = [
     (["0.23.0"], "integration/services/test_zeromq_upstream.py",
      ["test_frames_pass_unchanged_and_replies_with_one_envelope_keep_their_order"],
      "Only standard error differs: the warning about a request without a reply now ends with the remedy."),
+    (["0.19.4", "0.20.0"], "integration/services/test_secured_workers.py",
+     ["test_worker_restarts_on_its_port[c-to-c]", "test_caller_can_insist_on_secured_workers[c-to-c]",
+      "test_caller_can_insist_on_secured_workers[python-to-python]"], "A credentials file now secures a worker."),
+    (["0.20.0"], "integration/services/test_worker_registration.py",
+     ["test_address_follows_the_network_while_the_session_is_on_loopback"], ON_LOOPBACK),
+    (["0.16.1", "0.19.4", "0.23.0"], "integration/services/test_sockets.py",
+     ["test_worker_finds_an_address_that_others_can_reach"], ON_LOOPBACK),
+    (["0.23.0", "0.24.0"], "integration/services/test_zeromq_workers.py",
+     ["test_a_secured_worker_warns_if_its_program_listens_on_all_interfaces"],
+     "A secured worker now stops such a program, unless QUORAL_ALLOW_OPEN_PROGRAM is true."),
+    (["0.19.4", "0.20.0", "0.24.0"], "integration/cli/test_ctl_history.py",
+     ["test_undo_reports_when_there_is_nothing_to_revert", "test_oversized_undo_explains_its_limit"], BARE_PREFIX),
+    (["0.23.0", "0.24.0"], "integration/cli/test_everyday_commands.py",
+     ["test_an_import_under_a_prefix_deletes_nothing_beside_it"], BARE_PREFIX),
 ]
 
 
