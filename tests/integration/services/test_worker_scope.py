@@ -5,6 +5,8 @@ Each host is a network namespace, in which members use their default ports.
 
 import json
 import os
+import pathlib
+import signal
 import socket
 import sys
 import types
@@ -88,9 +90,14 @@ def hosts(network: netns.Network, build: Any, monkeypatch: pytest.MonkeyPatch) -
 
 def start_before_the_member(host: Host, **environment: str) -> list[Program]:
     workers = [host.worker(kind, **environment) for kind in KINDS]
-    wait_until("all workers listen", lambda: len(host.listeners()) == len(KINDS))
+    wait_until("all workers listen", lambda: len(host.listeners()) == len(KINDS) + 1)  # and quoralctl's QUORAL_URL
     assert set(host.listeners()) == {"127.0.0.1"}
     return workers
+
+
+def handles_sigterm(program: Program) -> bool:
+    status = pathlib.Path("/proc/%d/status" % program.process.pid).read_text("ascii")
+    return bool(int(status.partition("SigCgt:")[2].split()[0], 16) >> (signal.SIGTERM - 1) & 1)
 
 
 def wait_until_serving(*members: Program) -> None:
@@ -186,6 +193,6 @@ def test_workers_see_the_client_url_that_their_member_advertises_after_a_restart
 def test_a_worker_that_has_not_decided_stops_without_a_drain(hosts: tuple[Host, Host]) -> None:
     """The libraries' test workers have a drain window of ten minutes."""
     for worker in start_before_the_member(hosts[0])[:-1]:
-        worker.expect("not connected")
+        wait_until("it handles SIGTERM", lambda: handles_sigterm(worker))
         worker.process.terminate()
         assert worker.wait() == 0
