@@ -427,6 +427,13 @@ static bool start_threads(serving_t *self)
 static bool protect(serving_t *self, const quoral_worker_options_t *options)
 {
     if (!options->secure) {
+        /* With a credentials file, the user has asked for an open worker. */
+        if (self->client->has_keys && !self->client->rotation.path) {
+            client_borrowed_log(self->client,
+                                "the worker of %s accepts any caller; to secure it, use a "
+                                "credentials file instead of CURVE keys",
+                                self->service.name);
+        }
         return true;
     }
     if (options->secret_key) {

@@ -136,6 +136,7 @@ def test_only_a_credentials_file_secures_a_worker_by_default(service):
               service.secured_worker(secret_key=key, QUORAL_SECURE_WORKERS="true")]
     assert all("curve_key" in registered(worker) for worker in secured)
     assert not any("curve_key" in registered(worker) for worker in others) and registered(others[0])["open"]
+    others[0].program.expect("accepts any caller; to secure it, use a credentials file")
 
 
 @scenario(callers=["c", "python", "c@0.24.0", "python@0.24.0"], workers=["c", "python"])

@@ -165,8 +165,12 @@ class Server:
         """Applies the option `secure` before the socket is bound. Returns what the worker adds to its registration."""
         self.core.failing.wake = engine.wake
         # Only a credentials file proves that the cluster runs with --secret. Other keys may be the operator's own.
-        if not is_secure(secure, self._has_secret_key, bool(engine.rotation.credentials().path)):
+        has_file = bool(engine.rotation.credentials().path)
+        if not is_secure(secure, self._has_secret_key, has_file):
             is_open = bool(engine.sockets.keys) and not self._has_allowlist
+            if is_open and not has_file:  # with a file, the user has asked for an open worker
+                logger.warning("the worker of %s accepts any caller; to secure it, use a credentials file instead of "
+                               "CURVE keys", self._name)
             return Extras(is_open=is_open, is_failing=self._is_failing, has_stats=True, reads_headers=True)
         if self._has_secret_key:
             raise refuse("secure cannot be combined with secret_key or allowed_keys")
