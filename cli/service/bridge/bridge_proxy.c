@@ -185,20 +185,33 @@ static void write_under_service(buf_t *out, slice_t name, slice_t value,
     free(service_url);
 }
 
-/* The labels follow all cookies, and have a spelling of their own. A program that reads the first Set-Cookie, or puts
- * the headers into a dictionary, thus still finds the service's cookie. */
-static void write_cookie(buf_t *out, buf_t *labels, slice_t name, slice_t value,
+/* A label has a spelling of its own, so that a program that puts the headers into a dictionary finds the cookie. */
+static void write_label(buf_t *out, const char *service, slice_t cookie)
+{
+    buf_text(out, "SET-COOKIE: ");
+    bridge_cookies_write_label(out, service, cookie);
+    buf_text(out, "\r\n");
+}
+
+/* A label precedes its cookie, because a client may store only the first cookies of a response, as curl does with 50.
+ * The first label is the exception, because programs read the first Set-Cookie. Returns whether it wrote a cookie. */
+static bool write_cookie(buf_t *out, bool is_first, slice_t name, slice_t value,
                          const bridge_message_t *call, const char *url)
 {
     slice_t cookie = bridge_cookies_without_labels(value);
-    if (cookie.len > 0 && !call->host[0]) {
-        write_under_service(out, name, cookie, call, url);
-    } else if (cookie.len > 0) {
-        write_field(out, name, cookie);
-        buf_text(labels, "SET-COOKIE: ");
-        bridge_cookies_write_label(labels, call->service, cookie);
-        buf_text(labels, "\r\n");
+    if (cookie.len == 0) {
+        return false;
     }
+    if (!call->host[0]) {
+        write_under_service(out, name, cookie, call, url);
+    } else if (is_first) {
+        write_field(out, name, cookie);
+        write_label(out, call->service, cookie);
+    } else {
+        write_label(out, call->service, cookie);
+        write_field(out, name, cookie);
+    }
+    return true;
 }
 
 void bridge_proxy_write_response(buf_t *out, const bridge_result_t *result,
@@ -206,13 +219,13 @@ void bridge_proxy_write_response(buf_t *out, const bridge_result_t *result,
 {
     http_fields_t fields = to_fields(result->headers, result->headers_n);
     buf_printf(out, "HTTP/1.1 %d %s\r\n", result->status, http_status_text(result->status));
-    buf_t labels = {0};
+    bool has_cookie = false;
     slice_t name;
     slice_t value;
     for (size_t at = 0; bridge_fields_next_of_response(&fields, &at, &name, &value);) {
         bool is_location = http_is_word(name, "location");
         if (http_is_word(name, "set-cookie")) {
-            write_cookie(out, &labels, name, value, call, url);
+            has_cookie |= write_cookie(out, !has_cookie, name, value, call, url);
         } else if (is_location && !call->host[0]) {
             write_under_service(out, name, value, call, url);
         } else if (is_location) {
@@ -224,8 +237,6 @@ void bridge_proxy_write_response(buf_t *out, const bridge_result_t *result,
             write_field(out, name, value);
         }
     }
-    buf_append(out, labels.data, labels.len);
-    buf_deinit(&labels);
     /* RFC 9110 section 8.6: for HEAD and 304, the length is that of the omitted body. 204 has none. */
     bool has_body = !call->is_head && result->status != 204 && result->status != 304;
     uint64_t bytes = result->body.len;

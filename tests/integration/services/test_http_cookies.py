@@ -12,15 +12,15 @@ from harness import support
 from harness.setups import Setup
 from services.world import LONG_TTL_S, World
 
-# It sets the cookie in the query, and returns the request's cookies.
+# It sets the cookies in the query, and returns the request's cookies.
 SERVER = """
 import http.server, sys, urllib.parse
 
 class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         self.send_response(200)
-        if "?" in self.path:
-            self.send_header("Set-Cookie", urllib.parse.unquote(self.path.partition("?")[2]))
+        for cookie in filter(None, self.path.partition("?")[2].split("&")):
+            self.send_header("Set-Cookie", urllib.parse.unquote(cookie))
         self.end_headers()
         self.wfile.write(self.headers.get("Cookie", "none").encode())
 
@@ -84,3 +84,6 @@ def test_a_jar_can_outlive_the_process(world: World, directory: str) -> None:
 
     curl("shop", "/a/?" + urllib.parse.quote("sid=1; Domain=localhost; Path=/a; Max-Age=3600"))
     assert [curl("ads", "/a"), curl("shop", "/a"), curl("shop", "/b")] == ["none", "sid=1", "none"]
+
+    curl("shop", "/?" + "&".join("c%d=1" % number for number in range(30)))  # curl stores 50, counting the labels
+    assert curl("ads", "/") == "none" and "c0=1" in curl("shop", "/")
