@@ -25,15 +25,31 @@ static char *redact_value(char *message, const char *setting)
     return message;
 }
 
+/* A prefix may look like a URL or a token, and errors repeat it in commands that must work when copied. */
+static bool takes_prefix(const char *flag)
+{
+    static const char *const names[] = {"--read", "--readwrite", "--prefix", "--under"};
+    char *name = xstrndup(flag, strcspn(flag, "="));
+    bool is_listed = false;
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+        is_listed |= strcmp(name, names[i]) == 0;
+    }
+    free(name);
+    return is_listed;
+}
+
 /* Any argument or variable can be a misplaced secret, and hundreds of errors repeat one. Takes the message. */
 static char *redact_input(const cli_t *self, char *message)
 {
     for (size_t i = 1; i < self->argc; i++) {
         const char *word = self->argv[i];
         const char *before = self->argv[i - 1];
-        char *place = is_long_flag(before) && !strchr(before, '=')
-                          ? xasprintf("the argument after %s", before)
-                          : xasprintf("argument %zu", i);
+        bool is_value = is_long_flag(before) && !strchr(before, '=');
+        if (is_long_flag(word) ? takes_prefix(word) : is_value && takes_prefix(before)) {
+            continue;
+        }
+        char *place =
+            is_value ? xasprintf("the argument after %s", before) : xasprintf("argument %zu", i);
         message =
             is_long_flag(word) ? redact_value(message, word) : redact_in(message, word, place);
         free(place);

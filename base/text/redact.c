@@ -42,10 +42,17 @@ static bool is_curve_key(slice_t text)
            count(text, Z85_RARE) > 0 && count(text, UPPER) > 0 && !contains(text, "://");
 }
 
+/* A JSON web token has two dots as well. */
+static bool is_host_name(slice_t text)
+{
+    return count(text, DIGITS LOWER UPPER "-.") == text.len && count(text, ".") >= 2 &&
+           !slice_starts_with(text, slice_str("eyJ"));
+}
+
 /* A path can consist of the same characters, but has fewer capitals than the 40% of base64. */
 static bool is_base64(slice_t text)
 {
-    return text.len >= CONTENT_LEN_MIN &&
+    return text.len >= CONTENT_LEN_MIN && !is_host_name(text) &&
            count(text, DIGITS LOWER UPPER BLANKS "+/=-_.") == text.len &&
            count(text, UPPER) * 5 >= text.len && count(text, LOWER) * 5 >= text.len &&
            count(text, DIGITS) > 0;
@@ -69,7 +76,9 @@ bool redact_is_content(const char *text)
 {
     slice_t all = trimmed(text);
     bool is_json = all.len > 0 && all.data[0] == '{' && contains(all, "\"") && contains(all, ":");
-    return is_key(all) || (all.len >= CONTENT_LEN_MIN && (is_json || contains(all, "\n")));
+    bool is_hex = count(all, DIGITS "abcdefABCDEF") == all.len;
+    return is_key(all) ||
+           (all.len >= CONTENT_LEN_MIN && (is_json || is_hex || contains(all, "\n")));
 }
 
 /* ---- URLs ---- */
@@ -96,7 +105,10 @@ static char *mask_urls(const char *text)
     for (const char *part = text, *end = NULL; *part; part = end) {
         const char *scheme = strstr(part, "://");
         end = scheme ? scheme + strlen("://") : part + strlen(part);
-        const char *at = memrchr(part, '@', (size_t)(end - part));
+        /* In a list of NAME=URL, the next entry's name may have an @. */
+        const char *comma = scheme ? memrchr(part, ',', (size_t)(end - part)) : NULL;
+        bool has_name = comma && memchr(comma, '=', (size_t)(end - comma));
+        const char *at = memrchr(part, '@', (size_t)((has_name ? comma : end) - part));
         while (at && is_in_socket_path(text, at)) {
             at = memrchr(part, '@', (size_t)(at - part));
         }

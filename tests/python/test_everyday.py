@@ -76,7 +76,8 @@ class EverydayTest(NoMemberTest):
                         for one in inspect.signature(method).parameters}
                 if name == "serve":  # it refuses the option that needs Service.applied
                     real.remove("applies_itself" if kind is quoral.Client else "follows")
-                self.assertEqual(typed[name], real - {"self", "name", "socket", "handler", "options", "_extras"})
+                self.assertEqual(typed[name], real - {"self", "name", "socket", "handler", "options", "_extras",
+                                                      "new_binding"})
 
 
 if __name__ == "__main__":

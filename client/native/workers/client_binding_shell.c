@@ -98,6 +98,11 @@ char *client_binding_open(client_binding_t *self, const quoral_client_t *client,
     if (!read_environment(&bind, &address)) {
         return NULL;
     }
+    const char *problem = bind ? redact_check_addresses(bind) : NULL;
+    problem = problem || !address ? problem : redact_check_addresses(address);
+    if (problem) {
+        return client_refuse("the worker's bind or address setting is invalid: %s", problem);
+    }
     self->is_confined = may_confine && !bind && !address && has_only_loopback_endpoints(client);
     if (!bind) {
         bind = self->is_confined ? BIND_LOOPBACK : BIND_ANY;

@@ -40,6 +40,12 @@ def contents(files):
                     "eyJhbGciOiJIUzI1NiJ9.eyJ1c2VybmFtZSI6InJvb3QifQ.c2lnbmF0dXJlT2ZUaGVUb2tlbjEyMw"]
 
 
+def test_a_hex_token_is_not_taken_for_a_path(run):
+    token = random.Random(2).randbytes(32).hex()
+    for line in "QUORAL_SECRET=% quorald", "QUORAL_CREDENTIALS=% client", "QUORAL_CREDENTIALS=% quoralctl get a":
+        assert_hidden(token, run(line, token))
+
+
 def assert_hidden(secret, output):
     pieces = [PASSWORD] if PASSWORD in secret else re.findall(r"[A-Za-z0-9+/]{20}", secret) or [secret[-12:]]
     assert not any(piece in output for piece in pieces), output
@@ -50,7 +56,8 @@ def run(build, directory):
     """run("NAME=value program word < input", secret) puts the secret in place of %, and returns the output.
     The input is also in the file `file`. In it, ; is a line break. In a word, ~ is a space."""
     programs = {"quoralctl": [build.ctl, "--dial-timeout=1ms"], "quoralutl": [build.utl],
-                "quorald": [build.server, "--check-config"], "client": [build.test_program("default_client"), "a", "1"]}
+                "quorald": [build.server, "--check-config"], "client": [build.test_program("default_client"), "a", "1"],
+                "worker": [build.ctl, "service", "run", "--name=a", "--proxy=tcp://127.0.0.1:1", "--", "sleep", "60"]}
 
     def run_line(line, secret, must_fail=True):
         command, _, text = line.partition(" < ")
@@ -239,10 +246,21 @@ def test_python_keeps_secrets_out_of_chains_and_reprs(quoral, files, directory):
     assert repr(found.keys.secret) not in repr(found)
 
 
+@pytest.mark.parametrize("variable", ["QUORAL_WORKER_BIND", "QUORAL_WORKER_ADDRESS"])
+def test_a_worker_refuses_an_address_with_a_password(run, quoral, monkeypatch, variable):
+    address = "tcp://root:%s@127.0.0.1:*" % PASSWORD
+    monkeypatch.setenv(variable, address)
+    with quoral.Client("ipc://nowhere") as client:
+        said = failure(quoral, lambda: client.serve("a", bytes))
+    for output in said, run(variable + "=% worker", address):
+        assert "must not contain a user name" in output
+        assert_hidden(address, output)
+
+
 def test_both_libraries_hide_the_same_input(run, quoral, seed):
     rng = random.Random(seed)
-    pieces = ["http://", "unix:", "ipc://", "a", "B7", ":", "@", "?", ",", "/", "aB3dE6gH9jK2mN5p", "\n", "{\":",
-              CURVE_KEY]
+    pieces = ["http://", "unix:", "ipc://", "a", "B7", ":", "@", "?", ",", "/", "=", ".", "aB3dE6gH9jK2mN5p", "\n",
+              "{\":", CURVE_KEY]
     for _ in range(150):
         path = "x" + "".join(rng.choices(pieces, k=rng.randrange(7)))
         error = failure(quoral, lambda given=path: quoral.Client("ipc://nowhere", credentials=given))

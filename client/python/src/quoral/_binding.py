@@ -14,7 +14,7 @@ from typing import Any, Callable, Dict, Mapping, Optional, Tuple, TypeVar, Union
 
 import zmq
 
-from . import _checks
+from . import _checks, _redact
 from ._checks import refuse
 from ._engine import Engine
 from ._filter import ZONE, check_metadata
@@ -87,6 +87,9 @@ def is_connectable(url: str) -> bool:
 def check_endpoint(what: str, url: str) -> str:
     """Validates an endpoint that may have wildcards."""
     host, port = split(_checks.text(what, url))
+    problem = _redact.check_addresses(url)
+    if problem:
+        raise refuse("%s is %s: %s" % (what, _checks.shown(url), problem))
     is_tcp = host and (port == "*" or (re.fullmatch("[0-9]{1,5}", port) and int(port) <= 65535))
     if not (is_tcp or re.fullmatch("ipc://.+", url)):
         raise refuse("%s is %s, but must be tcp://HOST:PORT, tcp://HOST:* or ipc://PATH" % (what, _checks.shown(url)))

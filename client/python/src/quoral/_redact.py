@@ -13,11 +13,13 @@ WORD_LEN_MAX = 1024
 KEY_MARKS = re.compile("-----BEGIN|PRIVATE KEY|secret-key =|AGE-SECRET-KEY-")
 CURVE_KEY = re.compile(r"(?=.*[+^!*?&<>(){}@$#])(?=.*[A-Z])(?!.*://)[0-9a-zA-Z.\-:+=^!/*?&<>()\[\]{}@%$#]{40}")
 BASE64 = re.compile(r"[0-9a-zA-Z \t\r\n+/=\-_.]+")
+HOST_NAME = re.compile(r"(?!eyJ)[0-9a-zA-Z\-]*(\.[0-9a-zA-Z\-]*){2,}")
 SOCKET_SCHEME = re.compile("unixs?:|ipc:", re.IGNORECASE | re.ASCII)
 
 
 def is_base64(text: str) -> bool:
     return (len(text) >= CONTENT_LEN_MIN and bool(BASE64.fullmatch(text)) and any(map(str.isdigit, text))
+            and not HOST_NAME.fullmatch(text)
             and min(sum(map(str.isupper, text)), sum(map(str.islower, text))) * 5 >= len(text))
 
 
@@ -30,7 +32,8 @@ def is_content(text: str) -> bool:
     """Guesses whether the text is a key, a token or a file's content, whether plain or encoded."""
     text = text.strip(PADDING)
     is_json = text.startswith("{") and '"' in text and ":" in text
-    return is_key(text) or (len(text) >= CONTENT_LEN_MIN and (is_json or "\n" in text))
+    is_hex = bool(re.fullmatch("[0-9a-fA-F]+", text))
+    return is_key(text) or (len(text) >= CONTENT_LEN_MIN and (is_json or is_hex or "\n" in text))
 
 
 def is_in_socket_path(text: str, at: int) -> bool:
@@ -41,7 +44,8 @@ def mask_urls(text: str) -> str:
     shown = ""
     for part in re.finditer(r".*?://|.+", text, re.DOTALL):
         start, end = part.span()
-        at = text.rfind("@", start, end)
+        comma = text.rfind(",", start, end) if part[0].endswith("://") else -1
+        at = text.rfind("@", start, comma if comma >= 0 and "=" in text[comma:end] else end)
         while at >= 0 and is_in_socket_path(text, at):
             at = text.rfind("@", start, at)
         has_user = at >= 0 and (start > 0 or bool(re.match("[^/@]*:", text)))

@@ -18,7 +18,8 @@ TEST(ordinary_paths_and_addresses_are_shown)
         "/run/credentials/worker@1.service/app.creds", "/etc/secret-key", "{{ quoral_credentials }}", "jane@corp.test",
         "${CREDENTIALS_DIRECTORY}/application.creds", "default=http://Member-One.corp.test:2380", "[fe80::1%eth0]:2379",
         "/var/lib/docker/volumes/3f7a9c0e5b1d48269e0c7a5b3d1f8e64/_data", "ipc://@worker", "unix:///run/user@1/what?",
-        "http://a:1,unix:@b", "a:1,UNIXS://@b,c:1"};
+        "http://a:1,unix:@b", "a:1,UNIXS://@b,c:1", "DESKTOP-4F7K2LM.corp.example.com",
+        "Quoral-NLB-Prod-EU1.Internal.Example.com", "etcd@1=http://a:2380,etcd@2=http://b:2380"};
     for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) {
         assert_shown(redact(texts[i]), texts[i]);
         assert_null(redact_check_addresses(texts[i]));
