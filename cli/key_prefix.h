@@ -1,8 +1,8 @@
-/* key_prefix: the prefixes of Quoral's own commands that grant or delete (docs/reference/quoralctl.md#prefixes). Pure.
+/* key_prefix: the prefixes of Quoral's own commands (docs/reference/quoralctl.md#prefixes). Pure.
  *
- * /app also matches /app-staging/, which is rarely intended, so it must be typed as /app*. That * is never part of the
- * prefix, and is required after a letter, a digit or another *. It is refused anywhere else at the end, so that an
- * unset variable in "$NAME*" selects nothing. */
+ * /app also matches /app-staging/, which is rarely intended, so a command that grants or deletes needs /app*. The star
+ * is never part of the prefix, and is required after a letter, a digit or another star. It is refused anywhere else at
+ * the end, so that an unset variable in "$NAME*" selects nothing. */
 #pragma once
 
 #include <stdbool.h>

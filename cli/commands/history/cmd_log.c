@@ -8,6 +8,7 @@
 #include "base/xalloc.h"
 #include "cli/commands/history/changes.h"
 #include "cli/commands/commands.h"
+#include "cli/key_prefix.h"
 #include "cli/print/json.h"
 #include "base/time/time_units.h"
 #include "store/etcd/backup_catalog.h"
@@ -148,8 +149,8 @@ static int run_log(cli_t *cli, const strings_t *args)
                                       (const bool[]){false, true, false, true, false});
     }
     self.since_ms = since_ns ? time_before((uint64_t)since_ns / NS_PER_MS) : 0;
-    changes_query_t wanted = {.prefix =
-                                  has_prefix ? flags_string(&cli->flags, "prefix") : args->items[0],
+    char *prefix = key_prefix_of(flags_string(&cli->flags, "prefix"));
+    changes_query_t wanted = {.prefix = has_prefix ? prefix : args->items[0],
                               .is_key = !has_prefix,
                               .with_previous = true,
                               .since_ms = self.since_ms ? self.since_ms : CHANGES_ALL_TIME,
@@ -157,6 +158,7 @@ static int run_log(cli_t *cli, const strings_t *args)
                               .context = &self};
     code = has_backup ? changes_read_backup(cli, &wanted, flags_string(&cli->flags, "from"))
                       : changes_read(cli, &wanted, NULL);
+    free(prefix);
     return code ? code : printer_flush(&cli->printer);
 }
 

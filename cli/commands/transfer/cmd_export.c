@@ -5,6 +5,7 @@
 #include "cli/commands/commands.h"
 #include "cli/commands/keys/key_pages.h"
 #include "cli/commands/transfer/key_file.h"
+#include "cli/key_prefix.h"
 #include "cli/kv_requests.h"
 
 static const flag_def_t export_flags[] = {
@@ -17,7 +18,8 @@ static int collect(cli_t *cli, bool is_json, buf_t *out)
     size_t count = 0;
     size_t leased = 0;
     key_pages_t pages;
-    key_pages_begin(&pages, cli, flags_string(&cli->flags, "prefix"), 0);
+    char *prefix = key_prefix_of(flags_string(&cli->flags, "prefix"));
+    key_pages_begin(&pages, cli, prefix, 0);
     for (const Mvccpb__KeyValue *kv = NULL;
          out->len <= KEY_FILE_BYTES_MAX && (kv = key_pages_key(&pages));
          key_pages_advance(&pages)) {
@@ -31,6 +33,7 @@ static int collect(cli_t *cli, bool is_json, buf_t *out)
     key_file_write_end(out, is_json);
     int code = pages.code;
     key_pages_end(&pages);
+    free(prefix);
     if (out->len > KEY_FILE_BYTES_MAX || count > KEY_FILE_KEYS_MAX) {
         return cli_fail(cli, EXIT_ERROR,
                         "one file is limited to %d MiB and %d keys: export narrower prefixes, or "

@@ -283,6 +283,18 @@ def test_a_prefix_deletes_its_neighbors_only_if_it_ends_in_a_star(app, command):
         assert keys() == [*kept, "/app/a/port"]
 
 
+def test_commands_that_read_take_the_same_prefixes(app):
+    app("del", "/app/r", "--prefix")
+    app("import", "-", stdin="/app/r/a: 1\n/app/r-staging/a: 1")
+    for command in "export", "log":
+        assert "/app/r-staging/a" in app(command, "--prefix=/app/r*") == app(command, "--prefix=/app/r")
+
+
+def test_an_error_repeats_a_prefix_that_looks_like_a_secret(app):
+    for prefix in "user:alice@example.com", "/tenants/01HZX3K9QW7B2M4N6P8R/config":
+        assert "write %s/," % prefix in app.run("undo", "2", "--prefix", prefix).stderr
+
+
 def test_only_an_import_that_deletes_needs_a_safe_prefix(app):
     app("import", "-", "--prefix=/app", stdin="/app/a: 1")
     for under in ("", "/"):
