@@ -217,7 +217,7 @@ native_diagnosis_t diagnosis_print_native(cli_t *cli, const char *endpoints)
     }
     strings_deinit(&list);
     if (least == NATIVE_REFUSED && !explain_waiting(cli) && may_be_confined &&
-        !cli->native_is_learnt && !cli->credentials.user) {
+        !cli->credentials.user) {
         (void)fputs("Warning: " DIAGNOSIS_LOOPBACK_REMEDY "\n", cli->err);
     }
     return least;

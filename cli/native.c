@@ -195,9 +195,9 @@ static char *learn_endpoints(cli_t *cli, const strings_t *endpoints, const char 
     if (learnt.n == 0 && obstacles.refusal) {
         hint_login_if_needed(cli->err, obstacles.refusal);
     } else if (learnt.n == 0 && obstacles.is_closed) {
-        fputs("Warning: the members' ZeroMQ ports are closed; see their logs for the reason. A "
-              "member with TLS opens them only if it has CURVE keys "
-              "(--native-curve-secret-key). " DIAGNOSIS_LOOPBACK_REMEDY "\n",
+        fputs("Warning: the members' ZeroMQ ports are closed to this client; see their logs for "
+              "the reason. " DIAGNOSIS_LOOPBACK_REMEDY
+              ". One with TLS needs CURVE keys (--native-curve-secret-key)\n",
               cli->err);
     }
     *refusal_p = obstacles.refusal;

@@ -16,7 +16,8 @@
 /* A reason to wait. The argument is the name. */
 #define JOINER_SEVERAL_HOSTS                                                                       \
     "%s in --join resolves to several hosts; if they belong to different clusters, such as two "   \
-    "Compose projects that share a network, give each cluster its own network or its own names. "  \
+    "Compose projects that share a network, give each cluster its own network or its own names, "  \
+    "and then start the new cluster with empty data directories. "                                 \
     "To use one name for all founders, set --bootstrap-expect to their number on every member"
 
 typedef struct joiner joiner_t;

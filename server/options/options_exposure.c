@@ -21,8 +21,9 @@ static char *check_image_default(char *const *environment, const options_t *self
     }
     return xstrdup(
         "without a secret, anyone who can reach this container could read and change all "
-        "data. Either set QUORAL_SECRET to the file that `quoralutl init` creates, or ask for an "
-        "open member with " ALLOW_OPEN_MEMBER "=true. See docs/reference/image.md");
+        "data. Either set QUORAL_SECRET and use the entry point quoral-secure-entrypoint, which "
+        "generates that file, or ask for an "
+        "open member with " ALLOW_OPEN_MEMBER "=true. docs/reference/image.md has both commands");
 }
 
 static bool has_tls(const urls_t *urls)

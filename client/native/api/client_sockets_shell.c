@@ -146,7 +146,8 @@ static const char *connect_trouble(uint16_t event)
 {
     return event == ZMQ_EVENT_CLOSED
                ? "cannot connect: refused, or unreachable (a member with TLS opens its ZeroMQ "
-                 "ports only if it has CURVE keys)"
+                 "ports only if it has CURVE keys, and one with only etcd's flags opens them to "
+                 "other hosts only with QUORAL_ALLOW_OPEN_MEMBER=true)"
                : "cannot connect: the host name does not resolve, or the process is out of file "
                  "descriptors";
 }

@@ -322,7 +322,9 @@ def test_service_commands_explain_remapped_ports_once(quoralctl, new_member):
     server.extra.append("--listen-client-urls=%s,http://%s" % (server.url, outside))
     server.start()
     printed = quoralctl.times_out("--endpoints", outside + ",http://" + outside, "service", "list", err=OTHER_PORTS)
-    assert printed.splitlines()[:-1] == ["Warning: %s: connection refused" % native.replace(".1:", ".2:"), OTHER_PORTS]
+    refused, on_loopback, mapped, _ = printed.splitlines()
+    assert (refused, mapped) == ("Warning: %s: connection refused" % native.replace(".1:", ".2:"), OTHER_PORTS)
+    assert "QUORAL_ALLOW_OPEN_MEMBER=true" in on_loopback
     quoralctl.expect("--endpoints", outside, "--native-endpoints=" + native, "service", "list", out="")
 
 

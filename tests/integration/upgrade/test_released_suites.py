@@ -166,6 +166,8 @@ DIFFERENCES = [
      "A secured worker now stops such a program, unless QUORAL_ALLOW_OPEN_PROGRAM is true."),
     (["0.19.4", "0.20.0", "0.24.0"], "integration/cli/test_ctl_history.py",
      ["test_undo_reports_when_there_is_nothing_to_revert", "test_oversized_undo_explains_its_limit"], BARE_PREFIX),
+    (["0.19.4", "0.20.0"], "integration/cli/test_ctl_own.py", ["test_service_commands_explain_remapped_ports_once"],
+     "Only standard error differs: it also names the member's loopback default as a possible cause."),
     (["0.23.0", "0.24.0"], "integration/cli/test_everyday_commands.py",
      ["test_an_import_under_a_prefix_deletes_nothing_beside_it"], BARE_PREFIX),
 ]

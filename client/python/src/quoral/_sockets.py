@@ -35,7 +35,8 @@ FAILED_WITHOUT_KEYS = ("ZeroMQ handshake failed: " + CHECK_PORT + "; if the memb
 NO_ADDRESS = "the name server has not answered yet"
 REASONS = {
     int(zmq.EVENT_CLOSED): "cannot connect: refused, or unreachable (a member with TLS opens its ZeroMQ ports only if "
-                           "it has CURVE keys)",
+                           "it has CURVE keys, and one with only etcd's flags opens them to other hosts only with "
+                           "QUORAL_ALLOW_OPEN_MEMBER=true)",
     int(zmq.EVENT_CONNECT_RETRIED): "cannot connect: the host name does not resolve, or the process is out of file "
                                     "descriptors",
     DISCONNECTED: "connection lost",
