@@ -12,7 +12,7 @@ from harness.client import Ctl
 from harness.program import Program
 from harness.task_course import SERVICE, Course
 
-RATE = 200
+RATE = 50  # two workers must keep up, and a round trip can take tens of milliseconds on a busy machine
 TIMEOUT_MS = 50000  # tasks queue up if the machine cannot keep to that rate, and none may expire
 WORK_MS = 5
 
