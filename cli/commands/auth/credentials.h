@@ -28,8 +28,6 @@ void credentials_print(const cli_t *cli, FILE *out, const char *verb,
 
 /* ---- credentials_create.c ---- */
 
-/* Warns, in one line, if the programs have service names with a *. */
-void credentials_warn_of_patterns(const cli_t *cli, const program_entry_t *programs, size_t count);
 /* Issues a credential for an existing user, and writes it atomically. `mode` applies only if the file is new.
  * Fails if `path` is a symbolic link. */
 int credentials_issue_file(cli_t *cli, const program_entry_t *program,

@@ -414,7 +414,6 @@ static int check_program(apply_job_t *self, const program_entry_t *program, prog
 static int apply(apply_job_t *self)
 {
     const uint64_t now_s = (uint64_t)time(NULL);
-    credentials_warn_of_patterns(self->cli, self->list.items, self->list.count);
     const bool is_named = flags_changed(&self->cli->flags, "name");
     int code = is_named ? EXIT_DONE : check_deletions(self);
     for (size_t i = 0; !code && i < self->list.count; i++) {

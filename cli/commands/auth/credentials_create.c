@@ -128,30 +128,6 @@ static char *read_arguments(const cli_t *cli, const strings_t *args, credentials
     return error ? error : read_lifetime(cli, self);
 }
 
-void credentials_warn_of_patterns(const cli_t *cli, const program_entry_t *programs, size_t count)
-{
-    strings_t seen = {0};
-    buf_t names = {0};
-    for (size_t i = 0; i < count; i++) {
-        const strings_t *patterns = &programs[i].grants.patterns;
-        for (size_t k = 0; k < patterns->n; k++) {
-            if (!strings_contain(seen.items, seen.n, patterns->items[k])) {
-                strings_add(&seen, patterns->items[k]);
-                buf_text(&names, names.len ? ", " : "");
-                buf_go_quoted(&names, slice_str(patterns->items[k]));
-            }
-        }
-    }
-    if (names.len) {
-        (void)fprintf(cli->err,
-                      "Warning: * is not a wildcard in --call or --serve, so it matches nothing in "
-                      "%.*s. Name each service, as in --call resize,crop\n",
-                      (int)names.len, (const char *)names.data);
-    }
-    buf_deinit(&names);
-    strings_deinit(&seen);
-}
-
 /* ---- the credential ---- */
 
 /* Listing has the same requirements as creating, so a command that must fail does so before it changes anything. */
@@ -300,9 +276,6 @@ static int run(cli_t *cli, const strings_t *args)
     code = code ? code : cli_connect(cli);
     code = code ? code : service_check_format(cli);
     code = code ? code : check_cluster(cli, self.file.user, &has_credentials);
-    if (!code) {
-        credentials_warn_of_patterns(cli, &(program_entry_t){.grants = self.grants}, 1);
-    }
     code = code ? code : credentials_renew_endpoints(cli, &self.old, &self.file);
     code =
         code ? code : credentials_ensure_user(cli, self.file.user, &self.grants, has_credentials);

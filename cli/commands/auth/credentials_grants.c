@@ -36,10 +36,11 @@ static char *check_prefix(const char *flag, const char *typed, strings_t *bare)
     return key_prefix_check(flag, typed);
 }
 
-static char *check_service(const char *name, strings_t *patterns)
+static char *check_service(const char *flag, const char *name)
 {
     if (strchr(name, '*')) {
-        strings_add(patterns, name);
+        return xasprintf("* is not a wildcard in --%s; name each service, as in --%s resize,crop",
+                         flag, flag);
     }
     return instance_is_name(name)
                ? NULL
@@ -62,7 +63,7 @@ char *credentials_grants_read(const flags_t *flags, credentials_grants_t *grants
             strings_add(rights[r].writes ? &grants->readwrite : &grants->read, prefix);
             free(prefix);
             has_empty |= !value[0];
-            error = rights[r].parent ? check_service(value, &grants->patterns)
+            error = rights[r].parent ? check_service(rights[r].flag, value)
                                      : check_prefix(rights[r].flag, value, bare);
         }
         if (has_empty && !error) { /* an unset shell variable must not grant all keys */
@@ -86,5 +87,4 @@ void credentials_grants_deinit(credentials_grants_t *self)
     strings_deinit(&self->readwrite);
     strings_deinit(&self->bare_read);
     strings_deinit(&self->bare_readwrite);
-    strings_deinit(&self->patterns);
 }

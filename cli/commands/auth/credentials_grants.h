@@ -7,7 +7,6 @@ typedef struct {
     strings_t read, readwrite; /* prefixes; one that is in both is writable */
     /* Those of them that were typed bare (cli/key_prefix.h), which only an existing grant allows. */
     strings_t bare_read, bare_readwrite;
-    strings_t patterns; /* the service names that contain a *, which is legal but no wildcard */
 } credentials_grants_t;
 
 /* Returns NULL, or an error that the caller frees. Call credentials_grants_deinit in either case. */

@@ -255,14 +255,14 @@ def test_prefix_without_a_separator_is_kept_but_not_granted(site):
         assert "for any continuation" in site.apply(line, code=128)
 
 
-def test_star_in_a_service_name_warns_once(site):
-    printed = site.apply("{a} --serve s,* --call dev.*\n{b} --call *")
-    assert printed.count("not a wildcard") == 1 and 'matches nothing in "*", "dev.*".' in printed
-    assert "wildcard" not in site.apply("{a} --serve s --read /a*b/ # not *")
-    for flag, warnings in ("--serve=dev.*", 1), ("--call=a,*", 1), ("--call=a,b", 0):
+def test_star_in_a_service_name_is_refused(site):
+    assert "not a wildcard in --call" in site.apply("{a} --serve s\n{b} --call dev.*", code=128)
+    site.apply("{a} --serve s --read /a*b/ # not *")
+    for flag, is_refused in ("--serve=dev.*", True), ("--call=a,*", True), ("--call=a,b", False):
         path = pathlib.Path(site.cluster.keys, "star%d.creds" % next(NUMBERS))
         code, printed = site.cluster.ctl("credentials", "create", path.stem, flag, "-o", path)
-        assert (code, printed.count("not a wildcard")) == (0, warnings)
+        assert (code, "not a wildcard" in printed) == (128 if is_refused else 0, is_refused)
+        assert path.exists() != is_refused
 
 
 def test_password_user_with_a_deleted_programs_name_is_left_alone(site):
