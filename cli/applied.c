@@ -1,6 +1,5 @@
 #include "cli/applied.h"
 
-#include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -19,8 +18,7 @@ enum {
 
 const flag_def_t applied_flags[] = {
     {"applied-by", 0, FLAG_STRING, "",
-     "wait until every instance of this service has applied the write; with this flag, a value of "
-     "@FILE is read from that file"},
+     "wait until every instance of this service has applied the write"},
     {"timeout", 0, FLAG_DURATION, "0s", "how long to wait for --applied-by; 0s waits indefinitely"},
     {"allow-no-instances", 0, FLAG_BOOL, "false",
      "with --applied-by, succeed even if the service has no instances"},
@@ -346,26 +344,5 @@ int applied_wait(applied_t *self, int64_t revision)
                 revision);
     }
     applied_deinit(self);
-    return code;
-}
-
-int applied_read_value(cli_t *cli, const strings_t *args, ProtobufCBinaryData *value)
-{
-    if (!flags_changed(&cli->flags, "applied-by") || args->n < 2 || args->items[1][0] != '@') {
-        return EXIT_DONE;
-    }
-    const char *path = args->items[1] + 1;
-    FILE *file = fopen(path, "re");
-    errno = file ? 0 : errno;
-    if (file) {
-        free(value->data);
-        *value = kv_read_all(file);
-    }
-    int code = !file || ferror(file)
-                   ? cli_fail(cli, EXIT_BAD_ARGS, "%s: %s", path, strerror(errno ? errno : EIO))
-                   : EXIT_DONE;
-    if (file) {
-        fclose(file);
-    }
     return code;
 }

@@ -40,7 +40,3 @@ void applied_deinit(applied_t *self);
 /* After a write at `revision`, waits as the flags specify, prints the outcome and deinitialises `self`. Returns the
  * exit code. */
 int applied_wait(applied_t *self, int64_t revision);
-/* Replaces a put's value "@FILE" with the file's content. This needs --applied-by, because etcdctl stores such a value
- * literally. Returns 0 or an exit code. */
-int applied_read_value(cli_t *cli, const strings_t *args, ProtobufCBinaryData *value)
-    __attribute__((warn_unused_result));

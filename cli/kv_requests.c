@@ -242,7 +242,8 @@ const Mvccpb__KeyValue *kv_txn_key(const Etcdserverpb__TxnResponse *txn, size_t 
 
 /* ---- put ---- */
 
-ProtobufCBinaryData kv_read_all(FILE *in)
+/* All of the stream; empty when there is nothing, or no stream. */
+static ProtobufCBinaryData read_all(FILE *in)
 {
     char *data = NULL;
     size_t size = 0;
@@ -276,7 +277,7 @@ static int fill_put(cli_t *cli, const flags_t *flags, const strings_t *args,
     if (args->n > 1) {
         request->value = kv_bytes(args->items[1], strlen(args->items[1]));
     } else if (!request->ignore_value) {
-        request->value = kv_read_all(cli->in);
+        request->value = read_all(cli->in);
         if (request->value.len == 0) {
             return cli_fail(cli, EXIT_BAD_ARGS, usage);
         }

@@ -21,8 +21,6 @@ int kv_del_request(cli_t *cli, const flags_t *flags, const strings_t *args,
 
 /* Bytes that protobuf-c can free. */
 ProtobufCBinaryData kv_bytes(const void *data, size_t size);
-/* All of the stream; empty when there is nothing, or no stream. */
-ProtobufCBinaryData kv_read_all(FILE *in);
 /* The first key that begins with `prefix`. Keys are never empty. */
 ProtobufCBinaryData kv_prefix_start(const char *prefix);
 /* The end of the range of all keys that begin with `prefix`; "\0" when there is none. */

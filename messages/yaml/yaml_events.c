@@ -116,13 +116,17 @@ static char *begin_replay(yaml_events_t *self, const char *name, size_t line)
     return xasprintf("line %zu: unknown anchor referenced" QUOTE_THE_STAR, line);
 }
 
+static bool is_tag(const yaml_char_t *tag, const char *name)
+{
+    return tag && strcmp((const char *)tag, name) == 0;
+}
+
 static yaml_item_tag_t tag_of(const yaml_char_t *tag, const char *default_tag)
 {
-    if (!tag || strcmp((const char *)tag, default_tag) == 0) {
+    if (!tag || is_tag(tag, default_tag)) {
         return YAML_ITEM_TEXT;
     }
-    return strcmp((const char *)tag, "tag:yaml.org,2002:binary") == 0 ? YAML_ITEM_BINARY
-                                                                      : YAML_ITEM_OTHER;
+    return is_tag(tag, "tag:yaml.org,2002:binary") ? YAML_ITEM_BINARY : YAML_ITEM_OTHER;
 }
 
 static char *parse_event(yaml_events_t *self, yaml_item_t *item)
@@ -148,6 +152,12 @@ static char *parse_event(yaml_events_t *self, yaml_item_t *item)
         item->text = (char *)event->data.scalar.value;
         item->is_plain = event->data.scalar.style == YAML_PLAIN_SCALAR_STYLE;
         item->tag = tag_of(event->data.scalar.tag, YAML_STR_TAG);
+        /* yq spells out the tag that a plain << has anyway. */
+        if (is_tag(event->data.scalar.tag, "tag:yaml.org,2002:merge") &&
+            strcmp(item->text, "<<") == 0) {
+            item->tag = YAML_ITEM_TEXT;
+            item->is_plain = true;
+        }
         if (strlen(item->text) != event->data.scalar.length) {
             return xasprintf("line %zu: zero byte in a value", item->line);
         }

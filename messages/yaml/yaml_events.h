@@ -9,7 +9,7 @@
 /* YAML requires "? " before a key of more than 1,024 characters. */
 enum { YAML_SHORT_KEY_BYTES = 1000 };
 
-/* A tag: none or the default one (!!str, !!map or !!seq), !!binary, or any other. */
+/* A tag: none or the default one (!!str, !!map, !!seq or !!merge), !!binary, or any other. */
 typedef enum { YAML_ITEM_TEXT, YAML_ITEM_BINARY, YAML_ITEM_OTHER } yaml_item_tag_t;
 
 typedef struct {

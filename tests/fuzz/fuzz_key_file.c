@@ -2,7 +2,6 @@
 #include <assert.h>
 #include <stdlib.h>
 
-#include "cli/commands/transfer/foreign_file.h"
 #include "cli/commands/transfer/key_file.h"
 #include "messages/yaml/json_comments.h"
 
@@ -39,6 +38,9 @@ static void read_or_reject(slice_t text, const char *under)
         last = bytes_slice(file.entries[i].key);
         assert(!under || slice_starts_with(last, slice_str(under)));
     }
+    for (size_t i = 0; !error && i < file.list_count; i++) {
+        assert(under && slice_starts_with(bytes_slice(file.lists[i].prefix), slice_str(under)));
+    }
     key_file_deinit(&file);
     free(error);
 }
@@ -61,7 +63,6 @@ static void erase_comments(slice_t text)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
     erase_comments(slice(data, len));
-    (void)foreign_file_detect("-", slice(data, len));
     read_or_reject(slice(data, len), NULL);
     read_or_reject(slice(data, len), "/app/");
     if (len > 0) {

@@ -174,10 +174,9 @@ static int run_put(cli_t *cli, const strings_t *args)
     if (code != 0) {
         return code;
     }
-    ignored_input_warn_put(cli, args, flags_changed(&cli->flags, "applied-by"));
     put_ttl_t ttl = {0};
-    code = put_ttl_add(&ttl, cli, &cli->flags, request);
-    code = code ? code : applied_read_value(cli, args, &request->value);
+    code = ignored_input_check_put(cli, args, NULL);
+    code = code ? code : put_ttl_add(&ttl, cli, &cli->flags, request);
     code = code ? code : applied_prepare(cli, &is_waited_for);
     code = code || is_waited_for ? code : cli_connect(cli);
     code = code ? code : put_ttl_grant(&ttl, cli);

@@ -128,17 +128,14 @@ static int read_compares(cli_t *cli, Etcdserverpb__TxnRequest *txn)
 
 /* ---- requests ---- */
 
-static int fill_op(cli_t *cli, put_ttl_t *ttl, const command_t *command, const flags_t *flags,
-                   const strings_t *args, Etcdserverpb__RequestOp *op)
+static int fill_op(cli_t *cli, put_ttl_t *ttl, const char *line, const command_t *command,
+                   const flags_t *flags, const strings_t *args, Etcdserverpb__RequestOp *op)
 {
     if (command == &command_put) {
         op->request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
         int code = kv_put_request(cli, flags, args, &op->request_put);
-        if (code != 0) {
-            return code;
-        }
-        ignored_input_warn_put(cli, args, false);
-        return put_ttl_add(ttl, cli, flags, op->request_put);
+        code = code ? code : ignored_input_check_put(cli, args, line);
+        return code ? code : put_ttl_add(ttl, cli, flags, op->request_put);
     }
     if (command == &command_get) {
         op->request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE;
@@ -169,7 +166,7 @@ static int parse_op(cli_t *cli, put_ttl_t *ttl, const char *line, const strings_
         /* Standard input holds the transaction, not the value of a put. */
         FILE *in = cli->in;
         cli->in = NULL;
-        code = fill_op(cli, ttl, command_last(&path), &flags, &args, op);
+        code = fill_op(cli, ttl, line, command_last(&path), &flags, &args, op);
         cli->in = in;
     } else {
         code = refuse_line(cli, line, xasprintf("invalid txn request: %s", line));
@@ -236,7 +233,7 @@ static int read_txn(cli_t *cli, put_ttl_t *ttl, Etcdserverpb__TxnRequest *txn)
         prompt(cli, "failure requests (get, put, del):");
         code = read_ops(cli, ttl, &txn->failure, &txn->n_failure);
     }
-    return code;
+    return code ? code : ignored_input_check_txn(cli, txn);
 }
 
 /* What has been written, by the one list of operations or the other. */
@@ -269,7 +266,6 @@ static int commit(cli_t *cli, const Etcdserverpb__TxnRequest *txn, bool is_waite
                  RETRY_NEVER, &answer, &error) != 0) {
         return cli_report(cli, EXIT_ERROR, error);
     }
-    ignored_input_warn_txn(cli, txn);
     int code = PRINT(&cli->printer, txn, (const Etcdserverpb__TxnResponse *)answer);
     if (code == EXIT_DONE && is_waited_for) {
         code = wait_for_instances(cli, txn, (const Etcdserverpb__TxnResponse *)answer);

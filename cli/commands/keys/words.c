@@ -78,6 +78,7 @@ typedef struct compare_text {
     char *operator;
     char *value;
     size_t value_size;
+    bool has_more; /* text follows the value */
 } compare_text_t;
 
 static const char *skip_space(const char *text)
@@ -112,7 +113,9 @@ static void scan_compare(const char *text, compare_text_t *c)
     text = skip_space(text + size);
     if (!go_unquote(text, &c->value, &c->value_size, &used)) {
         c->value = NULL;
+        return;
     }
+    c->has_more = *skip_space(text + used) != 0;
 }
 
 static char *malformed(const char *line, const compare_text_t *c)
@@ -220,6 +223,8 @@ char *words_parse_compare(const char *line, Etcdserverpb__Compare *compare)
     char *error = NULL;
     if (c.value == NULL) {
         error = malformed(line, &c);
+    } else if (c.has_more) {
+        error = xstrdup("each condition must be alone on its line");
     } else {
         error = set_operator(line, c.operator, compare);
     }

@@ -67,7 +67,7 @@ static int run_export(cli_t *cli, const strings_t *args)
     /* Print nothing after a failed read, because `import --delete` would take a part of the file for all of it. */
     buf_t text = {0};
     code = code ? code : collect(cli, is_json, &text);
-    if (code == EXIT_DONE && text.len &&
+    if (code == EXIT_DONE &&
         (fwrite(text.data, 1, text.len, cli->out) != text.len || fflush(cli->out) != 0)) {
         code = cli_fail(cli, EXIT_ERROR, "cannot write the file: %s", strerror(errno));
     }

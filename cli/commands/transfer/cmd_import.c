@@ -6,7 +6,6 @@
 #include "base/text/go_quote.h"
 #include "base/xalloc.h"
 #include "cli/commands/commands.h"
-#include "cli/commands/transfer/foreign_file.h"
 #include "cli/commands/transfer/import_plan.h"
 #include "cli/key_prefix.h"
 
@@ -21,7 +20,7 @@ static const flag_def_t import_flags[] = {
 
 enum { ATTEMPTS_MAX = 5, READ_BYTES = 65536 };
 
-static char *parse(const cli_t *cli, const char *path, buf_t *content, key_file_t *file)
+static char *parse(const cli_t *cli, buf_t *content, key_file_t *file)
 {
     const flags_t *flags = &cli->flags;
     /* Members limit only the whole import, but the readers of a key expect no more than a put can write. */
@@ -29,32 +28,16 @@ static char *parse(const cli_t *cli, const char *path, buf_t *content, key_file_
     const key_file_options_t options = {
         .under = flags_changed(flags, "under") ? flags_string(flags, "under") : NULL,
         .entry_bytes_max = limit > 0 ? (size_t)limit : LIMIT_REQUEST_BYTES};
-    const foreign_file_t foreign = foreign_file_detect(path, buf_slice(content));
-    char *error = key_file_read(file, content, &options);
-    if (!foreign.format || (!error && !foreign.is_certain)) {
-        return error;
-    }
-    char *cause = foreign_file_explain(&foreign, path, flags, cli_global_flags);
-    if (error) {
-        free(error);
-        return cause;
-    }
-    /* YAML reads the line GREETING=Hello: world as the key GREETING=Hello. */
-    char *name = quoted_if_unsafe(path);
-    (void)fprintf(cli->err, "Warning: %s is read as YAML, which puts = into its keys: %s\n", name,
-                  cause);
-    free(name);
-    free(cause);
-    return NULL;
+    return key_file_read(file, content, &options);
 }
 
-static char *read_file(const cli_t *cli, const char *path, FILE *in, key_file_t *file)
+static char *read_file(const cli_t *cli, FILE *in, key_file_t *file)
 {
     buf_t content = {0};
     while (content.len <= KEY_FILE_BYTES_MAX && !feof(in) && !ferror(in)) {
         buf_advance(&content, fread(buf_reserve(&content, READ_BYTES), 1, READ_BYTES, in));
     }
-    char *error = ferror(in) ? xstrdup(strerror(errno)) : parse(cli, path, &content, file);
+    char *error = ferror(in) ? xstrdup(strerror(errno)) : parse(cli, &content, file);
     buf_deinit(&content);
     return error;
 }
@@ -77,48 +60,19 @@ static char *check_file(const flags_t *flags, slice_t prefix, const key_file_t *
                : NULL;
 }
 
-static void print_warnings(FILE *err, const char *name, const key_file_t *file)
-{
-    if (file->has_flags || file->count == 0) {
-        (void)fprintf(err, "Warning: %s: %s\n", name,
-                      file->count ? "Consul's flags are not imported"
-                                  : "there are no keys to import");
-    }
-    if (file->has_comment_as_data) {
-        (void)fprintf(err,
-                      "Warning: %s: text after // or /* is imported as data, because it is valid "
-                      "YAML; remove it if it is a comment, or else put it in quotes\n",
-                      name);
-    }
-    buf_t keys = {0};
-    for (size_t i = 0; i < file->count; i++) {
-        if (file->entries[i].is_null) {
-            buf_text(&keys, keys.len ? ", " : "");
-            buf_go_quoted(&keys, bytes_slice(file->entries[i].key));
-        }
-    }
-    if (keys.len) {
-        (void)fprintf(err,
-                      "Note: null and ~ are imported as text in %.*s; write \"\" for an empty "
-                      "value, or put the text in quotes\n",
-                      (int)keys.len, (const char *)keys.data);
-    }
-    buf_deinit(&keys);
-}
-
 static int load(cli_t *cli, const char *path, const char *prefix, key_file_t *file)
 {
     bool is_stdin = strcmp(path, "-") == 0;
     char *name = quoted_if_unsafe(is_stdin ? "standard input" : path);
     FILE *in = is_stdin ? cli->in : fopen(path, "re");
-    char *error = in ? read_file(cli, path, in, file) : xstrdup(strerror(errno));
+    char *error = in ? read_file(cli, in, file) : xstrdup(strerror(errno));
     if (in && !is_stdin) {
         (void)fclose(in);
     }
     error = error ? error : check_file(&cli->flags, slice_str(prefix), file);
     int code = error ? cli_fail(cli, EXIT_INVALID_INPUT, "%s: %s", name, error) : EXIT_DONE;
-    if (!error) {
-        print_warnings(cli->err, name, file);
+    if (!error && file->has_flags) {
+        (void)fprintf(cli->err, "Warning: %s: Consul's flags are not imported\n", name);
     }
     free(name);
     free(error);
@@ -189,7 +143,7 @@ const command_t command_import = {
             "that are leased or already have the right value are left alone.\n\n"
             "The file has KEY: VALUE pairs as \"export\" prints them, or is the output of\n"
             "\"etcdctl get -w json\" or \"consul kv export\". The name - means standard input.\n"
-            "A nested file needs --under.\n\n"
+            "A nested file needs --under. Each of its lists replaces the old one.\n\n"
             "  import application.yaml --under /app/\n"
             "  import app.yaml --dry-run\n"
             "  import app.yaml --prefix /app/ --delete\n"

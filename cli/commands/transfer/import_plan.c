@@ -4,10 +4,11 @@
 #include <stdlib.h>
 
 #include "base/text/go_quote.h"
+#include "base/xalloc.h"
 #include "cli/commands/keys/key_pages.h"
+#include "cli/commands/transfer/import_read.h"
+#include "cli/commands/transfer/old_items.h"
 #include "cli/kv_requests.h"
-
-enum { BATCH_KEYS = 128 }; /* the default of --max-txn-ops */
 
 /* Decides about a key that is in the file, in the cluster, or in both. Keys must arrive in order. */
 static void compare(import_plan_t *self, const key_file_entry_t *wanted,
@@ -21,7 +22,7 @@ static void compare(import_plan_t *self, const key_file_entry_t *wanted,
     if ((wanted && wanted->is_leased) || (present && present->lease)) {
         self->leased++;
         if (!self->skipped && wanted && !wanted->is_leased) {
-            self->skipped = wanted;
+            self->skipped = wanted->key;
         }
     } else if (wanted && present &&
                (self->only_missing || slice_equal(before, kv_slice(state.value)))) {
@@ -62,69 +63,56 @@ static int compare_prefix(import_plan_t *self)
     return code;
 }
 
-/* Returns the same as cli_call. */
-static int compare_batch(import_plan_t *self, const key_file_entry_t *entries, size_t count,
-                         char **error_p)
+typedef struct {
+    import_plan_t *plan;
+    key_file_entry_t
+        *entries; /* borrowed from the file, and from the old items, which have no value */
+} key_set_t;
+
+static void describe_key(void *arg, size_t index, Etcdserverpb__RangeRequest *range)
 {
-    Etcdserverpb__RangeRequest ranges[BATCH_KEYS];
-    Etcdserverpb__RequestOp ops[BATCH_KEYS];
-    Etcdserverpb__RequestOp *list[BATCH_KEYS];
-    for (size_t i = 0; i < count; i++) {
-        etcdserverpb__range_request__init(&ranges[i]);
-        ranges[i].key = kv_borrow(bytes_slice(entries[i].key));
-        ranges[i].revision = self->request.unchanged_since;
-        ops[i] = kv_range_op(&ranges[i]);
-        list[i] = &ops[i];
-    }
-    Etcdserverpb__TxnRequest txn = ETCDSERVERPB__TXN_REQUEST__INIT;
-    txn.success = list;
-    txn.n_success = count;
-    ProtobufCMessage *answer = NULL;
-    int rc = cli_call(self->cli, self->cli->client, "/etcdserverpb.KV/Txn", &txn.base,
-                      &etcdserverpb__txn_response__descriptor, cli_command_timeout_ms(self->cli),
-                      RETRY_REPEATABLE, &answer, error_p);
-    if (rc != 0) {
-        return rc;
-    }
-    const Etcdserverpb__TxnResponse *response = (const void *)answer;
-    if (self->request.unchanged_since == 0 && response->header) {
-        self->request.unchanged_since = response->header->revision;
-    }
-    for (size_t i = 0; i < count; i++) {
-        compare(self, &entries[i], kv_txn_key(response, i));
-    }
-    protobuf_c_message_free_unpacked(answer, NULL);
-    return 0;
+    const key_set_t *keys = arg;
+    slice_t key = bytes_slice(keys->entries[index].key);
+    range->key = kv_bytes(key.data, key.len);
 }
 
-/* Reads only the file's keys. A range around them could be huge, or exceed the user's permissions. Halving the
- * batch adapts to the member's limits, and finds a forbidden key. */
-static int compare_keys(import_plan_t *self)
+static int compare_key(void *arg, size_t index, Etcdserverpb__RangeResponse *response)
 {
-    size_t batch = BATCH_KEYS;
-    for (size_t at = 0; at < self->file->count;) {
-        size_t count = self->file->count - at < batch ? self->file->count - at : batch;
-        char *error = NULL;
-        int rc = compare_batch(self, &self->file->entries[at], count, &error);
-        bool is_denied = error && strcmp(error, api_error_text(API_PERMISSION_DENIED)) == 0;
-        if (!error) {
-            at += count;
-        } else if (count > 1 &&
-                   (is_denied || strcmp(error, api_error_text(API_TOO_MANY_OPS)) == 0 ||
-                    rc == GRPC_RESOURCE_EXHAUSTED)) {
-            batch = count / 2;
-            free(error);
-        } else {
-            if (is_denied) {
-                slice_t key = bytes_slice(self->file->entries[at].key);
-                char *quoted = go_quoted(key.data, key.len);
-                (void)fprintf(self->cli->err, "Warning: this user may not read %s\n", quoted);
-                free(quoted);
-            }
-            return cli_report(self->cli, EXIT_ERROR, error);
-        }
+    const key_set_t *keys = arg;
+    const key_file_entry_t *wanted = keys->entries[index].value ? &keys->entries[index] : NULL;
+    const Mvccpb__KeyValue *present = response->n_kvs ? response->kvs[0] : NULL;
+    if (wanted || present) {
+        compare(keys->plan, wanted, present);
     }
     return EXIT_DONE;
+}
+
+/* Reads only the file's keys and the old items of its lists. A range around them could be huge, or exceed the user's
+ * permissions. */
+static int compare_keys(import_plan_t *self)
+{
+    const key_file_t *file = self->file;
+    int64_t *revision_p = &self->request.unchanged_since;
+    old_items_t old = {.cli = self->cli, .file = file, .revision_p = revision_p};
+    int code = self->only_missing ? EXIT_DONE : old_items_find(&old);
+    key_set_t keys = {self, xcalloc(file->count + old.count + 1, sizeof *keys.entries)};
+    for (size_t at = 0, old_at = 0; at + old_at < file->count + old.count;) {
+        bool is_old = at == file->count ||
+                      (old_at < old.count && slice_compare(bytes_slice(old.keys[old_at]),
+                                                           bytes_slice(file->entries[at].key)) < 0);
+        keys.entries[at + old_at] =
+            is_old ? (key_file_entry_t){.key = old.keys[old_at]} : file->entries[at];
+        old_at += is_old;
+        at += !is_old;
+    }
+    const import_read_t read = {.count = file->count + old.count,
+                                .describe = describe_key,
+                                .take = compare_key,
+                                .arg = &keys};
+    code = code ? code : import_read(self->cli, &read, revision_p);
+    free(keys.entries);
+    old_items_deinit(&old);
+    return code;
 }
 
 int import_plan_make(import_plan_t *self)
@@ -155,7 +143,7 @@ void import_plan_print(const import_plan_t *self)
                    self->leased > 1 ? "s" : "");
         if (self->skipped) {
             buf_text(&note, self->leased > 1 ? ", including " : ", ");
-            buf_go_quoted(&note, bytes_slice(self->skipped->key));
+            buf_go_quoted(&note, bytes_slice(self->skipped));
         }
         (void)fprintf(self->cli->err, "%.*s\n", (int)note.len, (const char *)note.data);
         buf_deinit(&note);

@@ -14,7 +14,7 @@ typedef struct {
     size_t capacity;
     size_t bytes; /* an upper bound for the request, and for the one that undoes it */
     size_t created, updated, deleted, kept, leased;
-    const key_file_entry_t *skipped; /* the first whose key is leased only in the cluster */
+    const bytes_t *skipped; /* the first key of the file that is leased only in the cluster */
 } import_plan_t;
 
 /* The caller sets the first four fields, and deinitializes `request` afterward. Returns 0, or prints the error and

@@ -18,15 +18,23 @@ typedef struct {
     bytes_t *key, *value;
     size_t line;
     bool is_leased; /* only etcdctl's output has such keys */
-    bool is_null;   /* the value is text here, but null in YAML and JSON */
+    bool is_null;   /* an error, unless a merge overrides the entry */
 } key_file_entry_t;
+
+/* A list in a nested file. Its items are the keys in which a number follows the prefix. */
+typedef struct {
+    bytes_t *prefix;
+    bool
+        is_implied; /* the file has a name without a value, which may be a list that has lost its last item */
+} key_file_list_t;
 
 typedef struct {
     key_file_entry_t *entries; /* sorted by key, without duplicates */
     size_t count, capacity;
     size_t leased_count;
-    bool has_flags;           /* a key from Consul has flags, which Quoral cannot store */
-    bool has_comment_as_data; /* what JSON takes for a comment was read as YAML */
+    key_file_list_t *lists; /* only those that are not inside another list */
+    size_t list_count, list_capacity;
+    bool has_flags; /* a key from Consul has flags, which Quoral cannot store */
 } key_file_t;
 
 typedef struct {
@@ -34,7 +42,7 @@ typedef struct {
     size_t entry_bytes_max; /* of a key and its value */
 } key_file_options_t;
 
-/* Also reads the output of `etcdctl get -w json` and `consul kv export`. Returns NULL, or an error that the caller
+/* Also reads the output of `etcdctl get -w json`, and Consul's dumps. Returns NULL, or an error that the caller
  * frees. Call key_file_deinit in either case. It frees `content`. */
 char *key_file_read(key_file_t *self, buf_t *content, const key_file_options_t *options)
     __attribute__((warn_unused_result));

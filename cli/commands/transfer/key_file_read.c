@@ -1,6 +1,7 @@
 /* Finds out which form a key file has, and reads it. */
 #include <stdlib.h>
 
+#include "base/text/go_quote.h"
 #include "base/text/text.h"
 #include "base/text/text_lines.h"
 #include "base/xalloc.h"
@@ -8,6 +9,10 @@
 #include "cli/commands/transfer/key_reader.h"
 #include "messages/yaml/yaml_diagnose.h"
 #include "messages/yaml/yaml_json.h"
+
+#define FORMATS                                                                                    \
+    "import reads YAML, JSON, and the dumps of etcdctl and Consul; to convert another format, "    \
+    "see docs/guides/importing.md"
 
 static void read_pairs(key_reader_t *self)
 {
@@ -22,6 +27,7 @@ static void read_pairs(key_reader_t *self)
 
 static void read_stream(key_reader_t *self, slice_t text, bool is_nested)
 {
+    bool has_content = false;
     self->events = yaml_events_new(text);
     (void)key_reader_next_until(self, YAML_STREAM_START_EVENT);
     while (key_reader_next_until(self, YAML_STREAM_END_EVENT) &&
@@ -30,6 +36,7 @@ static void read_stream(key_reader_t *self, slice_t text, bool is_nested)
                            "a second document begins here: put each document in its own file, and "
                            "import each with a different prefix in --under");
         self->is_json = self->event.is_flow;
+        has_content |= self->event.type != YAML_SCALAR_EVENT;
         if (is_nested && self->event.type != YAML_SCALAR_EVENT) {
             key_reader_nested(self, text);
         } else if (self->event.type == YAML_MAPPING_START_EVENT) {
@@ -38,9 +45,14 @@ static void read_stream(key_reader_t *self, slice_t text, bool is_nested)
             key_reader_records(self);
         } else if (!self->error && !key_reader_is_scalar(self, "")) {
             self->error = yaml_diagnose_lines(text, self->event.line - 1, self->event.line - 1);
-            key_reader_require_form(self, false);
+            key_reader_require(self, false, "expected KEY: VALUE pairs");
+            self->has_unknown_form = true;
         }
         (void)key_reader_next_until(self, YAML_DOCUMENT_END_EVENT);
+    }
+    /* In a pipeline, the status of a failed converter is lost, and only its empty output shows the failure. */
+    if (!has_content && !self->error) {
+        self->error = xstrdup("the input is empty; to import no keys, write {}");
     }
     yaml_events_destroy(&self->events);
     buf_deinit(&self->name);
@@ -63,6 +75,22 @@ static char *sort_entries(key_file_t *self)
         slice_t key = bytes_slice(self->entries[i].key);
         if (slice_equal(key, bytes_slice(self->entries[i - 1].key))) {
             return key_reader_duplicate(key, self->entries[i - 1].line, self->entries[i].line);
+        }
+    }
+    return NULL;
+}
+
+/* Storing the word would turn a password that is not set into the password "null". */
+static char *refuse_null(const key_file_t *self)
+{
+    for (size_t i = 0; i < self->count; i++) {
+        if (self->entries[i].is_null) {
+            buf_t error = {0};
+            buf_printf(&error, "line %zu: the key ", self->entries[i].line);
+            buf_go_quoted(&error, bytes_slice(self->entries[i].key));
+            buf_text(&error, " cannot be null: write \"\" for an empty value, or put null or ~ in "
+                             "quotes to store it as text");
+            return buf_take_text(&error);
         }
     }
     return NULL;
@@ -110,6 +138,7 @@ static void read_again(key_reader_t *self, slice_t text, bool is_nested)
 {
     free(self->error);
     self->error = NULL;
+    self->has_unknown_form = false;
     self->bytes = 0;
     key_file_deinit(self->file);
     read_stream(self, text, is_nested);
@@ -127,26 +156,13 @@ static char *read_text(key_file_t *self, buf_t *content, const key_file_options_
         read_again(&reader, buf_slice(content), true);
     }
     buf_deinit(content);
-    return reader.error ? reader.error : sort_entries(self);
-}
-
-/* A text such as {//a: 1<newline>} is both YAML and JSON with a comment. YAML wins, so that it keeps its meaning. */
-static char *read_commented(key_file_t *self, buf_t *content, buf_t *uncommented,
-                            const key_file_options_t *options)
-{
-    key_file_t json = {0};
-    char *json_error = read_text(&json, uncommented, options);
-    char *yaml_error = read_text(self, content, options);
-    if (yaml_error) {
-        free(yaml_error);
-        key_file_deinit(self);
-        *self = json;
-        return json_error;
+    if (reader.has_unknown_form) {
+        char *error = xasprintf("%s (" FORMATS ")", reader.error);
+        free(reader.error);
+        return error;
     }
-    self->has_comment_as_data = !json_error;
-    free(json_error);
-    key_file_deinit(&json);
-    return NULL;
+    reader.error = reader.error ? reader.error : refuse_null(self);
+    return reader.error ? reader.error : sort_entries(self);
 }
 
 char *key_file_read(key_file_t *self, buf_t *content, const key_file_options_t *options)
@@ -160,7 +176,7 @@ char *key_file_read(key_file_t *self, buf_t *content, const key_file_options_t *
     buf_t uncommented = {0};
     buf_append(&uncommented, content->data, content->len);
     if (json_comments_erase(&uncommented)) {
-        return read_commented(self, content, &uncommented, options);
+        replace(content, &uncommented);
     }
     buf_deinit(&uncommented);
     return read_text(self, content, options);
@@ -172,6 +188,10 @@ void key_file_deinit(key_file_t *self)
         bytes_unref(&self->entries[i].key);
         bytes_unref(&self->entries[i].value);
     }
+    for (size_t i = 0; i < self->list_count; i++) {
+        bytes_unref(&self->lists[i].prefix);
+    }
     free(self->entries);
+    free(self->lists);
     *self = (key_file_t){0};
 }

@@ -33,13 +33,13 @@ static bool is_printable(slice_t text, bool is_block)
     return true;
 }
 
-/* Returns whether every YAML parser reads the text as a string without quotes. */
+/* Returns whether import and every YAML parser read the text as a string without quotes. */
 static bool is_plain(slice_t text)
 {
     static const char *const words[] = {"y",   "n",    "yes",   "no",  "on",
                                         "off", "true", "false", "null"};
     bool is_safe = text.len && (isalpha(text.data[0]) || text.data[0] == '/') &&
-                   text.data[text.len - 1] != ':';
+                   text.data[text.len - 1] != ':' && !slice_starts_with(text, slice_str("//"));
     for (size_t i = 0; is_safe && i < text.len; i++) {
         is_safe = isalnum(text.data[i]) || strchr("/_.-:@", text.data[i]);
     }
@@ -109,7 +109,6 @@ void key_file_write(buf_t *out, bool is_json, slice_t key, slice_t value)
 
 void key_file_write_end(buf_t *out, bool is_json)
 {
-    if (is_json) {
-        buf_text(out, out->len ? "\n}\n" : "{}\n");
-    }
+    /* Even YAML needs the braces, because import takes empty input for the output of a failed command. */
+    buf_text(out, !out->len ? "{}\n" : is_json ? "\n}\n" : "");
 }

@@ -1,11 +1,14 @@
 #include "cli/commands/transfer/key_reader.h"
 
+#include <ctype.h>
+
 #include "base/encoding/base64.h"
 #include "base/text/go_quote.h"
 #include "base/xalloc.h"
 
-#define EXPECTED                                                                                   \
-    "expected KEY: VALUE pairs, or the output of `etcdctl get -w json` or `consul kv export`"
+#define EXPECTED "expected KEY: VALUE pairs"
+#define COMMENT_OR_TEXT                                                                            \
+    "comments begin with #, not with // or /*: remove the comment, or put the text in quotes"
 
 void key_reader_require(key_reader_t *self, bool condition, const char *problem)
 {
@@ -16,6 +19,7 @@ void key_reader_require(key_reader_t *self, bool condition, const char *problem)
 
 void key_reader_require_form(key_reader_t *self, bool condition)
 {
+    self->has_unknown_form |= !condition && !self->error;
     key_reader_require(self, condition,
                        self->options->under ? EXPECTED : EXPECTED "; a nested file needs --under");
 }
@@ -32,7 +36,10 @@ void key_reader_require_flat(key_reader_t *self, bool condition)
 
 bool key_reader_next_until(key_reader_t *self, yaml_event_type_t end)
 {
-    self->error = self->error ? self->error : yaml_events_next(self->events, &self->event);
+    if (!self->error) {
+        self->error = yaml_events_next(self->events, &self->event);
+        self->has_unknown_form = self->error != NULL;
+    }
     if (self->error) {
         self->event = (yaml_item_t){.type = YAML_NO_EVENT};
     }
@@ -72,6 +79,15 @@ static bool has_comment(const char *text)
            (literal || strpbrk(at, " \t\n") || strstr(at + 2, "*/"));
 }
 
+/* Matches a line that is commented out. A name that is a wildcard path continues with a dot or a slash, if at all. */
+static bool begins_comment(const yaml_item_t *name)
+{
+    const char *text = name->text;
+    return name->is_plain && name->tag == YAML_ITEM_TEXT && text[0] == '/' &&
+           (text[1] == '/' ||
+            (text[1] == '*' && (text[2] == ' ' || isalpha((unsigned char)text[2]))));
+}
+
 /* YAML allows white space anywhere in base64. */
 static bool decode_base64(slice_t text, buf_t *out)
 {
@@ -101,9 +117,8 @@ void key_reader_decode(key_reader_t *self, bool is_base64, buf_t *out)
         self, text.len || !event->is_plain,
         "the value is missing: write \"\" for an empty one, and put text that begins with # or & "
         "in quotes");
-    key_reader_require(
-        self, !(self->is_json && event->is_plain && has_comment(event->text)),
-        "comments begin with #, not with // or /*: remove the comment, or put the text in quotes");
+    key_reader_require(self, !(self->is_json && event->is_plain && has_comment(event->text)),
+                       COMMENT_OR_TEXT);
     require_size(self, text.len / 2); /* before it is copied; base64 shrinks by less than half */
     if (self->error) {
         return;
@@ -129,6 +144,7 @@ bool key_reader_next_pair(key_reader_t *self)
                        "a name must be text: put a template such as {{ port }} in quotes");
     self->is_merge = self->event.is_plain && key_reader_is_scalar(self, "<<");
     key_reader_decode(self, false, &self->name);
+    key_reader_require(self, !begins_comment(&self->event), COMMENT_OR_TEXT);
     /* YAML reads a JavaScript comment before a quoted key as the start of a plain key. */
     key_reader_require(
         self, !self->event.is_plain || !strchr(self->event.text, '"'),
@@ -173,6 +189,15 @@ void key_reader_add(key_reader_t *self, const buf_t *path, const buf_t *value, b
     file->entries[file->count++] =
         (key_file_entry_t){key, buf_bytes(value), self->line, is_leased, is_null(self)};
     file->leased_count += is_leased;
+}
+
+void key_reader_add_list(key_reader_t *self, const buf_t *path, bool is_implied)
+{
+    key_file_t *file = self->file;
+    file->lists =
+        xgrow(file->lists, &file->list_capacity, file->list_count + 1, sizeof *file->lists);
+    file->lists[file->list_count++] =
+        (key_file_list_t){key_under(self->options->under, buf_slice(path)), is_implied};
 }
 
 char *key_reader_duplicate(slice_t key, size_t first_line, size_t line)

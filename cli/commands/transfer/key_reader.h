@@ -20,6 +20,7 @@ typedef struct {
     bool is_etcdctl; /* the file is read as etcdctl's output */
     bool is_dump;    /* it has a record that only etcdctl or Consul would write */
     char *error;
+    bool has_unknown_form; /* the error suggests that the file has another format */
 } key_reader_t;
 
 /* ---- key_reader.c ---- */
@@ -38,6 +39,8 @@ void key_reader_decode(key_reader_t *self, bool is_base64, buf_t *out);
 bool key_reader_next_pair(key_reader_t *self);
 /* Adds an entry, whose key is `path` under the prefix in the options. */
 void key_reader_add(key_reader_t *self, const buf_t *path, const buf_t *value, bool is_leased);
+/* Adds a list, whose items begin with `path` under the prefix in the options. */
+void key_reader_add_list(key_reader_t *self, const buf_t *path, bool is_implied);
 /* Returns the error for a name or key that occurs in two lines. The caller frees it. */
 char *key_reader_duplicate(slice_t key, size_t first_line, size_t line);
 

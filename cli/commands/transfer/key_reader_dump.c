@@ -1,4 +1,5 @@
-/* Reads the output of `etcdctl get -w json`, and the files of `consul kv export` and `consul kv import`. */
+/* Reads the output of `etcdctl get -w json`, the files of `consul kv export` and `consul kv import`, and the
+ * response to Consul's /v1/kv/?recurse. */
 #include "base/text/utf8.h"
 #include "cli/commands/transfer/key_reader.h"
 
@@ -14,7 +15,14 @@ static bool is_encoded_text(slice_t encoded, slice_t decoded)
     return encoded.len % 4 == 0 && utf8_is_valid(decoded);
 }
 
-/* Reads one object with a key and a value. Returns whether the value is present. */
+/* Consul's HTTP API capitalizes the names that its export has in lowercase. */
+static bool is_field(const key_reader_t *self, const char *name, const char *api_name)
+{
+    return key_reader_is_named(self, name) ||
+           (!self->is_etcdctl && key_reader_is_named(self, api_name));
+}
+
+/* Reads one object with a key and a value. Returns false if the value may have been left out. */
 static bool read_record(key_reader_t *self)
 {
     buf_t key = {0};
@@ -28,22 +36,22 @@ static bool read_record(key_reader_t *self)
     key_reader_require_form(self, self->event.type == YAML_MAPPING_START_EVENT);
     while (key_reader_next_pair(self)) {
         key_reader_require_form(self, self->event.type == YAML_SCALAR_EVENT);
-        if (key_reader_is_named(self, "key")) {
+        /* Other programs write Key and Value too, such as for AWS's tags, so those need Flags beside them. */
+        others += !key_reader_is_named(self, "key") && !key_reader_is_named(self, "value");
+        if (is_field(self, "key", "Key")) {
             keys++;
             key_reader_decode(self, self->is_etcdctl, &key);
-        } else if (key_reader_is_named(self, "value") &&
+        } else if (is_field(self, "value", "Value") &&
                    !(self->event.is_plain && key_reader_is_scalar(self, "null"))) {
             values++;
             key_reader_decode(self, true, &value);
             is_text =
                 !self->error && is_encoded_text(slice_str(self->event.text), buf_slice(&value));
-        } else {
-            others += !key_reader_is_named(self, "value");
         }
-        is_generated |= key_reader_is_named(self, self->is_etcdctl ? "mod_revision" : "flags");
+        const bool is_flags = is_field(self, "flags", "Flags");
+        is_generated |= self->is_etcdctl ? key_reader_is_named(self, "mod_revision") : is_flags;
         is_leased |= key_reader_is_named(self, "lease") && !key_reader_is_scalar(self, "0");
-        self->file->has_flags |=
-            key_reader_is_named(self, "flags") && !key_reader_is_scalar(self, "0");
+        self->file->has_flags |= is_flags && !key_reader_is_scalar(self, "0");
     }
     bool lacks_only_flags = self->is_json && !self->is_etcdctl && others == 0;
     key_reader_require_form(self, (is_generated || lacks_only_flags) && keys == 1 && values <= 1);
@@ -54,7 +62,7 @@ static bool read_record(key_reader_t *self)
     key_reader_add(self, &key, &value, is_leased);
     buf_deinit(&key);
     buf_deinit(&value);
-    return values > 0;
+    return values > 0 || (is_generated && !self->is_etcdctl);
 }
 
 void key_reader_records(key_reader_t *self)

@@ -12,13 +12,15 @@ typedef struct {
     buf_t path;
     slice_t unchecked; /* the text after `checked_lines` */
     size_t checked_lines;
+    unsigned open_lists;
 } nested_t;
 
-/* A name in a mapping, and the file's entries that its value has produced. */
+/* A name in a mapping, and the file's entries and lists that its value has produced. */
 typedef struct {
     bytes_t *name;
     size_t line;
     size_t begin, end;
+    size_t lists_begin, lists_end;
     size_t source; /* the mapping that has it; of equal names, the lowest source wins */
 } pair_t;
 
@@ -60,6 +62,10 @@ static void read_value(nested_t *self, bool is_in_brackets)
         self->path.len--;
     } else if (!is_omitted || is_in_brackets || line_hides_value(self)) {
         key_reader_decode(reader, false, &value);
+    } else if (!self->open_lists) {
+        buf_byte(&self->path, '/');
+        key_reader_add_list(reader, &self->path, true);
+        self->path.len--;
     }
     if (reader->file->count == count) {
         key_reader_add(reader, &self->path, &value, false);
@@ -72,6 +78,7 @@ static void read_list(nested_t *self)
     key_reader_t *reader = self->reader;
     size_t parent_len = self->path.len;
     bool is_in_brackets = reader->event.is_flow;
+    self->open_lists++;
     for (size_t i = 0; key_reader_next_until(reader, YAML_SEQUENCE_END_EVENT); i++) {
         reader->line = reader->event.line;
         key_reader_require(reader,
@@ -82,6 +89,10 @@ static void read_list(nested_t *self)
         buf_printf(&self->path, "%zu", i);
         read_value(self, is_in_brackets);
         self->path.len = parent_len;
+    }
+    /* A file that is only [] deletes nothing, because that is also Consul's export of no keys. */
+    if (--self->open_lists == 0 && (parent_len || reader->file->count)) {
+        key_reader_add_list(reader, &self->path, false);
     }
 }
 
@@ -115,11 +126,13 @@ static void read_pairs(nested_t *self, pairs_t *pairs)
             pair_t pair = {.name = buf_bytes(&reader->name),
                            .line = reader->line,
                            .begin = reader->file->count,
+                           .lists_begin = reader->file->list_count,
                            .source = source};
             buf_append(&self->path, reader->name.data, reader->name.len);
             read_value(self, is_in_brackets);
             self->path.len = parent_len;
             pair.end = reader->file->count;
+            pair.lists_end = reader->file->list_count;
             pairs->items = xgrow(pairs->items, &pairs->capacity, pairs->count + 1, sizeof pair);
             pairs->items[pairs->count++] = pair;
         } else if (reader->event.type == YAML_SEQUENCE_START_EVENT) {
@@ -151,6 +164,9 @@ static void override(key_reader_t *reader, const pair_t *winner, const pair_t *l
     for (size_t i = loser->begin; i < loser->end; i++) {
         bytes_unref(&reader->file->entries[i].key);
         bytes_unref(&reader->file->entries[i].value);
+    }
+    for (size_t i = loser->lists_begin; i < loser->lists_end; i++) {
+        bytes_unref(&reader->file->lists[i].prefix);
     }
 }
 
@@ -195,4 +211,11 @@ void key_reader_nested(key_reader_t *self, slice_t text)
         }
     }
     file->count = kept;
+    kept = 0;
+    for (size_t i = 0; i < file->list_count; i++) {
+        if (file->lists[i].prefix) {
+            file->lists[kept++] = file->lists[i];
+        }
+    }
+    file->list_count = kept;
 }

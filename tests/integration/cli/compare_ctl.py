@@ -33,7 +33,7 @@ SERVERS_DEADLINE = re.compile("rpc error: code = DeadlineExceeded desc = "
                               "(stream terminated by RST_STREAM with error code: CANCEL|context deadline exceeded)")
 
 # What quoralctl says besides: which server does not answer and why, and what is expected instead of a wrong value.
-HINTS = rb'Warning: ("|put "|--write-out |\S+:\d+: |the transaction |the members |authentication is |the end of )'
+HINTS = rb'Warning: ("|--write-out |\S+:\d+: |the transaction |the members |authentication is |the end of )'
 # An endpoint that `endpoint status`, `hashkv` or `health` reports as failed.
 LATE = rb'127\.0\.0\.1:\d+(?= \(| is unhealthy|","health":false)'
 

@@ -62,7 +62,7 @@ def kv():
         a("put", "missing", "--ignore-value"), a("put", "missing", "x", "--ignore-lease"),
         a("put", "a", "x", "--lease=123"), a("put", "a", "x", "--lease", "zz"),
         a("put", "a", "x", "--lease", "fffffffffffffffff"), a("put"), a("put", "a"),
-        a("put", "", "x"), a("put", "a", "b", "c"),
+        a("put", "", "x"), a("put", "a", "b", "c", "--lease=123", differs="quoralctl refuses extra words"),
         a("put", "big", "x" * 100000), a("get", "big"),
     ])
     yield "get", some_keys() + [

@@ -11,7 +11,7 @@ from concurrent import futures
 
 import pytest
 
-from harness import support
+from harness import manual, support
 from harness.client import Ctl
 
 CRON = ("lock", "--cron", "--cron-window=1h", "--ttl=600", "/locks/job", "--")
@@ -78,18 +78,31 @@ def test_bad_arguments_are_refused(app, line):
     assert app.run(*line.split()).returncode == 128
 
 
-@pytest.mark.parametrize("words, stdin, stored, warning", [
-    (["put", "/app/a", '{"port":', "8080}"], "", b'{"port":', "first of 2 words"),
-    (["put", "/app/a", "@/dev/null"], "", b"@/dev/null", "file's name"),
-    (["put", "/app/a", "@alice"], "", b"@alice", ""),
-    (["txn"], "\nput /app/a = 1\n\n\n", b"=", "first of 2 words"),
-    (["txn"], "\nput /app/a 1\n\nput /app/b 2\n\n", b"1", "second empty line"),
-    (["txn"], "\nput /app/a 1\n\n\n\nput /app/b 2\n", b"1", "third empty line"),
-    (["txn"], 'mod("/app/a") = "0"\n\nput /app/a 1\n\nput /app/b 2\n\n\r\n\n', b"1", "")])
-def test_dropped_input_causes_a_warning(app, words, stdin, stored, warning):
+@pytest.mark.parametrize("words, stdin, code, cause", [
+    (["put", "/app/a", "hunter2", "hunter2"], "", 128, "got 2 words"),
+    (["put", "/app/a", "@/dev/null"], "", 128, "<FILE"),
+    (["put", "/app/a", "@/dev/null", "--applied-by=a"], "", 128, "<FILE"),
+    (["txn"], "\nput /app/b 1\nput /app/a = hunter2\n\n\n", 3, "got 2 words"),
+    (["txn"], "\nput /app/a @/dev/null\n\n\n", 3, "in quotes"),
+    (["txn"], 'mod("/app/a") = "0" && value("/app/b") = "hunter2"\n\nput /app/a 1\n\n\n', 3, "alone on its line"),
+    (["txn"], "\nput /app/a 1\n\nput /app/b 2\n\n", 3, "second empty line"),
+    (["txn"], "\nput /app/a 1 --ttl=1h\n\n\n\nput /app/b 2\n", 3, "third empty line")])
+def test_input_that_would_be_dropped_is_an_error(app, words, stdin, code, cause):
     done = app.run(*words, stdin=stdin)
-    assert done.returncode == 0 and pairs(app) == {b"/app/a": stored}
-    assert warning in done.stderr if warning else not done.stderr
+    assert (done.returncode, done.stdout) == (code, "") and not pairs(app)
+    assert cause in done.stderr and "hunter2" not in done.stderr
+
+
+@pytest.mark.parametrize("words, stdin, stored", [
+    (["put", "/app/a", "two words"], "", b"two words"),
+    (["put", "/app/a", "@alice"], "", b"@alice"),
+    (["put", "/app/a", "@/dev"], "", b"@/dev"),
+    (["put", "/app/a"], "@/dev/null", b"@/dev/null"),
+    (["txn"], '\nput /app/a "@/dev/null"\n\n\n', b"@/dev/null"),
+    (["txn"], 'mod("/app/a") = "0" \n\nput /app/a "1 2"\n\nput /app/b 2\n\n\r\n\n', b"1 2")])
+def test_input_that_only_resembles_a_mistake_is_stored(app, words, stdin, stored):
+    done = app.run(*words, stdin=stdin)
+    assert (done.returncode, done.stderr) == (0, "") and pairs(app) == {b"/app/a": stored}
 
 
 def test_txn_does_not_wait_for_the_end_of_its_input(app):
@@ -200,70 +213,75 @@ def test_a_nested_file_is_imported_under_a_prefix(app):
     assert app("export", "--prefix=/app/", "-w", "yaml") == "/app/db/hosts/0: a\n/app/db/hosts/1: b\n"
 
 
-def test_an_import_names_what_it_takes_for_text(app):
-    def notes(text):
-        done = app.run("import", "-", "--under=/app/", stdin=text)
-        assert done.returncode == 0, done.stderr
-        return done.stderr
-
-    assert ' text in "/app/a", "/app/b/0"; ' in notes("<<: {c: null}\na: null\nb: [~]\nc: 'null'\nd:\n")
-    assert app("get", "/app/b/0", "--print-value-only") == "~\n"
-    assert not app.run("import", "-", stdin=app("export", "--prefix=/app/")).stderr
-    assert not notes('{"a": 1 // a comment\n}')
-    assert "is imported as data" in notes('{"a": 1,\n//b: 2\n}')
-
-
-def run_remedy(app: Ctl, message: str, index: int, shell: str = "/bin/sh") -> str:
-    """Runs one of the message's indented commands in a shell, as printed."""
-    command = [line for line in message.splitlines() if line.startswith("  ")][index]
-    path = os.pathsep.join(os.path.dirname(program) for program in (app.command[0], sys.executable))
-    return subprocess.check_output([shell, "-c", command], env=dict(os.environ, PATH=path), text=True)
+@pytest.mark.parametrize("old, new, left", [
+    ("[ann, eve]", "[ann]", {"a/0": "ann"}),
+    ("[{name: eve, admin: 1}, {name: ann}]", "[{name: ann}]", {"a/0/name": "ann"}),
+    (str(list(range(300))), "[0]", {"a/0": "0"}),
+    ("[ann, eve]", "[]", {"a": ""}),
+    ("[ann, eve]", "", {"a": ""}),
+    ("{1: ann, 2: eve}", "[ann]\na/1: []", {"a/0": "ann", "a/1": ""}),
+    ("[[1], [1]]", "[]\na/1: []", {"a": "", "a/1": ""}),
+    ("{80: web}", "", {"a": "", "a/80": "web"}),
+    ("{2fa: x, 007: y, z: z}", "[ann]", {"a/0": "ann", "a/2fa": "x", "a/007": "y", "a/z": "z"}),
+    ("{0: ann, 1: eve}", "{0: ann}", {"a/0": "ann", "a/1": "eve"}),
+], ids=lambda value: str(value)[:20])
+def test_a_list_replaces_the_old_one_and_nothing_else(app, old, new, left):
+    app("import", "-", "--under=/app/", stdin="a: " + old)
+    app("import", "-", "--under=/app/", stdin="a: " + new)
+    assert pairs(app) == {b"/app/" + key.encode(): value.encode() for key, value in left.items()}
 
 
-@pytest.mark.parametrize("name, cause, encoding, text, expected", [
-    (".env", "a .env file", "utf-8-sig", "export A='é #1' # note\r\nB=${A}\r\n", {"A": "é #1", "B": "${A}"}),
-    ("it's $(a).properties", "a .properties file", "latin-1", "a.b é\\u00e9\nc:1\\\n  0\n", {"a.b": "éé", "c": "10"}),
-    ("settings", "a TOML file", "utf-16", "[db]\nv = 1.10\nday = 2027-01-04\nhosts = ['é']\n",
+def test_old_items_survive_seeding_and_a_dry_run_and_return_with_undo(app):
+    def lists(items):
+        return "".join("list%d: %s\n" % (i, items) for i in range(150))
+
+    words = ("import", "-", "--under=/app/")
+    app(*words, stdin=lists("[a, b]"))
+    app("put", "/app/list0/2", "leased", "--ttl=1h")
+    before = pairs(app)
+    app(*words, "--only-missing", stdin=lists("[a]"))
+    assert app(*words, "--dry-run", stdin=lists("[a]")).endswith("150 to delete, 150 unchanged\n")
+    assert pairs(app) == before
+    revision = app(*words, stdin=lists("[a]")).split()[-1]
+    assert set(pairs(app)) == {key for key in before if not key.endswith(b"/1")}
+    app("undo", revision, "--prefix=/app/")
+    assert pairs(app) == before
+
+
+def test_only_a_list_needs_permission_for_the_keys_under_its_name(app, secured):
+    secured.administer("role", "grant-permission", "app", "readwrite", "/single/a")
+    app("import", "-", "--under=/single/", stdin="a:")
+    done = app.run("import", "-", "--under=/single/", stdin="a: []")
+    assert done.returncode == 1 and 'may not read "/single/a/0" and the later items' in done.stderr
+
+
+def test_null_and_empty_input_are_errors_but_every_export_imports(app):
+    for text, cause in ("/app/a: 1\n/app/b: null", 'write "" for an empty value'), ("", "empty"):
+        done = app.run("import", "-", stdin=text)
+        assert done.returncode == 3 and cause in done.stderr and not pairs(app)
+    for text in "{}\n", '/app/a: "null"\n/app/b: "~"\n/app/c: "//d"\n':
+        assert not app.run("import", "-", stdin=text).stderr
+        assert app("export", "--prefix=/app/") == text
+
+
+@pytest.mark.parametrize("heading, name, text, expected", [
+    (".env", ".env", "export A='é #1' # note\r\nB=${A}\r\n", {"A": "é #1", "B": "${A}"}),
+    (".properties", "app.properties", "a.b é\\u00e9\nc:1\\\n  0\n", {"a.b": "éé", "c": "10"}),
+    ("TOML", "app.toml", "[db]\nv = 1.10\nday = 2027-01-04\nhosts = ['é']\n",
      {"db/v": "1.10", "db/day": "2027-01-04", "db/hosts/0": "é"}),
-])
-def test_the_remedies_for_other_formats_work_as_printed(app, tmp_path, name, cause, encoding, text, expected):
-    def refusal(*flags):
-        done = app.run("import", str(path), *flags)
-        assert (done.returncode, done.stdout) == (3, "") and cause in done.stderr and "needs --under" not in done.stderr
-        return done.stderr
-
-    path = tmp_path / name
-    path.write_text(text, encoding)
-    assert "%d to create" % len(expected) in run_remedy(app, refusal("--dry-run"), 0) and not pairs(app)
-    message = refusal("--under", "/app/x y")
-    run_remedy(app, message, 0)
-    run_remedy(app, message, 1)
-    assert pairs(app) == {b"/app/x y/" + name.encode(): path.read_bytes(),
-                          **{b"/app/x y/" + key.encode(): value.encode() for key, value in expected.items()}}
-
-
-@pytest.mark.parametrize("text", ["A=1", "A=1: 2"], ids=["error", "warning"])
-def test_the_remedies_escape_control_characters(app, tmp_path, text):
-    path = tmp_path / "it's\x1b[2J\n  $(a)\\é.env"
-    path.write_text(text, "utf-8")
-    message = app.run("import", str(path), "--under=/app/\x07/", "--dry-run").stderr
-    assert [line.isprintable() for line in message.strip().split("\n")] == [True] * 5, message
-    run_remedy(app, message, 1, "/bin/bash")
-    assert pairs(app) == {b"/app/\x07/" + path.name.encode(): text.encode()}
-
-
-def test_the_remedies_hide_passwords(app):
-    for flags in ["--user=eve:hunter2"], ["--user=eve", "--password=hunter2"], ["--auth-jwt-token=hunter2"]:
-        message = app.run("import", "-", *flags, stdin="TOKEN=hunter2").stderr
-        assert "SECRET" in message and "hunter2" not in message
-
-
-def test_an_import_warns_if_another_format_is_also_valid_yaml(app, tmp_path):
-    for name, text, warnings in (("a.env", "GREETING=Hello: world", 1), ("a.yaml", "cn=admin: x", 0),
-                                 ("a.properties", "db.url: jdbc:x?a=b", 0)):
-        (tmp_path / name).write_text(text, "utf-8")
-        done = app.run("import", str(tmp_path / name), "--under=/app/")
-        assert (done.returncode, done.stderr.count("Warning"), bool(done.stderr)) == (0, warnings, bool(warnings))
+    ("INI", "app.ini", "; note\n[db]\nHost = é\nload = 5%\n", {"db/Host": "é", "db/load": "5%"}),
+    ("Store a whole file", "app.toml", "a = 1\n", {"app.toml": "\ufeffa = 1\n"}),
+], ids=["env", "properties", "toml", "ini", "whole"])
+def test_other_formats_are_converted_as_the_guide_prints(app, secured, tmp_path, heading, name, text, expected):
+    guide = "docs/guides/importing.md"
+    (tmp_path / name).write_text(text, "utf-8-sig")
+    done = app.run("import", str(tmp_path / name), "--under=/app/")
+    assert (done.returncode, done.stdout) == (3, "") and guide in done.stderr
+    (_, _, command), = dict(manual.sections(os.path.join(support.ROOT, guide)))[heading]
+    path = os.pathsep.join(os.path.dirname(program) for program in (app.command[0], sys.executable))
+    subprocess.run(["/bin/sh", "-c", command], cwd=tmp_path, check=True,
+                   env=dict(os.environ, **secured.environment("app"), PATH=path))
+    assert pairs(app) == {b"/app/" + key.encode(): value.encode() for key, value in expected.items()}
 
 
 @pytest.mark.parametrize("command", ["import", "restore", "undo"])
@@ -327,7 +345,7 @@ def test_leased_keys_are_skipped(app):
     assert done.stderr == 'Note: skipped 2 leased keys, including "/app/a"\n'
     assert kvs(app) == json.loads(before)["kvs"]
     app("del", "--prefix", "/app/")
-    assert outcome(app.run("export", "--prefix=/app/")) == (0, "", "Note: no key has this prefix\n")
+    assert outcome(app.run("export", "--prefix=/app/")) == (0, "{}\n", "Note: no key has this prefix\n")
     assert app.run("import", "-", stdin=before).stderr == note
     assert pairs(app) == {b"/app/c": b"1"}
 
@@ -335,7 +353,7 @@ def test_leased_keys_are_skipped(app):
 def test_a_bad_file_changes_nothing(app, directory):
     app("put", "/app/a", "1")
     path = pathlib.Path(directory, "keys")
-    for text, cause in [("# nothing", "no keys"), ("{}", "no keys"), ("/app/a: 2\n/config/a: 2", "line 2: --prefix"),
+    for text, cause in [("# nothing", "empty"), ("{}", "no keys"), ("/app/a: 2\n/config/a: 2", "line 2: --prefix"),
                         ("/app/a: " + "[" * 10**6, "nested"), ("/app/a: " + "x" * 2**21, "--max-request-bytes")]:
         path.write_text(text)
         done = app.run("import", str(path), "--prefix=/app/", "--delete")

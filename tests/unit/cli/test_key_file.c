@@ -4,7 +4,6 @@
 
 #include "base/prng.h"
 #include "base/xalloc.h"
-#include "cli/commands/transfer/foreign_file.h"
 #include "cli/commands/transfer/key_file.h"
 #include "messages/json/json_scan.h"
 #include "tests/support/test.h"
@@ -121,7 +120,9 @@ TEST(values_stay_as_typed)
         {"a: no", "no"},
         {"a: 1.10", "1.10"},
         {"a: 007 # agent", "007"},
-        {"a: null", "null"},
+        {"a: 'null'", "null"},
+        {"a: nullable", "nullable"},
+        {"[{\"Key\":\"a\",\"Flags\":0,\"Value\":null}]", ""},
         {"a: 30 // 2", "30 // 2"},
         {"{a: http://b/*}", "http://b/*"},
         {"{a: //b/c}", "//b/c"},
@@ -149,6 +150,15 @@ TEST(doubtful_file_is_rejected)
         {"a: {\"port\": 1}", "single quotes"},
         {"header: {color: red}", "nested"},
         {"a: #fff", "value is missing"},
+        {"a: 1\nb: null", "line 2: the key \"b\" cannot be null"},
+        {"a: ~", "cannot be null"},
+        {"{\"a\": null}", "cannot be null"},
+        {"", "empty"},
+        {"\xef\xbb\xbf \r\n---\n# a: 1\n", "empty"},
+        {"a: 1\n//b: 2", "line 2: comments begin"},
+        {"a: 1\n/* b: 2 */", "line 2: comments begin"},
+        {"{a: 1,\n//b: 2\n}", "line 2: comments begin"},
+        {"a: !!merge x", "begins with !"},
         {"a: !vault x", "begins with !"},
         {"a: !!binary ?x", "base64"},
         {"'': 1", "must not be empty"},
@@ -210,6 +220,11 @@ TEST(nested_names_are_joined_under_the_prefix)
         {"/a: 1", "p/a=1 "},
         {"a:\nb: # none\nc: {}\nd: []", "p/a= p/b= p/c= p/d= "},
         {"{}", ""},
+        {"[]", ""},
+        {"<<: {a: null}\na: '~'\nnull: 1", "p/a=~ p/null=1 "},
+        {"a: &a {x: 1}\nb:\n  !!merge <<: *a", "p/a/x=1 p/b/x=1 "},
+        {"[{\"LockIndex\":0,\"Key\":\"a\",\"Flags\":0,\"Value\":\"ODA=\",\"ModifyIndex\":7}]", "p/a=80 "},
+        {"[{\"Key\":\"a\",\"Value\":\"ODA=\"}]", "p/0/Key=a p/0/Value=ODA= "},
         {"a: &a {x: {y: 1}, z: 2}\nb: {x: {w: 3}, <<: *a}", "p/a/x/y=1 p/a/z=2 p/b/x/w=3 p/b/z=2 "},
         {"<<: [{<<: {a: 1, b: 1}, b: 2}, {a: 3, c: 3}]\n'<<': 4", "p/<<=4 p/a=1 p/b=2 p/c=3 "},
         {"header: {revision: 1}\ncount: 2", "p/count=2 p/header/revision=1 "},
@@ -232,6 +247,8 @@ TEST(doubtful_nested_file_is_rejected)
         {"a:\n  b:\n  c: #fff", "line 3: the value is missing"},
         {"a:\n- &x1", "value is missing"},
         {"a:\n\u00a0\u00a0b: 1", "line 2: found a no-break space"},
+        {"a: [1, ~]", "\"/a/1\" cannot be null"},
+        {"a:\n  //b: 1", "comments begin"},
         {"a: {name}", "value is missing"},
         {"a: {{ name }}", "template"},
         {"a: !Join [b, c]", "tag"},
@@ -252,7 +269,6 @@ TEST(doubtful_nested_file_is_rejected)
 TEST(under_is_suggested_only_if_it_is_missing)
 {
     static const char *const cases[] = {
-        "just words",
         "{\"kvs\":[" RECORD ",[]]}",
         "{\"header\":{\"raft_term\":2,\"a\":{}}}",
     };
@@ -267,30 +283,38 @@ TEST(under_is_suggested_only_if_it_is_missing)
     }
 }
 
-TEST(other_formats_are_recognized_but_yaml_is_not_taken_for_one)
+TEST(other_formats_get_a_link_to_their_conversions)
 {
-    static const struct {
-        const char *path, *text;
-        foreign_format_t format;
-    } cases[] = {
-        {"-", "# a: b\r\n\r\nDB_HOST = \"db\"\r\n", FOREIGN_ENV},
-        {"-", "export host=db", FOREIGN_ENV},
-        {"a/.env.local", "host=db", FOREIGN_ENV},
-        {"-", "! note\ndb.hosts[0]=db", FOREIGN_PROPERTIES},
-        {"a.properties", "host db", FOREIGN_PROPERTIES},
-        {"-", "port = 1\nhost = 'db'", FOREIGN_TOML},
-        {"-", "[[db.replicas]] # note\nport = 1", FOREIGN_TOML},
-        {"a.toml", "port = 1", FOREIGN_TOML},
-        {"-", "", FOREIGN_NONE},
-        {"-", "[db]", FOREIGN_NONE},
-        {"-", "[a=b]", FOREIGN_NONE},
-        {"-", "url: http://a?b=c", FOREIGN_NONE},
-        {"a.env", "file: |\n  [db]\n  PORT=1", FOREIGN_NONE},
+    static const char *const cases[] = {"A=1\nB=2",   "A=1\nB=a: b",      "a.b c",
+                                        "[db]\na = 1", "; x\n[db]\na = 1", "<a>\n</a>"};
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        assert_rejected(cases[i], NULL, "docs/guides/importing.md");
+        assert_rejected(cases[i], "/", "docs/guides/importing.md");
+    }
+}
+
+TEST(only_the_outermost_lists_that_no_merge_overrides_are_reported)
+{
+    static const char *const cases[][2] = {
+        {"a: [[1], {b: [2], c: ''}]\nd: {e: []}\nf: {}", "p/a/ p/d/e/ "},
+        {"a:\nb:\n- c:", "p/a/? p/b/ "},
+        {"<<: {a: [1], b: [2]}\na: 3", "p/b/ "},
+        {"[1]", "p/ "},
+        {"[]", ""},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
-        if (foreign_file_detect(cases[i].path, slice_str(cases[i].text)).format != cases[i].format) {
-            fail_msg("%s: %s", cases[i].path, cases[i].text);
+        key_file_t file;
+        assert_null(read_text(&file, slice_str(cases[i][0]), "p"));
+        buf_t lists = {0};
+        for (size_t k = 0; k < file.list_count; k++) {
+            slice_t prefix = bytes_slice(file.lists[k].prefix);
+            buf_append(&lists, prefix.data, prefix.len);
+            buf_text(&lists, file.lists[k].is_implied ? "? " : " ");
         }
+        char *actual = buf_take_text(&lists);
+        assert_string_equal(actual, cases[i][1]);
+        free(actual);
+        key_file_deinit(&file);
     }
 }
 
@@ -349,29 +373,6 @@ TEST(each_leaf_of_a_random_tree_becomes_one_key)
     }
 }
 
-static void append_random_lines(prng_t *random, const char *const *lines, size_t count, buf_t *out)
-{
-    for (uint64_t i = prng_below(random, 4); i > 0; i--) {
-        buf_printf(out, "%s%s", lines[prng_below(random, count)], prng_below(random, 2) ? "\n" : "\r\n");
-    }
-}
-
-TEST(the_first_line_that_is_no_comment_tells_yaml_from_other_formats)
-{
-    static const char *const comments[] = {"", " \t", "# A=1", "# a: b", "  #[db]", "# caf\xc3\xa9"};
-    static const char *const settings[] = {"A=1", "a.b = 'c'", "[db]", "a: b", "  export a=b", "- a", "{", "="};
-    for (uint64_t seed = 1; seed <= 1000; seed++) {
-        prng_t random = {seed};
-        const bool is_yaml = seed % 2;
-        buf_t text = {0};
-        append_random_lines(&random, comments, sizeof comments / sizeof *comments, &text);
-        buf_text(&text, is_yaml ? "url: a=b\n" : "url=a: b\n");
-        append_random_lines(&random, settings, sizeof settings / sizeof *settings, &text);
-        assert_int_equal(foreign_file_detect("-", buf_slice(&text)).format == FOREIGN_NONE, is_yaml);
-        buf_deinit(&text);
-    }
-}
-
 /* ---- comments in JSON ---- */
 
 static void append_comment(prng_t *random, buf_t *out)
@@ -405,7 +406,6 @@ TEST(random_comments_change_no_key)
             }
             buf_append(&text, token.data, token.len);
         }
-        buf_text(&text, "\n// This line keeps the file from being valid YAML.");
         buf_byte(&text, 0);
         buf_byte(&expected, 0);
         assert_keys((const char *)text.data, "/", (const char *)expected.data);
@@ -416,9 +416,8 @@ TEST(random_comments_change_no_key)
     }
 }
 
-TEST(yaml_that_resembles_a_comment_keeps_its_meaning)
+TEST(a_comment_is_never_a_key_but_a_path_is)
 {
-    assert_keys("{\"a\": 1,\n//b: 2\n}", "", "//b=2 a=1 ");
-    assert_keys("{\"a\": //b/c\n}", "", "a=//b/c ");
-    assert_keys("[/*, a*/]", "", "0=/* 1=a*/ ");
+    assert_keys("{\"a\": 1,\n//b: 2\n}", "", "a=1 ");
+    assert_keys("'//b': //c/d\n/*: 1\n/*.js: 2", "", "/*=1 /*.js=2 //b=//c/d ");
 }
