@@ -24,7 +24,7 @@ class NoMemberTest(unittest.TestCase):
             patch.start()
             self.addCleanup(patch.stop)
         self.client = quoral.Client(self.endpoint, PATIENCE)
-        self.addCleanup(self.client.close)
+        self.addCleanup(self.client._engine.stop)  # `close` would wait for requests that get no response
 
     def assert_fails(self, code, function, *arguments, **more):
         with self.assertRaises(quoral.Error) as caught:

@@ -9,7 +9,7 @@ from unittest import mock
 import quoral
 import quoral.aio
 from no_member import NoMemberTest
-from quoral import Code, _denied, _engine, _wire
+from quoral import Code, _denied, _wire
 
 
 class EverydayTest(NoMemberTest):
@@ -22,19 +22,14 @@ class EverydayTest(NoMemberTest):
         self.assert_fails(Code.UNAVAILABLE, self.client.update, "k", lambda old: "v")
         self.assertEqual(run.call_count, 4)
 
-    def test_a_mistake_keeps_its_result_and_is_reported_once_with_its_line(self):
-        self.respond(lambda operation, timeout: operation.read(b""))
-        mistakes = {".succeeded": lambda: bool(self.client.txn([])),
-                    ".count": lambda: bool(self.client.delete("a")),
-                    "`previous`": lambda: self.client.delete("a", "b").count == 0,
-                    "txn([], ": lambda: quoral.delete_all("a", b"b").body == quoral.delete_all("a", True).body}
-        for remedy, mistake in mistakes.items():
-            with mock.patch.object(_engine.logger, "disabled", False), self.assertLogs("quoral") as log:
-                self.assertTrue(mistake() and mistake())
-                self.assertFalse(self.client.txn([]).succeeded or self.client.delete("a", True).count)
-            line, = (line for line in log.output if "not connected" not in line)
-            self.assertIn("%s:%d: " % (mistake.__code__.co_filename, mistake.__code__.co_firstlineno), line)
-            self.assertIn(remedy, line)
+    def test_a_delete_refuses_a_second_key(self):
+        run = self.respond(lambda operation, timeout: operation.body)
+        for delete in (self.client.delete, self.client.delete_all, quoral.delete, quoral.delete_all):
+            for second in ("b", b"b", "", ["b", "c"], quoral.KeyValue(b"b", b"")):
+                self.assertRaisesRegex(TypeError, r"several keys, use txn\(", delete, "a", second)
+        run.assert_not_called()
+        self.assertEqual([self.client.delete("a", flag) for flag in (1, 0, None)],
+                         [quoral.delete("a", flag).body for flag in (True, False, False)])
 
     def test_endless_conflicts_end_an_update(self):
         self.respond(lambda operation, timeout: None if operation.is_read else quoral.Outcome(False, 1, []))
@@ -73,7 +68,8 @@ class EverydayTest(NoMemberTest):
                      for node in ast.parse(inspect.getsource(kind)).body[0].body if getattr(node, "decorator_list", 0)}
             for name in ("bind", "serve"):
                 real = {one for method in (kind.service, bind, getattr(kind, name))
-                        for one in inspect.signature(method).parameters}
+                        for one, given in inspect.signature(method).parameters.items()
+                        if given.kind != given.POSITIONAL_ONLY}
                 if name == "serve":  # it refuses the option that needs Service.applied
                     real.remove("applies_itself" if kind is quoral.Client else "follows")
                 self.assertEqual(typed[name], real - {"self", "name", "socket", "handler", "options", "_extras",

@@ -150,9 +150,10 @@ class ForkTest(NoMemberTest):
             for thing in late:
                 thing.close()
             self.assert_all_refused(early + late)
-            future = used[1].submit(b"x")
+            future = used[1].submit(b"x", 0.05)
             self.client.close()
-            self.assert_fails(quoral.Code.CANCELLED, future.result)
+            self.assert_fails(quoral.Code.DEADLINE_EXCEEDED, future.result, 0)
+            self.assert_fails(quoral.Code.CANCELLED, used[1].submit, b"x")
             self.assert_all_refused([self.client, *unused])
 
         self.in_child([], child)
@@ -162,13 +163,15 @@ class ForkTest(NoMemberTest):
 
     def test_a_cache_that_the_parent_has_loaded_never_reads_as_empty(self):
         with quoral.Client(self.endpoint, 0.01) as client:
-            loaded, empty = client.prefix("k"), client.prefix("k")
+            loaded, empty = (client.prefix("k", required=False) for _ in range(2))
+            required = client.prefix("k")
 
             def child():
                 loaded._cache = mock.Mock(is_loaded=True)
                 self.assert_fails(quoral.Code.DEADLINE_EXCEEDED, loaded.get, "k")
                 self.assert_fails(quoral.Code.DEADLINE_EXCEEDED, loaded.items)
                 self.assertIsNone(empty.get("k"))
+                self.assert_fails(quoral.Code.DEADLINE_EXCEEDED, required.get, "k")
 
             self.in_child([], child)
 

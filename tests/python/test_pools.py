@@ -119,7 +119,9 @@ class Callbacks(NoMemberTest):
             pool = self.client.pool("s")
             waiting = pool.submit(b"")
             self.in_callback(pool, owner().close)
-            self.assertEqual(waiting.exception().code, Code.CANCELLED)
+            self.assert_fails(Code.CANCELLED, pool.submit, b"")
+            self.assert_running(self.client)
+            self.assertTrue(waiting.cancel())  # the close has waited for it
             self.assert_ends(pool._thread)
 
     def test_blocked_callback_does_not_delay_the_client(self):
@@ -139,7 +141,7 @@ class Lifetime(NoMemberTest):
         def submit(pool, futures):
             with self.assertRaises(quoral.Error):
                 while True:
-                    futures.append(pool.submit(b""))
+                    futures.append(pool.submit(b"", 0))
 
         for _ in range(5):
             pool, futures = self.client.pool("s"), []
@@ -149,19 +151,20 @@ class Lifetime(NoMemberTest):
             pool.close()
             for thread in threads:
                 self.assert_ends(thread)
-            self.assertLessEqual({future.exception(PATIENCE).code for future in futures}, {Code.CANCELLED})
+            self.assertLessEqual({future.exception(PATIENCE).code for future in futures},
+                                 {Code.CANCELLED, Code.DEADLINE_EXCEEDED})
 
     @mock.patch.object(_engine, "SHUTDOWN_GRACE", 0.001)
     def test_closing_the_client_waits_until_the_requests_have_failed(self):
         pool = self.client.pool("s")
         futures = [pool.submit(b"") for _ in range(2)]
         futures[0].add_done_callback(lambda _: self.client._engine.thread.join() or time.sleep(0.05))
-        self.client.close()
+        self.client.__exit__(ValueError, ValueError(), None)
         self.assertTrue(futures[1].done())
 
     def test_request_that_arrives_after_the_thread_has_exited_is_refused(self):
         pool = self.client.pool("s")
-        pool._submit_lock = mock.MagicMock(**{"__enter__.side_effect": pool.close})
+        pool._submit_lock = mock.MagicMock(**{"__enter__.side_effect": pool.close})  # like a signal handler
         self.assert_fails(Code.CANCELLED, pool.submit, b"")
 
     def test_failure_of_either_thread_fails_the_requests(self):

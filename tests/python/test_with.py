@@ -9,18 +9,41 @@ from unittest import mock
 import quoral
 import quoral.aio
 from no_member import PATIENCE, NoMemberTest
-from quoral import _engine
+from quoral import Code, _engine
 
 
 class WithTest(NoMemberTest):
-    def test_a_program_starts_while_the_cluster_is_down(self):
-        with mock.patch.object(_engine.logger, "disabled", False), self.assertLogs("quoral") as logs:
-            with quoral.Client(self.endpoint, 0.01) as client, client.prefix("config/") as config, client.lease():
-                with client.discover("s") as found, client.service("s", "a"):
-                    self.assertEqual((config.get("k", "default"), config.is_stale), ("default", True))
-                    self.assertIsNone(found.choose())
-        for name in ("config/", "/services/s/"):
-            self.assertRegex("\n".join(logs.output), "continuing before '%s' is loaded, so it appears empty: " % name)
+    def test_a_program_starts_without_its_settings_if_it_says_so(self):
+        async def main():
+            async with quoral.aio.Client(self.endpoint, 0.01) as client, client.key("k", required=False) as one:
+                async with client.prefix("", required=False) as config, client.discover("s", required=False) as found:
+                    self.assertEqual((one.get("k"), len(config), found.choose()), (None, 0, None))
+
+        asyncio.run(main())
+        with quoral.Client(self.endpoint, 0.01) as client, client.prefix("", required=False) as config, client.lease():
+            with client.discover("s", required=False) as found, client.service("s", "a"):
+                self.assertEqual((config.get("k", "default"), config.is_stale), ("default", True))
+                self.assertEqual((client.key("k", required=False).get("k"), found.choose()), (None, None))
+
+    def test_every_read_raises_until_the_load(self):
+        with quoral.Client(self.endpoint, 0.01) as client, client.prefix("k") as config:
+            found = client.discover("s")
+            reads = [lambda: "k" in config, lambda: config["k"], lambda: config.get("k", "default"), config.snapshot,
+                     lambda: config.kv("k"), lambda: bool(config), lambda: list(config), lambda: config == {},
+                     config.keys, config.items, config.values, found.instances, found.choose, lambda: list(found)]
+            for read in reads:
+                self.assert_fails(Code.DEADLINE_EXCEEDED, read)
+            self.assertRaisesRegex(quoral.Error, "no member could be reached.*'k' is not loaded.*required=False",
+                                   len, config)
+        for read in reads:
+            self.assert_fails(Code.CANCELLED, read)
+
+    def test_a_health_check_that_needs_an_unloaded_cache_fails_quietly(self):
+        config = self.client.prefix("k")
+        with mock.patch.object(_engine.logger, "exception") as log:
+            with self.client.service("s", "a", is_ready=lambda: "k" not in config) as service:
+                self.assertTrue(service._is_unhealthy)
+        log.assert_not_called()
 
     def test_the_waits_of_one_outage_share_a_timeout(self):
         async def main():
@@ -33,22 +56,24 @@ class WithTest(NoMemberTest):
         with quoral.Client(self.endpoint, 0.01) as client, client.lease():
             client._engine.timeout = 3600
             with client.lease(), client.service("s", "a"), client.key("k") as one, client.discover("s") as found:
-                self.assertEqual((len(one), found.instances()), (0, []))
+                for read in (one.snapshot, found.instances):
+                    self.assert_fails(Code.DEADLINE_EXCEEDED, read)
 
     def test_reads_outside_with_share_a_timeout_that_begins_at_the_creation(self):
-        with mock.patch.object(_engine.logger, "disabled", False), self.assertLogs("quoral") as logs:
-            with quoral.Client(self.endpoint, 0.01) as client:
-                config = client.prefix("config/")
-                client._engine.timeout = 3600
-                self.assertEqual((config.get("k"), len(config), client.discover("s").choose()), (None, 0, None))
-        self.assertEqual("".join(logs.output).count("continuing before"), 2)
+        with quoral.Client(self.endpoint, 0.01) as client:
+            config = client.prefix("config/")
+            client._engine.timeout = 3600
+            for read in (config.snapshot, config.snapshot, lambda: client.discover("s").choose()):
+                self.assert_fails(Code.DEADLINE_EXCEEDED, read)
 
     def test_status_callbacks_and_event_loops_do_not_wait_outside_with(self):
         async def main():
             read()
 
         def read(*_):
-            seen.put((len(config), found.instances()))
+            for view in (config, found):
+                self.assert_fails(Code.FAILED_PRECONDITION, list, view)
+            seen.put(True)
 
         with quoral.Client(self.endpoint, 3600) as client:
             config, found, seen = client.prefix("k"), client.discover("s"), queue.SimpleQueue()
@@ -59,15 +84,17 @@ class WithTest(NoMemberTest):
                 owner.service("s", "a", is_ready=read, health=3600)
             with client.pool("s") as pool:
                 pool.submit(b"").add_done_callback(read)
-            self.assertEqual([seen.get(timeout=PATIENCE) for _ in range(4)], [(0, [])] * 4)
+                pool._abort()
+            self.assertTrue(all(seen.get(timeout=PATIENCE) for _ in range(4)))
 
     def test_a_callback_does_not_wait(self):
         client, sizes = quoral.Client(self.endpoint, 3600), queue.SimpleQueue()
         self.addCleanup(client.close)
 
         def callback():
-            with client.prefix("k") as config, client.discover("s"), client.lease(), client.service("t", "a"):
-                sizes.put(len(config))
+            with client.prefix("k", required=False) as config, client.discover("s"), client.lease():
+                with client.service("t", "a"):
+                    sizes.put(len(config))
 
         client.service("s", "a", is_ready=callback, health=3600)
         self.assertEqual(sizes.get(timeout=PATIENCE), 0)
@@ -87,7 +114,7 @@ class WithTest(NoMemberTest):
 
     def test_closing_the_client_ends_the_wait(self):
         client = quoral.Client(self.endpoint, 3600)
-        thread = threading.Thread(target=client.prefix("k").__enter__().snapshot)
+        thread = threading.Thread(target=client.prefix("k", required=False).__enter__().snapshot)
         thread.start()
         client.close()
         self.assert_ends(thread)

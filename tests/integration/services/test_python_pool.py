@@ -431,7 +431,10 @@ def test_asyncio_requests_cancellation_and_close(site):
                 assert (await asyncio.to_thread(echo, end))[-1:] == [b"k"] == await kept
                 unanswered, waiting = pool.submit(b"unanswered"), pool.submit(b"waiting")
                 await asyncio.to_thread(end.recv_multipart)
-            await asyncio.wait([unanswered, waiting])
+                closing = asyncio.create_task(pool.close())
+                await asyncio.sleep(0)  # it begins
+                closing.cancel()
+                await asyncio.wait([unanswered, waiting])
             assert (outcome(unanswered), outcome(waiting)) == (("CANCELLED", True), ("CANCELLED", False))
 
     asyncio.run(main())
@@ -496,8 +499,7 @@ try:
     pool.request(b"interrupted")
 except KeyboardInterrupt:
     print(pool.request(b"after"), flush=True)
-pool.submit(b"last").add_done_callback(lambda future: print(future.exception(), flush=True))
-sys.stdin.read()
+pool.submit(b"last").add_done_callback(lambda future: print(future.result(), flush=True))
 """
 
 
@@ -512,10 +514,9 @@ def test_fork_ctrl_c_and_exit_with_a_pool_that_is_never_closed(site):
     program.signal(signal.SIGINT)
     after = end.recv_multipart()
     end.send_multipart(interrupted), end.send_multipart(after)
-    assert end.recv_multipart()[-1] == b"last"
+    last = end.recv_multipart()
     wait_until("the pool is announced", site.announced)
+    end.send_multipart(last)
     assert program.end() == 0
-    assert program.text.splitlines() == [
-        "b'first'", "b'child'", "b'after'",
-        "quoral: outcome unknown: request to %s: the client is closed" % site.name]
+    assert program.text.splitlines() == ["b'first'", "b'child'", "b'after'", "b'last'"]
     wait_until("the announcement is gone", lambda: not site.announced())

@@ -1,8 +1,6 @@
 """The libraries warn once of what only looks safe, and a healthy program gets no warning."""
 
-import asyncio
 import json
-import pickle
 import re
 import signal
 import uuid
@@ -12,7 +10,7 @@ import pytest
 
 from harness.client import rpc
 from harness.program import Program
-from harness.support import PATIENCE_S, wait_until
+from harness.support import wait_until
 from services.world import World
 
 both = pytest.mark.parametrize("world", ["c", "python"], indirect=True)
@@ -75,24 +73,8 @@ def test_a_stall_is_logged_as_the_cause_of_losses(world: World) -> None:
         assert sum("has expired" in line for line in lines) == 3 and "silence" not in program.text
 
 
-@both
-def test_a_key_outside_the_cache_is_logged(world: World) -> None:
+def test_libquoral_logs_a_key_outside_the_cache(world: World) -> None:
     assert len(warnings(start(world, "cache")[0], "the key .rate. is outside the cache of ./config/.")) == 1
-
-
-def test_early_reads_under_asyncio_and_snapshots_are_logged(quoral: Any, members: Any, caplog: Any) -> None:
-    async def main() -> None:
-        async with quoral.aio.Client(members.native, PATIENCE_S, credentials=members.credentials("root")) as client:
-            async with client.key("/a") as cache:
-                assert cache.get("/a") is None and "/b" not in cache and not caplog.messages
-                assert cache.snapshot().get("/ab") is None and pickle.loads(pickle.dumps(cache.snapshot())) == {}
-                assert b"_cached_keys" not in pickle.dumps(cache.snapshot())  # 0.22.0 lacks that module
-            early = client.prefix("/b")
-            assert early.get("/b") is None and not early.snapshot()
-
-    asyncio.run(main())
-    outside, early = caplog.messages
-    assert "'/ab' is outside" in outside and "'/b' before it is loaded" in early
 
 
 @both

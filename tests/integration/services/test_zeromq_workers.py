@@ -209,12 +209,13 @@ def test_a_router_that_ignores_a_request_while_others_wait_is_logged(world, pool
     assert pool.request(b"threading.Event().wait(0.1) or [b'slow']") == b"slow"
     with quoral.Client(world.members.native, support.PATIENCE_S) as client:
         other = client.pool("unwanted", secure=True)
-        other.submit(b"print('ignored')", timeout=3600)
+        futures = [other.submit(b"print('ignored')", timeout=3600)]
         unwanted.expect("ignored")
-        for _ in range(2):
-            pool.submit(b"None", timeout=3600)
+        futures += [pool.submit(b"None", timeout=3600) for _ in range(2)]
         worker.expect("ROUTER socket has not answered a request for 10 s, while others wait.*raise --concurrency")
         assert "has not answered" not in unwanted.read()
+        for future in futures:
+            future.cancel()  # closing would wait for it
 
 
 def make_overdue(worker, pool, quoral, job):

@@ -173,7 +173,7 @@ def test_updates_lose_nothing_and_keep_the_deadline(web):
     lease = web.update("/app/n", increment, ttl=LONG).lease
     assert web.update("/app/n", increment).lease == lease != 0
     assert failure(web.update, "/app/n", lambda old: None) == "INVALID_ARGUMENT"
-    assert web.update("/app/n", lambda old: web.delete("/app/n") and increment(old)).text == "1"
+    assert web.update("/app/n", lambda old: web.delete("/app/n").revision and increment(old)).text == "1"
 
 
 def test_a_second_thread_cannot_enter_a_lock_object(web):

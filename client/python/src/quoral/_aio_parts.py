@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import math
-from typing import TYPE_CHECKING, Any, Callable, Iterator, List, Mapping, Optional, Sequence, TypeVar, Union, overload
+from types import TracebackType
+from typing import (TYPE_CHECKING, Any, Callable, Iterator, List, Mapping, Optional, Sequence, Type, TypeVar, Union,
+                    overload)
 
 import zmq.asyncio
 
@@ -33,17 +36,24 @@ async def in_thread(function: Callable[[], T]) -> T:
     return await asyncio.get_running_loop().run_in_executor(None, function)
 
 
+async def close_in_thread(close: Callable[[], None], abort: Callable[[], None]) -> None:
+    """Closes a client or pool. Cancellation, as by Ctrl-C, must also end the thread's wait for the started requests."""
+    with closed_on_error(abort):
+        await asyncio.sleep(0)  # tasks that have just been created start their requests
+        await in_thread(close)
+
+
 class Prefix(AsyncScoped, View):
     """A watch cache of a prefix or a single key: a read-only mapping that equals the store at `revision`.
 
     Created by `Client.prefix` and `Client.key`. An `async with` block waits until it is loaded, and raises Error if
-    nothing arrives within the client's timeout.
+    nothing arrives within the client's timeout, unless the cache has `required=False`.
     """
 
-    def __init__(self, owner: Client, key: Text, exact: bool):
+    def __init__(self, owner: Client, key: Text, exact: bool, required: bool):
         self._signal = owner._signal
         self._streams: Streams[Change] = Streams(self._signal)
-        self._prefix = SyncPrefix(owner._engine, key, exact, self._push)
+        self._prefix = SyncPrefix(owner._engine, key, exact, self._push, required=required)
         self._prefix._taken = self._finished
         self.key, self.exact = self._prefix.key, exact
         owner._add(self._prefix)
@@ -106,7 +116,7 @@ class Prefix(AsyncScoped, View):
     async def __aenter__(self) -> Prefix:
         with closed_on_error(self.close):
             await self._signal.wait_for_start(self._prefix)
-            return await self.wait(timeout=0)
+            return await self.wait(timeout=0) if self._prefix._is_required else self
 
 
 class Lease(services.Lease, AsyncScoped):
@@ -114,7 +124,10 @@ class Lease(services.Lease, AsyncScoped):
 
 
 class Lock(AsyncScoped):
-    """A distributed lock, created by `Client.lock`. An `async with` block waits until the lock is held."""
+    """A distributed lock, created by `Client.lock`. An `async with` block waits until the lock is held.
+
+    The end of the block raises ABORTED if the lock was lost, or may have expired.
+    """
 
     def __init__(self, owner: Client, lock: locks.Lock):
         self._signal, self._lock = owner._signal, lock
@@ -153,6 +166,13 @@ class Lock(AsyncScoped):
             await self._signal.wait_for(self._lock._is_decided, self._lock._start_waiting())
             self._lock._check_acquired()
         return self
+
+    async def __aexit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
+                        trace: Optional[TracebackType]) -> None:
+        with contextlib.closing(self):
+            if locks.is_success(error):
+                await self._signal.wait_for(self._lock._is_certain, None)
+                self._lock._check_kept()
 
 
 class Service(AsyncScoped):
@@ -277,11 +297,11 @@ class Worker(AsyncScoped):
 class Discovery(AsyncScoped):
     """A continuously updated view of a service's instances, created by `Client.discover`."""
 
-    def __init__(self, owner: Client, name: str, announce: bool):
+    def __init__(self, owner: Client, name: str, announce: bool, required: bool):
         self._signal = owner._signal
         self._streams: Streams[Event] = Streams(self._signal)
         self._streams.is_awaited = bool(announce)
-        self._discovery = services.Discovery(owner._engine, name, announce, self._push)
+        self._discovery = services.Discovery(owner._engine, name, announce, self._push, required=required)
         self._discovery._prefix._taken = self._streams.taken
         self.name = name
         owner._add(self._discovery)
@@ -340,7 +360,7 @@ class Discovery(AsyncScoped):
     async def __aenter__(self) -> Discovery:
         with closed_on_error(self.close):
             await self._signal.wait_for_start(self._discovery)
-            return await self.wait(timeout=0)
+            return await self.wait(timeout=0) if self._discovery._prefix._is_required else self
 
 
 class Pool(AsyncScoped):
@@ -385,6 +405,12 @@ class Pool(AsyncScoped):
         return Pending(self._pool.submit_http(method, path, body, headers=headers, timeout=timeout,
                                               idempotent=idempotent))
 
+    def _abort(self) -> None:
+        self._pool._abort()
+
     async def close(self) -> None:
-        """Fails unfinished requests with CANCELLED, disconnects from the workers and withdraws the announcement."""
-        await in_thread(self._pool.close)
+        """Waits for the pool's requests, and then disconnects from the workers and withdraws the announcement.
+
+        It waits as `Client.close` does.
+        """
+        await close_in_thread(self._pool.close, self._abort)

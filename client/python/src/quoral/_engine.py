@@ -24,7 +24,7 @@ import weakref
 from collections import deque
 from concurrent.futures import Future
 from types import TracebackType
-from typing import Any, Callable, ContextManager, Deque, Dict, List, Optional, Sequence, Set, Tuple, Type, TypeVar
+from typing import Any, Callable, ContextManager, Deque, Dict, List, Optional, Sequence, Set, Tuple, Type, TypeVar, cast
 
 import zmq
 
@@ -35,12 +35,13 @@ from ._expiry import Expiring
 from ._feed import Feeds
 from ._frames import Wakeup
 from ._log import LockOwner, logger
-from ._process import (ChildExit, ProcessBound, check_child_threads, check_process, fork_error, is_uwsgi_parent,
-                       protect_uwsgi_workers)
+from ._process import (ChildExit, ProcessBound, check_child_threads, check_process, fork_error, has_crashed,
+                       is_uwsgi_parent, protect_uwsgi_workers)
 from ._rotation import Rotation
 from ._scoped import closed_on_error
 from ._session import Session
 from ._sockets import Sockets
+from ._started import Started, log_failures
 from .errors import Code, Error
 from .operations import Operation
 
@@ -206,9 +207,6 @@ class Part(ProcessBound):
         before, self._start_progress = self._start_progress, self._progress()
         return self._start_progress > before
 
-    def _log_late_start(self) -> None:
-        """Called when the program continues although `_is_started` is false."""
-
     def _expect_start(self) -> None:
         """Starts the timeout for `_is_started`. During one outage, only the first object that waits gets any time."""
         session, late = self._engine.session, self._engine.late_part
@@ -232,8 +230,7 @@ class Part(ProcessBound):
                 self._start_by = clock() + self._engine.timeout
                 return self._engine.timeout
             self._engine.discarded.append(self._engine.late_part)
-            self._engine.late_part, self._start_by = self, 0.0  # first, since a log handler may read this object
-            self._log_late_start()
+            self._engine.late_part = self
         self._start_by = 0.0
         return None
 
@@ -251,7 +248,7 @@ class Part(ProcessBound):
                 self._engine.wait(lambda: self._is_settled() or self._is_denied(), self._start_time_left() or 0)
 
     def _why_closed(self) -> Error:
-        if self._engine.is_stopping or self._engine.is_over:
+        if self._engine.is_closing or self._engine.is_stopping or self._engine.is_over:
             return self._engine.why_over()
         return Error(Code.CANCELLED, "quoral: the %s is closed" % type(self).__name__.lower())
 
@@ -301,6 +298,8 @@ class Engine(LockOwner):
         self.wakeup = Wakeup()
         self.sockets.poller.register(self.wakeup.fd, zmq.POLLIN)
         self.is_abandoned = self.is_stopping = self.is_over = False
+        self.is_closing = False  # no more futures are accepted, and the thread stops once `started` has finished
+        self.started = Started(self.discarded)
         self.failure = ""  # the exception that ended the thread
         self.stop_at = 0.0
         self.turns = 0
@@ -343,7 +342,7 @@ class Engine(LockOwner):
 
         A successor runs until the client is closed, because an object that has not been reopened may still need it.
         """
-        if self.is_stopping or self.is_over:
+        if self.is_closing or self.is_stopping or self.is_over:
             raise fork_error("a closed client")
         if os.getpid() == self.pid:
             return self
@@ -353,7 +352,7 @@ class Engine(LockOwner):
             self.successor = Engine(session.endpoints, self.rotation.credentials(), self.timeout,
                                     session.failover.dial_timeout, session.requested_heartbeat, session.learns, self)
             inherited.append(self)
-            self.successor.is_stopping |= self.is_stopping  # `stop` may have run meanwhile
+            self.successor.is_stopping |= self.is_closing or self.is_stopping  # `close` may have run meanwhile
         return self.successor.for_this_process()
 
     def check_wait(self) -> None:
@@ -470,10 +469,25 @@ class Engine(LockOwner):
 
     def begin(self, operation: Operation[T], timeout: Optional[float], is_awaited: bool = False) -> Future[T]:
         """Starts an operation, and returns a future that is guaranteed to complete."""
-        future: Future[T] = Pending(self)
-        call = self._open(operation, timeout, lambda call: self._complete(future, operation, call), is_awaited)
+        if self.is_closing:
+            raise self.why_over()  # a failed future could go unnoticed
+        future: Pending[T] = Pending(self)
+        future.add_done_callback(self.forget)
+        self.started.futures.add(future)
+        try:
+            call = self._open(operation, timeout, lambda call: self._complete(future, operation, call), is_awaited)
+        except BaseException:
+            self.forget(future)
+            raise
         future.add_done_callback(lambda done: self._cancel(call) if done.cancelled() else None)
+        future._finish_by = call.deadline + CLOSE_TIMEOUT
         return future
+
+    def forget(self, future: Future[Any]) -> None:
+        """Called when closing need no longer wait for a future."""
+        self.started.futures.discard(cast("Pending[Any]", future))
+        if self.is_closing:
+            self.wake()
 
     def _complete(self, future: Future[T], operation: Operation[T], call: Call) -> None:
         if not future.set_running_or_notify_cancel():
@@ -521,6 +535,35 @@ class Engine(LockOwner):
             return result_of(operation, call)
         with self.lock_released(), self._turn_to_decode(operation):
             return result_of(operation, call)
+
+    def await_started(self, pool: Optional[Part] = None) -> bool:
+        """Waits for the futures of a pool, or for all. Returns false if it had to wait, but is in a callback."""
+        futures = self.started.of(pool)
+        if not futures or self.is_stopping:
+            return True
+        if is_in_callback():
+            return False
+        self.wait(lambda: self.is_stopping or self.started.are_finished(pool, clock()), math.inf)
+        log_failures(futures)
+        return True
+
+    def close(self) -> None:
+        """Waits for the started requests, and then stops. After a call from a callback, the thread does both."""
+        self.is_closing = True
+        if os.getpid() != self.pid:
+            if self.successor:
+                self.successor.close()
+            return
+        self.wake()
+        with closed_on_error(self.stop):
+            is_finished = self.await_started()
+        if is_finished:
+            self.stop()
+
+    def abort(self) -> None:
+        """Begins `stop` without blocking."""
+        self.is_stopping = True
+        self.wake()
 
     def stop(self) -> None:
         """Shuts down all objects of the client and cancels pending calls.
@@ -575,6 +618,8 @@ class Engine(LockOwner):
                 self._deliver_results()
 
     def _turn(self, now: float) -> bool:
+        if self.is_closing and self.started.are_finished(None, now):
+            self.is_stopping = True
         if self.is_stopping and not self.stop_at:
             self.stop_at = now + SHUTDOWN_GRACE
         for _ in range(len(self.jobs)):
@@ -696,6 +741,10 @@ class Engine(LockOwner):
 class Pending(Future[T]):
     """A Future that is safe to wait for in a signal handler, and raises in a forked child."""
 
+    _pool: Optional[Part] = None
+    _finish_by = -math.inf  # when a close gives up on it, because a callback blocks the thread that would complete it
+    _exception: Optional[BaseException]
+
     def __init__(self, engine: Engine):
         self._engine = engine
         super().__init__()
@@ -745,7 +794,7 @@ def decode(future: Future[T], operation: Operation[T], call: Call) -> Callable[[
         call.answer = b""  # the future's cancellation callback keeps the call alive
 
 
-# Stopped at exit, so that a program that exits normally revokes its leases.
+# Closed at exit, so that a program finishes its requests and revokes its leases.
 live_engines: weakref.WeakSet[Engine] = weakref.WeakSet()
 
 
@@ -754,10 +803,15 @@ def has_running_engine() -> bool:
     return any(engine.thread.ident and not engine.is_over for engine in list(live_engines))
 
 
-@atexit.register
-def _stop_all() -> None:
-    for engine in list(live_engines):
-        engine.stop()
+def _close_all(has_failed: bool) -> None:
+    engines = list(live_engines)
+    try:
+        for engine in () if has_failed else engines:
+            engine.close()
+    finally:  # also after Ctrl-C
+        for engine in engines:
+            engine.stop()
 
 
-child_exit = ChildExit(_stop_all)
+atexit.register(lambda: _close_all(has_crashed()))
+child_exit = ChildExit(_close_all)

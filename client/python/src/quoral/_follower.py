@@ -62,7 +62,7 @@ class Follower(Part):
         kind = check_followed(target)
         self._socket, self._is_sender = target, kind == zmq.PUSH
         self._filter, self._peers = choice, Peers(choice, not self._is_sender, kind == zmq.SUB)
-        self._discovery = Discovery(engine, name, on_event=self._on_event)
+        self._discovery = Discovery(engine, name, on_event=self._on_event, required=False)
         self.name, self._announces = name, announce
         if announce:
             self._discovery.announce(0)

@@ -5,21 +5,25 @@ from __future__ import annotations
 import abc
 import math
 import threading
-from typing import Any, Callable, ItemsView, Iterator, KeysView, List, Mapping, Optional, TypeVar, ValuesView, overload
+from typing import (Any, Callable, ItemsView, Iterator, KeysView, List, Mapping, Optional, TypeVar, ValuesView, cast,
+                    overload)
 
 from . import _cache, _checks, _native
-from ._cached_keys import CachedKeys
-from ._engine import Engine, Part, clock, is_in_callback
+from ._engine import Engine, Part, clock
 from ._failures import Failures
 from ._feed import Feed
 from ._log import logger
 from ._process import fork_error
-from .errors import Error
+from .errors import Code, Error
 from .model import Change, KeyValue, Snapshot, Text, to_bytes
 
 T = TypeVar("T")
 KEY_BYTES_MAX = 2000
 HOLD = 0.05  # seconds; ten of the intervals at which Python switches threads
+
+
+class NotLoaded(Error):
+    """Raised by a read of a cache or discovery that has not loaded."""
 
 
 class View(Mapping[bytes, bytes]):
@@ -43,8 +47,7 @@ class View(Mapping[bytes, bytes]):
         return self._read(lambda contents: contents[wanted])
 
     def __contains__(self, key: object) -> bool:
-        wanted = to_bytes(key) if isinstance(key, (str, bytes)) else None
-        return self._read(lambda contents: wanted in contents)
+        return self.kv(cast(Text, key)) is not None
 
     def __iter__(self) -> Iterator[bytes]:
         return iter(self.snapshot())
@@ -87,19 +90,18 @@ class Prefix(Part, View):
     Created by `Client.prefix` and `Client.key`, and updated in the background. Use `snapshot` to read several keys at
     the same revision. Callbacks run on the client's thread, one at a time and in order.
 
-    A read of the contents waits for the load. If nothing arrives within the client's timeout after the cache's
-    creation, it logs a warning and finds an empty, stale cache, so that a program can start while the cluster is down.
-    Callbacks never wait. Status properties and running event loops wait only in a `with` block. If the cluster denies
-    the load, reads raise Error until a retry succeeds.
+    A read of the contents waits for the load, and raises Error if nothing arrives within the client's timeout after the
+    cache's creation. With `required=False`, it finds the cache empty instead. Callbacks never wait. Status properties
+    and running event loops wait only in a `with` block. If the cluster denies the load, reads raise Error until a retry
+    succeeds. Looking up a key that the cache does not follow raises INVALID_ARGUMENT.
     """
 
     rank = 0
-    _was_loaded = False  # in a parent process, so the program does not expect to find it empty
 
     def __init__(self, engine: Engine, key: Text, exact: bool = False,
                  on_change: Optional[Callable[[Change], None]] = None,
                  on_revision: Optional[Callable[[int], None]] = None,
-                 on_stale: Optional[Callable[[bool], None]] = None):
+                 on_stale: Optional[Callable[[bool], None]] = None, required: bool = True):
         super().__init__(engine)
         self.key, self.exact = check_key(key, exact), exact
         self._on_change = _checks.callback("on_change", on_change)
@@ -107,8 +109,7 @@ class Prefix(Part, View):
         self._on_stale = _checks.callback("on_stale", on_stale)
         self._cache = _cache.Cache(self.key, exact)
         self._feed = Feed(self._cache)
-        self._cached_keys = CachedKeys(self.key, exact)
-        self._has_logged_empty = False
+        self._is_required = _checks.one("required", required, bool)
         self._was_stale = True
         self._snapshot: Optional[Snapshot] = None
         # The last revision whose callbacks have finished; the last such revision with changes.
@@ -127,7 +128,7 @@ class Prefix(Part, View):
         """Starts a cache of the synchronous client."""
         callbacks = self._on_change, self._on_revision, self._on_stale
         if all(callback is None for callback in callbacks):
-            self._arguments = self.key, self.exact
+            self._arguments = ()  # `_reopen` fills them in
         self._hold(*callbacks)
         self._expect_start()
         return self._engine.add(self)
@@ -135,7 +136,8 @@ class Prefix(Part, View):
     def _reopen(self) -> None:
         if self._arguments is None:
             raise fork_error("a cache with callbacks or for asyncio")
-        self._was_loaded |= self._cache.is_loaded
+        # A program that has had the keys does not expect them to vanish.
+        self._arguments = self.key, self.exact, None, None, None, self._is_required or self._cache.is_loaded
         super()._reopen()
         self._is_entered = True  # the program cannot know that it must wait again, so every kind of read does
         self._expect_start()
@@ -243,19 +245,26 @@ class Prefix(Part, View):
     def _is_denied(self) -> bool:
         return not self._cache.is_loaded and bool(self._feed.poller.denial)
 
-    def _check_access(self) -> None:
-        """Call it with the lock held. A cache that has loaded once stays readable, and becomes stale instead."""
-        if not self._cache.is_loaded and self._feed.poller.denial:
-            code, text = self._feed.poller.denial
-            raise Error(code, "%s (for %r)" % (text, self.key.decode(errors="replace")))
-        if self._was_loaded and not self._cache.is_loaded:
-            raise self._why_closed() if self._has_ended else self._why_late(1)
+    def _check_access(self, reader: Part) -> None:
+        """Call it with the lock held. A cache that has loaded once stays readable, and becomes stale instead.
 
-    def _log_late_start(self) -> None:
-        if self._is_loading() and not self._was_loaded:
-            self._has_logged_empty = True
-            logger.warning("continuing before %r is loaded, so it appears empty: %s",
-                           self.key.decode(errors="replace"), self._why_late(1).text.removeprefix("quoral: "))
+        `reader` is the object that the program reads: this cache, or its discovery.
+        """
+        if self._cache.is_loaded:
+            return
+        name = self.key.decode(errors="replace")
+        if self._feed.poller.denial:
+            code, text = self._feed.poller.denial
+            raise Error(code, "%s (for %r)" % (text, name))
+        if not self._is_required:
+            return
+        if self._has_ended:
+            raise self._why_closed()
+        if reader._start_by:
+            raise NotLoaded(Code.FAILED_PRECONDITION, "quoral: %r is not loaded yet, and a read in an event loop or a "
+                                                      "callback cannot wait; use its wait() first" % name)
+        raise NotLoaded(Code.DEADLINE_EXCEEDED, "%s; %r is not loaded, so call wait(), or pass required=False to start "
+                                                "without it" % (self._why_late(1).text, name))
 
     def _why_late(self, revision: int) -> Error:
         engine, refusal = self._engine, self._feed.poller.refusal
@@ -269,27 +278,23 @@ class Prefix(Part, View):
         return self._cache.has_reached(revision)
 
     def _contents(self) -> Snapshot:
-        """Call it with the lock held. A callback gets no warning, because a health check may test for the keys."""
-        if self._is_loading() and not self._has_logged_empty and not is_in_callback():
-            self._has_logged_empty = True
-            logger.warning("reading %r before it is loaded, so it appears empty; under asyncio, first use "
-                           "`await cache.wait()` or `async with cache`", self.key.decode(errors="replace"))
+        """Call it with the lock held."""
         contents = Snapshot(revision=self._cache.revision, kvs=self._cache.map)
-        contents._cached_keys = self._cached_keys
+        contents._followed = self.key, self.exact
         return contents
 
     def _read(self, read: Callable[[Snapshot], T]) -> T:
         self._enter_process()
         self._await_contents()
         with self._engine.lock:
-            self._check_access()
+            self._check_access(self)
             return read(self._contents())
 
     def snapshot(self) -> Snapshot:
         """Returns an immutable view of the cache at its current revision. No data is copied until the cache changes."""
         self._await_contents()
         with self._engine.lock:
-            self._check_access()
+            self._check_access(self)
             found = self._snapshot
             # Repeats if a signal handler released the lock and the cache advanced in the meantime.
             while found is None or found._kvs is not self._cache.map or found.revision != self._cache.revision:

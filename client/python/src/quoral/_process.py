@@ -7,7 +7,7 @@ import inspect
 import os
 import sys
 import threading
-from typing import Any, Callable, Dict, List, Type, TypeVar
+from typing import Any, Callable, Dict, List, Optional, Type, TypeVar
 
 from ._log import logger
 from .errors import Code, Error
@@ -207,10 +207,31 @@ def other_threads() -> List[threading.Thread]:
             if thread is not current and thread.is_alive() and not thread.daemon]
 
 
-class ChildExit:
-    """Runs a function when a child of `multiprocessing` exits. A forked one ends with os._exit, which skips atexit."""
+def is_failure(error: Optional[BaseException]) -> bool:
+    """Returns whether a block or program that ends with `error` should give up its started requests."""
+    return not (error is None or isinstance(error, (SystemExit, GeneratorExit)))
 
-    def __init__(self, function: Callable[[], None]):
+
+def has_crashed() -> bool:
+    """Returns at exit whether an exception has ended the program. An interactive session survives its exceptions."""
+    trace = getattr(sys, "last_traceback", None)
+    return trace is not None and trace.tb_frame.f_back is None and not hasattr(sys, "ps1")
+
+
+def has_child_crashed() -> bool:
+    """The same in a finalizer of `multiprocessing`. The child may have inherited an exception that the parent handled.
+    """
+    _, error, trace = sys.exc_info()
+    return is_failure(error) and trace is not None and trace.tb_frame.f_code.co_name == "_bootstrap"
+
+
+class ChildExit:
+    """Runs a function when a child of `multiprocessing` exits. A forked one ends with os._exit, which skips atexit.
+
+    The function's argument is whether an exception has ended the child.
+    """
+
+    def __init__(self, function: Callable[[bool], None]):
         self._function = function
         self._finalizer: Any = None
         self._is_watching = False
@@ -228,12 +249,13 @@ class ChildExit:
 
     def _finalize(self) -> None:
         """Finalizers run before the child joins its threads, which may still be working under a lock."""
+        has_failed = has_child_crashed()
         if other_threads():
-            threading.Thread(target=self._run_last, name="quoral-exit", daemon=False).start()
+            threading.Thread(target=self._run_last, args=(has_failed,), name="quoral-exit", daemon=False).start()
         else:
-            self._function()
+            self._function(has_failed)
 
-    def _run_last(self) -> None:
+    def _run_last(self, has_failed: bool) -> None:
         while others := other_threads():
             others[0].join()
-        self._function()
+        self._function(has_failed)

@@ -7,7 +7,7 @@ import inspect
 from types import TracebackType
 from typing import Awaitable, Callable, Iterator, Optional, Type, TypeVar
 
-from ._process import ProcessBound
+from ._process import ProcessBound, is_failure
 
 SelfT = TypeVar("SelfT")
 
@@ -28,11 +28,16 @@ class Scoped(ProcessBound):
     def close(self) -> None:
         raise NotImplementedError
 
+    def _abort(self) -> None:
+        """Cancels the requests that `close` would wait for."""
+
     def __enter__(self: SelfT) -> SelfT:
         return self
 
     def __exit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
                  trace: Optional[TracebackType]) -> None:
+        if is_failure(error):
+            self._abort()
         self.close()
 
 
@@ -42,11 +47,16 @@ class AsyncScoped(ProcessBound):
     def close(self) -> Optional[Awaitable[None]]:
         raise NotImplementedError
 
+    def _abort(self) -> None:
+        """Cancels the requests that `close` would wait for. Does not block."""
+
     async def __aenter__(self: SelfT) -> SelfT:
         return self
 
     async def __aexit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
                         trace: Optional[TracebackType]) -> None:
+        if is_failure(error):
+            self._abort()
         closing = self.close()
         if inspect.isawaitable(closing):
             await closing

@@ -19,7 +19,7 @@ import zmq.asyncio
 
 from . import _checks, _follower, _worker, client, locks, operations
 from ._aio_futures import Opening, Pending
-from ._aio_parts import Discovery, Follower, Lease, Lock, Pool, Prefix, Service, Worker, in_thread
+from ._aio_parts import Discovery, Follower, Lease, Lock, Pool, Prefix, Service, Worker, close_in_thread, in_thread
 from ._aio_watch import Watch
 from ._binding import Binding, Key, with_zone
 from ._engine import Part
@@ -59,9 +59,16 @@ class Client(AsyncScoped):
         self._signal = Signal(self._engine)
         self._engine.observer = self._signal.notify
 
+    def _abort(self) -> None:
+        self._engine.abort()
+
     async def close(self) -> None:
-        """Closes the client: revokes its leases, deregisters its services and cancels pending requests."""
-        await in_thread(self._client.close)
+        """Closes the client: waits for its requests, and then revokes its leases and deregisters its services.
+
+        Its own and its pools' requests may take up to their timeouts, and new ones fail with CANCELLED. Cancelling this
+        call ends the wait, and an exception that leaves an `async with` block skips it.
+        """
+        await close_in_thread(self._client.close, self._abort)
 
     @property
     def is_connected(self) -> bool:
@@ -116,7 +123,7 @@ class Client(AsyncScoped):
             await asyncio.sleep(update.pause())
 
     async def delete(self, key: Text, previous: bool = False, timeout: Optional[float] = None) -> Deleted:
-        """Deletes a key. With `previous`, the result includes the deleted key-value."""
+        """Deletes a key. The result is true if the key existed. With `previous`, it includes the deleted key-value."""
         return await self.run(operations.delete(key, previous), timeout)
 
     async def delete_all(self, prefix: Text, previous: bool = False, timeout: Optional[float] = None) -> Deleted:
@@ -147,13 +154,17 @@ class Client(AsyncScoped):
         except RuntimeError:  # no event loop is running yet
             self._engine.add(part)
 
-    def prefix(self, prefix: Text) -> Prefix:
-        """Returns a watch cache of all keys under a prefix. It is empty until it is loaded; see `Prefix.wait`."""
-        return Prefix(self, prefix, False)
+    def prefix(self, prefix: Text, *, required: bool = True) -> Prefix:
+        """Returns a watch cache of all keys under a prefix.
 
-    def key(self, key: Text) -> Prefix:
-        """Returns a watch cache of a single key. It is empty until it is loaded; see `Prefix.wait`."""
-        return Prefix(self, key, True)
+        Reads raise Error until it is loaded, so use `async with` or `Prefix.wait`. With `required=False`, it is empty
+        until then.
+        """
+        return Prefix(self, prefix, False, required)
+
+    def key(self, key: Text, *, required: bool = True) -> Prefix:
+        """Returns a watch cache of a single key. See `Client.prefix` for `required`."""
+        return Prefix(self, key, True, required)
 
     def watch(self, key: Text, revision: int = 0, previous: bool = False) -> Watch:
         """Returns an async iterator over the changes of a key. See quoral.Client.watch for the arguments."""
@@ -210,9 +221,9 @@ class Client(AsyncScoped):
             prefix._streams.is_awaited = True
         return Service(self, service, follows)
 
-    def discover(self, name: str, announce: bool = False) -> Discovery:
-        """Returns a continuously updated view of a service's instances. See quoral.Client.discover for `announce`."""
-        return Discovery(self, name, announce)
+    def discover(self, name: str, announce: bool = False, *, required: bool = True) -> Discovery:
+        """Returns a continuously updated view of a service's instances. See quoral.Client.discover for the options."""
+        return Discovery(self, name, announce, required)
 
     def pool(self, name: str, *, metadata: Optional[Mapping[str, str]] = None, zone: Optional[str] = None,
              announce: bool = True, timeout: Optional[float] = None, in_flight: int = 16, attempts: int = 3,

@@ -84,14 +84,21 @@ class Client(Scoped):
         self._engine = self._engine.for_this_process()
 
     def _close_inherited(self) -> None:
-        self._engine.stop()
+        self._engine.close()
+
+    def _abort(self) -> None:
+        self._engine.abort()
 
     def close(self) -> None:
-        """Closes the client: revokes its leases, deregisters its services and cancels pending requests.
+        """Closes the client: waits for its futures, and then revokes its leases and deregisters its services.
+
+        The requests that `begin` and its pools' `submit` have started may take up to their timeouts. New ones raise
+        CANCELLED, and so do blocking calls that are unfinished afterward. Ctrl-C ends the wait, and an exception that
+        leaves a `with` block skips it.
 
         It may be called from a signal handler. In a callback it returns without waiting for the shutdown.
         """
-        self._engine.stop()
+        self._engine.close()
 
     @property
     def is_connected(self) -> bool:
@@ -111,7 +118,8 @@ class Client(Scoped):
 
         Many operations can be in flight at once, and may complete in any order. A thread's puts, deletes and
         transactions are applied in order, except that one with an unknown outcome can be applied after those on a later
-        connection. Raises RESOURCE_EXHAUSTED while 10,000 requests or 64 MiB of them are outstanding.
+        connection. Raises RESOURCE_EXHAUSTED while 10,000 requests or 64 MiB of them are outstanding, and
+        CANCELLED after `close`.
         """
         return self._engine.begin(operation, timeout)
 
@@ -180,7 +188,7 @@ class Client(Scoped):
             time.sleep(update.pause())
 
     def delete(self, key: Text, previous: bool = False, timeout: Optional[float] = None) -> Deleted:
-        """Deletes a key. With `previous`, the result includes the deleted key-value."""
+        """Deletes a key. The result is true if the key existed. With `previous`, it includes the deleted key-value."""
         return self.run(operations.delete(key, previous), timeout)
 
     def delete_all(self, prefix: Text, previous: bool = False, timeout: Optional[float] = None) -> Deleted:
@@ -192,7 +200,7 @@ class Client(Scoped):
         """Runs a transaction: `then` if all conditions hold, else `otherwise`.
 
         The transaction is atomic, and all its writes get the same revision. Build conditions with `quoral.key`, and
-        operations with `quoral.put`, `quoral.get` and so on.
+        operations with `quoral.put`, `quoral.get` and so on. The result is true if all conditions held.
         """
         return self.run(operations.txn(conditions, then, otherwise), timeout)
 
@@ -218,20 +226,23 @@ class Client(Scoped):
 
     def prefix(self, prefix: Text, on_change: Optional[Callable[[Change], None]] = None,
                on_revision: Optional[Callable[[int], None]] = None,
-               on_stale: Optional[Callable[[bool], None]] = None) -> Prefix:
+               on_stale: Optional[Callable[[bool], None]] = None, *, required: bool = True) -> Prefix:
         """Returns a watch cache of all keys under a prefix: a read-only mapping that follows the store.
 
-        The cache loads in the background, and its first read waits for that. `on_change` is called for each changed
-        key, `on_revision` after all changes of a revision, and `on_stale` whenever `Prefix.is_stale` changes.
-        `on_revision` is also called when writes to other keys advance the cache's revision.
+        The cache loads in the background. Its first read waits for that, and raises Error after the client's timeout.
+        With `required=False`, it is then empty until it has loaded, so that a program can start without its keys.
+
+        `on_change` is called for each changed key, `on_revision` after all changes of a revision, and `on_stale`
+        whenever `Prefix.is_stale` changes. `on_revision` is also called when writes to other keys advance the cache's
+        revision.
         """
-        return Prefix(self._engine, prefix, False, on_change, on_revision, on_stale)._start()
+        return Prefix(self._engine, prefix, False, on_change, on_revision, on_stale, required)._start()
 
     def key(self, key: Text, on_change: Optional[Callable[[Change], None]] = None,
             on_revision: Optional[Callable[[int], None]] = None,
-            on_stale: Optional[Callable[[bool], None]] = None) -> Prefix:
-        """Returns a watch cache of a single key. The callbacks are those of `Client.prefix`."""
-        return Prefix(self._engine, key, True, on_change, on_revision, on_stale)._start()
+            on_stale: Optional[Callable[[bool], None]] = None, *, required: bool = True) -> Prefix:
+        """Returns a watch cache of a single key. The options are those of `Client.prefix`."""
+        return Prefix(self._engine, key, True, on_change, on_revision, on_stale, required)._start()
 
     def watch(self, key: Text, revision: int = 0, previous: bool = False) -> Watch:
         """Returns an iterator over the changes of a key, each once and in order. Does not block.
@@ -266,7 +277,8 @@ class Client(Scoped):
         changes.
 
         The `with` block raises Error if the server refuses the lock, for example for a missing permission, or if the
-        lock is not held within `timeout` seconds. By default, it waits without limit.
+        lock is not held within `timeout` seconds. By default, it waits without limit. The end of the block raises
+        ABORTED if the lock was lost, or may have expired.
         """
         return self._engine.add(locks.Lock(self._engine, name, value, ttl, on_state, timeout))
 
@@ -319,15 +331,15 @@ class Client(Scoped):
 
     def discover(self, name: str, announce: bool = False, on_event: Optional[Callable[[Event], None]] = None,
                  on_revision: Optional[Callable[[int], None]] = None,
-                 on_stale: Optional[Callable[[bool], None]] = None) -> services.Discovery:
+                 on_stale: Optional[Callable[[bool], None]] = None, *, required: bool = True) -> services.Discovery:
         """Returns a continuously updated view of the instances of the service `name`.
 
         With `announce`, this program registers as a subscriber, and a draining instance waits until the program has
         seen that it drains. `on_event` is called for each added, changed or removed instance, `on_revision` after all
         events of a revision, and `on_stale` whenever `Discovery.is_stale` changes. A drain is not confirmed if its
-        callback raises.
+        callback raises. `required` is that of `Client.prefix`.
         """
-        discovery = services.Discovery(self._engine, name, announce, on_event, on_revision, on_stale)
+        discovery = services.Discovery(self._engine, name, announce, on_event, on_revision, on_stale, required)
         discovery._prefix._hold(on_event, on_revision, on_stale)
         discovery._expect_start()
         return self._engine.add(discovery)

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import math
 import threading
-from typing import Callable, Dict, Optional
+from types import TracebackType
+from typing import Callable, Dict, Optional, Type
 
 from . import _checks
 from ._engine import Engine, Part, clock
@@ -20,11 +22,19 @@ from .operations import Condition, key
 NAME_MAX = 2000
 
 
+def is_success(error: Optional[BaseException]) -> bool:
+    """Returns whether a block that ends with `error` would pass for a success."""
+    return error is None or (isinstance(error, SystemExit) and not error.code)
+
+
 class Lock(Part):
     """A distributed lock, created by `Client.lock`. A `with` block waits until the lock is held.
 
     The lock keeps waiting across lease expiries, member failures and restores. It shares its wait queue with
     `quoralctl lock`, `quoralctl elect` and etcd's clients. Closing it releases the lock or leaves the queue.
+
+    The end of the block raises ABORTED if the lock was lost, unless another exception ends it. If a TTL has passed
+    without a renewal, it waits up to the client's timeout for one, and otherwise raises too.
 
     An object stands for one acquisition, so each thread or task needs its own.
     """
@@ -47,6 +57,7 @@ class Lock(Part):
         self._waiting_since = math.inf  # when the `with` block began to wait
         self._refused: Optional[Error] = None  # the refusal that ends that wait
         self._entered: Dict[str, object] = {}  # a dict, because setdefault is atomic
+        self._was_kept = False  # it was certainly held until its release began
 
     # ---- called on the client's thread ----
 
@@ -71,6 +82,7 @@ class Lock(Part):
             self._notify(self._on_state, state)
 
     def _leave(self, now: float) -> None:
+        self._was_kept = bool(self._keeper.token_at(now))
         self._keeper.release(now)
 
     def _is_gone(self) -> bool:
@@ -136,6 +148,25 @@ class Lock(Part):
             raise Error(self._refused.code, "quoral: %s is refused: %s" % (self._description, self._refused.text))
         raise self._engine.why_late(self._refusal, self._description)
 
+    def _is_certain(self) -> bool:
+        """Whether the end of a block needs no renewal to tell if the lock was kept."""
+        with self._engine.lock:
+            return self._is_leaving or self._keeper.is_lost or not self._keeper.key or bool(self.token)
+
+    def _check_kept(self) -> None:
+        """Raises unless the lock is certainly held, or was until the program released it.
+
+        The state is not enough, because a partitioned holder stays UNSURE while another one takes over.
+        """
+        with self._engine.lock:
+            is_kept = self._was_kept if self._is_leaving else self._keeper.token_at(clock())
+        if self._engine.failure:
+            raise self._engine.why_over()
+        if self._keeper.key and not is_kept:
+            fate = "was lost" if self._keeper.is_lost else "may have expired"
+            raise Error(Code.ABORTED, "quoral: %s %s before the end of its block, so another process may have held it; "
+                                      "check the work that it protects" % (self._description, fate))
+
     def __enter__(self) -> Lock:
         self._check_owner()
         with closed_on_error(self.close):
@@ -143,6 +174,13 @@ class Lock(Part):
             self._engine.wait(self._is_decided, self._start_waiting())
             self._check_acquired()
         return self
+
+    def __exit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
+                 trace: Optional[TracebackType]) -> None:
+        with contextlib.closing(self):
+            if is_success(error):
+                self._engine.wait(self._is_certain, None)
+                self._check_kept()
 
     @property
     def state(self) -> LockState:

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Any, Callable, Dict, Iterator, List, Mapping, NamedTuple, Optional, Union, overload
+from typing import Any, Callable, Dict, Iterator, List, Mapping, NamedTuple, Optional, Tuple, Union, cast, overload
 
-from ._cached_keys import CachedKeys
 from ._checks import refuse
 
 Text = Union[str, bytes]  # a str is encoded as UTF-8
@@ -62,35 +61,38 @@ class Change(NamedTuple):
 
 
 class Snapshot(Mapping[bytes, bytes]):
-    """An immutable mapping of keys to values, sorted by key: the contents of a watch cache at `revision`."""
+    """An immutable mapping of keys to values, sorted by key: the contents of a watch cache at `revision`.
 
-    _cached_keys: Optional[CachedKeys] = None
+    Looking up a key that the cache does not follow raises INVALID_ARGUMENT, because it may exist in the store.
+    """
+
+    _followed: Tuple[bytes, bool] = (b"", False)  # the cache's prefix, and whether that is a single key
 
     def __init__(self, kvs: Dict[bytes, KeyValue], revision: int):
         self._kvs = kvs
         self._sorted: Optional[List[bytes]] = None
         self.revision = revision
 
-    def __getstate__(self) -> Dict[str, Any]:
-        """Omits what releases before 0.23.0 could not unpickle."""
-        return {name: value for name, value in vars(self).items() if name != "_cached_keys"}
-
     def kv(self, key: Text) -> Optional[KeyValue]:
         """Returns the key's KeyValue, which includes its revisions and lease, or None if the key does not exist."""
-        found = self._kvs.get(to_bytes(key))
-        if found is None and self._cached_keys:
-            self._cached_keys.check(to_bytes(key))
-        return found
+        wanted, (followed, exact) = to_bytes(key), self._followed
+        if not (wanted == followed if exact else wanted.startswith(followed)):
+            raise refuse("the key %.200r is outside the cache of %.200r; pass the whole key, or cache a prefix that "
+                         "covers it" % (wanted.decode(errors="replace"), followed.decode(errors="replace")))
+        return self._kvs.get(wanted)
 
     def kvs(self) -> List[KeyValue]:
         """Returns all key-values, sorted by key."""
         return [self._kvs[key] for key in self]
 
     def __getitem__(self, key: Text) -> bytes:
-        return self._kvs[to_bytes(key)].value
+        found = self.kv(key)
+        if found is None:
+            raise KeyError(to_bytes(key))
+        return found.value
 
     def __contains__(self, key: object) -> bool:
-        return isinstance(key, (str, bytes)) and to_bytes(key) in self._kvs
+        return self.kv(cast(Text, key)) is not None
 
     def __iter__(self) -> Iterator[bytes]:
         if self._sorted is None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any, Callable, Generic, List, NamedTuple, Optional, Protocol, Sequence, Tuple, TypeVar, Union
 
-from . import _checks, _mistakes, _pb, _wire
+from . import _checks, _pb, _wire
 from ._native import interval, read_kv
 from .model import KeyValue, Text, to_bytes
 
@@ -48,15 +48,17 @@ class Written(NamedTuple):
 
 @dataclass(frozen=True)
 class Deleted:
-    """The result of a delete: the revision, the number of deleted keys and, if requested, their old key-values."""
+    """The result of a delete, which is true if any key was deleted.
+
+    It has the revision, the number of deleted keys and, if requested, their old key-values.
+    """
 
     revision: int
     count: int
     previous: List[KeyValue]
 
     def __bool__(self) -> bool:
-        _mistakes.warn("the result of a delete is true even if nothing was deleted; test its .count instead")
-        return True
+        return self.count > 0
 
 
 class Found(List[KeyValue]):
@@ -71,7 +73,7 @@ class Found(List[KeyValue]):
 
 
 class Outcome(NamedTuple):
-    """The result of a transaction.
+    """The result of a transaction, which is true if it succeeded.
 
     `succeeded` is true if all conditions held. `answers` has the results of the operations that ran, in order.
     """
@@ -81,8 +83,7 @@ class Outcome(NamedTuple):
     answers: List[Any]
 
     def __bool__(self) -> bool:
-        _mistakes.warn("the result of txn() is true even if its conditions failed; test its .succeeded instead")
-        return True
+        return self.succeeded
 
 
 def _whole(field: int, what: str, value: object) -> bytes:
@@ -161,9 +162,9 @@ def _read_range(body: bytes) -> Found:
 
 
 def _delete(body: bytes, previous: object) -> Operation[Deleted]:
-    if isinstance(previous, (str, bytes, bytearray, memoryview)):
-        _mistakes.warn("the second argument of a delete is the option `previous`, so it is not deleted; to delete "
-                       "several keys, use txn([], [quoral.delete(a), quoral.delete(b)])")
+    if previous not in (True, False, None):
+        raise TypeError("a delete takes one key or prefix, and its second argument, `previous`, must be True or False; "
+                        "to delete several keys, use txn([], [quoral.delete(a), quoral.delete(b)])")
     return Operation("etcdserverpb.KV/DeleteRange", body + _flag(_pb.DELETE_RANGE_REQUEST_PREV_KV, previous),
                      _read_delete, kind=_pb.REQUEST_OP_REQUEST_DELETE_RANGE)
 

@@ -16,7 +16,8 @@ import random
 import threading
 from collections import deque
 from concurrent.futures import Future, InvalidStateError
-from typing import Any, Callable, Deque, List, Optional, Tuple, Union, cast, overload
+from types import TracebackType
+from typing import Any, Callable, Deque, List, Optional, Tuple, Type, Union, cast, overload
 
 import zmq
 
@@ -32,6 +33,8 @@ from ._log import logger
 from ._pool import Drain, PoolCore, Request
 from ._pool_direct import Direct, may_run_handlers
 from ._pool_sockets import PoolSockets, spare_links
+from ._process import is_failure
+from ._scoped import closed_on_error
 from ._sockets import Keys
 from .errors import Code, Error
 from .services import Closing, Discovery
@@ -74,6 +77,7 @@ class Pool(Closing):
         self._submit_lock = threading.RLock()
         self._started = self._started_bytes = self._finished = self._finished_bytes = 0
         self._failure = ""  # the exception that ended the pool's thread
+        self._is_closing = False  # no more requests are accepted, and the pool closes once its futures are done
         self._is_over = False  # the pool's thread takes no more requests
         self._has_stopped = False  # it has also delivered all results
         if keys:  # libzmq accepts any 40 characters, and would then fail every handshake
@@ -105,6 +109,8 @@ class Pool(Closing):
         return min((drain.before for drain in self._drains if not drain.is_done), default=math.inf)
 
     def _turn(self, now: float) -> float:
+        if self._is_closing and not self._close_requested and self._engine.started.are_finished(self, now):
+            self._abort()
         if self._events:
             self._post(functools.partial(self._core.change, self._events, self._new_drains))
             self._events, self._new_drains = [], []
@@ -230,7 +236,7 @@ class Pool(Closing):
                           self._timeout if timeout is None else self._engine.limit(timeout), clock(), on_done)
         if request.size > _pool.BYTES_MAX:
             raise _checks.refuse("the body has %d bytes, but the limit is %d" % (request.size, _pool.BYTES_MAX))
-        if self._has_ended:
+        if self._has_ended or self._is_closing or self._engine.is_closing:
             raise _pool.failure(self.name, *self._why_over(), False)
         return request
 
@@ -252,6 +258,21 @@ class Pool(Closing):
                 return request
             raise _pool.failure(self.name, *self._why_over(), False)
         return request
+
+    def _start_future(self, future: PendingReply, request: Request) -> None:
+        """Like `_start`, for a request that closing waits for."""
+        self._engine.started.futures.add(future)
+        try:
+            self._start(request)
+        except BaseException:
+            self._engine.forget(future)
+            raise
+        future._finish_by = request.deadline + _engine.CLOSE_TIMEOUT
+
+    def _abort(self) -> None:
+        self._close_requested = True
+        self._sockets.wake()
+        self._engine.wake()
 
     # ---- public methods ----
 
@@ -301,7 +322,7 @@ class Pool(Closing):
         """
         future = PendingReply(self, is_multipart(body))
         future._request = request = self._new_request(body, timeout, idempotent, future._complete)
-        self._start(request)
+        self._start_future(future, request)
         return future
 
     def http(self, method: str, path: str = "", body: Union[Frame, Frames] = b"", *,
@@ -315,6 +336,7 @@ class Pool(Closing):
         """
         self._check_wait()
         future = self.submit_http(method, path, body, headers=headers, timeout=timeout, idempotent=idempotent)
+        self._engine.forget(future)  # closing cancels blocking calls
         try:
             return future.result()
         except BaseException:
@@ -330,18 +352,30 @@ class Pool(Closing):
         future._request = request = self._new_request(body, timeout, idempotent, future._complete)
         request.head, request.needs_http = head, needs_http(method, path)
         request.size = min(request.size + len(head), _pool.BYTES_MAX)  # a body of the largest size can have a head
-        self._start(request)
+        self._start_future(future, request)
         return cast("Future[Response]", future)
 
     def close(self) -> None:
-        """Fails unfinished requests with CANCELLED, disconnects from the workers and withdraws the announcement."""
+        """Waits for the pool's futures, and then disconnects from the workers and withdraws the announcement.
+
+        It waits as `Client.close` does.
+        """
         if os.getpid() != self._engine.pid:
             return
-        self._close_requested = True
-        self._sockets.wake()
+        self._is_closing = True
         self._engine.wake()
+        with closed_on_error(self._abort):
+            if not (self._close_requested or self._engine.await_started(self)):
+                return  # `_turn` closes the pool
+        self._abort()
         if threading.current_thread() is not self._thread:
             self._engine.wait(lambda: self._has_stopped, _engine.CLOSE_TIMEOUT)
+
+    def __exit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
+                 trace: Optional[TracebackType]) -> None:
+        if is_failure(error):
+            self._abort()
+        self.close()
 
 
 class PendingReply(Pending[Union[Reply, Response]]):
@@ -349,6 +383,8 @@ class PendingReply(Pending[Union[Reply, Response]]):
 
     Each inherited method costs a system call to detect a fork, so a successful request calls as few as possible.
     """
+
+    _pool: Pool
 
     def __init__(self, pool: Pool, wants_frames: bool):
         super().__init__(pool._engine)
@@ -381,6 +417,10 @@ class PendingReply(Pending[Union[Reply, Response]]):
                 self._reply = reply
         except InvalidStateError:  # it was cancelled, which `concurrent.futures.wait` learns only from this call
             self.set_running_or_notify_cancel()
+        finally:
+            self._engine.forget(self)
+            if self._pool._is_closing:
+                self._engine.wake()
 
     def _wait(self, timeout: Optional[float]) -> None:
         if timeout is None and not self.done():

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import math
 import random
 import secrets
@@ -15,7 +16,7 @@ from ._fleet import Event, Instance
 from ._instance_set import InstanceSetFeed
 from ._lease import TTL_MAX, LeaseKeeper, LeaseState
 from ._log import logger
-from ._prefix import Prefix
+from ._prefix import NotLoaded, Prefix
 from ._registration import Registration, ServiceState
 
 ANNOUNCE_TTL = 10
@@ -199,7 +200,12 @@ class Service(Part):
         if now < self._health_at or self._is_closed:
             return
         answers: List[bool] = []
-        self._notify(lambda: answers.append(bool(self._is_ready is not None and self._is_ready())))
+
+        def check() -> None:
+            with contextlib.suppress(NotLoaded):  # a check that needs a cache fails until that has loaded
+                answers.append(bool(self._is_ready is not None and self._is_ready()))
+
+        self._notify(check)
         if self._is_draining or self._is_closed:
             return
         self._health_at = now + self._health
@@ -389,7 +395,7 @@ class Discovery(Part):
     def __init__(self, engine: Engine, name: str, announce: bool = False,
                  on_event: Optional[Callable[[Event], None]] = None,
                  on_revision: Optional[Callable[[int], None]] = None,
-                 on_stale: Optional[Callable[[bool], None]] = None):
+                 on_stale: Optional[Callable[[bool], None]] = None, required: bool = True):
         super().__init__(engine)
         self.name = check_name("name", name)
         self._on_event = _checks.callback("on_event", on_event)
@@ -403,7 +409,8 @@ class Discovery(Part):
         # Instances that drain in the revision being delivered, each with the revision before its change..
         self._drainers: Dict[str, int] = {}
         self._undelivered: Dict[str, int] = {}  # the same for those whose callback raised an exception
-        self._prefix = Prefix(engine, _instance.prefix(name), on_revision=self._deliver_revision, on_stale=on_stale)
+        self._prefix = Prefix(engine, _instance.prefix(name), on_revision=self._deliver_revision, on_stale=on_stale,
+                              required=required)
         self._prefix._listener = self._change
 
     def _new_announcement(self) -> Registration:
@@ -497,9 +504,6 @@ class Discovery(Part):
     def _progress(self) -> int:
         return self._prefix._progress()
 
-    def _log_late_start(self) -> None:
-        self._prefix._log_late_start()
-
     # ---- public methods ----
 
     def close(self) -> None:
@@ -526,7 +530,7 @@ class Discovery(Part):
         """Returns all instances at one revision, sorted by name."""
         self._await_contents()
         with self._engine.lock:
-            self._prefix._check_access()
+            self._prefix._check_access(self)
             instances = self._feed.instance_set.instances.copy()
         return [instances[name] for name in sorted(instances)]
 

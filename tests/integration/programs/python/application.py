@@ -47,7 +47,7 @@ class Threads:
         self.client = client
 
     def config(self):
-        cache = self.client.prefix(CONFIG, on_change=report_change)
+        cache = self.client.prefix(CONFIG, on_change=report_change, required=False)
         while True:
             report("config", *map(entry, cache.snapshot().kvs()))
             time.sleep(TICK_S)
@@ -74,7 +74,7 @@ class Threads:
         self.client.serve(SERVICE, handle, secure=True, instance=NAME, ttl=TTL_S, stop=threading.Event())
 
     def caller(self):
-        pool, discovery = self.client.pool(SERVICE, secure=True), self.client.discover(SERVICE)
+        pool, discovery = self.client.pool(SERVICE, secure=True), self.client.discover(SERVICE, required=False)
         while True:
             report_instances(discovery)
             try:
@@ -97,7 +97,7 @@ class Tasks:
         self.client = client
 
     async def config(self):
-        cache = self.client.prefix(CONFIG)
+        cache = self.client.prefix(CONFIG, required=False)
 
         async def follow(changes):
             async for change in changes:
@@ -121,14 +121,18 @@ class Tasks:
 
     async def scheduler(self):
         for term in itertools.count():
-            async with self.client.lock(LOCK, value=NAME, ttl=TTL_S) as lock:
-                await self.lead(lock, term)
+            try:
+                async with self.client.lock(LOCK, value=NAME, ttl=TTL_S) as lock:
+                    await self.lead(lock, term)
+            except quoral.Error as error:
+                if error.code != quoral.Code.ABORTED:
+                    raise
 
     async def worker(self):
         await self.client.serve(SERVICE, handle, secure=True, instance=NAME, ttl=TTL_S)
 
     async def caller(self):
-        pool, discovery = self.client.pool(SERVICE, secure=True), self.client.discover(SERVICE)
+        pool, discovery = self.client.pool(SERVICE, secure=True), self.client.discover(SERVICE, required=False)
         while True:
             report_instances(discovery)
             try:

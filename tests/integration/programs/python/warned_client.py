@@ -1,6 +1,7 @@
 #!/usr/bin/python3
 """The Python version of warned_client.c."""
 
+import contextlib
 import logging
 import sys
 
@@ -18,14 +19,11 @@ def hold() -> None:
 
 def run(client: quoral.Client, case: str, name: str) -> None:
     if case == "own":
-        with client.lease(TTL) as lease, client.lock(name, ttl=TTL), client.service(name, "a:1", instance="a", ttl=TTL):
-            print("lease %016x" % lease.id)
-            hold()
-    elif case == "cache":
-        cache = client.prefix("/config/")
-        for key in "/config/missing", "rate", "size":
-            cache.get(key)
-        hold()
+        with client.lease(TTL) as lease, contextlib.closing(client.lock(name, ttl=TTL)) as lock:
+            assert lock.wait()  # its own `with` block would raise after a loss
+            with client.service(name, "a:1", instance="a", ttl=TTL):
+                print("lease %016x" % lease.id)
+                hold()
     else:
         with zmq.Context() as context, context.socket(zmq.REP) as socket:
             socket.plain_server = case == "plain"
