@@ -517,10 +517,10 @@ int service_run(cli_t *cli, const strings_t *args)
                             "--%s needs a program, so it works only with service run", def->name);
         }
     }
-    service_run_flags_warn_of_repeats(cli);
     self.only_calls = is_run && !has_instance_flag(cli, service_run_flags) &&
                       !has_instance_flag(cli, service_shards_flags);
-    int code = self.only_calls ? EXIT_DONE : service_run_flags_check_texts(cli);
+    int code = service_run_flags_check_repeats(cli);
+    code = code || self.only_calls ? code : service_run_flags_check_texts(cli);
     service_warn_of_format(cli);
     code = code == EXIT_DONE ? service_run_flags_check_numbers(cli, self.drain_ms) : code;
     code = code == EXIT_DONE ? service_health_init(&self.health, cli) : code;

@@ -62,17 +62,18 @@ const flag_def_t service_register_refused_flags[SERVICE_PROGRAM_FLAGS + 1] = {
     {"follow", 0, FLAG_STRINGS, "", ""},  {0},
 };
 
-void service_run_flags_warn_of_repeats(const cli_t *cli)
+int service_run_flags_check_repeats(cli_t *cli)
 {
     static const char *const names[] = {"name", "addr", "proxy", "forward"};
     for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
         if (flags_find(&cli->flags, names[i], strlen(names[i]))->uses > 1) {
-            fprintf(cli->err,
-                    "Warning: --%s is repeated, and only the last one takes effect; each service "
-                    "needs its own \"service %s\"\n",
-                    names[i], cli->command);
+            return cli_fail(
+                cli, EXIT_BAD_ARGS,
+                "--%s is repeated; pass it once, and give each service its own \"service %s\"",
+                names[i], cli->command);
         }
     }
+    return EXIT_DONE;
 }
 
 const char *service_run_flags_worker(const cli_t *cli)

@@ -11,5 +11,5 @@ int service_run_flags_check_numbers(cli_t *cli, int64_t drain_ms)
     __attribute__((warn_unused_result));
 int service_run_flags_check_suspicion(cli_t *cli, int64_t suspect_ms)
     __attribute__((warn_unused_result));
-/* Warns of flags that are repeated as if one command could register several services. */
-void service_run_flags_warn_of_repeats(const cli_t *cli);
+/* Refuses flags that are repeated as if one command could register several services. */
+int service_run_flags_check_repeats(cli_t *cli) __attribute__((warn_unused_result));

@@ -59,7 +59,9 @@ def test_every_listed_flag_is_accepted(build, directory):
     for name, text in FILES.items():
         pathlib.Path(directory, name).write_text(text, encoding="utf-8")
     pathlib.Path(directory, "u").mkdir()
-    lines = ["%s --%s=%s %s" % (name, flag, VALUES.get(name + " " + flag, VALUES.get(flag, VALUES[kind])), arguments)
+    # `service run` refuses a second --name or --addr.
+    lines = ["%s --%s=%s %s" % (name, flag, VALUES.get(name + " " + flag, VALUES.get(flag, VALUES[kind])),
+                                arguments.replace("--%s=a" % flag, "") if flag in ("name", "addr") else arguments)
              for name, arguments, flags in commands(build, directory) for flag, kind in flags]
     assert len(lines) > 200
     with socket.socket() as closed:

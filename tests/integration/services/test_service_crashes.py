@@ -143,10 +143,9 @@ def test_runner_exits_although_the_cluster_does_not_answer(world):
         member.process.send_signal(signal.SIGCONT)
 
 
-def test_repeated_flags_get_one_warning_each(world):
-    runner = start(world, "twice", "--addr=b", "--addr=c", "--name=twice", "--metadata=a=1", "--metadata=b=2")
-    assert re.findall(r"^Warning: (\S+) is repeated", runner.text, re.M) == ["--name", "--addr"]
-    assert json.loads(world.keys("/services/twice/")[0].value)["address"] == "c"
+def test_a_flag_that_takes_a_list_may_be_repeated(world):
+    start(world, "twice", "--metadata=a=1", "--metadata=b=2")
+    assert json.loads(world.keys("/services/twice/")[0].value)["metadata"] == {"a": "1", "b": "2"}
 
 
 @pytest.mark.parametrize("host, code", [("127.0.0.1", 1), ("127.0.0.2", 7)])

@@ -53,10 +53,10 @@ def free_address():
     return "tcp://127.0.0.1:%d" % support.free_ports(1)[0]
 
 
-def start(world, kind, *flags, address=None, setup="", until=" registered$", source=SERVER, **environment):
+def start(world, kind, *flags, name="jobs", address=None, setup="", until=" registered$", source=SERVER, **environment):
     address = address or free_address()
-    worker = world.service("run", "--name=jobs", "--proxy=" + address, "--ttl=%d" % LONG_TTL_S, "--drain=0s", *flags,
-                           "--", sys.executable, "-uc", source, kind, address, setup,
+    worker = world.service("run", "--name=" + name, "--proxy=" + address, "--ttl=%d" % LONG_TTL_S, "--drain=0s",
+                           *flags, "--", sys.executable, "-uc", source, kind, address, setup,
                            QUORAL_WORKER_BIND="tcp://127.0.0.1:*", **environment)
     worker.expect(until)
     return worker
@@ -204,7 +204,7 @@ def test_a_program_that_closes_its_socket_is_unready_until_it_binds_again(world,
 
 def test_a_router_that_ignores_a_request_while_others_wait_is_logged(world, pool, quoral):
     """After a slow job, the pool's window is 1, so the worker does not see the request that waits."""
-    unwanted = start(world, "ROUTER", "--name=unwanted")
+    unwanted = start(world, "ROUTER", name="unwanted")
     worker = start(world, "ROUTER")
     assert pool.request(b"threading.Event().wait(0.1) or [b'slow']") == b"slow"
     with quoral.Client(world.members.native, support.PATIENCE_S) as client:
