@@ -98,11 +98,20 @@ LEFT_OUT = [
     "shards_signal_does_not_end_a_program",
     # An inherited pool now works in a forked child, and this test's worker would never answer that request.
     "fork_ctrl_c_and_exit_with_a_pool",
+    # Closing now waits for started requests, which these tests leave unanswered for a minute or an hour.
+    "a_router_that_ignores_a_request_while_others_wait", "closing_the_client_waits_until_the_requests_have_failed",
+    "callback_may_close_the_pool_or_the_client", "every_request_ends_when_the_pool_is_closed",
+    "closed_objects_stay_closed", "asyncio_requests_cancellation_and_close",
+    # A cache that has not loaded now raises, so this test would wait for its callback's result.
+    "a_callback_does_not_wait",
 ]
 
 REOPENED = "An inherited client now opens its own connections in a forked child, instead of raising."
 ON_LOOPBACK = "An unsecured worker of a local cluster now stays on loopback."
 BARE_PREFIX = "A command that deletes now refuses a prefix that ends in a letter or digit."
+UNLOADED = "A cache that has not loaded now raises, instead of reading as empty."
+LOST_LOCK = "The block of a lost lock now raises."
+IS_FALSE = "The result of an empty delete or a failed transaction is now false."
 MAY_HAVE_RUN = "A request that may have run now gets a 502, because HTTP clients repeat even a POST after a 503 or 429."
 
 # The tests that must fail, as (versions, file, tests, reason). A corrected result, a private name or a break that the
@@ -124,7 +133,7 @@ DIFFERENCES = [
      "Two of its instances share an address, so the terminal also shows a warning. Standard output is unchanged."),
     (["0.19.4"], "integration/cli/test_quoralctl.py",
      ["test_same_output_as_etcdctl[quorald-put]", "test_same_output_as_etcdctl[quorald-wrong_commands]"],
-     "Only standard error differs: `put a b c` warns about the extra word, and `e` also suggests `export`."),
+     "`put a b c` is now an error, and `e` also suggests `export`."),
     (["0.19.4"], "integration/cli/test_quoralctl.py", ["test_same_output_as_etcdctl[quorald-txn_compares]"],
      "The error for a malformed comparison no longer repeats its value, which may be a secret."),
     (["0.19.4"], "integration/cli/test_restore.py", ["test_keys_are_restored_from_a_snapshot_of_etcd"],
@@ -170,6 +179,45 @@ DIFFERENCES = [
      "Only standard error differs: it also names the member's loopback default as a possible cause."),
     (["0.23.0", "0.24.0"], "integration/cli/test_everyday_commands.py",
      ["test_an_import_under_a_prefix_deletes_nothing_beside_it"], BARE_PREFIX),
+    (["0.21.0", "0.22.0", "0.23.0", "0.24.0"], "integration/cli/test_everyday_commands.py",
+     ["test_dropped_input_causes_a_warning[%s]" % case for case in (
+         'words0--{"port":-first of 2 words', "words1--@/dev/null-file's name",
+         r"words3-\nput /app/a = 1\n\n\n-=-first of 2 words",
+         r"words4-\nput /app/a 1\n\nput /app/b 2\n\n-1-second empty line",
+         r"words5-\nput /app/a 1\n\n\n\nput /app/b 2\n-1-third empty line")],
+     "Input that put and txn would drop is now an error."),
+    (["0.21.0", "0.22.0", "0.23.0", "0.24.0"], "integration/cli/test_everyday_commands.py",
+     ["test_leased_keys_are_skipped"], "An export of no keys is now {}, because import refuses empty input."),
+    (["0.23.0", "0.24.0"], "integration/cli/test_everyday_commands.py", ["test_an_import_names_what_it_takes_for_text"],
+     "An unquoted null is now an error, and a comment is never a key."),
+    (["0.24.0"], "integration/cli/test_everyday_commands.py",
+     ["test_the_remedies_for_other_formats_work_as_printed[%s]" % case for case in (
+         r".env-a .env file-utf-8-sig-export A='\xe9 #1' # note\r\nB=${A}\r\n-expected0",
+         r"it's $(a).properties-a .properties file-latin-1-a.b \xe9\\u00e9\nc:1\\\n  0\n-expected1",
+         r"settings-a TOML file-utf-16-[db]\nv = 1.10\nday = 2027-01-04\nhosts = ['\xe9']\n-expected2")]
+     + ["test_the_remedies_escape_control_characters[error]", "test_the_remedies_escape_control_characters[warning]",
+        "test_the_remedies_hide_passwords", "test_an_import_warns_if_another_format_is_also_valid_yaml"],
+     "import no longer guesses other formats, and links to a guide instead."),
+    (["0.16.1", "0.19.4", "0.21.0", "0.22.0", "0.23.0"], "integration/services/test_recipes.py",
+     ["test_write_waits_until_the_shell_worker_has_applied_it"],
+     "`put KEY @FILE` is now an error with --applied-by too. The manual uses <FILE."),
+    (["0.19.4", "0.20.0", "0.21.0"], "python/test_with.py", ["test_a_program_starts_while_the_cluster_is_down"],
+     UNLOADED),
+    (["0.20.0", "0.21.0"], "python/test_with.py", ["test_the_waits_of_one_outage_share_a_timeout"], UNLOADED),
+    (["0.21.0"], "python/test_with.py", ["test_reads_outside_with_share_a_timeout_that_begins_at_the_creation",
+                                         "test_status_callbacks_and_event_loops_do_not_wait_outside_with"], UNLOADED),
+    (["0.22.0"], "python/test_fork.py", ["test_a_cache_that_the_parent_has_loaded_never_reads_as_empty"], UNLOADED),
+    (["0.23.0", "0.24.0"], "integration/services/test_warnings.py",
+     ["test_early_reads_under_asyncio_and_snapshots_are_logged", "test_a_key_outside_the_cache_is_logged[python]"],
+     "Reading a cache before it has loaded, or outside its prefix, now raises."),
+    (["0.23.0", "0.24.0"], "integration/services/test_warnings.py",
+     ["test_losses_are_logged_but_releases_are_not[python]"], LOST_LOCK),
+    (["0.24.0"], "integration/services/test_warnings.py", ["test_a_stall_is_logged_as_the_cause_of_losses"], LOST_LOCK),
+    (["0.22.0"], "python/test_everyday.py", ["test_a_mistake_keeps_its_result_and_is_reported_once_with_its_line"],
+     IS_FALSE),
+    (["0.21.0"], "integration/zeromq/test_everyday.py", ["test_updates_lose_nothing_and_keep_the_deadline"], IS_FALSE),
+    (["0.21.0", "0.22.0"], "python/test_everyday.py", ["test_type_checkers_see_every_option_of_bind_and_serve"],
+     "It inspects a private method, which has a new parameter."),
 ]
 
 
@@ -198,6 +246,13 @@ def allow_new_fields(root):
         path.write_text(path.read_text("utf-8").replace(fields, fields + ', "pausable": True'), "utf-8")
 
 
+def stop_without_waiting(root):
+    """Closing now waits for started requests, which the unit tests leave unanswered."""
+    for path in root.glob("tests/python/no_member.py"):
+        text = path.read_text("utf-8")
+        path.write_text(text.replace("addCleanup(self.client.close)", "addCleanup(self.client._engine.stop)"), "utf-8")
+
+
 def build_programs(root, build):
     """Builds the release's users of libquoral. Its other test programs are tools, which this build provides."""
     examples, tests = root / "build/release/client/examples", root / "build/release/tests/integration"
@@ -223,6 +278,7 @@ def checkout(build):
         released.unpack(name, root)
         replace_product(root, build)
         allow_new_fields(root)
+        stop_without_waiting(root)
         build_programs(root, build)
         return root
 
