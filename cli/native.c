@@ -197,7 +197,8 @@ static char *learn_endpoints(cli_t *cli, const strings_t *endpoints, const char 
     } else if (learnt.n == 0 && obstacles.is_closed) {
         fputs("Warning: the members' ZeroMQ ports are closed to this client; see their logs for "
               "the reason. " DIAGNOSIS_LOOPBACK_REMEDY
-              ". One with TLS needs CURVE keys (--native-curve-secret-key)\n",
+              ". A member with TLS opens them only if it has CURVE keys "
+              "(--native-curve-secret-key)\n",
               cli->err);
     }
     *refusal_p = obstacles.refusal;
