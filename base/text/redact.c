@@ -97,6 +97,19 @@ static bool is_in_socket_path(const char *text, const char *at)
     return is_socket;
 }
 
+/* Returns the last @ from `part` to `end` that may end user information, or NULL. In a list of NAME=URL, the next
+ * entry's name may have one too. */
+static const char *find_at_sign(const char *text, const char *part, const char *end, bool has_next)
+{
+    const char *comma = has_next ? memrchr(part, ',', (size_t)(end - part)) : NULL;
+    bool has_name = comma && memchr(comma, '=', (size_t)(end - comma));
+    const char *at = memrchr(part, '@', (size_t)((has_name ? comma : end) - part));
+    while (at && is_in_socket_path(text, at)) {
+        at = memrchr(part, '@', (size_t)(at - part));
+    }
+    return at;
+}
+
 /* People do not escape their passwords, so user information reaches from a scheme to the last @ before the next one.
  * Without a scheme, it needs a colon before any slash, which tells it from a path or an email address. */
 static char *mask_urls(const char *text)
@@ -105,13 +118,7 @@ static char *mask_urls(const char *text)
     for (const char *part = text, *end = NULL; *part; part = end) {
         const char *scheme = strstr(part, "://");
         end = scheme ? scheme + strlen("://") : part + strlen(part);
-        /* In a list of NAME=URL, the next entry's name may have an @. */
-        const char *comma = scheme ? memrchr(part, ',', (size_t)(end - part)) : NULL;
-        bool has_name = comma && memchr(comma, '=', (size_t)(end - comma));
-        const char *at = memrchr(part, '@', (size_t)((has_name ? comma : end) - part));
-        while (at && is_in_socket_path(text, at)) {
-            at = memrchr(part, '@', (size_t)(at - part));
-        }
+        const char *at = find_at_sign(text, part, end, scheme != NULL);
         bool has_user = at && (part > text || part[strcspn(part, ":/@")] == ':');
         const char *query = part > text ? memchr(part, '?', (size_t)(end - part)) : NULL;
         const char *host = has_user ? at : part;
