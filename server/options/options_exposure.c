@@ -64,7 +64,7 @@ char *options_check_exposure(const flag_set_t *flags, char *const *environment,
                              const options_t *self)
 {
     if (self->action != OPTIONS_RUN) {
-        return NULL; /* restore, reset and recover serve nobody */
+        return NULL; /* restore, reset and recover accept no clients */
     }
     char *error = check_image_default(environment, self);
     return error ? error : check_cert_auth(flags, self);
