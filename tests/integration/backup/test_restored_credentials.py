@@ -115,7 +115,10 @@ def test_damaged_data_counts_as_far_as_it_is_readable(build: Any, directory: str
     site.first.stop()
     shutil.copytree(site.data, directory + "/older")
     site.start()
+    site.cluster.create("other", "--read=/app/")  # its flush puts off the next one
     site.revoke("leaked")
+    # Without its log, a store shows only its last flush. A defragmentation returns after one.
+    site.cluster.administer("defrag")
     site.first.stop()
     site.data.rename(directory + "/intact")
     for damage, omitted, warns in [
