@@ -9,10 +9,7 @@
 #include <stdio.h>
 #include <sys/types.h>
 
-typedef struct {
-    struct process_entry *items;
-    size_t n, capacity;
-} process_list_t;
+#include "cli/process_list.h"
 
 typedef struct {
     process_list_t inherited; /* not the program's, as after `sidecar & exec quoralctl` */
