@@ -63,7 +63,7 @@ static void enqueue_job(api_t *self, call_t *call)
 {
     auth_service_t *service = call->service;
     api_request_id(self, call);
-    call_list_add(&service->queued, call);
+    call_list_add(&service->queued, PHASE_SERVICE, call);
 }
 
 /* Returns the client's address without the port, which differs for each connection. ZeroMQ addresses have no port, and

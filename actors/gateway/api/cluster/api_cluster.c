@@ -296,7 +296,8 @@ void api_on_member_promote(api_t *self, call_t *call, request_t *request)
 bool api_change_applied(api_t *self, call_t *call)
 {
     api_end_request(self, call);
-    api_read_soon(self, call, true); /* applied here, it is in the next view */
+    call_set_effect(call, EFFECT_APPLIED); /* a removed member gets no result */
+    api_read_soon(self, call, true);       /* applied here, it is in the next view */
     return true;
 }
 

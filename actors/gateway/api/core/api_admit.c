@@ -204,7 +204,7 @@ static void assign_user(api_t *self, call_t *call)
         return;
     }
     principal_t who;
-    if (!call->client->user && !call->list &&
+    if (!call->client->user && call->phase == PHASE_ACTIVE &&
         api_identify(self, call, shared_object(self->rights), &who) == API_NONE && who.revision) {
         clients_set_user(&self->core->clients, call, call->caller->user);
     }
@@ -318,7 +318,7 @@ static bool needs_store(const api_t *self, const call_t *call)
 static bool must_wait(api_t *self, call_t *call)
 {
     if (needs_read_index(self, call)) {
-        if (!call->list) {
+        if (call->phase == PHASE_ACTIVE) {
             api_read_soon(self, call, false);
         }
         return true;
@@ -349,7 +349,7 @@ static bool hold_until_joined(api_t *self, call_t *call, bytes_t **message_p)
     size_t bytes = bytes_len(*message_p) + MESSAGE_OVERHEAD_BYTES;
     if (api_may_keep(self, call, bytes)) {
         if (call->held.count == 0) {
-            call_list_add(&self->core->join.calls, call);
+            call_list_add(&self->core->join.calls, PHASE_JOIN, call);
             call->has_awaited_join = true;
         }
         hold(self, call, message_p, bytes);
@@ -433,7 +433,7 @@ static void resume(api_t *self, call_t *call)
     if (method_info(call->method)->type == RPC_BIDI_STREAM) {
         api_clear_timeout(self, call);
     }
-    if (call->list == &self->core->level_waiters || !call->state) {
+    if (call->phase == PHASE_LEVEL || !call->state) {
         /* It may still be waiting for a read index that it no longer needs. */
         call_list_leave(call);
         call->read_index = 0;
@@ -465,7 +465,7 @@ bool api_require_level(api_t *self, call_t *call, request_t *request, uint64_t l
         return true;
     }
     if (api_awaits_level(self, call)) {
-        call_list_add(&self->core->level_waiters, call);
+        call_list_add(&self->core->level_waiters, PHASE_LEVEL, call);
         (void)hold_until_ready(self, call, &request->message);
     } else {
         api_fail(self, call, API_NOT_CAPABLE);

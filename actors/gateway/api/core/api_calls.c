@@ -105,7 +105,8 @@ void api_finish(api_t *self, call_t *call, grpc_code_t code, const char *text)
     uint64_t id = call->id;
     local_call_t *local = call->local;
     char applied[320];
-    if (call->has_written && code != GRPC_OK && code != GRPC_UNKNOWN) {
+    if (call->effect == EFFECT_APPLIED && call->response && code != GRPC_OK &&
+        code != GRPC_UNKNOWN) {
         /* Clients retry after Unavailable, and take ResourceExhausted for a refusal. */
         (void)snprintf(applied, sizeof applied,
                        "quoral: the write was applied, but its response was not delivered (%s)",
@@ -276,14 +277,18 @@ void api_read_soon(api_t *self, call_t *call, bool serializable)
     bool waits_for_leader = (call->flags & CALL_REQUIRE_LEADER) && !self->has_seen_leader;
     bool is_ready = serializable && !waits_for_leader && !call->is_read_withheld;
     call->is_read_withheld = false; /* later reads only continue this one */
-    call_list_add(is_ready ? &self->core->reads_ready : &self->core->reads_next, call);
+    if (is_ready) {
+        call_list_add(&self->core->reads_ready, PHASE_READY, call);
+    } else {
+        call_list_add(&self->core->reads_next, PHASE_READ_INDEX, call);
+    }
 }
 
 void api_read_activate(api_t *self, call_t *call)
 {
     call_list_leave(call);
     api_clear_timeout(self, call); /* it is being served now */
-    call_list_add(&call->client->long_reads, call);
+    call_list_add(&call->client->long_reads, PHASE_READING, call);
     fair_enter(&call->client->read_turn, READ_START_KEYS);
 }
 

@@ -12,7 +12,7 @@
  * renew the lease at another member. A watch needs no leader unless its client asked for one. */
 bool api_keeps_holding(const api_t *self, const call_t *call)
 {
-    if (call->list != &self->core->join.calls || call->ops->is_urgent) {
+    if (call->phase != PHASE_JOIN || call->ops->is_urgent) {
         return false;
     }
     bool is_catching_up = self->store && self->role.leader != 0;

@@ -72,7 +72,7 @@ static void end_refused_calls(api_t *self)
     size_t at = 0;
     call_t *call = NULL;
     while ((call = id_map_next(&self->core->calls, &at))) {
-        bool is_in_flight = call->proposal && !api_is_write_queued(self, call);
+        bool is_in_flight = call->effect == EFFECT_POSSIBLE;
         api_error_t error =
             call->has_taken_request && !is_in_flight ? api_resolve_key(self, call) : API_NONE;
         if (error) {

@@ -81,7 +81,7 @@ static void measure(const api_t *self, call_t *call, uint32_t field)
 
 static void make_proposal(api_t *self, call_t *call, uint32_t field, slice_t request)
 {
-    call->was_proposed = true;
+    call_set_effect(call, EFFECT_NONE);
     measure(self, call, field);
     uint64_t request_id = api_request_id(self, call);
     slice_t header_fields = self->rights ? api_caller_fields(self, call) : slice(NULL, 0);
@@ -123,6 +123,7 @@ void api_propose_own(api_t *self, call_t *owner, uint32_t field, slice_t request
 void api_propose_leading(api_t *self, call_t *owner, uint32_t field, slice_t request)
 {
     make_proposal(self, owner, field, request);
+    call_set_effect(owner, EFFECT_POSSIBLE);
     msg_t *msg = msg_new(MSG_PROPOSE);
     msg->u.propose.items = xcalloc(1, sizeof(proposal_t));
     msg->u.propose.items[0] =
@@ -138,7 +139,6 @@ void api_propose_change(api_t *self, call_t *call, bytes_t **change_p)
         bytes_unref(change_p);
         return;
     }
-    call->was_proposed = true;
     call->proposal = bytes_take(change_p);
     call->is_change = true;
     /* Give up a little before the client does, or it would never see the advice of api_give_up. */
@@ -178,15 +178,14 @@ bool api_has_no_leader(api_error_t error)
     return error == API_NO_LEADER || error == API_NOT_LEADER;
 }
 
-/* A proposal that is still in the gateway's queue has not reached any log. */
-bool api_is_change_outcome_unknown(const api_t *self, const call_t *call)
+bool api_is_change_outcome_unknown(const call_t *call)
 {
-    return call->is_change && call->proposal && !api_is_write_queued(self, call);
+    return call->is_change && call->effect == EFFECT_POSSIBLE;
 }
 
 void api_give_up(api_t *self, call_t *call, api_error_t error)
 {
-    if (api_is_change_outcome_unknown(self, call)) {
+    if (api_is_change_outcome_unknown(call)) {
         call->ops->in_doubt(self, call, error);
     } else {
         api_fail(self, call, error);
@@ -196,15 +195,7 @@ void api_give_up(api_t *self, call_t *call, api_error_t error)
 /* Takes a write that has had no effect. A member with a full disk would refuse it again. */
 static bool turn_away_if_full(api_t *self, call_t *call)
 {
-    if (call->is_change || self->behind.cause != BEHIND_FULL) {
-        return false;
-    }
-    call->was_proposed = false;
-    if (api_turn_away(self, call)) {
-        return true;
-    }
-    call->was_proposed = true;
-    return false;
+    return !call->is_change && self->behind.cause == BEHIND_FULL && api_turn_away(self, call);
 }
 
 void api_on_refusal(api_t *self, msg_kind_t kind, const msg_refusal_t *refusal)
@@ -217,6 +208,9 @@ void api_on_refusal(api_t *self, msg_kind_t kind, const msg_refusal_t *refusal)
             continue; /* timed out or cancelled */
         }
         api_write_lost(self, call, never_entered ? refusal : NULL);
+        if (never_entered) {
+            call_set_effect(call, EFFECT_NONE);
+        }
         bool may_retry = never_entered && call->proposal;
         /* Its client resends a write that is turned away, so the order of a lost one is checked first. */
         if (may_retry && !refusal->is_lost && turn_away_if_full(self, call)) {
@@ -271,7 +265,7 @@ void api_update_queued_writes(api_t *self)
     size_t at = 0;
     call_t *call = NULL;
     while (is_due && (call = api_next_call(self, &at))) {
-        if ((call->flags & CALL_FAILS_OVER) && call->list == &call->client->writes &&
+        if ((call->flags & CALL_FAILS_OVER) && call->phase == PHASE_WRITE_TURN &&
             has_current_user(self, call)) {
             rewrap(self, call, call->proposal);
         }
@@ -330,6 +324,7 @@ void api_on_result(api_t *self, msg_result_t *result)
             api_clear_timeout(self, call); /* it takes what it takes, as in etcd */
             continue;
         }
+        call_set_effect(call, item->error || call->refusal ? EFFECT_NONE : EFFECT_APPLIED);
         /* A gateway that had not applied `auth enable` yet has proposed the write without its user. */
         bool is_outdated = item->error == API_AUTH_OLD_REVISION ||
                            (item->error == API_USER_EMPTY && !call->auth_revision);

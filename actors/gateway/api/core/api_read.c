@@ -24,7 +24,7 @@ bool api_awaits_revision(api_t *self, call_t *call)
     if (self->core->reads_behind.count == 0 || call->min_revision < self->core->behind_min) {
         self->core->behind_min = call->min_revision;
     }
-    call_list_add(&self->core->reads_behind, call);
+    call_list_add(&self->core->reads_behind, PHASE_REVISION, call);
     return true;
 }
 
@@ -39,7 +39,7 @@ static void wake_behind(api_t *self)
         next = call->next;
         if (call->min_revision <= self->revision) {
             call_list_leave(call);
-            call_list_add(&self->core->reads_ready, call);
+            call_list_add(&self->core->reads_ready, PHASE_READY, call);
         } else if (call->min_revision < self->core->behind_min) {
             self->core->behind_min = call->min_revision;
         }
@@ -81,12 +81,12 @@ bool api_poll_health_check(api_t *self, call_t *call)
         return false;
     }
     sample_parts(self);
-    if (call->list == &self->core->reads_applying && self->store &&
+    if (call->phase == PHASE_APPLY && self->store &&
         self->core->parts_grew_after_us >= call->started_us &&
         call->read_index <= self->applied_index + LIMIT_APPLY_BACKLOG) {
         call->read_index = 0;
         call_list_leave(call);
-        call_list_add(&self->core->reads_ready, call);
+        call_list_add(&self->core->reads_ready, PHASE_READY, call);
     }
     poll_later(self, call);
     return true;
@@ -149,14 +149,14 @@ static void ask_read_index(api_t *self)
         self->applied_index >= self->core->skips_from_index) {
         /* The other gateway may have answered a write of which this one has not heard. */
         self->core->view_stale = true;
-        call_list_move(&self->core->reads_ready, &self->core->reads_next);
+        call_list_move(&self->core->reads_ready, PHASE_READY, &self->core->reads_next);
         return;
     }
     if (!outbox_room(self->out, ACTOR_REPLICATOR) || !(round = next_round(self))) {
         return;
     }
     round->id = ++self->core->last_read_id;
-    call_list_move(&round->calls, &self->core->reads_next);
+    call_list_move(&round->calls, PHASE_READ_INDEX, &self->core->reads_next);
     msg_t *msg = msg_new(MSG_READ);
     msg->u.read.read_id = round->id;
     outbox_put(self->out, ACTOR_REPLICATOR, &msg);
@@ -185,7 +185,11 @@ void api_on_read_at(api_t *self, const msg_read_t *read)
         }
     }
     bool applied = self->store && read->index <= self->applied_index;
-    call_list_move(applied ? &self->core->reads_ready : &self->core->reads_applying, &round->calls);
+    if (applied) {
+        call_list_move(&self->core->reads_ready, PHASE_READY, &round->calls);
+    } else {
+        call_list_move(&self->core->reads_applying, PHASE_APPLY, &round->calls);
+    }
 }
 
 /* Reading twice does no harm: when the leader was lost, its reads get another index from the next one,
@@ -199,7 +203,7 @@ void api_on_read_fail(api_t *self, const msg_read_t *read)
     }
     metrics_add(self->metrics, METRIC_READ_INDEXES_FAILED, 1);
     if (read->error == API_LEADER_CHANGED || api_has_no_leader(read->error)) {
-        call_list_move(&self->core->reads_next, &round->calls);
+        call_list_move(&self->core->reads_next, PHASE_READ_INDEX, &round->calls);
         api_wait_for_leader(self);
         return;
     }
@@ -220,7 +224,8 @@ void api_on_applied(api_t *self, uint64_t index)
     }
     while (self->store && self->core->reads_applying.first &&
            self->core->reads_applying.first->read_index <= self->applied_index) {
-        call_list_add(&self->core->reads_ready, call_list_take(&self->core->reads_applying));
+        call_list_add(&self->core->reads_ready, PHASE_READY,
+                      call_list_take(&self->core->reads_applying));
     }
     wake_behind(self);
     if (self->core->users.held_count) {

@@ -18,7 +18,7 @@ bool api_has_reads(const api_t *self)
 
 uint64_t api_read_progress(const api_t *self, const call_t *call)
 {
-    return call->list == &call->client->reads ? self->core->read_progress_us : 0;
+    return call->phase == PHASE_READ_TURN ? self->core->read_progress_us : 0;
 }
 
 /* Returns the cost of the work since the clock read `since_us`, but at least `keys`. */
@@ -82,7 +82,7 @@ static size_t run_slice(api_t *self, call_list_t *list)
 {
     uint64_t since_us = self->clock_us;
     call_t *call = call_list_take(list);
-    call_list_add(list, call);
+    call_list_add(list, PHASE_READING, call);
     api_load_resume(self, call);
     size_t keys = call->ops->slice(self, call);
     api_load_stop(self);
@@ -99,7 +99,7 @@ static size_t start_new_reads(api_t *self, bool *has_held_calls)
         if (ready->first->is_own || (keys < LIMIT_TURN_KEYS / 2 && client->reads.count == 0)) {
             keys += start_read(self, ready, has_held_calls);
         } else {
-            call_list_add(&client->reads, call_list_take(ready));
+            call_list_add(&client->reads, PHASE_READ_TURN, call_list_take(ready));
             fair_enter(&client->read_turn, READ_START_KEYS);
         }
     }

@@ -168,7 +168,7 @@ bool api_recheck_request(api_t *self, call_t *call)
 
 bool api_recheck_read(api_t *self, call_t *call)
 {
-    if (call->read_index || call->was_proposed || !may_wait(self, call)) {
+    if (call->read_index || call->effect != EFFECT_NONE || !may_wait(self, call)) {
         return false;
     }
     add(self, call, waiter_for(self, call));
@@ -274,7 +274,7 @@ void api_resume_rechecks(api_t *self, api_resume_t *handle)
             resume_request(self, call, &waiters[i], handle);
         } else if (call && is_over(self, call, &waiters[i])) {
             call->skips_recheck = true;
-            call_list_add(&self->core->reads_ready, call);
+            call_list_add(&self->core->reads_ready, PHASE_READY, call);
         } else if (call) {
             add(self, call, waiters[i]);
         }

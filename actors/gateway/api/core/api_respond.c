@@ -124,7 +124,9 @@ void api_respond(api_t *self, call_t *call, mvcc_response_t **fields_p, view_t *
 void api_respond_deferred(api_t *self, call_t *call, result_t *result)
 {
     api_end_request(self, call);
-    call->has_written = result->too_large == API_APPLIED_RESPONSE_TOO_LARGE;
+    if (result->too_large != API_APPLIED_RESPONSE_TOO_LARGE) {
+        call_set_effect(call, EFFECT_NONE); /* the transaction's branch has only read */
+    }
     mvcc_response_t *fields = shared_object(result->deferred);
     /* The proposal is gone, but the description stays until the client has read it. */
     api_hold(self, call, API_SHARE_REQUESTS, DEFERRED_BYTES + mvcc_response_literal(fields)->len);
@@ -404,7 +406,7 @@ size_t api_stream_next(api_t *self, call_t *call)
     if (call->share && call->unsent_bytes > stream_window_bytes(&all->memory, call)) {
         read_memory_yield(&all->memory, call);
         call_list_leave(call);
-        call_list_add(&all->paused_streams, call);
+        call_list_add(&all->paused_streams, PHASE_PAUSED, call);
         return 0;
     }
     /* Any message may end with a value of the largest size. */
@@ -439,7 +441,7 @@ void api_stream_end(api_t *self, call_t *call)
         api_finish(self, call, GRPC_OK, "");
     } else {
         call_list_leave(call);
-        call_list_add(&self->core->responses.ending_streams, call);
+        call_list_add(&self->core->responses.ending_streams, PHASE_ENDING, call);
     }
 }
 
@@ -450,17 +452,17 @@ void api_response_sent(api_t *self, call_t *call)
     responses_t *all = &self->core->responses;
     read_memory_update(&all->memory, call);
     if (call->response) {
-        if (call->response->is_paused && !call->list && may_send_part(self, call)) {
+        if (call->response->is_paused && call->phase == PHASE_ACTIVE && may_send_part(self, call)) {
             api_read_activate(self, call);
         }
-    } else if (call->list == &all->paused_streams &&
+    } else if (call->phase == PHASE_PAUSED &&
                call->unsent_bytes <= stream_window_bytes(&all->memory, call) / 2) {
         call_list_leave(call);
         api_read_soon(self, call, true); /* its revision is fixed, so any later view will do */
-    } else if (call->list == &all->ending_streams && call->unsent_bytes <= all->memory.part_bytes) {
+    } else if (call->phase == PHASE_ENDING && call->unsent_bytes <= all->memory.part_bytes) {
         /* The protocol is in the middle of writing, so the call must not end now. */
         call_list_leave(call);
-        call_list_add(&all->ended_streams, call);
+        call_list_add(&all->ended_streams, PHASE_ENDED, call);
     }
 }
 
@@ -494,7 +496,7 @@ static void end_blocker(api_t *self)
         all->blocker = call;
         all->blocker_since_us = self->now_us;
     }
-    if (call && call->list == &all->memory.bulk_waiters &&
+    if (call && call->phase == PHASE_BULK_MEMORY &&
         self->now_us >= all->blocker_since_us + BLOCKING_US) {
         end_for_memory(self, call);
     } else if (call && call->response->is_paused &&
@@ -513,7 +515,7 @@ static void check_slow_responses(api_t *self)
     for (api_response_t *response = LIST_FIRST(&all->list); response; response = next) {
         next = LIST_NEXT(response, link);
         /* A move makes a count start over, so a response that is running keeps its view longer. */
-        bool waits = response->call->list != &response->call->client->long_reads;
+        bool waits = response->call->phase != PHASE_READING;
         if (self->now_us < response->moved_us + (waits && is_low ? CHECK_US : MOVE_US)) {
             continue;
         }

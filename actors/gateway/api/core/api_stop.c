@@ -31,7 +31,7 @@ static void end_remaining_calls(api_t *self)
     size_t at = 0;
     call_t *call = NULL;
     while ((call = id_map_next(&self->core->calls, &at))) {
-        api_give_up(self, call, api_verdict_after_grace(self, call));
+        api_give_up(self, call, api_verdict_after_grace(call));
         id_map_again(&at);
     }
 }

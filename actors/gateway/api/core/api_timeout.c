@@ -15,21 +15,21 @@ static bool is_connected(const api_t *self, const call_t *call)
  * leader was lost around the time of the request, or the connection to who decides is, or neither. */
 static api_error_t timeout_error(const api_t *self, const call_t *call)
 {
-    if (call->list == &self->core->reads_behind) {
+    if (call->phase == PHASE_REVISION) {
         metrics_add(self->metrics, METRIC_NATIVE_BEHIND, 1);
         return API_BEHIND;
     }
     if (call->ops->asks_leader && self->role.leader == 0) {
         return API_NO_LEADER;
     }
-    if (call->list == &self->core->level_waiters) {
+    if (call->phase == PHASE_LEVEL) {
         return API_TIMEOUT;
     }
     if (!call->proposal && api_resolve_key(self, call) == API_NOT_SECURED) {
         return API_NOT_SECURED;
     }
     /* A held call that is in a list waits for a read index, so its token may be valid. */
-    if (call->held.count && self->store && !call->list) {
+    if (call->held.count && self->store && call->phase == PHASE_ACTIVE) {
         return API_INVALID_AUTH_TOKEN; /* its login is not in this cluster's log */
     }
     if (!call->proposal && call->ops->timeout_error) {
@@ -92,13 +92,13 @@ void api_expire_calls(api_t *self)
             api_set_timeout(self, call, progress_us);
             continue;
         }
-        if (!by_client && call->list != slow && api_waits_for_read_index(self, call)) {
+        if (!by_client && call->list != slow && call->phase == PHASE_READ_INDEX) {
             slow = call->list; /* those that wait together count once */
             metrics_add(self->metrics, METRIC_READ_INDEXES_SLOW, 1);
         }
         /* Clients replace the text of DEADLINE_EXCEEDED with their own, which would hide the advice. */
-        bool is_deadline = by_client && !api_is_change_outcome_unknown(self, call) &&
-                           !api_would_be_applied_twice(self, call);
+        bool is_deadline =
+            by_client && !api_is_change_outcome_unknown(call) && !api_would_be_applied_twice(call);
         api_give_up(self, call, is_deadline ? API_DEADLINE_EXCEEDED : timeout_error(self, call));
     }
 }

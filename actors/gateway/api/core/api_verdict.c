@@ -8,24 +8,43 @@ static api_error_t repeatable_error(const local_call_t *local, unsigned flags)
     return local ? API_STOPPED : flags & CALL_FAILS_OVER ? API_NO_LEADER : API_RETRY_ELSEWHERE;
 }
 
-bool api_is_write_queued(const api_t *self, const call_t *call)
-{
-    return call->list == &self->core->writes.batch ||
-           (call->client && call->list == &call->client->writes);
-}
+/* What a waiting call needs in order to go on. Verdicts see a call's phase only through this function. */
+typedef enum {
+    AWAITS_MEMBER, /* only this member, the client, or an answer that its effect and method describe */
+    AWAITS_JOIN,
+    AWAITS_SENDING, /* a leader that takes its proposal */
+    AWAITS_READ_INDEX,
+    AWAITS_APPLIER
+} awaited_t;
 
-bool api_waits_for_read_index(const api_t *self, const call_t *call)
+static awaited_t awaited_by(const call_t *call)
 {
-    bool waits = call->list == &self->core->reads_next;
-    for (size_t i = 0; i < LIMIT_READ_ROUNDS; i++) {
-        waits = waits || call->list == &self->core->rounds[i].calls;
+    switch (call->phase) {
+    case PHASE_JOIN: return AWAITS_JOIN;
+    case PHASE_WRITE_TURN:
+    case PHASE_BATCH: return AWAITS_SENDING;
+    case PHASE_READ_INDEX: return AWAITS_READ_INDEX;
+    case PHASE_APPLY: return AWAITS_APPLIER;
+    case PHASE_ACTIVE:
+    case PHASE_SERVICE:
+    case PHASE_LEVEL:
+    case PHASE_SPACE:
+    case PHASE_REVISION:
+    case PHASE_READY:
+    case PHASE_READ_TURN:
+    case PHASE_READING:
+    case PHASE_MEMORY:
+    case PHASE_BULK_MEMORY:
+    case PHASE_PAUSED:
+    case PHASE_ENDING:
+    case PHASE_ENDED: break;
     }
-    return waits;
+    return AWAITS_MEMBER;
 }
 
-static bool waits_to_read(const api_t *self, const call_t *call)
+static bool waits_to_read(const call_t *call)
 {
-    return api_waits_for_read_index(self, call) || call->list == &self->core->reads_applying;
+    return awaited_by(call) == AWAITS_READ_INDEX || awaited_by(call) == AWAITS_APPLIER;
 }
 
 /* ---- a member that is behind (messages/behind.h), while the others serve ----
@@ -99,7 +118,8 @@ bool api_may_be_pausing(const api_t *self)
 api_error_t api_verdict_on_wait(const api_t *self, const call_t *call)
 {
     bool is_refused = sheds(self, call->flags) || api_is_unanswered(self, call);
-    return is_refused && !call->was_proposed ? repeatable_error(NULL, call->flags) : API_NONE;
+    return is_refused && call->effect == EFFECT_NONE ? repeatable_error(NULL, call->flags)
+                                                     : API_NONE;
 }
 
 bool api_has_lost_leader(const api_t *self, const call_t *call)
@@ -159,7 +179,7 @@ api_error_t api_verdict_on_stuck(const api_t *self, const call_t *call)
     if (call->proposal && (call->flags & CALL_FAILS_OVER) && self->behind.is_timed_out) {
         return API_TIMEOUT;
     }
-    bool waits = waits_to_read(self, call) || api_is_unanswered(self, call);
+    bool waits = waits_to_read(call) || api_is_unanswered(self, call);
     return waits ? api_verdict_on_wait(self, call) : API_NONE;
 }
 
@@ -167,11 +187,12 @@ api_error_t api_verdict_on_stuck(const api_t *self, const call_t *call)
 
 /* Returns true if the call has had no effect, and can have none after it has ended. A library would resend a lost
  * write, possibly after a later one of its session. */
-static bool is_repeatable(const api_t *self, const call_t *call)
+static bool is_repeatable(const call_t *call)
 {
     bool may_be_overtaken = call->was_lost && (call->flags & CALL_FAILS_OVER);
-    return !call->has_taken_request || (api_is_write_queued(self, call) && !may_be_overtaken) ||
-           (!call->was_proposed && api_waits_for_read_index(self, call));
+    return call->effect == EFFECT_NONE &&
+           (!call->has_taken_request || awaited_by(call) == AWAITS_READ_INDEX ||
+            (awaited_by(call) == AWAITS_SENDING && !may_be_overtaken));
 }
 
 static bool is_resent(const call_t *call)
@@ -185,14 +206,13 @@ static bool is_resent(const call_t *call)
 bool api_invites_retry(const api_t *self, const call_t *call, const call_t *client)
 {
     return self->role.leader == 0 && is_resent(client) && !(client->flags & CALL_FAILS_OVER) &&
-           is_repeatable(self, call);
+           is_repeatable(call);
 }
 
 /* A member whose clock runs fast reaches a call's deadline before its client does, so clientv3 has time to retry. */
-bool api_would_be_applied_twice(const api_t *self, const call_t *call)
+bool api_would_be_applied_twice(const call_t *call)
 {
-    return is_resent(call) && !(call->flags & CALL_FAILS_OVER) && call->was_proposed &&
-           !api_is_write_queued(self, call);
+    return is_resent(call) && !(call->flags & CALL_FAILS_OVER) && call->effect != EFFECT_NONE;
 }
 
 /* A member that is cut off cannot know whether the others serve. If they have lost power, a retry hangs on one of them,
@@ -219,7 +239,7 @@ api_error_t api_verdict_on_cut_off(const api_t *self, const call_t *call, const 
                   self->now_us >= call->started_us + REFUSAL_DELAY_US;
     if (!is_due || !is_resent(client) ||
         ((client->flags & CALL_REQUIRE_LEADER) && self->has_seen_leader) ||
-        !(is_repeatable(self, call) || call->ops->asks_leader)) {
+        !(is_repeatable(call) || call->ops->asks_leader)) {
         return API_NONE;
     }
     if (call != client) {
@@ -268,9 +288,9 @@ api_error_t api_verdict_on_stop(const api_t *self, const call_t *call)
     return is_notice ? API_NO_LEADER : API_STOPPED;
 }
 
-api_error_t api_verdict_after_grace(const api_t *self, const call_t *call)
+api_error_t api_verdict_after_grace(const call_t *call)
 {
-    return is_repeatable(self, call) ? repeatable_error(call->local, call->flags) : API_STOPPED;
+    return is_repeatable(call) ? repeatable_error(call->local, call->flags) : API_STOPPED;
 }
 
 /* ---- a member whose store clients must not use ---- */
@@ -293,7 +313,7 @@ bool api_is_refused_as_copying(const api_t *self, const api_method_t *method)
 
 api_error_t api_verdict_on_fence(const api_t *self, const call_t *call)
 {
-    bool needs_cluster = call->list == &self->core->join.calls || waits_to_read(self, call);
+    bool needs_cluster = awaited_by(call) == AWAITS_JOIN || waits_to_read(call);
     if (!needs_cluster && !is_refused_as_fenced(self, call->ops)) {
         return API_NONE;
     }

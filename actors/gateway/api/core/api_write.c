@@ -216,14 +216,14 @@ void api_write(api_t *self, call_t *call, uint32_t op, slice_t request, uint64_t
     if ((waiting->first && op != OP_COMPACTION) || !try_write(self, call, op, request, false)) {
         hold(call, op, request);
         call_list_leave(call);
-        call_list_add(waiting, call);
+        call_list_add(waiting, PHASE_SPACE, call);
     }
 }
 
 void api_write_resume(api_t *self, call_t *call)
 {
     if (!try_held_write(self, call, true)) {
-        call_list_add(&self->core->space.waiting, call);
+        call_list_add(&self->core->space.waiting, PHASE_SPACE, call);
     }
 }
 
@@ -233,7 +233,7 @@ void api_resume_space_waiters(api_t *self)
     while (space->waiting.first && self->now_us >= space->retry_us) {
         call_t *call = call_list_take(&space->waiting);
         if (!try_held_write(self, call, false)) {
-            call_list_insert(&space->waiting, call, space->waiting.first);
+            call_list_insert(&space->waiting, PHASE_SPACE, call, space->waiting.first);
             space->retry_us = self->now_us + CHECK_FULL_US;
         }
     }

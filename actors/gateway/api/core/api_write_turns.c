@@ -199,18 +199,19 @@ static void note_effect(const call_t *call, bool is_known)
 /* ---- the queues ---- */
 
 /* A new proposal belongs at the end, and a refused one near the front. */
-static void insert_in_order(call_list_t *list, call_t *call)
+static void insert_in_order(call_t *call)
 {
+    call_list_t *list = &call->client->writes;
     call_t *next = list->last && list->last->sequence > call->sequence ? list->first : NULL;
     while (next && next->sequence < call->sequence) {
         next = next->next;
     }
-    call_list_insert(list, call, next);
+    call_list_insert(list, PHASE_WRITE_TURN, call, next);
 }
 
 static void wait_for_turn(api_t *self, call_t *call)
 {
-    insert_in_order(&call->client->writes, call);
+    insert_in_order(call);
     api_hold(self, call, API_SHARE_WRITES, bytes_len(call->proposal) + CALL_BYTES);
     if (call->client->writes.first == call) {
         update_turn(call->client);
@@ -219,14 +220,14 @@ static void wait_for_turn(api_t *self, call_t *call)
 
 static void join_batch(write_turns_t *writes, call_t *call)
 {
-    call_list_add(&writes->batch, call);
+    call_list_add(&writes->batch, PHASE_BATCH, call);
     writes->batch_cost += cost_of(call);
     write_window_reserve(&writes->window, writes->batch_cost);
 }
 
 static void leave_queue(api_t *self, call_t *call)
 {
-    bool is_in_batch = call->list == &self->core->writes.batch;
+    bool is_in_batch = call->phase == PHASE_BATCH;
     call_list_leave(call);
     if (self->core->writes.batch.count == 0) {
         self->core->writes.batch_cost = 0;
@@ -291,7 +292,7 @@ void api_withdraw_write(api_t *self, call_t *call)
     if (call->flight) {
         note_effect(call, false);
         end_flight(self, call);
-    } else if (api_is_write_queued(self, call)) {
+    } else if (call_is_write_queued(call)) {
         leave_queue(self, call);
     }
     api_leave_order(self, call);
@@ -368,7 +369,7 @@ uint64_t api_write_progress(const api_t *self, const call_t *call)
     if (self->role.leader == 0 || !call->proposal) {
         return 0;
     }
-    return api_is_write_queued(self, call) ? self->core->writes.progress_us : call->progress_us;
+    return call_is_write_queued(call) ? self->core->writes.progress_us : call->progress_us;
 }
 
 /* ---- sending ---- */
@@ -378,6 +379,7 @@ static void send(api_t *self, call_t *call, msg_propose_t *propose, size_t *capa
 {
     write_turns_t *writes = &self->core->writes;
     leave_queue(self, call);
+    call_set_effect(call, EFFECT_POSSIBLE);
     propose->items = xgrow(propose->items, capacity, propose->count + 1, sizeof *propose->items);
     propose->items[propose->count++] =
         (proposal_t){.req_id = call->request_id,

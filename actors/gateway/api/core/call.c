@@ -2,9 +2,46 @@
 
 #include <assert.h>
 
-void call_list_insert(call_list_t *list, call_t *call, call_t *next)
+/* Verdicts tell the clients of waiting calls to go elsewhere, so a call that awaits a result must be in no list. */
+static bool allows(call_phase_t phase, call_effect_t effect)
 {
-    assert(!call->list);
+    switch (phase) {
+    case PHASE_ACTIVE: return true;
+    case PHASE_JOIN:
+    case PHASE_LEVEL:
+    case PHASE_SPACE:
+    case PHASE_WRITE_TURN:
+    case PHASE_BATCH: return effect == EFFECT_NONE;
+    case PHASE_SERVICE:
+    case PHASE_READ_INDEX:
+    case PHASE_APPLY:
+    case PHASE_REVISION:
+    case PHASE_READY:
+    case PHASE_READ_TURN:
+    case PHASE_READING:
+    case PHASE_MEMORY:
+    case PHASE_BULK_MEMORY:
+    case PHASE_PAUSED:
+    case PHASE_ENDING:
+    case PHASE_ENDED: return effect != EFFECT_POSSIBLE;
+    }
+    return false;
+}
+
+void call_set_effect(call_t *call, call_effect_t effect)
+{
+    /* Sending a proposal that may already be in a log could apply it twice. */
+    assert(effect != EFFECT_POSSIBLE || call->effect == EFFECT_NONE);
+    assert(allows(call->phase, effect));
+    call->effect = effect;
+}
+
+void call_list_insert(call_list_t *list, call_phase_t phase, call_t *call, call_t *next)
+{
+    assert(call->phase == PHASE_ACTIVE && phase != PHASE_ACTIVE);
+    assert(!list->last || list->last->phase == phase);
+    assert(allows(phase, call->effect));
+    call->phase = phase;
     call->list = list;
     call->prev = next ? next->prev : list->last;
     call->next = next;
@@ -16,9 +53,9 @@ void call_list_insert(call_list_t *list, call_t *call, call_t *next)
     }
 }
 
-void call_list_add(call_list_t *list, call_t *call)
+void call_list_add(call_list_t *list, call_phase_t phase, call_t *call)
 {
-    call_list_insert(list, call, NULL);
+    call_list_insert(list, phase, call, NULL);
 }
 
 void call_list_leave(call_t *call)
@@ -29,6 +66,7 @@ void call_list_leave(call_t *call)
     }
     *(call->prev ? &call->prev->next : &list->first) = call->next;
     *(call->next ? &call->next->prev : &list->last) = call->prev;
+    call->phase = PHASE_ACTIVE;
     call->list = NULL;
     call->prev = NULL;
     call->next = NULL;
@@ -47,11 +85,11 @@ call_t *call_list_take(call_list_t *list)
     return call;
 }
 
-void call_list_move(call_list_t *list, call_list_t *from)
+void call_list_move(call_list_t *list, call_phase_t phase, call_list_t *from)
 {
     call_t *call = NULL;
     while ((call = call_list_take(from))) {
-        call_list_add(list, call);
+        call_list_add(list, phase, call);
     }
 }
 

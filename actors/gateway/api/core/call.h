@@ -1,6 +1,6 @@
 /* call: one RPC in progress, the lists it waits in, and the heap of deadlines. Pure; owned by api.
  * Invariants: 1. a call is in at most one list; 2. it is in the heap exactly while due_us is set;
- * 3. a finished call is in neither, and in no id map. */
+ * 3. a finished call is in neither, and in no id map; 4. all calls of a list have the same phase. */
 #pragma once
 
 #include <sys/queue.h>
@@ -13,6 +13,35 @@
 
 typedef struct call call_t;
 typedef struct call_list call_list_t;
+
+/* Where a call waits. Each phase but the first has its own lists. docs/ARCHITECTURE.md has an overview. */
+typedef enum {
+    PHASE_ACTIVE, /* in no list: its handler runs, or it awaits its client, its user or another actor */
+    PHASE_SERVICE,     /* in a list of its service */
+    PHASE_JOIN,        /* until the member has joined */
+    PHASE_LEVEL,       /* until the feature level rises */
+    PHASE_SPACE,       /* a write, for disk space or quota */
+    PHASE_WRITE_TURN,  /* a proposal, for a leader, the write window or its client's turn */
+    PHASE_BATCH,       /* a proposal that is sent at the end of the turn */
+    PHASE_READ_INDEX,  /* whether or not that has been requested yet */
+    PHASE_APPLY,       /* until its read index is applied */
+    PHASE_REVISION,    /* until its min_revision is applied */
+    PHASE_READY,       /* a read that starts at the end of the turn */
+    PHASE_READ_TURN,   /* a read, for its client's turn */
+    PHASE_READING,     /* a long read, for its next slice */
+    PHASE_MEMORY,      /* for a buffer */
+    PHASE_BULK_MEMORY, /* for the memory of a sort or a long key */
+    PHASE_PAUSED,      /* a stream, for its client to read */
+    PHASE_ENDING,      /* the same, after its last message */
+    PHASE_ENDED        /* a stream that ends in this turn */
+} call_phase_t;
+
+/* What a call's latest proposal has done. Only a login proposes twice, and repeating that is harmless. */
+typedef enum {
+    EFFECT_NONE,     /* nothing was sent, or it is known to have changed nothing */
+    EFFECT_POSSIBLE, /* it may be in a log, so no error may claim otherwise */
+    EFFECT_APPLIED
+} call_effect_t;
 
 struct call_list {
     call_t *first, *last;
@@ -64,7 +93,6 @@ struct call {
     bool has_taken_request; /* a handler has got one */
     bool half_closed;
     bool has_awaited_join;
-    bool was_proposed;    /* it may have an effect, so no error may claim otherwise */
     message_queue_t held; /* not passed to the handler yet (api_admit.c) */
     /* These three belong to api_recheck.c. */
     message_queue_t rechecked; /* requests that wait until the member has caught up */
@@ -77,6 +105,8 @@ struct call {
     uint64_t client_due_us;  /* the client's own deadline */
     uint64_t due_us;         /* when to look at it, DEADLINE_NONE = not in the heap */
     size_t heap_slot;
+    call_phase_t phase;
+    call_effect_t effect; /* changed only by call_set_effect */
     call_list_t *list;
     call_t *prev, *next;
     uint64_t request_id;    /* of its proposal or lease question, 0 = none */
@@ -104,21 +134,28 @@ struct call {
     size_t unsent_bytes;      /* given to the sink and not reported sent */
     api_response_t *response; /* that the core is producing, or NULL */
     memory_share_t *share;    /* NULL = it uses no read memory */
-    bool has_written;         /* its write is applied, so no error may invite a retry */
     load_key_t
         load_key; /* that its work is attributed to; last, because new calls do not clear its bytes */
 };
 
-/* Appends; the call must be in no list. */
-void call_list_add(call_list_t *list, call_t *call);
+/* Asserts that the change is possible, also in the call's phase. */
+void call_set_effect(call_t *call, call_effect_t effect);
+/* Returns true if the call's proposal has not left the gateway, or has come back. */
+static inline bool call_is_write_queued(const call_t *call)
+{
+    return call->phase == PHASE_WRITE_TURN || call->phase == PHASE_BATCH;
+}
+
+/* Appends an active call, which enters the list's phase. */
+void call_list_add(call_list_t *list, call_phase_t phase, call_t *call);
 /* The same, but inserts it before `next`, unless that is NULL. */
-void call_list_insert(call_list_t *list, call_t *call, call_t *next);
-/* Takes the call out of whatever list it is in; nothing if in none. */
+void call_list_insert(call_list_t *list, call_phase_t phase, call_t *call, call_t *next);
+/* Takes the call out of its list, if any, and makes it active. */
 void call_list_leave(call_t *call);
 /* The first call, taken out; NULL if empty. */
 call_t *call_list_take(call_list_t *list);
 /* Appends all of `from`, which is empty afterwards. */
-void call_list_move(call_list_t *list, call_list_t *from);
+void call_list_move(call_list_t *list, call_phase_t phase, call_list_t *from);
 
 /* Enters, moves or (DEADLINE_NONE) removes. */
 void call_heap_set(heap_t *self, call_t *call, uint64_t due_us);

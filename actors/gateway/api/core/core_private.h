@@ -373,7 +373,7 @@ api_error_t api_verdict_on_wait(const api_t *self, const call_t *call);
 api_error_t api_verdict_on_stuck(const api_t *self, const call_t *call);
 api_error_t api_verdict_on_fence(const api_t *self, const call_t *call);
 api_error_t api_verdict_on_stop(const api_t *self, const call_t *call);
-api_error_t api_verdict_after_grace(const api_t *self, const call_t *call);
+api_error_t api_verdict_after_grace(const call_t *call);
 bool api_is_refused_as_learner(const api_t *self, const api_method_t *method);
 bool api_is_refused_as_copying(const api_t *self, const api_method_t *method);
 /* Returns true if the member is behind, and its clients have somewhere else to go. */
@@ -384,13 +384,10 @@ bool api_may_be_pausing(const api_t *self);
 bool api_withholds_data(const api_t *self, unsigned flags);
 /* Returns true if the call needs an answer of the leader that will not come, and another member should serve it. */
 bool api_is_unanswered(const api_t *self, const call_t *call);
-bool api_is_write_queued(const api_t *self, const call_t *call);
-/* Returns true if the call waits for a read index, whether or not it has been requested yet. */
-bool api_waits_for_read_index(const api_t *self, const call_t *call);
 /* For a call at its request timeout, and its api_client_call. Returns true if it must end with DEADLINE_EXCEEDED. */
 bool api_invites_retry(const api_t *self, const call_t *call, const call_t *client);
 /* For a call at its client's deadline. Returns true if it must not end with DEADLINE_EXCEEDED. */
-bool api_would_be_applied_twice(const api_t *self, const call_t *call);
+bool api_would_be_applied_twice(const call_t *call);
 /* For every open call and its api_client_call, while the member has no leader and reaches no quorum. */
 api_error_t api_verdict_on_cut_off(const api_t *self, const call_t *call, const call_t *client);
 
@@ -417,7 +414,7 @@ void api_update_queued_writes(api_t *self);
 /* Handles REJECTED and OUTCOME_UNKNOWN. */
 void api_on_refusal(api_t *self, msg_kind_t kind, const msg_refusal_t *refusal);
 /* Returns true if the call is a membership change that may be in the log. */
-bool api_is_change_outcome_unknown(const api_t *self, const call_t *call);
+bool api_is_change_outcome_unknown(const call_t *call);
 /* Like api_fail, for a call that may still take effect. */
 void api_give_up(api_t *self, call_t *call, api_error_t error);
 /* Returns true for the errors that only mean that no leader was reached. */

@@ -169,7 +169,7 @@ bool read_memory_admit(read_memory_t *self, call_t *call, size_t bytes, bool wai
                waits) {
         call_list_leave(call);
         client->waiting.total = &self->waiting_count;
-        call_list_add(&client->waiting, call);
+        call_list_add(&client->waiting, PHASE_MEMORY, call);
         if (!client->is_waiting) {
             list_client(self, client);
         }
@@ -220,7 +220,7 @@ static void wake_clients(read_memory_t *self, call_list_t *woken)
     while (client && woken->count < WAKE_CALLS) {
         api_client_t *next = TAILQ_NEXT(client, waiting_link);
         if (try_to_grant(self, client->waiting.first)) {
-            call_list_add(woken, call_list_take(&client->waiting));
+            call_list_add(woken, PHASE_MEMORY, call_list_take(&client->waiting));
             unlist_client(self, client);
             if (client->waiting.count) {
                 list_client(self, client);
@@ -288,7 +288,7 @@ bool read_memory_hold_bulk(read_memory_t *self, call_t *call, size_t bytes, size
         return true;
     }
     call_list_leave(call);
-    call_list_add(&self->bulk_waiters, call);
+    call_list_add(&self->bulk_waiters, PHASE_BULK_MEMORY, call);
     self->lacks_memory = true;
     return false;
 }
@@ -327,7 +327,7 @@ void read_memory_wake(read_memory_t *self, call_list_t *woken, uint64_t now_us)
         next = call->next;
         if (may_grow(self, call)) {
             call_list_leave(call);
-            call_list_add(woken, call);
+            call_list_add(woken, PHASE_MEMORY, call);
         }
     }
     self->lacks_memory |= self->bulk_waiters.count > 0;

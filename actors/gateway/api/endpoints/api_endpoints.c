@@ -66,7 +66,7 @@ static void refresh(const api_t *self, endpoints_service_t *service)
     if (!service->response || !slice_equal(buf_slice(&out), bytes_slice(service->response))) {
         bytes_unref(&service->response);
         service->response = bytes_new(out.data, out.len);
-        call_list_move(&service->outdated, &service->current);
+        call_list_move(&service->outdated, PHASE_SERVICE, &service->current);
     }
     buf_deinit(&out);
     service->refresh_us = self->now_us + REFRESH_INTERVAL_US;
@@ -77,7 +77,7 @@ static void send_response(api_t *self, endpoints_service_t *service, call_t *cal
     bytes_t *message = bytes_ref(service->response);
     api_send(self, call, &message);
     call_list_leave(call);
-    call_list_add(&service->current, call);
+    call_list_add(&service->current, PHASE_SERVICE, call);
 }
 
 /* A client that does not read has at most one list queued, and gets the newest one when it resumes. */

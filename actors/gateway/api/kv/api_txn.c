@@ -144,7 +144,7 @@ static void pause_comparing(api_t *self, call_t *call)
     } else if (all->comparing_id != call->id && memory_is_low(self->cfg.memory)) {
         drop_progress(call->state);
         call_list_leave(call);
-        call_list_add(&all->postponed, call);
+        call_list_add(&all->postponed, PHASE_SERVICE, call);
     }
 }
 

@@ -14,14 +14,14 @@ void api_on_defragment(api_t *self, call_t *call, request_t *request)
     (void)request;
     api_clear_timeout(self, call);
     maintenance_service_t *service = call->service;
-    call_list_add(&service->defragment.next, call);
+    call_list_add(&service->defragment.next, PHASE_SERVICE, call);
 }
 
 static void begin(api_t *self, defragment_t *defragment)
 {
     defragment->store = shared_ref(self->store);
     defragment->since_us = self->now_us;
-    call_list_move(&defragment->running, &defragment->next);
+    call_list_move(&defragment->running, PHASE_SERVICE, &defragment->next);
     kv_t *kv = shared_object(defragment->store);
     outbox_log(self->out, LEVEL_INFO, "starting defragment",
                LOG_FIELDS(log_u64("current-db-size-bytes", kv_size_bytes(kv))));

@@ -10,7 +10,7 @@ static void ask_for_transfer(api_t *self, maintenance_service_t *service, call_t
     msg_t *msg = msg_new(MSG_TRANSFER);
     msg->u.transfer = (msg_transfer_t){.req_id = call->request_id, .target = call->member_id};
     outbox_put(self->out, ACTOR_REPLICATOR, &msg);
-    call_list_add(&service->transfers, call);
+    call_list_add(&service->transfers, PHASE_SERVICE, call);
 }
 
 static void ask_for_hash(api_t *self, call_t *call)
@@ -46,7 +46,7 @@ void api_maintenance_ask(api_t *self, call_t *call)
 {
     maintenance_service_t *service = call->service;
     api_request_id(self, call);
-    call_list_add(&service->queued, call);
+    call_list_add(&service->queued, PHASE_SERVICE, call);
 }
 
 /* ---- leadership ---- */

@@ -195,7 +195,7 @@ void api_on_health_watch(api_t *self, call_t *call, request_t *request)
     api_send(self, call, &message);
     if (is_known) {
         status_service_t *service = call->service;
-        call_list_add(&service->health_watchers, call);
+        call_list_add(&service->health_watchers, PHASE_SERVICE, call);
     }
 }
 

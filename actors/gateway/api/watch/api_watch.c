@@ -468,8 +468,8 @@ static void note_consumed(call_t *call, uint64_t bytes)
 {
     watch_service_t *service = call->service;
     stream_of(call)->consumed += bytes;
-    if (!call->list) {
-        call_list_add(&service->consumed, call);
+    if (call->phase == PHASE_ACTIVE) {
+        call_list_add(&service->consumed, PHASE_SERVICE, call);
     }
 }
 

@@ -270,7 +270,7 @@ static void begin(trial_t *trial, const kind_t *kind, const client_t *client)
     }
     turn(trial);
     if (kind->past == WRITTEN) {
-        api_find_call(rig->api, CALL)->was_proposed = true;
+        api_find_call(rig->api, CALL)->effect = EFFECT_APPLIED;
     }
 }
 
