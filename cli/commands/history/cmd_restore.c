@@ -25,7 +25,7 @@ typedef struct {
     cli_t *cli;
     Quoral__RestoreRequest request;
     size_t capacity, bytes;
-    size_t put, deleted, kept, ended;
+    size_t put, deleted, kept, ended, leased;
     int64_t *leases; /* ids of the existing leases, sorted */
     size_t lease_count;
     bool knows_leases;
@@ -100,6 +100,22 @@ static int restore_key(key_restore_t *self, const Mvccpb__KeyValue *key)
     return code;
 }
 
+/* Decides about one key. It may be missing now (`present`) or at the revision (`wanted`). */
+static int compare_key(key_restore_t *self, const Mvccpb__KeyValue *present,
+                       const Mvccpb__KeyValue *wanted)
+{
+    if (present && wanted && is_same(present, wanted)) {
+        self->kept++;
+    } else if (present && present->lease && (!wanted || wanted->lease)) {
+        self->leased++; /* a held lock, a session or a registration belongs to its live owner */
+    } else if (wanted) {
+        return restore_key(self, wanted);
+    } else if (present) {
+        change(self, present, true);
+    }
+    return EXIT_DONE;
+}
+
 /* Computes the differences by merging two sorted sequences of keys. */
 static int compare(key_restore_t *self, key_pages_t *now, key_pages_t *then)
 {
@@ -113,13 +129,7 @@ static int compare(key_restore_t *self, key_pages_t *now, key_pages_t *then)
         int order = present == NULL  ? 1
                     : wanted == NULL ? -1
                                      : slice_compare(kv_slice(present->key), kv_slice(wanted->key));
-        if (order < 0) {
-            change(self, present, true);
-        } else if (order == 0 && is_same(present, wanted)) {
-            self->kept++;
-        } else {
-            code = restore_key(self, wanted);
-        }
+        code = compare_key(self, order <= 0 ? present : NULL, order >= 0 ? wanted : NULL);
         if (order <= 0) {
             key_pages_advance(now);
         }
@@ -143,6 +153,9 @@ static int plan(key_restore_t *self, const char *prefix, key_pages_t *then)
     if (code == EXIT_DONE) {
         fprintf(self->cli->out, "%zu to restore, %zu to delete, %zu unchanged", self->put,
                 self->deleted, self->kept);
+        if (self->leased) {
+            fprintf(self->cli->out, ", %zu left alone because they have a lease", self->leased);
+        }
         fprintf(self->cli->out,
                 self->ended ? ", %zu skipped because their leases no longer exist\n" : "\n",
                 self->ended);
@@ -219,6 +232,8 @@ const command_t command_restore = {
         "file, and deletes keys that did not exist then. It prints the changes and applies them\n"
         "atomically, as one new revision. Nothing is changed if another client writes under the\n"
         "prefix in the meantime.\n\n"
+        "A key that has a lease now, such as a held lock, is left alone, unless it was permanent\n"
+        "at that time.\n\n"
         "To restore a whole cluster, use \"quoralutl snapshot restore\".\n\n"
         "  restore --prefix /app/ --rev 4711 --dry-run\n"
         "  restore --prefix /app/ --from backup.db\n"

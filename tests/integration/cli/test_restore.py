@@ -72,17 +72,32 @@ def test_dry_run_only_lists_the_changes(client, ctl, seed):
     assert "2 skipped because their leases no longer exist" in lines[-1]
 
 
-def test_concurrent_write_aborts_the_restore(client, ctl, seed):
+def test_keys_that_have_a_lease_are_left_alone_unless_they_were_permanent(client, ctl):
+    for lease in (1, 2):
+        client.grant(9000, ID=lease)
+    change(client, {b"/a/permanent": (b"old", 0), b"/a/session": (b"old", 1), b"/a/taken": (b"old", 1),
+                    b"/a/deleted": (b"old", 1), b"/a/same": (b"old", 1), b"/a/unleased": (b"old", 1)})
+    revision, before = state(client)
+    live = {b"/a/lock/2": (b"", 2), b"/a/session": (b"new", 1), b"/a/taken": (b"new", 2)}
+    change(client, {**live, b"/a/permanent": (b"new", 2), b"/a/deleted": None, b"/a/unleased": (b"new", 0),
+                    b"/a/added": (b"new", 0)})
+    printed = ctl("restore", "--prefix=/a/", "--rev=%d" % revision)
+    assert "3 to restore, 1 to delete, 1 unchanged, 3 left alone because they have a lease\n" in printed
+    assert state(client)[1] == {**before, **live}
+
+
+@pytest.mark.parametrize("key, lease", [(b"/a/busy", 0), (b'/a/new "7"\n', 1)], ids=["new_key", "new_lease"])
+def test_concurrent_write_aborts_the_restore(client, ctl, seed, key, lease):
     """The list of changes is larger than the pipe and its buffers, so quoralctl cannot commit until it is read."""
     restore, _ = prepare(client, seed, 5000)
     _, before = state(client)
     process = support.spawn([*ctl.command, *restore], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
                             pipesize=4096)
     process.stdout.readline()
-    client.put("/a/busy", "")
+    change(client, {key: (b"", lease)})
     _, error = process.communicate(timeout=support.PATIENCE_S)
     assert process.returncode == 1 and "keys under the prefix were modified concurrently" in error
-    assert not differing(state(client)[1], {**before, b"/a/busy": (b"", 0)})
+    assert not differing(state(client)[1], {**before, key: (b"", lease)})
 
 
 def test_compacted_revision_is_refused(client, ctl):
