@@ -163,6 +163,7 @@ int cli_configure(cli_t *self)
     static const flag_def_t *const tables[] = {cli_global_flags, cli_native_flags, NULL};
     char *error = environment_apply(&self->flags, tables, self->env,
                                     strcmp(self->command, "watch") == 0, self->err);
+    error = error ? error : endpoints_check_variables(self);
     if (error != NULL) {
         return cli_report(self, EXIT_ERROR, error);
     }

@@ -2,6 +2,7 @@
 
 #include <arpa/inet.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/text/redact.h"
@@ -67,6 +68,62 @@ const char *endpoints_choose_url(const Etcdserverpb__Member *member)
     return best;
 }
 
+/* ---- conflicting variables ---- */
+
+/* Returns the addresses without their schemes. */
+static strings_t addresses_of(const char *list)
+{
+    strings_t addresses = {0};
+    slice_t entry;
+    while (endpoint_list_next(&list, &entry)) {
+        char *text = xstrndup(entry.data, entry.len);
+        const char *scheme_end = strstr(text, "://");
+        strings_add(&addresses, scheme_end ? scheme_end + strlen("://") : text);
+        free(text);
+    }
+    return addresses;
+}
+
+static bool contains_all(const strings_t *list, const strings_t *part)
+{
+    for (size_t i = 0; i < part->n; i++) {
+        if (!strings_contain(list->items, list->n, part->items[i])) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool are_same_addresses(const char *one, const char *other)
+{
+    strings_t a = addresses_of(one);
+    strings_t b = addresses_of(other);
+    bool is_same = contains_all(&a, &b) && contains_all(&b, &a);
+    strings_deinit(&a);
+    strings_deinit(&b);
+    return is_same;
+}
+
+static bool are_same_file(const char *one, const char *other)
+{
+    struct stat a;
+    struct stat b;
+    return strcmp(one, other) == 0 || (stat(one, &a) == 0 && stat(other, &b) == 0 &&
+                                       a.st_dev == b.st_dev && a.st_ino == b.st_ino);
+}
+
+char *endpoints_check_variables(const cli_t *cli)
+{
+    char *error = environment_check_shared(&cli->flags, cli->env, "endpoints", are_same_addresses);
+    error = error ? error
+                  : environment_check_shared(&cli->flags, cli->env, "native-endpoints",
+                                             are_same_addresses);
+    return error ? error
+                 : environment_check_shared(&cli->flags, cli->env, "credentials", are_same_file);
+}
+
+/* ---- defaults ---- */
+
 /* Does for a default what flags_set does for a flag. `variable` is the list's source, unless that is unset. */
 static int check_default(cli_t *cli, const char *list, const char *variable)
 {
@@ -109,11 +166,6 @@ int endpoints_apply_defaults(cli_t *cli)
                    : local_member_endpoints(cli, has_native_endpoints(cli), &local);
     const char *value = variable ? variable : local ? local : cli->credentials.endpoints;
     bool has_ctl_variable = environment_value(cli->env, "ENDPOINTS")[0] != '\0';
-    if (has_ctl_variable && variable && !flags_is(flag, variable)) {
-        (void)fputs("Warning: QUORAL_ENDPOINTS is ignored, because ETCDCTL_ENDPOINTS or "
-                    "QUORALCTL_ENDPOINTS is set\n",
-                    cli->err);
-    }
     code = code ? code
                 : apply_native_default(cli, flag->changed && !has_ctl_variable,
                                        variable || has_ctl_variable || local);

@@ -51,6 +51,46 @@ const char *environment_value(char *const *env, const char *name)
     return "";
 }
 
+/* Returns NULL, or a fresh error text. It omits the values, which may be secrets. */
+static char *check_pair(char *const *env, const char *one_prefix, const char *other_prefix,
+                        const char *flag, bool (*is_same)(const char *, const char *))
+{
+    char *one = environment_name(one_prefix, flag);
+    char *other = environment_name(other_prefix, flag);
+    const char *a = environment_get(env, one);
+    const char *b = environment_get(env, other);
+    char *error =
+        a && b && !is_same(a, b)
+            ? xasprintf("conflicting environment variables: %s and %s differ (unset one of them)",
+                        one, other)
+            : NULL;
+    free(one);
+    free(other);
+    return error;
+}
+
+char *environment_check_shared(const flags_t *flags, char *const *env, const char *flag,
+                               bool (*is_same)(const char *, const char *))
+{
+    char *error = NULL;
+    for (size_t p = 0; p < PREFIXES_N && !error && flags_find(flags, flag, strlen(flag)); p++) {
+        error = check_pair(env, prefixes[p], "QUORAL_", flag, is_same);
+    }
+    return error;
+}
+
+static bool is_same_text(const char *a, const char *b)
+{
+    return strcmp(a, b) == 0;
+}
+
+static char *check_watch_variables(char *const *env)
+{
+    char *error = check_pair(env, prefixes[0], prefixes[1], "watch-key", is_same_text);
+    return error ? error
+                 : check_pair(env, prefixes[0], prefixes[1], "watch-range-end", is_same_text);
+}
+
 static char *apply_variable(cli_flag_t *flag, bool on_command_line, const char *name,
                             const char *value)
 {
@@ -161,5 +201,5 @@ char *environment_apply(flags_t *flags, const flag_def_t *const *tables, char *c
         return xasprintf("ETCDCTL_API=%s: only version 3 of the API is supported", api);
     }
     warn_unknown(tables, env, watch_variables, err);
-    return NULL;
+    return watch_variables ? check_watch_variables(env) : NULL;
 }

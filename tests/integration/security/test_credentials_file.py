@@ -116,7 +116,6 @@ def test_flags_override_variables_which_override_the_file(build, cluster, errors
     assert run(*ctl, "service", "list", "--endpoints=" + member.target) == (0, "")
     with quoral.Client(member.native, PATIENCE_S, credentials=path) as client:
         client.get("a")
-    assert "QUORAL_ENDPOINTS is ignored" in run(*ctl, "get", "a", ETCDCTL_ENDPOINTS=member.target)[1]
     assert "conflicting" in run(*ctl, "get", "a", "--endpoints=" + member.target, ETCDCTL_ENDPOINTS=member.target)[1]
 
 
