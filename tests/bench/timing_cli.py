@@ -1,4 +1,4 @@
-"""How quickly `quoralctl lock --stop-when-lost` stops a command that ignores SIGTERM (docs/reference/quoralctl.md)."""
+"""How quickly `quoralctl lock` stops a command that ignores SIGTERM (docs/reference/quoralctl.md)."""
 
 import os
 import signal
@@ -22,7 +22,7 @@ def measure_stop_when_lost(build):
     for label, fault in faults.items():
         times = []
         for _ in range(RUNS):
-            holder = Program(*Ctl(build.ctl, server).command, "lock", "--ttl=%d" % TTL_S, "--stop-when-lost",
+            holder = Program(*Ctl(build.ctl, server).command, "lock", "--ttl=%d" % TTL_S,
                              "lock%d" % time.monotonic_ns(), "--", "sh", "-c",
                              "trap '' TERM; echo $$; exec sleep infinity")
             pid = int(holder.expect(r"^(\d+)\n")[1])

@@ -2,33 +2,35 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/time/clock_shell.h"
 #include "base/time/time_units.h"
 #include "base/xalloc.h"
 #include "cli/commands/commands.h"
 #include "cli/commands/leases/lock_try.h"
 #include "cli/kv_requests.h"
+#include "cli/process_list.h"
 #include "etcd/lock.pb-c.h"
 
 static const flag_def_t lock_flags[] = {
-    {"ttl", 0, FLAG_INT, "10",
-     "seconds until the lock is released if this client dies; 30 with --cron"},
+    {"ttl", 0, FLAG_INT, "30", "seconds until the lock is released if this client dies"},
     {"value", 0, FLAG_STRING, "", "text that `elect -l` prints for the lock holder"},
-    {"stop-when-lost", 0, FLAG_BOOL, "false",
-     "stop the command and its child processes before another client can acquire the lock"},
+    {"stop-when-lost", 0, FLAG_BOOL, "true",
+     "stop the command and its child processes before another client can acquire the lock; if "
+     "false, "
+     "they finish, and a loss is still an error"},
     {"wait", 0, FLAG_DURATION, "0",
      "exit with 75 if the lock is still busy after this time, which may be 0; without this flag, "
      "there is no limit"},
     {"cron", 0, FLAG_BOOL, "false",
      "run the command on only one of the hosts that start it at about the same time"},
     {"cron-window", 0, FLAG_DURATION, "30s",
-     "how long after a start --cron skips other starts; at most half the time between runs"},
+     "how long after a start --cron skips other starts; at most half the time between runs; "
+     "from 30s on, it also skips those in the same clock minute"},
     {0},
 };
 
 /* clientv3's default for a session without a TTL. */
 enum { DEFAULT_TTL_S = 60 };
-/* A cron job is killed when its lease cannot be renewed, and no other host waits for the lock. */
-enum { CRON_TTL_S = 30 };
 
 static const char lost[] = LOCK_LOST;
 
@@ -46,15 +48,13 @@ static int run_command(cli_session_t *session, const strings_t *args, ProtobufCB
     for (size_t i = 1; i < args->n; i++) {
         argv[i - 1] = args->items[i];
     }
-    bool is_cron = flags_bool(&session->cli->flags, "cron");
-    bool is_bound = is_cron || flags_bool(&session->cli->flags, "stop-when-lost");
-    int code = is_bound ? cli_session_run_bound(session, argv, variables, n, is_cron)
-                        : cli_session_run(session, argv, variables, n);
-    if (cli_session_is_lost(session)) {
-        (void)fputs("Warning: the lock was lost while the command was running, so another client "
-                    "may have held it\n",
-                    session->cli->err);
-    }
+    const flags_t *flags = &session->cli->flags;
+    const cli_locked_command_t command = {.argv = argv,
+                                          .variables = variables,
+                                          .n_variables = n,
+                                          .stops_when_lost = flags_bool(flags, "stop-when-lost"),
+                                          .is_transparent = flags_bool(flags, "cron")};
+    int code = cli_session_run(session, &command);
     free(argv);
     free(name);
     for (size_t i = 0; i < n; i++) {
@@ -126,18 +126,16 @@ static int64_t duration_ms(const cli_t *cli, const char *flag)
 }
 
 /* Tries before it queues, so that even the shortest --wait acquires a free lock. */
-static int try_and_hold(cli_session_t *session, const strings_t *args, int64_t start_ms)
+static int try_and_hold(cli_session_t *session, const strings_t *args, int64_t start_ms,
+                        cron_run_t run)
 {
     const cli_t *cli = session->cli;
     const char *value = flags_string(&cli->flags, "value");
     bool is_cron = flags_bool(&cli->flags, "cron");
     char *key = xasprintf("%s/%llx", args->items[0], (unsigned long long)session->renewer.id);
     bool is_held = false;
-    int code = lock_try(session, key, value, &is_held);
-    if (code == EXIT_DONE && is_held && is_cron) {
-        code = lock_keep_busy(session, key, value,
-                              (duration_ms(cli, "cron-window") + MS_PER_S - 1) / MS_PER_S);
-    }
+    int code = is_cron ? lock_try_cron(session, key, value, run, &is_held)
+                       : lock_try(session, key, value, &is_held);
     if (code == EXIT_DONE && is_held) {
         code = hold(session, args, kv_borrow(slice_str(key)), 0);
     } else if (code == EXIT_DONE && !is_cron) {
@@ -170,8 +168,13 @@ static const char *check_arguments(const cli_t *cli, const strings_t *args)
     if (args->n == 0) {
         return "lock takes a lock name argument and an optional command to execute";
     }
-    if (args->n == 1 && flags_bool(&cli->flags, "stop-when-lost")) {
+    if (args->n == 1 && flags_changed(&cli->flags, "stop-when-lost") &&
+        flags_bool(&cli->flags, "stop-when-lost")) {
         return "--stop-when-lost requires a command to run";
+    }
+    if (args->n > 1 && flags_bool(&cli->flags, "stop-when-lost") && !process_list_is_available()) {
+        return "lock cannot stop a command without this PID namespace's /proc: mount it, or pass "
+               "--stop-when-lost=false";
     }
     if (is_cron && (args->n == 1 || flags_changed(&cli->flags, "wait"))) {
         return "--cron requires a command to run, and cannot be used with --wait";
@@ -186,20 +189,22 @@ static const char *check_arguments(const cli_t *cli, const strings_t *args)
 static int run_lock(cli_t *cli, const strings_t *args)
 {
     int64_t start_ms = renewer_now_ms();
+    const cron_run_t run = {.start_ms = (int64_t)(clock_unix_us() / US_PER_MS),
+                            .window_ms = duration_ms(cli, "cron-window")};
     const char *error = check_arguments(cli, args);
     int code = error ? cli_fail(cli, EXIT_BAD_ARGS, "%s", error) : cli_connect(cli);
     if (code != EXIT_DONE) {
         return code;
     }
     bool is_cron = flags_bool(&cli->flags, "cron");
-    int64_t ttl_s =
-        is_cron && !flags_changed(&cli->flags, "ttl") ? CRON_TTL_S : flags_int(&cli->flags, "ttl");
+    int64_t ttl_s = flags_int(&cli->flags, "ttl");
     bool is_limited = is_cron || flags_changed(&cli->flags, "wait");
     cli_session_t session;
     code = cli_session_begin_limited(&session, cli, ttl_s > 0 ? ttl_s : DEFAULT_TTL_S,
                                      is_limited ? start_ms + try_timeout_ms(cli) : 0);
     if (code == EXIT_DONE) {
-        code = is_limited ? try_and_hold(&session, args, start_ms) : queue_and_hold(&session, args);
+        code = is_limited ? try_and_hold(&session, args, start_ms, run)
+                          : queue_and_hold(&session, args);
     }
     int end_code = cli_session_end(&session, code);
     return is_cron ? code
@@ -214,12 +219,13 @@ const command_t command_lock = {
         "Waits for a named lock, prints its key, and holds the lock until interrupted. Only one\n"
         "client holds a lock at a time.\n\n"
         "If you give a command, the lock is held while the command runs, and quoralctl exits with\n"
-        "the command's exit code. The command's environment has the lock's key in ETCD_LOCK_KEY "
-        "and\n"
-        "a fencing token in QUORAL_LOCK_TOKEN. Put \"--\" before a command that has flags:\n\n"
+        "the command's exit code. If the lock is lost, the command is stopped and quoralctl "
+        "fails.\n"
+        "The command's environment has the lock's key in ETCD_LOCK_KEY and a fencing token in\n"
+        "QUORAL_LOCK_TOKEN. Put \"--\" before a command that has flags:\n\n"
         "  lock backup -- sh -c 'tar c data > backup.tar'\n\n"
-        "With --cron, several hosts can have the same crontab line. One runs the command, as\n"
-        "with --stop-when-lost, and the others succeed silently:\n\n"
+        "With --cron, several hosts can have the same crontab line. One runs the command, and\n"
+        "the others succeed silently:\n\n"
         "  0 3 * * * quoralctl lock --cron /locks/report -- ./report.sh",
     .group = GROUP_CONCURRENCY,
     .flags = lock_flags,

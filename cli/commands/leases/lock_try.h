@@ -2,6 +2,7 @@
  * session, and return 0, or print the error and return an exit code. */
 #pragma once
 
+#include "cli/commands/leases/cron_rule.h"
 #include "cli/commands/leases/session.h"
 
 #define LOCK_LOST "mutex: session is expired"
@@ -10,8 +11,9 @@
 int lock_try(cli_session_t *session, const char *key, const char *value, bool *is_held_p)
     __attribute__((warn_unused_result));
 
-/* Keeps the lock that `key` holds busy for at least `window_s`, even if this process exits or dies. A host that starts
- * later then skips the job, however short it was. This queues a second key, whose lease is never renewed or revoked. It
- * therefore needs neither synchronized clocks nor any permission besides the lock's. */
-int lock_keep_busy(cli_session_t *session, const char *key, const char *value, int64_t window_s)
-    __attribute__((warn_unused_result));
+/* Like lock_try, for a run of a cron job. Success without the lock means that another host has started this run.
+ *
+ * The start time must outlive this process, so that a later host skips the job, however short it was. It is therefore
+ * also queued in a second key, the marker, whose lease is never renewed. That needs no permission besides the lock's. */
+int lock_try_cron(cli_session_t *session, const char *key, const char *value, cron_run_t run,
+                  bool *is_held_p) __attribute__((warn_unused_result));

@@ -177,6 +177,7 @@ static void on_key_checked(void *arg, const grpc_status_t *status)
     cli_session_t *self = arg;
     note_status(self, status);
     self->holding.read = NULL;
+    self->holding.is_answered = status->code == GRPC_OK;
 }
 
 /* Checks that the session's key is still the oldest of the lock. A live lease does not prove that: an operator may
@@ -215,9 +216,8 @@ static void read_signals(cli_session_t *self)
 {
     struct signalfd_siginfo info;
     while (read(self->signals, &info, sizeof info) == sizeof info) {
-        if (info.ssi_signo != SIGCHLD && self->forward_group) {
-            kill(-self->forward_group, (int)info.ssi_signo);
-            kill(-self->forward_group, SIGCONT); /* a stopped process would not react */
+        if (info.ssi_signo != SIGCHLD && self->on_signal) {
+            self->on_signal(self->signal_arg, &info);
         } else if (info.ssi_signo != SIGCHLD) {
             self->is_interrupted = true;
         }
@@ -258,6 +258,24 @@ void cli_session_turn(cli_session_t *self, int64_t wait_ms)
         grpc_status_deinit(&refusal);
     }
     read_signals(self);
+}
+
+void cli_session_check_now(cli_session_t *self)
+{
+    if (self->holding.read) {
+        grpc_stream_cancel(self->holding.read);
+        self->holding.read = NULL;
+    }
+    self->limit_ms = renewer_now_ms() + cli_command_timeout_ms(self->cli);
+    /* The second check is for a token that the first has found expired. */
+    self->holding.is_answered = false;
+    for (int checks = 0; checks < 2 && !self->holding.is_answered; checks++) {
+        self->holding.checked_for_ms = 0;
+        check_key(self);
+        while (self->holding.read && may_wait(self)) {
+            cli_session_turn(self, left_ms(self));
+        }
+    }
 }
 
 /* ---- calls ---- */

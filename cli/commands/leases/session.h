@@ -6,7 +6,7 @@
 #pragma once
 
 #include <signal.h>
-#include <sys/types.h>
+#include <sys/signalfd.h>
 
 #include "cli/commands/leases/renewer.h"
 
@@ -16,6 +16,7 @@ typedef struct {
     int64_t created;         /* the key's create revision */
     grpc_stream_t *read;     /* the check in flight, or NULL */
     int64_t checked_for_ms;  /* lease deadline at the last check; there is one check per renewal */
+    bool is_answered;        /* the last check got a response */
     const char *lost;        /* why it is lost although the lease may be alive, or NULL */
 } cli_holding_t;
 
@@ -31,7 +32,9 @@ typedef struct cli_session {
     int64_t ttl_ms;        /* TTL of the lease */
     int64_t limit_ms;      /* calls fail from this time of renewer_now_ms on; 0 means never */
     bool is_queued; /* reaching the limit means that a lock is busy, not that the cluster is down */
-    pid_t forward_group; /* if set, signals go to this process group instead of interrupting */
+    /* If set, it gets the signals, and they do not interrupt the session. */
+    void (*on_signal)(void *arg, const struct signalfd_siginfo *info);
+    void *signal_arg;
 } cli_session_t;
 
 /* Exit code: the lock stayed busy. This is EX_TEMPFAIL, which scripts can tell from most commands' own failures. */
@@ -51,6 +54,8 @@ int cli_session_end(cli_session_t *self, int code) __attribute__((warn_unused_re
 void cli_session_turn(cli_session_t *self, int64_t wait_ms);
 /* Returns whether the lease has expired, or the session's key does not hold the lock any more. */
 bool cli_session_is_lost(const cli_session_t *self);
+/* Checks the lock's key once more, and waits up to --command-timeout for the result. */
+void cli_session_check_now(cli_session_t *self);
 
 /* The next four functions return 0, or print the error and return an exit code. `lost` is the message for a lost
  * session. The caller frees the results, even after an error. */
@@ -70,12 +75,17 @@ int cli_session_campaign(cli_session_t *self, const char *name, const char *valu
 int cli_session_hold(cli_session_t *self, ProtobufCBinaryData key, const char *lost_at_once,
                      const char *lost) __attribute__((warn_unused_result));
 
-/* Runs a program with `variables` added to its environment, and waits for it to exit even after an interrupt. Returns
- * 0, or prints the error and returns the program's exit code. */
-int cli_session_run(cli_session_t *self, char *const *argv, char *const *variables, size_t n)
+typedef struct {
+    char *const *argv;
+    char *const *variables; /* added to the environment */
+    size_t n_variables;
+    bool stops_when_lost; /* also when this process exits */
+    /* Standard input, signals and the exit status pass through unchanged. Otherwise there is no input, and interrupts
+     * are forwarded as SIGTERM. */
+    bool is_transparent;
+} cli_locked_command_t;
+
+/* Runs a command under the session's lock. Returns 0 if it succeeded and the lock was not lost. Otherwise it prints the
+ * error and returns an exit code, which is the command's if that failed. */
+int cli_session_run(cli_session_t *self, const cli_locked_command_t *command)
     __attribute__((warn_unused_result));
-/* Like cli_session_run, but kills the program and its descendants when the session is lost or this process exits.
- * Interrupts are forwarded to the program as SIGTERM. With `is_transparent`, standard input, signals and the exit
- * status pass through unchanged. */
-int cli_session_run_bound(cli_session_t *self, char *const *argv, char *const *variables, size_t n,
-                          bool is_transparent) __attribute__((warn_unused_result));

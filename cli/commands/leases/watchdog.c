@@ -1,198 +1,241 @@
 #include "cli/commands/leases/watchdog.h"
 
-#include <dirent.h>
 #include <errno.h>
-#include <fcntl.h>
+#include <limits.h>
 #include <poll.h>
-#include <signal.h>
 #include <stdatomic.h>
 #include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/signalfd.h>
+#include <sys/socket.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/xalloc.h"
 #include "cli/commands/leases/renewer.h"
+#include "cli/exec.h"
 
-enum { POLL_MS = 1000 }; /* poll's timeout does not run while the machine is suspended */
-
-struct watchdog_shared {
-    _Atomic int64_t end_ms;
-    atomic_bool has_fired;
-    atomic_bool wants_terminal;
+enum {
+    POLL_MS = 1000, /* poll's timeout does not run while the machine is suspended */
+    SCAN_MS = 100,  /* only a direct child's exit raises SIGCHLD */
 };
 
-static void terminate(pid_t group)
+/* The parent writes `end_ms`. It reads the rest only after the watchdog has exited. */
+struct watchdog_shared {
+    _Atomic int64_t end_ms;
+    pid_t command;
+    int status;
+    bool has_fired;
+    bool is_done; /* false if the watchdog was killed */
+    char error[PATH_MAX];
+};
+
+/* ---- the watchdog process ---- */
+
+typedef struct {
+    const watchdog_cfg_t *cfg;
+    watchdog_shared_t *shared;
+    job_t job;
+    bool has_exited;    /* the command itself */
+    bool is_terminated; /* the job got SIGTERM */
+} guard_t;
+
+static void send_signal(guard_t *self, int number)
 {
-    kill(-group, SIGTERM);
-    kill(-group, SIGCONT);
+    self->is_terminated |= number == SIGTERM;
+    /* Without /proc, or if it hides a setuid command, only the command itself is known. */
+    if (!job_signal(&self->job, number) && !self->has_exited) {
+        (void)kill(self->job.command, number);
+    }
 }
 
-/* Returns a signalfd for SIGTTIN and SIGTTOU, which the kernel sends to the whole group when a member uses the
- * terminal. */
-static int listen_for_stops(void)
+/* Reaps children, and returns whether the job is over. */
+static bool is_over(guard_t *self)
 {
-    sigset_t stops;
-    sigemptyset(&stops);
-    sigaddset(&stops, SIGTTIN);
-    sigaddset(&stops, SIGTTOU);
-    return signalfd(-1, &stops, SFD_NONBLOCK);
+    int status = 0;
+    for (pid_t pid; (pid = waitpid(-1, &status, WNOHANG)) > 0;) {
+        if (pid == self->job.command && !self->has_exited) {
+            self->shared->status = status;
+            self->has_exited = true;
+        }
+    }
+    if (self->has_exited && WIFSIGNALED(self->shared->status) && !self->is_terminated) {
+        send_signal(self, SIGTERM);
+    }
+    /* A scan misses the child of a process that forks and exits meanwhile, so it takes two that find nothing. */
+    for (int scans = 0; self->has_exited && self->is_terminated && scans < 2; scans++) {
+        if (job_signal(&self->job, 0)) {
+            return false;
+        }
+    }
+    return self->has_exited;
 }
 
-/* Terminates a group that was stopped for using the terminal, since it would wait forever. Returns false on its second
- * attempt, when it must be killed. */
-static bool refuse_terminal(watchdog_shared_t *shared, int stops)
+/* Signals the job if its deadline is near. Returns the time until the next check. */
+static int64_t enforce_deadline(guard_t *self)
 {
-    struct signalfd_siginfo info;
-    if (read(stops, &info, sizeof info) != sizeof info) {
+    int64_t left_ms = atomic_load(&self->shared->end_ms) - renewer_now_ms();
+    if (left_ms > self->cfg->grace_ms) {
+        return left_ms - self->cfg->grace_ms;
+    }
+    if (left_ms <= 0) {
+        self->is_terminated = true;
+        send_signal(self, SIGKILL);
+    } else if (!self->shared->has_fired) {
+        send_signal(self, SIGTERM);
+    }
+    self->shared->has_fired = true;
+    return left_ms > 0 ? left_ms : SCAN_MS;
+}
+
+/* Returns false if the parent has exited, so that there are no more renewals. */
+static bool obey_parent(guard_t *self, int socket)
+{
+    uint8_t number = 0;
+    if (read(socket, &number, 1) == 1) {
+        if (number != 0) {
+            send_signal(self, number);
+        }
         return true;
     }
-    if (atomic_exchange(&shared->wants_terminal, true)) {
-        return false;
+    int64_t end_ms = renewer_now_ms() + self->cfg->grace_ms;
+    if (end_ms < atomic_load(&self->shared->end_ms)) {
+        atomic_store(&self->shared->end_ms, end_ms);
     }
-    terminate(getpid());
-    return true;
+    return false;
 }
 
-/* Returns when the group must be killed. */
-static void watch(watchdog_shared_t *shared, int64_t grace_ms)
+static void watch(guard_t *self, int socket)
 {
-    enum { PARENT, STOPS, SOURCES };
+    sigset_t child;
+    sigemptyset(&child);
+    sigaddset(&child, SIGCHLD);
+    enum { PARENT, CHILDREN, SOURCES };
     struct pollfd sources[SOURCES] = {
-        [PARENT] = {.fd = 0}, [STOPS] = {.fd = listen_for_stops(), .events = POLLIN}};
-    int64_t left_ms = 0;
-    while ((left_ms = atomic_load(&shared->end_ms) - renewer_now_ms()) > 0) {
-        if (left_ms <= grace_ms && !atomic_exchange(&shared->has_fired, true)) {
-            terminate(getpid());
-        }
-        int64_t wait_ms = left_ms <= grace_ms ? left_ms : left_ms - grace_ms;
-        if (poll(sources, SOURCES, (int)(wait_ms < POLL_MS ? wait_ms : POLL_MS)) <= 0) {
+        [PARENT] = {.fd = socket, .events = POLLIN},
+        [CHILDREN] = {.fd = signalfd(-1, &child, SFD_NONBLOCK), .events = POLLIN}};
+    while (!is_over(self)) {
+        int64_t max_ms = self->has_exited ? SCAN_MS : POLL_MS;
+        int64_t wait_ms = self->cfg->stops ? enforce_deadline(self) : max_ms;
+        if (poll(sources, SOURCES, (int)(wait_ms < max_ms ? wait_ms : max_ms)) <= 0) {
             continue;
         }
-        if (sources[STOPS].revents && !refuse_terminal(shared, sources[STOPS].fd)) {
-            return;
+        struct signalfd_siginfo info;
+        while (read(sources[CHILDREN].fd, &info, sizeof info) > 0) {
         }
-        if (sources[PARENT].revents) {
-            sources[PARENT].fd = -1; /* the parent has exited, so there are no more renewals */
-            if (left_ms > grace_ms) {
-                atomic_store(&shared->end_ms, renewer_now_ms() + grace_ms);
-            }
+        if (sources[PARENT].revents && !obey_parent(self, socket)) {
+            sources[PARENT].fd = -1;
         }
     }
 }
 
-/* The watchdog process. All signals are blocked, so that it survives those sent to its group. It closes its output,
- * because a reader would otherwise never see the end of file. */
-static void run_watchdog(int parent, watchdog_shared_t *shared, int64_t grace_ms)
+/* All signals are blocked. The watchdog closes its other files, so that connections end with quoralctl, and a reader of
+ * the output sees the end of file. */
+static void run_watchdog(const watchdog_cfg_t *cfg, watchdog_shared_t *shared, int socket)
 {
+    guard_t self = {.cfg = cfg, .shared = shared};
     prctl(PR_SET_NAME, "lock-guard"); /* survive `killall -9 quoralctl` */
-    if (dup2(parent, 0) < 0) {
+    job_init(&self.job);
+    char *error =
+        exec_start(cfg->argv, cfg->env, cfg->variables, cfg->n_variables, cfg->mask, EXEC_OUR_GROUP,
+                   cfg->has_input ? EXEC_OUR_INPUT : EXEC_NO_INPUT, &shared->command);
+    self.job.command = shared->command;
+    if (error) {
+        (void)snprintf(shared->error, sizeof shared->error, "%s", error);
+    } else if (setsid() < 0 || dup2(socket, 0) < 0) {
         _exit(1);
+    } else {
+        closefrom(1);
+        watch(&self, 0);
     }
-    closefrom(1);
-    watch(shared, grace_ms);
-    kill(0, SIGKILL);
+    shared->is_done = true;
     _exit(0);
 }
 
-static void unmap(watchdog_t *self)
-{
-    munmap(self->shared, sizeof *self->shared);
-    self->shared = NULL;
-}
+/* ---- the parent ---- */
 
-bool watchdog_start(watchdog_t *self, int64_t grace_ms, int64_t end_ms)
+static bool fork_watchdog(watchdog_t *self, const watchdog_cfg_t *cfg)
 {
     int ends[2];
-    self->shared =
-        mmap(NULL, sizeof *self->shared, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-    if (self->shared == MAP_FAILED) {
-        return false;
-    }
-    atomic_init(&self->shared->end_ms, end_ms);
-    atomic_init(&self->shared->has_fired, false);
-    atomic_init(&self->shared->wants_terminal, false);
-    if (pipe2(ends, O_CLOEXEC) != 0) {
-        unmap(self);
+    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0, ends) != 0) {
         return false;
     }
     sigset_t all;
     sigset_t old;
     sigfillset(&all);
     sigprocmask(SIG_BLOCK, &all, &old);
-    self->group = fork();
-    if (self->group == 0) {
+    self->pid = fork();
+    if (self->pid == 0) {
         close(ends[1]);
-        (void)setpgid(0, 0);
-        run_watchdog(ends[0], self->shared, grace_ms);
+        run_watchdog(cfg, self->shared, ends[0]);
     }
     int error = errno;
     sigprocmask(SIG_SETMASK, &old, NULL);
     close(ends[0]);
-    if (self->group > 0) {
-        (void)setpgid(self->group, self->group); /* both processes do this, to avoid a race */
+    self->socket = ends[1];
+    if (self->pid < 0) {
+        close(ends[1]);
+    }
+    errno = error;
+    return self->pid > 0;
+}
+
+bool watchdog_start(watchdog_t *self, const watchdog_cfg_t *cfg)
+{
+    self->shared =
+        mmap(NULL, sizeof *self->shared, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    if (self->shared == MAP_FAILED) {
+        return false;
+    }
+    atomic_init(&self->shared->end_ms, cfg->end_ms);
+    (void)signal(SIGCHLD, SIG_DFL); /* an inherited SIG_IGN would discard the statuses */
+    job_init(&self->job);
+    if (fork_watchdog(self, cfg)) {
         return true;
     }
-    close(ends[1]); /* on success this stays open until the process exits */
-    unmap(self);
+    int error = errno;
+    job_deinit(&self->job);
+    munmap(self->shared, sizeof *self->shared);
     errno = error;
     return false;
 }
 
-void watchdog_extend(watchdog_t *self, int64_t end_ms)
+void watchdog_set_deadline(watchdog_t *self, int64_t end_ms)
 {
-    atomic_store(&self->shared->end_ms, end_ms);
-}
-
-bool watchdog_has_fired(const watchdog_t *self)
-{
-    return atomic_load(&self->shared->has_fired);
-}
-
-bool watchdog_wants_terminal(const watchdog_t *self)
-{
-    return atomic_load(&self->shared->wants_terminal);
-}
-
-void watchdog_terminate(const watchdog_t *self)
-{
-    terminate(self->group);
-}
-
-/* Zombies must not count as alive, because some containers have no process that reaps them. */
-static bool is_zombie(pid_t pid)
-{
-    char path[32];
-    char line[128];
-    snprintf(path, sizeof path, "/proc/%d/stat", (int)pid);
-    FILE *file = fopen(path, "re");
-    const char *name_end = file && fgets(line, sizeof line, file) ? strrchr(line, ')') : NULL;
-    if (file) {
-        fclose(file);
+    if (atomic_exchange(&self->shared->end_ms, end_ms) > end_ms) {
+        watchdog_signal(self, 0); /* wakes it */
     }
-    return name_end && strncmp(name_end, ") Z", 3) == 0;
 }
 
-bool watchdog_has_members(const watchdog_t *self)
+void watchdog_signal(const watchdog_t *self, int number)
 {
-    DIR *processes = opendir("/proc");
-    bool has_some = false;
-    for (const struct dirent *entry; !has_some && processes && (entry = readdir(processes));) {
-        pid_t pid = (pid_t)strtol(entry->d_name, NULL, 10);
-        has_some = pid > 0 && pid != self->group && getpgid(pid) == self->group && !is_zombie(pid);
-    }
-    if (processes) {
-        closedir(processes);
-    }
-    return has_some;
+    (void)send(self->socket, &(uint8_t){(uint8_t)number}, 1, MSG_NOSIGNAL);
 }
 
-void watchdog_end(watchdog_t *self)
+bool watchdog_is_running(watchdog_t *self)
 {
-    kill(-self->group, SIGKILL);
-    waitpid(self->group, NULL, 0);
-    unmap(self);
+    /* Other children are inherited, or are orphans. */
+    for (pid_t pid; (pid = waitpid(-1, NULL, WNOHANG)) > 0;) {
+        self->pid = pid == self->pid ? 0 : self->pid;
+    }
+    if (self->pid != 0) {
+        return true;
+    }
+    self->job.command = self->shared->command;
+    return !self->shared->is_done && job_signal(&self->job, SIGKILL);
+}
+
+watchdog_result_t watchdog_end(watchdog_t *self)
+{
+    const watchdog_shared_t *shared = self->shared;
+    const char *error =
+        shared->is_done ? shared->error : "lock-guard was killed, so the command was stopped";
+    watchdog_result_t result = {.error = error[0] ? xstrdup(error) : NULL,
+                                .status = shared->status,
+                                .has_fired = shared->has_fired};
+    close(self->socket);
+    job_deinit(&self->job);
+    munmap(self->shared, sizeof *self->shared);
+    return result;
 }

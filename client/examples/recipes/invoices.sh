@@ -1,6 +1,5 @@
 #!/bin/bash
-# Issues invoice numbers while quoralctl holds a lock (docs/guides/coordination.md). To stop both, signal the script,
-# as Ctrl-C does. quoralctl forwards signals only with --stop-when-lost.
+# Issues invoice numbers while quoralctl holds a lock (docs/guides/coordination.md).
 #
 #   quoralctl lock invoices -- ./invoices.sh
 echo "token $QUORAL_LOCK_TOKEN"

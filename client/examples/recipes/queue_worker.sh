@@ -2,7 +2,7 @@
 # Claims the tasks under /queue/tasks/, and counts their words (docs/guides/coordination.md). `quoralctl lock` provides
 # the lease, and stops the script before it can expire. Use a different lock name for each worker.
 #
-#   quoralctl lock /queue/workers/one --stop-when-lost -- ./queue_worker.sh
+#   quoralctl lock /queue/workers/one -- ./queue_worker.sh
 lease=${ETCD_LOCK_KEY##*/}
 
 # Runs the transaction on stdin, and succeeds if its conditions held. Exits if the outcome is unknown.

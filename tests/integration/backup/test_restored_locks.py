@@ -184,7 +184,7 @@ def test_instances_and_shards_start_again_with_new_leases(site, directory):
 
 
 @pytest.mark.parametrize("command, message", [
-    ("--stop-when-lost -- sh -c", "^Warning: a restore has given the lock to an earlier holder"),
+    ("-- sh -c", "^Warning: a restore has given the lock to an earlier holder"),
     pytest.param("", "^Error: session expired", marks=pytest.mark.hunt)], ids=["command", "no_command"])
 def test_quoralctl_notices_that_a_restore_has_brought_back_an_earlier_holder(build, site, command, message):
     ctl = [*Ctl(build.ctl, site.member).command, "--credentials=" + site.credentials]

@@ -94,8 +94,7 @@ def command_lines():
                   "alarm list", "defrag", "check perf --load=zz", "check datascale --load=zz"):
         yield pytest.param(words.split(), None, id=words.replace(" ", "_"))
     scripts = {"exit_code": "echo $ETCD_LOCK_KEY; exit 3", "killed": "kill -9 $$",
-               "streams": "cat; echo err >&2; test $ETCD_LOCK_REV -gt 1 && echo yes",
-               "outlives_a_signal": "echo begun; kill -TERM $PPID; sleep 0.3; echo continues"}
+               "streams": "cat; echo err >&2; test $ETCD_LOCK_REV -gt 1 && echo yes"}
     for name, script in scripts.items():
         yield pytest.param(("lock", name, *SHELL, script), None, id="lock_command_" + name)
     for form in FORMATS:

@@ -154,7 +154,10 @@ def test_a_job_has_a_lease_of_30_seconds_by_default(app, flags, ttl):
 
 
 def test_a_crashed_job_is_not_retried(app):
-    assert app.run(*CRON, "sh", "-c", "kill -9 $PPID").returncode == -signal.SIGKILL
+    job = start(app, *CRON, "sh", "-c", "echo started; exec cat")
+    assert job.stdout.readline() == "started\n"
+    job.kill()
+    job.wait()
     app("lease", "revoke", "%x" % queue(app)[0]["lease"])
     assert app(*CRON, "echo", "again") == ""
 

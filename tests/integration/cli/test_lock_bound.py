@@ -1,7 +1,6 @@
-"""quoralctl lock with a command: what happens to the command when the lock is lost, mostly with --stop-when-lost."""
+"""quoralctl lock with a command: what happens to the command when the lock is lost."""
 
 import os
-import pty
 import signal
 import subprocess
 
@@ -22,7 +21,7 @@ TTLS_S = (3, 12, 48)
 
 
 def bound(ctl, name, ttl_s, *script, flags=()):
-    return [*ctl.command, "lock", "--ttl=%d" % ttl_s, "--stop-when-lost", *flags, name, "--", "sh", "-c", *script]
+    return [*ctl.command, "lock", "--ttl=%d" % ttl_s, *flags, name, "--", "sh", "-c", *script]
 
 
 def started(holder):
@@ -50,13 +49,12 @@ def test_lock_is_held_until_all_children_have_exited(client, ctl, directory):
 
 
 def test_command_is_stopped_when_its_key_is_deleted(member, ctl):
-    """The command is stopped even though its first process has exited successfully, and a restart has invalidated the
-    holder's token."""
+    """The command is stopped even though a restart has invalidated the holder's token."""
     member.wait_for_log("feature level has risen")
     for words in ("user add root:secret", "user grant-role root root", "auth enable"):
         ctl(*words.split())
     ctl.command.append("--user=root:secret")
-    holder = with_errors(*bound(ctl, "deleted", 30, "echo $ETCD_LOCK_KEY; sleep infinity &"))
+    holder = with_errors(*bound(ctl, "deleted", 30, "echo $ETCD_LOCK_KEY; exec sleep infinity"))
     key = holder.expect("^(deleted/.*)\n")[1]
     member.kill()
     member.start()
@@ -65,16 +63,61 @@ def test_command_is_stopped_when_its_key_is_deleted(member, ctl):
     assert holder.wait() != 0
 
 
-@pytest.mark.parametrize("script", ["read password </dev/tty", "(sleep 0.3; trap '' TERM; read password </dev/tty) &"],
-                         ids=["command", "child_that_ignores_sigterm"])
-def test_reading_from_the_terminal_stops_the_command(client, ctl, script):
-    ours, theirs = pty.openpty()
-    resources.defer(os.close, ours)
-    resources.defer(os.close, theirs)
-    done = subprocess.run(["setsid", "--ctty", "--wait", *bound(ctl, "terminal", 60, script)], stdin=theirs,
-                          stderr=subprocess.PIPE, text=True, timeout=support.PATIENCE_S, check=False)
-    assert done.returncode != 0 and "cannot use the terminal" in done.stderr
-    assert not client.range("terminal/", prefix=True).kvs
+def kill_later(pid):
+    resources.defer(lambda: has_exited(pid) or os.kill(pid, signal.SIGKILL))
+    return pid
+
+
+@pytest.mark.parametrize("flags", [[], ["--cron"]])
+def test_background_children_outlive_a_command_that_exits(client, ctl, flags):
+    holder = with_errors(*bound(ctl, "left", 600, "sleep 600 & echo started $!", flags=flags))
+    child = kill_later(int(started(holder)[0]))
+    assert holder.wait() == 0
+    assert support.thread_states(child) <= {"R", "S", "D"} and not has_exited(child)
+    assert all(kv.key.endswith(b".cron") for kv in client.range("left/", prefix=True).kvs)
+
+
+def test_a_loss_stops_orphans_and_other_groups_but_no_daemon_or_sidecar(ctl):
+    """Each process reports itself once it is in its group or session. A daemon does so after its parent has exited."""
+    report = "sh -c 'echo %s $$; exec sleep 600'"
+    script = "(%s &); timeout 600 %s & setsid %s & setsid -f %s; echo key $ETCD_LOCK_KEY; wait" % tuple(
+        report % name for name in ("orphan", "group", "session", "daemon"))
+    holder = with_errors("sh", "-c", report % "sidecar" + ' & exec "$@"', "sh", *bound(ctl, "tree", 15, script))
+    wait_until("all have started", lambda: holder.read().count("\n") == 6)
+    words = dict(line.split() for line in holder.text.splitlines())
+    ctl("del", words.pop("key"))
+    pids = {name: kill_later(int(pid)) for name, pid in words.items()}
+    assert holder.wait() != 0
+    assert {name for name, pid in pids.items() if not has_exited(pid)} == {"daemon", "sidecar"}
+
+
+@pytest.mark.parametrize("flags", [[], ["--cron"], ["--stop-when-lost=false"]])
+def test_a_loss_just_before_the_command_exits_is_an_error(ctl, flags):
+    done = ctl.run("lock", "--ttl=600", *flags, "late", "--", "sh", "-c", '"$@" del $ETCD_LOCK_KEY', "sh", *ctl.command)
+    assert done.returncode != 0 and "the lock's key was deleted" in done.stderr
+
+
+def test_command_is_killed_with_its_watchdog(ctl):
+    holder = with_errors(*bound(ctl, "guard", 600, "sleep 600 & echo started $$ $! $PPID; wait"))
+    command, child, watchdog = map(int, started(holder))
+    os.kill(watchdog, signal.SIGKILL)
+    assert holder.wait() == 1 and "lock-guard was killed" in holder.text
+    assert has_exited(command) and has_exited(child)
+
+
+def test_without_proc_a_command_runs_only_if_it_need_not_be_stopped(ctl):
+    unshare = ["unshare", "--map-root-user", "--pid", "--fork"]
+    if subprocess.run([*unshare, "true"], check=False).returncode != 0:
+        support.missing("cannot create a PID namespace")
+    for flags, expected in (([], (128, "")), (["--stop-when-lost=false"], (0, "ran\n"))):
+        done = subprocess.run([*unshare, *bound(ctl, "blind", 600, "echo ran", flags=flags)], capture_output=True,
+                              text=True, check=False)
+        assert (done.returncode, done.stdout) == expected
+
+
+def test_the_default_ttl_is_30_seconds(ctl):
+    script = '"$@" lease timetolive ${ETCD_LOCK_KEY##*/}'
+    assert "TTL(30s)" in ctl("lock", "default", "--", "sh", "-c", script, "sh", *ctl.command)
 
 
 def test_value_is_stored_and_the_command_gets_the_fencing_token(client, ctl):
@@ -100,7 +143,6 @@ def test_command_is_stopped_when_the_server_does_not_answer(member, ctl):
 
 
 def test_command_is_stopped_before_the_next_holder_while_quoralctl_is_suspended(client, ctl):
-    """Ctrl-Z suspends quoralctl, but does not reach the command."""
     was_told_first = False
     for ttl_s in TTLS_S:
         name = "frozen%d" % ttl_s
@@ -122,7 +164,7 @@ def test_command_is_stopped_before_the_next_holder_while_quoralctl_is_suspended(
 
 def test_command_gets_sigterm_at_once_when_quoralctl_is_killed(ctl):
     holder = with_errors(*bound(ctl, "orphan", 3600, STUBBORN))
-    resources.defer(os.killpg, os.getpgid(int(started(holder)[0])), signal.SIGKILL)
+    kill_later(int(started(holder)[0]))
     holder.process.kill()
     wait_until("the command gets SIGTERM", lambda: "told\n" in holder.read())
 
@@ -137,12 +179,13 @@ def test_command_is_killed_after_quoralctl_was_killed(ctl):
     wait_until("the command is killed", lambda: has_exited(int(words[0])))
 
 
-def test_without_the_flag_a_command_outlives_its_lease_and_quoralctl_stays_idle(client, ctl, directory):
+@pytest.mark.parametrize("code, expected", [(0, 1), (3, 3)])
+def test_a_command_may_outlive_its_lease_while_quoralctl_stays_idle(client, ctl, directory, code, expected):
     gate = os.path.join(directory, "gate")
     os.mkfifo(gate)
-    script = "echo started $ETCD_LOCK_KEY; cat %s; sleep 3; exit 3" % gate
+    script = "echo started $ETCD_LOCK_KEY; cat %s; sleep 3; echo finished; exit %d" % (gate, code)
     for ttl_s in TTLS_S:
-        holder = with_errors(*ctl.command, "lock", "--ttl=%d" % ttl_s, "lost", "--", "sh", "-c", script)
+        holder = with_errors(*bound(ctl, "lost", ttl_s, script, flags=["--stop-when-lost=false"]))
         words = started(holder)
         if words:
             break
@@ -152,5 +195,6 @@ def test_without_the_flag_a_command_outlives_its_lease_and_quoralctl_stays_idle(
         pass
     _, status, usage = os.wait4(holder.process.pid, 0)
     holder.process.returncode = os.waitstatus_to_exitcode(status)
-    assert holder.process.returncode == 3
+    assert holder.process.returncode == expected
+    assert "finished\n" in holder.read() and "Error: the lock was lost while the command was running" in holder.text
     assert usage.ru_utime + usage.ru_stime < 0.3  # CPU time: a busy loop would use up to two seconds
