@@ -43,7 +43,6 @@ typedef struct cli {
     char *native_endpoints;     /* after native_connect */
     bool native_is_learnt;      /* the members have said them */
     uint64_t native_cluster_id; /* of those members, or 0 */
-    bool native_tls_failed;     /* the members could not be asked for them, because TLS failed */
 
     credentials_file_t credentials; /* after cli_configure; empty unless --credentials is a file */
     bool has_default_endpoints;     /* neither --endpoints nor its etcdctl-style variable is set */

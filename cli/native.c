@@ -4,7 +4,6 @@
 #include <string.h>
 
 #include "base/xalloc.h"
-#include "cli/environment.h"
 #include "cli/hints.h"
 #include "cli/leader.h"
 #include "cli/login.h"
@@ -118,21 +117,13 @@ typedef struct {
     bool is_closed, tls_failed;
 } obstacles_t;
 
-/* Returns whether TLS failed, and prints why. For endpoints from the command line, wait_for_servers() has already
- * printed it. */
-static bool report_tls_failure(cli_t *cli, const grpc_client_t *grpc)
+static bool has_tls_failed(const grpc_client_t *grpc)
 {
     grpc_trouble_t trouble;
-    bool has_failed =
-        grpc_client_trouble(grpc, 0, &trouble) && strcasestr(trouble.reason, "tls") != NULL;
-    if (has_failed && environment_value(cli->env, "ENDPOINTS")[0] != '\0') {
-        diagnosis_print(cli, grpc);
-    }
-    return has_failed;
+    return grpc_client_trouble(grpc, 0, &trouble) && strcasestr(trouble.reason, "tls") != NULL;
 }
 
-/* Behind mapped ports, the port that a member reports may belong to another cluster, and so may the default port that
- * is tried if it reports none. Returns 0 if the ID is unknown. */
+/* Behind mapped ports, the port that a member reports may belong to another cluster. Returns 0 if the ID is unknown. */
 static uint64_t ask_cluster_id(grpc_client_t *grpc)
 {
     leader_state_t state = {0};
@@ -154,7 +145,7 @@ static char *learn_endpoint(cli_t *cli, const char *endpoint, obstacles_t *obsta
     *code_p = login_try(cli, grpc, ASK_MS); /* while users are enforced only they are told */
     Quoral__MemberResponse *member =
         *code_p == EXIT_DONE ? product_ask_as(grpc, ASK_MS, &obstacles->refusal) : NULL;
-    obstacles->tls_failed |= report_tls_failure(cli, grpc);
+    obstacles->tls_failed |= has_tls_failed(grpc);
     if (member && !cli->native_cluster_id) {
         cli->native_cluster_id = ask_cluster_id(grpc);
     }
@@ -178,7 +169,7 @@ char *native_learn_endpoint(cli_t *cli, const char *endpoint)
     return learn_endpoint(cli, endpoint, &(obstacles_t){0}, &code);
 }
 
-/* Those of all that say it, with commas between them. */
+/* Those of all that say it, with commas between them. If none does, *refusal_p may give the reason. */
 static char *learn_endpoints(cli_t *cli, const strings_t *endpoints, const char **refusal_p,
                              int *code_p)
 {
@@ -201,8 +192,7 @@ static char *learn_endpoints(cli_t *cli, const strings_t *endpoints, const char 
               "(--native-curve-secret-key)\n",
               cli->err);
     }
-    *refusal_p = obstacles.refusal;
-    cli->native_tls_failed = learnt.n == 0 && obstacles.tls_failed;
+    *refusal_p = !obstacles.refusal && obstacles.tls_failed ? TLS_FAILED : obstacles.refusal;
     char *list = printer_join(learnt.items, learnt.n, ",");
     strings_deinit(&learnt);
     return list;
@@ -230,10 +220,8 @@ static char *find_endpoints(cli_t *cli, int *code_p)
         !flags_changed(&cli->flags, "endpoints")) {
         return xstrdup(given);
     }
-    /* The variable may be meant for other commands, and for etcd. */
-    bool is_variable = environment_value(cli->env, "ENDPOINTS")[0] != '\0';
     const strings_t *endpoints = flags_strings(&cli->flags, "endpoints");
-    *code_p = is_variable ? EXIT_DONE : wait_for_servers(cli, endpoints);
+    *code_p = wait_for_servers(cli, endpoints);
     if (*code_p != EXIT_DONE) {
         return NULL;
     }
@@ -247,17 +235,9 @@ static char *find_endpoints(cli_t *cli, int *code_p)
     if (*code_p != EXIT_DONE) {
         return NULL;
     }
-    if (is_variable && !cli->credentials.user) {
-        fprintf(cli->err,
-                "Warning: no member at the endpoints from the environment reported a ZeroMQ port; "
-                "trying %s\n",
-                given);
-        return xstrdup(given);
-    }
     const char *no_port = "no member at --endpoints reported a ZeroMQ port; pass the ZeroMQ "
                           "addresses with --native-endpoints";
-    const char *cause = refusal ? refusal : cli->native_tls_failed ? TLS_FAILED : no_port;
-    *code_p = cli_fail(cli, EXIT_BAD_CONNECTION, "%s", cause);
+    *code_p = cli_fail(cli, EXIT_BAD_CONNECTION, "%s", refusal ? refusal : no_port);
     return NULL;
 }
 
@@ -272,9 +252,6 @@ static void on_log(void *arg, const char *line)
     const cli_t *cli = arg;
     fprintf(cli->err, "%s\n", line);
     hint_login_if_needed(cli->err, line);
-    if (cli->native_tls_failed && strstr(line, "not connected") != NULL) {
-        fprintf(cli->err, "Warning: that address is only a fallback, because %s\n", TLS_FAILED);
-    }
 }
 
 static void on_warning(void *arg, const char *line)
@@ -282,13 +259,6 @@ static void on_warning(void *arg, const char *line)
     if (strstr(line, CLIENT_POOL_ADDRESS_HINT)) {
         on_log(arg, line);
     }
-}
-
-const char *native_result_text(const cli_t *cli, const quoral_result_t *result)
-{
-    const char *text = quoral_result_text(result);
-    bool is_unreachable = strstr(text, "no member could be reached") != NULL;
-    return cli->native_tls_failed && is_unreachable ? TLS_FAILED : text;
 }
 
 /* --user. What goes on without a member logs in when there is one. 0 or an exit code. */
@@ -312,7 +282,7 @@ static int log_in(cli_t *cli, quoral_client_t *client, native_talk_t talk)
         if (code == QUORAL_DEADLINE_EXCEEDED) {
             diagnosis_print_native(cli, cli->native_endpoints);
         }
-        exit_code = cli_fail(cli, EXIT_BAD_CONNECTION, "%s", native_result_text(cli, result));
+        exit_code = cli_fail(cli, EXIT_BAD_CONNECTION, "%s", quoral_result_text(result));
     }
     quoral_result_destroy(&result);
     return exit_code;

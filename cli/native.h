@@ -20,10 +20,6 @@ typedef enum {
 quoral_result_t *native_get(cli_t *cli, quoral_client_t *client, const char *key,
                             const quoral_get_options_t *options);
 
-/* Returns the error of a failed request. If the default address was tried only because TLS failed at the user's
- * endpoints, and it is unreachable too, the error is the TLS failure. */
-const char *native_result_text(const cli_t *cli, const quoral_result_t *result);
-
 /* Asks the member at a client endpoint for its ZeroMQ endpoint. Returns NULL, or a text that the caller frees. */
 char *native_learn_endpoint(cli_t *cli, const char *endpoint);
 

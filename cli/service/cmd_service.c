@@ -27,7 +27,7 @@ int service_check_name(cli_t *cli, const char *what, const char *name)
 int service_fail_with(cli_t *cli, quoral_result_t *result)
 {
     int code = cli_fail(
-        cli, EXIT_ERROR, "%s%s", native_result_text(cli, result),
+        cli, EXIT_ERROR, "%s%s", quoral_result_text(result),
         quoral_result_may_have_happened(result) ? " (the change may still have been applied)" : "");
     quoral_result_destroy(&result);
     return code;

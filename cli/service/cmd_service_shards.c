@@ -119,7 +119,7 @@ static int show(cli_t *cli, quoral_client_t *client, const char *service)
     uint32_t count = read_count(result, prefix);
     int code = EXIT_DONE;
     if (!quoral_result_is_ok(result)) {
-        code = cli_fail(cli, EXIT_ERROR, "%s", native_result_text(cli, result));
+        code = cli_fail(cli, EXIT_ERROR, "%s", quoral_result_text(result));
     } else if (count == 0) {
         code = cli_fail(cli, EXIT_ERROR, "%s has no shards", service);
     } else {

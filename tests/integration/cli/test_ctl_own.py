@@ -345,19 +345,6 @@ def test_service_commands_use_endpoints_from_the_environment(quoralctl, member, 
                      out="web\n")
 
 
-@pytest.mark.parametrize("endpoint", ["127.0.0.1:2379", "https://127.0.0.1:2379"], ids=["plain", "tls"])
-def test_service_commands_fall_back_to_the_default_port(build, endpoint):
-    """ETCDCTL_ENDPOINTS may point to an etcd. The command gets an empty network, where the default ports are unused."""
-    unshare = ("unshare", "--net", "--map-root-user", "sh", "-c", 'ip link set lo up && exec "$0" "$@"')
-    if subprocess.run([*unshare, "true"], check=False).returncode != 0:
-        support.missing("cannot create a network namespace")
-    expected = ("Warning: no member at the endpoints from the environment reported a ZeroMQ port; "
-                "trying 127.0.0.1:2381\nWarning: 127.0.0.1:2381: connection refused\n")
-    printed = Quoralctl(*unshare, build.ctl).times_out("service", "list", variables={"ETCDCTL_ENDPOINTS": endpoint},
-                                                       err=expected)
-    assert printed.startswith(expected)
-
-
 def test_keep_alive_warns_that_an_unconfirmed_lease_may_still_exist(quoralctl, new_cluster):
     member = new_cluster(size=1).members[0]
     lease = quoralctl.expect("--endpoints", member.target, "lease", "grant", "8").split()[1]

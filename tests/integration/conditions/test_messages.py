@@ -90,19 +90,22 @@ def test_a_service_command_ends_with_the_tls_failure(build, secured):
     assert done.stderr.splitlines()[-1].startswith("Error: the TLS handshake with the members failed")
 
 
-def test_endpoints_from_the_environment_fall_back_after_a_tls_failure(network, build, new_cluster, new_member):
-    """The variable may be meant for another cluster, so the default ZeroMQ port is still tried."""
+def test_service_commands_stay_away_from_the_local_cluster_if_the_named_one_fails(network, build, new_cluster,
+                                                                                  new_member):
     other = new_cluster(secured=["/services/"], size=1)
+    local = Client(new_member("--listen-native-urls=tcp://127.0.0.1:2381"))
+    local.put("/services/resize/a", '{"address": "tcp://w:1"}')
     os.environ["ETCDCTL_ENDPOINTS"] = other.members[0].url
     done = list_without_certificate(build, other)
-    assert done.returncode == 1
+    assert done.returncode == 2
     assert done.stderr.splitlines()[-1].startswith("Error: the TLS handshake with the members failed")
-    watch = support.spawn([build.ctl, "service", "watch", "resize"], stderr=subprocess.PIPE, text=True)
-    with watch.stderr:
-        assert any("only a fallback, because the TLS handshake" in line for line in watch.stderr)
-        watch.kill()
-    new_member("--listen-native-urls=tcp://127.0.0.1:2381")
-    assert list_without_certificate(build, other, "--command-timeout=%ds" % support.PATIENCE_S).returncode == 0
+    other.members[0].kill()
+    deregister = [build.ctl, "service", "deregister", "resize", "a"]
+    assert subprocess.run([*deregister, "--command-timeout=1s"], check=False).returncode == 2
+    assert local.range("/services/resize/a").kvs
+    os.environ["QUORAL_NATIVE_ENDPOINTS"] = "127.0.0.1:2381"
+    subprocess.run([*deregister, "--command-timeout=%ds" % support.PATIENCE_S], check=True)
+    assert not local.range("/services/resize/a").kvs
 
 
 def run_ctl(build, *words):
