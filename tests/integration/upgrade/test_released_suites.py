@@ -104,6 +104,12 @@ LEFT_OUT = [
     "closed_objects_stay_closed", "asyncio_requests_cancellation_and_close",
     # A cache that has not loaded now raises, so this test would wait for its callback's result.
     "a_callback_does_not_wait",
+    # A command under `lock` now shares its caller's process group, which the first test kills. It may use the terminal,
+    # on which the second would wait, and it is stopped by default, so the third could block on its FIFO.
+    "command_gets_sigterm_at_once_when_quoralctl_is_killed", "reading_from_the_terminal_stops_the_command",
+    "without_the_flag_a_command_outlives_its_lease",
+    # `service` commands now fail if the endpoints in the environment do. This test would try ever longer timeouts.
+    "service_commands_fall_back_to_the_default_port",
 ]
 
 REOPENED = "An inherited client now opens its own connections in a forked child, instead of raising."
@@ -175,6 +181,10 @@ DIFFERENCES = [
      "A secured worker now stops such a program, unless QUORAL_ALLOW_OPEN_PROGRAM is true."),
     (["0.19.4", "0.20.0", "0.24.0"], "integration/cli/test_ctl_history.py",
      ["test_undo_reports_when_there_is_nothing_to_revert", "test_oversized_undo_explains_its_limit"], BARE_PREFIX),
+    (["0.19.4", "0.24.0"], "integration/cli/test_lock_bound.py", ["test_command_is_stopped_when_its_key_is_deleted"],
+     "`lock` now returns when its command exits, and leaves background children alone."),
+    (["0.21.0", "0.22.0", "0.23.0", "0.24.0"], "integration/cli/test_everyday_commands.py",
+     ["test_a_crashed_job_is_not_retried"], "It kills the command's parent, which is now the watchdog."),
     (["0.19.4", "0.20.0"], "integration/cli/test_ctl_own.py", ["test_service_commands_explain_remapped_ports_once"],
      "Only standard error differs: it also names the member's loopback default as a possible cause."),
     (["0.23.0", "0.24.0"], "integration/cli/test_everyday_commands.py",
