@@ -1,6 +1,7 @@
 #include "actors/support/auth/attempts.h"
 
 #include <arpa/inet.h>
+#include <assert.h>
 #include <stdlib.h>
 
 #include "base/containers/table.h"
@@ -10,8 +11,7 @@
 /* The tables store no keys. Users or addresses that hash to the same slot share a counter. */
 enum { SLOTS = 4096 };
 
-/* The limits of a leaky bucket that holds `capacity` attempts and leaks one every `leak_us`. A bucket's whole state is
- * the time at which it will be empty. */
+/* The limits of a leaky bucket that holds `capacity` failures and leaks one every `leak_us`. */
 typedef struct {
     uint64_t capacity, leak_us;
 } login_limit_t;
@@ -19,9 +19,14 @@ typedef struct {
 static const login_limit_t for_user = {LIMIT_LOGINS_OF_USER, LIMIT_LOGIN_OF_USER_US};
 static const login_limit_t for_address = {LIMIT_LOGINS_OF_ADDRESS, LIMIT_LOGIN_OF_ADDRESS_US};
 
+typedef struct {
+    uint64_t empty_us; /* when its failures will have leaked */
+    uint64_t pending;
+} login_bucket_t;
+
 struct attempts {
     uint64_t secret;
-    uint64_t users[SLOTS], addresses[SLOTS];
+    login_bucket_t users[SLOTS], addresses[SLOTS];
 };
 
 attempts_t *attempts_new(uint64_t secret)
@@ -54,42 +59,59 @@ static uint64_t hash_address(const attempts_t *self, slice_t address)
     return hash_u64(hash_slice(address) ^ self->secret);
 }
 
-static uint64_t *address_bucket(attempts_t *self, slice_t address)
+static login_bucket_t *address_bucket(attempts_t *self, slice_t address)
 {
     return &self->addresses[hash_address(self, address) % SLOTS];
 }
 
-static uint64_t *user_bucket(attempts_t *self, slice_t user, slice_t address)
+static login_bucket_t *user_bucket(attempts_t *self, slice_t user, slice_t address)
 {
     uint64_t hash = hash_address(self, address);
     return &self->users[hash_u64(hash_slice(user) ^ hash) % SLOTS];
 }
 
-static bool has_capacity(const login_limit_t *limit, uint64_t empty_us, uint64_t now_us)
+static attempt_verdict_t check(const login_limit_t *limit, const login_bucket_t *bucket,
+                               uint64_t now_us)
 {
-    return empty_us <= now_us + (limit->capacity - 1) * limit->leak_us;
-}
-
-static void add(const login_limit_t *limit, uint64_t *empty_us, uint64_t now_us)
-{
-    *empty_us = (*empty_us > now_us ? *empty_us : now_us) + limit->leak_us;
-}
-
-bool attempts_take(attempts_t *self, slice_t user, slice_t address, uint64_t now_us)
-{
-    uint64_t *of_user = user_bucket(self, user, address);
-    uint64_t *of_address = address_bucket(self, address);
-    if (!has_capacity(&for_user, *of_user, now_us) ||
-        !has_capacity(&for_address, *of_address, now_us)) {
-        return false;
+    uint64_t level_us = bucket->empty_us > now_us ? bucket->empty_us - now_us : 0;
+    uint64_t level_max_us = (limit->capacity - 1) * limit->leak_us;
+    if (level_us > level_max_us) {
+        return ATTEMPT_REFUSED;
     }
-    add(&for_user, of_user, now_us);
-    add(&for_address, of_address, now_us);
-    return true;
+    return level_us + bucket->pending * limit->leak_us > level_max_us ? ATTEMPT_MUST_WAIT
+                                                                      : ATTEMPT_ALLOWED;
 }
 
-void attempts_return(attempts_t *self, slice_t user, slice_t address)
+attempt_verdict_t attempts_check(attempts_t *self, slice_t user, slice_t address, uint64_t now_us)
 {
-    *user_bucket(self, user, address) -= for_user.leak_us;
-    *address_bucket(self, address) -= for_address.leak_us;
+    attempt_verdict_t of_user = check(&for_user, user_bucket(self, user, address), now_us);
+    attempt_verdict_t of_address = check(&for_address, address_bucket(self, address), now_us);
+    return of_user > of_address ? of_user : of_address;
+}
+
+void attempts_begin(attempts_t *self, slice_t user, slice_t address)
+{
+    user_bucket(self, user, address)->pending++;
+    address_bucket(self, address)->pending++;
+}
+
+void attempts_end(attempts_t *self, slice_t user, slice_t address)
+{
+    login_bucket_t *of_user = user_bucket(self, user, address);
+    login_bucket_t *of_address = address_bucket(self, address);
+    assert(of_user->pending > 0);
+    assert(of_address->pending > 0);
+    of_user->pending--;
+    of_address->pending--;
+}
+
+static void add_failure(const login_limit_t *limit, login_bucket_t *bucket, uint64_t now_us)
+{
+    bucket->empty_us = (bucket->empty_us > now_us ? bucket->empty_us : now_us) + limit->leak_us;
+}
+
+void attempts_count_failure(attempts_t *self, slice_t user, slice_t address, uint64_t now_us)
+{
+    add_failure(&for_user, user_bucket(self, user, address), now_us);
+    add_failure(&for_address, address_bucket(self, address), now_us);
 }

@@ -12,7 +12,16 @@ typedef struct attempts attempts_t;
 attempts_t *attempts_new(uint64_t secret);
 void attempts_destroy(attempts_t **self_p);
 
-/* Counts an attempt. Returns false, without counting it, if a limit has been reached. */
-bool attempts_take(attempts_t *self, slice_t user, slice_t address, uint64_t now_us);
-/* Refunds an attempt that attempts_take has counted, for example because the password was correct. */
-void attempts_return(attempts_t *self, slice_t user, slice_t address);
+/* From the mildest to the strictest. */
+typedef enum {
+    ATTEMPT_ALLOWED,   /* within the limits, even if all pending attempts fail */
+    ATTEMPT_MUST_WAIT, /* the pending attempts decide whether it is within the limits */
+    ATTEMPT_REFUSED    /* failures have reached a limit */
+} attempt_verdict_t;
+
+/* Returns the verdict for one more attempt, and counts nothing. */
+attempt_verdict_t attempts_check(attempts_t *self, slice_t user, slice_t address, uint64_t now_us);
+/* An attempt is pending between these two calls. */
+void attempts_begin(attempts_t *self, slice_t user, slice_t address);
+void attempts_end(attempts_t *self, slice_t user, slice_t address);
+void attempts_count_failure(attempts_t *self, slice_t user, slice_t address, uint64_t now_us);

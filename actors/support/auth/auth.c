@@ -1,5 +1,14 @@
 /* Each step runs bcrypt at most once, so that responses are sent between the runs. A password that is in the cache of
- * verified passwords skips the queue. */
+ * verified passwords skips the queue.
+ *
+ * Only wrong passwords count toward the login limits. A miss in the cache also tells a client that its guess is wrong,
+ * so these rules keep guessing within the limits:
+ *
+ * 1. A new login is looked up in the cache only if it is within the limits even if all queued logins fail. Any other
+ *    login is deferred: it waits in the queue, and its password is not looked at before its turn.
+ * 2. A login that has missed the cache is verified even after its deadline, so that a wrong password is counted.
+ * 3. If the queue is full, a miss cannot be verified. Such misses have limits of their own, which stop further lookups
+ *    while the queue is full. */
 #include "actors/support/auth/auth.h"
 
 #include <assert.h>
@@ -13,15 +22,24 @@
 #include "base/xalloc.h"
 #include "messages/limits.h"
 
+/* Deferred logins have as many places as the other requests, so that one address cannot displace those. */
+enum { QUEUE_SIZE = 2 * LIMIT_LOGINS_WAITING };
+
+typedef struct {
+    msg_t *request;
+    bool is_deferred; /* rule 1 */
+} auth_job_t;
+
 struct auth {
     auth_cfg_t cfg;
     metrics_t *metrics;
     secret_t *entropy; /* the seed, followed by a counter */
     uint8_t *seed;
     attempts_t *attempts;
+    attempts_t *unverified; /* rule 3 */
     password_cache_t *password_cache;
-    msg_t *waiting[LIMIT_LOGINS_WAITING]; /* a ring buffer */
-    size_t first, count;
+    auth_job_t queue[QUEUE_SIZE]; /* a ring buffer */
+    size_t first, count, deferred_count;
     char dummy_hash[PASSWORD_HASH_SIZE]; /* dummy hash for logins of unknown users */
     uint64_t now_us;
 };
@@ -75,15 +93,44 @@ auth_t *auth_new(const auth_cfg_t *cfg, metrics_t *metrics)
     next_random(self, random);
     memcpy(&secret, random, sizeof secret);
     self->attempts = attempts_new(secret);
+    self->unverified = attempts_new(secret);
     return self;
 }
 
-static msg_t *dequeue(auth_t *self)
+static bool has_place(const auth_t *self, bool is_deferred)
 {
-    msg_t *msg = self->waiting[self->first];
-    self->first = (self->first + 1) % LIMIT_LOGINS_WAITING;
+    size_t used = is_deferred ? self->deferred_count : self->count - self->deferred_count;
+    return used < LIMIT_LOGINS_WAITING;
+}
+
+/* Takes the contents of `msg`. */
+static void enqueue(auth_t *self, msg_t *msg, bool is_deferred)
+{
+    assert(self->count < QUEUE_SIZE);
+    msg_auth_ask_t *ask = &msg->u.auth_ask;
+    if (ask->op == AUTH_OP_CHECK) {
+        attempts_begin(self->attempts, bytes_slice(ask->user), bytes_slice(ask->address));
+    }
+    self->queue[(self->first + self->count++) % QUEUE_SIZE] =
+        (auth_job_t){xmemdup(msg, sizeof *msg), is_deferred};
+    self->deferred_count += is_deferred;
+    ask->password = NULL;
+    ask->user = NULL;
+    ask->hash = NULL;
+    ask->address = NULL;
+}
+
+static auth_job_t dequeue(auth_t *self)
+{
+    auth_job_t job = self->queue[self->first];
+    self->first = (self->first + 1) % QUEUE_SIZE;
     self->count--;
-    return msg;
+    self->deferred_count -= job.is_deferred;
+    const msg_auth_ask_t *ask = &job.request->u.auth_ask;
+    if (ask->op == AUTH_OP_CHECK) {
+        attempts_end(self->attempts, bytes_slice(ask->user), bytes_slice(ask->address));
+    }
+    return job;
 }
 
 static void destroy(void **self_p)
@@ -94,11 +141,12 @@ static void destroy(void **self_p)
         return;
     }
     while (self->count) {
-        msg_t *msg = dequeue(self);
-        msg_free(&msg);
+        auth_job_t job = dequeue(self);
+        msg_free(&job.request);
     }
     password_cache_destroy(&self->password_cache);
     attempts_destroy(&self->attempts);
+    attempts_destroy(&self->unverified);
     secret_free(&self->entropy);
     jwt_key_unref(&self->cfg.key);
     free(self);
@@ -129,10 +177,30 @@ static bytes_t *make_token(const auth_t *self, const msg_auth_ask_t *ask)
 static void accept_login(auth_t *self, const msg_t *request, outbox_t *out)
 {
     const msg_auth_ask_t *ask = &request->u.auth_ask;
-    attempts_return(self->attempts, bytes_slice(ask->user), bytes_slice(ask->address));
     metrics_add(self->metrics, METRIC_LOGINS, 1);
     bytes_t *token = self->cfg.key ? make_token(self, ask) : random_letters(self);
     answer(request, token ? API_NONE : API_TOKEN_UNSIGNED, token, out);
+}
+
+static void refuse_login(auth_t *self, const msg_t *request, outbox_t *out)
+{
+    metrics_add(self->metrics, METRIC_LOGINS_REFUSED, 1);
+    answer(request, API_TOO_MANY_LOGINS, NULL, out);
+}
+
+/* ---- checks that need no bcrypt ---- */
+
+static attempt_verdict_t check_limits(const auth_t *self, attempts_t *attempts,
+                                      const msg_auth_ask_t *ask)
+{
+    return attempts_check(attempts, bytes_slice(ask->user), bytes_slice(ask->address),
+                          self->now_us);
+}
+
+static bool is_cached(const auth_t *self, const msg_auth_ask_t *ask)
+{
+    return ask->hash && password_cache_has(self->password_cache, secret_slice(ask->password),
+                                           bytes_slice(ask->hash));
 }
 
 /* ---- queued requests ---- */
@@ -179,6 +247,8 @@ static void verify_password(auth_t *self, const msg_t *request, outbox_t *out)
         password_cache_add(self->password_cache, password, bytes_slice(ask->hash));
         accept_login(self, request, out);
     } else {
+        attempts_count_failure(self->attempts, bytes_slice(ask->user), bytes_slice(ask->address),
+                               self->now_us);
         metrics_add(self->metrics, METRIC_LOGINS_FAILED, 1);
         log_failure(ask, out);
         answer(request, API_AUTH_FAILED, NULL, out);
@@ -187,50 +257,67 @@ static void verify_password(auth_t *self, const msg_t *request, outbox_t *out)
 
 static void process_next(auth_t *self, outbox_t *out)
 {
-    msg_t *request = dequeue(self);
-    if (request->u.auth_ask.due_us <= self->now_us) {
-        answer(request, API_TIMEOUT, NULL, out); /* the client has stopped waiting */
-    } else if (request->u.auth_ask.op == AUTH_OP_HASH) {
-        hash_new_password(self, request, out);
+    auth_job_t job = dequeue(self);
+    const msg_auth_ask_t *ask = &job.request->u.auth_ask;
+    bool has_missed_cache = ask->op == AUTH_OP_CHECK && !job.is_deferred;
+    if (ask->due_us <= self->now_us && !has_missed_cache) { /* rule 2 */
+        answer(job.request, API_TIMEOUT, NULL, out);
+    } else if (ask->op == AUTH_OP_HASH) {
+        hash_new_password(self, job.request, out);
+    } else if (check_limits(self, self->attempts, ask) == ATTEMPT_REFUSED) {
+        refuse_login(self, job.request, out);
+    } else if (is_cached(self, ask)) {
+        accept_login(self, job.request, out);
     } else {
-        verify_password(self, request, out);
+        verify_password(self, job.request, out);
     }
-    msg_free(&request);
+    msg_free(&job.request);
 }
 
 /* ---- messages ---- */
 
-static bool admit_attempt(auth_t *self, const msg_auth_ask_t *ask)
+static void enqueue_or_refuse(auth_t *self, msg_t *msg, bool is_deferred, outbox_t *out)
 {
-    bool may = attempts_take(self->attempts, bytes_slice(ask->user), bytes_slice(ask->address),
-                             self->now_us);
-    metrics_add(self->metrics, METRIC_LOGINS_REFUSED, !may);
-    return may;
+    if (has_place(self, is_deferred)) {
+        enqueue(self, msg, is_deferred);
+    } else {
+        answer(msg, API_TOO_MANY_REQUESTS, NULL, out);
+    }
 }
 
-/* A cached password is accepted even if the queue is full. */
+/* Rule 3: a cached password is accepted even if the queue is full. */
+static void on_login_at_full_queue(auth_t *self, const msg_t *msg, outbox_t *out)
+{
+    const msg_auth_ask_t *ask = &msg->u.auth_ask;
+    if (check_limits(self, self->unverified, ask) == ATTEMPT_ALLOWED) {
+        if (is_cached(self, ask)) {
+            accept_login(self, msg, out);
+            return;
+        }
+        attempts_count_failure(self->unverified, bytes_slice(ask->user), bytes_slice(ask->address),
+                               self->now_us);
+    }
+    answer(msg, API_TOO_MANY_REQUESTS, NULL, out);
+}
+
 static void on_request(auth_t *self, msg_t *msg, outbox_t *out)
 {
-    msg_auth_ask_t *ask = &msg->u.auth_ask;
-    bool is_login = ask->op == AUTH_OP_CHECK;
-    if (is_login && !admit_attempt(self, ask)) {
-        answer(msg, API_TOO_MANY_LOGINS, NULL, out);
-    } else if (is_login && ask->hash &&
-               password_cache_has(self->password_cache, secret_slice(ask->password),
-                                  bytes_slice(ask->hash))) {
+    const msg_auth_ask_t *ask = &msg->u.auth_ask;
+    if (ask->op == AUTH_OP_HASH) {
+        enqueue_or_refuse(self, msg, false, out);
+        return;
+    }
+    attempt_verdict_t verdict = check_limits(self, self->attempts, ask);
+    if (verdict == ATTEMPT_REFUSED) {
+        refuse_login(self, msg, out);
+    } else if (verdict == ATTEMPT_MUST_WAIT) {
+        enqueue_or_refuse(self, msg, true, out);
+    } else if (!has_place(self, false)) {
+        on_login_at_full_queue(self, msg, out);
+    } else if (is_cached(self, ask)) {
         accept_login(self, msg, out);
-    } else if (self->count == LIMIT_LOGINS_WAITING) {
-        if (is_login) { /* the password was never verified */
-            attempts_return(self->attempts, bytes_slice(ask->user), bytes_slice(ask->address));
-        }
-        answer(msg, API_TOO_MANY_REQUESTS, NULL, out);
     } else {
-        msg_t *kept = xmemdup(msg, sizeof *msg);
-        ask->password = NULL;
-        ask->user = NULL;
-        ask->hash = NULL;
-        ask->address = NULL;
-        self->waiting[(self->first + self->count++) % LIMIT_LOGINS_WAITING] = kept;
+        enqueue(self, msg, false);
     }
 }
 

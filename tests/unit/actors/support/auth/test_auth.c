@@ -1,10 +1,12 @@
 /* The auth actor, its password hashes and its login limits. */
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "actors/support/auth/attempts.h"
 #include "actors/support/auth/auth.h"
 #include "actors/support/auth/password.h"
 #include "base/memory/secret.h"
+#include "base/prng.h"
 #include "messages/limits.h"
 #include "tests/support/core_test.h"
 #include "tests/support/test.h"
@@ -60,18 +62,27 @@ TEST(a_new_hash_has_etcds_format)
 
 /* ---- attempts ---- */
 
+static bool try_and_fail(attempts_t *attempts, slice_t user, slice_t address, uint64_t now_us)
+{
+    bool is_allowed = attempts_check(attempts, user, address, now_us) == ATTEMPT_ALLOWED;
+    if (is_allowed) {
+        attempts_count_failure(attempts, user, address, now_us);
+    }
+    return is_allowed;
+}
+
 TEST(failed_logins_are_limited_without_locking_out_other_addresses)
 {
     attempts_t *attempts = attempts_new(5);
     uint64_t now_us = 1000000000;
     slice_t user = slice_str("root"), there = slice_str("10.0.0.1"), here = slice_str("10.0.0.2");
     for (int i = 0; i < LIMIT_LOGINS_OF_USER; i++) {
-        assert_true(attempts_take(attempts, user, there, now_us));
+        assert_true(try_and_fail(attempts, user, there, now_us));
     }
-    assert_false(attempts_take(attempts, user, there, now_us));
-    assert_true(attempts_take(attempts, user, here, now_us));
-    assert_true(attempts_take(attempts, user, there, now_us + LIMIT_LOGIN_OF_USER_US));
-    assert_false(attempts_take(attempts, user, there, now_us + LIMIT_LOGIN_OF_USER_US));
+    assert_false(try_and_fail(attempts, user, there, now_us));
+    assert_true(try_and_fail(attempts, user, here, now_us));
+    assert_true(try_and_fail(attempts, user, there, now_us + LIMIT_LOGIN_OF_USER_US));
+    assert_false(try_and_fail(attempts, user, there, now_us + LIMIT_LOGIN_OF_USER_US));
     attempts_destroy(&attempts);
 }
 
@@ -80,7 +91,7 @@ TEST(an_address_has_a_limit_for_all_users)
     attempts_t *attempts = attempts_new(5);
     int taken = 0;
     for (int i = 0; i < 1000; i++) {
-        taken += attempts_take(attempts, slice(&i, sizeof i), slice_str("10.0.0.1"), 1000000000);
+        taken += try_and_fail(attempts, slice(&i, sizeof i), slice_str("10.0.0.1"), 1000000000);
     }
     assert_int_equal(taken, LIMIT_LOGINS_OF_ADDRESS);
     attempts_destroy(&attempts);
@@ -92,12 +103,12 @@ TEST(the_addresses_of_an_ipv6_network_share_a_limit)
     const char *there[] = {"[2001:db8::1]", "[2001:db8::2:3:4:5]", "2001:db8:0:0:ffff::"};
     slice_t user = slice_str("root");
     for (int i = 0; i < LIMIT_LOGINS_OF_USER; i++) {
-        assert_true(attempts_take(attempts, user, slice_str(there[i % 3]), 1000000000));
+        assert_true(try_and_fail(attempts, user, slice_str(there[i % 3]), 1000000000));
     }
-    assert_false(attempts_take(attempts, user, slice_str("[2001:db8::6]"), 1000000000));
+    assert_false(try_and_fail(attempts, user, slice_str("[2001:db8::6]"), 1000000000));
     const char *elsewhere[] = {"[2001:db8:0:1::1]", "[::ffff:10.0.0.1]", "[::ffff:10.0.0.2]", "@"};
     for (int i = 0; i < 4 * LIMIT_LOGINS_OF_USER; i++) {
-        assert_true(attempts_take(attempts, user, slice_str(elsewhere[i % 4]), 1000000000));
+        assert_true(try_and_fail(attempts, user, slice_str(elsewhere[i % 4]), 1000000000));
     }
     attempts_destroy(&attempts);
 }
@@ -108,6 +119,7 @@ typedef struct {
     metrics_t metrics;
     core_test_t test;
     uint64_t asked;
+    char user[16];
 } rig_t;
 
 static int set_up(void **state)
@@ -116,6 +128,7 @@ static int set_up(void **state)
     auth_cfg_t cfg = {.bcrypt_cost = COST, .seed = seed};
     self->test = core_test_new(ACTOR_AUTH, &auth_ops, auth_new(&cfg, &self->metrics));
     self->test.now_us = 1000000;
+    strcpy(self->user, "alice");
     *state = self;
     return 0;
 }
@@ -135,7 +148,7 @@ static void ask(rig_t *self, auth_op_t op, const char *password, const bytes_t *
                                        .op = op,
                                        .due_us = self->test.now_us + 1000,
                                        .password = secret_new(slice_str(password)),
-                                       .user = bytes_new("alice", 5),
+                                       .user = bytes_new(self->user, strlen(self->user)),
                                        .hash = bytes_ref(hash)};
     core_test_send(&self->test, ACTOR_GRPC_GATEWAY, &msg);
 }
@@ -157,6 +170,53 @@ static bytes_t *hash_of(rig_t *self, const char *password)
     ask(self, AUTH_OP_HASH, password, NULL);
     core_test_flush(&self->test);
     assert_int_equal(answer(self, &hash), API_NONE);
+    return hash;
+}
+
+typedef struct {
+    int accepted, wrong, refused, overloaded, expired;
+} outcomes_t;
+
+static void take_answers(rig_t *self, outcomes_t *outcomes)
+{
+    actor_id_t to;
+    for (msg_t *msg; (msg = core_test_take(&self->test, &to)); msg_free(&msg)) {
+        api_error_t error = msg->u.auth_answer.error;
+        outcomes->accepted += error == API_NONE;
+        outcomes->wrong += error == API_AUTH_FAILED;
+        outcomes->refused += error == API_TOO_MANY_LOGINS;
+        outcomes->overloaded += error == API_TOO_MANY_REQUESTS;
+        outcomes->expired += error == API_TIMEOUT;
+    }
+    while (outbox_next_line(self->test.outbox)) {
+    }
+}
+
+/* Sends logins without giving the actor time to verify them. */
+static void log_in(rig_t *self, int count, const char *password, const bytes_t *hash,
+                   outcomes_t *outcomes)
+{
+    for (int i = 0; i < count; i++) {
+        ask(self, AUTH_OP_CHECK, password, hash);
+        take_answers(self, outcomes);
+    }
+}
+
+static void finish_queue(rig_t *self, outcomes_t *outcomes)
+{
+    while (auth_ops.deadline(self->test.core) != DEADLINE_NONE) {
+        core_test_flush(&self->test);
+        take_answers(self, outcomes);
+    }
+}
+
+static bytes_t *cached_hash_of(rig_t *self, const char *password)
+{
+    bytes_t *hash = hash_of(self, password);
+    outcomes_t outcomes = {0};
+    log_in(self, 1, password, hash, &outcomes);
+    finish_queue(self, &outcomes);
+    assert_int_equal(outcomes.accepted, 1);
     return hash;
 }
 
@@ -228,25 +288,106 @@ TEST(too_many_wrong_passwords_are_refused_even_if_one_is_right)
     bytes_unref(&hash);
 }
 
-TEST(a_cached_password_skips_the_queue)
+TEST(simultaneous_correct_logins_wait_in_a_bounded_queue)
 {
     rig_t *self = *state;
-    bytes_t *hash = hash_of(self, "secret"), *text = NULL;
-    ask(self, AUTH_OP_CHECK, "secret", hash);
-    core_test_flush(&self->test);
-    assert_int_equal(answer(self, &text), API_NONE);
-    bytes_unref(&text);
+    bytes_t *hash = hash_of(self, "secret");
+    outcomes_t outcomes = {0};
+    log_in(self, LIMIT_LOGINS_OF_USER + LIMIT_LOGINS_WAITING + 3, "secret", hash, &outcomes);
+    assert_int_equal(outcomes.refused, 0);
+    assert_int_equal(outcomes.overloaded, 3);
+    strcpy(self->user, "bob"); /* the logins that wait leave room for other requests */
+    ask(self, AUTH_OP_HASH, "other", NULL);
+    finish_queue(self, &outcomes);
+    assert_int_equal(outcomes.accepted, LIMIT_LOGINS_OF_USER + LIMIT_LOGINS_WAITING + 1);
+    bytes_unref(&hash);
+}
+
+TEST(many_users_of_one_address_can_log_in_at_once_after_some_mistakes)
+{
+    rig_t *self = *state;
+    bytes_t *hash = hash_of(self, "secret");
+    outcomes_t outcomes = {0};
+    log_in(self, LIMIT_LOGINS_OF_USER - 1, "typo", hash, &outcomes);
+    log_in(self, 20, "secret", hash, &outcomes);
+    for (int i = 0; i < 2 * LIMIT_LOGINS_OF_ADDRESS; i++) {
+        snprintf(self->user, sizeof self->user, "user%d", i);
+        log_in(self, 1, "secret", hash, &outcomes);
+    }
+    finish_queue(self, &outcomes);
+    assert_int_equal(outcomes.wrong, LIMIT_LOGINS_OF_USER - 1);
+    assert_int_equal(outcomes.accepted, 20 + 2 * LIMIT_LOGINS_OF_ADDRESS);
+    bytes_unref(&hash);
+}
+
+TEST(correct_logins_that_time_out_do_not_count)
+{
+    rig_t *self = *state;
+    bytes_t *hash = hash_of(self, "secret");
+    outcomes_t late = {0}, next = {0};
+    log_in(self, 2 * LIMIT_LOGINS_OF_USER, "secret", hash, &late);
+    self->test.now_us += 1000;
+    finish_queue(self, &late);
+    log_in(self, 1, "secret", hash, &next);
+    finish_queue(self, &next);
+    assert_int_equal(next.accepted, 1);
+    bytes_unref(&hash);
+}
+
+TEST(a_flood_of_guesses_gets_no_more_checks_than_the_limit)
+{
+    enum { SECONDS = 20, STEPS_PER_S = 10 };
+    rig_t *self = *state;
+    bytes_t *hash = cached_hash_of(self, "secret");
+    prng_t prng = {1};
+    outcomes_t outcomes = {0};
+    log_in(self, 100, "guess", hash, &outcomes);
+    for (int step = 0; step <= SECONDS * STEPS_PER_S; step++) {
+        log_in(self, 1 + (int)prng_below(&prng, 40), "guess", hash, &outcomes);
+        finish_queue(self, &outcomes);
+        assert_int_equal(outcomes.wrong, LIMIT_LOGINS_OF_USER + step / STEPS_PER_S);
+        self->test.now_us += LIMIT_LOGIN_OF_USER_US / STEPS_PER_S;
+    }
+    bytes_unref(&hash);
+}
+
+TEST(the_cache_checks_no_guess_beyond_the_limit)
+{
+    rig_t *self = *state;
+    bytes_t *hash = cached_hash_of(self, "secret");
+    for (int expires = 0; expires <= 1; expires++) {
+        outcomes_t outcomes = {0};
+        self->test.now_us += (uint64_t)LIMIT_LOGINS_OF_USER * LIMIT_LOGIN_OF_USER_US;
+        log_in(self, LIMIT_LOGINS_OF_USER, "guess", hash, &outcomes);
+        log_in(self, 1, "secret", hash, &outcomes);
+        self->test.now_us += expires ? 1000 : 0;
+        finish_queue(self, &outcomes);
+        log_in(self, 1, "secret", hash, &outcomes);
+        finish_queue(self, &outcomes);
+        assert_int_equal(outcomes.accepted, 0);
+    }
+    bytes_unref(&hash);
+}
+
+TEST(a_cached_password_skips_a_full_queue_but_guesses_are_limited)
+{
+    rig_t *self = *state;
+    bytes_t *hash = cached_hash_of(self, "secret");
+    outcomes_t outcomes = {0};
     for (int i = 0; i < LIMIT_LOGINS_WAITING; i++) {
         ask(self, AUTH_OP_HASH, "other", NULL);
     }
-    for (int i = 0; i < 2 * LIMIT_LOGINS_OF_USER;
-         i++) { /* an unverified password costs no attempt */
-        ask(self, AUTH_OP_CHECK, "guess", hash);
-        assert_int_equal(answer(self, &text), API_TOO_MANY_REQUESTS);
-    }
-    ask(self, AUTH_OP_CHECK, "secret", hash);
-    assert_int_equal(answer(self, &text), API_NONE);
-    bytes_unref(&text);
+    log_in(self, LIMIT_LOGINS_OF_USER - 1, "guess", hash, &outcomes);
+    log_in(self, 100, "secret", hash, &outcomes);
+    assert_int_equal(outcomes.accepted, 100);
+    log_in(self, 1, "guess", hash, &outcomes);
+    log_in(self, 1, "secret", hash, &outcomes);
+    assert_int_equal(outcomes.overloaded, LIMIT_LOGINS_OF_USER + 1);
+
+    self->test.now_us += 1000; /* the queue expires, and the unverified passwords do not count */
+    finish_queue(self, &outcomes);
+    log_in(self, 1, "secret", hash, &outcomes);
+    assert_int_equal(outcomes.accepted, 101);
     bytes_unref(&hash);
 }
 
