@@ -1,6 +1,8 @@
 #include "net/http/exchange_transport.h"
 
 #include <assert.h>
+#include <inttypes.h>
+#include <stdio.h>
 #include <time.h>
 
 #include "net/http/gzip.h"
@@ -110,6 +112,11 @@ static void refuse_method(exchange_t *x, uint32_t methods)
     exchange_respond_text(x, 405, "Method Not Allowed");
 }
 
+static uint64_t declared_bytes_max(const http_route_t *route)
+{
+    return route->body_max ? route->body_max : LIMIT_HTTP_IGNORED_BYTES;
+}
+
 void exchange_request(exchange_t *x, slice_t method, slice_t target, uint64_t body_bytes,
                       uint64_t now_us)
 {
@@ -136,20 +143,11 @@ void exchange_request(exchange_t *x, slice_t method, slice_t target, uint64_t bo
         exchange_not_found(x);
     } else if (!(route->methods & method_bit(x->method))) {
         refuse_method(x, route->methods);
-    } else if (body_bytes > (route->body_max ? route->body_max : LIMIT_HTTP_IGNORED_BYTES)) {
-        exchange_respond_text(x, 413, "413 Request Entity Too Large");
+    } else if (body_bytes > declared_bytes_max(route)) {
+        exchange_fail_too_large(x, declared_bytes_max(route));
     } else {
         x->route = route;
         x->woken = true;
-    }
-}
-
-void exchange_reject(exchange_t *x, int status, const char *text, uint64_t now_us)
-{
-    x->now_us = now_us;
-    x->site->filter(x);
-    if (!x->status) {
-        exchange_respond_text(x, status, text);
     }
 }
 
@@ -157,12 +155,21 @@ void exchange_fail(exchange_t *x, int status, const char *text)
 {
     release_route(x);
     x->failure = status;
+    (void)snprintf(x->failure_text, sizeof x->failure_text, "%s", text);
     byte_queue_deinit(&x->body);
     if (x->status) {
         exchange_abort(x);
     } else {
         exchange_respond_text(x, status, text);
     }
+}
+
+void exchange_fail_too_large(exchange_t *x, uint64_t bytes_max)
+{
+    char text[sizeof x->failure_text];
+    (void)snprintf(text, sizeof text,
+                   "413 Request Entity Too Large: the limit is %" PRIu64 " bytes", bytes_max);
+    exchange_fail(x, 413, text);
 }
 
 /* ---- the request ---- */
@@ -239,7 +246,7 @@ void exchange_feed(exchange_t *x, slice_t piece)
         byte_queue_append(&x->body, piece.data, piece.len);
         x->woken = true;
     } else {
-        exchange_fail(x, 413, "413 Request Entity Too Large");
+        exchange_fail_too_large(x, x->route->body_max);
     }
 }
 

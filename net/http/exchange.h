@@ -62,8 +62,9 @@ struct exchange {
     byte_queue_t body;
     uint64_t body_bytes; /* the declared length, or 0 */
     bool has_whole_body;
-    int status;  /* 0 = the response has not started */
-    int failure; /* the status that exchange_fail() was given, or 0 */
+    int status;             /* 0 = the response has not started */
+    int failure;            /* the status that exchange_fail() was given, or 0 */
+    char failure_text[120]; /* and the start of its text, for a WebSocket's Close frame */
     const char *type;
     http_fields_t response_fields;
     byte_queue_t out;

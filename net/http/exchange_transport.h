@@ -8,10 +8,11 @@ void exchange_init(exchange_t *x, const http_site_t *site, void (*on_wake)(excha
 /* Routes a request whose headers are already in x->fields. `body_bytes` is the declared length, or 0. */
 void exchange_request(exchange_t *x, slice_t method, slice_t target, uint64_t body_bytes,
                       uint64_t now_us);
-/* Responds to input that is not a valid request. */
-void exchange_reject(exchange_t *x, int status, const char *text, uint64_t now_us);
-/* Fails the request with this status, or aborts the response if it has already started. */
+/* Fails the request with this status, or aborts the response if it has already started. A malformed request gets this
+ * call instead of exchange_request, because the site's filter would misjudge its incomplete headers. */
 void exchange_fail(exchange_t *x, int status, const char *text);
+/* Fails the request with status 413, and names the limit. */
+void exchange_fail_too_large(exchange_t *x, uint64_t bytes_max);
 /* Returns true if the route wants more of the request body. */
 bool exchange_wants_body(const exchange_t *x);
 /* Allocates memory for the rest of a body of declared length, so that it is not copied as it grows. */

@@ -1,6 +1,7 @@
 #include "net/http/http1_parse.h"
 
 #include "messages/limits.h"
+#include "net/http/http_target.h"
 
 /* ---- lines and words ---- */
 
@@ -70,6 +71,7 @@ static int parse_request_line(slice_t line, http1_request_t *request)
 /* ---- header fields ---- */
 
 typedef struct {
+    bool is_response, is_absolute; /* from the first line */
     bool host, close, keep_alive, length, coding;
 } seen_headers_t;
 
@@ -116,6 +118,10 @@ static int parse_field(slice_t line, http1_request_t *request, http_fields_t *fi
     }
     slice_t name = slice(line.data, (size_t)(colon - line.data));
     slice_t value = slice_trim(slice(colon + 1, line.len - name.len - 1), " \t");
+    while (seen->is_response && name.len > 0 &&
+           (name.data[name.len - 1] == ' ' || name.data[name.len - 1] == '\t')) {
+        name.len--;
+    }
     if (!is_token(name)) {
         return 400;
     }
@@ -124,8 +130,27 @@ static int parse_field(slice_t line, http1_request_t *request, http_fields_t *fi
             return 400;
         }
     }
-    http_fields_add(fields, name, value);
+    if (!seen->is_absolute || !http_is_word(name, "host")) {
+        http_fields_add(fields, name, value);
+    }
     return on_field(name, value, request, seen);
+}
+
+/* The authority of an absolute target overrides Host (RFC 9112 section 3.2.2). It must name a host, and no user
+ * (RFC 9110 sections 4.2.1 and 4.2.4). */
+static int parse_authority(slice_t target, http_fields_t *fields, seen_headers_t *seen)
+{
+    slice_t authority = http_target_authority(target);
+    if (!authority.data) {
+        return 0;
+    }
+    if (authority.len == 0 || authority.data[0] == ':' ||
+        memchr(authority.data, '@', authority.len)) {
+        return 400;
+    }
+    seen->is_absolute = true;
+    http_fields_add(fields, slice_str("Host"), authority);
+    return 0;
 }
 
 /* Returns 0, an error status, or HTTP1_MORE if the empty line has not arrived yet. */
@@ -171,9 +196,8 @@ int http1_parse(slice_t input, http1_request_t *request, http_fields_t *fields, 
         return incomplete; /* one empty line before a request is allowed (RFC 9112 section 2.2) */
     }
     int status = parse_request_line(line, request);
-    if (status == 0) {
-        status = parse_fields(&rest, request, fields, &seen);
-    }
+    status = status ? status : parse_authority(request->target, fields, &seen);
+    status = status ? status : parse_fields(&rest, request, fields, &seen);
     if (status != 0) {
         return status == HTTP1_MORE ? incomplete : status;
     }
@@ -186,6 +210,18 @@ int http1_parse(slice_t input, http1_request_t *request, http_fields_t *fields, 
     }
     request->keep_alive = request->minor ? !seen.close : seen.keep_alive && !seen.close;
     return 0;
+}
+
+const char *http1_error_text(int status)
+{
+    _Static_assert(LIMIT_HEADERS == 64 && LIMIT_HEADER_LIST_BYTES == 16 << 10,
+                   "the text below names the limits");
+    switch (status) {
+    case 431: return "431 Request Header Fields Too Large: the limits are 64 fields and 16 KiB";
+    case 501: return "501 Not Implemented: unsupported transfer encoding";
+    case 505: return "505 HTTP Version Not Supported";
+    default: return "400 Bad Request";
+    }
 }
 
 /* ---- responses ---- */
@@ -209,7 +245,7 @@ int http1_parse_response(slice_t input, http1_response_t *response, http_fields_
     enum { STATUS_AT = 9, STATUS_DIGITS = 3, STATUS_END = STATUS_AT + STATUS_DIGITS };
     http1_request_t framing = {
         0}; /* the same headers delimit the bodies of requests and responses */
-    seen_headers_t seen = {0};
+    seen_headers_t seen = {.is_response = true};
     http_fields_clear(fields);
     slice_t head = slice(input.data,
                          input.len < LIMIT_HEADER_LIST_BYTES ? input.len : LIMIT_HEADER_LIST_BYTES);

@@ -1,14 +1,14 @@
 /* http1_parse: parses the first line and headers of an HTTP/1.x request or response. Pure and stateless.
  *
- * To prevent request smuggling (RFC 9112 section 11.2), it rejects whitespace before colons, folded lines, conflicting
- * lengths and unknown transfer codings. */
+ * To prevent request smuggling (RFC 9112 section 11.2), it rejects folded lines, conflicting lengths, unknown transfer
+ * codings, and whitespace before a colon in a request. In a response, it removes that whitespace (section 5.1). */
 #pragma once
 
 #include "net/http/http_fields.h"
 
 typedef struct {
     slice_t method;
-    slice_t target; /* as sent */
+    slice_t target; /* as sent; if it is absolute, its authority replaces the Host field */
     bool is_head;   /* the method is HEAD */
     bool minor;     /* true for HTTP/1.1, false for HTTP/1.0 */
     bool keep_alive;
@@ -23,6 +23,9 @@ enum { HTTP1_MORE = 1 };
  * Any other result is the status to respond with before closing the connection: 400, 431, 501 or 505. */
 int http1_parse(slice_t input, http1_request_t *request, http_fields_t *fields, size_t *used)
     __attribute__((warn_unused_result));
+
+/* Returns the text of the response with such a status. */
+const char *http1_error_text(int status);
 
 typedef struct {
     int status;

@@ -1,6 +1,7 @@
 #include "net/http/http_target.h"
 
 #include "base/text/digit.h"
+#include "net/http/http_fields.h"
 
 static bool decode(slice_t text, bool plus_is_blank, buf_t *out)
 {
@@ -21,31 +22,52 @@ static bool decode(slice_t text, bool plus_is_blank, buf_t *out)
     return true;
 }
 
-/* Removes the scheme and host of an absolute target. */
-static slice_t origin_form(slice_t target)
+slice_t http_target_authority(slice_t target)
 {
-    slice_t scheme = slice_str("http://");
-    if (!slice_starts_with(target, scheme)) {
-        return target;
+    static const char scheme[] = "http://";
+    const size_t start = sizeof scheme - 1;
+    if (target.len < start || !http_is_word(slice(target.data, start), scheme)) {
+        return slice(NULL, 0);
     }
-    target = slice_skip(target, scheme.len);
-    const uint8_t *root = target.len ? memchr(target.data, '/', target.len) : NULL;
-    return root ? slice_skip(target, (size_t)(root - target.data)) : slice_str("/");
+    size_t end = start;
+    while (end < target.len && target.data[end] != '/' && target.data[end] != '?') {
+        end++;
+    }
+    return slice(target.data + start, end - start);
+}
+
+/* Returns the query with its "?", or an empty slice. */
+static slice_t query_of(slice_t target)
+{
+    const uint8_t *mark = target.len ? memchr(target.data, '?', target.len) : NULL;
+    return mark ? slice_skip(target, (size_t)(mark - target.data)) : slice(NULL, 0);
 }
 
 slice_t http_target_path(slice_t target)
 {
-    target = origin_form(target);
-    const uint8_t *mark = target.len ? memchr(target.data, '?', target.len) : NULL;
-    return mark ? slice(target.data, (size_t)(mark - target.data)) : target;
+    slice_t authority = http_target_authority(target);
+    target.len -= query_of(target).len;
+    if (!authority.data) {
+        return target;
+    }
+    slice_t path = slice_skip(target, (size_t)(authority.data - target.data) + authority.len);
+    return path.len > 0 ? path : slice_str("/");
+}
+
+void http_target_origin_form(slice_t target, buf_t *out)
+{
+    slice_t path = http_target_path(target);
+    slice_t query = query_of(target);
+    buf_append(out, path.data, path.len);
+    buf_append(out, query.data, query.len);
 }
 
 bool http_target(slice_t target, buf_t *path, slice_t *query)
 {
-    target = origin_form(target);
     slice_t raw = http_target_path(target);
+    slice_t marked = query_of(target);
     buf_clear(path);
-    *query = raw.len < target.len ? slice_skip(target, raw.len + 1) : slice(NULL, 0);
+    *query = marked.len > 0 ? slice_skip(marked, 1) : marked;
     bool rooted = raw.len > 0 && (raw.data[0] == '/' || slice_equal(raw, slice_str("*")));
     return rooted && decode(raw, false, path);
 }

@@ -7,6 +7,11 @@
  * false if it is malformed. `path` is cleared first, and is not zero-terminated. */
 bool http_target(slice_t target, buf_t *path, slice_t *query) __attribute__((warn_unused_result));
 
+/* Returns the authority of an absolute target, which may be empty. Its data is NULL for other targets. */
+slice_t http_target_authority(slice_t target);
+/* Appends the target without its scheme and authority (RFC 9112 section 3.2.1). */
+void http_target_origin_form(slice_t target, buf_t *out);
+
 /* Returns the target's path without decoding it. */
 slice_t http_target_path(slice_t target);
 

@@ -1,5 +1,6 @@
 #include "net/http/websocket.h"
 
+#include <assert.h>
 #include <sha1.h>
 
 #include "base/big_endian.h"
@@ -112,6 +113,9 @@ static websocket_event_t find_frame(websocket_reader_t *self, slice_t *in, slice
             return WEBSOCKET_INVALID;
         }
         if (header.opcode < FRAME_CLOSE) {
+            if (header.payload_bytes > self->frame_bytes_max) {
+                return WEBSOCKET_OVERSIZED;
+            }
             begin_frame(self, &header, in);
             self->in_frame = true;
             self->is_last = header.first & FIN;
@@ -169,10 +173,13 @@ void websocket_pong(buf_t *out, slice_t text)
     write_frame(out, FIN | FRAME_PONG, text);
 }
 
-void websocket_close(buf_t *out, uint16_t status)
+void websocket_close(buf_t *out, uint16_t status, const char *reason)
 {
-    const uint8_t payload[] = {(uint8_t)(status >> 8), (uint8_t)status};
-    write_frame(out, FIN | FRAME_CLOSE, slice(payload, sizeof payload));
+    uint8_t payload[LENGTH_16 - 1] = {(uint8_t)(status >> 8), (uint8_t)status};
+    slice_t text = slice_str(reason);
+    assert(sizeof status + text.len <= sizeof payload);
+    memcpy(payload + sizeof status, text.data, text.len);
+    write_frame(out, FIN | FRAME_CLOSE, slice(payload, sizeof status + text.len));
 }
 
 uint16_t websocket_close_reply(slice_t payload)

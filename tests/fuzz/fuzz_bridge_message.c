@@ -117,7 +117,8 @@ static bridge_progress_t check(bool is_call, slice_t text)
     assert((progress == BRIDGE_INVALID) == (whole.error != NULL));
     if (progress == BRIDGE_COMPLETE && is_call) {
         slice_t rest = slice_skip(slice_trim(text, "\r\n"), strlen(whole.method));
-        assert(slice_starts_with(rest, slice_str(" /token/")));
+        rest = slice_skip(rest, 1);
+        assert(slice_starts_with(http_target_path(rest), slice_str("/token/")));
         assert(instance_is_name(whole.service));
         check_request(&whole);
     } else if (progress == BRIDGE_COMPLETE) {
@@ -150,6 +151,8 @@ static void check_upstream(const char *before, slice_t text, const char *after)
     byte_queue_append(&input, text.data, text.len);
     buf_text(byte_queue_end(&input), after);
     if (bridge_message_read_call(&call, NULL, &input) == BRIDGE_COMPLETE) {
+        slice_t host = http_fields_first(&call.fields, "host");
+        assert(host.len == 0 || bridge_path_is_loopback(host));
         call.service = xstrdup("a");
         bridge_proxy_set_host(&call, "127.0.0.1:9001");
         assert(bridge_path_is_same_host(slice_str(call.host), slice_str("localhost:9001")));
@@ -189,15 +192,19 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
                      "Quoral-Timeout-Ms: 10\r\n"
                      "Quoral-Idempotent: true\r\nContent-Length: 3\r\n\r\njob";
     uint8_t reply[] = "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 404 No\r\n"
-                      "Location: http://localhost:80/api/../a?b#c\r\nQuoral-Code: OK\r\n"
+                      "Location: http://localhost:80/api/../a?b#c\r\nQuoral-Code : OK\r\n"
                       "Set-Cookie: a=1; Path=/api/a; Domain=b\r\n"
-                      "Transfer-Encoding: chunked\r\n\r\n4\r\ngone\r\n0\r\n\r\n";
+                      "Transfer-Encoding\t: chunked\r\n\r\n4\r\ngone\r\n0\r\n\r\n";
     check_edits(true, call, sizeof call, slice(data, size));
+    uint8_t absolute[] = "GET http://localhost:1/token/a/b?c HTTP/1.1\r\nHost: a\r\n\r\n";
+    check_edits(true, absolute, sizeof absolute, slice(data, size));
     check_edits(false, reply, sizeof reply, slice(data, size));
     check_location(slice(data, size));
     check_cookie(slice(data, size));
     check_upstream("GET / HTTP/1.0\r\nCookie: a=1; quoral-owner-", slice(data, size), "\r\n\r\n");
     check_upstream("POST ", slice(data, size), " HTTP/1.0\r\n\r\n");
+    check_upstream("GET http://", slice(data, size), " HTTP/1.1\r\nHost: localhost\r\n\r\n");
+    check_upstream("GET http://localhost", slice(data, size), " HTTP/1.0\r\n\r\n");
     check_upstream("GET / HTTP/1.1\r\nHost: ", slice(data, size), "\r\n\r\n");
     return 0;
 }

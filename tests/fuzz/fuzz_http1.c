@@ -54,6 +54,9 @@ static const char *const words[] = {
     "\x01\x81zzzz\x01",
     "\x80\x81zzzz\x07",
     "\x88\x82zzzz",
+    "\x81\xffzzzzzzzzzzzz", /* an oversized frame */
+    "GET http://x?a HTTP/1.1\r\nHost: y\r\n",
+    "Content-Length : 5\r\n",
 };
 
 typedef struct {

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "net/http/exchange_transport.h"
+#include "net/http/http1_parse.h"
 #include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
@@ -305,8 +306,13 @@ void h2_exchange_begin(h2_conn_t *conn, h2_stream_t *stream, bool ended)
     x->owner = conn->conn.owner;
     x->connection = &conn->conn;
     x->is_secure = conn->conn.is_secure;
-    exchange_request(x, h2_text(conn->headers.method), h2_text(conn->headers.path),
-                     announced_length(x), conn->now_us);
+    slice_t method = h2_text(conn->headers.method);
+    if (conn->headers.is_oversized) {
+        x->is_head = slice_equal(method, slice_str("HEAD"));
+        exchange_fail(x, 431, http1_error_text(431));
+    } else {
+        exchange_request(x, method, h2_text(conn->headers.path), announced_length(x), conn->now_us);
+    }
     if (ended) {
         exchange_feed_end(x);
     } else if (exchange_wants_body(x)) {

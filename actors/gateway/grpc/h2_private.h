@@ -134,6 +134,7 @@ typedef struct {
     bool has_leader;
     bool is_quoralctl; /* by its user-agent */
     bool is_by_proxy;  /* metadata grpcgateway-accept: of JSON, for others */
+    bool is_oversized; /* further fields are ignored, and the response is 431 */
     size_t bytes;
     unsigned count;
 } h2_headers_t;

@@ -58,6 +58,21 @@ static bool may_be_for_site(slice_t name)
     return name.len == AUTHORITY_BYTES || (name.len > 0 && name.data[0] != ':');
 }
 
+/* What names no call, and does not say that it is gRPC, gets the same pages as over HTTP/1.1. */
+static bool is_for_site(const h2_conn_t *conn)
+{
+    return !conn->headers.is_call && conn->site &&
+           !grpc_is_content_type(h2_text(conn->headers.content_type));
+}
+
+/* An HTTP client gets status 431 for oversized headers, so its header block is read to the end, within a bound. The
+ * stream of a gRPC client is reset, as by grpc-go. */
+static bool can_answer_oversized(const h2_conn_t *conn)
+{
+    enum { READ_BYTES_MAX = 4 * LIMIT_HEADER_LIST_BYTES };
+    return conn->headers.method && is_for_site(conn) && conn->headers.bytes <= READ_BYTES_MAX;
+}
+
 int h2_request_header(h2_conn_t *conn, nghttp2_rcbuf *name_buf, nghttp2_rcbuf *value_buf)
 {
     enum { FIELD_OVERHEAD_BYTES = 32 }; /* RFC 9113 section 6.5.2 */
@@ -66,7 +81,8 @@ int h2_request_header(h2_conn_t *conn, nghttp2_rcbuf *name_buf, nghttp2_rcbuf *v
     slice_t value = h2_text(value_buf);
     headers->bytes += name.len + value.len + FIELD_OVERHEAD_BYTES;
     if (++headers->count > LIMIT_HEADERS || headers->bytes > LIMIT_HEADER_LIST_BYTES) {
-        return 1;
+        headers->is_oversized = true;
+        return !can_answer_oversized(conn);
     }
     if (!headers->is_call && may_be_for_site(name)) {
         h2_exchange_header(conn, name, value);
@@ -248,13 +264,6 @@ static void begin_call(h2_conn_t *conn, h2_stream_t *stream)
                        .common_name = stream->is_by_proxy ? NULL : conn->conn.common_name,
                        .connection = conn->conn.id};
     api_call_begin(conn->env->api, stream->call, &info, conn->now_us);
-}
-
-/* What names no call, and does not say that it is gRPC, gets the same pages as over HTTP/1.1. */
-static bool is_for_site(const h2_conn_t *conn)
-{
-    return !conn->headers.is_call && conn->site &&
-           !grpc_is_content_type(h2_text(conn->headers.content_type));
 }
 
 void h2_request_begin(h2_conn_t *conn, int32_t id, bool ended)

@@ -65,14 +65,11 @@ static void on_malformed(http1_conn_t *self, int status)
     self->minor = true;
     self->keep_alive = false;
     metrics_add(self->env->metrics, METRIC_PROTOCOL_ERRORS, 1);
-    const char *text = "400 Bad Request";
-    switch (status) {
-    case 431: text = "431 Request Header Fields Too Large"; break;
-    case 501: text = "501 Not Implemented: unsupported transfer encoding"; break;
-    case 505: text = "505 HTTP Version Not Supported"; break;
-    default: status = 400; break;
+    if (status == 431) {
+        /* The client is probably still sending, and would lose the response if the connection closed at once. */
+        self->body = (http1_body_t){.kind = BODY_LENGTH, .left = UINT64_MAX};
     }
-    exchange_reject(&self->exchange, status, text, self->now_us);
+    exchange_fail(&self->exchange, status, http1_error_text(status));
 }
 
 bool http1_take_request(http1_conn_t *self)

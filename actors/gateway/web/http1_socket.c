@@ -16,7 +16,7 @@ void http1_open_websocket(http1_conn_t *self)
     buf_text(out, "HTTP/1.1 101 Switching Protocols\r\n");
     http1_write_fields(out, &x->response_fields);
     buf_text(out, "\r\n");
-    self->body = (http1_body_t){.kind = BODY_FRAMES};
+    self->body = (http1_body_t){.kind = BODY_FRAMES, .frames.frame_bytes_max = x->route->body_max};
     self->is_websocket = true;
     self->head_sent = true;
     self->keep_alive = false;
@@ -38,12 +38,16 @@ void http1_read_frames(http1_conn_t *self, slice_t *in)
         case WEBSOCKET_TEXT: http1_feed(self, text); break;
         case WEBSOCKET_END: http1_feed(self, slice("\n", 1)); break;
         case WEBSOCKET_PING: websocket_pong(byte_queue_end(&self->out), text); break;
+        case WEBSOCKET_OVERSIZED:
+            exchange_fail_too_large(&self->exchange, self->body.frames.frame_bytes_max);
+            return;
         case WEBSOCKET_CLOSE:
         case WEBSOCKET_INVALID:
             metrics_add(self->env->metrics, METRIC_PROTOCOL_ERRORS, event == WEBSOCKET_INVALID);
-            websocket_close(byte_queue_end(&self->out), event == WEBSOCKET_INVALID
-                                                            ? WEBSOCKET_PROTOCOL_ERROR
-                                                            : websocket_close_reply(text));
+            websocket_close(byte_queue_end(&self->out),
+                            event == WEBSOCKET_INVALID ? WEBSOCKET_PROTOCOL_ERROR
+                                                       : websocket_close_reply(text),
+                            "");
             http1_abort_websocket(self);
             break;
         }
@@ -82,6 +86,6 @@ void http1_write_frames(http1_conn_t *self, slice_t text)
         text = slice_skip(text, line.len + (end != NULL));
     }
     if (is_ended || self->exchange.broken) {
-        websocket_close(out, close_status(self));
+        websocket_close(out, close_status(self), self->exchange.failure_text);
     }
 }

@@ -73,7 +73,7 @@ console_verdict_t console_request_rewrite(const console_route_t *route, slice_t 
     if (status == HTTP1_MORE) {
         verdict = CONSOLE_INCOMPLETE;
     } else if (status != 0) {
-        console_request_refuse(status, http_status_text(status), out);
+        console_request_refuse(status, http1_error_text(status), out);
     } else if (refusal) {
         console_request_refuse(403, refusal, out);
     } else if (head.chunked) {

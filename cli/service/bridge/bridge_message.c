@@ -132,7 +132,13 @@ static bridge_progress_t read_body(bridge_message_t *self, byte_queue_t *input)
     return result == CHUNKS_END ? BRIDGE_COMPLETE : BRIDGE_MORE;
 }
 
-static const char bad_head[] = "the head is not HTTP/1.x, or exceeds 64 headers or 16 KiB";
+/* Explains an error status of http1_parse.h. */
+static const char *head_error(int status)
+{
+    return status == 431 ? "the head exceeds 64 headers or 16 KiB"
+                         : "the head is not valid HTTP/1.x";
+}
+
 static const char no_upgrades[] =
     "tunnels and upgrades, such as WebSocket, are not supported; " BRIDGE_USE_WEB_PROXY;
 
@@ -209,7 +215,7 @@ bridge_progress_t bridge_message_read_reply(bridge_message_t *self, byte_queue_t
         size_t used = 0;
         int rc = http1_parse_response(byte_queue_slice(input), &head, &self->fields, &used);
         if (rc != 0) {
-            return rc == HTTP1_MORE ? BRIDGE_MORE : refuse(self, 400, bad_head);
+            return rc == HTTP1_MORE ? BRIDGE_MORE : refuse(self, 400, head_error(rc));
         }
         if (self->is_head) {
             head = (http1_response_t){.status = head.status, .has_length = true};
@@ -266,23 +272,23 @@ static void read_header(bridge_message_t *self, slice_t name, slice_t value)
     }
 }
 
-static void read_target(bridge_message_t *self, const char *prefix, const http1_request_t *head)
+static void read_target(bridge_message_t *self, const char *prefix, slice_t target)
 {
     size_t len = strlen(prefix);
-    if (head->target.len < len || CRYPTO_memcmp(head->target.data, prefix, len) != 0) {
+    if (target.len < len || CRYPTO_memcmp(target.data, prefix, len) != 0) {
         refuse(self, 403,
                "the URL must start with $QUORAL_URL/SERVICE; QUORAL_URL has a path, and changes at "
                "every start");
         return;
     }
-    slice_t rest = slice_skip(head->target, len);
+    slice_t rest = slice_skip(target, len);
     self->escaped_service = xstrndup(rest.data, rest.len);
     size_t name_len = strcspn(self->escaped_service, "/?");
     self->escaped_service[name_len] = '\0';
     rest = slice_skip(rest, name_len);
     self->target = xstrndup(rest.data, slice_equal(rest, slice_str("?")) ? 0 : rest.len);
     buf_t path = {0};
-    bool is_text = http_target(slice(head->target.data, len + name_len), &path, &(slice_t){0}) &&
+    bool is_text = http_target(slice(target.data, len + name_len), &path, &(slice_t){0}) &&
                    !memchr(path.data, '\0', path.len);
     self->service = is_text ? xstrndup(path.data + len, path.len - len) : xstrdup("");
     buf_deinit(&path);
@@ -324,11 +330,14 @@ static void read_call_head(bridge_message_t *self, const char *prefix, byte_queu
         self->body_bytes = head.body_bytes;
         self->method = xstrndup(head.method.data, head.method.len);
         self->is_idempotent = head.is_head || strcmp(self->method, "GET") == 0;
+        buf_t target = {0};
+        http_target_origin_form(head.target, &target);
         if (prefix) {
-            read_target(self, prefix, &head);
+            read_target(self, prefix, buf_slice(&target));
         } else {
-            read_upstream_target(self, head.target);
+            read_upstream_target(self, buf_slice(&target));
         }
+        buf_deinit(&target);
         slice_t name;
         slice_t value;
         for (size_t at = 0; !self->error && http_fields_next(&self->fields, &at, &name, &value);) {
@@ -341,7 +350,7 @@ static void read_call_head(bridge_message_t *self, const char *prefix, byte_queu
     } else if (rc == 505) {
         refuse(self, rc, "only HTTP/1.x is supported; for gRPC and HTTP/2, " BRIDGE_USE_WEB_PROXY);
     } else if (rc != HTTP1_MORE) {
-        refuse(self, rc, bad_head);
+        refuse(self, rc, head_error(rc));
     }
 }
 

@@ -182,6 +182,33 @@ def test_a_websocket_needs_a_login(single: Passwords) -> None:
     assert NO_LOGIN.encode() in connection.sock.recv(4096)
 
 
+@pytest.mark.parametrize("version", ["--http1.1", "--http2"])
+def test_oversized_headers_are_not_taken_for_a_missing_login(single: Passwords, version: str) -> None:
+    def post(*headers: str) -> str:
+        return subprocess.check_output(
+            ["curl", "-sS", version, "--cacert", single.ca, "-w%{http_code}", "-H", "Authorization: " + token,
+             *("-H" + header for header in headers), "-d", '{"key": "L2FwcC9r"}',
+             "https://localhost:%d/v3/kv/range" % single.member.client_port], text=True, timeout=support.PATIENCE_S)
+    token = single.client("alice").token
+    assert post("X: " + "y" * 15000).endswith("200")
+    for headers in ["X: " + "y" * 17000], ["X%d: y" % i for i in range(65)]:
+        assert post(*headers).endswith("the limits are 64 fields and 16 KiB\n431")
+    if version == "--http1.1":
+        assert post("Malformed : y").endswith("400")
+
+
+def test_simultaneous_logins_succeed(new_cluster: Any) -> None:
+    """The slow check of an unknown user goes first, so that the others queue up before their password is cached."""
+    passwords = Passwords(new_cluster(FLAG, "--bcrypt-cost=11", size=1, secret=True))
+    names_in_order = ["unknown"] + ["alice"] * 30
+    connections = [passwords.connect() for _ in names_in_order]
+    for connection in connections:
+        connection.connect()
+    for connection, name in zip(connections, names_in_order):
+        connection.request("POST", "/v3/auth/authenticate", json.dumps({"name": name, "password": "a"}))
+    assert {connection.getresponse().status for connection in connections[1:]} == {200}
+
+
 def test_users_without_a_password_look_like_unknown_ones(single: Passwords) -> None:
     single.cluster.create("keyed")
     single.cluster.administer("user", "add", "none", "--no-password")

@@ -83,6 +83,15 @@ def test_the_program_sees_the_upstream_as_its_address(world, quoral):
             assert pool.http("POST", "/", body=HOST.encode(), headers=headers).body.decode() == own
 
 
+def test_an_absolute_target_and_a_space_before_a_colon_are_accepted(world):
+    start_worker(world, mode="proxy")
+    _, url = start_caller(world)
+    assert read(post(url, "self.path", url.geturl() + "/a?b")).endswith("\n\n/a?b")
+    assert read(post(url, "self.path", "http://example.test/a")).startswith("HTTP/1.1 403 ")
+    reply = raw("HTTP/1.0 200\nX-Name : a\nQuoral-Code : OK\nContent-Length\t: 2\n\nokay")
+    assert fetch(url, reply, None, "/a") == (200, [("X-Name", "a"), ("Content-Length", "2")], b"ok")
+
+
 def test_redirects_and_cookies_lose_the_path_of_the_proxy(world):
     start_worker(world, mode="proxy", base="/api")
     _, url = start_caller(world)

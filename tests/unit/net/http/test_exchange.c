@@ -324,7 +324,6 @@ TEST(a_route_sees_the_same_request)
     rig_destroy(rig);
 }
 
-/* This holds with and without a declared length. */
 static uint64_t filtered_us;
 
 static void note_time(exchange_t *x)
@@ -339,7 +338,7 @@ TEST(the_filter_knows_the_time_of_each_request)
     rig_t *rig = rig_new(false, 0);
     rig->pages.site.filter = note_time;
     const char *const requests[] = {"GET /version HTTP/1.1\r\nHost: h\r\n\r\n",
-                                    "malformed\r\n\r\n"};
+                                    "GET /health HTTP/1.1\r\nHost: h\r\n\r\n"};
     for (size_t i = 0; i < 2; i++) {
         rig->now_us += 1000;
         feed(rig, requests[i]);
@@ -355,6 +354,51 @@ TEST(the_filter_knows_the_time_of_each_request)
     rig_destroy(rig);
 }
 
+static void require_login(exchange_t *x)
+{
+    exchange_respond_text(x, 401, "log in");
+}
+
+TEST(oversized_headers_get_431_before_any_other_check)
+{
+    (void)state;
+    static char value[LIMIT_HEADER_LIST_BYTES + 1];
+    memset(value, 'v', LIMIT_HEADER_LIST_BYTES);
+    for (int is_http2 = 0; is_http2 <= 1; is_http2++) {
+        for (int fits = 0; fits <= 1; fits++) {
+            rig_t *rig = rig_new(is_http2, 1u << 20);
+            rig->pages.site.filter = require_login;
+            request_t request = {"POST", "/v3/kv/put", "x", &value[fits ? 300 : 0], slice_str("{}"), true};
+            answer_t answer = is_http2 ? ask_http2(rig, &request, 0) : ask_http1(rig, &request, 0);
+            assert_int_equal(answer.status, fits ? 401 : 431);
+            assert_true(answer.is_whole);
+            assert_true(fits || memmem(answer.body.data, answer.body.len, "64 fields and 16 KiB", 20));
+            answer_deinit(&answer);
+            rig_destroy(rig);
+        }
+    }
+}
+
+TEST(an_oversized_header_block_is_read_only_within_a_bound)
+{
+    (void)state;
+    /* With the overhead of each field, these exceed 64 KiB. nghttp2 would not send much more. */
+    enum { FIELDS = 120, VALUE_BYTES = 520 };
+    static char value[VALUE_BYTES + 1];
+    memset(value, 'v', VALUE_BYTES);
+    const char *pairs[8 + 2 * FIELDS + 1] = {":method", "GET", ":scheme", "http", ":authority", "h", ":path", "/"};
+    for (int i = 0; i < FIELDS; i++) {
+        pairs[8 + 2 * i] = "x";
+        pairs[9 + 2 * i] = value;
+    }
+    rig_t *rig = rig_new(true, 1u << 20);
+    const peer_stream_t *stream = h2_peer_headers(rig->peer, pairs, true);
+    h2_peer_pump(rig->peer);
+    assert_int_equal(stream->error, NGHTTP2_FRAME_SIZE_ERROR);
+    rig_destroy(rig);
+}
+
+/* This holds with and without a declared length. */
 TEST(large_bodies_are_refused)
 {
     (void)state;
@@ -365,6 +409,7 @@ TEST(large_bodies_are_refused)
         answer_t answer =
             i % 2 ? ask_http2(rig, &request, 0) : ask_http1(rig, &request, i % 4 < 2 ? 0 : 3000);
         assert_int_equal(answer.status, i < 4 ? 200 : 413);
+        assert_true(i < 4 || memmem(answer.body.data, answer.body.len, "the limit is ", 13));
         answer_deinit(&answer);
         rig_destroy(rig);
     }

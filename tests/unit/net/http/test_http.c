@@ -43,6 +43,10 @@ TEST(test_heads)
         {"GET / FTP/1.1\r\nHost: x\r\n\r\n", 400, 0, 0},
         {"GET / HTTP/2.0\r\nHost: x\r\n\r\n", 505, 0, 0},
         {"GET / HTTP/1.1x\r\nHost: x\r\n\r\n", 505, 0, 0},
+        {"GET http://x/ HTTP/1.1\r\n\r\n", 400, 0, 0},
+        {"GET http:///a HTTP/1.1\r\nHost: x\r\n\r\n", 400, 0, 0},
+        {"GET http://:80/ HTTP/1.1\r\nHost: x\r\n\r\n", 400, 0, 0},
+        {"GET http://localhost@x/ HTTP/1.1\r\nHost: x\r\n\r\n", 400, 0, 0},
         {"GET / HTTP/1.1\r\nHost : x\r\n\r\n", 400, 0, 0},
         {"GET / HTTP/1.1\r\nHost: x\r\n folded\r\n\r\n", 400, 0, 0},
         {"GET / HTTP/1.1\r\nHost: x\r\nno colon\r\n\r\n", 400, 0, 0},
@@ -96,6 +100,94 @@ TEST(test_head_limits)
     }
     assert_int_equal(http1_parse(buf_slice(&text), &request, &fields, &used), 431);
     buf_deinit(&text);
+    http_fields_deinit(&fields);
+}
+
+/* Appends some header lines, with random whitespace before the colons if `is_spaced`. Returns whether it added any. */
+static bool write_random_fields(prng_t prng, bool is_spaced, buf_t *out)
+{
+    static const char *const fields[][2] = {{"Content-Length", "7"}, {"Transfer-Encoding", "chunked"},
+                                            {"Connection", "close"}, {"X-Name", "a : b"}};
+    static const char *const spaces[] = {"", " ", "\t", " \t "};
+    bool has_space = false;
+    for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) {
+        const char *space = spaces[prng_below(&prng, sizeof spaces / sizeof *spaces)];
+        if (prng_below(&prng, 2)) {
+            buf_printf(out, "%s%s: %s\r\n", fields[i][0], is_spaced ? space : "", fields[i][1]);
+            has_space |= is_spaced && space[0];
+        }
+    }
+    buf_text(out, "\r\n");
+    return has_space;
+}
+
+TEST(whitespace_before_a_colon_is_removed_from_a_response_and_refused_in_a_request)
+{
+    http_fields_t fields[2] = {0};
+    buf_t text = {0};
+    size_t used = 0;
+    http1_response_t heads[2];
+    for (uint64_t seed = 0; seed < 1000; seed++) {
+        for (int is_spaced = 0; is_spaced <= 1; is_spaced++) {
+            buf_clear(&text);
+            buf_text(&text, "HTTP/1.1 200 OK\r\n");
+            write_random_fields((prng_t){seed}, is_spaced, &text);
+            assert_int_equal(http1_parse_response(buf_slice(&text), &heads[is_spaced], &fields[is_spaced], &used), 0);
+            assert_int_equal(used, text.len);
+        }
+        assert_true(slice_equal(buf_slice(&fields[0].text), buf_slice(&fields[1].text)));
+        assert_int_equal(heads[0].chunked, heads[1].chunked);
+        assert_int_equal(heads[0].has_length, heads[1].has_length);
+        assert_int_equal(heads[0].body_bytes, heads[1].body_bytes);
+        assert_int_equal(heads[0].keep_alive, heads[1].keep_alive);
+
+        buf_clear(&text);
+        buf_text(&text, "POST / HTTP/1.1\r\nHost: x\r\n");
+        if (write_random_fields((prng_t){seed}, true, &text)) {
+            assert_int_equal(http1_parse(buf_slice(&text), &(http1_request_t){0}, fields, &used), 400);
+        }
+    }
+    static const char *const malformed[] = {" A: b", "\tA : b", "A B: c", " : b", "A\v: b"};
+    for (size_t i = 0; i < sizeof malformed / sizeof *malformed; i++) {
+        buf_clear(&text);
+        buf_printf(&text, "HTTP/1.1 200 OK\r\nX: y\r\n%s\r\n\r\n", malformed[i]);
+        assert_int_equal(http1_parse_response(buf_slice(&text), heads, fields, &used), 400);
+    }
+    buf_deinit(&text);
+    http_fields_deinit(&fields[0]);
+    http_fields_deinit(&fields[1]);
+}
+
+TEST(an_absolute_target_stands_for_its_origin_form_and_host)
+{
+    static const char *const hosts[] = {"a", "a:80", "[::1]:1", "127.0.0.1"};
+    static const char *const pieces[] = {"/", "?", "a", "@", ":", "%2F", "http://b"};
+    http_fields_t fields = {0};
+    for (uint64_t seed = 0; seed < 1000; seed++) {
+        prng_t prng = {seed};
+        const char *host = hosts[prng_below(&prng, sizeof hosts / sizeof *hosts)];
+        buf_t rest = {0};
+        for (uint64_t i = 0, n = prng_below(&prng, 6); i < n; i++) {
+            buf_text(&rest, pieces[prng_below(&prng, i ? sizeof pieces / sizeof *pieces : 2)]);
+        }
+        char *tail = buf_take_text(&rest);
+        char *expected = xasprintf("%s%s", tail[0] == '/' ? "" : "/", tail);
+        char *text = xasprintf("GET %s://%s%s %s\r\n\r\n", seed % 3 ? "http" : "HTTP", host, tail,
+                               seed % 2 ? "HTTP/1.0" : "HTTP/1.1\r\nHost: other");
+        http1_request_t request;
+        slice_t value;
+        size_t at = 0;
+        assert_int_equal(http1_parse(slice_str(text), &request, &fields, &(size_t){0}), 0);
+        assert_true(http_fields_find(&fields, &at, "host", &value));
+        assert_true(slice_equal(value, slice_str(host)));
+        assert_false(http_fields_find(&fields, &at, "host", &value));
+        http_target_origin_form(request.target, &rest);
+        assert_true(slice_equal(buf_slice(&rest), slice_str(expected)));
+        buf_deinit(&rest);
+        free(text);
+        free(expected);
+        free(tail);
+    }
     http_fields_deinit(&fields);
 }
 
@@ -156,6 +248,7 @@ TEST(test_targets)
         {"/%68ealth", "/health", ""},
         {"http://host:1/x?y", "/x", "y"},
         {"http://host", "/", ""},
+        {"HTTP://host?a/b", "/", "a/b"},
         {"*", "*", ""},
         {"/%6", NULL, NULL},
         {"/%zz", NULL, NULL},

@@ -1,3 +1,4 @@
+#include "base/prng.h"
 #include "net/http/websocket.h"
 #include "tests/support/test.h"
 
@@ -41,7 +42,7 @@ typedef struct {
 static void assert_read(slice_t in, const expected_t *expected)
 {
     for (size_t piece = in.len; piece > 0; piece = piece > 1 ? 1 : 0) {
-        websocket_reader_t reader = {0};
+        websocket_reader_t reader = {.frame_bytes_max = 2};
         slice_t rest = slice(in.data, 0);
         const expected_t *next = expected;
         buf_t text = {0};
@@ -93,6 +94,27 @@ TEST(invalid_frames_are_rejected)
     ASSERT_READ("\x89\xfe\0\x7e\0\0\0\0", {WEBSOCKET_INVALID, ""}); /* an oversized ping */
 }
 
+TEST(the_header_of_a_data_frame_decides_whether_it_is_oversized)
+{
+    ASSERT_READ("\x81\x83\0\0\0\0", {WEBSOCKET_OVERSIZED, ""});
+    ASSERT_READ("\x01\x80\0\0\0\0\x80\x83\0\0\0\0", {WEBSOCKET_OVERSIZED, ""});
+    ASSERT_READ("\x89\x83\0\0\0\0png", {WEBSOCKET_PING, "png"});
+    for (uint64_t seed = 0; seed < 1000; seed++) {
+        prng_t prng = {seed};
+        uint64_t max = 1 + (prng_next(&prng) >> (1 + prng_below(&prng, 63)));
+        uint64_t bytes = seed % 2 ? max + prng_below(&prng, 2) : prng_next(&prng) | 1;
+        uint8_t head[14] = {0x82, 0xff};
+        for (int i = 0; i < 8; i++) {
+            head[9 - i] = (uint8_t)(bytes >> 8 * i);
+        }
+        websocket_reader_t reader = {.frame_bytes_max = max};
+        slice_t in = slice(head, sizeof head);
+        assert_int_equal(websocket_read(&reader, &in, &(slice_t){0}),
+                         bytes > max ? WEBSOCKET_OVERSIZED : WEBSOCKET_MORE);
+        websocket_reader_deinit(&reader);
+    }
+}
+
 TEST(frame_lengths_are_encoded)
 {
     static const struct {
@@ -116,7 +138,7 @@ TEST(frame_lengths_are_encoded)
     websocket_write(&out, slice_str("a"), true, false);
     websocket_write(&out, slice_str("b"), false, true);
     websocket_pong(&out, slice_str("p"));
-    websocket_close(&out, WEBSOCKET_NORMAL);
+    websocket_close(&out, WEBSOCKET_NORMAL, "");
     assert_true(slice_equal(buf_slice(&out), slice("\x01\x01"
                                                    "a\x80\x01"
                                                    "b\x8a\x01p\x88\x02\x03\xe8",

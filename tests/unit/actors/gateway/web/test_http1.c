@@ -613,6 +613,9 @@ TEST(test_endless_head)
         collect(rig);
     }
     assert_memory_equal(rig->text, "HTTP/1.1 431 ", 13);
+    assert_false(rig->conn->ops->finished(rig->conn)); /* the client can finish sending first */
+    assert_true(rig->conn->ops->want_input(rig->conn));
+    rig->conn->ops->timeout(rig->conn, rig->now_us + LIMIT_HTTP1_FAREWELL_US);
     assert_true(rig->conn->ops->finished(rig->conn));
 }
 

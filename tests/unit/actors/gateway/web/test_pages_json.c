@@ -477,12 +477,22 @@ TEST(a_websocket_is_a_stream_of_messages)
     rig_destroy(rig);
 }
 
+static void assert_closed_because(rig_t *rig, int status, const char *reason)
+{
+    buf_t frame = {0};
+    buf_printf(&frame, "\x88%c%c%c%s", (int)(2 + strlen(reason)), status >> 8, status & 0xff, reason);
+    collect(rig, 100);
+    assert_true(rig->text.len >= frame.len);
+    assert_memory_equal(rig->text.data + rig->text.len - frame.len, frame.data, frame.len);
+    buf_deinit(&frame);
+}
+
 static void assert_closed_with(rig_t *rig, int status)
 {
-    const uint8_t frame[] = {0x88, 2, (uint8_t)(status >> 8), (uint8_t)status};
-    collect(rig, 100);
-    assert_memory_equal(rig->text.data + rig->text.len - sizeof frame, frame, sizeof frame);
+    assert_closed_because(rig, status, "");
 }
+
+static const char too_large[] = "413 Request Entity Too Large: the limit is 20000 bytes";
 
 TEST(parts_form_one_websocket_message_that_a_failure_leaves_unfinished)
 {
@@ -560,7 +570,41 @@ TEST(the_close_frame_says_why_a_websocket_ends)
     for (int i = 0; i < 1000; i++) {
         say(rig, "                                ");
     }
-    assert_closed_with(rig, 1009);
+    assert_closed_because(rig, 1009, too_large);
+    rig_destroy(rig);
+}
+
+static void announce_frame(rig_t *rig, uint64_t bytes)
+{
+    uint8_t head[14] = {0x81, 0xff};
+    for (int i = 0; i < 8; i++) {
+        head[9 - i] = (uint8_t)(bytes >> 8 * i);
+    }
+    assert_int_equal(rig->conn->ops->input(rig->conn, slice(head, sizeof head), 1), 0);
+}
+
+TEST(an_oversized_frame_is_refused_before_its_data)
+{
+    rig_t *rig = open_watch_socket();
+    announce_frame(rig, 20001);
+    assert_closed_because(rig, 1009, too_large);
+    assert_true(rig->api.calls[0].cancelled);
+    rig_destroy(rig);
+
+    rig = rig_new(NULL);
+    feed(rig, "GET /v3/kv/put HTTP/1.1\r\n" SOCKET "\r\n");
+    announce_frame(rig, 1ull << 62);
+    assert_closed_because(rig, 1009, too_large);
+    rig_destroy(rig);
+
+    rig = rig_new(NULL);
+    feed(rig, "GET /v3/kv/put HTTP/1.1\r\n" SOCKET "\r\n");
+    announce_frame(rig, 19999); /* the end of the message counts as a newline */
+    char *message = xasprintf("{%*s", 19998, "}");
+    feed(rig, message);
+    collect(rig, 100);
+    assert_int_equal(rig->api.count, 1);
+    free(message);
     rig_destroy(rig);
 }
 

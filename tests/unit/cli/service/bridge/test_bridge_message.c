@@ -13,6 +13,10 @@ TEST(a_bad_call_is_refused_before_its_body)
         {"POST /x/a", "A: b", 403},
         {"POST /t/a", "Origin: null", 403},
         {"GET /t/a", "A: b", 0},
+        {"GET http://a/t/a", "A: b", 0},
+        {"GET http://t/a", "A: b", 403},
+        {"GET http://a/t/a/../b", "A: b", 400},
+        {"GET /t/a", "A : b", 400},
         {"head /t/a", "A: b", 400},
         {"CONNECT /t/a", "A: b", 501},
         {"GET /t/a", "Upgrade: websocket", 501},
@@ -41,6 +45,32 @@ TEST(a_bad_call_is_refused_before_its_body)
         assert_int_equal(bridge_message_read_call(&call, "/t/", &input) == BRIDGE_INVALID,
                          cases[i].status != 0);
         assert_int_equal(call.status, cases[i].status);
+        bridge_message_deinit(&call);
+        byte_queue_deinit(&input);
+    }
+}
+
+TEST(an_upstream_checks_the_host_of_an_absolute_target)
+{
+    static const struct {
+        const char *line, *host, *target; /* NULL if it is forbidden */
+    } cases[] = {
+        {"GET http://localhost:1/a?b", "example.test", "/a?b"},
+        {"GET http://127.0.0.1?b", "localhost", "/?b"},
+        {"POST http://127.0.0.1", "localhost", ""}, /* like POST / */
+        {"GET http://example.test/", "localhost", NULL},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        byte_queue_t input = {0};
+        bridge_message_t call = {0};
+        buf_printf(byte_queue_end(&input), "%s HTTP/1.1\r\nHost: %s\r\n\r\n", cases[i].line, cases[i].host);
+        bridge_progress_t progress = bridge_message_read_call(&call, NULL, &input);
+        if (cases[i].target) {
+            assert_int_equal(progress, BRIDGE_COMPLETE);
+            assert_string_equal(call.target, cases[i].target);
+        } else {
+            assert_int_equal(call.status, 403);
+        }
         bridge_message_deinit(&call);
         byte_queue_deinit(&input);
     }
