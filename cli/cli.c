@@ -13,6 +13,7 @@
 #include "cli/environment.h"
 #include "cli/hints.h"
 #include "cli/leader.h"
+#include "cli/input.h"
 #include "cli/login.h"
 #include "cli/native.h"
 #include "cli/tls_flags.h"
@@ -28,7 +29,6 @@
 /* Long enough for a server that changes places with another. */
 #define HOPELESS_MS 1000
 
-#define SEND_BYTES_DEFAULT (2 << 20)
 #define RECV_BYTES_DEFAULT INT32_MAX
 
 const flag_def_t cli_global_flags[] = {
@@ -236,7 +236,7 @@ grpc_client_t *cli_new_client_with(cli_t *self, grpc_tls_t *tls, char *const *en
         .dial_timeout_ms = duration_ms(self, "dial-timeout"),
         .keepalive_time_ms = duration_ms(self, "keepalive-time"),
         .keepalive_timeout_ms = duration_ms(self, "keepalive-timeout"),
-        .send_bytes_max = send_max > 0 ? (size_t)send_max : SEND_BYTES_DEFAULT,
+        .send_bytes_max = input_request_bytes_max(self),
         .recv_bytes_max = recv_max > 0 ? (size_t)recv_max : RECV_BYTES_DEFAULT,
         .hopeless_ms = HOPELESS_MS,
         .refused_ms = cli_refused_ms(self),

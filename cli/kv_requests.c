@@ -8,6 +8,7 @@
 #include "base/text/go_quote.h"
 #include "base/xalloc.h"
 #include "cli/hints.h"
+#include "cli/input.h"
 
 #define BOTH_PREFIX_AND_FROM_KEY                                                                   \
     "`--prefix` and `--from-key` cannot be set at the same time, choose one"
@@ -242,21 +243,12 @@ const Mvccpb__KeyValue *kv_txn_key(const Etcdserverpb__TxnResponse *txn, size_t 
 
 /* ---- put ---- */
 
-/* All of the stream; empty when there is nothing, or no stream. */
-static ProtobufCBinaryData read_all(FILE *in)
+static int read_value(cli_t *cli, ProtobufCBinaryData *value)
 {
-    char *data = NULL;
-    size_t size = 0;
-    FILE *copy = open_memstream(&data, &size);
-    char block[65536];
-    size_t n = 0;
-    while (in != NULL && (n = fread(block, 1, sizeof block, in)) > 0) {
-        fwrite(block, 1, n, copy);
-    }
-    fclose(copy);
-    ProtobufCBinaryData bytes = kv_bytes(data, size);
-    free(data);
-    return bytes;
+    buf_t content = {0};
+    int error = input_read_all(cli->in, input_request_bytes_max(cli), &content);
+    *value = (ProtobufCBinaryData){.len = content.len, .data = content.data};
+    return error ? input_fail(cli, "the value", error) : EXIT_DONE;
 }
 
 static int fill_put(cli_t *cli, const flags_t *flags, const strings_t *args,
@@ -277,9 +269,9 @@ static int fill_put(cli_t *cli, const flags_t *flags, const strings_t *args,
     if (args->n > 1) {
         request->value = kv_bytes(args->items[1], strlen(args->items[1]));
     } else if (!request->ignore_value) {
-        request->value = read_all(cli->in);
-        if (request->value.len == 0) {
-            return cli_fail(cli, EXIT_BAD_ARGS, usage);
+        int code = read_value(cli, &request->value);
+        if (code != 0 || request->value.len == 0) {
+            return code ? code : cli_fail(cli, EXIT_BAD_ARGS, usage);
         }
     }
     return cli_parse_lease(cli, "bad lease ID", flags_string(flags, "lease"), &request->lease);

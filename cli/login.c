@@ -1,5 +1,6 @@
 #include "cli/login.h"
 
+#include <errno.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
@@ -7,7 +8,11 @@
 #include <unistd.h>
 
 #include "base/xalloc.h"
+#include "cli/input.h"
 #include "etcd/auth.pb-c.h"
+
+/* Far more than the 72 bytes that bcrypt uses, because older versions of etcd accepted longer passwords. */
+enum { LINE_BYTES_MAX = 65536 };
 
 /* ---- the terminal ---- */
 
@@ -52,29 +57,48 @@ static void show_typing(void)
     }
 }
 
-char *login_prompt(cli_t *cli, const char *question)
+static int read_line(FILE *in, char **line_p)
+{
+    buf_t line = {0};
+    int error = input_read_line(in, LINE_BYTES_MAX, &line);
+    *line_p = error || line.len == 0 ? NULL : buf_take_text(&line);
+    buf_deinit(&line);
+    if (*line_p) {
+        (*line_p)[strcspn(*line_p, "\r\n")] = '\0';
+    }
+    return error;
+}
+
+static int report_read_error(cli_t *cli, int error)
+{
+    if (error == EFBIG) {
+        return cli_fail(cli, EXIT_INVALID_INPUT, "the password's line is longer than %d bytes",
+                        LINE_BYTES_MAX);
+    }
+    return error ? input_fail(cli, "the password", error) : EXIT_DONE;
+}
+
+int login_read_line(cli_t *cli, char **line_p)
+{
+    return report_read_error(cli, read_line(cli->in, line_p));
+}
+
+int login_prompt(cli_t *cli, const char *question, char **line_p)
 {
     struct termios before;
     int fd = cli->in ? fileno(cli->in) : -1;
     bool is_terminal = fd >= 0 && tcgetattr(fd, &before) == 0;
-    char *line = NULL;
-    size_t size = 0;
     fputs(question, cli->err);
     fflush(cli->err);
     if (is_terminal) {
         hide_typing(fd, &before);
     }
-    ssize_t len = cli->in ? getline(&line, &size, cli->in) : -1;
+    int error = read_line(cli->in, line_p);
     if (is_terminal) {
         show_typing();
         fputc('\n', cli->err);
     }
-    if (len < 0) {
-        free(line);
-        return NULL;
-    }
-    line[strcspn(line, "\r\n")] = '\0';
-    return line;
+    return report_read_error(cli, error);
 }
 
 /* ---- authentication ---- */
@@ -98,8 +122,8 @@ static int read_user(cli_t *cli, const char *prefix, char **user, char **passwor
         return EXIT_DONE;
     }
     bool is_source = strcmp(prefix, "from-") == 0;
-    *password = login_prompt(cli, is_source ? "Password for etcd: " : "Password: ");
-    return *password ? EXIT_DONE : cli_fail(cli, EXIT_ERROR, "no password was given");
+    int code = login_prompt(cli, is_source ? "Password for etcd: " : "Password: ", password);
+    return code || *password ? code : cli_fail(cli, EXIT_ERROR, "no password was given");
 }
 
 static int authenticate(cli_t *cli, grpc_client_t *client, const login_t *who, char **error_p)

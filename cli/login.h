@@ -25,6 +25,9 @@ bool login_again(cli_t *cli, grpc_client_t *client, const grpc_status_t *status)
 
 void login_deinit(login_t *self);
 
-/* Prompts and reads a line, without echo if the input is a terminal. Returns NULL at the end of the input. The caller
- * frees the result. */
-char *login_prompt(cli_t *cli, const char *question);
+/* Prompts and reads a line, without echo if the input is a terminal. Returns 0 or an exit code. The caller frees
+ * *line_p, which is NULL after an error and at the end of the input. */
+int login_prompt(cli_t *cli, const char *question, char **line_p)
+    __attribute__((warn_unused_result));
+/* The same without a prompt, and with echo. */
+int login_read_line(cli_t *cli, char **line_p) __attribute__((warn_unused_result));

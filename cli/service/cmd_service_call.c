@@ -6,6 +6,7 @@
 
 #include "base/text/go_quote.h"
 #include "base/xalloc.h"
+#include "cli/input.h"
 #include "cli/native.h"
 #include "cli/service/bridge/bridge_timeout.h"
 #include "cli/service/service.h"
@@ -26,17 +27,12 @@ static int read_body(cli_t *cli, const strings_t *args, buf_t *body)
     if (!cli->in || isatty(fileno(cli->in))) {
         return EXIT_DONE;
     }
-    char block[BUFSIZ];
-    for (size_t len; (len = fread(block, 1, sizeof block, cli->in)) > 0;) {
-        if (body->len + len > LIMIT_POOL_BYTES) {
-            return cli_fail(cli, EXIT_INVALID_INPUT, "the request is larger than %u MiB",
-                            LIMIT_POOL_BYTES >> 20);
-        }
-        buf_append(body, block, len);
+    int error = input_read_all(cli->in, LIMIT_POOL_BYTES, body);
+    if (error == EFBIG) {
+        return cli_fail(cli, EXIT_INVALID_INPUT, "the request is larger than %u MiB",
+                        LIMIT_POOL_BYTES >> 20);
     }
-    return ferror(cli->in)
-               ? cli_fail(cli, EXIT_INVALID_INPUT, "cannot read the request: %s", strerror(errno))
-               : EXIT_DONE;
+    return error ? input_fail(cli, "the request", error) : EXIT_DONE;
 }
 
 /* A pool would wait for a misspelled name until the timeout. */

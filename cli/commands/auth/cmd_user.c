@@ -17,12 +17,18 @@ static char *ask_for_password(cli_t *cli, const char *name, int *code_p)
 {
     char *question = xasprintf("Password of %s: ", name);
     char *again = xasprintf("Type password of %s again for confirmation: ", name);
-    char *first = login_prompt(cli, question);
-    char *second = first && first[0] ? login_prompt(cli, again) : NULL;
+    char *first = NULL;
+    char *second = NULL;
+    *code_p = login_prompt(cli, question, &first);
+    if (first && first[0]) {
+        *code_p = login_prompt(cli, again, &second);
+    }
     const char *error = !first || !first[0]                     ? "empty password"
                         : !second || strcmp(first, second) != 0 ? "given passwords are different"
                                                                 : NULL;
-    *code_p = error ? cli_fail(cli, EXIT_BAD_ARGS, "%s", error) : EXIT_DONE;
+    if (error && *code_p == EXIT_DONE) {
+        *code_p = cli_fail(cli, EXIT_BAD_ARGS, "%s", error);
+    }
     if (error) {
         free(first);
         first = NULL;
@@ -33,18 +39,17 @@ static char *ask_for_password(cli_t *cli, const char *name, int *code_p)
     return first;
 }
 
-/* Prompts for a password, or with --interactive=false reads the first word of the input. */
+/* Prompts for a password, or with --interactive=false reads the first word of the input. Returns NULL after an
+ * error. */
 static char *read_password(cli_t *cli, const char *name, int *code_p)
 {
     if (flags_bool(&cli->flags, "interactive")) {
         return ask_for_password(cli, name, code_p);
     }
     char *line = NULL;
-    size_t size = 0;
-    *code_p = EXIT_DONE;
-    if (!cli->in || getline(&line, &size, cli->in) < 0) {
-        free(line);
-        return xstrdup("");
+    *code_p = login_read_line(cli, &line);
+    if (!line) {
+        return *code_p == EXIT_DONE ? xstrdup("") : NULL;
     }
     line[strcspn(line, " \t\r\n")] = '\0';
     return line;

@@ -10,6 +10,7 @@
 #include "base/xalloc.h"
 #include "cli/atomic_file.h"
 #include "cli/commands/auth/managed_users.h"
+#include "cli/input.h"
 #include "cli/pki_files.h"
 #include "net/credentials_file_shell.h"
 
@@ -57,11 +58,12 @@ static char *read_list(apply_job_t *self, const char *path)
     if (!in) {
         return xasprintf("%s: %s", path, strerror(is_stdin ? EBADF : errno));
     }
-    char *content = xmalloc(PROGRAM_LIST_BYTES_MAX + 1);
-    size_t len = fread(content, 1, PROGRAM_LIST_BYTES_MAX + 1, in);
-    char *error = ferror(in) ? xasprintf("%s: %s", path, strerror(errno))
-                             : program_list_parse(slice(content, len), &self->list);
-    free(content);
+    buf_t content = {0};
+    int rc = input_read_all(in, PROGRAM_LIST_BYTES_MAX, &content);
+    /* The parser explains the size limit. */
+    char *error = rc && rc != EFBIG ? xasprintf("%s: %s", path, strerror(rc))
+                                    : program_list_parse(buf_slice(&content), &self->list);
+    buf_deinit(&content);
     if (!is_stdin) {
         (void)fclose(in);
     }

@@ -14,6 +14,7 @@
 #include "cli/commands/keys/put_ttl.h"
 #include "cli/applied.h"
 #include "cli/hints.h"
+#include "cli/input.h"
 #include "cli/kv_requests.h"
 #include "cli/commands/keys/words.h"
 
@@ -48,34 +49,59 @@ static void trim(char *line, size_t size)
     line[size] = 0;
 }
 
-/* 0, or an exit code when the input ends before its end or is not text. */
-static int read_line(cli_t *cli, char **line_p)
+/* What a transaction may still use before it is too large to send. */
+typedef struct {
+    size_t text_bytes, request_bytes;
+} txn_budget_t;
+
+static txn_budget_t new_budget(const cli_t *cli)
 {
-    char *line = NULL;
-    size_t capacity = 0;
-    errno = 0;
-    ssize_t size = getline(&line, &capacity, cli->in);
-    if (size <= 0 || line[size - 1] != '\n') {
-        int error = errno;
-        free(line);
-        if (error == 0) {
-            fputs("Warning: the transaction is incomplete: each of its three parts must end with "
-                  "an empty line, and each line with a newline\n",
-                  cli->err);
-        }
-        return cli_fail(cli, EXIT_INVALID_INPUT, "%s", error != 0 ? strerror(error) : "EOF");
+    const size_t escape_bytes = strlen("\\U00000001"); /* the longest way to write one byte */
+    size_t max = input_request_bytes_max(cli);
+    return (txn_budget_t){max < SIZE_MAX / escape_bytes ? max * escape_bytes : SIZE_MAX, max};
+}
+
+/* Charges a condition or request. Returns 0 or an exit code. */
+static int charge(cli_t *cli, txn_budget_t *budget, const ProtobufCMessage *part)
+{
+    size_t bytes = protobuf_c_message_get_packed_size(part);
+    if (bytes > budget->request_bytes) {
+        return input_fail(cli, "the transaction", EFBIG);
     }
-    if (memchr(line, 0, (size_t)size) != NULL) {
+    budget->request_bytes -= bytes;
+    return EXIT_DONE;
+}
+
+/* 0, or an exit code when the input ends before its end, is too long or is not text. */
+static int read_line(cli_t *cli, txn_budget_t *budget, char **line_p)
+{
+    buf_t text = {0};
+    int error = input_read_line(cli->in, budget->text_bytes, &text);
+    size_t size = text.len;
+    char *line = buf_take_text(&text);
+    if (error != 0) {
+        free(line);
+        return input_fail(cli, "the transaction", error);
+    }
+    budget->text_bytes -= size;
+    if (size == 0 || line[size - 1] != '\n') {
+        free(line);
+        fputs("Warning: the transaction is incomplete: each of its three parts must end with "
+              "an empty line, and each line with a newline\n",
+              cli->err);
+        return cli_fail(cli, EXIT_INVALID_INPUT, "EOF");
+    }
+    if (memchr(line, 0, size) != NULL) {
         free(line);
         return cli_fail(cli, EXIT_INVALID_INPUT,
                         "the transaction is not text; if it is UTF-16, save it as UTF-8");
     }
-    if (!utf8_is_valid(slice((const uint8_t *)line, (size_t)size))) {
+    if (!utf8_is_valid(slice((const uint8_t *)line, size))) {
         fputs(
             "Warning: the transaction is not valid UTF-8; keys and values are used byte for byte\n",
             cli->err);
     }
-    trim(line, (size_t)size);
+    trim(line, size);
     *line_p = line;
     return 0;
 }
@@ -100,11 +126,11 @@ static int refuse_line(cli_t *cli, const char *line, char *error)
     return code;
 }
 
-static int read_compares(cli_t *cli, Etcdserverpb__TxnRequest *txn)
+static int read_compares(cli_t *cli, txn_budget_t *budget, Etcdserverpb__TxnRequest *txn)
 {
     for (;;) {
         char *line = NULL;
-        int code = read_line(cli, &line);
+        int code = read_line(cli, budget, &line);
         if (line == NULL || line[0] == 0) {
             free(line);
             return code;
@@ -123,6 +149,9 @@ static int read_compares(cli_t *cli, Etcdserverpb__TxnRequest *txn)
         }
         txn->compare = xrealloc(txn->compare, (txn->n_compare + 1) * sizeof(*txn->compare));
         txn->compare[txn->n_compare++] = compare;
+        if ((code = charge(cli, budget, &compare->base)) != 0) {
+            return code;
+        }
     }
 }
 
@@ -201,11 +230,12 @@ static int read_op(cli_t *cli, put_ttl_t *ttl, const char *line, Etcdserverpb__R
     return code;
 }
 
-static int read_ops(cli_t *cli, put_ttl_t *ttl, Etcdserverpb__RequestOp ***ops_p, size_t *n_p)
+static int read_ops(cli_t *cli, txn_budget_t *budget, put_ttl_t *ttl,
+                    Etcdserverpb__RequestOp ***ops_p, size_t *n_p)
 {
     for (;;) {
         char *line = NULL;
-        int code = read_line(cli, &line);
+        int code = read_line(cli, budget, &line);
         if (line == NULL || line[0] == 0) {
             free(line);
             return code;
@@ -218,20 +248,24 @@ static int read_ops(cli_t *cli, put_ttl_t *ttl, Etcdserverpb__RequestOp ***ops_p
         }
         *ops_p = xrealloc(*ops_p, (*n_p + 1) * sizeof(**ops_p));
         (*ops_p)[(*n_p)++] = op;
+        if ((code = charge(cli, budget, &op->base)) != 0) {
+            return code;
+        }
     }
 }
 
 static int read_txn(cli_t *cli, put_ttl_t *ttl, Etcdserverpb__TxnRequest *txn)
 {
+    txn_budget_t budget = new_budget(cli);
     prompt(cli, "compares:");
-    int code = read_compares(cli, txn);
+    int code = read_compares(cli, &budget, txn);
     if (code == 0) {
         prompt(cli, "success requests (get, put, del):");
-        code = read_ops(cli, ttl, &txn->success, &txn->n_success);
+        code = read_ops(cli, &budget, ttl, &txn->success, &txn->n_success);
     }
     if (code == 0) {
         prompt(cli, "failure requests (get, put, del):");
-        code = read_ops(cli, ttl, &txn->failure, &txn->n_failure);
+        code = read_ops(cli, &budget, ttl, &txn->failure, &txn->n_failure);
     }
     return code ? code : ignored_input_check_txn(cli, txn);
 }

@@ -11,6 +11,7 @@
 #include "cli/environment.h"
 #include "cli/exec.h"
 #include "cli/hints.h"
+#include "cli/input.h"
 #include "cli/kv_requests.h"
 #include "cli/diagnosis.h"
 #include "cli/commands/keys/watch_feed.h"
@@ -289,16 +290,19 @@ typedef struct line_reader {
     size_t size;
     size_t capacity;
     bool ended;
+    int error; /* the errno that ended it, or 0 */
 } line_reader_t;
 
 static void read_more(line_reader_t *self, int fd)
 {
-    self->data = xgrow(self->data, &self->capacity, self->size + 4096, 1);
-    ssize_t n = read(fd, self->data + self->size, 4096);
+    enum { READ_BYTES = 65536 };
+    self->data = xgrow(self->data, &self->capacity, self->size + READ_BYTES, 1);
+    ssize_t n = read(fd, self->data + self->size, READ_BYTES);
     if (n > 0) {
         self->size += (size_t)n;
     } else if (n == 0 || (errno != EINTR && errno != EAGAIN)) {
         self->ended = true;
+        self->error = n < 0 ? errno : 0;
     }
 }
 
@@ -341,6 +345,8 @@ static int watch_interactive(watch_run_t *run)
         if (line != NULL) {
             on_line(run, line);
             free(line);
+        } else if (reader.error || reader.size > input_request_bytes_max(cli)) {
+            run->code = input_fail(cli, "the line", reader.error ? reader.error : EFBIG);
         } else if (reader.ended) {
             run->code = cli_fail(cli, EXIT_INVALID_INPUT, "error reading watch request line: EOF");
         } else {

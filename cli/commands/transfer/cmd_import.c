@@ -7,6 +7,7 @@
 #include "base/xalloc.h"
 #include "cli/commands/commands.h"
 #include "cli/commands/transfer/import_plan.h"
+#include "cli/input.h"
 #include "cli/key_prefix.h"
 
 static const flag_def_t import_flags[] = {
@@ -18,26 +19,24 @@ static const flag_def_t import_flags[] = {
     {0},
 };
 
-enum { ATTEMPTS_MAX = 5, READ_BYTES = 65536 };
+enum { ATTEMPTS_MAX = 5 };
 
 static char *parse(const cli_t *cli, buf_t *content, key_file_t *file)
 {
     const flags_t *flags = &cli->flags;
     /* Members limit only the whole import, but the readers of a key expect no more than a put can write. */
-    int64_t limit = flags_int(flags, "max-request-bytes");
     const key_file_options_t options = {
         .under = flags_changed(flags, "under") ? flags_string(flags, "under") : NULL,
-        .entry_bytes_max = limit > 0 ? (size_t)limit : LIMIT_REQUEST_BYTES};
+        .entry_bytes_max = input_max_request_bytes_or(cli, LIMIT_REQUEST_BYTES)};
     return key_file_read(file, content, &options);
 }
 
 static char *read_file(const cli_t *cli, FILE *in, key_file_t *file)
 {
     buf_t content = {0};
-    while (content.len <= KEY_FILE_BYTES_MAX && !feof(in) && !ferror(in)) {
-        buf_advance(&content, fread(buf_reserve(&content, READ_BYTES), 1, READ_BYTES, in));
-    }
-    char *error = ferror(in) ? xstrdup(strerror(errno)) : parse(cli, &content, file);
+    int rc = input_read_all(in, KEY_FILE_BYTES_MAX, &content);
+    /* The parser explains the size limit. */
+    char *error = rc && rc != EFBIG ? xstrdup(strerror(rc)) : parse(cli, &content, file);
     buf_deinit(&content);
     return error;
 }

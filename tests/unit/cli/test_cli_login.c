@@ -26,8 +26,8 @@ static int ask(const char *typed, int *terminal)
     if (child == 0) {
         (void)signal(SIGINT, SIG_DFL); /* a shell starts background jobs with it ignored */
         cli_t cli = {.in = stdin, .out = stdout, .err = stderr};
-        char *line = login_prompt(&cli, "?");
-        _exit(line && strcmp(line, "secret") == 0 ? 7 : 1);
+        char *line = NULL;
+        _exit(login_prompt(&cli, "?", &line) == 0 && line && strcmp(line, "secret") == 0 ? 7 : 1);
     }
     assert_true(child > 0);
     assert_int_equal(read(*terminal, question, 1), 1);
