@@ -372,7 +372,9 @@ TEST(oversized_headers_get_431_before_any_other_check)
             answer_t answer = is_http2 ? ask_http2(rig, &request, 0) : ask_http1(rig, &request, 0);
             assert_int_equal(answer.status, fits ? 401 : 431);
             assert_true(answer.is_whole);
-            assert_true(fits || memmem(answer.body.data, answer.body.len, "64 fields and 16 KiB", 20));
+            char *text = buf_take_text(&answer.body);
+            assert_true(fits || strstr(text, "64 fields and 16 KiB"));
+            free(text);
             answer_deinit(&answer);
             rig_destroy(rig);
         }
