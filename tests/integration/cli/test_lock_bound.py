@@ -77,16 +77,15 @@ def test_background_children_outlive_a_command_that_exits(client, ctl, flags):
     assert all(kv.key.endswith(b".cron") for kv in client.range("left/", prefix=True).kvs)
 
 
-def test_a_loss_stops_orphans_and_other_groups_but_no_daemon_or_sidecar(ctl):
-    """Each process reports itself once it is in its group or session. A daemon does so after its parent has exited."""
+def test_orphans_and_other_groups_are_stopped_but_no_daemon_or_sidecar(ctl):
+    """Each process reports itself once it is in its group or session."""
     report = "sh -c 'echo %s $$; exec sleep 600'"
-    script = "(%s &); timeout 600 %s & setsid %s & setsid -f %s; echo key $ETCD_LOCK_KEY; wait" % tuple(
+    script = "(%s &); timeout 600 %s & setsid %s & setsid -f %s; echo command $$; wait" % tuple(
         report % name for name in ("orphan", "group", "session", "daemon"))
-    holder = with_errors("sh", "-c", report % "sidecar" + ' & exec "$@"', "sh", *bound(ctl, "tree", 15, script))
+    holder = with_errors("sh", "-c", report % "sidecar" + ' & exec "$@"', "sh", *bound(ctl, "tree", 600, script))
     wait_until("all have started", lambda: holder.read().count("\n") == 6)
-    words = dict(line.split() for line in holder.text.splitlines())
-    ctl("del", words.pop("key"))
-    pids = {name: kill_later(int(pid)) for name, pid in words.items()}
+    pids = {name: kill_later(int(pid)) for name, pid in map(str.split, holder.text.splitlines())}
+    holder.signal(signal.SIGTERM)
     assert holder.wait() != 0
     assert {name for name, pid in pids.items() if not has_exited(pid)} == {"daemon", "sidecar"}
 

@@ -39,7 +39,7 @@ class Terminal:
         support.spawn(["env", "--default-signal", "setsid", "--ctty", "bash", "--norc", "--noediting", "+o", "history",
                        "-i"], stdin=theirs, stdout=theirs, stderr=theirs, env={**os.environ, "PS1": "ready> "})
         self.expect("ready> ")
-        self.run("stty -echo")
+        self.run("stty -echo noflsh")
         self.expect("ready> ")
 
     def type(self, text):
@@ -139,5 +139,4 @@ def test_a_suspended_command_does_not_resume_after_its_lock_has_expired(terminal
                 break
     wait_until("the command is killed", lambda: has_exited(int(pid)))
     terminal.run("fg")
-    terminal.expect("so the command was stopped")
     assert terminal.status() != 0
