@@ -48,6 +48,9 @@ typedef struct {
     slice_t promise;    /* EMPTY: the bytes of the last SAVE_PROMISE, if they are still on disk */
     slice_t evidence;   /* EMPTY: likewise for SAVE_EVIDENCE */
     bool has_set_aside; /* EMPTY: never found a cluster. DAMAGED: FAIL at once. */
+    /* EMPTY: its data would be lost with its container. If all founders lost theirs, they would found an empty cluster
+     * in place of the real one, so it only joins. */
+    bool is_ephemeral;
     /* RESTORED: the cluster will admit no applicants, so wait for all founders, and add them as `member add` does. */
     bool adds_founders;
     bool

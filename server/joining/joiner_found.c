@@ -387,6 +387,13 @@ static void finish_round(joiner_t *self, uint64_t now_us)
                                       : "waiting for the founders to form the cluster"));
         return;
     }
+    if (self->cfg.is_ephemeral && !self->promised) {
+        joiner_wait(self, xstrdup("this member does not found a cluster without a named volume, "
+                                  "because the data would be lost with its container; mount one "
+                                  "at its data directory, or a tmpfs for a throwaway cluster "
+                                  "(docs/reference/image.md)"));
+        return;
+    }
     bytes_t *proposal = build_proposal(self);
     if (bytes_len(proposal) > LIMIT_WAL_CONFIGURATION_BYTES) {
         joiner_wait(self, xstrdup("the names and URLs of the founders are too long; shorten them"));

@@ -100,7 +100,7 @@ static joiner_shell_t *new_shell(const node_join_cfg_t *cfg, joiner_cfg_t joiner
     return joiner_shell_new(&shell, joiner);
 }
 
-char *node_join(const node_join_cfg_t *cfg, const node_join_damage_t *damage,
+char *node_join(const node_join_cfg_t *cfg, const node_join_damage_t *damage, bool is_ephemeral,
                 node_join_result_t *result)
 {
     *result = (node_join_result_t){0};
@@ -125,6 +125,7 @@ char *node_join(const node_join_cfg_t *cfg, const node_join_damage_t *damage,
                                       .promise = bytes_slice(promise),
                                       .evidence = bytes_slice(evidence),
                                       .has_set_aside = set_aside != NULL,
+                                      .is_ephemeral = is_ephemeral,
                                       .cluster_id = former.identity.cluster_id,
                                       .member_id = former.identity.member_id,
                                       .configuration = former.configuration});

@@ -35,8 +35,8 @@ typedef struct {
 } node_join_result_t;
 
 /* For a member without a usable log: opens the peer listeners, and waits until the member may create its WAL. `damage`
- * is NULL for an empty member, which waits without a time limit. */
-char *node_join(const node_join_cfg_t *cfg, const node_join_damage_t *damage,
+ * is NULL for an empty member, which waits without a time limit. `is_ephemeral` is as in joiner_cfg_t. */
+char *node_join(const node_join_cfg_t *cfg, const node_join_damage_t *damage, bool is_ephemeral,
                 node_join_result_t *result) __attribute__((warn_unused_result));
 /* For a member that had a usable log when it started: works out its addresses, without waiting for other members. */
 char *node_join_resume(const node_join_cfg_t *cfg, const wal_recovered_t *recovered)

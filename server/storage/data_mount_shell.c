@@ -23,7 +23,8 @@ static char *resolve(const char *dir)
 
 static data_mount_t find_mount(const char *dir)
 {
-    FILE *file = fopen("/proc/self/mountinfo", "re");
+    const char *check = getenv("CHECK_DATA_MOUNT");
+    FILE *file = dir && check && *check ? fopen("/proc/self/mountinfo", "re") : NULL;
     if (!file) {
         return DATA_MOUNT_OTHER;
     }
@@ -39,9 +40,14 @@ static data_mount_t find_mount(const char *dir)
     return mount;
 }
 
+bool data_mount_is_ephemeral(const char *dir)
+{
+    return find_mount(dir) != DATA_MOUNT_OTHER;
+}
+
 void data_mount_check(const char *dir, log_t *log)
 {
-    data_mount_t mount = dir && getenv("CHECK_DATA_MOUNT") ? find_mount(dir) : DATA_MOUNT_OTHER;
+    data_mount_t mount = find_mount(dir);
     if (mount == DATA_MOUNT_OTHER) {
         return;
     }

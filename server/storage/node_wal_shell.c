@@ -17,6 +17,7 @@
 #include "server/joining/join.h"
 #include "server/joining/srv_discovery.h"
 #include "server/joining/srv_discovery_shell.h"
+#include "server/storage/data_mount_shell.h"
 #include "server/storage/restore_shell.h"
 #include "store/data_dir/data_dir_join.h"
 #include "store/io/disk_space.h"
@@ -237,7 +238,9 @@ char *node_wal_join(const node_wal_cfg_t *cfg, const node_join_damage_t *damage,
 {
     node_join_result_t result = {0};
     char *error = check_space(cfg->dir);
-    error = error ? error : node_join(cfg->join, damage, &result);
+    bool is_ephemeral = data_mount_is_ephemeral(cfg->options->data_dir) ||
+                        data_mount_is_ephemeral(cfg->options->wal_dir);
+    error = error ? error : node_join(cfg->join, damage, is_ephemeral, &result);
     *is_admitted = !error;
     error = error ? error : create(cfg, result.is_founding, result.identity, result.configuration);
     bytes_unref(&result.configuration);

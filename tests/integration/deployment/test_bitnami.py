@@ -1,4 +1,4 @@
-"""Compose files for Bitnami's etcd image, in which only `image:` has changed, and quorald in Bitnami's image."""
+"""Compose files for Bitnami's or etcd's image, in which only `image:` has changed, and quorald in Bitnami's image."""
 
 import os
 import pathlib
@@ -30,6 +30,8 @@ mount --rbind /usr root/usr
 for name in bin lib lib64; do ln -s usr/$name root/$name; done
 cp "$2" root/entrypoint
 cp quorald root
+echo 'name: a' >root/plain.yaml
+echo 'data-dir: /var/lib/etcd' >root/in-use.yaml
 shift 2
 PATH=/:/usr/bin:/usr/sbin exec chroot root sh /entrypoint "$@"
 """
@@ -89,6 +91,12 @@ def test_a_secret_satisfies_the_demand_for_authentication(new_cluster: Any) -> N
     ("/opt/bitnami/etcd/conf/etcd.yaml", ["--data-dir=/data"], "set QUORAL_CONFIG_FILE"),
     ("/opt/bitnami/etcd/conf/etcd.yaml", ["--config-file=/opt/bitnami/etcd/conf/etcd.yaml"], ""),
     ("/opt/bitnami/etcd/certs", [], ""),
+    ("/var/lib/etcd", [], "/var/lib/etcd is mounted, but the data directory is /var/lib/quoral, so the data"),
+    ("/var/lib/etcd", ["--data-dir", "data"], "/var/lib/etcd is mounted, but the data directory is data,"),
+    ("/var/lib/etcd", ["--config-file=/plain.yaml"], "set data-dir in /plain.yaml"),
+    ("/var/lib/etcd", ["--config-file", "/in-use.yaml"], ""),
+    ("/var/lib/etcd", ["--data-dir=/var/lib/etcd/data"], ""),
+    ("/var/lib/etcd", ["--data-dir=/data", "--wal-dir=/var/lib/etcd"], ""),
 ])
 def test_the_entry_point_reports_ignored_mounts(directory: str, path: str, flags: list[str], problem: str) -> None:
     support.need_root("a mount namespace")

@@ -16,6 +16,8 @@ pytestmark = [pytest.mark.hunt, pytest.mark.long, pytest.mark.xdist_group("docke
 WARNING = "the data will be lost with this container"
 BACKUPS = "/var/lib/quoral-backups"
 EXEC = "docker compose exec quoral1 "
+JOIN = "QUORAL_JOIN:"
+UNCHECKED = "CHECK_DATA_MOUNT: ''\n  "  # founds a cluster on any volume, as releases before 0.25.0 did
 
 
 def test_only_a_voter_without_a_lasting_volume_warns(build):
@@ -39,12 +41,32 @@ def test_only_a_voter_without_a_lasting_volume_warns(build):
         assert re.findall(WARNING + ", because (.*?):", docker("logs", container)) == places
 
 
+def test_a_new_member_refuses_etcds_volume_and_founds_no_cluster_on_an_unnamed_one(build):
+    def start(*arguments):
+        return docker("run", "-d", "--network=none", "--env=QUORAL_ALLOW_OPEN_MEMBER=true", label, *arguments)
+
+    docker_engine.need_engine("the image")
+    name = docker_engine.new_project()
+    label = "--label=com.docker.compose.project=" + name
+    docker_engine.image_of_programs(name, build.programs)
+    volume = "--volume=%s:/var/lib/etcd" % docker("volume", "create", label, name)
+    refused = start(volume, name)
+    assert docker("wait", refused) == "1" and "/var/lib/etcd is mounted" in docker("logs", refused)
+    alone = [name, "--join=127.0.0.1", "--allow-open-join"]
+    for waiting in start(*alone), start("--tmpfs=/var/lib/quoral:uid=2379", *alone, "--wal-dir=/tmp/wal"):
+        until("it waits", lambda c=waiting: "does not found a cluster without a named volume" in docker("logs", c))
+    for serving in start("--tmpfs=/var/lib/quoral:uid=2379", *alone), start(name):
+        until("it serves", lambda c=serving: docker_engine.answers("docker", "exec", c, "quorald", "--health"))
+
+
 def test_data_is_moved_to_named_volumes_and_backups_can_be_told_apart(build, compose, directory):
     reader = Reader(build, compose, directory)
     file = pathlib.Path(reader.folder.path, "compose.yaml")
     correct = file.read_text("utf-8")
-    file.write_text(correct.replace(":/var/lib/quoral\n", ":/var/lib/etcd\n"), "utf-8")
+    file.write_text(correct.replace(":/var/lib/quoral\n", ":/data\n").replace(JOIN, UNCHECKED + JOIN), "utf-8")
     reader.follow(commands("Secure the cluster")[:2])
+    file.write_text(file.read_text("utf-8").replace(UNCHECKED, ""), "utf-8")
+    reader.follow(["docker compose up -d"])
     newest, oldest = "a-20200102T000000Z.db", "b-20200101T000000Z.db"
     for command in f"snapshot save {BACKUPS}/{newest}", "put a 1", "put b 2", f"snapshot save {BACKUPS}/{oldest}":
         reader.type(EXEC + "quoralctl " + command)
@@ -69,9 +91,11 @@ def test_data_is_moved_to_named_volumes_and_backups_can_be_told_apart(build, com
 
 def test_upgrade_keeps_data_that_is_in_the_layers_of_the_containers(build, compose, directory):
     project = SmallDeployment(build, compose, directory)
-    project.edit("    QUORAL_JOIN:", "    QUORAL_DATA_DIR: /tmp/data\n    QUORAL_JOIN:")
+    project.edit("    QUORAL_JOIN:", "    QUORAL_DATA_DIR: /tmp/data\n    " + UNCHECKED + "  " + JOIN)
+    project.type("echo QUORAL_IMAGE=%s >>.env" % project.environment.pop("QUORAL_IMAGE"))
     project.say("up", "-d", *MEMBERS)
     project.check_cluster()
+    project.edit(UNCHECKED + "  ", "")
     project.type(EXEC + "quoralctl --command-timeout=60s put kept hello")
     docker_engine.extend_image(project.name + ":newer", project.name, "LABEL quoral.test=newer\n")
     assert WARNING in project.type("./quoral-compose upgrade %s:newer" % project.name)

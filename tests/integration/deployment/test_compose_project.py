@@ -343,7 +343,8 @@ def test_one_container_on_each_of_three_hosts(build, directory):
     hosts = ["host1", "host2", "host3"]
     for host in hosts:
         place = "%s --network %s --network-alias %s --hostname %s" % (label, name, host, host)
-        container = run("bash", "-ec", start.replace("--network host", place).replace("-v quoral:", "-v "))[1].strip()
+        volume = "-v %s:" % docker("volume", "create", label, "%s_%s" % (name, host))
+        container = run("bash", "-ec", start.replace("--network host", place).replace("-v quoral:", volume))[1].strip()
     until("a member is healthy", lambda: docker_engine.answers("docker", "exec", container, "quorald", "--health"))
     check_output("Run on three hosts", run(*put.replace("exec quoral", "exec " + container).split())[1])
     run("bash", "-ec", save.replace("exec quoral", "exec " + container), cwd=directory)

@@ -385,6 +385,18 @@ TEST(a_survivor_among_the_founders_prevents_founding)
     assert_null(t.promise);
 }
 
+TEST(a_founder_whose_data_would_be_lost_only_joins)
+{
+    t.cfg.is_ephemeral = true;
+    start();
+    expect_waiting("without a named volume");
+    assert_null(t.promise);
+    set_state(1, STATE(MEMBER), CLUSTER);
+    set_state(2, STATE(MEMBER), CLUSTER);
+    poll(2);
+    assert_non_null(t.request->application);
+}
+
 TEST(a_cluster_that_was_seen_prevents_founding_after_it_has_gone)
 {
     set_state(2, STATE(MEMBER), CLUSTER);
