@@ -35,6 +35,21 @@ exec etcd.real "$@"
 """
 
 
+# The start of a script that stands in for Docker. Like Compose, it takes variables from .env unless they are set.
+MOCK_START = r"""#!/bin/bash
+if [[ $1 == compose ]]; then
+    for file in ${LATER_ENV_FILE:-} .env; do
+        [[ ! -e $file ]] || while IFS== read -r name value; do
+            [[ -v $name ]] || declare "$name=${value//\'/}"
+        done < <(grep '^[A-Z_]*=' $file | tac)
+    done
+fi
+if [[ $* == *'-f - config --profiles' ]]; then
+    for name in $(grep -o '[A-Z_]*=' | tr -d =); do eval "echo \"$name=${!name}\""; done
+    exit
+fi
+"""
+
 # For programs without `quorald --health`, as etcd's users write it.
 CLIENT_CHECK = ("HEALTHCHECK --interval=5s --timeout=5s --start-period=30s "
                 "CMD quoralctl endpoint health --command-timeout=3s\n")

@@ -183,6 +183,24 @@ def test_deploy_replaces_a_worker_unless_the_new_one_exits(build, compose, direc
     project.check_calls()
 
 
+def test_deploy_keeps_a_worker_that_works_if_the_jobs_of_the_new_one_fail(build, compose, directory):
+    def workers():
+        return ctl(project.container("quoral1"), "service", "list", "resize")
+
+    project = SmallDeployment(build, compose, directory)
+    project.start(1)
+    project.write("answer", "while read -r line && [ ${#line} -gt 1 ]; do :; done\n"
+                  "printf 'HTTP/1.1 500 Error\\r\\nContent-Length: 0\\r\\nConnection: close\\r\\n\\r\\n'\n")
+    project.type("echo COPY answer / >>Dockerfile")
+    project.edit("httpd -f -p 127.0.0.1:8080", "nc -ll -p 8080 -e sh /answer")
+    project.edit("stop_grace_period:", "environment: {QUORAL_ALLOW_OPEN_PROGRAM: 'true'}\n    stop_grace_period:")
+    project.expect_failure(DEPLOY, "the jobs of", "nothing was deployed")
+
+    project.type("docker compose up -d --build --no-deps worker")
+    until("the old worker fails too", lambda: "failing=true" in workers())
+    assert "deployed worker" in project.type(DEPLOY)
+
+
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize("workers", [1, 3])
 @pytest.mark.parametrize("project", ["python", "proxy"], indirect=True)

@@ -198,7 +198,7 @@ def test_mistakes_neither_replace_the_secret_nor_open_the_cluster(reader):
         assert "not an intact" in reader.type("! ./quoral-compose restore " + file)
     assert "has a secret" in reader.type("! ./quoral-compose keys")
     for command in ("restore now.db", "upgrade " + folder.new):
-        assert "secured cluster" in reader.type("! COMPOSE_FILE=compose.yaml ./quoral-compose " + command)
+        assert "of other files" in reader.type("! COMPOSE_FILE=compose.yaml ./quoral-compose " + command)
     assert reader.type(GET) == "hello\n"
     reader.type("docker compose -f compose.yaml up -d")
     reader.expect_refusal("secured cluster", "quoral1", "quoral2", "quoral3")

@@ -10,18 +10,23 @@ import subprocess
 
 import pytest
 
-from deployment.docker_engine import DOCKER_DIR, run
+from deployment.docker_engine import DOCKER_DIR, MOCK_START, run
 from harness import manual, support
 from harness.client import Ctl
 from harness.cluster import BRISK
 from harness.secret_cluster import SecretCluster
 
 # A container is a file with its image, whose name is also its ID and its version. DOWN lists MEMBER=IMAGE.
-ENGINE = r"""#!/bin/bash
+ENGINE = MOCK_START + r"""
 last=${*: -1}
 members() { grep -o 'quoral[0-9]' <<<"$*"; }
 case "$*" in
-    'compose config') echo services:; printf "  quoral%d:\n    image: ${QUORAL_IMAGE:-0.23}\n" ${MEMBERS:-1 2 3} ;;
+    'compose '*config)
+        echo services:
+        [[ $* != *prod.* ]] || QUORAL_IMAGE=${PROD_IMAGE:-$QUORAL_IMAGE}
+        printf "  quoral%d:\n    image: ${QUORAL_IMAGE:-0.23}\n    volumes:\n    - b:/var/lib/quoral-backups\n" \
+            ${MEMBERS:-1 2 3} ;;
+    'ps -aq '*) [[ $REMOVED ]] || members "$@" ;;
     "diff $IN_LAYER") echo A /tmp/data/member/store ;;
     'compose ps '*"${UNKNOWN:-none}"*) echo "no such service: $UNKNOWN" >&2; exit 1 ;;
     'compose ps '*) [[ $REMOVED ]] || members "$@" ;;
@@ -31,6 +36,9 @@ case "$*" in
     *environment_file*) echo "$ENV_FILE" ;;
     *'== the volumes'*) echo "volumes of <$last>" ;;
     'compose run -d '*) printf 'Step 1/9\none-off\n' ;;
+    'compose run '*'quorald restore '* | 'compose run '*'quorald recover') echo done ;;
+    'exec '*--health) exit 1 ;;
+    'compose run '*'quorald --help') echo quorald recover ;;
     *State.Status*) [[ $DOWN == *$last=$(<$last)* ]] && echo restarting || echo running healthy ;;
     *RestartCount*) echo 3 ;;
     'inspect '*Image*) cat $last ;;
@@ -118,6 +126,8 @@ def test_upgrade_uses_only_the_files_that_the_members_were_started_with(upgrade,
         pathlib.Path(directory, name).touch()
     code, restarts, output = upgrade(NEWER, FILES="compose.yaml,prod.yaml")
     assert (code, restarts) == (1, "") and "\nCOMPOSE_FILE=compose.yaml:prod.yaml\n" in output
+    code, restarts, output = upgrade(NEWER, FILES="compose.yaml,prod.yaml", COMPOSE_FILE="compose.yaml", PROD_IMAGE="a")
+    assert (code, restarts) == (1, "") and "quoral1 would get the settings of other files" in output
     code, restarts, output = upgrade(NEWER, FILES="compose.yaml,prod.yaml", COMPOSE_FILE="compose.yaml:prod.yaml")
     assert (code, restarts) == (0, "231") and "Warning" not in output
 
@@ -133,25 +143,22 @@ def script(upgrade, directory):
     return output_of
 
 
-def test_a_restore_does_not_take_another_image_than_that_of_the_env_file(script, directory):
-    pathlib.Path(directory, "prod.env").write_text("QUORAL_IMAGE=0.23\n")
-    pathlib.Path(directory, ".env").write_text("QUORAL_IMAGE=development\n")
-    assert "started with --env-file prod.env" in script("restore", "a", ENV_FILE="prod.env")
-    output = script("upgrade", NEWER, ENV_FILE="prod.env")
-    assert "all members run" in output and output.count("Warning: delete prod.env") == 1
-    assert "Warning" not in script("upgrade", OLDER, ENV_FILE=".env")
+def test_an_env_file_stops_a_restore_if_it_matters_and_an_upgrade_until_it_is_deleted(script, directory):
+    file = pathlib.Path(directory, "prod.env")
+    file.touch()
+    assert "started with --env-file prod.env" in script("restore", "a", ENV_FILE="prod.env", PROD_IMAGE="other")
+    assert "== restored" in script("restore", "a", ENV_FILE="prod.env")
+    assert "--env-file prod.env, so nothing was changed" in script("upgrade", NEWER, ENV_FILE="prod.env")
+    assert "all members run" in script("upgrade", NEWER, ENV_FILE="prod.env", COMPOSE_ENV_FILES="prod.env,.env")
+    file.unlink()
+    assert "all members run" in script("upgrade", OLDER, ENV_FILE="prod.env,.env")
 
 
-@pytest.mark.parametrize("quote", "'\"")
-def test_a_setting_of_several_lines_is_compared_whole_and_never_printed(script, directory, quote):
-    setting = "KEY={0}-----BEGIN-----\r\nc2VjcmV0==\r\n-----END-----{0}\r\nSTAGE=prod\r\n".format(quote)
-    pathlib.Path(directory, "prod.env").write_text(setting)
-    output = script("restore", "a", ENV_FILE="prod.env")
-    assert sorted(output.splitlines()[:2]) == ["KEY", "STAGE"] and "c2VjcmV0" not in output
-    pathlib.Path(directory, ".env").write_text(setting.replace("END", "OTHER"))
-    assert script("restore", "a", ENV_FILE="prod.env").startswith("KEY\nquoral-compose: ")
-    pathlib.Path(directory, ".env").write_text(setting.replace("\r", ""))
-    assert "--env-file" not in script("restore", "a", ENV_FILE="prod.env")
+@pytest.mark.parametrize("words, success", [("restore a", "== restored"), ("recover quoral1", "== recovered")])
+def test_success_is_reported_only_once_a_member_serves(script, words, success):
+    assert success in script(*words.split(), QUORAL_IMAGE="0.23", DOWN="quoral3=0.23")
+    output = script(*words.split(), QUORAL_IMAGE="0.23", DOWN="quoral1=0.23")
+    assert "quoral1 does not serve" in output and success not in output
 
 
 def test_a_subdirectory_is_not_taken_for_a_move_behind_a_symbolic_link(script, directory):
@@ -219,6 +226,55 @@ def test_instances_are_read_as_a_member_lists_them(build, directory):
     root("import", "-", stdin=json.dumps(values))
     lines = parse("read_instances", b"", setup='member_ids=a; ctl() { %s "${@:2}"; }' % shlex.join(root.command))
     assert sorted((*words[:3], json.loads('"%s"' % words[3])) for words in map(str.split, lines)) == sorted(expected)
+
+
+@pytest.mark.parametrize("old, expected", [("ready", "failing"), ("failing ready", "failing"), ("draining", "failing"),
+                                           ("failing failing", "ready"), ("failing draining", "ready")])
+def test_a_new_worker_may_fail_only_if_no_old_one_works(old, expected):
+    lines = "".join("old %s s %d\n" % (state, i) for i, state in enumerate(old.split())) + "old failing t a\n"
+    assert parse("read_new_instances", lines.encode(), setup="""old_instances=$(cat) targets=(w) old_ids=(old)
+        read_instances() { echo "$old_instances"; echo new failing s n; }
+        containers_of() { printf '%s\\n' old new; }
+        instances_of() { grep "^$1 " <<<"$instances"; }
+        trap 'echo "$instances"' EXIT""") == ["new %s s n" % expected]
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_only_the_settings_of_a_service_and_what_it_names_are_compared(seed):
+    def differs(path, *key):
+        def text(changed):
+            return "".join("%s:\n" % section + "".join("  %s:\n" % name + "".join(
+                "    %s: %s%s\n" % (field, value, " new" * ((section, name, field) == changed))
+                for field, value in fields.items()) for name, fields in entries.items())
+                for section, entries in model.items())
+
+        return parse("has_same_settings", text(path).encode(), "a", text(None).strip(), *key, setup="""config=$(cat)
+            trap 'echo $?; exit 0' EXIT""") == ["1"]
+
+    rng = random.Random(seed)
+    services = {name: {field: rng.choice(["x", "y"]) for field in rng.sample(["image", "secrets", "volumes"], 3)}
+                for name in rng.sample(["a", "ab", "volumes"], 3)}
+    services["a"] |= {"secrets": "pw", "volumes": "db"}
+    model = dict(rng.sample([("services", services), ("secrets", {"pw": {"file": "p"}}),
+                             ("volumes", {"db": {"name": "d"}, "unused": {"name": "u"}})], 3))
+    for section, entries in model.items():
+        for name, fields in entries.items():
+            for field in fields:
+                assert differs((section, name, field)) == (name in ("a", "pw", "db"))
+                assert differs((section, name, field), "volumes") == (name == "db" or (name, field) == ("a", "volumes"))
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_an_edit_of_an_env_file_keeps_all_other_bytes(seed):
+    rng = random.Random(seed)
+    lines = [rng.choice([b"", b"# A=", b"AB=", b"BA="]) + bytes(rng.choices(range(11, 256), k=rng.randrange(40)))
+             for _ in range(20)]
+    start = rng.choice([b"A=", b"export A=", b"  A = ", b"A: "])
+    quote, end = rng.choice([b"", b"'", b'"']), rng.choice([b"", b"\r", b" # why"])
+    before, after = b"\n".join([b"A=first", *lines[:10], start]), b"\n".join([end, *lines[10:], b""])
+    for arguments, value in (["new"], b"new"), (["unused", ":b"], quote + b"$a:b" + quote):
+        assert parse("edit_env", before + quote + b"$a" + quote + after, "A", *arguments, setup="") == (
+            before + value + after).decode("latin-1").splitlines()
 
 
 @pytest.mark.parametrize("seed", range(5))

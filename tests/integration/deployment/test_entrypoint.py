@@ -14,6 +14,7 @@ import subprocess
 
 import pytest
 
+from deployment.docker_engine import MOCK_START
 from harness import manual, support
 
 pytestmark = pytest.mark.smoke
@@ -65,13 +66,15 @@ CASES = [
 
 
 COMPOSE = os.path.join(support.ROOT, "docker", "quoral-compose")
-ENGINE = """#!/bin/sh
+ENGINE = MOCK_START + """
 case "$*" in
     'compose config')
+        : "${QUORAL_IMAGE:=$DEFAULT_IMAGE}"
         echo services:
         printf '  %s:\\n    image: %s\\n' app other quoral1 "$QUORAL_IMAGE" quoral2 "${FIXED:-$QUORAL_IMAGE}" ;;
     'compose up '*) [ "$STUCK" ] || : >upgraded ;;
-    'compose ps '*" $REMOVED") ;;
+    'compose ps '*" $REMOVED" | 'ps '*) ;;
+    *compose.project*) ;;
     'compose ps '*) printf '%s\\n' one-off member ;;
     *compose.oneoff*member) echo False ;;
     *compose.oneoff*) echo True ;;
@@ -112,7 +115,7 @@ def manage(directory):
     def run(*arguments, image="quoral", **variables):
         done = subprocess.run([directory + "/quoral-compose", *arguments], stdout=subprocess.PIPE, text=True,
                               stderr=subprocess.STDOUT, check=False, cwd=directory,
-                              env={"PATH": directory + ":/usr/bin:/bin", "QUORAL_IMAGE": image, **variables,
+                              env={"PATH": directory + ":/usr/bin:/bin", "DEFAULT_IMAGE": image, **variables,
                                    "QUORAL_UPGRADE_SECONDS": str(support.PATIENCE_S)})
         return done.returncode, done.stdout
 
@@ -137,7 +140,7 @@ def test_keys_add_to_the_listed_compose_files(manage, directory):
     settings = pathlib.Path(directory, ".env")
     settings.write_text("COMPOSE_FILE='compose.yaml:my prod.yaml'\n", "utf-8")
     manage("keys")
-    assert "=compose.yaml:my prod.yaml:compose.tls.yaml:compose.native.yaml\n" in settings.read_text("utf-8")
+    assert "='compose.yaml:my prod.yaml:compose.tls.yaml:compose.native.yaml'\n" in settings.read_text("utf-8")
 
 
 def test_member_keys_stay_private_while_they_are_renewed(manage, directory):
@@ -187,7 +190,20 @@ def test_upgrade_tags_the_previous_image_of_a_registry_with_a_port(manage, image
 def test_upgrade_tags_the_previous_image_if_the_new_one_also_has_its_name(manage):
     code, said = manage("upgrade", "quoral:2")
     assert code == 0 and "tag old quoral:previous\n" in said
-    assert "your shell's QUORAL_IMAGE overrides .env" in said
+
+
+@pytest.mark.parametrize("variable, wrong, right", [("QUORAL_IMAGE", "quoral", "quoral:2"),
+                                                    ("LATER_ENV_FILE", "image.env", "other.env")])
+def test_upgrade_refuses_if_the_next_up_would_undo_it(manage, directory, variable, wrong, right):
+    settings = pathlib.Path(directory, ".env")
+    settings.with_name("image.env").write_text("QUORAL_IMAGE=quoral\n", "utf-8")
+    settings.with_name("other.env").write_text("STAGE=prod\n", "utf-8")
+    code, said = manage("upgrade", "quoral:2", **{variable: wrong})
+    assert code == 1 and "nothing was changed" in said and not os.path.exists(directory + "/upgraded")
+    assert settings.read_text("utf-8") == "PASSWORD=x\n"
+    assert manage("upgrade", "quoral:2", **{variable: right})[0] == 0
+    assert settings.read_text("utf-8") == "PASSWORD=x\nQUORAL_IMAGE=quoral:2\n"
+    assert not list(settings.parent.glob(".env.*"))
 
 
 @pytest.mark.parametrize("fault, message", [("FIXED", "quoral2 does not take its image"), ("STUCK", "is incomplete")])
