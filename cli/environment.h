@@ -16,8 +16,8 @@ char *environment_name(const char *prefix, const char *flag);
  * known. */
 char *environment_apply(flags_t *flags, const flag_def_t *const *tables, char *const *env,
                         bool watch_variables, FILE *err);
-/* Some flags also have a variable that the libraries share, such as QUORAL_ENDPOINTS. Returns NULL, or a fresh error text
- * if the command takes this flag, and that variable disagrees with the flag's own. */
+/* Some flags also have a variable that the libraries share, such as QUORAL_ENDPOINTS. Returns NULL, or a fresh error
+ * text if the command takes this flag, and that variable disagrees with the flag's own. */
 char *environment_check_shared(const flags_t *flags, char *const *env, const char *flag,
                                bool (*is_same)(const char *, const char *));
 /* The value of PREFIX_name with either prefix; "" when unset. */

@@ -1,5 +1,5 @@
-/* cron_rule: decides whether a start of `lock --cron` repeats an earlier one. Pure. Times are milliseconds since 1970, each
- * by the clock of the host that started the job. */
+/* cron_rule: decides whether a start of `lock --cron` repeats an earlier one. Pure. Times are milliseconds since 1970,
+ * each by the clock of the host that started the job. */
 #pragma once
 
 #include <stdbool.h>

@@ -14,6 +14,6 @@ int lock_try(cli_session_t *session, const char *key, const char *value, bool *i
 /* Like lock_try, for a run of a cron job. Success without the lock means that another host has started this run.
  *
  * The start time must outlive this process, so that a later host skips the job, however short it was. It is therefore
- * also queued in a second key, the marker, whose lease is never renewed. That needs no permission besides the lock's. */
+ * also queued in a second key, the marker, whose lease is never renewed. That needs only the lock's permissions. */
 int lock_try_cron(cli_session_t *session, const char *key, const char *value, cron_run_t run,
                   bool *is_held_p) __attribute__((warn_unused_result));
