@@ -166,7 +166,9 @@ typedef enum {
     X(WITHHELD,             GRPC_FAILED_PRECONDITION, \
       "quoral: this member's data is out of date, because its disk is full: use another member") \
     /* After this text, clientv3 repeats even a write. It must never answer a request that may have been proposed. */ \
-    X(RETRY_ELSEWHERE,      GRPC_UNAVAILABLE,         "there is no connection available")
+    X(RETRY_ELSEWHERE,      GRPC_UNAVAILABLE,         "there is no connection available") \
+    /* Only for a ZeroMQ client with Hello.recalls. The same promise, but it does not ask the client to leave. */ \
+    X(NOT_SENT,             GRPC_UNAVAILABLE,         "quoral: the write was not sent, because this member has no leader")
 /* clang-format on */
 
 typedef enum {

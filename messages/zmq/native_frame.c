@@ -38,6 +38,7 @@ static const rule_t rules[] = {
     {NATIVE_END, .from_client = true, .names_call = true},
     {NATIVE_CANCEL, .from_client = true, .names_call = true},
     {NATIVE_BYE, .from_client = true},
+    {NATIVE_RECALL, .from_client = true},
     {NATIVE_PING, .from_client = true, .from_server = true},
     {NATIVE_PONG, .from_client = true, .from_server = true},
     {NATIVE_PART, .from_client = true, .from_server = true, .needs_body = true, .names_call = true},

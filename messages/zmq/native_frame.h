@@ -22,6 +22,7 @@ typedef enum {
     NATIVE_END = 0x04,
     NATIVE_CANCEL = 0x05,
     NATIVE_BYE = 0x08,
+    NATIVE_RECALL = 0x0a, /* asks for the writes that the member has not sent */
     /* both ways */
     NATIVE_PING = 0x06,
     NATIVE_PONG = 0x07,

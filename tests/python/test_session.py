@@ -6,7 +6,7 @@ import random
 import unittest
 
 from quoral import _native, _wire
-from quoral._call import Call
+from quoral._call import NOT_SENT_TEXT, Call
 from quoral._lease import LeaseKeeper, LeaseState
 from quoral._session import Session
 from quoral.errors import Code, Error
@@ -14,7 +14,7 @@ from quoral.errors import Code, Error
 SEEDS, STEPS = 60, 300
 OLD_TOKEN = (b"etcdserver: invalid auth token", Code.UNAUTHENTICATED)
 WELCOME = b"".join(_wire.number(field, value) for field, value in (
-    (1, 7), (2, 9), (4, 1000), (5, 64), (6, 1 << 20), (8, 1000), (10, 2382)))
+    (1, 7), (2, 9), (4, 1000), (5, 64), (6, 1 << 20), (8, 1000), (10, 2382), (17, 1)))
 
 
 class Member:
@@ -200,6 +200,38 @@ class SessionTest(unittest.TestCase):
             answer(sent()[b""], b"", Code.OK)  # the status names no leader
             sent()
             self.assertEqual(session.link.number, link)
+
+    def test_unsent_writes_are_resent_in_order_and_leave_their_member_after_three_timeouts(self):
+        session, errors, write, sent, fail = two_members()
+        write(b"1")
+        write(b"2")
+        for now, link in ((0, 1), (0.25, 1), (0.5, 1), (0.75, 2)):
+            ids = sent(now)
+            self.assertEqual((list(ids), session.link.number), ([b"1", b"2"], link))
+            fail(ids[b"1"], NOT_SENT_TEXT.encode())
+            self.assertIn((_native.RECALL, 0), session.controls)
+            fail(ids[b"2"], NOT_SENT_TEXT.encode())
+        self.assertEqual(errors, {})
+
+    def test_an_unsent_write_times_out_without_an_effect_and_starts_a_failover(self):
+        session, errors, write, sent, answer = two_members()
+        write(b"1", 0.1)
+        answer(sent()[b"1"], NOT_SENT_TEXT.encode())
+        answer(sent()[b""], b"", Code.OK)  # the status names no leader
+        self.assertEqual((sent(0.1), session.link.number), ({}, 2))
+        self.assertEqual((errors[b"1"].code, errors[b"1"].may_have_happened), (Code.DEADLINE_EXCEEDED, False))
+
+    def test_a_late_renewal_takes_an_unsent_write_to_the_next_member(self):
+        session, errors, write, sent, answer = two_members()
+        write(b"unsent")
+        session.call(Call("etcdserverpb.Lease/LeaseKeepAlive", b"late", lambda call, now: None, is_repeatable=True), 0)
+        ids = sent()
+        answer(ids[b"late"], b"", Code.DEADLINE_EXCEEDED)
+        self.assertIn((_native.RECALL, 0), session.controls)
+        status = sent()[b""]
+        answer(ids[b"unsent"], NOT_SENT_TEXT.encode())
+        answer(status, b"", Code.OK)
+        self.assertEqual((list(sent(0.25)), session.link.number, errors), ([b"unsent"], 2, {}))
 
     def test_a_lease_is_renewed_while_a_failover_waits_for_a_write(self):
         session, _, write, sent, _ = two_members()

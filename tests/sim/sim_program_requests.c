@@ -7,6 +7,9 @@
  *   hang-up  A member does not retry a write after its client has closed the connection.
  *   read     A read sees the store at one revision. Unless it is serializable, that includes every write that was
  *            acknowledged before it began.
+ *   unsent   A write that begins while all members are cut off does not end with an unknown outcome while they are,
+ *            unless it reached its member at the last moment.
+ *   outage   It fails only near its deadline, unless a later write has overtaken it, or the first new leader is lost.
  *   ttl      An expiring key lasts for its TTL. */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -16,12 +19,13 @@
 #include "client/native/calls/client_request.h"
 #include "messages/field_numbers.h"
 #include "messages/raft_log/operations.h"
-#include "tests/sim/sim_programs.h"
+#include "tests/sim/sim_etcd.h"
 
 enum {
     VALUE_FIRST = 2000000000, /* above those of the other clients */
     LARGE_BYTES = NATIVE_PART_BYTES + 1000,
     EXPIRY_TTL_S = 3,
+    RESEND_PAUSE_US = 250000, /* a write that is refused with less time left is not resent */
     DRIFT_US = 10000 /* members' clocks run up to a thousandth fast */
 };
 
@@ -36,10 +40,12 @@ struct program_request {
     uint64_t value, started_us;
     int64_t floor;                  /* the highest revision that anybody had seen when it began */
     uint32_t slot;                  /* of the member that its program had a session with then */
-    uint64_t sent_id;               /* of its latest call, */
+    uint64_t sent_id, sent_us;      /* of its latest call, */
     const connection_t *connection; /* which was sent here */
     int64_t revision, lease;        /* 0 until it is applied */
     bool is_acknowledged, is_denied; /* for writes */
+    bool began_in_outage;
+    uint64_t elections, snapshots; /* the simulator's counts when it began */
 };
 
 static program_request_t *find(const programs_t *self, uint64_t value)
@@ -172,6 +178,28 @@ static void check_read(const program_request_t *request, int64_t revision)
     }
 }
 
+static void check_outage(const program_request_t *request, uint64_t now_us)
+{
+    const program_t *program = request->program;
+    const client_call_t *call = &request->call;
+    const uint64_t *counts = program->sim->counts;
+    if (!request->began_in_outage || call->is_repeatable || call->code == GRPC_CANCELLED) {
+        return;
+    }
+    bool had_time = request->sent_us + RESEND_PAUSE_US < call->deadline_us;
+    if (program->all->etcd->weather.are_all_cut_off && call->may_have_happened && had_time) {
+        programs_fail(program->all, "unsent", "v%" PRIu64 " was never sent, but its outcome is unknown: %.*s",
+                      request->value, (int)call->text.len, (const char *)call->text.data);
+    }
+    bool has_expired = call->expiring && call->code == GRPC_NOT_FOUND;
+    bool is_steady = counts[COUNT_ELECTIONS] <= request->elections + 1 && counts[COUNT_SNAPSHOTS] == request->snapshots;
+    if (now_us + RESEND_PAUSE_US < call->deadline_us && is_steady && !has_expired && !requests_is_overtaken(call) &&
+        !users_is_dismissed(program)) {
+        programs_fail(program->all, "outage", "v%" PRIu64 " fails after %" PRIu64 " ms: %.*s", request->value,
+                      (now_us - request->started_us) / US_PER_MS, (int)call->text.len, (const char *)call->text.data);
+    }
+}
+
 static void on_done(client_call_t *call, uint64_t now_us)
 {
     program_request_t *request = call->owner;
@@ -188,6 +216,7 @@ static void on_done(client_call_t *call, uint64_t now_us)
     if (call->code != GRPC_OK) {
         request->is_denied = !call->may_have_happened;
         check_denial(request);
+        check_outage(request, now_us);
         if (request->kind != GET_PAST || call->code != GRPC_OUT_OF_RANGE) { /* compacted */
             sickness_on_failure(program, call, request->slot);
         }
@@ -277,6 +306,9 @@ static void begin(program_t *program)
         .value = VALUE_FIRST + self->request_count,
         .started_us = now_us,
         .floor = self->shown,
+        .began_in_outage = self->etcd->weather.are_all_cut_off,
+        .elections = self->sim->counts[COUNT_ELECTIONS],
+        .snapshots = self->sim->counts[COUNT_SNAPSHOTS],
         .slot = client_session_member(program->session) ? program_slot(program) : SIM_MEMBERS_MAX};
     request->key = (uint8_t)sim_below(self->sim, SIM_KEYS);
     request->call = (client_call_t){.is_repeatable = request->kind >= GET,
@@ -317,6 +349,7 @@ void requests_note_sent(program_t *program)
         program_request_t *request = program->requester.open[i];
         if (request->call.id && (request->call.id != request->sent_id || request->connection != program->connection)) {
             request->sent_id = request->call.id;
+            request->sent_us = programs_now_us(program->sim);
             request->connection = program->connection;
             sim_trace(program->sim, "p%u: call %" PRIx64 " is v%" PRIu64, program->index, request->sent_id,
                       request->value);

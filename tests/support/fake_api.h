@@ -141,6 +141,11 @@ void api_call_cancel(api_t *self, uint64_t call)
     fake_find(self, call)->cancelled = true;
 }
 
+void api_call_recall(api_t *self, uint64_t call)
+{
+    fake_finish(self, call, api_error_code(API_NOT_SENT), api_error_text(API_NOT_SENT));
+}
+
 api_status_t api_status(const api_t *self)
 {
     return self->status;

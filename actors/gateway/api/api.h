@@ -125,7 +125,9 @@ enum {
     CALL_FAILS_OVER = 8, /* a ZeroMQ client's, which leaves a member that has no leader */
     CALL_RETRIES = 16,   /* its client is known to resend a request that is turned away */
     /* quoralctl automatically finds a member with a leader, and its older releases do not resend a write. */
-    CALL_SEEKS_LEADER = 32
+    CALL_SEEKS_LEADER = 32,
+    CALL_RECALLS =
+        64 /* its client understands API_NOT_SENT, and keeps the order of several refused writes */
 };
 typedef struct {
     method_t method;
@@ -147,6 +149,8 @@ void api_call_message(api_t *self, uint64_t call, bytes_t **message_p, uint64_t 
 void api_call_half_close(api_t *self, uint64_t call, uint64_t now_us);
 /* The client reset the stream or its connection is gone: no answer wanted, id dead. */
 void api_call_cancel(api_t *self, uint64_t call);
+/* Ends the call with API_NOT_SENT if it is a write that is waiting for a leader. */
+void api_call_recall(api_t *self, uint64_t call);
 /* `bytes` of the call's messages have left for the socket: streams go on from this. */
 void api_call_sent(api_t *self, uint64_t call, size_t bytes);
 /* Back pressure. Returns true if the connection should send a request of `bytes` now (0 = small, or not known). If not,

@@ -11,9 +11,9 @@
 
 /* ---- slots ---- */
 
-static uint64_t id_of(const sessions_t *self, uint32_t slot)
+uint64_t session_call_id(const sessions_t *self, const session_call_t *call)
 {
-    return (uint64_t)self->slots[slot].generation << 32 | slot;
+    return (uint64_t)call->generation << 32 | (uint32_t)(call - self->slots);
 }
 
 session_call_t *session_call_find(const sessions_t *self, uint64_t call)
@@ -29,7 +29,7 @@ session_call_t *session_call_find(const sessions_t *self, uint64_t call)
 static uint64_t find_by_client_id(const sessions_t *self, const session_t *session, uint64_t id)
 {
     uintptr_t known = (uintptr_t)id_map_get(&session->calls, id);
-    return known ? id_of(self, (uint32_t)(known - 1)) : 0;
+    return known ? session_call_id(self, &self->slots[known - 1]) : 0;
 }
 
 static uint64_t open_call(sessions_t *self, session_t *session, const session_call_t *call)
@@ -50,7 +50,7 @@ static uint64_t open_call(sessions_t *self, session_t *session, const session_ca
     slot->session = session;
     self->call_count++;
     id_map_put(&session->calls, call->id, (void *)((uintptr_t)number + 1));
-    return id_of(self, number);
+    return session_call_id(self, &self->slots[number]);
 }
 
 /* `octets`: of its whole answer; 0 = there was none. */
@@ -295,7 +295,8 @@ void session_deliver(sessions_t *self, session_request_t *request)
             api_call_t info = {.method = call->method,
                                .deadline_us = call->deadline_us,
                                .flags = call->flags | CALL_FAILS_OVER |
-                                        (call->session->retries ? CALL_RETRIES : 0),
+                                        (call->session->retries ? CALL_RETRIES : 0) |
+                                        (call->session->recalls ? CALL_RECALLS : 0),
                                .client_version = bytes_slice(call->session->client_version),
                                .token = bytes_slice(call->session->token),
                                .common_name = call->session->user,
@@ -568,7 +569,7 @@ void session_drop_calls(sessions_t *self, session_t *session, bool only_useless)
         }
         if (call->begun) {
             self->touched = true;
-            api_call_cancel(self->api, id_of(self, (uint32_t)((uintptr_t)known - 1)));
+            api_call_cancel(self->api, session_call_id(self, call));
         }
         close_call(self, call, 0);
         id_map_again(&at);

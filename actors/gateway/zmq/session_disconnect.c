@@ -45,7 +45,7 @@ bool sessions_is_abandoned(const sessions_t *self, uint64_t id)
 }
 
 /* A library that gets "no leader" leaves the member, although the others may be down. It could not log in again without
- * a quorum, could not renew leases while it dials, and would give up its other writes. */
+ * a quorum, could not renew leases while it dials, and would give up the other writes that it cannot recall. */
 bool sessions_may_leave(const sessions_t *self, uint64_t id)
 {
     const session_call_t *call = session_call_find(self, id);
@@ -55,13 +55,40 @@ bool sessions_may_leave(const sessions_t *self, uint64_t id)
     }
     size_t at = 0;
     void *known = NULL;
-    while ((known = id_map_next(&session->calls, &at))) {
+    while (!session->recalls && (known = id_map_next(&session->calls, &at))) {
         const session_call_t *other = &self->slots[(uintptr_t)known - 1];
         if (other != call && other->method != METHOD_NATIVE_ENDPOINTS) {
             return false;
         }
     }
     return session->upload.id == 0;
+}
+
+/* All writes return in one step, so that a leader cannot be elected between an earlier and a later one. That includes
+ * the ordered ones that still wait in front of the request core. */
+void session_on_recall(sessions_t *self, session_t *session)
+{
+    if (!session->recalls) {
+        session_refuse(self, session, 0, NATIVE_BAD_COMMAND);
+        return;
+    }
+    bool is_leaderless = api_status(self->api).leader == 0;
+    size_t at = 0;
+    void *known = NULL;
+    while (is_leaderless && (known = id_map_next(&session->calls, &at))) {
+        const session_call_t *call = &self->slots[(uintptr_t)known - 1];
+        uint64_t id = session_call_id(self, call);
+        if (call->begun) {
+            self->touched = true;
+            api_call_recall(self->api, id);
+        } else if (call->method == METHOD_PUT || call->method == METHOD_DELETE_RANGE ||
+                   call->method == METHOD_TXN) {
+            session_end_call(self, id, api_error_code(API_NOT_SENT), api_error_text(API_NOT_SENT));
+        }
+        if (!session_call_find(self, id)) {
+            id_map_again(&at);
+        }
+    }
 }
 
 void sessions_drop(sessions_t *self, slice_t route)

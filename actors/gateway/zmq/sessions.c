@@ -267,6 +267,7 @@ void session_welcome(sessions_t *self, session_t *session)
                      client_address_is_remote(slice_str(session->address));
     buf_field_u64(&body, PB_NATIVE_WELCOME_PUBLISH_PORT, is_hidden ? 0 : self->cfg.publish_port);
     buf_field_u64(&body, PB_NATIVE_WELCOME_ACCEPTS_PARTS, session->accepts_parts);
+    buf_field_u64(&body, PB_NATIVE_WELCOME_ACCEPTS_RECALL, session->recalls);
     buf_field_u64(&body, PB_NATIVE_WELCOME_LISTS_ENDPOINTS, self->cfg.lists_endpoints);
     native_header_t header = {.command = NATIVE_WELCOME, .call = session->hello};
     session_control(self, session, &header, buf_bytes(&body));
@@ -416,6 +417,7 @@ static void on_hello(sessions_t *self, session_t *session, slice_t route,
     session->hello = message->header.call;
     session->awaits_history = awaits_history;
     session->retries = wire_get_u64(message->body, PB_NATIVE_HELLO_RETRIES) != 0;
+    session->recalls = wire_get_u64(message->body, PB_NATIVE_HELLO_RECALLS) != 0;
     session->leaves_on_stop = wire_get_u64(message->body, PB_NATIVE_HELLO_LEAVES_ON_STOP) != 0;
     session->used_us = self->now_us;
     session->client_version = version.len ? bytes_new(version.data, version.len) : NULL;
@@ -447,6 +449,7 @@ static void on_message(sessions_t *self, session_t *session, const native_messag
     case NATIVE_PART: session_on_part(self, session, message); break;
     case NATIVE_END: session_on_end(self, session, call); break;
     case NATIVE_CANCEL: session_on_cancel(self, session, call); break;
+    case NATIVE_RECALL: session_on_recall(self, session); break;
     case NATIVE_PING:
         session_on_ping(self, session);
         keep_token(self, session);

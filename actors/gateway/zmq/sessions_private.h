@@ -102,7 +102,7 @@ struct session {
 
     fifo_t control;            /* session_out_t: leaves at once */
     session_replies_t replies; /* leave as the window allows */
-    bool retries;              /* as in quoral.Hello */
+    bool retries, recalls;     /* as in quoral.Hello */
     bool accepts_parts;
     native_pace_t pace; /* used only with accepts_parts */
     session_upload_t upload;
@@ -218,6 +218,7 @@ void session_on_part(sessions_t *self, session_t *session, const native_message_
 void session_drop_upload(sessions_t *self, session_t *session);
 void session_on_end(sessions_t *self, session_t *session, uint64_t call);
 void session_on_cancel(sessions_t *self, session_t *session, uint64_t call);
+void session_on_recall(sessions_t *self, session_t *session);
 /* Ends a call from our side, also at the request core. */
 void session_end_call(sessions_t *self, uint64_t id, grpc_code_t code, const char *text);
 /* Hands a request to the request core. Takes what it holds. */
@@ -227,6 +228,7 @@ void session_deliver(sessions_t *self, session_request_t *request);
 void session_drop_calls(sessions_t *self, session_t *session, bool only_useless);
 /* NULL when the call is gone. */
 session_call_t *session_call_find(const sessions_t *self, uint64_t call);
+uint64_t session_call_id(const sessions_t *self, const session_call_t *call);
 /* Whether the client's open call `id` is urgent. */
 bool session_is_urgent(const sessions_t *self, const session_t *session, uint64_t id);
 

@@ -253,7 +253,9 @@ bool client_call_should_repeat(const client_call_t *self, grpc_code_t code, slic
 bool client_call_may_be_done(grpc_code_t code, slice_t text)
 {
     switch (code) {
-    case GRPC_UNAVAILABLE: return !slice_equal(text, slice_str(api_error_text(API_NO_LEADER)));
+    case GRPC_UNAVAILABLE:
+        return !slice_equal(text, slice_str(api_error_text(API_NO_LEADER))) &&
+               !slice_equal(text, slice_str(api_error_text(API_NOT_SENT)));
     case GRPC_UNKNOWN: return !slice_equal(text, slice_str(api_error_text(API_TOO_MANY_REQUESTS)));
     case GRPC_CANCELLED:
     case GRPC_DEADLINE_EXCEEDED:

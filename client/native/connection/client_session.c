@@ -17,8 +17,6 @@
 
 enum {
     RETURN_RETRY_US = 100000, /* a busy client postpones its return to a configured endpoint */
-    REFUSALS_IN_A_ROW = 3,    /* from one member: it has no leader, another one may */
-    CONTROL_MAX = 2 * CLIENT_CALLS_FLIGHT_MAX,
     RESPONSE_BYTES_MAX = INT32_MAX, /* protobuf's limit */
 };
 
@@ -57,15 +55,6 @@ static void tell_reason(const client_session_t *self, const char *what, char rea
     }
 }
 
-static void add_control(client_session_t *self, native_command_t command, uint64_t call)
-{
-    if (self->controls_n < CONTROL_MAX) {
-        self->controls = xgrow(self->controls, &self->controls_capacity, self->controls_n + 1,
-                               sizeof *self->controls);
-        self->controls[self->controls_n++] = (client_session_control_t){command, call};
-    }
-}
-
 /* The call has been applied, or may yet be. No earlier write of the program may be sent from now on. */
 static void note_effect(client_session_t *self, const client_call_t *call)
 {
@@ -96,7 +85,7 @@ static void dial(client_session_t *self, uint64_t now_us)
     self->controls_n = 0;
     self->seen[0] = '\0';
     self->counts.links++;
-    add_control(self, NATIVE_HELLO, ++self->hello);
+    client_session_control(self, NATIVE_HELLO, ++self->hello);
 }
 
 /* What was sent and not answered: reads wait for the next session, of writes nobody knows. Two passes, because on_done
@@ -231,6 +220,11 @@ static void on_done(client_session_t *self, const native_message_t *message, uin
     }
     grpc_code_t code = (grpc_code_t)message->header.argument;
     client_calls_remove(&self->calls, call);
+    if (code == GRPC_UNAVAILABLE && !call->is_repeatable && !call->on_message &&
+        slice_equal(message->body, slice_str(api_error_text(API_NOT_SENT)))) {
+        client_session_resend(self, call, now_us);
+        return;
+    }
     /* Caches call at the start of each session, so counting their refusals would reconnect without a pause. */
     self->refusals = code == GRPC_UNAVAILABLE ? self->refusals + !call->is_for_cache : 0;
     if (code == GRPC_DEADLINE_EXCEEDED) {
@@ -293,7 +287,7 @@ static void on_part(client_session_t *self, const native_message_t *message, uin
         return;
     }
     if (call->parts.len + message->body.len > RESPONSE_BYTES_MAX) {
-        add_control(self, NATIVE_CANCEL, call->id);
+        client_session_control(self, NATIVE_CANCEL, call->id);
         client_calls_remove(&self->calls, call);
         fail(self, call, GRPC_RESOURCE_EXHAUSTED,
              slice_str("quoral: the response is larger than 2 GiB"), !call->is_repeatable, now_us);
@@ -371,7 +365,7 @@ static void on_session_message(client_session_t *self, const native_message_t *m
         on_response(self, *message, now_us);
         break;
     case NATIVE_PONG: client_upload_ponged(&self->upload, now_us); break;
-    case NATIVE_PING: add_control(self, NATIVE_PONG, 0); break;
+    case NATIVE_PING: client_session_control(self, NATIVE_PONG, 0); break;
     case NATIVE_ERROR: on_error(self, message, now_us); break;
     default: break;
     }
@@ -437,7 +431,7 @@ void client_session_call(client_session_t *self, client_call_t *call, uint64_t n
 static void take_back(client_session_t *self, client_call_t *call)
 {
     if (call->id) {
-        add_control(self, NATIVE_CANCEL, call->id);
+        client_session_control(self, NATIVE_CANCEL, call->id);
     }
     client_calls_remove(&self->calls, call);
 }
@@ -455,7 +449,7 @@ void client_session_cancel(client_session_t *self, client_call_t *call, uint64_t
 void client_session_request_progress(client_session_t *self, const client_call_t *call)
 {
     if (call->id) {
-        add_control(self, NATIVE_DATA, call->id);
+        client_session_control(self, NATIVE_DATA, call->id);
     }
 }
 
@@ -504,7 +498,7 @@ void client_session_close(client_session_t *self, uint64_t now_us)
     }
     self->controls_n = 0; /* the farewell says it for all of them */
     if (was_up) {
-        add_control(self, NATIVE_BYE, 0);
+        client_session_control(self, NATIVE_BYE, 0);
     }
 }
 
@@ -546,11 +540,11 @@ static void step_up(client_session_t *self, uint64_t now_us)
     bool is_silent = now_us >= self->heard_us + self->heartbeat_us &&
                      now_us >= self->asked_us + self->heartbeat_us;
     if (is_silent || self->received - self->acknowledged >= self->window / 4) {
-        add_control(self, NATIVE_PING, 0);
+        client_session_control(self, NATIVE_PING, 0);
         self->asked_us = now_us;
         self->acknowledged = self->received;
     } else if (self->accepts_parts && self->received - self->acknowledged >= NATIVE_PART_BYTES) {
-        add_control(self, NATIVE_PONG, 0); /* the member paces its responses by these */
+        client_session_control(self, NATIVE_PONG, 0); /* the member paces its responses by these */
         self->acknowledged = self->received;
     }
 }

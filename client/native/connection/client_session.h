@@ -46,6 +46,7 @@ typedef struct {
     char publish_url[128]; /* of the member, or empty: none was configured */
     uint16_t publish_port; /* then: on the endpoint's host; 0: there are no events here */
     bool lists_endpoints;  /* it serves Native/Endpoints */
+    bool accepts_recall;
 } client_member_t;
 
 typedef struct {

@@ -3,7 +3,8 @@
  * A member in a minority partition answers heartbeats, and holds each request for longer than the client waits. The
  * client therefore sees only timeouts, as it does on a slow member. Maintenance/Status tells the two apart.
  *
- * A member that is behind answers "no leader" at once, and only to requests that it has not begun. */
+ * A member that is behind answers "no leader" at once, and only to requests that it has not begun. A member without a
+ * leader returns an unsent write with API_NOT_SENT if the client may be better off staying. */
 #include "client/native/connection/client_session_private.h"
 
 #include "base/wire.h"
@@ -46,12 +47,35 @@ void client_session_check_leader(client_session_t *self, const client_call_t *ti
     if (self->phase == UP && timed_out != &self->status_call &&
         !client_call_is_open(&self->status_call) &&
         client_failover_has_alternative(&self->failover)) {
+        client_session_recall(
+            self); /* answered before the status, after which the link may be closed */
         self->status_call = (client_call_t){.method = "etcdserverpb.Maintenance/Status",
                                             .is_repeatable = true,
                                             .deadline_us = now_us + CLIENT_QUESTION_US,
                                             .on_done = on_done,
                                             .owner = self};
         client_session_call(self, &self->status_call, now_us);
+    }
+}
+
+/* The later writes must come back too, or they would overtake the refused one when a leader is elected. */
+static void pause_writes(client_session_t *self, uint64_t now_us)
+{
+    if (!self->is_failing_over && !self->resend_us) {
+        self->resend_us = now_us + RESEND_PAUSE_US;
+        client_session_recall(self);
+    }
+}
+
+/* Other members may serve or be down, which this one cannot tell. So the client stays as long as the write can wait. */
+void client_session_resend(client_session_t *self, client_call_t *call, uint64_t now_us)
+{
+    client_calls_wait_again(&self->calls, call);
+    pause_writes(self, now_us);
+    if (++call->refusals % REFUSALS_IN_A_ROW == 0) {
+        client_session_move(self, now_us);
+    } else if (self->resend_us >= call->deadline_us) {
+        client_session_check_leader(self, call, now_us);
     }
 }
 
@@ -75,9 +99,7 @@ bool client_session_move_if_refused(client_session_t *self, const client_call_t 
     if (call->is_repeatable || call->on_message) { /* the owner of a stream resumes it */
         return false;
     }
-    if (!self->is_failing_over && !self->resend_us) {
-        self->resend_us = now_us + RESEND_PAUSE_US;
-    }
+    pause_writes(self, now_us);
     return self->resend_us < call->deadline_us;
 }
 
@@ -141,4 +163,7 @@ void client_session_step_resend(client_session_t *self, uint64_t now_us)
     const client_call_t *first = first_waiting_write(self);
     bool must_wait = first && client_calls_has_write_since(&self->calls, first->number);
     self->resend_us = must_wait ? now_us + RESEND_PAUSE_US : 0;
+    if (must_wait) {
+        client_session_recall(self); /* its upload may have ended after the last recall */
+    }
 }

@@ -17,6 +17,7 @@ void client_session_redial(client_session_t *self, uint64_t now_us)
 {
     if (self->phase == UP && !self->is_failing_over) {
         start_leaving(self, now_us + MOVE_PATIENCE_US);
+        client_session_recall(self);
     }
 }
 

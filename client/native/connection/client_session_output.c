@@ -2,14 +2,32 @@
 #include "client/native/connection/client_session_private.h"
 
 #include "base/wire.h"
+#include "base/xalloc.h"
 #include "client/native/connection/client_welcome.h"
 #include "messages/field_numbers.h"
 
 enum { OWN_SHARE = 16 }; /* 1/OWN_SHARE of the call slots is reserved for the library's own calls */
+enum { CONTROL_MAX = 2 * CLIENT_CALLS_FLIGHT_MAX };
 
 client_link_t client_session_link(const client_session_t *self)
 {
     return self->link;
+}
+
+void client_session_control(client_session_t *self, native_command_t command, uint64_t call)
+{
+    if (self->controls_n < CONTROL_MAX) {
+        self->controls = xgrow(self->controls, &self->controls_capacity, self->controls_n + 1,
+                               sizeof *self->controls);
+        self->controls[self->controls_n++] = (client_session_control_t){command, call};
+    }
+}
+
+void client_session_recall(client_session_t *self)
+{
+    if (self->phase == UP && self->member.accepts_recall && self->calls.flight_writes > 0) {
+        client_session_control(self, NATIVE_RECALL, 0);
+    }
 }
 
 static void write_header(client_session_t *self, native_header_t header)

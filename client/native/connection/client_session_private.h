@@ -13,7 +13,8 @@
 
 enum {
     REASON_BYTES = 400,
-    SILENT_INTERVALS = 3, /* docs/reference/protocol.md, "Heartbeats" */
+    REFUSALS_IN_A_ROW = 3, /* from one member: it has no leader, another one may */
+    SILENT_INTERVALS = 3,  /* docs/reference/protocol.md, "Heartbeats" */
 };
 
 typedef enum { PAUSED, DIALLING, UP, CLOSED } client_session_phase_t;
@@ -88,6 +89,8 @@ struct client_session {
     client_session_counts_t counts;
 };
 
+/* Queues a message that overtakes all calls. */
+void client_session_control(client_session_t *self, native_command_t command, uint64_t call);
 /* Called when a call that was sent has timed out. Fails over if the member has no leader. */
 void client_session_check_leader(client_session_t *self, const client_call_t *timed_out,
                                  uint64_t now_us);
@@ -95,6 +98,10 @@ void client_session_check_leader(client_session_t *self, const client_call_t *ti
  * should be sent again. */
 bool client_session_move_if_refused(client_session_t *self, const client_call_t *call,
                                     grpc_code_t code, slice_t text, uint64_t now_us);
+/* Takes a write that has ended with API_NOT_SENT. It is sent again after a pause, or times out without an effect. */
+void client_session_resend(client_session_t *self, client_call_t *call, uint64_t now_us);
+/* Asks a member without a leader to return the writes that it has not sent. */
+void client_session_recall(client_session_t *self);
 /* Ends the pause of writes after a refusal, if that is due. */
 void client_session_step_resend(client_session_t *self, uint64_t now_us);
 /* Fails each refused write that a later one may have overtaken. That happens if the member recovers between the two. A

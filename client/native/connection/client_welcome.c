@@ -10,7 +10,8 @@ slice_t client_hello_body(void)
 {
     static const uint8_t body[] = {
         PB_NATIVE_HELLO_ACCEPTS_PARTS << 3, true, PB_NATIVE_HELLO_AWAITS_HISTORY << 3, true,
-        PB_NATIVE_HELLO_RETRIES << 3,       true, PB_NATIVE_HELLO_LEAVES_ON_STOP << 3, true};
+        PB_NATIVE_HELLO_RETRIES << 3,       true, PB_NATIVE_HELLO_LEAVES_ON_STOP << 3, true,
+        PB_NATIVE_HELLO_RECALLS << 3,       true};
     return slice(body, sizeof body);
 }
 
@@ -34,6 +35,7 @@ static void take_number(client_welcome_t *out, const wire_field_t *field)
     case PB_NATIVE_WELCOME_IS_UNAVAILABLE: out->is_unavailable = field->value != 0; break;
     case PB_NATIVE_WELCOME_IS_STOPPING: out->is_stopping = field->value != 0; break;
     case PB_NATIVE_WELCOME_ACCEPTS_PARTS: out->accepts_parts = field->value != 0; break;
+    case PB_NATIVE_WELCOME_ACCEPTS_RECALL: out->member.accepts_recall = field->value != 0; break;
     case PB_NATIVE_WELCOME_LISTS_ENDPOINTS: out->member.lists_endpoints = field->value != 0; break;
     default: break;
     }

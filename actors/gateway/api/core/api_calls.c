@@ -140,6 +140,13 @@ void api_fail(api_t *self, call_t *call, api_error_t error)
     api_finish(self, call, api_error_code(error), api_error_text(error));
 }
 
+void api_return(api_t *self, call_t *call, api_error_t error)
+{
+    assert(call->effect == EFFECT_NONE);
+    bytes_unref(&call->proposal); /* or the metrics would count it as failed */
+    api_fail(self, call, error);
+}
+
 static void note_output(api_t *self, call_t *call, size_t len)
 {
     call->unsent_bytes += len;
@@ -238,6 +245,14 @@ void api_call_cancel(api_t *self, uint64_t id)
         api_count_rpc(&self->core->rpc.handled[call->method][GRPC_CANCELLED], call->local);
         api_measured(self, call, false);
         api_release_call(self, call);
+    }
+}
+
+void api_call_recall(api_t *self, uint64_t id)
+{
+    call_t *call = id_map_get(&self->core->calls, id);
+    if (call && api_is_returnable(self, call)) {
+        api_return(self, call, API_NOT_SENT);
     }
 }
 

@@ -22,6 +22,9 @@ static api_error_t timeout_error(const api_t *self, const call_t *call)
     if (call->ops->asks_leader && self->role.leader == 0) {
         return API_NO_LEADER;
     }
+    if (api_is_returnable(self, call)) {
+        return API_NOT_SENT;
+    }
     if (call->phase == PHASE_LEVEL) {
         return API_TIMEOUT;
     }

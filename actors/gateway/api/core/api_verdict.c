@@ -47,6 +47,22 @@ static bool waits_to_read(const call_t *call)
     return awaited_by(call) == AWAITS_READ_INDEX || awaited_by(call) == AWAITS_APPLIER;
 }
 
+/* Returns true if the call has had no effect, and can have none after it has ended. A library would resend a lost
+ * write, possibly after a later one of its session. */
+static bool is_repeatable(const call_t *call)
+{
+    bool may_be_overtaken = call->was_lost && (call->flags & CALL_FAILS_OVER);
+    return call->effect == EFFECT_NONE &&
+           (!call->has_taken_request || awaited_by(call) == AWAITS_READ_INDEX ||
+            (awaited_by(call) == AWAITS_SENDING && !may_be_overtaken));
+}
+
+/* Returns true for a write of a library that can be told that it was never sent. */
+static bool is_known_unsent(const call_t *call)
+{
+    return (call->flags & CALL_RECALLS) && call->ops->writes && is_repeatable(call);
+}
+
 /* ---- a member that is behind (messages/behind.h), while the others serve ----
  *
  * A call is turned away only where it would wait for the cluster, so serializable reads and status calls still work.
@@ -175,25 +191,15 @@ api_error_t api_verdict_on_stuck(const api_t *self, const call_t *call)
         refusal_as_behind(self, call->ops, call->flags)) {
         return API_NO_LEADER;
     }
-    /* A library fails over only after its writes have ended. Their outcome is unknown, so it never resends them. */
+    /* A library fails over only after its writes have ended. It never resends one whose outcome is unknown. */
     if (call->proposal && (call->flags & CALL_FAILS_OVER) && self->behind.is_timed_out) {
-        return API_TIMEOUT;
+        return is_known_unsent(call) ? API_NO_LEADER : API_TIMEOUT;
     }
     bool waits = waits_to_read(call) || api_is_unanswered(self, call);
     return waits ? api_verdict_on_wait(self, call) : API_NONE;
 }
 
 /* ---- a member without a leader ---- */
-
-/* Returns true if the call has had no effect, and can have none after it has ended. A library would resend a lost
- * write, possibly after a later one of its session. */
-static bool is_repeatable(const call_t *call)
-{
-    bool may_be_overtaken = call->was_lost && (call->flags & CALL_FAILS_OVER);
-    return call->effect == EFFECT_NONE &&
-           (!call->has_taken_request || awaited_by(call) == AWAITS_READ_INDEX ||
-            (awaited_by(call) == AWAITS_SENDING && !may_be_overtaken));
-}
 
 static bool is_resent(const call_t *call)
 {
@@ -207,6 +213,20 @@ bool api_invites_retry(const api_t *self, const call_t *call, const call_t *clie
 {
     return self->role.leader == 0 && is_resent(client) && !(client->flags & CALL_FAILS_OVER) &&
            is_repeatable(call);
+}
+
+bool api_is_returnable(const api_t *self, const call_t *call)
+{
+    return self->role.leader == 0 && is_known_unsent(call);
+}
+
+/* At its own deadline, a library must assume that the write may have happened. So it is told just before. */
+api_error_t api_verdict_on_leaderless(const api_t *self, const call_t *call)
+{
+    enum { NOTICE_US = 100000 }; /* less than the libraries' pause before they resend */
+    bool is_due = self->now_us + NOTICE_US >= call->client_due_us &&
+                  self->now_us >= call->started_us + REFUSAL_DELAY_US;
+    return is_due && api_is_returnable(self, call) ? API_NOT_SENT : API_NONE;
 }
 
 /* A member whose clock runs fast reaches a call's deadline before its client does, so clientv3 has time to retry. */

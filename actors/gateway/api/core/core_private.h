@@ -273,6 +273,8 @@ void api_send_status(const api_t *self, uint64_t id, local_call_t *local, grpc_c
                      const char *text);
 /* Frees the call's proposal, if it has one, and counts it as failed. */
 void api_drop_proposal(api_t *self, call_t *call);
+/* Like api_fail, for a call that its client will send again. */
+void api_return(api_t *self, call_t *call, api_error_t error);
 /* Returns the open call of which this one is a step, or else the call itself. */
 const call_t *api_client_call(const api_t *self, const call_t *call);
 /* Frees a call without notifying its client. */
@@ -388,6 +390,10 @@ bool api_is_unanswered(const api_t *self, const call_t *call);
 bool api_invites_retry(const api_t *self, const call_t *call, const call_t *client);
 /* For a call at its client's deadline. Returns true if it must not end with DEADLINE_EXCEEDED. */
 bool api_would_be_applied_twice(const call_t *call);
+/* Returns true if the call is a write that may end with API_NOT_SENT. */
+bool api_is_returnable(const api_t *self, const call_t *call);
+/* For every open call, while the member has no leader. */
+api_error_t api_verdict_on_leaderless(const api_t *self, const call_t *call);
 /* For every open call and its api_client_call, while the member has no leader and reaches no quorum. */
 api_error_t api_verdict_on_cut_off(const api_t *self, const call_t *call, const call_t *client);
 

@@ -21,6 +21,8 @@ DENIED_TEXT = "etcdserver: permission denied"  # the lock and election services 
 AUTH_DISABLED_TEXT = "etcdserver: authentication is not enabled"
 CREDENTIAL_TEXT = "quoral: the credential "  # starts the errors for a revoked or expired one
 OVERLOAD_TEXT = "etcdserver: too many requests"
+NO_LEADER_TEXT = "etcdserver: no leader"
+NOT_SENT_TEXT = "quoral: the write was not sent, because this member has no leader"
 LEARNER_TEXT = "etcdserver: rpc not supported for learner"  # the request had no effect
 
 
@@ -106,7 +108,7 @@ def may_be_done(code: Code, text: str) -> bool:
     The server uses specific messages for writes that it rejected before proposing them.
     """
     if code == Code.UNAVAILABLE:
-        return text != "etcdserver: no leader"
+        return text not in (NO_LEADER_TEXT, NOT_SENT_TEXT)
     if code == Code.UNKNOWN:
         return text != OVERLOAD_TEXT
     return code in (Code.CANCELLED, Code.DEADLINE_EXCEEDED, Code.INTERNAL, Code.DATA_LOSS)

@@ -8,14 +8,14 @@ from typing import List, NamedTuple, Optional, Tuple
 from . import _pb, _wire
 from .model import KeyValue
 
-HELLO, CALL, DATA, END, CANCEL, PING, PONG, BYE, PART = range(1, 10)
+HELLO, CALL, DATA, END, CANCEL, PING, PONG, BYE, PART, RECALL = range(1, 11)
 WELCOME, REPLY, DONE, ERROR = range(0x81, 0x85)
 FLAG_END, FLAG_REQUIRE_LEADER = 1, 2
 HELLO_FIRST, BAD_OCTETS, BAD_CALL = 9, 10, 7  # codes of ERROR messages
 PART_BYTES = 65536  # larger bodies are split, if both sides accept PART messages
 HELLO_BODY = (_wire.number(_pb.NATIVE_HELLO_ACCEPTS_PARTS, True) + _wire.number(_pb.NATIVE_HELLO_AWAITS_HISTORY, True)
               + _wire.number(_pb.NATIVE_HELLO_RETRIES, True)
-              + _wire.number(_pb.NATIVE_HELLO_LEAVES_ON_STOP, True))
+              + _wire.number(_pb.NATIVE_HELLO_LEAVES_ON_STOP, True) + _wire.number(_pb.NATIVE_HELLO_RECALLS, True))
 PROGRESS_BODY = _wire.delimited(_pb.WATCH_REQUEST_PROGRESS_REQUEST, b"")
 
 HEADER = struct.Struct(">2sBBB3sQIQ")
@@ -228,6 +228,7 @@ class Member(NamedTuple):
     history_id: int = 0  # 0 if unknown
     is_unavailable: bool = False  # when the session began
     is_stopping: bool = False
+    accepts_recall: bool = False
 
     def may_have_sent(self, progress: Progress) -> bool:
         """Most notifications have no publisher ID. The cluster ID is 0 once after a store is replaced."""
@@ -251,7 +252,8 @@ def read_welcome(body: bytes) -> Optional[Member]:
                   bool(read.number(_pb.NATIVE_WELCOME_ACCEPTS_PARTS)),
                   bool(read.number(_pb.NATIVE_WELCOME_LISTS_ENDPOINTS)), read.number(_pb.NATIVE_WELCOME_PUBLISHER_ID),
                   read.number(_pb.NATIVE_WELCOME_HISTORY_ID), bool(read.number(_pb.NATIVE_WELCOME_IS_UNAVAILABLE)),
-                  bool(read.number(_pb.NATIVE_WELCOME_IS_STOPPING)))
+                  bool(read.number(_pb.NATIVE_WELCOME_IS_STOPPING)),
+                  bool(read.number(_pb.NATIVE_WELCOME_ACCEPTS_RECALL)))
 
 
 def publish_url(member: Member, endpoint: str) -> str:

@@ -13,8 +13,8 @@ from collections import deque
 from typing import Callable, Deque, List, NamedTuple, Optional, Sequence, Tuple
 
 from . import _native, _pb, _stall, _wire
-from ._call import (AUTH_DISABLED_TEXT, CREDENTIAL_TEXT, FLIGHT_MAX, LEARNER_TEXT, LOGIN_TEXTS, NO_USER_NOTE,
-                    NO_USER_TEXT, OVERLOAD_TEXT, Call, Calls, may_be_done)
+from ._call import (AUTH_DISABLED_TEXT, CREDENTIAL_TEXT, FLIGHT_MAX, LEARNER_TEXT, LOGIN_TEXTS, NO_LEADER_TEXT,
+                    NO_USER_NOTE, NO_USER_TEXT, NOT_SENT_TEXT, OVERLOAD_TEXT, Call, Calls, may_be_done)
 from ._denied import Denials
 from ._expiry import Expiry
 from ._failover import Failover, Loss
@@ -178,8 +178,12 @@ class Session:
     def move(self, now: float) -> None:
         """Fails over to the next member once the writes in flight have completed."""
         if self.phase == UP and self.moving_until is None and self.failover.has_alternative():
-            self.moving_until = now + FAILOVER_TIMEOUT
+            self._redial(now)
         self.refusals = 0
+
+    def _redial(self, now: float) -> None:
+        self.moving_until = now + FAILOVER_TIMEOUT
+        self._recall()
 
     def leave(self, now: float) -> None:
         """Like `move`, but an idle session also reconnects to its only endpoint, which may be a load balancer."""
@@ -244,7 +248,8 @@ class Session:
         if member and self._note_history(member):
             self._lose("the cluster was replaced", now, stay=True)
         elif member and member.is_stopping:
-            self.member, self.moving_until = member, now + FAILOVER_TIMEOUT
+            self.member = member
+            self._redial(now)
 
     def _is_other_history(self, member: _native.Member) -> bool:
         """A history ID of 0 proves nothing: in a rolling upgrade, only some members report theirs."""
@@ -304,6 +309,9 @@ class Session:
         code = Code.of(answer.argument)
         text = answer.body.decode(errors="replace") if code else ""
         self.calls.remove(call)
+        if text == NOT_SENT_TEXT and not call.is_repeatable and not call.on_message:
+            self._resend(call, now)
+            return
         # Caches call at the start of each session, so counting their refusals would reconnect without a pause.
         self.refusals = self.refusals + (not call.is_for_cache) if code == Code.UNAVAILABLE else 0
         if code == Code.DEADLINE_EXCEEDED:
@@ -322,7 +330,7 @@ class Session:
             self.is_learner = True
             self.calls.wait_again(call)  # retry on another member
             self.move(now)
-        elif code == Code.UNAVAILABLE and not may_be_done(code, text) and self._move_after_refusal(call, now):
+        elif code == Code.UNAVAILABLE and text == NO_LEADER_TEXT and self._move_after_refusal(call, now):
             self.calls.wait_again(call)
         elif text in LOGIN_TEXTS and self.login_body and not call.had_login and call is not self.login:
             call.had_login = True
@@ -354,6 +362,30 @@ class Session:
 
     # ---- members without a leader ----
 
+    def _recall(self) -> None:
+        """Asks a member without a leader to return the writes that it has not sent."""
+        if self.member and self.member.accepts_recall and self.calls.flight_writes:
+            self.controls.append((_native.RECALL, 0))
+
+    def _pause_writes(self, now: float) -> None:
+        """The later writes must come back too, or they would overtake the refused one when a leader is elected."""
+        if self.moving_until is None and not self.resend_at:
+            self.resend_at = now + RESEND_PAUSE
+            self._recall()
+
+    def _resend(self, call: Call, now: float) -> None:
+        """Takes a write that the member has returned. It is sent again after a pause, or times out without an effect.
+
+        Other members may serve or be down, which this one cannot tell. So the client stays while the write can wait.
+        """
+        self.calls.wait_again(call)
+        self._pause_writes(now)
+        call.refusals += 1
+        if call.refusals % REFUSALS_IN_A_ROW == 0:
+            self.move(now)
+        elif self.resend_at >= call.deadline:
+            self._check_leader(call, now)
+
     def _move_after_refusal(self, call: Call, now: float) -> bool:
         """Fails over after the error "no leader". Returns whether the call is a write to send again.
 
@@ -367,11 +399,10 @@ class Session:
         is_logged_in = bool(self.login_body) and self.login is None
         if (self.moving_until is None and not call.needs_leader and now >= self.failover.connected_at + REDIAL
                 and not is_logged_in and not self.calls.has_application_write()):
-            self.moving_until = now + FAILOVER_TIMEOUT
+            self._redial(now)
         if call.is_repeatable or call.on_message:  # the owner of a stream resumes it
             return False
-        if self.moving_until is None and not self.resend_at:
-            self.resend_at = now + RESEND_PAUSE
+        self._pause_writes(now)
         return self.resend_at < call.deadline
 
     def _step_resend(self, now: float) -> None:
@@ -380,6 +411,8 @@ class Session:
             self._fail_overtaken(now)
             first = next((call.number for call in self.calls.others if not call.is_repeatable), math.inf)
             self.resend_at = now + RESEND_PAUSE if self.calls.has_application_write(first) else 0.0
+            if self.resend_at:
+                self._recall()  # its upload may have ended after the last recall
 
     def _fail_overtaken(self, now: float) -> None:
         """A member that recovers may accept a later write than one that it refused. A resend could then undo that."""
@@ -391,7 +424,7 @@ class Session:
     def _fail_if_overtaken(self, call: Call, now: float) -> bool:
         if call.number >= self.newest_write or not call.keeps_order:
             return False
-        error = (call.expiring and call.expiring.refusal) or Error(Code.UNAVAILABLE, "etcdserver: no leader")
+        error = (call.expiring and call.expiring.refusal) or Error(Code.UNAVAILABLE, NO_LEADER_TEXT)
         self.calls.remove(call)
         self._fail(call, error.code, error.text, False, now)
         return True
@@ -404,6 +437,7 @@ class Session:
         """
         self.is_renewal_late |= timed_out.method == "etcdserverpb.Lease/LeaseKeepAlive"
         if self.member and not self.status_call and self.failover.has_alternative():
+            self._recall()  # answered before the status, after which the link may be closed
             self.status_call = Call("etcdserverpb.Maintenance/Status", b"", self._status_ended, now + STATUS_TIMEOUT,
                                     is_repeatable=True)
             self.call(self.status_call, now)

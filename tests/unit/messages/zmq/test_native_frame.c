@@ -57,7 +57,7 @@ TEST(what_is_wrong_has_a_name)
         {2, 2, 3, NATIVE_BAD_VERSION},
         {2, 0, 3, NATIVE_BAD_VERSION},
         {3, 0, 3, NATIVE_BAD_COMMAND},
-        {3, 0x0a, 3, NATIVE_BAD_COMMAND},
+        {3, 0x0b, 3, NATIVE_BAD_COMMAND},
         {3, NATIVE_DONE, 3, NATIVE_BAD_COMMAND}, /* not for this direction */
         {3, 0xff, 3, NATIVE_BAD_COMMAND},
         {4, 4, 3, NATIVE_BAD_FLAGS},
@@ -103,13 +103,13 @@ TEST(each_command_has_its_frames)
         size_t least, most;
         bool names_call;
     } cases[] = {
-        {NATIVE_HELLO, true, false, 1, 2, false},   {NATIVE_CALL, true, false, 2, 3, true},
-        {NATIVE_DATA, true, false, 2, 2, true},     {NATIVE_END, true, false, 1, 1, true},
-        {NATIVE_CANCEL, true, false, 1, 1, true},   {NATIVE_BYE, true, false, 1, 1, false},
-        {NATIVE_PING, true, true, 1, 1, false},     {NATIVE_PONG, true, true, 1, 1, false},
-        {NATIVE_WELCOME, false, true, 2, 2, false}, {NATIVE_REPLY, false, true, 2, 2, true},
-        {NATIVE_DONE, false, true, 1, 2, true},     {NATIVE_ERROR, false, true, 2, 2, false},
-        {NATIVE_PART, true, true, 2, 2, true},
+        {NATIVE_HELLO, true, false, 1, 2, false},  {NATIVE_CALL, true, false, 2, 3, true},
+        {NATIVE_DATA, true, false, 2, 2, true},    {NATIVE_END, true, false, 1, 1, true},
+        {NATIVE_CANCEL, true, false, 1, 1, true},  {NATIVE_BYE, true, false, 1, 1, false},
+        {NATIVE_RECALL, true, false, 1, 1, false}, {NATIVE_PING, true, true, 1, 1, false},
+        {NATIVE_PONG, true, true, 1, 1, false},    {NATIVE_WELCOME, false, true, 2, 2, false},
+        {NATIVE_REPLY, false, true, 2, 2, true},   {NATIVE_DONE, false, true, 1, 2, true},
+        {NATIVE_ERROR, false, true, 2, 2, false},  {NATIVE_PART, true, true, 2, 2, true},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         uint8_t bytes[NATIVE_HEADER_BYTES];

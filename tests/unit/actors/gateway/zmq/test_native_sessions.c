@@ -2,6 +2,7 @@
  * in any order, streams, windows, heartbeats, everything a client must not say, and that whoever goes leaves
  * nothing behind. */
 #include "actors/gateway/zmq/sessions_private.h"
+#include "messages/field_numbers.h"
 #include "tests/support/sessions_rig.h"
 
 /* ---- greeting ---- */
@@ -432,8 +433,9 @@ TEST(what_waits_is_bounded)
     data(rig, "a", 2, "x", 0);
     acknowledge(rig, "a", native_octets(WINDOW));
     hear(rig, "a", NATIVE_PONG);
-    hear_failed(rig, "a", 2, GRPC_RESOURCE_EXHAUSTED,
-                "quoral: too many requests are queued because the client is not reading its responses");
+    hear_failed(
+        rig, "a", 2, GRPC_RESOURCE_EXHAUSTED,
+        "quoral: too many requests are queued because the client is not reading its responses");
     assert_int_equal(rig->api->count, 1);
     assert_int_equal(metric(rig, METRIC_NATIVE_WAITING), 0);
 }
@@ -861,4 +863,25 @@ TEST(a_client_with_a_login_a_lease_or_another_call_is_not_sent_away)
         assert_int_equal(sessions_may_leave(rig->sessions, last_call(rig)->id), i == 3);
         sessions_drop(rig->sessions, slice_str("a"));
     }
+}
+
+TEST(a_member_without_a_leader_returns_writes_to_a_client_that_has_asked_for_that)
+{
+    rig_t *rig = rig_of(state);
+    rig->api->hold = true;
+    greet(rig, "a");
+    say(rig, "a", NATIVE_RECALL, 0);
+    hear_error(rig, "a", NATIVE_BAD_COMMAND);
+
+    const slice_t hello = slice((const uint8_t[]){PB_NATIVE_HELLO_RECALLS << 3, true}, 2);
+    say_parts(rig, "a", &(native_header_t){.command = NATIVE_HELLO}, &hello, 1);
+    assert_true(
+        wire_get_u64(hear(rig, "a", NATIVE_WELCOME)->body, PB_NATIVE_WELCOME_ACCEPTS_RECALL));
+    put(rig, "a", 1, "x");
+    rig->api->status.leader = 1;
+    say(rig, "a", NATIVE_RECALL, 0);
+    hear_nothing(rig);
+    rig->api->status.leader = 0;
+    say(rig, "a", NATIVE_RECALL, 0);
+    hear_failed(rig, "a", 1, GRPC_UNAVAILABLE, api_error_text(API_NOT_SENT));
 }

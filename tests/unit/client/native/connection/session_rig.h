@@ -65,6 +65,7 @@ typedef struct {
     client_session_t *client;
     uint64_t now_us;
     uint64_t sent; /* octets, as the protocol counts them */
+    bool accepts_recall;
     native_message_t got;
     uint8_t got_bytes[3][64];
 } rig_t;
@@ -136,6 +137,7 @@ static inline void say_welcome(rig_t *rig, uint64_t hello, uint32_t calls_max)
     message.n_publish_urls = 1;
     message.publish_urls = urls;
     message.publish_port = 2382;
+    message.accepts_recall = rig->accepts_recall;
     uint8_t bytes[128];
     size_t size = quoral__welcome__pack(&message, bytes);
     rig->sent = 0;

@@ -198,3 +198,73 @@ TEST(a_late_renewal_leaves_a_leaderless_member_although_a_write_is_pending)
     free_probe(&renewal);
     end(&rig);
 }
+
+static void return_write(rig_t *rig, uint64_t id)
+{
+    say(rig, NATIVE_DONE, id, GRPC_UNAVAILABLE, slice_str(api_error_text(API_NOT_SENT)));
+}
+
+TEST(unsent_writes_are_resent_in_order_and_leave_their_member_after_three_timeouts)
+{
+    rig_t rig = new_rig(2);
+    rig.accepts_recall = true;
+    bring_up(&rig);
+    probe_t *first = unary_write(&rig, "1");
+    probe_t *second = unary_write(&rig, "2");
+    for (int round = 0; round < 3; round++) {
+        assert_false(client_session_is_leaving(rig.client));
+        uint64_t first_id = expect_body(&rig, "1");
+        uint64_t second_id = expect_body(&rig, "2");
+        return_write(&rig, first_id);
+        expect(&rig, NATIVE_RECALL);
+        return_write(&rig, second_id);
+        rig.now_us += 250000;
+    }
+    bring_up(&rig);
+    assert_string_equal(client_session_endpoint(rig.client), "tcp://b:1");
+    say(&rig, NATIVE_DONE, expect_body(&rig, "1"), GRPC_OK, slice_str("ok"));
+    say(&rig, NATIVE_DONE, expect_body(&rig, "2"), GRPC_OK, slice_str("ok"));
+    assert_true(first->call.code == GRPC_OK && first->done && second->done);
+    free_probe(&first);
+    free_probe(&second);
+    end(&rig);
+}
+
+TEST(an_unsent_write_times_out_without_an_effect_and_starts_a_failover)
+{
+    rig_t rig = new_rig(2);
+    rig.accepts_recall = true;
+    bring_up(&rig);
+    probe_t *write = unary_write_within(&rig, "1", 100000);
+    return_write(&rig, expect_body(&rig, "1"));
+    say(&rig, NATIVE_DONE, expect_body(&rig, ""), GRPC_OK, slice_str("")); /* no leader */
+    assert_true(client_session_is_leaving(rig.client));
+    rig.now_us += 100000;
+    bring_up(&rig);
+    assert_true(write->call.code == GRPC_DEADLINE_EXCEEDED && !write->call.may_have_happened);
+    free_probe(&write);
+    end(&rig);
+}
+
+TEST(a_late_renewal_takes_an_unsent_write_to_the_next_member)
+{
+    rig_t rig = new_rig(2);
+    rig.accepts_recall = true;
+    bring_up(&rig);
+    probe_t *write = unary_write(&rig, "1");
+    uint64_t write_id = expect_body(&rig, "1");
+    probe_t *renewal = call(&rig, "2", true);
+    renewal->call.method = "etcdserverpb.Lease/LeaseKeepAlive";
+    say(&rig, NATIVE_DONE, expect_body(&rig, "2"), GRPC_DEADLINE_EXCEEDED, slice_str("late"));
+    expect(&rig, NATIVE_RECALL);
+    uint64_t status_id = expect_body(&rig, "");
+    return_write(&rig, write_id);
+    say(&rig, NATIVE_DONE, status_id, GRPC_OK, slice_str(""));
+    bring_up(&rig);
+    rig.now_us += 250000;
+    say(&rig, NATIVE_DONE, expect_body(&rig, "1"), GRPC_OK, slice_str("ok"));
+    assert_string_equal(write->answer, "ok");
+    free_probe(&write);
+    free_probe(&renewal);
+    end(&rig);
+}

@@ -24,9 +24,11 @@ static const char legend[] =
     "  elsewhere   \"there is no connection available\", after which clientv3 resends even a write\n"
     "  retry       DEADLINE_EXCEEDED before the deadline, after which clientv3 does the same\n"
     "  no leader   \"etcdserver: no leader\", after which Quoral's libraries do the same\n"
+    "  not sent    API_NOT_SENT, after which they resend a write to the same member\n"
     "  a number    the seconds that pass first\n"
     "\n"
     "A new call arrives in the state. An open one arrived just before, so an open write has been proposed.\n"
+    "The leased library has set Hello.recalls, and holds a lease.\n"
     "A call with * requires a leader. Each state lists only the calls that differ from a healthy member's.\n";
 
 /* ---- clients ---- */
@@ -42,6 +44,7 @@ static const client_t clients[] = {
     {.name = "clientv3", .flags = CALL_RETRIES},
     {.name = "old library", .flags = CALL_FAILS_OVER},
     {.name = "library", .flags = CALL_FAILS_OVER | CALL_RETRIES},
+    {.name = "leased library", .flags = CALL_FAILS_OVER | CALL_RETRIES | CALL_RECALLS},
     {.name = "member itself", .is_local = true},
 };
 
@@ -151,11 +154,11 @@ static const state_t states[] = {
     {"Stopping, without a leader", .is_leaderless = true, .is_stopping = true, .has_clients = true},
 };
 
-/* The table shows a library that has nothing to lose. test_native_sessions.c has the others. */
+/* test_native_sessions.c tests which libraries have something to lose. */
 static bool may_leave(void *context, uint64_t call)
 {
-    (void)context, (void)call;
-    return true;
+    const api_rig_t *rig = context;
+    return !(api_find_call(rig->api, call)->flags & CALL_RECALLS);
 }
 
 static api_rig_t *new_follower(bool is_joining)
@@ -293,7 +296,7 @@ static const char *error_name(const char *text)
         [API_RETRY_ELSEWHERE] = "elsewhere", [API_NO_LEADER] = "no leader",
         [API_STOPPED] = "stopped",           [API_TIMEOUT] = "timed out",
         [API_UNHEALTHY] = "unhealthy",       [API_WITHHELD] = "out of date",
-        [API_DEADLINE_EXCEEDED] = "retry"};
+        [API_DEADLINE_EXCEEDED] = "retry",   [API_NOT_SENT] = "not sent"};
     for (api_error_t i = 0; i < COUNT(names); i++) {
         if (names[i] && slice_starts_with(slice_str(text), slice_str(api_error_text(i)))) {
             return names[i];
@@ -545,6 +548,36 @@ TEST(a_write_that_may_be_in_a_log_invites_no_retry)
         run_until_finished(&trial);
         api_rig_expect_error(trial.rig, CALL,
                              pasts[i] == NOTHING ? API_TIMEOUT_CONNECTION_LOST : API_DEADLINE_EXCEEDED);
+        api_rig_free(&trial.rig);
+    }
+}
+
+TEST(a_library_gets_back_only_a_write_that_is_in_no_log)
+{
+    static const past_t pasts[] = {NOTHING, REJECTED, LOST};
+    for (size_t i = 0; i < 2 * COUNT(pasts); i++) {
+        trial_t trial = {.rig = new_follower(false)};
+        begin(&trial, &patient_put, &(client_t){.flags = CALL_FAILS_OVER | CALL_RETRIES | CALL_RECALLS});
+        lose_leader(trial.rig, BOTH_SILENT);
+        hand_back(trial.rig, pasts[i / 2]);
+        if (i % 2) {
+            api_call_recall(trial.rig->api, CALL);
+            assert_int_equal(trial.rig->calls[CALL].finished, pasts[i / 2] == REJECTED);
+        }
+        run_until_finished(&trial);
+        api_rig_expect_error(trial.rig, CALL, pasts[i / 2] == REJECTED ? API_NOT_SENT : API_TIMEOUT_CONNECTION_LOST);
+        api_rig_free(&trial.rig);
+    }
+}
+
+TEST(a_member_that_stays_behind_sends_an_unsent_write_elsewhere)
+{
+    for (int i = 0; i < 4; i++) {
+        trial_t trial = {.rig = new_follower(false)};
+        begin(&trial, &patient_put, &(client_t){.flags = CALL_FAILS_OVER | CALL_RETRIES | (i & 1 ? CALL_RECALLS : 0)});
+        hand_back(trial.rig, i & 2 ? REJECTED : NOTHING);
+        api_rig_behind(trial.rig, (behind_t){TIMED_OUT(BEHIND_DISK)});
+        api_rig_expect_error(trial.rig, CALL, i == 3 ? API_NO_LEADER : API_TIMEOUT);
         api_rig_free(&trial.rig);
     }
 }
