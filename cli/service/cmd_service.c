@@ -52,23 +52,28 @@ int service_read_revision(cli_t *cli, quoral_client_t *client, const char *name,
 
 static const flag_def_t list_flags[] = {
     {"check", 0, FLAG_BOOL, "false",
-     "exit with code 1 unless the service has a ready instance with a weight above 0"},
+     "exit with code 1 unless the service has a ready instance that has a weight above 0 and is "
+     "not failing"},
     {"health", 0, FLAG_BOOL, "false",
      "show the health of all services, including those that have lost their last instance; this "
      "is the default on a terminal, unless -w is given"},
     {0},
 };
 
+static bool takes_work(const service_row_t *row)
+{
+    return row->instance.state == QUORAL_READY && row->instance.weight > 0;
+}
+
 /* Returns what keeps a service from taking work, or NULL. */
 static const char *problem_of(const service_rows_t *rows)
 {
     const char *problem = rows->n ? "no ready instance" : "no instances";
     for (size_t i = 0; i < rows->n; i++) {
-        const quoral_instance_t *instance = &rows->items[i].instance;
-        if (instance->state == QUORAL_READY && instance->weight > 0) {
+        if (takes_work(&rows->items[i])) {
             return NULL;
         }
-        if (instance->state == QUORAL_READY) {
+        if (rows->items[i].instance.state == QUORAL_READY) {
             problem = "no ready instance with a weight above 0";
         }
     }
@@ -84,12 +89,23 @@ static int warn_unless_ready(cli_t *cli, const char *name, const service_rows_t 
     return EXIT_DONE;
 }
 
+static int check_instances(cli_t *cli, const char *name, const service_rows_t *rows)
+{
+    for (size_t i = 0; i < rows->n; i++) {
+        if (takes_work(&rows->items[i]) && !rows->items[i].is_failing) {
+            return EXIT_DONE;
+        }
+    }
+    const char *problem = problem_of(rows);
+    return cli_fail(cli, EXIT_ERROR, "service %s has %s", name,
+                    problem ? problem : "only failing workers to send requests to");
+}
+
 static int list_instances(cli_t *cli, const char *name, const service_rows_t *rows)
 {
     service_print_instances(cli, rows);
-    const char *problem = flags_bool(&cli->flags, "check") ? problem_of(rows) : NULL;
-    return problem ? cli_fail(cli, EXIT_ERROR, "service %s has %s", name, problem)
-                   : warn_unless_ready(cli, name, rows);
+    return flags_bool(&cli->flags, "check") ? check_instances(cli, name, rows)
+                                            : warn_unless_ready(cli, name, rows);
 }
 
 /* Passes the current instances to `use`, and returns its exit code. */

@@ -25,6 +25,9 @@
 /* The restored member needs an address, but is never started. */
 #define PEER_URL "http://127.0.0.1:2380"
 
+/* Scheduled and continuous backups take a snapshot daily by default, and one may be late. */
+#define DIRECTORY_AGE_MAX_NS ((int64_t)48 * 3600 * NS_PER_S)
+
 /* ---- the backup ---- */
 
 #define SCHEDULED_SUFFIX "-????????T??????Z.db"
@@ -100,6 +103,7 @@ typedef struct {
     import_cfg_t import;
     imported_t imported;
     mvcc_audit_t audit;
+    int64_t max_age_ns; /* 0 = no limit */
 } rehearsal_t;
 
 static char *fill(void *context, kv_t *kv)
@@ -165,7 +169,7 @@ static char *read_store(rehearsal_t *self, const char *data_dir)
 /* Prints the result, or returns an error if the backup is outside the limits in the flags. */
 static char *report(const cli_t *cli, const rehearsal_t *self, const char *path, moment_t at)
 {
-    int64_t max_age_ns = flags_duration_ns(&cli->flags, "max-age");
+    int64_t max_age_ns = self->max_age_ns;
     uint64_t time_ms = at.time_ms ? at.time_ms : backup_time_ms(&self->backup, path);
     char age[GO_DURATION_BYTES] = "unknown";
     int64_t age_ns = 0;
@@ -174,12 +178,12 @@ static char *report(const cli_t *cli, const rehearsal_t *self, const char *path,
         go_format_duration(age_ns - age_ns % NS_PER_S, age);
     } else if (max_age_ns) {
         return xasprintf("%s does not record its time, so its age is unknown; rehearse a scheduled "
-                         "or continuous backup, or omit --max-age",
+                         "or continuous backup, or name this file and omit --max-age",
                          path);
     }
     if (max_age_ns && age_ns > max_age_ns) {
         return xasprintf("%s is older than --max-age (age: %s); check that backups are still taken "
-                         "and copied here",
+                         "and copied here, or raise that limit",
                          path, age);
     }
     /* A clock that was far ahead would otherwise hide that the backups have stopped. */
@@ -190,7 +194,8 @@ static char *report(const cli_t *cli, const rehearsal_t *self, const char *path,
     }
     if (self->audit.keys < (uint64_t)flags_int(&cli->flags, "min-keys")) {
         return xasprintf("%s has fewer keys than --min-keys (keys: %" PRIu64
-                         "); check that the cluster has its data, and keep the earlier backups",
+                         "); check that the cluster has its data, and keep the earlier backups. If "
+                         "it had no keys yet, pass --min-keys 0",
                          path, self->audit.keys);
     }
     (void)fprintf(cli->out,
@@ -199,9 +204,18 @@ static char *report(const cli_t *cli, const rehearsal_t *self, const char *path,
     return NULL;
 }
 
+/* A directory stands for its newest backup, which must be recent. A file or a moment may be old on purpose. */
+static int64_t max_age_ns_of(const cli_t *cli, const char *given, moment_t at)
+{
+    if (flags_changed(&cli->flags, "max-age")) {
+        return flags_duration_ns(&cli->flags, "max-age");
+    }
+    return backup_is_directory(given) && !at.revision && !at.time_ms ? DIRECTORY_AGE_MAX_NS : 0;
+}
+
 static int rehearse(cli_t *cli, const char *given, moment_t at, const char *data_dir)
 {
-    rehearsal_t self = {.backup.needs_hash = true};
+    rehearsal_t self = {.backup.needs_hash = true, .max_age_ns = max_age_ns_of(cli, given, at)};
     char *path = choose_backup(given, at);
     if (!path) {
         return cli_fail(cli, EXIT_ERROR, "%s contains no scheduled or continuous backup", given);
@@ -273,8 +287,9 @@ static int run_rehearse(cli_t *cli, const strings_t *args)
 static const flag_def_t rehearse_flags[] = {
     {"at", 0, FLAG_STRING, "latest", "the time or revision to restore"},
     {"max-age", 0, FLAG_DURATION, "0s",
-     "fail if the backup is older than this, or its age is unknown"},
-    {"min-keys", 0, FLAG_INT, "0", "fail if the backup has fewer keys than this"},
+     "fail if the backup is older than this, or its age is unknown; 48h for a directory without "
+     "--at"},
+    {"min-keys", 0, FLAG_INT, "1", "fail if the backup has fewer keys than this"},
     {0},
 };
 
@@ -288,7 +303,8 @@ const command_t command_backup_rehearse = {
         "directory. It prints the revision, age and number of keys, or exits with 1. It uses no\n"
         "network, and does not affect a member on the same machine.\n\n"
         "In a directory, it uses the newest scheduled backup, or a continuous backup's newest "
-        "history.",
+        "history.\n"
+        "It fails if that is more than two days old, and for any backup without keys.",
     .flags = rehearse_flags,
     .run = run_rehearse,
 };

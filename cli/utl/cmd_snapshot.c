@@ -3,8 +3,35 @@
 
 #include "base/xalloc.h"
 #include "cli/utl/utl.h"
-#include "store/etcd/backup_reader.h"
+#include "store/etcd/description.h"
 #include "store/etcd/file_status.h"
+
+/* Only etcd's own database needs no checksum. It keeps the description of a Quoral snapshot that it was restored from,
+ * but the restore modifies it. */
+static bool needs_hash(const snapshot_file_t *file, const bolt_t *bolt)
+{
+    return file->mapped.len % bolt->page_bytes != 0 ||
+           (!bolt->is_modified && description_read(bolt, &(description_t){0}));
+}
+
+static char *check_hash(const snapshot_file_t *file, const bolt_t *bolt, const char *path)
+{
+    char *error = NULL;
+    if (file->hash.len == 0) {
+        return needs_hash(file, bolt)
+                   ? xasprintf("%s does not end with a checksum, so it cannot be restored: it is "
+                               "truncated or was modified; copy or save the snapshot again",
+                               path)
+                   : NULL;
+    }
+    if (snapshot_file_check_hash(file, &error) != SNAPSHOT_FILE_REFUSED) {
+        return error;
+    }
+    free(error);
+    return xasprintf("%s does not match its checksum, so it cannot be restored: it is damaged, "
+                     "or was modified, for example by \"etcdutl hashkv\"",
+                     path);
+}
 
 static int run_status(cli_t *cli, const strings_t *args)
 {
@@ -23,22 +50,7 @@ static int run_status(cli_t *cli, const strings_t *args)
     if (snapshot_file_database(&file, &bolt, &error) == 0) {
         error = file_status(&bolt, &status);
     }
-    bool has_hash = file.hash.len || snapshot_file_has_partial_hash(&file);
-    if (!error && has_hash && snapshot_file_check_hash(&file, &error) == SNAPSHOT_FILE_REFUSED) {
-        free(error);
-        error =
-            xasprintf("%s does not match its checksum, so it cannot be restored: it is damaged, "
-                      "or was modified, for example by \"etcdutl hashkv\"",
-                      args->items[0]);
-    }
-    /* etcd's own database has no checksum, but every snapshot that Quoral writes has one. */
-    if (!error && !has_hash && !backup_is_directory(args->items[0]) &&
-        description_read(&bolt, &(description_t){0})) {
-        (void)fprintf(cli->err,
-                      "Warning: %s has no checksum, so it was not verified, and a restore refuses "
-                      "it; copy or save the snapshot again\n",
-                      args->items[0]);
-    }
+    error = error ? error : check_hash(&file, &bolt, args->items[0]);
     snapshot_file_close(&file);
     return error ? cli_report(cli, EXIT_ERROR, error)
                  : PRINT(&cli->printer, file_summary,

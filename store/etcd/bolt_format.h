@@ -10,6 +10,7 @@
 
 #define BOLT_MAGIC       0xed0cdaedu
 #define BOLT_VERSION     2u
+#define BOLT_FIRST_TXID  2          /* the meta pages of an empty database have 0 and 1 */
 #define BOLT_NO_FREELIST UINT64_MAX /* all unreachable pages are free */
 
 enum {

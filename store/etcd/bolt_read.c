@@ -51,7 +51,8 @@ int bolt_open(bolt_t *self, slice_t file, const char **why)
                      .page_bytes = meta.page_bytes,
                      .pages = meta.pages,
                      .root = meta.root,
-                     .freelist = meta.freelist};
+                     .freelist = meta.freelist,
+                     .is_modified = meta.txid > BOLT_FIRST_TXID};
     return 0;
 }
 

@@ -14,6 +14,7 @@ typedef struct {
     size_t page_bytes;
     uint64_t pages, root;
     uint64_t freelist; /* its page id, or BOLT_NO_FREELIST */
+    bool is_modified;  /* by a transaction after the one that first filled it */
 } bolt_t;
 
 /* Uses the newer of the valid meta pages. Returns 0, or BOLT_MALFORMED with a static message in *why. */

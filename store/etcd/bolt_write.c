@@ -85,7 +85,7 @@ static void write_metas(bolt_writer_t *self)
     self->next_page = 0;
     for (uint64_t id = 0; id < FIRST_PAGE; id++) {
         uint8_t *page = begin_page(self, BOLT_META, 0, sizeof(bolt_page_t) + sizeof meta, &id);
-        meta.txid = FIRST_PAGE - id;
+        meta.txid = BOLT_FIRST_TXID - id;
         meta.checksum = bolt_meta_checksum(&meta);
         memcpy(page + sizeof(bolt_page_t), &meta, sizeof meta);
     }

@@ -72,7 +72,7 @@ int cluster_member_endpoints(cli_t *cli, bool only_voters, strings_t *list,
 {
     const strings_t *given = flags_strings(&cli->flags, "endpoints");
     int code = 0;
-    cli->client = cli_new_client(cli, given->items, given->n, &code);
+    cli->client = cli->client ? cli->client : cli_new_client(cli, given->items, given->n, &code);
     if (cli->client == NULL) {
         return code;
     }

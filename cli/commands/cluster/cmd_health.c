@@ -11,6 +11,8 @@
 #include "cli/hints.h"
 #include "cli/streams.h"
 
+enum { RETRY_PAUSE_MS = 500 };
+
 static int64_t now_ns(void)
 {
     struct timespec t;
@@ -36,6 +38,10 @@ typedef struct health_probe {
 
 struct health_run {
     cli_t *cli;
+    strings_t endpoints;
+    cluster_voters_t voters; /* zero unless the endpoints come from the member list */
+    uint32_t target;         /* of voters; 0 if the cluster has none */
+    bool lacks_target;       /* the member that was asked did not answer */
     health_probe_t *probes;
     size_t n;
     endpoint_health_t *results; /* in the order they came in */
@@ -165,23 +171,34 @@ static void run_probes(health_run_t *run)
     free(busy);
 }
 
-/* Warns of voters that no probe could check. Returns NULL, or the error for --all-voters. */
-static const char *check_voters(const health_run_t *run, cluster_voters_t voters)
+/* A member that has completed the read knows the current target, unlike one that is still joining. */
+static void fetch_target(health_run_t *run)
 {
-    uint32_t target = 0;
-    const char *error = NULL;
-    /* A member that has completed the read knows the current target, unlike one that is still joining. */
     for (size_t i = 0; i < run->n; i++) {
         if (run->probes[i].alarms != NULL) {
-            if (!cluster_voters_target(run->cli, run->probes[i].client, &target)) {
-                error =
-                    "a member did not report how many voters the cluster should have; try again";
-            }
-            break;
+            run->lacks_target =
+                !cluster_voters_target(run->cli, run->probes[i].client, &run->target);
+            return;
         }
     }
+}
+
+/* Returns why the probes do not prove that the cluster has all its voters, or NULL. */
+static const char *voters_problem(const health_run_t *run)
+{
+    if (run->voters.listed < run->target || run->voters.unstarted > 0) {
+        return "voters are missing, so stopping a member could cost the cluster its quorum";
+    }
+    return run->lacks_target
+               ? "a member did not report how many voters the cluster should have; try again"
+               : NULL;
+}
+
+static void print_missing_voters(const health_run_t *run)
+{
+    cluster_voters_t voters = run->voters;
     fflush(run->cli->out);
-    cluster_print_missing_voters(run->cli->err, "Warning: the", voters.listed, target);
+    cluster_print_missing_voters(run->cli->err, "Warning: the", voters.listed, run->target);
     if (voters.unstarted > 0) {
         fprintf(
             run->cli->err,
@@ -189,9 +206,6 @@ static const char *check_voters(const health_run_t *run, cluster_voters_t voters
             "the others, which have no client URL in `quoralctl member list`.\n",
             voters.listed - voters.unstarted, voters.listed);
     }
-    return voters.listed < target || voters.unstarted > 0
-               ? "voters are missing, so stopping a member could cost the cluster its quorum"
-               : error;
 }
 
 /* A listed voter that was recovered or restored alone is healthy, but in another cluster. Returns 0 or an exit code. */
@@ -217,64 +231,102 @@ static int check_same_voters(cli_t *cli, const health_probe_t *probe, cluster_vo
                     probe->endpoint);
 }
 
+/* Finds the endpoints and probes each one. Returns 0 or an exit code. */
+static int probe_all(health_run_t *run, bool is_cluster, bool needs_voters)
+{
+    cli_t *cli = run->cli;
+    int code = is_cluster || needs_voters
+                   ? cluster_member_endpoints(cli, !is_cluster, &run->endpoints, &run->voters)
+                   : cluster_endpoints(cli, &run->endpoints);
+    run->probes = xcalloc(run->endpoints.n + 1, sizeof *run->probes);
+    run->results = xcalloc(run->endpoints.n + 1, sizeof *run->results);
+    for (size_t i = 0; i < run->endpoints.n && code == 0; i++) {
+        grpc_client_t *client = cli_new_client(cli, &run->endpoints.items[i], 1, &code);
+        if (client != NULL) {
+            run->probes[run->n++] =
+                (health_probe_t){.run = run, .endpoint = run->endpoints.items[i], .client = client};
+        }
+    }
+    if (code == 0) {
+        run_probes(run);
+    }
+    if (code == 0 && run->voters.listed > 0) {
+        fetch_target(run);
+    }
+    return code;
+}
+
+static void clear_run(health_run_t *run)
+{
+    for (size_t i = 0; i < run->n; i++) {
+        grpc_client_destroy(&run->probes[i].client);
+        if (run->probes[i].alarms != NULL) {
+            etcdserverpb__alarm_response__free_unpacked(run->probes[i].alarms, NULL);
+        }
+        free(run->probes[i].error);
+    }
+    free(run->probes);
+    free(run->results);
+    strings_deinit(&run->endpoints);
+    *run = (health_run_t){.cli = run->cli};
+}
+
+/* Prints the results, and returns the exit code. */
+static int report(const health_run_t *run, bool needs_voters)
+{
+    cli_t *cli = run->cli;
+    for (size_t i = 0; i < run->n; i++) {
+        if (run->probes[i].timed_out) {
+            diagnosis_check_leaders(cli, run->probes[i].client);
+        }
+    }
+    int code = PRINT(&cli->printer, health, run->results, run->results_n);
+    if (code != 0) {
+        return code;
+    }
+    print_missing_voters(run);
+    if (needs_voters && voters_problem(run)) {
+        return cli_fail(cli, EXIT_ERROR, "%s", voters_problem(run));
+    }
+    for (size_t i = 0; i < run->n && needs_voters && code == 0; i++) {
+        code = run->probes[i].alarms ? check_same_voters(cli, &run->probes[i], run->voters) : 0;
+    }
+    for (size_t i = 0; i < run->n && code == 0; i++) {
+        if (run->probes[i].error != NULL) {
+            hint_login_if_needed(cli->err, run->probes[i].error);
+            code = cli_fail(cli, EXIT_ERROR, "unhealthy cluster");
+        }
+    }
+    return code;
+}
+
 static int run_health(cli_t *cli, const strings_t *args)
 {
     (void)args;
-    strings_t endpoints = {0};
     health_run_t run = {.cli = cli};
-    cluster_voters_t voters = {0};
     bool is_cluster = flags_bool(&cli->flags, "cluster");
-    bool needs_voters = flags_bool(&cli->flags, "all-voters");
+    bool needs_voters = flags_changed(&cli->flags, "all-voters")
+                            ? flags_bool(&cli->flags, "all-voters")
+                            : is_cluster;
     int code = cli_configure(cli);
-    if (code == 0) {
-        code = is_cluster || needs_voters
-                   ? cluster_member_endpoints(cli, !is_cluster, &endpoints, &voters)
-                   : cluster_endpoints(cli, &endpoints);
+    int64_t end_ms = cli_now_ms() + cli_command_timeout_ms(cli);
+    code = code ? code : probe_all(&run, is_cluster, needs_voters);
+    /* A probe waits for a member that is restarting. The voters of a new or restored cluster get the same time,
+     * although they have no URL to probe yet. */
+    while (code == 0 && is_cluster && needs_voters && voters_problem(&run) &&
+           cli_now_ms() + RETRY_PAUSE_MS < end_ms) {
+        clear_run(&run);
+        (void)poll(NULL, 0, RETRY_PAUSE_MS);
+        code = probe_all(&run, is_cluster, needs_voters);
     }
-    run.probes = xcalloc(endpoints.n + 1, sizeof *run.probes);
-    run.results = xcalloc(endpoints.n + 1, sizeof *run.results);
-    for (size_t i = 0; i < endpoints.n && code == 0; i++) {
-        grpc_client_t *client = cli_new_client(cli, &endpoints.items[i], 1, &code);
-        if (client != NULL) {
-            run.probes[run.n++] =
-                (health_probe_t){.run = &run, .endpoint = endpoints.items[i], .client = client};
-        }
-    }
-    if (code == 0) {
-        run_probes(&run);
-        for (size_t i = 0; i < run.n; i++) {
-            if (run.probes[i].timed_out) {
-                diagnosis_check_leaders(cli, run.probes[i].client);
-            }
-        }
-        code = PRINT(&cli->printer, health, run.results, run.results_n);
-    }
-    const char *error = code == 0 && voters.listed > 0 ? check_voters(&run, voters) : NULL;
-    if (error != NULL && needs_voters) {
-        code = cli_fail(cli, EXIT_ERROR, "%s", error);
-    }
-    for (size_t i = 0; i < run.n && needs_voters && code == 0; i++) {
-        code = run.probes[i].alarms ? check_same_voters(cli, &run.probes[i], voters) : 0;
-    }
-    for (size_t i = 0; i < run.n; i++) {
-        if (code == 0 && run.probes[i].error != NULL) {
-            hint_login_if_needed(cli->err, run.probes[i].error);
-            code = cli_fail(cli, EXIT_ERROR, "unhealthy cluster");
-        }
-        grpc_client_destroy(&run.probes[i].client);
-        if (run.probes[i].alarms != NULL) {
-            etcdserverpb__alarm_response__free_unpacked(run.probes[i].alarms, NULL);
-        }
-        free(run.probes[i].error);
-    }
-    free(run.probes);
-    free(run.results);
-    strings_deinit(&endpoints);
+    code = code ? code : report(&run, needs_voters);
+    clear_run(&run);
     return code;
 }
 
 static const flag_def_t health_flags[] = {
-    {"all-voters", 0, FLAG_BOOL, "false", "check every voter, and fail if the cluster has too few"},
+    {"all-voters", 0, FLAG_BOOL, "false",
+     "check every voter, and fail if the cluster has too few; --cluster turns this on"},
     {0},
 };
 
@@ -286,7 +338,7 @@ const command_t endpoint_health = {
         "a\n"
         "quorum, and there must be no active alarm. The exit code is 1 if any member is "
         "unhealthy.\n\n"
-        "--cluster only warns if the cluster has too few voters, as it does during a restore.\n"
-        "Before a planned restart, add --all-voters, which makes that an error.",
+        "--cluster checks all members. It also fails if the cluster still has too few voters when\n"
+        "--command-timeout ends, unless you pass --all-voters=false.",
     .flags = health_flags,
     .run = run_health};

@@ -34,6 +34,10 @@ def rehearse(world, path, *flags, code=0):
     return done.stdout + done.stderr
 
 
+def scheduled_name(member: str, hours_ago: int) -> str:
+    return time.strftime(member + "-%Y%m%dT%H%M%SZ.db", time.gmtime(time.time() - hours_ago * 3600))
+
+
 def damage(file):
     content = bytearray(file.read_bytes())
     content[-40] ^= 1
@@ -123,23 +127,34 @@ def test_an_interrupted_download_is_refused_until_it_is_resumed(world):
 
 def test_a_rehearsal_fails_outside_its_limits(world):
     world.ctl("snapshot", "save", "empty.db")
-    assert "age: unknown, keys: 0)" in rehearse(world, "empty.db")
-    assert "fewer keys" in rehearse(world, "empty.db", "--min-keys=1", code=1)
+    assert "age: unknown, keys: 0)" in rehearse(world, "empty.db", "--min-keys=0")
+    assert "fewer keys" in rehearse(world, "empty.db", code=1)
     assert "age is unknown" in rehearse(world, "empty.db", "--max-age=26h", code=1)
     # A scheduled backup is as old as its name says, even without a recent change.
     for hours, code, text in (25, 0, "age: 25h"), (27, 1, "older than --max-age"), (-27, 1, "in the future"):
-        name = time.strftime("a1-%Y%m%dT%H%M%SZ.db", time.gmtime(time.time() - hours * 3600))
-        assert text in rehearse(world, shutil.copy("empty.db", name), "--max-age=26h", code=code)
+        name = scheduled_name("a1", hours)
+        assert text in rehearse(world, shutil.copy("empty.db", name), "--max-age=26h", "--min-keys=0", code=code)
     world.client.put("k", "v")
     world.ctl("snapshot", "save", "one.db")
-    rehearse(world, "one.db", "--max-age=26h", "--min-keys=1")
+    rehearse(world, "one.db", "--max-age=26h")
+    assert "fewer keys" in rehearse(world, "one.db", "--min-keys=2", code=1)
     assert "older than --max-age" in rehearse(world, "one.db", "--max-age=1ns", code=1)
     for flag in "--max-age=0", "--min-keys=-1":
         rehearse(world, "one.db", flag, code=128)
 
 
+def test_a_rehearsal_limits_the_age_only_of_a_directory(world):
+    world.ctl("snapshot", "save", "empty.db")  # without a write, only its name dates it
+    old = shutil.copy("empty.db", scheduled_name("a1", 49))
+    assert "older than --max-age" in rehearse(world, ".", "--min-keys=0", code=1)
+    for arguments in [old], [".", "--max-age=170h"], [".", "--at=1"]:
+        assert "age: 49h" in rehearse(world, *arguments, "--min-keys=0")
+    shutil.copy(old, scheduled_name("a1", 47))
+    assert "age: 47h" in rehearse(world, ".", "--min-keys=0")
+
+
 def test_a_rehearsal_takes_the_newest_scheduled_backup_and_always_cleans_up(world):
-    older, newer = "ff-20270101T000000Z.db", "aa-20270102T000000Z.db"
+    older, newer = scheduled_name("ff", 25), scheduled_name("aa", 1)
     for name in older, newer:
         world.client.put(name, "v")
         world.ctl("snapshot", "save", str(world.top / name))

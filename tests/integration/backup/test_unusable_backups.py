@@ -59,9 +59,18 @@ def test_cause_is_named(build, member, directory, source):
     for command, code in [(reader, 0) for reader in readers[1:]] + [(readers[0], 1), (restore, 1)]:
         assert "truncated inside its checksum" in stores.run(*command, str(path), code=code).stderr
     path.write_bytes(content[:-32])
-    assert ("has no checksum" in stores.run(*readers[0], str(path)).stderr) == (source == "quoral")
+    done = stores.run(*readers[0], str(path), code=int(source == "quoral"))  # etcd's database has none
+    assert ("does not end with a checksum" in done.stderr) == (not done.stdout) == (source == "quoral")
+    path.write_bytes(content + b"appended")
+    assert "does not end with a checksum" in stores.run(*readers[0], str(path), code=1).stderr
     path.write_bytes(content)
     assert not stores.run(*readers[0], str(path)).stderr
+
+
+def test_status_accepts_the_database_of_an_etcd_that_was_restored_from_quoral(build, member, directory):
+    stores.etcd_from(stores.save(member, directory + "/backup.db"), directory).stop()
+    for path in ("/restored-etcd", "/restored-etcd/member/snap/db"):
+        assert not stores.run(build.utl, "snapshot", "status", directory + path).stderr
 
 
 def test_status_finds_a_flipped_bit_in_a_value(build, member, client, directory):

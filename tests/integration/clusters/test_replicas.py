@@ -174,13 +174,13 @@ def test_member_voters_shows_and_sets_the_target(build, shared):
     assert even.stdout == "3 voters (target 4), 1 replica\nWaiting for 1 more member to join without --replica.\n"
     assert even.stderr == "Warning: 4 voters tolerate no more failures than 3; use an odd number\n"
     assert "The cluster has 3 of 4 voters." in ctl("endpoint", "overview")
-    for flag, code in ("--cluster", 0), ("--all-voters", 1):
-        health = ctl.run("endpoint", "health", flag)
+    for flags, code in (["--cluster", "--all-voters=false"], 0), (["--all-voters"], 1):
+        health = ctl.run("endpoint", "health", *flags)
         assert health.returncode == code and health.stderr.count("Warning: the cluster has 3 of 4 voters.") == 1
     assert post(shared.replica, "quoral/voters", {"target": 3})["target"] == 3
     assert "of 4 voters" not in ctl("endpoint", "overview")
-    for flags, lines in (["--cluster"], 4), ([], 3):
-        health = ctl.run("endpoint", "health", "--all-voters", *flags)
+    for flag, lines in ("--cluster", 4), ("--all-voters", 3):
+        health = ctl.run("endpoint", "health", flag)
         assert (health.returncode, health.stderr, health.stdout.count("is healthy")) == (0, "", lines)
     assert json.loads(ctl("member", "voters", "3", "-w", "json")) == {
         "target": 3, "voters": 3, "replicas": 1, "candidates": 0}

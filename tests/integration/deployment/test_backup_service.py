@@ -181,7 +181,7 @@ def test_own_project_is_restored_after_lost_volumes_and_a_mistaken_up(s3, build,
     put(ctl, "saved")
     guide.wait_for_upload(ctl)
     support.wait_until("the copy is verified", lambda: "unverified" not in ctl("endpoint overview"), interval=1)
-    project.type("docker compose exec backup quoralutl backup rehearse /var/lib/quoral --min-keys 1")
+    project.type("docker compose exec backup quoralutl backup rehearse /var/lib/quoral")
 
     project.type(SAVE_SECRET + "; cp etc/quoral-backup/rclone.conf .")
     copy = pathlib.Path(directory, "cluster.secret")
@@ -198,7 +198,7 @@ def test_own_project_is_restored_after_lost_volumes_and_a_mistaken_up(s3, build,
     assert "nothing was changed" in project.type("! %s backup.creds" % RESTORE_SECRET)
 
     download, restore, check = guide.blocks("Restore with Compose")
-    project.type("\n".join([download, "./quoral-compose utl backup rehearse backups --min-keys 1", restore]))
+    project.type("\n".join([download, "./quoral-compose utl backup rehearse backups", restore]))
     assert check == CHECK
     project.check_cluster()
     member = project.container("quoral1")

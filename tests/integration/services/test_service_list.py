@@ -29,9 +29,14 @@ def test_list_warns_or_fails_without_a_ready_instance(world):
             ('"weight":0', (1, "Error: service web has no ready instance with a weight above 0\n")),
             ('"state":"up"', (1, 'Warning: skipping the instance "/services/web/a": state must be ready, unready or '
                                  "draining\nError: service web has no instances\n")),
+            ('"failing":true', (1, "Error: service web has only failing workers to send requests to\n")),
             ('"weight":"3","state":"Ready"', (0, ""))):
         world.put("/services/web/a", '{"address":"x",%s}' % fields)
         assert listed("--check") == expected
+    world.put("/services/web/0", '{"address":"y","failing":true}')
+    assert listed("--check") == (0, "")
+    world.put("/services/web/a", '{"address":"x","weight":0}')
+    assert listed("--check")[0] == 1 and listed() == (0, "")
     assert world.ctl.run("service", "list", "--check").returncode == 128
 
 
@@ -71,7 +76,7 @@ def test_health_shows_failing_and_open_workers_and_shared_addresses(world):
     assert re.findall("^Warning: (.*)\nHint: ", done.stderr, re.M) == [
         "service web: failing: w1", "service mail: shared address: m1 and 1 more", "service mail: open: m1"]
     assert done.returncode == 0
-    assert world.ctl("service", "list", "web", "--check") == "w1 x ready weight=1 failing=true\n"
+    assert world.ctl("service", "list", "web") == "w1 x ready weight=1 failing=true\n"
     assert json.loads(world.ctl("service", "list", "web", "-w", "json"))[0]["failing"] is True
 
 

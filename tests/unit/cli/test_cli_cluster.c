@@ -15,7 +15,7 @@
 #include "tests/support/test.h"
 #include "tests/unit/virtual_clock.h"
 
-enum { SERVERS_MAX = 3, CONNECTIONS_MAX = 16, RULES_MAX = 4, BYTES_MAX = 256 };
+enum { SERVERS_MAX = 3, CONNECTIONS_MAX = 16, RULES_MAX = 5, BYTES_MAX = 256 };
 
 static const char unimplemented[] = "12";
 static const char unavailable[] = "14";
@@ -29,6 +29,7 @@ typedef struct {
     uint32_t reset; /* not 0: a reset instead */
     uint8_t answer[BYTES_MAX];
     size_t answer_size;
+    size_t calls_max; /* not 0: later rules apply once the server has had this many calls */
 } rule_t;
 
 typedef struct {
@@ -101,7 +102,8 @@ static void answer(server_t *self, h2_server_t *h2, h2_server_stream_t *stream)
 {
     for (size_t i = 0; i < self->rules_n; i++) {
         const rule_t *rule = &self->rules[i];
-        if (!ends_with(stream->path, rule->path)) {
+        if (!ends_with(stream->path, rule->path) ||
+            (rule->calls_max && self->calls >= rule->calls_max)) {
             continue;
         }
         self->calls++;
@@ -411,13 +413,43 @@ static void expect_health(size_t voters, const char *overview_status, const char
     stop_servers();
 }
 
-TEST(all_voters_fails_unless_each_voter_was_checked)
+TEST(a_check_of_the_cluster_fails_unless_each_voter_was_checked)
 {
     expect_health(1, unimplemented, "endpoint health --all-voters", 0, "");
-    expect_health(2, unimplemented, "endpoint health --cluster", 0, "Warning: only 1 of 2 voters");
+    expect_health(1, unimplemented, "endpoint health --cluster", 0, "");
+    expect_health(2, unimplemented, "endpoint health --cluster", 1, "Error: voters are missing");
+    expect_health(2, unimplemented, "endpoint health --cluster --all-voters=false", 0,
+                  "Warning: only 1 of 2 voters");
     expect_health(2, unimplemented, "endpoint health --all-voters", 1, "Error: voters are missing");
-    expect_health(1, unavailable, "endpoint health --cluster", 0, "");
+    expect_health(1, unavailable, "endpoint health --cluster", 1, "did not report");
     expect_health(1, unavailable, "endpoint health --all-voters", 1, "did not report");
+}
+
+TEST(a_check_of_the_cluster_waits_for_a_voter_that_is_starting)
+{
+    server_t *server = add_server();
+    char *url = xasprintf("unix://%s", server->path);
+    Etcdserverpb__Member member = ETCDSERVERPB__MEMBER__INIT;
+    Etcdserverpb__MemberListResponse list = ETCDSERVERPB__MEMBER_LIST_RESPONSE__INIT;
+    answers(server, "/Range", &list.base);
+    answers(server, "/Alarm", &list.base);
+    refuses(server, "/Overview", unimplemented, "");
+    list.n_members = 1;
+    list.members = (Etcdserverpb__Member *[]){&member};
+    answers(server, "/MemberList", &list.base);
+    server->rules[server->rules_n - 1].calls_max = 3;
+    member.n_clienturls = 1;
+    member.clienturls = &url;
+    answers(server, "/MemberList", &list.base);
+    start_servers();
+    result_t result = run("endpoint health --cluster");
+    assert_int_equal(result.code, 0);
+    assert_non_null(strstr(result.out, "is healthy"));
+    assert_string_equal(result.err, "");
+    free(result.out);
+    free(result.err);
+    free(url);
+    stop_servers();
 }
 
 TEST(voters_answer_for_learners)
