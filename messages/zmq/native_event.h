@@ -25,7 +25,7 @@ int native_position_compare(native_position_t a, native_position_t b);
 void native_position_write(buf_t *out, uint32_t field, native_position_t position);
 
 /* Spaces. */
-enum { NATIVE_EVENTS = 'E', NATIVE_PREVIOUS = 'P', NATIVE_MARKS = 'M', NATIVE_PLAIN = 'K' };
+enum { NATIVE_EVENTS = 'E', NATIVE_PREVIOUS = 'P', NATIVE_MARKS = 'M' };
 
 /* ---- topics and subscriptions: appended to `out` ---- */
 

@@ -104,7 +104,7 @@ def stalled(bench):
     site, count, bulk = Site(bench, is_limited=True), bench.options.subscribers // 5, PREFIX.encode() + b"bulk"
     site.add_clients(100)
     site.store.put(bulk, bytes(50000))
-    crowd.connect(crowd.Subscriber, count, site.member, site.keys, prefix=bulk, receive_bytes=4096)
+    crowd.connect(crowd.Cache, count, site.member, site.keys, prefix=bulk, receive_bytes=4096)
     for session in crowd.connect(crowd.Session, count, site.member, site.keys, receive_bytes=4096):
         for _ in range(20):
             session.begin("etcdserverpb.KV/Range", rpc.RangeRequest(key=bulk))

@@ -5,6 +5,7 @@
 #include <stdint.h>
 #include <stdlib.h>
 
+#include "actors/gateway/zmq/plain.h"
 #include "actors/gateway/zmq/publisher.h"
 #include "messages/limits.h"
 #include "tests/support/publisher_rig.h"
@@ -51,9 +52,6 @@ static void on_publish(void *context, const slice_t *frames, size_t count)
 {
     world_t *world = context;
     assert(frames[0].len <= TOPIC_MAX);
-    if (frames[0].len && frames[0].data[0] == NATIVE_PLAIN) {
-        return; /* fuzz_plain follows those */
-    }
     if (count == 2 && frames[1].len > 0 && frames[1].data[0] >= ' ') { /* a hint, as text */
         assert(frames[0].len == 0 || frames[0].data[0] != NATIVE_EVENTS);
         return;
@@ -74,7 +72,7 @@ static void subscribe(world_t *world, uint8_t first)
 {
     buf_t message = {0};
     buf_byte(&message, first);
-    static const uint8_t spaces[] = {NATIVE_EVENTS, NATIVE_PREVIOUS, NATIVE_EVENTS, NATIVE_PLAIN};
+    static const uint8_t spaces[] = {NATIVE_EVENTS, NATIVE_PREVIOUS, NATIVE_EVENTS, PLAIN_FEED};
     uint8_t space = input_byte(&world->input) % 5;
     if (space < 4) { /* else whatever comes */
         buf_byte(&message, spaces[space]);

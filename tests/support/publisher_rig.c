@@ -34,7 +34,7 @@ static bytes_t *join(const slice_t *frames, size_t count)
 static void on_publish(void *context, const slice_t *frames, size_t count)
 {
     publisher_rig_t *self = context;
-    assert_true(count == 2 || count == 3 || frames[0].data[0] == NATIVE_PLAIN);
+    assert_true(count == 2 || count == 3);
     assert_true(frames[0].len <= LIMIT_NATIVE_TOPIC_BYTES + 3);
     self->items = xgrow(self->items, &self->capacity, self->count + 1, sizeof *self->items);
     self->items[self->count++] = (published_t){

@@ -24,11 +24,6 @@ struct grants {
 
 /* ---- permissions ---- */
 
-static bool is_plain(slice_t text)
-{
-    return text.len && text.data[0] == NATIVE_PLAIN;
-}
-
 static bool is_for_marks(slice_t text)
 {
     return text.len && text.data[0] == NATIVE_MARKS;
@@ -61,7 +56,7 @@ slice_t grants_user(const grants_t *self, slice_t key_name)
 static void read_interval(slice_t subscription, buf_t *key, buf_t *range_end)
 {
     buf_t native = {0};
-    if (is_plain(subscription) || plain_is_feed(subscription)) {
+    if (plain_is_feed(subscription)) {
         plain_read_prefix(subscription, key);
         native_subscription(&native, NATIVE_EVENTS, buf_slice(key), false);
         subscription = buf_slice(&native);
@@ -98,8 +93,7 @@ static void refuse(grants_t *self, subscriber_t *subscriber, slice_t text, const
     if (space == NATIVE_EVENTS || space == NATIVE_PREVIOUS || space == NATIVE_MARKS) {
         native_notice_topic(topic, text);
     } else {
-        bool lacks_star =
-            (space == NATIVE_PLAIN || space == PLAIN_FEED) && !memchr(text.data, '*', text.len);
+        bool lacks_star = space == PLAIN_FEED && !memchr(text.data, '*', text.len);
         buf_append(topic, text.data, text.len);
         buf_text(topic, lacks_star ? "*!" : "!");
     }
@@ -173,12 +167,11 @@ static bool has_requested(grants_t *self, subscriber_t *subscriber, slice_t text
                              entry_of(self, subscriber, text));
 }
 
-/* Undoes native_own_topic. Plain and progress topics are registered as they are. */
+/* Undoes native_own_topic. Progress topics are registered as they are. */
 static slice_t registration_of(slice_t topic)
 {
     enum { OWN_ENDING_BYTES = 2 };
-    return is_plain(topic) || is_for_marks(topic) ? topic
-                                                  : slice(topic.data, topic.len - OWN_ENDING_BYTES);
+    return is_for_marks(topic) ? topic : slice(topic.data, topic.len - OWN_ENDING_BYTES);
 }
 
 /* Joins or leaves self->topic. Returns false if a limit is reached. */
@@ -212,10 +205,6 @@ static bool update_topics(grants_t *self, subscriber_t *subscriber, slice_t subs
         return !may_read || feeds_join(self->feeds, subscriber, subscription);
     }
     buf_clear(topic);
-    if (is_plain(subscription)) {
-        buf_append(topic, subscription.data, subscription.len);
-        return set_topic(self, subscriber, may_read);
-    }
     native_optional_mark_topic(topic, subscription);
     bool is_refused =
         verdict == API_PERMISSION_DENIED && has_requested(self, subscriber, buf_slice(topic));

@@ -42,7 +42,7 @@ void publisher_destroy(publisher_t **self_p)
         return;
     }
     registrations_deinit(&self->registrations);
-    plain_deinit(&self->plain);
+    plain_drop_notices(&self->plain);
     free(self->wanted);
     buf_deinit(&self->topic);
     buf_deinit(&self->header);
@@ -84,20 +84,14 @@ static void place(const publisher_t *self, registration_t *item)
     item->last = (native_position_t){.revision = self->position, .sub = NATIVE_SUB_MAX};
 }
 
-/* A valid plain subscription is registered without its star. */
-static slice_t registered(slice_t subscription)
-{
-    return slice(subscription.data, subscription.len - is_plain(subscription));
-}
-
 bool publisher_register(publisher_t *self, slice_t subscription, uint64_t now_us)
 {
-    registration_t *item = prefix_set_find(&self->registrations.set, registered(subscription));
+    registration_t *item = prefix_set_find(&self->registrations.set, subscription);
     if (item) {
         registrations_stay(&self->registrations, item);
         return true;
     }
-    item = registrations_add(&self->registrations, registered(subscription), now_us);
+    item = registrations_add(&self->registrations, subscription, now_us);
     if (!item) {
         return false;
     }
@@ -116,7 +110,7 @@ bool publisher_register(publisher_t *self, slice_t subscription, uint64_t now_us
 
 void publisher_unregister(publisher_t *self, slice_t subscription, uint64_t now_us)
 {
-    registration_t *item = prefix_set_find(&self->registrations.set, registered(subscription));
+    registration_t *item = prefix_set_find(&self->registrations.set, subscription);
     if (item) {
         registrations_linger(&self->registrations, item, now_us + self->cfg.linger_us);
     }
@@ -163,8 +157,8 @@ void publisher_subscription(publisher_t *self, slice_t message, uint64_t now_us)
     } else if (message.data[0] == SUBSCRIBE &&
                (fault || !publisher_register(self, subscription, now_us))) {
         metrics_add(self->metrics, METRIC_NATIVE_REGISTRATIONS_REFUSED, 1);
-        if (!is_binary(subscription)) {
-            plain_queue_notice(&self->plain, subscription, fault ? fault : PLAIN_TOO_MANY);
+        if (fault && !is_binary(subscription)) {
+            plain_queue_notice(&self->plain, subscription, fault);
         }
     }
 }
@@ -316,28 +310,21 @@ static void skip_wanted(publisher_t *self, uint64_t now_us)
         const wanted_t *wanted = &self->wanted[i];
         skip(self, wanted->sub, wanted->events, now_us);
         skip(self, wanted->sub, wanted->previous, now_us);
-        skip(self, wanted->sub, wanted->plain, now_us);
     }
     metrics_add(self->metrics, METRIC_NATIVE_SKIPPED, self->wanted_count);
     self->wanted_count = 0;
     self->is_skipping = true;
 }
 
-static void end_revision(publisher_t *self, size_t *work, uint64_t now_us)
+static void end_revision(publisher_t *self, size_t *work)
 {
     enum { PUBLISHING_WORK = 8 };
     size_t spent =
         is_inside_revision(self) ? self->next_sub + PUBLISHING_WORK * self->wanted_count : 0;
     *work -= spent < *work ? spent : *work;
     for (size_t i = 0; i < self->wanted_count; i++) {
-        const wanted_t *wanted = &self->wanted[i];
-        publish_wanted(self, wanted);
-        plain_change_t change = {wanted->key, wanted->value, wanted->is_delete};
-        plain_add(&self->plain, wanted->plain, change);
+        publish_wanted(self, &self->wanted[i]);
     }
-    size_t sent =
-        plain_publish(&self->plain, self->revision, &self->registrations, now_us, &self->sink);
-    metrics_add(self->metrics, METRIC_NATIVE_PUBLISHED, sent);
     self->is_skipping = false;
     self->wanted_count = 0;
     if (self->revision > self->position) {
@@ -362,9 +349,10 @@ static bool take_event(publisher_t *self, slice_t event, size_t *work, uint64_t 
     removal_t removal;
     uint64_t time_ms = watched_event_take_details(&event, &removal);
     wanted_t wanted = {.body = event, .removal = removal};
-    native_kv_t kv = watched_event_read(event, &wanted.is_delete, &wanted.plain_size);
+    bool is_delete = false;
+    native_kv_t kv = watched_event_read(event, &is_delete, &wanted.plain_size);
     if (kv.mod_revision != self->revision) {
-        end_revision(self, work, now_us);
+        end_revision(self, work);
         if (*work == 0) {
             return false;
         }
@@ -374,23 +362,17 @@ static bool take_event(publisher_t *self, slice_t event, size_t *work, uint64_t 
         self->next_sub = 0;
     }
     wanted.key = kv.key;
-    wanted.value = kv.value;
     wanted.sub = self->next_sub++;
     buf_clear(&self->topic);
     native_topic(&self->topic, NATIVE_EVENTS, kv.key);
     const registrations_t *all = &self->registrations;
-    if (all->set.count > all->previous_count + all->plain_count) {
+    if (all->set.count > all->previous_count) {
         wanted.events = match(self, NATIVE_EVENTS, wanted.sub);
     }
     if (all->previous_count) {
         wanted.previous = match(self, NATIVE_PREVIOUS, wanted.sub);
     }
-    if (all->plain_count) {
-        buf_clear(&self->topic);
-        plain_write_key(&self->topic, kv.key);
-        wanted.plain = prefix_set_match(&all->set, buf_slice(&self->topic));
-    }
-    if (wanted.events || wanted.previous || wanted.plain) {
+    if (wanted.events || wanted.previous) {
         self->wanted = xgrow(self->wanted, &self->wanted_capacity, self->wanted_count + 1,
                              sizeof *self->wanted);
         self->wanted[self->wanted_count++] = wanted;
@@ -415,7 +397,7 @@ static bool take_events(publisher_t *self, slice_t events, size_t *work, uint64_
             return false;
         }
     }
-    end_revision(self, work, now_us);
+    end_revision(self, work);
     self->events_done = 0;
     return true;
 }

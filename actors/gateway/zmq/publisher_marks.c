@@ -19,10 +19,6 @@ static void publish_mark(publisher_t *self, registration_t *item)
 {
     assert(item->is_placed);
     metrics_add(self->metrics, METRIC_NATIVE_MARKS, 1);
-    if (is_plain(bytes_slice(item->node.text))) {
-        plain_publish_progress(&self->plain, item, self->position, &self->sink);
-        return;
-    }
     native_mark_t mark = {.cluster_id = item->is_void ? 0 : self->cfg.cluster_id,
                           .revision = self->position,
                           .last = item->last,
@@ -49,10 +45,6 @@ static void publish_mark(publisher_t *self, registration_t *item)
 static void publish_closed(publisher_t *self, const registration_t *item)
 {
     slice_t subscription = bytes_slice(item->node.text);
-    if (is_plain(subscription)) {
-        plain_closed(&self->plain, item, &self->sink);
-        return;
-    }
     buf_clear(&self->header);
     native_closed_write(&self->header);
     if (is_for_marks(subscription)) {
@@ -65,17 +57,11 @@ static void publish_closed(publisher_t *self, const registration_t *item)
     send_frames(self, buf_slice(&self->topic), slice(NULL, 0), 2);
 }
 
-/* Plain marks cannot say that the member knows no leader. So there are none then, and their readers see that. */
-static bool is_silent(const publisher_t *self, const registration_t *item)
-{
-    return self->is_leaderless && is_plain(bytes_slice(item->node.text));
-}
-
 void publisher_turn(publisher_t *self, uint64_t now_us)
 {
     registrations_t *all = &self->registrations;
     bool is_closed = self->mode == PUBLISH_CLOSED;
-    plain_publish_notices(&self->plain, is_closed ? NULL : all, &self->sink);
+    plain_publish_notices(&self->plain, &self->sink);
     if (is_inside_revision(self)) { /* `wanted` points to registrations */
         return;
     }
@@ -92,7 +78,7 @@ void publisher_turn(publisher_t *self, uint64_t now_us)
         bool is_told = false;
         if (is_closed || is_for_marks(bytes_slice(item->node.text))) {
             publish_closed(self, item);
-        } else if (!is_silent(self, item)) {
+        } else {
             publish_mark(self, item);
             is_told = true;
         }

@@ -11,12 +11,10 @@ typedef enum { WATCHER_NONE, WATCHER_CREATING, WATCHER_LIVE } watcher_state_t;
 typedef struct {
     slice_t body;      /* inside the response */
     size_t plain_size; /* of it: without the previous value, which is last */
-    slice_t key, value;
+    slice_t key;
     uint32_t sub;
-    bool is_delete;
     removal_t removal;
-    registration_t *events, *previous,
-        *plain; /* the longest registrations in each space, or NULL */
+    registration_t *events, *previous; /* the longest registrations in each space, or NULL */
 } wanted_t;
 
 struct publisher {
@@ -56,11 +54,6 @@ static inline bool is_inside_revision(const publisher_t *self)
 static inline void count_registrations(publisher_t *self)
 {
     metrics_set(self->metrics, METRIC_NATIVE_REGISTRATIONS, self->registrations.set.count);
-}
-
-static inline bool is_plain(slice_t subscription)
-{
-    return subscription.len && subscription.data[0] == NATIVE_PLAIN;
 }
 
 static inline bool is_for_marks(slice_t subscription)

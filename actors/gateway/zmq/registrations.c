@@ -76,12 +76,9 @@ bool registrations_has_room(const registrations_t *self, slice_t subscription)
            prefix_set_depth(&self->set, subscription) < LIMIT_NATIVE_LINKS;
 }
 
-/* One more or less in its space. */
-static void count_space(registrations_t *self, const registration_t *item, size_t change)
+static bool wants_previous(const registration_t *item)
 {
-    uint8_t space = bytes_slice(item->node.text).data[0];
-    self->previous_count += space == NATIVE_PREVIOUS ? change : 0;
-    self->plain_count += space == NATIVE_PLAIN ? change : 0;
+    return bytes_slice(item->node.text).data[0] == NATIVE_PREVIOUS;
 }
 
 registration_t *registrations_add(registrations_t *self, slice_t subscription, uint64_t now_us)
@@ -96,7 +93,7 @@ registration_t *registrations_add(registrations_t *self, slice_t subscription, u
     registration_t *item = xcalloc(1, sizeof *item);
     prefix_set_add(&self->set, &item->node, subscription);
     self->bytes += subscription.len;
-    count_space(self, item, 1);
+    self->previous_count += wants_previous(item);
     item->mark_due_us = now_us;
     TAILQ_INSERT_HEAD(&self->marks, item, mark_link);
     return item;
@@ -107,7 +104,7 @@ void registrations_remove(registrations_t *self, registration_t *item)
     registrations_stay(self, item);
     TAILQ_REMOVE(&self->marks, item, mark_link);
     self->bytes -= bytes_len(item->node.text);
-    count_space(self, item, (size_t)-1);
+    self->previous_count -= wants_previous(item);
     prefix_set_remove(&self->set, &item->node);
     free(item);
 }

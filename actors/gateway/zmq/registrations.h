@@ -17,7 +17,6 @@ struct registration {
     bool is_void;         /* its next mark says that what was published before does not count */
     native_position_t last;
     uint32_t last_sub; /* within the revision that is being published: its last event */
-    size_t change_first, change_last, change_count, change_bytes; /* plain's: its changes there */
 
     uint64_t mark_due_us;
     TAILQ_ENTRY(registration) mark_link; /* in the order of their marks */
@@ -33,7 +32,6 @@ typedef struct {
     prefix_set_t set;
     size_t bytes;          /* of all subscriptions */
     size_t previous_count; /* of those that get previous values */
-    size_t plain_count;    /* of those in plain's space */
     registration_queue_t marks;
     registration_queue_t lingering;
     size_t count_max, bytes_max;

@@ -237,17 +237,17 @@ static void on_subscription(void *context, slice_t message)
     }
 }
 
-/* The topic's first byte is its space. A plain topic continues with a prefix and '*', and any other with a key and a
+/* The topic's first byte is its space. A feed's topic continues with a prefix and '*', and any other with a key and a
  * terminator that starts with a zero byte. */
 static void keep_events(const zmq_gateway_shell_t *self, load_measure_t measure, uint64_t amount,
                         const zmtp_client_t *client, slice_t topic)
 {
     char address[CLIENT_ADDRESS_BYTES];
     zmtp_sockets_address(client, address, sizeof address);
-    bool is_plain = topic.data[0] == NATIVE_PLAIN || plain_is_feed(topic);
-    size_t len = is_plain ? topic.len - 2 : strnlen((const char *)topic.data + 1, topic.len - 1);
+    bool is_feed = plain_is_feed(topic);
+    size_t len = is_feed ? topic.len - 2 : strnlen((const char *)topic.data + 1, topic.len - 1);
     load_source_t source = {.client = slice_str(address),
-                            .scope = is_plain ? LOAD_KEY_PREFIX : LOAD_ONE_KEY,
+                            .scope = is_feed ? LOAD_KEY_PREFIX : LOAD_ONE_KEY,
                             .key = slice(topic.data + 1, len)};
     if (self->mode == PUBLISH_PER_USER) {
         source.user = grants_user(zmq_gateway_grants(self->core), slice_str(client->user));
@@ -279,10 +279,9 @@ static void count_events(void *context, const zmtp_client_t *client, slice_t top
 static void on_queued(void *context, const zmtp_client_t *client, const slice_t *frames,
                       size_t count, size_t bytes)
 {
-    enum { EVENT_FRAMES = 3 }; /* a plain message starts with as many, and has as many per event */
-    if (count >= EVENT_FRAMES && frames[0].len > 0) {
-        size_t events = count / EVENT_FRAMES - (frames[0].data[0] == NATIVE_PLAIN);
-        count_events(context, client, frames[0], events, bytes);
+    enum { EVENT_FRAMES = 3 }; /* progress notifications and notices have two */
+    if (count == EVENT_FRAMES) {
+        count_events(context, client, frames[0], 1, bytes);
     }
 }
 

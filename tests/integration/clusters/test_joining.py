@@ -70,10 +70,12 @@ def test_a_joining_voter_holds_requests_on_every_port(new_cluster):
     native = native_client.Client(new.native)
     native.send(native_client.HELLO, 1, argument=native_client.PATIENT_MS)
     native_count = native.begin("etcdserverpb.KV/Range", ALL_KEYS.SerializeToString())
-    subscriber = native_client.new_socket(zmq.SUB)
-    subscriber.rcvtimeo = int(support.PATIENCE_S * 1000)
-    subscriber.subscribe(b"Kk*")
-    subscriber.connect(new.publish)
+    feed, cache = (native_client.new_socket(zmq.SUB) for _ in range(2))
+    for subscriber, subscriptions in (feed, [b"Wnone*"]), (cache, [b"Ek", b"MEk\0"]):
+        subscriber.rcvtimeo = int(support.PATIENCE_S * 1000)
+        for subscription in subscriptions:
+            subscriber.subscribe(subscription)
+        subscriber.connect(new.publish)
     support.wait_until("the subscription has arrived", lambda: new.metric("quoral_native_registrations") == 1)
     for path in ("/livez", "/health?serializable=true", "/version", "/metrics"):
         assert status_of(new, path) == 200, path
@@ -88,7 +90,9 @@ def test_a_joining_voter_holds_requests_on_every_port(new_cluster):
     assert next(line for line in events.getresponse() if line.startswith(b"id:")) == b"id: %d\n" % revision
     assert native.receive(support.PATIENCE_S).command == native_client.WELCOME
     assert rpc.RangeResponse.FromString(native.finish(native_count)).count == KEYS
-    assert subscriber.recv_multipart() == [b"Kk*", b"%d" % revision, b"%d" % revision], "a position without changes"
+    assert feed.recv_multipart()[:3] == [b"Wnone*", b"state", b"%d" % revision]
+    _, progress = cache.recv_multipart()
+    assert progress[16:32] == 2 * revision.to_bytes(8, "big"), "a position without changes"
     assert native.finish(native.begin("grpc.health.v1.Health/Check", b"")) == SERVING
     assert status_of(new, "/readyz") == 200
 

@@ -61,7 +61,7 @@ def test_each_measure_names_its_client(cluster):
     subscriber = zmq.Context.instance().socket(zmq.SUB)
     resources.defer(lambda: subscriber.close(0))
     subscriber.connect(third.publish)
-    subscriber.subscribe(b"Klogs/*")
+    subscriber.subscribe(b"Wlogs/*")
 
     def load():
         writer.call("KV/Put", rpc.PutRequest(key=b"blobs/x", value=VALUE))
@@ -133,7 +133,7 @@ def test_users_are_named_and_only_root_may_ask(new_cluster):
         is_named)
 
 
-@pytest.mark.parametrize("topic", ["Japp/*", "Kapp/*"])
+@pytest.mark.parametrize("topic", ["Japp/*", "Eapp/"])
 def test_events_are_charged_to_the_subscribers_user(new_cluster, topic):
     members = new_cluster(secret=True, size=1)
     members.create("app", "--read=app/")

@@ -97,28 +97,33 @@ class Writer:
 
 
 class PlainSubscriber:
-    """A SUB socket for the plain changes, connected to all members. `messages` collects their frames."""
+    """A SUB socket for each member, with a W subscription. `states` collects each revision with its keys."""
 
     def __init__(self, deployment, prefix):
-        self.messages = []
+        self.states = []
         context = zmq.Context()
-        changes = context.socket(zmq.SUB)
         directory = deployment.credentials()
-        if directory:
-            changes.curve_serverkey, _ = zmq.auth.load_certificate(os.path.join(directory, "native-server"))
-            changes.curve_publickey, changes.curve_secretkey = zmq.auth.load_certificate(
-                os.path.join(directory, "native_secret"))
         for member in deployment.members:
-            changes.connect(member.publish)
-        changes.subscribe("K%s*" % prefix)
-        in_background(self.collect, changes)
+            feed = context.socket(zmq.SUB)
+            if directory:
+                feed.curve_serverkey, _ = zmq.auth.load_certificate(os.path.join(directory, "native-server"))
+                feed.curve_publickey, feed.curve_secretkey = zmq.auth.load_certificate(
+                    os.path.join(directory, "native_secret"))
+            feed.connect(member.publish)
+            feed.subscribe("W%s*" % prefix)
+            in_background(self.collect, feed)
         resources.defer(context.term)
 
-    def collect(self, changes):
+    def collect(self, feed):
+        keys = {}
         with contextlib.suppress(zmq.ContextTerminated):
             while True:
-                self.messages.append(changes.recv_multipart())
-        changes.close(linger=0)
+                _, kind, *frames = feed.recv_multipart()
+                keys = {} if kind == b"state" else keys
+                keys.update(zip(map(bytes.decode, frames[3::3]), frames[4::3]))
+                if frames and frames[0]:
+                    self.states.append((int(frames[0]), dict(keys)))
+        feed.close(linger=0)
 
     def revision(self):
-        return max((int(frames[2]) for frames in list(self.messages) if len(frames) > 2), default=0)
+        return max((revision for revision, _ in list(self.states)), default=0)

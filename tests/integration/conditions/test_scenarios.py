@@ -286,18 +286,17 @@ def test_lock(deployment, runner, quoral, connect, etcdctl, directory):
 
 @under_conditions(in_ci=(SECURED, RESTARTS, SLOW_LINK))
 def test_subscriber(deployment, runner, connect, new_writer):
-    """A watch cache always equals the store, and a plain SUB socket gets each change or can see that it has a gap."""
+    """A watch cache and a plain SUB socket always equal the store."""
     writer, client = new_writer("/app/subscriber/"), connect()
     changes, sizes = [], []
     archive = connect().prefix(ARCHIVE)
     cache = client.prefix(
         writer.prefix, on_change=lambda change: changes.append((change.key.decode(), change.revision)),
         on_revision=lambda revision: sizes.append((revision, len(changes)))).wait()
-    plain = PlainSubscriber(deployment, writer.prefix)
+    plain = PlainSubscriber(deployment, writer.prefix + "small/")
     runner.wait("the subscription is confirmed", plain.revision)
 
     def put_and_await_change(number):
-        # Large values are not published: the cache fetches them, and the plain subscriber sees a gap.
         revision = writer.acknowledged[writer.put("small/%d" % number, b"small")]
         runner.wait("both subscribers reach revision %d" % revision,
                     lambda: min(cache.revision, plain.revision()) >= revision)
@@ -313,13 +312,8 @@ def test_subscriber(deployment, runner, connect, new_writer):
         assert size == sum(changed <= revision for changed in stored.values())
     assert [key for key in stored if cache[key] != values[key]] == [] and len(cache) == len(stored)
 
-    delivered = set()
-    for _, after, revision, *frames in list(plain.messages):
-        keys = [key for key, changed in stored.items() if int(after) < changed <= int(revision)]
-        assert frames == [frame for key in keys for frame in (b"put", key.encode(), values[key])]
-        delivered.update(keys)
-    small = {key for key in stored if "/small/" in key}
-    assert delivered & small if runner.restarts else small <= delivered
+    for revision, keys in list(plain.states):
+        assert keys == {key: b"small" for key, changed in stored.items() if "/small/" in key and changed <= revision}
 
     archive.wait(timeout=10 * support.PATIENCE_S)
     assert [key.decode() for key, value in archive.items()

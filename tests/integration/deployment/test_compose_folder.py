@@ -259,7 +259,7 @@ def subscribe(folder, prefix):
     socket.curve_publickey, socket.curve_secretkey = zmq.auth.load_certificate(keys + "/native_secret")
     socket.curve_serverkey, _ = zmq.auth.load_certificate(keys + "/native-server")
     socket.connect("tcp://127.0.0.1:%d" % folder.ports[2 * MEMBERS])
-    socket.subscribe("K%s*" % prefix)
+    socket.subscribe("W%s*" % prefix)
     if len(frames := socket.recv_multipart()) < 3:
         support.fail("the subscription is refused: %s" % frames)
     return socket

@@ -32,15 +32,16 @@ public class JeromqClient {
         try (ZContext context = new ZContext()) {
             ZMQ.Socket dealer = connect(context, SocketType.DEALER, arguments[0], arguments);
             ZMQ.Socket subscriber = connect(context, SocketType.SUB, arguments[1], arguments);
-            subscriber.subscribe("K/app/*");
-            ZMsg message = ZMsg.recvMsg(subscriber);
+            subscriber.subscribe("W/app/*");
+            ZMsg.recvMsg(subscriber); // the state
             dealer.send(header(HELLO, 0, 60000));
             expect(dealer, WELCOME);
             dealer.sendMore(header(CALL, END, 0));
             dealer.sendMore("etcdserverpb.KV/Put");
             dealer.send("\n\6/app/k\22\6jeromq");
             expect(dealer, DONE);
-            while (message.size() < 6) {
+            ZMsg message = ZMsg.recvMsg(subscriber);
+            while (message.size() < 7) {
                 message = ZMsg.recvMsg(subscriber);
             }
             System.out.println("put " + message.getLast().getString(ZMQ.CHARSET));

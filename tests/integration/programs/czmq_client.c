@@ -39,7 +39,7 @@ static int receive(zsock_t *dealer)
 static char *next_value(zsock_t *subscriber)
 {
     char *value = NULL;
-    check(zsock_recv(subscriber, "ssssss", NULL, NULL, NULL, NULL, NULL, &value) == 0,
+    check(zsock_recv(subscriber, "sssssss", NULL, NULL, NULL, NULL, NULL, NULL, &value) == 0,
           "no message");
     if (value && !*value) {
         zstr_free(&value);
@@ -54,8 +54,9 @@ int main(int argc, char **argv)
     check(argc == 6, "wrong arguments");
     zsock_t *dealer = connect_to(ZMQ_DEALER, argv[1], argv + 3);
     zsock_t *subscriber = connect_to(ZMQ_SUB, argv[2], argv + 3);
-    zsock_set_subscribe(subscriber, "K/app/*");
-    char *value = next_value(subscriber);
+    zsock_set_subscribe(subscriber, "W/app/*");
+    char *value = next_value(subscriber); /* of the state */
+    zstr_free(&value);
     zsock_send(dealer, "b", hello, sizeof hello);
     check(receive(dealer) == WELCOME, "no WELCOME");
     zsock_send(dealer, "bss", call, sizeof call, "etcdserverpb.KV/Put", "\n\6/app/k\22\4czmq");

@@ -360,8 +360,8 @@ def test_exported_files_work_in_other_clients(build, cluster, etcdctl, errors, d
         changes.curve_publickey, changes.curve_secretkey = zmq.auth.load_certificate(directory + "/native_secret")
         changes.curve_serverkey, _ = zmq.auth.load_certificate(directory + "/native-server")
         changes.connect(member.publish)
-        changes.subscribe("K/app/*")
-        changes.recv_multipart()  # a progress notification: the subscription is in effect
+        changes.subscribe("W/app/*")
+        changes.recv_multipart()  # the state: the subscription is in effect
         cluster.administer("put", "/app/exported", "yes")
         wait_until("the change arrives", lambda: b"yes" in changes.recv_multipart())
     assert run(etcdctl, "--cacert=ca.crt", "--cert=client.crt", "--key=client.key", "--endpoints=" + member.url,

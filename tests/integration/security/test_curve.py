@@ -449,13 +449,13 @@ def test_curve_subscriber_of_a_member_without_keys_is_refused(side):
 
 def plain_changes(side, client):
     """For programs without a client they come through CURVE, too."""
-    subscriber = Subscriber(side.publish_port, side.keys.pair("alice"), side.server_key, b"Kplain*")
+    subscriber = Subscriber(side.publish_port, side.keys.pair("alice"), side.server_key, b"Wplain*")
     subscriber.socket.rcvtimeo = ALLOWED_S * 1000
     first = subscriber.socket.recv_multipart()
     side.put(client, b"plain", b"value")
     while len(frames := subscriber.socket.recv_multipart()) == len(first):
         pass
-    if frames[3:] != [b"put", b"plain", b"value"]:
+    if frames[4:] != [b"put", b"plain", b"value"]:
         support.fail("not a plain change: %s" % frames)
     subscriber.socket.close()
 

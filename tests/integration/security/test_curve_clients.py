@@ -17,6 +17,7 @@ from harness.setups import SecretServer
 from zeromq import crowd
 from zeromq.native_member import KV
 from zeromq.store import Store
+from zeromq.subscribers import wait_for_history
 
 UNAUTHENTICATED = 16
 STRANGERS_MAX, METADATA_MAX = 1024, 4096  # messages/limits.h, net/zmtp/curve_server.h
@@ -31,6 +32,7 @@ class Site:
         self.member = self.cluster.members[0]
         self.store = Store(self.member)
         self.root = curve_keys(self.cluster.credentials("root"))
+        wait_for_history(self.member, self.root)
         self.unknown = zmq.curve_keypair(), self.root[1]
 
     def create(self, user, *rights):
@@ -69,20 +71,20 @@ def test_bystanders_miss_nothing_while_others_lose_access(site):
         assert bystander.until(lambda wanted=revision: bystander.revision >= wanted) and bystander.changes == puts
         assert rpc.WatchResponse.FromString(watcher.receive().body).events[0].kv.mod_revision == revision
         loser.command(b"PING", bytes(2))
-        assert loser.until(lambda one=loser: one.commands) and loser.changes == 0
+        assert loser.until(lambda one=loser: one.commands) and loser.changes == 0 and loser.revision < revision
 
 
 def test_a_lost_permission_ends_only_its_own_subscription(site):
     subscriber = site.one(crowd.Subscriber, site.create("app", "--read=/app/", "--read=/other/"))
-    subscriber.command(b"SUBSCRIBE", b"K/other/*")
-    subscriber.command(b"PING", bytes(2))
-    assert subscriber.until(lambda: subscriber.commands)
+    subscriber.command(b"SUBSCRIBE", b"W/other/*")
+    assert subscriber.until(lambda: subscriber.states == 2)
     site.cluster.administer("role", "revoke-permission", "app", "/other/", "--prefix")
     site.store.put(b"/other/k")
     revision = site.store.put(b"/app/k")
     assert subscriber.until(lambda: subscriber.revision >= revision and subscriber.notices)
-    assert subscriber.changes == 1
+    assert (subscriber.states, subscriber.changes) == (2, 1)
     site.cluster.administer("role", "grant-permission", "app", "read", "/other/", "--prefix")
+    assert subscriber.until(lambda: subscriber.states == 3)
     site.store.put(b"/other/k")
     assert subscriber.until(lambda: subscriber.changes == 2)
 
@@ -116,7 +118,7 @@ def flood_with_one_message(stranger, _):
 
 
 def flood_with_subscriptions(stranger, number):
-    stranger.command(b"SUBSCRIBE", b"K/%d/%s*" % (number, b"k" * 4000))
+    stranger.command(b"SUBSCRIBE", b"W/%d/%s*" % (number, b"k" * 4000))
 
 
 def flood_with_calls(stranger, _):
@@ -190,7 +192,7 @@ def answer_to(endpoint, data):
 @pytest.mark.asan
 def test_no_downgrade_or_shortcut_gets_past_the_handshake(site):
     for endpoint, kind, number, request in ((site.member.native, b"DEALER", b"\5", crowd.HELLO),
-                                            (site.member.publish, b"SUB", b"\2", b"\1K*")):
+                                            (site.member.publish, b"SUB", b"\2", b"\1W*")):
         ready = zmtp.frame(zmtp.COMMAND, b"\5READY" + zmtp.field(b"Socket-Type", kind))
         attempts = {
             "ZMTP 1.0": b"\1\0" + bytes([len(request) + 1]) + b"\0" + request + bytes(16),

@@ -15,6 +15,7 @@ from harness.client import rpc
 from harness.program import Program
 from harness.public_api import run
 from harness.secret_cluster import curve_keys
+from zeromq.subscribers import wait_for_history
 
 RELEASED_PYTHON = """
 import quoral, sys
@@ -34,6 +35,7 @@ def cluster(new_cluster):
 
 def check_program(cluster, value, *command):
     member, (pair, server_key) = cluster.members[0], curve_keys(cluster.credentials("app"))
+    wait_for_history(member, (pair, server_key))
     program = Program(*command, member.native, member.publish, *(key.decode() for key in (*pair, server_key)))
     program.expect("^put %s$" % value)
     assert program.wait() == 0
@@ -44,9 +46,10 @@ def check_program(cluster, value, *command):
 def test_pyzmq_with_frames_of_every_small_size(cluster):
     """The sizes cross the point where a frame gets a long head, which is earlier for its encrypted form."""
     member, keys = cluster.members[0], curve_keys(cluster.credentials("app"))
+    wait_for_history(member, keys)
     subscriber = native_client.new_socket(zmq.SUB, keys)
     subscriber.rcvtimeo = support.PATIENCE_S * 1000
-    subscriber.subscribe(b"K/app/*")
+    subscriber.subscribe(b"W/app/*")
     subscriber.connect(member.publish)
     subscriber.recv_multipart()
     client = native_client.Client(member.native, curve=keys)
@@ -55,7 +58,7 @@ def test_pyzmq_with_frames_of_every_small_size(cluster):
         value = os.urandom(size)
         client.call("etcdserverpb.KV/Put", rpc.PutRequest(key=b"/app/k", value=value))
         response = client.call("etcdserverpb.KV/Range", rpc.RangeRequest(key=b"/app/k"), rpc.RangeResponse)
-        while len(frames := subscriber.recv_multipart()) == 3:
+        while len(frames := subscriber.recv_multipart()) == 4:
             pass
         assert frames[-1] == response.kvs[0].value == value
 

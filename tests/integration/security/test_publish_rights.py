@@ -24,9 +24,10 @@ from harness.native_client import monitor, new_socket
 from harness.native_cluster import NativeCluster
 from harness.program import Program
 from security.curve_keys import Bytes, ClientOptions, Keys
+from zeromq.subscribers import wait_for_history
 
 INTERVAL = "--native-progress-interval=100ms"
-HINT = b"for example K/config/*"
+HINT = b"as in J/config/*, for the keys and their changes as JSON. With W in place of J"
 
 
 def encode(data):
@@ -48,6 +49,8 @@ class Site:
             member.extra += self.keys.flags("server", "native") if with_curve else []
         self.cluster.start()
         self.member = self.cluster.members[0]
+        for member in self.cluster.members:
+            wait_for_history(member, (self.keys.pair("root"), self.keys.pair("server")[0]) if with_curve else None)
         for name in ("root", "ada", "bob"):
             self.call("auth/user/add", name=name, password=name)
         self.call("auth/user/grant", user="root", role="root")
@@ -119,7 +122,7 @@ class Subscriber:
         return self.until(lambda frames: frames[0] == topic)
 
     def reach(self, topic, revision):
-        """Reads a plain subscription up to this revision."""
+        """Reads a W subscription up to this revision."""
         return self.until(lambda frames: frames[0] == topic and len(frames) > 2 and int(frames[2]) >= revision)
 
     def topics(self):
@@ -135,44 +138,46 @@ class Subscriber:
 def expect_change(site, subscriber, topic, key):
     """Asserts that the subscription is active: a change to the key arrives as a message."""
     subscriber.reach(topic, site.put(b"/other"))
-    assert subscriber.reach(topic, site.put(key, b"v"))[3:] == [b"put", key, b"v"]
+    assert subscriber.reach(topic, site.put(key, b"v"))[4:] == [b"put", key, b"v"]
 
 
 def expect_hints(site, ending=b""):
-    for subscription in (b"", b"/config/"):
+    for subscription in (b"", b"/config/", b"K/a/*"):
         with contextlib.closing(Subscriber(site, "ada", subscription, kind=zmq.SUB)) as newcomer:
             assert HINT in newcomer.expect(subscription + ending)[1]
 
 
 # ---- what each key receives ----
 
-NOSY = {b"": b"!", b"K": b"K*!", b"K*": b"K*!", b"K/": b"K/*!", b"K/b/*": b"K/b/*!", b"K/a*": b"K/a*!",
-        b"K/a/*x": b"K/a/*x!", b"E": b"E\0\4", b"E/b/": b"E/b/\0\4", b"P/b/x\0\1": b"P/b/x\0\1\0\4", b"M": b"M\0\4",
-        b"ME/b/": b"ME/b/\0\4"}  # subscriptions that ada does not get, and the topics of their refusals
+# Subscriptions that ada does not get, and the topics of their refusals.
+NOSY = {b"": b"!", b"W": b"W*!", b"W*": b"W*!", b"W/": b"W/*!", b"W/b/*": b"W/b/*!", b"W/a*": b"W/a*!",
+        b"W/a/*x": b"W/a/*x!", b"E": b"E\0\4", b"E/b/": b"E/b/\0\4", b"P/b/x\0\1": b"P/b/x\0\1\0\4", b"M": b"M\0\4",
+        b"ME/b/": b"ME/b/\0\4", b"K/a/*": b"K/a/*!"}
 
 
 @pytest.mark.smoke
 def test_each_key_receives_only_what_its_user_may_read(site):
     site.enable()
-    bob = Subscriber(site, "bob", b"K/b/*", b"E/b/", b"K/b/private/*", b"ME/b/hidden\0\2", b"K/b/broken")
-    root = Subscriber(site, "root", b"E/a/deeper/", b"E", b"K*")
-    bob.expect(b"K/b/*"), root.expect(b"K*")
-    ada = Subscriber(site, "ada", *NOSY, b"ME/b/\0\2", b"E/a/", b"K/a/*")
-    ordinary = Subscriber(site, "ada", b"K/a/*", kind=zmq.SUB)
-    ada.expect(b"K/a/*"), ordinary.expect(b"K/a/*")
-    stranger = Subscriber(site, "nobody", b"K/a/*", kind=zmq.SUB)
-    assert b'"nobody", which does not exist' in stranger.expect(b"K/a/*!")[1]
+    bob = Subscriber(site, "bob", b"W/b/*", b"E/b/", b"W/b/private/*", b"ME/b/hidden\0\2", b"W/b/broken")
+    root = Subscriber(site, "root", b"E/a/deeper/", b"E", b"W*")
+    bob.expect(b"W/b/*"), root.expect(b"W*")
+    ada = Subscriber(site, "ada", *NOSY, b"ME/b/\0\2", b"E/a/", b"W/a/*")
+    ordinary = Subscriber(site, "ada", b"W/a/*", kind=zmq.SUB)
+    ada.expect(b"W/a/*"), ada.expect(b"E/a/\0\3"), ordinary.expect(b"W/a/*")
+    stranger = Subscriber(site, "nobody", b"W/a/*", kind=zmq.SUB)
+    assert b'"nobody", which does not exist' in stranger.expect(b"W/a/*!")[1]
     site.put(b"/b/x", b"classified")
     site.put(b"/a/deeper/x", b"shared")
     last = site.put(b"/a/last")
-    ada.reach(b"K/a/*", last), ordinary.reach(b"K/a/*", last), bob.reach(b"K/b/*", last), root.reach(b"K*", last)
-    # A progress notification.
+    ada.reach(b"W/a/*", last), ordinary.reach(b"W/a/*", last), bob.reach(b"W/b/*", last), root.reach(b"W*", last)
+    # A progress notification after the last event.
+    ada.until(lambda _: any(frames[0] == b"E/a/\0\3" and b"/a/last" in frames[-1] for frames in ada.seen))
     ada.expect(b"ME/b/\0\2"), ada.until(lambda frames: frames[0] == b"E/a/\0\3" and len(frames) == 2)
-    assert ada.topics() == {*NOSY.values(), b"ME/b/\0\2", b"E/a/\0\3", b"K/a/*"}, ada.topics()
-    assert ordinary.topics() == {b"K/a/*"} and ordinary.has_seen(b"shared")
+    assert ada.topics() == {*NOSY.values(), b"ME/b/\0\2", b"E/a/\0\3", b"W/a/*"}, ada.topics()
+    assert ordinary.topics() == {b"W/a/*"} and ordinary.has_seen(b"shared")
     assert not ada.has_seen(b"classified") and bob.has_seen(b"classified") and root.has_seen(b"classified")
-    assert not bob.has_seen(b"ada") and not root.has_seen(b"denied"), "a refusal went to another connection"
-    assert any(frames[0] == b"K/b/*!" and b'permission denied: this CURVE key belongs to the user "ada"' in frames[1]
+    assert not bob.has_seen(b'"ada"') and not root.has_seen(b"denied"), "a refusal went to another connection"
+    assert any(frames[0] == b"W/b/*!" and b'permission denied: this CURVE key belongs to the user "ada"' in frames[1]
                for frames in ada.seen)
     assert {frames[1] for frames in ada.seen if frames[0] == b"ME/b/\0\2"} == {b"\1\3"}  # only `closed` notifications
     assert [frames[1][3] for frames in ada.seen if frames[0] == b"E/a/\0\3" and len(frames) == 3] == [1, 1]  # links
@@ -180,14 +185,14 @@ def test_each_key_receives_only_what_its_user_may_read(site):
 
 def test_unsubscribing_affects_one_connection(site):
     site.enable()
-    staying, leaving = (Subscriber(site, "ada", b"K/a/*", b"K/a/*") for _ in range(2))
-    staying.expect(b"K/a/*"), leaving.expect(b"K/a/*")
+    staying, leaving = (Subscriber(site, "ada", b"W/a/*", b"W/a/*") for _ in range(2))
+    staying.expect(b"W/a/*"), leaving.expect(b"W/a/*")
     for _ in range(2):
-        leaving.socket.send(b"\0K/a/*")
-    leaving.subscribe(b"K/a/last*")
-    leaving.expect(b"K/a/last*")
-    expect_change(site, staying, b"K/a/*", b"/a/after")
-    leaving.reach(b"K/a/last*", site.put(b"/a/last"))
+        leaving.socket.send(b"\0W/a/*")
+    leaving.subscribe(b"W/a/last*")
+    leaving.expect(b"W/a/last*")
+    expect_change(site, staying, b"W/a/*", b"/a/after")
+    leaving.reach(b"W/a/last*", site.put(b"/a/last"))
     assert not leaving.has_seen(b"/a/after")
 
 
@@ -200,10 +205,10 @@ def test_malformed_subscription_gets_a_hint(site):
 def test_message_that_is_no_subscription_is_ignored(site):
     site.enable()
     ada = Subscriber(site, "ada")
-    ada.socket.send(b"K/b/*")
-    ada.subscribe(b"K/a/*")
-    expect_change(site, ada, b"K/a/*", b"/a/x")
-    assert ada.topics() == {b"K/a/*"}
+    ada.socket.send(b"W/b/*")
+    ada.subscribe(b"W/a/*")
+    expect_change(site, ada, b"W/a/*", b"/a/x")
+    assert ada.topics() == {b"W/a/*"}
 
 
 def test_grants_while_subscribers_come_and_go(site, scale):
@@ -212,7 +217,7 @@ def test_grants_while_subscribers_come_and_go(site, scale):
         for _ in range(scale(1, hunt=50)):
             with zmq.Context() as context:
                 for _ in range(100):
-                    brief = Subscriber(site, "bob", b"K/b/*", b"K/a/*", *(b"K/b/%d*" % i for i in range(20)),
+                    brief = Subscriber(site, "bob", b"W/b/*", b"W/a/*", *(b"W/b/%d*" % i for i in range(20)),
                                        context=context)
                     brief.socket.close(linger=1000)
 
@@ -221,11 +226,11 @@ def test_grants_while_subscribers_come_and_go(site, scale):
         churning, is_last = pool.submit(churn), False
         while not is_last:
             is_last = churning.done()
-            with contextlib.closing(Subscriber(site, "ada", b"K/a/*")) as ada:
-                ada.expect(b"K/a/*")
+            with contextlib.closing(Subscriber(site, "ada", b"W/a/*")) as ada:
+                ada.expect(b"W/a/*")
                 site.put(b"/b/x", b"classified")
-                ada.reach(b"K/a/*", site.put(b"/a/x"))
-                assert ada.topics() == {b"K/a/*"}
+                ada.reach(b"W/a/*", site.put(b"/a/x"))
+                assert ada.topics() == {b"W/a/*"}
         churning.result()
 
 
@@ -234,57 +239,58 @@ def test_grants_while_subscribers_come_and_go(site, scale):
 
 def expect_loss(site, ada, take_away):
     """Nothing that is written after take_away() reaches the subscriber, and it is told why."""
-    expect_change(site, ada, b"K/a/*", b"/a/before")
+    expect_change(site, ada, b"W/a/*", b"/a/before")
     take_away()
-    revision = site.put(b"/a/x", b"classified")
-    assert b"permission denied" in ada.expect(b"K/a/*!")[1]
-    with contextlib.closing(Subscriber(site, "root", b"K/a/*")) as witness:
-        witness.reach(b"K/a/*", revision)
+    secret = os.urandom(16)  # a state may have the secret of an earlier loss
+    revision = site.put(b"/a/x", secret)
+    assert b"permission denied" in ada.expect(b"W/a/*!")[1]
+    with contextlib.closing(Subscriber(site, "root", b"W/a/*")) as witness:
+        witness.reach(b"W/a/*", revision)
     ada.subscribe(b"marker")  # its hint follows all that was published
     ada.expect(b"marker!")
-    assert not ada.has_seen(b"classified")
+    assert not ada.has_seen(secret)
 
 
 def test_subscribers_follow_changes_of_permissions(site):
-    ada, bob = Subscriber(site, "ada", b"K/a/*"), Subscriber(site, "bob", b"K/b/*")
-    early = Subscriber(site, "bob", b"", b"K/a/*")
+    ada, bob = Subscriber(site, "ada", b"W/a/*"), Subscriber(site, "bob", b"W/b/*")
+    early = Subscriber(site, "bob", b"", b"W/a/*")
     expect_loss(site, early, site.enable)
     early.close()
-    expect_change(site, ada, b"K/a/*", b"/a/x")  # enabling authentication makes all subscribers reconnect
-    expect_change(site, bob, b"K/b/*", b"/b/x")
+    expect_change(site, ada, b"W/a/*", b"/a/x")  # enabling authentication makes all subscribers reconnect
+    expect_change(site, bob, b"W/b/*", b"/b/x")
     disconnections = monitor(bob.socket, zmq.EVENT_DISCONNECTED)
     expect_loss(site, ada, lambda: site.call("auth/user/revoke", name="ada", role="ada"))
     site.call("auth/user/grant", user="ada", role="ada")
     expect_loss(site, ada, lambda: site.call("auth/role/revoke", role="ada", key=encode(b"/a/"),
                                              range_end=encode(b"/a0")))
     site.permit("ada", b"/a/")
-    expect_change(site, ada, b"K/a/*", b"/a/x")
+    expect_change(site, ada, b"W/a/*", b"/a/x")
     site.permit("bob", b"/c/")  # affects no subscription
     site.call("auth/user/add", name="carol", password="carol")
-    expect_change(site, bob, b"K/b/*", b"/b/x")
+    expect_change(site, bob, b"W/b/*", b"/b/x")
     assert not disconnections.poll(0)
     os.rename(os.path.join(site.keys.allowed, "ada"), os.path.join(site.keys.allowed, "carol"))
-    assert b'"carol"' in ada.expect(b"K/a/*!")[1]
+    assert b'"carol"' in ada.expect(b"W/a/*!")[1]
     os.rename(os.path.join(site.keys.allowed, "carol"), os.path.join(site.keys.allowed, "ada"))
     expect_loss(site, ada, lambda: site.call("auth/user/delete", name="ada"))
     site.disable()
-    expect_change(site, ada, b"K/a/*", b"/a/x")
+    expect_change(site, ada, b"W/a/*", b"/a/x")
 
 
 def test_subscriber_resumes_after_a_restart_until_its_key_is_revoked(site):
     site.enable()
-    bob = Subscriber(site, "bob", b"K/b/*")
-    expect_change(site, bob, b"K/b/*", b"/b/x")
+    bob = Subscriber(site, "bob", b"W/b/*")
+    expect_change(site, bob, b"W/b/*", b"/b/x")
     site.member.kill()
     site.member.start()
     site.token = None
     site.token = site.call("auth/authenticate", name="root", password="root")["token"]
-    expect_change(site, bob, b"K/b/*", b"/b/x")
+    expect_change(site, bob, b"W/b/*", b"/b/x")
     site.keys.revoke("bob")
     site.member.wait_for_log("some were revoked")
-    with contextlib.closing(Subscriber(site, "root", b"K/b/*")) as root:
-        root.expect(b"K/b/*")
-        root.reach(b"K/b/*", site.put(b"/b/x", b"classified"))
+    with contextlib.closing(Subscriber(site, "root", b"W/b/*")) as root:
+        root.expect(b"W/b/*")
+        root.reach(b"W/b/*", site.put(b"/b/x", b"classified"))
     site.put(b"/other")
     while bob.socket.poll(0):
         bob.until(bool)
@@ -298,8 +304,8 @@ def test_revocation_arrives_in_a_snapshot(build, directory):
     site.member = site.cluster.leader()
     follower = next(member for member in site.cluster.members if member is not site.member)
     site.enable()
-    ada = Subscriber(site, "ada", b"K/a/*", member=follower)
-    expect_change(site, ada, b"K/a/*", b"/a/before")
+    ada = Subscriber(site, "ada", b"W/a/*", member=follower)
+    expect_change(site, ada, b"W/a/*", b"/a/before")
     assert not follower.log_entries("installs a snapshot")
     follower.pause()
     for _ in range(100):  # more appends than the leader sends to a follower that does not acknowledge
@@ -308,7 +314,7 @@ def test_revocation_arrives_in_a_snapshot(build, directory):
     for _ in range(50):
         site.put(b"/a/x", b"classified")
     os.kill(follower.process.pid, signal.SIGCONT)
-    ada.expect(b"K/a/*!")
+    ada.expect(b"W/a/*!")
     assert not ada.has_seen(b"classified")
     follower.wait_for_log("installs a snapshot")
 
@@ -319,20 +325,20 @@ def test_revocation_arrives_in_a_snapshot(build, directory):
 def test_authentication_without_curve_stops_publishing(build, directory):
     site = Site(build, directory, with_curve=False)
     expect_hints(site)
-    ada = Subscriber(site, "ada", b"K/a/*")
-    expect_change(site, ada, b"K/a/*", b"/a/before")
+    ada = Subscriber(site, "ada", b"W/a/*")
+    expect_change(site, ada, b"W/a/*", b"/a/before")
     site.enable()
     site.put(b"/a/x", b"classified")
     assert b"--native-curve-secret-key" in ada.until(lambda frames: len(frames) == 2)[1]
     expect_hints(site)
-    nosy = Subscriber(site, "bob", b"", b"K", b"K/a/", b"M", b"ME/", b"K/a/*x", b"K/n*")
-    nosy.expect(b"K/n*")
-    cache = Subscriber(site, "ada", b"E/a/", b"ME/a/\0", b"K/a/broken", b"/a/private")
+    nosy = Subscriber(site, "bob", b"", b"W", b"W/a/", b"M", b"ME/", b"W/a/*x", b"W/n*")
+    nosy.expect(b"W/n*")
+    cache = Subscriber(site, "ada", b"E/a/", b"ME/a/\0", b"W/a/broken", b"/a/private")
     assert cache.expect(b"ME/a/\0\2")[1].startswith(b"\1\3authentication is enabled")
-    ada.expect(b"K/a/*")
-    nosy.subscribe(b"K/last*")
-    nosy.expect(b"K/last*")
-    assert nosy.topics() == {b"", b"K", b"K/a/", b"M", b"K/a/*x", b"K/n*", b"K/last*"}, nosy.topics()
+    ada.expect(b"W/a/*")
+    nosy.subscribe(b"W/last*")
+    nosy.expect(b"W/last*")
+    assert nosy.topics() == {b"", b"W", b"W/a/", b"M", b"W/a/*x", b"W/n*", b"W/last*"}, nosy.topics()
     assert not ada.has_seen(b"classified")
 
 

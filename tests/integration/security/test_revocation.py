@@ -41,7 +41,7 @@ class Holder:
         socket = new_socket(zmq.SUB)
         socket.curve_publickey, socket.curve_secretkey, socket.curve_serverkey = self.keys
         socket.rcvtimeo = int(support.PATIENCE_S * 1000)
-        socket.subscribe(b"K/app/*")
+        socket.subscribe(b"W/app/*")
         socket.connect(self.member.publish)
         assert len(socket.recv_multipart()) > 2
         return socket

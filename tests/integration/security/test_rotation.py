@@ -248,7 +248,7 @@ def test_the_log_names_what_a_denied_request_needs(single: SecretCluster) -> Non
                                                  else request.SerializeToString()))
         expect("", **fields)
     subscriber = app.subscribe()
-    subscriber.subscribe(b"K/secret/*")
+    subscriber.subscribe(b"W/secret/*")
     expect("subscribe", needs="read", prefix="/secret/")
     request = rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"/lost/k"))
     app.session.next_message(app.session.begin("etcdserverpb.Watch/Watch", request.SerializeToString(), end=False))

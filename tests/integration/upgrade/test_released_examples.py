@@ -100,12 +100,16 @@ def everyday(old, _client):
 
 
 def subscribers(old, client):
-    host, endpoint = ("127.0.0.1", "127.0.0.1:2379") if old.name == "0.16.1" else ["tcp://127.0.0.1:2382"] * 2
-    programs = [old.launch(name) for name in ("README.md:1", TUTORIAL + "1")]
-    programs += [old.launch(EXAMPLES + "follow/follow." + language, "/config/", endpoint) for language in ("c", "py")]
+    endpoint = "tcp://127.0.0.1:2382"
+    arguments = {"README.md:1": [], TUTORIAL + "1": [],
+                 **{EXAMPLES + "follow/follow." + language: ["/config/", endpoint] for language in ("c", "py")}}
     if SUBSCRIBE + "1" in old.unused:  # up to 0.20.0
-        programs += [old.launch(SUBSCRIBE + "1"), old.launch(SUBSCRIBE + "2", host)]
-    for program in programs:
+        arguments |= {SUBSCRIBE + "1": [], SUBSCRIBE + "2": [endpoint]}
+    if old.name == "0.16.1":  # its subscribers need the removed subscription K
+        for name in arguments:
+            del old.unused[name]
+        return
+    for program in [old.launch(name, *words) for name, words in arguments.items()]:
         wait_until(program.name + " has subscribed",
                    lambda: client.put("/config/db", "10.0.0.5") and "10.0.0.5" in program.read())
 

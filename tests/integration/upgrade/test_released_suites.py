@@ -22,16 +22,16 @@ pytestmark = pytest.mark.hunt
 # Version -> folder in tests/ -> the test files for the libraries, quoralctl and the manual's programs.
 SUITES = {
     # Files that 0.19.4 has unchanged are omitted, except for pool and sockets, which use the older C structures.
+    # So are follow and readme of 0.16.1, and plain_changes of 0.19.4, which need the removed subscription K.
     "0.16.1": {
         "python": "aio arguments binding engine pools sockets",
-        "integration/zeromq": "follow python_client watch_only",
+        "integration/zeromq": "python_client watch_only",
         "integration/services": "pool python_sockets recipes service_list service_run services_page sockets",
-        "integration/deployment": "readme",
         "integration/cli": "overview",
     },
     "0.19.4": {
         "python": "aio apis arguments binding engine fork pools sockets watch with",
-        "integration/zeromq": "first_load learned_endpoints libquoral other_history plain_changes processes "
+        "integration/zeromq": "first_load learned_endpoints libquoral other_history processes "
                               "python_client python_promises subscribe watch watch_only",
         "integration/services": "applied pool pool_liveness pool_scenarios python_pool python_sockets recipes "
                                 "secured_workers service_layouts service_list service_render service_run services "
@@ -137,6 +137,9 @@ DIFFERENCES = [
     (["0.19.4"], "integration/services/test_service_list.py",
      ["test_people_see_health_and_lost_services_and_scripts_see_names"],
      "Two of its instances share an address, so the terminal also shows a warning. Standard output is unchanged."),
+    (["0.20.0"], "integration/services/test_service_list.py",
+     ["test_health_shows_failing_and_open_workers_and_shared_addresses"],
+     "`service list --check` now fails if every ready worker is failing."),
     (["0.19.4"], "integration/cli/test_quoralctl.py",
      ["test_same_output_as_etcdctl[quorald-put]", "test_same_output_as_etcdctl[quorald-wrong_commands]"],
      "`put a b c` is now an error, and `e` also suggests `export`."),

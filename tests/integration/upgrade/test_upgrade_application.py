@@ -21,13 +21,11 @@ import urllib.parse
 
 import grpc
 import pytest
-import zmq
 
 from clusters.application import CONFIG, INSTANCES, QUEUE, ROLES, Application, Process
 from harness import manual, program, released, resources, support
 from harness.client import prefix_end, rpc
 from harness.machines import Machine, MachineCluster, Site
-from harness.secret_cluster import curve_keys
 from harness.support import wait_until
 from services.world import LONG_TTL_S, with_stderr
 
@@ -88,20 +86,12 @@ def changes_between(history, after, last):
 
 
 class Load:
-    """One writer for each member, and SUB sockets that are connected to all members."""
+    """One writer for each member, and a W subscriber that is connected to all members."""
 
     def __init__(self, cluster, credentials):
         self.cluster, self.acknowledged, self.numbers = cluster, {}, itertools.count()
-        self.is_stopping, self.threads, self.messages = threading.Event(), [], []
+        self.is_stopping, self.threads = threading.Event(), []
         endpoints = ["tcp://%s:2382" % machine.host for machine in cluster.machines]
-        self.events = zmq.Context().socket(zmq.SUB)
-        resources.defer(self.events.context.destroy, linger=0)
-        pair, self.events.curve_serverkey = curve_keys(credentials)
-        self.events.curve_publickey, self.events.curve_secretkey = pair
-        self.events.subscribe(b"K%s*" % CONFIG)
-        for endpoint in endpoints:
-            self.events.connect(endpoint)
-        assert self.events.poll(support.PATIENCE_S * 1000)
         self.states = cluster.site.new_path("follow.out")
         with open(self.states, "wb") as output, open(cluster.site.new_path("follow.log"), "wb") as log:
             support.spawn([sys.executable, support.HERE + "/programs/follow_frames.py", CONFIG, *endpoints],
@@ -120,22 +110,14 @@ class Load:
             while not self.is_stopping.wait(0.02):
                 self.write(machine)
 
-        def listen():  # libzmq subscribes again after a reconnection only while the socket is in use
-            while not self.is_stopping.is_set():
-                self.receive_events()
-
         pool = concurrent.futures.ThreadPoolExecutor(4)
         resources.defer(self.stop)
-        self.threads = [pool.submit(listen), *(pool.submit(run, machine) for machine in self.cluster.machines)]
+        self.threads = [pool.submit(run, machine) for machine in self.cluster.machines]
 
     def stop(self):
         self.is_stopping.set()
         for thread in self.threads:
             thread.result()
-
-    def receive_events(self):
-        while self.events.poll(10):
-            self.messages.append(self.events.recv_multipart())
 
     def progress(self, count=30):
         """Waits in steps, so that a stall fails, but a large count demands no particular throughput."""
@@ -150,22 +132,6 @@ class Load:
         assert not acknowledged.items() - {(kv.value, kv.mod_revision) for kv in kvs}, "%r has lost writes" % machine
         assert all(kv.version == 1 for kv in kvs), "%r has applied a write twice" % machine
         return sorted((kv.mod_revision, CONFIG + kv.value[-1:], kv.value) for kv in kvs)
-
-    def check_events(self, history):
-        """Each K message has exactly the changes that it claims, and together they have all of them."""
-        revisions = set()
-
-        def has_all():
-            self.receive_events()
-            while self.messages:
-                _, after, revision, *frames = self.messages.pop()
-                if int(after) <= int(revision):  # otherwise, the member has installed a snapshot
-                    claimed = changes_between(history, int(after), int(revision))
-                    assert frames == [frame for change in claimed for frame in (b"put", *change[1:])], (after, revision)
-                    revisions.update(change[0] for change in claimed)
-            return len(revisions) == len(history)
-
-        wait_until("the K subscriber has every change", has_all)
 
     def wait_for_state(self, revision):
         """The W subscriber needs a new member. It is silent while there is none."""
@@ -450,7 +416,6 @@ class Operator:
             output, log = (path.read_text(encoding="utf-8") for path in (process.output_path, process.log_path))
             assert re.findall("^change (.*)$", output, re.M) == expected, process
             assert " job: " not in log, "a request of the pool of %r has failed" % process
-        self.load.check_events(history)
         self.load.wait_for_state(history[-1][0])
         self.load.check_states(history)
         assert len(self.application.runs.terms) == 1, "the lock has changed hands"

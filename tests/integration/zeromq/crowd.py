@@ -35,24 +35,41 @@ class Session(zmtp.Connection):
 
 
 class Subscriber(zmtp.Connection):
-    """Has one plain subscription."""
+    """Has one W subscription. `changes` does not count the keys of a state that fits into one message."""
 
     def __init__(self, member, keys, prefix=b"/app/", **options):
         super().__init__(member.publish, b"SUB", keys, **options)
-        self.is_served, self.revision, self.changes, self.notices = False, 0, 0, []
-        self.command(b"SUBSCRIBE", b"K%s*" % prefix)
+        self.is_served, self.revision, self.states, self.changes, self.notices = False, 0, 0, 0, []
+        self.command(b"SUBSCRIBE", b"W%s*" % prefix)
 
     def on_message(self, frames):
         self.is_served = True
         if len(frames) == 2:
             self.notices.append(frames[1])
+            return
+        _, kind, revision, _, *changes = frames
+        self.revision = int(revision or self.revision)
+        if kind == b"state":
+            self.states += 1
         else:
-            self.revision = int(frames[2])
-            self.changes += len(frames) // 3 - 1
+            self.changes += len(changes) // 3
+
+
+class Cache(zmtp.Connection):
+    """Subscribes as a watch cache does, so the member queues its events. It ignores them."""
+
+    def __init__(self, member, keys, prefix, **options):
+        super().__init__(member.publish, b"SUB", keys, **options)
+        self.is_served = False
+        self.command(b"SUBSCRIBE", b"E" + prefix)
+        self.command(b"SUBSCRIBE", b"ME%s\0" % prefix)
+
+    def on_message(self, frames):
+        self.is_served = True
 
 
 def connect(kind, count, member, keys, **options):
-    """Returns the Sessions or Subscribers that the member has served. It has closed the others."""
+    """Returns the clients that the member has served. It has closed the others."""
     served = []
     for first in range(0, count, BATCH):
         batch = [kind(member, keys, **options) for _ in range(min(BATCH, count - first))]

@@ -9,6 +9,7 @@ from harness.client import rpc
 from zeromq import crowd
 from zeromq.native_member import KV
 from zeromq.store import Store
+from zeromq.subscribers import wait_for_history
 
 pytestmark = pytest.mark.isolated
 REFUSALS = ("quoral_native_connections_refused_total", "quoral_native_subscribers_refused_total")
@@ -20,6 +21,7 @@ def member(build, many_sockets, setup):
         pytest.skip("sanitizers need more memory than the limit")
     member = setup.member("--election-timeout=10000", wrapper=tight_memory.new_limit().wrapper)
     assert member.wait_for_log("from the memory limit")["memory-bytes"] == tight_memory.LIMIT_BYTES
+    wait_for_history(member, setup.keys)
     yield member
     assert member.alive()
 
@@ -58,7 +60,7 @@ def test_readers_that_stall_cost_the_others_nothing(setup, member, scale):
     store.put(b"/value", bytes(50000))
     sessions = crowd.connect(crowd.Session, 5, member, setup.keys)
     subscribers = crowd.connect(crowd.Subscriber, 5, member, setup.keys)
-    crowd.connect(crowd.Subscriber, count, member, setup.keys, prefix=b"/bulk/", receive_bytes=4096)
+    crowd.connect(crowd.Cache, count, member, setup.keys, prefix=b"/bulk/", receive_bytes=4096)
     for stalled in crowd.connect(crowd.Session, count, member, setup.keys, receive_bytes=4096):
         for _ in range(20):
             stalled.begin(KV + "Range", rpc.RangeRequest(key=b"/value"))

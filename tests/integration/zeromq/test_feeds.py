@@ -162,8 +162,8 @@ def test_json_is_refused_only_by_the_old_members_of_a_secured_cluster(build, new
     topic, hint = first(old, b"J/a/*")
     assert topic == b"J/a/*!" and hint.startswith(b"subscribe to W")
     for text in (b"", b"J", b"Jobs/", b"J/a/", b"J/a/*x"):
-        topic, hint = first(old, text)
-        assert first(new, text) == [topic, hint.replace(b" W", b" J")]
+        topic, hint = first(new, text)
+        assert topic == first(old, text)[0] and hint.startswith(b"subscribe to J")
 
 
 @pytest.mark.hunt

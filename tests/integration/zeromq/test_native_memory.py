@@ -60,20 +60,19 @@ def test_stalled_watchers_leave_memory_for_a_reading_one_and_catch_up(member):
 
 
 def test_a_stalled_subscriber_costs_a_reading_one_no_event(member):
-    stalled = member.socket(zmq.SUB, member.server.publish, rcvhwm=1, subscribe=b"K/*")
-    reading = member.socket(zmq.SUB, member.server.publish, subscribe=b"K/small*")
-    prefixes = [b"/" + b"k" * length for length in range(1, 21)]  # each gets its own copy of a change
-    for prefix in prefixes:
-        stalled.subscribe(b"K" + prefix + b"*")
+    stalled = member.socket(zmq.SUB, member.server.publish, rcvhwm=1, subscribe=b"E/")
+    reading = member.socket(zmq.SUB, member.server.publish, subscribe=b"E/small")
+    stalled.subscribe(b"ME/\0")
+    reading.subscribe(b"ME/small\0")
     assert stalled.poll(PATIENCE_S * 1000) and reading.poll(PATIENCE_S * 1000)
     client = member.session()
-    for i in range(45):
+    for i in range(45):  # 144 MB of events in all
         for _ in range(10):
-            put(client, prefixes[-1], bytes(16000))
-        put(client, b"/small", b"%d." % i)
+            member.put([(b"/k%d" % number, bytes(16000)) for number in range(20)])
+        put(client, b"/small", b"value %d." % i)
         while True:
             assert reading.poll(PATIENCE_S * 1000)
-            if b"%d." % i in reading.recv_multipart():
+            if b"value %d." % i in reading.recv_multipart()[-1]:
                 break
         check_memory(member)
 

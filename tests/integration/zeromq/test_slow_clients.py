@@ -122,9 +122,9 @@ def test_blocked_and_paused_clients_catch_up_after_a_restart(member):
     keys = revisions * TXN_KEYS  # more than the libraries queue
     blocked = [member.program(language, "block", revisions, keys) for language in ("c", "python")]
     paused = [member.program(language, "block", revisions, keys) for language in ("c", "python")]
-    subscriber = member.socket(zmq.SUB, member.server.publish, rcvhwm=10, subscribe=b"K/config/*")
+    subscriber = member.socket(zmq.SUB, member.server.publish, rcvhwm=10, subscribe=b"W/config/*")
     if not subscriber.poll(PATIENCE_S * 1000):
-        support.fail("the subscriber gets no mark")
+        support.fail("the subscriber gets no state")
     for program in blocked + paused:
         program.expect("ready")
     for program in paused:
@@ -197,7 +197,7 @@ def test_connections_of_a_vanished_host_are_closed(network, member):
     """TCP gives up after 15 s on the request port, and after 60 s on the publish port."""
     support.need_programs("iptables")
     member.session()
-    assert member.socket(zmq.SUB, member.server.publish, subscribe=b"K*").poll(PATIENCE_S * 1000)
+    assert member.socket(zmq.SUB, member.server.publish, subscribe=b"W*").poll(PATIENCE_S * 1000)
     run("iptables -w -A INPUT -j DROP")
     wait_until("the request connection is closed", lambda: member.connections(member.server.native) == 0, interval=0.5)
     assert member.connections() == 1

@@ -24,6 +24,7 @@ typedef struct {
     subscribers_t *subscribers;
     zmtp_server_t *server;
     grants_t *grants;
+    feeds_t *feeds;
     metrics_t metrics;
     memory_budget_t for_topics, for_requests;
     shared_t *rights;
@@ -109,6 +110,10 @@ static int set_up(void **state)
     rig->publisher = publisher_rig_new(0, 0);
     publisher_set_mode(rig->publisher->publisher, PUBLISH_PER_USER);
     rig->grants = grants_new(rig->publisher->publisher, &secret, &rig->for_requests, &rig->metrics);
+    const feeds_cfg_t feeds = {.progress_us = LONG_US, .feeds_max = 1, .recipients_max = 1, .memory = &rig->for_topics};
+    rig->feeds = feeds_new(&feeds, NULL, &rig->metrics);
+    feeds_attach(rig->feeds, rig->subscribers);
+    grants_set_feeds(rig->grants, rig->feeds);
     grants_guard(rig->grants, rig->subscribers, true);
     *state = rig;
     return 0;
@@ -126,6 +131,7 @@ static int tear_down(void **state)
     assert_true(grants_are_empty(rig->grants));
     subscribers_destroy(&rig->subscribers);
     grants_destroy(&rig->grants);
+    feeds_destroy(&rig->feeds);
     publisher_rig_free(&rig->publisher);
     shared_unref(&rig->rights);
     free(rig);
@@ -159,7 +165,7 @@ static zmtp_peer_t *subscriber(rig_t *rig, uint8_t user, slice_t subscription)
 
 static void publish_all(rig_t *rig)
 {
-    const slice_t topics[] = {TEXT("Kx*"),    TEXT("Ky*"),     TEXT("Kx*longer"),
+    const slice_t topics[] = {TEXT("Px\0\3"), TEXT("Py\0\3"),  TEXT("Px\0\3longer"),
                               TEXT("Ex\0\3"), TEXT("Exx\0\3"), TEXT("MEx\0\2")};
     for (size_t i = 0; i < sizeof topics / sizeof *topics; i++) {
         subscribers_publish(rig->subscribers, (slice_t[]){topics[i], TEXT("data")}, 2);
@@ -188,17 +194,18 @@ static void expect(rig_t *rig, zmtp_peer_t *peer, slice_t topics)
 
 FIXTURE(set_up, tear_down)
 
-/* Per user: G = granted `topic`, N = gets a notice on `notice`, . = neither. The users are a, b and root. */
+/* Per user: G = granted `topic`, F = joins a feed, N = gets a notice on `notice`, . = none of these. The users are a, b
+ * and root. */
 /* clang-format off */
 static const struct {
     slice_t subscription;
     const char *expected;
     slice_t topic, notice;
 } subscriptions[] = {
-    {ROW("Kx/*"),        "GNG",  ROW("Kx/*"),            ROW("Kx/*!")},
-    {ROW("Kx/%2A%25*"),  "GNG",  ROW("Kx/%2A%25*"),      ROW("Kx/%2A%25*!")},
-    {ROW("Kw*"),         "NNG",  ROW("Kw*"),             ROW("Kw*!")},
-    {ROW("K*"),          "NNG",  ROW("K*"),              ROW("K*!")},
+    {ROW("Wx/*"),        "FNF",  ROW(""),                ROW("Wx/*!")},
+    {ROW("Jx/%2A%25*"),  "FNF",  ROW(""),                ROW("Jx/%2A%25*!")},
+    {ROW("Ww*"),         "NNF",  ROW(""),                ROW("Ww*!")},
+    {ROW("J*"),          "NNF",  ROW(""),                ROW("J*!")},
     {ROW("Ex/"),         "GNG",  ROW("Ex/\0\3"),         ROW("Ex/\0\4")},
     {ROW("Px/x\0\1"),    "GNG",  ROW("Px/x\0\1\0\3"),    ROW("Px/x\0\1\0\4")},
     {ROW("Eb\0\1"),      "NNG",  ROW("Eb\0\1\0\3"),      ROW("Eb\0\1\0\4")},
@@ -209,9 +216,10 @@ static const struct {
     /* Prefixes of other topics are no subscriptions, even for root. */
     {ROW(""),            "NNN",  ROW(""),                ROW("!")},
     {ROW("x/"),          "NNN",  ROW(""),                ROW("x/!")},
-    {ROW("K"),           "NNN",  ROW(""),                ROW("K*!")},
-    {ROW("Kx/"),         "NNN",  ROW(""),                ROW("Kx/*!")},
-    {ROW("Kx/*!"),       "NNN",  ROW(""),                ROW("Kx/*!!")},
+    {ROW("W"),           "NNN",  ROW(""),                ROW("W*!")},
+    {ROW("Wx/"),         "NNN",  ROW(""),                ROW("Wx/*!")},
+    {ROW("Wx/*!"),       "NNN",  ROW(""),                ROW("Wx/*!!")},
+    {ROW("Kx/*"),        "NNN",  ROW(""),                ROW("Kx/*!")},
     {ROW("M"),           "NNN",  ROW(""),                ROW("M\0\4")},
     {ROW("MEx/"),        "NNN",  ROW(""),                ROW("MEx/\0\4")},
     {ROW("Ex/\0"),       "NNN",  ROW(""),                ROW("Ex/\0\0\4")},
@@ -230,7 +238,8 @@ TEST(every_subscription_for_every_user)
                 subscriber(rig, (uint8_t) "abr"[user], subscriptions[i].subscription);
             subscribers_publish(rig->subscribers, (slice_t[]){subscriptions[i].topic, TEXT("data")},
                                 2);
-            slice_t topic = result == 'G' ? subscriptions[i].topic : subscriptions[i].notice;
+            assert_int_equal(feeds_are_wanted(rig->feeds), result == 'F');
+            slice_t topic = result == 'G' || result == 'F' ? subscriptions[i].topic : subscriptions[i].notice;
             buf_t expected = {0};
             buf_append(&expected, topic.data, topic.len);
             buf_text(&expected, topic.len ? "," : "");
@@ -245,37 +254,37 @@ TEST(no_prefix_yields_a_message_of_another_subscriber)
 {
     rig_t *rig = *state;
     permit(rig, "y");
-    zmtp_peer_t *reader = subscriber(rig, 'a', TEXT("Kx*"));
+    zmtp_peer_t *reader = subscriber(rig, 'a', TEXT("Px"));
     say(rig, reader, "SUBSCRIBE", TEXT("Ex"));
     zmtp_peer_t *nosy = subscriber(rig, 'b', TEXT(""));
-    const slice_t tries[] = {TEXT("K"),      TEXT("Kx*"), TEXT("E"),
-                             TEXT("Ex\0\3"), TEXT("M"),   TEXT("Ky*")};
+    const slice_t tries[] = {TEXT("P"),      TEXT("Px"), TEXT("E"),
+                             TEXT("Ex\0\3"), TEXT("M"),   TEXT("Py")};
     for (size_t i = 0; i < sizeof tries / sizeof *tries; i++) {
         say(rig, nosy, "SUBSCRIBE", tries[i]);
     }
     publish_all(rig);
-    expect(rig, reader, TEXT("Kx*,Ex\0\3,"));
-    expect(rig, nosy, TEXT("!,K*!,Kx*!,E\0\4,Ex\0\3\0\4,M\0\4,Ky*,"));
+    expect(rig, reader, TEXT("Px\0\3,Ex\0\3,"));
+    expect(rig, nosy, TEXT("!,P\0\4,Px\0\4,E\0\4,Ex\0\3\0\4,M\0\4,Py\0\3,"));
 }
 
 TEST(a_change_of_permissions_affects_only_its_subscriptions)
 {
     rig_t *rig = *state;
     permit(rig, "x");
-    zmtp_peer_t *bystander = subscriber(rig, 'a', TEXT("Kx*"));
-    zmtp_peer_t *peers[] = {subscriber(rig, 'b', TEXT("Kx*")), subscriber(rig, 'b', TEXT("Kx*"))};
-    say(rig, peers[0], "SUBSCRIBE", TEXT("Ky*"));
+    zmtp_peer_t *bystander = subscriber(rig, 'a', TEXT("Px"));
+    zmtp_peer_t *peers[] = {subscriber(rig, 'b', TEXT("Px")), subscriber(rig, 'b', TEXT("Px"))};
+    say(rig, peers[0], "SUBSCRIBE", TEXT("Py"));
     publish_all(rig);
     permit(rig, "y");
     permit(rig, "y");
     publish_all(rig);
-    expect(rig, peers[0], TEXT("Ky*!,Kx*,Kx*!,Ky*,"));
-    expect(rig, peers[1], TEXT("Kx*,Kx*!,"));
-    expect(rig, bystander, TEXT("Kx*,Kx*,"));
-    say(rig, peers[1], "CANCEL", TEXT("Kx*"));
+    expect(rig, peers[0], TEXT("Py\0\4,Px\0\3,Px\0\4,Py\0\3,"));
+    expect(rig, peers[1], TEXT("Px\0\3,Px\0\4,"));
+    expect(rig, bystander, TEXT("Px\0\3,Px\0\3,"));
+    say(rig, peers[1], "CANCEL", TEXT("Px"));
     permit(rig, "x");
     publish_all(rig);
-    expect(rig, peers[0], TEXT("Ky*!,Kx*,"));
+    expect(rig, peers[0], TEXT("Py\0\4,Px\0\3,"));
     expect(rig, peers[1], TEXT(""));
 }
 
@@ -324,24 +333,24 @@ TEST(a_subscriber_that_gets_no_memory_is_closed_so_that_it_tries_again)
 {
     rig_t *rig = *state;
     permit(rig, "y");
-    zmtp_peer_t *bystander = subscriber(rig, 'a', TEXT("Kx*"));
+    zmtp_peer_t *bystander = subscriber(rig, 'a', TEXT("Px"));
     memory_budget_t *budgets[] = {&rig->for_topics, &rig->for_requests};
     for (size_t i = 0; i < 2; i++) {
         budgets[i]->reserved = BUDGET_BYTES;
-        assert_true(subscriber(rig, 'a', TEXT("Kx*"))->client->is_closing);
+        assert_true(subscriber(rig, 'a', TEXT("Px"))->client->is_closing);
         budgets[i]->reserved = 0;
     }
-    zmtp_peer_t *again = subscriber(rig, 'a', TEXT("Kx*"));
+    zmtp_peer_t *again = subscriber(rig, 'a', TEXT("Px"));
     publish_all(rig);
-    expect(rig, again, TEXT("Kx*,"));
-    expect(rig, bystander, TEXT("Kx*,"));
+    expect(rig, again, TEXT("Px\0\3,"));
+    expect(rig, bystander, TEXT("Px\0\3,"));
 }
 
 TEST(subscriptions_from_before_authentication_end_with_their_connections)
 {
     rig_t *rig = *state;
     grants_guard(rig->grants, rig->subscribers, false);
-    zmtp_peer_t *early = subscriber(rig, 'b', TEXT("Kx*"));
+    zmtp_peer_t *early = subscriber(rig, 'b', TEXT("Px"));
     grants_guard(rig->grants, rig->subscribers, true);
     permit(rig, "y");
     publish_all(rig);
