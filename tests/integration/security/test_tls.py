@@ -295,7 +295,8 @@ quoralctl --endpoints https://127.0.0.1:2379 --insecure-skip-tls-verify put gree
 ```
 """
 # The last server has a certificate of another CA. `service` must report that, not only a closed ZeroMQ port.
-EPILOGUE = """export ETCDCTL_ENDPOINTS=https://127.0.0.1:2379
+EPILOGUE = """unset QUORAL_ENDPOINTS
+export ETCDCTL_ENDPOINTS=https://127.0.0.1:2379
 for ETCDCTL_COMMAND_TIMEOUT in 1s 10s 60s; do
     if quoralctl service list 2>&1 | grep -q 'failed to verify certificate'; then echo reported; break; fi
 done
