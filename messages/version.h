@@ -7,7 +7,7 @@
 /* Which log operations, messages of other members and layouts of the store this program knows, as one number. What is
  * new belongs to a level and is used only once every member has it: docs/guides/upgrading.md#feature-levels, which
  * lists the levels. */
-#define FEATURE_LEVEL 12
+#define FEATURE_LEVEL 13
 
 /* What begins with a level. */
 #define LEVEL_RECORD_LOG                                                                           \
@@ -29,6 +29,7 @@
 #define LEVEL_CREATION_TIME 12 /* the store records when a credential was created */
 #define LEVEL_CLOCK_ERAS    12 /* timestamps can step back: messages/raft_log/entry_time.h */
 #define LEVEL_MIGRATION     12 /* the cluster can follow a running etcd: docs/internals/design.md */
+#define LEVEL_DEADLINES     13 /* leases with a fixed deadline: actors/lease/lease_deadlines.c */
 
 /* What clients and tools see: they compare it with the versions of etcd. */
 #define API_VERSION         "3.7.1"

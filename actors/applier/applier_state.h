@@ -134,6 +134,7 @@ struct applier {
     expiry_t expiries[EXPIRIES_MAX];
     uint64_t expired_instances; /* added to any of those windows */
     uint64_t latest_ms;         /* as the store has it: store/mvcc/meta/time_bound.h */
+    uint64_t entry_ms;          /* the Unix time of the entry that is being applied; 0 = none */
     alarm_types_t alarms;       /* in force, the open span included */
     users_t users;
     client_writes_t writes;
@@ -214,6 +215,8 @@ int expiries_count(applier_t *self, const expired_t *expired, int64_t ttl_s, out
 void expiries_forget_counts(applier_t *self);
 /* The lease actor hears of it with the next span. */
 void apply_note_lease(applier_t *self, lease_change_t change);
+/* Tells the gateways that a lease has a fixed deadline, unless `fixed_ms` is 0. */
+void apply_note_deadline(applier_t *self, uint64_t fixed_ms);
 int apply_alarm(applier_t *self, slice_t request, answer_t *answer, outbox_t *out);
 /* Is it a member, as far as is known? 0 or < 0. */
 int members_may_have(applier_t *self, uint64_t id, bool *yes);

@@ -212,6 +212,7 @@ static int begin_entry(applier_t *self, const entry_t *entry, outbox_t *out)
                    LOG_FIELDS(log_u64("from-time-ms", entry_time_unix_ms(self->latest_ms)),
                               log_u64("to-time-ms", unix_ms)));
     }
+    self->entry_ms = unix_ms;
     mvcc_entry_begin(self->mvcc, entry->index, entry->term, unix_ms);
     return time_bound_raise(self->mvcc, entry->time_ms, &self->latest_ms);
 }

@@ -1,5 +1,6 @@
 /* Lease grants, checkpoints and revocations. The lease actor hears of them in log order. */
 #include "actors/applier/applier_state.h"
+#include "base/time/time_units.h"
 #include "base/wire.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
@@ -11,6 +12,21 @@ void apply_note_lease(applier_t *self, lease_change_t change)
     self->lease_changes = xgrow(self->lease_changes, &self->lease_change_capacity,
                                 self->lease_change_count + 1, sizeof *self->lease_changes);
     self->lease_changes[self->lease_change_count++] = change;
+}
+
+void apply_note_deadline(applier_t *self, uint64_t fixed_ms)
+{
+    if (fixed_ms) {
+        atomic_store(&self->metrics->has_fixed_leases, true);
+    }
+}
+
+/* Members below LEVEL_DEADLINES ignore the request for a fixed deadline, so all do until the cluster has that level. */
+static uint64_t fixed_deadline_ms(const applier_t *self, slice_t request, int64_t ttl_s)
+{
+    bool is_fixed = wire_get_u64(request, PB_LEASE_GRANT_REQUEST_FIXED_DEADLINE) &&
+                    mvcc_current(self->mvcc)->level >= LEVEL_DEADLINES && self->entry_ms;
+    return is_fixed ? self->entry_ms + (uint64_t)ttl_s * MS_PER_S : 0;
 }
 
 /* The gateway has chosen an id and raised the TTL to the minimum before it proposed: both are in the
@@ -31,15 +47,17 @@ int apply_lease_grant(applier_t *self, slice_t request, answer_t *answer)
         answer->error = API_LEASE_TTL_TOO_LARGE;
         return 0;
     }
-    int rc = mvcc_lease_grant(self->mvcc, id, ttl_s < 0 ? 0 : ttl_s);
+    lease_change_t change = {.type = LEASE_GRANTED, .id = id, .ttl_s = ttl_s < 0 ? 0 : ttl_s};
+    change.fixed_ms = fixed_deadline_ms(self, request, change.ttl_s);
+    int rc = mvcc_lease_grant_until(self->mvcc, id, change.ttl_s, change.fixed_ms);
     if (rc) {
         answer->error = rc > 0 ? (api_error_t)rc : API_NONE;
         return rc < 0 ? rc : 0;
     }
-    apply_note_lease(
-        self, (lease_change_t){.type = LEASE_GRANTED, .id = id, .ttl_s = ttl_s < 0 ? 0 : ttl_s});
+    apply_note_lease(self, change);
+    apply_note_deadline(self, change.fixed_ms);
     metrics_add(self->metrics, METRIC_LEASES_GRANTED, 1);
-    metrics_observe(self->metrics, HISTOGRAM_LEASE_TTL, ttl_s < 0 ? 0 : (uint64_t)ttl_s);
+    metrics_observe(self->metrics, HISTOGRAM_LEASE_TTL, (uint64_t)change.ttl_s);
     if (answer->wanted) {
         buf_field_u64(&answer->body, PB_LEASE_GRANT_RESPONSE_ID, (uint64_t)id);
         buf_field_u64(&answer->body, PB_LEASE_GRANT_RESPONSE_TTL, (uint64_t)ttl_s);

@@ -22,13 +22,16 @@ void restore_deinit(restore_t *self)
 
 static int collect(void *context, const mvcc_lease_t *lease)
 {
-    restore_t *self = context;
+    applier_t *applier = context;
+    restore_t *self = &applier->restore;
+    apply_note_deadline(applier, lease->fixed_ms);
     self->leases =
         xgrow(self->leases, &self->lease_capacity, self->lease_count + 1, sizeof *self->leases);
     self->leases[self->lease_count++] = (lease_change_t){.type = LEASE_GRANTED,
                                                          .id = lease->id,
                                                          .ttl_s = lease->ttl_s,
-                                                         .remaining_s = lease->remaining_s};
+                                                         .remaining_s = lease->remaining_s,
+                                                         .fixed_ms = lease->fixed_ms};
     return 0;
 }
 
@@ -98,7 +101,7 @@ bool restore_step(applier_t *self, outbox_t *out)
         if ((!is_replayed && !self->is_in_repair) || repair_withholds_store(self, out)) {
             return true;
         }
-        int rc = mvcc_leases(mvcc_reader(self->mvcc), 0, collect, restore);
+        int rc = mvcc_leases(mvcc_reader(self->mvcc), 0, collect, self);
         if (rc) {
             applier_fail(self, out, rc);
             return false;

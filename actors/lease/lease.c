@@ -1,6 +1,7 @@
 /* Invariants:
  * 1. Only a leader proposes an expiry, and only for its own term.
- * 2. A lease never ends before its TTL has passed since the grant or the last keepalive answered.
+ * 2. A lease never ends before its TTL has passed since the grant or the last keepalive answered. For a
+ *    lease with a fixed deadline, the quorum's clocks decide that, and keepalives do not count (lease_deadlines.c).
  * 3. A question is answered only when everything its asker has seen applied has come in here too:
  *    grants and questions travel different ways, as with watches.
  * 4. A keepalive of a lease that is being revoked waits for the outcome.
@@ -83,6 +84,7 @@ static void on_revoked(lease_t *self, int64_t id, outbox_t *out)
         if (entry->expiring && id == self->last_expiring_id && !self->suspended) {
             self->next_expiry_us = earlier(self->next_expiry_us, self->next_batch_us);
         }
+        lease_forget_deadline(self, entry, out);
         lease_table_remove(&self->table, entry);
         lease_release_waiting(self, id, out);
     }
@@ -112,19 +114,23 @@ static void end_list(lease_t *self, outbox_t *out)
     }
     free(gone);
     self->listing = false;
+    lease_recheck_deadlines(self);
 }
 
 static void on_granted(lease_t *self, const lease_change_t *change, uint64_t now_us, outbox_t *out)
 {
     lease_entry_t *entry = lease_table_find(&self->table, change->id);
-    if (entry && entry->ttl_s != change->ttl_s) {
+    if (entry && (entry->ttl_s != change->ttl_s || entry->fixed_ms != change->fixed_ms)) {
         on_revoked(self, change->id, out); /* another one, by the same id */
         entry = NULL;
     }
     if (entry) {
         entry->unlisted = false;
     } else {
-        lease_table_add(&self->table, change->id, change->ttl_s, end_of(change->ttl_s, now_us));
+        entry =
+            lease_table_add(&self->table, change->id, change->ttl_s, end_of(change->ttl_s, now_us));
+        entry->fixed_ms = change->fixed_ms;
+        self->deadlines.count += change->fixed_ms != 0;
     }
     lease_set_checkpoint(self, change->id, change->remaining_s);
 }
@@ -143,6 +149,7 @@ static void refresh(lease_t *self, bool also_expiring, uint64_t now_us)
     }
     free(sorted);
     self->refreshed_us = now_us;
+    lease_recheck_deadlines(self);
 }
 
 static void on_lease_applied(lease_t *self, const msg_lease_applied_t *applied, uint64_t now_us,
@@ -319,7 +326,8 @@ static void expire(lease_t *self, uint64_t now_us, outbox_t *out)
 lease_entry_t *lease_renew(lease_t *self, const question_t *question, uint64_t now_us)
 {
     lease_entry_t *entry = lease_table_find(&self->table, question->id);
-    if (!entry || entry->expiring || (is_overdue(self, entry, now_us) && !question->is_on_time)) {
+    if (!entry || entry->expiring || entry->fixed_ms ||
+        (is_overdue(self, entry, now_us) && !question->is_on_time)) {
         return NULL;
     }
     lease_table_move(&self->table, entry, end_of(entry->ttl_s, now_us));
@@ -327,11 +335,41 @@ lease_entry_t *lease_renew(lease_t *self, const question_t *question, uint64_t n
     return entry;
 }
 
+/* In whole seconds, rounded down. */
+static int64_t time_left_s(const lease_t *self, const lease_entry_t *entry, uint64_t now_us)
+{
+    if (self->keeps_leases) {
+        return entry->ttl_s;
+    }
+    bool is_over = entry->expiring || entry->deadline_us <= now_us;
+    return is_over ? 0 : (int64_t)((entry->deadline_us - now_us) / 1000000u);
+}
+
+static void time_to_live(lease_t *self, const question_t *question, uint64_t now_us, outbox_t *out)
+{
+    bool may_be_overdue =
+        self->deadlines.overdue_count || (self->suspended && self->deadlines.count);
+    if (question->id == LEASE_OVERDUE && may_be_overdue && !self->keeps_leases) {
+        questions_push(&self->waiting, question);
+        return;
+    }
+    msg_lease_answer_t fields = {.ttl_s = -1};
+    const lease_entry_t *entry = lease_table_find(&self->table, question->id);
+    if (entry) {
+        fields.granted_ttl_s = entry->ttl_s;
+        fields.ttl_s = time_left_s(self, entry, now_us);
+    }
+    lease_answer(self, question, fields, out);
+}
+
+/* A keepalive of a fixed lease reports the time left. In the last second it waits, because 0 means that it is gone. */
 void lease_keep_alive(lease_t *self, const question_t *question, uint64_t now_us, outbox_t *out)
 {
     lease_entry_t *entry = lease_table_find(&self->table, question->id);
     if (!entry) {
         lease_answer(self, question, (msg_lease_answer_t){0}, out);
+    } else if (entry->fixed_ms && time_left_s(self, entry, now_us) > 0) {
+        time_to_live(self, question, now_us, out);
     } else if (!lease_renew(self, question, now_us)) {
         questions_push(&self->waiting, question);
     } else if (lease_needs_clearing(self, entry)) {
@@ -342,19 +380,6 @@ void lease_keep_alive(lease_t *self, const question_t *question, uint64_t now_us
                      (msg_lease_answer_t){.ttl_s = entry->ttl_s, .granted_ttl_s = entry->ttl_s},
                      out);
     }
-}
-
-static void time_to_live(lease_t *self, const question_t *question, uint64_t now_us, outbox_t *out)
-{
-    msg_lease_answer_t fields = {.ttl_s = -1};
-    const lease_entry_t *entry = lease_table_find(&self->table, question->id);
-    if (entry) {
-        bool over = entry->expiring || entry->deadline_us <= now_us;
-        fields.granted_ttl_s = entry->ttl_s;
-        fields.ttl_s = over ? 0 : (int64_t)((entry->deadline_us - now_us) / 1000000u);
-        fields.ttl_s = self->keeps_leases ? entry->ttl_s : fields.ttl_s;
-    }
-    lease_answer(self, question, fields, out);
 }
 
 /* Keepalives wait while this sorts, so list requests that arrive together share one sort. */
@@ -377,6 +402,7 @@ void lease_answer_now(lease_t *self, const question_t *question, uint64_t now_us
 {
     if (question->op != LEASE_OP_LIST) {
         lease_catch_up(self, now_us);
+        lease_enforce_deadlines(self, now_us);
     }
     if (question->from == ACTOR_LEASE) {
         lease_begin_round(self, now_us);
@@ -464,7 +490,8 @@ static void lease_step(void *context, const step_in_t *in, outbox_t *out)
         expire(self, in->now_us, out);
         lease_run_checkpoints(self, in->now_us, out);
         lease_mind_forwards(self, in->now_us, out);
-        lease_ask_read(self, looks_again(self, in->now_us), out);
+        lease_ask_read(self, looks_again(self, in->now_us) || lease_asks_time(self, in->now_us),
+                       out);
         lease_run_reports(self, in->now_us, out);
         lease_await(self, out);
     }
@@ -477,6 +504,7 @@ static uint64_t lease_deadline(const void *context)
     const lease_t *self = context;
     uint64_t due_us = earlier(lease_forward_deadline(self), lease_reports_deadline(self));
     due_us = earlier(due_us, lease_checkpoints_deadline(self));
+    due_us = earlier(due_us, lease_time_due_us(self));
     if (!minds_pauses(self)) {
         return due_us;
     }

@@ -2,6 +2,7 @@
  * One instance per node, owned by one thread. Leases exist by the log (LEASE_APPLIED); deadlines exist
  * only here and count only on the leader: a new leader gives every lease its
  * full time again, since it cannot know what its predecessor heard, or the remaining TTL if the log has a checkpoint.
+ * A lease with a fixed deadline is the exception: nothing extends it.
  * Expiry becomes a proposal that
  * is good only in this leader's term, so that a deposed leader revokes nothing. Keepalives and questions
  * after the time to live may be put to any member, which passes them on to the leader. */

@@ -110,7 +110,8 @@ static bool has_rounds(const lease_t *self)
 static uint64_t round_due_us(const lease_t *self)
 {
     const checkpoints_t *state = &self->checkpoints;
-    bool is_wanted = has_rounds(self) || (self->has_checkpoints && !state->has_caught_up);
+    bool may_shorten = self->has_checkpoints || self->deadlines.count;
+    bool is_wanted = has_rounds(self) || (may_shorten && !state->has_caught_up);
     bool is_busy = state->is_confirming || state->slots_left;
     return is_wanted && !is_busy && self->table.heap.count ? state->next_round_us : DEADLINE_NONE;
 }

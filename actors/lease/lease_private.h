@@ -70,6 +70,14 @@ typedef struct {
     uint64_t retry_us;       /* no proposal before this time */
 } checkpoints_t;
 
+/* Fixed deadlines. An epoch is the quorum's time when this process's monotonic clock was 0; 0 = unknown. */
+typedef struct {
+    size_t count, overdue_count; /* of the leases in the table */
+    uint64_t epoch_ms;           /* by the latest read index, less a tolerance */
+    uint64_t enforced_epoch_ms;  /* the table's deadlines are right for this one */
+    uint64_t next_ask_us;
+} deadlines_t;
+
 struct lease {
     lease_cfg_t cfg;
     metrics_t *metrics;
@@ -112,6 +120,7 @@ struct lease {
     uint64_t refreshed_us; /* when an election or a pause last extended the deadlines */
     uint64_t last_proposal;
     checkpoints_t checkpoints;
+    deadlines_t deadlines;
 };
 
 /* ---- lease.c ---- */
@@ -119,7 +128,7 @@ void lease_answer(lease_t *self, const question_t *question, msg_lease_answer_t 
                   outbox_t *out);
 /* Of a question that is confirmed, or needs no confirmation. */
 void lease_answer_now(lease_t *self, const question_t *question, uint64_t now_us, outbox_t *out);
-/* Gives the keepalive's lease its full TTL again. Returns NULL if it is too late, or the lease does not exist. */
+/* Gives the keepalive's lease its full TTL again. Returns NULL if it is too late, or the lease is fixed or absent. */
 lease_entry_t *lease_renew(lease_t *self, const question_t *question, uint64_t now_us);
 /* Answers a confirmed keepalive from the table as it is. */
 void lease_keep_alive(lease_t *self, const question_t *question, uint64_t now_us, outbox_t *out);
@@ -138,8 +147,8 @@ void lease_queue(lease_t *self, questions_t *queue, const question_t *question, 
 void lease_release_waiting(lease_t *self, int64_t id, outbox_t *out);
 /* Leadership is lost or in doubt: nothing that depends on it can be answered. */
 void lease_fail_questions(lease_t *self, outbox_t *out);
-/* End of burst: one READ for all that was asked; or because the leadership is in doubt. */
-void lease_ask_read(lease_t *self, bool is_in_doubt, outbox_t *out);
+/* End of burst: one READ for all that was asked. With `is_forced`, also if nothing was. */
+void lease_ask_read(lease_t *self, bool is_forced, outbox_t *out);
 void lease_on_read_at(lease_t *self, const msg_read_t *read, uint64_t now_us, outbox_t *out);
 void lease_on_read_fail(lease_t *self, const msg_read_t *read, outbox_t *out);
 /* End of burst: asks to be told when what is waited for is applied. */
@@ -177,6 +186,19 @@ void lease_on_rejected(lease_t *self, const msg_refusal_t *refusal, uint64_t now
 /* End of burst: starts a round or proposes the next entry, if either is due. */
 void lease_run_checkpoints(lease_t *self, uint64_t now_us, outbox_t *out);
 uint64_t lease_checkpoints_deadline(const lease_t *self);
+
+/* ---- lease_deadlines.c ---- */
+/* Takes the quorum's time from a read index; 0 = unknown. */
+void lease_observe_time(lease_t *self, uint64_t time_ms, uint64_t now_us);
+/* Shortens leases to their fixed deadlines, if that may be needed. The leader must have caught up. */
+void lease_enforce_deadlines(lease_t *self, uint64_t now_us);
+/* Leases have been extended, or were loaded from a store. */
+void lease_recheck_deadlines(lease_t *self);
+/* Called before any lease is removed from the table. */
+void lease_forget_deadline(lease_t *self, const lease_entry_t *entry, outbox_t *out);
+/* End of burst: returns true if a READ should ask for the time. */
+bool lease_asks_time(lease_t *self, uint64_t now_us);
+uint64_t lease_time_due_us(const lease_t *self);
 
 /* ---- lease_reports.c ---- */
 void lease_on_report(lease_t *self, const msg_report_t *report);

@@ -57,7 +57,8 @@ void lease_release_waiting(lease_t *self, int64_t id, outbox_t *out)
     for (size_t i = 0; i < self->waiting.count; i++) {
         question_t *question = &self->waiting.items[i];
         if (question->id == id) {
-            lease_answer(self, question, (msg_lease_answer_t){0}, out);
+            int64_t ttl_s = question->op == LEASE_OP_TIME_TO_LIVE ? -1 : 0;
+            lease_answer(self, question, (msg_lease_answer_t){.ttl_s = ttl_s}, out);
         } else {
             self->waiting.items[kept++] = *question;
         }
@@ -92,9 +93,9 @@ void lease_fail_questions(lease_t *self, outbox_t *out)
 /* ---- confirmation ---- */
 
 /* What comes while the reads that are under way use up their number shares the next one. */
-void lease_ask_read(lease_t *self, bool is_in_doubt, outbox_t *out)
+void lease_ask_read(lease_t *self, bool is_forced, outbox_t *out)
 {
-    if (self->term == 0 || (self->asked.count == 0 && !is_in_doubt) ||
+    if (self->term == 0 || (self->asked.count == 0 && !is_forced) ||
         self->open_reads == LIMIT_LEASE_READS || !outbox_room(out, ACTOR_REPLICATOR)) {
         return;
     }
@@ -143,7 +144,7 @@ static bool is_answerable_early(const lease_t *self, const question_t *question)
         return false;
     }
     const lease_entry_t *entry = lease_table_find(&self->table, question->id);
-    return entry && !lease_needs_clearing(self, entry);
+    return entry && !entry->fixed_ms && !lease_needs_clearing(self, entry);
 }
 
 static void on_confirmed(lease_t *self, question_t *question, const msg_read_t *read,
@@ -187,6 +188,7 @@ void lease_on_read_at(lease_t *self, const msg_read_t *read, uint64_t now_us, ou
     if (self->suspended && !self->is_in_conflict && read->read_id > self->suspended_after) {
         lease_resume(self, now_us);
     }
+    lease_observe_time(self, read->time_ms, now_us);
     note_revokes(self, read->revokes);
     take_confirming(self, read, API_NONE, now_us, out);
     lease_release_applied(self, now_us, out);

@@ -14,14 +14,16 @@ typedef struct {
     int64_t id;
     int64_t ttl_s;
     uint64_t deadline_us;
-    uint64_t order;   /* of setting the deadline; kept by the table */
-    bool expiring;    /* a revoke has been proposed */
-    bool unlisted;    /* a list of all leases is coming in, and this one has not been in it yet */
-    size_t heap_slot; /* kept by the table */
-    int64_t reported; /* by its holder: lease_reports.c */
-    bool is_unsent;   /* the other members have not heard that */
-    bool has_grace;   /* the deadline includes the extra election timeout of a new leader */
-    bool is_stale;    /* the entry that cleared its checkpoint may have been lost */
+    uint64_t fixed_ms; /* the fixed deadline, in the log's Unix time; 0 = none */
+    bool is_overdue;   /* that had passed when a leader checked it: lease_deadlines.c */
+    uint64_t order;    /* of setting the deadline; kept by the table */
+    bool expiring;     /* a revoke has been proposed */
+    bool unlisted;     /* a list of all leases is coming in, and this one has not been in it yet */
+    size_t heap_slot;  /* kept by the table */
+    int64_t reported;  /* by its holder: lease_reports.c */
+    bool is_unsent;    /* the other members have not heard that */
+    bool has_grace;    /* the deadline includes the extra election timeout of a new leader */
+    bool is_stale;     /* the entry that cleared its checkpoint may have been lost */
     int64_t remaining_s; /* the applied checkpoint; 0 = none */
     uint64_t proposal;   /* number of the last proposal that carried a checkpoint for it */
     uint64_t

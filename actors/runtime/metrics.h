@@ -279,6 +279,7 @@ typedef struct {
     _Atomic uint64_t applying;
     _Atomic uint64_t parts_written;    /* the applier's block only: progress within one entry */
     _Atomic uint64_t backlog_since_us; /* likewise: when its oldest waiting entry arrived, or 0 */
+    _Atomic bool has_fixed_leases;     /* likewise: it has seen a lease with a fixed deadline */
     _Atomic uint64_t wal_spare_bytes;  /* the WAL writer's block only: size of the next segment */
     /* For durations within one step, which begins and ends at the same time for the core: it goes
      * into histograms and load reports, and ends the applier's spans. No stored result depends on it.

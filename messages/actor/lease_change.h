@@ -4,6 +4,9 @@
 #include <stddef.h>
 #include <stdint.h>
 
+/* No lease has this ID. A gateway asks for its TTL to wait for overdue leases: actors/lease/lease_deadlines.c. */
+enum { LEASE_OVERDUE = 0 };
+
 typedef enum {
     LEASE_GRANTED,
     LEASE_REVOKED,
@@ -16,6 +19,7 @@ typedef struct {
     int64_t id;
     int64_t ttl_s;
     int64_t remaining_s; /* the checkpoint; 0 = none */
+    uint64_t fixed_ms;   /* GRANTED: the fixed deadline, in the log's Unix time; 0 = none */
 } lease_change_t;
 
 typedef struct {

@@ -168,9 +168,12 @@ static int add_lease(void *context, const mvcc_lease_t *lease)
     self->leases_left--;
     if (self->part == LEASES_DIGEST) {
         EVP_DigestUpdate(self->digest, (int64_t[]){lease->id, lease->ttl_s}, 2 * sizeof(int64_t));
+        EVP_DigestUpdate(self->digest, &lease->fixed_ms, lease->fixed_ms ? sizeof(uint64_t) : 0);
     } else if (self->is_for_follower || !self->has_checkpoints) {
         /* Checkpoints change even in an idle cluster, and an outdated one would end a restored lease early. */
-        export_lease(self->writer, &(mvcc_lease_t){.id = lease->id, .ttl_s = lease->ttl_s});
+        mvcc_lease_t without_checkpoint = *lease;
+        without_checkpoint.remaining_s = 0;
+        export_lease(self->writer, &without_checkpoint);
     } else {
         export_lease(self->writer, lease);
     }

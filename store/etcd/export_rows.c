@@ -99,6 +99,7 @@ void export_lease(bolt_writer_t *writer, const mvcc_lease_t *lease)
     buf_field_u64(&row, PB_ETCD_LEASE_ID, (uint64_t)lease->id);
     buf_field_u64(&row, PB_ETCD_LEASE_TTL, (uint64_t)lease->ttl_s);
     buf_field_u64(&row, PB_ETCD_LEASE_REMAINING_TTL, (uint64_t)lease->remaining_s);
+    buf_field_u64(&row, PB_ETCD_LEASE_DEADLINE_MS, lease->fixed_ms);
     bolt_writer_add(writer, slice(key, sizeof key), buf_slice(&row));
     buf_deinit(&row);
 }

@@ -183,12 +183,14 @@ static char *take_lease(etcd_import_t *self, const backup_row_t *row)
     int64_t id = 0;
     int64_t ttl_s = 0;
     int64_t remaining_s = 0;
+    uint64_t fixed_ms = 0;
     int rc = 0;
     while ((rc = wire_next(&rest, &field)) == 0) {
         id = field.number == PB_ETCD_LEASE_ID ? (int64_t)field.value : id;
         ttl_s = field.number == PB_ETCD_LEASE_TTL ? (int64_t)field.value : ttl_s;
         remaining_s =
             field.number == PB_ETCD_LEASE_REMAINING_TTL ? (int64_t)field.value : remaining_s;
+        fixed_ms = field.number == PB_ETCD_LEASE_DEADLINE_MS ? field.value : fixed_ms;
     }
     if (rc != WIRE_END || id == 0 || row->key.len != sizeof id ||
         (int64_t)read_be(row->key.data, sizeof id) != id) {
@@ -198,7 +200,10 @@ static char *take_lease(etcd_import_t *self, const backup_row_t *row)
     self->out->leases++;
     sum_number(self, (uint64_t)id);
     sum_number(self, (uint64_t)ttl_s);
-    rc = mvcc_lease_grant(self->mvcc, id, ttl_s);
+    if (fixed_ms) {
+        sum_number(self, fixed_ms);
+    }
+    rc = mvcc_lease_grant_until(self->mvcc, id, ttl_s, fixed_ms);
     if (rc == 0 && self->keeps_checkpoints && remaining_s > 0 && remaining_s < ttl_s) {
         rc = take_checkpoint(self, id, remaining_s);
     }

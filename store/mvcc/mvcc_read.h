@@ -126,6 +126,7 @@ typedef struct {
     int64_t remaining_s; /* the checkpoint, below ttl_s; 0 = none */
     uint64_t
         granted_index; /* of the grant's log entry; 0 = it was granted below LEVEL_CHECKPOINTS */
+    uint64_t fixed_ms; /* the fixed deadline, in the log's Unix time; 0 = none */
 } mvcc_lease_t;
 /* Returns 0, KV_ABSENT or < 0. */
 int mvcc_lease_get(const kv_reader_t *reader, int64_t id, mvcc_lease_t *lease)

@@ -4,7 +4,9 @@
  * 1. No checkpoint is shorter than what a keepalive has promised (sim_reference.c).
  * 2. If all members have the gate, a lease expires although no leader lasts for its TTL.
  * 3. Without the gate, an election, a restart or a long stall delays an expiry by at most two minutes or 5% of the
- *    TTL, plus the time without a leader, and leaves the lease at least a minute. A short stall delays nothing. */
+ *    TTL, plus the time without a leader, and leaves the lease at least a minute. A short stall delays nothing.
+ * 4. None of these extends a lease with a fixed deadline, or ends it early, even if one of three clocks is wrong.
+ * 5. If that deadline passes while the cluster is down, the lease ends before any write of a client succeeds. */
 #include "actors/lease/lease_private.h"
 #include "base/buf.h"
 #include "base/time/time_units.h"
@@ -15,6 +17,9 @@
 
 enum {
     LONG_LEASE = 1, /* the clients' leases have larger IDs */
+    FIXED_LEASE = 2,
+    FIXED_TTL_S = 20,
+    FIXED_LATE_US = 3 * US_PER_S, /* the leader may need a second reading of the clocks */
     LONG_TTL_S = 15,
     RESTART_INTERVAL_US = 6000000,
     RESTARTS_MAX = 30,
@@ -54,12 +59,13 @@ static member_t *latest_leader(sim_t *sim)
 }
 
 /* The simulated clients have stopped, so the grant is proposed in the name of the lease actor. */
-static void grant_long_lease(member_t *leader, uint64_t ttl_s)
+static void grant_lease(member_t *leader, int64_t id, uint64_t ttl_s)
 {
     buf_t grant = {0};
     buf_t entry = {0};
     buf_field_u64(&grant, PB_LEASE_GRANT_REQUEST_TTL, ttl_s);
-    buf_field_u64(&grant, PB_LEASE_GRANT_REQUEST_ID, LONG_LEASE);
+    buf_field_u64(&grant, PB_LEASE_GRANT_REQUEST_ID, (uint64_t)id);
+    buf_field_u64(&grant, PB_LEASE_GRANT_REQUEST_FIXED_DEADLINE, id == FIXED_LEASE);
     buf_field_bytes(&entry, OP_LEASE_GRANT, buf_slice(&grant));
     msg_t *msg = msg_new(MSG_PROPOSE);
     msg->u.propose = (msg_propose_t){
@@ -69,6 +75,17 @@ static void grant_long_lease(member_t *leader, uint64_t ttl_s)
     member_step(leader, ACTOR_LEASE, NULL);
     buf_deinit(&entry);
     buf_deinit(&grant);
+}
+
+static const ref_lease_t *ensure_lease(sim_t *sim, int64_t id, uint64_t ttl_s)
+{
+    for (unsigned tries = 0; !reference_lease(sim->reference, id) && tries < RESTARTS_MAX; tries++) {
+        if (latest_leader(sim)) {
+            grant_lease(latest_leader(sim), id, ttl_s);
+        }
+        sim_run(sim, 0, ELECTION_US);
+    }
+    return reference_lease(sim->reference, id);
 }
 
 /* ---- rule 2 ---- */
@@ -85,7 +102,7 @@ static void check_expiry_despite_restarts(sim_t *sim)
         }
         member_t *leader = latest_leader(sim);
         if (leader && !lease) {
-            grant_long_lease(leader, LONG_TTL_S);
+            grant_lease(leader, LONG_LEASE, LONG_TTL_S);
         } else if (leader) {
             member_crash(leader, CRASH_PROCESS);
             member_start(leader);
@@ -149,13 +166,7 @@ static void check_short_stall(sim_t *sim)
 /* Disturbs the cluster at a time when a restart of the full TTL would exceed the bound. Returns the time left. */
 static uint64_t check_delay(sim_t *sim, uint64_t ttl_s, uint64_t delay_max_us, uint64_t spread_s)
 {
-    for (unsigned tries = 0; !reference_lease(sim->reference, LONG_LEASE) && tries < RESTARTS_MAX;
-         tries++) {
-        if (latest_leader(sim)) {
-            grant_long_lease(latest_leader(sim), ttl_s);
-        }
-        sim_run(sim, 0, ELECTION_US);
-    }
+    (void)ensure_lease(sim, LONG_LEASE, ttl_s);
     sim_run(sim, 0, delay_max_us + (5 + sim_below(sim, spread_s)) * US_PER_S);
     check_short_stall(sim);
     uint64_t before_us = time_left_us(sim);
@@ -188,9 +199,70 @@ static void check_default_bounds(sim_t *sim)
     }
 }
 
+/* ---- rules 4 and 5 ---- */
+
+/* Returns once a put has succeeded. */
+static void probe(sim_t *sim)
+{
+    clients_probe(sim->clients);
+    for (uint64_t until_us = sim->now_us + DELAY_MAX_US; !clients_probed(sim->clients);) {
+        if (sim->now_us > until_us || !sim_step(sim)) {
+            sim_fail(sim, "a lease with a fixed deadline keeps a put from being answered");
+        }
+    }
+}
+
+static void stop_all_until(sim_t *sim, uint64_t until_us)
+{
+    bool was_up[SIM_MEMBERS_MAX];
+    for (size_t i = 0; i < SIM_MEMBERS_MAX; i++) {
+        was_up[i] = sim->members[i].up && sim->members[i].belongs;
+        if (was_up[i]) {
+            member_crash(&sim->members[i], CRASH_PROCESS);
+        }
+    }
+    sim_run(sim, 0, until_us - sim->now_us);
+    sim->now_us = sim->now_us < until_us ? until_us : sim->now_us; /* if nothing was scheduled */
+    for (size_t i = 0; i < SIM_MEMBERS_MAX; i++) {
+        if (was_up[i]) {
+            member_start(&sim->members[i]);
+        }
+    }
+}
+
+static void check_fixed_deadline(sim_t *sim)
+{
+    member_t *voters[SIM_MEMBERS_MAX];
+    bool is_outage = sim_chance(sim, 500);
+    sim->has_steady_clocks = is_outage || sim_voters(sim, voters) < 3;
+    probe(sim); /* the log's time follows the clocks */
+    uint64_t earliest_us = sim->now_us + FIXED_TTL_S * US_PER_S;
+    const ref_lease_t *lease = ensure_lease(sim, FIXED_LEASE, FIXED_TTL_S);
+    uint64_t due_us = lease->alive_from_us + FIXED_TTL_S * US_PER_S;
+    probe(sim); /* like the put of its key, this records in the log that the grant is committed */
+    sim_run(sim, 0, 5 * US_PER_S);
+    if (is_outage) {
+        stop_all_until(sim, due_us + TOLERANCE_US);
+        probe(sim);
+    } else {
+        disturb(sim);
+        probe(sim);
+        sim_run(sim, 0, due_us + FIXED_LATE_US - earlier(due_us, sim->now_us));
+    }
+    if (!lease->ended_us) {
+        sim_fail(sim, "a lease outlives its fixed deadline%s", is_outage ? " and an outage" : "");
+    }
+    if (lease->ended_us + FIXED_TTL_S * US_PER_S / 500 < earliest_us) { /* clocks run up to a thousandth fast */
+        sim_fail(sim, "a lease ends before its fixed deadline");
+    }
+}
+
 void checkpoints_finish(sim_t *sim)
 {
     if (sim->options.has_checkpoints && !is_mixed(sim) && !reference_is_corrupt(sim->reference)) {
         (is_default(sim) ? check_default_bounds : check_expiry_despite_restarts)(sim);
+    }
+    if (sim->options.has_checkpoints && !reference_is_corrupt(sim->reference)) {
+        check_fixed_deadline(sim);
     }
 }

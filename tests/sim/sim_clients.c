@@ -832,6 +832,7 @@ void clients_stop(clients_t *self)
 
 void clients_probe(clients_t *self)
 {
+    self->probed = false;
     self->probe_wanted = true;
     again(self, 0);
 }

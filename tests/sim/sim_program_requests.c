@@ -10,7 +10,8 @@
  *   unsent   A write that begins while all members are cut off does not end with an unknown outcome while they are,
  *            unless it reached its member at the last moment.
  *   outage   It fails only near its deadline, unless a later write has overtaken it, or the first new leader is lost.
- *   ttl      An expiring key lasts for its TTL. */
+ *   ttl      An expiring key lasts for its TTL, unless a wrong clock has cut its lease short. That clock counts while
+ *            the leader knows only one other. */
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -117,8 +118,18 @@ void requests_on_change(programs_t *self, const change_t *change)
     check_order(self, request);
 }
 
+/* read_clock_ms makes the clock of one slot jump. */
+static bool may_follow_wrong_clock(const sim_t *sim, const ref_lease_t *lease)
+{
+    return lease->fixed_ms && sim->members[sim->seed % 4].life && !sim->has_steady_clocks &&
+           lease->ended_us - lease->alive_from_us < (uint64_t)lease->ttl_s * US_PER_S;
+}
+
 void requests_on_expiry(programs_t *self, int64_t lease)
 {
+    if (may_follow_wrong_clock(self->sim, reference_lease(self->sim->reference, lease))) {
+        return;
+    }
     for (size_t i = 0; i < self->request_count; i++) {
         const program_request_t *request = self->requests[i];
         uint64_t lived_us = programs_now_us(self->sim) - request->started_us;

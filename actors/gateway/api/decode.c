@@ -175,7 +175,9 @@ int decode_lease_grant(slice_t in, request_t *out)
         [PB_LEASE_GRANT_REQUEST_TTL] = FIELD(INT64, lease_grant_request_t, ttl_s),
         [PB_LEASE_GRANT_REQUEST_ID] = FIELD(INT64, lease_grant_request_t, id),
     };
-    out->lease_grant = (lease_grant_request_t){0};
+    out->lease_grant = (lease_grant_request_t){
+        /* Its number is too large for the table. */
+        .has_fixed_deadline = wire_get_u64(in, PB_LEASE_GRANT_REQUEST_FIXED_DEADLINE) != 0};
     return DECODE(in, fields, &out->lease_grant);
 }
 

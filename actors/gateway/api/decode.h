@@ -37,6 +37,7 @@ typedef struct {
 
 typedef struct {
     int64_t ttl_s, id;
+    bool has_fixed_deadline;
 } lease_grant_request_t;
 
 typedef struct {

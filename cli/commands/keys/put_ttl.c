@@ -45,6 +45,7 @@ int put_ttl_grant(const put_ttl_t *self, cli_t *cli)
         }
         Etcdserverpb__LeaseGrantRequest grant = ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
         grant.ttl = self->puts[i].ttl_s + MARGIN_S;
+        grant.fixed_deadline = true;
         ProtobufCMessage *answer = NULL;
         code = cli_ask(cli, "/etcdserverpb.Lease/LeaseGrant", &grant.base,
                        &etcdserverpb__lease_grant_response__descriptor, RETRY_REPEATABLE, &answer);

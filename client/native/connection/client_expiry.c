@@ -118,6 +118,7 @@ bool client_expiry_prepare(client_session_t *session, client_call_t *call, uint6
                                       .owner = session};
         buf_field_u64(&self->grant.body, PB_LEASE_GRANT_REQUEST_TTL,
                       (uint64_t)self->requested.ttl_s);
+        buf_field_u64(&self->grant.body, PB_LEASE_GRANT_REQUEST_FIXED_DEADLINE, true);
         client_session_call(session, &self->grant, now_us);
     }
     return ttl_s == 0;

@@ -3,11 +3,11 @@
  *
  * A key gets its lease when its call is next to be sent, so that waiting for a connection does not use up its TTL. If
  * no lease fits, one is granted with some slack. Later writes wait for it, to keep their order; reads do not. These
- * leases are never renewed or revoked. A lease fits if:
+ * leases have a fixed deadline where the server supports that, and are never renewed or revoked. A lease fits if:
  *
  *   1. it certainly lasts for the key's TTL from the start of the call, however slow its grant was;
  *   2. it ends between a quarter of the slack, which is left for the write itself, and all of it after the key is due;
- *   3. its own TTL is close to the key's, because an election restarts that TTL.
+ *   3. its own TTL is close to the key's, because an election restarts that TTL on other servers.
  *
  * All leases are forgotten with each new session or login, which may have another history or user. They are also
  * forgotten when one is gone, or when a call is denied, because the user may have lost access to another key of its

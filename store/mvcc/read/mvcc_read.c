@@ -306,21 +306,27 @@ int mvcc_each(const kv_reader_t *reader, const mvcc_interval_t *interval, mvcc_r
     return rc;
 }
 
-/* The row holds the TTL. From LEVEL_CHECKPOINTS on, the checkpoint and the index of the grant may follow. */
+/* The row holds the TTL. From LEVEL_CHECKPOINTS on, the checkpoint and the index of the grant may follow, and
+ * from LEVEL_DEADLINES on, a fixed deadline after those. */
 static int parse_lease(int64_t id, slice_t row, mvcc_lease_t *lease)
 {
     uint64_t ttl = 0;
     uint64_t remaining = 0;
     uint64_t granted_index = 0;
+    uint64_t fixed_ms = 0;
     int rc = wire_varint(&row, &ttl);
     if (rc == 0 && row.len) {
         rc = wire_varint(&row, &remaining);
         rc = rc ? rc : wire_varint(&row, &granted_index);
     }
+    if (rc == 0 && row.len) {
+        rc = wire_varint(&row, &fixed_ms) || fixed_ms == 0;
+    }
     *lease = (mvcc_lease_t){.id = id,
                             .ttl_s = (int64_t)ttl,
                             .remaining_s = (int64_t)remaining,
-                            .granted_index = granted_index};
+                            .granted_index = granted_index,
+                            .fixed_ms = fixed_ms};
     return rc || row.len || (remaining && remaining >= ttl) ? KV_ECORRUPT : 0;
 }
 

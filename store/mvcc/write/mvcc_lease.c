@@ -16,19 +16,29 @@ static void write_lease(mvcc_t *self, const mvcc_lease_t *lease)
         buf_varint(&self->value, (uint64_t)lease->remaining_s);
         buf_varint(&self->value, lease->granted_index);
     }
+    if (lease->fixed_ms) {
+        buf_varint(&self->value, lease->fixed_ms);
+    }
     mvcc_key_lease(&self->key, lease->id);
     overlay_put(self->overlay, buf_slice(&self->key), buf_slice(&self->value));
 }
 
 int mvcc_lease_grant(mvcc_t *self, int64_t id, int64_t ttl_s)
 {
-    assert(self->in_entry);
+    return mvcc_lease_grant_until(self, id, ttl_s, 0);
+}
+
+int mvcc_lease_grant_until(mvcc_t *self, int64_t id, int64_t ttl_s, uint64_t fixed_ms)
+{
+    assert(self->in_entry && (fixed_ms == 0 || self->head.level >= LEVEL_DEADLINES));
     int64_t old_ttl_s = 0;
     int rc = mvcc_lease_ttl(overlay_reader(self->overlay), id, &old_ttl_s);
     if (rc != KV_ABSENT) {
         return rc ? rc : API_LEASE_EXISTS;
     }
-    write_lease(self, &(mvcc_lease_t){.id = id, .ttl_s = ttl_s, .granted_index = self->index});
+    write_lease(self,
+                &(mvcc_lease_t){
+                    .id = id, .ttl_s = ttl_s, .granted_index = self->index, .fixed_ms = fixed_ms});
     self->granted = self->index;
     self->leases += self->knows_leases;
     return 0;

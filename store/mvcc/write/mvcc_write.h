@@ -68,6 +68,9 @@ int mvcc_delete_range(mvcc_t *self, const mvcc_interval_t *interval, int64_t *de
                       mvcc_previous_t *previous) __attribute__((warn_unused_result));
 /* API_LEASE_EXISTS */
 int mvcc_lease_grant(mvcc_t *self, int64_t id, int64_t ttl_s) __attribute__((warn_unused_result));
+/* Like mvcc_lease_grant, with a fixed deadline unless `fixed_ms` is 0. A deadline needs LEVEL_DEADLINES. */
+int mvcc_lease_grant_until(mvcc_t *self, int64_t id, int64_t ttl_s, uint64_t fixed_ms)
+    __attribute__((warn_unused_result));
 /* Records a lease's remaining TTL; a value outside (0, TTL) clears the checkpoint instead. Needs LEVEL_CHECKPOINTS.
  * Returns 0 with the stored value in *remaining_s, or API_LEASE_NOT_FOUND if the lease is gone or was granted after the
  * log entry `as_of`: the value was then meant for an earlier lease with the same ID. */

@@ -232,6 +232,17 @@ def test_only_uploaded_copies_count_and_an_idle_cluster_causes_no_file(world):
     assert "files: 2" in world.list()
 
 
+def test_an_increment_keeps_a_fixed_deadline(world):
+    def keep_alive(client):
+        return client.call("Lease/LeaseKeepAlive", rpc.LeaseKeepAliveRequest(ID=lease)).TTL
+
+    world.follow().expect("uploaded")
+    lease = world.client.grant(1000, fixed_deadline=True)
+    world.copy("k", "v", lease=lease)
+    support.wait_until("its time runs out", lambda: keep_alive(world.client) < 999)
+    assert 0 < keep_alive(world.restored("--at=latest")) < 1000  # a keepalive would give an ordinary lease its TTL
+
+
 def test_increments_are_uploaded_while_the_next_snapshot_is(world):
     world.follow().expect("uploaded")
     first, = world.local.glob("*/*")

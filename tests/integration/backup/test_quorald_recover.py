@@ -165,7 +165,8 @@ def before_recover():
 
 @pytest.mark.hunt
 def test_an_older_version_replays_the_recovery(before_recover, new_cluster):
-    cluster = new_cluster(secret=True, join=True, timing=BRISK)
+    hold = "--max-feature-level=%d" % before_recover.level
+    cluster = new_cluster(hold, secret=True, join=True, timing=BRISK)
     survivor = take_locks(cluster)
     membership.kill(cluster, *cluster.members)
     for member in cluster.members:

@@ -112,7 +112,7 @@ def test_default_checkpoints_stay_out_of_etcd_and_survive_a_rollback(new_cluster
     old = released.version("0.21.0")
     disabled = new_member(GATE_OFF)
     Client(disabled).grant(TTL_S)
-    cluster = new_cluster(join=True)
+    cluster = new_cluster("--max-feature-level=%d" % old.level, join=True)
     granted_at = time.monotonic()
     idle, renewed = (Client(cluster.leader()).grant(TTL_S) for _ in range(2))
     first = cluster.members[0]

@@ -161,9 +161,14 @@ static void fail_request(api_t *self, call_t *call, api_error_t error)
 
 /* ---- what became of them ---- */
 
+void api_delay_requests(api_t *self, uint64_t until_us)
+{
+    self->core->again_us = until_us;
+}
+
 void api_wait_for_leader(api_t *self)
 {
-    self->core->again_us = self->now_us + API_LEADER_RETRY_US;
+    api_delay_requests(self, self->now_us + API_LEADER_RETRY_US);
 }
 
 uint64_t api_leader_retry_deadline(const api_t *self)

@@ -91,6 +91,9 @@ static inline bool api_is_restoring(const api_t *self)
  * (Raft, 8). Other members do not wait for that to be ready, or one member's full disk could hang another's start. */
 bool api_is_recommitting(const api_t *self);
 
+/* Keeps proposals and read indexes in the gateway until that time, or until the role changes. 0 ends the delay. */
+void api_delay_requests(api_t *self, uint64_t until_us);
+
 /* Checks that the cluster has the feature level. If it is expected to reach it, the request is held and later passed
  * to the handler again. */
 bool api_require_level(api_t *self, call_t *call, request_t *request, uint64_t level);

@@ -12,11 +12,13 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "actors/gateway/api/lease/api_overdue.h"
 #include "base/prng.h"
 #include "base/time/deadline.h"
 #include "base/time/time_units.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
+#include "messages/version.h"
 
 enum {
     LISTED_LEASE_BYTES = 48, /* its id, and its entry in the response while that is built */
@@ -63,6 +65,7 @@ typedef struct {
 
 typedef struct {
     lease_asks_t asks;
+    overdue_t overdue;
     prng_t prng; /* for lease ids */
 } lease_service_t;
 
@@ -88,6 +91,7 @@ static bytes_t *encode_grant(const lease_grant_request_t *grant)
     buf_t out = {0};
     buf_field_u64(&out, PB_LEASE_GRANT_REQUEST_TTL, (uint64_t)grant->ttl_s);
     buf_field_u64(&out, PB_LEASE_GRANT_REQUEST_ID, (uint64_t)grant->id);
+    buf_field_u64(&out, PB_LEASE_GRANT_REQUEST_FIXED_DEADLINE, grant->has_fixed_deadline);
     bytes_t *bytes = buf_bytes(&out);
     buf_deinit(&out);
     return bytes;
@@ -99,6 +103,11 @@ void api_on_lease_grant(api_t *self, call_t *call, request_t *request)
     lease_grant_request_t grant = request->lease_grant;
     if (grant.ttl_s > LIMIT_LEASE_TTL_S) {
         api_fail(self, call, API_LEASE_TTL_TOO_LARGE);
+        return;
+    }
+    /* A new cluster serves a moment before it has its level. Where the level stays lower, the lease is ordinary. */
+    if (grant.has_fixed_deadline && self->peers_level >= LEVEL_DEADLINES &&
+        !api_require_level(self, call, request, LEVEL_DEADLINES)) {
         return;
     }
     if (!api_may_add_lease(self, call)) {
@@ -180,11 +189,12 @@ static void flush(api_t *self, void *state)
 static uint64_t deadline(const api_t *self, const void *state)
 {
     const lease_service_t *service = state;
+    uint64_t due_us = overdue_deadline(&service->overdue, self);
     if (service->asks.local) {
-        return self->now_us + MEMORY_RETRY_US;
+        return earlier(due_us, self->now_us + MEMORY_RETRY_US);
     }
     bool waits = service->asks.count && self->role.leader && service->asks.retry_us;
-    return waits ? service->asks.retry_us : DEADLINE_NONE;
+    return waits ? earlier(due_us, service->asks.retry_us) : due_us;
 }
 
 /* The questions of calls that have ended stay in the list while there is no leader to ask. */
@@ -385,6 +395,10 @@ void api_keep_alive_half_closed(api_t *self, call_t *call)
 
 static void on_answer(api_t *self, lease_service_t *service, msg_lease_answer_t *answer)
 {
+    if (answer->req_id == OVERDUE_REQUEST_ID) {
+        overdue_on_answer(&service->overdue, self, answer);
+        return;
+    }
     call_t *call = api_find_request(self, answer->req_id);
     if (!call) {
         return;
@@ -472,6 +486,18 @@ static bool on_message(api_t *self, void *state, msg_t *msg)
     return true;
 }
 
+static void on_event(api_t *self, void *state, api_event_t event)
+{
+    lease_service_t *service = state;
+    overdue_on_event(&service->overdue, self, event);
+}
+
+static void before_flush(api_t *self, void *state)
+{
+    lease_service_t *service = state;
+    overdue_run(&service->overdue, self);
+}
+
 static void init(api_t *self, void *state)
 {
     lease_service_t *service = state;
@@ -488,6 +514,8 @@ static void destroy(api_t *self, void *state)
 const api_service_t api_lease_service = {.state_size = sizeof(lease_service_t),
                                          .init = init,
                                          .message = on_message,
+                                         .event = on_event,
+                                         .before_flush = before_flush,
                                          .end_turn = flush,
                                          .deadline = deadline,
                                          .destroy = destroy};

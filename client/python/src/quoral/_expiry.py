@@ -95,7 +95,9 @@ class Expiry:
         ttl = self._choose(call, keys, now)
         if ttl and not self._is_granting:
             self._is_granting, length = True, ttl + slack_of(ttl)
-            session.call(Call("etcdserverpb.Lease/LeaseGrant", _wire.number(_pb.LEASE_GRANT_REQUEST_TTL, length),
+            body = (_wire.number(_pb.LEASE_GRANT_REQUEST_TTL, length)
+                    + _wire.number(_pb.LEASE_GRANT_REQUEST_FIXED_DEADLINE, 1))
+            session.call(Call("etcdserverpb.Lease/LeaseGrant", body,
                               functools.partial(self._granted, call, length, now), call.deadline,
                               is_repeatable=True), now)
         return not ttl

@@ -100,7 +100,7 @@ TEST(a_level_of_a_later_version_stops_the_applier)
     rig_send(rig);
     assert_string_equal(
         outbox_fatal_text(rig->test.outbox),
-        "entry 1 of term 3 raises the cluster's feature level above 12, the highest "
+        "entry 1 of term 3 raises the cluster's feature level above 13, the highest "
         "that this version supports: "
         "run a newer version; no further entries are applied");
     assert_int_equal(level_of(rig), 0);
@@ -121,8 +121,8 @@ TEST(a_store_of_a_later_version_is_refused)
     char *error = NULL;
     assert_true(mvcc_new(&mvcc, kv, &error) < 0);
     assert_string_equal(error,
-                        "the store is at feature level 13, but this version only supports up "
-                        "to 12: run a newer version");
+                        "the store is at feature level 14, but this version only supports up "
+                        "to 13: run a newer version");
     free(error);
     kv_close(&kv);
 }

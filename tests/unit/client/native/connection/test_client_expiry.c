@@ -86,6 +86,7 @@ static uint64_t write_key(uint64_t ttl_s, uint64_t delay_us)
     if (first != &call) {
         buf_t body = {0};
         uint64_t granted_s = wire_get_u64(buf_slice(&first->body), PB_LEASE_GRANT_REQUEST_TTL);
+        assert_true(wire_get_u64(buf_slice(&first->body), PB_LEASE_GRANT_REQUEST_FIXED_DEADLINE));
         buf_field_u64(&body, PB_LEASE_GRANT_RESPONSE_ID, time_us + granted_s * second_us);
         time_us += delay_us;
         grants++;
