@@ -9,8 +9,7 @@
 #include <unistd.h>
 
 #include "base/xalloc.h"
-#include "messages/limits.h"
-#include "store/etcd/export.h"
+#include "store/etcd/export_file.h"
 #include "store/mvcc/meta/live_move.h"
 
 static char *failed(int rc, const char *action, const char *path)
@@ -71,29 +70,6 @@ char *salvage_output_begin(salvage_output_t *self, const char *path)
     return rc ? failed(rc, "empty", self->scratch) : NULL;
 }
 
-static char *export_store(const salvage_output_t *self, kv_t *kv, io_file_t *file)
-{
-    const export_budget_t budget = {.rows = LIMIT_SPAN_ENTRIES, .bytes = LIMIT_SPAN_BYTES};
-    mvcc_head_t head;
-    uint64_t offset = 0;
-    int written = 0;
-    int rc = mvcc_head(kv_latest(kv), &head);
-    etcd_export_t *export = etcd_export_new(kv_latest(kv), &head);
-    for (rc = rc ? rc : MVCC_MORE_WORK; rc == MVCC_MORE_WORK && written == 0;) {
-        rc = etcd_export_step(export, budget);
-        buf_t *out = etcd_export_out(export);
-        written = io_write(io_posix(), file, buf_slice(out), offset);
-        offset += out->len;
-        buf_clear(out);
-    }
-    etcd_export_destroy(&export);
-    if (rc < 0) {
-        return xasprintf("cannot export the store: %s", kv_error_or(kv, "its rows are malformed"));
-    }
-    written = written ? written : io_sync(io_posix(), file);
-    return written ? failed(written, "write", self->snapshot) : NULL;
-}
-
 /* Some file systems have no exclusive rename, and others have no hard links. */
 static char *publish(const salvage_output_t *self)
 {
@@ -117,11 +93,7 @@ char *salvage_output_write(const salvage_output_t *self, kv_t *kv)
         return xstrdup("the data is an unfinished copy of etcd, and a cluster restored from it "
                        "would accept writes: use another member, or migrate to a new cluster");
     }
-    io_file_t *file = NULL;
-    int rc = io_open(io_posix(), self->snapshot, IO_WRITE | IO_CREATE | IO_EMPTY, &file);
-    char *error = rc ? failed(rc, "create", self->snapshot) : export_store(self, kv, file);
-    rc = io_close(io_posix(), &file);
-    error = error || rc == 0 ? error : failed(rc, "write", self->snapshot);
+    char *error = export_file_write(kv, io_posix(), self->snapshot, UINT64_MAX);
     return error ? error : publish(self);
 }
 

@@ -32,6 +32,7 @@ void options_deinit(options_t *self)
     free(self->file);
     free(self->restore_file);
     free(self->restore_at);
+    free(self->snapshot_dir);
     free(self->refuses_new);
     for (size_t i = 0; i < self->log.output_count; i++) {
         free(self->log.outputs[i]);

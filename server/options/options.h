@@ -90,6 +90,8 @@ typedef struct {
     char *restore_file;   /* for OPTIONS_RESTORE */
     char *restore_at;     /* likewise; NULL for the latest moment */
     bool keeps_revision;  /* likewise */
+    char *snapshot_dir;   /* for OPTIONS_RECOVER; NULL for the data directory */
+    bool skips_snapshot;  /* likewise */
     char host_name[256];  /* an input of options_parse: with --join, the default of --name */
     option_note_t *notes; /* in order; with exit code 1, the last one is the error */
     size_t note_count, note_capacity;

@@ -6,6 +6,19 @@
 #include "base/xalloc.h"
 #include "server/options/options_steps.h"
 
+/* Takes FLAG=VALUE, or FLAG and then VALUE. In between, the value is empty. */
+static bool take_value(const char *word, const char *flag, char **value_p)
+{
+    size_t len = strlen(flag);
+    bool is_value = *value_p && !**value_p && word[0] != '-';
+    bool is_flag = strncmp(word, flag, len) == 0 && (word[len] == '=' || word[len] == '\0');
+    if (is_value || is_flag) {
+        free(*value_p);
+        *value_p = xstrdup(is_value ? word : word + len + (word[len] == '='));
+    }
+    return is_value || is_flag;
+}
+
 bool options_take_command_word(options_t *self, const char *word)
 {
     if (self->action == OPTIONS_RUN) {
@@ -15,19 +28,22 @@ bool options_take_command_word(options_t *self, const char *word)
                                                       : OPTIONS_RUN;
         return self->action != OPTIONS_RUN;
     }
-    if (self->action == OPTIONS_RESTORE && strcmp(word, "--keep-revision") == 0) {
+    if (self->action == OPTIONS_RECOVER) {
+        bool is_skip = strcmp(word, "--no-snapshot") == 0;
+        self->skips_snapshot |= is_skip;
+        return is_skip || take_value(word, "--snapshot-dir", &self->snapshot_dir);
+    }
+    if (self->action != OPTIONS_RESTORE) {
+        return false;
+    }
+    if (strcmp(word, "--keep-revision") == 0) {
         self->keeps_revision = true;
         return true;
     }
-    /* The value of --at is empty until the next word has been taken. */
-    bool is_value = self->restore_at && !*self->restore_at && word[0] != '-';
-    bool has_value = strncmp(word, "--at=", strlen("--at=")) == 0;
-    if (self->action == OPTIONS_RESTORE && (is_value || has_value || strcmp(word, "--at") == 0)) {
-        free(self->restore_at);
-        self->restore_at = xstrdup(is_value ? word : word + strlen("--at") + has_value);
+    if (take_value(word, "--at", &self->restore_at)) {
         return true;
     }
-    if (self->action == OPTIONS_RESTORE && !self->restore_file && word[0] != '-') {
+    if (!self->restore_file && word[0] != '-') {
         self->restore_file = xstrdup(word);
         return true;
     }
@@ -48,6 +64,10 @@ char *options_check_command(const flag_set_t *flags, const options_t *self)
 {
     if (self->action == OPTIONS_RESTORE && !self->restore_file) {
         return xstrdup("restore requires a snapshot file: quorald restore FILE [flags]");
+    }
+    if (self->snapshot_dir && (!*self->snapshot_dir || self->skips_snapshot)) {
+        return xstrdup(
+            "--snapshot-dir requires a directory, and cannot be used with --no-snapshot");
     }
     bool names_member = self->file || flags->values[FLAG_DATA_DIR].is_set ||
                         flags->values[FLAG_NAME].is_set || flags->values[FLAG_JOIN].is_set;

@@ -241,6 +241,16 @@ static char *check_survivor(opening_t *self)
     return error ? error : force_check_others_stopped(cfg, wal);
 }
 
+/* The note of an interrupted recovery keeps its content. */
+static int note_recovery(const data_dir_t *dir, char **error)
+{
+    bytes_t *note = NULL;
+    int rc = data_dir_read_note(dir, NOTE_RECOVERING, &note, error);
+    rc = rc ? rc : data_dir_save_note(dir, NOTE_RECOVERING, bytes_slice(note), error);
+    bytes_unref(&note);
+    return rc;
+}
+
 char *node_data_open_survivor(node_data_t *self, const node_join_cfg_t *cfg,
                               metrics_t metrics[ACTOR_COUNT])
 {
@@ -248,7 +258,7 @@ char *node_data_open_survivor(node_data_t *self, const node_join_cfg_t *cfg,
     opening_init(&opening, self, cfg, metrics);
     cfg->options->force_new_cluster = true; /* the checks accept the same data as for the flag */
     char *error = check_survivor(&opening);
-    if (error || data_dir_save_note(cfg->dir, NOTE_RECOVERING, slice_str(""), &error) != 0) {
+    if (error || note_recovery(cfg->dir, &error) != 0) {
         return error;
     }
     uint64_t index = 0;

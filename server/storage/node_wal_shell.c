@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <inttypes.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "actors/runtime/wiring.h"
 #include "actors/support/peer/peer_join_shell.h"
@@ -20,8 +21,10 @@
 #include "server/storage/data_mount_shell.h"
 #include "server/storage/restore_shell.h"
 #include "store/data_dir/data_dir_join.h"
+#include "store/io/dir.h"
 #include "store/io/disk_space.h"
 #include "store/wal/wal_dir.h"
+#include "store/wal/wal_spare.h"
 
 enum { BOOTSTRAPPED_US = 1000000, JOIN_US = 5000000 };
 
@@ -340,55 +343,89 @@ static char *run_writer(const core_ops_t *ops, void *writer, outbox_t *out, wal_
     return error;
 }
 
-/* Starts a new term with a vote for this member, and appends the entries in that term. The new term distinguishes them
- * from any entry that the previous leader wrote. */
-static char *append_entries(const wal_recovered_t *log, const char *dir, const entries_t *entries,
-                            bool are_committed)
+/* Sends the messages to the writer, and waits until they are durable. Frees the writer and the messages. */
+static char *write_messages(const wal_recovered_t *log, const char *dir, void *writer, msg_t **msgs,
+                            size_t count)
 {
+    outbox_t *out = wiring_outbox(ACTOR_WAL_WRITER);
+    for (size_t i = 0; i < count; i++) {
+        wal_writer_ops.step(writer, &(step_in_t){.msg = msgs[i]}, out);
+        msg_free(&msgs[i]);
+    }
     char *error = NULL;
     wal_disk_t *disk = NULL;
-    int rc = wal_disk_new(io_posix(), dir, log, LIMIT_WAL_SEGMENT_BYTES, NULL, &disk, &error);
-    if (rc) {
-        return error;
+    if (wal_disk_new(io_posix(), dir, log, LIMIT_WAL_SEGMENT_BYTES, NULL, &disk, &error) == 0) {
+        error = run_writer(&wal_writer_ops, writer, out, disk);
     }
-    outbox_t *out = wiring_outbox(ACTOR_WAL_WRITER);
-    void *writer = wal_writer_new(log, LIMIT_WAL_SEGMENT_BYTES);
-    msg_t *hardstate = msg_new(MSG_HARDSTATE);
-    hardstate->u.hardstate =
-        (msg_hardstate_t){.seq = 1, .term = log->term + 1, .vote = log->identity.member_id};
-    wal_writer_ops.step(writer, &(step_in_t){.msg = hardstate}, out);
-    msg_free(&hardstate);
-    for (size_t i = 0; i < entries->count;
-         i++) { /* the writer never splits a message into batches */
-        entry_t entry = entries->items[i];
-        entry.index = wal_recovered_last_index(log) + 1 + i;
-        entry.term = log->term + 1;
-        msg_t *append = msg_new(MSG_APPEND_LOG);
-        append->u.append_log.lsn = log->lsn + 1 + i;
-        append->u.append_log.first = entry.index;
-        append->u.append_log.commit = are_committed ? entry.index : log->commit;
-        entries_append(&append->u.append_log.entries, &entry);
-        wal_writer_ops.step(writer, &(step_in_t){.msg = append}, out);
-        msg_free(&append);
-    }
-    error = run_writer(&wal_writer_ops, writer, out, disk);
     wal_writer_ops.destroy(&writer);
     outbox_destroy(&out);
     wal_disk_destroy(&disk);
     return error;
 }
 
+/* Starts a new term with a vote for this member, and appends the entries in that term. The new term distinguishes them
+ * from any entry that the previous leader wrote. Each gets its own message, because the writer never splits one into
+ * batches. */
+static char *append_entries(const wal_recovered_t *log, const char *dir, const entries_t *entries)
+{
+    msg_t **msgs = xcalloc(1 + entries->count, sizeof(msg_t *));
+    msgs[0] = msg_new(MSG_HARDSTATE);
+    msgs[0]->u.hardstate =
+        (msg_hardstate_t){.seq = 1, .term = log->term + 1, .vote = log->identity.member_id};
+    for (size_t i = 0; i < entries->count; i++) {
+        entry_t entry = entries->items[i];
+        entry.index = wal_recovered_last_index(log) + 1 + i;
+        entry.term = log->term + 1;
+        msg_t *append = msgs[1 + i] = msg_new(MSG_APPEND_LOG);
+        append->u.append_log.lsn = log->lsn + 1 + i;
+        append->u.append_log.first = entry.index;
+        append->u.append_log.commit = log->commit;
+        entries_append(&append->u.append_log.entries, &entry);
+    }
+    char *error = write_messages(log, dir, wal_writer_new(log, LIMIT_WAL_SEGMENT_BYTES), msgs,
+                                 1 + entries->count);
+    free(msgs);
+    return error;
+}
+
 static char *append_in_new_term(const wal_recovered_t *log, const char *dir, bytes_t *configuration)
 {
     entry_t entry = {.type = ENTRY_CONFIGURATION, .payload = configuration};
-    return append_entries(log, dir, &(entries_t){.items = &entry, .count = 1}, false);
+    return append_entries(log, dir, &(entries_t){.items = &entry, .count = 1});
 }
 
-char *node_wal_append_committed(const node_wal_cfg_t *cfg, wal_recovered_t *recovered,
-                                const entries_t *entries)
+char *node_wal_append(const node_wal_cfg_t *cfg, wal_recovered_t *recovered,
+                      const entries_t *entries)
 {
-    char *error = append_entries(recovered, cfg->dir, entries, true);
+    char *error = append_entries(recovered, cfg->dir, entries);
     return error || node_wal_read(cfg, recovered, &error) != 0 ? error : NULL;
+}
+
+/* The header of a new segment holds all that the log needs of the older ones. */
+static char *begin_segment(const wal_recovered_t *log, const char *dir)
+{
+    wal_recovered_t full = *log;
+    full.segment_bytes = full.position;
+    msg_t *msgs[] = {msg_new(MSG_FLUSHED), msg_new(MSG_HARDSTATE)};
+    msgs[0]->u.applied.index = wal_recovered_last_index(log);
+    msgs[1]->u.hardstate = (msg_hardstate_t){.seq = 1, .term = log->term, .vote = log->vote};
+    return write_messages(log, dir, wal_writer_new(&full, LIMIT_WAL_SEGMENT_BYTES), msgs, 2);
+}
+
+/* The writer deletes at most two segments at a time. The others go oldest first too, so that a crash leaves no gap. */
+char *node_wal_discard(const node_wal_cfg_t *cfg, wal_recovered_t *recovered)
+{
+    char *error = begin_segment(recovered, cfg->dir);
+    if (error || node_wal_read(cfg, recovered, &error) != 0) {
+        return error;
+    }
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i + 1 < recovered->segment_count; i++) {
+        char *path = wal_segment_path(cfg->dir, recovered->segments[i].sequence);
+        rc = dir_delete_file(io_posix(), cfg->dir, strrchr(path, '/') + 1, &error);
+        free(path);
+    }
+    return error;
 }
 
 static char *force_new_cluster(const node_wal_cfg_t *cfg, wal_recovered_t *recovered)

@@ -40,10 +40,14 @@ char *node_wal_join(const node_wal_cfg_t *cfg, const node_join_damage_t *damage,
  * startup checks have passed. Returns NULL, or an error that the caller frees. */
 char *node_wal_make_writable(const node_wal_cfg_t *cfg, wal_recovered_t *recovered, bool is_new)
     __attribute__((warn_unused_result));
-/* For a sole voter: numbers and appends the entries, and reads the WAL again. They count as committed, so the member
- * applies them before it serves. Uses only cfg->dir. Returns NULL, or an error that the caller frees. */
-char *node_wal_append_committed(const node_wal_cfg_t *cfg, wal_recovered_t *recovered,
-                                const entries_t *entries) __attribute__((warn_unused_result));
+/* For a sole voter: numbers and appends the entries, and reads the WAL again. Uses only cfg->dir. Returns NULL, or an
+ * error that the caller frees. */
+char *node_wal_append(const node_wal_cfg_t *cfg, wal_recovered_t *recovered,
+                      const entries_t *entries) __attribute__((warn_unused_result));
+/* For a sole voter whose store has applied and flushed the whole log: deletes all entries, so that other members get a
+ * snapshot instead (Raft paper, section 7). Otherwise like node_wal_append, but leaves *recovered outdated. */
+char *node_wal_discard(const node_wal_cfg_t *cfg, wal_recovered_t *recovered)
+    __attribute__((warn_unused_result));
 /* For a member that had a usable log when it started: works out its addresses if it has --join. After
  * `quorald restore`, it first waits for the founders' confirmations, and appends the new configuration. */
 char *node_wal_resume(const node_wal_cfg_t *cfg, wal_recovered_t *recovered)

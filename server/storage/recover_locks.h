@@ -1,8 +1,11 @@
 /* recover_locks: builds the log entries with which `quorald recover` ends all locks and elections, by the rule of
  * store/etcd/import_locks.h. Pure.
  *
- * The entries are ordinary revocations and deletions, so that members of any version can replay them. Like lease
- * expiries they have no origin, which distinguishes them from client writes. */
+ * The entries are ordinary revocations and deletions. Like lease expiries they have no origin, which distinguishes them
+ * from client writes.
+ *
+ * A candidate in etcd's Go client wins when the keys ahead of it are deleted, without checking its own. All waiters
+ * would therefore win at once, if the recovery's compaction did not fail their watches. */
 #pragma once
 
 #include "messages/raft_log/entry.h"

@@ -16,10 +16,16 @@
 #include "server/storage/node_wal_shell.h"
 #include "server/storage/recover_leases.h"
 #include "server/storage/recover_locks.h"
+#include "server/storage/recover_snapshot_shell.h"
 #include "server/storage/restore_shell.h"
 #include "store/data_dir/data_dir_join.h"
 #include "store/io/dir.h"
+#include "store/mvcc/meta/live_move.h"
+#include "store/mvcc/write/mvcc_load.h"
 #include "store/wal/wal_reader.h"
+
+/* If the clock is behind the store's revision, a recovery skips this many, as etcd recommends for a restore. */
+enum { FALLBACK_REVISIONS = 1000000000 };
 
 typedef struct {
     node_join_cfg_t member;
@@ -28,7 +34,10 @@ typedef struct {
     metrics_t metrics[ACTOR_COUNT];
     node_data_t data;
     offline_applier_t offline;
+    bool is_copying;    /* the store is an unfinished copy of etcd, whose revisions it must keep */
+    char *snapshot;     /* its path; NULL if none was saved */
     uint64_t lock_keys; /* of holders and waiters, which were deleted */
+    int64_t revision;   /* the raised one; 0 if it was kept */
 } recover_command_t;
 
 static void log_about_keys(void *context, log_level_t level, const char *text,
@@ -90,8 +99,20 @@ static uint64_t entry_time_now(const applier_t *applier)
     return latest_ms != 0 && now_ms > latest_ms ? now_ms : latest_ms;
 }
 
-/* Applies the whole log, and builds the entries that end the locks and clear the checkpoints that exist afterwards. */
-static char *find_locks(recover_command_t *self, entries_t *endings, uint64_t *keys)
+static kv_t *store_of(const recover_command_t *self)
+{
+    return shared_object(self->data.store);
+}
+
+static char *store_error(const recover_command_t *self, int rc)
+{
+    if (rc == KV_LATER) {
+        return xstrdup("not enough disk space or file descriptors to flush the store");
+    }
+    return rc ? xstrdup(kv_error_or(store_of(self), DAMAGE_MALFORMED)) : NULL;
+}
+
+static char *apply_log(recover_command_t *self)
 {
     const wal_recovered_t *log = &self->data.recovered;
     const applier_t *applier = self->offline.applier;
@@ -109,39 +130,87 @@ static char *find_locks(recover_command_t *self, entries_t *endings, uint64_t *k
         entries_deinit(&span);
     }
     wal_reader_destroy(&reader);
-    kv_t *kv = shared_object(self->data.store);
-    uint64_t time_ms = entry_time_now(applier);
-    bool clears = !self->member.options->keeps_checkpoints;
-    if (!error && (recover_locks_entries(kv_latest(kv), time_ms, endings, keys) != 0 ||
-                   (clears && recover_leases_entries(kv_latest(kv), time_ms, endings) != 0))) {
-        error = xstrdup(kv_error_or(kv, DAMAGE_MALFORMED));
-    }
     return error;
 }
 
-static char *end_locks(recover_command_t *self)
+static char *save_history(recover_command_t *self)
+{
+    const options_t *options = self->member.options;
+    live_move_t move;
+    char *error = store_error(self, live_move_read(kv_latest(store_of(self)), &move));
+    self->is_copying = !error && live_move_is_copying(&move);
+    if (error || self->is_copying || options->skips_snapshot) {
+        return error;
+    }
+    const char *target = options->snapshot_dir ? options->snapshot_dir : options->data_dir;
+    return recover_snapshot_save(self->member.dir, store_of(self), target, &self->snapshot);
+}
+
+/* Also clears the leases' checkpoints. During a live move the locks are etcd's. */
+static char *end_locks(recover_command_t *self, const node_wal_cfg_t *wal)
+{
+    const kv_reader_t *store = kv_latest(store_of(self));
+    uint64_t time_ms = entry_time_now(self->offline.applier);
+    entries_t entries = {0};
+    int rc = 0;
+    if (!self->is_copying) {
+        rc = recover_locks_entries(store, time_ms, &entries, &self->lock_keys);
+    }
+    if (rc == 0 && !self->member.options->keeps_checkpoints) {
+        rc = recover_leases_entries(store, time_ms, &entries);
+    }
+    char *error = store_error(self, rc);
+    if (!error && entries.count > 0) {
+        error = node_wal_append(wal, &self->data.recovered, &entries);
+    }
+    entries_deinit(&entries);
+    return error ? error : apply_log(self);
+}
+
+/* Clients may have seen revisions that the survivor lacks. If those were used again, watchers would miss changes, and
+ * fencing tokens would fall. */
+static char *raise_revision(recover_command_t *self)
+{
+    mvcc_t *mvcc = NULL;
+    char *error = NULL;
+    if (!self->is_copying && mvcc_new(&mvcc, store_of(self), &error) == 0) {
+        int64_t old = mvcc_current(mvcc)->revision;
+        int64_t by_clock = restore_shell_clock_revision();
+        self->revision = by_clock > old ? by_clock : old + FALLBACK_REVISIONS;
+        error = store_error(self, mvcc_load_raise_revision(mvcc, self->revision));
+    }
+    mvcc_destroy(&mvcc);
+    return error;
+}
+
+/* Each step can be repeated after a crash. */
+static char *rewrite_member(recover_command_t *self)
 {
     wal_recovered_t *log = &self->data.recovered;
     const node_wal_cfg_t wal = {.dir = data_dir_wal(self->member.dir)};
-    entries_t endings = {0};
     char *error = offline_applier_init(&self->offline, self->data.store, log->identity.member_id,
                                        log->base_configuration);
-    error = error ? error : find_locks(self, &endings, &self->lock_keys);
-    if (!error && endings.count > 0) {
-        uint64_t left = 0; /* during a live move the locks are etcd's, and deletions are refused */
-        error = node_wal_append_committed(&wal, log, &endings);
-        error = error ? error : find_locks(self, &endings, &left);
-        self->lock_keys -= left;
-    }
-    entries_deinit(&endings);
+    error = error ? error : apply_log(self);
+    error = error ? error : save_history(self);
+    error = error ? error : end_locks(self, &wal);
     offline_applier_deinit(&self->offline);
-    return error;
+    error = error ? error : raise_revision(self);
+    error = error ? error : store_error(self, kv_flush(store_of(self)));
+    return error ? error : node_wal_discard(&wal, log);
 }
 
 static void print_outcome(const recover_command_t *self)
 {
     const options_t *options = self->member.options;
     printf("The member in %s is now the only member of its cluster.\n", options->data_dir);
+    if (self->revision) {
+        printf("Raised the revision to %" PRId64 " and compacted, so that watchers reload.\n",
+               self->revision);
+    }
+    if (self->snapshot) {
+        printf("Saved the history to %s. Delete it when you have nothing to undo.\n",
+               self->snapshot);
+    }
     if (self->lock_keys) {
         printf("Ended its locks and elections, which may have changed hands "
                "(holders and waiters: %" PRIu64 ").\n",
@@ -156,7 +225,7 @@ int recover_shell_run(options_t *options)
     recover_command_t *self = xcalloc(1, sizeof *self);
     self->member.options = options;
     char *error = open_member(self);
-    error = error ? error : end_locks(self);
+    error = error ? error : rewrite_member(self);
     bool is_done = !error && data_dir_delete_note(self->member.dir, NOTE_RECOVERING, &error) == 0;
     node_data_deinit(&self->data);
     tls_relay_destroy(&self->member.relay);
@@ -171,6 +240,7 @@ int recover_shell_run(options_t *options)
         fprintf(stderr, "Error: %s\n", error);
     }
     free(error);
+    free(self->snapshot);
     free(self);
     return is_done ? 0 : 1;
 }

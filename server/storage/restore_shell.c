@@ -43,6 +43,21 @@ typedef struct {
     buf_t credentials; /* the report on them */
 } restore_command_t;
 
+int64_t restore_shell_clock_revision(void)
+{
+    int64_t revision = ((int64_t)clock_unix_us() - REVISION_EPOCH_US) / US_PER_REVISION;
+    return revision > 1 ? revision : 1;
+}
+
+char *restore_shell_dated_name(const char *prefix)
+{
+    char date[sizeof "20260101T000000Z"] = "";
+    time_t now = time(NULL);
+    struct tm utc;
+    (void)strftime(date, sizeof date, "%Y%m%dT%H%M%SZ", gmtime_r(&now, &utc));
+    return xasprintf("%s-%s", prefix, date);
+}
+
 /* ---- checks that come before any change ---- */
 
 char *restore_shell_check_alone(const options_t *options)
@@ -96,10 +111,7 @@ static char *read_backup(restore_command_t *self)
     if (options->restore_at) {
         write_be(self->identity, at.time_ms | (uint64_t)at.revision, sizeof(uint64_t));
     }
-    int64_t revision = ((int64_t)clock_unix_us() - REVISION_EPOCH_US) / US_PER_REVISION;
-    if (!self->options->keeps_revision) {
-        self->import.clock_revision = revision > 1 ? revision : 1;
-    }
+    self->import.clock_revision = options->keeps_revision ? 0 : restore_shell_clock_revision();
     return file_check(&self->backup.chain.bolt);
 }
 
@@ -137,13 +149,11 @@ char *restore_shell_become_owner(const char *data_dir)
 
 char *restore_shell_reset(const data_dir_t *dir, data_dir_reset_cfg_t cfg, char **aside_p)
 {
-    char name[sizeof DATA_DIR_ASIDE_PREFIX "-20260101T000000Z"] = DATA_DIR_ASIDE_PREFIX;
-    time_t now = time(NULL);
-    struct tm utc;
-    (void)strftime(name, sizeof name, DATA_DIR_ASIDE_PREFIX "-%Y%m%dT%H%M%SZ",
-                   gmtime_r(&now, &utc));
+    char *name = restore_shell_dated_name(DATA_DIR_ASIDE_PREFIX);
     cfg.name = name;
-    return data_dir_reset(dir, &cfg, aside_p);
+    char *error = data_dir_reset(dir, &cfg, aside_p);
+    free(name);
+    return error;
 }
 
 char *restore_shell_lock(const options_t *options, data_dir_t **dir_p)

@@ -18,3 +18,7 @@ char *restore_shell_lock(const options_t *options, data_dir_t **dir_p)
 /* Calls data_dir_reset with the name before-TIME. */
 char *restore_shell_reset(const data_dir_t *dir, data_dir_reset_cfg_t cfg, char **aside_p)
     __attribute__((warn_unused_result));
+/* Returns the revision at which a restored or recovered cluster starts, which depends only on the time. */
+int64_t restore_shell_clock_revision(void);
+/* Returns PREFIX-TIME, which the caller frees. */
+char *restore_shell_dated_name(const char *prefix);

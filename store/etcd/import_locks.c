@@ -20,15 +20,11 @@ static bool ends_with(slice_t key, slice_t suffix)
            slice_equal(slice(key.data + key.len - suffix.len, suffix.len), suffix);
 }
 
-bool import_locks_is_marker(slice_t key)
-{
-    return ends_with(key, slice_str(CRON_MARKER));
-}
-
 static int visit_key(void *context, slice_t key)
 {
     lock_scan_t *self = context;
-    size_t len = import_locks_is_marker(key) ? key.len - (sizeof CRON_MARKER - 1) : key.len;
+    const slice_t marker = slice_str(CRON_MARKER);
+    size_t len = ends_with(key, marker) ? key.len - marker.len : key.len;
     if (!ends_with(slice(key.data, len), self->suffix)) {
         self->has_data = true;
         return 0;

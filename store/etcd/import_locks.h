@@ -13,8 +13,6 @@ typedef struct {
     void *context;
 } lock_visitor_t;
 
-/* Returns whether a visited key is the marker of `quoralctl lock --cron`, which blocks a lock but waits for none. */
-bool import_locks_is_marker(slice_t key);
 /* Visits the keys and leases that must be removed to end all locks. Returns 0 or < 0. */
 int import_locks_visit(const kv_reader_t *reader, const lock_visitor_t *visitor)
     __attribute__((warn_unused_result));

@@ -135,6 +135,13 @@ int mvcc_load_end(mvcc_t *self, int64_t revision, int64_t compacted)
 
 /* ---- a store that is in use ---- */
 
+int mvcc_load_raise_revision(mvcc_t *self, int64_t revision)
+{
+    assert(!self->in_entry && !self->head.is_partial && revision > self->head.revision);
+    self->head.revision = self->head.compacted = revision;
+    return mvcc_commit(self);
+}
+
 int mvcc_load_live_change(mvcc_t *self, const mvcc_load_change_t *change)
 {
     assert(self->in_entry && self->next_sub == 0 && change->main >= self->head.revision);

@@ -46,6 +46,12 @@ void mvcc_load_drop_lease(mvcc_t *self, int64_t id);
 int mvcc_load_end(mvcc_t *self, int64_t revision, int64_t compacted)
     __attribute__((warn_unused_result));
 
+/* ---- for `quorald recover` ---- */
+
+/* Raises the revision of a store that is in use, and compacts it there. No entry records this, so no other member may
+ * ever replay the log up to this point. */
+int mvcc_load_raise_revision(mvcc_t *self, int64_t revision) __attribute__((warn_unused_result));
+
 /* ---- for the live move, which adds a history to a store that is in use, in ordinary entries ---- */
 
 /* Adds a change after all earlier ones. Its revision becomes the store's, and may be continued by a later entry. The

@@ -1,8 +1,10 @@
-"""`quorald recover` on one survivor ends a quorum loss, and with it all locks."""
+"""`quorald recover` on one survivor ends a quorum loss and all locks, and uses no revision again."""
 
 import itertools
 import json
+import os
 import pathlib
+import re
 import shutil
 import subprocess
 
@@ -10,8 +12,8 @@ import grpc
 import pytest
 
 from backup.test_quorald_restore import run
-from harness import membership, released, support
-from harness.client import Ctl, rpc
+from harness import disks, membership, released, stores, support
+from harness.client import Client, Ctl, rpc
 from harness.cluster import BRISK
 from harness.program import Program
 from harness.secret_cluster import read_credentials
@@ -48,6 +50,10 @@ def log_of(member):
     return [path.read_bytes() for path in sorted(pathlib.Path(member.data_dir).glob("member/wal/*.wal"))]
 
 
+def snapshots_in(directory):
+    return sorted(str(path) for path in pathlib.Path(directory).glob("history*"))
+
+
 def test_recovery_ends_locks_once_and_only_while_all_members_are_stopped(new_cluster):
     cluster = new_cluster(secret=True, join=True, timing=BRISK)
     survivor = take_locks(cluster)
@@ -60,9 +66,8 @@ def test_recovery_ends_locks_once_and_only_while_all_members_are_stopped(new_clu
 
     membership.kill(cluster, *others)
     assert "holders and waiters: 2)" in run(survivor, "recover")
-    before = log_of(survivor)
     assert "holders" not in run(survivor, "recover")
-    assert log_of(survivor) == before
+    assert len(snapshots_in(survivor.data_dir)) == 1
     survivor.start()
     assert "is running at" in run(others[0], "recover", code=1)
     for member in others:
@@ -72,6 +77,66 @@ def test_recovery_ends_locks_once_and_only_while_all_members_are_stopped(new_clu
     cluster.wait_for_voters("m0", "m1", "m2")
     for member in cluster.members:
         check_only_locks_have_ended(cluster, member)
+    revisions = {cluster.status(member).header.revision for member in cluster.members}
+    assert len(revisions) == 1 and min(revisions) > 1 << 32
+
+    membership.kill(cluster, *cluster.members)
+    run(others[0], "recover")  # its store has come from a snapshot
+    check_only_locks_have_ended(cluster, others[0].start())
+    assert cluster.status(others[0]).header.revision > min(revisions)
+
+
+def test_no_revision_is_used_again_and_the_snapshot_undoes_a_mistake(member, ctl, directory):
+    def put(value):
+        return json.loads(ctl("put", "/app/key", value, "-w", "json"))["header"]["revision"]
+
+    good = put("good")
+    put("mistake")
+    member.terminate()
+    copy = shutil.copytree(member.data_dir, directory + "/copy")
+    member.start()
+    for _ in range(2):  # the second survivor lacks the first recovery too
+        seen = put("lost")
+        member.kill()
+        shutil.rmtree(member.data_dir)
+        shutil.copytree(copy, member.data_dir)
+        snapshot = re.search(r"Saved the history to (\S+)\. ", run(member, "recover"))[1]
+        member.start()
+        assert put("new") > seen + 1
+        assert "compacted" in ctl.run("watch", "/app/key", "--rev=%d" % (seen + 1)).stderr
+    assert snapshots_in(member.data_dir) == [snapshot] and os.stat(snapshot).st_mode & 0o077 == 0
+    assert ctl("log", "--prefix", "/app/", "--from", snapshot).count("PUT") == 2
+    ctl("restore", "--prefix=/app/", "--from=" + snapshot, "--rev=%d" % good)
+    assert ctl("get", "/app/key", "--print-value-only") == "good\n"
+
+
+def test_a_revision_beyond_the_clock_is_raised_too(build, member, ctl, directory):
+    ctl("snapshot", "save", directory + "/backup.db")
+    member.kill()
+    shutil.rmtree(member.data_dir)
+    stores.run(build.utl, "snapshot", "restore", directory + "/backup.db", "--data-dir=" + member.data_dir,
+               "--bump-revision=%d" % 10**16, "--mark-compacted")
+    assert "Raised the revision to %d " % (10**16 + 1 + 10**9) in run(member, "recover")
+
+
+@pytest.mark.isolated
+@pytest.mark.parametrize("way", ["elsewhere", pytest.param("none", marks=pytest.mark.hunt)])
+def test_the_history_stays_until_it_is_saved_or_given_up(build, directory, way):
+    mount_point = disks.tmpfs(directory, 400 * disks.MIB)
+    member = disks.server_on(mount_point, directory, build.server, []).start()
+    for _ in range(3):
+        Client(member).put("key", os.urandom(disks.MIB))
+    member.kill()
+    disks.add_ballast(mount_point, 101 * disks.MIB)  # a quarter of the disk is its reserve
+    assert re.search(r"needs \d MiB more disk space.*--snapshot-dir", run(member, "recover", code=1))
+    assert "`quorald recover` was interrupted" in run(member, code=1)
+    assert "cannot write" in run(member, "recover", "--snapshot-dir", directory + "/missing", code=1)
+    run(member, "recover", "--snapshot-dir=" + directory if way == "elsewhere" else "--no-snapshot")
+    assert not snapshots_in(member.data_dir)
+    ctl = Ctl(build.ctl, member.start())
+    assert [ctl("log", "key", "--from", path).count("PUT") for path in snapshots_in(directory)] == (
+        [3] if way == "elsewhere" else [])
+    assert len(Client(member).range("key").kvs[0].value) == disks.MIB
 
 
 @pytest.mark.hunt
@@ -105,25 +170,24 @@ def test_renewed_credentials_keep_the_members_that_have_yet_to_rejoin(new_cluste
         assert after[name] == before[name] and len(after[name]) == 3
 
 
-@pytest.mark.parametrize("waiting", [pytest.param(0, marks=pytest.mark.hunt), 2])
-def test_waiting_candidates_of_etcds_client_do_not_all_win(member, client, ctl, waiting):
+def test_waiting_candidates_of_etcds_client_do_not_all_win(member, ctl):
     elect = [*Ctl(support.reference()[2], member).command, "elect", "election"]
     Program(*elect, "leader").expect("leader")
-    waiters = [Program("sh", "-c", 'exec "$@" 2>&1', "elect", *elect, "waiter") for _ in range(waiting)]
-    support.wait_until("the candidates wait", lambda: waiting == json.loads(
+    waiters = [Program("sh", "-c", 'exec "$@" 2>&1', "elect", *elect, "waiter") for _ in range(2)]
+    support.wait_until("the candidates wait", lambda: len(waiters) == json.loads(
         ctl("endpoint", "overview", "-wjson"))["members"][0].get("watchers", 0))
     member.kill()
     run(member, "recover")
     member.start()
     for waiter in waiters:
         assert waiter.expect("^waiter$|compacted").group() == "compacted"
-    if not waiters:
-        assert client.range("election/", prefix=True, revision=2).count == 1
 
 
 def test_recovery_refuses_a_conflict_a_leftover_flag_and_a_missing_directory(member):
     member.terminate()
     assert "remove --force-new-cluster" in run(member, "recover", "--force-new-cluster", code=1)
+    for flags in ["--snapshot-dir"], ["--snapshot-dir=.", "--no-snapshot"]:
+        assert "--snapshot-dir requires a directory" in run(member, "recover", *flags, code=1)
     pathlib.Path(member.data_dir, "member/CONFLICT").write_text("rival", encoding="ascii")
     assert "clear-conflict" in run(member, "recover", code=1)
     shutil.rmtree(member.data_dir)
@@ -164,7 +228,7 @@ def before_recover():
 
 
 @pytest.mark.hunt
-def test_an_older_version_replays_the_recovery(before_recover, new_cluster):
+def test_an_older_version_continues_after_the_recovery(before_recover, new_cluster):
     hold = "--max-feature-level=%d" % before_recover.level
     cluster = new_cluster(hold, secret=True, join=True, timing=BRISK)
     survivor = take_locks(cluster)
@@ -180,7 +244,7 @@ def test_an_older_version_replays_the_recovery(before_recover, new_cluster):
 @pytest.mark.hunt
 @pytest.mark.long
 @pytest.mark.parametrize("call", ["fsync", "fdatasync"])
-def test_a_recovery_that_is_killed_at_any_sync_can_be_repeated(new_cluster, directory, call):
+def test_a_recovery_that_is_killed_at_any_sync_can_be_repeated(build, new_cluster, directory, call):
     support.need_programs("strace")
     cluster = new_cluster(timing=BRISK)
     survivor = take_locks(cluster)
@@ -195,6 +259,8 @@ def test_a_recovery_that_is_killed_at_any_sync_can_be_repeated(new_cluster, dire
         if pathlib.Path(survivor.data_dir, "member/RECOVERING").exists():
             assert "`quorald recover` was interrupted" in run(survivor, code=1)
         run(survivor, "recover")
+        snapshot, = snapshots_in(survivor.data_dir)
+        assert Ctl(build.ctl, survivor)("log", "--prefix", "", "--from", snapshot).count("PUT") == len(KEYS)
         check_only_locks_have_ended(cluster, survivor.start())
         cluster.wipe(survivor)
         shutil.copytree(original, survivor.data_dir)
