@@ -82,7 +82,7 @@
     X(STRICT_RECONFIG, "strict-reconfig-check", BOOL, "true", ON, CLUSTERING, true, "", "Reject reconfiguration requests that would cause quorum loss.") \
     X(PRE_VOTE, "pre-vote", BOOL, "true", ON, CLUSTERING, true, "", "Check that an election can be won before increasing the term (Raft pre-vote).") \
     X(COMPACTION_RETENTION, "auto-compaction-retention", STRING, "0", RULE, CLUSTERING, true, "", "History that automatic compaction keeps, as a duration or a number (0 to disable). The leader's setting applies.") \
-    X(COMPACT_WHEN_FULL, "compact-when-full", BOOL, "false", ON, CLUSTERING, true, "", "Compact the oldest history when the store is 90% full, whatever its age. On by default in the image and the systemd service, unless a retention is set.") \
+    X(COMPACT_WHEN_FULL, "compact-when-full", BOOL, "false", ON, CLUSTERING, true, "", "Compact the oldest history when the store is 90% full, whatever its age. With a retention, a minority's disks do not count. On by default in the image and the systemd service, unless a retention is set.") \
     X(COMPACTION_MODE, "auto-compaction-mode", STRING, "periodic", RULE, CLUSTERING, true, "", "Unit of --auto-compaction-retention: periodic (hours) or revision. Do not combine revision with a duration.") \
     X(V2_DEPRECATION, "v2-deprecation", CHOICE, "write-only", RULE, CLUSTERING, true, "write-only,write-only-skip-check,write-only-drop-data,gone", "Deprecated; the value is ignored.") \
     \
@@ -162,7 +162,7 @@
     X(MAX_LEARNERS, "max-learners", INT, "1", ON, FEATURES, true, "", "Maximum number of learners in the cluster.") \
     X(DOWNGRADE_CHECK, "downgrade-check-time", DURATION, "5s", INERT, FEATURES, true, "the Downgrade API is not supported", "Interval between downgrade status checks.") \
     \
-    X(FORCE_NEW, "force-new-cluster", BOOL, "false", ON, UNSAFE, true, "", "Remove all other members and run as a one-member cluster with the existing data. After quorum loss, prefer 'quorald recover', which also ends locks.") \
+    X(FORCE_NEW, "force-new-cluster", BOOL, "false", ON, UNSAFE, true, "", "Remove all other members and run as a one-member cluster with the existing data. After quorum loss, prefer 'quorald recover', which also ends locks and raises the revision.") \
     X(NO_FSYNC, "unsafe-no-fsync", BOOL, "false", ON, UNSAFE, true, "", "Disable fsync. A power failure can lose acknowledged writes.") \
     \
     X(CONFIG_FILE, "config-file", STRING, "", ON, PROGRAM, false, "", "Path to the configuration file; other flags and the environment are then ignored.") \

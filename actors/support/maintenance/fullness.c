@@ -4,7 +4,7 @@
  * compacts the oldest history, but only if that frees a useful amount. Each compaction thus needs new history, and a
  * store full of live data is left alone. Followers do this too, because their disks fill at different times. Read
  * replicas do not: their settings must not cost the cluster its history. Nor does a paused member, which would not
- * apply the compaction.
+ * apply the compaction. With a retention, a disk is no reason to compact while the others suffice (other_disks.c).
  *
  * A fast writer can use up the rest of the quota before a compaction has freed anything. With that flag, the gateways
  * therefore accept writes beyond the quota (capacity.h), and the NOSPACE alarm waits while compaction can help. */
@@ -35,6 +35,7 @@ enum {
     FAST_CHECK_US = 100000,  /* while the size changes by more than a percent between checks */
     APPLY_MAX_US = 10000000, /* then it is proposed again, which is harmless */
     STALLED_US = 30000000,   /* then the alarm no longer waits for a compaction */
+    REPORTS_US = 2000000,    /* by then, the other voters have said how full their disks are */
     MARKS = 256              /* for a history as large as the limit */
 };
 
@@ -79,6 +80,10 @@ static const char *advice_of(const maintenance_t *self)
         return "Compact etcd, or give the members more disk space or a larger "
                "--quota-backend-bytes.";
     }
+    if (self->fullness.retaining_us) {
+        return "Free some space on that disk or enlarge it, or this member will pause. The history "
+               "is kept, because a majority of the voters has space.";
+    }
     if (self->fullness.warning == FULLNESS_LIVE_DATA) {
         return is_disk ? "Free some disk space, or delete unneeded keys and compact. `quoralctl "
                          "top` shows the largest prefixes."
@@ -97,9 +102,8 @@ static const char *advice_of(const maintenance_t *self)
 }
 
 /* Returns the revision whose compaction reaches the target, or 0 if there is no history to compact. */
-static int64_t target_revision(const fullness_t *self)
+static int64_t target_revision(const fullness_t *self, const fullness_sample_t *last)
 {
-    const fullness_sample_t *last = &self->last;
     uint64_t target = share(last, TARGET_PERCENT);
     uint64_t least = share(last, KEPT_PERCENT);
     return mvcc_garbage_revision(
@@ -109,10 +113,10 @@ static int64_t target_revision(const fullness_t *self)
 char *fullness_remedy(const maintenance_t *self)
 {
     const fullness_t *fullness = &self->fullness;
-    if (fullness->warning != FULLNESS_HISTORY || fullness->is_copying) {
+    if (fullness->warning != FULLNESS_HISTORY || fullness->is_copying || fullness->retaining_us) {
         return xstrdup(advice_of(self));
     }
-    int64_t revision = target_revision(fullness);
+    int64_t revision = target_revision(fullness, &fullness->last);
     return xasprintf("Run `quoralctl compaction %" PRId64 "` to discard the oldest history. %s",
                      revision ? revision : fullness->last.revision, advice_of(self));
 }
@@ -126,8 +130,8 @@ static void describe(const fullness_t *self, buf_t *out)
     buf_printf(out, "%s is filling the store: %" PRIu64 "%% of %s is in use",
                self->warning == FULLNESS_HISTORY ? "history" : "live data", used,
                last->is_disk ? "its disk space" : "the quota");
-    buf_printf(out, " (live data %" PRIu64 "%%, history %" PRIu64 "%%), and writes stop at 100%%",
-               used - history, history);
+    buf_printf(out, " (live data %" PRIu64 "%%, history %" PRIu64 "%%), and %s at 100%%",
+               used - history, history, self->retaining_us ? "it pauses" : "writes stop");
 }
 
 void fullness_put_problem(const maintenance_t *self, buf_t *out)
@@ -142,7 +146,7 @@ void fullness_put_problem(const maintenance_t *self, buf_t *out)
     }
 }
 
-static fullness_warning_t wanted_warning(const maintenance_t *self)
+static fullness_warning_t wanted_warning(const maintenance_t *self, uint64_t now_us)
 {
     const fullness_t *fullness = &self->fullness;
     /* A frozen store has seen no deletion or compaction, so its figures would lead to the wrong advice. */
@@ -153,14 +157,15 @@ static fullness_warning_t wanted_warning(const maintenance_t *self)
     if (live_bytes(&fullness->last) >= share(&fullness->last, TARGET_PERCENT)) {
         return FULLNESS_LIVE_DATA;
     }
-    return fullness_expects_relief(self) ? FULLNESS_FINE : FULLNESS_HISTORY;
+    bool is_retained = fullness->retaining_us && now_us - fullness->retaining_us >= REPORTS_US;
+    return fullness_expects_relief(self) && !is_retained ? FULLNESS_FINE : FULLNESS_HISTORY;
 }
 
 /* Each cause is logged at most once an hour. */
 static void warn(maintenance_t *self, uint64_t now_us, outbox_t *out)
 {
     fullness_t *fullness = &self->fullness;
-    fullness->warning = wanted_warning(self);
+    fullness->warning = wanted_warning(self, now_us);
     metrics_set(self->metrics, METRIC_COMPACTION_SUFFICES,
                 fullness_expects_relief(self) && !fullness->warning);
     if (!fullness->warning || now_us < fullness->quiet_until_us[fullness->warning]) {
@@ -182,13 +187,30 @@ static void warn(maintenance_t *self, uint64_t now_us, outbox_t *out)
 /* ---- compaction ---- */
 
 /* Returns the revision to compact to, or 0 if a compaction is unnecessary or would not help. */
-static int64_t wanted_revision(const fullness_t *self)
+static int64_t wanted_revision(const fullness_t *self, const fullness_sample_t *last)
 {
-    const fullness_sample_t *last = &self->last;
     if (!has_reached(last, COMPACT_PERCENT) || last->history_bytes < share(last, USEFUL_PERCENT)) {
         return 0;
     }
-    return target_revision(self);
+    return target_revision(self, last);
+}
+
+/* Decides whether the retention prevails over this member's disk. It begins to ask the others well before a compaction
+ * is due, so that disks which fill together lose no time. Returns 0 or < 0. */
+static int weigh_retention(maintenance_t *self, const maintenance_view_t *view, uint64_t now_us,
+                           outbox_t *out)
+{
+    fullness_t *fullness = &self->fullness;
+    bool retains = false;
+    int rc = 0;
+    if (may_compact(self) && (self->cfg.history_ms || self->cfg.history_revisions) &&
+        fullness->last.is_disk && has_reached(&fullness->last, TARGET_PERCENT)) {
+        rc = other_disks_suffice(self, view->reader, TARGET_PERCENT, now_us, out, &retains);
+    }
+    if (!retains || !fullness->retaining_us) {
+        fullness->retaining_us = retains ? now_us : 0;
+    }
+    return rc;
 }
 
 static void propose(maintenance_t *self, int64_t revision, uint64_t now_us, outbox_t *out)
@@ -216,21 +238,24 @@ static int evaluate(maintenance_t *self, const maintenance_view_t *view, uint64_
     fullness_t *fullness = &self->fullness;
     bool has_progressed = fullness->next.compacted != fullness->last.compacted;
     fullness->last = fullness->next;
-    int64_t revision = may_compact(self) ? wanted_revision(fullness) : 0;
+    int rc = weigh_retention(self, view, now_us, out);
+    fullness_sample_t binding = fullness->last;
+    binding.limit_bytes = fullness->retaining_us ? binding.quota_bytes : binding.limit_bytes;
+    int64_t revision = rc == 0 && may_compact(self) ? wanted_revision(fullness, &binding) : 0;
     if (!revision || has_progressed || !fullness->stalls_at_us) {
         fullness->stalls_at_us = revision ? now_us + STALLED_US : 0;
         fullness->request_id = 0;
     }
     fullness->is_beyond_relief =
-        revision ? now_us >= fullness->stalls_at_us : has_reached(&fullness->last, 100);
+        revision ? now_us >= fullness->stalls_at_us : has_reached(&binding, 100);
     warn(self, now_us, out);
     bool is_in_flight = fullness->request_id && now_us - fullness->proposed_us < APPLY_MAX_US;
     if (!revision || is_in_flight) {
-        return 0;
+        return rc;
     }
     alarm_types_t alarms = 0;
     bool is_replica = false;
-    int rc = mvcc_alarm_types(view->reader, &alarms);
+    rc = mvcc_alarm_types(view->reader, &alarms);
     rc = rc ? rc : maintenance_read_role(self, view->reader, &is_replica);
     if (rc == 0 && !is_replica && self->overview.behind.cause != BEHIND_FULL &&
         !(alarms & alarm_bit(ALARM_CORRUPT))) {
@@ -246,20 +271,27 @@ static int evaluate(maintenance_t *self, const maintenance_view_t *view, uint64_
  *
  * A disk cannot be overdrawn like the quota, so compaction keeps a margin instead: the write-ahead log grows in steps,
  * and deleted data is reclaimed by copying what remains of its files. */
-static fullness_sample_t sample_of(const capacity_cfg_t *cfg, const store_capacity_t *space,
-                                   const mvcc_head_t *head)
+uint64_t fullness_disk_limit(const capacity_cfg_t *cfg, const store_capacity_t *space)
 {
-    uint64_t quota = space->quota_bytes < 0 ? UINT64_MAX : (uint64_t)space->quota_bytes;
     uint64_t disk = space->disk.left > UINT64_MAX - space->total_bytes
                         ? UINT64_MAX
                         : space->total_bytes + space->disk.left;
     uint64_t margin = cfg->compacts_when_full ? space->disk.reserve : 0;
-    disk = disk > space->disk.reserve + margin ? disk - margin : space->disk.reserve;
+    return disk > space->disk.reserve + margin ? disk - margin : space->disk.reserve;
+}
+
+static fullness_sample_t sample_of(const capacity_cfg_t *cfg, const store_capacity_t *space,
+                                   const mvcc_head_t *head)
+{
+    uint64_t quota = space->quota_bytes < 0 ? UINT64_MAX : (uint64_t)space->quota_bytes;
+    uint64_t disk = fullness_disk_limit(cfg, space);
     return (fullness_sample_t){.revision = head->revision,
                                .compacted = head->compacted,
                                .used_bytes = space->used_bytes,
                                .limit_bytes = earlier(quota, disk),
-                               .is_disk = disk < quota};
+                               .quota_bytes = quota,
+                               .is_disk = disk < quota,
+                               .is_disk_full = !disk_capacity_is_ample(space->disk)};
 }
 
 /* Until a compaction has deleted its rows, they would count as live data, so the sample waits. Returns 0 or < 0. */
@@ -331,6 +363,9 @@ static void step(maintenance_t *self, const msg_t *msg, uint64_t now_us, outbox_
     fullness_t *fullness = &self->fullness;
     if (msg && fullness->request_id && maintenance_has_failed(msg, fullness->request_id)) {
         fullness->request_id = 0; /* the next check proposes it again */
+    }
+    if (!msg) {
+        other_disks_step(self, now_us);
     }
     if (msg || (!fullness->is_scanning && now_us < fullness->due_us)) {
         return;

@@ -53,7 +53,9 @@ typedef struct {
     int64_t revision, compacted;
     uint64_t used_bytes, history_bytes;
     uint64_t limit_bytes; /* UINT64_MAX = unlimited */
+    uint64_t quota_bytes; /* likewise */
     bool is_disk;         /* the limit is the disk, not the quota */
+    bool is_disk_full;    /* only its reserve is left */
 } fullness_sample_t;
 
 typedef struct {
@@ -67,6 +69,9 @@ typedef struct {
     uint64_t stalls_at_us; /* when the needed compaction is overdue; 0 = none is needed */
     bool is_beyond_relief; /* it is overdue, or live data has reached the limit */
     bool is_copying;       /* the store is an unfinished copy of etcd */
+    uint64_t needed_us; /* since when the cluster has needed this member's disk; 0 = it does not */
+    uint64_t
+        retaining_us; /* since when the retention has prevailed over that disk; 0 = it does not */
 } fullness_t;
 
 /* future_time.c: writes that are dated in the future. */
@@ -174,6 +179,8 @@ extern const policy_t fullness_policy;
 void fullness_deinit(maintenance_t *self);
 /* Returns whether a compaction should soon free space, so that reaching the quota needs no alarm. */
 bool fullness_expects_relief(const maintenance_t *self);
+/* Returns the size that the store can reach on its disk, or UINT64_MAX. */
+uint64_t fullness_disk_limit(const capacity_cfg_t *cfg, const store_capacity_t *space);
 /* Returns the remedy for the current warning, which the caller frees. */
 char *fullness_remedy(const maintenance_t *self);
 /* These two append their policy's problem, if any, to this member's quoral.MemberOverview. */
@@ -204,6 +211,16 @@ void maintenance_overview_step(maintenance_t *self, uint64_t now_us, outbox_t *o
 uint64_t maintenance_overview_deadline(const maintenance_t *self);
 /* Requests another member's status, which then arrives in the cache. */
 void maintenance_ask_status(uint64_t member, outbox_t *out);
+/* Returns the last status that has arrived from the member, or NULL. */
+const overview_report_t *maintenance_status_of(const maintenance_t *self, uint64_t member);
+
+/* ---- other_disks.c ---- */
+/* Called at the end of a burst. Notes whether the cluster needs this member's disk. */
+void other_disks_step(maintenance_t *self, uint64_t now_us);
+/* Sets *suffice to whether the cluster can do without this member's disk, because a majority of the voters has filled
+ * less than `percent` of its own. Asks the voters for the next call. Returns 0 or < 0. */
+int other_disks_suffice(const maintenance_t *self, const kv_reader_t *reader, uint64_t percent,
+                        uint64_t now_us, outbox_t *out, bool *suffice);
 
 /* ---- overview_join.c ---- */
 /* Reads the applied configuration, or NULL if the store has none. Returns 0, or < 0 if the store cannot be read. The

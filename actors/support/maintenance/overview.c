@@ -65,6 +65,17 @@ void maintenance_ask_status(uint64_t member, outbox_t *out)
     send_to_peer(member, PEER_OVERVIEW_ASK, (peer_overview_t){0}, out);
 }
 
+const overview_report_t *maintenance_status_of(const maintenance_t *self, uint64_t member)
+{
+    for (size_t i = 0; i < self->overview.peer_count; i++) {
+        const overview_peer_t *peer = &self->overview.peers[i];
+        if (peer->member == member && peer->status.answered_us) {
+            return &peer->status;
+        }
+    }
+    return NULL;
+}
+
 static void store_report(overview_report_t *report, bytes_t *text, uint64_t now_us)
 {
     bytes_unref(&report->text);

@@ -22,15 +22,10 @@ int maintenance_read_members(const kv_reader_t *reader, Quoral__Configuration **
 /* A member that has not answered, or whose version does not report its list, has the benefit of the doubt. */
 static bool has_other_list(const maintenance_t *self, uint64_t member)
 {
-    for (size_t i = 0; i < self->overview.peer_count; i++) {
-        const overview_peer_t *peer = &self->overview.peers[i];
-        if (peer->member == member) {
-            uint64_t hash =
-                wire_get_u64(bytes_slice(peer->status.text), PB_NATIVE_MEMBER_OVERVIEW_JOIN_HASH);
-            return hash != 0 && hash != self->cfg.join.hash;
-        }
-    }
-    return false;
+    const overview_report_t *status = maintenance_status_of(self, member);
+    uint64_t hash =
+        status ? wire_get_u64(bytes_slice(status->text), PB_NATIVE_MEMBER_OVERVIEW_JOIN_HASH) : 0;
+    return hash != 0 && hash != self->cfg.join.hash;
 }
 
 /* A member that is still copying the data has a configuration from before its time. One in conflict may have that of

@@ -324,6 +324,8 @@ static int put_store(const maintenance_t *self, buf_t *out)
         buf_field_u64(out, PB_NATIVE_MEMBER_OVERVIEW_IN_USE_BYTES, usage.used_bytes);
         buf_field_u64(out, PB_NATIVE_MEMBER_OVERVIEW_QUOTA_BYTES,
                       usage.quota_bytes > 0 ? (uint64_t)usage.quota_bytes : 0);
+        buf_field_u64(out, PB_NATIVE_MEMBER_OVERVIEW_DISK_LIMIT_BYTES,
+                      fullness_disk_limit(&self->cfg.quota, &usage));
         if (usage.disk.left == 0 && sum(self, METRIC_IS_REPLICA)) { /* a replica raises no alarm */
             put_problem(out, slice_str("its disk is nearly full"),
                         "Free some disk space, or this replica will exit when the disk is full.");

@@ -12,6 +12,7 @@
 #include "messages/version.h"
 #include "store/mvcc/meta/mvcc_alarm.h"
 #include "tests/support/core_test.h"
+#include "tests/support/managed_sample.h"
 #include "tests/support/migration_steps.h"
 #include "tests/support/test.h"
 
@@ -28,6 +29,8 @@ typedef struct {
     uint64_t index;
     bool is_lost; /* compactions are dropped silently */
     size_t compactions, alarms;
+    uint64_t others_percent[2]; /* of their disks, as members 2 and 3 report it; 0 = no answer */
+    bool are_others_old;        /* they report no disk limit */
 } rig_t;
 
 static void close_store(void *object)
@@ -97,11 +100,29 @@ static void compact(rig_t *rig, int64_t revision)
     end_entry(rig);
 }
 
+static void send_status(rig_t *rig, uint64_t member)
+{
+    if (!rig->others_percent[member - 2]) {
+        return;
+    }
+    buf_t text = {0};
+    buf_field_u64(&text, PB_NATIVE_MEMBER_OVERVIEW_IN_USE_BYTES, rig->others_percent[member - 2]);
+    buf_field_u64(&text, PB_NATIVE_MEMBER_OVERVIEW_DISK_LIMIT_BYTES, rig->are_others_old ? 0 : 100);
+    msg_t *msg = msg_new(MSG_PEER);
+    msg->u.peer = (msg_peer_t){.member = member, .content = peer_msg_new(PEER_OVERVIEW, 0)};
+    msg->u.peer.content->u.overview.text = buf_take_bytes(&text);
+    core_test_send(&rig->test, ACTOR_PEER, &msg);
+}
+
 /* Applies compactions, and only counts alarms. */
 static void answer(rig_t *rig)
 {
     actor_id_t to;
     for (msg_t *msg; (msg = core_test_take(&rig->test, &to)) != NULL; msg_free(&msg)) {
+        if (msg->kind == MSG_PEER) {
+            send_status(rig, msg->u.peer.member);
+            continue;
+        }
         assert_int_equal(msg->kind, MSG_PROPOSE);
         slice_t payload = bytes_slice(msg->u.propose.items[0].payload);
         wire_field_t operation;
@@ -415,5 +436,83 @@ TEST(a_disk_below_the_quota_is_the_limit_unless_the_store_is_tiny)
     pass(rig, 100);
     assert_int_equal(rig->compactions, 1);
     assert_in_range(used_percent(rig), 26, 29); /* of the disk less the margin */
+    rig_destroy(&rig);
+}
+
+/* ---- one small disk ---- */
+
+static void set_needed(rig_t *rig, bool is_needed)
+{
+    msg_t *msg = msg_new(MSG_BEHIND);
+    msg->u.behind = (behind_t){.others_have_space = !is_needed};
+    core_test_send(&rig->test, ACTOR_REPLICATOR, &msg);
+}
+
+/* A follower of three voters, whose disk is 92% full of history. */
+static rig_t *small_disk_new(int64_t retention, uint64_t second_percent, uint64_t third_percent)
+{
+    rig_t *rig = rig_new(true, ROLE_FOLLOWER);
+    ((maintenance_t *)rig->test.core)->cfg.history_revisions = retention;
+    rig->others_percent[0] = second_percent;
+    rig->others_percent[1] = third_percent;
+    rig->reserve_bytes = QUOTA_BYTES / 10;
+    rig->disk_bytes = QUOTA_BYTES / 2 + rig->reserve_bytes;
+    bytes_t *members = managed_sample_configuration("1f 2f 3f 4r /3");
+    begin_entry(rig);
+    assert_int_equal(mvcc_meta_put(rig->mvcc, MVCC_META_MEMBERS, bytes_slice(members)), 0);
+    end_entry(rig);
+    bytes_unref(&members);
+    set_needed(rig, false);
+    add_history(rig, 46);
+    return rig;
+}
+
+TEST(a_disk_costs_retained_history_only_if_no_majority_has_space)
+{
+    static const struct {
+        int64_t retention;
+        uint64_t second, third;
+        bool are_old, compacts;
+    } cases[] = {{1000, 10, 69, false, false}, {1000, 10, 0, false, false},
+                 {1000, 10, 71, false, true},  {1000, 90, 90, false, true},
+                 {1000, 10, 10, true, true},   {0, 10, 10, false, true}};
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        rig_t *rig = small_disk_new(cases[i].retention, cases[i].second, cases[i].third);
+        rig->are_others_old = cases[i].are_old;
+        pass(rig, 1);
+        assert_int_equal(rig->compactions, cases[i].compacts);
+        pass(rig, 1000);
+        assert_int_equal(rig->compactions, cases[i].compacts);
+        assert_int_equal(reports(rig, "or this member will pause"), !cases[i].compacts);
+        assert_false(reports(rig, "quoralctl compaction"));
+        rig_destroy(&rig);
+    }
+}
+
+TEST(a_needed_disk_outwaits_a_restart_unless_it_is_full)
+{
+    for (int is_full = 0; is_full <= 1; is_full++) {
+        rig_t *rig = small_disk_new(1000, 10, 0);
+        rig->disk_bytes = is_full ? 0 : rig->disk_bytes;
+        set_needed(rig, true);
+        pass(rig, is_full ? 3 : 290);
+        assert_int_equal(rig->compactions, 0);
+        pass(rig, is_full ? 3 : 20);
+        assert_true(rig->compactions > 0);
+        rig_destroy(&rig);
+    }
+}
+
+TEST(the_quota_prevails_over_the_retention_on_a_small_disk_too)
+{
+    rig_t *rig = small_disk_new(1000, 10, 10);
+    rig->disk_bytes = QUOTA_BYTES;
+    add_history(rig, 88);
+    pass(rig, 100);
+    assert_int_equal(rig->compactions, 0);
+    add_history(rig, 91);
+    pass(rig, 100);
+    assert_int_equal(rig->compactions, 1);
+    assert_in_range(used_percent(rig), 67, 71);
     rig_destroy(&rig);
 }
