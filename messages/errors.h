@@ -127,6 +127,9 @@ typedef enum {
     X(NOT_MANAGED,          GRPC_FAILED_PRECONDITION, \
       "quoral: this cluster does not use --join, so it has no target number of voters: use member add and member remove") \
     X(TOO_MANY_VOTERS,      GRPC_INVALID_ARGUMENT,    "quoral: the number of voters must be between 1 and 64") \
+    X(ONE_FOUNDER,          GRPC_FAILED_PRECONDITION, \
+      "quoral: --join has only one founder, which would start a second cluster if it lost its data: first list all " \
+      "future voters in the leader's --join (or raise its --bootstrap-expect), and restart it") \
     X(NEVER_VOTES,          GRPC_FAILED_PRECONDITION, \
       "quoral: this member runs with --replica and cannot be promoted: restart it without that flag") \
     X(KEYS_EXCEED_MEMORY,   GRPC_RESOURCE_EXHAUSTED, \

@@ -275,13 +275,26 @@ bytes_t *membership_edit(const configuration_message_t *old, const membership_ed
     return encoded;
 }
 
+/* Without a higher target, the leader would answer the operator's new voter by demoting another one. */
+static uint32_t target_after(const configuration_message_t *old, const change_t *change)
+{
+    if (change->kind == QUORAL__MEMBERSHIP_CHANGE__KIND__SET_VOTERS) {
+        return change->voters;
+    }
+    bool adds_voter =
+        change->kind == QUORAL__MEMBERSHIP_CHANGE__KIND__PROMOTE ||
+        (change->kind == QUORAL__MEMBERSHIP_CHANGE__KIND__ADD && !change->member->learner);
+    return old->voters +
+           (adds_voter && old->voters > 0 && membership_count_voters(old) >= old->voters);
+}
+
 /* Carries out an operator's change that `check` has accepted. */
 static bytes_t *make(const configuration_message_t *old, const change_t *change)
 {
-    membership_edit_t edit = {
-        .voters = old->voters, .origin = change->origin, .request_id = change->request_id};
+    membership_edit_t edit = {.voters = target_after(old, change),
+                              .origin = change->origin,
+                              .request_id = change->request_id};
     if (change->kind == QUORAL__MEMBERSHIP_CHANGE__KIND__SET_VOTERS) {
-        edit.voters = change->voters;
         return membership_edit(old, &edit);
     }
     const member_message_t *present = configuration_member(old, change->member->id);
@@ -304,11 +317,6 @@ static bytes_t *make(const configuration_message_t *old, const change_t *change)
         member.n_peer_urls = change->member->n_peer_urls;
         member.peer_urls = change->member->peer_urls;
     }
-    /* Without a higher target, the leader would answer the operator's new voter by demoting another one. */
-    bool adds_voter = !member.learner && (!present || present->learner);
-    if (adds_voter && old->voters > 0 && membership_count_voters(old) >= old->voters) {
-        edit.voters++;
-    }
     edit.member = &member;
     return membership_edit(old, &edit);
 }
@@ -324,6 +332,12 @@ api_error_t membership_apply(slice_t encoded, slice_t encoded_change,
     configuration_message_t *configuration = configuration_unpack(encoded);
     assert(configuration); /* it is in the log: checked before it got there */
     api_error_t error = check(configuration, change, rules);
+    /* An only founder that has lost its data needs nobody's consent to found a cluster, so other voters could not
+     * protect the data. A sole voter is the leader, so its own list is the one that is checked. */
+    if (!error && rules->founders == 1 &&
+        target_after(configuration, change) > configuration->voters) {
+        error = API_ONE_FOUNDER;
+    }
     if (!error) {
         *result = make(configuration, change);
         error = *result ? API_NONE : API_TOO_MANY_REQUESTS;

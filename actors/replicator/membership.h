@@ -25,6 +25,7 @@ typedef struct {
     size_t learners_max; /* read replicas do not count */
     uint64_t match;      /* what the member that is promoted has on its disk, as the leader knows */
     uint64_t last;       /* the leader's last index */
+    size_t founders;     /* in the leader's --join */
 } membership_rules_t;
 
 /* API_NONE: *result is the whole new configuration, with who waits for it. Else why not. */

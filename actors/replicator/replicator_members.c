@@ -242,6 +242,7 @@ static void make_change(replicator_t *self, batch_t *change, outbox_t *out)
         .learners_max = self->cfg.max_learners,
         .match = follower ? follower->match : 0,
         .last = raft_log_last_index(&self->log),
+        .founders = self->cfg.founder_count,
     };
     bytes_t *configuration = NULL;
     api_error_t error = membership_apply(bytes_slice(raft_log_configuration(&self->log)->encoded),

@@ -316,6 +316,9 @@ def earlier_release():
     for tag in (VERSION, earlier):
         shell.run(guide("Upgrade")[0].replace("VERSION", tag))
         assert shell.images() == tag and "hello" in shell.run(CTL + "get greeting")
+    shell.run(guide("Upgrade")[0].replace("VERSION", VERSION))
+    shell.run("\n".join(guide("Add voters")))
+    assert "target 3" in shell.run(CTL + "member voters")
     shell.delete()
 
 

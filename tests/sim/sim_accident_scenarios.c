@@ -150,7 +150,7 @@ static void await_voters(sim_t *sim, unsigned voters)
 /* The only founder gets two more voters. */
 static void grow(sim_t *sim)
 {
-    operator_set_voters(sim, 3);
+    operator_grow_from_one(sim);
     form(sim, everyone(sim));
     await_voters(sim, everyone(sim));
 }

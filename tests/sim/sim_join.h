@@ -29,6 +29,7 @@ typedef struct {
     unsigned second_address;
     bool is_second_stale;
     bool has_join, never_votes;
+    bool lists_all; /* its --join has every machine, and not only the founders */
     uint64_t priority;
     bool is_off; /* nothing starts it but machine_start */
 
@@ -137,6 +138,9 @@ void join_partition(sim_t *sim, unsigned side);
 void operator_set_voters(sim_t *sim, uint32_t voters);
 void operator_remove(sim_t *sim, uint64_t id);
 void operator_add(member_t *member, bool is_learner);
+/* Gives a running sole founder a target of three voters, which it must refuse until its --join is longer. The list then
+ * reverts, as in clusters that an earlier version has let grow. */
+void operator_grow_from_one(sim_t *sim);
 
 /* ---- sim_join_founding.c ---- */
 

@@ -52,6 +52,34 @@ void operator_set_voters(sim_t *sim, uint32_t voters)
     call(sim, METHOD_NATIVE_VOTERS, &request.base);
 }
 
+static void restart_founder(sim_t *sim, bool lists_all)
+{
+    member_t *founder = &sim->members[0];
+    machine_stop(founder);
+    machine_of(founder)->lists_all = lists_all;
+    machine_start(founder);
+    join_run_for(sim, 5 * SECOND_US);
+}
+
+static uint32_t request_three_voters(sim_t *sim)
+{
+    operator_set_voters(sim, 3);
+    join_run_for(sim, SECOND_US);
+    return join_committed(sim)->voters;
+}
+
+void operator_grow_from_one(sim_t *sim)
+{
+    if (request_three_voters(sim) != 1) {
+        sim_fail(sim, "the target rises although --join has only one founder");
+    }
+    restart_founder(sim, true);
+    if (request_three_voters(sim) != 3) {
+        sim_fail(sim, "the target does not rise although --join has several founders");
+    }
+    restart_founder(sim, false);
+}
+
 void operator_remove(sim_t *sim, uint64_t id)
 {
     Etcdserverpb__MemberRemoveRequest request = ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;

@@ -70,7 +70,7 @@ static void read_flags(const member_t *member, urls_t *own, join_options_t *join
         return;
     }
     buf_t list = {0};
-    for (unsigned i = 0; i < world->founder_count; i++) {
+    for (unsigned i = 0; i < (machine->lists_all ? world->count : world->founder_count); i++) {
         print_url(url, world->has_aliases ? FIRST_ALIAS + i : world->machines[i].address);
         buf_printf(&list, "%s%s", i ? "," : "", url);
     }

@@ -172,7 +172,7 @@ static void replica_survives(sim_t *sim, member_t *m)
 static void only_founder_returns(sim_t *sim, member_t *m)
 {
     form(sim, 3);
-    set_voters(sim, 3);
+    operator_grow_from_one(sim);
     join_await_settled(sim);
     come_back_empty(&m[0]);
     join_await_settled(sim);
@@ -260,7 +260,7 @@ static void same_name(sim_t *sim, member_t *m)
 static void voter_returns_as_replica(sim_t *sim, member_t *m)
 {
     form(sim, 3);
-    set_voters(sim, 3);
+    operator_grow_from_one(sim);
     join_await_settled(sim);
     member_t *member = join_leader(sim) == &m[1] ? &m[2] : &m[1];
     machine_of(member)->never_votes = true;
@@ -433,7 +433,7 @@ static void added_then_wiped(sim_t *sim, member_t *m)
 static void grow_from_one(sim_t *sim, member_t *m)
 {
     form(sim, 1);
-    set_voters(sim, 3);
+    operator_grow_from_one(sim);
     uint64_t elections = sim->counts[COUNT_ELECTIONS];
     machine_start(&m[1]);
     while (join_committed(sim)->n_members == 1) {

@@ -125,6 +125,7 @@ const command_t member_voters = {
     .summary = "Shows or sets how many members vote in a cluster that uses --join",
     .text = "Shows or sets how many members vote in a cluster that uses --join. All other members\n"
             "are read replicas. The command returns when the new target is committed. The leader\n"
-            "then promotes replicas or demotes voters, one at a time.\n\n"
+            "then promotes replicas or demotes voters, one at a time. The target cannot be raised\n"
+            "while --join has only one founder.\n\n"
             "  member voters 5",
     .run = run};

@@ -24,7 +24,8 @@ dnsCacheSeconds: 30
 # The number of pods, also accepted as replicaCount. Pods beyond the founders are read replicas.
 replicas: 3
 
-# How many pods, starting with pod 0, form the cluster and vote. This cannot be changed after the installation.
+# How many pods, starting with pod 0, form the cluster and vote. It cannot be lowered after the installation.
+# After raising it, run `quoralctl member voters` with the same number.
 founders: 3
 
 # Never schedule two pods on one node.

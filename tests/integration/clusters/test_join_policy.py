@@ -12,8 +12,20 @@ from harness.cluster import BRISK
 from web.gateway import fetch
 
 
-def test_a_voter_at_a_new_address_restores_the_quorum(build, new_cluster):
+def test_an_only_founder_gets_no_more_voters_until_its_join_is_longer(build, new_cluster):
     cluster = new_cluster(join=True, size=1, timing=BRISK)
+    other = cluster.add("other")
+    ctl = Ctl(build.ctl, other)
+    for words in ("voters", "3"), ("promote", "%x" % cluster.id_of(other)):
+        done = ctl.run("member", *words)
+        assert done.returncode == 1 and "list all future voters in the leader's --join" in done.stderr
+    assert ctl("member", "voters", "1") == "1 voter (target 1), 1 replica\n"
+    Ctl(build.ctl, cluster.allow_growth().members[0])("member", "voters", "2")
+    cluster.wait_for_voters("m0", "other")
+
+
+def test_a_voter_at_a_new_address_restores_the_quorum(build, new_cluster):
+    cluster = new_cluster(join=True, size=1, timing=BRISK).allow_growth()
     founder, mover = cluster.members[0], cluster.add("mover")
     Ctl(build.ctl, founder)("member", "voters", "2")
     cluster.wait_for_voters("m0", "mover")
@@ -52,7 +64,7 @@ def test_open_joining_admits_nobody_while_authentication_is_enabled(build, new_c
 
 @pytest.mark.hunt
 def test_a_leader_that_loses_its_seat_hands_over_first(build, new_cluster):
-    cluster = new_cluster(join=True, size=1, timing=BRISK)
+    cluster = new_cluster(join=True, size=1, timing=BRISK).allow_growth()
     founder, other = cluster.members[0], cluster.add("a")
     cluster.add("b")
     ctl = Ctl(build.ctl, founder)
@@ -96,7 +108,7 @@ def test_a_successor_is_ready_only_once_it_votes(build, new_cluster):
 
 
 def test_systemd_waits_for_a_member_that_is_catching_up(build, new_cluster, directory):
-    cluster = new_cluster(join=True, size=1, timing=BRISK)
+    cluster = new_cluster(join=True, size=1, timing=BRISK).allow_growth()
     founder = cluster.members[0]
     Ctl(build.ctl, founder)("member", "voters", "3")
     founder.terminate()

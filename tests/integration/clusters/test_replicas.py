@@ -232,7 +232,7 @@ def test_a_leader_and_replicas_are_no_quorum(new_cluster):
 
 @pytest.mark.hunt
 def test_promotion_and_demotion_disturb_no_client(build, new_cluster):
-    cluster = new_cluster(join=True, size=1)
+    cluster = new_cluster(join=True, size=1).allow_growth()
     member = cluster.add("r0")
     cluster.add("r1")
     client, requests = Client(member), queue.Queue()

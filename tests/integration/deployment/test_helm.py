@@ -184,6 +184,22 @@ def test_rendered_pods_repair_scale_and_back_up(helm, network, build):
     wait_until("a pod has written a backup", lambda: list(pathlib.Path(pods.directory, "backups").glob("*.db")))
 
 
+def test_one_pod_grows_to_three_voters(helm, network, build):
+    pods = StatefulSet(build, network, "root")
+
+    def apply(count):
+        pods.apply(helm("template", "quoral", CHART, IMAGE, "--set=founders=%d,replicas=%d" % (count, count)))
+
+    apply(1)
+    pods.client(0)("put", "greeting", "hello")
+    with pytest.raises(RuntimeError, match="only one founder"):
+        pods.client(0)("member", "voters", "3")
+    apply(3)
+    pods.client(0)("member", "voters", "3")
+    wait_until("all pods vote", lambda: pods.voters() == ["quoral-0", "quoral-1", "quoral-2"], interval=POLL_S)
+    assert pods.client(2)("get", "greeting", "--print-value-only") == "hello\n"
+
+
 def test_founder_regains_its_seat_from_a_replica_that_is_scaled_down(network, build):
     """A replica that has already caught up takes the seat of a founder that has lost its claim."""
     pods = StatefulSet(build, network, "root")
@@ -253,7 +269,10 @@ def test_apiserver_accepts_the_chart_and_the_manifest(helm, apiserver_programs, 
     upgrade = ["upgrade", "quoral", CHART, "--reuse-values", "--no-hooks", *SERVER]  # no kubelet runs the jobs
     helm(*upgrade, "--set=replicas=5")
     assert stored() == dict(installed, replicas=5), "scaling must not restart the pods"
-    assert "installed with founders=3" in helm.run(*upgrade, "--set=founders=5").stderr
+    assert "this cluster has founders=3" in helm.run(*upgrade, "--set=founders=1").stderr
+    helm(*upgrade, "--set=founders=5")
+    assert "quoral-4.quoral" in json.dumps(stored()["template"])
+    installed = stored()
     helm(*upgrade, "--set=settings.QUORAL_LOG_LEVEL=debug")
     assert stored()["template"] != installed["template"], "a new setting must restart the pods"
     helm(*upgrade, "--set=backup.claim=shared")

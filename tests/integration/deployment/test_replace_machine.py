@@ -4,7 +4,7 @@ import dataclasses
 
 import pytest
 
-from deployment.guide_machine import Machine, start_cluster
+from deployment.guide_machine import Machine, reconfigure, start_cluster
 from deployment.guide_steps import steps
 from harness import netns, support
 
@@ -14,14 +14,40 @@ ADD_OR_REPLACE = "Add or replace a machine"
 
 
 @pytest.fixture
-def survivors(network, build, directory):
-    """db2 and db3, whose `join` names only db1, which is lost."""
-    first, *others = start_cluster(network, build.programs, directory, founders=1)
+def grown(network, build, directory):
+    machines = start_cluster(network, build.programs, directory, founders=1)
+    first = machines[0]
     first.ctl("put greeting hello")
-    assert 'Set "join: {0}1,{0}2,{0}3"'.format(netns.PREFIX) in first.ctl("member voters 3")
-    support.wait_until("all three vote", others[0].has_three_voters, interval=0.2)
+    edit, voters, check = steps("cluster.md", "Grow from one machine")
+    assert "--join has only one founder" in first.run(voters.code, may_fail=True)
+    for machine in machines:
+        machine.follow(edit)
+    first.follow(voters)
+    support.wait_until("all three vote", first.has_three_voters, interval=0.2)
+    first.check(check.healthy())
+    return machines
+
+
+@pytest.fixture
+def survivors(grown):
+    """db2 and db3, whose `join` names only db1, which is lost. Versions before 0.25.0 let a cluster grow like that."""
+    first, *others = grown
+    reconfigure(others, "join: " + first.node.address)
+    assert 'Set "join: {0}1,{0}2,{0}3"'.format(netns.PREFIX) in others[0].ctl("member voters 3")
     first.stop()
     return others
+
+
+def test_the_emptied_first_machine_of_a_grown_cluster_waits_for_the_others(grown):
+    first, *others = grown
+    for machine in grown:
+        machine.stop()
+    first.run("rm -r /var/lib/quoral/cluster")
+    first.start().expect("waiting to form or join a cluster")
+    for machine in others:
+        machine.start()
+    first.member.expect("ready to serve")
+    assert first.ctl("get greeting") == "greeting\nhello\n"
 
 
 def with_warning(overview):

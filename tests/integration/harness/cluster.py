@@ -68,6 +68,14 @@ class Cluster:
         self.members.append(member)
         return member.start(wait=wait) if start else member
 
+    def allow_growth(self):
+        """Restarts an only founder with a second entry in --join, without which it refuses more voters."""
+        founder = self.members[0]
+        founder.terminate()
+        founder.extra.append("--join=%s,second=%s" % (self.founders, self.new_server("second").peer_url))
+        founder.start()
+        return self
+
     def wipe(self, member):
         """Kills the member if it runs, and deletes its data directory."""
         member.stop()

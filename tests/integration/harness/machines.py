@@ -24,6 +24,7 @@ TIMEOUT_S = 1  # the default election timeout
 CONFLICT_TIMEOUTS = 10
 CONFLICT_LINE = re.compile(r'^.*"msg":"[^"]*(?:in conflict|the conflict).*', re.M)
 FORCE = "--force-new-cluster"
+ONE_FOUNDER = "first list all future voters"
 
 
 class Site:
@@ -186,8 +187,11 @@ class MachineCluster:
         return [m for m in self.machines if self.join_entry(m) in self.join]
 
     def set_founders(self, founders):
+        self.set_join(sorted(map(self.join_entry, founders)))
+
+    def set_join(self, entries):
         """Edits --join on all machines, and restarts the running ones one at a time."""
-        self.join = sorted(map(self.join_entry, founders))
+        self.join = entries
         for machine in self.machines:
             is_changed, machine.join = machine.join != self.join, self.join
             if is_changed and machine.alive():
@@ -206,7 +210,8 @@ class MachineCluster:
             machine.shut_down()
 
     def administer(self, *words, via=None, done=None):
-        """Repeats a command while the cluster refuses it. `done` is the error that shows that an earlier try worked."""
+        """Repeats a command while the cluster refuses it, and returns its output. `done` is an error that ends the
+        attempts, usually because it shows that an earlier one worked."""
         outputs = [None]
 
         def succeeds():
@@ -217,10 +222,15 @@ class MachineCluster:
             return result.returncode == 0 or (done and done in result.stdout)
 
         support.wait_until("quoralctl %s succeeds" % " ".join(words), succeeds, interval=0.5)
+        return outputs[-1]
 
     def set_voters(self, count, via=None):
-        self.voter_target = count
-        self.administer("member", "voters", str(count), via=via)
+        """An only founder's --join is extended just for the command, as if an earlier version had let it grow."""
+        self.voter_target, entries = count, self.join
+        if ONE_FOUNDER in self.administer("member", "voters", str(count), via=via, done=ONE_FOUNDER):
+            self.set_founders(self.machines)
+            self.administer("member", "voters", str(count), via=via)
+            self.set_join(entries)
 
     def grow(self, size):
         while len(self.machines) < size:

@@ -449,7 +449,11 @@ def test_the_cluster_page_shows_replicas_and_missing_voters(page, build):
     edge = members.add("edge", "--replica")
     page.open(edge.url + "/#/cluster")
     page.see("All 2 members are healthy", "replica")
-    post(edge, "quoral/voters", {"target": 3})
+    founder = members.allow_growth().members[0]
+    post(founder, "quoral/voters", {"target": 3})
+    founder.terminate()
+    founder.extra.pop()  # the longer --join
+    founder.start()
     page.see("The cluster has 1 of 3 voting members", "start more")
     page.see("--join has only one founder", "This page then shows the list to use")
     page.open(members.members[0].url + "/#/cluster")

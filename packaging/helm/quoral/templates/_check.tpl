@@ -41,8 +41,8 @@
     {{- fail (printf "the name %s would start an empty cluster on new volumes: set fullnameOverride=%s" $name .metadata.name) }}
   {{- end }}
   {{- range (first .spec.template.spec.containers).args }}
-    {{- if and (hasPrefix "--join=" .) (ne . (include "quoral.join" $)) }}
-      {{- fail (printf "founders cannot be changed: this cluster was installed with founders=%d" (len (splitList "," .))) }}
+    {{- if and (hasPrefix "--join=" .) (not (hasPrefix (print . ",") (print (include "quoral.join" $) ","))) }}
+      {{- fail (printf "founders cannot be lowered: this cluster has founders=%d" (len (splitList "," .))) }}
     {{- end }}
     {{- if and (hasPrefix "--secret=" .) (not $.Values.clusterSecret) }}
       {{- fail "this cluster runs with a cluster secret: set clusterSecret, or use --reuse-values" }}

@@ -460,8 +460,9 @@ TEST(any_cluster_settles_without_losing_its_majority)
 #define KIND(name) QUORAL__MEMBERSHIP_CHANGE__KIND__##name
 
 /* For SET_VOTERS, `subject` is the number. An error is expected by its text. */
-static void expect_changed(const char *before, Quoral__MembershipChange__Kind kind,
-                           const char *subject, const char *expected)
+static void expect_with_founders(size_t founders, const char *before,
+                                 Quoral__MembershipChange__Kind kind, const char *subject,
+                                 const char *expected)
 {
     Quoral__JoinApplication *sample = NULL;
     Quoral__MembershipChange change = QUORAL__MEMBERSHIP_CHANGE__INIT;
@@ -475,7 +476,7 @@ static void expect_changed(const char *before, Quoral__MembershipChange__Kind ki
     bytes_t *encoded = join_message_encode(&change.base);
     bytes_t *configuration = managed_sample_configuration(before);
     bytes_t *after = NULL;
-    const membership_rules_t rules = {.learners_max = 1};
+    const membership_rules_t rules = {.learners_max = 1, .founders = founders};
     api_error_t error =
         membership_apply(bytes_slice(configuration), bytes_slice(encoded), &rules, &after);
     expect_text(error ? xstrdup(api_error_text(error))
@@ -485,6 +486,29 @@ static void expect_changed(const char *before, Quoral__MembershipChange__Kind ki
     bytes_unref(&configuration);
     bytes_unref(&encoded);
     quoral__join_application__free_unpacked(sample, NULL);
+}
+
+static void expect_changed(const char *before, Quoral__MembershipChange__Kind kind,
+                           const char *subject, const char *expected)
+{
+    expect_with_founders(3, before, kind, subject, expected);
+}
+
+TEST(no_change_raises_the_target_of_an_only_founder)
+{
+    const char *refusal = api_error_text(API_ONE_FOUNDER);
+    expect_with_founders(1, "1f 2r /1", KIND(SET_VOTERS), "2", refusal);
+    expect_with_founders(1, "1f 2r /3", KIND(SET_VOTERS), "5", refusal);
+    expect_with_founders(1, "1f 2r /1", KIND(PROMOTE), "2", refusal);
+    expect_with_founders(1, "1f /1", KIND(ADD), "2", refusal);
+    expect_with_founders(2, "1f 2r /1", KIND(SET_VOTERS), "3", "1f 2r /3");
+}
+
+TEST(an_only_founder_keeps_fills_and_lowers_its_target)
+{
+    expect_with_founders(1, "1f 2r /3", KIND(SET_VOTERS), "3", "1f 2r /3");
+    expect_with_founders(1, "1f 2r /5", KIND(SET_VOTERS), "3", "1f 2r /3");
+    expect_with_founders(1, "1f 2r /3", KIND(PROMOTE), "2", "1f 2 /3");
 }
 
 TEST(the_target_can_be_set_only_in_a_managed_cluster)

@@ -33,6 +33,10 @@ TEST(the_errors_in_replies_between_members_keep_their_texts)
         {API_NOT_MANAGED, "quoral: this cluster does not use --join, so it has no target number of "
                           "voters: use member add and member remove"},
         {API_NO_LEADER, "etcdserver: no leader"},
+        {API_ONE_FOUNDER,
+         "quoral: --join has only one founder, which would start a second cluster if it lost its "
+         "data: first list all future voters in the leader's --join (or raise its "
+         "--bootstrap-expect), and restart it"},
         {API_PEER_URL_EXISTS, "etcdserver: Peer URLs already exists"},
         {API_TIMEOUT, "etcdserver: request timed out"},
         {API_TIMEOUT_LEADER_FAIL,
