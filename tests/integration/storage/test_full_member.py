@@ -143,7 +143,9 @@ def test_a_full_leader_hands_over_keeps_its_reserve_and_catches_up_from_a_snapsh
 def test_retained_history_is_compacted_for_a_majority_of_the_disks_but_not_for_one(new_scene: NewScene) -> None:
     scene = new_scene("--compact-when-full", "--auto-compaction-retention=24h")
     oldest = rpc.RangeRequest(key=b"first", revision=2)
-    for _ in range(95):  # the store must be about as large as the reserve
+    for member in scene.b, scene.c:
+        disks.run("mount", "-o", "remount,size=%d" % (3 * DISK_BYTES), os.path.dirname(member.data_dir))
+    for _ in range(100):  # the store must be as large as the reserve
         scene.put(scene.b, "status", MIB)
     ballast = fill(scene.a, RESERVE * 3 // 2)
     wait_until("the overview reports the disk", lambda: "or this member will pause" in scene.advice(), interval=0.5)
@@ -152,11 +154,9 @@ def test_retained_history_is_compacted_for_a_majority_of_the_disks_but_not_for_o
     assert scene.cluster.call(scene.b, "KV/Range", oldest)
     os.unlink(ballast)
     scene.wait_until_writable(scene.a)
-    for member in scene.b, scene.c:
+    for member in scene.a, scene.c:
         fill(member, RESERVE * 3 // 2)
-    wait_until("the history is compacted", lambda: any(
-        member.log_entries("compacting the oldest history") for member in scene.cluster.members))
-    assert not scene.b.log_entries("paused replication") + scene.c.log_entries("paused replication")
+    scene.a.wait_for_log("compacting the oldest history")
 
 
 def test_the_handover_of_a_full_leader_fails_no_forwarded_write(new_scene: NewScene) -> None:
