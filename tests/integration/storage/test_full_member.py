@@ -147,16 +147,25 @@ def test_retained_history_is_compacted_for_a_majority_of_the_disks_but_not_for_o
         disks.run("mount", "-o", "remount,size=%d" % (3 * DISK_BYTES), os.path.dirname(member.data_dir))
     for _ in range(100):  # the store must be as large as the reserve
         scene.put(scene.b, "status", MIB)
-    ballast = fill(scene.a, RESERVE * 3 // 2)
-    wait_until("the overview reports the disk", lambda: "or this member will pause" in scene.advice(), interval=0.5)
-    os.unlink(ballast)
-    ballast = pause(scene.a, RESERVE)
+    ballasts: list[str] = []
+
+    def fill_until(what: str, condition: Callable[[], object], leave: int, *members: Server) -> None:
+        """A member frees space by deleting its log, so the disks are filled repeatedly."""
+        def holds() -> object:
+            for member in members:
+                ballasts.append(disks.add_ballast(os.path.dirname(member.data_dir), leave, str(len(ballasts))))
+            return condition()
+
+        wait_until(what, holds, interval=0.5)
+
+    fill_until("the member warns", lambda: "this member will pause" in scene.advice(), RESERVE * 3 // 2, scene.a)
+    fill_until("the member pauses", lambda: scene.a.log_entries("paused replication"), RESERVE, scene.a)
     assert scene.cluster.call(scene.b, "KV/Range", oldest)
-    os.unlink(ballast)
+    while ballasts:
+        os.unlink(ballasts.pop())
     scene.wait_until_writable(scene.a)
-    for member in scene.a, scene.c:
-        fill(member, RESERVE * 3 // 2)
-    scene.a.wait_for_log("compacting the oldest history")
+    fill_until("the member compacts", lambda: scene.a.log_entries("compacting the oldest history"),
+               RESERVE * 3 // 2, scene.a, scene.c)
 
 
 def test_the_handover_of_a_full_leader_fails_no_forwarded_write(new_scene: NewScene) -> None:
