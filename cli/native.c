@@ -8,6 +8,7 @@
 #include "cli/leader.h"
 #include "cli/login.h"
 #include "cli/product.h"
+#include "cli/queued_output.h"
 #include "cli/diagnosis.h"
 #include "client/grpc/grpc_endpoint.h"
 #include "client/native/connection/client_credentials_shell.h"
@@ -305,6 +306,9 @@ quoral_client_t *native_connect(cli_t *cli, native_talk_t talk, int *code_p)
     }
     bool tells = talk == NATIVE_TELLS || flags_bool(&cli->flags, "debug");
     void (*quiet_log)(void *, const char *) = talk == NATIVE_WARNS ? on_warning : NULL;
+    if (tells || quiet_log) {
+        queued_output_errors(cli); /* on_log must not block */
+    }
     int64_t timeout_ms = cli_command_timeout_ms(cli);
     quoral_client_options_t options = {.endpoints = cli->native_endpoints,
                                        .timeout_ms = timeout_ms > 0 ? (uint32_t)timeout_ms : 0,

@@ -115,11 +115,17 @@ static int run_command(cli_t *self, const command_path_t *path, const strings_t 
     return code;
 }
 
-/* Fails the command if its output could not be written. */
-static int finish_output(cli_t *cli, int code)
+/* Fails the command if its output could not be written. `out` is the stream that the command began with. */
+static int finish_output(cli_t *cli, FILE *out, int code)
 {
     int error = fflush(cli->out) != 0 ? errno : cli->printer.write_error;
-    if (!ferror(cli->out)) {
+    bool has_failed = ferror(cli->out);
+    if (cli->out != out && fclose(cli->out) != 0) { /* see cli/queued_output.h */
+        error = errno;
+        has_failed = true;
+    }
+    cli->out = out;
+    if (!has_failed) {
         return code;
     }
     return cli_fail(cli, code == EXIT_DONE ? EXIT_ERROR : code, "cannot write the output%s%s",
@@ -134,6 +140,8 @@ int program_run(cli_t *cli)
     char *error = NULL;
     size_t skip = cli->argc > 0 ? 1 : 0;
     int code = EXIT_ERROR;
+    FILE *out = cli->out;
+    FILE *err = cli->err;
     if (command_find(program->root, program->globals, cli->argv + skip, cli->argc - skip, &path,
                      &rest, &error) == 0) {
         code = run_command(cli, &path, &rest);
@@ -142,7 +150,12 @@ int program_run(cli_t *cli)
         free(error);
     }
     strings_deinit(&rest);
-    return finish_output(cli, code);
+    code = finish_output(cli, out, code);
+    if (cli->err != err) {
+        (void)fclose(cli->err);
+        cli->err = err;
+    }
+    return code;
 }
 
 /* ---- commands about the program itself ---- */

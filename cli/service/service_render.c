@@ -13,6 +13,7 @@
 #include "cli/atomic_file.h"
 #include "cli/service/render/template.h"
 #include "cli/service/service.h"
+#include "cli/service/service_descendants.h"
 #include "cli/service/supervisor.h"
 #include "messages/limits.h"
 #include "base/time/time_units.h"
@@ -223,6 +224,7 @@ static int serve(renderer_t *self)
         service_view_announce(self->view, i, 0);
     }
     while (self->supervisor.stop_signals == 0) {
+        service_descendants_reap(0, 0); /* process 1 inherits the orphans of the commands */
         int64_t now_ms = cli_now_ms();
         int64_t due_ms = !service_view_is_loaded(self->view)       ? INT64_MAX
                          : self->is_changed || retry_ms <= next_ms ? next_ms

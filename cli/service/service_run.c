@@ -13,6 +13,7 @@
 #include "base/xalloc.h"
 #include "cli/environment.h"
 #include "cli/native.h"
+#include "cli/queued_output.h"
 #include "cli/service/bridge/bridge_worker.h"
 #include "cli/service/service.h"
 #include "cli/service/service_descendants.h"
@@ -139,9 +140,8 @@ static void reap(runner_t *self)
         self->exit_code = service_process_code(status);
         report_exit(self, status);
     }
-    if (self->forward) {
-        service_descendants_reap(self->program, self->health.check);
-    }
+    service_descendants_reap(self->program,
+                             self->health.check); /* process 1 inherits all orphans */
 }
 
 static void check_health(runner_t *self, int64_t now_ms)
@@ -507,6 +507,7 @@ int service_run(cli_t *cli, const strings_t *args)
                      .drain_ms = flags_duration_ns(&cli->flags, "drain") / NS_PER_MS,
                      .suspect_ms = flags_duration_ns(&cli->flags, "suspect-for") / NS_PER_MS};
     bool is_run = strcmp(cli->command, "run") == 0;
+    queued_output_errors(cli); /* before anything copies cli->err */
     if (is_run == (args->n == 0)) {
         return cli_fail(cli, EXIT_BAD_ARGS, "service %s command needs %s", cli->command,
                         is_run ? "a program" : "no arguments");

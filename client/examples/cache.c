@@ -22,19 +22,12 @@ static void on_stale(void *arg, quoral_cache_t *cache, bool stale)
            quoral_cache_revision(cache));
 }
 
-static void on_log(void *arg, const char *line)
-{
-    (void)arg;
-    fprintf(stderr, "%s\n", line);
-}
-
 int main(int argc, char **argv)
 {
     char *error = NULL;
     setvbuf(stdout, NULL, _IOLBF, 0);
     quoral_client_t *client = quoral_client_new(
-        &(quoral_client_options_t){.endpoints = argc > 1 ? argv[1] : "tcp://127.0.0.1:2381",
-                                   .on_log = on_log},
+        &(quoral_client_options_t){.endpoints = argc > 1 ? argv[1] : "tcp://127.0.0.1:2381"},
         &error);
     if (!client) {
         fprintf(stderr, "%s\n", error);

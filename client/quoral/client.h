@@ -8,7 +8,7 @@ extern "C" {
 #endif
 
 /* A client of one cluster. It is connected to one member at a time and fails over automatically. It has one background
- * thread, which runs all callbacks. */
+ * thread, which runs all callbacks except `on_log`. */
 typedef struct quoral_client quoral_client_t;
 
 /* Options of quoral_client_new. All are optional if the environment variable QUORAL_CREDENTIALS names a
@@ -32,7 +32,8 @@ typedef struct {
     const char *public_key;
     const char *secret_key;
     /* Receives human-readable log lines about connections, failures to connect and rejected requests. `line` is valid
-     * only during the call. May be NULL. */
+     * only during the call. NULL prints them to stderr. It runs on a thread of its own, one line at a time. The client
+     * waits for it for at most 100 ms per second, and then continues, so a slow call can overlap other callbacks. */
     void (*on_log)(void *arg, const char *line);
     void *log_arg; /* passed to on_log */
 } quoral_client_options_t;
@@ -57,9 +58,9 @@ quoral_client_new_with_credentials(const quoral_client_options_t *options, const
 
 /* Closes the client, frees it and sets *self_p to NULL. Outstanding asynchronous requests complete with
  * QUORAL_CANCELLED, and the function returns after their callbacks have run. It waits up to half a second for pending
- * lease revocations.
+ * lease revocations, and until `on_log` has received all lines.
  *
- * Destroy all objects created from the client first. If one remains, the function only logs it through `on_log` and
+ * Destroy all objects created from the client first. If one remains, the function only logs it and
  * leaves *self_p unchanged. It also does nothing when called from a callback of this client. */
 QUORAL_API void quoral_client_destroy(quoral_client_t **self_p);
 

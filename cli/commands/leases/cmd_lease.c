@@ -9,6 +9,7 @@
 #include "cli/login.h"
 #include "cli/commands/leases/renewer.h"
 #include "cli/diagnosis.h"
+#include "cli/queued_output.h"
 
 static const char bad_lease[] = "bad lease ID arg";
 
@@ -221,6 +222,7 @@ static int run_keep_alive(cli_t *cli, const strings_t *args)
     if (code != 0) {
         return code;
     }
+    queued_output_all(cli);
     self.renewer = (renewer_t){.client = cli->client,
                                .err = cli->err,
                                .id = id,

@@ -11,6 +11,7 @@
 #include "cli/kv_requests.h"
 #include "cli/leader.h"
 #include "cli/login.h"
+#include "cli/queued_output.h"
 #include "cli/streams.h"
 #include "etcd/election.pb-c.h"
 
@@ -63,6 +64,7 @@ static int grant(cli_session_t *self, int64_t ttl_s)
                  &error) != 0) {
         return cli_report(cli, EXIT_ERROR, error);
     }
+    queued_output_all(cli);
     const Etcdserverpb__LeaseGrantResponse *lease = (const void *)answer;
     self->renewer = (renewer_t){.client = cli->client,
                                 .err = cli->err,

@@ -12,12 +12,6 @@ typedef struct {
     int timeout_s;
 } config_t;
 
-static void print_log(void *arg, const char *line)
-{
-    (void)arg;
-    fprintf(stderr, "%s\n", line);
-}
-
 /* Changes *config only if the whole value is valid. */
 static bool parse(quoral_bytes_t value, config_t *config)
 {
@@ -33,7 +27,7 @@ static bool parse(quoral_bytes_t value, config_t *config)
 
 int main(void)
 {
-    quoral_client_options_t options = {.on_log = print_log};
+    quoral_client_options_t options = {0};
     quoral_client_t *client = quoral_client_new(&options, NULL);
     if (!client) {
         fprintf(stderr, "cannot create the client: %s\n", quoral_error());

@@ -8,12 +8,6 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-static void print_log(void *arg, const char *line)
-{
-    (void)arg;
-    fprintf(stderr, "%s\n", line);
-}
-
 /* Returns false if the lock was lost or a request failed. */
 static bool issue_invoice(quoral_client_t *client, quoral_lock_t *lock)
 {
@@ -46,7 +40,7 @@ static bool issue_invoice(quoral_client_t *client, quoral_lock_t *lock)
 int main(void)
 {
     setvbuf(stdout, NULL, _IOLBF, 0);
-    quoral_client_options_t options = {.on_log = print_log};
+    quoral_client_options_t options = {0};
     quoral_client_t *client = quoral_client_new(&options, NULL);
     quoral_lock_t *lock = client ? quoral_lock_new(client, "invoices", NULL) : NULL;
     if (!lock) {

@@ -6,12 +6,6 @@
 #include <quoral.h>
 #include <stdio.h>
 
-static void print_log(void *arg, const char *line)
-{
-    (void)arg;
-    fprintf(stderr, "%s\n", line);
-}
-
 static void print_leader(quoral_cache_t *candidates)
 {
     quoral_result_t *all = quoral_cache_range(candidates, quoral_str("leader/"));
@@ -35,7 +29,7 @@ int main(int argc, char **argv)
         return 2;
     }
     setvbuf(stdout, NULL, _IOLBF, 0);
-    quoral_client_options_t options = {.on_log = print_log};
+    quoral_client_options_t options = {0};
     quoral_client_t *client = quoral_client_new(&options, NULL);
     if (!client) {
         fprintf(stderr, "cannot create the client: %s\n", quoral_error());

@@ -18,12 +18,6 @@ typedef struct {
 
 typedef enum { COMMITTED, CONDITION_FAILED, UNKNOWN } outcome_t;
 
-static void print_log(void *arg, const char *line)
-{
-    (void)arg;
-    fprintf(stderr, "%s\n", line);
-}
-
 /* Commits and destroys a transaction. */
 static outcome_t commit(const worker_t *self, quoral_txn_t *txn)
 {
@@ -112,7 +106,7 @@ static bool run_unclaimed_tasks(const worker_t *self)
 int main(void)
 {
     setvbuf(stdout, NULL, _IOLBF, 0);
-    quoral_client_options_t options = {.on_log = print_log};
+    quoral_client_options_t options = {0};
     worker_t self = {.client = quoral_client_new(&options, NULL)};
     if (!self.client) {
         fprintf(stderr, "cannot create the client: %s\n", quoral_error());

@@ -8,15 +8,9 @@
 #include <unistd.h>
 #include <zmq.h>
 
-static void on_log(void *arg, const char *line)
-{
-    (void)arg;
-    fprintf(stderr, "%s\n", line);
-}
-
 int main(void)
 {
-    quoral_client_t *client = quoral_client_new(&(quoral_client_options_t){.on_log = on_log}, NULL);
+    quoral_client_t *client = quoral_client_new(&(quoral_client_options_t){0}, NULL);
     void *context = zmq_ctx_new();
     void *socket = zmq_socket(context, ZMQ_PUB);
     quoral_worker_t *worker =

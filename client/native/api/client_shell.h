@@ -10,6 +10,7 @@
 #include <stdatomic.h>
 
 #include "client/native/api/client_fork_shell.h"
+#include "client/native/api/client_on_log_shell.h"
 #include "client/native/api/client_pending_shell.h"
 #include "client/native/api/client_rotation_shell.h"
 #include "client/native/api/client_sockets_shell.h"
@@ -44,9 +45,10 @@ struct quoral_client {
     char **endpoints;
     size_t endpoints_n;
     uint32_t timeout_ms;
-    bool has_keys; /* for CURVE */
-    void (*on_log)(void *arg, const char *line);
+    bool has_keys;                               /* for CURVE */
+    void (*on_log)(void *arg, const char *line); /* never blocks; NULL for a quiet quoralctl */
     void *log_arg;
+    client_on_log_t log;
     client_sockets_t sockets; /* the thread's alone */
     pthread_t thread;
     int wake_fd;
@@ -88,11 +90,13 @@ uint64_t client_random(void);
 bool client_is_inherited(const quoral_client_t *self);
 /* For constructors. Returns false and sets quoral_error if the client is NULL or inherited. */
 bool client_check(const quoral_client_t *self);
+/* Returns whether the caller is one of the client's callbacks, including on_log. */
 bool client_is_own_thread(const quoral_client_t *self);
 /* Returns NULL if all three CURVE keys are NULL or all are valid, or else a message that the caller frees. */
 char *client_check_keys(const char *server_key, const char *public_key, const char *secret_key);
 /* Like quoral_client_new, but the keys are in `options`. If they come from a credentials file, `path` names it, so that
- * the client follows it; otherwise it is NULL. `cluster_id` is as in client_session_cfg_t. */
+ * the client follows it; otherwise it is NULL. `cluster_id` is as in client_session_cfg_t. Its on_log runs
+ * on the client's thread and must not block, and without one, nothing is logged. */
 quoral_client_t *client_new_for_cluster(const quoral_client_options_t *options, const char *path,
                                         uint64_t cluster_id, char **error_p);
 /* Whether this is the thread of any client. */
@@ -161,6 +165,7 @@ typedef struct {
     bool has_stats;
     bool reads_headers;
     bool serves_http;
+    bool outlasts_drain; /* it stays listed in the state LEAVING, until client_service_leave */
     /* Called in each turn until the drain, under the lock, with the service's `arg`. It may change the value's
      * `address` and `is_failing`, and returns whether it did. It lowers *deadline_us to when it needs the next call. */
     bool (*refresh)(void *arg, instance_t *value, uint64_t now_us, uint64_t *deadline_us);

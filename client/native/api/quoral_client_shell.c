@@ -38,7 +38,7 @@ uint64_t client_random(void)
 
 bool client_is_own_thread(const quoral_client_t *self)
 {
-    return pthread_equal(self->thread, pthread_self());
+    return pthread_equal(self->thread, pthread_self()) || client_log_is_own_thread(self->log.queue);
 }
 
 bool client_is_any_thread(void)
@@ -69,7 +69,7 @@ void client_wake(quoral_client_t *self)
 bool client_wait(quoral_client_t *self, uint64_t until_us)
 {
     uint64_t now_us = client_now_us();
-    if (now_us >= until_us || client_is_own_thread(self)) {
+    if (now_us >= until_us || pthread_equal(self->thread, pthread_self())) {
         return false;
     }
     client_cond_wait(&self->changed, &self->lock, until_us - now_us);
@@ -109,11 +109,13 @@ static void tell_connection(quoral_client_t *self, uint64_t now_us)
     if (!is_news(self, is_connected, now_us)) {
         return;
     }
+    /* A program's stderr gets no line while all is well. */
+    bool is_routine = self->log.is_stderr && is_connected && !self->told[0];
     self->was_connected = is_connected;
     snprintf(self->told, sizeof self->told, "%s", client_session_reason(self->session));
     self->tell_us = is_connected ? 0 : now_us + TELL_AGAIN_US;
     pthread_cond_broadcast(&self->changed);
-    if (self->on_log) {
+    if (self->on_log && !is_routine) {
         char line[512];
         if (is_connected) {
             snprintf(line, sizeof line, "connected to %s, member %llx",
@@ -335,6 +337,7 @@ char *client_check_keys(const char *server_key, const char *public_key, const ch
 
 static void free_client(quoral_client_t *self)
 {
+    (void)client_log_destroy(&self->log.queue);
     for (size_t i = 0; i < self->endpoints_n; i++) {
         free(self->endpoints[i]);
     }
@@ -406,8 +409,8 @@ static char *read_learning_variable(bool *learns)
                : xstrdup("QUORAL_LEARN_ENDPOINTS must be true or false");
 }
 
-quoral_client_t *client_new_for_cluster(const quoral_client_options_t *options, const char *path,
-                                        uint64_t cluster_id, char **error_p)
+static quoral_client_t *new_client(const quoral_client_options_t *options, const char *path,
+                                   uint64_t cluster_id, bool queues_log, char **error_p)
 {
     char *error = client_check_keys(options->server_key, options->public_key, options->secret_key);
     bool learns = true;
@@ -423,8 +426,12 @@ quoral_client_t *client_new_for_cluster(const quoral_client_options_t *options, 
     TAILQ_INIT(&self->pendings.ended);
     self->wake_fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
     self->timeout_ms = or_default(options->timeout_ms, TIMEOUT_MS);
-    self->on_log = options->on_log;
-    self->log_arg = options->log_arg;
+    quoral_client_options_t logging = *options;
+    if (queues_log) {
+        client_on_log_init(&self->log, &logging);
+    }
+    self->on_log = logging.on_log;
+    self->log_arg = logging.log_arg;
     error = client_endpoints_parse(options->endpoints, &self->endpoints, &self->endpoints_n);
     if (!error && self->wake_fd < 0) {
         error = xasprintf("cannot create an eventfd: %s", strerror(errno));
@@ -448,6 +455,12 @@ quoral_client_t *client_new_for_cluster(const quoral_client_options_t *options, 
     client_clear_error();
     client_refusal_keep(CLIENT_MISSING_CLIENT);
     return self;
+}
+
+quoral_client_t *client_new_for_cluster(const quoral_client_options_t *options, const char *path,
+                                        uint64_t cluster_id, char **error_p)
+{
+    return new_client(options, path, cluster_id, false, error_p);
 }
 
 /* Localhost is a default only with a credentials file, whose keys fit no other cluster that may be running there. */
@@ -493,9 +506,8 @@ quoral_client_t *quoral_client_new_with_credentials(const quoral_client_options_
         error = xstrdup("no endpoints were given: pass them, or set " NATIVE_ENDPOINTS_VARIABLE
                         ", or set " CREDENTIALS_VARIABLE " to a credentials file");
     }
-    quoral_client_t *self = error
-                                ? refuse(error_p, error)
-                                : client_new_for_cluster(&all, file.user ? path : NULL, 0, error_p);
+    quoral_client_t *self = error ? refuse(error_p, error)
+                                  : new_client(&all, file.user ? path : NULL, 0, true, error_p);
     explicit_bzero(&keys, sizeof keys);
     credentials_file_deinit(&file);
     return self;
@@ -543,6 +555,7 @@ static bool is_still_used(quoral_client_t *self)
         snprintf(line, sizeof line,
                  "the client was not destroyed: destroy the %s created from it first", name);
         self->on_log(self->log_arg, line);
+        client_log_flush(self->log.queue);
     }
     return name != NULL;
 }
@@ -569,6 +582,7 @@ void quoral_client_destroy(quoral_client_t **self_p)
     self->stop_us = 0;
     turn_objects(self, client_now_us());
     pthread_mutex_unlock(&self->lock);
+    client_log_flush(self->log.queue); /* on_log may still use the client */
     client_list_t *lists[] = {&self->caches, &self->leases, &self->services, &self->discoveries,
                               &self->shards, &self->locks,  &self->watches};
     for (size_t i = 0; i < sizeof lists / sizeof *lists; i++) {

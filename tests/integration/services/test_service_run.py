@@ -58,6 +58,15 @@ def test_instance_registers_although_an_endpoint_is_a_learner(world):
     wait_until("all are registered", lambda: world.names("/services/run/") == {*names, "py-0"})
 
 
+def test_orphans_are_reaped_in_a_container(world):
+    """`kill -0` succeeds for a zombie."""
+    script = "orphan=$(sleep 0.2 >&- & echo $!); while kill -0 $orphan 2>/dev/null; do sleep 0.05; done"
+    unshare = ["unshare", "--pid", "--fork", "--kill-child"] + (["--map-root-user"] if os.geteuid() else [])
+    runner = world.run(*unshare, world.build.ctl, "service", "run", "--native-endpoints=" + world.members.native,
+                       "--name=run", "--addr=a", "--", "sh", "-c", script)
+    assert runner.wait() == 0
+
+
 def kill_runner(world, script, ttl):
     """Kills the runner of a script that prints its pid. Returns the runner, and a function that tells if the script's
     process has exited."""
